@@ -23,6 +23,9 @@ pub enum Command {
     /// Change the running world so that it is as declared
     #[command(after_help = commands::apply::HELP)]
     Apply(commands::apply::Args),
+    /// Show a volume's settings, and send the clients of a region to another bucket
+    #[command(after_help = commands::config::HELP)]
+    Config(commands::config::Args),
     /// Show two regions at work on this machine: lag, a killed leader, a lost bucket
     Demo(commands::demo::Args),
     /// Show nodes, buckets, volumes and client sessions

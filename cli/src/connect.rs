@@ -62,12 +62,13 @@ struct KeysOfWorld {
 }
 
 impl KeySource for KeysOfWorld {
-    fn keys(&self, region: &str) -> Option<Credentials> {
+    fn keys(&self, region: &str, url: &BucketUrl) -> Option<Credentials> {
         let topology = match WorldRecord::load(&self.dir).ok()? {
             Some(record) => record.declared(&self.dir).ok()?,
             None => Topology::parse(&std::fs::read_to_string(&self.origin).ok()?, &self.origin).ok()?,
         };
-        secrets::of_region(&self.dir, &topology, topology.region(region)?).ok()
+        let region = topology.region(region)?;
+        secrets::of_former(&self.dir, region, url).or_else(|| secrets::of_region(&self.dir, &topology, region).ok())
     }
 }
 

@@ -76,8 +76,10 @@ type Said = (Instant, Result<BucketIdentity, Arc<ConnectError>>);
 /// One region's bucket.
 #[derive(Debug)]
 pub(crate) struct Site {
+    /// The region's name, or that of a former bucket ([`Site::former_name`]).
     pub region: String,
     pub bucket: Arc<dyn Bucket>,
+    uncounted: Arc<dyn Bucket>,
     volume: String,
     breaker: Breaker,
     identity: tokio::sync::Mutex<Option<Said>>,
@@ -100,10 +102,20 @@ pub(crate) enum SiteError {
 
 impl Site {
     pub fn new(region: &str, bucket: Arc<dyn Bucket>, volume: &str, counters: Arc<Counters>) -> Site {
-        let bucket = ObservedBucket::over(region, bucket, counters.clone());
+        let (uncounted, bucket) = (bucket.clone(), ObservedBucket::over(region, bucket, counters.clone()));
         let (region, volume) = (region.to_owned(), volume.to_owned());
         let (breaker, identity, uploads) = (Breaker::default(), Default::default(), Slots::new(UPLOADS_MAX));
-        Site { region, bucket, volume, breaker, identity, uploads, counters }
+        Site { region, bucket, uncounted, volume, breaker, identity, uploads, counters }
+    }
+
+    /// The name under which this client counts the requests to a region's bucket after another one has replaced it. No region has such a name.
+    pub fn former_name(region: &str, incarnation: Incarnation) -> String {
+        format!("{region}#{}", incarnation.0)
+    }
+
+    /// The same bucket under another name.
+    pub fn renamed(&self, name: &str) -> Site {
+        Site::new(name, self.uncounted.clone(), &self.volume, self.counters.clone())
     }
 
     /// The same bucket, on a line that was measured and is worth so many uploads at once.

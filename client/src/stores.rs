@@ -1,7 +1,11 @@
 //! The volume's buckets that this client knows, in the order in which it uses them. The first bucket is written and read first.
 //!
 //! The configuration names the buckets that the volume had when the client started. Later ones come with the volume's record
-//! ([`Stores::follow`]): their addresses are in it, and their keys on this machine (law 31).
+//! ([`Stores::follow`]): their addresses are in it, and their keys on this machine (law 31). A bucket that was replaced is read, as long as the
+//! record has it.
+//!
+//! The record also says whose bucket the clients of a region write to first. One that writes has to register that with its session before
+//! (`volume/home.rs`). All others follow at once.
 
 use crate::backoff;
 use crate::config::{ClientConfig, KeySource, RegionBucket};
@@ -10,10 +14,12 @@ use crate::error::ConnectError;
 use crate::health::{Reports, Watched};
 use crate::site::{Site, check_identity, read_identity};
 use farshore_objects::{Bucket, BucketUrl, Connections, Credentials};
-use farshore_types::{BucketId, RegionId, RegionRecord, VolumeRecord};
+use farshore_types::{BucketId, FormerBucket, RegionId, RegionRecord, VolumeRecord};
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 use std::time::{Duration, Instant};
+use tokio::sync::Notify;
 
 /// First and longest delay before the first bucket is asked for its identity again.
 const IDENTITY_FIRST: Duration = Duration::from_millis(50);
@@ -25,8 +31,28 @@ pub(crate) type Sites = Arc<[Arc<Site>]>;
 #[derive(Debug)]
 struct Known {
     sites: Sites,
+    /// How often the first bucket has changed.
+    turn: u64,
     /// The volume's newest record that this client has seen.
     record: Option<Arc<VolumeRecord>>,
+}
+
+/// Whose bucket is to be the first one.
+#[derive(Debug)]
+enum Home {
+    /// That to which the volume's record sends the clients of this region.
+    Of(String),
+    /// That of this region, because the user has named it.
+    Only(String),
+}
+
+/// A bucket that the record has.
+struct Recorded {
+    /// [`Site::region`].
+    name: String,
+    /// The region for whose bucket this machine has keys.
+    region: String,
+    address: String,
 }
 
 /// Opens buckets that the volume gets while the client runs.
@@ -35,14 +61,19 @@ struct Opener {
     volume: String,
     connections: Connections,
     keys: Arc<dyn KeySource>,
-    /// Regions whose buckets could not be opened, so that the log says so once.
-    failed: BTreeSet<RegionId>,
+    /// Buckets that could not be opened, so that the log says so once.
+    failed: BTreeSet<String>,
 }
 
 /// All buckets that this client knows.
 #[derive(Debug)]
 pub(crate) struct Stores {
     known: RwLock<Known>,
+    home: Home,
+    /// Whether a session knows the first bucket, so that only [`Stores::put_first`] changes it.
+    is_registered: AtomicBool,
+    /// Signals a new record.
+    pub changed: Notify,
     counters: Arc<Counters>,
     /// Held while buckets are opened, so that each is opened once.
     opener: tokio::sync::Mutex<Opener>,
@@ -64,6 +95,10 @@ impl Stores {
 
     fn with(sites: Vec<Site>, counters: &Arc<Counters>, config: &ClientConfig) -> Stores {
         assert!(!sites.is_empty(), "a client has a first bucket");
+        let home = match &config.first_bucket {
+            Some(_) => Home::Only(sites[0].region.clone()),
+            None => Home::Of(config.region.clone()),
+        };
         let sites = sites.into_iter().map(Arc::new).collect();
         let opener = Opener {
             volume: config.volume.clone(),
@@ -71,7 +106,14 @@ impl Stores {
             keys: config.keys.clone(),
             failed: BTreeSet::new(),
         };
-        Stores { known: RwLock::new(Known { sites, record: None }), counters: counters.clone(), opener: opener.into() }
+        Stores {
+            known: Known { sites, turn: 0, record: None }.into(),
+            home,
+            is_registered: AtomicBool::new(false),
+            changed: Notify::new(),
+            counters: counters.clone(),
+            opener: opener.into(),
+        }
     }
 
     /// Opens every bucket of the configuration, but does not check any yet.
@@ -108,6 +150,53 @@ impl Stores {
         self.known().sites[0].clone()
     }
 
+    /// The first bucket, and how often it has changed.
+    pub fn first_in_turn(&self) -> (Arc<Site>, u64) {
+        let known = self.known();
+        (known.sites[0].clone(), known.turn)
+    }
+
+    /// From now on only [`Stores::put_first`] changes the first bucket, because a session has registered it.
+    pub fn keep_first(&self) {
+        self.is_registered.store(true, Ordering::Release);
+    }
+
+    /// The bucket that is to become the first one, if this client has opened it.
+    pub fn next_first(&self) -> Option<(Arc<Site>, BucketId)> {
+        let known = self.known();
+        let record = known.record.as_ref()?;
+        let region = match &self.home {
+            Home::Of(region) => record.first_bucket_of(region),
+            Home::Only(region) => record.region(region),
+        }?;
+        let site = known.sites.iter().position(|site| site.region == region.name).filter(|position| *position > 0)?;
+        Some((known.sites[site].clone(), BucketId { region: region.id, incarnation: region.incarnation }))
+    }
+
+    /// Makes a bucket the first one; `turn` is the number of this change.
+    pub fn put_first(&self, first: &Arc<Site>, turn: u64) {
+        let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
+        let recorded: BTreeSet<String> =
+            known.record.iter().flat_map(|record| recorded(record)).map(|bucket| bucket.name).collect();
+        let others = known.sites.iter().filter(|site| site.region != first.region && recorded.contains(&site.region)).cloned();
+        known.sites = [first.clone()].into_iter().chain(others).collect();
+        known.turn = turn;
+    }
+
+    /// Takes the first bucket from `main`, over the connections of these stores. Without its keys uploads fail until they are there.
+    pub async fn follow_first(&self, main: &Stores) {
+        let (first, turn) = main.first_in_turn();
+        if self.known().turn == turn {
+            return;
+        }
+        if let Some(record) = main.record() {
+            self.follow(VolumeRecord::clone(&record)).await;
+        }
+        if let Some(site) = self.of_region(&first.region) {
+            self.put_first(&site, turn);
+        }
+    }
+
     /// The counters of this client.
     pub fn counters(&self) -> &Counters {
         &self.counters
@@ -142,6 +231,17 @@ impl Stores {
         self.known().record.clone()
     }
 
+    /// Buckets that were replaced and may still be the only ones with some blocks, with their regions.
+    pub fn former(&self) -> Vec<(RegionId, Arc<Site>)> {
+        let known = self.known();
+        let of = |region: &RegionRecord| {
+            let name = |former: &FormerBucket| Site::former_name(&region.name, former.incarnation);
+            region.former.iter().map(name).map(|name| (region.id, name)).collect::<Vec<_>>()
+        };
+        let names = known.record.iter().flat_map(|record| record.present()).flat_map(of);
+        names.filter_map(|(id, name)| Some((id, known.sites.iter().find(|site| site.region == name)?.clone()))).collect()
+    }
+
     /// The regions of the volume whose buckets this client cannot open.
     pub fn lacking(&self) -> Vec<RegionRecord> {
         let known = self.known();
@@ -149,33 +249,41 @@ impl Stores {
         known.record.iter().flat_map(|record| record.present()).filter(is_lacking).cloned().collect()
     }
 
-    /// Takes up the buckets of regions that have joined the volume since the last record, and leaves those of removed regions. An older
-    /// record, as that of a mirror may be, changes nothing.
+    /// Takes up the buckets that have joined the volume since the last record, and leaves those that are gone. An older record, as that of a
+    /// mirror may be, changes nothing.
     pub async fn follow(&self, record: VolumeRecord) {
         let is_news = |last: &Arc<VolumeRecord>| last.revision <= record.revision && **last != record;
         if self.known().record.as_ref().is_none_or(is_news) {
             self.known.write().unwrap_or_else(PoisonError::into_inner).follow(record);
             self.open_lacking().await;
+            self.changed.notify_one();
         }
     }
 
     /// Opens the buckets that this client lacks. Their keys may have come to this machine since the last attempt.
     pub async fn open_lacking(&self) {
         let mut opener = self.opener.lock().await;
-        for region in self.lacking().into_iter().filter(|region| !region.address.is_empty()) {
-            match opener.open(&region, &self.counters).await {
+        let missing = self.known().missing();
+        for bucket in missing {
+            match opener.open(&bucket, &self.counters).await {
                 Ok(site) => {
-                    opener.failed.remove(&region.id);
+                    opener.failed.remove(&bucket.name);
                     let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
                     known.sites = known.sites.iter().cloned().chain([Arc::new(site)]).collect();
                 }
-                Err(why) if opener.failed.insert(region.id) => {
-                    tracing::warn!(region = region.name, "this client cannot use the bucket of a region: {why}");
+                Err(why) if opener.failed.insert(bucket.name.clone()) => {
+                    tracing::warn!(region = bucket.region, "this client cannot use the bucket {}: {why}", bucket.address);
                 }
                 Err(_) => {}
             }
         }
+        drop(opener);
         self.counters.health.lacks(self.lacking().into_iter().map(|region| region.name).collect());
+        if !self.is_registered.load(Ordering::Acquire)
+            && let Some((first, _)) = self.next_first()
+        {
+            self.put_first(&first, self.first_in_turn().1 + 1);
+        }
     }
 
     /// Reads the identity object of the first bucket, and checks it (law 12). If the bucket does not answer, asks it again for as
@@ -205,20 +313,55 @@ pub(crate) fn for_reading(sites: &Sites) -> impl Iterator<Item = (usize, &Arc<Si
 }
 
 impl Known {
+    /// Keeps the buckets that the record has. The first one also stays without that: writers still use it.
     fn follow(&mut self, record: VolumeRecord) {
-        // The first bucket is the user's choice.
-        let is_known = |(position, site): &(usize, &Arc<Site>)| *position == 0 || record.region(&site.region).is_some();
-        self.sites = self.sites.iter().enumerate().filter(is_known).map(|(_, site)| site.clone()).collect();
-        self.record = Some(Arc::new(record));
+        let before = self.record.replace(Arc::new(record.clone()));
+        let recorded: BTreeSet<String> = recorded(&record).into_iter().map(|bucket| bucket.name).collect();
+        let mut sites = vec![];
+        for (position, site) in self.sites.iter().enumerate() {
+            let was = before.as_ref().and_then(|before| before.region(&site.region));
+            let is_same = |was: &RegionRecord| {
+                let now = record.region(&site.region).map(|now| (now.id, now.incarnation, &now.address));
+                now == Some((was.id, was.incarnation, &was.address))
+            };
+            let site = match was.filter(|was| !is_same(was)) {
+                Some(was) => Arc::new(site.renamed(&Site::former_name(&site.region, was.incarnation))),
+                None => site.clone(),
+            };
+            if position == 0 || recorded.contains(&site.region) {
+                sites.push(site);
+            }
+        }
+        self.sites = sites.into();
+    }
+
+    /// The buckets of the record that are not open.
+    fn missing(&self) -> Vec<Recorded> {
+        let is_open = |bucket: &Recorded| self.sites.iter().any(|site| site.region == bucket.name);
+        let recorded = self.record.iter().flat_map(|record| recorded(record));
+        recorded.filter(|bucket| !bucket.address.is_empty() && !is_open(bucket)).collect()
     }
 }
 
+/// All buckets of the record, also those that were replaced.
+fn recorded(record: &VolumeRecord) -> Vec<Recorded> {
+    let of = |name: String, region: &RegionRecord, address: &str| Recorded {
+        name,
+        region: region.name.clone(),
+        address: address.to_owned(),
+    };
+    let present = record.present().map(|region| of(region.name.clone(), region, &region.address));
+    let former = record.present().flat_map(|region| region.former.iter().map(move |former| (region, former)));
+    let former = former.map(|(region, former)| of(Site::former_name(&region.name, former.incarnation), region, &former.address));
+    present.chain(former).collect()
+}
+
 impl Opener {
-    async fn open(&self, region: &RegionRecord, counters: &Arc<Counters>) -> Result<Site, String> {
-        let url = BucketUrl::parse(&region.address).map_err(|error| format!("{}: {}", error.url, error.rule))?;
-        let keys = self.keys.keys(&region.name).ok_or("this machine has no keys for it")?;
+    async fn open(&self, of: &Recorded, counters: &Arc<Counters>) -> Result<Site, String> {
+        let url = BucketUrl::parse(&of.address).map_err(|error| format!("{}: {}", error.url, error.rule))?;
+        let keys = self.keys.keys(&of.region, &url).ok_or("this machine has no keys for it")?;
         let bucket = open_bucket(&url, Some(keys), self.connections).await.map_err(|error| error.to_string())?;
-        Ok(Site::new(&region.name, bucket, &self.volume, counters.clone()))
+        Ok(Site::new(&of.name, bucket, &self.volume, counters.clone()))
     }
 }
 
@@ -242,7 +385,7 @@ mod tests {
     struct KeysOf(&'static str);
 
     impl KeySource for KeysOf {
-        fn keys(&self, region: &str) -> Option<Credentials> {
+        fn keys(&self, region: &str, _: &BucketUrl) -> Option<Credentials> {
             (region == self.0).then(|| Credentials::new("access", "secret"))
         }
     }
@@ -293,6 +436,6 @@ mod tests {
         }
         record.revision += 1;
         stores.follow(record).await;
-        assert_eq!(regions(), ["one", "two"], "the first bucket is the user's choice");
+        assert_eq!(regions(), ["two"], "a client whose region is gone uses another bucket first");
     }
 }

@@ -4,7 +4,8 @@ use crate::key;
 use crate::kv::{KvRead, KvWrite, Space, StorageError};
 use crate::row::{decode, encode};
 use farshore_types::{
-    Chain, ClusterId, ControlTime, Digest, Epoch, FIRST_VERSION, Lineage, LogIndex, LogTime, Slot, VolumeRecord,
+    COUNTER_BITS, Chain, ClusterId, ControlTime, Digest, Epoch, FIRST_VERSION, Lineage, LogIndex, LogTime, SliceId, Slot,
+    VolumeRecord,
 };
 use serde::{Deserialize, Serialize};
 
@@ -97,8 +98,9 @@ impl Header {
         false
     }
 
-    /// Whether this history has issued the slice id with this slot and counter.
-    pub fn has_issued(&self, slot: Slot, counter: u64) -> bool {
+    /// Whether this history has issued the slice id.
+    pub fn has_issued(&self, id: SliceId) -> bool {
+        let (slot, counter) = (id.slot(), id.0 & ((1 << COUNTER_BITS) - 1));
         let ends = self.slots.iter().skip(1).map(|(_, first)| *first).chain([self.next_slice]);
         self.slots.iter().zip(ends).any(|((of_epoch, first), end)| *of_epoch == slot && (*first..end).contains(&counter))
     }

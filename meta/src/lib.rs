@@ -25,9 +25,9 @@ mod undo;
 
 pub use admit::{MAX_ENTRY_REQUESTS, Refusal, admissible, admissible_to, decode_entry, encode_entry, epoch_of_entry};
 pub use apply::{
-    IssuedSlices, MAX_ALLOC_INOS, MAX_ALLOC_SLICES, MAX_COMMIT_SLICES, MAX_ISSUED_RANGES, MAX_LINKS, MAX_LISTED_CONFLICTS,
-    MAX_MERGED, MAX_RANGES, MAX_RELEASED_LEASES, MAX_REPLACED, MAX_SESSION_TEXT, MAX_SESSIONS, MAX_STAGED_REPORTS, MAX_SWEPT,
-    MAX_UNACKNOWLEDGED, SharedLedgers, Stamped, apply_shared, apply_shared_with,
+    IssuedSlices, MAX_ALLOC_INOS, MAX_ALLOC_SLICES, MAX_COMMIT_SLICES, MAX_FORMER, MAX_ISSUED_RANGES, MAX_LINKS,
+    MAX_LISTED_CONFLICTS, MAX_MERGED, MAX_RANGES, MAX_RELEASED_LEASES, MAX_REPLACED, MAX_SESSION_TEXT, MAX_SESSIONS,
+    MAX_STAGED_REPORTS, MAX_SWEPT, MAX_UNACKNOWLEDGED, SharedLedgers, Stamped, apply_shared, apply_shared_with,
 };
 pub use change::{Applied, Changes, Event, SliceAdded, SliceDropped, Touched};
 pub use crowded::{CROWDED, crowded_chunks};

@@ -33,9 +33,9 @@ pub enum ErrorKind {
     Stale,
     #[error("no space left on the volume")]
     NoSpace,
-    #[error("the slice id was committed already, with other content or at another place")]
+    #[error("the slice id was committed already, with other content or at another place, or is not the session's any more")]
     SliceConflict,
-    #[error("the slice was issued in an older epoch; upload again under a new id")]
+    #[error("the slice was issued in an older epoch, or uploaded to a bucket that was replaced; upload again under a new id")]
     SliceOfOlderEpoch,
     #[error("the session ended; whether its unanswered requests were applied is unknown")]
     SessionLost,

@@ -40,4 +40,4 @@ pub use role::Role;
 pub use staged::{MAX_STAGED_TEXT, StagedData};
 pub use time::rfc3339;
 pub use version::{FIRST_VERSION, MACHINE_VERSION};
-pub use volume::{BucketIdentity, Compression, RegionChange, RegionRecord, RegionState, VolumeRecord};
+pub use volume::{BucketIdentity, Compression, FormerBucket, RegionChange, RegionRecord, RegionState, VolumeRecord};

@@ -2,7 +2,9 @@
 //!
 //! The order of the variants is part of the persisted and wire formats: append, never reorder.
 
-use crate::{Attr, CrowdedChunk, ErrorKind, ExtentView, Ino, LogIndex, Merge, NodeKind, SliceId, StagedData, Timestamp, Uuid};
+use crate::{
+    Attr, BucketId, CrowdedChunk, ErrorKind, ExtentView, Ino, LogIndex, Merge, NodeKind, SliceId, StagedData, Timestamp, Uuid,
+};
 use serde::{Deserialize, Serialize};
 
 /// Longest name of a directory entry in bytes, inclusive.
@@ -163,11 +165,14 @@ pub enum Op {
     Merge(Merge),
     /// Makes a file at least `size` bytes long. Added bytes read as zeros.
     Extend { ino: Ino, size: u64 },
+    /// The session uploads to this bucket from now on (law 12). It closes all slice ids that were issued to the session before, since their
+    /// blocks may lie in the bucket of before.
+    UseBucket { bucket: BucketId },
 }
 
 impl Op {
     /// Number of operations.
-    pub const VERBS: usize = 19;
+    pub const VERBS: usize = 20;
 
     /// The operation's number: 0 to [`Op::VERBS`] (exclusive), in the order of the variants. Raise [`Op::VERBS`] when a variant
     /// is added, so that code which covers all operations notices it.
@@ -192,6 +197,7 @@ impl Op {
             Op::CommitAppend { .. } => 16,
             Op::Merge(_) => 17,
             Op::Extend { .. } => 18,
+            Op::UseBucket { .. } => 19,
         }
     }
 }

@@ -38,7 +38,8 @@ impl Op {
             | Op::ReportStaged { .. }
             | Op::CommitAppend { .. }
             | Op::Merge(_)
-            | Op::Extend { .. } => 1,
+            | Op::Extend { .. }
+            | Op::UseBucket { .. } => 1,
         }
     }
 }

@@ -23,6 +23,15 @@ pub enum RegionState {
     Removed,
 }
 
+/// A bucket that another one has replaced, and that may still be the only one with some blocks. It is read and never written.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FormerBucket {
+    pub incarnation: Incarnation,
+    pub address: String,
+    /// The entry that replaced it.
+    pub since: LogIndex,
+}
+
 /// A region of a volume.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RegionRecord {
@@ -40,6 +49,10 @@ pub struct RegionRecord {
     /// URL of the bucket, without keys (law 31). Clients that run already open it when the region joins or gets another bucket.
     pub address: String,
     pub state: RegionState,
+    /// Earlier buckets, the oldest first.
+    pub former: Vec<FormerBucket>,
+    /// The region to whose bucket the clients of this one write first; `None`: their own.
+    pub writes_to: Option<RegionId>,
 }
 
 impl RegionRecord {
@@ -56,6 +69,8 @@ impl RegionRecord {
             workers_from: vec![],
             address: String::new(),
             state: RegionState::Active,
+            former: vec![],
+            writes_to: None,
         }
     }
 
@@ -82,6 +97,11 @@ pub enum RegionChange {
     Workers { region: RegionId, from: Vec<RegionId> },
     /// The region's bucket has another address, and is the same.
     Address { region: RegionId, address: String },
+    /// Clients of the region write to the bucket of another one first; `None`: to their own.
+    WriteTo { region: RegionId, to: Option<RegionId> },
+    /// The region's former buckets that were replaced at or before `horizon` are not needed any more: all blocks of that state are in the
+    /// present bucket, and in that of every cluster on the roster.
+    LetGo { region: RegionId, horizon: LogIndex },
     /// No session begins to write to the region's bucket any more.
     Release { region: RegionId },
     /// A released region ends. Every cluster on the roster has promised not to return to a state below `horizon` and has all blocks of
@@ -130,6 +150,15 @@ impl VolumeRecord {
     /// The region with this name. A removed one may have had the same.
     pub fn region(&self, name: &str) -> Option<&RegionRecord> {
         self.present().find(|region| region.name == name)
+    }
+
+    /// The region to whose bucket clients of the region `name` write first: its own, or another one that an operator has named, or any
+    /// while their own leaves. `None` if no region takes writers.
+    pub fn first_bucket_of(&self, name: &str) -> Option<&RegionRecord> {
+        let takes_writers = |region: &&RegionRecord| region.state == RegionState::Active;
+        let own = self.region(name);
+        let named = own.and_then(|own| own.writes_to).and_then(|id| self.region_by_id(id));
+        named.filter(takes_writers).or(own.filter(takes_writers)).or_else(|| self.regions.iter().find(takes_writers))
     }
 
     /// The regions that are not removed.

@@ -57,16 +57,19 @@ pub async fn run(args: Args) -> Done {
         }
         done.push(step);
     }
+    change.end_former_servers()?;
     change.running.record.end_change();
     change.running.record.save(&change.world.dir)?;
     let filled = done.iter().filter(|step| step.copies_everything());
-    for region in filled.filter_map(|step| change.world.topology.region(step.region()?)) {
+    let filled: Vec<RegionSpec> = filled.filter_map(|step| change.world.topology.region(step.region()?).cloned()).collect();
+    for region in &filled {
         if args.wait {
             change.filled(region).await?;
         } else if !args.json {
             print(&format!("{} gets a copy of all data now: `farshore lag` shows how far it is\n", region.name));
         }
     }
+    change.end_former_servers()?;
     if args.json {
         print_json(&serde_json::json!({ "done": done }));
     } else if done.is_empty() {
@@ -228,14 +231,29 @@ impl Change<'_> {
         self.running.refresh().await
     }
 
-    /// Waits until a region has a copy of all data.
-    async fn filled(&self, region: &RegionSpec) -> Result<(), CliError> {
+    /// Ends the servers of embedded buckets that were replaced, once nothing is read from them any more.
+    fn end_former_servers(&self) -> Result<(), CliError> {
+        for region in self.world.topology.regions().iter().filter(|region| region.bucket.embedded.is_none()) {
+            if self.running.volume.region(&region.name).is_some_and(|record| record.former.is_empty()) {
+                process::stop_one(&self.world.dir, &bucket_process(&region.name))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits until a region has a copy of all data, and its former buckets are not needed any more.
+    async fn filled(&mut self, region: &RegionSpec) -> Result<(), CliError> {
         let observer = self.world.observer(None)?;
         self.progress.begin(&format!("copying to {}", region.name), None);
         loop {
             let view = observer.poll_lag().await;
             let line = view.regions.iter().find(|line| line.region == region.name);
-            if let Some(line) = line.filter(|line| line.recoverable.is_some() && line.blocks_behind == Some(0)) {
+            let complete = line.filter(|line| line.recoverable.is_some() && line.blocks_behind == Some(0));
+            if complete.is_some() {
+                self.running.refresh().await?;
+            }
+            let is_let_go = self.running.volume.region(&region.name).is_none_or(|record| record.former.is_empty());
+            if let Some(line) = complete.filter(|_| is_let_go) {
                 self.progress.finish();
                 if !self.args.json {
                     print(&format!("{} has every block up to entry {}\n", line.region, line.recoverable.unwrap_or_default()));

@@ -3,9 +3,8 @@
 use clap::{Arg, ArgAction, Command};
 
 /// The verb, and what it will do.
-pub const LATER: [(&str, &str); 30] = [
+pub const LATER: [(&str, &str); 29] = [
     ("destroy", "destroy a volume"),
-    ("config", "change a volume's settings"),
     ("mirror", "add, remove, list, diff, rebuild mirrors"),
     ("switchover", "move the primary, planned"),
     ("failover", "move the primary, after a loss"),

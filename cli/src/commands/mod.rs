@@ -3,6 +3,7 @@
 pub mod apply;
 pub mod bench;
 pub mod bucket;
+pub mod config;
 pub mod console;
 pub mod copy;
 pub mod demo;

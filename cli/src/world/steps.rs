@@ -81,7 +81,8 @@ impl fmt::Display for Step {
                 write!(f, "add mirror {region}: its nodes get all metadata, its bucket a copy of all data")
             }
             Step::ReplaceBucket { region, from, to } => {
-                write!(f, "replace the bucket of {region} by an empty one: {to} instead of {from}")
+                let then = "it gets a copy of all data, unless it is the same, and the old one is read until then";
+                write!(f, "replace the bucket of {region}: {to} instead of {from}; {then}")
             }
             Step::SetWorkers { region, from } if from.is_empty() => write!(f, "clients of all regions copy to {region}"),
             Step::SetWorkers { region, from } => write!(f, "clients of {} copy to {region}", from.join(", ")),
@@ -280,11 +281,7 @@ bucket = { url = \"embedded://ap-south\", listen = \"127.0.0.1:7471\" }
             (&data, parse(&[], &from_all), &["clients of all regions copy to gcp-us", CONSOLE]),
             (&plain, parse(&[("rpo_data = \"10s\"", "rpo_data = \"20s\"")], ""), &[CONSOLE]),
             (&plain, parse(&[("every = \"7d\"", "every = \"1d\"")], ""), &["restart the nodes one after another, for", CONSOLE]),
-            (
-                &plain,
-                parse(&[("127.0.0.1:7441", "127.0.0.1:7449")], ""),
-                &["replace the bucket of eu-west by an empty one", CONSOLE],
-            ),
+            (&plain, parse(&[("127.0.0.1:7441", "127.0.0.1:7449")], ""), &["replace the bucket of eu-west", CONSOLE]),
         ];
         for (running, declared, expected) in table {
             assert_eq!(between(running, &declared).unwrap(), expected);

@@ -50,7 +50,6 @@ fn topology_on_free_ports(dir: &Path) -> (String, Vec<u16>) {
 fn verbs_of_a_later_version_say_so_with_exit_code_2() {
     let verbs = [
         "destroy",
-        "config",
         "mirror",
         "switchover",
         "failover",

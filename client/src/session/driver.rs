@@ -226,8 +226,8 @@ impl Driver {
     }
 
     fn hello(&self) -> v1::Hello {
-        let mut hello =
-            link::hello(&self.config.volume, self.config.group, self.session, self.config.kind, encode(&self.config.info));
+        let info = SessionInfo { bucket: self.shared.bucket(), ..self.config.info.clone() };
+        let mut hello = link::hello(&self.config.volume, self.config.group, self.session, self.config.kind, encode(&info));
         hello.epoch_number = self.epoch.number;
         hello.epoch_cluster = u32::from(self.epoch.cluster.0);
         hello.highest_index = self.shared.highest_index.load(Ordering::Acquire);
@@ -240,7 +240,7 @@ impl Driver {
 
     /// Number of the region whose bucket this client asks first. That of a reader is not registered, and is usually its region's.
     fn first_region(&self) -> u32 {
-        self.config.info.bucket.map_or_else(|| self.config.reports.region(), |bucket| u32::from(bucket.region.0))
+        self.shared.bucket().map_or_else(|| self.config.reports.region(), |bucket| u32::from(bucket.region.0))
     }
 
     async fn serve(&mut self, mut link: Link) -> End {

@@ -70,6 +70,7 @@ fn may_repeat(op: &Op, unapplied: bool) -> bool {
         // These are about the session's own ids and leases. Their callers begin anew, and upload written data again.
         Op::AllocSlices { .. }
         | Op::CloseSlices { .. }
+        | Op::UseBucket { .. }
         | Op::CommitSlices { .. }
         | Op::CommitAppend { .. }
         | Op::Merge(_)

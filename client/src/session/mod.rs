@@ -22,7 +22,9 @@ pub(crate) use driver::SessionConfig;
 
 use clock::ClusterClock;
 use contact::Contact;
-use farshore_types::{BlockKey, ErrorKind, FIRST_VERSION, Ino, LogIndex, LogTime, Op, Query, QueryReply, Reply, VolumeRecord};
+use farshore_types::{
+    BlockKey, BucketId, ErrorKind, FIRST_VERSION, Ino, LogIndex, LogTime, Op, Query, QueryReply, Reply, VolumeRecord,
+};
 use farshore_wire::boot_us;
 use farshore_wire::v1;
 use std::collections::{BTreeMap, BTreeSet};
@@ -117,6 +119,8 @@ pub(crate) struct Shared {
     highest_index: AtomicU64,
     /// The highest version of the volume's state machine that this client has heard of.
     machine: AtomicU32,
+    /// The bucket that a new session registers (law 12); `None` for a reader.
+    bucket: Mutex<Option<BucketId>>,
 }
 
 impl Shared {
@@ -137,6 +141,10 @@ impl Shared {
         if self.count_close(ino, history) {
             self.close_soon(ino);
         }
+    }
+
+    fn bucket(&self) -> Option<BucketId> {
+        *self.bucket.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn learn_machine(&self, machine: u32) {
@@ -193,6 +201,7 @@ impl Session {
             connections: AtomicU64::new(0),
             highest_index: AtomicU64::new(0),
             machine: AtomicU32::new(0),
+            bucket: config.info.bucket.into(),
         });
         let driver = driver::Driver::new(config, observer, shared.clone(), ops_rx, queries_rx, notes_rx, closed_rx);
         tokio::spawn(driver.run());
@@ -270,6 +279,16 @@ impl Session {
     /// only a hint.
     pub(crate) fn report_fallback(&self, block: BlockKey) {
         let _ = self.notes.try_send(block);
+    }
+
+    /// The bucket to which this client uploads; `None` for a reader.
+    pub(crate) fn bucket(&self) -> Option<BucketId> {
+        self.shared.bucket()
+    }
+
+    /// Later sessions of this client register this bucket. The present one has to be told by an operation.
+    pub(crate) fn set_bucket(&self, bucket: BucketId) {
+        *self.shared.bucket.lock().unwrap_or_else(PoisonError::into_inner) = Some(bucket);
     }
 
     /// Records that the volume has reached this version of the state machine.

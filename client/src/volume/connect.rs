@@ -4,7 +4,7 @@ use super::creations::Creations;
 use super::keeper::Keeper;
 use super::observer::CacheObserver;
 use super::table::OpenInodes;
-use super::{Volume, flusher, merging, recover};
+use super::{Volume, flusher, home, merging, recover};
 use crate::config::{ClientConfig, DEFAULT_CALL_TIMEOUT, Durable, MetadataChoice};
 use crate::counters::Counters;
 use crate::error::ConnectError;
@@ -57,6 +57,7 @@ pub(super) async fn connect(config: ClientConfig) -> Result<Arc<Volume>, Connect
     let nodes = config.session_nodes();
     let patience = config.call_timeout.min(DEFAULT_CALL_TIMEOUT);
     let (record, welcome) = session::fetch_record(&config.volume, &nodes, patience).await?;
+    stores.follow(record.clone()).await;
     let info = session_info(&config, &stores, &record, config.bucket_wait.saturating_sub(began.elapsed())).await?;
     let kind = if config.is_read_only() { Kind::Reader } else { Kind::Writer };
     let volume = config.volume.clone();
@@ -66,7 +67,9 @@ pub(super) async fn connect(config: ClientConfig) -> Result<Arc<Volume>, Connect
     // The worker of a mount watches all buckets.
     let watched = if config.background_jobs { Watched::Failing } else { Watched::All };
     health::watch(&stores, &config.volume, watched);
-    stores.follow(record.clone()).await;
+    if info.bucket.is_some() {
+        stores.keep_first();
+    }
     let (reports, group) = (stores.reports(watched), record.group.0);
     let of_session = SessionConfig { volume, group, kind, info, nodes, mirror, reports, stores: stores.clone() };
     let session = Arc::new(Session::start(of_session, caches.clone(), config.call_timeout));
@@ -76,10 +79,11 @@ pub(super) async fn connect(config: ClientConfig) -> Result<Arc<Volume>, Connect
     let staged = config.staging_dir.as_ref().filter(|_| !config.is_read_only()).map(|dir| staged::root(dir, record.uuid));
     let left = left_by_others(&config, &record);
     let staging = Staging::new(staged.clone());
+    let ids = Arc::new(SliceIds::new(session.clone(), stores.first_in_turn().1));
     let uploads = Uploads::new(
-        stores,
+        stores.clone(),
         blocks.clone(),
-        Arc::new(SliceIds::new(session.clone())),
+        ids.clone(),
         record.block_size,
         write_options(&config, config.buffer_size),
         staging,
@@ -90,6 +94,9 @@ pub(super) async fn connect(config: ClientConfig) -> Result<Arc<Volume>, Connect
     let keeper = Arc::new(Keeper::new(open.clone(), uploads.clone(), session.clone(), config.stalled_after));
     let background = start_background(&config, &open, &uploads, &session, &creations, &counters);
     background.add(|stopped| keeper.clone().run(stopped));
+    if !config.is_read_only() {
+        background.add(|stopped| home::run(stores, ids, stopped));
+    }
     if let Some(disk) = disk {
         background.add(|stopped| disk.run(stopped));
     }

@@ -7,7 +7,7 @@
 //! reads that need no wait. `blocks` says which blocks a file has.
 //! `cache` decides what the client may answer without the cluster. `table` has the open inodes, and `creations` the
 //! files that the cluster does not know of yet. `flusher` commits in the background, `keeper` looks after data that does not
-//! get through, and `recover` uploads what an earlier client could not. `merging` keeps files fast that are written in small pieces.
+//! get through, `recover` uploads what an earlier client could not, and `home` changes the first bucket. `merging` keeps files fast that are written in small pieces.
 
 mod at_once;
 mod attributes;
@@ -18,6 +18,7 @@ mod content;
 mod creations;
 mod files;
 mod flusher;
+mod home;
 mod keeper;
 mod merging;
 mod namespace;

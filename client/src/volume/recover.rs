@@ -198,16 +198,12 @@ impl Volume {
         let ino = file.record.ino;
         while !file.slices.is_empty() {
             let (mut slices, mut blocks, mut clear, mut sent, mut issued) = (vec![], 0, false, vec![], vec![]);
-            let generation = self.session.generation();
             for serial in file.slices.keys().copied().collect::<Vec<_>>() {
                 if slices.len() >= COMMIT_MAX || blocks >= COMMIT_BLOCKS_MAX {
                     break;
                 }
                 let Some((record, data)) = read(directory, file, serial).await? else { continue };
                 let (of, checksums) = self.uploads.store(&self.cut_blocks(&data)).await?;
-                if of.generation != generation {
-                    return Ok(false);
-                }
                 let id = of.id;
                 // The id stays open until the commit is answered.
                 issued.push(of);
@@ -218,6 +214,9 @@ impl Volume {
             }
             if slices.is_empty() {
                 continue;
+            }
+            if !issued.iter().all(|of| self.uploads.is_current(of)) {
+                return Ok(false);
             }
             let serials = sent.iter().map(|(serial, _)| *serial).collect();
             file.record.sent.extend(sent);

@@ -297,14 +297,16 @@ impl Tasks {
         Ok(Some(crc32c::crc32c(&data)))
     }
 
-    /// Reads the block from the first source that has it, and asks those last that do not answer. If none has it, returns the last
-    /// failure other than a 404, or else a 404.
+    /// Reads the block from the first source that has it, and asks those last that do not answer, and at the end the buckets that were replaced.
+    /// If none has it, returns the last failure other than a 404, or else a 404.
     async fn fetch(&self, lease: &v1::Lease, to: &Site, name: &str, key: &BlockKey) -> Result<(Bytes, u32, u32), Failed> {
         let mut worst: Option<Failed> = None;
         let mut sources = lease.source_regions.clone();
         sources.sort_by_key(|region| self.site(*region).is_ok_and(|site| site.is_failing()));
-        for region in sources {
-            let site = match self.site(region) {
+        let sources = sources.into_iter().map(|region| (region, self.site(region)));
+        let former = self.stores.former().into_iter().map(|(region, site)| (u32::from(region.0), Ok(site)));
+        for (region, site) in sources.chain(former) {
+            let site = match site {
                 Ok(site) => site,
                 Err(failed) => {
                     worst = Some(failed);

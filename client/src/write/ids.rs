@@ -1,12 +1,16 @@
 //! Slice ids, taken from the cluster in ranges. An id belongs to the session that it was issued to (law 17), so a new
 //! session begins with a new range.
 //!
+//! It also belongs to the bucket that is the first one, since the session registers where its blocks are (law 12). Before the first id for another
+//! bucket is issued, the session registers that one, and the ids of before are void.
+//!
 //! Some ids are never committed, for example when a file is removed before its data is. The cluster keeps them in ranges of the
 //! session, whose number is limited. So whenever this client takes a new range, it closes all ids below those that are in use.
 
 use crate::session::{OpError, Session};
-use farshore_types::{ErrorKind, Op, Reply, SliceId};
+use farshore_types::{BucketId, ErrorKind, Op, Reply, SliceId};
 use futures::future::{OptionFuture, join};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use tokio::sync::Mutex;
 
@@ -20,6 +24,8 @@ const ATTEMPTS_MAX: u32 = 4;
 pub(crate) struct Issued {
     pub id: SliceId,
     pub generation: u64,
+    /// How often the first bucket had changed when the id was issued.
+    pub turn: u64,
     pub(super) _in_use: Arc<()>,
 }
 
@@ -29,6 +35,8 @@ struct Range {
     /// Exclusive.
     end: u64,
     generation: u64,
+    /// Whether the session knows to which bucket it uploads now.
+    is_registered: bool,
     /// Ids that may still be committed, in order, and some that are not in use any more.
     issued: Vec<(u64, Weak<()>)>,
 }
@@ -46,30 +54,73 @@ impl Range {
 pub(crate) struct SliceIds {
     session: Arc<Session>,
     range: Mutex<Range>,
+    turn: AtomicU64,
 }
 
 impl SliceIds {
-    pub fn new(session: Arc<Session>) -> SliceIds {
-        SliceIds { session, range: Mutex::default() }
+    /// `turn`: how often the first bucket has changed before.
+    pub fn new(session: Arc<Session>, turn: u64) -> SliceIds {
+        // The first session has registered its bucket when it opened.
+        let range = Range { generation: session.generation(), is_registered: true, ..Range::default() };
+        SliceIds { session, range: range.into(), turn: AtomicU64::new(turn) }
     }
 
     pub fn session(&self) -> &Arc<Session> {
         &self.session
     }
 
+    /// Whether the present session may still commit the id.
+    pub fn is_current(&self, issued: &Issued) -> bool {
+        (issued.generation, issued.turn) == (self.session.generation(), self.turn.load(Ordering::Acquire))
+    }
+
+    /// Begins to issue ids for another bucket. `switch` gets the number of this change, and makes the bucket the first one.
+    pub async fn use_bucket(&self, bucket: BucketId, switch: impl FnOnce(u64)) {
+        let mut range = self.range.lock().await;
+        let turn = self.turn.load(Ordering::Acquire) + 1;
+        switch(turn);
+        self.session.set_bucket(bucket);
+        self.turn.store(turn, Ordering::Release);
+        *range = Range::default();
+    }
+
+    /// Lets the session know the present bucket, also if no id is needed.
+    pub async fn register(&self) -> Result<(), OpError> {
+        self.registered(&mut *self.range.lock().await).await.map(drop)
+    }
+
+    /// Registers the first bucket with the present session, whose generation it returns.
+    async fn registered(&self, range: &mut Range) -> Result<u64, OpError> {
+        let generation = self.session.generation();
+        if range.generation != generation {
+            *range = Range { generation, ..Range::default() };
+        }
+        if let Some(bucket) = self.session.bucket().filter(|_| !range.is_registered) {
+            self.session.call(Op::UseBucket { bucket }).await?;
+        }
+        range.is_registered = true;
+        Ok(generation)
+    }
+
     /// Returns an id that was never used before.
     pub async fn next(&self) -> Result<Issued, OpError> {
         let mut range = self.range.lock().await;
         for _ in 0..ATTEMPTS_MAX {
-            let generation = self.session.generation();
-            if range.generation != generation {
-                *range = Range { generation, ..Range::default() };
-            }
+            let generation = match self.registered(&mut range).await {
+                Ok(generation) => generation,
+                Err(OpError::SessionLost) => continue,
+                // The region leaves, or its bucket was replaced. The volume's next record says where to go.
+                Err(OpError::Refused(kind)) => {
+                    tracing::debug!("the first bucket takes no new blocks: {kind}");
+                    return Err(OpError::Unknown);
+                }
+                Err(error) => return Err(error),
+            };
             if range.next < range.end {
                 let (id, in_use) = (range.next, Arc::new(()));
                 range.next += 1;
                 range.issued.push((id, Arc::downgrade(&in_use)));
-                return Ok(Issued { id: SliceId(id), generation, _in_use: in_use });
+                return Ok(Issued { id: SliceId(id), generation, turn: self.turn.load(Ordering::Acquire), _in_use: in_use });
             }
             let below = SliceId(range.lowest_in_use());
             let close = (range.end > 0).then(|| self.session.call(Op::CloseSlices { below }));
@@ -101,7 +152,7 @@ mod tests {
     fn only_ids_below_those_in_use_are_closed() {
         let in_use: Vec<Arc<()>> = (0..4).map(|_| Arc::new(())).collect();
         let issued = (10..).zip(&in_use).map(|(id, in_use)| (id, Arc::downgrade(in_use))).collect();
-        let mut range = Range { next: 14, end: 20, generation: 1, issued };
+        let mut range = Range { next: 14, end: 20, generation: 1, is_registered: true, issued };
         assert_eq!(range.lowest_in_use(), 10);
         let mut in_use = in_use;
         in_use.remove(0);

@@ -80,6 +80,9 @@ enum UploadError {
     Ids(OpError),
     #[error("the upload was stopped: {0}")]
     Stopped(String),
+    /// The session has ended, or another bucket is the first one now. The block must be uploaded again, under a new id.
+    #[error("the slice id is void")]
+    Void,
 }
 
 /// What an upload does after an error.
@@ -102,11 +105,6 @@ pub(super) struct SliceUpload {
 }
 
 impl SliceUpload {
-    /// Whether a commit of this session may use the slice id.
-    pub fn is_usable(&self, generation: u64) -> bool {
-        !self.taken.load(Ordering::Acquire) && self.issued.get().is_none_or(|issued| issued.generation == generation)
-    }
-
     /// The slice id, once there is one.
     pub fn id(&self) -> Option<SliceId> {
         self.issued.get().map(|issued| issued.id)
@@ -239,6 +237,7 @@ impl Uploads {
             for _ in 0..ATTEMPTS_IN_SLOT {
                 let upload = of.upgrade().ok_or_else(unwanted)?;
                 match self.put_once(&slot, &upload, index, (&data, crc32c), &mut taken).await {
+                    Err(UploadError::Void) => return Err(UploadError::Void),
                     Err(UploadError::Bucket(error)) if trouble(&error) != TroubleKind::Wrong => {
                         self.progress.failed(error.to_string(), trouble(&error));
                     }
@@ -275,8 +274,12 @@ impl Uploads {
         taken: &mut u64,
     ) -> Result<(), UploadError> {
         let issued = upload.issued.get_or_try_init(|| self.ids.next()).await.map_err(UploadError::Ids)?;
+        let (first, turn) = self.stores.first_in_turn();
+        if issued.turn != turn || !self.ids.is_current(issued) {
+            return Err(UploadError::Void);
+        }
         let key = BlockKey { slice: issued.id, index, size: data.len() as u32 };
-        self.watched(slot, taken, self.stores.first().put(slot, &key, data.clone(), crc32c)).await?;
+        self.watched(slot, taken, first.put(slot, &key, data.clone(), crc32c)).await?;
         if self.options.cache_whole || key.size < self.block_size {
             self.cache.remember(BlockRef { key, crc32c }, data);
         }
@@ -318,6 +321,7 @@ impl Uploads {
     pub(super) async fn wait(&self, upload: &SliceUpload, count: usize) -> Result<Vec<u32>, FsError> {
         let given_up = match self.progress.during(self.silence_max(), self.checksums(upload, count)).await {
             Some(Ok(checksums)) => return Ok(checksums),
+            Some(Err(error @ UploadError::Void)) => return Err(FsError::io(format!("upload: {error}"))),
             Some(Err(error)) => FsError::io(format!("upload: {error}")),
             None => {
                 let reason = self.progress.reason().unwrap_or_else(|| "the bucket does not answer".to_owned());
@@ -354,6 +358,26 @@ impl Uploads {
         }
     }
 
+    /// Whether a commit of the present session may use the slice id.
+    pub fn is_current(&self, issued: &Issued) -> bool {
+        self.ids.is_current(issued)
+    }
+
+    /// Whether the slice's blocks have to be uploaded again, because the session or the first bucket has changed.
+    pub(super) fn is_void(&self, upload: &SliceUpload) -> bool {
+        upload.issued.get().is_some_and(|issued| !self.is_current(issued))
+    }
+
+    /// Whether a commit may use the slice id, once there is one.
+    pub(super) fn is_usable(&self, upload: &SliceUpload) -> bool {
+        !upload.taken.load(Ordering::Acquire) && !self.is_void(upload)
+    }
+
+    /// Lets these uploads, which have connections of their own, go to the same bucket as those of `main`.
+    pub async fn follow_first(&self, main: &Uploads) {
+        self.stores.follow_first(&main.stores).await;
+    }
+
     /// Discards the slice ids that the client has, because the cluster refuses them.
     pub async fn discard_ids(&self) {
         self.ids.discard().await;
@@ -362,9 +386,14 @@ impl Uploads {
     /// Uploads a slice that is in no write buffer. Returns its checksums, and its id, which must be kept until the commit is
     /// answered.
     pub async fn store(self: &Arc<Self>, blocks: &[Bytes]) -> Result<(Issued, Vec<u32>), FsError> {
-        let upload = Arc::new(SliceUpload::default());
-        let (_, checksums) = self.finish(&upload, blocks).await?;
-        Ok((upload.issued().expect("the upload has an id, since it is done"), checksums))
+        loop {
+            let upload = Arc::new(SliceUpload::default());
+            match self.finish(&upload, blocks).await {
+                Err(_) if self.is_void(&upload) => {}
+                Err(error) => return Err(error),
+                Ok((_, checksums)) => return Ok((upload.issued().expect("the upload has an id, since it is done"), checksums)),
+            }
+        }
     }
 
     /// Deletes a block whose commit the cluster has refused: nobody else knows its id. It stays if the bucket does not answer.
@@ -396,13 +425,13 @@ mod tests {
         let stores = Arc::new(Stores::new(vec![site], &counters));
         let (blocks, session) = read::tests::without_cluster(stores.clone(), None, counters);
         let options = WriteOptions { buffer_size: 1 << 20, silence_max: PATIENCE, cache_whole: false };
-        Uploads::new(stores, blocks, Arc::new(SliceIds::new(session)), 64 << 10, options, Staging::new(None))
+        Uploads::new(stores, blocks, Arc::new(SliceIds::new(session, 0)), 64 << 10, options, Staging::new(None))
     }
 
     /// A slice that has its id already, since there is no cluster to give one.
     fn slice(id: u64) -> Arc<SliceUpload> {
         Arc::new(SliceUpload {
-            issued: Issued { id: SliceId(id), generation: 1, _in_use: Arc::default() }.into(),
+            issued: Issued { id: SliceId(id), generation: 1, turn: 0, _in_use: Arc::default() }.into(),
             ..SliceUpload::default()
         })
     }

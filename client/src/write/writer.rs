@@ -361,7 +361,10 @@ impl Writer {
         self.renew(batch, |_| true);
         if refused.get_or_insert_with(Instant::now).elapsed() >= self.uploads.silence_max() {
             let seconds = self.uploads.silence_max().as_secs();
-            return Err(FsError::io(format!("commit of inode {}: sessions or epochs ended for {seconds} s", self.ino)));
+            return Err(FsError::io(format!(
+                "commit of inode {}: sessions, epochs or buckets have changed for {seconds} s",
+                self.ino
+            )));
         }
         tokio::time::sleep(backoff::delay(RECOMMIT_FIRST, RECOMMIT_MAX, failures)).await;
         Ok(())
@@ -377,8 +380,7 @@ impl Writer {
         behind: Option<impl Future<Output = T>>,
     ) -> Result<(Attempt, Option<T>), FsError> {
         let session = &self.uploads.session;
-        let generation = session.generation();
-        self.renew(batch, |upload| !upload.is_usable(generation));
+        self.renew(batch, |upload| !self.uploads.is_usable(upload));
         for slice in batch.iter() {
             for (index, data) in slice.blocks.iter().enumerate() {
                 self.uploads.start(&slice.upload, index as u32, data.clone());
@@ -386,10 +388,13 @@ impl Writer {
         }
         let mut slices = Vec::with_capacity(batch.len());
         for slice in batch.iter() {
-            let (id, checksums) = self.uploads.finish(&slice.upload, &slice.blocks).await?;
+            let (id, checksums) = match self.uploads.finish(&slice.upload, &slice.blocks).await {
+                Err(_) if self.uploads.is_void(&slice.upload) => return Ok((Attempt::Again, None)),
+                finished => finished?,
+            };
             slices.push(NewSlice { chunk: slice.chunk, position: slice.position, id, size: slice.size, checksums });
         }
-        if !batch.iter().all(|slice| slice.upload.is_usable(session.generation())) {
+        if !batch.iter().all(|slice| self.uploads.is_usable(&slice.upload)) {
             return Ok((Attempt::Again, None));
         }
         inode.begin().await?;

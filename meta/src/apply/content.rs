@@ -141,9 +141,14 @@ impl Apply<'_> {
                 Some(known) if is_same(ino, slice, &known) => {}
                 Some(_) => return Err(ErrorKind::SliceConflict.into()),
                 None if !self.header.slot_is_open(slice.id.slot()) => return Err(ErrorKind::SliceOfOlderEpoch.into()),
-                None if self.issued_range(session, slice.id)?.is_none() => return Err(ErrorKind::InvalidArgument.into()),
-                None => new.push(slice),
+                None if self.issued_range(session, slice.id)?.is_some() => new.push(slice),
+                // The session has lost the id, for example because it uploads to another bucket now.
+                None if self.header.has_issued(slice.id) => return Err(ErrorKind::SliceConflict.into()),
+                None => return Err(ErrorKind::InvalidArgument.into()),
             }
+        }
+        if !new.is_empty() && !self.uploads_to_present_bucket(session)? {
+            return Err(ErrorKind::SliceOfOlderEpoch.into());
         }
         ids.sort_unstable();
         let repeats = ids.windows(2).any(|pair| pair[0] == pair[1]);
@@ -156,9 +161,20 @@ impl Apply<'_> {
 
     /// The bucket that the session registered when it opened; a request cannot name another (law 12).
     pub(super) fn origin(&self, session: SessionId) -> Result<Option<BucketId>, StorageError> {
+        Ok(self.session_info(session)?.bucket)
+    }
+
+    pub(super) fn session_info(&self, session: SessionId) -> Result<SessionInfo, StorageError> {
         let key = key::session(session);
         let info: Option<SessionInfo> = self.txn.row(&key)?;
-        Ok(info.ok_or_else(|| StorageError::damaged(Space::Shared, &key, "the session has a window and no description"))?.bucket)
+        info.ok_or_else(|| StorageError::damaged(Space::Shared, &key, "the session has a window and no description"))
+    }
+
+    /// Whether the session's bucket was not replaced since it registered it. The blocks in an older one may be lost.
+    fn uploads_to_present_bucket(&self, session: SessionId) -> Result<bool, StorageError> {
+        let Some(origin) = self.origin(session)? else { return Ok(true) };
+        let region = self.volume.as_ref().and_then(|volume| volume.region_by_id(origin.region));
+        Ok(region.is_some_and(|region| region.incarnation == origin.incarnation))
     }
 
     pub(super) fn add_slice(

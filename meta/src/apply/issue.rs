@@ -55,9 +55,8 @@ impl IssuedSlices {
     /// An object with such an id is an orphan only if no live slice has the id ([`crate::slice_record`]) and the ledger does not list
     /// it. A dropped slice keeps its blocks until the floors have passed its drop (law 14).
     pub fn is_used_up(&self, id: SliceId) -> bool {
-        let counter = id.0 & ((1 << COUNTER_BITS) - 1);
         let is_open = self.open.range(..=id.0).next_back().is_some_and(|(_, last)| id.0 <= *last);
-        id != SliceId::HOLE && self.header.has_issued(id.slot(), counter) && !is_open
+        id != SliceId::HOLE && self.header.has_issued(id) && !is_open
     }
 }
 

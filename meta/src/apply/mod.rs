@@ -38,7 +38,7 @@ pub use merge::{MAX_MERGED, MAX_RANGES, MAX_REPLACED};
 pub use op::MAX_LINKS;
 use region::NoLedgers;
 pub use region::SharedLedgers;
-pub use regions::MAX_SWEPT;
+pub use regions::{MAX_FORMER, MAX_SWEPT};
 use session::SessionBatch;
 pub use session::{MAX_ISSUED_RANGES, MAX_UNACKNOWLEDGED};
 pub use staged::{MAX_LISTED_CONFLICTS, MAX_STAGED_REPORTS};

@@ -53,6 +53,7 @@ impl Apply<'_> {
             }
             Op::Merge(merge) => self.merge(session, window, merge),
             Op::Extend { ino, size } => self.extend(*ino, *size),
+            Op::UseBucket { bucket } => self.use_bucket(session, window, *bucket),
         }
     }
 

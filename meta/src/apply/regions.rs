@@ -4,17 +4,19 @@ use super::{Apply, Fail};
 use crate::change::Event;
 use crate::key::{self, Key};
 use crate::kv::StorageError;
-use crate::row::{decode, encode};
+use crate::row::{Window, decode, encode};
 use crate::txn::SharedRead;
 use farshore_types::{
-    ClusterId, ErrorKind, Incarnation, LogIndex, RegionChange, RegionId, RegionRecord, RegionState, SLOT_STRIPES, SessionInfo,
-    Uuid, VolumeRecord,
+    BucketId, ClusterId, ErrorKind, FormerBucket, Incarnation, LogIndex, RegionChange, RegionId, RegionRecord, RegionState,
+    Reply, SLOT_STRIPES, SessionId, SessionInfo, Uuid, VolumeRecord,
 };
 
 /// Most rows of a removed region's ledger that one entry removes, since each has a before-image.
 pub const MAX_SWEPT: usize = 4096;
 /// Longest URL of a bucket in bytes, inclusive.
 const MAX_ADDRESS: usize = 4096;
+/// Most former buckets of a region, inclusive. The next replacement waits until one of them is not needed any more.
+pub const MAX_FORMER: usize = 4;
 
 impl Apply<'_> {
     pub(super) fn change_region(&mut self, change: &RegionChange) -> Result<(), Fail> {
@@ -30,6 +32,12 @@ impl Apply<'_> {
             RegionChange::Address { region, address } => {
                 let mut volume = self.known_volume()?;
                 volume.region_mut(*region)?.address.clone_from(address);
+                self.put_volume(volume)
+            }
+            RegionChange::WriteTo { region, to } => self.write_to(*region, *to),
+            RegionChange::LetGo { region, horizon } => {
+                let mut volume = self.known_volume()?;
+                volume.region_mut(*region)?.former.retain(|former| former.since > *horizon);
                 self.put_volume(volume)
             }
             RegionChange::Release { region } => self.release_region(*region),
@@ -83,7 +91,38 @@ impl Apply<'_> {
         Ok(())
     }
 
-    /// Records a region's new bucket. Its new incarnation shows that it does not have the blocks of the old one (law 12).
+    /// Clients of `region` write to the bucket of `to` first, which must take writers.
+    fn write_to(&mut self, region: RegionId, to: Option<RegionId>) -> Result<(), Fail> {
+        let mut volume = self.known_volume()?;
+        let to = to.filter(|to| *to != region);
+        if let Some(to) = to
+            && volume.region_mut(to)?.state != RegionState::Active
+        {
+            return Err(ErrorKind::Busy.into());
+        }
+        volume.region_mut(region)?.writes_to = to;
+        self.put_volume(volume)
+    }
+
+    /// Lets a session upload to another bucket. A commit of ids that were issued before would name the wrong origin, so they are closed.
+    pub(super) fn use_bucket(&mut self, session: SessionId, window: &mut Window, bucket: BucketId) -> Result<Reply, Fail> {
+        let mut info = self.session_info(session)?;
+        if info.bucket == Some(bucket) {
+            return Ok(Reply::Done);
+        }
+        let region = self.volume.as_ref().and_then(|volume| volume.region_by_id(bucket.region)).ok_or(ErrorKind::NotFound)?;
+        if region.state != RegionState::Active || region.incarnation != bucket.incarnation {
+            return Err(ErrorKind::InvalidArgument.into());
+        }
+        self.delete_all(key::issued_all(session))?;
+        window.ranges = 0;
+        info.bucket = Some(bucket);
+        self.txn.put(&key::session(session), encode(&info))?;
+        Ok(Reply::Done)
+    }
+
+    /// Records a region's new bucket. Its new incarnation shows that it does not have the blocks of the old one (law 12). Those are read from
+    /// the old one, if it still answers, until they are elsewhere.
     pub(super) fn replace_bucket(
         &mut self,
         region: RegionId,
@@ -92,6 +131,7 @@ impl Apply<'_> {
         address: &str,
     ) -> Result<(), Fail> {
         let mut volume = self.known_volume()?;
+        let since = self.index;
         let record = volume.region_mut(region)?;
         if (record.incarnation, record.bucket) == (incarnation, bucket) {
             return Ok(());
@@ -99,7 +139,14 @@ impl Apply<'_> {
         if incarnation <= record.incarnation {
             return Err(ErrorKind::InvalidArgument.into());
         }
-        (record.incarnation, record.bucket, record.address) = (incarnation, bucket, address.to_owned());
+        if record.former.len() == MAX_FORMER {
+            return Err(ErrorKind::Busy.into());
+        }
+        let former = std::mem::replace(&mut record.address, address.to_owned());
+        if !former.is_empty() {
+            record.former.push(FormerBucket { incarnation: record.incarnation, address: former, since });
+        }
+        (record.incarnation, record.bucket) = (incarnation, bucket);
         self.put_volume(volume)?;
         self.event(Event::BucketReplaced(region));
         Ok(())
@@ -109,6 +156,8 @@ impl Apply<'_> {
     fn release_region(&mut self, region: RegionId) -> Result<(), Fail> {
         let mut volume = self.known_volume()?;
         let index = self.index;
+        // Nobody is sent there any more.
+        volume.regions.iter_mut().filter(|other| other.writes_to == Some(region)).for_each(|other| other.writes_to = None);
         let record = volume.region_mut(region)?;
         if let Some(cluster) = record.cluster {
             let is_primary = self.header.lineage.head_id().cluster == cluster;

@@ -54,6 +54,7 @@ fn every_verb(h: &mut History<Memory>) -> Vec<Op> {
         append(grown, slice(SliceId(id.0 + 9), 0, 0, 15), SliceId(id.0 + 8)),
         Op::Merge(merge),
         Op::Extend { ino: file, size: 500 },
+        Op::UseBucket { bucket: BucketId { region: RegionId(1), incarnation: Incarnation(0) } },
     ]
 }
 

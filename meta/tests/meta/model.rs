@@ -146,7 +146,8 @@ impl Model {
             | Op::AllocInos { .. }
             | Op::ReleaseLeases { .. }
             | Op::Recall { .. }
-            | Op::ReportStaged { .. } => {}
+            | Op::ReportStaged { .. }
+            | Op::UseBucket { .. } => {}
         }
         Ok(())
     }

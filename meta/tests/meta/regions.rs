@@ -56,3 +56,65 @@ fn a_bucket_is_let_go_only_when_nobody_writes_to_it_and_every_cluster_has_all_bl
     h.control(remove(since)).unwrap();
     assert!(record(&h).region("gcp").is_none() && record(&h).region_by_id(region).is_some());
 }
+
+#[test]
+fn law_12_a_session_that_goes_to_another_bucket_uploads_anew_what_it_has_not_committed() {
+    let mut h = History::in_memory();
+    let file = h.make(Ino::ROOT, "file", NewNode::File);
+    let of = |region, incarnation| BucketId { region: RegionId(region), incarnation: Incarnation(incarnation) };
+    let origins = |h: &History<Memory>| h.slices(file, 0).iter().map(|view| view.origin).collect::<Vec<_>>();
+    let first = h.alloc(ALICE, 9);
+    h.op(commit(file, vec![slice(first, 0, 0, 10)])).unwrap();
+    let before = origins(&h)[0];
+    h.op(Op::UseBucket { bucket: of(1, 0) }).unwrap();
+    let late = commit(file, vec![slice(SliceId(first.0 + 1), 0, 10, 10)]);
+    assert_eq!(h.op(late), Err(ErrorKind::SliceConflict), "its blocks are in the bucket of before");
+    let next = h.alloc(ALICE, 9);
+    h.op(commit(file, vec![slice(next, 0, 20, 10)])).unwrap();
+    assert_eq!(origins(&h), [before, Some(of(1, 0))]);
+
+    let replace = |incarnation| {
+        let (bucket, address) = (Uuid([incarnation as u8; 16]), format!("file:///{incarnation}"));
+        Control::ReplaceBucket { region: RegionId(1), incarnation: Incarnation(incarnation), bucket, address }
+    };
+    h.control(replace(1)).unwrap();
+    let after = commit(file, vec![slice(SliceId(next.0 + 1), 0, 40, 10)]);
+    assert_eq!(h.op(after), Err(ErrorKind::SliceOfOlderEpoch), "the bucket with its blocks may be lost");
+    assert_eq!(h.op(Op::UseBucket { bucket: of(1, 0) }), Ok(Reply::Done), "it has changed nothing");
+    assert_eq!(h.op(Op::UseBucket { bucket: of(0, 3) }), Err(ErrorKind::InvalidArgument));
+    assert_eq!(h.op(Op::UseBucket { bucket: of(9, 0) }), Err(ErrorKind::NotFound));
+    h.op(Op::UseBucket { bucket: of(1, 1) }).unwrap();
+    let last = h.alloc(ALICE, 9);
+    h.op(commit(file, vec![slice(last, 0, 40, 10)])).unwrap();
+    assert_eq!(origins(&h).last(), Some(&Some(of(1, 1))));
+
+    // The first bucket had no address in the record, so only the second one can still be read.
+    let former = |h: &_| record(h).regions[1].former.iter().map(|former| former.address.clone()).collect::<Vec<_>>();
+    assert!(former(&h).is_empty());
+    h.control(replace(2)).unwrap();
+    assert_eq!(former(&h), ["file:///1"]);
+    let since = h.header().index;
+    let let_go = |horizon| Control::Region(RegionChange::LetGo { region: RegionId(1), horizon });
+    h.control(let_go(LogIndex(since.0 - 1))).unwrap();
+    assert_eq!(former(&h).len(), 1, "not all of its blocks are elsewhere");
+    h.control(let_go(since)).unwrap();
+    assert!(former(&h).is_empty());
+}
+
+#[test]
+fn clients_write_where_an_operator_sends_them_and_leave_a_region_that_leaves() {
+    let mut h = History::in_memory();
+    h.control(add("gcp", false, 9)).unwrap();
+    let first = |h: &_, name| record(h).first_bucket_of(name).unwrap().id.0;
+    let send = |region, to| Control::Region(RegionChange::WriteTo { region: RegionId(region), to: Some(RegionId(to)) });
+    assert_eq!((first(&h, "us-east"), first(&h, "gcp")), (0, 2));
+    h.control(send(0, 2)).unwrap();
+    assert_eq!(first(&h, "us-east"), 2);
+    assert_eq!(h.control(send(0, 7)), Err(ErrorKind::NotFound));
+    h.control(Control::Region(RegionChange::Release { region: RegionId(2) })).unwrap();
+    assert_eq!((first(&h, "us-east"), first(&h, "gcp")), (0, 0), "nobody writes to a region that leaves");
+    assert_eq!(h.control(send(1, 2)), Err(ErrorKind::Busy));
+    h.control(send(1, 0)).unwrap();
+    h.control(send(1, 1)).unwrap();
+    assert_eq!(record(&h).regions[1].writes_to, None, "its own");
+}

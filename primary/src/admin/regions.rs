@@ -49,7 +49,8 @@ impl Admin {
         };
         if let Some(writer) = self.writers_of(region.id).await? {
             return Err(Failure::NotYet(format!(
-                "{writer} writes to the bucket of {name} first: unmount it there, or mount it with another --region"
+                "{writer} still writes to the bucket of {name} first. It goes elsewhere by itself, unless its machine has no keys for another \
+                 bucket or it was mounted with --bucket"
             )));
         }
         let (horizon, lacking) = self.complete_elsewhere(since)?;

@@ -3,6 +3,7 @@
 //! one that advances control time.
 
 use crate::dispatch;
+use crate::ledgers;
 use crate::local;
 use crate::observe::MirrorStatus;
 use crate::proposal::Proposal;
@@ -124,7 +125,8 @@ pub type Reconciler = fn(&dyn KvRead, &Observed<'_>, &mut Memory) -> Result<Vec<
 /// What every cluster's leader runs for its own region. They run in this order, and each sees the changes of the one before it.
 pub const REGION: [Reconciler; 6] = [tick, owe_history, commit_floor, allow_deletions, trim, full_sync];
 /// What the primary's leader runs after [`REGION`], in the same way.
-pub const PRIMARY: [Reconciler; 5] = [raise_version, mark_roster, expire_sessions, purge_orphans, sweep_ledgers];
+pub const PRIMARY: [Reconciler; 6] =
+    [raise_version, mark_roster, expire_sessions, purge_orphans, let_go_of_buckets, sweep_ledgers];
 
 /// Advances control time, by no more than this leader measured on its own clock (law 6).
 pub fn tick(_: &dyn KvRead, observed: &Observed<'_>, memory: &mut Memory) -> Result<Vec<Command>, StorageError> {
@@ -222,6 +224,27 @@ pub fn mark_roster(kv: &dyn KvRead, observed: &Observed<'_>, _: &mut Memory) -> 
         };
         if needs != marked {
             commands.push(Command::Control(Control::RosterNeedsSnapshot { cluster: mirror, needs }));
+        }
+    }
+    Ok(commands)
+}
+
+/// Lets go of buckets that were replaced, once all blocks of that time are in the present bucket of their region and in that of every
+/// cluster on the roster.
+pub fn let_go_of_buckets(kv: &dyn KvRead, _: &Observed<'_>, _: &mut Memory) -> Result<Vec<Command>, StorageError> {
+    let Some(volume) = farshore_meta::volume(kv)? else { return Ok(vec![]) };
+    let mut commands = vec![];
+    for region in volume.present().filter(|region| !region.former.is_empty()) {
+        let lineage = farshore_meta::header(kv)?.lineage;
+        let floor = |ledger: &dyn KvRead| farshore_syncer::floor(ledger, &lineage);
+        let own = match (ledgers::read(kv, region.id, floor)?, region.cluster) {
+            (Some(floor), _) => floor,
+            (None, Some(cluster)) => farshore_syncer::known_floor(kv, cluster, &lineage)?,
+            (None, None) => continue,
+        };
+        let horizon = own.min(farshore_syncer::lowest_floor(kv, &lineage, &dispatch::roster(kv)?)?);
+        if region.former.iter().any(|former| former.since <= horizon) {
+            commands.push(Command::Control(Control::Region(RegionChange::LetGo { region: region.id, horizon })));
         }
     }
     Ok(commands)

@@ -10,7 +10,7 @@ use farshore_meta::kv::{self, Store};
 use farshore_syncer::{DeletionWindow, HISTORY_PAGE_MAX, LocalOp};
 use farshore_types::{
     ClusterId, Control, ControlTime, Epoch, EpochId, Incarnation, Ino, LocalTime, LogIndex, LogTime, NewNode, Op, RaftIndex,
-    RegionId, Sequence, SessionId, SessionInfo, SessionRequest, SharedBody, SharedEntry, Slot, Uuid, VolumeRecord,
+    RegionChange, RegionId, Sequence, SessionId, SessionInfo, SessionRequest, SharedBody, SharedEntry, Slot, Uuid, VolumeRecord,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -190,6 +190,26 @@ fn law_13_the_history_of_a_new_bucket_is_owed_before_a_floor_is_promised() {
     assert_eq!(primary.due_by_state(plan::owe_history), []);
     let floor = primary.header().index;
     assert_eq!(primary.due_by_state(plan::commit_floor), [Command::Ledger(LocalOp::CommitFloor { floor })]);
+}
+
+#[test]
+fn law_14_a_replaced_bucket_is_let_go_once_all_its_blocks_are_elsewhere() {
+    let mut primary = Primary::new();
+    primary.control(Control::RosterAdd { cluster: EU });
+    for number in [1, 2] {
+        let (incarnation, bucket, address) = (Incarnation(number), Uuid([8; 16]), format!("file:///{number}"));
+        primary.control(Control::ReplaceBucket { region: RegionId(0), incarnation, bucket, address });
+    }
+    assert_eq!(primary.due_by_state(plan::let_go_of_buckets), [], "the new bucket is empty");
+    primary.carry_out(primary.due_by_state(plan::owe_history));
+    primary.carry_out(primary.due_by_state(plan::commit_floor));
+    assert_eq!(primary.due_by_state(plan::let_go_of_buckets), [], "the mirror may come back to a state of before");
+    let horizon = primary.header().index;
+    primary.apply([Proposal::Local(LocalOp::KnownFloors(vec![(EU, horizon, primary.header().lineage)]))]);
+    let let_go = RegionChange::LetGo { region: RegionId(0), horizon };
+    assert_eq!(primary.due_by_state(plan::let_go_of_buckets), [Command::Control(Control::Region(let_go))]);
+    primary.carry_out(primary.due_by_state(plan::let_go_of_buckets));
+    assert_eq!(primary.due_by_state(plan::let_go_of_buckets), []);
 }
 
 #[test]

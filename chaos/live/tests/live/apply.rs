@@ -74,12 +74,12 @@ fn a_region_joins_and_leaves_a_volume_in_use_while_apply_is_killed_and_nobody_re
     tree::write(&far.join("far"), 10, 200_000, 52);
     tree::assert_equal(&far.join("far"), &near.join("far"));
 
-    // As long as somebody writes there first, the region stays.
+    // The region stays as long as blocks may be in its bucket alone. Its mount writes elsewhere from now on.
     world.edit_topology(|_| before.replace("[volume.demo]", "[volume.demo]\nfull_sync = { every = \"1d\" }"));
     assert_eq!(planned(&world), ["restart_nodes", "remove_region"]);
-    let refused = world.cli(&["apply", "--timeout", "1"]);
-    assert!(refused.stderr.contains("writes to the bucket of gcp-us first"), "{}", refused.stderr);
-    far.unmount();
+    wait_for("only blocks to keep the region", SOON, || {
+        world.cli(&["apply", "--timeout", "1"]).stderr.contains("may be in the bucket of gcp-us alone").then_some(())
+    });
     world.cli(&["replication", "resume", "demo"]).done();
     world.cli(&["apply"]).done();
     assert!(planned(&world).is_empty());
@@ -88,4 +88,6 @@ fn a_region_joins_and_leaves_a_volume_in_use_while_apply_is_killed_and_nobody_re
     // Everything is in the other buckets.
     tree::read(&near.join("far")).unwrap();
     assert!(world.blocks(DATA).keys().all(|block| world.blocks(MIRROR).contains_key(block)));
+    tree::write(&far.join("later"), 10, 200_000, 55);
+    tree::assert_equal(&far.join("later"), &near.join("later"));
 }

@@ -12,6 +12,7 @@ mod documents;
 mod field;
 mod heal;
 mod health;
+mod house;
 mod kills;
 mod lag;
 mod leases;

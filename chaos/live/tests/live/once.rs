@@ -100,6 +100,7 @@ fn every_verb(caller: &mut Caller) -> Vec<Op> {
         Op::CommitAppend { ino: grown, slice: slice(7, 0, 15), replaced: vec![SliceId(first.0 + 6)], clear_set_id: false },
         Op::Merge(merge),
         Op::Extend { ino: file, size: 500 },
+        Op::UseBucket { bucket: BucketId { region: RegionId(1), incarnation: Incarnation(0) } },
     ]
 }
 

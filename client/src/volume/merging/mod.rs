@@ -71,6 +71,7 @@ impl Volume {
             Some(uploads) => uploads.clone(),
             none => none.insert(self.uploads_behind_others().await.map_err(|error| FsError::io(error.to_string()))?).clone(),
         };
+        uploads.follow_first(&self.uploads).await;
         self.merge(chunk, uploads).await
     }
 
@@ -78,6 +79,7 @@ impl Volume {
         let mut config: ClientConfig = self.config.clone();
         config.connections.background = true;
         let stores = Arc::new(Stores::open(&config, &self.counters).await?);
+        stores.keep_first();
         let options = write_options(&config, u64::from(self.record.block_size));
         Ok(self.uploads.beside(stores, options))
     }

@@ -68,7 +68,7 @@ impl Writer {
         let Append { serial, chunk, position, clear_set_id, .. } = append;
         let (session, size) = (&self.uploads.session, blocks.iter().map(|block| block.len() as u32).sum());
         let (issued, checksums) = self.uploads.store(&blocks).await?;
-        if issued.generation != session.generation() {
+        if !self.uploads.is_current(&issued) {
             return Ok(false);
         }
         inode.begin().await?;
