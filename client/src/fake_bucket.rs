@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use farshore_objects::{Bucket, BucketError, ListPage, ObjectMeta, PutOutcome, Tag};
+use farshore_objects::{Bucket, BucketError, LifecycleRule, ListPage, ObjectMeta, PutOutcome, Tag};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use std::fmt;
@@ -77,6 +77,9 @@ impl Bucket for FakeBucket {
     }
     async fn list(&self, prefix: &str, _: Option<&str>, _: usize) -> Result<ListPage, BucketError> {
         self.silence(prefix)
+    }
+    async fn lifecycle_rules(&self) -> Result<Option<Vec<LifecycleRule>>, BucketError> {
+        self.silence("")
     }
     fn url(&self) -> &str {
         "fake"

@@ -1,7 +1,7 @@
 //! The trait that every bucket implements, and the types that its methods return.
 
-use crate::BucketError;
 use crate::parts::PartSums;
+use crate::{BucketError, LifecycleRule};
 use async_trait::async_trait;
 use bytes::Bytes;
 use std::fmt::Debug;
@@ -81,6 +81,10 @@ pub trait Bucket: Send + Sync + 'static + Debug {
 
     /// Lists at most `limit` objects whose names start with `prefix` and follow `after` (exclusive), in byte order.
     async fn list(&self, prefix: &str, after: Option<&str>, limit: usize) -> Result<ListPage, BucketError>;
+
+    /// The enabled rules by which the service deletes or archives current objects below the bucket's URL. `None` if the service cannot
+    /// tell. Keys without the right to read the rules get [`BucketError::Denied`].
+    async fn lifecycle_rules(&self) -> Result<Option<Vec<LifecycleRule>>, BucketError>;
 
     /// The bucket's URL, safe to print (law 31).
     fn url(&self) -> &str;

@@ -3,7 +3,7 @@
 //! One call counts as one request, also if it is retried or lists more than one page. Whoever waits here is told apart from one whose
 //! bucket is silent, by [`Transfer::hold`].
 
-use crate::{Bucket, BucketError, BucketUrl, ListPage, ObjectMeta, PutOutcome, Tag, Transfer};
+use crate::{Bucket, BucketError, BucketUrl, LifecycleRule, ListPage, ObjectMeta, PutOutcome, Tag, Transfer};
 use async_trait::async_trait;
 use bytes::Bytes;
 use governor::clock::Clock;
@@ -99,6 +99,11 @@ impl Bucket for Limited {
     async fn list(&self, prefix: &str, after: Option<&str>, limit: usize) -> Result<ListPage, BucketError> {
         let _turn = self.turn().await;
         self.bucket.list(prefix, after, limit).await
+    }
+
+    async fn lifecycle_rules(&self) -> Result<Option<Vec<LifecycleRule>>, BucketError> {
+        let _turn = self.turn().await;
+        self.bucket.lifecycle_rules().await
     }
 
     fn url(&self) -> &str {

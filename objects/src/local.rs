@@ -6,7 +6,7 @@
 use crate::bucket::{judge_existing, judge_other, part_sums};
 use crate::parts::PartSums;
 use crate::store::{Condition, ListRequest, Listed, ObjectInfo, Published, Sharing, Store, StoreError};
-use crate::{Bucket, BucketError, BucketUrl, BucketUrlError, ListPage, ObjectMeta, PutOutcome, Tag, Transfer};
+use crate::{Bucket, BucketError, BucketUrl, BucketUrlError, LifecycleRule, ListPage, ObjectMeta, PutOutcome, Tag, Transfer};
 use async_trait::async_trait;
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -172,6 +172,10 @@ impl Bucket for LocalBucket {
             Ok(ListPage { objects: objects.collect(), more: page.more })
         })
         .await
+    }
+
+    async fn lifecycle_rules(&self) -> Result<Option<Vec<LifecycleRule>>, BucketError> {
+        Ok(Some(Vec::new()))
     }
 
     fn url(&self) -> &str {

@@ -2,7 +2,7 @@
 
 use crate::bucket::{check_data, judge_existing, judge_other, part_sums};
 use crate::parts::PartSums;
-use crate::{Bucket, BucketError, ListPage, ObjectMeta, PutOutcome, Tag};
+use crate::{Bucket, BucketError, LifecycleRule, ListPage, ObjectMeta, PutOutcome, Tag};
 use async_trait::async_trait;
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -142,6 +142,10 @@ impl Bucket for MemoryBucket {
         let page: Vec<ObjectMeta> =
             wanted.by_ref().take(limit).map(|(name, object)| ObjectMeta { tag: None, ..object.meta(name) }).collect();
         Ok(ListPage { more: limit > 0 && wanted.next().is_some(), objects: page })
+    }
+
+    async fn lifecycle_rules(&self) -> Result<Option<Vec<LifecycleRule>>, BucketError> {
+        Ok(Some(Vec::new()))
     }
 
     fn url(&self) -> &str {

@@ -4,7 +4,7 @@ use super::{EMPTIED, Purpose};
 use crate::counters::Counters;
 use async_trait::async_trait;
 use bytes::Bytes;
-use farshore_objects::{Bucket, BucketError, ListPage, ObjectMeta, PutOutcome, Tag};
+use farshore_objects::{Bucket, BucketError, LifecycleRule, ListPage, ObjectMeta, PutOutcome, Tag};
 use farshore_types::BucketIdentity;
 use std::future::Future;
 use std::ops::Range;
@@ -100,6 +100,11 @@ impl Bucket for ObservedBucket {
 
     async fn list(&self, prefix: &str, after: Option<&str>, limit: usize) -> Result<ListPage, BucketError> {
         self.counted("list", prefix, self.bucket.list(prefix, after, limit)).await
+    }
+
+    async fn lifecycle_rules(&self) -> Result<Option<Vec<LifecycleRule>>, BucketError> {
+        // Keys that may not read the rules say nothing about the bucket's health.
+        self.bucket.lifecycle_rules().await
     }
 
     fn url(&self) -> &str {

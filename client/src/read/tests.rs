@@ -5,7 +5,7 @@ use crate::fake_bucket::FakeBucket;
 use crate::session::{Observer, SessionConfig};
 use crate::site::{Site, object_name};
 use farshore_objects::store::{Condition, Sharing, Store};
-use farshore_objects::{Bucket, BucketError, BucketUrl, ListPage, MemoryBucket, ObjectMeta, PutOutcome, Tag};
+use farshore_objects::{Bucket, BucketError, BucketUrl, LifecycleRule, ListPage, MemoryBucket, ObjectMeta, PutOutcome, Tag};
 use farshore_types::{BlockKey, SessionInfo, SliceId};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -108,6 +108,9 @@ impl Bucket for Gate {
     }
     async fn list(&self, prefix: &str, after: Option<&str>, limit: usize) -> Result<ListPage, BucketError> {
         self.0.list(prefix, after, limit).await
+    }
+    async fn lifecycle_rules(&self) -> Result<Option<Vec<LifecycleRule>>, BucketError> {
+        self.0.lifecycle_rules().await
     }
     fn url(&self) -> &str {
         "gate"

@@ -250,6 +250,14 @@ impl S3 for Service {
         Ok(S3Response::new(HeadBucketOutput::default()))
     }
 
+    async fn get_bucket_lifecycle_configuration(
+        &self,
+        req: S3Request<GetBucketLifecycleConfigurationInput>,
+    ) -> S3Result<S3Response<GetBucketLifecycleConfigurationOutput>> {
+        self.check_bucket(&req.input.bucket)?;
+        Err(s3_error!(NoSuchLifecycleConfiguration, "this server deletes nothing by itself"))
+    }
+
     /// Succeeds for this server's bucket, which always exists. No other can be created.
     async fn create_bucket(&self, req: S3Request<CreateBucketInput>) -> S3Result<S3Response<CreateBucketOutput>> {
         if req.input.bucket != self.bucket {

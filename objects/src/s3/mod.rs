@@ -17,13 +17,16 @@ mod access;
 mod attempt;
 mod client;
 mod connector;
+mod lifecycle;
 mod line;
 mod paced;
 mod watch;
 
 use crate::bucket::{check_data, judge_existing, judge_other, part_sums};
 use crate::parts::PartSums;
-use crate::{Bucket, BucketError, BucketUrl, Connections, Credentials, ListPage, ObjectMeta, PutOutcome, Tag, percent};
+use crate::{
+    Bucket, BucketError, BucketUrl, Connections, Credentials, LifecycleRule, ListPage, ObjectMeta, PutOutcome, Tag, percent,
+};
 use access::{Access, Retimed};
 use async_trait::async_trait;
 use attempt::{Failure, Target};
@@ -290,6 +293,11 @@ impl Bucket for S3Bucket {
             page.objects.extend(next.objects);
         }
         Ok(page)
+    }
+
+    async fn lifecycle_rules(&self) -> Result<Option<Vec<LifecycleRule>>, BucketError> {
+        let request = |client: Client| lifecycle::rules(client, &self.bucket, &self.prefix);
+        self.ask(self.target(LifecycleRule::SUBJECT), request).await
     }
 
     fn url(&self) -> &str {

@@ -61,3 +61,9 @@ async fn a_service_that_ignores_the_condition_of_a_write_is_refused() {
     let error = check_conditions(&answering("501 Not Implemented", "", unable).await, "demo/probe").await.unwrap_err();
     assert!(error.to_string().contains("not implemented"), "{error}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_service_that_knows_no_lifecycle_rules_cannot_tell() {
+    let unable = answering("501 Not Implemented", "", "<Error><Code>NotImplemented</Code></Error>").await;
+    assert_eq!(unable.lifecycle_rules().await, Ok(None));
+}

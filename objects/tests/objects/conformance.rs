@@ -66,6 +66,7 @@ async fn the_embedded_server_conforms() {
     let directory = TempDir::new().unwrap();
     let address = served(directory.path()).await;
     let bucket = s3(address, "shore").await;
+    assert_eq!(bucket.lifecycle_rules().await, Ok(Some(Vec::new())));
     conformance::all(bucket, &|name| rot_file(directory.path().join(format!("{name}=")))).await;
     let open = async |address: SocketAddr, connections: Connections| {
         let url = BucketUrl::parse(&format!("s3+http://{address}/shore")).unwrap();

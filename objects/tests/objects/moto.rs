@@ -6,7 +6,10 @@
 use aws_sdk_s3::Client;
 use aws_sdk_s3::config::{BehaviorVersion, Builder, Credentials as Keys, Region};
 use aws_sdk_s3::primitives::ByteStream;
-use aws_sdk_s3::types::{ServerSideEncryption, StorageClass};
+use aws_sdk_s3::types::{
+    BucketLifecycleConfiguration, LifecycleExpiration, LifecycleRule, LifecycleRuleFilter, ServerSideEncryption, StorageClass,
+    Transition,
+};
 use bytes::Bytes;
 use farshore_objects::conformance::{self, faults, refusals};
 use farshore_objects::{Bucket, BucketError, BucketUrl, Credentials, check_conditions, open, open_with};
@@ -144,4 +147,32 @@ async fn objects_have_the_class_and_the_key_that_their_url_names() {
     assert_eq!(found.storage_class(), Some(&StorageClass::StandardIa));
     assert_eq!(found.server_side_encryption(), Some(&ServerSideEncryption::AwsKms));
     assert_eq!((found.ssekms_key_id(), found.bucket_key_enabled()), (Some("alias/farshore"), Some(true)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_lifecycle_rules_that_take_our_objects_away_are_reported() {
+    let Some(moto) = moto().await else { return };
+    moto.client().create_bucket().bucket("aging").send().await.unwrap();
+    let bucket = bucket(&format!("s3+http://{}/aging/prod", moto.text("http")), Credentials::new("any", "key")).await;
+    assert_eq!(bucket.lifecycle_rules().await, Ok(Some(Vec::new())));
+    let rule = |id: &str, prefix: &str| {
+        LifecycleRule::builder().id(id).status("Enabled".into()).filter(LifecycleRuleFilter::builder().prefix(prefix).build())
+    };
+    let month = || LifecycleExpiration::builder().days(30).build();
+    let to = |class: &str| Transition::builder().days(90).storage_class(class.into()).build();
+    let rules = [
+        rule("above", "pro").expiration(month()),
+        rule("beside", "logs/").expiration(month()),
+        rule("off", "prod/").expiration(month()).status("Disabled".into()),
+        rule("cheap", "prod/").transitions(to("STANDARD_IA")),
+        rule("frozen", "prod/chunks/").transitions(to("GLACIER")),
+    ];
+    let rules = BucketLifecycleConfiguration::builder().set_rules(Some(rules.map(|rule| rule.build().unwrap()).into()));
+    let put = moto.client().put_bucket_lifecycle_configuration().bucket("aging");
+    put.lifecycle_configuration(rules.build().unwrap()).send().await.unwrap();
+    let found = bucket.lifecycle_rules().await.unwrap().unwrap();
+    let found: Vec<_> = found.iter().map(|rule| (&*rule.id, &*rule.prefix, &*rule.effect)).collect();
+    let expected =
+        [("above", "", "deletes objects after 30 days"), ("frozen", "chunks/", "moves objects to GLACIER after 90 days")];
+    assert_eq!(found, expected);
 }
