@@ -7,6 +7,9 @@
 //! - Where the rate grows by less than a tenth, the limit goes back, and the next attempt comes later.
 //!
 //! After a break the limit halves. Few transfers fill most lines; each one more would only delay the others and all other traffic.
+//!
+//! Transfers that begin together share the line and end together. A far line is then idle while all of them wait for their answers, however
+//! many they are. So long transfers are paced, as TCP paces its packets ([`AdaptiveLimit::pace`]).
 
 use std::time::Duration;
 
@@ -18,8 +21,13 @@ const FIRST: u32 = 2;
 const GROWTH: f64 = 1.1;
 /// Growth of the rate, after doubling the limit, that justifies doubling it again.
 const STEEP: f64 = 1.4;
-/// Room above the number of transfers that seems to fill the line.
-const ROOM: f64 = 1.1;
+/// Room above the number of transfers that seems to fill the line. Growth below [`GROWTH`] is not seen, so the last tenth of a line is won
+/// only by this.
+const ROOM: f64 = 1.5;
+/// The longest pause between the beginnings of two transfers.
+const GAP_MAX: Duration = Duration::from_millis(100);
+/// A transfer's time counts for one in so many parts of the mean, as a round trip does in TCP (RFC 6298).
+const SMOOTHING: u32 = 8;
 /// How long a new limit acts before it is measured, and how long the measurement takes.
 const SETTLE: Duration = Duration::from_secs(1);
 const MEASURE: Duration = Duration::from_secs(2);
@@ -46,6 +54,10 @@ pub struct AdaptiveLimit {
     doubles: bool,
     /// Breaks until then belong to the last one.
     broken_until: Duration,
+    /// Smoothed time of a transfer.
+    took: Duration,
+    /// When the next paced transfer may begin.
+    next_begin: Duration,
 }
 
 impl AdaptiveLimit {
@@ -66,12 +78,24 @@ impl AdaptiveLimit {
             rest: REST_MIN,
             doubles: true,
             broken_until: Duration::ZERO,
+            took: Duration::ZERO,
+            next_begin: Duration::ZERO,
         }
     }
 
     /// How many transfers may run at once.
     pub fn get(&self) -> u32 {
         self.limit
+    }
+
+    /// How long a transfer that could begin now should wait, so that all that may run at once are spread over the time that one takes.
+    pub fn pace(&mut self, now: Duration) -> Duration {
+        if self.took < QUICK {
+            return Duration::ZERO;
+        }
+        let begin = self.next_begin.max(now);
+        self.next_begin = begin + (self.took / self.limit).min(GAP_MAX);
+        begin - now
     }
 
     /// To be called about every second. `work` is all that was moved so far. `is_full` says whether the limit holds transfers back;
@@ -103,9 +127,12 @@ impl AdaptiveLimit {
     fn judge(&mut self, rate: f64, now: Duration) {
         let growth = self.before.map(|(_, before)| rate / before.max(1.0));
         match (self.before, growth) {
-            (Some((limit, _)), Some(growth)) if growth < GROWTH => self.settle_for(limit, now),
+            // Many transfers are a sign of a far line, which gets its room below.
+            (Some((limit, _)), Some(growth)) if growth < GROWTH && !(self.doubles && limit > QUICK_MAX) => {
+                self.settle_for(limit, now)
+            }
             (Some((limit, _)), Some(growth)) if growth < STEEP && self.doubles => {
-                let full = (f64::from(limit) * growth * ROOM).ceil() as u32;
+                let full = (f64::from(limit) * growth.max(1.0) * ROOM).ceil() as u32;
                 self.settle_for(full.min(self.limit), now);
             }
             _ => {
@@ -130,6 +157,7 @@ impl AdaptiveLimit {
 
     /// A transfer succeeded.
     pub fn succeeded(&mut self, now: Duration, took: Duration, is_full: bool) {
+        self.took = (self.took * (SMOOTHING - 1) + took) / SMOOTHING;
         if is_full && took < QUICK && self.limit < self.max.min(QUICK_MAX) {
             self.set(self.limit + 1, now + SETTLE);
         }
@@ -184,7 +212,8 @@ mod tests {
                 while running.len() < limit.get() as usize {
                     // Blocks do not begin all at the same moment.
                     let jitter = STEP * (running.len() as u32 * 7 % 5);
-                    running.push((now + self.overhead() + jitter, self.block, now));
+                    let began = now + limit.pace(now);
+                    running.push((began + self.overhead() + jitter, self.block, began));
                 }
                 let mut left = self.bytes_per_second * STEP.as_secs_f64();
                 let mut sending = running.iter().filter(|(from, ..)| *from <= now).count() as f64;
@@ -196,7 +225,8 @@ mod tests {
                 now += STEP;
                 running.retain(|(_, block, began)| {
                     if *block < 1.0 {
-                        limit.succeeded(now, now - *began, true);
+                        // The worker does not count the way of the lease.
+                        limit.succeeded(now, now - *began - self.delay - Duration::from_millis(50), true);
                     }
                     *block >= 1.0
                 });
@@ -215,7 +245,7 @@ mod tests {
     #[test]
     fn after_a_minute_every_line_is_nine_tenths_full() {
         for bytes_per_second in [64 << 10, 1 << 20, 100 << 20] {
-            for delay in [0, 80, 250] {
+            for delay in [0, 80, 250, 500] {
                 for block in [4 << 10, 4 << 20] {
                     let line = Line {
                         bytes_per_second: f64::from(bytes_per_second),
@@ -256,6 +286,15 @@ mod tests {
         assert_eq!(limit.get(), 4);
         limit.look(at(4), 4 << 20, false);
         assert_eq!(limit.get(), 2);
+    }
+
+    #[test]
+    fn long_transfers_begin_one_after_another_and_quick_ones_at_once() {
+        let waits = |took_ms| {
+            let mut limit = AdaptiveLimit { took: Duration::from_millis(took_ms), ..AdaptiveLimit::beginning_with(40, MAX) };
+            [0, 0, 0, 9].map(|second| limit.pace(Duration::from_secs(second)).as_millis())
+        };
+        assert_eq!([20, 2000, 60_000].map(waits), [[0; 4], [0, 50, 100, 0], [0, 100, 200, 0]]);
     }
 
     #[test]

@@ -95,7 +95,8 @@ impl RunningTasks {
                 running.moved.1 = Instant::now();
             } else if room > 0 {
                 room -= 1;
-                let task = start(&self.tasks, goal, lease, self.results.clone(), self.listings.clone());
+                let wait = target.pace(self.started.elapsed());
+                let task = start(&self.tasks, goal, lease, wait, self.results.clone(), self.listings.clone());
                 target.begin(goal, task);
             }
         }
@@ -171,6 +172,7 @@ fn start(
     tasks: &Arc<Tasks>,
     goal: Goal,
     lease: v1::Lease,
+    wait: Duration,
     results: mpsc::Sender<Ended>,
     listings: mpsc::Sender<v1::Listing>,
 ) -> Running {
@@ -179,6 +181,9 @@ fn start(
     let (patience, id) = (Duration::from_millis(u64::from(lease.valid_ms)), lease.task.clone());
     let (tasks, doing) = (tasks.clone(), progress.clone());
     let work = async move {
+        if !wait.is_zero() {
+            doing.transfer.hold(tokio::time::sleep(wait)).await;
+        }
         if lease.kind() == v1::lease::Kind::List {
             return doing.transfer.run(tasks.list(&lease, &doing, &listings)).await;
         }
@@ -186,5 +191,5 @@ fn start(
         let _ = results.send((goal, result)).await;
     };
     let task = tokio::spawn(work).abort_handle();
-    Running { lease: Some(id), patience, began: now, progress, moved: (0, now), task, result: None }
+    Running { lease: Some(id), patience, began: now + wait, progress, moved: (0, now), task, result: None }
 }

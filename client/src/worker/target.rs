@@ -51,6 +51,11 @@ impl Target {
         self.limit.get().min(u32::try_from(room).unwrap_or(u32::MAX)).max(1)
     }
 
+    /// How long the next task waits before it begins. `now` counts from the start of the worker.
+    pub fn pace(&mut self, now: Duration) -> Duration {
+        self.limit.pace(now)
+    }
+
     /// Adds a task.
     pub fn begin(&mut self, goal: Goal, task: Running) {
         self.running.insert(goal, task);
@@ -101,6 +106,7 @@ impl Target {
         let unfinished = self.running.values().filter(|running| running.result.is_none());
         let work = self.flow.look(unfinished.map(|running| running.progress.position()));
         self.limit.look(now, work, is_full);
+        tracing::trace!(limit = self.limit.get(), running = self.running.len(), work, "tasks on a bucket");
         self.peak = self.running.len();
     }
 }
