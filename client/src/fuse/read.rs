@@ -1,7 +1,7 @@
 //! Reads of open files. The first way that has the data answers:
 //!
 //! 1. The thread that has taken the request, if all that it needs is in memory.
-//! 2. One other thread, which may wait for the disks of the cache. A small read takes this way, because the disk costs it less than each
+//! 2. One other thread, which may wait for the disks of the cache. The disk costs a read less than each
 //!    further thread that has to wake up.
 //! 3. A task, which may wait for buckets and the cluster.
 //!
@@ -21,8 +21,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
-/// Longest read of the second way, in bytes. Each of its threads keeps a buffer for such a read.
-const SMALL: u32 = 128 << 10;
+/// Longest read of the second way, in bytes: as long as the kernel's. Each of its threads keeps a buffer for such a read.
+const FROM_DISK_MAX: u32 = 1 << 20;
 /// How long a read may wait for a disk on the second way. It leaves that way within twice this time.
 const DISK_WITHIN: Duration = Duration::from_secs(1);
 
@@ -89,7 +89,7 @@ impl Shared {
         drop(runtime);
         let Some(reply) = left else { return };
         let read = Read { caller: Caller::of(request), file, offset, size, reply };
-        if size <= SMALL && self.volume.blocks().has_disk() { self.read_from_disk(read) } else { self.read_anywhere(read) }
+        if size <= FROM_DISK_MAX && self.volume.blocks().has_disk() { self.read_from_disk(read) } else { self.read_anywhere(read) }
     }
 
     /// The second way.

@@ -182,17 +182,30 @@ impl Volume {
         if range.start >= to {
             return;
         }
-        // Uses only slice lists in the cache, so that the reader does not wait for readahead.
-        let chunk = (range.start / CHUNK_SIZE) as u32;
-        let chunk_start = u64::from(chunk) * CHUNK_SIZE;
-        let Some(views) = self.cache().slices(handle.ino(), chunk, self.moment()) else { return };
-        let to = to.min(chunk_start + CHUNK_SIZE) - chunk_start;
-        let Ok(found) = self.cut(handle.inode(), &views, range.start - chunk_start, to) else { return };
-        let mut asked = BTreeSet::new();
-        for (block, _) in found.into_iter().filter_map(|segment| segment.source) {
-            if asked.insert(block) {
-                self.blocks.read_ahead(block);
+        for chunk in (range.start / CHUNK_SIZE) as u32..to.div_ceil(CHUNK_SIZE) as u32 {
+            let start = u64::from(chunk) * CHUNK_SIZE;
+            let (from, to) = (range.start.saturating_sub(start) as u32, (to - start).min(CHUNK_SIZE) as u32);
+            let (ino, blocks, block_size) = (handle.ino(), self.blocks.clone(), self.record.block_size);
+            let read = move |views: &[ExtentView]| {
+                let mut asked = BTreeSet::new();
+                let sources = segments(views, from, to, block_size).into_iter().flatten().filter_map(|segment| segment.source);
+                sources.filter(|(block, _)| asked.insert(*block)).for_each(|(block, _)| blocks.read_ahead(block));
+            };
+            if let Some(views) = self.cache().slices(ino, chunk, self.moment()) {
+                read(&views);
+                continue;
             }
+            // The reader does not wait for the slice list of the next chunk.
+            let (session, caches, since) = (self.session.clone(), self.caches.clone(), self.cache().mark());
+            let in_use = Arc::downgrade(handle.inode());
+            tokio::spawn(async move {
+                if let Ok(QueryReply::Slices(views)) = session.query(Query::Slices { ino, chunk }).await
+                    && let Some(_open) = in_use.upgrade()
+                {
+                    read(&views);
+                    caches.metadata.slices_answered(ino, chunk, views.into(), since);
+                }
+            });
         }
     }
 }
