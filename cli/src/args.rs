@@ -33,8 +33,15 @@ pub enum Command {
     Status(commands::status::Args),
     /// Show how far each region is behind the primary
     Lag(commands::lag::Args),
-    /// Show which blocks each region still lacks; pause and resume copying
-    Replication(commands::replication::Args),
+    /// Show which blocks each region still lacks; pause copying; add and remove buckets
+    #[command(subcommand)]
+    Replication(commands::replication::Action),
+    /// Add, remove and list mirrors
+    #[command(subcommand, after_help = commands::regions::HELP)]
+    Mirror(commands::regions::Mirror),
+    /// Check buckets, disks, clocks and connections, here and on each node's machine
+    #[command(after_help = commands::doctor::HELP)]
+    Doctor(commands::doctor::Args),
     /// Compare every bucket with the metadata now, and copy what is missing
     #[command(after_help = commands::heal::HELP)]
     Heal(commands::heal::Args),

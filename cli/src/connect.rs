@@ -9,7 +9,7 @@ use farshore_client::{ClientConfig, ClusterEndpoints, DEFAULT_CALL_TIMEOUT, KeyS
 use farshore_console::observe::{CALL_DEADLINE, addresses};
 use farshore_objects::{BucketUrl, Credentials};
 use farshore_types::BucketKind;
-use farshore_types::topology::{BucketSpec, Topology, VolumeSpec};
+use farshore_types::topology::{BucketSpec, RegionSpec, Topology, VolumeSpec};
 use farshore_wire::admin_client::AdminClient;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -25,50 +25,111 @@ pub struct ClientOptions {
     pub region: Option<String>,
     pub read_only: bool,
     pub flip: bool,
-    pub bucket: Option<String>,
+    /// `--bucket` and its keys.
+    pub bucket: GivenBucket,
+    /// `--bucket2` and its keys.
+    pub bucket2: GivenBucket,
+}
+
+/// What a command line says of a bucket. It counts before the topology.
+#[derive(Clone, Debug, Default)]
+pub struct GivenBucket {
+    pub url: Option<String>,
     pub keys: Option<Credentials>,
 }
 
 /// The configuration of a client with the options `wish`. Asks the clusters which region is primary now.
 pub async fn config(world: &World, volume: &VolumeSpec, wish: &ClientOptions) -> Result<ClientConfig, CliError> {
     wish.check(world)?;
-    let first_bucket = wish.bucket.as_deref().map(|text| first_bucket(world, text, wish.keys.as_ref())).transpose()?;
     let reader = wish.region.as_deref().filter(|_| wish.read_only);
-    let place = place(world, volume, wish, &primary_for(world, volume, DEFAULT_CALL_TIMEOUT, reader).await?)?;
-    let config = beside(world, volume, &place.region)?;
-    Ok(ClientConfig { metadata: place.metadata, read_only: wish.read_only, first_bucket, ..config })
+    configure(world, volume, wish, &primary_for(world, volume, DEFAULT_CALL_TIMEOUT, reader).await?)
+}
+
+/// `--bucket` alone names the bucket that is used first. Together with `--bucket2` it names the primary's, as in JuiceFS, and `--region` or
+/// `--flip` say which of the two is first.
+fn configure(world: &World, volume: &VolumeSpec, wish: &ClientOptions, primary: &str) -> Result<ClientConfig, CliError> {
+    let place = place(world, volume, wish, primary)?;
+    let mut given = vec![];
+    let second = || if place.region == primary { only_other(world, primary, "--bucket2") } else { Ok(place.region.clone()) };
+    given.extend(wish.bucket2.resolve(world, second)?);
+    let is_first = wish.bucket.url.is_some() && wish.bucket2.url.is_none();
+    let first = wish.bucket.resolve(world, || Ok(if is_first { place.region.clone() } else { primary.to_owned() }))?;
+    let first_bucket = first.clone().filter(|_| is_first).map(|bucket| (bucket.url, bucket.credentials));
+    // A first bucket at an address that the topology does not know may be that of any region.
+    given.extend(first.filter(|bucket| !is_first || region_at(&world.topology, &bucket.url).is_some()));
+    if let [one, other] = given.as_slice()
+        && one.region == other.region
+    {
+        return Err(CliError::usage(format!("--bucket and --bucket2 are both about {}", one.region), "leave one of them out"));
+    }
+    let config = with_buckets(world, volume, &place.region, given, first_bucket)?;
+    Ok(ClientConfig { metadata: place.metadata, read_only: wish.read_only, ..config })
+}
+
+impl GivenBucket {
+    /// The bucket that is meant; `None` if nothing is given. It is that of the region `usual`, unless its URL is declared for another.
+    fn resolve(&self, world: &World, usual: impl Fn() -> Result<String, CliError>) -> Result<Option<RegionBucket>, CliError> {
+        let (url, credentials) = match (&self.url, &self.keys) {
+            (None, None) => return Ok(None),
+            (None, keys) => (world.region(&usual()?)?.bucket.url.clone(), keys.clone()),
+            (Some(text), keys) => named_bucket(world, text, keys.as_ref())?,
+        };
+        let region = region_at(&world.topology, &url).map_or_else(usual, |region| Ok(region.name.clone()))?;
+        Ok(Some(RegionBucket { region, url, credentials }))
+    }
+}
+
+fn region_at<'t>(topology: &'t Topology, url: &BucketUrl) -> Option<&'t RegionSpec> {
+    topology.regions().iter().find(|region| region.bucket.url.is_place_of(url))
 }
 
 /// The configuration of a client that uses the primary's metadata and is near the bucket of `region`. Makes no network request.
 pub fn beside(world: &World, volume: &VolumeSpec, region: &str) -> Result<ClientConfig, CliError> {
-    let clusters =
-        world.topology.clusters().map(|region| ClusterEndpoints { region: region.name.clone(), nodes: addresses(region) });
-    let mut buckets = Vec::new();
-    for region in world.topology.regions() {
-        let keys = secrets::of_region(&world.dir, &world.topology, region)?;
-        buckets.push(RegionBucket { region: region.name.clone(), url: region.bucket.url.clone(), credentials: Some(keys) });
-    }
-    let config = ClientConfig::new(&volume.name, region, clusters.collect(), buckets);
-    let keys = Arc::new(KeysOfWorld { dir: world.dir.clone(), origin: world.topology.origin.clone() });
-    Ok(ClientConfig { host: hostname(), keys, ..config })
+    with_buckets(world, volume, region, vec![], None)
 }
 
-/// The keys of regions that join the volume while a client runs: from the world's present topology on this machine, or else from the
-/// topology file that the client was started with.
+/// A client needs the keys of its first bucket. It does without those of the others, and tells its cluster so.
+fn with_buckets(
+    world: &World,
+    volume: &VolumeSpec,
+    own: &str,
+    given: Vec<RegionBucket>,
+    first_bucket: Option<(BucketUrl, Option<Credentials>)>,
+) -> Result<ClientConfig, CliError> {
+    let clusters =
+        world.topology.clusters().map(|region| ClusterEndpoints { region: region.name.clone(), nodes: addresses(region) });
+    let mut buckets = given.clone();
+    for region in world.topology.regions().iter().filter(|region| given.iter().all(|given| given.region != region.name)) {
+        let (name, url) = (region.name.clone(), region.bucket.url.clone());
+        match secrets::of_region(&world.dir, &world.topology, region) {
+            Ok(keys) => buckets.push(RegionBucket { region: name, url, credentials: Some(keys) }),
+            Err(error) if name == own && first_bucket.is_none() => return Err(error),
+            Err(_) => {}
+        }
+    }
+    let config = ClientConfig::new(&volume.name, own, clusters.collect(), buckets);
+    let keys = Arc::new(KeysOfWorld { given, dir: world.dir.clone(), origin: world.topology.origin.clone() });
+    Ok(ClientConfig { host: hostname(), keys, first_bucket, ..config })
+}
+
+/// The keys of buckets that a client opens while it runs: from its command line, from its topology file as it is now, or from the topologies
+/// of the world on this machine. Keys are used only at the address for which they were named here, whatever a cluster says.
 #[derive(Debug)]
 struct KeysOfWorld {
+    given: Vec<RegionBucket>,
     dir: WorldDir,
     origin: PathBuf,
 }
 
 impl KeySource for KeysOfWorld {
-    fn keys(&self, region: &str, url: &BucketUrl) -> Option<Credentials> {
-        let topology = match WorldRecord::load(&self.dir).ok()? {
-            Some(record) => record.declared(&self.dir).ok()?,
-            None => Topology::parse(&std::fs::read_to_string(&self.origin).ok()?, &self.origin).ok()?,
-        };
-        let region = topology.region(region)?;
-        secrets::of_former(&self.dir, region, url).or_else(|| secrets::of_region(&self.dir, &topology, region).ok())
+    fn keys(&self, url: &BucketUrl) -> Option<Credentials> {
+        if let Some(given) = self.given.iter().find(|given| given.url.is_place_of(url)) {
+            return given.credentials.clone();
+        }
+        let file = std::fs::read_to_string(&self.origin).ok().and_then(|text| Topology::parse(&text, &self.origin).ok());
+        let recorded = WorldRecord::load(&self.dir).ok().flatten().map(|record| record.topologies(&self.dir));
+        let mut topologies = file.into_iter().chain(recorded.unwrap_or_default());
+        topologies.find_map(|topology| secrets::of_region(&self.dir, &topology, region_at(&topology, url)?).ok())
     }
 }
 
@@ -108,6 +169,9 @@ impl ClientOptions {
         if let Some(region) = &self.region {
             world.region(region)?;
         }
+        for given in [&self.bucket, &self.bucket2] {
+            given.url.iter().try_for_each(|text| named_bucket(world, text, given.keys.as_ref()).map(drop))?;
+        }
         if self.flip && self.read_only {
             return Err(CliError::usage(
                 "--flip and --read-only exclude each other",
@@ -135,7 +199,7 @@ fn place(world: &World, volume: &VolumeSpec, wish: &ClientOptions, primary: &str
         }
         (Some(region), _) => region.clone(),
         (None, false) => primary.to_owned(),
-        (None, true) => only_other(world, primary)?,
+        (None, true) => only_other(world, primary, "--flip")?,
     };
     // A region that has only a bucket has no metadata of its own, so its clients use the primary's, and may write.
     let has_mirror = region != primary && !world.region(&region)?.nodes.is_empty();
@@ -148,22 +212,22 @@ fn place(world: &World, volume: &VolumeSpec, wish: &ClientOptions, primary: &str
     Ok(Placement { region, metadata })
 }
 
-fn only_other(world: &World, primary: &str) -> Result<String, CliError> {
+fn only_other(world: &World, primary: &str, option: &str) -> Result<String, CliError> {
     let others: Vec<&str> =
         world.topology.regions().iter().map(|region| region.name.as_str()).filter(|name| *name != primary).collect();
     match others.as_slice() {
         [only] => Ok((*only).to_owned()),
-        [] => Err(CliError::usage("--flip: there is no other region", "leave --flip out")),
+        [] => Err(CliError::usage(format!("{option}: there is no other region"), format!("leave {option} out"))),
         _ => Err(CliError::usage(
-            "--flip: there is more than one other region",
+            format!("{option}: there is more than one other region"),
             format!("say which with --region: {}", others.join(", ")),
         )),
     }
 }
 
-/// Parses `--bucket`. The given `keys` come first. Without them, a bucket that the topology declares has its own keys, and any
+/// Parses `--bucket` or `--bucket2`. The given `keys` come first. Without them, a bucket that the topology declares has its own keys, and any
 /// other uses the cloud SDK's credential chain.
-fn first_bucket(world: &World, text: &str, keys: Option<&Credentials>) -> Result<(BucketUrl, Option<Credentials>), CliError> {
+fn named_bucket(world: &World, text: &str, keys: Option<&Credentials>) -> Result<(BucketUrl, Option<Credentials>), CliError> {
     let url = BucketUrl::parse(text)
         .map_err(|error| CliError::usage(format!("{} is no bucket: {}", error.url, error.rule), error.fix))?;
     let buckets = || world.topology.regions().iter().map(|region| (region, &region.bucket));
@@ -252,25 +316,58 @@ mod tests {
         let temp = tempfile::tempdir().unwrap();
         let world = world(temp.path());
         for text in ["s3+http://127.0.0.1:7441/eu-west", "s3+http://127.0.0.1:7441/eu-west/", "embedded://eu-west"] {
-            let (url, keys) = first_bucket(&world, text, None).unwrap();
+            let (url, keys) = named_bucket(&world, text, None).unwrap();
             assert_eq!(url.to_string(), "s3+http://127.0.0.1:7441/eu-west");
             assert!(keys.is_some());
         }
-        let (url, keys) = first_bucket(&world, "s3+http://127.0.0.1:7441/eu-west?in_flight=8", None).unwrap();
+        let (url, keys) = named_bucket(&world, "s3+http://127.0.0.1:7441/eu-west?in_flight=8", None).unwrap();
         assert!(url.options().in_flight.is_some() && keys.is_some(), "{url}");
         let declared = BucketUrl::parse("s3://data?kms_key=alias/x&in_flight=8").unwrap();
         let written = BucketUrl::parse("s3://data?in_flight=9").unwrap();
         let both = declared.with_options(written.options().clone());
         assert_eq!(both.to_string(), "s3://data?kms_key=alias/x&in_flight=9");
-        assert!(first_bucket(&world, "s3+http://127.0.0.1:9/other", None).unwrap().1.is_none());
+        assert!(named_bucket(&world, "s3+http://127.0.0.1:9/other", None).unwrap().1.is_none());
         for (text, says) in
             [("http://x", "s3+http://"), ("embedded://mars", "embedded://eu-west"), ("gs://data", "not available yet")]
         {
-            let error = first_bucket(&world, text, None).unwrap_err();
+            let error = named_bucket(&world, text, None).unwrap_err();
             assert!(error.exit == 2 && error.to_string().contains(says), "{error}");
         }
         let config = beside(&world, world.volume(None).unwrap(), "eu-west").unwrap();
         assert_eq!((config.region.as_str(), config.buckets.len(), config.clusters.len()), ("eu-west", 2, 2));
+    }
+
+    #[test]
+    fn two_buckets_and_their_keys_on_the_command_line_mean_what_they_do_in_juicefs() {
+        let temp = tempfile::tempdir().unwrap();
+        let world = world(temp.path());
+        let given =
+            |url: Option<&str>, key| GivenBucket { url: url.map(str::to_owned), keys: Some(Credentials::new(key, "secret")) };
+        let configured = |flip, bucket, bucket2| {
+            let wish = ClientOptions { flip, bucket, bucket2, ..ClientOptions::default() };
+            let config = configure(&world, world.volume(None).unwrap(), &wish, "us-east").unwrap();
+            assert!(config.first_bucket.is_none());
+            let own = config.buckets.iter().find(|bucket| bucket.region == config.region).unwrap();
+            format!("{} {}", own.url, own.credentials.as_ref().unwrap().access_key().unwrap())
+        };
+        for (flip, first) in [(false, "s3://near one"), (true, "s3://far two")] {
+            assert_eq!(configured(flip, given(Some("s3://near"), "one"), given(Some("s3://far"), "two")), first);
+        }
+        assert_eq!(configured(true, given(None, "one"), given(None, "two")), "s3+http://127.0.0.1:7441/eu-west two");
+    }
+
+    #[test]
+    fn law_31_a_client_needs_only_its_own_keys_and_sends_none_to_an_address_that_it_was_told() {
+        let temp = tempfile::tempdir().unwrap();
+        let world = world(temp.path());
+        WorldRecord::draw(&world.topology, || farshore_types::Uuid([1; 16])).save(&world.dir).unwrap();
+        std::fs::remove_file(world.dir.secret("eu-west")).unwrap();
+        let volume = world.volume(None).unwrap();
+        assert!(beside(&world, volume, "eu-west").unwrap_err().what.contains("no keys"));
+        let config = beside(&world, volume, "us-east").unwrap();
+        assert_eq!(config.buckets.len(), 1);
+        assert!(config.keys.keys(&config.buckets[0].url).is_some());
+        assert!(config.keys.keys(&BucketUrl::parse("s3+http://127.0.0.1:9/us-east").unwrap()).is_none());
     }
 
     #[tokio::test]

@@ -5,6 +5,7 @@ mod cache;
 mod commands;
 mod connect;
 mod demo;
+mod doctor;
 mod error;
 mod exporter;
 #[cfg(test)]
@@ -101,6 +102,8 @@ async fn run(command: Command) -> Done {
         Command::Status(args) => commands::status::run(args).await,
         Command::Lag(args) => commands::lag::run(args).await,
         Command::Replication(args) => commands::replication::run(args).await,
+        Command::Mirror(action) => commands::regions::mirror(action).await,
+        Command::Doctor(args) => commands::doctor::run(args).await,
         Command::Heal(args) => commands::heal::run(args).await,
         Command::Format(args) => commands::format::run(args).await,
         Command::Mount(args) => commands::mount::run(args).await,

@@ -78,7 +78,8 @@ impl WorldArgs {
         }
     }
 
-    fn file(&self) -> Option<PathBuf> {
+    /// The topology file, if there is one.
+    pub fn file(&self) -> Option<PathBuf> {
         let usual = || [HERE, SYSTEM].iter().map(PathBuf::from).find(|path| path.is_file());
         self.topology.clone().or_else(usual)
     }

@@ -38,8 +38,8 @@ pub struct RegionBucket {
 
 /// Finds the keys of buckets that a volume gets while a client runs. They are on the client's machine: no cluster has them (law 31).
 pub trait KeySource: fmt::Debug + Send + Sync {
-    /// The keys for the bucket of `region` at `url`, which may be one that was replaced; `None` if this machine has none.
-    fn keys(&self, region: &str, url: &BucketUrl) -> Option<Credentials>;
+    /// The keys for the bucket at `url`, which may be one that was replaced; `None` if this machine has none.
+    fn keys(&self, url: &BucketUrl) -> Option<Credentials>;
 }
 
 /// A client without keys for later buckets.
@@ -47,7 +47,7 @@ pub trait KeySource: fmt::Debug + Send + Sync {
 struct NoKeys;
 
 impl KeySource for NoKeys {
-    fn keys(&self, _: &str, _: &BucketUrl) -> Option<Credentials> {
+    fn keys(&self, _: &BucketUrl) -> Option<Credentials> {
         None
     }
 }

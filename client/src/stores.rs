@@ -50,8 +50,6 @@ enum Home {
 struct Recorded {
     /// [`Site::region`].
     name: String,
-    /// The region for whose bucket this machine has keys.
-    region: String,
     address: String,
 }
 
@@ -272,7 +270,7 @@ impl Stores {
                     known.sites = known.sites.iter().cloned().chain([Arc::new(site)]).collect();
                 }
                 Err(why) if opener.failed.insert(bucket.name.clone()) => {
-                    tracing::warn!(region = bucket.region, "this client cannot use the bucket {}: {why}", bucket.address);
+                    tracing::warn!(region = bucket.name, "this client cannot use the bucket {}: {why}", bucket.address);
                 }
                 Err(_) => {}
             }
@@ -345,21 +343,17 @@ impl Known {
 
 /// All buckets of the record, also those that were replaced.
 fn recorded(record: &VolumeRecord) -> Vec<Recorded> {
-    let of = |name: String, region: &RegionRecord, address: &str| Recorded {
-        name,
-        region: region.name.clone(),
-        address: address.to_owned(),
-    };
-    let present = record.present().map(|region| of(region.name.clone(), region, &region.address));
+    let of = |name: String, address: &str| Recorded { name, address: address.to_owned() };
+    let present = record.present().map(|region| of(region.name.clone(), &region.address));
     let former = record.present().flat_map(|region| region.former.iter().map(move |former| (region, former)));
-    let former = former.map(|(region, former)| of(Site::former_name(&region.name, former.incarnation), region, &former.address));
+    let former = former.map(|(region, former)| of(Site::former_name(&region.name, former.incarnation), &former.address));
     present.chain(former).collect()
 }
 
 impl Opener {
     async fn open(&self, of: &Recorded, counters: &Arc<Counters>) -> Result<Site, String> {
         let url = BucketUrl::parse(&of.address).map_err(|error| format!("{}: {}", error.url, error.rule))?;
-        let keys = self.keys.keys(&of.region, &url).ok_or("this machine has no keys for it")?;
+        let keys = self.keys.keys(&url).ok_or("this machine has no keys for it")?;
         let bucket = open_bucket(&url, Some(keys), self.connections).await.map_err(|error| error.to_string())?;
         Ok(Site::new(&of.name, bucket, &self.volume, counters.clone()))
     }
@@ -385,8 +379,8 @@ mod tests {
     struct KeysOf(&'static str);
 
     impl KeySource for KeysOf {
-        fn keys(&self, region: &str, _: &BucketUrl) -> Option<Credentials> {
-            (region == self.0).then(|| Credentials::new("access", "secret"))
+        fn keys(&self, url: &BucketUrl) -> Option<Credentials> {
+            url.to_string().ends_with(self.0).then(|| Credentials::new("access", "secret"))
         }
     }
 
@@ -418,7 +412,7 @@ mod tests {
         let address = format!("file://{}", directory.path().display());
         let join = |record: &mut VolumeRecord, id: u8, name: &str| {
             let region = RegionRecord::first(RegionId(id), name, None, Uuid([id; 16]));
-            record.regions.push(RegionRecord { address: address.clone(), ..region });
+            record.regions.push(RegionRecord { address: format!("{address}/{name}"), ..region });
             record.revision += 1;
         };
         join(&mut record, 2, "three");

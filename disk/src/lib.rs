@@ -1,7 +1,7 @@
-//! Writes small files that survive a crash: identities, records, keys, markers.
+//! Writes small files that survive a crash: identities, records, keys, markers. Also says how full a disk is.
 //!
 //! Both the control plane and the crates that move data write such files. `types` is the only other crate that both may use, and
-//! it does no I/O. This crate depends on `std` alone.
+//! it does no I/O. This crate depends on `std` and `libc` alone.
 
 use std::fs::{self, File, OpenOptions};
 use std::hash::{BuildHasher, RandomState};
@@ -20,6 +20,15 @@ pub fn write_durably(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
     }
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     File::open(directory)?.sync_all()
+}
+
+/// Size, free space and inodes of the file system that has this path.
+pub fn usage(path: &Path) -> io::Result<libc::statvfs> {
+    let path = std::ffi::CString::new(path.as_os_str().as_encoded_bytes())?;
+    // SAFETY: all zeros is a valid value of this structure of integers.
+    let mut disk: libc::statvfs = unsafe { std::mem::zeroed() };
+    // SAFETY: both pointers are valid until the call returns.
+    if unsafe { libc::statvfs(path.as_ptr(), &mut disk) } == 0 { Ok(disk) } else { Err(io::Error::last_os_error()) }
 }
 
 /// The path of a temporary file. Its name is random, since writers in two containers may have the same process id.

@@ -66,6 +66,8 @@ pub enum Event {
     },
     Formatted,
     RegionAdded(farshore_types::RegionId),
+    /// A region has gained or lost a cluster, so its ledger begins anew in another place (law 15).
+    LedgerMoved(farshore_types::RegionId),
     BucketReplaced(farshore_types::RegionId),
 }
 

@@ -100,6 +100,11 @@ async fn run(node: Weak<Node>, upstream: Arc<dyn Upstream>, config: TailConfig) 
                 }
             }
             Ended::Refused { kind: Why::Fork, text, .. } => tracing::error!(%text, "the histories of mirror and primary differ"),
+            Ended::Refused { kind: Why::Retired, text, .. } => {
+                tracing::error!(%text, "this cluster is no longer a mirror: stop its nodes");
+                // If the entry is lost, the next attempt is refused again.
+                let _ = node.consensus.propose(&Proposal::Retire).await;
+            }
             Ended::Diverged(index) => diverge(&node, *index).await,
             _ => at += 1,
         }

@@ -4,6 +4,7 @@
 pub use farshore_mirror::TailConfig;
 
 use farshore_mirror::GrpcUpstream;
+use farshore_primary::admin::Examiner;
 use farshore_primary::boot::{self, BootError, Identity};
 use farshore_primary::grpc::{self, GrpcTransport, ServeError};
 use farshore_primary::host::{Host, OsHost};
@@ -24,12 +25,14 @@ const WATCH: Duration = Duration::from_millis(100);
 const CLOSE: Duration = Duration::from_secs(3);
 
 /// What to run.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct RunConfig {
     pub node: NodeConfig,
     pub listen: SocketAddr,
     pub directory: PathBuf,
     pub tail: TailConfig,
+    /// `None`: the node runs no checks for `farshore doctor`.
+    pub examiner: Option<Examiner>,
 }
 
 /// The node did not start, or stopped by itself.
@@ -76,7 +79,7 @@ pub fn run(config: RunConfig, shutdown: BoxFuture<'static, ()>) -> BoxFuture<'st
 async fn serve(config: RunConfig, shutdown: BoxFuture<'static, ()>) -> Result<(), RunError> {
     // Binds the port first, so that a port in use is reported before any file is opened.
     let bound = grpc::bind(config.listen).await?;
-    let RunConfig { mut node, directory, tail, .. } = config;
+    let RunConfig { mut node, directory, tail, examiner, .. } = config;
     let drawn = node.id == NodeId(0);
     let identity = Identity {
         volume: node.volume.clone(),
@@ -96,6 +99,9 @@ async fn serve(config: RunConfig, shutdown: BoxFuture<'static, ()>) -> Result<()
         host: Arc::new(OsHost),
     };
     let node = start(parts).await?;
+    if let Some(examiner) = examiner {
+        node.set_examiner(examiner);
+    }
     farshore_mirror::spawn(&node, Arc::new(GrpcUpstream), tail);
     tracing::info!(name = %node.config.name, listen = %config.listen, "the node runs");
     let asked = AtomicBool::new(false);

@@ -26,10 +26,15 @@ use farshore_types::{
     rfc3339,
 };
 use farshore_wire::admin::{AdminAnswer, AdminCall, ClusterStatus, Health, MemberView, NewMember, SESSIONS_SHOWN};
+use farshore_wire::doctor::Finding;
 use farshore_wire::v1::hello::Kind;
 use farshore_wire::view::{NodeView, SessionView, StagedView, VolumeView};
+use futures::future::BoxFuture;
 use regions::region_named;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
+
+/// Runs the checks of `farshore doctor` on this machine, outside the node: a node never talks to buckets.
+pub type Examiner = Arc<dyn Fn() -> BoxFuture<'static, Result<Vec<Finding>, String>> + Send + Sync>;
 
 /// Why a call was not carried out.
 enum Failure {
@@ -81,6 +86,7 @@ pub struct Admin {
     pub(crate) full_sync: Arc<FullSync>,
     pub(crate) observations: Arc<Observations>,
     pub(crate) host: SharedHost,
+    pub(crate) examiner: OnceLock<Examiner>,
 }
 
 impl Admin {
@@ -101,6 +107,11 @@ impl Admin {
                 self.initialize(&members).await.map_err(Failure::Message)?;
                 Ok(AdminAnswer::Done)
             }
+            AdminCall::Clock => Ok(AdminAnswer::Clock { wall_us: self.host.wall_us() }),
+            AdminCall::Examine => {
+                let examiner = self.examiner.get().ok_or_else(|| Failure::Message("this node runs no checks".to_owned()))?;
+                Ok(AdminAnswer::Examined { findings: examiner().await.map_err(Failure::Message)? })
+            }
             call => self.lead(call).await,
         }
     }
@@ -119,7 +130,7 @@ impl Admin {
     async fn lead(&self, call: AdminCall) -> Result<AdminAnswer, Failure> {
         self.consensus.confirm_lead().await?;
         match call {
-            AdminCall::Health | AdminCall::Initialize { .. } => Ok(AdminAnswer::Done),
+            AdminCall::Health | AdminCall::Initialize { .. } | AdminCall::Clock | AdminCall::Examine => Ok(AdminAnswer::Done),
             AdminCall::Members => Ok(AdminAnswer::Members(self.members.view()?)),
             AdminCall::MemberAdd { member, instead_of } => {
                 self.members.add(&member, instead_of).await?;
@@ -151,6 +162,7 @@ impl Admin {
             AdminCall::Region { change } => self.change_region(change).await,
             AdminCall::ReplaceBucket { region, bucket, address } => self.replace_bucket(&region, bucket, address).await,
             AdminCall::RegionRemove { region } => self.remove_region(&region).await,
+            AdminCall::Retire { cluster } => self.retire(ClusterId(cluster)).await,
             AdminCall::Rewind { to } => self.rewind(LogIndex(to)).await,
         }
     }

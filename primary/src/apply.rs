@@ -110,7 +110,17 @@ pub fn apply(
             local::set_nodes_of(kv, cluster, &addresses)?;
             Ok(Effect::accepted())
         }
+        Proposal::Retire => retire(kv, own),
     }
+}
+
+fn retire(kv: &mut dyn KvWrite, own: ApplyContext) -> Result<Effect, ApplyError> {
+    let header = farshore_meta::header(kv)?;
+    if header.lineage.head().is_some_and(|epoch| epoch.id.cluster == own.cluster) {
+        return Ok(Effect::refused(Refusal::WrongEpoch, header.index));
+    }
+    local::set_retired(kv)?;
+    Ok(Effect::accepted())
 }
 
 fn local_answer(outcome: LocalOutcome) -> LocalAnswer {
@@ -129,7 +139,7 @@ fn apply_own(kv: &mut dyn KvWrite, own: ApplyContext, at: RaftIndex, canonical: 
     if let SharedBody::Control(Control::Start { epoch, slot }) = &entry.body {
         let counters = local::counters(kv)?;
         let fresh = Slot::of(own.cluster, counters.starts) == Some(*slot);
-        if !fresh || epoch.id.cluster != own.cluster || epoch.id.number <= counters.heard {
+        if !fresh || epoch.id.cluster != own.cluster || epoch.id.number <= counters.heard || local::is_retired(kv)? {
             return Ok(Effect::refused(Refusal::StaleStart, header.index));
         }
     } else if entry.epoch.cluster != own.cluster {
@@ -178,6 +188,10 @@ fn note_control(kv: &mut dyn KvWrite, own: ApplyContext, entry: &SharedEntry) ->
     match &entry.body {
         SharedBody::Control(Control::Start { epoch, .. }) => note_start(kv, own, epoch),
         SharedBody::Control(Control::Format(volume)) => note_volume(kv, own, volume),
+        // An operator took this cluster for destroyed.
+        SharedBody::Control(Control::Region(_)) if farshore_meta::volume(kv)?.is_some_and(|it| it.is_retired(own.cluster)) => {
+            local::set_retired(kv)
+        }
         _ => Ok(()),
     }
 }
@@ -247,10 +261,13 @@ fn apply_reset(
     hear(kv, &announced.lineage)?;
     local::set_followed(kv, &announced.lineage)?;
     local::forget_positions(kv, LogIndex(0), before.index.next(), usize::MAX)?;
+    let home = syncer::home(kv)?;
     if let Some(volume) = farshore_meta::volume(kv)? {
         note_volume(kv, own, &volume)?;
     }
-    let old = old.filter(|_| before.index > LogIndex(0));
+    // If the region's bucket was replaced in the entries that the snapshot skips, the ledger is about another one (law 12).
+    let is_same_bucket = home == syncer::home(kv)?;
+    let old = old.filter(|_| before.index > LogIndex(0) && is_same_bucket);
     syncer::after_reset(&mut LocalTxn::new(kv), old, announced.index)?;
     let lineage = farshore_meta::header(kv)?.lineage;
     let changes = Changes { events: vec![Event::Lineage(lineage)], rewound: Some(announced.index), ..Changes::default() };

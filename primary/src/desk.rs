@@ -7,7 +7,7 @@ mod tests;
 use crate::listing::Listings;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_syncer::{Class, Completion, CopyRate, Dispatcher, Forecast, Lease, LocalOp, Reason, Sample, TaskKind};
-use farshore_types::{BlockKey, Incarnation, LocalTime, RegionId, RegionRecord, SessionId, TRANSFER_COST, TaskId};
+use farshore_types::{BlockKey, Control, Incarnation, LocalTime, RegionId, RegionRecord, SessionId, TRANSFER_COST, TaskId, Uuid};
 use farshore_wire::v1::{self, completion::Result as Done};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -42,6 +42,8 @@ pub(crate) struct Desk {
     /// What the copies have moved that are not in the ledger yet, in bytes.
     moved: BTreeMap<TaskId, u64>,
     rate: CopyRate,
+    /// Whether the ledger is still entering the history, so that it does not know yet how much is owed.
+    is_counting: bool,
     workers: BTreeMap<SessionId, WorkerTally>,
     pub listings: Listings,
 }
@@ -51,14 +53,22 @@ impl Desk {
         Desk {
             region: region.id,
             workers_from: region.workers_from.clone(),
-            is_shared: region.ledger > 0,
+            is_shared: region.cluster.is_none(),
             dispatcher: Dispatcher::new(LEASE.as_micros() as u64),
             tasks: BTreeMap::new(),
             moved: BTreeMap::new(),
             rate: CopyRate::default(),
+            is_counting: false,
             workers: BTreeMap::new(),
             listings: Listings::default(),
         }
+    }
+
+    /// Takes up who copies into the bucket now. Returns whether that has changed, so that all offers count anew.
+    pub fn follow(&mut self, region: &RegionRecord) -> bool {
+        let has_changed = self.workers_from != region.workers_from;
+        self.workers_from.clone_from(&region.workers_from);
+        has_changed
     }
 
     /// Records how many tasks a worker takes for this bucket: none if it is in a region that does not copy into it.
@@ -88,7 +98,8 @@ impl Desk {
 
     /// How fast copies go, and when they will be done.
     pub fn forecast(&self) -> Forecast {
-        self.rate.forecast()
+        let forecast = self.rate.forecast();
+        Forecast { seconds_left: forecast.seconds_left.filter(|_| !self.is_counting), ..forecast }
     }
 
     /// The number of blocks that cannot be copied now, by reason, if the ledger does not say so.
@@ -135,6 +146,10 @@ impl Desk {
         let counters = farshore_syncer::counters(ledger)?;
         let copied = counters.copied.bytes.0 + running;
         self.dispatcher.look(now, copied + counters.copied.blocks * TRANSFER_COST);
+        // The history becomes owed all at once, which says nothing about how fast programs write.
+        if std::mem::replace(&mut self.is_counting, farshore_syncer::history(ledger)?.pending) && !self.is_counting {
+            self.rate = CopyRate::default();
+        }
         self.rate.note(Sample {
             at: now,
             copied,
@@ -143,6 +158,17 @@ impl Desk {
             is_paused: farshore_syncer::pause(ledger)?.is_some(),
         });
         Ok(())
+    }
+
+    /// The entry that records a newer bucket, if one of these answers names one. To be called before [`Desk::answer`].
+    pub fn newer_bucket(&self, completions: &[v1::Completion]) -> Option<Control> {
+        completions.iter().find_map(|completion| {
+            let Some(Done::Identified(found)) = &completion.result else { return None };
+            let lease = self.tasks.get(&task_id(&completion.task)?).filter(|lease| lease.kind == TaskKind::Identify)?;
+            let (incarnation, bucket) = (Incarnation(found.incarnation), Uuid(found.bucket[..].try_into().ok()?));
+            let replacement = Control::ReplaceBucket { region: self.region, incarnation, bucket, address: found.address.clone() };
+            (incarnation > lease.bucket.incarnation).then_some(replacement)
+        })
     }
 
     /// Takes a worker's answers to the tasks of this desk, and returns the changes of the ledger that follow from them.
@@ -187,6 +213,7 @@ struct CompletionBatch {
     absent: BTreeMap<Incarnation, Vec<BlockKey>>,
     deleted: BTreeMap<Incarnation, Vec<BlockKey>>,
     failing: Vec<LocalOp>,
+    identified: Option<LocalOp>,
 }
 
 impl CompletionBatch {
@@ -211,13 +238,18 @@ impl CompletionBatch {
                 dispatcher.done(lease.task);
                 self.deleted.entry(incarnation).or_default().push(*block);
             }
+            (TaskKind::Identify, Done::Identified(found)) => {
+                dispatcher.identified(lease.task);
+                self.identified = (found.incarnation == incarnation.0).then_some(LocalOp::Identified { incarnation });
+            }
             (kind, done) => tracing::warn!(?kind, ?done, "a worker's answer does not fit its task"),
         }
     }
 
     fn ops(self) -> Vec<LocalOp> {
-        let CompletionBatch { copied, absent, deleted, failing } = self;
+        let CompletionBatch { copied, absent, deleted, failing, identified } = self;
         let mut ops = failing;
+        ops.extend(identified);
         if !copied.is_empty() {
             ops.push(LocalOp::Completions(copied));
         }

@@ -134,7 +134,7 @@ impl Dispatch {
         let Some(desk) = inner.desks.get(&region) else { return };
         let forecast = desk.forecast();
         figures.copy_bytes_per_second = forecast.bytes_per_second;
-        figures.copy_seconds_left = forecast.seconds_left.filter(|_| !figures.history_pending);
+        figures.copy_seconds_left = forecast.seconds_left;
         figures.workers = desk.offering();
         for (reason, count) in desk.failing() {
             figures.blocks_failing += count;
@@ -147,11 +147,12 @@ impl Inner {
     /// The desk of a region whose ledger this cluster keeps. Opens it if there is none.
     pub fn desk(&mut self, region: &RegionRecord) -> &mut Desk {
         let Inner { offers, desks, .. } = self;
-        desks.entry(region.id).or_insert_with(|| {
-            let mut desk = Desk::new(region);
+        let is_new = !desks.contains_key(&region.id);
+        let desk = desks.entry(region.id).or_insert_with(|| Desk::new(region));
+        if desk.follow(region) || is_new {
             offers.iter().for_each(|(worker, offer)| desk.offer(*worker, offer));
-            desk
-        })
+        }
+        desk
     }
 
     /// The open desk of a region.
@@ -224,6 +225,10 @@ impl Dispatch {
         let now = self.host.boot_us();
         let mut changes: Vec<(RegionId, LocalOp)> = vec![];
         for (region, desk) in &mut self.inner().desks {
+            if let Some(replacement) = desk.newer_bucket(&completions) {
+                let ledgers = self.ledgers.clone();
+                self.host.spawn(async move { ledgers.adopt(replacement).await });
+            }
             changes.extend(desk.answer(worker, &completions, now).into_iter().map(|op| (*region, op)));
         }
         // The worker's slots are free. Its next leases need not wait until the results are committed.
@@ -289,6 +294,10 @@ fn message(kv: &dyn KvRead, volume: &VolumeRecord, lease: &Lease) -> Result<v1::
         TaskKind::Delete { block } => {
             message.kind = Kind::Delete.into();
             *block
+        }
+        TaskKind::Identify => {
+            message.kind = Kind::Identify.into();
+            return Ok(message);
         }
         TaskKind::List { after, .. } => {
             message.kind = Kind::List.into();

@@ -133,12 +133,15 @@ impl Feed {
         if !self.state.role()?.is_primary() {
             return Err(refused(Why::Fenced, "this cluster is not the primary"));
         }
+        let cluster = ClusterId(u8::try_from(start.cluster).map_err(|_| refused(Why::Invalid, "no such cluster"))?);
+        if volume.as_ref().is_some_and(|volume| volume.is_retired(cluster)) {
+            return Err(refused(Why::Retired, "an operator has removed this mirror as destroyed"));
+        }
         let theirs: Lineage = decode(&start.lineage).map_err(|error| refused(Why::Invalid, error.to_string()))?;
         let cursor = LogIndex(start.cursor);
         if let Some(refusal) = self.state.read(|kv| refusal_at(kv, cursor, &start.chain, &theirs))? {
             return Err(refusal);
         }
-        let cluster = ClusterId(u8::try_from(start.cluster).map_err(|_| refused(Why::Invalid, "no such cluster"))?);
         let region = volume.as_ref().and_then(|volume| volume.region_of(cluster));
         let region = region.map_or_else(|| cluster.to_string(), |region| region.name.clone());
         Ok(MirrorFeed { cluster, region, cursor, acknowledged: cursor })

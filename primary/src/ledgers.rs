@@ -44,13 +44,26 @@ impl Ledgers {
     /// The regions whose ledgers this cluster keeps, its own first. Empty before it knows its volume.
     pub fn regions(&self, kv: &dyn KvRead) -> Result<Vec<RegionRecord>, StorageError> {
         let (Some(home), Some(volume)) = (farshore_syncer::home(kv)?, local::known_volume(kv)?) else { return Ok(vec![]) };
-        let is_primary = crate::role(kv, self.cluster)? == Role::Primary;
+        let role = crate::role(kv, self.cluster)?;
+        // A new mirror may still apply entries from before it joined. Somebody else kept the ledger then.
+        if role == Role::Retired || volume.region_of(self.cluster).is_none() {
+            return Ok(vec![]);
+        }
+        let is_primary = role == Role::Primary;
         // Nothing is copied into the bucket of a region that leaves.
-        let is_data_region = |region: &RegionRecord| region.ledger > 0 && region.state == RegionState::Active;
+        let is_data_region = |region: &RegionRecord| region.cluster.is_none() && region.state == RegionState::Active;
         let is_kept = |region: &RegionRecord| region.id == home.region || (is_primary && is_data_region(region));
         let mut kept: Vec<RegionRecord> = volume.regions.into_iter().filter(is_kept).collect();
         kept.sort_by_key(|region| region.id != home.region);
         Ok(kept)
+    }
+
+    /// Puts a bucket into the volume's record that a worker has found in place of the recorded one (law 15).
+    pub async fn adopt(&self, replacement: Control) {
+        tracing::warn!(?replacement, "a bucket is newer than the volume's record, and is owed all blocks");
+        if let Err(error) = self.shared_log.propose(SharedBody::Control(replacement)).await {
+            tracing::debug!(%error, "the bucket's identity will be read again");
+        }
     }
 
     /// Changes a region's ledger by an entry: a local one, or a shared one if the ledger is shared state.

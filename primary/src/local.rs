@@ -9,6 +9,7 @@
 //! - `Pn<cluster>`: addresses of another cluster's nodes
 //! - `Pd<LogIndex>`: digests
 //! - `PD`: the index at which this cluster diverged
+//! - `PR`: present once this cluster has left the volume
 //! - `Pz` and `Z...`: a snapshot whose rows are arriving (see `reset`)
 
 use crate::raft::types::{LogId, StoredMembership};
@@ -21,6 +22,7 @@ const FOLLOWED: &[u8] = b"Pf";
 const COUNTERS: &[u8] = b"Pc";
 const VOLUME: &[u8] = b"Pv";
 const DIVERGED: &[u8] = b"PD";
+const RETIRED: &[u8] = b"PR";
 const DIGEST: &[u8] = b"Pd";
 const POSITION: &[u8] = b"Pi";
 const GONE: &[u8] = b"Pg";
@@ -227,4 +229,13 @@ pub fn diverged(kv: &dyn KvRead) -> Result<Option<LogIndex>, StorageError> {
 
 pub fn set_diverged(kv: &mut dyn KvWrite, index: LogIndex) -> Result<(), StorageError> {
     save(kv, DIVERGED, &index)
+}
+
+/// Whether this cluster has committed that it is out of the volume (law 14).
+pub fn is_retired(kv: &dyn KvRead) -> Result<bool, StorageError> {
+    Ok(load::<()>(kv, RETIRED)?.is_some())
+}
+
+pub fn set_retired(kv: &mut dyn KvWrite) -> Result<(), StorageError> {
+    save(kv, RETIRED, &())
 }

@@ -1,7 +1,7 @@
 //! One node of a metadata cluster: its consensus, its state, and the memory of a leader. Only the state decides whether the node
 //! serves as primary or as mirror (law 23).
 
-use crate::admin::Admin;
+use crate::admin::{Admin, Examiner};
 use crate::apply::ApplyContext;
 use crate::dispatch::Dispatch;
 use crate::feed::Feed;
@@ -163,6 +163,7 @@ impl Node {
             full_sync: full_sync.clone(),
             observations: observations.clone(),
             host: of.host.clone(),
+            examiner: Default::default(),
         };
         let Foundation { config, consensus, state, log, checkpoints, host, registry, .. } = of;
         let (ingress, queues) = Ingress::new();
@@ -212,6 +213,11 @@ impl Node {
     /// Answers an operator's call.
     pub async fn admin(&self, call: AdminCall) -> AdminAnswer {
         self.admin.answer(call).await
+    }
+
+    /// Lets the node answer [`AdminCall::Examine`]. The first examiner stays.
+    pub fn set_examiner(&self, examiner: Examiner) {
+        self.admin.examiner.get_or_init(|| examiner);
     }
 
     /// Proposes a shared entry of the present epoch.

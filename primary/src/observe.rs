@@ -113,7 +113,7 @@ impl Figures {
 
     /// The figures of a region whose ledger this cluster keeps.
     pub fn of(&self, region: &RegionRecord) -> Result<RegionFigures, Stopped> {
-        if region.ledger == 0 {
+        if region.cluster.is_some() {
             return self.own();
         }
         let figures = self.state.read(|kv| ledgers::read(kv, region.id, |ledger| self.ledger_figures(ledger, region.id)))?;

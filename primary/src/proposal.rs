@@ -46,6 +46,8 @@ pub enum Proposal {
     Trim { below: LogIndex },
     /// Addresses of another cluster's nodes, so that this cluster still finds it after its nodes were replaced.
     Nodes { cluster: ClusterId, addresses: Vec<String> },
+    /// This mirror is out of the volume. Blocks are deleted without regard to it from now on, so it never starts an epoch (law 14).
+    Retire,
 }
 
 /// An entry of the log that this node cannot decode. The node stops; it never guesses (law 4).
@@ -75,7 +77,8 @@ impl Proposal {
             | Proposal::ResetCommit { .. }
             | Proposal::Diverged { .. }
             | Proposal::Trim { .. }
-            | Proposal::Nodes { .. } => 1,
+            | Proposal::Nodes { .. }
+            | Proposal::Retire => 1,
         }
     }
 

@@ -10,6 +10,9 @@ pub fn role(kv: &dyn KvRead, own: ClusterId) -> Result<Role, StorageError> {
     let header = farshore_meta::header(kv)?;
     let primary_of = |lineage: &Lineage| lineage.head().map(|epoch| epoch.id.cluster);
     if primary_of(&header.lineage) != Some(own) {
+        if local::is_retired(kv)? {
+            return Ok(Role::Retired);
+        }
         // A mirror knows its volume before it has applied the first entry.
         return Ok(if local::home_volume(kv)?.is_some() { Role::Mirror } else { Role::Unassigned });
     }

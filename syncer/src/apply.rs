@@ -153,14 +153,20 @@ fn forbid_owed_beyond(ledger: &Ledger<'_, '_>, to: LogIndex) -> Result<(), Stora
     }
 }
 
-/// Restarts the history if an entry replaced this region's bucket (law 12).
+/// Restarts the history if an entry added this region, moved its ledger, or replaced its bucket (laws 12, 15).
 fn follow_bucket(txn: &mut LocalTxn<'_>, changes: &Changes, applied: LogIndex) -> Result<bool, StorageError> {
     if changes.rewound.is_some() || changes.events.is_empty() {
         return Ok(false);
     }
-    let Some(home) = home::home(txn.read())?.filter(|home| changes.events.contains(&Event::BucketReplaced(home.region))) else {
+    let Some(home) = home::home(txn.read())? else { return Ok(false) };
+    let has_moved = changes.events.contains(&Event::LedgerMoved(home.region));
+    if has_moved || changes.events.contains(&Event::RegionAdded(home.region)) {
+        history::owe_everything(txn, applied, has_moved)?;
+        return Ok(true);
+    }
+    if !changes.events.contains(&Event::BucketReplaced(home.region)) {
         return Ok(false);
-    };
+    }
     match slices::incarnation_of(txn.read(), home.region)? {
         Some(incarnation) => replace_bucket(txn, incarnation, applied),
         None => Ok(false),

@@ -5,14 +5,18 @@
 //! backlog. A block behind the cursor that needs a new lease (because its lease expired, or its backoff is over) waits in
 //! `ready`. A block that keeps failing waits in `backoff`, and the others go on. While the bucket takes nothing, only one
 //! task at a time tries it (`outage`).
+//!
+//! While a new bucket is owed its history, new writes go before that: the history may take weeks.
 
 use crate::backoff::{BACKOFF_MIN_US, Backoff};
+use crate::cursor::{Cursor, PAGE};
 use crate::home;
 use crate::leases::{Grant, Lease, LeaseTable, LeaseTarget, TaskKind};
 use crate::ledger::counters::Class;
 use crate::ledger::damage::{damage, damage_after};
 use crate::ledger::deletions::{DeletionWindow, deletable, pending_deletion};
-use crate::ledger::owed::{owed, owed_from, owed_since};
+use crate::ledger::history::history;
+use crate::ledger::owed::{owed, owed_since};
 use crate::local::{self, LocalOp};
 use crate::outage::Outage;
 use crate::reason::Reason;
@@ -31,8 +35,6 @@ pub const PRIORITY_MAX: usize = 4096;
 const COPIES_MAX: u32 = 4096;
 /// The most workers with an offer. At the limit a further worker gets no tasks.
 pub const WORKERS_MAX: usize = 4096;
-/// Rows of owed, damaged or deletable blocks that are read at once.
-const PAGE: usize = 256;
 /// How long the dispatcher waits before it looks again for damage or deletions after finding none.
 const IDLE_US: LocalTime = 1_000_000;
 
@@ -48,9 +50,10 @@ pub struct Dispatcher {
     copies: Option<AdaptiveLimit>,
     /// Whether this limit has held a copy back since the last look.
     was_full: bool,
-    /// Owed rows up to this key (inclusive) were handed out, or wait in `ready` or `backoff`.
-    cursor: (LogIndex, Option<BlockKey>),
-    page: VecDeque<OwedKey>,
+    /// Owed rows up to this cursor were handed out, or wait in `ready` or `backoff`.
+    cursor: Cursor,
+    /// Runs ahead through the new writes while `cursor` is in the history.
+    new_writes: Cursor,
     priority: VecDeque<BlockKey>,
     prioritised: BTreeSet<BlockKey>,
     ready: BTreeSet<OwedKey>,
@@ -65,6 +68,8 @@ pub struct Dispatcher {
     /// After a failed deletion all deletions wait until this time: they are not urgent, and the next one would probably fail too.
     deletions_backoff_until: LocalTime,
     listing: Option<(u64, Option<String>)>,
+    /// The bucket's identity is not read again before this time.
+    identity_idle_until: LocalTime,
 }
 
 impl Dispatcher {
@@ -77,8 +82,8 @@ impl Dispatcher {
             lease_table: LeaseTable::default(),
             copies: None,
             was_full: false,
-            cursor: (LogIndex(0), None),
-            page: VecDeque::new(),
+            cursor: Cursor::default(),
+            new_writes: Cursor::default(),
             priority: VecDeque::new(),
             prioritised: BTreeSet::new(),
             ready: BTreeSet::new(),
@@ -92,6 +97,7 @@ impl Dispatcher {
             deletions_idle_until: 0,
             deletions_backoff_until: 0,
             listing: None,
+            identity_idle_until: 0,
         }
     }
 
@@ -152,9 +158,8 @@ impl Dispatcher {
     /// Blocks became owed from this add index on, perhaps behind the cursor (after a rewind, for the history, or after an
     /// undone write-off).
     pub fn owed_again(&mut self, lowest: LogIndex) {
-        if (lowest, None) < self.cursor {
-            self.cursor = (lowest, None);
-            self.page.clear();
+        if lowest <= self.cursor.index() {
+            self.cursor.seek(lowest);
         }
     }
 
@@ -221,6 +226,12 @@ impl Dispatcher {
             self.outage.ended();
         }
         is_new
+    }
+
+    /// A worker has read the bucket's identity. It is read again if the ledger still doubts it a little later.
+    pub fn identified(&mut self, task: TaskId) {
+        self.done(task);
+        self.lease_table.end(task);
     }
 
     /// Ends the leases of a block after a result for it was applied (copied, absent, deleted or rejected).
@@ -325,6 +336,13 @@ impl Dispatcher {
         if self.outage.lasts() && (self.lease_table.has_unanswered() || !self.outage.may_probe(now)) {
             return Ok(None);
         }
+        if home::is_identity_due(kv)? {
+            if now < self.identity_idle_until || self.lease_table.is_leased(LeaseTarget::Identity) {
+                return Ok(None);
+            }
+            self.identity_idle_until = now.saturating_add(IDLE_US);
+            return Ok(Some((TaskKind::Identify, LeaseTarget::Identity, LogIndex(0))));
+        }
         // Only deletions make room in a full bucket, and its owed blocks would always come first.
         if std::mem::take(&mut self.outage.is_full)
             && let Some(block) = self.next_deletion(kv, now)?
@@ -367,7 +385,7 @@ impl Dispatcher {
                 self.backoff.forget(block);
             }
         }
-        while let Some((_, block)) = self.next_in_order(kv)? {
+        while let Some(block) = self.next_in_order(kv)? {
             if let Some((added, head_first)) = self.leasable(kv, block, now)? {
                 return Ok(Some((block, added, head_first, self.class_of(kv, block)?)));
             }
@@ -389,23 +407,21 @@ impl Dispatcher {
 
     /// The next owed row after the cursor. When the rows are exhausted, the cursor starts over at the lowest block that found
     /// no room in the backoff.
-    fn next_in_order(&mut self, kv: &dyn KvRead) -> Result<Option<OwedKey>, StorageError> {
-        if self.page.is_empty() {
-            let rows = owed_from(kv, self.cursor, PAGE)?;
-            self.page = rows
-                .into_iter()
-                .map(|(added, block, _)| (added, block))
-                .filter(|place| (place.0, Some(place.1)) != self.cursor)
-                .collect();
-            if self.page.is_empty()
-                && let Some(lowest) = self.backoff.take_spilled()
-            {
-                self.cursor = (lowest, None);
+    fn next_in_order(&mut self, kv: &dyn KvRead) -> Result<Option<BlockKey>, StorageError> {
+        let until = history(kv)?.until;
+        if until > LogIndex(0) && self.cursor.index() <= until {
+            if self.new_writes.index() <= until {
+                self.new_writes.seek(until.next());
+            }
+            if let Some(block) = self.new_writes.next(kv)? {
+                return Ok(Some(block));
             }
         }
-        let next = self.page.pop_front();
-        if let Some((added, block)) = next {
-            self.cursor = (added, Some(block));
+        let next = self.cursor.next(kv)?;
+        if next.is_none()
+            && let Some(lowest) = self.backoff.take_spilled()
+        {
+            self.cursor.seek(lowest);
         }
         Ok(next)
     }

@@ -15,6 +15,8 @@ pub enum TaskKind {
     Delete { block: BlockKey },
     /// List the bucket after this name (`None`: from the start) for the full sync `run`.
     List { run: u64, after: Option<String> },
+    /// Read the bucket's identity object.
+    Identify,
 }
 
 /// A task that a worker holds until a deadline.
@@ -35,6 +37,7 @@ pub(crate) enum LeaseTarget {
     Copy(BlockKey),
     Delete(BlockKey),
     List,
+    Identity,
 }
 
 #[derive(Clone, Copy, Debug)]

@@ -14,6 +14,7 @@
 
 mod apply;
 mod backoff;
+mod cursor;
 mod dispatcher;
 mod floors;
 mod forecast;
@@ -38,7 +39,7 @@ pub use backoff::{BACKOFF_MAX_US, BACKOFF_MIN_US};
 pub use dispatcher::{Dispatcher, LEASES_MAX, SLOTS_MAX};
 pub use floors::{Floor, deletion_horizon, floor, known_floor, lowest_floor};
 pub use forecast::{CopyRate, Forecast, Sample};
-pub use home::{Home, home, set_home};
+pub use home::{Home, home, is_identity_due, set_home};
 pub use leases::{Lease, TaskKind};
 pub use ledger::counters::{Class, Counters, Tally, counters};
 pub use ledger::damage::{DamageKind, DamageRow, damage, damage_after};

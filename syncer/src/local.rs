@@ -98,6 +98,10 @@ pub enum LocalOp {
     Damage {
         blocks: Vec<(BlockKey, DamageKind)>,
     },
+    /// A worker has read this incarnation in the bucket's identity object (law 15).
+    Identified {
+        incarnation: Incarnation,
+    },
 }
 
 impl LocalOp {
@@ -130,7 +134,8 @@ impl LocalOp {
             | LocalOp::FullSyncStart { .. }
             | LocalOp::FullSyncFindings { .. }
             | LocalOp::FullSyncFinish { .. }
-            | LocalOp::Damage { .. } => 1,
+            | LocalOp::Damage { .. }
+            | LocalOp::Identified { .. } => 1,
         }
     }
 }
@@ -218,6 +223,9 @@ pub fn apply_local(
         LocalOp::FullSyncFinish { run, listed, partial } => {
             let done = fullsync::finish(txn, *run, *listed, *partial, now)?;
             LocalOutcome { done, ..LocalOutcome::default() }
+        }
+        LocalOp::Identified { incarnation } => {
+            LocalOutcome { done: crate::home::confirm_identity(txn, *incarnation)?, ..LocalOutcome::default() }
         }
         _ => LocalOutcome::default(),
     };

@@ -16,6 +16,8 @@ pub(crate) mod prefix {
     pub const HOME: &[u8] = b"Lz";
     pub const COUNTERS: &[u8] = b"Lc";
     pub const HISTORY: &[u8] = b"Lh";
+    /// Present while the identity of the bucket has to be read.
+    pub const IDENTITY_DUE: &[u8] = b"Li";
     pub const PAUSE: &[u8] = b"Lp";
     pub const CONTROL: &[u8] = b"Lt";
     /// Owed blocks by (added, block).

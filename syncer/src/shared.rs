@@ -4,9 +4,8 @@
 //! for the next one, and an idle volume would never rest. Apply itself commits a floor when it has use for one.
 
 use crate::apply::apply_changes;
-use crate::home::{Home, set_home};
+use crate::home::{Home, doubt_identity, set_home};
 use crate::ledger::counters::counters;
-use crate::ledger::history::owe_everything;
 use crate::local::{LocalOp, LocalOutcome, apply_local};
 use crate::txn::LocalTxn;
 use crate::watermarks::data_synced;
@@ -32,16 +31,17 @@ impl SharedLedgers for RegionLedgers {
         changes: &Changes,
         at: &Header,
     ) -> Result<(), StorageError> {
-        let joins = changes.events.contains(&Event::RegionAdded(region.id));
-        if (joins || changes.events.contains(&Event::Formatted))
+        let beginnings = [Event::Formatted, Event::RegionAdded(region.id), Event::LedgerMoved(region.id)];
+        if changes.events.iter().any(|event| beginnings.contains(event))
             && let Some(volume) = farshore_meta::volume(rows)?
         {
             let (region, incarnation) = (region.id, region.incarnation);
             set_home(&mut LocalTxn::new(rows), &Home { cluster: None, region, incarnation, block_size: volume.block_size })?;
         }
         let txn = &mut LocalTxn::new(rows);
-        if joins {
-            owe_everything(txn, at.index)?;
+        // A primary that was rewound starts an epoch too.
+        if changes.events.iter().any(|event| matches!(event, Event::Lineage(_))) {
+            doubt_identity(txn)?;
         }
         apply_changes(txn, changes, at.index)?;
         if changes.dropped.is_empty() { Ok(()) } else { settle(txn, at) }

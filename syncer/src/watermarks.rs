@@ -4,6 +4,7 @@
 //! per lineage). It never scans the backlog.
 
 use crate::floors;
+use crate::home::is_identity_due;
 use crate::ledger::counters::{self, Tally};
 use crate::ledger::history::{self, History};
 use crate::ledger::{owed, uncopied};
@@ -18,7 +19,7 @@ use std::collections::BTreeMap;
 pub struct Watermarks {
     pub applied: LogIndex,
     /// The largest index at which this region's bucket has every block that is live there (law 13). `None` while the history is
-    /// pending, blocks are unverified, or the index is below the cluster's own floor (law 20).
+    /// pending, blocks or the bucket's identity are unverified, or the index is below the cluster's own floor (laws 15, 20).
     pub data_synced: Option<LogIndex>,
     /// The highest index to which this cluster can be promoted with all data. Equal to `data_synced`, from the same transaction.
     pub recoverable: Option<LogIndex>,
@@ -61,7 +62,7 @@ pub fn data_synced(kv: &dyn KvRead, applied: LogIndex, lineage: &Lineage) -> Res
     let index = largest_complete(kv, applied)?;
     let floor = floors::floor(kv, lineage)?;
     let unverified = counters::counters(kv)?.unverified;
-    Ok(is_reportable(index, &history::history(kv)?, unverified, floor).then_some(index))
+    Ok((is_reportable(index, &history::history(kv)?, unverified, floor) && !is_identity_due(kv)?).then_some(index))
 }
 
 /// Whether `index` may be promised as a floor: every block that is live there is proven to be here, and the present floor
@@ -81,7 +82,7 @@ pub fn watermarks(kv: &dyn KvRead, applied: LogIndex, lineage: &Lineage) -> Resu
     let history = history::history(kv)?;
     let index = largest_complete(kv, applied)?;
     let floor = floors::floor(kv, lineage)?;
-    let data_synced = is_reportable(index, &history, counters.unverified, floor).then_some(index);
+    let data_synced = data_synced(kv, applied, lineage)?;
     let owed = counters.owed_total();
     Ok(Watermarks {
         applied,

@@ -17,6 +17,8 @@ pub enum Role {
     Fenced,
     /// The cluster follows the primary's changelog.
     Mirror,
+    /// The cluster was a mirror, and has committed that it is out. It serves nobody, and never starts an epoch (law 14).
+    Retired,
 }
 
 impl Role {
@@ -33,6 +35,7 @@ impl Role {
             Role::Frozen => "frozen",
             Role::Fenced => "fenced",
             Role::Mirror => "mirror",
+            Role::Retired => "retired",
         }
     }
 }

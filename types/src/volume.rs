@@ -17,7 +17,8 @@ pub enum Compression {
 pub enum RegionState {
     #[default]
     Active,
-    /// Since this entry no session begins to write to the region's bucket, which may still be the only one with some blocks.
+    /// No session begins to write to the region's bucket, which may still be the only one with some blocks. `since` is the entry that
+    /// released it, or the last one with which a writer left it.
     Leaving { since: LogIndex },
     /// The region is gone. Its record stays, so that its numbers keep their meaning and are never given again (law 23).
     Removed,
@@ -42,7 +43,7 @@ pub struct RegionRecord {
     /// The bucket's present incarnation and the uuid in its identity object (law 12).
     pub incarnation: Incarnation,
     pub bucket: Uuid,
-    /// Number of the region's ledger in shared state, from 1; 0 if the region's cluster keeps its ledger (law 15).
+    /// Number of the region's ledger in shared state, from 1; 0 if it has no rows there (law 15).
     pub ledger: u32,
     /// Regions whose workers copy into this bucket, besides its own. Empty: those of every region.
     pub workers_from: Vec<RegionId>,
@@ -53,6 +54,10 @@ pub struct RegionRecord {
     pub former: Vec<FormerBucket>,
     /// The region to whose bucket the clients of this one write first; `None`: their own.
     pub writes_to: Option<RegionId>,
+    /// `host:port` of the nodes with which the cluster began. Workers that run already find a new mirror by them.
+    pub nodes: Vec<String>,
+    /// Clusters that the region had before. Their numbers are not given again (law 23).
+    pub retired: Vec<ClusterId>,
 }
 
 impl RegionRecord {
@@ -71,12 +76,19 @@ impl RegionRecord {
             state: RegionState::Active,
             former: vec![],
             writes_to: None,
+            nodes: vec![],
+            retired: vec![],
         }
     }
 
     /// Whether the region still has a part in the volume.
     pub fn is_there(&self) -> bool {
         self.state != RegionState::Removed
+    }
+
+    /// Whether shared state still has rows of a ledger that nobody keeps: the region was removed, or has got a cluster.
+    pub fn has_stale_ledger(&self) -> bool {
+        self.ledger > 0 && (self.cluster.is_some() || !self.is_there())
     }
 }
 
@@ -86,8 +98,8 @@ pub enum RegionChange {
     /// A region joins, with an empty bucket. Apply gives it its numbers.
     Add {
         name: String,
-        /// Whether the region has a metadata cluster, which gets a number.
-        has_cluster: bool,
+        /// `host:port` of the nodes of its metadata cluster; empty if it has only a bucket.
+        nodes: Vec<String>,
         /// Uuid in the identity object of the bucket (law 12).
         bucket: Uuid,
         address: String,
@@ -107,8 +119,13 @@ pub enum RegionChange {
     /// A released region ends. Every cluster on the roster has promised not to return to a state below `horizon` and has all blocks of
     /// that state in its own bucket (law 14).
     Remove { region: RegionId, horizon: LogIndex },
-    /// Removes some rows of a removed region's ledger.
+    /// Removes some rows of a ledger that nobody keeps any more.
     Sweep { region: RegionId },
+    /// A region that has only a bucket gets a cluster on these nodes, which keeps its ledger from now on (law 15).
+    AddCluster { region: RegionId, nodes: Vec<String> },
+    /// A mirror's cluster leaves the roster, and its region keeps only the bucket. The caller knows that the cluster has committed
+    /// that it is out, or that it is destroyed (law 14).
+    RetireCluster { cluster: ClusterId },
 }
 
 /// The settings of a volume, which every cluster stores.
@@ -173,12 +190,17 @@ impl VolumeRecord {
 
     /// The region in which a cluster lives, or has lived.
     pub fn region_of(&self, cluster: ClusterId) -> Option<&RegionRecord> {
-        self.regions.iter().find(|region| region.cluster == Some(cluster))
+        self.regions.iter().find(|region| region.cluster == Some(cluster) || region.retired.contains(&cluster))
+    }
+
+    /// Whether a cluster has left the volume.
+    pub fn is_retired(&self, cluster: ClusterId) -> bool {
+        self.regions.iter().any(|region| region.retired.contains(&cluster))
     }
 
     /// The regions that have only a bucket. Their ledgers are shared state (law 15).
     pub fn data_regions(&self) -> impl Iterator<Item = &RegionRecord> {
-        self.present().filter(|region| region.ledger > 0)
+        self.present().filter(|region| region.cluster.is_none())
     }
 }
 

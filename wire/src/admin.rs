@@ -1,6 +1,7 @@
 //! The calls that operators' tools make to a node, and their answers. They travel as JSON, so that an older tool understands a
 //! newer node.
 
+use crate::doctor::Finding;
 use crate::view::{FullSyncView, NodeView, RegionFigures, ReplicationView, SessionView, StagedView, VolumeView};
 use farshore_types::{BucketIdentity, RegionChange, Uuid, VolumeRecord};
 use serde::{Deserialize, Serialize};
@@ -103,6 +104,14 @@ pub enum AdminCall {
     RegionRemove {
         region: String,
     },
+    /// Lets the mirror cluster with this number commit that it is out (law 14); repeating it is no error.
+    Retire {
+        cluster: u8,
+    },
+    /// Asks a node for its wall clock. Any node answers.
+    Clock,
+    /// Runs the checks of `farshore doctor` on a node's machine. Any node answers.
+    Examine,
 }
 
 /// Most entries that a learner may lack when it becomes a voter. It is not 0, because some entries are always in flight.
@@ -225,6 +234,13 @@ pub enum AdminAnswer {
     },
     Volume {
         volume: VolumeRecord,
+    },
+    Clock {
+        /// Microseconds since 1970.
+        wall_us: u64,
+    },
+    Examined {
+        findings: Vec<Finding>,
     },
     NotLeader {
         leader: Option<String>,

@@ -9,6 +9,7 @@ pub mod checked;
 mod clock;
 mod codec;
 pub mod dial;
+pub mod doctor;
 pub mod health;
 pub mod listen;
 pub mod primary;

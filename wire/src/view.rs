@@ -73,7 +73,7 @@ pub struct RegionLag {
     /// Seconds since these figures were observed; `null` when never.
     pub age_seconds: Option<f64>,
     /// The role of the region's cluster: `unassigned`, `primary`, `frozen` (a primary that takes no writes until the next epoch),
-    /// `fenced` (a primary that was replaced) or `mirror`. `data`: the region has only a bucket, so `recoverable` speaks of data
+    /// `fenced` (a primary that was replaced), `mirror` or `retired`. `data`: the region has only a bucket, so `recoverable` speaks of data
     /// alone. `unknown` if no cluster names the region.
     pub role: String,
     pub failing_blocks: Option<u64>,

@@ -62,7 +62,8 @@ pub fn identity() -> Identity {
 /// Runs the node until a signal ends it.
 pub async fn run(args: Args) -> Result<(), EngineError> {
     let node = config();
-    let config = RunConfig { node, listen: args.listen, directory: args.dir, tail: TailConfig { others: vec![] } };
+    let config =
+        RunConfig { node, listen: args.listen, directory: args.dir, tail: TailConfig { others: vec![] }, examiner: None };
     farshore_node::run(config, Box::pin(std::future::pending())).await.doing("run the node")
 }
 

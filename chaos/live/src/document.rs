@@ -63,6 +63,10 @@ pub enum WorldEvent {
     Resume,
     KillLeader(String),
     KillBucket(String),
+    /// Kills the bucket's server, and removes its objects.
+    LoseBucket(String),
+    /// From now on a program writes to the first mount.
+    Load,
     StartBucket(String),
 }
 
@@ -282,9 +286,11 @@ fn world_event(words: &str) -> Option<WorldEvent> {
         ["caught-up"] => Some(WorldEvent::CaughtUp),
         ["copied"] => Some(WorldEvent::Copied),
         ["pause"] => Some(WorldEvent::Pause),
+        ["load"] => Some(WorldEvent::Load),
         ["resume"] => Some(WorldEvent::Resume),
         ["kill-leader", region] => Some(WorldEvent::KillLeader(region.to_owned())),
         ["kill-bucket", region] => Some(WorldEvent::KillBucket(region.to_owned())),
+        ["lose-bucket", region] => Some(WorldEvent::LoseBucket(region.to_owned())),
         ["start-bucket", region] => Some(WorldEvent::StartBucket(region.to_owned())),
         _ => None,
     }

@@ -31,10 +31,19 @@ pub struct Written {
 impl Load {
     /// Starts `writers` threads that make files below `root`.
     pub fn start(root: &Path, writers: usize) -> Load {
+        Load::with_pause(root, writers, Duration::ZERO)
+    }
+
+    /// Starts one writer that leaves most of the processors to others, for long scenarios.
+    pub fn steady(root: &Path) -> Load {
+        Load::with_pause(root, 1, Duration::from_millis(30))
+    }
+
+    fn with_pause(root: &Path, writers: usize, pause: Duration) -> Load {
         let (stop, written) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
         let one = |number: usize| {
             let (root, stop, written) = (root.to_owned(), stop.clone(), written.clone());
-            std::thread::spawn(move || write(&root, number, &stop, &written))
+            std::thread::spawn(move || write(&root, number, pause, &stop, &written))
         };
         Load { writers: (0..writers).map(one).collect(), stop, written }
     }
@@ -73,7 +82,7 @@ impl Written {
     }
 }
 
-fn write(root: &Path, number: usize, stop: &AtomicBool, written: &AtomicU64) -> Written {
+fn write(root: &Path, number: usize, pause: Duration, stop: &AtomicBool, written: &AtomicU64) -> Written {
     let mut done = Written::default();
     let timed = |what: &mut dyn FnMut() -> std::io::Result<()>, path: &Path| {
         let began = Instant::now();
@@ -95,6 +104,7 @@ fn write(root: &Path, number: usize, stop: &AtomicBool, written: &AtomicU64) -> 
         done.longest = done.longest.max(took);
         done.files.push(name);
         written.fetch_add(1, Ordering::Relaxed);
+        std::thread::sleep(pause);
     }
     done
 }

@@ -30,13 +30,17 @@ pub(crate) struct Network {
 impl Network {
     /// Puts proxies in front of the buckets of the topology in `text`, and a line in front of each.
     pub fn shared(text: &str, root: &Path) -> Network {
-        Network::make(text, root, Namespace::own, BucketProxy::start_behind_line, |_, _| None)
+        Network::make(text, root, Namespace::own, BucketProxy::start_behind_line, |_, _, _| None)
     }
 
     /// Gives each region a namespace, and connects them by a line.
     pub fn apart(text: &str, root: &Path, spec: LineSpec) -> Network {
-        Network::make(text, root, Namespace::create, BucketProxy::start, |topology, namespaces| {
-            let end = |region| End { region, namespace: &namespaces[region], listeners: listeners(topology, region) };
+        Network::make(text, root, Namespace::create, BucketProxy::start, |servers, clients, namespaces| {
+            let end = |region| {
+                // The checks that nodes run for `farshore doctor` know the servers of the buckets, and not their proxies.
+                let server = (format!("server-{region}"), bucket_address(servers, region));
+                End { region, namespace: &namespaces[region], listeners: [listeners(clients, region), vec![server]].concat() }
+            };
             Some(Line::between(REGIONS.map(end), spec))
         })
     }
@@ -46,7 +50,7 @@ impl Network {
         root: &Path,
         namespace: impl Fn() -> Namespace,
         proxy: impl Fn(&Namespace, SocketAddr, SocketAddr) -> BucketProxy,
-        line: impl FnOnce(&Topology, &BTreeMap<&'static str, Namespace>) -> Option<Line>,
+        line: impl FnOnce(&Topology, &Topology, &BTreeMap<&'static str, Namespace>) -> Option<Line>,
     ) -> Network {
         let servers = Topology::parse(text, root).expect("the harness writes correct topologies");
         let served = REGIONS.map(|region| bucket_address(&servers, region));
@@ -60,7 +64,7 @@ impl Network {
             (region, proxy(&namespaces[region], address, server))
         };
         let buckets = REGIONS.map(bucket).into();
-        let line = line(&topology, &namespaces);
+        let line = line(&servers, &topology, &namespaces);
         Network { clients, line, buckets, namespaces }
     }
 

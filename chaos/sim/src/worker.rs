@@ -135,6 +135,7 @@ fn failed(reason: &str) -> Done {
 fn describe(done: &Done) -> String {
     match done {
         Done::Copied(copied) => format!("copied, {:08x}", copied.crc32c),
+        Done::Identified(_) => "identified".to_owned(),
         Done::Absent(_) => "absent".to_owned(),
         Done::Deleted(_) => "deleted".to_owned(),
         Done::Failed(failure) => format!("failed, {}", failure.reason),

@@ -3,26 +3,27 @@
 
 use super::node::{ChangeArgs, change, restart};
 use super::{console, up};
-use crate::error::{CliError, Done, EXIT_DONE};
-use crate::output::{bytes, print, print_json, seconds};
+use crate::doctor::Preflight;
+use crate::error::{CliError, Done, EXIT_DONE, io_error};
+use crate::output::{note, print, print_json};
 use crate::progress::{Progress, Unit};
 use crate::topology_file::{World, WorldArgs};
-use crate::world::running::Running;
+use crate::world::running::{Running, ask_for};
 use crate::world::steps::Step;
-use crate::world::{begin, process, secrets};
+use crate::world::{begin, filling, ports, process, secrets};
+use farshore_console::observe::addresses;
 use farshore_types::topology::{RegionSpec, bucket_process};
 use farshore_types::{BucketIdentity, RegionChange, RegionId, RegionRecord, Uuid};
 use farshore_wire::admin::AdminCall;
-use farshore_wire::admin_client::{AdminClient, AdminError};
 use rand::Rng;
 use std::time::Duration;
-use tokio::time::Instant;
 
-const LOOK_EVERY: Duration = Duration::from_millis(250);
-const CALL_DEADLINE: Duration = Duration::from_secs(5);
+/// How long a mirror that is to leave may be without a leader; an election takes much less.
+const RETIRE_WITHIN: Duration = Duration::from_secs(20);
 
-#[derive(Debug, clap::Args)]
-pub struct Args {
+/// Options of every command that changes a running world.
+#[derive(Clone, Debug, clap::Args)]
+pub struct Options {
     #[command(flatten)]
     pub world: WorldArgs,
     /// Return only when each region that was added, or got another bucket, has a copy of all data
@@ -31,9 +32,23 @@ pub struct Args {
     /// Longest wait for a step, such as the removal of a region; repeat the command to wait longer
     #[arg(long, value_name = "SECONDS", default_value_t = 3600)]
     pub timeout: u64,
-    /// Print the steps that were carried out as JSON
+    #[command(flatten)]
+    pub preflight: Preflight,
+    /// Print JSON
     #[arg(long)]
     pub json: bool,
+}
+
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// The bucket of this region has lost its content, and is to begin anew at the same URL
+    #[arg(long, value_name = "REGION")]
+    pub lost: Vec<String>,
+    /// The nodes of this mirror will never run again, so it is removed without being asked
+    #[arg(long, value_name = "REGION")]
+    pub destroyed: Vec<String>,
+    #[command(flatten)]
+    pub options: Options,
 }
 
 pub const HELP: &str = "\
@@ -41,52 +56,74 @@ pub const HELP: &str = "\
 interrupted and repeated.";
 
 pub async fn run(args: Args) -> Done {
-    let world = args.world.declared()?;
-    let running = Running::look(&world).await?;
-    let planned = running.steps(&world.topology)?;
-    let progress = Progress::new(Unit::Nothing, args.json);
-    let mut change = Change { world, running, progress, args: &args };
-    change.begin(&planned)?;
-    let mut done = vec![];
-    for step in planned {
-        change.progress.begin(&step.to_string(), None);
-        change.carry_out(&step).await?;
-        change.progress.finish();
-        if !args.json {
-            print(&format!("done: {step}\n"));
-        }
-        done.push(step);
-    }
-    change.end_former_servers()?;
-    change.running.record.end_change();
-    change.running.record.save(&change.world.dir)?;
-    let filled = done.iter().filter(|step| step.copies_everything());
-    let filled: Vec<RegionSpec> = filled.filter_map(|step| change.world.topology.region(step.region()?).cloned()).collect();
-    for region in &filled {
-        if args.wait {
-            change.filled(region).await?;
-        } else if !args.json {
-            print(&format!("{} gets a copy of all data now: `farshore lag` shows how far it is\n", region.name));
-        }
-    }
-    change.end_former_servers()?;
-    if args.json {
-        print_json(&serde_json::json!({ "done": done }));
-    } else if done.is_empty() {
-        print("the world is as declared\n");
-    }
-    Ok(EXIT_DONE)
+    Change::plan(args.options.world.declared()?, &args).await?.make().await
 }
 
 /// The change from what runs to what is declared.
-struct Change<'a> {
+pub struct Change<'a> {
     world: World,
     running: Running,
+    pub steps: Vec<Step>,
     progress: Progress,
     args: &'a Args,
 }
 
-impl Change<'_> {
+impl<'a> Change<'a> {
+    /// Finds the steps, and checks all that they depend on. Changes nothing.
+    pub async fn plan(world: World, args: &'a Args) -> Result<Change<'a>, CliError> {
+        let running = Running::look(&world).await?;
+        let steps = running.steps(&world, &args.lost)?;
+        if let Some(stays) = world.topology.clusters().find(|region| args.destroyed.contains(&region.name)) {
+            let what = format!("--destroyed: the topology still declares nodes in {}", stays.name);
+            return Err(CliError::usage(what, "remove them from the file first"));
+        }
+        let fresh: Vec<&str> = steps.iter().filter(|step| step.copies_everything()).filter_map(Step::region).collect();
+        args.options.preflight.run(&world, &world.regions(None)?, &fresh).await?;
+        let known = running.topology.listeners();
+        let is_known = |name: &str| known.iter().any(|listener| listener.process == name);
+        ports::check_free(&world.topology, |name| is_known(name) || process::alive(&world.dir, name).is_some())?;
+        Ok(Change { world, running, steps, progress: Progress::new(Unit::Nothing, args.options.json), args })
+    }
+
+    /// Carries out the steps.
+    pub async fn make(mut self) -> Done {
+        let Options { json, wait, .. } = self.args.options;
+        let say = |line: String| {
+            if !json {
+                print(&(line + "\n"))
+            }
+        };
+        let steps = std::mem::take(&mut self.steps);
+        self.begin(&steps)?;
+        self.tidy()?;
+        for step in &steps {
+            self.progress.begin(&step.to_string(), None);
+            self.carry_out(step).await?;
+            self.tidy()?;
+            self.progress.finish();
+            say(format!("done: {step}"));
+        }
+        self.running.record.end_change();
+        self.running.record.save(&self.world.dir)?;
+        let changed: Vec<&str> = steps.iter().filter(|step| step.copies_everything()).filter_map(Step::region).collect();
+        if wait {
+            for region in filling::wait(&self.world, &mut self.running, &changed, &self.progress).await? {
+                say(format!("{region} has a copy of all data"));
+            }
+            self.tidy()?;
+        } else {
+            for region in changed {
+                say(format!("{region} gets a copy of all data now: `farshore replication status` shows how far it is"));
+            }
+        }
+        if json {
+            print_json(&serde_json::json!({ "done": steps }));
+        } else if steps.is_empty() {
+            print("the world is as declared\n");
+        }
+        Ok(EXIT_DONE)
+    }
+
     /// Records what is declared, since new processes read it. The ids of new buckets are drawn before anything is started.
     fn begin(&mut self, steps: &[Step]) -> Result<(), CliError> {
         let World { topology, dir } = &self.world;
@@ -103,21 +140,29 @@ impl Change<'_> {
     }
 
     async fn carry_out(&mut self, step: &Step) -> Result<(), CliError> {
-        let change =
-            |name: &str| ChangeArgs { world: self.args.world.clone(), timeout: self.args.timeout, json: name.is_empty() };
+        let Options { world, timeout, .. } = self.args.options.clone();
+        let of_nodes = ChangeArgs { world, timeout, json: false };
         match step {
             Step::AddRegion { region } => self.add_region(region).await,
-            Step::AddMirror { region } => self.add_mirror(region).await,
+            Step::AddMirror { region } => {
+                self.add_region(region).await?;
+                self.add_cluster(region).await
+            }
+            Step::AddCluster { region } => self.add_cluster(region).await,
+            Step::RemoveCluster { region } => self.remove_cluster(region).await,
+            Step::SetBucketOptions { region, to } => {
+                self.change_region(RegionChange::Address { region: self.id_of(region)?, address: to.clone() }).await
+            }
             Step::ReplaceBucket { region, .. } => self.replace_bucket(region).await,
             Step::SetWorkers { region, from } => {
                 let region = self.id_of(region)?;
                 let from = from.iter().map(|name| self.id_of(name)).collect::<Result<_, _>>()?;
                 self.change_region(RegionChange::Workers { region, from }).await
             }
-            Step::AddNode { node, .. } => change::add(node, &change(node)).await.map(drop),
-            Step::RemoveNode { node, .. } => change::remove(node, &change(node)).await.map(drop),
+            Step::AddNode { node, .. } => change::add(node, &of_nodes).await.map(drop),
+            Step::RemoveNode { node, .. } => change::remove(node, &of_nodes).await.map(drop),
             Step::RestartNodes { .. } => {
-                for place in self.world.topology.nodes() {
+                for place in self.world.topology.nodes().filter(|place| self.running.record.is_founded(&place.region.name)) {
                     self.progress.say(&place.node.name);
                     restart::restart(&self.world, place).await?;
                 }
@@ -150,45 +195,62 @@ impl Change<'_> {
         Ok(BucketIdentity { volume: self.running.volume.uuid, region: region.to_owned(), incarnation, bucket })
     }
 
-    async fn mark(&self, region: &RegionSpec, identity: &BucketIdentity) -> Result<(), CliError> {
+    async fn mark(&mut self, region: &RegionSpec, identity: &BucketIdentity) -> Result<(), CliError> {
         let of = (self.running.volume.name.as_str(), identity);
-        begin::mark_bucket(&self.world.dir, &self.world.topology, region, of).await
+        begin::mark_bucket(&self.world.dir, &self.world.topology, region, of).await?;
+        self.running.record.note_marked(region);
+        self.running.record.save(&self.world.dir)
     }
 
     async fn add_region(&mut self, name: &str) -> Result<(), CliError> {
         let region = self.region(name).clone();
-        up::start_region(&self.world, &region).await?;
+        up::start_bucket(&self.world, &region).await?;
         let identity = self.identity(name, 0)?;
         self.mark(&region, &identity).await?;
-        self.join(&region, identity.bucket).await
-    }
-
-    async fn join(&mut self, region: &RegionSpec, bucket: Uuid) -> Result<(), CliError> {
-        // Regions that join later are not known yet. A repeated `apply` adds them.
-        let known = |name: &String| self.running.volume.region(name).map(|region| region.id);
-        let workers_from = region.workers_from.iter().filter_map(known).collect();
-        let (name, address, has_cluster) = (region.name.clone(), region.bucket.url.to_string(), !region.nodes.is_empty());
-        self.change_region(RegionChange::Add { name, has_cluster, bucket, address, workers_from }).await
+        let workers_from = region.workers_from.iter().filter_map(|name| self.id_of(name).ok()).collect();
+        let (name, address, nodes) = (region.name.clone(), region.bucket.url.to_string(), addresses(&region));
+        self.change_region(RegionChange::Add { name, nodes, bucket: identity.bucket, address, workers_from }).await
     }
 
     /// The volume gives the new cluster its number, with which its nodes start. Then the mirror begins with a snapshot or the log.
-    async fn add_mirror(&mut self, name: &str) -> Result<(), CliError> {
-        let region = self.region(name).clone();
-        let identity = self.identity(name, 0)?;
-        self.join(&region, identity.bucket).await?;
+    async fn add_cluster(&mut self, name: &str) -> Result<(), CliError> {
+        self.change_region(RegionChange::AddCluster { region: self.id_of(name)?, nodes: addresses(self.region(name)) }).await?;
         let cluster = self.running.volume.region(name).and_then(|region| region.cluster);
-        self.running.record.note_cluster(name, cluster.expect("the region has joined with a cluster"));
+        let cluster = cluster.ok_or_else(|| CliError::failed(format!("somebody has removed {name} meanwhile"), ""))?;
+        self.running.record.note_cluster(name, cluster);
         self.running.record.save(&self.world.dir)?;
         self.running.record.number(&mut self.world.topology);
         let region = self.region(name).clone();
         up::start_region(&self.world, &region).await?;
-        self.mark(&region, &identity).await?;
-        let client = AdminClient::new(self.running.volume.name.clone(), CALL_DEADLINE);
-        begin::initialize(&client, &region, self.running.record.is_founded(name)).await?;
-        begin::follow(&client, &self.world.topology, name, &self.running.volume).await?;
-        begin::ready(&client, &region).await?;
-        self.running.record.found(&[&region]);
-        self.running.record.save(&self.world.dir)
+        if !self.running.record.is_marked(&region) {
+            self.mark(&region, &begin::identity_of(&self.running.volume, name)).await?;
+        }
+        let Running { client, record, volume, .. } = &mut self.running;
+        begin::initialize(client, &region, record.is_founded(name)).await?;
+        begin::follow(client, &self.world.topology, name, volume).await?;
+        begin::ready(client, &region).await?;
+        record.found(&[&region]);
+        record.save(&self.world.dir)
+    }
+
+    /// Takes a mirror off the roster after it has committed that it is out, or on the operator's word that it is destroyed (law 14).
+    async fn remove_cluster(&mut self, name: &str) -> Result<(), CliError> {
+        let Some(RegionRecord { cluster: Some(cluster), nodes, .. }) = self.running.volume.region(name).cloned() else {
+            return Ok(());
+        };
+        if !self.args.destroyed.iter().any(|destroyed| destroyed == name) {
+            let nodes = self.running.topology.clusters().find(|region| region.name == name).map_or(nodes, addresses);
+            let call = AdminCall::Retire { cluster: cluster.0 };
+            let patience = RETIRE_WITHIN.min(Duration::from_secs(self.args.options.timeout));
+            ask_for(patience, || self.running.client.call_leader(&nodes, &call)).await.map_err(|error| {
+                let what = format!("{name} has not committed that it is out, and still holds deletions: {}", error.what);
+                let mend = format!(
+                    "repeat this when it answers; if its nodes will never run again: `farshore apply --destroyed {name}`"
+                );
+                CliError::failed(what, mend)
+            })?;
+        }
+        self.change_region(RegionChange::RetireCluster { cluster }).await
     }
 
     /// The bucket at the new address may be the present one.
@@ -197,15 +259,19 @@ impl Change<'_> {
         if region.bucket.embedded.is_some() {
             process::stop_one(&self.world.dir, &bucket_process(name))?;
         }
-        up::start_region(&self.world, &region).await?;
-        let address = region.bucket.url.to_string();
-        let RegionRecord { id, incarnation, bucket, .. } = self.running.volume.region(name).expect("it has a bucket").clone();
-        let present = begin::identity_of(&self.running.volume, name);
-        if begin::read_identity(&self.world, &region, &self.running.volume.name).await?.as_ref() == Some(&present) {
-            self.running.record.keep_bucket(name, bucket);
-            return self.change_region(RegionChange::Address { region: id, address }).await;
+        up::start_bucket(&self.world, &region).await?;
+        let (address, present) = (region.bucket.url.to_string(), begin::identity_of(&self.running.volume, name));
+        let bucket = begin::open_bucket(&self.world.dir, &self.world.topology, &region).await?;
+        let found = begin::read_identity(&*bucket, &region, &self.running.volume.name).await;
+        if found.map_err(|error| begin::bucket_error(&region, &error))?.as_ref() == Some(&present) {
+            note(&format!(
+                "{address} has the identity of the present bucket of {name}, so nothing is copied; `farshore heal` finds single losses"
+            ));
+            self.running.record.keep_bucket(name, present.bucket);
+            self.mark(&region, &present).await?;
+            return self.change_region(RegionChange::Address { region: self.id_of(name)?, address }).await;
         }
-        let identity = self.identity(name, incarnation.0 + 1)?;
+        let identity = self.identity(name, present.incarnation + 1)?;
         self.mark(&region, &identity).await?;
         let region = name.to_owned();
         self.running.call(&AdminCall::ReplaceBucket { region, bucket: identity.bucket, address }).await?;
@@ -213,59 +279,42 @@ impl Change<'_> {
     }
 
     async fn remove_region(&mut self, name: &str) -> Result<(), CliError> {
-        let end = Instant::now() + Duration::from_secs(self.args.timeout);
-        loop {
-            match self.running.ask(&AdminCall::RegionRemove { region: name.to_owned() }).await {
-                Ok(_) => break,
-                Err(error) if !error.is_transient() => return Err(error.into()),
-                Err(error) if Instant::now() >= end => {
-                    let what = format!("{name} is not removed within {} s: {error}", self.args.timeout);
-                    return Err(CliError::failed(what, "repeat the command to go on"));
-                }
-                Err(AdminError::NotYet { message, .. }) => self.progress.say(&message),
-                Err(error) => self.progress.say(&error.to_string()),
-            }
-            tokio::time::sleep(LOOK_EVERY).await;
-        }
-        process::stop_one(&self.world.dir, &bucket_process(name))?;
+        let call = AdminCall::RegionRemove { region: name.to_owned() };
+        let ask = || async { self.running.ask(&call).await.inspect_err(|error| self.progress.say(&error.to_string())) };
+        let removed = ask_for(Duration::from_secs(self.args.options.timeout), ask).await;
+        removed.map_err(|error| {
+            CliError::failed(format!("{name} is not removed yet: {}", error.what), "repeat the command to go on")
+        })?;
         self.running.refresh().await
     }
 
-    /// Ends the servers of embedded buckets that were replaced, once nothing is read from them any more.
-    fn end_former_servers(&self) -> Result<(), CliError> {
-        for region in self.world.topology.regions().iter().filter(|region| region.bucket.embedded.is_none()) {
-            if self.running.volume.region(&region.name).is_some_and(|record| record.former.is_empty()) {
-                process::stop_one(&self.world.dir, &bucket_process(&region.name))?;
+    /// Ends the processes on this machine that the volume no longer needs: nodes of retired clusters, and servers of embedded buckets
+    /// from which nothing is read any more. A retired node's directory is put aside, so that a new node can have its name.
+    fn tidy(&mut self) -> Result<(), CliError> {
+        let (dir, Running { record, volume, topology, .. }) = (&self.world.dir, &mut self.running);
+        for (region, cluster) in record.clusters().into_iter().filter(|(_, cluster)| volume.is_retired(*cluster)) {
+            for node in topology.region(&region).iter().flat_map(|region| &region.nodes) {
+                process::stop_one(dir, &node.name)?;
+                let (used, aside) = (dir.node(&node.name), dir.node(&format!("{}.retired-{cluster}", node.name)));
+                if used.exists() {
+                    std::fs::rename(&used, aside).map_err(|error| io_error("rename", &used, &error))?;
+                }
+            }
+            record.forget_cluster(&region);
+            record.save(dir)?;
+        }
+        for name in volume.regions.iter().map(|region| &region.name) {
+            let is_unused = match (self.world.topology.region(name), volume.region(name)) {
+                (Some(declared), Some(recorded)) => {
+                    let is_replaced = declared.bucket.embedded.is_none() && recorded.address == declared.bucket.url.to_string();
+                    is_replaced && recorded.former.is_empty()
+                }
+                (declared, recorded) => declared.is_none() && recorded.is_none(),
+            };
+            if is_unused {
+                process::stop_one(dir, &bucket_process(name))?;
             }
         }
         Ok(())
-    }
-
-    /// Waits until a region has a copy of all data, and its former buckets are not needed any more.
-    async fn filled(&mut self, region: &RegionSpec) -> Result<(), CliError> {
-        let observer = self.world.observer(None)?;
-        self.progress.begin(&format!("copying to {}", region.name), None);
-        loop {
-            let view = observer.poll_lag().await;
-            let line = view.regions.iter().find(|line| line.region == region.name);
-            let complete = line.filter(|line| line.recoverable.is_some() && line.blocks_behind == Some(0));
-            if complete.is_some() {
-                self.running.refresh().await?;
-            }
-            let is_let_go = self.running.volume.region(&region.name).is_none_or(|record| record.former.is_empty());
-            if let Some(line) = complete.filter(|_| is_let_go) {
-                self.progress.finish();
-                if !self.args.json {
-                    print(&format!("{} has every block up to entry {}\n", line.region, line.recoverable.unwrap_or_default()));
-                }
-                return Ok(());
-            }
-            if let Some(line) = line {
-                let left = |figure: Option<u64>| figure.map_or_else(|| "?".to_owned(), bytes);
-                let since = line.data_seconds_behind.map(|age| format!(", {} behind", seconds(age))).unwrap_or_default();
-                self.progress.say(&format!("{} left{since}", left(line.bytes_behind)));
-            }
-            tokio::time::sleep(LOOK_EVERY).await;
-        }
     }
 }

@@ -3,15 +3,13 @@
 use clap::{Arg, ArgAction, Command};
 
 /// The verb, and what it will do.
-pub const LATER: [(&str, &str); 29] = [
+pub const LATER: [(&str, &str); 27] = [
     ("destroy", "destroy a volume"),
-    ("mirror", "add, remove, list, diff, rebuild mirrors"),
     ("switchover", "move the primary, planned"),
     ("failover", "move the primary, after a loss"),
     ("failback", "bring the old region back"),
     ("fsck", "check a volume"),
     ("gc", "collect objects that nothing names"),
-    ("doctor", "check rights, rules, clocks and disks"),
     ("info", "where the blocks of a file are"),
     ("locate", "files by where their blocks are"),
     ("events", "what changed, and when"),

@@ -2,7 +2,7 @@
 
 use crate::cache::CacheArgs;
 use crate::commands::staged;
-use crate::connect::{self, ClientOptions};
+use crate::connect::{self, ClientOptions, GivenBucket};
 use crate::error::{CliError, Done, EXIT_DONE, io_error, io_failed};
 use crate::exporter::MetricsArgs;
 use crate::log_file;
@@ -30,6 +30,8 @@ const BUCKET_WAIT_MAX: Duration = Duration::from_secs(60);
 /// Environment variables that pass keys to a mount in the background. Arguments would be visible to every user of the machine.
 const ENV_ACCESS: &str = "FARSHORE_ACCESS_KEY";
 const ENV_SECRET: &str = "FARSHORE_SECRET_KEY";
+const ENV_ACCESS2: &str = "FARSHORE_ACCESS_KEY2";
+const ENV_SECRET2: &str = "FARSHORE_SECRET_KEY2";
 /// Longest name of a log in bytes, without what is put around it. Names of files have at most 255.
 const LOG_NAME_MAX: usize = 200;
 
@@ -48,15 +50,24 @@ pub struct Args {
     /// Write from a mirror's region: blocks go to the bucket there first, metadata to the primary
     #[arg(long)]
     pub flip: bool,
-    /// Use this bucket first instead of the region's own, for this mount only
+    /// Use this bucket first instead of the region's own, for this mount only; with --bucket2: the primary's bucket
     #[arg(long, value_name = "URL")]
     pub bucket: Option<String>,
-    /// Access key for --bucket; other users see arguments, so better set the variable
+    /// Access key for --bucket, or else for the primary's bucket; other users see arguments, so better set the variable
     #[arg(long, env = ENV_ACCESS, hide_env_values = true)]
     pub access_key: Option<String>,
-    /// Secret key for --bucket; other users see arguments, so better set the variable
+    /// Its secret key; other users see arguments, so better set the variable
     #[arg(long, env = ENV_SECRET, hide_env_values = true)]
     pub secret_key: Option<String>,
+    /// Reach the other region's bucket at this URL; with --flip it is used first
+    #[arg(long, value_name = "URL")]
+    pub bucket2: Option<String>,
+    /// Access key for the other region's bucket
+    #[arg(long, env = ENV_ACCESS2, hide_env_values = true)]
+    pub access_key2: Option<String>,
+    /// Its secret key
+    #[arg(long, env = ENV_SECRET2, hide_env_values = true)]
+    pub secret_key2: Option<String>,
     #[command(flatten)]
     pub cache: CacheArgs,
     /// Also cache the whole blocks of large files that this mount writes. Otherwise they are cached when they are read
@@ -81,12 +92,6 @@ pub struct Args {
     pub metrics: MetricsArgs,
     #[command(flatten)]
     pub world: WorldArgs,
-    #[arg(long, hide = true)]
-    pub bucket2: Option<String>,
-    #[arg(long, hide = true)]
-    pub access_key2: Option<String>,
-    #[arg(long, hide = true)]
-    pub secret_key2: Option<String>,
 }
 
 /// `--durable`.
@@ -100,9 +105,6 @@ pub enum When {
 }
 
 pub async fn run(args: Args) -> Done {
-    if args.bucket2.is_some() || args.access_key2.is_some() || args.secret_key2.is_some() {
-        return Err(CliError::not_yet("mount --bucket2, --access-key2 and --secret-key2"));
-    }
     let world = args.world.running()?;
     clear_place(&world, &args.dir_to_mount_on)?;
     let config = config(&world, &args).await?;
@@ -139,22 +141,17 @@ pub async fn run(args: Args) -> Done {
 
 async fn config(world: &World, args: &Args) -> Result<farshore_client::ClientConfig, CliError> {
     let volume = world.volume(Some(&args.volume))?;
-    let keys = match (&args.access_key, &args.secret_key) {
-        (Some(access), Some(secret)) => Some(Credentials::new(access, secret)),
-        (None, None) => None,
-        _ => {
-            return Err(CliError::usage(
-                "an access key and a secret key go together",
-                format!("set {ENV_ACCESS} and {ENV_SECRET}"),
-            ));
-        }
+    let given = |url: &Option<String>, keys: [&Option<String>; 2], names: [&str; 2]| match keys {
+        [Some(access), Some(secret)] => Ok(GivenBucket { url: url.clone(), keys: Some(Credentials::new(access, secret)) }),
+        [None, None] => Ok(GivenBucket { url: url.clone(), keys: None }),
+        _ => Err(CliError::usage("an access key and a secret key go together", format!("set {}", names.join(" and ")))),
     };
     let wish = ClientOptions {
         region: args.region.clone(),
         read_only: args.read_only,
         flip: args.flip,
-        bucket: args.bucket.clone(),
-        keys,
+        bucket: given(&args.bucket, [&args.access_key, &args.secret_key], [ENV_ACCESS, ENV_SECRET])?,
+        bucket2: given(&args.bucket2, [&args.access_key2, &args.secret_key2], [ENV_ACCESS2, ENV_SECRET2])?,
     };
     let mut config = connect::config(world, volume, &wish).await?;
     args.cache.apply(world, &mut config)?;
@@ -186,6 +183,7 @@ fn options(args: &Args) -> String {
     words.extend(args.read_only.then(|| "read-only".to_owned()));
     words.extend(args.flip.then(|| "flip".to_owned()));
     words.extend(args.bucket.as_ref().map(|_| "bucket".to_owned()));
+    words.extend(args.bucket2.as_ref().map(|_| "bucket2".to_owned()));
     words.extend(args.no_bgjob.then(|| "no-bgjob".to_owned()));
     words.extend((args.durable == When::Close).then(|| "durable=close".to_owned()));
     words.extend(args.soft.as_ref().map(|limit| format!("soft={limit}")));
@@ -287,14 +285,22 @@ fn same_in_foreground(args: &Args) -> Result<Command, CliError> {
     let mut command = Command::new(exe);
     let same = |word: &std::ffi::OsString| *word != "--background" && *word != "-d" && *word != "--background-mount";
     let mut words = std::env::args_os().skip(1).filter(same);
+    let keys = [
+        ("--access-key", ENV_ACCESS, &args.access_key),
+        ("--secret-key", ENV_SECRET, &args.secret_key),
+        ("--access-key2", ENV_ACCESS2, &args.access_key2),
+        ("--secret-key2", ENV_SECRET2, &args.secret_key2),
+    ];
+    let is_key = |word: &str| keys.iter().any(|(option, ..)| *option == word);
     while let Some(word) = words.next() {
-        if word == "--access-key" || word == "--secret-key" {
+        let text = word.to_string_lossy();
+        if is_key(&text) {
             words.next();
-        } else if !word.to_string_lossy().starts_with("--access-key=") && !word.to_string_lossy().starts_with("--secret-key=") {
+        } else if !text.split_once('=').is_some_and(|(option, _)| is_key(option)) {
             command.arg(word);
         }
     }
-    for (name, value) in [(ENV_ACCESS, &args.access_key), (ENV_SECRET, &args.secret_key)] {
+    for (_, name, value) in keys {
         if let Some(value) = value {
             command.env(name, value);
         }

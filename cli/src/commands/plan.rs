@@ -16,6 +16,9 @@ pub struct Args {
     /// Bytes a second that the copies are expected to get, for the time that they take
     #[arg(long, value_name = "SIZE", default_value = "100MiB")]
     pub rate: String,
+    /// The bucket of this region has lost its content, and is to begin anew at the same URL
+    #[arg(long, value_name = "REGION")]
+    pub lost: Vec<String>,
     /// Print JSON
     #[arg(long)]
     pub json: bool,
@@ -24,7 +27,7 @@ pub struct Args {
 pub const HELP: &str = "\
 Changes nothing. `farshore apply` carries out the steps. No step ever moves a primary.";
 
-/// What a copy of all data takes at most.
+/// What a copy of all data takes, as an estimate.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub struct Cost {
     pub blocks: u64,
@@ -35,7 +38,7 @@ pub struct Cost {
 }
 
 impl Cost {
-    /// A file has at most one block that is not full.
+    /// A file that was written at once has at most one block that is not full.
     fn of(volume: &VolumeView, rate: u64) -> Cost {
         let blocks = volume.used_bytes / u64::from(volume.block_size.max(1)) + volume.used_inodes;
         let bytes = volume.used_bytes;
@@ -67,7 +70,7 @@ pub async fn run(args: Args) -> Done {
         rate.ok_or_else(|| CliError::usage(format!("--rate: {:?} is not a size", args.rate), "write for example 50MiB"))?;
     let world = args.world.declared()?;
     let running = Running::look(&world).await?;
-    let steps = running.steps(&world.topology)?;
+    let steps = running.steps(&world, &args.lost)?;
     let status = running.status().await?;
     let cost = status.volume.as_ref().map(|volume| Cost::of(volume, rate.0));
     let planned = steps.into_iter().map(|step| Planned { cost: cost.filter(|_| step.copies_everything()), step }).collect();
@@ -92,7 +95,7 @@ fn text(plan: &Plan, initial_primary: &str, rate: u64) -> String {
         text += &format!("{number}. {step}\n");
         if let Some(Cost { blocks, bytes: size, requests, seconds: time }) = cost {
             let (size, time, rate) = (bytes(*size), seconds(*time), bytes(rate));
-            text += &format!("   {size} in at most {blocks} blocks: {requests} requests, {time} at {rate}/s\n");
+            text += &format!("   {size} in about {blocks} blocks: {requests} requests, {time} at {rate}/s\n");
         }
     }
     text += match (plan.steps.is_empty(), plan.interrupted) {
@@ -122,7 +125,7 @@ mod tests {
         ];
         let plan = Plan { primary: "eu-west".into(), steps, interrupted: false, clients: vec!["h:/m: no keys".into()] };
         let said = text(&plan, "us-east", 100 << 20);
-        assert!(said.contains("400.0 MiB in at most 120 blocks: 240 requests, 4.0 s at 100.0 MiB/s"), "{said}");
+        assert!(said.contains("400.0 MiB in about 120 blocks: 240 requests, 4.0 s at 100.0 MiB/s"), "{said}");
         assert!(said.contains("the primary is eu-west, and stays it") && said.contains("note: h:/m: no keys"), "{said}");
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! Everything is checked before anything is started. Repeating the command is no error and starts only what is missing.
 
+use crate::doctor::Preflight;
 use crate::error::{CliError, Done, EXIT_DONE};
 use crate::output::{note, print, print_json, tell};
 use crate::progress::{Progress, Unit};
@@ -38,6 +39,8 @@ pub struct Args {
     /// Stay in the foreground, and stop everything on Ctrl-C
     #[arg(long)]
     pub foreground: bool,
+    #[command(flatten)]
+    pub preflight: Preflight,
     /// Print what runs as JSON
     #[arg(long)]
     pub json: bool,
@@ -56,7 +59,13 @@ pub struct Report {
 
 pub async fn run(args: Args) -> Done {
     let world = args.world.declared()?;
-    let regions = world.regions(args.region.as_deref())?;
+    let mut regions = world.regions(args.region.as_deref())?;
+    if let Some(record) = WorldRecord::load(&world.dir)?.filter(WorldRecord::is_changing) {
+        note("an `apply` was interrupted: repeat `farshore apply` to finish it");
+        // A new cluster has its number only from that.
+        regions.retain(|region| region.nodes.is_empty() || record.is_founded(&region.name));
+    }
+    args.preflight.run(&world, &regions, &[]).await?;
     let only = args.region.as_ref().map(|_| processes(&world.topology, &regions));
     // Taken before anything starts, so that an early Ctrl-C is not lost.
     let mut interrupted = std::pin::pin!(shutdown::interrupted());
@@ -123,9 +132,6 @@ pub async fn bring_up(world: &World, regions: &[&RegionSpec], progress: &Progres
     }
     let known = WorldRecord::load(dir)?;
     let change = known.as_ref().map(|record| record.change(dir, topology)).transpose()?;
-    if known.as_ref().is_some_and(WorldRecord::is_changing) {
-        note("an `apply` was interrupted: repeat `farshore apply` to finish it");
-    }
     let lock = dir.lock()?;
     ports::check_free(topology, |name| !is_ours(name) || process::alive(dir, name).is_some())?;
     let mut record = match known {
@@ -155,7 +161,7 @@ pub async fn bring_up(world: &World, regions: &[&RegionSpec], progress: &Progres
         progress.advance(1);
     }
     progress.say("the clusters");
-    begin::begin(dir, topology, &record, regions).await?;
+    begin::begin(dir, topology, &mut record, regions).await?;
     if record.found(regions) {
         record.save(dir)?;
     }
@@ -219,6 +225,11 @@ type Children = Vec<(String, Child)>;
 pub async fn start_region(world: &World, region: &RegionSpec) -> Result<(), CliError> {
     let specs = processes(&world.topology, &[region]);
     start(world, specs.into_iter().filter(|spec| spec.name != CONSOLE_PROCESS).collect()).await
+}
+
+/// The same for the server of the region's bucket, if that is embedded.
+pub async fn start_bucket(world: &World, region: &RegionSpec) -> Result<(), CliError> {
+    start_region(world, &RegionSpec { nodes: vec![], ..region.clone() }).await
 }
 
 /// The same for the console.

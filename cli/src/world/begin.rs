@@ -4,16 +4,17 @@
 
 use super::dir::WorldDir;
 use super::record::WorldRecord;
+use super::running::ask_for;
 use super::secrets;
 use crate::error::CliError;
-use crate::topology_file::World;
 use bytes::Bytes;
 use farshore_console::observe::{self, addresses};
-use farshore_objects::BucketError;
+use farshore_objects::{Bucket, BucketError};
 use farshore_types::topology::{RegionSpec, Topology, VolumeSpec};
-use farshore_types::{BucketIdentity, VolumeRecord};
+use farshore_types::{BucketIdentity, BucketKind, Uuid, VolumeRecord};
 use farshore_wire::admin::{AdminAnswer, AdminCall, Health, NewMember};
 use farshore_wire::admin_client::{AdminClient, AdminError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -25,7 +26,12 @@ const CALL_DEADLINE: Duration = Duration::from_secs(5);
 
 /// Runs all steps for these regions that are not done yet. Returns when their clusters are ready. Of a region that has only a
 /// bucket, the bucket is marked.
-pub async fn begin(dir: &WorldDir, topology: &Topology, record: &WorldRecord, regions: &[&RegionSpec]) -> Result<(), CliError> {
+pub async fn begin(
+    dir: &WorldDir,
+    topology: &Topology,
+    record: &mut WorldRecord,
+    regions: &[&RegionSpec],
+) -> Result<(), CliError> {
     let begins = |name: &str| regions.iter().any(|region| region.name == name);
     let clusters = || regions.iter().filter(|region| !region.nodes.is_empty());
     for volume in topology.volumes() {
@@ -34,13 +40,12 @@ pub async fn begin(dir: &WorldDir, topology: &Topology, record: &WorldRecord, re
             initialize(&client, region, record.is_founded(&region.name)).await?;
         }
         let volume_record = record_of(topology, record, &volume.name)?;
-        let has_begun = regions.iter().any(|region| record.is_founded(&region.name));
         for region in regions {
-            let identity = identity_of(&volume_record, &region.name);
-            match mark_bucket(dir, topology, region, (&volume.name, &identity)).await {
-                // A volume that is there works without a bucket that only gets copies.
-                Err(error) if has_begun && region.nodes.is_empty() => error.print(),
-                marked => marked?,
+            // A bucket that an interrupted `apply` has declared is left to that.
+            if !record.is_marked(region) && !record.is_changing() {
+                mark_bucket(dir, topology, region, (&volume.name, &identity_of(&volume_record, &region.name))).await?;
+                record.note_marked(region);
+                record.save(dir)?;
             }
         }
         if begins(&volume.initial_primary) {
@@ -102,85 +107,93 @@ pub async fn initialize(client: &AdminClient, region: &RegionSpec, founded: bool
     .await
 }
 
-/// Writes the identity object of the region's bucket (law 12), or checks the one that is there.
+/// Opens the bucket that is declared for a region.
+pub async fn open_bucket(dir: &WorldDir, topology: &Topology, region: &RegionSpec) -> Result<Arc<dyn Bucket>, CliError> {
+    let keys = secrets::of_region(dir, topology, region)?;
+    farshore_objects::open(&region.bucket.url, Some(keys)).await.map_err(|error| bucket_error(region, &error))
+}
+
+pub fn bucket_error(region: &RegionSpec, error: &BucketError) -> CliError {
+    CliError::failed(format!("cannot use the bucket of {}: {error}", region.name), "`farshore doctor` examines it")
+}
+
+/// Gives the region's bucket this identity object (law 12). Refuses a bucket that belongs to somebody else.
 pub async fn mark_bucket(
     dir: &WorldDir,
     topology: &Topology,
     region: &RegionSpec,
     (volume, identity): (&str, &BucketIdentity),
 ) -> Result<(), CliError> {
-    let keys = secrets::of_region(dir, topology, region)?;
-    let failed = |error: BucketError| {
-        let mend = match error {
-            BucketError::Unconditional { .. } | BucketError::NoBucket { .. } | BucketError::WrongRegion { .. } => "",
-            _ => "is its server up, and are its keys right? See `credentials` in the topology",
-        };
-        CliError::failed(format!("cannot mark the bucket of {}: {error}", region.name), mend)
-    };
-    let bucket = farshore_objects::open(&region.bucket.url, Some(keys)).await.map_err(failed)?;
-    let object = format!("{volume}/{}", BucketIdentity::OBJECT);
+    let bucket = open_bucket(dir, topology, region).await?;
+    let object = identity_object(volume);
     let bytes = Bytes::from(serde_json::to_vec(identity).expect("plain data always serialises"));
-    let checksum = crc32c::crc32c(&bytes);
     let mark = async || {
-        // A marked bucket was looked at before. The embedded server is known to keep conditions.
-        if region.bucket.embedded.is_none() && bucket.head(&object).await.is_err() {
-            farshore_objects::check_conditions(&bucket, &format!("{object}_probe_{}", identity.bucket)).await?;
+        // The embedded server is known to keep conditions.
+        if region.bucket.embedded.is_none() {
+            farshore_objects::check_conditions(&bucket, &format!("{object}_probe_{:x}", rand::random::<u64>())).await?;
         }
-        bucket.put_new(&object, bytes.clone(), checksum).await
+        match bucket.put_new(&object, bytes.clone(), crc32c::crc32c(&bytes)).await {
+            Err(BucketError::Conflict { .. }) => {}
+            put => return put.map(|_| Ok(())),
+        }
+        let found = read_identity(&*bucket, region, volume).await?;
+        match found.map_or(Ok(()), |found| check_owner(topology, region, (volume, Some(identity.volume)), &found)) {
+            Ok(()) => bucket.put_replace(&object, bytes.clone()).await.map(Ok),
+            refused => Ok(refused),
+        }
     };
     let end = Instant::now() + STEP_MAX;
     loop {
         match mark().await {
-            Ok(_) => return Ok(()),
-            Err(BucketError::Conflict { .. }) => return check_identity(&*bucket, &object, region, identity).await,
             Err(error) if error.is_transient() && Instant::now() < end => tokio::time::sleep(TRY_EVERY).await,
-            Err(error) => return Err(failed(error)),
+            marked => return marked.map_err(|error| bucket_error(region, &error))?,
         }
     }
+}
+
+fn identity_object(volume: &str) -> String {
+    format!("{volume}/{}", BucketIdentity::OBJECT)
 }
 
 /// The identity that a region's bucket carries; `None` if it has none.
-pub async fn read_identity(world: &World, region: &RegionSpec, volume: &str) -> Result<Option<BucketIdentity>, CliError> {
-    let failed = |error: BucketError| CliError::failed(format!("cannot look at the bucket of {}: {error}", region.name), "");
-    let keys = secrets::of_region(&world.dir, &world.topology, region)?;
-    let bucket = farshore_objects::open(&region.bucket.url, Some(keys)).await.map_err(failed)?;
-    match bucket.get(&format!("{volume}/{}", BucketIdentity::OBJECT)).await {
-        Ok((bytes, _)) => Ok(serde_json::from_slice(&bytes).ok()),
+pub async fn read_identity(
+    bucket: &dyn Bucket,
+    region: &RegionSpec,
+    volume: &str,
+) -> Result<Option<BucketIdentity>, BucketError> {
+    let object = identity_object(volume);
+    match bucket.get(&object).await {
+        Ok((bytes, _)) => serde_json::from_slice(&bytes).map(Some).map_err(|error| BucketError::Damaged {
+            bucket: bucket.url().to_owned(),
+            object,
+            detail: error.to_string(),
+        }),
         Err(BucketError::NotFound { .. }) => Ok(None),
-        Err(error) => Err(failed(error)),
+        // A directory becomes a bucket with its first object.
+        Err(BucketError::NoBucket { .. }) if region.bucket.url.kind() == BucketKind::File => Ok(None),
+        Err(error) => Err(error),
     }
 }
 
-/// Checks an identity that the bucket already carries. It must belong to this volume and region; a later incarnation is fine.
-async fn check_identity(
-    bucket: &dyn farshore_objects::Bucket,
-    object: &str,
+/// Refuses a bucket whose identity names another volume, or another region that is still declared. A volume that is not made yet has
+/// no uuid.
+pub fn check_owner(
+    topology: &Topology,
     region: &RegionSpec,
-    ours: &BucketIdentity,
+    (volume, uuid): (&str, Option<Uuid>),
+    found: &BucketIdentity,
 ) -> Result<(), CliError> {
-    let read = bucket.get(object).await;
-    let theirs = read.ok().and_then(|(bytes, _)| serde_json::from_slice::<BucketIdentity>(&bytes).ok());
-    match theirs {
-        Some(theirs) if theirs.volume == ours.volume && theirs.region == ours.region => Ok(()),
-        Some(theirs) => {
-            let is_ours = theirs.volume == ours.volume;
-            let whose = if is_ours { "this" } else { "another" };
-            let what = format!(
-                "the bucket of {} belongs to region {} of {whose} volume ({})",
-                region.name, theirs.region, theirs.volume
-            );
-            let mut mend = format!("give `region.{}.bucket.url` a bucket of its own", region.name);
-            if !is_ours {
-                let below = object.trim_end_matches(BucketIdentity::OBJECT);
-                mend += &format!(", or, if that volume was purged, remove all objects below `{below}` from it");
-            }
-            Err(CliError::failed(what, mend))
-        }
-        None => {
-            let what = format!("the bucket of {} carries an identity that cannot be read", region.name);
-            Err(CliError::failed(what, format!("look at the object `{object}` in it")))
-        }
+    let is_ours = Some(found.volume) == uuid;
+    if is_ours && (found.region == region.name || topology.region(&found.region).is_none()) {
+        return Ok(());
     }
+    let whose = if is_ours { "this" } else { "another" };
+    let what = format!("the bucket of {} belongs to region {} of {whose} volume ({})", region.name, found.region, found.volume);
+    let mut mend = format!("give `region.{}.bucket.url` a bucket of its own", region.name);
+    if !is_ours {
+        mend += &format!(", or, if that volume was purged, remove all objects below `{volume}/` from it");
+    }
+    Err(CliError::failed(what, mend))
 }
 
 /// Writes the first entry of the volume. Leaves a cluster alone that already has one (law 23).
@@ -246,20 +259,8 @@ async fn leader_health(client: &AdminClient, addresses: &[String]) -> Result<Hea
 
 /// Repeats a step while it may still succeed, at most [`STEP_MAX`].
 async fn retry<F: Future<Output = Result<(), AdminError>>>(doing: &str, step: impl Fn() -> F) -> Result<(), CliError> {
-    let end = Instant::now() + STEP_MAX;
-    loop {
-        match step().await {
-            Ok(()) => return Ok(()),
-            Err(error) if error.is_transient() && Instant::now() < end => tokio::time::sleep(TRY_EVERY).await,
-            Err(error) => {
-                let what = format!("{doing} failed: {error}");
-                return Err(CliError::failed(
-                    what,
-                    "see `farshore status` and the logs in the world's directory, then repeat the command",
-                ));
-            }
-        }
-    }
+    let mend = "see `farshore status` and the logs in the world's directory, then repeat the command";
+    ask_for(STEP_MAX, step).await.map_err(|error| CliError::failed(format!("{doing} failed: {}", error.what), mend))
 }
 
 #[cfg(test)]

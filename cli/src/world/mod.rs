@@ -14,6 +14,8 @@
 
 pub mod begin;
 pub mod dir;
+pub mod edit;
+pub mod filling;
 pub mod mounts;
 pub mod ports;
 pub mod process;

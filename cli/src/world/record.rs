@@ -6,7 +6,7 @@ use super::dir::WorldDir;
 use crate::error::{CliError, io_error};
 use farshore_disk::write_durably;
 use farshore_types::topology::{NodeSpec, RegionSpec, Topology};
-use farshore_types::{ClusterId, Uuid};
+use farshore_types::{BucketUrl, ClusterId, Uuid};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -15,6 +15,8 @@ const MAGIC: &str = "farshore-world";
 const VERSION: u32 = 1;
 /// Lines of difference that an error shows at most.
 const DIFFERENCE_LINES_MAX: usize = 20;
+/// Most earlier topologies that are kept. The oldest goes first.
+const EARLIER_MAX: usize = 16;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WorldRecord {
@@ -35,6 +37,13 @@ pub struct WorldRecord {
     /// it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     founded: Vec<String>,
+    /// By region: the URL of the bucket that has got its identity object. It never gets the same one again: a bucket that has lost it has
+    /// lost its blocks too (law 12).
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    marked: BTreeMap<String, String>,
+    /// Topologies from before buckets were replaced, the oldest first. They say where the keys of those buckets are.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    earlier: Vec<String>,
     /// CRC-32C of the JSON of this record with 0 here.
     checksum: u32,
 }
@@ -72,6 +81,8 @@ impl WorldRecord {
             before: None,
             clusters: topology.clusters().filter_map(|region| Some((region.name.clone(), region.cluster?.0))).collect(),
             founded: Vec::new(),
+            marked: BTreeMap::new(),
+            earlier: Vec::new(),
             checksum: 0,
         };
         record.checksum = record.sum();
@@ -93,6 +104,12 @@ impl WorldRecord {
         self.parse(&self.topology, dir)
     }
 
+    /// All topologies whose buckets may still be in use, the newest first.
+    pub fn topologies(&self, dir: &WorldDir) -> Vec<Topology> {
+        let texts = [&self.topology].into_iter().chain(&self.before).chain(self.earlier.iter().rev());
+        texts.filter_map(|text| self.parse(text, dir).ok()).collect()
+    }
+
     fn parse(&self, text: &str, dir: &WorldDir) -> Result<Topology, CliError> {
         let mut topology = Topology::parse(text, dir.topology())?;
         self.number(&mut topology);
@@ -102,6 +119,10 @@ impl WorldRecord {
     /// Notes that `apply` begins to change the world to this topology. Draws the uuids of new buckets: a repeated `apply` uses the same.
     /// `replaced` has the regions that get another bucket, and the uuids of their present ones.
     pub fn begin_change(&mut self, topology: &Topology, replaced: &[(&str, Uuid)], mut draw: impl FnMut() -> Uuid) {
+        if !replaced.is_empty() && self.topology != topology.text {
+            self.earlier.push(self.topology.clone());
+            self.earlier.drain(..self.earlier.len().saturating_sub(EARLIER_MAX));
+        }
         if self.before.is_none() {
             self.before = Some(std::mem::replace(&mut self.topology, topology.text.clone()));
         }
@@ -126,6 +147,29 @@ impl WorldRecord {
     /// Notes the number that the volume has given to a region's cluster.
     pub fn note_cluster(&mut self, region: &str, cluster: ClusterId) {
         self.clusters.insert(region.to_owned(), cluster.0);
+        self.checksum = self.sum();
+    }
+
+    /// The regions that have a cluster in this world, with its number.
+    pub fn clusters(&self) -> Vec<(String, ClusterId)> {
+        self.clusters.iter().map(|(region, cluster)| (region.clone(), ClusterId(*cluster))).collect()
+    }
+
+    /// Notes that a region's cluster has left. The region may get a new one.
+    pub fn forget_cluster(&mut self, region: &str) {
+        self.clusters.remove(region);
+        self.founded.retain(|name| name != region);
+        self.checksum = self.sum();
+    }
+
+    /// Whether the bucket that is declared for a region has got its identity object.
+    pub fn is_marked(&self, region: &RegionSpec) -> bool {
+        let marked = self.marked.get(&region.name).and_then(|url| BucketUrl::parse(url).ok());
+        marked.is_some_and(|marked| marked.is_place_of(&region.bucket.url))
+    }
+
+    pub fn note_marked(&mut self, region: &RegionSpec) {
+        self.marked.insert(region.name.clone(), region.bucket.url.to_string());
         self.checksum = self.sum();
     }
 

@@ -1,7 +1,7 @@
 //! A running world, as `plan` and `apply` see it: the topology that its processes run on, and the volume's record.
 
 use super::record::WorldRecord;
-use super::steps::{Step, steps};
+use super::steps::{Present, Step, steps};
 use crate::error::CliError;
 use crate::topology_file::World;
 use farshore_console::observe::{self, addresses};
@@ -16,7 +16,7 @@ use tokio::time::Instant;
 const CALL_DEADLINE: Duration = Duration::from_secs(5);
 /// How long the volume may be without a primary that answers; an election takes much less.
 const SILENT_MAX: Duration = Duration::from_secs(60);
-const ASK_EVERY: Duration = Duration::from_millis(200);
+const ASK_EVERY: Duration = Duration::from_millis(100);
 
 pub struct Running {
     pub record: WorldRecord,
@@ -24,7 +24,7 @@ pub struct Running {
     pub volume: VolumeRecord,
     /// The region that is primary now.
     pub primary: String,
-    client: AdminClient,
+    pub client: AdminClient,
 }
 
 impl Running {
@@ -48,9 +48,14 @@ impl Running {
         Ok(())
     }
 
-    /// What must be done so that the world is as declared.
-    pub fn steps(&self, declared: &Topology) -> Result<Vec<Step>, CliError> {
-        steps(&self.topology, &self.volume, &self.primary, declared)
+    /// What must be done so that the world is as declared. The buckets of the regions in `lost` begin anew.
+    pub fn steps(&self, declared: &World, lost: &[String]) -> Result<Vec<Step>, CliError> {
+        lost.iter().try_for_each(|region| declared.region(region).map(drop))?;
+        let names = declared.topology.clusters().map(|region| region.name.clone());
+        let unfounded: Vec<String> = names.filter(|name| !self.record.is_founded(name) && *name != self.primary).collect();
+        let present =
+            Present { topology: &self.topology, volume: &self.volume, primary: &self.primary, unfounded: &unfounded, lost };
+        steps(present, &declared.topology)
     }
 
     /// Makes a call to the primary once.
@@ -89,7 +94,15 @@ async fn volume(client: &AdminClient, topology: &Topology) -> Result<(String, Vo
 
 /// Asks again while the world has no primary that answers, at most [`SILENT_MAX`].
 async fn patiently<T, F: Future<Output = Result<T, AdminError>>>(ask: impl Fn() -> F) -> Result<T, CliError> {
-    let end = Instant::now() + SILENT_MAX;
+    ask_for(SILENT_MAX, ask).await
+}
+
+/// Asks again while the same call may still succeed, at most for `patience`.
+pub async fn ask_for<T, F: Future<Output = Result<T, AdminError>>>(
+    patience: Duration,
+    ask: impl Fn() -> F,
+) -> Result<T, CliError> {
+    let end = Instant::now() + patience;
     loop {
         match ask().await {
             Err(error) if error.is_transient() && Instant::now() < end => tokio::time::sleep(ASK_EVERY).await,

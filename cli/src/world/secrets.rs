@@ -4,7 +4,6 @@ use super::dir::WorldDir;
 use crate::error::{CliError, io_error};
 use farshore_disk::write_durably;
 use farshore_objects::Credentials;
-use farshore_types::BucketUrl;
 use farshore_types::topology::{self, RegionSpec, Topology};
 use rand::Rng;
 
@@ -39,14 +38,6 @@ pub fn of_region(dir: &WorldDir, topology: &Topology, region: &RegionSpec) -> Re
         };
         CliError::failed(format!("no keys for the bucket of {}: {error}", region.name), mend)
     })
-}
-
-/// The keys of the embedded bucket that a region had before; `None` if `url` is another bucket.
-pub fn of_former(dir: &WorldDir, region: &RegionSpec, url: &BucketUrl) -> Option<Credentials> {
-    let was_embedded =
-        region.bucket.embedded.is_none() && url.endpoint().is_some_and(|endpoint| endpoint.starts_with("http://127."));
-    let path = Some(dir.secret(&region.name)).filter(|path| was_embedded && path.exists())?;
-    Credentials::from_file(&path).ok().filter(|_| !region.bucket.url.is_place_of(url))
 }
 
 fn draw(length: usize) -> String {

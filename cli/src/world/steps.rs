@@ -21,7 +21,20 @@ pub enum Step {
     AddMirror {
         region: String,
     },
-    /// A region gets an empty bucket in place of its present one.
+    /// A region that is there gets its cluster, and becomes a mirror.
+    AddCluster {
+        region: String,
+    },
+    /// A mirror's cluster leaves. The region keeps its bucket.
+    RemoveCluster {
+        region: String,
+    },
+    /// Clients open the same bucket with other options, such as limits.
+    SetBucketOptions {
+        region: String,
+        to: String,
+    },
+    /// A region gets another bucket in place of its present one.
     ReplaceBucket {
         region: String,
         from: String,
@@ -58,6 +71,9 @@ impl Step {
         match self {
             Step::AddRegion { region }
             | Step::AddMirror { region }
+            | Step::AddCluster { region }
+            | Step::RemoveCluster { region }
+            | Step::SetBucketOptions { region, .. }
             | Step::ReplaceBucket { region, .. }
             | Step::SetWorkers { region, .. }
             | Step::AddNode { region, .. }
@@ -80,8 +96,21 @@ impl fmt::Display for Step {
             Step::AddMirror { region } => {
                 write!(f, "add mirror {region}: its nodes get all metadata, its bucket a copy of all data")
             }
+            Step::AddCluster { region } => {
+                write!(f, "make {region} a mirror: its nodes get all metadata, its blocks are verified")
+            }
+            Step::RemoveCluster { region } => {
+                write!(f, "remove the cluster of {region}: it commits that it is out, and its mounts go on with the primary")
+            }
+            Step::SetBucketOptions { region, to } => write!(f, "change the options of the bucket of {region}: {to}"),
+            Step::ReplaceBucket { region, from, to } if from == to => {
+                write!(
+                    f,
+                    "begin the lost bucket of {region} anew: {to} gets a copy of all data, unless it still has its identity"
+                )
+            }
             Step::ReplaceBucket { region, from, to } => {
-                let then = "it gets a copy of all data, unless it is the same, and the old one is read until then";
+                let then = "it gets all data that it lacks, and the old one is read until then";
                 write!(f, "replace the bucket of {region}: {to} instead of {from}; {then}")
             }
             Step::SetWorkers { region, from } if from.is_empty() => write!(f, "clients of all regions copy to {region}"),
@@ -97,28 +126,41 @@ impl fmt::Display for Step {
     }
 }
 
+/// What runs.
+#[derive(Clone, Copy)]
+pub struct Present<'a> {
+    pub topology: &'a Topology,
+    pub volume: &'a VolumeRecord,
+    pub primary: &'a str,
+    /// Regions whose cluster was not created yet, although the record may have its number.
+    pub unfounded: &'a [String],
+    /// Regions whose bucket has lost its content, as the operator says.
+    pub lost: &'a [String],
+}
+
 /// The steps from what runs to what is declared, in order. Empty if there is nothing to do. Fails if the difference cannot be removed
 /// while the world runs.
-pub fn steps(running: &Topology, volume: &VolumeRecord, primary: &str, declared: &Topology) -> Result<Vec<Step>, CliError> {
+pub fn steps(present: Present<'_>, declared: &Topology) -> Result<Vec<Step>, CliError> {
+    let Present { topology: running, volume, .. } = present;
     check_settings(running, declared)?;
-    let mut steps = vec![];
+    let gone = || volume.present().filter(|record| declared.region(&record.name).is_none());
+    let (mut steps, mut after_removals) = (vec![], vec![]);
     for region in declared.regions() {
-        match volume.region(&region.name) {
-            None if region.nodes.is_empty() => steps.push(Step::AddRegion { region: region.name.clone() }),
-            None => steps.push(Step::AddMirror { region: region.name.clone() }),
-            Some(record) => {
-                steps.extend(bucket_steps(volume, record, region)?);
-                steps.extend(node_steps(running.region(&region.name), region)?);
-            }
-        }
+        // A bucket serves one region at a time.
+        let inherits = gone().any(|record| is_at(record, &region.bucket.url));
+        if inherits { &mut after_removals } else { &mut steps }.extend(region_steps(present, region)?);
     }
     let settings = changed_settings(running, declared);
     if !settings.is_empty() {
         steps.push(Step::RestartNodes { settings });
     }
-    for record in volume.present().filter(|record| declared.region(&record.name).is_none()) {
-        steps.push(removal(record, primary)?);
+    // All clusters leave first: a bucket is let go only when each cluster that stays has its blocks.
+    for record in gone().filter(|record| record.cluster.is_some()) {
+        steps.push(cluster_removal(record, present.primary)?);
     }
+    steps.extend(gone().map(|record| Step::RemoveRegion { region: record.name.clone() }));
+    steps.extend(after_removals);
+    steps.extend(declared.regions().iter().filter_map(|region| workers_step(volume, region)));
     if declared.console.is_some() && (!steps.is_empty() || !are_alike(running, declared)) {
         steps.push(Step::RestartConsole);
     }
@@ -171,37 +213,57 @@ fn are_alike(running: &Topology, declared: &Topology) -> bool {
     running.console == declared.console && running.volumes() == declared.volumes() && by_name(running) == by_name(declared)
 }
 
-fn bucket_steps(volume: &VolumeRecord, record: &RegionRecord, region: &RegionSpec) -> Result<Vec<Step>, CliError> {
-    let name = &region.name;
+fn is_at(record: &RegionRecord, url: &BucketUrl) -> bool {
+    BucketUrl::parse(&record.address).is_ok_and(|present| present.is_place_of(url))
+}
+
+fn region_steps(present: Present<'_>, region: &RegionSpec) -> Result<Vec<Step>, CliError> {
+    let (name, has_nodes) = (&region.name, !region.nodes.is_empty());
+    let Some(record) = present.volume.region(name) else {
+        let region = name.clone();
+        return Ok(vec![if has_nodes { Step::AddMirror { region } } else { Step::AddRegion { region } }]);
+    };
     if let RegionState::Leaving { .. } = record.state {
         let what = format!("{name} is being removed, and cannot come back under the same name before that is done");
         return Err(CliError::usage(what, "remove it from the file, `farshore apply`, and add it again"));
     }
-    if record.cluster.is_some() == region.nodes.is_empty() {
-        return Err(not_yet(&format!("whether {name} has nodes")));
-    }
     let mut steps = vec![];
-    let is_same = BucketUrl::parse(&record.address).is_ok_and(|present| present.is_place_of(&region.bucket.url));
-    if !is_same {
-        let (from, to) = (record.address.clone(), region.bucket.url.to_string());
+    let (from, to) = (record.address.clone(), region.bucket.url.to_string());
+    if !is_at(record, &region.bucket.url) || present.lost.contains(name) {
         steps.push(Step::ReplaceBucket { region: name.clone(), from, to });
+    } else if from != to {
+        steps.push(Step::SetBucketOptions { region: name.clone(), to });
     }
-    let names = record.workers_from.iter().filter_map(|id| volume.region_by_id(*id)).map(|region| region.name.clone());
-    if names.collect::<Vec<_>>() != region.workers_from {
-        steps.push(Step::SetWorkers { region: name.clone(), from: region.workers_from.clone() });
+    match (record.cluster, has_nodes) {
+        (None, false) => {}
+        (Some(_), false) => steps.push(cluster_removal(record, present.primary)?),
+        (Some(_), true) if !present.unfounded.contains(name) => steps.extend(node_steps(present.topology.region(name), region)?),
+        (_, true) => steps.push(Step::AddCluster { region: name.clone() }),
     }
     Ok(steps)
 }
 
+/// A new region begins with the workers of those regions that are there before it.
+fn workers_step(volume: &VolumeRecord, region: &RegionSpec) -> Option<Step> {
+    let wanted: Option<Vec<_>> = region.workers_from.iter().map(|name| Some(volume.region(name)?.id)).collect();
+    let is_so = wanted.is_some_and(|wanted| volume.region(&region.name).is_none_or(|record| record.workers_from == wanted));
+    (!is_so && region.nodes.is_empty())
+        .then(|| Step::SetWorkers { region: region.name.clone(), from: region.workers_from.clone() })
+}
+
 fn node_steps(running: Option<&RegionSpec>, declared: &RegionSpec) -> Result<Vec<Step>, CliError> {
     let (name, now) = (&declared.name, running.map_or(&[][..], |region| &region.nodes));
+    // An `apply` that was interrupted has made this cluster.
+    if now.is_empty() {
+        return Ok(vec![]);
+    }
     let named = |nodes: &[NodeSpec], node: &NodeSpec| nodes.iter().find(|other| other.name == node.name).cloned();
     if let Some(moved) = declared.nodes.iter().find(|node| named(now, node).is_some_and(|old| old != **node)) {
         let what = format!("node {} of {name} has other addresses than the one that runs", moved.name);
         return Err(CliError::usage(what, "bring them back, or give it another name: then a new node takes its place"));
     }
     let new: Vec<&NodeSpec> = declared.nodes.iter().filter(|node| named(now, node).is_none()).collect();
-    if !now.is_empty() && new.len() == declared.nodes.len() {
+    if new.len() == declared.nodes.len() {
         let what = format!("no node of {name} stays");
         return Err(CliError::usage(
             what,
@@ -213,15 +275,12 @@ fn node_steps(running: Option<&RegionSpec>, declared: &RegionSpec) -> Result<Vec
     Ok(add.chain(gone.map(|node| Step::RemoveNode { region: name.clone(), node: node.name.clone() })).collect())
 }
 
-fn removal(record: &RegionRecord, primary: &str) -> Result<Step, CliError> {
+fn cluster_removal(record: &RegionRecord, primary: &str) -> Result<Step, CliError> {
     if record.name == primary {
         let what = format!("{primary} is the primary, and cannot be removed");
         return Err(CliError::usage(what, "bring it back into the file; moving the primary is not available yet"));
     }
-    match record.cluster {
-        Some(_) => Err(not_yet(&format!("which mirrors there are: removing {}", record.name))),
-        None => Ok(Step::RemoveRegion { region: record.name.clone() }),
-    }
+    Ok(Step::RemoveCluster { region: record.name.clone() })
 }
 
 #[cfg(test)]
@@ -246,6 +305,10 @@ bucket = { url = \"embedded://ap-south\", listen = \"127.0.0.1:7471\" }
 
     fn record(topology: &Topology) -> VolumeRecord {
         topology.record("demo", Uuid([1; 16]), |_| Uuid([2; 16])).unwrap()
+    }
+
+    fn steps(topology: &Topology, volume: &VolumeRecord, primary: &str, declared: &Topology) -> Result<Vec<Step>, CliError> {
+        super::steps(Present { topology, volume, primary, unfounded: &[], lost: &[] }, declared)
     }
 
     /// The steps from one topology to another, as sentences.
@@ -293,6 +356,28 @@ bucket = { url = \"embedded://ap-south\", listen = \"127.0.0.1:7471\" }
             between(&plain, &parse(&[(b, d)], "")).unwrap()[..2],
             ["add node use-d to us-east", "remove node use-b from us-east"]
         );
+    }
+
+    #[test]
+    fn a_mirror_leaves_in_two_steps_and_one_that_was_half_added_is_finished() {
+        let (plain, mirror) = (parse(&[], ""), parse(&[("mirrors = {", "mirrors = { ap-south = {},")], MIRROR));
+        let (volume, region) = (record(&mirror), || "ap-south".to_owned());
+        let leaves = [Step::RemoveCluster { region: region() }, Step::RemoveRegion { region: region() }, Step::RestartConsole];
+        assert_eq!(steps(&mirror, &volume, "us-east", &plain).unwrap(), leaves);
+        assert!(steps(&mirror, &volume, "ap-south", &plain).unwrap_err().what.contains("is the primary"));
+        let half = Present { topology: &plain, volume: &volume, primary: "us-east", unfounded: &[region()], lost: &[] };
+        assert_eq!(super::steps(half, &mirror).unwrap(), [Step::AddCluster { region: region() }, Step::RestartConsole]);
+        assert_eq!(steps(&plain, &volume, "us-east", &mirror).unwrap(), [Step::RestartConsole]);
+    }
+
+    #[test]
+    fn a_bucket_changes_its_options_in_place_and_its_region_only_after_a_removal() {
+        let limited = parse(&[(":7441\"", ":7441\", limits = { in_flight = 8 }")], "");
+        assert_eq!(between(&parse(&[], ""), &limited).unwrap()[0], "change the options of the bucket of eu-west");
+        let data = DATA_REGION.replace("embedded://gcp-us\", listen = \"127.0.0.1:7451", "file:///new");
+        let inherited = parse(&[("embedded://us-east\", listen = \"127.0.0.1:7421", "file:///new")], "");
+        let steps = between(&parse(&[], &data), &inherited).unwrap();
+        assert!(steps[0].starts_with("remove region gcp-us") && steps[1] == "replace the bucket of us-east", "{steps:?}");
     }
 
     #[test]

@@ -48,30 +48,15 @@ fn topology_on_free_ports(dir: &Path) -> (String, Vec<u16>) {
 
 #[test]
 fn verbs_of_a_later_version_say_so_with_exit_code_2() {
-    let verbs = [
-        "destroy",
-        "mirror",
-        "switchover",
-        "failover",
-        "failback",
-        "fsck",
-        "gc",
-        "doctor",
-        "events",
-        "wait",
-        "drill",
-        "restore",
-        "fence",
-    ];
+    let verbs = ["destroy", "switchover", "failover", "failback", "fsck", "gc", "events", "wait", "drill", "restore", "fence"];
     for verb in verbs {
         refused(&[verb, "demo", "--to", "eu-west", "--dry-run"], 2, &["error:", verb, "not available yet"]);
     }
-    for action in ["enable", "disable", "limit", "retry", "write-off"] {
+    for action in ["limit", "retry", "write-off"] {
         refused(&["replication", action, "demo"], 2, &["not available yet"]);
     }
     refused(&["node", "recover", "--from-survivor"], 2, &["not available yet"]);
     refused(&["worker", "drain", "w-1"], 2, &["not available yet"]);
-    refused(&["mount", "demo", "/nowhere", "--bucket2", "x"], 2, &["not available yet"]);
 }
 
 #[test]
@@ -95,6 +80,8 @@ fn bad_usage_is_exit_code_2() {
     refused(&["node", "use-x"], 2, &["no node", "use-x"]);
     refused(&["node", "replace", "use-b"], 2, &["--with"]);
     refused(&["node", "add", "use-d"], 2, &["declares no node", "use-d", "listen"]);
+    refused(&["mirror", "add", "--region", "ap", "--node", "ap-a=127.0.0.1:1"], 2, &["new region", "--bucket"]);
+    refused(&["replication", "disable", "--target", "eu-west"], 2, &["has nodes", "farshore mirror"]);
     refused(&["upp"], 2, &["upp"]);
     refused(&["lag", "--topology", "/nonexistent/topology.toml"], 2, &["/nonexistent/topology.toml", "--topology"]);
     refused(&["replication", "stat"], 2, &["status"]);

@@ -42,7 +42,7 @@ pub(crate) fn without_cluster(
     let reports = crate::health::Reports::new(&counters.health, &[], "one", crate::health::Watched::All);
     let of_session = stores.clone();
     let config =
-        SessionConfig { volume: "demo".to_owned(), group: 0, kind, info, nodes, mirror: false, reports, stores: of_session };
+        SessionConfig { volume: "demo".to_owned(), group: 0, kind, info, nodes, mirror: None, reports, stores: of_session };
     let session = Arc::new(Session::start(config, Arc::new(Nobody), Duration::from_secs(1)));
     (Blocks::new(stores, disk, session.clone(), counters), session)
 }

@@ -11,6 +11,7 @@
 //! Otherwise the two could deadlock.
 
 use super::link::{self, Finder, Link, LinkError, frame};
+use super::mirror::{Mirror, retirement};
 use super::window::Window;
 use super::{Observer, OpError, OpRequest, OpWaiter, QueryAnswer, QueryRequest, Shared};
 use crate::backoff;
@@ -57,8 +58,8 @@ pub(crate) struct SessionConfig {
     pub kind: v1::hello::Kind,
     pub info: SessionInfo,
     pub nodes: Vec<String>,
-    /// Whether the session may use the leader of a mirror. Only for readers that chose a mirror.
-    pub mirror: bool,
+    /// The mirror that a reader has chosen. All other sessions use the primary.
+    pub mirror: Option<Mirror>,
     pub reports: Reports,
     /// The buckets, which follow the volume's record.
     pub stores: Arc<Stores>,
@@ -153,6 +154,11 @@ impl Driver {
         loop {
             let link = tokio::select! {
                 _ = closed.wait_for(|closed| *closed) => return,
+                others = retirement(self.config.volume.clone(), self.config.mirror.clone()) => {
+                    tracing::warn!(volume = self.config.volume, "the mirror was removed: metadata comes from the primary now");
+                    (self.finder, self.config.mirror) = (Finder::new(others), None);
+                    continue;
+                }
                 link = self.connect() => link,
             };
             let connected = Instant::now();
@@ -186,7 +192,7 @@ impl Driver {
             self.expire_caches();
             let node = self.finder.node();
             match link::open(&node, self.finder.patience(), self.hello()).await {
-                Ok(link) if link.welcome.mirror && !self.config.mirror => {
+                Ok(link) if link.welcome.mirror && self.config.mirror.is_none() => {
                     tracing::debug!(volume = self.config.volume, node, "the node leads a mirror, not the primary");
                     tokio::time::sleep(self.finder.failed(None)).await;
                 }

@@ -15,10 +15,12 @@ mod contact;
 mod driver;
 mod ended;
 pub(crate) mod link;
+mod mirror;
 mod window;
 
 pub(crate) use contact::while_awake;
 pub(crate) use driver::SessionConfig;
+pub(crate) use mirror::Mirror;
 
 use clock::ClusterClock;
 use contact::Contact;

@@ -10,12 +10,12 @@ use crate::counters::Counters;
 use crate::error::ConnectError;
 use crate::health::{self, Watched};
 use crate::read::{BlockCache, Blocks, Reported};
-use crate::session::{self, Session, SessionConfig};
+use crate::session::{self, Mirror, Session, SessionConfig};
 use crate::staged::{self, Staging};
 use crate::stores::Stores;
 use crate::worker::{Worker, WorkerOptions};
 use crate::write::{SliceIds, Tails, Uploads, WriteOptions, Writer};
-use farshore_types::{SessionInfo, VolumeRecord};
+use farshore_types::{ClusterId, SessionInfo, VolumeRecord};
 use farshore_wire::v1::hello::Kind;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -63,7 +63,10 @@ pub(super) async fn connect(config: ClientConfig) -> Result<Arc<Volume>, Connect
     let volume = config.volume.clone();
     let open = Arc::new(OpenInodes::default());
     let caches = Arc::new(CacheObserver::new(open.clone()));
-    let mirror = matches!(config.metadata, MetadataChoice::Mirror { .. });
+    let mirror = matches!(config.metadata, MetadataChoice::Mirror { .. }).then(|| {
+        let others = config.clusters.iter().flat_map(|cluster| &cluster.nodes).filter(|node| !nodes.contains(node));
+        Mirror { cluster: ClusterId(welcome.cluster as u8), others: others.cloned().collect() }
+    });
     // The worker of a mount watches all buckets.
     let watched = if config.background_jobs { Watched::Failing } else { Watched::All };
     health::watch(&stores, &config.volume, watched);

@@ -25,10 +25,12 @@ use crate::error::ConnectError;
 use crate::health::{self, Watched};
 use crate::stores::Stores;
 use farshore_objects::Bandwidth;
-use farshore_types::SessionInfo;
+use farshore_types::{ClusterId, RegionRecord, SessionInfo, VolumeRecord};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
+use tokio::task::{AbortHandle, JoinSet};
 
 /// Time limit of one attempt to get the volume's record. The worker then tries again.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(10);
@@ -107,17 +109,32 @@ impl Worker {
         let tasks = Arc::new(task::Tasks::new(&config.volume, record, stores, memory, bandwidth));
         let info =
             SessionInfo { host: config.host.clone(), mount: config.mount.clone(), options: config.options.clone(), bucket: None };
-        let each = config.clusters.iter().filter(|cluster| !cluster.nodes.is_empty()).map(|cluster| {
-            let session = session::WorkerSession {
-                volume: config.volume.clone(),
-                nodes: cluster.nodes.clone(),
-                info: info.clone(),
-                slots: options.slots,
-                tasks: tasks.clone(),
-            };
-            session.run(shutdown.clone())
-        });
-        futures::future::join_all(each).await;
+        let (mut sessions, mut running) = (JoinSet::new(), BTreeMap::<ClusterId, AbortHandle>::new());
+        loop {
+            let clusters = clusters(&config, tasks.stores.record().as_deref().unwrap_or(&tasks.record));
+            running.extract_if(.., |cluster, _| !clusters.contains_key(cluster)).for_each(|(_, session)| session.abort());
+            for (cluster, nodes) in clusters {
+                let (volume, info, tasks) = (config.volume.clone(), info.clone(), tasks.clone());
+                let session = session::WorkerSession { volume, nodes, info, slots: options.slots, tasks };
+                running.entry(cluster).or_insert_with(|| sessions.spawn(session.run(shutdown.clone())));
+            }
+            tokio::select! {
+                _ = shutdown.wait_for(|stop| *stop) => break,
+                () = tasks.stores.changed.notified() => {}
+            }
+        }
+        while sessions.join_next().await.is_some() {}
         Ok(())
     }
+}
+
+/// The volume's present clusters, each with the nodes that the configuration or the record name. Mirrors come and go while a worker runs.
+fn clusters(config: &ClientConfig, record: &VolumeRecord) -> BTreeMap<ClusterId, Vec<String>> {
+    let of_region = |region: &RegionRecord| {
+        let configured =
+            config.clusters.iter().filter(|cluster| cluster.region == region.name).flat_map(|cluster| &cluster.nodes);
+        let recorded = region.nodes.iter().filter(|node| !configured.clone().any(|known| known == *node));
+        Some((region.cluster?, configured.clone().chain(recorded).cloned().collect::<Vec<_>>()))
+    };
+    record.present().filter_map(of_region).filter(|(_, nodes)| !nodes.is_empty()).collect()
 }

@@ -3,7 +3,7 @@
 use super::flow::{Half, Position};
 use crate::counters::Counters;
 use crate::error::ConnectError;
-use crate::site::{Site, object_name};
+use crate::site::{Site, object_name, read_identity};
 use crate::stores::Stores;
 use bytes::Bytes;
 use farshore_objects::{Bandwidth, BucketError, Transfer};
@@ -65,6 +65,18 @@ pub(super) struct Failed(pub Reason, pub String);
 impl Failed {
     pub fn message(self) -> v1::Failure {
         v1::Failure { reason: self.0.name().to_owned(), text: self.1 }
+    }
+
+    fn at_identity(error: &ConnectError) -> Failed {
+        match error {
+            ConnectError::Bucket { source, .. } => Failed::at_target(source),
+            error => Failed(Reason::WrongBucket, error.to_string()),
+        }
+    }
+
+    fn other_bucket(site: &Site, found: &BucketIdentity) -> Failed {
+        let says = format!("incarnation {} of region {} in volume {}", found.incarnation, found.region, found.volume);
+        Failed(Reason::WrongBucket, format!("{} is {says}, and not the present bucket of {}", site.bucket.url(), site.region))
     }
 
     fn at_source(error: &BucketError) -> Failed {
@@ -181,12 +193,13 @@ impl Tasks {
         wrong.into_iter().chain(unknown).collect()
     }
 
-    /// Executes a copy or a deletion.
+    /// Executes any task but a listing.
     pub async fn execute(&self, lease: &v1::Lease, progress: &Progress) -> v1::completion::Result {
         use v1::completion::Result as Done;
         let done = match lease.kind() {
             v1::lease::Kind::Copy => self.copy(lease, progress).await,
             v1::lease::Kind::Delete => self.delete(lease).await.map(|()| Done::Deleted(true)),
+            v1::lease::Kind::Identify => self.identify(lease).await.map(Done::Identified),
             v1::lease::Kind::List => Err(Failed(Reason::Other, "a listing task has no completion".to_owned())),
         };
         done.unwrap_or_else(|failed| Done::Failed(failed.message()))
@@ -220,23 +233,28 @@ impl Tasks {
     }
 
     async fn find_target(&self, lease: &v1::Lease) -> Result<Arc<Site>, Failed> {
-        let wrong = |text: String| Failed(Reason::WrongBucket, text);
-        let site = self.site(lease.target_region).map_err(|Failed(_, text)| wrong(text))?;
+        let site = self.site(lease.target_region).map_err(|Failed(_, text)| Failed(Reason::WrongBucket, text))?;
         let is_meant = |identity: &BucketIdentity| {
             let is_of_region = identity.volume == self.record.uuid && identity.region == site.region;
             is_of_region && lease.target_incarnation.is_none_or(|meant| meant == identity.incarnation)
         };
         match site.identity(is_meant).await {
             Ok(identity) if is_meant(&identity) => Ok(site),
-            Ok(BucketIdentity { volume, region, incarnation, .. }) => {
-                let says = format!("incarnation {incarnation} of region {region} in volume {volume}");
-                Err(wrong(format!("{} is {says}, and not the present bucket of {}", site.bucket.url(), site.region)))
-            }
-            Err(error) => match &*error {
-                ConnectError::Bucket { source, .. } => Err(Failed::at_target(source)),
-                error => Err(wrong(error.to_string())),
-            },
+            Ok(identity) => Err(Failed::other_bucket(&site, &identity)),
+            Err(error) => Err(Failed::at_identity(&error)),
         }
+    }
+
+    /// Reads the identity object of the region's bucket, which may be newer than the one that the lease names (law 15).
+    async fn identify(&self, lease: &v1::Lease) -> Result<v1::Identified, Failed> {
+        let site = self.site(lease.target_region)?;
+        let found = read_identity(&*site.bucket, &self.volume).await.map_err(|error| Failed::at_identity(&error))?;
+        let is_of_region = found.volume == self.record.uuid && found.region == site.region;
+        if !is_of_region || Some(found.incarnation) < lease.target_incarnation {
+            return Err(Failed::other_bucket(&site, &found));
+        }
+        let (bucket, address) = (found.bucket.0.to_vec().into(), site.bucket.url().to_owned());
+        Ok(v1::Identified { incarnation: found.incarnation, bucket, address })
     }
 
     async fn copy(&self, lease: &v1::Lease, progress: &Progress) -> Result<v1::completion::Result, Failed> {

@@ -137,3 +137,15 @@ async fn a_bucket_that_does_not_answer_is_the_last_source_and_costs_no_reads_as_
     assert_eq!(execute(&tasks, &copy(1, 2, &[0])).await, Err("target_unreachable".to_owned()));
     assert_eq!(source.unanswered(), 0);
 }
+
+#[tokio::test]
+async fn law_15_a_worker_reports_a_newer_bucket_and_takes_no_older_one_for_the_present() {
+    let tasks = tasks([bucket(0, 0).await, bucket(1, 3).await, bucket(2, 0).await]);
+    let identify = async |recorded| {
+        let kind = v1::lease::Kind::Identify.into();
+        let lease = v1::Lease { kind, target_region: 1, target_incarnation: Some(recorded), ..Default::default() };
+        tasks.execute(&lease, &Progress::new(&lease, None)).await
+    };
+    assert!(matches!(identify(2).await, Done::Identified(found) if found.incarnation == 3));
+    assert!(matches!(identify(4).await, Done::Failed(failure) if failure.reason == "wrong_bucket"));
+}

@@ -66,7 +66,7 @@ impl Apply<'_> {
         if !honoured {
             return Err(ErrorKind::Unsupported.into());
         }
-        if !regions_are_sound(volume) {
+        if !regions_are_sound(volume) || volume.regions.iter().any(|region| region.has_stale_ledger()) {
             return Err(ErrorKind::InvalidArgument.into());
         }
         self.txn.put(key::VOLUME, encode(volume))?;
@@ -136,9 +136,8 @@ impl Apply<'_> {
 
     /// Ends a session in the same way for `CloseSession` and `Expire` (law 11). The work is bounded by its window and ranges.
     fn end_session(&mut self, session: SessionId) -> Result<(), Fail> {
-        if self.txn.bytes(&key::session(session))?.is_none() {
-            return Err(ErrorKind::SessionLost.into());
-        }
+        let info: SessionInfo = self.txn.row(&key::session(session))?.ok_or(ErrorKind::SessionLost)?;
+        self.leave_bucket(info.bucket)?;
         self.txn.delete(&key::session(session))?;
         self.txn.delete(&key::window(session))?;
         self.delete_all(key::replies(session))?;
@@ -157,6 +156,9 @@ impl Apply<'_> {
     }
 
     fn roster_add(&mut self, cluster: ClusterId) -> Result<(), Fail> {
+        if self.volume.as_ref().is_some_and(|volume| volume.is_retired(cluster)) {
+            return Err(ErrorKind::InvalidArgument.into());
+        }
         let key = key::roster(cluster);
         if self.txn.bytes(&key)?.is_none() {
             self.txn.put(&key, encode(&false))?;
@@ -165,7 +167,7 @@ impl Apply<'_> {
         Ok(())
     }
 
-    fn roster_remove(&mut self, cluster: ClusterId) -> Result<(), Fail> {
+    pub(super) fn roster_remove(&mut self, cluster: ClusterId) -> Result<(), Fail> {
         let key = key::roster(cluster);
         self.txn.bytes(&key)?.ok_or(ErrorKind::NotFound)?;
         self.txn.delete(&key)?;

@@ -11,7 +11,7 @@ use farshore_types::{
     Reply, SLOT_STRIPES, SessionId, SessionInfo, Uuid, VolumeRecord,
 };
 
-/// Most rows of a removed region's ledger that one entry removes, since each has a before-image.
+/// Most rows of a stale ledger that one entry removes, since each has a before-image.
 pub const MAX_SWEPT: usize = 4096;
 /// Longest URL of a bucket in bytes, inclusive.
 const MAX_ADDRESS: usize = 4096;
@@ -21,8 +21,8 @@ pub const MAX_FORMER: usize = 4;
 impl Apply<'_> {
     pub(super) fn change_region(&mut self, change: &RegionChange) -> Result<(), Fail> {
         match change {
-            RegionChange::Add { name, has_cluster, bucket, address, workers_from } => {
-                self.add_region(name, *has_cluster, *bucket, address, workers_from)
+            RegionChange::Add { name, nodes, bucket, address, workers_from } => {
+                self.add_region(name, nodes, *bucket, address, workers_from)
             }
             RegionChange::Workers { region, from } => {
                 let mut volume = self.known_volume()?;
@@ -43,6 +43,8 @@ impl Apply<'_> {
             RegionChange::Release { region } => self.release_region(*region),
             RegionChange::Remove { region, horizon } => self.remove_region(*region, *horizon),
             RegionChange::Sweep { region } => self.sweep_ledger(*region),
+            RegionChange::AddCluster { region, nodes } => self.add_cluster(*region, nodes),
+            RegionChange::RetireCluster { cluster } => self.retire_cluster(*cluster),
         }
     }
 
@@ -67,27 +69,63 @@ impl Apply<'_> {
     fn add_region(
         &mut self,
         name: &str,
-        has_cluster: bool,
+        nodes: &[String],
         bucket: Uuid,
         address: &str,
         workers_from: &[RegionId],
     ) -> Result<(), Fail> {
         let mut volume = self.known_volume()?;
         if let Some(known) = volume.region(name) {
-            let is_same = (known.bucket, known.cluster.is_some(), known.state) == (bucket, has_cluster, RegionState::Active);
+            let is_same =
+                (known.bucket, known.cluster.is_some(), known.state) == (bucket, !nodes.is_empty(), RegionState::Active);
             return if is_same { Ok(()) } else { Err(ErrorKind::Exists.into()) };
         }
-        let next = |last: Option<u8>| last.map_or(Some(0), |last| last.checked_add(1)).ok_or(ErrorKind::NoSpace);
-        let id = RegionId(next(volume.regions.iter().map(|region| region.id.0).max())?);
-        let cluster = next(volume.regions.iter().filter_map(|region| region.cluster).map(|cluster| cluster.0).max())?;
-        if has_cluster && u16::from(cluster) >= SLOT_STRIPES {
-            return Err(ErrorKind::NoSpace.into());
-        }
-        let (address, workers_from) = (address.to_owned(), workers_from.to_vec());
-        let region = RegionRecord::first(id, name, has_cluster.then_some(ClusterId(cluster)), bucket);
-        volume.regions.push(RegionRecord { address, workers_from, ..region });
+        let id = RegionId(next_number(volume.regions.iter().map(|region| region.id.0))?);
+        let cluster = if nodes.is_empty() { None } else { Some(next_cluster(&volume)?) };
+        let (address, workers_from, nodes) = (address.to_owned(), workers_from.to_vec(), nodes.to_vec());
+        volume.regions.push(RegionRecord { address, workers_from, nodes, ..RegionRecord::first(id, name, cluster, bucket) });
         self.put_volume(volume)?;
         self.event(Event::RegionAdded(id));
+        Ok(())
+    }
+
+    fn add_cluster(&mut self, region: RegionId, nodes: &[String]) -> Result<(), Fail> {
+        let mut volume = self.known_volume()?;
+        let cluster = next_cluster(&volume);
+        let record = volume.region_mut(region)?;
+        if record.cluster.is_some() {
+            return Ok(());
+        }
+        if record.state != RegionState::Active || nodes.is_empty() {
+            return Err(ErrorKind::InvalidArgument.into());
+        }
+        (record.cluster, record.nodes, record.workers_from) = (Some(cluster?), nodes.to_vec(), vec![]);
+        self.put_volume(volume)?;
+        self.event(Event::LedgerMoved(region));
+        Ok(())
+    }
+
+    /// Fails with `Busy` while rows of the region's earlier ledger are left. The primary's cluster is never retired.
+    fn retire_cluster(&mut self, cluster: ClusterId) -> Result<(), Fail> {
+        let mut volume = self.known_volume()?;
+        if volume.is_retired(cluster) {
+            return Ok(());
+        }
+        if self.header.lineage.head_id().cluster == cluster {
+            return Err(ErrorKind::InvalidArgument.into());
+        }
+        let region = volume.region_of(cluster).ok_or(ErrorKind::NotFound)?.id;
+        let record = volume.region_mut(region)?;
+        if record.has_stale_ledger() {
+            return Err(ErrorKind::Busy.into());
+        }
+        record.retired.push(cluster);
+        (record.cluster, record.nodes, record.ledger) = (None, vec![], 1);
+        self.put_volume(volume)?;
+        if self.txn.bytes(&key::roster(cluster))?.is_some() {
+            self.roster_remove(cluster)?;
+        }
+        self.event(Event::LedgerMoved(region));
         Ok(())
     }
 
@@ -116,9 +154,19 @@ impl Apply<'_> {
         }
         self.delete_all(key::issued_all(session))?;
         window.ranges = 0;
-        info.bucket = Some(bucket);
+        self.leave_bucket(info.bucket.replace(bucket))?;
         self.txn.put(&key::session(session), encode(&info))?;
         Ok(Reply::Done)
+    }
+
+    /// Notes that a session has ceased to upload to a bucket. If its region is leaving, the blocks that were committed until now must be
+    /// elsewhere before it is removed, not only those from before its release.
+    pub(super) fn leave_bucket(&mut self, bucket: Option<BucketId>) -> Result<(), Fail> {
+        let region = bucket.and_then(|bucket| self.volume.as_ref()?.region_by_id(bucket.region));
+        let Some(&RegionRecord { id, state: RegionState::Leaving { .. }, .. }) = region else { return Ok(()) };
+        let mut volume = self.known_volume()?;
+        volume.region_mut(id)?.state = RegionState::Leaving { since: self.index };
+        self.put_volume(volume)
     }
 
     /// Records a region's new bucket. Its new incarnation shows that it does not have the blocks of the old one (law 12). Those are read from
@@ -143,7 +191,7 @@ impl Apply<'_> {
             return Err(ErrorKind::Busy.into());
         }
         let former = std::mem::replace(&mut record.address, address.to_owned());
-        if !former.is_empty() {
+        if !former.is_empty() && former != address {
             record.former.push(FormerBucket { incarnation: record.incarnation, address: former, since });
         }
         (record.incarnation, record.bucket) = (incarnation, bucket);
@@ -197,10 +245,11 @@ impl Apply<'_> {
         Ok(false)
     }
 
-    /// Removes at most [`MAX_SWEPT`] rows of a removed region's ledger. When none is left, the region has no ledger.
+    /// Removes at most [`MAX_SWEPT`] rows of a ledger that nobody keeps. When none is left, the region has no ledger.
     fn sweep_ledger(&mut self, region: RegionId) -> Result<(), Fail> {
         let mut volume = self.known_volume()?;
-        let record = volume.regions.iter_mut().find(|record| record.id == region && !record.is_there());
+        let record =
+            volume.regions.iter_mut().find(|record| record.id == region && (!record.is_there() || record.cluster.is_some()));
         let record = record.ok_or(ErrorKind::NotFound)?;
         if record.ledger == 0 {
             return Ok(());
@@ -217,6 +266,18 @@ impl Apply<'_> {
         }
         Ok(())
     }
+}
+
+/// The number after all of these.
+fn next_number(taken: impl Iterator<Item = u8>) -> Result<u8, ErrorKind> {
+    taken.max().map_or(Some(0), |last| last.checked_add(1)).ok_or(ErrorKind::NoSpace)
+}
+
+/// A number that no cluster of the volume has had (law 23). Each needs a stripe of slots (law 7).
+fn next_cluster(volume: &VolumeRecord) -> Result<ClusterId, ErrorKind> {
+    let taken = volume.regions.iter().flat_map(|region| region.cluster.iter().chain(&region.retired));
+    let next = next_number(taken.map(|cluster| cluster.0))?;
+    if u16::from(next) < SLOT_STRIPES { Ok(ClusterId(next)) } else { Err(ErrorKind::NoSpace) }
 }
 
 trait Regions {
@@ -240,7 +301,7 @@ pub(super) fn regions_are_sound(volume: &VolumeRecord) -> bool {
             other.id != region.id && names_differ && (other.cluster.is_none() || other.cluster != region.cluster)
         })
     });
-    let has_ledger = |region: &RegionRecord| region.cluster.is_none() == (region.ledger > 0);
+    let has_ledger = |region: &RegionRecord| region.cluster.is_some() || region.ledger > 0;
     let knows_workers = |region: &RegionRecord| region.workers_from.iter().all(|from| volume.region_by_id(*from).is_some());
     let is_sound = |region: &RegionRecord| {
         (has_ledger(region) || !region.is_there()) && knows_workers(region) && region.address.len() <= MAX_ADDRESS

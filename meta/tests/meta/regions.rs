@@ -6,7 +6,8 @@ use farshore_types::*;
 
 fn add(name: &str, has_cluster: bool, id: u8) -> Control {
     let (name, bucket, address) = (name.to_owned(), Uuid([id; 16]), format!("file:///{id}"));
-    Control::Region(RegionChange::Add { name, has_cluster, bucket, address, workers_from: vec![RegionId(0)] })
+    let nodes = if has_cluster { vec!["host:1".to_owned()] } else { vec![] };
+    Control::Region(RegionChange::Add { name, nodes, bucket, address, workers_from: vec![RegionId(0)] })
 }
 
 fn record(h: &History<Memory>) -> VolumeRecord {
@@ -52,6 +53,8 @@ fn a_bucket_is_let_go_only_when_nobody_writes_to_it_and_every_cluster_has_all_bl
     assert_eq!(h.control(open(SessionId([77; 16]))), Err(ErrorKind::InvalidArgument), "no new writer");
     assert_eq!(h.control(remove(since)), Err(ErrorKind::Busy), "one writes there");
     h.control(Control::CloseSession { session: BOB }).unwrap();
+    let (released, since) = (since, h.header().index);
+    assert_eq!(h.control(remove(released)), Err(ErrorKind::Busy), "the writer may have committed blocks after the release");
     assert_eq!(h.control(remove(LogIndex(since.0 - 1))), Err(ErrorKind::Busy), "law 14: a cluster may go back to before");
     h.control(remove(since)).unwrap();
     assert!(record(&h).region("gcp").is_none() && record(&h).region_by_id(region).is_some());
@@ -117,4 +120,23 @@ fn clients_write_where_an_operator_sends_them_and_leave_a_region_that_leaves() {
     h.control(send(1, 0)).unwrap();
     h.control(send(1, 1)).unwrap();
     assert_eq!(record(&h).regions[1].writes_to, None, "its own");
+}
+
+#[test]
+fn laws_14_and_23_a_retired_cluster_leaves_the_roster_for_good_and_keeps_its_number() {
+    let mut h = History::in_memory();
+    let (region, retire) = (RegionId(1), |cluster| Control::Region(RegionChange::RetireCluster { cluster }));
+    h.control(Control::RosterAdd { cluster: EU }).unwrap();
+    assert_eq!(h.control(retire(US)), Err(ErrorKind::InvalidArgument), "the primary");
+    h.control(retire(EU)).unwrap();
+    assert!(farshore_meta::roster(&*h.store.read().unwrap()).unwrap().is_empty());
+    assert_eq!(h.control(Control::RosterAdd { cluster: EU }), Err(ErrorKind::InvalidArgument));
+    assert_eq!(record(&h).data_regions().map(|region| region.id).collect::<Vec<_>>(), [region]);
+
+    h.control(Control::Region(RegionChange::AddCluster { region, nodes: vec!["host:1".to_owned()] })).unwrap();
+    h.control(retire(EU)).unwrap();
+    assert_eq!(record(&h).regions[1].cluster, Some(ClusterId(2)), "a repeated call is not about the new cluster");
+    assert_eq!(h.control(retire(ClusterId(2))), Err(ErrorKind::Busy), "a new ledger must not find rows of the last one");
+    h.control(Control::Region(RegionChange::Sweep { region })).unwrap();
+    h.control(retire(ClusterId(2))).unwrap();
 }

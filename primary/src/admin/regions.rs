@@ -3,8 +3,9 @@
 use super::{Admin, Failure, accepted};
 use crate::dispatch;
 use crate::local;
+use crate::proposal::Proposal;
 use farshore_types::{
-    Control, Incarnation, LogIndex, RegionChange, RegionId, RegionRecord, RegionState, SharedBody, Uuid, VolumeRecord,
+    ClusterId, Control, Incarnation, LogIndex, RegionChange, RegionId, RegionRecord, RegionState, SharedBody, Uuid, VolumeRecord,
 };
 use farshore_wire::admin::AdminAnswer;
 
@@ -25,10 +26,24 @@ impl Admin {
     }
 
     pub(super) async fn change_region(&self, change: RegionChange) -> Result<AdminAnswer, Failure> {
+        if let RegionChange::RetireCluster { cluster } = change
+            && let Some(region) = self.volume()?.region_of(cluster).filter(|region| region.has_stale_ledger())
+        {
+            return Err(Failure::NotYet(format!("an earlier ledger of {} is still being removed", region.name)));
+        }
         accepted(self.shared_log.propose(SharedBody::Control(Control::Region(change))).await?)
     }
 
-    /// Gives a region the empty bucket whose identity object has this uuid.
+    /// Commits that this mirror is out. Only after that may the primary take it off the roster (law 14).
+    pub(super) async fn retire(&self, cluster: ClusterId) -> Result<AdminAnswer, Failure> {
+        let (own, role) = (self.config.cluster, self.state.role()?);
+        if own != cluster || role.is_primary() {
+            return Err(Failure::Message(format!("this is cluster {own} in the role {role}, and not the mirror {cluster}")));
+        }
+        accepted(self.consensus.propose(&Proposal::Retire).await?)
+    }
+
+    /// Gives a region the bucket whose identity object has this uuid.
     pub(super) async fn replace_bucket(&self, region: &str, bucket: Uuid, address: String) -> Result<AdminAnswer, Failure> {
         let volume = self.volume()?;
         let RegionRecord { id: region, incarnation, bucket: present, .. } = *region_named(&volume, region)?;
@@ -55,7 +70,9 @@ impl Admin {
         }
         let (horizon, lacking) = self.complete_elsewhere(since)?;
         if horizon < since {
-            return Err(Failure::NotYet(format!("{lacking} not have every block yet that may be in the bucket of {name} alone")));
+            return Err(Failure::NotYet(format!(
+                "{lacking} not have every block yet that may be in the bucket of {name} alone; `farshore replication status` lists their files"
+            )));
         }
         self.change_region(RegionChange::Remove { region: region.id, horizon }).await
     }

@@ -32,7 +32,7 @@ impl Admin {
         let Some(volume) = volume else { return Err(not_formatted()) };
         Err(Failure::Message(match volume.region(name) {
             None => format!("the volume has no region `{name}`"),
-            Some(region) if region.ledger > 0 => {
+            Some(region) if region.cluster.is_none() => {
                 format!("region `{name}` has only a bucket, and the primary keeps its ledger: ask the cluster that takes writes")
             }
             Some(_) => format!("this cluster keeps the ledger of `{own}`, not that of `{name}`: ask the cluster there"),

@@ -79,3 +79,19 @@ async fn laws_19_and_21_all_outputs_name_the_computed_role_and_the_newest_primar
     consensus.propose(&Proposal::Follow { lineage }).await.unwrap();
     assert_eq!(said(&node).await, says(2, "eu", "fenced", true), "clients must not be sent to the old primary");
 }
+
+#[tokio::test]
+async fn law_14_a_retired_mirror_keeps_no_ledger_and_starts_no_epoch() {
+    let (primary, _) = fake::node(0);
+    primary.admin(AdminCall::Format { volume: fake::volume() }).await;
+    assert!(is_refused(&primary.admin(AdminCall::Retire { cluster: 0 }).await, "in the role primary"));
+    let (mirror, _) = fake::node(1);
+    mirror.admin(AdminCall::Follow { volume: fake::volume() }).await;
+    assert!(is_refused(&mirror.admin(AdminCall::Retire { cluster: 2 }).await, "not the mirror"));
+    for _ in 0..2 {
+        assert_eq!(mirror.admin(AdminCall::Retire { cluster: 1 }).await, AdminAnswer::Done);
+    }
+    assert!(mirror.state.read(|kv| mirror.ledgers.regions(kv)).unwrap().is_empty());
+    let _ = mirror.shared_log.start_epoch().await;
+    assert_eq!(mirror.state.role(), Ok(farshore_types::Role::Retired));
+}

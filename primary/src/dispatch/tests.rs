@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::fake;
-use farshore_types::{ClusterId, Control, Op, SharedBody, Uuid};
+use farshore_types::{ClusterId, Control, Op, RegionChange, SharedBody, Uuid};
 use farshore_wire::v1::completion::Result as Done;
 
 const US: RegionId = RegionId(0);
@@ -121,4 +121,47 @@ async fn law_14_the_primary_deletes_from_a_bucket_without_a_cluster_below_the_fl
     assert_eq!(deleted_from(), [], "the mirror may go back to a state with the block");
     node.ledgers.propose(US, LocalOp::KnownFloors(vec![(ClusterId(1), index, lineage)])).await.unwrap();
     assert_eq!(deleted_from(), [US, fake::AP]);
+}
+
+#[tokio::test]
+async fn an_open_desk_follows_a_change_of_who_copies() {
+    let (node, _) = fake::node(0);
+    let mut volume = fake::volume_with_bucket();
+    volume.regions[2].workers_from = vec![EU];
+    fake::write(&node, volume, US, 1).await;
+    node.dispatch.offer(SessionId([5; 16]), offer(1));
+    let leases = || node.state.read(|kv| node.dispatch.next_leases(kv)).unwrap().len();
+    assert_eq!(leases(), 0);
+    let change = RegionChange::Workers { region: fake::AP, from: vec![US] };
+    node.shared_log.propose(SharedBody::Control(Control::Region(change))).await.unwrap();
+    assert_eq!(leases(), 1);
+}
+
+#[tokio::test]
+async fn law_15_after_a_start_the_identity_is_read_first_and_a_newer_bucket_owes_its_history() {
+    for found in [0, 1] {
+        let (node, _) = fake::node(0);
+        fake::write(&node, fake::volume_with_bucket(), US, 1).await;
+        node.shared_log.start_epoch().await.unwrap();
+        let ledger = || {
+            let header = node.state.header().unwrap();
+            let marks = |ledger: &dyn KvRead| farshore_syncer::watermarks(ledger, header.index, &header.lineage);
+            let marks = node.state.read(|kv| ledgers::read(kv, fake::AP, marks)).unwrap().unwrap();
+            (marks.data_synced.is_some(), marks.history_pending)
+        };
+        assert_eq!(ledger(), (false, false), "nobody knows which bucket it is");
+        let worker = SessionId([5; 16]);
+        node.dispatch.offer(worker, offer(4));
+        let leases = node.state.read(|kv| node.dispatch.next_leases(kv)).unwrap();
+        let [(_, Lease { kind: TaskKind::Identify, task, .. })] = leases.as_slice() else { panic!("{leases:?}") };
+        let identified = v1::Identified { incarnation: found, bucket: vec![8; 16].into(), address: "file:///new".to_owned() };
+        let completion = v1::Completion { task: task.0.to_vec().into(), result: Some(Done::Identified(identified)) };
+        let before = node.state.header().unwrap().index;
+        node.dispatch.complete(worker, vec![completion]).await;
+        while node.state.header().unwrap().index == before {
+            tokio::task::yield_now().await;
+        }
+        assert_eq!(ledger(), (found == 0, found == 1));
+        assert_eq!(node.state.read(farshore_meta::volume).unwrap().unwrap().regions[2].incarnation.0, found);
+    }
 }

@@ -8,8 +8,8 @@ use crate::node::Node;
 use crate::raft::ProposeError;
 use crate::raft::types::Response;
 use farshore_types::{
-    Control, LogIndex, LogTime, Query, RegionId, RegionRecord, Sequence, SessionId, SessionInfo, SessionRequest, SharedBody,
-    VolumeRecord,
+    Control, LogIndex, LogTime, Query, RegionId, RegionRecord, Role, Sequence, SessionId, SessionInfo, SessionRequest,
+    SharedBody, VolumeRecord,
 };
 use farshore_wire::v1::{
     self, ClientFrame, Hello, Refused, ServerFrame, client_frame::Frame as In, hello::Kind, refused::Kind as Why,
@@ -71,7 +71,11 @@ async fn admit(node: &Arc<Node>, hello: Hello, output: &mpsc::Sender<ServerFrame
     }
     let volume = volume_of(node)?;
     check_header(hello.header.as_ref(), &node.config.volume, volume.group.0).map_err(unsupported)?;
-    let primary = node.state.role()?.is_primary();
+    let role = node.state.role()?;
+    if role == Role::Retired {
+        return Err(refused(Why::Fenced, "this mirror was removed from the volume; ask the primary"));
+    }
+    let primary = role.is_primary();
     // Refuses a writer before `check_history`, which waits until this mirror has caught up with the client. While the primary
     // elects a leader the mirror cannot catch up, and the writer must go on to ask other nodes.
     if kind == Kind::Writer && !primary {

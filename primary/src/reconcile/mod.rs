@@ -16,7 +16,7 @@ use crate::raft::ProposeError;
 use crate::raft::{Observer, stored};
 use crate::telemetry::{self, Component};
 use disk::{Disk, Upkeep};
-use farshore_types::{ClusterId, Control, ControlTime, Ino, LocalTime, RegionId, RegionRecord, SessionId, SharedBody};
+use farshore_types::{ClusterId, Control, ControlTime, Ino, LocalTime, RegionId, RegionRecord, Role, SessionId, SharedBody};
 use farshore_wire::encode;
 use farshore_wire::v1::{self, server_frame::Frame};
 use plan::{Clients, Command, Observed, Reconciler};
@@ -122,6 +122,9 @@ async fn round(node: &Arc<Node>, memory: &mut Memory) -> Result<(), ProposeError
 async fn lead(node: &Arc<Node>, lead: &mut Lead, now: LocalTime) -> Result<(), ProposeError> {
     finish_change(node, lead, now).await;
     tell_members(node, lead)?;
+    if node.state.role()? == Role::Retired {
+        node.registry.refuse_all(&not_leader(None));
+    }
     let kept = node.state.read(|kv| node.ledgers.regions(kv))?;
     let Some((own, others)) = kept.split_first() else { return Ok(()) };
     carry_out_all(node, own, &plan::REGION, &mut lead.plan, now).await?;

@@ -235,10 +235,10 @@ pub fn let_go_of_buckets(kv: &dyn KvRead, _: &Observed<'_>, _: &mut Memory) -> R
     let Some(volume) = farshore_meta::volume(kv)? else { return Ok(vec![]) };
     let mut commands = vec![];
     for region in volume.present().filter(|region| !region.former.is_empty()) {
-        let lineage = farshore_meta::header(kv)?.lineage;
-        let floor = |ledger: &dyn KvRead| farshore_syncer::floor(ledger, &lineage);
-        let own = match (ledgers::read(kv, region.id, floor)?, region.cluster) {
-            (Some(floor), _) => floor,
+        let farshore_meta::Header { index, lineage, .. } = farshore_meta::header(kv)?;
+        let synced = |ledger: &dyn KvRead| farshore_syncer::data_synced(ledger, index, &lineage);
+        let own = match (ledgers::read(kv, region.id, synced)?, region.cluster) {
+            (Some(synced), _) => synced.unwrap_or_default(),
             (None, Some(cluster)) => farshore_syncer::known_floor(kv, cluster, &lineage)?,
             (None, None) => continue,
         };
@@ -250,10 +250,10 @@ pub fn let_go_of_buckets(kv: &dyn KvRead, _: &Observed<'_>, _: &mut Memory) -> R
     Ok(commands)
 }
 
-/// Removes the ledgers of removed regions, some rows at a time.
+/// Removes ledgers that nobody keeps any more, some rows at a time.
 pub fn sweep_ledgers(kv: &dyn KvRead, _: &Observed<'_>, _: &mut Memory) -> Result<Vec<Command>, StorageError> {
     let volume = farshore_meta::volume(kv)?;
-    let gone = volume.iter().flat_map(|volume| &volume.regions).filter(|region| !region.is_there() && region.ledger > 0);
+    let gone = volume.iter().flat_map(|volume| &volume.regions).filter(|region| region.has_stale_ledger());
     Ok(gone.map(|region| Command::Control(Control::Region(RegionChange::Sweep { region: region.id }))).collect())
 }
 

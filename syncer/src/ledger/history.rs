@@ -104,16 +104,16 @@ impl Ledger<'_, '_> {
     }
 }
 
-/// Owes all that is live at `applied` to a bucket that has just joined the volume, and is empty.
-pub fn owe_everything(txn: &mut LocalTxn<'_>, applied: LogIndex) -> Result<(), StorageError> {
+/// Begins a ledger anew: it owes all that is live at `applied`. `unverified`: the bucket probably has these blocks.
+pub fn owe_everything(txn: &mut LocalTxn<'_>, applied: LogIndex, unverified: bool) -> Result<(), StorageError> {
     let mut ledger = Ledger::open(txn)?;
-    ledger.restart_history(applied, false)?;
+    ledger.restart_history(applied, unverified)?;
     ledger.close()?;
     Ok(())
 }
 
-/// Owes the history again after the region's bucket was replaced by an empty one (laws 12, 13). An incarnation that is not
-/// above the present one changes nothing.
+/// Owes the history again after the region's bucket was replaced (laws 12, 13). The blocks are unverified, because a bucket
+/// that was filled beforehand needs no second copy. An incarnation that is not above the present one changes nothing.
 pub fn replace_bucket(txn: &mut LocalTxn<'_>, incarnation: Incarnation, applied: LogIndex) -> Result<bool, StorageError> {
     let mut ledger = Ledger::open(txn)?;
     if incarnation <= ledger.home.incarnation {
@@ -122,7 +122,8 @@ pub fn replace_bucket(txn: &mut LocalTxn<'_>, incarnation: Incarnation, applied:
     ledger.home.incarnation = incarnation;
     let home = ledger.home;
     crate::home::set_home(ledger.txn, &home)?;
-    ledger.restart_history(applied, false)?;
+    crate::home::confirm_identity(ledger.txn, incarnation)?;
+    ledger.restart_history(applied, true)?;
     ledger.close()?;
     Ok(true)
 }

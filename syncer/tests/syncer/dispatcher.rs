@@ -47,7 +47,7 @@ impl Desk {
 fn block_of(lease: &Lease) -> BlockKey {
     match lease.kind {
         TaskKind::Copy { block, .. } | TaskKind::Delete { block } => block,
-        TaskKind::List { .. } => panic!("a listing has no block"),
+        TaskKind::List { .. } | TaskKind::Identify => panic!("this task has no block"),
     }
 }
 
@@ -337,4 +337,18 @@ fn law_27_every_block_of_a_long_backlog_is_leased_exactly_once() {
         }
     }
     assert_eq!(given, all);
+}
+
+#[test]
+fn new_writes_go_before_the_history_of_a_new_bucket() {
+    let mut desk = Desk::new();
+    let old = desk.shore.add(THERE, 3 * BLOCK);
+    let (incarnation, bucket) = (Incarnation(1), Uuid([8; 16]));
+    desk.shore.control(Control::ReplaceBucket { region: HERE, incarnation, bucket, address: String::new() });
+    desk.shore.local(LocalOp::OweHistory { cursor: None, limit: HISTORY_PAGE_MAX });
+    desk.dispatcher.offer(worker(1), 1);
+    assert_eq!(desk.blocks(0), old[..1]);
+    let new = desk.shore.add(THERE, 2 * BLOCK);
+    desk.dispatcher.offer(worker(1), 9);
+    assert_eq!(desk.blocks(0), [&new[..], &old[1..]].concat(), "and each block once");
 }

@@ -119,7 +119,7 @@ fn an_idle_volume_gets_no_entry_from_a_region_without_a_cluster() {
                 TaskKind::Delete { block } => {
                     (block, LocalOp::Deleted { blocks: vec![block], incarnation: lease.bucket.incarnation })
                 }
-                TaskKind::List { .. } => panic!("nobody wants a listing"),
+                TaskKind::List { .. } | TaskKind::Identify => panic!("nobody wants that"),
             };
             assert!(shore.operate(AP, &op).done);
             dispatcher.release(block);
@@ -133,7 +133,7 @@ fn laws_12_and_13_a_region_that_joins_owes_all_that_is_live_and_leaves_no_rows_b
     let mut shore = Shore::new();
     let (kept, gone) = (shore.add(HERE, 2 * BLOCK), shore.add(THERE, ONE));
     let (name, address) = ("ap".to_owned(), "file:///ap".to_owned());
-    let add = RegionChange::Add { name, has_cluster: false, bucket: Uuid([9; 16]), address, workers_from: vec![] };
+    let add = RegionChange::Add { name, nodes: vec![], bucket: Uuid([9; 16]), address, workers_from: vec![] };
     shore.control(Control::Region(add));
     let joined = shore.applied();
     assert_eq!(progress(&shore), (0, None), "nobody knows yet what it lacks");
@@ -173,4 +173,28 @@ fn law_27_a_page_of_the_history_in_shared_state_ends_after_1024_blocks() {
         pages.push(shore.operate(AP, &LocalOp::OweHistory { cursor, limit: HISTORY_PAGE_MAX }).owed);
     }
     assert_eq!(pages, [1200, 600], "a slice is not divided");
+}
+
+#[test]
+fn law_15_a_region_that_gains_or_loses_a_cluster_begins_with_every_block_unverified() {
+    let mut shore = shore();
+    let blocks = shore.add(HERE, 2 * BLOCK);
+    copy(&mut shore, &blocks);
+    let page = LocalOp::OweHistory { cursor: None, limit: HISTORY_PAGE_MAX };
+    shore.control(Control::Region(RegionChange::AddCluster { region: AP, nodes: vec!["host:1".to_owned()] }));
+    assert!(shore.read(|kv| farshore_meta::region_view(kv, AP).unwrap().is_none()), "its cluster keeps the ledger");
+    let cluster = shore.read(|kv| farshore_meta::volume(kv).unwrap().unwrap().regions[2].cluster);
+    let mut mirror = Shore::replay(&[]);
+    let home = Home { cluster, region: AP, incarnation: Incarnation(0), block_size: BLOCK };
+    mirror.ledger(|txn| set_home(txn, &home).unwrap());
+    shore.log.iter().for_each(|entry| drop(mirror.apply(entry)));
+    mirror.local(page.clone());
+    assert_eq!((mirror.marks().unverified, mirror.marks().data_synced), (2, None));
+
+    shore.control(Control::Region(RegionChange::Sweep { region: AP }));
+    shore.control(Control::Region(RegionChange::RetireCluster { cluster: cluster.unwrap() }));
+    shore.operate(AP, &page);
+    assert_eq!((in_ledger(&shore, |kv| counters(kv).unwrap().unverified), progress(&shore)), (2, (2, None)));
+    copy(&mut shore, &blocks);
+    assert_eq!(progress(&shore), (0, Some(shore.applied())));
 }

@@ -266,6 +266,7 @@ impl Topology {
         let regions = self.regions.iter().enumerate().map(|(at, region)| RegionRecord {
             workers_from: region.workers_from.iter().map(id_of).collect(),
             address: region.bucket.url.to_string(),
+            nodes: region.nodes.iter().map(NodeSpec::address).collect(),
             ..RegionRecord::first(number(at), &region.name, region.cluster, bucket(region))
         });
         Some(VolumeRecord {

@@ -1,32 +1,21 @@
 //! A running world follows its topology file: `farshore plan` and `farshore apply` (laws 12, 14, 23).
 
+use farshore_live::load::Load;
 use farshore_live::topology::{self, DATA};
 use farshore_live::world::{MIRROR, PRIMARY};
 use farshore_live::{MountSpec, World, WorldOptions, fuse, process, tree, wait_for};
 use std::fs;
-use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 const SOON: Duration = Duration::from_secs(60);
 const SMALL: WorldOptions = WorldOptions { nodes: 3, block_size: "64KiB" };
+const SINGLE: WorldOptions = WorldOptions { nodes: 1, ..SMALL };
 
 /// What `plan` would do, without the restart of the console, which comes with every change.
 fn planned(world: &World) -> Vec<String> {
     let plan = world.cli(&["plan", "--json"]).done().json();
     let steps = plan["steps"].as_array().unwrap().iter().map(|step| step["step"].as_str().unwrap().to_owned());
     steps.filter(|step| step != "restart_console").collect()
-}
-
-/// Writes files until `stop`, and returns how many. Every call must succeed.
-fn write_on(directory: &Path, stop: &AtomicBool) -> usize {
-    fs::create_dir(directory).unwrap();
-    let mut files = 0;
-    while !stop.load(Ordering::Relaxed) {
-        fs::write(directory.join(files.to_string()), files.to_string().repeat(20_000)).unwrap();
-        files += 1;
-    }
-    files
 }
 
 /// Interrupts `apply` at some moments, and then lets it finish.
@@ -56,13 +45,10 @@ fn a_region_joins_and_leaves_a_volume_in_use_while_apply_is_killed_and_nobody_re
     assert_eq!(planned(&world), ["add_region"]);
     assert!(!world.cli(&["up"]).status.success(), "`up` changes nothing of it by itself");
 
-    let stop = AtomicBool::new(false);
-    std::thread::scope(|scope| {
-        let written = scope.spawn(|| write_on(&near.join("new"), &stop));
-        apply_with_interruptions(&world);
-        stop.store(true, Ordering::Relaxed);
-        assert!(written.join().unwrap() > 0);
-    });
+    let load = Load::steady(near.path());
+    apply_with_interruptions(&world);
+    load.wait_for_more(3, SOON);
+    load.finish();
     wait_for("the new bucket to have every block", 2 * SOON, || {
         (world.blocks(DATA).keys().eq(world.blocks(PRIMARY).keys())).then_some(())
     });
@@ -90,4 +76,109 @@ fn a_region_joins_and_leaves_a_volume_in_use_while_apply_is_killed_and_nobody_re
     assert!(world.blocks(DATA).keys().all(|block| world.blocks(MIRROR).contains_key(block)));
     tree::write(&far.join("later"), 10, 200_000, 55);
     tree::assert_equal(&far.join("later"), &near.join("later"));
+}
+
+#[test]
+fn laws_14_and_23_a_mirror_comes_loses_its_nodes_gets_new_ones_and_is_destroyed_while_nobody_remounts() {
+    if !fuse::require_fuse() {
+        return;
+    }
+    let world = World::start(SINGLE);
+    let near = world.mount(MountSpec { name: "near", ..MountSpec::default() });
+    tree::write(&near.join("old"), 20, 200_000, 56);
+    let load = Load::steady(near.path());
+    let (bucket, port) = (format!("file://{}", world.scratch("ap").display()), world.free_port());
+    world.edit_topology(|text| {
+        let region = format!("nodes = [{{ name = \"ap-a\", listen = \"127.0.0.1:{port}\" }}]\nbucket = {{ url = \"{bucket}\" }}");
+        format!("{}[region.ap]\n{region}\n", text.replace("mirrors = {", "mirrors = { ap = {},"))
+    });
+    // Only the mount from before can copy for the new cluster.
+    apply_with_interruptions(&world);
+    let mirror = |words: &[&str]| world.cli(&[&["mirror"], words, &["--region", "ap"]].concat());
+    let number = || world.cli(&["mirror", "list", "--json"]).done().json()[1]["cluster"].clone();
+    let roster = || world.status()["volumes"][0]["mirrors"].as_array().unwrap().len();
+    assert_eq!((number(), roster(), world.lag_of("ap")["recoverable"].is_u64()), (2.into(), 2, true));
+    let far = world.mount(MountSpec { name: "far", region: Some("ap"), flags: &["--read-only"], ..MountSpec::default() });
+    tree::assert_equal(&near.join("old"), &far.join("old"));
+
+    mirror(&["remove", "--keep-bucket", "--wait"]).done();
+    assert_eq!((roster(), world.lag_of("ap")["role"].as_str()), (1, Some("data")));
+    assert!(!world.pids().contains_key("ap-a"));
+    fs::write(near.join("later"), "from the primary").unwrap();
+    wait_for("the mirror's mount to go on", SOON, || fs::read(far.join("later")).ok());
+
+    mirror(&["add", "--node", &format!("ap-a=127.0.0.1:{port}"), "--wait"]).done();
+    assert_eq!(number(), 3, "no number is given again");
+    world.kill_node("ap-a");
+    let refused = mirror(&["remove", "--timeout", "1"]);
+    assert!(refused.stderr.contains("--destroyed") && roster() == 2, "{refused:?}");
+    mirror(&["remove", "--destroyed"]).done();
+    assert_eq!((roster(), planned(&world).len()), (1, 0));
+    load.wait_for_more(3, SOON);
+    load.finish().assert_in(far.path());
+}
+
+#[test]
+fn law_12_the_only_bucket_with_some_blocks_is_read_until_the_one_in_its_place_has_them() {
+    if !fuse::require_fuse() {
+        return;
+    }
+    let world = World::start(SINGLE);
+    let mount = |name| world.mount(MountSpec { name, flags: &["--no-bgjob", "--cache-size", "0"], ..MountSpec::default() });
+    let near = mount("near");
+    tree::write(&near.join("old"), 20, 200_000, 53);
+    let load = Load::steady(near.path());
+    let is_old = |line: &str| line.contains(&format!("embedded://{PRIMARY}"));
+    let new = format!("bucket = {{ url = \"file://{}\" }}", world.scratch("new").display());
+    world.edit_topology(|text| text.lines().map(|line| format!("{}\n", if is_old(line) { &new } else { line })).collect());
+    world.cli(&["apply"]).done();
+    load.wait_for_more(3, SOON);
+    tree::assert_equal(&near.join("old"), &mount("meanwhile").join("old"));
+    world.worker(PRIMARY);
+    world.cli(&["apply", "--wait"]).done();
+    assert!(!world.pids().contains_key(&format!("bucket-{PRIMARY}")), "nothing is read from the old bucket any more");
+    load.wait_for_more(3, SOON);
+    world.kill_bucket(MIRROR);
+    let fresh = mount("fresh");
+    load.finish().assert_in(fresh.path());
+    tree::assert_equal(&near.join("old"), &fresh.join("old"));
+}
+
+#[test]
+fn law_31_a_mount_without_the_keys_of_a_new_bucket_goes_on_and_is_named_and_limits_change_under_it() {
+    if !fuse::require_fuse() {
+        return;
+    }
+    let world = World::start(SINGLE);
+    let near = world.mount(MountSpec { name: "near", ..MountSpec::default() });
+    let load = Load::steady(near.path());
+    let own = format!("embedded://{PRIMARY}\"");
+    world.edit_topology(|text| text.replace(&own, &format!("{own}, limits = {{ requests_per_second = 500 }}")));
+    assert_eq!(planned(&world), ["set_bucket_options"]);
+    world.cli(&["apply"]).done();
+    load.wait_for_more(3, SOON);
+
+    // The new bucket is a part of the mirror's server. Only the operator's command has the variables with its keys.
+    let url = format!("{}/more", world.cli(&["config", "--json"]).json()["regions"][1]["address"].as_str().unwrap());
+    let keys: serde_json::Value = serde_json::from_slice(&fs::read(world.dir().join("secrets/eu-west.json")).unwrap()).unwrap();
+    let [access, secret] = ["access_key", "secret_key"].map(|key| keys[key].as_str().unwrap());
+    let enable = ["replication", "enable", "--target", "more", "--bucket", &url, "--credentials", "env=MORE"];
+    assert!(world.cli(&enable).stderr.contains("MORE_ACCESS_KEY") && planned(&world).is_empty(), "the file is as it was");
+    let enabled = process::run(world.command(&enable).envs([("MORE_ACCESS_KEY", access), ("MORE_SECRET_KEY", secret)]), SOON);
+    assert!(enabled.status.success(), "{}", enabled.stderr);
+    for verb in ["status", "plan"] {
+        wait_for("the mount to be named", SOON, || {
+            world.cli(&[verb]).text().contains("no keys for the bucket of more").then_some(())
+        });
+    }
+    load.wait_for_more(3, SOON);
+    let written = load.finish();
+    wait_for("the mount to take no copies", SOON, || (world.replication_of("more")["figures"]["workers"] == 0).then_some(()));
+    let flags = &["--bucket2", &url, "--access-key2", access, "--secret-key2", secret];
+    let far = world.mount(MountSpec { name: "far", region: Some("more"), flags, ..MountSpec::default() });
+    wait_for("the mount with keys to fill the bucket", SOON, || {
+        let lag = world.lag_of("more");
+        (lag["blocks_behind"] == 0 && lag["recoverable"].is_u64()).then_some(())
+    });
+    written.assert_in(far.path());
 }

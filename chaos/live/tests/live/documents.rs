@@ -3,6 +3,7 @@
 //! Each example runs in a world of its own with an empty volume. A runbook uses one world from its drill to its last line.
 
 use farshore_live::document::{self, MountLine, Statement, Step, WorldEvent};
+use farshore_live::load::Load;
 use farshore_live::play::{self, Environment};
 use farshore_live::{Mount, MountSpec, World, binary, fuse, wait_for};
 use serde_json::Value;
@@ -15,7 +16,8 @@ use std::time::Duration;
 const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(120);
 const PRIMARY: &str = "us-east";
 /// Every page in `runbooks` must have a test below and its name in this list.
-const RUNBOOKS: [&str; 5] = ["bucket-lost", "heal", "lag-growing", "node-lost", "replication-stuck"];
+const RUNBOOKS: [&str; 7] =
+    ["bucket-lost", "bucket-moved", "bucket-replaced", "heal", "lag-growing", "node-lost", "replication-stuck"];
 
 /// A world of processes, and the mounts of its examples.
 struct WorldEnvironment {
@@ -24,11 +26,12 @@ struct WorldEnvironment {
     world: World,
     /// Whether a mount is ready only when the clusters know from it how the buckets answer. Until then `farshore lag --check` fails.
     reports: bool,
+    load: Option<Load>,
 }
 
 impl WorldEnvironment {
     fn new(nodes: usize, reports: bool) -> WorldEnvironment {
-        WorldEnvironment { mounts: Vec::new(), world: World::start_shipped(nodes), reports }
+        WorldEnvironment { mounts: Vec::new(), world: World::start_shipped(nodes), reports, load: None }
     }
 
     /// Waits until the entry of every region in `farshore lag` meets a condition.
@@ -73,6 +76,11 @@ impl Environment for WorldEnvironment {
             WorldEvent::Resume => drop(self.world.cli(&["replication", "resume", "demo"]).done()),
             WorldEvent::KillLeader(region) => self.world.kill_node(&self.world.wait_leader(region)),
             WorldEvent::KillBucket(region) => self.world.kill_bucket(region),
+            WorldEvent::LoseBucket(region) => {
+                self.world.kill_bucket(region);
+                std::fs::remove_dir_all(self.world.bucket_dir(region)).unwrap();
+            }
+            WorldEvent::Load => self.load = Some(Load::steady(self.mounts[0].path())),
             WorldEvent::StartBucket(region) => self.world.start_bucket(region),
         }
     }
@@ -88,6 +96,7 @@ impl Environment for WorldEnvironment {
         let world = self.world.command(&[]);
         let known = world.get_envs().filter_map(|(name, value)| Some((name, value?)));
         command.envs(known).env("PATH", path).env("MOUNT", self.world.scratch("mount-runbook"));
+        command.env("NEW_BUCKET", format!("file://{}", self.world.scratch("new-bucket").display()));
     }
 }
 
@@ -121,10 +130,10 @@ fn the_examples_of_the_semantics_are_true() {
 }
 
 /// Executes one runbook on the shipped world, for which it is written.
-fn rehearse(name: &str) {
+fn rehearse(name: &str) -> Option<WorldEnvironment> {
     assert!(RUNBOOKS.contains(&name), "{name} is missing in the list of runbooks");
     if !fuse::require_fuse() {
-        return;
+        return None;
     }
     let name = format!("runbooks/{name}.md");
     let page = document::runbook(Path::new(&name), &page(&name)).unwrap_or_else(|failure| panic!("{failure}"));
@@ -132,6 +141,33 @@ fn rehearse(name: &str) {
     let mut environment = WorldEnvironment::new(3, true);
     play::rehearse(&mut environment, &page).unwrap_or_else(|failure| panic!("{failure}"));
     println!("{name}: {} lines hold", page.lines.len());
+    Some(environment)
+}
+
+/// After this runbook the mount from before has written without an error, and the primary's bucket alone has everything.
+fn rehearse_change_of_bucket(name: &str) {
+    let Some(mut environment) = rehearse(name) else { return };
+    let load = environment.load.take().expect("the drill has a load");
+    load.wait_for_more(3, CAUGHT_UP_WITHIN);
+    let written = load.finish();
+    environment.event(&WorldEvent::Copied);
+    let compared = environment.world.cli(&["heal", "demo", "--dry-run", "--json"]).done().json();
+    let missing: Vec<_> = compared["regions"].as_array().unwrap().iter().map(|region| region["missing"].as_u64()).collect();
+    assert_eq!(missing, [Some(0); 2], "{compared}");
+    environment.world.kill_bucket("eu-west");
+    let fresh = environment.world.mount(MountSpec { name: "fresh", ..MountSpec::default() });
+    written.assert_in(fresh.path());
+    assert_eq!(std::fs::read(fresh.join("old")).unwrap(), b"old\n");
+}
+
+#[test]
+fn the_runbook_bucket_moved_works() {
+    rehearse_change_of_bucket("bucket-moved");
+}
+
+#[test]
+fn the_runbook_bucket_replaced_works() {
+    rehearse_change_of_bucket("bucket-replaced");
 }
 
 #[test]

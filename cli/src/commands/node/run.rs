@@ -91,5 +91,6 @@ fn config_of(world: &World, place: NodePlace<'_>, id: NodeId) -> Result<RunConfi
         log_retention: world.topology.log.retention.0,
         session_lease: world.topology.session_lease,
     };
-    Ok(RunConfig { node: config, listen: node.listen, directory: world.dir.node(&node.name), tail })
+    let examiner = Some(crate::commands::doctor::examiner(world, &node.name));
+    Ok(RunConfig { node: config, listen: node.listen, directory: world.dir.node(&node.name), tail, examiner })
 }

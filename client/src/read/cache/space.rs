@@ -15,10 +15,8 @@ use crate::read::disk::{FAN_OUT, OpenFiles, parse_name, place};
 use crate::staged;
 use farshore_types::BlockKey;
 use rand::Rng;
-use std::ffi::CString;
 use std::fs;
 use std::io;
-use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -209,13 +207,7 @@ fn last_use(path: &Path) -> SystemTime {
 
 /// Bytes that must go from the disk so that it keeps `free` after `coming` more were written, and bytes that it can take after those.
 fn balance(root: &Path, free: FreeSpace, coming: u64) -> io::Result<(u64, u64)> {
-    let path = CString::new(root.as_os_str().as_bytes())?;
-    // SAFETY: all zeros is a valid value of this structure of integers.
-    let mut disk: libc::statvfs = unsafe { std::mem::zeroed() };
-    // SAFETY: both pointers are valid until the call returns.
-    if unsafe { libc::statvfs(path.as_ptr(), &mut disk) } != 0 {
-        return Err(io::Error::last_os_error());
-    }
+    let disk = farshore_disk::usage(root)?;
     let (kept, inodes) = match free {
         FreeSpace::Bytes(bytes) => (bytes, 0.0),
         FreeSpace::Share(share) => (((disk.f_blocks * disk.f_frsize) as f64 * share) as u64, disk.f_files as f64 * share),

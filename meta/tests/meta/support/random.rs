@@ -252,7 +252,7 @@ fn change_of_regions(number: u8) -> RegionChange {
     match number / 16 % 4 {
         0 => RegionChange::Add {
             name: format!("r{number}"),
-            has_cluster: number > 127,
+            nodes: if number > 127 { vec!["host:1".to_owned()] } else { vec![] },
             bucket: Uuid([number; 16]),
             address: String::new(),
             workers_from: vec![],

@@ -15,6 +15,7 @@ use std::collections::BTreeSet;
 const FOURTH: usize = REGIONS;
 const REGION: RegionId = RegionId(FOURTH as u8);
 pub const BUCKET: BucketId = BucketId { region: REGION, incarnation: Incarnation(0) };
+const IDENTIFIED: LocalOp = LocalOp::Identified { incarnation: BUCKET.incarnation };
 
 /// Answers and deletions in flight, which may arrive in a later epoch.
 #[derive(Default)]
@@ -57,6 +58,17 @@ fn proven(c: &Cluster) -> BTreeSet<BlockKey> {
     proven
 }
 
+/// Whether nobody has read the bucket's identity since the last promotion in a cluster's log.
+fn is_in_doubt(c: &Cluster) -> bool {
+    let last = c.log.iter().rev().find_map(|record| match &record.entry.body {
+        SharedBody::Control(Control::Start { .. }) => Some(true),
+        SharedBody::Control(Control::Format(_)) => Some(false),
+        SharedBody::Control(Control::Ledger { op, .. }) => (LocalOp::decode(op).unwrap() == IDENTIFIED).then_some(false),
+        _ => None,
+    });
+    last == Some(true)
+}
+
 impl World {
     /// Copies, confirms or deletes something in the fourth region's bucket.
     pub(super) fn serve_fourth(&mut self) -> Step {
@@ -77,6 +89,9 @@ impl World {
             60..75 if deletions > 0 => {
                 let at = self.r.below(deletions);
                 self.delete_from_fourth(at)
+            }
+            75.. if leads && is_in_doubt(&self.c[self.primary]) => {
+                demand(self.operate(&IDENTIFIED).done, 15, || "the fourth bucket was believed after a promotion".to_owned())
             }
             _ => Ok(()),
         }
@@ -171,7 +186,7 @@ impl World {
             }
         }
         let exact = holes.covered().iter().rposition(|hole| !hole).expect("index 0 has no blocks");
-        demand(marks.data_synced == Some(LogIndex(exact as u64)), 13, || {
+        demand(marks.data_synced == (!is_in_doubt(c)).then_some(LogIndex(exact as u64)), 13, || {
             format!("{k}: data_synced of the fourth region is {:?}, by definition {exact}", marks.data_synced)
         })?;
         demand(marks.blocks_behind == owed.len() as u64, 13, || format!("{k}: {marks:?} but {} owed", owed.len()))

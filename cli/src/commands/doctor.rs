@@ -1,0 +1,169 @@
+//! `farshore doctor`: checks what a world depends on, from this machine and from that of each node.
+//!
+//! A node runs this command as a process of its own, with the topology and the keys of its machine. So no caller can make it send keys
+//! to another address, and the node itself never talks to a bucket.
+
+use crate::doctor::{Report, bucket, machine};
+use crate::error::{Done, EXIT_DONE, EXIT_FAILED};
+use crate::output::{Table, print, print_json};
+use crate::topology_file::{World, WorldArgs};
+use crate::world::record::WorldRecord;
+use farshore_primary::admin::Examiner;
+use farshore_types::name::printable;
+use farshore_types::topology::{NodePlace, RegionSpec};
+use farshore_wire::admin::{AdminAnswer, AdminCall};
+use farshore_wire::admin_client::{AdminClient, unexpected};
+use farshore_wire::doctor::{Finding, Severity};
+use futures::future::join_all;
+use serde::Serialize;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long a node may take to tell its clock, and to run all checks.
+const ANSWER_MAX: Duration = Duration::from_secs(5);
+const EXAMINATION_MAX: Duration = Duration::from_secs(120);
+
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// Show only the checks of this region's bucket
+    #[arg(long, value_name = "REGION")]
+    pub bucket: Option<String>,
+    #[command(flatten)]
+    pub world: WorldArgs,
+    /// Print JSON
+    #[arg(long)]
+    pub json: bool,
+    /// Make the checks of this node's machine alone, and print them for the node
+    #[arg(long, hide = true)]
+    pub for_node: Option<String>,
+}
+
+pub const HELP: &str = "\
+Works before `up` and `apply` too: what does not run yet is checked from this machine alone. For a region without nodes, run it on a machine \
+there. Exit code 1: something does not work, or would lose data.";
+
+/// A finding, and from where it was made: `here`, or a node's name.
+#[derive(Debug, Serialize)]
+struct Seen {
+    from: String,
+    #[serde(flatten)]
+    finding: Finding,
+}
+
+pub async fn run(args: Args) -> Done {
+    let world = args.world.declared()?;
+    let only = args.bucket.as_deref().map(|name| world.region(name)).transpose()?.map(|region| format!("bucket {}", region.name));
+    let record = WorldRecord::load(&world.dir)?;
+    let running = record.as_ref().map(|record| record.running(&world.dir)).transpose()?;
+    let nodes: Vec<NodePlace<'_>> = running.iter().flat_map(|running| running.nodes()).collect();
+    let volume = &world.volume(None)?.name;
+    let client = AdminClient::new(volume, ANSWER_MAX);
+    let reached = join_all(nodes.iter().map(|place| machine::node(&client, place.node))).await;
+    let directory = args.for_node.as_ref().map_or_else(|| world.dir.root().to_owned(), |node| world.dir.node(node));
+    let here = [buckets(&world, record.as_ref()).await, reached.concat(), machine::disk(&directory)].concat();
+    if args.for_node.is_some() {
+        print_json(&here);
+        return Ok(EXIT_DONE);
+    }
+    let mut seen: Vec<Seen> = here.into_iter().map(|finding| Seen { from: "here".to_owned(), finding }).collect();
+    let client = AdminClient::new(volume, EXAMINATION_MAX);
+    let answering =
+        nodes.iter().zip(&reached).filter(|(_, found)| found.iter().all(|finding| finding.severity < Severity::Failed));
+    seen.extend(join_all(answering.map(|(place, _)| ask(&client, *place))).await.into_iter().flatten());
+    seen.retain(|seen| only.as_ref().is_none_or(|only| seen.finding.subject == *only));
+    let passed = seen.iter().all(|seen| seen.finding.severity < Severity::Failed);
+    if args.json {
+        print_json(&serde_json::json!({ "passed": passed, "findings": seen }));
+    } else {
+        print(&text(&seen));
+    }
+    Ok(if passed { EXIT_DONE } else { EXIT_FAILED })
+}
+
+/// Checks all buckets but the embedded ones that were never started.
+async fn buckets(world: &World, record: Option<&WorldRecord>) -> Vec<Finding> {
+    let exists = |region: &&RegionSpec| region.bucket.embedded.is_none() || world.dir.secret(&region.name).exists();
+    let examine = |region| bucket::examine(world, record, region, record.is_some_and(|record| record.is_marked(region)));
+    join_all(world.topology.regions().iter().filter(exists).map(examine)).await.concat()
+}
+
+/// What a node finds on its machine.
+async fn ask(client: &AdminClient, place: NodePlace<'_>) -> Vec<Seen> {
+    let (name, address) = (&place.node.name, place.node.address());
+    let mut report = Report::about(format!("node {name}"));
+    match client.call(&address, &AdminCall::Examine).await {
+        Ok(AdminAnswer::Examined { findings }) => report.findings = findings,
+        other => {
+            let error = other.map_or_else(|error| error, |answer| unexpected(&address, &answer));
+            report.note("checks", Severity::Unknown, error, "run `farshore doctor` on its machine");
+        }
+    }
+    for finding in report.findings.iter_mut().filter(|finding| finding.check == bucket::KEYS) {
+        finding.severity = Severity::Unknown;
+        finding.mend = format!("a node needs no keys; run `farshore doctor` on a machine in {} that has them", place.region.name);
+    }
+    report.findings.into_iter().map(|finding| Seen { from: name.clone(), finding }).collect()
+}
+
+/// How a node runs the checks, one run at a time.
+pub fn examiner(world: &World, node: &str) -> Examiner {
+    // This path also leads to a program whose file an upgrade has replaced.
+    let mut command = tokio::process::Command::new("/proc/self/exe");
+    command.args(["doctor", "--for-node", node, "--dir"]).arg(world.dir.root()).kill_on_drop(true);
+    if world.topology.origin.is_file() {
+        command.arg("--topology").arg(&world.topology.origin);
+    }
+    let command = Arc::new(tokio::sync::Mutex::new(command));
+    Arc::new(move || {
+        let command = command.clone();
+        Box::pin(async move {
+            let output = command.lock().await.output().await.map_err(|error| format!("cannot start the checks: {error}"))?;
+            serde_json::from_slice(&output.stdout).map_err(|_| String::from_utf8_lossy(&output.stderr).trim().to_owned())
+        })
+    })
+}
+
+/// A line for each subject, then all that is not ok with its mend, the worst first. What several machines have found is said once.
+fn text(seen: &[Seen]) -> String {
+    let word = |severity| match severity {
+        Severity::Ok => "ok",
+        Severity::Unknown => "unknown",
+        Severity::Warning => "warning",
+        Severity::Failed => "FAILED",
+        Severity::Danger => "DANGER",
+    };
+    let (mut subjects, mut troubles) = (BTreeMap::<_, Vec<&Seen>>::new(), BTreeMap::<_, Vec<&Seen>>::new());
+    for one @ Seen { finding, .. } in seen {
+        subjects.entry(&finding.subject).or_default().push(one);
+        if finding.severity > Severity::Ok {
+            let kind = (std::cmp::Reverse(finding.severity), &finding.subject, &finding.check, &finding.mend);
+            troubles.entry(kind).or_default().push(one);
+        }
+    }
+    let from = |all: &[&Seen]| distinct(all.iter().map(|one| one.from.clone()));
+    let mut table = Table::new(&["STATE", "SUBJECT", "FROM", "CHECKS"]);
+    for (subject, all) in subjects {
+        let worst = all.iter().map(|one| one.finding.severity).max().unwrap_or(Severity::Unknown);
+        let check = |Seen { finding, .. }: &&Seen| match finding.check.as_str() {
+            "space" | "flush" => format!("{} ({})", finding.check, finding.found),
+            check => check.to_owned(),
+        };
+        table.row(vec![word(worst).to_owned(), subject.clone(), from(&all), distinct(all.iter().map(check))]);
+    }
+    let mut text = table.render();
+    for ((severity, subject, check, mend), all) in troubles {
+        text += &format!("\n{}  {subject}, {check}, from {}\n", word(severity.0), from(&all));
+        for one in all.iter().filter(|one| one.from == all[0].from) {
+            text += &format!("  {}\n", printable(&one.finding.found));
+        }
+        text += &format!("  mend: {mend}\n");
+    }
+    text
+}
+
+/// Each word once, in the order of their first appearance.
+fn distinct(words: impl Iterator<Item = String>) -> String {
+    let mut said = std::collections::BTreeSet::new();
+    words.filter(|word| said.insert(word.clone())).collect::<Vec<_>>().join(", ")
+}

@@ -1,0 +1,270 @@
+//! `farshore mirror add|remove|list` and `farshore replication enable|disable`. Each edits the topology file and applies it, so that the
+//! file stays what the world follows.
+
+use super::apply::{self, Change, Options};
+use crate::error::{CliError, Done, EXIT_DONE, io_error};
+use crate::output::{Table, known, note, print, print_json};
+use crate::topology_file::{World, WorldArgs};
+use crate::world::edit::Edit;
+use crate::world::running::Running;
+use crate::world::steps::Step;
+use farshore_console::observe::addresses;
+use farshore_types::BucketUrl;
+use std::os::unix::fs::PermissionsExt;
+use toml_edit::InlineTable;
+
+pub const HELP: &str = "\
+A change is written to the topology file, and carried out as by `farshore apply`. Nobody remounts. It can be interrupted and repeated.";
+
+#[derive(Debug, clap::Subcommand)]
+pub enum Mirror {
+    /// Add a region with nodes, or give nodes to a region that has only a bucket
+    Add(Add),
+    /// Remove a mirror; its objects stay
+    Remove(Remove),
+    /// Show the mirrors, and how far behind they are
+    List(List),
+}
+
+/// The region that a command changes.
+#[derive(Debug, clap::Args)]
+pub struct Subject {
+    /// The volume [default: the topology's only one]
+    volume: Option<String>,
+    /// The region's name
+    #[arg(long, visible_alias = "target")]
+    region: String,
+    #[command(flatten)]
+    options: Options,
+}
+
+/// The bucket of a new region.
+#[derive(Debug, clap::Args)]
+pub struct NewBucket {
+    /// The bucket of a new region
+    #[arg(long, value_name = "URL")]
+    bucket: Option<String>,
+    /// Where its keys are, as in the topology: file=PATH, env=PREFIX or chain=CLOUD
+    #[arg(long, value_name = "KIND=WHERE", value_parser = pair, requires = "bucket")]
+    credentials: Option<(String, String)>,
+    /// The address of the server of an embedded bucket
+    #[arg(long, value_name = "IP:PORT", requires = "bucket")]
+    listen: Option<String>,
+    /// How far the region's data may be behind, such as 10m
+    #[arg(long, value_name = "DURATION")]
+    rpo_data: Option<String>,
+}
+
+#[derive(Debug, clap::Args)]
+pub struct Add {
+    #[command(flatten)]
+    subject: Subject,
+    /// A node of the mirror; give it 1, 3 or 5 times
+    #[arg(long = "node", value_name = "NAME=IP:PORT", value_parser = pair, required = true)]
+    nodes: Vec<(String, String)>,
+    #[command(flatten)]
+    bucket: NewBucket,
+    /// How far the mirror's metadata may be behind, such as 5s
+    #[arg(long, value_name = "DURATION")]
+    rpo_metadata: Option<String>,
+}
+
+#[derive(Debug, clap::Args)]
+pub struct Remove {
+    #[command(flatten)]
+    subject: Subject,
+    /// Remove only the nodes: the bucket goes on getting a copy of the data
+    #[arg(long)]
+    keep_bucket: bool,
+    /// The nodes will never run again, so the mirror is removed without being asked
+    #[arg(long)]
+    destroyed: bool,
+}
+
+#[derive(Debug, clap::Args)]
+pub struct List {
+    /// The volume [default: the topology's only one]
+    volume: Option<String>,
+    #[command(flatten)]
+    world: WorldArgs,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Debug, clap::Args)]
+pub struct Enable {
+    #[command(flatten)]
+    subject: Subject,
+    #[command(flatten)]
+    bucket: NewBucket,
+    /// The regions whose clients copy into the bucket [default: all that have nodes]
+    #[arg(long, value_name = "REGION,...", value_delimiter = ',')]
+    workers_from: Vec<String>,
+}
+
+#[derive(Debug, clap::Args)]
+pub struct Disable {
+    #[command(flatten)]
+    subject: Subject,
+    /// This region takes the bucket in place of its own, which is let go
+    #[arg(long, value_name = "REGION")]
+    hand_to: Option<String>,
+}
+
+fn pair(text: &str) -> Result<(String, String), &'static str> {
+    text.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned())).ok_or("it has no `=`")
+}
+
+pub async fn mirror(action: Mirror) -> Done {
+    match action {
+        Mirror::Add(Add { subject, nodes, bucket, rpo_metadata }) => {
+            let add = |world: &World, edit: &mut Edit<'_>| {
+                edit.make_mirror(&nodes, rpo_metadata.as_deref(), bucket.rpo_data.as_deref());
+                bucket.declare(world, &subject.region, edit)
+            };
+            subject.change(None, false, add).await
+        }
+        Mirror::Remove(Remove { subject, keep_bucket, destroyed }) => {
+            let remove = |world: &World, edit: &mut Edit<'_>| {
+                if keep_bucket {
+                    world.region(&subject.region)?;
+                    edit.make_target(&[], None);
+                } else {
+                    subject.check_kind(world, true)?;
+                    edit.remove(None);
+                }
+                Ok(())
+            };
+            subject.change(None, destroyed, remove).await
+        }
+        Mirror::List(args) => list(args).await,
+    }
+}
+
+pub async fn enable(Enable { subject, bucket, workers_from }: Enable) -> Done {
+    let enable = |world: &World, edit: &mut Edit<'_>| {
+        subject.check_kind(world, false)?;
+        bucket.declare(world, &subject.region, edit)?;
+        edit.make_target(&workers_from, bucket.rpo_data.as_deref());
+        Ok(())
+    };
+    subject.change(None, false, enable).await
+}
+
+pub async fn disable(Disable { subject, hand_to }: Disable) -> Done {
+    let disable = |world: &World, edit: &mut Edit<'_>| {
+        subject.check_kind(world, false)?;
+        if let Some(heir) = &hand_to {
+            world.region(heir)?;
+            if world.topology.region(&subject.region).is_some_and(|region| region.bucket.embedded.is_some()) {
+                return Err(CliError::usage("--hand-to: an embedded bucket stays with its region", "leave the option out"));
+            }
+        }
+        edit.remove(hand_to.as_deref());
+        Ok(())
+    };
+    subject.change(hand_to.as_deref(), false, disable).await
+}
+
+impl NewBucket {
+    /// Gives a new region its bucket. A region that is there keeps the one that it has.
+    fn declare(&self, world: &World, region: &str, edit: &mut Edit<'_>) -> Result<(), CliError> {
+        let url = match (&self.bucket, world.topology.region(region)) {
+            (Some(url), None) => url,
+            (None, None) => {
+                return Err(CliError::usage(format!("{region} is a new region"), "name its bucket with --bucket URL"));
+            }
+            (Some(url), Some(known)) if BucketUrl::parse(url).ok().as_ref() != Some(&known.bucket.declared) => {
+                let what = format!("{region} has the bucket {} already", known.bucket.declared);
+                return Err(CliError::usage(what, "to change that, edit the topology and run `farshore apply`"));
+            }
+            (_, Some(_)) => return Ok(()),
+        };
+        let mut bucket = InlineTable::from_iter([("url", url)]);
+        bucket.extend(self.listen.as_ref().map(|listen| ("listen", listen)));
+        if let Some((kind, place)) = &self.credentials {
+            let file = std::path::absolute(place).ok().filter(|_| kind == "file");
+            let place = file.map_or_else(|| place.clone(), |file| file.display().to_string());
+            bucket.insert("credentials", InlineTable::from_iter([(kind, place)]).into());
+        }
+        edit.set_bucket(bucket);
+        Ok(())
+    }
+}
+
+impl Subject {
+    /// Refuses a declared region of the other kind.
+    fn check_kind(&self, world: &World, has_nodes: bool) -> Result<(), CliError> {
+        let (is, command) = if has_nodes { ("has only a bucket", "replication") } else { ("has nodes", "mirror") };
+        match world.topology.region(&self.region) {
+            Some(region) if region.nodes.is_empty() == has_nodes => {
+                Err(CliError::usage(format!("{} {is}", self.region), format!("see `farshore {command} --help`")))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Edits the topology, and applies it. The file is written only when the change was found possible. `heir` is another region that
+    /// the edit changes.
+    async fn change(
+        &self,
+        heir: Option<&str>,
+        is_destroyed: bool,
+        change: impl FnOnce(&World, &mut Edit<'_>) -> Result<(), CliError>,
+    ) -> Done {
+        let before = self.options.world.declared()?;
+        let mut edit = Edit::of(&before.topology, &before.volume(self.volume.as_deref())?.name, &self.region);
+        change(&before, &mut edit)?;
+        let Running { primary, volume, record, .. } = Running::look(&before).await?;
+        if primary == self.region {
+            return Err(CliError::usage(format!("{primary} is the primary"), "name another region"));
+        }
+        let mut topology = edit.finish()?;
+        record.number(&mut topology);
+        if topology.region(&self.region).is_none() && volume.regions.iter().all(|region| region.name != self.region) {
+            before.region(&self.region)?;
+        }
+        let (text, destroyed) = (topology.text.clone(), Vec::from_iter(is_destroyed.then(|| self.region.clone())));
+        let args = apply::Args { lost: vec![], destroyed, options: self.options.clone() };
+        let change = Change::plan(World { topology, dir: before.dir.clone() }, &args).await?;
+        let is_asked_for = |step: &Step| match step {
+            Step::RestartConsole | Step::SetWorkers { .. } => true,
+            step => step.region().is_some_and(|region| region == self.region || Some(region) == heir),
+        };
+        if let Some(other) = change.steps.iter().find(|step| !is_asked_for(step)) {
+            let what = format!("the topology has another change that is not applied: {other}");
+            return Err(CliError::usage(what, "run `farshore plan` and `farshore apply` first, or take that change back"));
+        }
+        if let Some(file) = self.options.world.file().filter(|_| text != before.topology.text) {
+            let write =
+                || farshore_disk::write_durably(&file.canonicalize()?, text.as_bytes(), file.metadata()?.permissions().mode());
+            write().map_err(|error| io_error("write", &file, &error))?;
+            note(&format!("{} is changed", file.display()));
+        }
+        change.make().await
+    }
+}
+
+/// Needs no primary, so that it works from any region that is left.
+async fn list(args: List) -> Done {
+    let world = args.world.running()?;
+    let lag = world.observer(args.volume.as_deref())?.poll_lag().await;
+    let (mut table, mut all) = (Table::new(&["REGION", "ROLE", "NODES", "BUCKET", "ENTRIES BEHIND", "BLOCKS BEHIND"]), vec![]);
+    for line in lag.regions.iter().filter(|line| line.role != farshore_types::Role::Primary.label()) {
+        let Some(region) = world.topology.clusters().find(|region| region.name == line.region) else { continue };
+        let (nodes, bucket) = (addresses(region), region.bucket.declared.to_string());
+        all.push(serde_json::json!({
+            "region": line.region, "role": line.role, "cluster": region.cluster, "nodes": nodes, "bucket": bucket,
+            "entries_behind": line.entries_behind, "blocks_behind": line.blocks_behind,
+        }));
+        let [entries, blocks] = [line.entries_behind, line.blocks_behind].map(|count| known(count, |count| count.to_string()));
+        table.row(vec![line.region.clone(), line.role.clone(), nodes.join(","), bucket, entries, blocks]);
+    }
+    if args.json {
+        print_json(&all);
+    } else {
+        print(&table.render());
+    }
+    Ok(EXIT_DONE)
+}

@@ -1,0 +1,148 @@
+//! Checks a bucket by doing what clients do, with an object of its own outside the volume's blocks.
+
+use super::Report;
+use crate::topology_file::World;
+use crate::world::begin;
+use crate::world::record::WorldRecord;
+use bytes::Bytes;
+use farshore_objects::{Bucket, BucketError, LifecycleRule};
+use farshore_types::topology::RegionSpec;
+use farshore_wire::doctor::{Finding, Severity};
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
+
+/// Name of the check that finds the keys. Nodes need none, so on their machines it may fail.
+pub const KEYS: &str = "keys";
+/// How long one check may take.
+const ANSWER_MAX: Duration = Duration::from_secs(15);
+/// Most seconds by which a bucket's clock may differ without a warning. S3 and Azure refuse signatures from 900 on.
+const SKEW_MAX: u64 = 60;
+const CONTENT: &[u8] = b"farshore doctor wrote this, and removes it again\n";
+
+/// `is_in_use`: the bucket must carry the volume's identity object.
+pub async fn examine(world: &World, record: Option<&WorldRecord>, region: &RegionSpec, is_in_use: bool) -> Vec<Finding> {
+    let mut report = Report::about(format!("bucket {}", region.name));
+    let bucket = match begin::open_bucket(&world.dir, &world.topology, region).await {
+        Ok(bucket) => bucket,
+        Err(error) => {
+            report.note(KEYS, Severity::Failed, error.what, &format!("see `region.{}.bucket` in the topology", region.name));
+            return report.findings;
+        }
+    };
+    let volume = world.topology.volumes()[0].name.as_str();
+    let mut exam = Exam { bucket: &bucket, volume, report };
+    let uuid = record.and_then(|record| record.ids(volume)).map(|(uuid, _)| uuid);
+    // S3 tells only those who may list that an object is absent.
+    let Some(found) = exam.attempt("reach", "read and list objects", begin::read_identity(&*bucket, region, volume)).await else {
+        return exam.report.findings;
+    };
+    match found.map(|found| begin::check_owner(&world.topology, region, (volume, uuid), &found)) {
+        Some(Err(refused)) => exam.report.note("identity", Severity::Danger, refused.what, &refused.mend),
+        None if is_in_use => {
+            let mend = format!("mount it, if it is a directory; if its content is lost: `farshore apply --lost {}`", region.name);
+            exam.report.note("identity", Severity::Failed, format!("{} has lost its identity object", bucket.url()), &mend);
+        }
+        _ => {
+            exam.report.ok("identity");
+            exam.rights().await;
+            exam.lifecycle().await;
+        }
+    }
+    exam.report.findings
+}
+
+struct Exam<'a> {
+    bucket: &'a Arc<dyn Bucket>,
+    volume: &'a str,
+    report: Report,
+}
+
+impl Exam<'_> {
+    async fn bounded<T>(&self, request: impl Future<Output = Result<T, BucketError>>) -> Result<T, BucketError> {
+        tokio::time::timeout(ANSWER_MAX, request).await.unwrap_or_else(|_| {
+            let (bucket, object) = (self.bucket.url().to_owned(), format!("{}/", self.volume));
+            Err(BucketError::Unreachable { bucket, object, detail: format!("none within {} s", ANSWER_MAX.as_secs()) })
+        })
+    }
+
+    /// Makes a request that needs the right to do `right`, and notes how it went.
+    async fn attempt<T>(&mut self, check: &str, right: &str, request: impl Future<Output = Result<T, BucketError>>) -> Option<T> {
+        let result = self.bounded(request).await;
+        let Err(error) = &result else {
+            self.report.ok(check);
+            return result.ok();
+        };
+        let (severity, mend) = match error {
+            BucketError::Denied { .. } => (Severity::Failed, format!("use valid keys that may {right} below `{}/`", self.volume)),
+            BucketError::Unconditional { .. } | BucketError::Corrupt { .. } => {
+                (Severity::Danger, "use another service".to_owned())
+            }
+            error if error.is_transient() => {
+                (Severity::Failed, "check its server, its URL, and the network from here".to_owned())
+            }
+            _ => (Severity::Failed, "mend that, and run `farshore doctor` again".to_owned()),
+        };
+        self.report.note(check, severity, error, &mend);
+        None
+    }
+
+    async fn rights(&mut self) {
+        let (bucket, name) = (self.bucket, format!("{}/farshore_doctor_{:016x}", self.volume, rand::random::<u64>()));
+        let put = bucket.put_new(&name, Bytes::from_static(CONTENT), crc32c::crc32c(CONTENT));
+        if self.attempt("write", "write objects", put).await.is_none() {
+            return;
+        }
+        let written = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+        let read = self.attempt("read", "read objects", bucket.get(&name)).await;
+        if let Some(skew) = read.and_then(|(_, meta)| meta.modified_unix_seconds).map(|theirs| theirs.abs_diff(written)) {
+            self.report.warn_if("clock", skew > SKEW_MAX, format!("{skew} s from this machine's"), super::machine::SET_CLOCKS);
+        }
+        self.attempt("list", "list objects", bucket.list(&name, None, 1)).await;
+        if self.attempt("delete", "delete objects", bucket.delete(&name)).await.is_some() {
+            self.attempt("conditional writes", "write objects", farshore_objects::check_conditions(bucket, &name)).await;
+        }
+    }
+
+    async fn lifecycle(&mut self) {
+        let rules = self.bounded(self.bucket.lifecycle_rules()).await;
+        judge_rules(&mut self.report, self.volume, rules);
+    }
+}
+
+fn judge_rules(report: &mut Report, volume: &str, rules: Result<Option<Vec<LifecycleRule>>, BucketError>) {
+    const CHECK: &str = "lifecycle";
+    let below = format!("{volume}/");
+    let by_hand = format!("make sure that no rule deletes or archives objects below `{below}`");
+    match rules {
+        Ok(Some(mut rules)) => {
+            rules.retain(|rule| below.starts_with(&rule.prefix) || rule.prefix.starts_with(&below));
+            if rules.is_empty() {
+                report.ok(CHECK);
+            }
+            for LifecycleRule { id, effect, .. } in rules {
+                let mend =
+                    format!("remove the rule, or give it a prefix that leaves out `{below}`: old blocks are parts of live files");
+                report.note(CHECK, Severity::Danger, format!("the rule {id:?} {effect}"), &mend);
+            }
+        }
+        Ok(None) => report.note(CHECK, Severity::Unknown, "the service does not tell its rules", &by_hand),
+        Err(error) => report.note(CHECK, Severity::Unknown, error, &by_hand),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_rules_that_reach_the_volume_are_a_danger_and_unknown_ones_are_not_ok() {
+        let judged = |prefix: Option<&str>| {
+            let mut report = Report::about(String::new());
+            let rule = |prefix: &str| LifecycleRule { id: "old".into(), prefix: prefix.into(), effect: "deletes".into() };
+            judge_rules(&mut report, "demo", Ok(prefix.map(|prefix| vec![rule(prefix)])));
+            report.findings[0].severity
+        };
+        assert_eq!(["", "de", "demo/", "demo/chunks/0/"].map(Some).map(judged), [Severity::Danger; 4]);
+        assert_eq!([Some("logs/"), Some("demo2/"), None].map(judged), [Severity::Ok, Severity::Ok, Severity::Unknown]);
+    }
+}

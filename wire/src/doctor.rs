@@ -1,0 +1,32 @@
+//! What `farshore doctor` finds on one machine. A node sends it to the command that asked.
+
+use serde::{Deserialize, Serialize};
+
+/// How bad a finding is, in rising order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Severity {
+    Ok,
+    /// The check could not be made (law 28).
+    Unknown,
+    /// It works, and should be mended.
+    Warning,
+    /// It does not work.
+    Failed,
+    /// It seems to work, and would lose data.
+    Danger,
+}
+
+/// The result of one check.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Finding {
+    /// What was examined: `bucket REGION`, `node NAME` or `disk PATH`.
+    pub subject: String,
+    /// Name of the check, such as `list` or `clock`.
+    pub check: String,
+    pub severity: Severity,
+    /// What was seen. May be empty if it is ok.
+    pub found: String,
+    /// What to do; empty if it is ok.
+    pub mend: String,
+}
