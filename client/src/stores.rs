@@ -190,7 +190,7 @@ impl Stores {
         if let Some(record) = main.record() {
             self.follow(VolumeRecord::clone(&record)).await;
         }
-        if let Some(site) = self.of_region(&first.region) {
+        if let Some(site) = self.of_region(&first.region).filter(|site| site.bucket.url() == first.bucket.url()) {
             self.put_first(&site, turn);
         }
     }
@@ -401,6 +401,22 @@ mod tests {
         assert_eq!(order(), [1, 0], "also when a reader may ask it again");
         stores.first().probe("demo/anything").await;
         assert_eq!(order(), [0, 1], "it answers that there is no such object");
+    }
+
+    #[tokio::test]
+    async fn law_12_merges_never_take_a_replaced_bucket_for_the_first_one() {
+        let (main, of_merges, uninformed) = (two(), two(), two());
+        let mut record = VolumeRecord::sample("demo", &["one", "two"]);
+        main.follow(record.clone()).await;
+        of_merges.follow(record.clone()).await;
+        (record.revision, record.regions[0].incarnation.0, record.regions[0].address) = (1, 1, "file:///three".to_owned());
+        main.follow(record).await;
+        for (stores, expected) in [(of_merges, ("file:///three", 1)), (uninformed, ("memory://one", 0))] {
+            stores.keep_first();
+            stores.follow_first(&main).await;
+            let (first, turn) = stores.first_in_turn();
+            assert_eq!((first.bucket.url(), turn), expected, "only ids of its own turn are uploaded to a bucket");
+        }
     }
 
     #[tokio::test]

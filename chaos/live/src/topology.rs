@@ -13,7 +13,7 @@ const PORTS_COUNT: u16 = 20_000;
 pub const DATA: &str = "gcp-us";
 
 /// A port without a listener. Worlds run in parallel, so each port is returned once in this process, until all were used.
-pub(crate) fn free_port() -> u16 {
+pub fn free_port() -> u16 {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     let own = std::process::id() % u32::from(PORTS_COUNT);
     let next = || PORTS + ((own + u32::from(NEXT.fetch_add(1, Ordering::Relaxed))) % u32::from(PORTS_COUNT)) as u16;

@@ -89,7 +89,11 @@ impl Shared {
         drop(runtime);
         let Some(reply) = left else { return };
         let read = Read { caller: Caller::of(request), file, offset, size, reply };
-        if size <= FROM_DISK_MAX && self.volume.blocks().has_disk() { self.read_from_disk(read) } else { self.read_anywhere(read) }
+        if size <= FROM_DISK_MAX && self.volume.blocks().has_disk() {
+            self.read_from_disk(read)
+        } else {
+            self.read_anywhere(read)
+        }
     }
 
     /// The second way.

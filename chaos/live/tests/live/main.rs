@@ -4,6 +4,7 @@
 
 mod apply;
 mod buckets;
+mod clouds;
 mod commands;
 mod data_region;
 mod demo;

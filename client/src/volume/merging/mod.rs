@@ -80,6 +80,8 @@ impl Volume {
         config.connections.background = true;
         let stores = Arc::new(Stores::open(&config, &self.counters).await?);
         stores.keep_first();
+        // The configuration names the buckets of this record. They may have been replaced since.
+        stores.follow(self.record.clone()).await;
         let options = write_options(&config, u64::from(self.record.block_size));
         Ok(self.uploads.beside(stores, options))
     }
