@@ -176,7 +176,6 @@ fn first_bucket(world: &World, text: &str, keys: Option<&Credentials>) -> Result
             let declared: Vec<String> = buckets().map(|(_, bucket)| bucket.declared.to_string()).collect();
             Err(CliError::usage(format!("no region has the bucket {url}"), format!("the regions have: {}", declared.join(", "))))
         }
-        (None, _) if !url.scheme().opened => Err(CliError::not_yet(&format!("{}:// buckets", url.scheme().name))),
         (None, keys) => Ok((url, keys.cloned())),
     }
 }
@@ -264,7 +263,7 @@ mod tests {
         assert_eq!(both.to_string(), "s3://data?kms_key=alias/x&in_flight=9");
         assert!(first_bucket(&world, "s3+http://127.0.0.1:9/other", None).unwrap().1.is_none());
         for (text, says) in
-            [("http://x", "s3+http://"), ("embedded://mars", "embedded://eu-west"), ("gs://data", "not available yet")]
+            [("http://x", "s3+http://"), ("embedded://mars", "embedded://eu-west"), ("az://data", "az://ACCOUNT/CONTAINER")]
         {
             let error = first_bucket(&world, text, None).unwrap_err();
             assert!(error.exit == 2 && error.to_string().contains(says), "{error}");

@@ -10,7 +10,6 @@ use crate::parts::{PartSums, covering};
 use crate::{Bucket, BucketError, ObjectMeta, PutOutcome, Tag};
 use bytes::Bytes;
 use std::collections::BTreeSet;
-use std::io::Write;
 use std::sync::Arc;
 use tokio::task::JoinSet;
 
@@ -19,8 +18,6 @@ const RACERS: u32 = 16;
 /// Rounds of the race to replace an object. Each winner makes the version of the next round.
 const ROUNDS: u8 = 5;
 const MIB: usize = 1 << 20;
-/// CI sets this variable, so that a machine without the imitated clouds fails the tests instead of skipping them.
-pub const REQUIRE: &str = "FARSHORE_REQUIRE_CLOUDS";
 /// More than any service lists in one answer.
 const LISTED_OBJECTS: usize = 1_050;
 /// Concurrent writes that prepare the listing.
@@ -30,13 +27,6 @@ const PAGE: usize = 97;
 
 /// Damages the named object behind the bucket's back: changes its bytes and keeps its checksum.
 pub type Rot<'a> = &'a (dyn Fn(&str) + Send + Sync);
-
-/// Says on the terminal which part of the tests does not run, because something is missing. Panics if [`REQUIRE`] is 1.
-pub fn not_run(part: &str, missing: &str) {
-    assert!(std::env::var(REQUIRE).as_deref() != Ok("1"), "{REQUIRE}=1, and {part} cannot run: {missing}");
-    // Not by `eprintln`, whose text is shown only for tests that fail.
-    let _ = writeln!(std::io::stderr(), "\n*** NOT RUN: {part}, because {missing}. {REQUIRE}=1 makes this a failure. ***\n");
-}
 
 /// Runs all checks.
 pub async fn all(bucket: Arc<dyn Bucket>, rot: Rot<'_>) {

@@ -15,10 +15,26 @@ const ACCESS_NAMES: [&str; 3] = ["access_key", "aws_access_key_id", "AccessKeyId
 const SECRET_NAMES: [&str; 3] = ["secret_key", "aws_secret_access_key", "SecretAccessKey"];
 const TOKEN_NAMES: [&str; 3] = ["session_token", "aws_session_token", "SessionToken"];
 
+/// What a secret is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum KeyKind {
+    /// The secret of an access key. At Azure the pair is an account's name and its key.
+    Pair,
+    /// A shared access signature of Azure.
+    Sas,
+    /// The secret of an application in Entra ID, whose id is the access key.
+    Entra { tenant: String, authority: Option<String> },
+    /// An OAuth token that another program renews.
+    Token,
+    /// A whole JSON file of Google's, such as the key of a service account.
+    GoogleFile,
+}
+
 /// How a client authenticates to a bucket.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Credentials {
     keys: Option<(String, String)>,
+    kind: KeyKind,
     /// Goes with keys that expire.
     session_token: Option<String>,
     /// The file that the keys were read from.
@@ -32,19 +48,19 @@ pub enum CredentialsError {
     NotSet(String),
     #[error("cannot read credentials from {}: {reason}", .path.display())]
     File { path: PathBuf, reason: String },
-    #[error("{} has no `{key}`: give access_key and secret_key, as lines `key=value` or as JSON", .path.display())]
+    #[error("{} has no `{key}`: give access_key and secret_key, as lines `key=value` or as JSON; docs/BUCKETS.md has the keys of Azure and Google", .path.display())]
     Missing { path: PathBuf, key: &'static str },
 }
 
 impl Credentials {
     /// A pair of keys.
     pub fn new(access_key: impl Into<String>, secret_key: impl Into<String>) -> Credentials {
-        Credentials { keys: Some((access_key.into(), secret_key.into())), session_token: None, file: None }
+        Credentials { keys: Some((access_key.into(), secret_key.into())), kind: KeyKind::Pair, session_token: None, file: None }
     }
 
     /// The chain of the cloud's own SDK: its environment variables, its profile files, the machine's role.
     pub fn chain() -> Credentials {
-        Credentials { keys: None, session_token: None, file: None }
+        Credentials { keys: None, kind: KeyKind::Pair, session_token: None, file: None }
     }
 
     /// Whether the cloud SDK's own credential chain is used.
@@ -52,7 +68,11 @@ impl Credentials {
         self.keys.is_none()
     }
 
-    /// The access key; `None` for the chain.
+    pub fn kind(&self) -> &KeyKind {
+        &self.kind
+    }
+
+    /// The access key, or another name of the secret that may be printed; `None` for the chain.
     pub fn access_key(&self) -> Option<&str> {
         self.keys.as_ref().map(|(access, _)| access.as_str())
     }
@@ -60,6 +80,15 @@ impl Credentials {
     /// The secret key; `None` for the chain. Not to be printed.
     pub fn secret_key(&self) -> Option<&str> {
         self.keys.as_ref().map(|(_, secret)| secret.as_str())
+    }
+
+    /// Fails for a secret that is neither one of a pair nor found by the chain.
+    pub fn require_pair(&self) -> Result<(), String> {
+        if self.kind == KeyKind::Pair {
+            Ok(())
+        } else {
+            Err("these keys are for another cloud: give access_key and secret_key".to_owned())
+        }
     }
 
     /// What goes with keys that expire. Not to be printed.
@@ -72,7 +101,7 @@ impl Credentials {
         self.file.as_deref()
     }
 
-    /// From `PREFIX_ACCESS_KEY` and `PREFIX_SECRET_KEY`.
+    /// From `PREFIX_ACCESS_KEY` and `PREFIX_SECRET_KEY`, or from the other names of a file, such as `PREFIX_SAS`.
     pub fn from_env(prefix: &str) -> Result<Credentials, CredentialsError> {
         Credentials::from_variables(prefix, |name| std::env::var(name).ok())
     }
@@ -83,6 +112,11 @@ impl Credentials {
             let name = format!("{prefix}{suffix}");
             variable(&name).filter(|value| !value.is_empty()).ok_or(CredentialsError::NotSet(name))
         };
+        if read(ENV_ACCESS).is_err()
+            && let Some(other) = Credentials::other(|name| read(&format!("_{}", name.to_uppercase())).ok())
+        {
+            return Ok(other);
+        }
         Ok(Credentials::new(read(ENV_ACCESS)?, read(ENV_SECRET)?))
     }
 
@@ -95,6 +129,15 @@ impl Credentials {
         }
         let text = std::fs::read_to_string(path).map_err(|error| failed(error.to_string()))?;
         Ok(Credentials { file: Some(path.to_owned()), ..Credentials::parse(&text, path)? })
+    }
+
+    /// Finds a secret that is not one of a pair among named values.
+    fn other(value: impl Fn(&str) -> Option<String>) -> Option<Credentials> {
+        let single = |name: &str, kind| Some(Credentials { kind, ..Credentials::new(format!("`{name}`"), value(name)?) });
+        single("sas", KeyKind::Sas).or_else(|| single("access_token", KeyKind::Token)).or_else(|| {
+            let kind = KeyKind::Entra { tenant: value("tenant_id")?, authority: value("authority_host") };
+            Some(Credentials { kind, ..Credentials::new(value("client_id")?, value("client_secret")?) })
+        })
     }
 
     fn parse(text: &str, path: &Path) -> Result<Credentials, CredentialsError> {
@@ -112,6 +155,14 @@ impl Credentials {
         };
         let value = |name: &str| pairs.iter().find(|(key, _)| key == name).map(|(_, value)| value.clone());
         let find = |names: [&'static str; 3]| names.iter().find_map(|name| value(name).filter(|value| !value.is_empty()));
+        if find(ACCESS_NAMES).is_none() {
+            if let Some(name) = value("type").map(|kind| value("private_key_id").unwrap_or(kind)) {
+                return Ok(Credentials { kind: KeyKind::GoogleFile, ..Credentials::new(name, text) });
+            }
+            if let Some(other) = Credentials::other(|name| value(name).filter(|value| !value.is_empty())) {
+                return Ok(other);
+            }
+        }
         let read = |names| find(names).ok_or(CredentialsError::Missing { path: path.to_owned(), key: names[0] });
         Ok(Credentials { session_token: find(TOKEN_NAMES), ..Credentials::new(read(ACCESS_NAMES)?, read(SECRET_NAMES)?) })
     }
@@ -142,6 +193,24 @@ mod tests {
             let error = Credentials::parse(&text, path).unwrap_err();
             assert!(!format!("{error} {error:?}").contains(CANARY), "{error}");
         }
+    }
+
+    #[test]
+    fn the_secrets_of_other_clouds_are_recognised_and_not_shown() {
+        let entra = KeyKind::Entra { tenant: "t".to_owned(), authority: None };
+        let texts = [
+            (format!("sas=sv=1&sig={CANARY}"), KeyKind::Sas),
+            (format!("access_token={CANARY}"), KeyKind::Token),
+            (format!("tenant_id=t\nclient_id=c\nclient_secret={CANARY}"), entra),
+            (format!(r#"{{"type": "service_account", "private_key": "{CANARY}"}}"#), KeyKind::GoogleFile),
+        ];
+        for (text, kind) in texts {
+            let found = Credentials::parse(&text, Path::new("/x")).unwrap();
+            assert_eq!(found.kind, kind);
+            assert!(found.secret_key().unwrap().contains(CANARY) && !format!("{found:?}").contains(CANARY));
+        }
+        let found = Credentials::from_variables("MINE", |name| (name == "MINE_SAS").then(|| CANARY.to_owned()));
+        assert_eq!(found.unwrap().kind, KeyKind::Sas);
     }
 
     #[test]

@@ -1,5 +1,7 @@
 //! Errors of buckets. Each names the bucket and the object. Its kind tells the caller what to do.
 
+use farshore_types::{SCHEMES, Scheme};
+
 /// A failed operation on a bucket.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BucketError {
@@ -40,12 +42,21 @@ pub enum BucketError {
         "{bucket}: no connection for `{object}`: too many files are open on this machine or in this process; see `ulimit -n`"
     )]
     TooManyFiles { bucket: String, object: String },
-    #[error("a client cannot open `{scheme}://` buckets yet; write {}", farshore_types::Scheme::forms(|scheme| scheme.opened))]
+    #[error("{}", not_opened(.scheme))]
     NotAvailableYet { scheme: String },
     #[error(transparent)]
     BadUrl(#[from] crate::BucketUrlError),
     #[error("{bucket}: `{object}`: {detail}")]
     Other { bucket: String, object: String, detail: String },
+}
+
+fn not_opened(name: &str) -> String {
+    match SCHEMES.iter().find(|scheme| scheme.name == name).and_then(|scheme| scheme.kind.feature()) {
+        Some(feature) => format!(
+            "this program was built without `{name}://` buckets; build it again with `cargo build --profile dist --features {feature}`"
+        ),
+        None => format!("a client cannot open `{name}://` buckets; write {}", Scheme::forms(|scheme| scheme.opened)),
+    }
 }
 
 impl BucketError {

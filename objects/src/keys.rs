@@ -44,12 +44,17 @@ impl Keys {
             }
             is_due
         };
-        if is_due { self.look().await } else { self.lock().credentials.clone() }
+        if is_due { self.look().await } else { self.known() }
+    }
+
+    /// The keys that the latest look has found.
+    pub fn known(&self) -> Arc<Credentials> {
+        self.lock().credentials.clone()
     }
 
     /// The keys that are in the file at this moment. For callers whose keys are refused.
     pub async fn look(&self) -> Arc<Credentials> {
-        let known = self.lock().credentials.clone();
+        let known = self.known();
         let Some(file) = known.file() else { return known };
         let found = read(file).await;
         let mut present = self.lock();

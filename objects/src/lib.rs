@@ -4,7 +4,8 @@
 //! crate, because they move data. Metadata nodes never do.
 //!
 //! - [`Bucket`] is the trait. [`open`] creates one from a [`BucketUrl`] and [`Credentials`], without network access.
-//! - The modules `s3`, `local` and `memory` implement it. All pass `conformance`.
+//! - The modules `remote`, `local` and `memory` implement it. All pass `conformance`.
+//! - `remote` needs an SDK. `s3` has Amazon's. The others are crates of their own, which a program brings by [`register`].
 //! - [`store`] keeps objects in a directory, for `local` and for the embedded S3 server.
 //! - [`Keys`] are the keys that a bucket has at this moment. They may change while it is used.
 //! - [`limited`] bounds the requests to a bucket, as its URL says.
@@ -28,13 +29,15 @@ pub mod parts;
 pub mod percent;
 mod probe;
 #[cfg(feature = "s3")]
+pub mod remote;
+#[cfg(feature = "s3")]
 mod s3;
 pub mod slow_line;
 pub mod store;
 mod transfer;
 
 pub use bucket::{Bucket, ListPage, ObjectMeta, PutOutcome, Tag};
-pub use credentials::{Credentials, CredentialsError};
+pub use credentials::{Credentials, CredentialsError, KeyKind};
 pub use error::BucketError;
 pub use farshore_types::{BucketUrl, BucketUrlError};
 pub use keys::Keys;
@@ -42,8 +45,6 @@ pub use lifecycle::LifecycleRule;
 pub use limited::limited;
 pub use local::LocalBucket;
 pub use memory::MemoryBucket;
-pub use open::{Connections, open, open_with};
+pub use open::{Connections, Opener, Opening, open, open_with, register};
 pub use probe::check_conditions;
-#[cfg(feature = "s3")]
-pub use s3::S3Bucket;
 pub use transfer::{Bandwidth, Pace, Transfer};

@@ -3,7 +3,8 @@
 use crate::limited::limited;
 use crate::{Bucket, BucketError, BucketUrl, Credentials, LocalBucket};
 use farshore_types::BucketKind;
-use std::sync::Arc;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 /// How connections to a bucket's service behave. A request that moves bytes has no other limits.
@@ -23,6 +24,27 @@ impl Default for Connections {
     }
 }
 
+/// A bucket that is being opened.
+pub type Opening = Pin<Box<dyn Future<Output = Result<Arc<dyn Bucket>, BucketError>> + Send>>;
+/// Opens buckets of one kind, without a request to their service.
+pub type Opener = fn(BucketUrl, Credentials, Connections) -> Opening;
+
+/// The kinds whose SDKs this program has beside Amazon's.
+static OPENERS: Mutex<Vec<(BucketKind, Opener)>> = Mutex::new(Vec::new());
+
+/// Lets this process open buckets of one more kind. A program does this at its start, so that no library has to link the SDK.
+pub fn register(kind: BucketKind, opener: Opener) {
+    let mut openers = OPENERS.lock().unwrap_or_else(PoisonError::into_inner);
+    openers.retain(|(known, _)| *known != kind);
+    openers.push((kind, opener));
+}
+
+fn opener(url: &BucketUrl) -> Result<Opener, BucketError> {
+    let openers = OPENERS.lock().unwrap_or_else(PoisonError::into_inner);
+    let found = openers.iter().find(|(kind, _)| *kind == url.kind());
+    found.map(|(_, opener)| *opener).ok_or_else(|| BucketError::NotAvailableYet { scheme: url.scheme().name.to_owned() })
+}
+
 /// Opens the bucket that `url` names, without a request to its service. If the service is down, the bucket's operations fail
 /// later, so one region's outage does not keep a client from starting.
 ///
@@ -40,16 +62,14 @@ pub async fn open_with(
     let bucket: Arc<dyn Bucket> = match url.kind() {
         BucketKind::File => Arc::new(LocalBucket::open(url)?),
         BucketKind::S3 => open_s3(url, credentials.unwrap_or_else(Credentials::chain), connections).await?,
-        BucketKind::Embedded | BucketKind::Gcs | BucketKind::Azure => {
-            return Err(BucketError::NotAvailableYet { scheme: url.scheme().name.to_owned() });
-        }
+        _ => opener(url)?(url.clone(), credentials.unwrap_or_else(Credentials::chain), connections).await?,
     };
     Ok(limited(url, bucket))
 }
 
 #[cfg(feature = "s3")]
 async fn open_s3(url: &BucketUrl, credentials: Credentials, connections: Connections) -> Result<Arc<dyn Bucket>, BucketError> {
-    Ok(Arc::new(crate::S3Bucket::open(url, credentials, connections).await?))
+    crate::s3::open(url, credentials, connections).await
 }
 
 #[cfg(not(feature = "s3"))]

@@ -1,6 +1,6 @@
 //! What the requests of one task move, and how fast they may.
 //!
-//! A task that wants to know runs its requests inside [`Transfer::run`]; they find their transfer by themselves. Requests to S3
+//! A task that wants to know runs its requests inside [`Transfer::run`]; they find their transfer by themselves. Requests to remote
 //! buckets count what they move while they run. A directory only counts its answers.
 
 use std::future::Future;
@@ -142,7 +142,7 @@ impl Transfer {
     }
 
     /// Waits until as many bytes may be sent.
-    pub(crate) async fn pass_up(&self, bytes: usize) {
+    pub async fn pass_up(&self, bytes: usize) {
         if let Some(bandwidth) = &self.bandwidth {
             self.hold(bandwidth.up.pass(bytes)).await;
         }

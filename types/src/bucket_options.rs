@@ -27,6 +27,8 @@ pub struct BucketOptions {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OptionError {
     Unknown,
+    /// Only other kinds of buckets have this option.
+    Foreign,
     /// The URL says this already.
     Twice,
     /// The value is none that the option takes.

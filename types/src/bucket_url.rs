@@ -5,7 +5,7 @@
 //! also have [`BucketOptions`], such as `?region=R`. So a URL says everything about a bucket but its keys (law 31), and can be
 //! printed anywhere.
 //!
-//! `s3://` is a cloud, and `s3+http://` and `s3+https://` are servers of one's own. Only for a cloud do the variables of the
+//! A scheme with `+http` or `+https` names a server of one's own, and the others name clouds. Only for a cloud do the variables of the
 //! surroundings count, such as `HTTPS_PROXY`.
 
 use crate::bucket_options::{BucketOptions, OptionError, check_host};
@@ -24,7 +24,41 @@ pub enum BucketKind {
     S3,
     Gcs,
     Azure,
+    /// A further store, through Apache OpenDAL.
+    OpenDal,
     File,
+}
+
+impl BucketKind {
+    /// The cargo feature that a program needs for such buckets; `None` if every program has them.
+    pub fn feature(self) -> Option<&'static str> {
+        match self {
+            BucketKind::Gcs => Some("google"),
+            BucketKind::Azure => Some("azure"),
+            BucketKind::OpenDal => Some("opendal"),
+            BucketKind::Embedded | BucketKind::S3 | BucketKind::File => None,
+        }
+    }
+
+    /// The name of the cloud's own chain of credentials in a topology.
+    pub(crate) fn chain(self) -> Option<&'static str> {
+        match self {
+            BucketKind::S3 => Some("aws"),
+            BucketKind::Gcs => Some("google"),
+            BucketKind::Azure => Some("azure"),
+            BucketKind::Embedded | BucketKind::OpenDal | BucketKind::File => None,
+        }
+    }
+
+    /// Whether such a bucket could not honour the option.
+    fn lacks(self, option: &str) -> bool {
+        matches!(
+            (self, option),
+            (BucketKind::Azure, "region")
+                | (BucketKind::Gcs, "region" | "ca")
+                | (BucketKind::OpenDal, "kms_key" | "storage_class")
+        )
+    }
 }
 
 /// A URL scheme, and who supports it.
@@ -35,28 +69,22 @@ pub struct Scheme {
     pub kind: BucketKind,
     /// The form of such a URL, for error messages.
     pub form: &'static str,
-    /// Whether a topology accepts such a bucket. If not, the error says that the scheme is not available yet.
-    pub declared: bool,
     /// Whether clients open such a bucket by its URL.
     pub opened: bool,
 }
 
-/// All schemes. Those that are neither `declared` nor `opened` are listed so that errors can name them.
-pub static SCHEMES: [Scheme; 8] = [
-    Scheme {
-        name: "embedded",
-        kind: BucketKind::Embedded,
-        form: "embedded://NAME with a `listen`",
-        declared: true,
-        opened: false,
-    },
-    Scheme { name: "s3", kind: BucketKind::S3, form: "s3://BUCKET", declared: true, opened: true },
-    Scheme { name: "s3+http", kind: BucketKind::S3, form: "s3+http://HOST:PORT/BUCKET", declared: true, opened: true },
-    Scheme { name: "s3+https", kind: BucketKind::S3, form: "s3+https://HOST:PORT/BUCKET", declared: true, opened: true },
-    Scheme { name: "file", kind: BucketKind::File, form: "file:///DIRECTORY", declared: true, opened: true },
-    Scheme { name: "gs", kind: BucketKind::Gcs, form: "gs://BUCKET", declared: false, opened: false },
-    Scheme { name: "az", kind: BucketKind::Azure, form: "az://BUCKET", declared: false, opened: false },
-    Scheme { name: "azure", kind: BucketKind::Azure, form: "azure://BUCKET", declared: false, opened: false },
+/// All schemes. A program opens some of them only if it has their [`BucketKind::feature`].
+pub static SCHEMES: [Scheme; 10] = [
+    Scheme { name: "embedded", kind: BucketKind::Embedded, form: "embedded://NAME with a `listen`", opened: false },
+    Scheme { name: "s3", kind: BucketKind::S3, form: "s3://BUCKET", opened: true },
+    Scheme { name: "s3+http", kind: BucketKind::S3, form: "s3+http://HOST:PORT/BUCKET", opened: true },
+    Scheme { name: "s3+https", kind: BucketKind::S3, form: "s3+https://HOST:PORT/BUCKET", opened: true },
+    Scheme { name: "file", kind: BucketKind::File, form: "file:///DIRECTORY", opened: true },
+    Scheme { name: "gs", kind: BucketKind::Gcs, form: "gs://BUCKET", opened: true },
+    Scheme { name: "az", kind: BucketKind::Azure, form: "az://ACCOUNT/CONTAINER", opened: true },
+    Scheme { name: "az+http", kind: BucketKind::Azure, form: "az+http://HOST:PORT/ACCOUNT/CONTAINER", opened: true },
+    Scheme { name: "az+https", kind: BucketKind::Azure, form: "az+https://HOST:PORT/ACCOUNT/CONTAINER", opened: true },
+    Scheme { name: "opendal", kind: BucketKind::OpenDal, form: "opendal://SERVICE/BUCKET", opened: true },
 ];
 
 impl Scheme {
@@ -85,6 +113,8 @@ pub struct BucketUrl {
     place: String,
     /// The server that `place` begins with, such as `http://127.0.0.1:7301`.
     server: Option<String>,
+    /// What stands before the bucket's name: an account of Azure, or a service of OpenDAL.
+    namespace: String,
     bucket: String,
     prefix: String,
     options: BucketOptions,
@@ -114,25 +144,29 @@ impl BucketUrl {
             return Err(wrong("it contains a space or a control character", "remove it"));
         }
         let scheme = Scheme::of(text).ok_or_else(|| wrong("the scheme is unknown", &forms()))?;
-        let (server, path) = match (scheme.kind, name.strip_prefix("s3+")) {
+        let (server, path) = match (scheme.kind, name.split_once('+')) {
             (BucketKind::File, _) => return parse_file(text, scheme, rest, query),
             (BucketKind::Embedded, _) if rest.trim_end_matches('/').contains('/') || text.contains('?') => {
                 return Err(wrong("an embedded bucket has a name and nothing after it", "write embedded://NAME"));
             }
-            (_, Some(protocol)) => {
+            (_, Some((_, protocol))) => {
                 let (host, path) = rest.split_once('/').unwrap_or((rest, ""));
                 check_host(host).map_err(|rule| wrong(rule, &format!("write {}", scheme.form)))?;
                 (Some(format!("{protocol}://{host}")), path)
             }
             _ => (None, rest),
         };
+        let (namespace, path) = parse_namespace(text, scheme, path)?;
         let (bucket, prefix) = parse_bucket(text, scheme, path)?;
         let (place, options) = (rest.trim_end_matches('/').to_owned(), BucketOptions::default());
-        let plain = BucketUrl { scheme, place, server, bucket, prefix, options };
+        let plain = BucketUrl { scheme, place, server, namespace, bucket, prefix, options };
         query.split('&').filter(|pair| !pair.is_empty()).try_fold(plain, |url, pair| {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             url.with_option(name, value).map_err(|error| match error {
                 OptionError::Unknown => wrong("it has an unknown option", &format!("the options are {}", BucketOptions::NAMES)),
+                OptionError::Foreign => {
+                    wrong("it has an option that is not for this kind of bucket", &format!("remove `{name}`"))
+                }
                 OptionError::Twice => wrong("it says something twice", &format!("say `{name}` once")),
                 OptionError::Value { takes } => wrong("an option has a wrong value", &format!("`{name}` takes {takes}")),
             })
@@ -143,6 +177,12 @@ impl BucketUrl {
     pub fn with_option(mut self, name: &str, value: &str) -> Result<BucketUrl, OptionError> {
         if name == "endpoint" && self.server.is_some() {
             return Err(OptionError::Twice);
+        }
+        if self.kind().lacks(name) {
+            return Err(OptionError::Foreign);
+        }
+        if self.kind() == BucketKind::Azure && name == "storage_class" && !matches!(value, "Hot" | "Cool" | "Cold") {
+            return Err(OptionError::Value { takes: "a tier whose objects can be read at once: Hot, Cool or Cold" });
         }
         self.options.set(name, value)?;
         if self.options.ca.is_some() && self.endpoint().is_some_and(|endpoint| endpoint.starts_with("http://")) {
@@ -162,7 +202,7 @@ impl BucketUrl {
     /// Whether both URLs lead to the same objects, whatever their options are.
     pub fn is_place_of(&self, other: &BucketUrl) -> bool {
         let place = |url: &BucketUrl| (url.kind(), url.endpoint().map(str::to_owned), url.bucket.clone(), url.prefix.clone());
-        place(self) == place(other)
+        place(self) == place(other) && self.namespace == other.namespace
     }
 
     pub fn scheme(&self) -> &'static Scheme {
@@ -197,6 +237,11 @@ impl BucketUrl {
         self.server.is_none() && !matches!(self.kind(), BucketKind::File | BucketKind::Embedded)
     }
 
+    /// The account of an Azure bucket, or the service of an OpenDAL bucket; empty for other kinds.
+    pub fn namespace(&self) -> &str {
+        &self.namespace
+    }
+
     /// The bucket's name; empty for a `file` URL.
     pub fn bucket(&self) -> &str {
         &self.bucket
@@ -215,6 +260,19 @@ impl BucketUrl {
 
 fn wrong(text: &str, rule: &'static str, fix: &str) -> BucketUrlError {
     BucketUrlError { url: printable(text), rule, fix: fix.to_owned() }
+}
+
+/// Splits `ACCOUNT/` or `SERVICE/` from the paths that begin with one.
+fn parse_namespace<'a>(text: &str, scheme: &Scheme, path: &'a str) -> Result<(String, &'a str), BucketUrlError> {
+    if !matches!(scheme.kind, BucketKind::Azure | BucketKind::OpenDal) {
+        return Ok((String::new(), path));
+    }
+    let (name, rest) = path.split_once('/').unwrap_or((path, ""));
+    if name.is_empty() || !name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-') {
+        let rule = "its account or service is not a name of lower-case letters, digits and dashes";
+        return Err(wrong(text, rule, &format!("write {}", scheme.form)));
+    }
+    Ok((name.to_owned(), rest))
 }
 
 /// Splits `BUCKET/PREFIX`. The prefix gets a slash at its end, unless it is empty.
@@ -252,6 +310,7 @@ fn parse_file(text: &str, scheme: &'static Scheme, rest: &str, query: &str) -> R
         scheme,
         place: format!("/{path}"),
         server: None,
+        namespace: String::new(),
         bucket: String::new(),
         prefix: path.to_owned(),
         options: BucketOptions::default(),
@@ -294,7 +353,9 @@ mod tests {
         let url = BucketUrl::parse("file:///var/data/").unwrap();
         assert_eq!(url.directory(), Some(PathBuf::from("/var/data")));
         assert_eq!(BucketUrl::parse("gs://data/x").unwrap().kind(), BucketKind::Gcs);
-        assert_eq!(BucketUrl::parse("az://data").unwrap().kind(), BucketKind::Azure);
+        let url = BucketUrl::parse("az://mine/data/x").unwrap();
+        assert_eq!((url.kind(), url.namespace(), url.bucket(), url.prefix()), (BucketKind::Azure, "mine", "data", "x/"));
+        assert!(!url.is_place_of(&BucketUrl::parse("az://yours/data/x").unwrap()));
         assert_eq!(BucketUrl::parse("s3+http://[::1]:80/abc").unwrap().endpoint(), Some("http://[::1]:80"));
         assert_eq!(BucketUrl::parse("s3+https://host/abc").unwrap().endpoint(), Some("https://host"));
     }
@@ -336,6 +397,12 @@ mod tests {
             "s3+https://h/abc?endpoint=https://i",
             "s3+http://h/abc?ca=/ca.pem",
             "s3://abc?ca=/ca.pem&endpoint=http://h",
+            "az://data",
+            "az://a.example/data",
+            "az://mine/data?region=x",
+            "az://mine/data?storage_class=Archive",
+            "gs://data?ca=/ca.pem",
+            "opendal://oss/data?kms_key=x",
             "file:///a?x",
             "s3://a bc",
             "s3+http://h o/abc",
@@ -361,10 +428,10 @@ mod tests {
     fn what_messages_tell_to_write_is_understood() {
         for scheme in &SCHEMES {
             let form = scheme.form.split(' ').next().unwrap();
-            let url = form.replace("HOST:PORT", "localhost:80").replace("BUCKET", "data").replace("NAME", "data");
+            let url = form.replace("HOST:PORT", "localhost:80").to_lowercase();
             assert_eq!(BucketUrl::parse(&url).unwrap().scheme(), scheme, "{url}");
         }
-        assert_eq!(Scheme::forms(|scheme| scheme.kind == BucketKind::Azure), "az://BUCKET or azure://BUCKET");
+        assert_eq!(Scheme::forms(|scheme| matches!(scheme.name, "s3" | "gs")), "s3://BUCKET or gs://BUCKET");
     }
 
     #[test]

@@ -1,6 +1,8 @@
 //! What a bucket does when its service is busy or its line breaks: a caller gets the right answer, or an error that says to try later.
 //!
-//! [`Proxy`] stands in front of the service and breaks the requests that a check chooses. It speaks plain HTTP/1.1.
+//! [`Proxy`] stands in front of the service and breaks the requests that a check chooses. It speaks HTTP/1.1 and HTTP/2, without TLS.
+
+mod frames;
 
 use super::{create, pattern, put, tag_of};
 use crate::slow_line::SlowLine;
@@ -29,7 +31,7 @@ pub enum Fault {
     Unanswered,
     /// Half of the answer arrives.
     Cut,
-    /// The last byte of the request arrives as another one.
+    /// A byte in the middle of the request's body arrives as another one.
     Changed,
 }
 
@@ -84,22 +86,38 @@ pub fn body_length(head: &[u8]) -> usize {
     head.lines().find_map(|line| line.strip_prefix("content-length:")?.trim().parse().ok()).unwrap_or(0)
 }
 
+/// Reads the body that follows this head, with the lines between its chunks if it has some.
+async fn read_body(client: &mut TcpStream, head: &[u8]) -> io::Result<Vec<u8>> {
+    let mut body = vec![0; body_length(head)];
+    client.read_exact(&mut body).await?;
+    let is_chunked = String::from_utf8_lossy(head).to_lowercase().contains("transfer-encoding: chunked");
+    // No content of these checks holds the bytes of a last chunk.
+    while is_chunked && !body.ends_with(b"\r\n0\r\n\r\n") {
+        if client.read_buf(&mut body).await? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+    }
+    Ok(body)
+}
+
 /// Passes one request on. Each has a connection of its own, so the end of an answer is the end of its connection.
 async fn pass(mut client: TcpStream, server: SocketAddr, next: &Mutex<VecDeque<Fault>>) -> io::Result<()> {
     let mut request = read_head(&mut client).await?;
+    if request == frames::PREFACE {
+        return frames::pass(client, server, next).await;
+    }
     let fault = next.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
     if matches!(fault, Some(Fault::Reset)) {
         return Ok(());
     }
-    let length = body_length(&request);
+    let mut body = read_body(&mut client, &request).await?;
+    let middle = body.len() / 2;
+    if let (Some(Fault::Changed), Some(byte)) = (fault, body.get_mut(middle)) {
+        *byte ^= 1;
+    }
     request.truncate(request.len() - 2);
     request.extend(b"connection: close\r\n\r\n");
-    let body = request.len();
-    request.resize(body + length, 0);
-    client.read_exact(&mut request[body..]).await?;
-    if let (Some(Fault::Changed), Some(last)) = (fault, request.last_mut()) {
-        *last ^= 1;
-    }
+    request.extend(body);
     if matches!(fault, Some(Fault::Busy)) {
         return client.write_all(b"HTTP/1.1 503 Slow Down\r\ncontent-length: 0\r\nconnection: close\r\n\r\n").await;
     }

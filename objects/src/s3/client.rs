@@ -1,6 +1,6 @@
 //! Builds the SDK's client with its address and credentials, over connections of our own.
 
-use super::connector;
+use super::transport;
 use crate::{BucketUrl, Connections, Credentials};
 use aws_sdk_s3::Client;
 use aws_sdk_s3::config::retry::{ReconnectMode, RetryConfig};
@@ -18,7 +18,7 @@ pub(super) async fn build(url: &BucketUrl, credentials: &Credentials, connection
         None => {
             // The chain also includes profiles, web identities and the machine's role, which only `aws_config` can read. Setting
             // a known region avoids a search for one.
-            let mut chain = aws_config::defaults(BehaviorVersion::latest()).http_client(connector::chain_client()?);
+            let mut chain = aws_config::defaults(BehaviorVersion::latest()).http_client(transport::chain_client()?);
             if region_known {
                 chain = chain.region(Region::new(url.region().to_owned()));
             }
@@ -32,8 +32,8 @@ pub(super) async fn build(url: &BucketUrl, credentials: &Credentials, connection
     };
     let mut builder = builder
         .behavior_version(BehaviorVersion::latest())
-        .http_client(connector::http_client(url, connections)?)
-        // `attempt` retries, and `watch` ends what is silent. The SDK's timeouts would end what is slow.
+        .http_client(transport::http_client(url, connections)?)
+        // `remote` retries, and ends what is silent. The SDK's timeouts would end what is slow.
         .retry_config(RetryConfig::disabled().with_reconnect_mode(ReconnectMode::ReuseAllConnections))
         .timeout_config(TimeoutConfig::disabled())
         .stalled_stream_protection(StalledStreamProtectionConfig::disabled())

@@ -253,19 +253,21 @@ async fn the_table_of_schemes_says_what_opens() {
     for scheme in &SCHEMES {
         let rest = match scheme.kind {
             BucketKind::File => temp.path().display().to_string(),
-            _ if scheme.form.contains("HOST") => "localhost:1/data".to_owned(),
-            _ => "data".to_owned(),
+            _ if scheme.form.contains("HOST") => "localhost:1/data/data".to_owned(),
+            BucketKind::Embedded => "data".to_owned(),
+            _ => "data/data".to_owned(),
         };
         let opened = open(&BucketUrl::parse(&format!("{}://{rest}", scheme.name)).unwrap(), Some(keys())).await;
-        assert_eq!(opened.is_ok(), scheme.opened, "{}", scheme.name);
+        assert_eq!(opened.is_ok(), scheme.opened && scheme.kind.feature().is_none(), "{}", scheme.name);
     }
 }
 
 #[tokio::test]
-async fn clouds_that_are_not_served_yet_say_so() {
-    for scheme in ["gs", "az"] {
-        let url = BucketUrl::parse(&format!("{scheme}://bucket")).unwrap();
+async fn a_program_without_an_sdk_says_how_to_get_it() {
+    for (scheme, feature) in [("gs", "google"), ("az", "azure"), ("opendal", "opendal")] {
+        let url = BucketUrl::parse(&format!("{scheme}://mine/bucket")).unwrap();
         let error = open(&url, None).await.unwrap_err();
         assert_eq!(error, BucketError::NotAvailableYet { scheme: scheme.to_owned() });
+        assert!(error.to_string().contains(&format!("--features {feature}")), "{error}");
     }
 }

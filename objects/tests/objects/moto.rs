@@ -5,133 +5,77 @@
 
 use aws_sdk_s3::Client;
 use aws_sdk_s3::config::{BehaviorVersion, Builder, Credentials as Keys, Region};
-use aws_sdk_s3::primitives::ByteStream;
 use aws_sdk_s3::types::{
     BucketLifecycleConfiguration, LifecycleExpiration, LifecycleRule, LifecycleRuleFilter, ServerSideEncryption, StorageClass,
     Transition,
 };
 use bytes::Bytes;
+use farshore_clouds::Cloud;
 use farshore_objects::conformance::{self, faults, refusals};
 use farshore_objects::{Bucket, BucketError, BucketUrl, Credentials, check_conditions, open, open_with};
-use std::io::{BufRead, BufReader};
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, LazyLock};
-use tempfile::TempDir;
 
 /// Objects of the largest listing. moto takes some milliseconds for each request.
 const LISTED_OBJECTS: usize = 120;
 
-struct Moto {
-    told: serde_json::Value,
-    /// The certificates of its authorities.
-    directory: TempDir,
-    /// moto ends when this process does, and its standard input with it.
-    _process: Child,
+/// One moto for all tests of this process. `None`, and loud words, on a machine without it.
+fn moto() -> Option<&'static Cloud> {
+    static MOTO: LazyLock<Option<Cloud>> = LazyLock::new(Cloud::amazon);
+    MOTO.as_ref()
 }
 
-/// One moto for all tests of this process. An error is the reason why there is none.
-static MOTO: LazyLock<Result<Moto, String>> = LazyLock::new(|| {
-    let directory = TempDir::new().unwrap();
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/objects/serve_moto.py");
-    let mut python = Command::new("python3");
-    python.arg(script).arg(directory.path()).stdin(Stdio::piped()).stdout(Stdio::piped());
-    let mut process = python.spawn().map_err(|error| format!("python3 cannot be started: {error}"))?;
-    let mut line = String::new();
-    BufReader::new(process.stdout.take().unwrap()).read_line(&mut line).unwrap();
-    let missing = |_| "it does not start; `pip install moto flask flask-cors` brings it, see also `.ci/run`".to_owned();
-    Ok(Moto { told: serde_json::from_str(&line).map_err(missing)?, directory, _process: process })
-});
-
-/// `None`, and loud words, on a machine without moto.
-async fn moto() -> Option<&'static Moto> {
-    match tokio::task::spawn_blocking(|| &*MOTO).await.unwrap() {
-        Ok(moto) => Some(moto),
-        Err(why) => {
-            conformance::not_run("the conformance suite on moto", why);
-            None
-        }
-    }
-}
-
-impl Moto {
-    fn text(&self, name: &str) -> &str {
-        self.told[name].as_str().unwrap()
-    }
-
-    fn keys(&self, user: &str) -> Credentials {
-        let key = |at: usize| self.told[user][at].as_str().unwrap();
-        Credentials::new(key(0), key(1))
-    }
-
-    fn ca(&self, name: &str) -> PathBuf {
-        self.directory.path().join(format!("{name}.pem"))
-    }
-
-    /// Amazon's own client.
-    fn client(&self) -> Client {
-        let config = Builder::new()
-            .behavior_version(BehaviorVersion::latest())
-            .http_client(aws_smithy_http_client::Builder::new().build_http())
-            .credentials_provider(Keys::new("any", "key", None, None, "test"))
-            .region(Region::new("us-east-1"))
-            .endpoint_url(format!("http://{}", self.text("http")))
-            .force_path_style(true);
-        Client::from_conf(config.build())
-    }
+/// Amazon's own client.
+fn client(moto: &Cloud) -> Client {
+    let config = Builder::new()
+        .behavior_version(BehaviorVersion::latest())
+        .http_client(aws_smithy_http_client::Builder::new().build_http())
+        .credentials_provider(Keys::new("any", "key", None, None, "test"))
+        .region(Region::new("us-east-1"))
+        .endpoint_url(format!("http://{}", moto.address()))
+        .force_path_style(true);
+    Client::from_conf(config.build())
 }
 
 async fn bucket(url: &str, keys: Credentials) -> Arc<dyn Bucket> {
     open(&BucketUrl::parse(url).unwrap(), Some(keys)).await.unwrap()
 }
 
-/// Changes the first byte of an object, and keeps its metadata.
-async fn rot(moto: &Moto, key: &str) {
-    let client = moto.client();
-    let found = client.get_object().bucket("shore").key(key).send().await.unwrap();
-    let metadata = found.metadata().cloned();
-    let mut content = found.body.collect().await.unwrap().to_vec();
-    content[0] ^= 1;
-    let put = client.put_object().bucket("shore").key(key).set_metadata(metadata).body(ByteStream::from(content));
-    put.send().await.unwrap();
-}
-
 /// Runs the suite below a prefix of its own, since all tests share the bucket.
-async fn conforms(moto: &'static Moto, url: &str, prefix: &'static str) {
+async fn conforms(moto: &Cloud, url: &str, prefix: &'static str) {
     let url = BucketUrl::parse(url).unwrap().below(prefix).unwrap();
     let bucket = open(&url, Some(Credentials::new("any", "key"))).await.unwrap();
-    let runtime = tokio::runtime::Handle::current();
-    let rot = |name: &str| tokio::task::block_in_place(|| runtime.block_on(rot(moto, &format!("{prefix}/{name}"))));
+    let rot = |name: &str| moto.rot(&format!("{prefix}/{name}"));
     conformance::all_listing(bucket, &rot, LISTED_OBJECTS).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn moto_conforms_over_http() {
-    let Some(moto) = moto().await else { return };
-    conforms(moto, &format!("s3+http://{}/shore", moto.text("http")), "plain").await;
+    let Some(moto) = moto() else { return };
+    conforms(moto, &format!("s3+http://{}/shore", moto.address()), "plain").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn moto_conforms_over_https_and_only_its_authority_is_trusted() {
-    let Some(moto) = moto().await else { return };
-    let url = |ca: &str| format!("s3+https://{}/shore?ca={}", moto.text("https"), moto.ca(ca).display());
-    conforms(moto, &url("own"), "secure").await;
-    let error = bucket(&url("other"), Credentials::new("any", "key")).await.get("x").await.unwrap_err();
+    let Some(moto) = moto() else { return };
+    let url = |ca: &str| format!("s3+https://{}/shore?ca={}", moto.address_of("https"), moto.file(ca).display());
+    conforms(moto, &url("own.pem"), "secure").await;
+    let error = bucket(&url("other.pem"), Credentials::new("any", "key")).await.get("x").await.unwrap_err();
     assert!(matches!(&error, BucketError::Unreachable { detail, .. } if detail.contains("certificate")), "{error:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn moto_is_used_in_spite_of_faults_and_says_what_it_refuses() {
-    let Some(moto) = moto().await else { return };
-    faults::all(moto.text("http").parse().unwrap(), async |address, connections| {
+    let Some(moto) = moto() else { return };
+    faults::all(moto.address(), async |address, connections| {
         let url = BucketUrl::parse(&format!("s3+http://{address}/shore/faulty")).unwrap();
         open_with(&url, Some(Credentials::new("any", "key")), connections).await.unwrap()
     })
     .await;
-    let strict = |name: &str| format!("s3+http://{}/{name}", moto.text("strict"));
-    let owner = moto.keys("all_rights");
+    let strict = |name: &str| format!("s3+http://{}/{name}", moto.address_of("strict"));
+    let keys = |name| Credentials::from_file(&moto.file(name)).unwrap();
+    let owner = keys("owner.keys");
     check_conditions(&bucket(&strict("shore/strict"), owner.clone()).await, "probe").await.unwrap();
-    refusals::no_right_to_list(&*bucket(&strict("shore/strict"), moto.keys("no_listing")).await).await;
+    refusals::no_right_to_list(&*bucket(&strict("shore/strict"), keys("no_listing.keys")).await).await;
     refusals::missing_bucket(&*bucket(&strict("elsewhere"), owner.clone()).await).await;
     refusals::wrong_keys(&*bucket(&strict("shore"), Credentials::new(owner.access_key().unwrap(), "wrong")).await).await;
     refusals::wrong_keys(&*bucket(&strict("shore"), Credentials::new("AKIANOBODY", "wrong")).await).await;
@@ -139,11 +83,11 @@ async fn moto_is_used_in_spite_of_faults_and_says_what_it_refuses() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn objects_have_the_class_and_the_key_that_their_url_names() {
-    let Some(moto) = moto().await else { return };
-    let url = format!("s3+http://{}/shore/encrypted?kms_key=alias/farshore&storage_class=STANDARD_IA", moto.text("http"));
+    let Some(moto) = moto() else { return };
+    let url = format!("s3+http://{}/shore/encrypted?kms_key=alias/farshore&storage_class=STANDARD_IA", moto.address());
     let bucket = bucket(&url, Credentials::new("any", "key")).await;
     bucket.put_replace("x", Bytes::from_static(b"1")).await.unwrap();
-    let found = moto.client().head_object().bucket("shore").key("encrypted/x").send().await.unwrap();
+    let found = client(moto).head_object().bucket("shore").key("encrypted/x").send().await.unwrap();
     assert_eq!(found.storage_class(), Some(&StorageClass::StandardIa));
     assert_eq!(found.server_side_encryption(), Some(&ServerSideEncryption::AwsKms));
     assert_eq!((found.ssekms_key_id(), found.bucket_key_enabled()), (Some("alias/farshore"), Some(true)));
@@ -151,9 +95,9 @@ async fn objects_have_the_class_and_the_key_that_their_url_names() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_lifecycle_rules_that_take_our_objects_away_are_reported() {
-    let Some(moto) = moto().await else { return };
-    moto.client().create_bucket().bucket("aging").send().await.unwrap();
-    let bucket = bucket(&format!("s3+http://{}/aging/prod", moto.text("http")), Credentials::new("any", "key")).await;
+    let Some(moto) = moto() else { return };
+    client(moto).create_bucket().bucket("aging").send().await.unwrap();
+    let bucket = bucket(&format!("s3+http://{}/aging/prod", moto.address()), Credentials::new("any", "key")).await;
     assert_eq!(bucket.lifecycle_rules().await, Ok(Some(Vec::new())));
     let rule = |id: &str, prefix: &str| {
         LifecycleRule::builder().id(id).status("Enabled".into()).filter(LifecycleRuleFilter::builder().prefix(prefix).build())
@@ -168,7 +112,7 @@ async fn only_lifecycle_rules_that_take_our_objects_away_are_reported() {
         rule("frozen", "prod/chunks/").transitions(to("GLACIER")),
     ];
     let rules = BucketLifecycleConfiguration::builder().set_rules(Some(rules.map(|rule| rule.build().unwrap()).into()));
-    let put = moto.client().put_bucket_lifecycle_configuration().bucket("aging");
+    let put = client(moto).put_bucket_lifecycle_configuration().bucket("aging");
     put.lifecycle_configuration(rules.build().unwrap()).send().await.unwrap();
     let found = bucket.lifecycle_rules().await.unwrap().unwrap();
     let found: Vec<_> = found.iter().map(|rule| (&*rule.id, &*rule.prefix, &*rule.effect)).collect();

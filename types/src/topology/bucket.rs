@@ -23,17 +23,9 @@ pub(super) fn spec(region: &Section) -> Result<BucketSpec, TopologyError> {
         return Err(region.error(Kind::MissingKey, "bucket", "is missing", "give the region a bucket: bucket = { url = ... }"));
     };
     let text = section.required_text("url")?;
-    let forms = || Scheme::forms(|scheme| scheme.declared);
-    match Scheme::of(text) {
-        Some(scheme) if scheme.declared => {}
-        Some(scheme) => {
-            let rule = format!("with {}:// is not available yet", scheme.name);
-            return Err(section.error(Kind::NotAvailableYet, "url", rule, format!("use {}", forms())));
-        }
-        None => {
-            let (rule, mend) = (format!("is not a bucket URL{}", echo(text)), format!("write {}", forms()));
-            return Err(section.error(Kind::BadValue, "url", rule, mend));
-        }
+    if Scheme::of(text).is_none() {
+        let (rule, mend) = (format!("is not a bucket URL{}", echo(text)), format!("write {}", Scheme::forms(|_| true)));
+        return Err(section.error(Kind::BadValue, "url", rule, mend));
     }
     let declared = BucketUrl::parse(text).map_err(|error| {
         section.error(Kind::BadValue, "url", format!("is not a bucket URL{}: {}", echo(&error.url), error.rule), error.fix)
@@ -90,20 +82,22 @@ fn remote(section: &Section, declared: BucketUrl) -> Result<BucketSpec, Topology
             url = with_option(section, key, url, option, value)?;
         }
     }
-    Ok(BucketSpec { url: limited(section, url)?, declared, embedded: None, credentials: credentials(section)? })
+    Ok(BucketSpec { url: limited(section, url)?, credentials: credentials(section, declared.kind())?, declared, embedded: None })
 }
 
-fn credentials(bucket: &Section) -> Result<Credentials, TopologyError> {
+fn credentials(bucket: &Section, kind: BucketKind) -> Result<Credentials, TopologyError> {
     let section = bucket.section("credentials", &CREDENTIALS)?.ok_or_else(|| bucket.missing("credentials"))?;
     match (section.text("file")?, section.text("env")?, section.text("chain")?) {
         (Some(file), None, None) => Ok(Credentials::File(PathBuf::from(file))),
         (None, Some(env), None) => Ok(Credentials::Env(env.to_owned())),
-        (None, None, Some("aws")) => Ok(Credentials::Chain),
+        (None, None, Some(chain)) if kind.chain() == Some(chain) => Ok(Credentials::Chain),
         (None, None, Some(other)) => {
-            Err(section.error(Kind::BadValue, "chain", format!("is none that this bucket has{}", echo(other)), "write \"aws\""))
+            let mend = kind.chain().map_or("name a `file` or an `env` instead".to_owned(), |chain| format!("write {chain:?}"));
+            Err(section.error(Kind::BadValue, "chain", format!("is none that this bucket has{}", echo(other)), mend))
         }
         _ => {
-            let mend = "write { file = \"PATH\" }, { env = \"PREFIX\" } or { chain = \"aws\" }";
+            let chain = kind.chain().map_or(String::new(), |chain| format!(" or {{ chain = {chain:?} }}"));
+            let mend = format!("write {{ file = \"PATH\" }} or {{ env = \"PREFIX\" }}{chain}");
             Err(bucket.error(Kind::BadValue, "credentials", "must name exactly one source", mend))
         }
     }
@@ -125,6 +119,7 @@ fn with_option(section: &Section, key: &str, url: BucketUrl, option: &str, value
         OptionError::Value { takes } => {
             section.error(Kind::BadValue, key, format!("has a wrong value{}", echo(value)), format!("it takes {takes}"))
         }
+        OptionError::Foreign => section.error(Kind::BadValue, key, "is not for this kind of bucket", "remove it"),
         OptionError::Twice | OptionError::Unknown => {
             section.error(Kind::BadValue, key, "is in the URL already", "remove it here or there")
         }

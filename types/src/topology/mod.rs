@@ -130,7 +130,7 @@ pub struct EmbeddedBucket {
 pub enum Credentials {
     /// `farshore up` generates the keys and stores them in its data directory.
     Generated,
-    /// A JSON file with `access_key` and `secret_key`; relative to the topology's directory.
+    /// A file with the keys; relative to the topology's directory.
     File(PathBuf),
     /// The variables `PREFIX_ACCESS_KEY` and `PREFIX_SECRET_KEY`.
     Env(String),

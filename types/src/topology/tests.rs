@@ -1,5 +1,4 @@
 use super::*;
-use crate::SCHEMES;
 use TopologyErrorKind as Kind;
 
 const DEFAULT: &str = include_str!("../../../topology.toml");
@@ -101,7 +100,6 @@ fn what_comes_later_is_refused_and_never_ignored() {
         Kind::NotAvailableYet,
         "region.us-east.nodes[0].failure_domain",
     );
-    refused(with("embedded://us-east", "gs://example"), Kind::NotAvailableYet, "region.us-east.bucket.url");
     refused(parse(&format!("{DEFAULT}\n[volume.more]\ninitial_primary = \"us-east\"")), Kind::NotAvailableYet, "volume.more");
     for later in ["history = \"newest-first\"", "exclude = [\"/tmp\"]"] {
         let key = format!("volume.demo.targets.gcp-us.{}", later.split(' ').next().unwrap());
@@ -265,7 +263,7 @@ fn what_a_file_says_about_a_bucket_is_in_its_url() {
 fn the_examples_of_the_page_about_buckets_are_taken() {
     let page = include_str!("../../../docs/BUCKETS.md");
     let examples: Vec<&str> = page.split("```toml\n").skip(1).map(|rest| rest.split("```").next().unwrap().trim()).collect();
-    assert_eq!(examples.len(), 2);
+    assert_eq!(examples.len(), 5);
     for example in examples {
         with("bucket = { url = \"embedded://us-east\", listen = \"127.0.0.1:7421\" }", example).unwrap();
     }
@@ -282,6 +280,7 @@ fn what_a_bucket_cannot_have_is_refused_by_its_key() {
         ("url = \"s3+https://h/mine\", ca = \"ca.pem\"", "ca"),
         ("url = \"s3+http://h/mine\", ca = \"/ca.pem\"", "ca"),
         ("url = \"s3://example\", limits = { in_flight = 0 }", "limits.in_flight"),
+        ("url = \"gs://example\", aws_region = \"b\"", "aws_region"),
         ("url = \"file:///var/data\"", "credentials"),
         ("url = \"embedded://us-east\", listen = \"127.0.0.1:7421\"", "credentials"),
     ];
@@ -301,13 +300,12 @@ fn what_a_bucket_cannot_have_is_refused_by_its_key() {
 }
 
 #[test]
-fn schemes_that_regions_cannot_have_yet_are_refused_by_name() {
-    for scheme in &SCHEMES {
-        // An available scheme fails as well, since its credentials or its listen address are missing here.
-        let read = with("embedded://us-east\", listen = \"127.0.0.1:7421\"", &format!("{}://localhost/data\"", scheme.name));
-        let error = read.unwrap_err();
-        assert_eq!(error.kind == Kind::NotAvailableYet, !scheme.declared, "{error}");
-        assert!(scheme.declared || error.rule.contains(scheme.name) && error.mend.contains("embedded://NAME"), "{error}");
+fn each_cloud_has_only_its_own_chain() {
+    for (url, own) in [("s3://data", "aws"), ("gs://data", "google"), ("az://mine/data", "azure"), ("opendal://oss/data", "")] {
+        for chain in ["aws", "google", "azure"] {
+            let parsed = with_bucket(&format!("url = {url:?}, credentials = {{ chain = {chain:?} }}"));
+            assert_eq!(parsed.is_ok(), chain == own, "{url} {chain}");
+        }
     }
 }
 

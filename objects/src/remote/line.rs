@@ -1,5 +1,6 @@
 //! TCP connections that tell how much the other end has acknowledged. They lie below TLS.
 
+use super::watch::{Meter, Moved};
 use hyper_util::client::legacy::connect::{Connected, Connection};
 use std::io;
 use std::os::fd::{AsRawFd, RawFd};
@@ -9,14 +10,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
-
-/// What a connection has moved so far, in bytes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Moved {
-    pub received: u64,
-    /// Bytes that the other end has acknowledged. The kernel may have taken more.
-    pub acknowledged: u64,
-}
 
 /// Tells what a connection has moved, to those who wait for it.
 #[derive(Debug)]
@@ -31,8 +24,10 @@ impl Gauge {
     fn socket(&self) -> MutexGuard<'_, Option<RawFd>> {
         self.socket.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
 
-    pub fn moved(&self) -> Moved {
+impl Meter for Gauge {
+    fn moved(&self) -> Moved {
         let written = self.written.load(Ordering::Relaxed);
         let socket = self.socket();
         let queued = socket.map_or(0, unacknowledged);

@@ -1,7 +1,7 @@
-"""Runs moto, which imitates Amazon's S3, for the tests beside this file. It ends when its standard input does.
+"""Runs moto, which imitates Amazon's S3, as `process.rs` describes.
 
-Writes the certificates of an authority of its own into the directory that it is given, and one line of JSON to its standard output:
-the addresses of its servers, and keys. All servers have the same bucket, `shore`. One of them looks at signatures and rights.
+Writes the certificates of an authority of its own and files of keys into the directory that it is given, and one line of JSON to its standard output:
+the addresses of its servers. All servers have the same bucket, `shore`. One of them looks at signatures and rights.
 """
 
 import datetime
@@ -80,28 +80,35 @@ def authority(directory, name):
     return context
 
 
-def user(name, *statements):
-    """Makes a user with these rights, and returns its keys."""
+def user(directory, name, *statements):
+    """Makes a user with these rights, and writes its keys."""
     iam = get_backend("iam")[DEFAULT_ACCOUNT_ID]["aws"]
     iam.create_user("us-east-1", name)
     statements = [{"Effect": effect, "Action": action, "Resource": "*"} for effect, action in statements]
     iam.put_user_policy(name, "rights", json.dumps({"Version": "2012-10-17", "Statement": statements}))
     key = iam.create_access_key(name)
-    return [key.access_key_id, key.secret_access_key]
+    for file, secret in [(name, key.secret_access_key), ("wrong", "canary")]:
+        with open(os.path.join(directory, f"{file}.keys"), "w") as out:
+            out.write(f"access_key={key.access_key_id}\nsecret_key={secret}\n")
 
 
 def main(directory):
     authority(directory, "other")
-    get_backend("s3")[DEFAULT_ACCOUNT_ID]["aws"].create_bucket("shore", "us-east-1")
+    s3 = get_backend("s3")[DEFAULT_ACCOUNT_ID]["aws"]
+    s3.create_bucket("shore", "us-east-1")
+    user(directory, "no_listing", ("Allow", "s3:*"), ("Deny", "s3:ListBucket"))
+    user(directory, "owner", ("Allow", "s3:*"))
     told = {
-        "http": serve(),
+        "main": serve(),
         "https": serve(tls=authority(directory, "own")),
         "strict": serve(is_strict=True),
-        "all_rights": user("owner", ("Allow", "s3:*")),
-        "no_listing": user("writer", ("Allow", "s3:*"), ("Deny", "s3:ListBucket")),
     }
     print(json.dumps(told), flush=True)
-    sys.stdin.read()
+    for name in sys.stdin:
+        with ONE_AT_A_TIME:
+            key = s3.get_object("shore", name.rstrip("\n"))
+            key.value = bytes([key.value[0] ^ 1]) + key.value[1:]
+        print(flush=True)
     shutil.rmtree(directory, ignore_errors=True)
     # Threads that answer requests do not matter any more.
     os._exit(0)

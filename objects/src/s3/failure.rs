@@ -1,19 +1,11 @@
-//! Runs a request: ends it when its connection is silent, classifies its failure, and retries where that may help.
+//! Classifies the errors of Amazon's SDK, and the codes of S3 and of the services that imitate it.
 
-use super::watch::Watch;
 use crate::BucketError;
+use crate::remote::{Failure, Refusal, Target, causes};
 use aws_sdk_s3::config::http::HttpResponse;
 use aws_sdk_s3::error::{ProvideErrorMetadata, SdkError};
-use backon::{ExponentialBuilder, Retryable};
 use std::error::Error;
-use std::future::Future;
-use std::io;
-use std::time::Duration;
 
-/// Most retries after the first attempt.
-const RETRIES_MAX: usize = 3;
-/// The first backoff. Retries wait 50, 100 and 200 ms, each with random jitter of up to the same length.
-const RETRY_WAIT_MIN: Duration = Duration::from_millis(50);
 /// Where Amazon says in which region a bucket is.
 const REGION_HEADER: &str = "x-amz-bucket-region";
 /// The embedded server's error code for an object that is damaged on its disk.
@@ -22,116 +14,28 @@ const CODE_CORRUPT: &str = "ObjectCorrupt";
 /// How the codes of services end that have no room for an object. Some of them answer 400 or 403 with it.
 const FULL: [&str; 2] = ["QuotaExceeded", "StorageFull"];
 
-/// What a request is about, for messages.
-#[derive(Clone, Copy)]
-pub(super) struct Target<'a> {
-    pub(super) bucket: &'a str,
-    pub(super) object: &'a str,
-}
-
-/// A failed attempt.
-#[derive(Debug)]
-pub(super) enum Failure {
-    /// An immediate retry may help.
-    Again(BucketError),
-    /// The service wants fewer requests. A retry may help if it costs little.
-    Busy(BucketError),
-    /// A retry would not help, or the request has already waited long enough.
-    Final(BucketError),
-    /// The condition of a conditional write did not hold.
-    Unmet(BucketError),
-    /// The bucket does not accept the request's signature. [`super::access`] decides whether a retry may help.
-    Refused(BucketError, Refusal),
-}
-
-impl Failure {
-    fn error(self) -> BucketError {
-        match self {
-            Failure::Again(error) | Failure::Busy(error) | Failure::Final(error) => error,
-            Failure::Unmet(error) | Failure::Refused(error, _) => error,
-        }
-    }
-}
-
-/// Why a bucket does not accept a signature.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Refusal {
-    Keys,
-    /// The clocks of this machine and of the bucket differ by too much.
-    Clock,
-    /// The answer has no body that would tell.
-    Unsaid,
-}
-
-/// Runs `request` until it succeeds, fails for good, or has no retries left.
-pub(super) async fn retried<T, F, Fut>(request: F) -> Result<T, BucketError>
-where
-    F: FnMut() -> Fut,
-    Fut: Future<Output = Result<T, Failure>>,
-{
-    let waits = ExponentialBuilder::default().with_min_delay(RETRY_WAIT_MIN).with_max_times(RETRIES_MAX).with_jitter();
-    let answer = request.retry(waits).when(|failure| matches!(failure, Failure::Again(_) | Failure::Busy(_))).await;
-    answer.map_err(Failure::error)
-}
-
 impl Target<'_> {
-    /// Waits for the answer to a request.
-    pub(super) async fn answer<T, E>(
-        self,
-        watch: &mut Watch,
-        request: impl Future<Output = Result<T, SdkError<E, HttpResponse>>>,
-    ) -> Result<T, Failure>
-    where
-        E: ProvideErrorMetadata + Error + 'static,
-    {
-        match watch.during(request).await {
-            Some(answer) => answer.map_err(|error| self.failure(&error)),
-            None => Err(self.silent(watch)),
-        }
-    }
-
-    /// The error after a silence. It is final, because an immediate retry would only double the wait.
-    pub(super) fn silent(self, watch: &Watch) -> Failure {
-        Failure::Final(self.unreachable(format!("nothing moved on its connection for {:?}", watch.silence())))
-    }
-
-    /// The error for an answer whose body ended too early.
-    pub(super) fn interrupted(self, error: &(impl Error + 'static)) -> Failure {
-        Failure::Again(self.unreachable(format!("the answer was cut off: {}", causes(error))))
-    }
-
-    pub(super) fn other(self, detail: impl Into<String>) -> BucketError {
-        BucketError::Other { bucket: self.bucket.to_owned(), object: self.object.to_owned(), detail: detail.into() }
-    }
-
-    fn unreachable(self, detail: String) -> BucketError {
-        BucketError::Unreachable { bucket: self.bucket.to_owned(), object: self.object.to_owned(), detail }
-    }
-
-    fn failure<E>(self, error: &SdkError<E, HttpResponse>) -> Failure
+    pub(super) fn failure<E>(self, error: &SdkError<E, HttpResponse>) -> Failure
     where
         E: ProvideErrorMetadata + Error + 'static,
     {
         match error {
-            SdkError::DispatchFailure(_) if lacks_files(error) => {
-                let (bucket, object) = (self.bucket.to_owned(), self.object.to_owned());
-                Failure::Again(BucketError::TooManyFiles { bucket, object })
-            }
-            SdkError::DispatchFailure(failure) if failure.is_timeout() => Failure::Final(self.unreachable(causes(error))),
-            SdkError::DispatchFailure(failure) if failure.is_io() => Failure::Again(self.unreachable(causes(error))),
+            SdkError::DispatchFailure(failure) if failure.is_io() => self.broken(error),
             // Usually missing credentials or an invalid address; the message says which.
             SdkError::DispatchFailure(_) => Failure::Final(self.unreachable(causes(error))),
             SdkError::ServiceError(context) => {
                 let (raw, code) = (context.raw(), error.code().unwrap_or_default());
                 let (status, message) = (raw.status().as_u16(), error.message().unwrap_or_default());
-                match self.elsewhere(status, code, message, raw.headers().get(REGION_HEADER)) {
-                    Some(failure) => failure,
-                    None => self.refused(status, code, message),
-                }
+                self.s3_answer(status, code, message, raw.headers().get(REGION_HEADER))
             }
             SdkError::ResponseError(_) => Failure::Again(self.unreachable(causes(error))),
             _ => Failure::Final(self.other(causes(error))),
         }
+    }
+
+    /// Classifies an error in the words of S3. `region` is the header in which the answer names the bucket's region.
+    pub fn s3_answer(self, status: u16, code: &str, message: &str, region: Option<&str>) -> Failure {
+        self.elsewhere(status, code, message, region).unwrap_or_else(|| self.refused(status, code, message))
     }
 
     /// Whether an answer says that the bucket is in another region than the one that the request was signed for. Answers to HEAD have no
@@ -153,62 +57,29 @@ impl Target<'_> {
         let (bucket, object) = (self.bucket.to_owned(), self.object.to_owned());
         let detail = format!("{status} {code} {message}").trim_end().to_owned();
         match (status, code) {
-            (_, "NoSuchBucket") => Failure::Final(BucketError::NoBucket { bucket }),
+            (_, "NoSuchBucket") => self.no_bucket(),
             (_, CODE_CORRUPT) => Failure::Final(match checksums_of(message) {
                 Some((expected, found)) => BucketError::Corrupt { bucket, object, expected, found },
                 None => BucketError::Damaged { bucket, object, detail },
             }),
-            (404, _) => Failure::Final(BucketError::NotFound { bucket, object }),
-            (412, _) => Failure::Unmet(BucketError::Other { bucket, object, detail }),
-            (507, _) => Failure::Final(BucketError::Full { bucket, object, detail }),
             (_, code) if FULL.iter().any(|full| code.ends_with(full)) => {
                 Failure::Final(BucketError::Full { bucket, object, detail })
             }
-            (_, "RequestTimeTooSkewed") => {
-                let detail = format!("this machine's clock is wrong: {detail}");
-                Failure::Refused(BucketError::Denied { bucket, object, detail }, Refusal::Clock)
-            }
-            (_, "ExpiredToken" | "TokenRefreshRequired") => {
-                Failure::Refused(BucketError::Expired { bucket, detail }, Refusal::Keys)
-            }
+            (_, "RequestTimeTooSkewed") => self.denied(format!("this machine's clock is wrong: {detail}"), Refusal::Clock),
+            (_, "ExpiredToken" | "TokenRefreshRequired") => self.expired(detail),
             // Amazon answers 400 to a HEAD whose keys have expired.
-            (400 | 401 | 403, "") => Failure::Refused(BucketError::Denied { bucket, object, detail }, Refusal::Unsaid),
-            (401 | 403, _) | (_, "InvalidToken") => {
-                Failure::Refused(BucketError::Denied { bucket, object, detail }, Refusal::Keys)
-            }
-            (429 | 503, _) | (_, "SlowDown") => Failure::Busy(BucketError::Throttled { bucket, object }),
+            (400 | 401 | 403, "") => self.denied(detail, Refusal::Unsaid),
+            (_, "InvalidToken") => self.denied(detail, Refusal::Keys),
+            (_, "SlowDown") => Failure::Busy(BucketError::Throttled { bucket, object }),
             // The content was changed on its way.
             (400, "BadDigest" | "XAmzContentChecksumMismatch") => {
                 Failure::Again(BucketError::Unreachable { bucket, object, detail })
             }
             // S3 answers 409 when it has seen two concurrent conditional writes of one key and decided neither.
             (409, _) | (_, "RequestTimeout") => Failure::Again(BucketError::Throttled { bucket, object }),
-            (500 | 502 | 504, _) => Failure::Again(BucketError::Unreachable { bucket, object, detail }),
-            _ => Failure::Final(BucketError::Other { bucket, object, detail }),
+            _ => self.status(status, detail),
         }
     }
-}
-
-/// The messages of an error and its sources, each once. The SDK's own formatting adds whole structures.
-fn causes(error: &(dyn Error + 'static)) -> String {
-    let mut text = error.to_string();
-    let mut below = error.source();
-    while let Some(cause) = below {
-        let message = cause.to_string();
-        if !text.contains(&message) {
-            text.push_str(": ");
-            text.push_str(&message);
-        }
-        below = cause.source();
-    }
-    text
-}
-
-/// Whether there was no file descriptor for a connection. The bucket never heard of the request then.
-fn lacks_files(error: &(dyn Error + 'static)) -> bool {
-    let mut causes = std::iter::successors(Some(error), |&cause| cause.source());
-    let code = causes.find_map(|cause| cause.downcast_ref::<io::Error>()?.raw_os_error());
-    matches!(code, Some(libc::EMFILE | libc::ENFILE))
 }
 
 /// The two checksums in the embedded server's message about a corrupt object.
@@ -221,7 +92,7 @@ fn checksums_of(message: &str) -> Option<(u32, u32)> {
 mod tests {
     use super::*;
 
-    const TARGET: Target<'static> = Target { bucket: "s3://b", object: "o" };
+    const TARGET: Target<'static> = Target { bucket: "s3://b", prefix: "", object: "o" };
 
     #[test]
     fn statuses_mean_what_the_caller_must_do() {
@@ -270,7 +141,7 @@ mod tests {
         use aws_sdk_s3::operation::get_object::GetObjectError;
         use aws_smithy_runtime_api::client::result::ConnectorError;
         let failure = |code| {
-            let inner = ConnectorError::io(io::Error::from_raw_os_error(code).into());
+            let inner = ConnectorError::io(std::io::Error::from_raw_os_error(code).into());
             TARGET.failure(&SdkError::<GetObjectError, HttpResponse>::dispatch_failure(inner))
         };
         assert!(matches!(failure(libc::EMFILE), Failure::Again(BucketError::TooManyFiles { .. })));

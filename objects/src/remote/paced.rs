@@ -1,7 +1,6 @@
 //! Bodies of requests and answers, no faster than their transfer may go.
 
 use crate::transfer::Transfer;
-use aws_sdk_s3::primitives::{ByteStream, ByteStreamError, SdkBody};
 use bytes::{Bytes, BytesMut};
 use hyper::body::{Body, Frame, SizeHint};
 use std::convert::Infallible;
@@ -11,33 +10,52 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 /// Bytes of a paced upload that pass at once.
-const STEP: usize = 16 << 10;
+pub const STEP: usize = 16 << 10;
 /// Most memory that is reserved because a service has announced as much.
 const RESERVED_MAX: u64 = 16 << 20;
 
-/// Reads the body of an answer, which should have `length` bytes. Each piece joins the others while it is still in the processor's cache.
-pub(super) async fn receive(transfer: &Transfer, mut body: ByteStream, length: u64) -> Result<Bytes, ByteStreamError> {
-    let mut data = BytesMut::with_capacity(length.min(RESERVED_MAX) as usize);
-    while let Some(piece) = body.try_next().await? {
-        transfer.pass_down(piece.len()).await;
-        data.extend_from_slice(&piece);
+/// Collects the body of an answer. Each piece joins the others while it is still in the processor's cache.
+pub struct Download {
+    data: BytesMut,
+    transfer: Arc<Transfer>,
+}
+
+impl Download {
+    /// Begins a body that should have `length` bytes. The head of its answer counts as progress.
+    pub fn begin(length: u64) -> Download {
+        let transfer = Transfer::current();
+        transfer.answered();
+        Download { data: BytesMut::with_capacity(length.min(RESERVED_MAX) as usize), transfer }
     }
-    Ok(data.freeze())
+
+    pub async fn add(&mut self, piece: &[u8]) {
+        self.transfer.pass_down(piece.len()).await;
+        self.data.extend_from_slice(piece);
+    }
+
+    pub fn end(self) -> Bytes {
+        self.data.freeze()
+    }
 }
 
 /// The body of an upload.
-pub(super) fn send(transfer: &Arc<Transfer>, data: Bytes) -> ByteStream {
-    if !transfer.is_paced() {
-        return ByteStream::from(data);
-    }
-    ByteStream::new(SdkBody::from_body_1_x(Paced { left: data, transfer: transfer.clone(), turn: None }))
-}
-
-struct Paced {
+pub(crate) struct Paced {
     left: Bytes,
     transfer: Arc<Transfer>,
     /// The wait for the next step.
     turn: Option<Pin<Box<dyn Future<Output = ()> + Send + Sync>>>,
+}
+
+impl Paced {
+    pub fn new(data: Bytes) -> Paced {
+        Paced { left: data, transfer: Transfer::current(), turn: None }
+    }
+}
+
+impl std::fmt::Debug for Paced {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Paced({} bytes)", self.left.len())
+    }
 }
 
 impl Body for Paced {
@@ -45,7 +63,7 @@ impl Body for Paced {
     type Error = Infallible;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        let step = self.left.len().min(STEP);
+        let step = if self.transfer.is_paced() { self.left.len().min(STEP) } else { self.left.len() };
         if step == 0 {
             return Poll::Ready(None);
         }

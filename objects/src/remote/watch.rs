@@ -3,33 +3,61 @@
 //! [`Watch::during`] looks at the connection in regular steps. A step is silent if no byte arrived and the other end acknowledged
 //! none. What a socket took is no progress: a kernel takes megabytes for an endpoint that has died.
 
-use super::line::{Gauge, Moved};
+use super::line::Gauge;
 use crate::transfer::Transfer;
 use hyper::http::Extensions;
 use hyper_util::client::legacy::connect::CaptureConnection;
 use std::future::Future;
 use std::pin::pin;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 /// Silent steps in a row that end a request.
 const STEPS: u32 = 10;
 
 tokio::task_local! {
-    static USED: Arc<OnceLock<CaptureConnection>>;
+    static USED: Arc<Mutex<Option<Used>>>;
+}
+
+/// What a connection has moved so far, in bytes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Moved {
+    pub received: u64,
+    /// Bytes that the other end has acknowledged. The kernel may have taken more.
+    pub acknowledged: u64,
+}
+
+/// Measures what a request has moved. The watch asks once in each step.
+pub trait Meter: Send + Sync {
+    fn moved(&self) -> Moved;
+}
+
+/// Where the watch finds the meter of the latest request. An attempt may ask for a token first.
+enum Used {
+    Connection(CaptureConnection),
+    Meter(Arc<dyn Meter>),
 }
 
 /// The HTTP client says which connection the request of the calling task uses.
 pub(super) fn uses(connection: CaptureConnection) {
-    // Requests that nobody watches have no limit.
-    let _ = USED.try_with(|used| used.set(connection));
+    show(Used::Connection(connection));
 }
 
-/// Watches one request, and then the body of its answer.
+/// An SDK that hides its connections says what measures the request of the calling task.
+pub fn measure_by(meter: Arc<dyn Meter>) {
+    show(Used::Meter(meter));
+}
+
+fn show(latest: Used) {
+    // Requests that nobody watches have no limit.
+    let _ = USED.try_with(|used| *used.lock().unwrap_or_else(PoisonError::into_inner) = Some(latest));
+}
+
+/// Watches one attempt, to the end of its answer.
 pub(super) struct Watch {
     silence: Duration,
-    used: Arc<OnceLock<CaptureConnection>>,
-    seen: Option<(Arc<Gauge>, Moved)>,
+    used: Arc<Mutex<Option<Used>>>,
+    seen: Option<(Arc<dyn Meter>, Moved)>,
     transfer: Arc<Transfer>,
 }
 
@@ -37,14 +65,6 @@ impl Watch {
     /// `silence`: how long nothing may move.
     pub fn new(silence: Duration) -> Watch {
         Watch { silence, used: Arc::default(), seen: None, transfer: Transfer::current() }
-    }
-
-    pub fn silence(&self) -> Duration {
-        self.silence
-    }
-
-    pub fn transfer(&self) -> &Arc<Transfer> {
-        &self.transfer
     }
 
     /// Waits for `work`. `None` if the connection fell silent.
@@ -83,9 +103,14 @@ impl Watch {
     }
 
     /// The gauge of the connection that the request uses now. hyper takes another connection if a kept one turns out to be closed.
-    fn gauge(&self) -> Option<Arc<Gauge>> {
-        let mut extras = Extensions::new();
-        self.used.get()?.connection_metadata().as_ref()?.get_extras(&mut extras);
-        extras.remove()
+    fn gauge(&self) -> Option<Arc<dyn Meter>> {
+        match self.used.lock().unwrap_or_else(PoisonError::into_inner).as_ref()? {
+            Used::Meter(meter) => Some(meter.clone()),
+            Used::Connection(connection) => {
+                let mut extras = Extensions::new();
+                connection.connection_metadata().as_ref()?.get_extras(&mut extras);
+                Some(extras.remove::<Arc<Gauge>>()?)
+            }
+        }
     }
 }

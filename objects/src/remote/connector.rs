@@ -1,31 +1,24 @@
-//! The HTTP client of the SDK: hyper's, over connections whose progress can be seen ([`Line`]).
+//! The HTTP client that SDKs get in place of their own: hyper's, over connections whose progress can be seen ([`Line`]).
 //!
-//! The SDK's own client can only limit the time of a request, which cuts off whatever is large on a slow line, and does not let
-//! its connections be replaced.
+//! An SDK's own client can only limit the time of a request, which cuts off whatever is large on a slow line.
 //!
 //! A cloud may lie behind the proxy that the variables of the surroundings name. A server of one's own is always called directly.
 
 use super::line::Line;
 use super::watch;
 use crate::{BucketUrl, Connections};
-use aws_sdk_s3::config::SharedHttpClient;
-use aws_sdk_s3::config::http::{HttpRequest, HttpResponse};
-use aws_sdk_s3::primitives::SdkBody;
-use aws_smithy_runtime_api::client::http::{
-    HttpConnector, HttpConnectorFuture, HttpConnectorSettings, SharedHttpConnector, http_client_fn,
-};
-use aws_smithy_runtime_api::client::result::ConnectorError;
-use hyper::Uri;
-use hyper_rustls::{ConfigBuilderExt, HttpsConnectorBuilder};
+use hyper::body::Body;
+use hyper::{Request, Uri};
+use hyper_rustls::{ConfigBuilderExt, HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::connect::proxy::Tunnel;
-use hyper_util::client::legacy::connect::{Connect, HttpConnector as TcpConnector, capture_connection};
-use hyper_util::client::legacy::{Client, Error as ClientError};
+use hyper_util::client::legacy::connect::{HttpConnector as TcpConnector, capture_connection};
+use hyper_util::client::legacy::{Client, ResponseFuture};
 use hyper_util::client::proxy::matcher::Matcher;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use rustls::crypto::ring::default_provider;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
-use rustls::{ClientConfig, RootCertStore};
+use rustls::{ClientConfig, ConfigBuilder, RootCertStore, WantsVerifier};
 use socket2::SockRef;
 use std::error::Error;
 use std::fmt;
@@ -49,43 +42,50 @@ const PRIORITY_BULK: u32 = 2;
 /// request is given up.
 const UNSENT_MAX: u32 = 128 << 10;
 
-type BoxError = Box<dyn Error + Send + Sync>;
+pub(crate) type BoxError = Box<dyn Error + Send + Sync>;
 type Connecting = Pin<Box<dyn Future<Output = Result<TokioIo<Line>, BoxError>> + Send>>;
 
-/// Builds the client. Only `https` needs certificates.
-pub(super) fn http_client(url: &BucketUrl, connections: Connections) -> io::Result<SharedHttpClient> {
-    let proxies = url.is_cloud().then(|| Arc::new(Matcher::from_env()));
-    let way = Way { dial: Dial::new(connections), proxies };
-    let connector = if url.endpoint().is_some_and(|endpoint| endpoint.starts_with("http://")) {
-        SharedHttpConnector::new(Http::over(way))
-    } else {
-        over_tls(way, trusting(url.options().ca.as_deref())?, None)
-    };
-    Ok(http_client_fn(move |_, _| connector.clone()))
+/// A pool of connections for requests whose bodies have the type `B`.
+#[derive(Debug)]
+pub(crate) struct Pool<B>(Client<HttpsConnector<Way>, B>);
+
+impl<B: Body<Data: Send, Error: Into<BoxError>> + Send + Unpin + 'static> Pool<B> {
+    /// The connections to a bucket's service. Only `https` needs certificates.
+    pub fn to(url: &BucketUrl, connections: Connections) -> io::Result<Pool<B>> {
+        let tls = if url.endpoint().is_some_and(|endpoint| endpoint.starts_with("http://")) {
+            with_ring()?.with_root_certificates(RootCertStore::empty()).with_no_client_auth()
+        } else {
+            trusting(url.options().ca.as_deref())?
+        };
+        Ok(Pool::new(connections, tls, url.is_cloud().then(Matcher::from_env)))
+    }
+
+    /// The connections by which an SDK asks its cloud, and the machine itself, for keys.
+    pub fn for_keys(connections: Connections, tls: ClientConfig) -> Pool<B> {
+        Pool::new(connections, tls, Some(Matcher::from_env()))
+    }
+
+    fn new(connections: Connections, tls: ClientConfig, proxies: Option<Matcher>) -> Pool<B> {
+        let way = Way { dial: Dial::new(connections), proxies: proxies.map(Arc::new) };
+        let connector = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_http1().wrap_connector(way);
+        Pool(Client::builder(TokioExecutor::new()).pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_MAX).build(connector))
+    }
+
+    /// Sends a request, and shows its connection to the watch of the calling task.
+    pub fn request(&self, mut request: Request<B>) -> ResponseFuture {
+        watch::uses(capture_connection(&mut request));
+        self.0.request(request)
+    }
 }
 
-/// The client by which the SDK's credential chain asks Amazon's services, and the machine itself, for keys. It keeps the SDK's time
-/// limits, because the chain also looks for a machine's role where there is none, and nobody answers.
-pub(super) fn chain_client() -> io::Result<SharedHttpClient> {
-    let (tls, proxies) = (trusting(None)?, Arc::new(Matcher::from_env()));
-    Ok(http_client_fn(move |limits, _| limited(limits, tls.clone(), proxies.clone())))
-}
-
-fn limited(limits: &HttpConnectorSettings, tls: ClientConfig, proxies: Arc<Matcher>) -> SharedHttpConnector {
-    let usual = Connections::default();
-    let connections = Connections { connect: limits.connect_timeout().unwrap_or(usual.connect), ..usual };
-    over_tls(Way { dial: Dial::new(connections), proxies: Some(proxies) }, tls, limits.read_timeout())
-}
-
-fn over_tls(way: Way, tls: ClientConfig, answer_within: Option<Duration>) -> SharedHttpConnector {
-    let connector = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_http1().wrap_connector(way);
-    SharedHttpConnector::new(Http { answer_within, ..Http::over(connector) })
+fn with_ring() -> io::Result<ConfigBuilder<ClientConfig, WantsVerifier>> {
+    let config = ClientConfig::builder_with_provider(Arc::new(default_provider()));
+    config.with_safe_default_protocol_versions().map_err(io::Error::other)
 }
 
 /// Accepts only certificates of the authorities in the PEM file `ca`; without one, of those that the machine trusts.
-fn trusting(ca: Option<&Path>) -> io::Result<ClientConfig> {
-    let config = ClientConfig::builder_with_provider(Arc::new(default_provider())).with_safe_default_protocol_versions();
-    let config = config.map_err(io::Error::other)?;
+pub(crate) fn trusting(ca: Option<&Path>) -> io::Result<ClientConfig> {
+    let config = with_ring()?;
     let Some(ca) = ca else { return Ok(config.with_native_roots()?.with_no_client_auth()) };
     let failed = |why: &dyn fmt::Display| io::Error::other(format!("no authority can be read from {}: {why}", ca.display()));
     let mut roots = RootCertStore::empty();
@@ -190,54 +190,6 @@ fn yield_to_others(stream: &TcpStream) -> io::Result<()> {
     socket.set_priority(PRIORITY_BULK)
 }
 
-/// Sends the SDK's requests.
-struct Http<C> {
-    client: Client<C, SdkBody>,
-    /// How long the service may take until its answer begins; `None`: as long as it likes.
-    answer_within: Option<Duration>,
-}
-
-impl<C> Http<C> {
-    fn over(connector: C) -> Http<C>
-    where
-        C: Connect + Clone,
-    {
-        let mut client = Client::builder(TokioExecutor::new());
-        Http { client: client.pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_MAX).build(connector), answer_within: None }
-    }
-}
-
-impl<C> fmt::Debug for Http<C> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Http")
-    }
-}
-
-impl<C: Connect + Clone + Send + Sync + 'static> HttpConnector for Http<C> {
-    fn call(&self, request: HttpRequest) -> HttpConnectorFuture {
-        let mut request = match request.try_into_http1x() {
-            Ok(request) => request,
-            Err(error) => return HttpConnectorFuture::ready(Err(ConnectorError::user(error.into()))),
-        };
-        watch::uses(capture_connection(&mut request));
-        let (answer, limit) = (self.client.request(request), self.answer_within);
-        HttpConnectorFuture::new(async move {
-            let answer = match limit {
-                Some(limit) => tokio::time::timeout(limit, answer).await.map_err(|late| ConnectorError::timeout(late.into()))?,
-                None => answer.await,
-            };
-            let answer = answer.map_err(failure)?;
-            HttpResponse::try_from(answer.map(SdkBody::from_body_1_x)).map_err(|error| ConnectorError::other(error.into(), None))
-        })
-    }
-}
-
-fn failure(error: ClientError) -> ConnectorError {
-    let causes = std::iter::successors(error.source(), |&cause| cause.source());
-    let late = causes.filter_map(|cause| cause.downcast_ref::<io::Error>()).any(|cause| cause.kind() == io::ErrorKind::TimedOut);
-    if late { ConnectorError::timeout(error.into()) } else { ConnectorError::io(error.into()) }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -269,16 +221,6 @@ mod tests {
         assert!(error.contains("only http:// proxies"), "{error}");
     }
 
-    #[tokio::test]
-    async fn who_looks_for_keys_does_not_wait_for_a_machine_that_is_silent() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let limits = HttpConnectorSettings::builder().read_timeout(Duration::from_millis(10)).build();
-        let connector = limited(&limits, trusting(None).unwrap(), Arc::new(Matcher::builder().build()));
-        let request = HttpRequest::get(format!("http://{}/latest/meta-data", listener.local_addr().unwrap())).unwrap();
-        let error = connector.call(request).await.unwrap_err();
-        assert!(error.is_timeout(), "{error:?}");
-    }
-
     #[test]
     fn an_authority_that_cannot_be_read_is_named() {
         let directory = tempfile::tempdir().unwrap();
@@ -286,7 +228,7 @@ mod tests {
         std::fs::write(&empty, "nothing").unwrap();
         for ca in [missing, empty] {
             let url = BucketUrl::parse(&format!("s3+https://h/data?ca={}", ca.display())).unwrap();
-            let error = http_client(&url, Connections::default()).map(drop).unwrap_err().to_string();
+            let error = Pool::<String>::to(&url, Connections::default()).map(drop).unwrap_err().to_string();
             assert!(error.contains(ca.to_str().unwrap()), "{error}");
         }
     }

@@ -1,0 +1,133 @@
+//! Imitations of three clouds, for tests: moto for Amazon, Azurite for Azure, and a fake of our own for Google.
+//!
+//! Each [`Cloud`] listens on a free port of loopback, has the empty bucket `shore`, and keeps its objects in memory. It ends when it is
+//! dropped, or with the process that started it. This crate links no SDK, and its callers need no runtime.
+
+mod google;
+mod process;
+
+use google::Fake;
+use process::Process;
+use std::collections::HashMap;
+use std::io::Write;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use tempfile::TempDir;
+
+/// CI sets this variable, so that a machine without the imitated clouds fails the tests instead of skipping them.
+pub const REQUIRE: &str = "FARSHORE_REQUIRE_CLOUDS";
+
+/// What runs an imitation. Dropping it ends all connections at once.
+trait Server: Send + Sync {
+    fn rot(&self, key: &str);
+    fn set_stopped(&self, is_stopped: bool);
+}
+
+/// A running imitation of a cloud.
+pub struct Cloud {
+    /// `None` after [`Cloud::kill`].
+    server: Option<Box<dyn Server>>,
+    addresses: HashMap<String, SocketAddr>,
+    /// The URL of a bucket, with `HOST` and `PATH` to be filled in.
+    form: String,
+    directory: TempDir,
+}
+
+impl Cloud {
+    /// Starts moto. On a machine without it, says so by [`not_run`] and returns `None`.
+    ///
+    /// Its main server takes any keys. The server `strict` looks at them, and `https` has a certificate of the authority `own.pem`.
+    pub fn amazon() -> Option<Cloud> {
+        let started = Cloud::script("python3", "serve_moto.py", &[], "s3+http://HOST/PATH");
+        started.map_err(|why| not_run("the tests on moto", &format!("{why}; `pip install moto flask flask-cors` brings it"))).ok()
+    }
+
+    /// Starts Azurite. On a machine without it, says so by [`not_run`] and returns `None`.
+    pub fn azure() -> Option<Cloud> {
+        Cloud::azurite(&[], "az+http://HOST/farshore/PATH")
+    }
+
+    /// Starts Azurite over HTTPS, with keys of an imitated Entra ID. It borrows the certificates that moto's script has made.
+    pub fn azure_with_entra(amazon: &Cloud) -> Option<Cloud> {
+        let form = format!("az+https://HOST/farshore/PATH?ca={}", amazon.file("own.pem").display());
+        Cloud::azurite(&[&amazon.file("own-server.pem"), &amazon.file("own-server.key")], &form)
+    }
+
+    /// Starts the fake of Google, on a thread of this process.
+    pub fn google() -> Cloud {
+        let directory = TempDir::new().expect("tests have a temporary directory");
+        let (fake, address) = Fake::start(directory.path()).expect("tests can listen on loopback");
+        let (addresses, form) = ([("main".to_owned(), address)].into(), "gs://PATH?endpoint=http://HOST".to_owned());
+        Cloud { server: Some(Box::new(fake)), addresses, form, directory }
+    }
+
+    fn azurite(arguments: &[&Path], form: &str) -> Option<Cloud> {
+        let started = Cloud::script("node", "serve_azurite.js", arguments, form);
+        started.map_err(|why| not_run("the tests on Azurite", &format!("{why}; `npm install -g azurite` brings it"))).ok()
+    }
+
+    fn script(program: &str, script: &str, arguments: &[&Path], form: &str) -> Result<Cloud, String> {
+        let directory = TempDir::new().expect("tests have a temporary directory");
+        let (process, addresses) = Process::start(program, script, directory.path(), arguments)?;
+        Ok(Cloud { server: Some(Box::new(process)), addresses, form: form.to_owned(), directory })
+    }
+
+    /// The URL of the bucket.
+    pub fn url(&self) -> String {
+        self.url_at(self.address(), "shore")
+    }
+
+    /// The URL of `BUCKET/PREFIX` at another address, such as a proxy's.
+    pub fn url_at(&self, address: SocketAddr, path: &str) -> String {
+        self.form.replacen("HOST", &address.to_string(), 1).replacen("PATH", path, 1)
+    }
+
+    pub fn address(&self) -> SocketAddr {
+        self.address_of("main")
+    }
+
+    /// The address of one of the cloud's servers.
+    pub fn address_of(&self, server: &str) -> SocketAddr {
+        self.addresses[server]
+    }
+
+    /// The file of the keys that have all rights.
+    pub fn keys_file(&self) -> PathBuf {
+        self.file("owner.keys")
+    }
+
+    /// Another of the cloud's files: `wrong.keys`, `no_listing.keys`, `expired.keys` (not moto) or `sas.keys` (only Azurite).
+    pub fn file(&self, name: &str) -> PathBuf {
+        self.directory.path().join(name)
+    }
+
+    /// Changes the first byte of an object, and keeps its metadata.
+    pub fn rot(&self, key: &str) {
+        self.running().rot(key);
+    }
+
+    /// Makes the cloud silent: its connections stay open, and it answers nothing until [`Cloud::resume`].
+    pub fn stop(&self) {
+        self.running().set_stopped(true);
+    }
+
+    pub fn resume(&self) {
+        self.running().set_stopped(false);
+    }
+
+    /// Ends the cloud and loses its objects. Its files of keys stay.
+    pub fn kill(&mut self) {
+        self.server = None;
+    }
+
+    fn running(&self) -> &dyn Server {
+        self.server.as_deref().expect("a test does not use a cloud that it has killed")
+    }
+}
+
+/// Says on the terminal which part of the tests does not run, because something is missing. Panics if [`REQUIRE`] is 1.
+pub fn not_run(part: &str, missing: &str) {
+    assert!(std::env::var(REQUIRE).as_deref() != Ok("1"), "{REQUIRE}=1, and {part} cannot run: {missing}");
+    // Not by `eprintln`, whose text is shown only for tests that fail.
+    let _ = writeln!(std::io::stderr(), "\n*** NOT RUN: {part}, because {missing}. {REQUIRE}=1 makes this a failure. ***\n");
+}

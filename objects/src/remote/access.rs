@@ -1,0 +1,119 @@
+//! Chooses the keys for each attempt, and decides what to do after a refusal.
+//!
+//! A request whose keys are refused is sent once more if there are other keys by then: in their file, or in what the SDK's own
+//! chain finds. A request that is refused because this machine's clock is wrong is sent once more as well. Clients sign with the
+//! time of the bucket's last answer, also if that was the refusal.
+
+use super::{Failure, Refusal, Service};
+use crate::{BucketError, Credentials, KeyKind, Keys};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+/// Shortest time between two searches of the SDK's chain for other keys, which may ask the machine's cloud.
+const CHAIN_EVERY: Duration = Duration::from_secs(10);
+
+/// A client, and the keys that it signs with.
+#[derive(Clone)]
+struct Signer {
+    service: Arc<dyn Service>,
+    credentials: Arc<Credentials>,
+    made: Instant,
+}
+
+impl PartialEq for Signer {
+    fn eq(&self, other: &Signer) -> bool {
+        Arc::ptr_eq(&self.service, &other.service)
+    }
+}
+
+pub(super) struct Access {
+    keys: Keys,
+    /// The latest keys for which a client was made, or could not be made. Who makes a client holds this lock.
+    adopted: tokio::sync::Mutex<Arc<Credentials>>,
+    signers: Mutex<Signer>,
+}
+
+/// Whether a request was repeated because of this machine's clock. It helps once.
+#[derive(Default)]
+pub(super) struct Retimed(AtomicBool);
+
+impl Access {
+    pub fn new(service: Arc<dyn Service>, credentials: Credentials) -> Access {
+        let keys = Keys::new(credentials);
+        let credentials = keys.known();
+        let signer = Signer { service, credentials: credentials.clone(), made: Instant::now() };
+        Access { keys, adopted: credentials.into(), signers: Mutex::new(signer) }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Signer> {
+        self.signers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Makes one attempt.
+    pub async fn attempt<T, F>(&self, retimed: &Retimed, request: impl Fn(Arc<dyn Service>) -> F) -> Result<T, Failure>
+    where
+        F: Future<Output = Result<T, Failure>>,
+    {
+        self.keys.present().await;
+        self.adopt().await;
+        let signer = self.lock().clone();
+        match request(signer.service.clone()).await {
+            Err(Failure::Refused(error, why)) => Err(self.refused(&signer, error, why, retimed).await),
+            ended => ended,
+        }
+    }
+
+    /// Makes a client for the latest keys if they are new. They are taken under the lock, so that a slow caller brings no older ones back.
+    async fn adopt(&self) {
+        let mut adopted = self.adopted.lock().await;
+        let credentials = self.keys.known();
+        if !Arc::ptr_eq(&adopted, &credentials) {
+            self.renew(credentials.clone()).await;
+            *adopted = credentials;
+        }
+    }
+
+    async fn renew(&self, credentials: Arc<Credentials>) {
+        let present = self.lock().service.clone();
+        match present.with_keys(&credentials).await {
+            Ok(service) => *self.lock() = Signer { service, credentials, made: Instant::now() },
+            Err(why) => tracing::warn!(file = ?credentials.file(), "the keys that were there before stay in use: {why}"),
+        }
+    }
+
+    /// Decides whether a request that the bucket has refused is sent again.
+    async fn refused(&self, signer: &Signer, error: BucketError, why: Refusal, retimed: &Retimed) -> Failure {
+        let may_be_late = why != Refusal::Keys && !retimed.0.swap(true, Ordering::Relaxed);
+        let has_others = why != Refusal::Clock && self.has_others(signer).await;
+        let error = if why == Refusal::Clock { error } else { name_key(error, &signer.credentials) };
+        if may_be_late || has_others { Failure::Again(error) } else { Failure::Final(error) }
+    }
+
+    /// Looks for newer keys than those of `refused`.
+    async fn has_others(&self, refused: &Signer) -> bool {
+        let is_replaced = || *self.lock() != *refused;
+        self.keys.look().await;
+        self.adopt().await;
+        // A chain keeps what it has found, and Google's SDK asks for no further token once it was refused one.
+        if refused.credentials.is_chain() || *refused.credentials.kind() == KeyKind::GoogleFile {
+            let _making = self.adopted.lock().await;
+            if !is_replaced() && refused.made.elapsed() >= CHAIN_EVERY {
+                self.renew(refused.credentials.clone()).await;
+            }
+        }
+        is_replaced()
+    }
+}
+
+/// Says which key was refused, and where it came from.
+fn name_key(error: BucketError, credentials: &Credentials) -> BucketError {
+    let key = credentials.access_key().map_or("that the cloud's own chain has found".to_owned(), str::to_owned);
+    let file = credentials.file().map_or(String::new(), |file| format!(" of {}", file.display()));
+    let name = |detail| format!("the bucket refuses the key {key}{file}: {detail}");
+    match error {
+        BucketError::Denied { bucket, object, detail } => BucketError::Denied { bucket, object, detail: name(detail) },
+        BucketError::Expired { bucket, detail } => BucketError::Expired { bucket, detail: name(detail) },
+        other => other,
+    }
+}

@@ -1,0 +1,120 @@
+//! The trait that each SDK implements, and the values that pass through it.
+
+use super::{Failure, Target};
+use crate::parts::PartSums;
+use crate::{Credentials, LifecycleRule, ObjectMeta, Tag};
+use async_trait::async_trait;
+use bytes::Bytes;
+use std::collections::HashMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+/// An SDK's client for one bucket, with one set of keys. Each call is one attempt, and runs in its caller's task.
+#[async_trait]
+pub trait Service: Send + Sync + 'static {
+    /// Makes a client with other keys. For the cloud's own chain, the new client searches again. The error holds no secret.
+    async fn with_keys(&self, credentials: &Credentials) -> Result<Arc<dyn Service>, String>;
+
+    /// Reads the whole object, or a range that is not empty. The attributes are those of the whole object.
+    async fn fetch(&self, target: Target<'_>, range: Option<Range<u64>>) -> Result<(Bytes, ObjectMeta), Failure>;
+
+    async fn head(&self, target: Target<'_>) -> Result<ObjectMeta, Failure>;
+
+    /// Writes the object in one request. Fails with [`Failure::Unmet`] if the condition does not hold.
+    async fn put(&self, target: Target<'_>, upload: Upload<'_>) -> Result<Tag, Failure>;
+
+    async fn delete(&self, target: Target<'_>) -> Result<(), Failure>;
+
+    /// Lists one page of the keys that begin with the target's key, in byte order.
+    async fn list(&self, target: Target<'_>, listing: Listing<'_>) -> Result<Listed, Failure>;
+
+    /// See [`crate::Bucket::lifecycle_rules`].
+    async fn lifecycle_rules(&self, target: Target<'_>) -> Result<Option<Vec<LifecycleRule>>, Failure>;
+
+    /// Tells the client that a request ended in silence. A client whose requests share a connection gives that connection up.
+    fn fell_silent(&self) {}
+}
+
+/// When an upload takes place.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Condition<'a> {
+    /// Only if no object has the name.
+    Absent,
+    /// Always.
+    Any,
+    /// Only if the object is this version.
+    Same(&'a Tag),
+}
+
+/// What is to be written.
+#[derive(Clone, Copy)]
+pub struct Upload<'a> {
+    pub data: &'a Bytes,
+    pub parts: &'a PartSums,
+    pub condition: Condition<'a>,
+}
+
+/// Which page of a listing is wanted.
+#[derive(Clone, Copy)]
+pub struct Listing<'a> {
+    /// The caller drops the keys up to this one (inclusive), so a service may begin earlier.
+    pub after: Option<&'a str>,
+    /// [`Listed::next`] of the page before.
+    pub token: Option<&'a str>,
+    /// How many keys the caller can use.
+    pub limit: usize,
+}
+
+/// One page of a listing. Its names are whole keys, with the bucket's prefix.
+pub struct Listed {
+    pub objects: Vec<ObjectMeta>,
+    /// The token of the next page; `None` on the last one.
+    pub next: Option<String>,
+}
+
+/// The names under which an object's metadata holds its checksum, and those of its parts.
+pub struct SumNames {
+    pub whole: &'static str,
+    pub parts: &'static str,
+}
+
+impl SumNames {
+    pub const USUAL: SumNames = SumNames { whole: "farshore-crc32c", parts: "farshore-crc32c-parts" };
+
+    /// The metadata of a new object.
+    pub fn metadata(&self, parts: &PartSums) -> HashMap<String, String> {
+        let sums = [(self.whole, Some(format!("{:08x}", parts.crc32c()))), (self.parts, parts.to_text())];
+        sums.into_iter().filter_map(|(name, text)| Some((name.to_owned(), text?))).collect()
+    }
+
+    /// Adds to `meta` the checksums that `stored` finds by their names.
+    pub fn read<'a>(&self, meta: ObjectMeta, stored: impl Fn(&str) -> Option<&'a str>) -> ObjectMeta {
+        let crc32c = stored(self.whole).and_then(|text| u32::from_str_radix(text, 16).ok());
+        ObjectMeta { crc32c, parts: stored(self.parts).and_then(|text| PartSums::parse(text, meta.size)), ..meta }
+    }
+}
+
+impl ObjectMeta {
+    /// The attributes that a service itself keeps, without checksums.
+    pub fn plain(name: &str, size: u64, modified_unix_seconds: Option<i64>, tag: Option<&str>) -> ObjectMeta {
+        let modified_unix_seconds = modified_unix_seconds.and_then(|seconds| u64::try_from(seconds).ok());
+        let tag = tag.map(|tag| Tag(tag.to_owned()));
+        ObjectMeta { name: name.to_owned(), size, crc32c: None, parts: None, modified_unix_seconds, tag }
+    }
+}
+
+/// The size of the whole object in the header `Content-Range` of a part, such as `bytes 0-9/100`.
+pub fn size_of_whole(range: &str) -> Option<u64> {
+    range.rsplit_once('/')?.1.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_size_of_an_object_is_read_from_a_part_of_it() {
+        assert_eq!(size_of_whole("bytes 32768-65535/4194304"), Some(4_194_304));
+        assert_eq!((size_of_whole("bytes 0-9/*"), size_of_whole("")), (None, None), "a service need not know it");
+    }
+}
