@@ -1,0 +1,51 @@
+//! Classifies the errors of Microsoft's SDK.
+//!
+//! Of an answer only the status, the code and the first line of the message are passed on. Its details may quote a signature.
+
+use azure_core::error::{Error, ErrorKind};
+use farshore_objects::remote::{Failure, Refusal, Target, causes, xml_text};
+
+/// Entra ID's code for an application's secret that has expired.
+const SECRET_EXPIRED: &str = "AADSTS7000222";
+
+/// `has_expired` says that the request's signature names an end that has passed.
+pub(crate) fn of(target: Target<'_>, error: &Error, has_expired: bool) -> Failure {
+    match error.kind() {
+        ErrorKind::HttpResponse { status, error_code, raw_response } => {
+            let text = |element| raw_response.as_ref().map(|raw| xml_text(raw.body(), element)).unwrap_or_default();
+            let (status, code, message) = (u16::from(*status), error_code.as_deref().unwrap_or_default(), text("Message"));
+            let detail = format!("{status} {code} {message}").trim_end().to_owned();
+            match (status, code) {
+                (_, "ContainerNotFound" | "ContainerBeingDeleted") => target.no_bucket(),
+                (_, "BlobAlreadyExists" | "ConditionNotMet") => Failure::Unmet(target.other(detail)),
+                // A lease of somebody else's is no condition of ours.
+                (412, _) => Failure::Final(target.other(detail)),
+                (401 | 403, _) if has_expired || text("AuthenticationErrorDetail").contains("expired") => target.expired(detail),
+                // A wrong key and a wrong clock have the same code.
+                (_, "AuthenticationFailed") => target.denied(detail, Refusal::Unsaid),
+                // The content was changed on its way.
+                (400, _) if code == "Md5Mismatch" || message.contains("MD5") => Failure::Again(target.unreachable(detail)),
+                _ => target.status(status, detail),
+            }
+        }
+        ErrorKind::Io | ErrorKind::Connection => target.broken(error),
+        ErrorKind::Credential => without_token(target, error),
+        _ => Failure::Final(target.other(causes(error))),
+    }
+}
+
+/// Tells an issuer that refuses a token from one that does not answer.
+fn without_token(target: Target<'_>, error: &Error) -> Failure {
+    let below = std::iter::successors(Some(error as &dyn std::error::Error), |&cause| cause.source());
+    let is_passing = below.filter_map(|cause| cause.downcast_ref::<Error>()).any(|cause| {
+        *cause.kind() == ErrorKind::Io || cause.http_status().is_some_and(|status| matches!(u16::from(status), 429 | 500..))
+    });
+    let detail = causes(error).replace(['\r', '\n'], " ");
+    if is_passing {
+        target.broken(error)
+    } else if detail.contains(SECRET_EXPIRED) {
+        target.expired(detail)
+    } else {
+        target.denied(detail, Refusal::Keys)
+    }
+}

@@ -1,0 +1,162 @@
+//! Containers of Azure Blob Storage as buckets, through Microsoft's own SDK. [`farshore_objects::remote`] has the contract.
+//!
+//! An object is a block blob that one request writes and one request reads. Its checksums are in its metadata. Azure knows no CRC-32C, so
+//! an upload also carries an MD5, with which the service verifies what it receives.
+
+mod failure;
+mod identity;
+mod name;
+mod shared_key;
+mod transport;
+
+use async_trait::async_trait;
+use azure_core::http::headers::{HeaderName, Headers};
+use azure_core::http::{Etag, Url};
+use azure_core::time::parse_rfc7231;
+use azure_storage_blob::models::{
+    BlobClientDownloadOptions, BlobContainerClientListBlobsOptions, BlobItem, BlockBlobClientUploadOptions,
+};
+use azure_storage_blob::{BlobClient, BlobContainerClient, BlobContainerClientOptions};
+use bytes::Bytes;
+use farshore_objects::remote::{
+    self, Condition, Failure, Http, Listed, Listing, Service, SumNames, Target, Upload, size_of_whole,
+};
+use farshore_objects::{BucketUrl, Credentials, LifecycleRule, ObjectMeta, Tag};
+use farshore_types::BucketKind;
+use futures::TryStreamExt;
+use identity::Identity;
+use std::num::NonZero;
+use std::ops::Range;
+use std::sync::Arc;
+use transport::Signing;
+
+/// Azure allows no dashes in the names of metadata.
+const SUMS: SumNames = SumNames { whole: "farshorecrc32c", parts: "farshoreparts" };
+/// The SDK divides larger transfers among tasks that nobody watches. No object of Farshore's comes near this size.
+const REQUEST_BYTES_MAX: u32 = 1 << 30;
+
+/// Lets this process open `az://` buckets.
+pub fn register() {
+    farshore_objects::register(BucketKind::Azure, |url, credentials, connections| {
+        Box::pin(async move {
+            let service = Http::to(&url, connections).and_then(|http| Azure::connect(&url, &credentials, http));
+            remote::bucket(&url, credentials, connections, service)
+        })
+    });
+}
+
+struct Azure {
+    container: BlobContainerClient,
+    signing: Arc<Signing>,
+    url: BucketUrl,
+}
+
+impl Azure {
+    fn connect(url: &BucketUrl, credentials: &Credentials, http: Http) -> Result<Arc<dyn Service>, String> {
+        let (account, name) = (url.namespace(), url.bucket());
+        let address = match url.endpoint() {
+            None => format!("https://{account}.blob.core.windows.net/{name}"),
+            Some(endpoint) if url.is_cloud() => format!("{endpoint}/{name}"),
+            Some(server) => format!("{server}/{account}/{name}"),
+        };
+        let address = Url::parse(&address).map_err(|error| error.to_string())?;
+        let signing = Arc::new(Signing::new(Identity::of(url, credentials, &http)?, http));
+        let options = BlobContainerClientOptions { client_options: transport::options(signing.clone()), ..Default::default() };
+        let container = BlobContainerClient::new(address, None, Some(options)).map_err(|error| error.to_string())?;
+        Ok(Arc::new(Azure { container, signing, url: url.clone() }))
+    }
+
+    fn blob(&self, target: Target<'_>) -> BlobClient {
+        self.container.blob_client(&name::of(&target.key()))
+    }
+
+    fn failed(&self, target: Target<'_>) -> impl Fn(azure_core::Error) -> Failure {
+        move |error| failure::of(target, &error, self.signing.has_expired())
+    }
+}
+
+#[async_trait]
+impl Service for Azure {
+    async fn with_keys(&self, credentials: &Credentials) -> Result<Arc<dyn Service>, String> {
+        Azure::connect(&self.url, credentials, self.signing.http.clone())
+    }
+
+    async fn fetch(&self, target: Target<'_>, range: Option<Range<u64>>) -> Result<(Bytes, ObjectMeta), Failure> {
+        let (is_part, partition_size) = (range.is_some(), NonZero::new(REQUEST_BYTES_MAX as usize));
+        let options = BlobClientDownloadOptions {
+            range: range.map(Into::into),
+            partition_size,
+            parallel: NonZero::new(1),
+            ..Default::default()
+        };
+        let answer = self.blob(target).download(Some(options)).await.map_err(self.failed(target))?;
+        let mut pieces: Vec<Bytes> = answer.body.try_collect().await.map_err(self.failed(target))?;
+        // The transport hands over one piece, which needs no copy.
+        let data = if pieces.len() == 1 { pieces.remove(0) } else { pieces.concat().into() };
+        if is_part && data.is_empty() {
+            return Err(Failure::Final(target.other("the range starts at or after the object's end")));
+        }
+        Ok((data, meta(target, &answer.headers)))
+    }
+
+    async fn head(&self, target: Target<'_>) -> Result<ObjectMeta, Failure> {
+        let answer = self.blob(target).get_properties(None).await.map_err(self.failed(target))?;
+        Ok(meta(target, answer.headers()))
+    }
+
+    async fn put(&self, target: Target<'_>, upload: Upload<'_>) -> Result<Tag, Failure> {
+        let options = BlockBlobClientUploadOptions {
+            if_none_match: (upload.condition == Condition::Absent).then(|| Etag::from("*")),
+            if_match: if let Condition::Same(tag) = upload.condition { Some(Etag::from(tag.0.as_str())) } else { None },
+            metadata: Some(SUMS.metadata(upload.parts)),
+            encryption_scope: self.url.options().kms_key.clone(),
+            tier: self.url.options().storage_class.as_ref().and_then(|tier| tier.parse().ok()),
+            partition_size: NonZero::new(REQUEST_BYTES_MAX.into()),
+            parallel: NonZero::new(1),
+            ..Default::default()
+        };
+        let stored = self.blob(target).upload(upload.data.clone().into(), Some(options)).await.map_err(self.failed(target))?;
+        Ok(Tag(stored.etag.map(|tag| tag.to_string()).unwrap_or_default()))
+    }
+
+    async fn delete(&self, target: Target<'_>) -> Result<(), Failure> {
+        self.blob(target).delete(None).await.map(drop).map_err(self.failed(target))
+    }
+
+    async fn list(&self, target: Target<'_>, listing: Listing<'_>) -> Result<Listed, Failure> {
+        let prefix = target.key();
+        let options = BlobContainerClientListBlobsOptions {
+            start_from: listing.after.filter(|after| after.starts_with(&prefix)).map(name::of),
+            prefix: Some(name::of(&prefix)).filter(|prefix| !prefix.is_empty()),
+            marker: listing.token.map(str::to_owned),
+            // Azure lists the key that it starts from, too.
+            maxresults: Some(listing.limit as i32 + 1),
+            ..Default::default()
+        };
+        let mut pages = self.container.list_blobs(Some(options)).map_err(self.failed(target))?.into_pages();
+        let page = pages.try_next().await.map_err(self.failed(target))?;
+        let page = page.ok_or_else(|| Failure::Final(target.other("the listing has no page")))?;
+        let page = page.into_model().map_err(self.failed(target))?;
+        let next = page.next_marker.filter(|marker| !marker.is_empty());
+        Ok(Listed { objects: page.blob_items.into_iter().map(listed).collect(), next })
+    }
+
+    /// Azure keeps such rules in its Resource Manager, which the keys of a container do not reach.
+    async fn lifecycle_rules(&self, _: Target<'_>) -> Result<Option<Vec<LifecycleRule>>, Failure> {
+        Ok(None)
+    }
+}
+
+fn meta(target: Target<'_>, headers: &Headers) -> ObjectMeta {
+    let header = |name: &str| headers.get_optional_str(&HeaderName::from(name.to_owned()));
+    let size = header("content-range").map_or_else(|| header("content-length")?.parse().ok(), size_of_whole);
+    let modified = header("last-modified").and_then(|text| parse_rfc7231(text).ok()).map(|time| time.unix_timestamp());
+    let plain = ObjectMeta::plain(target.object, size.unwrap_or(0), modified, header("etag"));
+    SUMS.read(plain, |name| header(&format!("x-ms-meta-{name}")))
+}
+
+fn listed(blob: BlobItem) -> ObjectMeta {
+    let about = blob.properties.unwrap_or_default();
+    let modified = about.last_modified.map(|time| time.unix_timestamp());
+    ObjectMeta::plain(&name::key(&blob.name.unwrap_or_default()), about.content_length.unwrap_or(0), modified, None)
+}
