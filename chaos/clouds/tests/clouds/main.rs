@@ -3,4 +3,5 @@
 #![allow(clippy::unwrap_used, clippy::panic, reason = "these are tests")]
 
 mod azure;
+mod google;
 mod site;

@@ -1,0 +1,58 @@
+//! `gs://` on our own fake. These tests show that Google's SDK is used as its sources say, and nothing about Google itself.
+
+use crate::site::{Site, refusal, stops_and_dies};
+use farshore_clouds::{Cloud, not_run};
+use farshore_objects::conformance::{self, refusals};
+use farshore_objects::{Credentials, LifecycleRule};
+use std::process::Command;
+
+/// Objects of the largest listing: several pages of the fake's.
+const LISTED_OBJECTS: usize = 300;
+/// Prints a new RSA key, so that the repository holds none.
+const NEW_KEY: &str =
+    "crypto.generateKeyPairSync('rsa', { modulusLength: 2048 }).privateKey.export({ type: 'pkcs8', format: 'pem' })";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_fake_conforms_also_under_faults() {
+    let cloud = Cloud::google();
+    let site = Site::of(&cloud);
+    site.conforms(LISTED_OBJECTS).await;
+    tokio::join!(site.survives_faults(), site.watches_its_line());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_fake_says_what_it_refuses() {
+    let cloud = Cloud::google();
+    let site = Site::of(&cloud);
+    site.tells_refusals().await;
+    refusals::expired_keys(&*site.refused("expired").await).await;
+    assert!(refusal(&cloud.url(), Credentials::new("access", "canary")).await.contains("service account"));
+    stops_and_dies(cloud).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_service_account_signs_its_own_tokens() {
+    let Ok(key) = Command::new("node").args(["-p", NEW_KEY]).output() else {
+        return not_run("the test of Google's service accounts", "there is no Node to make a key");
+    };
+    let cloud = Cloud::google();
+    let site = Site::of(&cloud);
+    for (user, key) in [("account", String::from_utf8(key.stdout).unwrap()), ("damaged", "canary".to_owned())] {
+        let file = serde_json::json!({
+            "type": "service_account", "project_id": "p", "client_email": "a@p.example", "private_key_id": "owner", "private_key": key,
+        });
+        std::fs::write(cloud.file(&format!("{user}.keys")), file.to_string()).unwrap();
+    }
+    conformance::conditional_replacement(&*site.bucket("shore", "account").await).await;
+    refusals::wrong_keys(&*site.refused("damaged").await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_lifecycle_rules_that_delete_our_objects_are_reported() {
+    let cloud = Cloud::google();
+    let site = Site::of(&cloud);
+    let rules = async |path| site.bucket(path, "owner").await.lifecycle_rules().await.unwrap().unwrap();
+    let effect = "deletes objects after 30 days".to_owned();
+    assert_eq!(rules("aging/prod").await, [LifecycleRule { id: "#3".to_owned(), prefix: "logs/".to_owned(), effect }]);
+    assert_eq!((rules("aging/test").await, rules("shore").await), (vec![], vec![]));
+}

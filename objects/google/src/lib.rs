@@ -1,0 +1,200 @@
+//! Buckets of Google Cloud Storage, through Google's own SDK. [`farshore_objects::remote`] has the contract.
+//!
+//! The SDK moves contents over HTTP, and does everything else over gRPC. It makes its own connections for both, so `progress` measures
+//! them from outside. An object's tag is its generation. Its checksums are in its metadata, and an upload also names its CRC-32C to the
+//! service, which verifies what it receives.
+
+mod backlog;
+mod failure;
+mod identity;
+mod lifecycle;
+mod progress;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use failure::failed;
+use farshore_objects::remote::{self, Condition, Download, Failure, Listed, Listing, Service, SumNames, Target, Upload, causes};
+use farshore_objects::{BucketError, BucketUrl, Credentials, LifecycleRule, ObjectMeta, Tag};
+use farshore_types::BucketKind;
+use google_cloud_auth::credentials::Credentials as Identity;
+use google_cloud_gax::retry_policy::NeverRetry;
+use google_cloud_storage::client::{Storage, StorageControl};
+use google_cloud_storage::model::Object;
+use google_cloud_storage::model_ext::ReadRange;
+use google_cloud_storage::read_resume_policy::NeverResume;
+use google_cloud_wkt::FieldMask;
+use progress::{Receiving, Source};
+use std::collections::HashMap;
+use std::ops::Range;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+const ENDPOINT: &str = "https://storage.googleapis.com";
+/// Most keys of a page, which then has about 20 KB. The watch sees no progress within an answer over gRPC, so each must be small.
+const PAGE_KEYS_MAX: usize = 250;
+/// Asks for whichever generation of an object is the present one.
+const LATEST: i64 = 0;
+
+/// Lets this process open `gs://` buckets.
+pub fn register() {
+    // The SDK takes the process's provider of TLS. An error only says that ring is installed already.
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    farshore_objects::register(BucketKind::Gcs, |url, credentials, connections| {
+        Box::pin(async move {
+            let service = Google::connect(&url, &credentials).await;
+            remote::bucket(&url, credentials, connections, service)
+        })
+    });
+}
+
+struct Google {
+    data: Storage,
+    /// The client for gRPC, whose requests share one connection; `None` until it is needed.
+    control: Mutex<Option<StorageControl>>,
+    identity: Identity,
+    /// The bucket's name as the SDK wants it.
+    bucket: String,
+    port: u16,
+    url: BucketUrl,
+}
+
+impl Google {
+    async fn connect(url: &BucketUrl, credentials: &Credentials) -> Result<Arc<dyn Service>, String> {
+        let (identity, endpoint) = (identity::of(credentials)?, url.endpoint().unwrap_or(ENDPOINT));
+        let data = Storage::builder()
+            .with_endpoint(endpoint)
+            .with_credentials(identity.clone())
+            .with_retry_policy(NeverRetry)
+            .with_read_resume_policy(NeverResume)
+            // A resumable upload would cost each block another round trip.
+            .with_resumable_upload_threshold(usize::MAX)
+            .with_grpc_subchannel_count(1);
+        let data = data.build().await.map_err(|error| causes(&error))?;
+        let port = endpoint.rsplit(':').next().and_then(|port| port.parse().ok());
+        let port = port.unwrap_or(if endpoint.starts_with("https") { 443 } else { 80 });
+        let bucket = format!("projects/_/buckets/{}", url.bucket());
+        Ok(Arc::new(Google { data, control: Mutex::new(None), identity, bucket, port, url: url.clone() }))
+    }
+
+    fn kept(&self) -> MutexGuard<'_, Option<StorageControl>> {
+        self.control.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn control(&self, target: Target<'_>) -> Result<StorageControl, Failure> {
+        if let Some(control) = self.kept().clone() {
+            return Ok(control);
+        }
+        let builder = StorageControl::builder().with_endpoint(self.url.endpoint().unwrap_or(ENDPOINT));
+        let built = builder.with_credentials(self.identity.clone()).with_retry_policy(NeverRetry).build().await;
+        Ok(self.kept().get_or_insert(built.map_err(|error| target.broken(&error))?).clone())
+    }
+
+    async fn attributes(&self, target: Target<'_>, generation: i64) -> Result<ObjectMeta, Failure> {
+        let request = self.control(target).await?.get_object().set_bucket(&self.bucket).set_object(target.key());
+        let found = request.set_generation(generation).send().await.map_err(failed(target))?;
+        Ok(meta(target, found.size, found.generation, &found.metadata))
+    }
+}
+
+#[async_trait]
+impl Service for Google {
+    async fn with_keys(&self, credentials: &Credentials) -> Result<Arc<dyn Service>, String> {
+        Google::connect(&self.url, credentials).await
+    }
+
+    async fn fetch(&self, target: Target<'_>, range: Option<Range<u64>>) -> Result<(Bytes, ObjectMeta), Failure> {
+        let wanted = range.as_ref().map_or(u64::MAX, |range| range.end - range.start);
+        let range = range.map_or(ReadRange::all(), |range| ReadRange::segment(range.start, wanted));
+        // The caller verifies the content, so the SDK need not.
+        let request = self.data.read_object(&self.bucket, target.key()).set_read_range(range).compute_crc32c(false);
+        let mut answer = request.send().await.map_err(failed(target))?;
+        let about = answer.object();
+        let found = meta(target, about.size, about.generation, &about.metadata);
+        let (receiving, mut download) = (Receiving::watched(), Download::begin(found.size.min(wanted)));
+        let content = async {
+            while let Some(piece) = answer.next().await.transpose().map_err(|error| target.interrupted(&error))? {
+                receiving.add(piece.len());
+                download.add(&piece).await;
+            }
+            Ok(download.end())
+        };
+        // Google does not promise an object's metadata with its content.
+        let attributes = async {
+            if found.crc32c.is_some() {
+                return Ok(found);
+            }
+            self.attributes(target, about.generation).await.map_err(|failure| match failure {
+                Failure::Final(BucketError::NotFound { .. }) => {
+                    Failure::Again(target.unreachable("it was replaced while it was read".to_owned()))
+                }
+                other => other,
+            })
+        };
+        tokio::try_join!(content, attributes)
+    }
+
+    async fn head(&self, target: Target<'_>) -> Result<ObjectMeta, Failure> {
+        self.attributes(target, LATEST).await
+    }
+
+    async fn put(&self, target: Target<'_>, upload: Upload<'_>) -> Result<Tag, Failure> {
+        let options = self.url.options();
+        let request = self
+            .data
+            .write_object(&self.bucket, target.key(), Source::watched(upload.data.clone(), self.port))
+            .with_known_crc32c(upload.parts.crc32c())
+            .set_metadata(SumNames::USUAL.metadata(upload.parts))
+            .set_storage_class(options.storage_class.clone().unwrap_or_default())
+            .set_kms_key(options.kms_key.clone().unwrap_or_default());
+        let request = match upload.condition {
+            Condition::Any => request,
+            Condition::Absent => request.set_if_generation_match(0),
+            Condition::Same(tag) => match tag.0.parse::<i64>() {
+                Ok(generation @ 1..) => request.set_if_generation_match(generation),
+                _ => return Err(Failure::Unmet(target.other("the version is no generation"))),
+            },
+        };
+        let stored = Box::pin(request.send_unbuffered()).await.map_err(failed(target))?;
+        Ok(Tag(stored.generation.to_string()))
+    }
+
+    async fn delete(&self, target: Target<'_>) -> Result<(), Failure> {
+        let request = self.control(target).await?.delete_object().set_bucket(&self.bucket).set_object(target.key());
+        request.send().await.map_err(failed(target))
+    }
+
+    async fn list(&self, target: Target<'_>, listing: Listing<'_>) -> Result<Listed, Failure> {
+        let request = self
+            .control(target)
+            .await?
+            .list_objects()
+            .set_parent(&self.bucket)
+            .set_prefix(target.key())
+            .set_lexicographic_start(listing.after.unwrap_or_default())
+            .set_page_token(listing.token.unwrap_or_default())
+            // Google lists the key that it starts from, too.
+            .set_page_size(listing.limit.min(PAGE_KEYS_MAX) as i32 + 1)
+            .set_read_mask(FieldMask::default().set_paths(["name", "size", "create_time"]));
+        let page = request.send().await.map_err(failed(target))?;
+        let next = Some(page.next_page_token).filter(|token| !token.is_empty());
+        Ok(Listed { objects: page.objects.iter().map(listed).collect(), next })
+    }
+
+    async fn lifecycle_rules(&self, target: Target<'_>) -> Result<Option<Vec<LifecycleRule>>, Failure> {
+        let bucket = self.control(target).await?.get_bucket().set_name(&self.bucket).send().await.map_err(failed(target))?;
+        Ok(Some(lifecycle::harmful(bucket.lifecycle.unwrap_or_default(), target.prefix)))
+    }
+
+    fn fell_silent(&self) {
+        *self.kept() = None;
+    }
+}
+
+/// The SDK does not tell when an object that it reads was written. So only listings have that time, and `head` agrees with `get`.
+fn meta(target: Target<'_>, size: i64, generation: i64, metadata: &HashMap<String, String>) -> ObjectMeta {
+    let plain = ObjectMeta::plain(target.object, size.try_into().unwrap_or(0), None, Some(&generation.to_string()));
+    SumNames::USUAL.read(plain, |name| metadata.get(name).map(String::as_str))
+}
+
+fn listed(object: &Object) -> ObjectMeta {
+    ObjectMeta::plain(&object.name, object.size.try_into().unwrap_or(0), object.create_time.map(|time| time.seconds()), None)
+}

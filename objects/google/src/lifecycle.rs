@@ -1,0 +1,42 @@
+//! Keeps the lifecycle rules that delete live objects. All of Google's classes can be read at once, so a change of class does no harm.
+
+use farshore_objects::LifecycleRule;
+use google_cloud_storage::model::bucket::Lifecycle;
+use google_cloud_storage::model::bucket::lifecycle::rule::Condition;
+
+/// The rules that touch the keys below `own`. Google's rules have no names, so each is called by its position.
+pub(crate) fn harmful(lifecycle: Lifecycle, own: &str) -> Vec<LifecycleRule> {
+    let mut found = Vec::new();
+    for (rule, position) in lifecycle.rule.into_iter().zip(1..) {
+        let when = rule.condition.unwrap_or_default();
+        if rule.action.is_none_or(|action| action.r#type != "Delete") || spares_ours(&when) {
+            continue;
+        }
+        let prefixes = if when.matches_prefix.is_empty() { &[String::new()][..] } else { &when.matches_prefix };
+        found.extend(
+            prefixes.iter().filter_map(|prefix| LifecycleRule::below(own, &format!("#{position}"), prefix, effect(&when))),
+        );
+    }
+    found
+}
+
+/// Whether the condition holds only for old versions, or for objects with a custom time, which Farshore never sets.
+fn spares_ours(when: &Condition) -> bool {
+    when.is_live == Some(false)
+        || when.num_newer_versions > Some(0)
+        || when.days_since_noncurrent_time.or(when.days_since_custom_time).is_some()
+        || when.noncurrent_time_before.is_some()
+        || when.custom_time_before.is_some()
+}
+
+fn effect(when: &Condition) -> String {
+    let any_of = |words, list: &[String]| (!list.is_empty()).then(|| format!("{words} {}", list.join(" or ")));
+    let parts = [
+        Some("deletes objects".to_owned()),
+        any_of("of the class", &when.matches_storage_class),
+        any_of("whose names end in", &when.matches_suffix),
+        when.created_before.as_ref().map(|date| format!("from before {}-{:02}-{:02}", date.year, date.month, date.day)),
+        when.age_days.map(|days| format!("after {days} day{}", if days == 1 { "" } else { "s" })),
+    ];
+    parts.into_iter().flatten().collect::<Vec<_>>().join(" ")
+}

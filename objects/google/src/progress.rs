@@ -1,0 +1,114 @@
+//! Shows the watch what a request moves, although the SDK hides its connections.
+//!
+//! A download moves when pieces arrive. An upload moves when the SDK takes further pieces: the watch does not count what fills the buffers
+//! at the start, and after that only acknowledgements make room. While the SDK takes nothing, the kernel's [`Backlog`] decides.
+
+use crate::backlog::Backlog;
+use bytes::Bytes;
+use farshore_objects::Transfer;
+use farshore_objects::remote::STEP;
+use farshore_objects::remote::watch::{self, Meter, Moved};
+use google_cloud_storage::streaming_source::{Seek, SizeHint, StreamingSource};
+use std::convert::Infallible;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+
+/// Counts the bytes of a download.
+#[derive(Default)]
+pub(crate) struct Receiving(AtomicU64);
+
+impl Receiving {
+    pub fn watched() -> Arc<Receiving> {
+        let receiving = Arc::new(Receiving::default());
+        watch::measure_by(receiving.clone());
+        receiving
+    }
+
+    pub fn add(&self, bytes: usize) {
+        self.0.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+}
+
+impl Meter for Receiving {
+    fn moved(&self) -> Moved {
+        Moved { received: self.0.load(Ordering::Relaxed), acknowledged: 0 }
+    }
+}
+
+/// Estimates the acknowledged bytes of an upload.
+struct Sending {
+    port: u16,
+    /// Bytes that the SDK has taken since the watch last looked.
+    taken: AtomicU64,
+    estimate: Mutex<Estimate>,
+}
+
+#[derive(Default)]
+struct Estimate {
+    acknowledged: u64,
+    /// What the kernel held when the SDK had last taken a piece.
+    backlog: Backlog,
+    /// Bytes of that backlog which are counted already. They make room for pieces, which must not count again.
+    drained: u64,
+}
+
+impl Meter for Sending {
+    fn moved(&self) -> Moved {
+        let mut estimate = self.estimate.lock().unwrap_or_else(PoisonError::into_inner);
+        let taken = self.taken.swap(0, Ordering::Relaxed);
+        if taken > 0 {
+            let acknowledged = estimate.acknowledged + taken.saturating_sub(estimate.drained).max(1);
+            *estimate = Estimate { acknowledged, backlog: Backlog::towards(self.port), drained: 0 };
+        } else {
+            let drained = estimate.backlog.drained();
+            estimate.acknowledged += drained;
+            estimate.drained += drained;
+        }
+        Moved { received: 0, acknowledged: estimate.acknowledged }
+    }
+}
+
+/// Hands an upload to the SDK in pieces, no faster than its transfer may go.
+pub(crate) struct Source {
+    data: Bytes,
+    at: usize,
+    transfer: Arc<Transfer>,
+    sending: Arc<Sending>,
+}
+
+impl Source {
+    /// `port` is the service's.
+    pub fn watched(data: Bytes, port: u16) -> Source {
+        let sending = Arc::new(Sending { port, taken: AtomicU64::new(0), estimate: Mutex::default() });
+        watch::measure_by(sending.clone());
+        Source { data, at: 0, transfer: Transfer::current(), sending }
+    }
+}
+
+impl StreamingSource for Source {
+    type Error = Infallible;
+
+    async fn next(&mut self) -> Option<Result<Bytes, Infallible>> {
+        let piece = self.data.slice(self.at..self.data.len().min(self.at + STEP));
+        if piece.is_empty() {
+            return None;
+        }
+        self.transfer.pass_up(piece.len()).await;
+        self.at += piece.len();
+        self.sending.taken.fetch_add(piece.len() as u64, Ordering::Relaxed);
+        Some(Ok(piece))
+    }
+
+    async fn size_hint(&self) -> Result<SizeHint, Infallible> {
+        Ok(SizeHint::with_exact(self.data.len() as u64))
+    }
+}
+
+impl Seek for Source {
+    type Error = Infallible;
+
+    async fn seek(&mut self, offset: u64) -> Result<(), Infallible> {
+        self.at = offset.min(self.data.len() as u64) as usize;
+        Ok(())
+    }
+}
