@@ -4,6 +4,7 @@
 //! chain finds. A request that is refused because this machine's clock is wrong is sent once more as well. Clients sign with the
 //! time of the bucket's last answer, also if that was the refusal.
 
+use super::rotation::Rotation;
 use super::{Failure, Refusal, Service};
 use crate::{BucketError, Credentials, KeyKind, Keys};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -31,7 +32,7 @@ pub(super) struct Access {
     keys: Keys,
     /// The latest keys for which a client was made, or could not be made. Who makes a client holds this lock.
     adopted: tokio::sync::Mutex<Arc<Credentials>>,
-    signers: Mutex<Signer>,
+    signers: Mutex<Rotation<Signer>>,
 }
 
 /// Whether a request was repeated because of this machine's clock. It helps once.
@@ -43,25 +44,38 @@ impl Access {
         let keys = Keys::new(credentials);
         let credentials = keys.known();
         let signer = Signer { service, credentials: credentials.clone(), made: Instant::now() };
-        Access { keys, adopted: credentials.into(), signers: Mutex::new(signer) }
+        Access { keys, adopted: credentials.into(), signers: Mutex::new(Rotation::new(signer)) }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Signer> {
+    fn lock(&self) -> MutexGuard<'_, Rotation<Signer>> {
         self.signers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Makes one attempt.
+    /// Makes one attempt. During a rotation, a request that is refused with one key is sent with the other at once.
     pub async fn attempt<T, F>(&self, retimed: &Retimed, request: impl Fn(Arc<dyn Service>) -> F) -> Result<T, Failure>
     where
         F: Future<Output = Result<T, Failure>>,
     {
         self.keys.present().await;
         self.adopt().await;
-        let signer = self.lock().clone();
-        match request(signer.service.clone()).await {
-            Err(Failure::Refused(error, why)) => Err(self.refused(&signer, error, why, retimed).await),
-            ended => ended,
+        let signers = self.lock().order(Instant::now());
+        let mut refusals = Vec::new();
+        for signer in signers {
+            match request(signer.service.clone()).await {
+                Err(Failure::Refused(error, why)) => refusals.push((signer, error, why)),
+                ended => {
+                    let is_served = matches!(ended, Ok(_) | Err(Failure::Final(BucketError::NotFound { .. })));
+                    if is_served && self.lock().accepted(&signer, !refusals.is_empty(), Instant::now()) {
+                        let file = signer.credentials.file();
+                        tracing::warn!(?file, "the bucket refuses the new keys in this file, so the previous ones stay in use");
+                    }
+                    return ended;
+                }
+            }
         }
+        // The error names the newest keys, because the operator finds only those in the file.
+        let (signer, error, why) = refusals.into_iter().max_by_key(|(signer, ..)| signer.made).expect("there is always a signer");
+        Err(self.refused(&signer, error, why, retimed).await)
     }
 
     /// Makes a client for the latest keys if they are new. They are taken under the lock, so that a slow caller brings no older ones back.
@@ -75,9 +89,9 @@ impl Access {
     }
 
     async fn renew(&self, credentials: Arc<Credentials>) {
-        let present = self.lock().service.clone();
+        let present = self.lock().present().service.clone();
         match present.with_keys(&credentials).await {
-            Ok(service) => *self.lock() = Signer { service, credentials, made: Instant::now() },
+            Ok(service) => self.lock().rotate(Signer { service, credentials, made: Instant::now() }),
             Err(why) => tracing::warn!(file = ?credentials.file(), "the keys that were there before stay in use: {why}"),
         }
     }
@@ -92,7 +106,7 @@ impl Access {
 
     /// Looks for newer keys than those of `refused`.
     async fn has_others(&self, refused: &Signer) -> bool {
-        let is_replaced = || *self.lock() != *refused;
+        let is_replaced = || self.lock().present() != refused;
         self.keys.look().await;
         self.adopt().await;
         // A chain keeps what it has found, and Google's SDK asks for no further token once it was refused one.

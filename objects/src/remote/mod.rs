@@ -16,6 +16,7 @@ mod http;
 mod line;
 mod operations;
 pub(crate) mod paced;
+mod rotation;
 mod service;
 pub mod watch;
 

@@ -4,4 +4,5 @@
 
 mod azure;
 mod google;
+mod rotation;
 mod site;
