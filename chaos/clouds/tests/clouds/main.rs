@@ -4,5 +4,6 @@
 
 mod azure;
 mod google;
+mod opendal;
 mod rotation;
 mod site;

@@ -1,5 +1,6 @@
 //! Keys are exchanged in their file while a bucket of each kind is used.
 
+use crate::opendal::on_moto;
 use crate::site::{AZURITE, MOTO, Site};
 use bytes::Bytes;
 use farshore_clouds::Cloud;
@@ -31,5 +32,6 @@ async fn two_keys_are_valid_during_a_rotation() {
     }
     if let Some(moto) = &*MOTO {
         rotates(Site { address: moto.address_of("strict"), ..Site::of(moto) }, "rotated").await;
+        rotates(on_moto(moto), "further").await;
     }
 }

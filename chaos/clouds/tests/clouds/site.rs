@@ -24,6 +24,7 @@ pub fn impatient() -> Connections {
 pub async fn open(url: &str, keys: Credentials, connections: Connections) -> Result<Arc<dyn Bucket>, BucketError> {
     farshore_azure::register();
     farshore_google::register();
+    farshore_opendal::register();
     open_with(&BucketUrl::parse(url).unwrap(), Some(keys), connections).await
 }
 

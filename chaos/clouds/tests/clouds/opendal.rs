@@ -1,0 +1,72 @@
+//! `opendal://`. Of its services only `s3` has a server that runs here.
+
+use crate::site::{MOTO, Site, open, refusal};
+use bytes::Bytes;
+use farshore_bucket::{BucketConfig, Server};
+use farshore_clouds::Cloud;
+use farshore_objects::conformance::{self, faults};
+use farshore_objects::{Connections, Credentials, Tag};
+use std::net::SocketAddr;
+
+/// Objects of the largest listing.
+const LISTED_OBJECTS: usize = 120;
+
+fn keys() -> Credentials {
+    Credentials::new("access", "canary")
+}
+
+fn url(address: SocketAddr, path: &str) -> String {
+    format!("opendal://s3/{path}?region=us-east-1&endpoint=http://{address}")
+}
+
+/// The server of moto that looks at signatures, through OpenDAL.
+pub fn on_moto(cloud: &Cloud) -> Site<'_> {
+    Site { cloud, address: cloud.address_of("strict"), url: |_, address, path| url(address, path) }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_embedded_server_conforms_also_under_faults() {
+    let directory = tempfile::tempdir().unwrap();
+    let config = BucketConfig {
+        directory: directory.path().to_owned(),
+        listen: "127.0.0.1:0".parse().unwrap(),
+        bucket_name: "shore".to_owned(),
+        credentials: keys(),
+    };
+    let server = Server::bind(config).await.unwrap();
+    let address = server.address();
+    tokio::spawn(server.run(std::future::pending()));
+    let open = async |address, connections| open(&url(address, "shore"), keys(), connections).await.unwrap();
+    let rot = |name: &str| {
+        let file = directory.path().join(format!("{name}="));
+        let mut bytes = std::fs::read(&file).unwrap();
+        bytes[0] ^= 1;
+        std::fs::write(file, bytes).unwrap();
+    };
+    conformance::all_listing(open(address, Connections::default()).await, &rot, LISTED_OBJECTS).await;
+    faults::all(address, &open).await;
+    faults::changed(address, &open).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn moto_says_what_it_refuses_and_its_line_is_watched() {
+    let Some(site) = MOTO.as_ref().map(on_moto) else { return };
+    site.tells_refusals().await;
+    Site { address: site.cloud.address(), ..site }.watches_its_line().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn law_16_only_services_with_a_conditional_write_are_taken() {
+    let url = |service: &str| format!("opendal://{service}/shore?endpoint=http://localhost:1");
+    for service in ["obs", "swift", "webdav"] {
+        assert!(refusal(&url(service), keys()).await.contains("does not advertise an atomic conditional write"));
+    }
+    assert!(refusal(&url("dropbox"), keys()).await.contains("cos, oss, s3 or tos"));
+    assert!(refusal(&url("oss"), Credentials::chain()).await.contains("no chain"));
+    open(&format!("{}&region=cn-beijing", url("tos")), keys(), Connections::default()).await.unwrap();
+    for service in ["cos", "oss"] {
+        let bucket = open(&url(service), keys(), Connections::default()).await.unwrap();
+        let error = bucket.put_if_same("x", Bytes::new(), &Tag("1".to_owned())).await.unwrap_err();
+        assert!(error.to_string().contains("Unsupported"), "a condition is never dropped: {error}");
+    }
+}

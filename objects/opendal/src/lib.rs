@@ -1,0 +1,132 @@
+//! Further stores as buckets, through Apache OpenDAL. [`farshore_objects::remote`] has the contract.
+//!
+//! A service is taken only if OpenDAL advertises that it creates objects conditionally. OpenDAL builds and signs the requests
+//! and reads the listings. Attributes and errors are taken from the service's own answer, of which OpenDAL tells too little.
+
+mod path;
+mod services;
+mod transport;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use farshore_objects::remote::{
+    self, Condition, Failure, Http, Listed, Listing, Service, SumNames, Target, Upload, size_of_whole,
+};
+use farshore_objects::{BucketUrl, Credentials, LifecycleRule, ObjectMeta, Tag};
+use farshore_types::BucketKind;
+use futures::TryStreamExt;
+use http::HeaderMap;
+use opendal::Operator;
+use opendal::options::{ListOptions, WriteOptions};
+use opendal::raw::Timestamp;
+use services::judge;
+use std::ops::Range;
+use std::sync::Arc;
+use transport::{answer_of, outcome_of};
+
+/// Most keys that the services list in one answer.
+const PAGE_KEYS_MAX: usize = 1000;
+
+/// Lets this process open `opendal://` buckets.
+pub fn register() {
+    farshore_objects::register(BucketKind::OpenDal, |url, credentials, connections| {
+        Box::pin(async move {
+            let service = Http::to(&url, connections).and_then(|http| Store::connect(&url, &credentials, http));
+            remote::bucket(&url, credentials, connections, service)
+        })
+    });
+}
+
+struct Store {
+    operator: Operator,
+    http: Http,
+    url: BucketUrl,
+}
+
+impl Store {
+    fn connect(url: &BucketUrl, credentials: &Credentials, http: Http) -> Result<Arc<dyn Service>, String> {
+        let operator = services::operator(url, credentials)?.with_context(transport::context(http.clone()));
+        judge(url.namespace(), operator.info().capability())?;
+        Ok(Arc::new(Store { operator, http, url: url.clone() }))
+    }
+
+    /// Lists up to `limit` objects after a key. The token of the next page is the last key.
+    async fn page(&self, prefix: &str, after: Option<&str>, limit: usize) -> opendal::Result<Listed> {
+        let can = self.operator.info().capability();
+        let start_after = after.filter(|_| can.list_with_start_after).map(path::of);
+        let page = (can.list_with_limit && can.list_with_start_after).then_some((limit + 1).min(PAGE_KEYS_MAX));
+        let options = ListOptions { recursive: true, start_after, limit: page, ..Default::default() };
+        let mut lister = self.operator.lister_options(&path::of_prefix(prefix), options).await?;
+        let mut objects: Vec<ObjectMeta> = Vec::new();
+        while let Some(entry) = lister.try_next().await? {
+            let (key, about) = (path::key(entry.path()), entry.metadata());
+            if about.is_dir() || !key.starts_with(prefix) || Some(key.as_str()) <= after {
+                continue;
+            }
+            if objects.len() == limit {
+                return Ok(Listed { next: objects.last().map(|last| last.name.clone()), objects });
+            }
+            objects.push(ObjectMeta::plain(&key, about.content_length(), about.last_modified().map(seconds), None));
+        }
+        Ok(Listed { objects, next: None })
+    }
+}
+
+#[async_trait]
+impl Service for Store {
+    async fn with_keys(&self, credentials: &Credentials) -> Result<Arc<dyn Service>, String> {
+        Store::connect(&self.url, credentials, self.http.clone())
+    }
+
+    async fn fetch(&self, target: Target<'_>, range: Option<Range<u64>>) -> Result<(Bytes, ObjectMeta), Failure> {
+        let path = path::of_object(target)?;
+        let read = self.operator.read_with(&path);
+        let read = if let Some(range) = range { read.range(range) } else { read };
+        let (head, data) = answer_of(target, read.into_future()).await?.into_parts();
+        Ok((data, meta(target, &head.headers)))
+    }
+
+    async fn head(&self, target: Target<'_>) -> Result<ObjectMeta, Failure> {
+        let answer = answer_of(target, self.operator.stat(&path::of_object(target)?)).await?;
+        Ok(meta(target, answer.headers()))
+    }
+
+    async fn put(&self, target: Target<'_>, upload: Upload<'_>) -> Result<Tag, Failure> {
+        // OpenDAL refuses a condition that the service does not advertise.
+        let options = WriteOptions {
+            if_not_exists: upload.condition == Condition::Absent,
+            if_match: if let Condition::Same(tag) = upload.condition { Some(tag.0.clone()) } else { None },
+            user_metadata: Some(SumNames::USUAL.metadata(upload.parts)),
+            ..Default::default()
+        };
+        let path = path::of_object(target)?;
+        let stored = outcome_of(target, self.operator.write_options(&path, upload.data.clone(), options)).await?;
+        Ok(Tag(stored.etag().unwrap_or_default().to_owned()))
+    }
+
+    async fn delete(&self, target: Target<'_>) -> Result<(), Failure> {
+        outcome_of(target, self.operator.delete(&path::of_object(target)?)).await
+    }
+
+    async fn list(&self, target: Target<'_>, listing: Listing<'_>) -> Result<Listed, Failure> {
+        outcome_of(target, self.page(&target.key(), listing.token.or(listing.after), listing.limit)).await
+    }
+
+    /// OpenDAL has no request for such rules.
+    async fn lifecycle_rules(&self, _: Target<'_>) -> Result<Option<Vec<LifecycleRule>>, Failure> {
+        Ok(None)
+    }
+}
+
+fn meta(target: Target<'_>, headers: &HeaderMap) -> ObjectMeta {
+    let header = |name: &str| headers.get(name)?.to_str().ok();
+    let size = header("content-range").map_or_else(|| header("content-length")?.parse().ok(), size_of_whole);
+    let modified = header("last-modified").and_then(|text| Timestamp::parse_rfc2822(text).ok()).map(seconds);
+    // Each service begins the headers of metadata in its own way, such as `x-oss-meta-`.
+    let stored = |name: &str| header(headers.keys().find(|key| key.as_str().ends_with(name))?.as_str());
+    SumNames::USUAL.read(ObjectMeta::plain(target.object, size.unwrap_or(0), modified, header("etag")), stored)
+}
+
+fn seconds(time: Timestamp) -> i64 {
+    time.into_inner().as_second()
+}
