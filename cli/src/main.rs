@@ -54,6 +54,12 @@ fn start(command: Command) -> Done {
         log_file::keep_short();
     }
     open_files::raise_limit();
+    #[cfg(feature = "azure")]
+    farshore_azure::register();
+    #[cfg(feature = "google")]
+    farshore_google::register();
+    #[cfg(feature = "opendal")]
+    farshore_opendal::register();
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(workers()).enable_all().build();
     let runtime =
         runtime.map_err(|error| CliError { exit: EXIT_FAILED, what: format!("cannot start: {error}"), mend: String::new() })?;

@@ -190,6 +190,8 @@ impl World {
         command.current_dir(self.root.path());
         // Nothing answers there. Buckets and nodes are reached directly, whatever proxy a user's environment names.
         command.env("http_proxy", "http://127.0.0.1:1");
+        // Only the fake of Google listens there. It has the URL of a cloud, for which a proxy counts.
+        command.env("NO_PROXY", "127.0.0.2");
         match &self.preloaded {
             Preloaded::Nothing => {}
             Preloaded::Faults(faults) => faults.preload(&mut command),

@@ -7,13 +7,16 @@ use crate::{none_of, root};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A crate, and the crates that its product build may use.
-const TABLE: [(&str, &[&str]); 21] = [
+const TABLE: [(&str, &[&str]); 25] = [
     ("farshore-types", &[]),
     ("farshore-disk", &[]),
     ("farshore-meta", &["farshore-types"]),
     ("farshore-changelog", &["farshore-types"]),
     ("farshore-objects", &["farshore-disk", "farshore-types"]),
     ("farshore-bucket", &["farshore-objects", "farshore-types"]),
+    ("farshore-azure", &["farshore-objects", "farshore-types"]),
+    ("farshore-google", &["farshore-objects", "farshore-types"]),
+    ("farshore-opendal", &["farshore-objects", "farshore-types"]),
     ("farshore-wire", &["farshore-types"]),
     ("farshore-syncer", &["farshore-meta", "farshore-wire", "farshore-types"]),
     (
@@ -57,6 +60,7 @@ const TABLE: [(&str, &[&str]); 21] = [
     ("farshore-sim-node", &["farshore-primary"]),
     // Starts the binary, talks to it over the wire, and reads the histories that it writes. It links none of its internals.
     ("farshore-live", &["farshore-history", "farshore-wire", "farshore-types"]),
+    ("farshore-clouds", &[]),
     ("farshore-ceiling", &[]),
     // Is a client like any other.
     ("farshore-bench", &["farshore-client", "farshore-wire", "farshore-objects", "farshore-types"]),
@@ -76,13 +80,16 @@ const TABLE: [(&str, &[&str]); 21] = [
     ),
 ];
 
-const ALL: [&str; 14] = [
+const ALL: [&str; 17] = [
     "farshore-types",
     "farshore-disk",
     "farshore-meta",
     "farshore-changelog",
     "farshore-objects",
     "farshore-bucket",
+    "farshore-azure",
+    "farshore-google",
+    "farshore-opendal",
     "farshore-wire",
     "farshore-syncer",
     "farshore-primary",
@@ -107,8 +114,11 @@ const CONTROL: [&str; 9] = [
 ];
 
 /// Crates that move data: those for buckets, and the cloud providers' clients.
-const DATA: [&str; 6] =
-    ["farshore-objects", "farshore-bucket", "aws-sdk-s3", "google-cloud-storage", "azure_storage_blob", "s3s"];
+const DATA: [&str; 7] =
+    ["farshore-objects", "farshore-bucket", "aws-sdk-s3", "google-cloud-storage", "azure_storage_blob", "opendal", "s3s"];
+
+/// The SDKs that a program can be built without. Only their own crates and the program may reach them.
+const OPTIONAL: [&str; 3] = ["google-cloud-storage", "azure_storage_blob", "opendal"];
 
 fn violations(rooms: &[Room], locked: &BTreeMap<String, BTreeSet<String>>) -> Vec<String> {
     let mut found = vec![];
@@ -152,11 +162,19 @@ fn every_room_uses_only_the_rooms_of_its_row() {
     none_of(violations(&rooms, &locked));
 }
 
+#[test]
+fn only_the_program_reaches_the_optional_sdks() {
+    let (rooms, locked) = here();
+    let reaching =
+        rooms.iter().map(|room| room.name.as_str()).filter(|name| graph::path_to(name, &OPTIONAL, &rooms, &locked).is_some());
+    assert_eq!(reaching.collect::<BTreeSet<_>>(), ["farshore", "farshore-azure", "farshore-google", "farshore-opendal"].into());
+}
+
 /// The tests compile the whole workspace at once, which turns on every feature that any crate asks for. If the program had other
-/// features in the hands of its users, no test would show that it compiles there.
+/// features in the hands of its users, no test would show that it compiles there. Packages have all kinds of buckets.
 #[test]
 fn the_tests_compile_the_program_with_the_features_that_its_users_get() {
-    let users = graph::features(&graph::tree_here(&root(), &["-p", "farshore", "-e", "normal,build"]));
+    let users = graph::features(&graph::tree_here(&root(), &["-p", "farshore", "--all-features", "-e", "normal,build"]));
     let tests = graph::features(&graph::tree_here(&root(), &["--workspace", "-e", "all"]));
     assert!(users.contains_key("farshore-primary v0.1.0"), "{users:?}");
     none_of(graph::more_features(&users, &tests));
