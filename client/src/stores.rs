@@ -240,6 +240,11 @@ impl Stores {
         names.filter_map(|(id, name)| Some((id, known.sites.iter().find(|site| site.region == name)?.clone()))).collect()
     }
 
+    /// Names of the buckets in the record, former ones included, that this client has not opened.
+    pub fn unopened(&self) -> Vec<String> {
+        self.known().missing().into_iter().map(|bucket| bucket.name).collect()
+    }
+
     /// The regions of the volume whose buckets this client cannot open.
     pub fn lacking(&self) -> Vec<RegionRecord> {
         let known = self.known();

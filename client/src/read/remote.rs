@@ -91,7 +91,13 @@ impl Remote {
                 answer = asked.next() => answer,
                 () = silence(&transfer), if next.is_some() => continue,
             };
-            let Some((position, answer)) = answer else { return Err(missed.into_error()) };
+            let Some((position, answer)) = answer else {
+                // A block is not known to be absent while a bucket could not be asked.
+                missed
+                    .failures
+                    .extend(self.stores.unopened().iter().map(|name| format!("{name}: this client has no keys for it")));
+                return Err(missed.into_error());
+            };
             match answer {
                 Ok(data) => {
                     silent.iter().take_while(|of| **of != position).for_each(|of| leave_alone(&known[*of], block));

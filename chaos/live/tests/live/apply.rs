@@ -181,4 +181,8 @@ fn law_31_a_mount_without_the_keys_of_a_new_bucket_goes_on_and_is_named_and_limi
         (lag["blocks_behind"] == 0 && lag["recoverable"].is_u64()).then_some(())
     });
     written.assert_in(far.path());
+    world.cli(&["replication", "pause"]).done();
+    fs::write(far.join("only-there"), "for those with keys").unwrap();
+    assert_eq!(fs::read(near.join("only-there")).unwrap_err().raw_os_error(), Some(libc::EIO));
+    assert!(world.client_logs().contains("more: this client has no keys for it"), "and the block does not count as lost");
 }
