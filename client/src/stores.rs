@@ -14,7 +14,7 @@ use crate::error::ConnectError;
 use crate::health::{Reports, Watched};
 use crate::site::{Site, check_identity, read_identity};
 use farshore_objects::{Bucket, BucketUrl, Connections, Credentials};
-use farshore_types::{BucketId, FormerBucket, RegionId, RegionRecord, VolumeRecord};
+use farshore_types::{BucketId, FormerBucket, RegionId, RegionRecord, RegionState, VolumeRecord};
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
@@ -164,7 +164,12 @@ impl Stores {
         let known = self.known();
         let record = known.record.as_ref()?;
         let region = match &self.home {
-            Home::Of(region) => record.first_bucket_of(region),
+            Home::Of(region) => {
+                // Without the keys for that one, the client stays where it is, or else takes any bucket that is written to.
+                let open = known.sites.iter().filter_map(|site| record.region(&site.region));
+                let wanted = record.first_bucket_of(region).map(|wanted| wanted.id);
+                open.filter(|open| open.state == RegionState::Active).min_by_key(|open| Some(open.id) != wanted)
+            }
             Home::Only(region) => record.region(region),
         }?;
         let site = known.sites.iter().position(|site| site.region == region.name).filter(|position| *position > 0)?;
@@ -377,7 +382,7 @@ async fn open_bucket(
 mod tests {
     use super::*;
     use farshore_objects::{BucketError, MemoryBucket};
-    use farshore_types::{RegionState, Uuid};
+    use farshore_types::Uuid;
 
     /// A machine that has keys for one region.
     #[derive(Debug)]
@@ -422,6 +427,15 @@ mod tests {
             let (first, turn) = stores.first_in_turn();
             assert_eq!((first.bucket.url(), turn), expected, "only ids of its own turn are uploaded to a bucket");
         }
+    }
+
+    #[tokio::test]
+    async fn a_client_without_keys_for_the_new_bucket_of_its_region_uses_another() {
+        let (stores, mut record) = (two(), VolumeRecord::sample("demo", &["one", "two"]));
+        stores.follow(record.clone()).await;
+        (record.revision, record.regions[0].incarnation.0, record.regions[0].address) = (1, 1, "file:///keyless".to_owned());
+        stores.follow(record).await;
+        assert_eq!(stores.first().region, "two");
     }
 
     #[tokio::test]

@@ -87,7 +87,7 @@ fn add(ledger: &mut Ledger<'_, '_>, slice: &SliceAdded) -> Result<u64, StorageEr
 /// watermark back.
 fn drop_slice(ledger: &mut Ledger<'_, '_>, slice: &SliceDropped) -> Result<u64, StorageError> {
     let history = history::history(ledger.txn.read())?;
-    let hidden = history.hides(slice.id, slice.added) && !is_own(slice.origin, ledger.home.bucket());
+    let hidden = history.hides(slice.id, slice.added) && (history.unverified || !is_own(slice.origin, ledger.home.bucket()));
     let mut queued = 0;
     for block in blocks(ledger, slice.id, slice.size) {
         let was_owed = ledger.remove_owed(block)?.is_some();

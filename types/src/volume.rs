@@ -18,7 +18,7 @@ pub enum RegionState {
     #[default]
     Active,
     /// No session begins to write to the region's bucket, which may still be the only one with some blocks. `since` is the entry that
-    /// released it, or the last one with which a writer left it.
+    /// released it, or the last one with which a writer left it or any bucket was replaced.
     Leaving { since: LogIndex },
     /// The region is gone. Its record stays, so that its numbers keep their meaning and are never given again (law 23).
     Removed,
@@ -29,7 +29,7 @@ pub enum RegionState {
 pub struct FormerBucket {
     pub incarnation: Incarnation,
     pub address: String,
-    /// The entry that replaced it.
+    /// The last entry that replaced it or any other bucket.
     pub since: LogIndex,
 }
 

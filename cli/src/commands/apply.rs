@@ -9,7 +9,7 @@ use crate::output::{note, print, print_json};
 use crate::progress::{Progress, Unit};
 use crate::topology_file::{World, WorldArgs};
 use crate::world::running::{Running, ask_for};
-use crate::world::steps::Step;
+use crate::world::steps::{Step, is_at};
 use crate::world::{begin, filling, ports, process, secrets};
 use farshore_console::observe::addresses;
 use farshore_types::topology::{RegionSpec, bucket_process};
@@ -77,6 +77,18 @@ impl<'a> Change<'a> {
             let what = format!("--destroyed: the topology still declares nodes in {}", stays.name);
             return Err(CliError::usage(what, "remove them from the file first"));
         }
+        // A bucket changes hands by way of the heir's own, which must hold everything in between.
+        for step in steps.iter().skip_while(|step| !matches!(step, Step::RemoveRegion { .. })) {
+            if let Step::ReplaceBucket { region, .. } = step
+                && running.has_present_bucket(&world.dir, &running.topology, region).await != Ok(true)
+            {
+                let what = format!("{region} can take over a bucket only while its own works");
+                return Err(CliError::failed(
+                    what,
+                    "give it an empty one first; `farshore config --bucket` helps its clients meanwhile",
+                ));
+            }
+        }
         let fresh: Vec<&str> = steps.iter().filter(|step| step.copies_everything()).filter_map(Step::region).collect();
         args.options.preflight.run(&world, &world.regions(None)?, &fresh).await?;
         let known = running.topology.listeners();
@@ -129,8 +141,11 @@ impl<'a> Change<'a> {
         let World { topology, dir } = &self.world;
         let _lock = dir.lock()?;
         let replaced = steps.iter().filter(|step| matches!(step, Step::ReplaceBucket { .. })).filter_map(Step::region);
-        let replaced: Vec<(&str, Uuid)> =
-            replaced.filter_map(|name| Some((name, self.running.volume.region(name)?.bucket))).collect();
+        let volume = &self.running.volume;
+        // A region that comes back must not get the id of the bucket that it had.
+        let removed = volume.regions.iter().filter(|region| !region.is_there());
+        let replaced = replaced.filter_map(|name| volume.region(name)).chain(removed);
+        let replaced: Vec<(&str, Uuid)> = replaced.map(|region| (region.name.as_str(), region.bucket)).collect();
         self.running.record.begin_change(topology, &replaced, || Uuid(rand::rng().random()));
         self.running.record.save(dir)?;
         for region in topology.regions().iter().filter(|region| region.bucket.embedded.is_some()) {
@@ -253,7 +268,8 @@ impl<'a> Change<'a> {
         self.change_region(RegionChange::RetireCluster { cluster }).await
     }
 
-    /// The bucket at the new address may be the present one.
+    /// A bucket at another address is always a new incarnation, also if it has the present identity: it may be a copy that lacks the newest
+    /// blocks (law 12).
     async fn replace_bucket(&mut self, name: &str) -> Result<(), CliError> {
         let region = self.region(name).clone();
         if region.bucket.embedded.is_some() {
@@ -261,9 +277,8 @@ impl<'a> Change<'a> {
         }
         up::start_bucket(&self.world, &region).await?;
         let (address, present) = (region.bucket.url.to_string(), begin::identity_of(&self.running.volume, name));
-        let bucket = begin::open_bucket(&self.world.dir, &self.world.topology, &region).await?;
-        let found = begin::read_identity(&*bucket, &region, &self.running.volume.name).await;
-        if found.map_err(|error| begin::bucket_error(&region, &error))?.as_ref() == Some(&present) {
+        let is_in_place = self.running.volume.region(name).is_some_and(|record| is_at(record, &region.bucket.url));
+        if is_in_place && self.running.has_present_bucket(&self.world.dir, &self.world.topology, name).await? {
             note(&format!(
                 "{address} has the identity of the present bucket of {name}, so nothing is copied; `farshore heal` finds single losses"
             ));
@@ -293,7 +308,10 @@ impl<'a> Change<'a> {
     fn tidy(&mut self) -> Result<(), CliError> {
         let (dir, Running { record, volume, topology, .. }) = (&self.world.dir, &mut self.running);
         for (region, cluster) in record.clusters().into_iter().filter(|(_, cluster)| volume.is_retired(*cluster)) {
-            for node in topology.region(&region).iter().flat_map(|region| &region.nodes) {
+            // Only an earlier topology has the nodes of a mirror that was half added.
+            let known = [vec![topology.clone()], record.topologies(dir)].concat();
+            let spec = known.iter().flat_map(|topology| topology.clusters()).find(|spec| spec.name == region);
+            for node in spec.iter().flat_map(|spec| &spec.nodes) {
                 process::stop_one(dir, &node.name)?;
                 let (used, aside) = (dir.node(&node.name), dir.node(&format!("{}.retired-{cluster}", node.name)));
                 if used.exists() {

@@ -41,7 +41,7 @@ pub struct WorldRecord {
     /// lost its blocks too (law 12).
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     marked: BTreeMap<String, String>,
-    /// Topologies from before buckets were replaced, the oldest first. They say where the keys of those buckets are.
+    /// Earlier topologies, the oldest first. They say where the keys of replaced buckets are.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     earlier: Vec<String>,
     /// CRC-32C of the JSON of this record with 0 here.
@@ -119,7 +119,7 @@ impl WorldRecord {
     /// Notes that `apply` begins to change the world to this topology. Draws the uuids of new buckets: a repeated `apply` uses the same.
     /// `replaced` has the regions that get another bucket, and the uuids of their present ones.
     pub fn begin_change(&mut self, topology: &Topology, replaced: &[(&str, Uuid)], mut draw: impl FnMut() -> Uuid) {
-        if !replaced.is_empty() && self.topology != topology.text {
+        if self.topology != topology.text {
             self.earlier.push(self.topology.clone());
             self.earlier.drain(..self.earlier.len().saturating_sub(EARLIER_MAX));
         }

@@ -2,6 +2,7 @@
 
 use super::record::WorldRecord;
 use super::steps::{Present, Step, steps};
+use super::{WorldDir, begin};
 use crate::error::CliError;
 use crate::topology_file::World;
 use farshore_console::observe::{self, addresses};
@@ -56,6 +57,13 @@ impl Running {
         let present =
             Present { topology: &self.topology, volume: &self.volume, primary: &self.primary, unfounded: &unfounded, lost };
         steps(present, &declared.topology)
+    }
+
+    /// Whether the bucket that `topology` names for a region of the volume carries the region's present identity.
+    pub async fn has_present_bucket(&self, dir: &WorldDir, topology: &Topology, name: &str) -> Result<bool, CliError> {
+        let Some(region) = topology.region(name) else { return Ok(false) };
+        let found = begin::read_identity(&*begin::open_bucket(dir, topology, region).await?, region, &self.volume.name).await;
+        Ok(found.map_err(|error| begin::bucket_error(region, &error))? == Some(begin::identity_of(&self.volume, name)))
     }
 
     /// Makes a call to the primary once.

@@ -213,7 +213,8 @@ fn are_alike(running: &Topology, declared: &Topology) -> bool {
     running.console == declared.console && running.volumes() == declared.volumes() && by_name(running) == by_name(declared)
 }
 
-fn is_at(record: &RegionRecord, url: &BucketUrl) -> bool {
+/// Whether the region's present bucket is at this URL, whatever its options.
+pub fn is_at(record: &RegionRecord, url: &BucketUrl) -> bool {
     BucketUrl::parse(&record.address).is_ok_and(|present| present.is_place_of(url))
 }
 

@@ -15,7 +15,7 @@ use crate::staged::{self, Staging};
 use crate::stores::Stores;
 use crate::worker::{Worker, WorkerOptions};
 use crate::write::{SliceIds, Tails, Uploads, WriteOptions, Writer};
-use farshore_types::{ClusterId, SessionInfo, VolumeRecord};
+use farshore_types::{ClusterId, RegionState, SessionInfo, VolumeRecord};
 use farshore_wire::v1::hello::Kind;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -140,6 +140,12 @@ async fn session_info(
         }
         Err(error) => return Err(error),
     };
+    if let Some(region) = bucket.and_then(|bucket| record.region_by_id(bucket.region))
+        && region.state != RegionState::Active
+    {
+        let text = format!("{} is being removed, and its bucket takes no new writers: name another one", region.name);
+        return Err(ConnectError::Refused { volume: config.volume.clone(), text });
+    }
     let (host, mount, options) = (config.host.clone(), config.mount.clone(), config.options.clone());
     Ok(SessionInfo { host, mount, options, bucket })
 }

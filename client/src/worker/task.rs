@@ -7,7 +7,7 @@ use crate::site::{Site, object_name, read_identity};
 use crate::stores::Stores;
 use bytes::Bytes;
 use farshore_objects::{Bandwidth, BucketError, Transfer};
-use farshore_types::{BlockKey, BucketIdentity, RegionId, SliceId, VolumeRecord};
+use farshore_types::{BlockKey, BucketIdentity, RegionId, RegionRecord, SliceId, VolumeRecord};
 use farshore_wire::v1;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -232,11 +232,18 @@ impl Tasks {
         target
     }
 
+    /// Whether an identity is that of some incarnation of the site's region. A removed region may have had the same name.
+    fn is_of_region(&self, site: &Site, identity: &BucketIdentity) -> bool {
+        let is_namesake =
+            |region: &RegionRecord| region.incarnation.0 == identity.incarnation && region.bucket != identity.bucket;
+        let of_namesake = self.stores.record().is_some_and(|record| record.region(&site.region).is_some_and(is_namesake));
+        identity.volume == self.record.uuid && identity.region == site.region && !of_namesake
+    }
+
     async fn find_target(&self, lease: &v1::Lease) -> Result<Arc<Site>, Failed> {
         let site = self.site(lease.target_region).map_err(|Failed(_, text)| Failed(Reason::WrongBucket, text))?;
         let is_meant = |identity: &BucketIdentity| {
-            let is_of_region = identity.volume == self.record.uuid && identity.region == site.region;
-            is_of_region && lease.target_incarnation.is_none_or(|meant| meant == identity.incarnation)
+            self.is_of_region(&site, identity) && lease.target_incarnation.is_none_or(|meant| meant == identity.incarnation)
         };
         match site.identity(is_meant).await {
             Ok(identity) if is_meant(&identity) => Ok(site),
@@ -249,8 +256,7 @@ impl Tasks {
     async fn identify(&self, lease: &v1::Lease) -> Result<v1::Identified, Failed> {
         let site = self.site(lease.target_region)?;
         let found = read_identity(&*site.bucket, &self.volume).await.map_err(|error| Failed::at_identity(&error))?;
-        let is_of_region = found.volume == self.record.uuid && found.region == site.region;
-        if !is_of_region || Some(found.incarnation) < lease.target_incarnation {
+        if !self.is_of_region(&site, &found) || Some(found.incarnation) < lease.target_incarnation {
             return Err(Failed::other_bucket(&site, &found));
         }
         let (bucket, address) = (found.bucket.0.to_vec().into(), site.bucket.url().to_owned());

@@ -195,6 +195,13 @@ impl Apply<'_> {
             record.former.push(FormerBucket { incarnation: record.incarnation, address: former, since });
         }
         (record.incarnation, record.bucket) = (incarnation, bucket);
+        // Floors from before say nothing about the new bucket, so no other one is let go on their word.
+        for other in &mut volume.regions {
+            other.former.iter_mut().for_each(|former| former.since = since);
+            if let RegionState::Leaving { .. } = other.state {
+                other.state = RegionState::Leaving { since };
+            }
+        }
         self.put_volume(volume)?;
         self.event(Event::BucketReplaced(region));
         Ok(())

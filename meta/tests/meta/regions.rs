@@ -140,3 +140,15 @@ fn laws_14_and_23_a_retired_cluster_leaves_the_roster_for_good_and_keeps_its_num
     h.control(Control::Region(RegionChange::Sweep { region })).unwrap();
     h.control(retire(ClusterId(2))).unwrap();
 }
+
+#[test]
+fn law_14_no_region_is_removed_on_the_floor_of_a_bucket_that_was_lost_since() {
+    let mut h = History::in_memory();
+    h.control(add("gcp", false, 9)).unwrap();
+    h.control(Control::Region(RegionChange::Release { region: RegionId(2) })).unwrap();
+    let (floor, remove) = (h.header().index, |horizon| Control::Region(RegionChange::Remove { region: RegionId(2), horizon }));
+    let (incarnation, bucket) = (Incarnation(1), Uuid([8; 16]));
+    h.control(Control::ReplaceBucket { region: RegionId(0), incarnation, bucket, address: String::new() }).unwrap();
+    assert_eq!(h.control(remove(floor)), Err(ErrorKind::Busy));
+    h.control(remove(h.header().index)).unwrap();
+}

@@ -68,6 +68,12 @@ impl Admin {
                  bucket or it was mounted with --bucket"
             )));
         }
+        // Damage does not hold a floor back (law 15).
+        let damaged = self.state.read(farshore_syncer::counters)?.damaged.blocks;
+        if damaged > 0 {
+            let mend = "`farshore heal` repairs them, or names their files";
+            return Err(Failure::NotYet(format!("{name} may have the only good copies of {damaged} damaged blocks; {mend}")));
+        }
         let (horizon, lacking) = self.complete_elsewhere(since)?;
         if horizon < since {
             return Err(Failure::NotYet(format!(

@@ -95,3 +95,17 @@ async fn law_14_a_retired_mirror_keeps_no_ledger_and_starts_no_epoch() {
     let _ = mirror.shared_log.start_epoch().await;
     assert_eq!(mirror.state.role(), Ok(farshore_types::Role::Retired));
 }
+
+#[tokio::test]
+async fn law_15_a_region_stays_while_it_may_have_the_only_good_copy_of_a_block() {
+    let (node, _) = fake::node(0);
+    let own = farshore_types::RegionId(0);
+    fake::write(&node, fake::volume_with_bucket(), own, 1).await;
+    let owed = |ledger: &dyn KvRead| farshore_syncer::owed_from(ledger, (LogIndex(0), None), 1);
+    let block = node.state.read(|kv| crate::ledgers::read(kv, fake::AP, owed)).unwrap().unwrap()[0].1;
+    let blocks = vec![(block, farshore_syncer::DamageKind::Rotten)];
+    node.ledgers.propose(own, farshore_syncer::LocalOp::Damage { blocks }).await.unwrap();
+    let remove = || node.admin(AdminCall::RegionRemove { region: fake::volume_with_bucket().regions[2].name.clone() });
+    remove().await;
+    assert!(matches!(remove().await, AdminAnswer::NotYet { message } if message.contains("1 damaged")));
+}

@@ -8,8 +8,8 @@ use crate::node::Node;
 use crate::raft::ProposeError;
 use crate::raft::types::Response;
 use farshore_types::{
-    Control, LogIndex, LogTime, Query, RegionId, RegionRecord, Role, Sequence, SessionId, SessionInfo, SessionRequest,
-    SharedBody, VolumeRecord,
+    Control, LogIndex, LogTime, Query, RegionId, RegionRecord, RegionState, Role, Sequence, SessionId, SessionInfo,
+    SessionRequest, SharedBody, VolumeRecord,
 };
 use farshore_wire::v1::{
     self, ClientFrame, Hello, Refused, ServerFrame, client_frame::Frame as In, hello::Kind, refused::Kind as Why,
@@ -63,7 +63,7 @@ fn unsupported(error: CodecError) -> Refused {
 async fn admit(node: &Arc<Node>, hello: Hello, output: &mpsc::Sender<ServerFrame>) -> Result<Admitted, Refused> {
     check_header(hello.header.as_ref(), &node.config.volume, 0).map_err(unsupported)?;
     let session = session_id(&hello.session)?;
-    let info: SessionInfo = decode(&hello.info).map_err(invalid)?;
+    let mut info: SessionInfo = decode(&hello.info).map_err(invalid)?;
     let kind = hello.kind();
     if let Err(error) = node.consensus.confirm_lead().await {
         let leader = if let ProposeError::NotLeader { leader } = error { leader } else { None };
@@ -82,6 +82,12 @@ async fn admit(node: &Arc<Node>, hello: Hello, output: &mpsc::Sender<ServerFrame
         return Err(refused(Why::ReadOnly, "this cluster is a mirror: it takes no writes; ask the primary"));
     }
     check_history(node, &hello).await?;
+    // A writer's region may have left while the writer was away. It learns that from the welcome, and it registers a bucket before it takes
+    // slice ids in any session but its first (law 12).
+    if hello.epoch_number > 0 && !hello.resumes {
+        info.bucket
+            .take_if(|bucket| volume.region_by_id(bucket.region).is_some_and(|region| region.state != RegionState::Active));
+    }
     let highest_sequence = match kind {
         Kind::Writer => open_writer(node, session, &hello, &info).await?,
         _ => Sequence(0),
@@ -97,7 +103,8 @@ async fn admit(node: &Arc<Node>, hello: Hello, output: &mpsc::Sender<ServerFrame
         epoch_cluster: u32::from(epoch.cluster.0),
         log_index: header.index.0,
         lease_ms: node.config.session_lease.as_millis() as u32,
-        volume: encode(&volume),
+        // Read anew: the client was not told of a change before it was registered.
+        volume: encode(&volume_of(node)?),
         cluster: u32::from(node.config.cluster.0),
         highest_sequence: highest_sequence.0,
         mirror: !primary,

@@ -230,7 +230,7 @@ pub fn mark_roster(kv: &dyn KvRead, observed: &Observed<'_>, _: &mut Memory) -> 
 }
 
 /// Lets go of buckets that were replaced, once all blocks of that time are in the present bucket of their region and in that of every
-/// cluster on the roster.
+/// cluster on the roster, and none is damaged in the primary's.
 pub fn let_go_of_buckets(kv: &dyn KvRead, _: &Observed<'_>, _: &mut Memory) -> Result<Vec<Command>, StorageError> {
     let Some(volume) = farshore_meta::volume(kv)? else { return Ok(vec![]) };
     let mut commands = vec![];
@@ -243,7 +243,7 @@ pub fn let_go_of_buckets(kv: &dyn KvRead, _: &Observed<'_>, _: &mut Memory) -> R
             (None, None) => continue,
         };
         let horizon = own.min(farshore_syncer::lowest_floor(kv, &lineage, &dispatch::roster(kv)?)?);
-        if region.former.iter().any(|former| former.since <= horizon) {
+        if region.former.iter().any(|former| former.since <= horizon) && farshore_syncer::counters(kv)?.damaged.blocks == 0 {
             commands.push(Command::Control(Control::Region(RegionChange::LetGo { region: region.id, horizon })));
         }
     }

@@ -60,9 +60,10 @@ impl Ledger<'_, '_> {
         save(self.txn, &History { until: applied, cursor: None, pending: true, unverified })
     }
 
-    /// Owes the blocks of a live slice, unless this bucket is its origin (law 12). Blocks that already have a row keep it.
+    /// Owes the blocks of a live slice, unless this bucket is its origin (law 12) and nothing is to be verified.
+    /// Blocks that already have a row keep it.
     pub fn owe_slice(&mut self, slice: &LiveSlice, class: Class, unverified: bool) -> Result<u64, StorageError> {
-        if slice.origin == Some(self.home.bucket()) {
+        if slice.origin == Some(self.home.bucket()) && !unverified {
             return Ok(0);
         }
         let mut owed = 0;

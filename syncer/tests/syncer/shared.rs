@@ -178,7 +178,7 @@ fn law_27_a_page_of_the_history_in_shared_state_ends_after_1024_blocks() {
 #[test]
 fn law_15_a_region_that_gains_or_loses_a_cluster_begins_with_every_block_unverified() {
     let mut shore = shore();
-    let blocks = shore.add(HERE, 2 * BLOCK);
+    let blocks = [shore.add(HERE, ONE), shore.add(AP, ONE)].concat();
     copy(&mut shore, &blocks);
     let page = LocalOp::OweHistory { cursor: None, limit: HISTORY_PAGE_MAX };
     shore.control(Control::Region(RegionChange::AddCluster { region: AP, nodes: vec!["host:1".to_owned()] }));

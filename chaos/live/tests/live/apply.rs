@@ -127,6 +127,10 @@ fn law_12_the_only_bucket_with_some_blocks_is_read_until_the_one_in_its_place_ha
     let mount = |name| world.mount(MountSpec { name, flags: &["--no-bgjob", "--cache-size", "0"], ..MountSpec::default() });
     let near = mount("near");
     tree::write(&near.join("old"), 20, 200_000, 53);
+    // Somebody has copied the bucket with its identity object, and programs write on.
+    let copied = std::process::Command::new("cp").arg("-aT").arg(world.bucket_dir(PRIMARY)).arg(world.scratch("new")).status();
+    assert!(copied.unwrap().success());
+    tree::write(&near.join("old/more"), 5, 200_000, 57);
     let load = Load::steady(near.path());
     let is_old = |line: &str| line.contains(&format!("embedded://{PRIMARY}"));
     let new = format!("bucket = {{ url = \"file://{}\" }}", world.scratch("new").display());
@@ -185,4 +189,24 @@ fn law_31_a_mount_without_the_keys_of_a_new_bucket_goes_on_and_is_named_and_limi
     fs::write(far.join("only-there"), "for those with keys").unwrap();
     assert_eq!(fs::read(near.join("only-there")).unwrap_err().raw_os_error(), Some(libc::EIO));
     assert!(world.client_logs().contains("more: this client has no keys for it"), "and the block does not count as lost");
+}
+
+#[test]
+fn a_mount_whose_region_was_removed_while_it_was_suspended_goes_on() {
+    if !fuse::require_fuse() {
+        return;
+    }
+    let world = World::start_from(|| topology::made(SINGLE) + &topology::data_region() + "[clients]\nsession_lease = \"2s\"\n");
+    let far = world.mount(MountSpec { name: "far", region: Some(DATA), flags: &["--no-bgjob"], ..MountSpec::default() });
+    let write = |name: &str| {
+        let mut copy = std::process::Command::new("cp");
+        assert!(process::run(copy.arg(world.dir().join("world.json")).arg(far.join(name)), SOON).status.success());
+    };
+    write("before");
+    far.pause();
+    world.worker(PRIMARY);
+    world.cli(&["replication", "disable", "--target", DATA]).done();
+    far.resume();
+    write("after");
+    world.cli(&["cat", "demo:/before", "demo:/after"]).done();
 }
