@@ -40,7 +40,7 @@ pub enum Step {
         from: String,
         to: String,
     },
-    /// Workers of these regions copy into a region's bucket; those of all regions if none is named.
+    /// Workers of these regions copy into a region's bucket.
     SetWorkers {
         region: String,
         from: Vec<String>,
@@ -113,7 +113,6 @@ impl fmt::Display for Step {
                 let then = "it gets all data that it lacks, and the old one is read until then";
                 write!(f, "replace the bucket of {region}: {to} instead of {from}; {then}")
             }
-            Step::SetWorkers { region, from } if from.is_empty() => write!(f, "clients of all regions copy to {region}"),
             Step::SetWorkers { region, from } => write!(f, "clients of {} copy to {region}", from.join(", ")),
             Step::AddNode { region, node } => write!(f, "add node {node} to {region}"),
             Step::RemoveNode { region, node } => write!(f, "remove node {node} from {region}"),
@@ -322,7 +321,7 @@ bucket = { url = \"embedded://ap-south\", listen = \"127.0.0.1:7471\" }
     fn each_difference_has_its_steps_and_none_has_none() {
         let (plain, data) = (parse(&[], ""), parse(&[], DATA_REGION));
         const CONSOLE: &str = "restart the console, which reads the topology when it starts";
-        let from_all = DATA_REGION.replace("workers_from = [\"us-east\", \"eu-west\"]", "");
+        let from_one = DATA_REGION.replace("\"us-east\", ", "");
         let table: [(&Topology, Topology, &[&str]); 8] = [
             (&plain, parse(&[("# Two regions", "# 2 regions")], ""), &[]),
             (
@@ -342,7 +341,7 @@ bucket = { url = \"embedded://ap-south\", listen = \"127.0.0.1:7471\" }
                 plain.clone(),
                 &["remove region gcp-us, once nobody writes there and all its blocks are elsewhere; its objects stay", CONSOLE],
             ),
-            (&data, parse(&[], &from_all), &["clients of all regions copy to gcp-us", CONSOLE]),
+            (&data, parse(&[], &from_one), &["clients of eu-west copy to gcp-us", CONSOLE]),
             (&plain, parse(&[("rpo_data = \"10s\"", "rpo_data = \"20s\"")], ""), &[CONSOLE]),
             (&plain, parse(&[("every = \"7d\"", "every = \"1d\"")], ""), &["restart the nodes one after another, for", CONSOLE]),
             (&plain, parse(&[("127.0.0.1:7441", "127.0.0.1:7449")], ""), &["replace the bucket of eu-west", CONSOLE]),

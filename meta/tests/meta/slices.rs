@@ -32,7 +32,7 @@ fn law_12_a_slice_comes_with_the_bucket_of_its_session() {
 }
 
 #[test]
-fn a_replaced_bucket_is_a_later_incarnation_and_sessions_of_the_old_one_keep_their_origin() {
+fn a_replaced_bucket_is_a_later_incarnation_and_sessions_of_the_old_one_commit_nothing() {
     let (mut h, file) = with_file();
     let replace = |incarnation| Control::ReplaceBucket {
         region: RegionId(0),
@@ -44,8 +44,7 @@ fn a_replaced_bucket_is_a_later_incarnation_and_sessions_of_the_old_one_keep_the
     h.control(replace(1)).unwrap();
     assert_eq!(h.control(replace(0)), Err(ErrorKind::InvalidArgument));
     let id = h.alloc(ALICE, 1);
-    let applied = h.apply_op(ALICE, commit(file, vec![slice(id, 0, 0, 1)]));
-    assert_eq!(applied.changes.added[0].origin.map(|origin| origin.incarnation), Some(Incarnation(0)));
+    assert_eq!(h.op(commit(file, vec![slice(id, 0, 0, 1)])), Err(ErrorKind::SliceOfOlderEpoch), "the old one may be lost");
     let ahead = SessionInfo { bucket: Some(BucketId { region: RegionId(0), incarnation: Incarnation(2) }), ..info() };
     assert_eq!(h.control(Control::OpenSession { session: BOB, info: ahead }), Err(ErrorKind::InvalidArgument));
 }
@@ -163,7 +162,7 @@ fn law_10_a_commit_is_idempotent_by_slice_id_and_other_content_is_a_conflict() {
     h.op(commit(file, vec![slice(SliceId(id.0 + 1), 0, 0, 200)])).unwrap();
     assert_eq!(
         h.op(commit(file, vec![slice(id, 0, 10, 100)])),
-        Err(ErrorKind::InvalidArgument),
+        Err(ErrorKind::SliceConflict),
         "a dropped slice does not come back"
     );
 }
@@ -185,7 +184,6 @@ fn only_sound_slices_with_ids_of_the_session_are_taken() {
         vec![slice(SliceId::HOLE, 0, 0, 1)],
         vec![slice(id, 0, chunk - 1, 2)],
         vec![slice(id, 0, u32::MAX, 2)],
-        vec![slice(bobs, 0, 0, 1)],
         vec![slice(SliceId(bobs.0 + 1), 0, 0, 1)],
         vec![slice(id, 0, 0, 1), slice(id, 0, 0, 1)],
     ] {
@@ -193,8 +191,9 @@ fn only_sound_slices_with_ids_of_the_session_are_taken() {
         assert_eq!(h.op(commit(file, slices)), Err(ErrorKind::InvalidArgument));
         assert_eq!((h.header().next_slice, h.slices(file, 0).len()), (rows, 0));
     }
+    assert_eq!((h.op(commit(file, vec![slice(bobs, 0, 0, 1)])), h.slices(file, 0).len()), (Err(ErrorKind::SliceConflict), 0));
     h.op(Op::CloseSlices { below: SliceId(id.0 + 2) }).unwrap();
-    assert_eq!(h.op(commit(file, vec![slice(SliceId(id.0 + 1), 0, 0, 1)])), Err(ErrorKind::InvalidArgument));
+    assert_eq!(h.op(commit(file, vec![slice(SliceId(id.0 + 1), 0, 0, 1)])), Err(ErrorKind::SliceConflict));
     h.op(commit(file, vec![slice(SliceId(id.0 + 2), 0, 0, 1)])).unwrap();
     assert_eq!(h.op(commit(Ino::ROOT, vec![slice(SliceId(id.0 + 3), 0, 0, 1)])), Err(ErrorKind::IsDirectory));
     for count in [0, 65_537] {
@@ -220,7 +219,7 @@ fn ids_are_used_up_in_any_order_and_each_once() {
     assert_eq!(h.rows(farshore_meta::kv::Space::Shared).iter().filter(|(key, _)| key[0] == b'I').count(), 0);
     h.op(Op::Truncate { ino: file, size: 0 }).unwrap();
     for n in 0..6 {
-        assert_eq!(h.op(commit(file, vec![slice(SliceId(first + n), 0, 0, 1)])), Err(ErrorKind::InvalidArgument));
+        assert_eq!(h.op(commit(file, vec![slice(SliceId(first + n), 0, 0, 1)])), Err(ErrorKind::SliceConflict));
     }
 }
 

@@ -58,10 +58,10 @@ impl Admin {
     /// Takes the next steps to remove a region: nobody writes to its bucket any more, and every block that it has is elsewhere.
     pub(super) async fn remove_region(&self, name: &str) -> Result<AdminAnswer, Failure> {
         let Some(region) = self.volume()?.region(name).cloned() else { return Ok(AdminAnswer::Done) };
-        let RegionState::Leaving { since } = region.state else {
+        if region.state == RegionState::Active {
             self.change_region(RegionChange::Release { region: region.id }).await?;
             return Err(Failure::NotYet(format!("{name} gets no new writers")));
-        };
+        }
         if let Some(writer) = self.writers_of(region.id).await? {
             return Err(Failure::NotYet(format!(
                 "{writer} still writes to the bucket of {name} first. It goes elsewhere by itself, unless its machine has no keys for another \
@@ -74,6 +74,10 @@ impl Admin {
             let mend = "`farshore heal` repairs them, or names their files";
             return Err(Failure::NotYet(format!("{name} may have the only good copies of {damaged} damaged blocks; {mend}")));
         }
+        // Read anew: each writer that has left has moved it.
+        let Some(RegionState::Leaving { since }) = self.volume()?.region_by_id(region.id).map(|region| region.state) else {
+            return Ok(AdminAnswer::Done);
+        };
         let (horizon, lacking) = self.complete_elsewhere(since)?;
         if horizon < since {
             return Err(Failure::NotYet(format!(

@@ -7,9 +7,6 @@ use farshore_syncer::plant::{self, Plant};
 use farshore_types::*;
 use std::collections::BTreeMap;
 
-/// Higher than any incarnation in the world, so that shared state accepts all of them (law 12).
-const MANY: Incarnation = Incarnation(1_000_000);
-
 impl World {
     fn entry(&self, body: SharedBody) -> SharedEntry {
         let epoch = self.c[self.primary].lineage().head_id();
@@ -27,10 +24,8 @@ impl World {
     }
 
     pub(super) fn format(&mut self) {
-        let clusters = (0..REGIONS as u8).map(|id| RegionRecord {
-            incarnation: MANY,
-            ..RegionRecord::first(RegionId(id), &format!("r{id}"), Some(ClusterId(id)), Uuid([id; 16]))
-        });
+        let clusters = (0..REGIONS as u8)
+            .map(|id| RegionRecord::first(RegionId(id), &format!("r{id}"), Some(ClusterId(id)), Uuid([id; 16])));
         let fourth = self.fourth.as_ref().map(|_| fourth::record());
         self.write(SharedBody::Control(Control::Format(VolumeRecord {
             name: "world".into(),
@@ -69,6 +64,13 @@ impl World {
     pub(super) fn session(&mut self, bucket: BucketId) -> SessionId {
         if let Some((session, _)) = self.sessions.get(&bucket) {
             return *session;
+        }
+        // The record learns of a new bucket before anybody writes there, and again after a promotion has lost that entry.
+        let BucketId { region, incarnation } = bucket;
+        let volume = self.c[self.primary].read(|kv| farshore_meta::volume(kv).unwrap().unwrap());
+        if volume.region_by_id(region).unwrap().incarnation < incarnation {
+            let (bucket, address) = (Uuid([incarnation.0 as u8; 16]), String::new());
+            self.write(SharedBody::Control(Control::ReplaceBucket { region, incarnation, bucket, address }));
         }
         let mut bytes = [0; 16];
         bytes[..8].copy_from_slice(&self.r.next().to_be_bytes());
