@@ -21,6 +21,8 @@ const TERM_MAX: Duration = Duration::from_secs(15);
 pub const SOON: Duration = Duration::from_millis(500);
 /// How long the kernel may take to end a process after SIGKILL.
 const KILL_MAX: Duration = Duration::from_secs(5);
+/// How long the kernel may take to load a program.
+const LOAD_MAX: Duration = Duration::from_secs(30);
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 /// How much of a log's end an error shows.
 const TAIL_LINES_MAX: usize = 12;
@@ -63,13 +65,19 @@ pub fn start(dir: &WorldDir, spec: &ProcessSpec) -> Result<Child, CliError> {
     Ok(child)
 }
 
-/// Spawns into a session of its own, so that no terminal's signals reach it.
+/// Spawns into a session of its own, so that no terminal's signals reach it. Returns when [`PidFile::is_alive`] can recognise the process.
 pub fn spawn_apart(command: &mut Command) -> std::io::Result<Child> {
     // SAFETY: setsid is async-signal-safe and touches no memory of this process.
     unsafe {
         command.pre_exec(|| if libc::setsid() < 0 { Err(std::io::Error::last_os_error()) } else { Ok(()) });
     }
-    command.spawn()
+    let (child, began) = (command.spawn()?, Instant::now());
+    // `spawn` returns in the middle of `execve`, when the kernel shows no command line yet.
+    let is_loading = || start_time(child.id()).is_some() && command_line(child.id()).is_ok_and(|line| line.is_empty());
+    while is_loading() && began.elapsed() < LOAD_MAX {
+        std::thread::sleep(Duration::from_millis(1));
+    }
+    Ok(child)
 }
 
 impl PidFile {
@@ -248,8 +256,12 @@ fn parse_stat(stat: &str) -> Option<u64> {
     fields.get(19)?.parse().ok()
 }
 
+fn command_line(pid: u32) -> std::io::Result<Vec<u8>> {
+    fs::read(format!("/proc/{pid}/cmdline"))
+}
+
 fn runs_verb(pid: u32, verb: &[String]) -> bool {
-    fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|line| {
+    command_line(pid).is_ok_and(|line| {
         let mut words = line.split(|byte| *byte == 0).skip(1);
         verb.iter().all(|word| words.next() == Some(word.as_bytes()))
     })
@@ -290,6 +302,17 @@ mod tests {
         assert_eq!(parse_stat(&format!("12 (x) Z{}", &rest[1..])), None);
         assert_eq!(parse_stat("12 (x) S 1"), None);
         assert_eq!(parse_stat(""), None);
+    }
+
+    #[test]
+    fn a_process_is_recognised_as_soon_as_it_is_spawned() {
+        for _ in 0..200 {
+            let (mut child, file) = sleeper();
+            let is_alive = file.is_alive();
+            child.kill().unwrap();
+            child.wait().unwrap();
+            assert!(is_alive);
+        }
     }
 
     #[test]
