@@ -31,6 +31,9 @@ const SMOOTHING: u32 = 8;
 /// How long a new limit acts before it is measured, and how long the measurement takes.
 const SETTLE: Duration = Duration::from_secs(1);
 const MEASURE: Duration = Duration::from_secs(2);
+/// Long transfers are acknowledged in waves. So a growth as small as [`GROWTH`] is measured over several of them, up to a bound.
+const MEASURED_TRANSFERS: u32 = 4;
+const MEASURE_MAX: Duration = Duration::from_secs(12);
 /// The rest after an attempt that gained nothing. Each further one doubles it.
 const REST_MIN: Duration = Duration::from_secs(5);
 const REST_MAX: Duration = Duration::from_secs(60);
@@ -110,7 +113,7 @@ impl AdaptiveLimit {
         }
         match self.measured {
             None if now >= self.settled_at => self.measured = Some((now, work)),
-            Some((since, done)) if now >= since + MEASURE => {
+            Some((since, done)) if now >= since + self.measurement() => {
                 let rate = work.saturating_sub(done) as f64 / (now - since).as_secs_f64();
                 self.judge(rate, now);
             }
@@ -122,6 +125,11 @@ impl AdaptiveLimit {
     /// next look.
     pub fn interrupt(&mut self) {
         self.measured = None;
+    }
+
+    /// How long a measurement takes.
+    fn measurement(&self) -> Duration {
+        if self.doubles { MEASURE } else { (self.took * MEASURED_TRANSFERS).clamp(MEASURE, MEASURE_MAX) }
     }
 
     fn judge(&mut self, rate: f64, now: Duration) {
@@ -258,6 +266,20 @@ mod tests {
                     assert!(share >= 0.9, "{what}");
                     assert!(limit <= 8 || block < 1 << 20 || bytes_per_second > 1 << 20, "{what}: far more than the line needs");
                 }
+            }
+        }
+    }
+
+    #[test]
+    fn waves_of_acknowledgements_on_a_full_line_are_not_taken_for_growth() {
+        for period in [3.1, 3.7, 4.3, 4.9] {
+            let mut limit =
+                AdaptiveLimit { took: Duration::from_secs(3), doubles: false, ..AdaptiveLimit::beginning_with(48, MAX) };
+            for second in 1..3600 {
+                // The rate swings by 30 % around that of the line.
+                let (time, angular) = (second as f64, std::f64::consts::TAU / period);
+                limit.look(Duration::from_secs(second), (1e8 * (time + 0.3 * (time * angular).sin() / angular)) as u64, true);
+                assert!(limit.get() <= 72, "{} at second {second}, with waves of {period} s", limit.get());
             }
         }
     }
