@@ -3,6 +3,7 @@
 //! Each check uses its own object names, so that all can run on one bucket; [`all`] runs them in turn. What a bucket does when its line is
 //! bad or its service busy is in [`faults`], and what it says when it is not served in [`refusals`].
 
+pub mod canned;
 pub mod faults;
 pub mod refusals;
 

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 /// Suffixes of the names of environment variables.
 const ENV_ACCESS: &str = "_ACCESS_KEY";
 const ENV_SECRET: &str = "_SECRET_KEY";
+const ENV_TOKEN: &str = "_SESSION_TOKEN";
 /// Largest file that is read as credentials, in bytes.
 const FILE_BYTES_MAX: u64 = 64 << 10;
 /// Names of the keys in files: first ours, then those of common tools.
@@ -101,7 +102,7 @@ impl Credentials {
         self.file.as_deref()
     }
 
-    /// From `PREFIX_ACCESS_KEY` and `PREFIX_SECRET_KEY`, or from the other names of a file, such as `PREFIX_SAS`.
+    /// From `PREFIX_ACCESS_KEY`, `PREFIX_SECRET_KEY` and perhaps `PREFIX_SESSION_TOKEN`, or from the other names of a file, such as `PREFIX_SAS`.
     pub fn from_env(prefix: &str) -> Result<Credentials, CredentialsError> {
         Credentials::from_variables(prefix, |name| std::env::var(name).ok())
     }
@@ -117,7 +118,7 @@ impl Credentials {
         {
             return Ok(other);
         }
-        Ok(Credentials::new(read(ENV_ACCESS)?, read(ENV_SECRET)?))
+        Ok(Credentials { session_token: read(ENV_TOKEN).ok(), ..Credentials::new(read(ENV_ACCESS)?, read(ENV_SECRET)?) })
     }
 
     /// From a file: lines `key=value`, or one JSON object.
@@ -149,6 +150,9 @@ impl Credentials {
                     reason: format!("it is no JSON object, from line {} on", error.line()),
                 })?;
             json.into_iter().filter_map(|(key, value)| Some((key, value.as_str()?.to_owned()))).collect()
+        } else if text.lines().filter(|line| line.trim_start().starts_with('[')).count() > 1 {
+            let reason = "it has several profiles: give a file with one, or use the chain and set AWS_PROFILE".to_owned();
+            return Err(CredentialsError::File { path: path.to_owned(), reason });
         } else {
             let lines = text.lines().filter_map(|line| line.split_once('='));
             lines.map(|(key, value)| (key.trim().to_owned(), value.trim().trim_matches('"').to_owned())).collect()
@@ -236,5 +240,17 @@ mod tests {
         assert_eq!(Credentials::parse(expiring, path).unwrap().session_token(), Some("T"));
         let missing = Credentials::from_variables("FARSHORE_Y", variables);
         assert_eq!(missing, Err(CredentialsError::NotSet("FARSHORE_Y_ACCESS_KEY".to_owned())));
+    }
+
+    #[test]
+    fn a_session_token_is_read_from_its_variable() {
+        let found = Credentials::from_variables("MINE", |name| Some(name.to_owned())).unwrap();
+        assert_eq!(found.session_token(), Some("MINE_SESSION_TOKEN"));
+    }
+
+    #[test]
+    fn profiles_are_not_mixed() {
+        let text = "[one]\naccess_key=A\nsecret_key=B\n[two]\naccess_key=C\nsecret_key=D\nsession_token=T\n";
+        assert!(Credentials::parse(text, Path::new("/x")).unwrap_err().to_string().contains("several profiles"));
     }
 }

@@ -27,7 +27,8 @@ pub enum BucketError {
     WrongRegion { bucket: String, region: Option<String> },
     #[error(
         "{bucket}: the service lets several writers create one object, so blocks are not safe there: it must keep the condition \
-         `If-None-Match: *`; use another service, or a newer version of this one"
+         `If-None-Match: *`; use another service, or a newer version of this one; at Alibaba's OSS and Tencent's COS, use \
+         a bucket that never had versioning"
     )]
     Unconditional { bucket: String },
     #[error("{bucket}: there is no room for `{object}`: {detail}; free some, or raise the bucket's quota")]

@@ -46,5 +46,5 @@ pub use limited::limited;
 pub use local::LocalBucket;
 pub use memory::MemoryBucket;
 pub use open::{Connections, Opener, Opening, open, open_with, register};
-pub use probe::check_conditions;
+pub use probe::{check_conditions, patiently};
 pub use transfer::{Bandwidth, Pace, Transfer};

@@ -48,7 +48,7 @@ fn opener(url: &BucketUrl) -> Result<Opener, BucketError> {
 /// Opens the bucket that `url` names, without a request to its service. If the service is down, the bucket's operations fail
 /// later, so one region's outage does not keep a client from starting.
 ///
-/// Without `credentials`, the cloud SDK's own credential chain is used. The limits in the URL count for each bucket that is opened.
+/// Without `credentials`, the cloud SDK's own credential chain is used. All handles of a bucket in this process share its limits.
 pub async fn open(url: &BucketUrl, credentials: Option<Credentials>) -> Result<Arc<dyn Bucket>, BucketError> {
     open_with(url, credentials, Connections::default()).await
 }

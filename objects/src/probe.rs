@@ -4,24 +4,44 @@
 use crate::{Bucket, BucketError};
 use bytes::Bytes;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::task::JoinSet;
 
 /// Writers at the same time. Some services look at the condition before the content has arrived, and let several of them pass.
 const WRITERS: u8 = 8;
+/// Google takes about one change of a name in a second, and throttles the others.
+const THROTTLED_WAIT: Duration = Duration::from_secs(1);
+/// Most retries of a throttled request. They suffice even if only one writer gets an answer each time.
+const RETRIES_MAX: u8 = WRITERS;
+
+/// Changes an object that was changed a moment ago, and tries again while the service throttles that.
+pub async fn patiently<T, F>(request: impl Fn() -> F) -> Result<T, BucketError>
+where
+    F: Future<Output = Result<T, BucketError>>,
+{
+    for _ in 0..RETRIES_MAX {
+        match request().await {
+            Err(BucketError::Throttled { .. }) => {}
+            ended => return ended,
+        }
+        tokio::time::sleep(THROTTLED_WAIT).await;
+    }
+    request().await
+}
 
 /// Lets several writers create one object at the same time, and fails with the reason unless exactly one of them does. `name` must be one
-/// that nobody else uses; the object is removed afterwards.
+/// that was never used; the object is removed afterwards. A writer that is throttled has neither won nor lost, and tries again.
 pub async fn check_conditions(bucket: &Arc<dyn Bucket>, name: &str) -> Result<(), BucketError> {
     let mut writers = JoinSet::new();
     for writer in 0..WRITERS {
         let (bucket, name, data) = (bucket.clone(), name.to_owned(), Bytes::from(vec![writer; 1000]));
         writers.spawn(async move {
             let crc32c = crc32c::crc32c(&data);
-            bucket.put_new(&name, data, crc32c).await
+            patiently(|| bucket.put_new(&name, data.clone(), crc32c)).await
         });
     }
     let ends = writers.join_all().await;
-    let removed = bucket.delete(name).await;
+    let removed = patiently(|| bucket.delete(name)).await;
     let mut created = 0;
     for end in ends {
         match end {

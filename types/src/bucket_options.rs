@@ -17,9 +17,9 @@ pub struct BucketOptions {
     pub kms_key: Option<String>,
     /// The storage class of new objects.
     pub storage_class: Option<String>,
-    /// Most requests a second, each time that a process opens the bucket; a mount does so up to three times.
+    /// Most requests a second, in each process.
     pub requests: Option<NonZeroU32>,
-    /// Most requests at a time, each time that a process opens the bucket; a mount does so up to three times.
+    /// Most requests at a time, in each process.
     pub in_flight: Option<NonZeroU32>,
 }
 

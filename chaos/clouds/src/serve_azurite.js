@@ -58,6 +58,7 @@ async function rot(server, name) {
 // Answers a request for a token as Entra ID documents it. Azurite looks at a token's claims, and not at its signature.
 async function issue(request, answer) {
   const form = new URLSearchParams(String(await buffer(request)));
+  if (form.get("client_secret") === "canary-outage") return answer.writeHead(503).end("<html>Service Unavailable</html>");
   if (form.get("client_secret") !== "canary-owner") {
     const code = form.get("client_secret") === "canary-expired" ? 7000222 : 7000215;
     return answer.writeHead(401).end(JSON.stringify({ error_codes: [code], error_description: `AADSTS${code}: refused` }));
@@ -73,7 +74,7 @@ async function entra() {
   const server = https.createServer({ cert: fs.readFileSync(certificate), key: fs.readFileSync(certificateKey) }, issue);
   await new Promise((done) => server.listen(0, "127.0.0.1", done));
   const application = `authority_host=https://127.0.0.1:${server.address().port}\ntenant_id=tenant\nclient_id=application`;
-  for (const name of ["owner", "wrong", "expired"]) writeKeys(name, `${application}\nclient_secret=canary-${name}`);
+  for (const name of ["owner", "wrong", "expired", "outage"]) writeKeys(name, `${application}\nclient_secret=canary-${name}`);
 }
 
 async function main() {

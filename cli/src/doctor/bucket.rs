@@ -5,7 +5,7 @@ use crate::topology_file::World;
 use crate::world::begin;
 use crate::world::record::WorldRecord;
 use bytes::Bytes;
-use farshore_objects::{Bucket, BucketError, LifecycleRule};
+use farshore_objects::{Bucket, BucketError, LifecycleRule, check_conditions, patiently};
 use farshore_types::topology::RegionSpec;
 use farshore_wire::doctor::{Finding, Severity};
 use std::sync::Arc;
@@ -94,12 +94,17 @@ impl Exam<'_> {
         }
         let written = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
         let read = self.attempt("read", "read objects", bucket.get(&name)).await;
-        if let Some(skew) = read.and_then(|(_, meta)| meta.modified_unix_seconds).map(|theirs| theirs.abs_diff(written)) {
+        if let Some(skew) = read.as_ref().and_then(|(_, meta)| meta.modified_unix_seconds).map(|theirs| theirs.abs_diff(written))
+        {
             self.report.warn_if("clock", skew > SKEW_MAX, format!("{skew} s from this machine's"), super::machine::SET_CLOCKS);
+        } else if read.is_some() {
+            self.report.note("clock", Severity::Unknown, "the service does not tell its time", super::machine::SET_CLOCKS);
         }
         self.attempt("list", "list objects", bucket.list(&name, None, 1)).await;
-        if self.attempt("delete", "delete objects", bucket.delete(&name)).await.is_some() {
-            self.attempt("conditional writes", "write objects", farshore_objects::check_conditions(bucket, &name)).await;
+        if self.attempt("delete", "delete objects", patiently(|| bucket.delete(&name))).await.is_some() {
+            // Google throttles the changes of one name.
+            let fresh = format!("{name}_race");
+            self.attempt("conditional writes", "write objects", check_conditions(bucket, &fresh)).await;
         }
     }
 
@@ -133,6 +138,9 @@ fn judge_rules(report: &mut Report, volume: &str, rules: Result<Option<Vec<Lifec
 #[cfg(test)]
 mod tests {
     use super::*;
+    use farshore_objects::conformance::canned::{answer, serve};
+    use farshore_objects::{BucketUrl, Credentials, open};
+    use std::sync::atomic::{AtomicU32, Ordering};
 
     #[test]
     fn only_rules_that_reach_the_volume_are_a_danger_and_unknown_ones_are_not_ok() {
@@ -144,5 +152,23 @@ mod tests {
         };
         assert_eq!(["", "de", "demo/", "demo/chunks/0/"].map(Some).map(judged), [Severity::Danger; 4]);
         assert_eq!([Some("logs/"), Some("demo2/"), None].map(judged), [Severity::Ok, Severity::Ok, Severity::Unknown]);
+    }
+
+    #[tokio::test]
+    async fn law_16_ignored_conditions_are_a_danger_but_throttling_and_a_missing_time_are_not() {
+        let deletes = AtomicU32::new(0);
+        let address = serve(move |head| {
+            // Each deletion makes four quick attempts by itself.
+            let is_early = head.starts_with("DELETE") && deletes.fetch_add(1, Ordering::Relaxed) < 4;
+            let is_reused = head.starts_with("PUT") && deletes.load(Ordering::Relaxed) > 0 && !head.contains("_race");
+            answer(if is_early || is_reused { "429 Too Many Requests" } else { "200 OK" }, "", "")
+        })
+        .await;
+        let url = BucketUrl::parse(&format!("s3+http://{address}/shore")).unwrap();
+        let bucket = open(&url, Some(Credentials::new("a", "b"))).await.unwrap();
+        let mut exam = Exam { bucket: &bucket, volume: "demo", report: Report::about(String::new()) };
+        exam.rights().await;
+        let severity = |check: &str| exam.report.findings.iter().find(|finding| finding.check == check).unwrap().severity;
+        assert_eq!(["delete", "clock", "conditional writes"].map(severity), [Severity::Ok, Severity::Unknown, Severity::Danger]);
     }
 }

@@ -17,6 +17,7 @@ pub(crate) fn of(target: Target<'_>, error: &Error, has_expired: bool) -> Failur
             let detail = format!("{status} {code} {message}").trim_end().to_owned();
             match (status, code) {
                 (_, "ContainerNotFound" | "ContainerBeingDeleted") => target.no_bucket(),
+                (404, "BlobNotFound") => target.no_object(),
                 (_, "BlobAlreadyExists" | "ConditionNotMet") => Failure::Unmet(target.other(detail)),
                 // A lease of somebody else's is no condition of ours.
                 (412, _) => Failure::Final(target.other(detail)),

@@ -126,7 +126,7 @@ impl Service for Azure {
     async fn list(&self, target: Target<'_>, listing: Listing<'_>) -> Result<Listed, Failure> {
         let prefix = target.key();
         let options = BlobContainerClientListBlobsOptions {
-            start_from: listing.after.filter(|after| after.starts_with(&prefix)).map(name::of),
+            start_from: listing.start().filter(|after| after.starts_with(&prefix)).map(name::of),
             prefix: Some(name::of(&prefix)).filter(|prefix| !prefix.is_empty()),
             marker: listing.token.map(str::to_owned),
             // Azure lists the key that it starts from, too.

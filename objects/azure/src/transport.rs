@@ -32,7 +32,14 @@ pub(crate) struct Unsigned(pub Http);
 #[async_trait]
 impl HttpClient for Unsigned {
     async fn execute_request(&self, request: &Request) -> Result<AsyncRawResponse> {
-        send(&self.0, request).await
+        let answer = send(&self.0, request).await?;
+        match u16::from(answer.status()) {
+            // The SDK loses the status of an answer that is no JSON, and an outage would look like a refusal.
+            status @ (408 | 429 | 500..) => {
+                Err(Error::with_message(ErrorKind::Io, format!("the issuer of tokens answers {status}")))
+            }
+            _ => Ok(answer),
+        }
     }
 }
 

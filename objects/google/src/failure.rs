@@ -30,11 +30,17 @@ fn answered(target: Target<'_>, status: u16, error: &Error) -> Failure {
     let says = |words| message.to_lowercase().contains(words);
     match status {
         404 if says("bucket does not exist") => target.no_bucket(),
+        404 if says("no such object") || is_from_google(error) => target.no_object(),
         401 if says("expired") => target.expired(detail),
         // The content was changed on its way.
         400 if says("crc32c") => Failure::Again(target.unreachable(detail)),
         _ => target.status(status, detail),
     }
+}
+
+/// Whether an answer has Google's form of an error, or the header that its servers of contents add.
+fn is_from_google(error: &Error) -> bool {
+    error.status().is_some() || error.http_headers().is_some_and(|headers| headers.contains_key("x-guploader-uploadid"))
 }
 
 /// The HTTP status that means the same as a code of gRPC.

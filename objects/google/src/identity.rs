@@ -7,10 +7,14 @@ use google_cloud_auth::credentials::{
 };
 use google_cloud_gax::error::CredentialsError;
 use http::header::AUTHORIZATION;
-use http::{Extensions, HeaderMap, HeaderValue};
+use http::{Extensions, HeaderMap, HeaderValue, Uri};
+use std::net::IpAddr;
 
 /// The SDK's messages about a file may quote it, so none of them is passed on.
-pub(crate) fn of(credentials: &Credentials) -> Result<Identity, String> {
+pub(crate) fn of(credentials: &Credentials, endpoint: &str) -> Result<Identity, String> {
+    if endpoint.starts_with("http://") && !is_loopback(endpoint) {
+        return Err("Google's tokens leave this machine only over https: write `endpoint=https://HOST`".to_owned());
+    }
     let identity = match (credentials.kind(), credentials.secret_key()) {
         (_, None) => chain().ok_or("Google's default credentials cannot be read: see GOOGLE_APPLICATION_CREDENTIALS"),
         (KeyKind::GoogleFile, Some(text)) => file(text)
@@ -19,6 +23,12 @@ pub(crate) fn of(credentials: &Credentials) -> Result<Identity, String> {
         _ => Err("Google takes no such keys: give the JSON file of a service account, or an `access_token`"),
     };
     identity.map_err(str::to_owned)
+}
+
+fn is_loopback(endpoint: &str) -> bool {
+    let Ok(address) = endpoint.parse::<Uri>() else { return false };
+    let host = address.host().unwrap_or_default().trim_matches(['[', ']']);
+    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|host| host.is_loopback())
 }
 
 fn chain() -> Option<Identity> {

@@ -59,7 +59,8 @@ struct Google {
 
 impl Google {
     async fn connect(url: &BucketUrl, credentials: &Credentials) -> Result<Arc<dyn Service>, String> {
-        let (identity, endpoint) = (identity::of(credentials)?, url.endpoint().unwrap_or(ENDPOINT));
+        let endpoint = url.endpoint().unwrap_or(ENDPOINT);
+        let identity = identity::of(credentials, endpoint)?;
         let data = Storage::builder()
             .with_endpoint(endpoint)
             .with_credentials(identity.clone())

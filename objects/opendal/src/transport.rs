@@ -56,7 +56,8 @@ async fn run<T>(
     let last = last.transpose().map_err(|error| target.broken(&*error))?;
     match last {
         Some(answer) if !answer.status().is_success() => {
-            let is_unmet = outcome.is_err_and(|error| error.kind() == ErrorKind::ConditionNotMatch);
+            // A temporary mismatch is a race that the service has not decided.
+            let is_unmet = outcome.is_err_and(|error| error.kind() == ErrorKind::ConditionNotMatch && !error.is_temporary());
             Err(refusal(target, &answer, is_unmet))
         }
         _ => Ok((outcome.map_err(|error| Failure::Final(target.other(format!("{}: {}", error.kind(), error.message())))), last)),
@@ -72,5 +73,6 @@ fn refusal(target: Target<'_>, answer: &Answer, is_unmet: bool) -> Failure {
     if is_unmet || code == "FileAlreadyExists" {
         return Failure::Unmet(target.other(format!("{status} {code}")));
     }
-    target.s3_answer(status, &code, &text("Message"), None)
+    let region = answer.headers().get("x-amz-bucket-region").and_then(|region| region.to_str().ok());
+    target.s3_answer(status, &code, &text("Message"), region)
 }

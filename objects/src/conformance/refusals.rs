@@ -23,6 +23,14 @@ pub async fn wrong_region(bucket: &dyn Bucket) {
     all_refused(bucket, |error| matches!(error, BucketError::WrongRegion { .. })).await;
 }
 
+/// Something in front of the service answers 404 to everything. The object is neither absent nor deleted then.
+pub async fn bare_404(bucket: &dyn Bucket) {
+    let (read, deleted) = tokio::join!(bucket.get("x"), bucket.delete("x"));
+    for end in [read.map(drop), deleted] {
+        assert!(matches!(end, Err(BucketError::Unreachable { .. })), "{end:?}");
+    }
+}
+
 /// The keys may do everything but list.
 pub async fn no_right_to_list(bucket: &dyn Bucket) {
     let data = pattern(100, 1);

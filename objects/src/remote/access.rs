@@ -63,6 +63,10 @@ impl Access {
         for signer in signers {
             match request(signer.service.clone()).await {
                 Err(Failure::Refused(error, why)) => refusals.push((signer, error, why)),
+                Err(silent @ Failure::Silent(_)) => {
+                    self.search_again(&signer).await;
+                    return Err(silent);
+                }
                 ended => {
                     let is_served = matches!(ended, Ok(_) | Err(Failure::Final(BucketError::NotFound { .. })));
                     if is_served && self.lock().accepted(&signer, !refusals.is_empty(), Instant::now()) {
@@ -106,17 +110,22 @@ impl Access {
 
     /// Looks for newer keys than those of `refused`.
     async fn has_others(&self, refused: &Signer) -> bool {
-        let is_replaced = || self.lock().present() != refused;
         self.keys.look().await;
         self.adopt().await;
-        // A chain keeps what it has found, and Google's SDK asks for no further token once it was refused one.
-        if refused.credentials.is_chain() || *refused.credentials.kind() == KeyKind::GoogleFile {
+        self.search_again(refused).await;
+        self.lock().present() != refused
+    }
+
+    /// Replaces a client that fetches its own keys or tokens. A chain keeps what it has found. Google's SDK asks for no further token once
+    /// it was refused one, and waits for ever for an issuer that does not answer.
+    async fn search_again(&self, failed: &Signer) {
+        if failed.credentials.is_chain() || *failed.credentials.kind() == KeyKind::GoogleFile {
             let _making = self.adopted.lock().await;
-            if !is_replaced() && refused.made.elapsed() >= CHAIN_EVERY {
-                self.renew(refused.credentials.clone()).await;
+            let is_present = self.lock().present() == failed;
+            if is_present && failed.made.elapsed() >= CHAIN_EVERY {
+                self.renew(failed.credentials.clone()).await;
             }
         }
-        is_replaced()
     }
 }
 
@@ -129,5 +138,64 @@ fn name_key(error: BucketError, credentials: &Credentials) -> BucketError {
         BucketError::Denied { bucket, object, detail } => BucketError::Denied { bucket, object, detail: name(detail) },
         BucketError::Expired { bucket, detail } => BucketError::Expired { bucket, detail: name(detail) },
         other => other,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::remote::{Listed, Listing, Target, Upload};
+    use crate::{LifecycleRule, ObjectMeta, Tag};
+    use bytes::Bytes;
+    use std::ops::Range;
+
+    struct Mute;
+
+    #[async_trait::async_trait]
+    impl Service for Mute {
+        async fn with_keys(&self, _: &Credentials) -> Result<Arc<dyn Service>, String> {
+            Ok(Arc::new(Mute))
+        }
+
+        async fn fetch(&self, target: Target<'_>, _: Option<Range<u64>>) -> Result<(Bytes, ObjectMeta), Failure> {
+            Err(target.silent(Duration::ZERO))
+        }
+
+        async fn head(&self, target: Target<'_>) -> Result<ObjectMeta, Failure> {
+            Err(target.silent(Duration::ZERO))
+        }
+
+        async fn put(&self, target: Target<'_>, _: Upload<'_>) -> Result<Tag, Failure> {
+            Err(target.silent(Duration::ZERO))
+        }
+
+        async fn delete(&self, target: Target<'_>) -> Result<(), Failure> {
+            Err(target.silent(Duration::ZERO))
+        }
+
+        async fn list(&self, target: Target<'_>, _: Listing<'_>) -> Result<Listed, Failure> {
+            Err(target.silent(Duration::ZERO))
+        }
+
+        async fn lifecycle_rules(&self, target: Target<'_>) -> Result<Option<Vec<LifecycleRule>>, Failure> {
+            Err(target.silent(Duration::ZERO))
+        }
+    }
+
+    async fn is_renewed_after_silence(credentials: Credentials, made: Instant) -> bool {
+        let access = Access::new(Arc::new(Mute), credentials);
+        let first = Signer { made, ..access.lock().present().clone() };
+        *access.lock() = Rotation::new(first.clone());
+        let target = Target { bucket: "gs://b", prefix: "", object: "o" };
+        access.attempt(&Retimed::default(), |service| async move { service.head(target).await }).await.unwrap_err();
+        *access.lock().present() != first
+    }
+
+    #[tokio::test]
+    async fn a_silence_renews_a_chain_unless_that_is_new() {
+        let (old, new) = (Instant::now() - CHAIN_EVERY, Instant::now() + 1000 * CHAIN_EVERY);
+        assert!(is_renewed_after_silence(Credentials::chain(), old).await);
+        assert!(!is_renewed_after_silence(Credentials::chain(), new).await);
+        assert!(!is_renewed_after_silence(Credentials::new("a", "b"), old).await);
     }
 }

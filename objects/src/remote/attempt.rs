@@ -30,6 +30,10 @@ pub enum Failure {
     Busy(BucketError),
     /// A retry would not help, or the request has already waited long enough.
     Final(BucketError),
+    /// Nothing moved for too long. An immediate retry would only double the wait.
+    Silent(BucketError),
+    /// A 404 without the service's word that the object is absent. An ingress answers so while its backend restarts, so a retry may help.
+    Bare404(BucketError),
     /// The condition of a conditional write did not hold.
     Unmet(BucketError),
     /// The bucket does not accept the request's signature. A retry may help with other keys, or with another time.
@@ -40,6 +44,7 @@ impl Failure {
     pub(crate) fn error(self) -> BucketError {
         match self {
             Failure::Again(error) | Failure::Busy(error) | Failure::Final(error) => error,
+            Failure::Silent(error) | Failure::Bare404(error) => error,
             Failure::Unmet(error) | Failure::Refused(error, _) => error,
         }
     }
@@ -62,7 +67,8 @@ where
     Fut: Future<Output = Result<T, Failure>>,
 {
     let waits = ExponentialBuilder::default().with_min_delay(RETRY_WAIT_MIN).with_max_times(RETRIES_MAX).with_jitter();
-    let answer = request.retry(waits).when(|failure| matches!(failure, Failure::Again(_) | Failure::Busy(_))).await;
+    let answer =
+        request.retry(waits).when(|failure| matches!(failure, Failure::Again(_) | Failure::Busy(_) | Failure::Bare404(_))).await;
     answer.map_err(Failure::error)
 }
 
@@ -72,9 +78,9 @@ impl Target<'_> {
         format!("{}{}", self.prefix, self.object)
     }
 
-    /// The error after a silence. It is final, because an immediate retry would only double the wait.
+    /// The error after a silence.
     pub(super) fn silent(self, silence: Duration) -> Failure {
-        Failure::Final(self.unreachable(format!("nothing moved on its connection for {silence:?}")))
+        Failure::Silent(self.unreachable(format!("nothing moved on its connection for {silence:?}")))
     }
 
     /// The error for an answer whose body ended too early.
@@ -103,6 +109,10 @@ impl Target<'_> {
         Failure::Final(BucketError::NoBucket { bucket: self.bucket.to_owned() })
     }
 
+    pub fn no_object(self) -> Failure {
+        Failure::Final(BucketError::NotFound { bucket: self.bucket.to_owned(), object: self.object.to_owned() })
+    }
+
     pub fn expired(self, detail: String) -> Failure {
         Failure::Refused(BucketError::Expired { bucket: self.bucket.to_owned(), detail }, Refusal::Keys)
     }
@@ -116,7 +126,7 @@ impl Target<'_> {
         let (bucket, object) = (self.bucket.to_owned(), self.object.to_owned());
         match status {
             401 | 403 => self.denied(detail, Refusal::Keys),
-            404 => Failure::Final(BucketError::NotFound { bucket, object }),
+            404 => Failure::Bare404(self.unreachable(format!("a 404 that does not say that the object is absent: {detail}"))),
             412 => Failure::Unmet(self.other(detail)),
             429 | 503 => Failure::Busy(BucketError::Throttled { bucket, object }),
             408 | 500 | 502 | 504 => Failure::Again(self.unreachable(detail)),

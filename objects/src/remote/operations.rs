@@ -115,7 +115,14 @@ impl Bucket for RemoteBucket {
 
     async fn head(&self, name: &str) -> Result<ObjectMeta, BucketError> {
         let target = self.target(name);
-        self.send(target, |service| async move { service.head(target).await }).await
+        let head = self.send(target, |service| async move {
+            match service.head(target).await {
+                // An answer to HEAD has no body that could say more.
+                Err(Failure::Bare404(_)) => Err(target.no_object()),
+                other => other,
+            }
+        });
+        head.await
     }
 
     async fn put_new(&self, name: &str, data: Bytes, crc32c: u32) -> Result<PutOutcome, BucketError> {

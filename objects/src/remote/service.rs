@@ -65,6 +65,13 @@ pub struct Listing<'a> {
     pub limit: usize,
 }
 
+impl<'a> Listing<'a> {
+    /// The key to start from, for a service whose token says where each later page starts.
+    pub fn start(self) -> Option<&'a str> {
+        self.after.filter(|_| self.token.is_none())
+    }
+}
+
 /// One page of a listing. Its names are whole keys, with the bucket's prefix.
 pub struct Listed {
     pub objects: Vec<ObjectMeta>,

@@ -11,18 +11,24 @@ use aws_sdk_s3::config::{
 };
 use std::io;
 
-pub(super) async fn build(url: &BucketUrl, credentials: &Credentials, connections: Connections) -> io::Result<Client> {
+/// `region` is that of the client which this one replaces.
+pub(super) async fn build(
+    url: &BucketUrl,
+    credentials: &Credentials,
+    connections: Connections,
+    region: Option<Region>,
+) -> io::Result<Client> {
     let region_known = url.options().region.is_some() || !credentials.is_chain() || url.endpoint().is_some();
+    let found = match region {
+        None if !region_known => loader()?.load().await.region().cloned(),
+        known => known,
+    };
+    let region = found.unwrap_or_else(|| Region::new(url.region().to_owned()));
     let builder = match keys(credentials) {
         Some(keys) => Builder::new().credentials_provider(keys),
         None => {
-            // The chain also includes profiles, web identities and the machine's role, which only `aws_config` can read. Setting
-            // a known region avoids a search for one.
-            let mut chain = aws_config::defaults(BehaviorVersion::latest()).http_client(transport::chain_client()?);
-            if region_known {
-                chain = chain.region(Region::new(url.region().to_owned()));
-            }
-            let chain = chain.load().await;
+            // The chain also includes profiles, web identities and the machine's role, which only `aws_config` can read.
+            let chain = loader()?.region(region.clone()).load().await;
             match chain.credentials_provider() {
                 // Of a server of one's own, the surroundings know only the keys.
                 Some(keys) if !url.is_cloud() => Builder::new().credentials_provider(keys),
@@ -43,10 +49,11 @@ pub(super) async fn build(url: &BucketUrl, credentials: &Credentials, connection
     if let Some(endpoint) = url.endpoint() {
         builder = builder.endpoint_url(endpoint).force_path_style(true);
     }
-    if region_known {
-        builder = builder.region(Region::new(url.region().to_owned()));
-    }
-    Ok(Client::from_conf(builder.build()))
+    Ok(Client::from_conf(builder.region(region).build()))
+}
+
+fn loader() -> io::Result<aws_config::ConfigLoader> {
+    Ok(aws_config::defaults(BehaviorVersion::latest()).http_client(transport::chain_client()?))
 }
 
 /// The same client with other keys, over the same connections.

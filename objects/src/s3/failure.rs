@@ -58,6 +58,7 @@ impl Target<'_> {
         let detail = format!("{status} {code} {message}").trim_end().to_owned();
         match (status, code) {
             (_, "NoSuchBucket") => self.no_bucket(),
+            (404, "NoSuchKey") => self.no_object(),
             (_, CODE_CORRUPT) => Failure::Final(match checksums_of(message) {
                 Some((expected, found)) => BucketError::Corrupt { bucket, object, expected, found },
                 None => BucketError::Damaged { bucket, object, detail },

@@ -17,6 +17,7 @@ use crate::remote::{self, Condition, Download, Failure, Listed, Listing, Service
 use crate::{Bucket, BucketError, BucketUrl, Connections, Credentials, LifecycleRule, ObjectMeta, Tag, Transfer, percent};
 use async_trait::async_trait;
 use aws_sdk_s3::Client;
+use aws_sdk_s3::config::Region;
 use aws_sdk_s3::primitives::{ByteStream, DateTime, SdkBody};
 use aws_sdk_s3::types::{EncodingType, ServerSideEncryption, StorageClass};
 use bytes::Bytes;
@@ -30,7 +31,7 @@ pub(crate) async fn open(
     credentials: Credentials,
     connections: Connections,
 ) -> Result<Arc<dyn Bucket>, BucketError> {
-    let service = S3::connect(url, &credentials, connections).await;
+    let service = S3::connect(url, &credentials, connections, None).await;
     remote::bucket(url, credentials, connections, service)
 }
 
@@ -41,9 +42,14 @@ struct S3 {
 }
 
 impl S3 {
-    async fn connect(url: &BucketUrl, credentials: &Credentials, connections: Connections) -> Result<Arc<dyn Service>, String> {
+    async fn connect(
+        url: &BucketUrl,
+        credentials: &Credentials,
+        connections: Connections,
+        region: Option<Region>,
+    ) -> Result<Arc<dyn Service>, String> {
         credentials.require_pair()?;
-        let client = client::build(url, credentials, connections).await.map_err(|error| format!("TLS: {error}"))?;
+        let client = client::build(url, credentials, connections, region).await.map_err(|error| format!("TLS: {error}"))?;
         Ok(Arc::new(S3 { client, url: url.clone(), connections }))
     }
 }
@@ -52,8 +58,9 @@ impl S3 {
 impl Service for S3 {
     async fn with_keys(&self, credentials: &Credentials) -> Result<Arc<dyn Service>, String> {
         if credentials.is_chain() {
-            // The SDK keeps what its chain has found, so the search needs a new client.
-            return S3::connect(&self.url, credentials, self.connections).await;
+            // The SDK keeps what its chain has found, so the search needs a new client. It keeps the region, which a search
+            // during an outage might not find.
+            return S3::connect(&self.url, credentials, self.connections, self.client.config().region().cloned()).await;
         }
         credentials.require_pair()?;
         Ok(Arc::new(S3 { client: client::rekey(&self.client, credentials), url: self.url.clone(), ..*self }))
@@ -105,10 +112,11 @@ impl Service for S3 {
         request.send().await.map(drop).map_err(|error| target.failure(&error))
     }
 
-    /// The token of a page is the last key before it.
+    /// A page may be empty and still not the last one, for example where it holds only markers of deleted objects.
     async fn list(&self, target: Target<'_>, listing: Listing<'_>) -> Result<Listed, Failure> {
         let list = self.client.list_objects_v2().bucket(self.url.bucket()).prefix(target.key());
-        let list = list.set_start_after(listing.token.or(listing.after).map(str::to_owned)).max_keys(listing.limit as i32);
+        let list = list.set_continuation_token(listing.token.map(str::to_owned));
+        let list = list.set_start_after(listing.start().map(str::to_owned)).max_keys(listing.limit as i32);
         let answer = list.encoding_type(EncodingType::Url).send().await.map_err(|error| target.failure(&error))?;
         let encoded = answer.encoding_type() == Some(&EncodingType::Url);
         let mut objects = Vec::with_capacity(answer.contents().len());
@@ -118,7 +126,11 @@ impl Service for S3 {
             let key = key.ok_or_else(|| Failure::Final(target.other("the service lists a key that cannot be read")))?;
             objects.push(meta(&key, bytes(object.size()), None, object.last_modified(), None));
         }
-        let next = objects.last().filter(|_| answer.is_truncated() == Some(true)).map(|last| last.name.clone());
+        let next = answer.next_continuation_token().filter(|token| !token.is_empty()).map(str::to_owned);
+        let next = next.filter(|_| answer.is_truncated() != Some(false));
+        if answer.is_truncated() == Some(true) && next.is_none() {
+            return Err(Failure::Final(target.other("the service cuts a listing short, and gives no token for the rest")));
+        }
         Ok(Listed { objects, next })
     }
 

@@ -1,30 +1,20 @@
-//! Answers that only Amazon gives, or only a service that is of no use, from a server that repeats one answer.
+//! Answers that only Amazon gives, or only a service that is of no use, from a server with canned answers.
 
-use farshore_objects::conformance::faults::{body_length, read_head};
+use farshore_objects::conformance::canned::{answer, serve};
 use farshore_objects::conformance::refusals;
 use farshore_objects::{Bucket, BucketError, BucketUrl, Credentials, check_conditions, open};
 use std::sync::Arc;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
+use std::sync::atomic::{AtomicU32, Ordering};
 
 /// A bucket whose service answers each request with this status, headers and body.
 async fn answering(status: &'static str, headers: &'static str, body: &'static str) -> Arc<dyn Bucket> {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = BucketUrl::parse(&format!("s3+http://{}/shore", listener.local_addr().unwrap())).unwrap();
-    tokio::spawn(async move {
-        while let Ok((stream, _)) = listener.accept().await {
-            let length = body.len();
-            let answer = format!("HTTP/1.1 {status}\r\n{headers}content-length: {length}\r\nconnection: close\r\n\r\n{body}");
-            tokio::spawn(say(stream, answer));
-        }
-    });
-    open(&url, Some(Credentials::new("ASIAEXPIRED", "canary-secret"))).await.unwrap()
+    replying(move |_| answer(status, headers, body)).await
 }
 
-async fn say(mut stream: TcpStream, answer: String) {
-    let head = read_head(&mut stream).await.unwrap();
-    stream.read_exact(&mut vec![0; body_length(&head)]).await.unwrap();
-    stream.write_all(answer.as_bytes()).await.unwrap();
+async fn replying(reply: impl Fn(&str) -> String + Send + Sync + 'static) -> Arc<dyn Bucket> {
+    let address = serve(reply).await;
+    let url = BucketUrl::parse(&format!("s3+http://{address}/shore")).unwrap();
+    open(&url, Some(Credentials::new("ASIAEXPIRED", "canary-secret"))).await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -66,4 +56,49 @@ async fn a_service_that_ignores_the_condition_of_a_write_is_refused() {
 async fn a_service_that_knows_no_lifecycle_rules_cannot_tell() {
     let unable = answering("501 Not Implemented", "", "<Error><Code>NotImplemented</Code></Error>").await;
     assert_eq!(unable.lifecycle_rules().await, Ok(None));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_empty_page_is_not_the_end_of_a_listing() {
+    let bucket = replying(|head| {
+        let page = match (head.contains("start-after=a"), head.contains("continuation-token=next")) {
+            (true, false) => "<IsTruncated>true</IsTruncated><NextContinuationToken>next</NextContinuationToken>",
+            (false, true) => "<IsTruncated>false</IsTruncated><Contents><Key>b</Key><Size>1</Size></Contents>",
+            _ => "<IsTruncated>true</IsTruncated>",
+        };
+        answer("200 OK", "", &format!("<ListBucketResult>{page}</ListBucketResult>"))
+    })
+    .await;
+    let page = bucket.list("", Some("a"), 5).await.unwrap();
+    assert_eq!((page.objects.len(), page.more), (1, false));
+    let error = bucket.list("", None, 5).await.unwrap_err();
+    assert!(error.to_string().contains("no token"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bare_404_is_an_absent_object_only_for_head() {
+    refusals::bare_404(&*answering("404 Not Found", "", "404 page not found").await).await;
+    let bucket = answering("404 Not Found", "", "").await;
+    refusals::bare_404(&*bucket).await;
+    assert!(matches!(bucket.head("x").await, Err(BucketError::NotFound { .. })));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_service_that_throttles_the_changes_of_one_name_passes_the_probe() {
+    let (puts, deletes) = (AtomicU32::new(0), AtomicU32::new(0));
+    let bucket = replying(move |head| {
+        let status = match head.split(' ').next() {
+            Some("PUT") => match puts.fetch_add(1, Ordering::Relaxed) {
+                0 => "200 OK",
+                1..8 => "429 Too Many Requests",
+                _ => "412 Precondition Failed",
+            },
+            // Each deletion makes four quick attempts by itself.
+            Some("DELETE") if deletes.fetch_add(1, Ordering::Relaxed) < 4 => "429 Too Many Requests",
+            _ => "200 OK",
+        };
+        answer(status, "", "")
+    })
+    .await;
+    check_conditions(&bucket, "demo/probe").await.unwrap();
 }

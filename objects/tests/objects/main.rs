@@ -4,6 +4,7 @@
 
 mod access;
 mod amazon;
+mod chain;
 mod conformance;
 mod directory;
 mod lines;

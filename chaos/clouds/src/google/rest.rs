@@ -12,7 +12,7 @@ pub(super) fn answer(store: &mut Store, request: &Request<Bytes>) -> Response<By
     let path: Vec<&str> = request.uri().path().split('/').skip(1).collect();
     let answer = match (request.method().as_str(), path.as_slice()) {
         ("POST", ["upload", "storage", "v1", "b", bucket, "o"]) => {
-            admit(request, bucket, false).and_then(|()| upload(store, request))
+            admit(request, bucket, false).and_then(|()| upload(store, request, bucket))
         }
         ("GET", ["storage", "v1", "b", bucket, "o", name]) => {
             admit(request, bucket, false).and_then(|()| download(store, request, &decoded(name)))
@@ -39,8 +39,12 @@ fn parameter(request: &Request<Bytes>, name: &str) -> Option<String> {
     Some(decoded(&value.replace('+', " ")))
 }
 
-fn upload(store: &mut Store, request: &Request<Bytes>) -> Result<Response<Bytes>, Refusal> {
+fn upload(store: &mut Store, request: &Request<Bytes>, bucket: &str) -> Result<Response<Bytes>, Refusal> {
     let (name, (resource, data)) = parameter(request, "name").zip(parts(request)).ok_or(MALFORMED)?;
+    let has_key = parameter(request, "kmsKeyName").is_some_and(|key| key.ends_with("/cryptoKeys/ours"));
+    if bucket == "guarded" && !(has_key && resource["storageClass"] == "NEARLINE") {
+        return Err((400, "The upload lacks the key or the class."));
+    }
     let crc32c = BASE64_STANDARD.encode(crc32c::crc32c(&data).to_be_bytes());
     if resource["crc32c"].as_str().is_some_and(|claimed| claimed != crc32c) {
         return Err((400, "Provided CRC32C doesn't match calculated CRC32C."));

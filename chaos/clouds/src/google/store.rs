@@ -1,4 +1,5 @@
 //! The fake's one bucket, and who may use it. Both transports share this. Under its second name, `aging`, the bucket has lifecycle rules.
+//! Under its third, `guarded`, it takes only uploads that name the key `ours` and the class `NEARLINE`.
 
 use super::messages;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
@@ -30,7 +31,7 @@ pub(super) struct Object {
 pub(super) fn admit(request: &Request<Bytes>, bucket: &str, lists: bool) -> Result<(), Refusal> {
     match user(request).as_deref() {
         Some("no_listing") if lists => Err((403, "The caller does not have storage.objects.list access.")),
-        Some("owner" | "no_listing") if matches!(bucket, "shore" | "aging") => Ok(()),
+        Some("owner" | "no_listing") if matches!(bucket, "shore" | "aging" | "guarded") => Ok(()),
         Some("owner" | "no_listing") => Err((404, "The specified bucket does not exist.")),
         Some("expired") => Err((401, "The access token has expired.")),
         _ => Err((401, "Invalid Credentials")),

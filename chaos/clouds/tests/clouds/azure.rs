@@ -3,6 +3,7 @@
 use crate::site::{AZURITE, MOTO, Site, open, refusal, stops_and_dies};
 use bytes::Bytes;
 use farshore_clouds::Cloud;
+use farshore_objects::conformance::canned::{answer, serve};
 use farshore_objects::conformance::faults::read_head;
 use farshore_objects::conformance::{self, refusals};
 use farshore_objects::{Connections, Credentials};
@@ -38,6 +39,8 @@ async fn entra_id_issues_the_tokens() {
     conformance::conditional_replacement(&*site.bucket("shore", "owner").await).await;
     refusals::wrong_keys(&*site.refused("wrong").await).await;
     refusals::expired_keys(&*site.refused("expired").await).await;
+    let outage = site.bucket("shore", "outage").await.get("x").await.unwrap_err();
+    assert!(outage.is_transient(), "{outage:?}");
     stops_and_dies(cloud).await;
 }
 
@@ -69,4 +72,21 @@ async fn an_upload_names_its_tier_and_its_scope_and_is_signed_with_the_services_
     for line in ["x-ms-date: Fri, 01 Jan 2100 12:", "x-ms-access-tier: Cool", "x-ms-encryption-scope: ours"] {
         assert!(head.contains(line), "{head}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_marker_replaces_the_start_of_a_listing_and_a_bare_404_is_no_answer() {
+    let address = serve(|head| {
+        let next = match (head.contains("startFrom=a"), head.contains("marker=next")) {
+            (true, false) => "<NextMarker>next</NextMarker>",
+            (false, true) => "<NextMarker/>",
+            _ => return answer("404 Not Found", "", ""),
+        };
+        answer("200 OK", "", &format!("<EnumerationResults><Blobs/>{next}</EnumerationResults>"))
+    })
+    .await;
+    let url = format!("az+http://{address}/mine/shore");
+    let bucket = open(&url, Credentials::new("mine", "canary00"), Connections::default()).await.unwrap();
+    assert!(!bucket.list("", Some("a"), 5).await.unwrap().more);
+    refusals::bare_404(&*bucket).await;
 }

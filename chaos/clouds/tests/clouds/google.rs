@@ -1,9 +1,11 @@
 //! `gs://` on our own fake. These tests show that Google's SDK is used as its sources say, and nothing about Google itself.
 
-use crate::site::{Site, refusal, stops_and_dies};
+use crate::site::{Site, open, refusal, stops_and_dies};
+use bytes::Bytes;
 use farshore_clouds::{Cloud, not_run};
+use farshore_objects::conformance::canned::{answer, serve};
 use farshore_objects::conformance::{self, refusals};
-use farshore_objects::{Credentials, LifecycleRule};
+use farshore_objects::{BucketError, Connections, Credentials, LifecycleRule};
 use std::process::Command;
 
 /// Objects of the largest listing: several pages of the fake's.
@@ -55,4 +57,35 @@ async fn only_lifecycle_rules_that_delete_our_objects_are_reported() {
     let effect = "deletes objects after 30 days".to_owned();
     assert_eq!(rules("aging/prod").await, [LifecycleRule { id: "#3".to_owned(), prefix: "logs/".to_owned(), effect }]);
     assert_eq!((rules("aging/test").await, rules("shore").await), (vec![], vec![]));
+}
+
+fn token() -> Credentials {
+    Credentials::from_variables("MINE", |name| (name == "MINE_ACCESS_TOKEN").then(|| "canary-owner".to_owned())).unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_upload_names_its_key_and_its_class() {
+    let cloud = Cloud::google();
+    let (key, class) = ("&kms_key=projects/p/locations/eu/keyRings/r/cryptoKeys/ours", "&storage_class=NEARLINE");
+    for (key, class, is_taken) in [(key, class, true), (key, "", false), ("", class, false)] {
+        let url = format!("{}{key}{class}", cloud.url_at(cloud.address(), "guarded"));
+        let bucket = open(&url, token(), Connections::default()).await.unwrap();
+        let stored = bucket.put_replace("x", Bytes::from_static(b"1")).await;
+        assert_eq!(stored.is_ok(), is_taken, "{url}: {stored:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_token_leaves_the_machine_over_http() {
+    assert!(refusal("gs://shore?endpoint=http://storage.example", token()).await.contains("only over https"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_googles_own_404_is_an_absent_object() {
+    for (headers, is_absent) in [("", false), ("x-guploader-uploadid: 1\r\n", true)] {
+        let address = serve(move |_| answer("404 Not Found", headers, "Not Found")).await;
+        let bucket = open(&format!("gs://shore?endpoint=http://{address}"), token(), Connections::default()).await.unwrap();
+        let error = bucket.get("x").await.unwrap_err();
+        assert_eq!((matches!(error, BucketError::NotFound { .. }), error.is_transient()), (is_absent, !is_absent), "{error}");
+    }
 }

@@ -4,7 +4,8 @@ use crate::site::{MOTO, Site, open, refusal};
 use bytes::Bytes;
 use farshore_bucket::{BucketConfig, Server};
 use farshore_clouds::Cloud;
-use farshore_objects::conformance::{self, faults};
+use farshore_objects::conformance::canned::{answer, serve};
+use farshore_objects::conformance::{self, faults, refusals};
 use farshore_objects::{Connections, Credentials, Tag};
 use std::net::SocketAddr;
 
@@ -69,4 +70,18 @@ async fn law_16_only_services_with_a_conditional_write_are_taken() {
         let error = bucket.put_if_same("x", Bytes::new(), &Tag("1".to_owned())).await.unwrap_err();
         assert!(error.to_string().contains("Unsupported"), "a condition is never dropped: {error}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn expired_keys_another_region_and_a_bare_404_are_told_apart() {
+    let answering = async |canned: String| {
+        let address = serve(move |_| canned.clone()).await;
+        open(&url(address, "shore"), keys(), Connections::default()).await.unwrap()
+    };
+    refusals::expired_keys(&*answering(answer("400 Bad Request", "", "<Error><Code>ExpiredToken</Code></Error>")).await).await;
+    refusals::bare_404(&*answering(answer("404 Not Found", "", "")).await).await;
+    let body = "<Error><Code>PermanentRedirect</Code></Error>";
+    let moved = answering(answer("301 Moved Permanently", "x-amz-bucket-region: eu-west-1\r\n", body)).await;
+    refusals::wrong_region(&*moved).await;
+    assert!(moved.get("x").await.unwrap_err().to_string().contains("eu-west-1"));
 }
