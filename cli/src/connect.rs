@@ -11,6 +11,7 @@ use farshore_objects::{BucketUrl, Credentials};
 use farshore_types::BucketKind;
 use farshore_types::topology::{BucketSpec, RegionSpec, Topology, VolumeSpec};
 use farshore_wire::admin_client::AdminClient;
+use farshore_wire::primary::Discovery;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,7 +43,18 @@ pub struct GivenBucket {
 pub async fn config(world: &World, volume: &VolumeSpec, wish: &ClientOptions) -> Result<ClientConfig, CliError> {
     wish.check(world)?;
     let reader = wish.region.as_deref().filter(|_| wish.read_only);
-    configure(world, volume, wish, &primary_for(world, volume, DEFAULT_CALL_TIMEOUT, reader).await?)
+    let found = discover(world, volume, DEFAULT_CALL_TIMEOUT, reader).await?;
+    let mut config = configure(world, volume, wish, &found.primary)?;
+    responsive_first(&mut config.clusters, &found);
+    Ok(config)
+}
+
+/// A client tries the nodes in order, and each one that hangs costs it a timeout.
+fn responsive_first(clusters: &mut [ClusterEndpoints], found: &Discovery) {
+    clusters.sort_by_key(|cluster| cluster.region != found.primary);
+    for cluster in clusters {
+        cluster.nodes.sort_by_key(|node| !found.responsive.contains(node));
+    }
 }
 
 /// `--bucket` alone names the bucket that is used first. Together with `--bucket2` it names the primary's, as in JuiceFS, and `--region` or
@@ -136,17 +148,20 @@ impl KeySource for KeysOfWorld {
 /// Asks the clusters which region is primary now. Asks all nodes again until one knows it, because the world may still be
 /// starting. After `patience`, the error says why none does.
 pub async fn primary(world: &World, volume: &VolumeSpec, patience: Duration) -> Result<String, CliError> {
-    primary_for(world, volume, patience, None).await
+    Ok(discover(world, volume, patience, None).await?.primary)
 }
 
 /// The same for a client that only reads in the region `reader`, if that is given: a mirror's word is enough for it.
-async fn primary_for(world: &World, volume: &VolumeSpec, patience: Duration, reader: Option<&str>) -> Result<String, CliError> {
+async fn discover(world: &World, volume: &VolumeSpec, patience: Duration, reader: Option<&str>) -> Result<Discovery, CliError> {
     let client = AdminClient::new(volume.name.clone(), CALL_DEADLINE);
     let nodes: Vec<String> = world.topology.nodes().map(|place| place.node.address()).collect();
     let end = Instant::now().checked_add(patience);
     loop {
-        match client.primary(&nodes, reader).await {
-            Ok(region) => return world.region(&region).map(|region| region.name.clone()),
+        match client.discover(&nodes, reader).await {
+            Ok(found) => {
+                world.region(&found.primary)?;
+                return Ok(found);
+            }
             Err(error) if error.is_transient() && end.is_none_or(|end| Instant::now() < end) => {
                 tracing::debug!("{error}");
                 tokio::time::sleep(ASK_EVERY).await;
@@ -385,6 +400,15 @@ mod tests {
         assert_eq!(configured(wish(Some("us-east"), true, false)).await.unwrap(), ("us-east".into(), mirror));
         let refused = configured(wish(Some("us-east"), false, false)).await.unwrap_err();
         assert!(refused.exit == 2 && refused.mend.contains("the primary is eu-west"), "{refused}");
+    }
+
+    #[test]
+    fn a_client_tries_the_responsive_nodes_of_the_primary_first() {
+        let cluster =
+            |region: &str| ClusterEndpoints { region: region.into(), nodes: vec![format!("{region}1"), format!("{region}2")] };
+        let mut clusters = ["a", "b"].map(cluster);
+        responsive_first(&mut clusters, &Discovery { primary: "b".into(), responsive: vec!["a1".into(), "b2".into()] });
+        assert_eq!(clusters.map(|cluster| cluster.nodes).concat(), ["b2", "b1", "a1", "a2"]);
     }
 
     #[tokio::test]

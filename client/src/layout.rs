@@ -1,7 +1,7 @@
 //! Finds the blocks that a read of a chunk needs. Pure.
 //!
 //! Later extents of a list overwrite earlier ones. Bytes that no extent covers read as zeros. Where a file was written in small pieces, a
-//! read needs many pieces of few blocks; [`by_block`] groups them, so that each block is read once.
+//! read needs many fragments of few blocks; [`by_block`] groups them, so that each block is read once.
 
 use farshore_types::{BlockKey, ChunkRange, ExtentView, SliceId};
 use std::ops::Range;
@@ -26,15 +26,15 @@ pub(crate) struct Segment {
 
 impl Segment {
     /// The segment's bytes of a block, which go to `at` in the answer to a read. `None` if it reads as zeros.
-    pub fn piece(&self, at: u32) -> Option<Piece> {
+    pub fn fragment(&self, at: u32) -> Option<Fragment> {
         let (block, inside) = self.source?;
-        Some(Piece { block, inside, at, length: self.length })
+        Some(Fragment { block, inside, at, length: self.length })
     }
 }
 
 /// Bytes of a block that a read needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Piece {
+pub(crate) struct Fragment {
     pub block: BlockRef,
     /// Their offset inside the block.
     pub inside: u32,
@@ -44,32 +44,32 @@ pub(crate) struct Piece {
     pub length: u32,
 }
 
-/// The pieces of one block.
+/// The fragments of one block.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct BlockRead<'a> {
     pub block: BlockRef,
-    /// The bytes of the block that cover all pieces.
+    /// The bytes of the block that cover all fragments.
     pub range: Range<u32>,
-    pieces: &'a [Piece],
+    fragments: &'a [Fragment],
 }
 
 impl BlockRead<'_> {
-    /// Copies the pieces to their places in `out`. `data` is what the block has in `range`.
+    /// Copies the fragments to their places in `out`. `data` is what the block has in `range`.
     pub fn copy(&self, data: &[u8], out: &mut [u8]) {
-        for Piece { inside, at, length, .. } in self.pieces {
+        for Fragment { inside, at, length, .. } in self.fragments {
             let (from, at, length) = ((inside - self.range.start) as usize, *at as usize, *length as usize);
             out[at..at + length].copy_from_slice(&data[from..from + length]);
         }
     }
 }
 
-/// Groups the pieces of a read, which must be sorted, by their blocks. A slice has its bytes in the order of the file, so what covers the
-/// pieces of a block is no longer than the read.
-pub(crate) fn by_block(pieces: &[Piece]) -> impl Iterator<Item = BlockRead<'_>> {
-    assert!(pieces.is_sorted(), "pieces of one block are neighbours");
-    pieces.chunk_by(|one, next| one.block == next.block).map(|pieces| {
-        let (first, last) = (pieces[0], pieces[pieces.len() - 1]);
-        BlockRead { block: first.block, range: first.inside..last.inside + last.length, pieces }
+/// Groups the fragments of a read, which must be sorted, by their blocks. A slice has its bytes in the order of the file, so what covers the
+/// fragments of a block is no longer than the read.
+pub(crate) fn by_block(fragments: &[Fragment]) -> impl Iterator<Item = BlockRead<'_>> {
+    assert!(fragments.is_sorted(), "fragments of one block are neighbours");
+    fragments.chunk_by(|one, next| one.block == next.block).map(|fragments| {
+        let (first, last) = (fragments[0], fragments[fragments.len() - 1]);
+        BlockRead { block: first.block, range: first.inside..last.inside + last.length, fragments }
     })
 }
 
@@ -233,16 +233,16 @@ mod tests {
     }
 
     #[test]
-    fn a_read_takes_each_block_once_however_many_pieces_of_it_it_needs() {
+    fn a_read_takes_each_block_once_however_many_fragments_of_it_it_needs() {
         // Every other page of the older slice was written again, and merged.
         let pages: Vec<ChunkRange> = (0..8).map(|page| range(page * 8, 4)).collect();
         let views = [view(1, vec![range(0, 64)], 0), view(2, pages, 0)];
         let found = segments(&views, 10, 60, BLOCK).unwrap();
-        let mut pieces: Vec<Piece> = found.iter().filter_map(|segment| segment.piece(segment.at - 10)).collect();
-        assert!(pieces.len() > 12, "{pieces:?}");
-        pieces.sort_unstable();
+        let mut fragments: Vec<Fragment> = found.iter().filter_map(|segment| segment.fragment(segment.at - 10)).collect();
+        assert!(fragments.len() > 12, "{fragments:?}");
+        fragments.sort_unstable();
         let mut out = vec![(9, 9); 50];
-        let reads: Vec<_> = by_block(&pieces).map(|read| (read.block.key, read.range.clone())).collect();
+        let reads: Vec<_> = by_block(&fragments).map(|read| (read.block.key, read.range.clone())).collect();
         let key = |slice, index, size| BlockKey { slice: SliceId(slice), index, size };
         let expected = [
             (key(1, 0, 16), 12..16),
@@ -253,10 +253,10 @@ mod tests {
             (key(2, 1, 16), 0..16),
         ];
         assert_eq!(reads, expected);
-        for piece in &pieces {
-            for n in 0..piece.length {
-                let in_slice = piece.block.key.index * BLOCK + piece.inside + n;
-                out[(piece.at + n) as usize] = (piece.block.key.slice.0, in_slice);
+        for fragment in &fragments {
+            for n in 0..fragment.length {
+                let in_slice = fragment.block.key.index * BLOCK + fragment.inside + n;
+                out[(fragment.at + n) as usize] = (fragment.block.key.slice.0, in_slice);
             }
         }
         let shown = |at: u32| if at % 8 < 4 { (2, at / 8 * 4 + at % 8) } else { (1, at) };
@@ -264,11 +264,11 @@ mod tests {
     }
 
     #[test]
-    fn pieces_of_a_block_go_to_their_places() {
+    fn fragments_of_a_block_go_to_their_places() {
         let block = BlockRef { key: BlockKey { slice: SliceId(1), index: 0, size: 100 }, crc32c: 0 };
-        let pieces = [Piece { block, inside: 10, at: 5, length: 3 }, Piece { block, inside: 14, at: 0, length: 2 }];
+        let fragments = [Fragment { block, inside: 10, at: 5, length: 3 }, Fragment { block, inside: 14, at: 0, length: 2 }];
         let mut out = *b"........";
-        by_block(&pieces).for_each(|read| {
+        by_block(&fragments).for_each(|read| {
             assert_eq!(read.range, 10..16);
             read.copy(b"abcdef", &mut out);
         });

@@ -2,7 +2,8 @@
 //!
 //! After a request could not reach a bucket, or another bucket was faster than one that was silent, a circuit breaker opens until the bucket has
 //! answered another request. Readers then ask the other buckets first, since a bucket that hangs lets each request wait for long. If no
-//! other has the block, one reader in [`BREAKER_OPEN`] waits for it. Meanwhile [`health::watch`](crate::health::watch) asks the bucket whether it is back.
+//! other has the block, one reader in [`BREAKER_OPEN`] waits for it, and the others share a short probe before they fail.
+//! Meanwhile [`health::watch`](crate::health::watch) asks the bucket whether it is back.
 //!
 //! The client identifies a bucket only by its identity object (law 12).
 //!
@@ -23,6 +24,11 @@ use std::time::{Duration, Instant};
 
 /// How long no reader asks a bucket that the client could not reach.
 const BREAKER_OPEN: Duration = Duration::from_secs(5);
+/// How long readers wait for the probe of a skipped bucket.
+const PROBE_WITHIN: Duration = Duration::from_secs(1);
+/// The pause after a failed probe, as a multiple of the time that it took. Reads fail at once during the pause, so a bucket that hangs
+/// does not cost each of them [`PROBE_WITHIN`].
+const PROBE_PAUSE_FACTOR: u32 = 2;
 /// How long a bucket is believed to be the one that its identity object has named.
 const IDENTITY_BELIEVED: Duration = Duration::from_secs(30);
 /// Most uploads to one bucket at once, on a line that is fast and far.
@@ -82,6 +88,8 @@ pub(crate) struct Site {
     uncounted: Arc<dyn Bucket>,
     volume: String,
     breaker: Breaker,
+    /// When readers may probe the bucket again. Locked during their probe.
+    next_probe: tokio::sync::Mutex<Option<Instant>>,
     identity: tokio::sync::Mutex<Option<Said>>,
     uploads: Arc<Slots>,
     counters: Arc<Counters>,
@@ -105,7 +113,7 @@ impl Site {
         let (uncounted, bucket) = (bucket.clone(), ObservedBucket::over(region, bucket, counters.clone()));
         let (region, volume) = (region.to_owned(), volume.to_owned());
         let (breaker, identity, uploads) = (Breaker::default(), Default::default(), Slots::new(UPLOADS_MAX));
-        Site { region, bucket, uncounted, volume, breaker, identity, uploads, counters }
+        Site { region, bucket, uncounted, volume, breaker, next_probe: Default::default(), identity, uploads, counters }
     }
 
     /// The name under which this client counts the requests to a region's bucket after another one has replaced it. No region has such a name.
@@ -216,6 +224,18 @@ impl Site {
         self.probe(&object_name(&self.volume, key)).await;
     }
 
+    /// Whether a bucket that a reader has skipped answers again. Concurrent readers share one probe.
+    pub async fn is_back(&self, key: &BlockKey) -> bool {
+        let asked = Instant::now();
+        let mut next_probe = self.next_probe.lock().await;
+        if self.is_silent() && next_probe.is_none_or(|at| at <= asked) {
+            let began = Instant::now();
+            let _ = tokio::time::timeout(PROBE_WITHIN, self.probe_block(key)).await;
+            *next_probe = self.is_silent().then(|| Instant::now() + began.elapsed().min(PROBE_WITHIN) * PROBE_PAUSE_FACTOR);
+        }
+        !self.is_silent()
+    }
+
     /// Whether a bucket that does not answer will probably do so soon: it has, until lately.
     pub fn is_soon_back(&self) -> bool {
         !self.counters.health.is_long_silent(&self.region)
@@ -306,6 +326,17 @@ mod tests {
         assert!(matches!(check_identity("x", &replaced, &record()), Err(ConnectError::WrongIncarnation { .. })));
         let elsewhere = BucketIdentity { region: "mars".into(), ..good };
         assert!(matches!(check_identity("x", &elsewhere, &record()), Err(ConnectError::WrongIncarnation { .. })));
+    }
+
+    #[tokio::test]
+    async fn readers_that_wait_together_share_one_probe() {
+        let dead = Arc::new(crate::fake_bucket::FakeBucket::dead());
+        let site = Site::new("one", dead.clone(), "demo", Arc::new(Counters::new("one")));
+        site.fell_silent();
+        let key = BlockKey { slice: farshore_types::SliceId(1), index: 0, size: 1 };
+        let gate = site.next_probe.lock().await;
+        let answers = tokio::join!(site.is_back(&key), site.is_back(&key), async move { drop(gate) });
+        assert_eq!((answers.0, answers.1, dead.unanswered()), (false, false, 1));
     }
 
     #[test]

@@ -24,6 +24,8 @@ use tokio::sync::Notify;
 /// First and longest delay before the first bucket is asked for its identity again.
 const IDENTITY_FIRST: Duration = Duration::from_millis(50);
 const IDENTITY_MAX: Duration = Duration::from_secs(1);
+/// How long a bucket whose address may be outdated has to tell its identity.
+const OUTDATED_WITHIN: Duration = Duration::from_secs(5);
 
 /// The buckets at one moment, the first one first.
 pub(crate) type Sites = Arc<[Arc<Site>]>;
@@ -260,11 +262,43 @@ impl Stores {
     /// Takes up the buckets that have joined the volume since the last record, and leaves those that are gone. An older record, as that of a
     /// mirror may be, changes nothing.
     pub async fn follow(&self, record: VolumeRecord) {
+        if self.record().is_none() {
+            self.leave_outdated(&record).await;
+        }
         let is_news = |last: &Arc<VolumeRecord>| last.revision <= record.revision && **last != record;
         if self.known().record.as_ref().is_none_or(is_news) {
             self.known.write().unwrap_or_else(PoisonError::into_inner).follow(record);
             self.open_lacking().await;
             self.changed.notify_one();
+        }
+    }
+
+    /// The configuration may be older than the record. Where a region has had several buckets, an address that is not the recorded one
+    /// counts only if it leads to the present identity (law 12). [`Stores::first_identity`] checks the first bucket.
+    async fn leave_outdated(&self, record: &VolumeRecord) {
+        let sites = self.in_order();
+        for site in &sites[1..] {
+            let Some(region) = record.region(&site.region) else { continue };
+            let had_another =
+                region.incarnation.0 > 0 || record.regions.iter().any(|old| old.name == region.name && !old.is_there());
+            let url = site.bucket.url();
+            let is_recorded =
+                matches!([url, &region.address].map(BucketUrl::parse), [Ok(one), Ok(other)] if one.is_place_of(&other));
+            if !had_another || is_recorded {
+                continue;
+            }
+            // Its failures must not count as those of the region.
+            let doubted = site.renamed(&Site::former_name(&region.name, region.incarnation));
+            let identity = tokio::time::timeout(OUTDATED_WITHIN, read_identity(doubted.bucket.as_ref(), &record.name)).await;
+            if !matches!(identity, Ok(Ok(identity)) if check_identity(url, &identity, record).is_ok()) {
+                tracing::warn!(
+                    region = region.name,
+                    "{url} is not used: the bucket is {} now; update the topology",
+                    region.address
+                );
+                let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
+                known.sites = known.sites.iter().filter(|other| !Arc::ptr_eq(other, site)).cloned().collect();
+            }
         }
     }
 
@@ -379,92 +413,4 @@ async fn open_bucket(
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use farshore_objects::{BucketError, MemoryBucket};
-    use farshore_types::Uuid;
-
-    /// A machine that has keys for one region.
-    #[derive(Debug)]
-    struct KeysOf(&'static str);
-
-    impl KeySource for KeysOf {
-        fn keys(&self, url: &BucketUrl) -> Option<Credentials> {
-            url.to_string().ends_with(self.0).then(|| Credentials::new("access", "secret"))
-        }
-    }
-
-    fn two() -> Stores {
-        let counters = Arc::new(Counters::new("one"));
-        let site = |region: &str| Site::new(region, Arc::new(MemoryBucket::new(region)), "demo", counters.clone());
-        let config = ClientConfig { keys: Arc::new(KeysOf("three")), ..ClientConfig::new("demo", "one", vec![], vec![]) };
-        Stores::with(vec![site("one"), site("two")], &counters, &config)
-    }
-
-    #[tokio::test]
-    async fn law_27_readers_ask_a_silent_bucket_last_until_it_has_answered_a_probe() {
-        let stores = two();
-        let order = || for_reading(&stores.in_order()).map(|(position, _)| position).collect::<Vec<_>>();
-        assert_eq!(order(), [0, 1]);
-        let silent = BucketError::Unreachable { bucket: "b".into(), object: "o".into(), detail: "d".into() };
-        stores.first().was_silent_long_ago(silent);
-        assert_eq!(order(), [1, 0], "also when a reader may ask it again");
-        stores.first().probe("demo/anything").await;
-        assert_eq!(order(), [0, 1], "it answers that there is no such object");
-    }
-
-    #[tokio::test]
-    async fn law_12_merges_never_take_a_replaced_bucket_for_the_first_one() {
-        let (main, of_merges, uninformed) = (two(), two(), two());
-        let mut record = VolumeRecord::sample("demo", &["one", "two"]);
-        main.follow(record.clone()).await;
-        of_merges.follow(record.clone()).await;
-        (record.revision, record.regions[0].incarnation.0, record.regions[0].address) = (1, 1, "file:///three".to_owned());
-        main.follow(record).await;
-        for (stores, expected) in [(of_merges, ("file:///three", 1)), (uninformed, ("memory://one", 0))] {
-            stores.keep_first();
-            stores.follow_first(&main).await;
-            let (first, turn) = stores.first_in_turn();
-            assert_eq!((first.bucket.url(), turn), expected, "only ids of its own turn are uploaded to a bucket");
-        }
-    }
-
-    #[tokio::test]
-    async fn a_client_without_keys_for_the_new_bucket_of_its_region_uses_another() {
-        let (stores, mut record) = (two(), VolumeRecord::sample("demo", &["one", "two"]));
-        stores.follow(record.clone()).await;
-        (record.revision, record.regions[0].incarnation.0, record.regions[0].address) = (1, 1, "file:///keyless".to_owned());
-        stores.follow(record).await;
-        assert_eq!(stores.first().region, "two");
-    }
-
-    #[tokio::test]
-    async fn law_31_a_new_region_s_address_is_in_the_record_and_its_keys_are_on_this_machine() {
-        let (stores, directory) = (two(), tempfile::tempdir().unwrap());
-        let regions = || stores.in_order().iter().map(|site| site.region.clone()).collect::<Vec<_>>();
-        let mut record = VolumeRecord::sample("demo", &["one", "two"]);
-        stores.follow(record.clone()).await;
-        let address = format!("file://{}", directory.path().display());
-        let join = |record: &mut VolumeRecord, id: u8, name: &str| {
-            let region = RegionRecord::first(RegionId(id), name, None, Uuid([id; 16]));
-            record.regions.push(RegionRecord { address: format!("{address}/{name}"), ..region });
-            record.revision += 1;
-        };
-        join(&mut record, 2, "three");
-        let before = record.clone();
-        stores.follow(record.clone()).await;
-        assert_eq!(regions(), ["one", "two", "three"]);
-        join(&mut record, 3, "keyless");
-        stores.follow(record.clone()).await;
-        let lacking = || stores.lacking().into_iter().map(|region| region.name).collect::<Vec<_>>();
-        assert_eq!((regions().len(), lacking()), (3, vec!["keyless".to_owned()]), "the client goes on without it");
-        stores.follow(before).await;
-        assert_eq!(lacking(), ["keyless"], "a mirror that is late changes nothing");
-        for gone in [0, 2] {
-            record.regions[gone].state = RegionState::Removed;
-        }
-        record.revision += 1;
-        stores.follow(record).await;
-        assert_eq!(regions(), ["two"], "a client whose region is gone uses another bucket first");
-    }
-}
+mod tests;

@@ -19,33 +19,66 @@ fn among<'a>(nodes: impl Iterator<Item = &'a Health>) -> Option<&'a str> {
     words.max_by_key(|(node, primary)| weight(node.epoch, primary, &node.region)).map(|(_, primary)| primary)
 }
 
-/// Waits for all answers. For a client that only reads in the region `reader`, the word of that region is enough if it names
-/// another one as primary: a region knows when it is a mirror.
-async fn gather(
-    answers: impl Stream<Item = Result<Health, AdminError>>,
-    reader: Option<&str>,
-) -> Vec<Result<Health, AdminError>> {
-    let mut answers = std::pin::pin!(answers);
-    let mut health = vec![];
-    while let Some(answer) = answers.next().await {
+/// The region that is primary, and the nodes that answered the question.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Discovery {
+    pub primary: String,
+    /// Addresses. A node that is not among them is dead, hangs, or was slower than the others.
+    pub responsive: Vec<String>,
+}
+
+/// A node's address, and its answer.
+type Answer = (String, Result<Health, AdminError>);
+
+/// Whether the cluster of the node at `address` has answered without it: its leader, and a majority of voters that follow this leader.
+/// A majority alone is not enough, because followers apply a new epoch later than their leader.
+fn has_quorum(answers: &[Answer], address: &str) -> bool {
+    let informed =
+        || answers.iter().filter_map(|(from, answer)| Some((from, answer.as_ref().ok().filter(|node| node.primary.is_some())?)));
+    informed().filter(|(_, node)| node.is_leader).any(|(_, leader)| {
+        let voters = || leader.members.iter().filter(|member| member.voter);
+        let following =
+            voters().filter(|voter| informed().any(|(from, node)| *from == voter.address && node.leader == leader.leader));
+        leader.members.iter().any(|member| member.address == address) && following.count() > voters().count() / 2
+    })
+}
+
+/// Waits until each node has answered, or a quorum of its cluster. For a client that only reads in the region `reader`, the word of
+/// that region is enough if it names another one as primary: a region knows when it is a mirror.
+async fn gather(addresses: &[String], arriving: impl Stream<Item = Answer>, reader: Option<&str>) -> Vec<Answer> {
+    let mut arriving = std::pin::pin!(arriving);
+    let mut answers: Vec<Answer> = vec![];
+    while let Some((from, answer)) = arriving.next().await {
         let is_mirror = |node: &Health| node.primary.as_ref().is_some_and(|primary| *primary != node.region);
         let is_enough = answer.as_ref().is_ok_and(|node| reader == Some(node.region.as_str()) && is_mirror(node));
-        health.push(answer);
-        if is_enough {
+        answers.push((from, answer));
+        let is_covered = |address: &String| answers.iter().any(|(from, _)| from == address) || has_quorum(&answers, address);
+        if is_enough || addresses.iter().all(is_covered) {
             break;
         }
     }
-    health
+    answers
 }
 
 impl AdminClient {
     /// The region that is primary now. `addresses` are the nodes of all regions. A client that only reads in one region names it
     /// as `reader`. If that is a mirror, it waits for no other region.
     pub async fn primary(&self, addresses: &[String], reader: Option<&str>) -> Result<String, AdminError> {
-        let asked: FuturesUnordered<_> = addresses.iter().map(|address| self.health(address)).collect();
-        let health = gather(asked, reader).await;
+        Ok(self.discover(addresses, reader).await?.primary)
+    }
+
+    async fn answer_of(&self, address: &str) -> Answer {
+        (address.to_owned(), self.health(address).await)
+    }
+
+    /// As [`AdminClient::primary`], and also says which nodes answered.
+    pub async fn discover(&self, addresses: &[String], reader: Option<&str>) -> Result<Discovery, AdminError> {
+        let asked: FuturesUnordered<_> = addresses.iter().map(|address| self.answer_of(address)).collect();
+        let answers = gather(addresses, asked, reader).await;
+        let responsive = answers.iter().filter(|(_, answer)| answer.is_ok()).map(|(from, _)| from.clone()).collect();
+        let health: Vec<_> = answers.into_iter().map(|(_, answer)| answer).collect();
         if let Some(region) = among(health.iter().flatten()) {
-            return Ok(region.to_owned());
+            return Ok(Discovery { primary: region.to_owned(), responsive });
         }
         // A node of another volume or protocol gives the same answer to every retry.
         if let Some(error) = health.iter().filter_map(|health| health.as_ref().err()).find(|error| !error.is_transient()) {
@@ -61,6 +94,8 @@ impl AdminClient {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::admin::MemberView;
+    use futures::FutureExt;
 
     fn node(region: &str, epoch: u64, primary: Option<&str>) -> Health {
         Health { region: region.to_owned(), epoch, primary: primary.map(str::to_owned), ..Health::default() }
@@ -79,17 +114,40 @@ mod tests {
         assert_eq!(among([&node("us-east", 0, None)].into_iter()), None, "a volume that has not begun has no primary");
     }
 
-    #[tokio::test]
-    async fn who_reads_from_a_mirror_waits_for_no_region_that_is_cut_off() {
-        let answers = |nodes: Vec<Health>| futures::stream::iter(nodes.into_iter().map(Ok)).chain(futures::stream::pending());
-        let (primary, mirror) = (node("us-east", 1, Some("us-east")), node("eu-west", 1, Some("us-east")));
-        let health = gather(answers(vec![primary.clone(), mirror.clone()]), Some("eu-west")).await;
-        assert_eq!(among(health.iter().flatten()), Some("us-east"));
+    /// The answer of one of a region's three nodes, which takes the node `leader` for its leader and us-east for the primary.
+    fn answer(region: &str, id: u64, leader: u64) -> Answer {
+        let address = |id: u64| format!("{region}-{id}");
+        let member = |id| MemberView { id, name: address(id), address: address(id), voter: true, behind: None, answers: None };
+        let members = (1..=3).map(member).collect();
+        (address(id), Ok(Health { leader: Some(leader), is_leader: id == leader, members, ..node(region, 1, Some("us-east")) }))
+    }
+
+    /// Whether the search ends with these answers, while the other nodes hang.
+    fn ends(answers: Vec<Answer>, reader: Option<&str>) -> bool {
+        let addresses = ["us-east-1", "us-east-2", "us-east-3", "eu-west-1", "eu-west-2", "eu-west-3"].map(str::to_owned);
+        gather(&addresses, futures::stream::iter(answers).chain(futures::stream::pending()), reader).now_or_never().is_some()
+    }
+
+    #[test]
+    fn who_reads_from_a_mirror_waits_for_no_region_that_is_cut_off() {
+        let answers = || vec![answer("us-east", 1, 1), answer("eu-west", 1, 1)];
+        assert!(ends(answers(), Some("eu-west")));
         // A region that believes to be primary may have been deposed, and a writer needs the newest word.
-        for reader in [Some("us-east"), None] {
-            let mut all = std::pin::pin!(gather(answers(vec![primary.clone(), mirror.clone()]), reader));
-            assert!(futures::poll!(&mut all).is_pending(), "{reader:?}");
-        }
+        assert!(!ends(answers(), Some("us-east")) && !ends(answers(), None));
+    }
+
+    #[test]
+    fn law_8_a_quorum_of_each_region_ends_the_search_and_nothing_less() {
+        let with = |others: &[(u64, u64)]| {
+            let mut answers = vec![answer("us-east", 2, 2), answer("us-east", 3, 2)];
+            answers.extend(others.iter().map(|(id, leader)| answer("eu-west", *id, *leader)));
+            ends(answers, None)
+        };
+        assert!(with(&[(1, 1), (2, 1)]), "one node of each region hangs");
+        assert!(!with(&[]), "the silent region may have been promoted");
+        assert!(!with(&[(1, 1)]), "a leader alone may be deposed");
+        assert!(!with(&[(2, 1), (3, 1)]), "followers may lag");
+        assert!(!with(&[(1, 1), (2, 3)]), "the silent node may be the new leader");
     }
 
     #[test]

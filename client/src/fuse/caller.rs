@@ -8,6 +8,7 @@
 //! thread of that process is blocked in a request, so that the mount would wait for itself.
 
 use fuser::Request;
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -27,8 +28,30 @@ const NOTICES: [libc::c_int; 8] =
 /// timers: `git` shows its progress with SIGALRM, and must not be told that a slow call has failed.
 const END_SIGNALS: [libc::c_int; 4] = [libc::SIGHUP, libc::SIGINT, libc::SIGQUIT, libc::SIGTERM];
 
+/// Most threads that are remembered as writers of one open file. With more, no process is a bystander.
+const WRITERS_MAX: usize = 64;
+
+/// The threads that have written through one open file. An entry beyond [`WRITERS_MAX`] marks the list as incomplete.
+#[derive(Debug, Default)]
+pub(super) struct Writers(Mutex<Vec<Caller>>);
+
+impl Writers {
+    pub fn add(&self, writer: Caller) {
+        let mut writers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if writers.len() <= WRITERS_MAX && !writers.contains(&writer) {
+            writers.push(writer);
+        }
+    }
+
+    /// All writers; `None` if there are none, or too many.
+    fn all(&self) -> Option<Vec<Caller>> {
+        let writers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        (1..=WRITERS_MAX).contains(&writers.len()).then(|| writers.clone())
+    }
+}
+
 /// The id of a thread; 0 for requests that the kernel makes for itself, such as writing back pages.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Caller(u32);
 
 impl Caller {
@@ -36,21 +59,11 @@ impl Caller {
         Caller(request.pid())
     }
 
-    pub fn new(id: u32) -> Caller {
-        Caller(id)
-    }
-
-    pub fn id(self) -> u32 {
-        self.0
-    }
-
-    /// Whether `writer` is a living thread of another process.
-    pub async fn is_bystander_of(self, writer: Caller) -> bool {
-        if writer.0 == 0 || writer.0 == self.0 {
-            return false;
-        }
-        let processes = tokio::task::spawn_blocking(move || (self.process(), writer.process())).await;
-        matches!(processes, Ok((Some(own), Some(writers))) if own != writers)
+    /// Whether all writers are living threads of other processes. A thread that has ended may have been of the caller's process.
+    pub async fn is_bystander_of(self, writers: &Writers) -> bool {
+        let Some(writers) = writers.all().filter(|writers| !writers.contains(&self)) else { return false };
+        let are_others = move |own: u32| writers.iter().all(|writer| writer.process().is_some_and(|process| process != own));
+        tokio::task::spawn_blocking(move || self.process().is_some_and(are_others)).await.unwrap_or(false)
     }
 
     /// The id of the thread's process; `None` if the thread has ended.
@@ -141,22 +154,42 @@ mod tests {
         assert!(wants_to_go(&status(NONE, ALARM, NONE, NONE, NONE), Duration::ZERO), "without a handler it ends the program");
     }
 
+    fn writers(threads: &[Caller]) -> Writers {
+        let writers = Writers::default();
+        threads.iter().for_each(|thread| writers.add(*thread));
+        writers
+    }
+
+    #[test]
+    fn the_writers_of_a_file_are_bounded() {
+        let many = writers(&(1..1000).map(Caller).collect::<Vec<_>>());
+        assert_eq!(many.all(), None);
+        assert_eq!(many.0.lock().unwrap().len(), WRITERS_MAX + 1);
+        assert_eq!(writers(&[Caller(1); 100]).all(), Some(vec![Caller(1)]));
+    }
+
     #[tokio::test]
     async fn a_bystander_belongs_to_another_process_than_a_living_writer() {
         let thread = || {
             let id = std::fs::read_link("/proc/thread-self").unwrap();
-            Caller::new(id.file_name().unwrap().to_str().unwrap().parse().unwrap())
+            Caller(id.file_name().unwrap().to_str().unwrap().parse().unwrap())
         };
         let own = thread();
         let (other, mut child) = (std::thread::spawn(thread), std::process::Command::new("sleep").arg("60").spawn().unwrap());
-        let program = Caller::new(child.id());
-        assert!(program.is_bystander_of(own).await && own.is_bystander_of(program).await);
-        assert!(!own.is_bystander_of(own).await);
-        assert!(!other.join().unwrap().is_bystander_of(own).await, "it is a thread of the same process, or has ended");
-        assert!(!own.is_bystander_of(Caller::new(0)).await, "nobody has written");
+        let program = Caller(child.id());
+        assert!(program.is_bystander_of(&writers(&[own])).await && own.is_bystander_of(&writers(&[program])).await);
+        assert!(!own.is_bystander_of(&writers(&[own])).await);
+        assert!(
+            !other.join().unwrap().is_bystander_of(&writers(&[own])).await,
+            "it is a thread of the same process, or has ended"
+        );
+        assert!(!own.is_bystander_of(&writers(&[])).await, "nobody has written");
+        let both = writers(&[own, program]);
+        assert!(!own.is_bystander_of(&both).await, "it wrote before the other one");
+        assert!(!Caller(std::process::id()).is_bystander_of(&both).await, "a thread of its process wrote");
         child.kill().unwrap();
         child.wait().unwrap();
-        assert!(!own.is_bystander_of(program).await, "the writer has ended");
+        assert!(!own.is_bystander_of(&writers(&[program])).await, "the writer has ended");
     }
 
     #[test]

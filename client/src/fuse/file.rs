@@ -8,7 +8,8 @@
 //! kernel looks the name up again and repeats the call.
 
 use super::attr::{GENERATION, MODE_BITS, file_attr};
-use super::caller::Caller;
+use super::caller::{Caller, Writers};
+use super::handles::lock;
 use super::shared::{Answer, Shared, errno, errno_of_names};
 use crate::volume::KERNEL_TTL;
 use bytes::Bytes;
@@ -16,14 +17,14 @@ use farshore_types::{Attr, ErrorKind, Ino};
 use fuser::{
     Errno, FileHandle, FopenFlags, OpenAccMode, OpenFlags, ReplyCreate, ReplyEmpty, ReplyOpen, ReplyWrite, Request, WriteFlags,
 };
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, mpsc};
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
 /// The user whose writes do not clear set-id bits.
 const ROOT: u32 = 0;
 
-/// How long a program waits that closes a file into which another living one has written.
+/// How long a program waits that closes a file into which only other living ones have written.
 const BYSTANDER_WAITS: Duration = Duration::from_millis(100);
 
 /// A file that is open through this mount.
@@ -34,13 +35,34 @@ pub(super) struct OpenFile {
     /// for appending and reading. Such a file may be mapped, and the pages of a mapping must be written at their own
     /// offsets.
     appends_here: bool,
-    /// The thread that wrote last; 0 before the first write.
-    writer: AtomicU32,
+    writers: Writers,
 }
 
 impl OpenFile {
     fn new(handle: crate::FileHandle, appends_here: bool) -> OpenFile {
-        OpenFile { handle, appends_here, writer: AtomicU32::new(0) }
+        OpenFile { handle, appends_here, writers: Writers::default() }
+    }
+}
+
+/// Most refused opens that are remembered. The oldest is forgotten first.
+const REOPENS_MAX: usize = 4096;
+
+/// Refused opens of removed files that are still open here. The request does not say whether it came by an outdated name, or through
+/// `/proc/PID/fd`. After ESTALE the kernel resolves the path anew, and only the latter leads to the same inode again.
+#[derive(Debug, Default)]
+pub(super) struct Reopens(Mutex<VecDeque<(Caller, Ino)>>);
+
+impl Reopens {
+    /// Whether this thread's last such open was of this inode, and was refused. If not, the caller must refuse this one.
+    fn is_repeated(&self, caller: Caller, ino: Ino) -> bool {
+        let mut refused = lock(&self.0);
+        let last = refused.iter().position(|(thread, _)| *thread == caller).and_then(|at| refused.remove(at));
+        if last == Some((caller, ino)) {
+            return true;
+        }
+        refused.truncate(REOPENS_MAX - 1);
+        refused.push_front((caller, ino));
+        false
     }
 }
 
@@ -87,9 +109,10 @@ impl Shared {
     pub(super) fn open(self: &Arc<Self>, request: &Request, ino: Ino, flags: OpenFlags, reply: ReplyOpen) {
         let shared = self.clone();
         let (wanted, appends_here) = open_flags(flags, request.uid());
+        let caller = Caller::of(request);
         let work = async move {
             let (handle, attr) = shared.volume.open(ino, wanted).await.map_err(gone)?;
-            if attr.nlink == 0 && !shared.kernel.is_open(ino) {
+            if attr.nlink == 0 && !(shared.kernel.is_open(ino) && shared.reopens.is_repeated(caller, ino)) {
                 // Another client replaced or removed the file while the kernel had its name cached.
                 let _ = shared.volume.release(handle).await;
                 return Err(Errno::ESTALE);
@@ -163,7 +186,7 @@ impl Shared {
         let caller = Caller::of(request);
         let is_of_cache = flags.contains(WriteFlags::FUSE_WRITE_CACHE);
         if !is_of_cache {
-            file.writer.store(caller.id(), Ordering::Relaxed);
+            file.writers.add(caller);
         }
         let appends_here = file.appends_here && !is_of_cache;
         // A full block is uploaded by a task.
@@ -231,8 +254,7 @@ impl Shared {
         let caller = Caller::of(request);
         let work = async move {
             let file = shared.file(handle)?;
-            let writer = Caller::new(file.writer.load(Ordering::Relaxed));
-            if !caller.is_bystander_of(writer).await {
+            if !caller.is_bystander_of(&file.writers).await {
                 return shared.volume.flush(&file.handle).await.map_err(errno);
             }
             let volume = shared.volume.clone();
@@ -288,7 +310,7 @@ impl Shared {
         let (done, wait) = mpsc::channel::<()>();
         let shared = self.clone();
         self.runtime.spawn(async move {
-            // Whoever ends the mount shuts the volume down, and stages what is not committed by then.
+            // The owner of the mount shuts the volume down, and stages what is not committed by then.
             let all = futures::future::join_all(files.iter().map(|file| shared.end_file(file)));
             shared.volume.while_moving(all).await;
             // `done` is dropped here, or when the runtime stops. Both end the wait below.

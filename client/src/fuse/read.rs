@@ -40,7 +40,7 @@ pub(super) struct Read {
     reply: ReplyData,
 }
 
-/// Reads that wait for a disk, each with the time of its begin. Whoever takes one out answers it.
+/// Reads that wait for a disk, each with the time of its begin. The thread that takes one out answers it.
 pub(super) struct Waiting<T> {
     next: AtomicU64,
     reads: Mutex<BTreeMap<u64, (Instant, T)>>,

@@ -11,7 +11,7 @@
 use super::caller::{Caller, LATE_AFTER};
 use super::control::Controls;
 use super::cursor::Cursor;
-use super::file::OpenFile;
+use super::file::{OpenFile, Reopens};
 use super::handles::Table;
 use super::notify::Attributes;
 use super::read::{Read, Waiting};
@@ -45,6 +45,7 @@ pub(super) struct Shared {
     pub controls: Controls,
     pub kernel: Arc<KernelCache>,
     pub removed: Removed,
+    pub reopens: Reopens,
     /// Empty until the mount is set up. No open arrives before that.
     pub attributes: OnceLock<Attributes>,
     closing: watch::Sender<bool>,
@@ -127,6 +128,7 @@ impl Shared {
             volume,
             runtime,
             files: Table::default(),
+            reopens: Reopens::default(),
             dirs: Table::default(),
             disk_reads: Waiting::default(),
             controls: Controls::default(),

@@ -20,7 +20,7 @@ use tokio::sync::watch::Sender;
 /// A bucket counts as down when every request or every write has failed for this long, and an upload as waiting. A single failure
 /// is everyday.
 const DOWN_AFTER: Duration = Duration::from_secs(2);
-/// A refused write says something about the bucket for this long. Whoever has something to write tries again sooner.
+/// A refused write says something about the bucket for this long. A client with something to write tries again sooner.
 const REFUSED_FOR: Duration = Duration::from_secs(10);
 /// How long the trouble of a bucket is short. Readers wait for a bucket that only then fails, if no other has their data.
 pub(crate) const SHORT_TROUBLE: Duration = Duration::from_secs(30);
@@ -223,6 +223,11 @@ impl Health {
         let number = seen.writes_ever;
         seen.waiting_writes.insert(number, Instant::now());
         WaitingWrite { number, health: self.clone() }
+    }
+
+    /// Time since the first failure of the oldest upload that is still repeated.
+    pub fn write_failing_for(&self) -> Option<Duration> {
+        self.seen().waiting_writes.values().next().map(Instant::elapsed)
     }
 
     /// Counts an upload of written data that was given up.

@@ -15,7 +15,7 @@ const KNOWN_MAX: Duration = Duration::from_secs(30);
 
 /// The totals that the cluster has been told.
 #[derive(Clone, Debug, Default)]
-struct Told {
+struct ReportedTotals {
     /// Answered and failed requests, by the region of the bucket.
     requests: BTreeMap<u32, (u64, u64)>,
     failed_writes: u64,
@@ -32,7 +32,7 @@ pub(crate) struct Reports {
     /// All regions, by number and name.
     regions: Vec<(u32, String)>,
     watched: Watched,
-    told: Told,
+    reported: ReportedTotals,
     news: Receiver<u64>,
     renewed: tokio::time::Instant,
 }
@@ -46,7 +46,7 @@ impl Reports {
             let tally = seen.buckets.get(&region.name)?;
             Some((u32::from(region.id.0), (tally.answered, tally.failed)))
         });
-        let told = Told {
+        let reported = ReportedTotals {
             requests: requests.collect(),
             failed_writes: seen.failed_writes,
             absent_reads: seen.absent_reads,
@@ -56,7 +56,7 @@ impl Reports {
         drop(seen);
         let renewed = tokio::time::Instant::now();
         let (place, news) = (region.to_owned(), health.news.subscribe());
-        let mut reports = Reports { health: health.clone(), place, region: 0, regions: vec![], watched, told, news, renewed };
+        let mut reports = Reports { health: health.clone(), place, region: 0, regions: vec![], watched, reported, news, renewed };
         reports.follow(regions);
         reports
     }
@@ -82,23 +82,23 @@ impl Reports {
         let mut buckets = vec![];
         for (id, name) in &self.regions {
             let Some(tally) = seen.buckets.get(name) else { continue };
-            let told = self.told.requests.insert(*id, (tally.answered, tally.failed)).unwrap_or_default();
-            let report = report(*id, tally, told, now);
+            let reported = self.reported.requests.insert(*id, (tally.answered, tally.failed)).unwrap_or_default();
+            let report = report(*id, tally, reported, now);
             buckets.extend(report.filter(|report| self.watched == Watched::All || report.failed > 0 || report.down));
         }
         let renew = v1::Renew {
             buckets,
             region: self.region,
             waiting_writes: seen.waiting_writes.values().filter(|since| now.duration_since(**since) >= DOWN_AFTER).count() as u64,
-            failed_writes: seen.failed_writes - self.told.failed_writes,
-            absent_reads: seen.absent_reads - self.told.absent_reads,
-            absent: lost_since(&seen, self.told.lost_ever, Loss::Absent),
-            damaged: lost_since(&seen, self.told.lost_ever, Loss::Damaged),
+            failed_writes: seen.failed_writes - self.reported.failed_writes,
+            absent_reads: seen.absent_reads - self.reported.absent_reads,
+            absent: lost_since(&seen, self.reported.lost_ever, Loss::Absent),
+            damaged: lost_since(&seen, self.reported.lost_ever, Loss::Damaged),
             trouble: seen.trouble(),
         };
-        self.told.failed_writes = seen.failed_writes;
-        self.told.absent_reads = seen.absent_reads;
-        self.told.lost_ever = seen.lost_ever;
+        self.reported.failed_writes = seen.failed_writes;
+        self.reported.absent_reads = seen.absent_reads;
+        self.reported.lost_ever = seen.lost_ever;
         renew
     }
 
@@ -109,9 +109,9 @@ impl Reports {
     }
 }
 
-fn report(region: u32, tally: &Tally, told: (u64, u64), now: Instant) -> Option<v1::BucketReport> {
+fn report(region: u32, tally: &Tally, reported: (u64, u64), now: Instant) -> Option<v1::BucketReport> {
     tally.last_asked.filter(|asked| now.duration_since(*asked) <= KNOWN_MAX)?;
-    let (answered, failed) = (tally.answered - told.0, tally.failed - told.1.max(tally.over));
+    let (answered, failed) = (tally.answered - reported.0, tally.failed - reported.1.max(tally.over));
     let down = tally.is_down(now);
     Some(v1::BucketReport {
         region,
@@ -123,9 +123,9 @@ fn report(region: u32, tally: &Tally, told: (u64, u64), now: Instant) -> Option<
     })
 }
 
-/// The remembered blocks that were lost in this way, and were found so after the first `told` ones.
-fn lost_since(seen: &Seen, told: u64, how: Loss) -> Vec<v1::Block> {
-    let new = (seen.lost_ever - told).min(seen.lost.len() as u64) as usize;
+/// The remembered blocks that were lost in this way, and were found so after the first `reported` ones.
+fn lost_since(seen: &Seen, reported: u64, how: Loss) -> Vec<v1::Block> {
+    let new = (seen.lost_ever - reported).min(seen.lost.len() as u64) as usize;
     let blocks = seen.lost.iter().skip(seen.lost.len() - new).filter(|(_, loss)| *loss == how);
     blocks.map(|(block, _)| v1::Block { slice: block.slice.0, index: block.index, size: block.size }).collect()
 }

@@ -16,6 +16,7 @@ mod disk;
 mod parts;
 mod remote;
 mod reported;
+mod retry;
 mod room;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -25,6 +26,7 @@ pub(crate) use ahead::{Access, Readahead};
 pub(crate) use cache::BlockCache;
 pub(crate) use cache_file::Pages;
 pub(crate) use reported::Reported;
+pub(crate) use retry::Retry;
 pub(crate) use warm::NotKept;
 
 use crate::concurrency::{Slot, Slots};

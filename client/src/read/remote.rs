@@ -74,6 +74,19 @@ impl Remote {
     }
 
     async fn fetch(&self, block: &BlockRef, parts: Option<&Wanted>) -> Result<Option<Bytes>, BlockError> {
+        let missed = match self.ask_in_turn(block, parts).await {
+            Ok(data) => return Ok(data),
+            Err(missed) => missed,
+        };
+        // An open circuit breaker alone must not fail a read: the bucket may be back.
+        let probes: Vec<_> = missed.skipped.iter().map(|site| site.is_back(&block.key)).collect();
+        if futures::future::join_all(probes).await.contains(&true) {
+            return self.ask_in_turn(block, parts).await.map_err(Missed::into_error);
+        }
+        Err(missed.into_error())
+    }
+
+    async fn ask_in_turn(&self, block: &BlockRef, parts: Option<&Wanted>) -> Result<Option<Bytes>, Missed> {
         let transfer = Transfer::current();
         let known = self.stores.in_order();
         let mut sites = for_reading(&known);
@@ -96,7 +109,7 @@ impl Remote {
                 missed
                     .failures
                     .extend(self.stores.unopened().iter().map(|name| format!("{name}: this client has no keys for it")));
-                return Err(missed.into_error());
+                return Err(missed);
             };
             match answer {
                 Ok(data) => {
@@ -117,13 +130,14 @@ impl Remote {
     }
 
     /// Notes why a bucket has not given a block.
-    fn note(&self, missed: &mut Missed, (position, site): (usize, &Site), block: &BlockRef, error: SiteError) {
+    fn note(&self, missed: &mut Missed, (position, site): (usize, &Arc<Site>), block: &BlockRef, error: SiteError) {
         let why = match error {
             SiteError::Absent => {
                 missed.first_lacks_it |= position == 0;
                 return;
             }
             SiteError::Skipped => {
+                missed.skipped.push(site.clone());
                 missed.comes_soon |= site.is_soon_back();
                 "unreachable shortly before".to_owned()
             }
@@ -170,6 +184,8 @@ struct Missed {
     first_lacks_it: bool,
     /// A bucket that may have the block will probably answer soon.
     comes_soon: bool,
+    /// The buckets that got no request, because their circuit breakers are open.
+    skipped: Vec<Arc<Site>>,
     failures: Vec<String>,
 }
 

@@ -44,16 +44,16 @@ impl Room {
 impl Taken {
     /// The same bytes, which keep their room until the last clone is dropped.
     pub fn hold(self, data: Bytes) -> Bytes {
-        Bytes::from_owner(Held { data, _room: self })
+        Bytes::from_owner(ReservedBytes { data, _room: self })
     }
 }
 
-struct Held {
+struct ReservedBytes {
     data: Bytes,
     _room: Taken,
 }
 
-impl AsRef<[u8]> for Held {
+impl AsRef<[u8]> for ReservedBytes {
     fn as_ref(&self) -> &[u8] {
         &self.data
     }

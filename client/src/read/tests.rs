@@ -77,6 +77,16 @@ async fn law_27_a_dead_first_bucket_is_asked_once_and_reads_go_on() {
     assert!(matches!(blocks.get(nowhere).await, Err(BlockError::Failed(_))), "unknown is not absent");
 }
 
+#[tokio::test]
+async fn a_read_succeeds_when_the_bucket_is_back_although_its_breaker_is_open() {
+    let (bucket, counters) = (Arc::new(MemoryBucket::new("one")), Arc::new(Counters::new("one")));
+    let block = store(&bucket, 1, b"content").await;
+    let site = Site::new("one", bucket, "demo", counters.clone());
+    site.fell_silent();
+    let (blocks, _session) = without_cluster(Arc::new(Stores::new(vec![site], &counters)), None, counters);
+    assert_eq!(blocks.get(block).await.as_deref(), Ok(&b"content"[..]));
+}
+
 /// A bucket that answers when it is told to, and counts who waits.
 #[derive(Debug)]
 struct Gate(Arc<MemoryBucket>, AtomicU64, tokio::sync::Semaphore);
@@ -132,7 +142,7 @@ async fn law_27_many_readers_get_their_blocks_in_bounded_memory() {
         while gate.1.load(Ordering::Relaxed) < (answered + 3).min(10) {
             tokio::task::yield_now().await;
         }
-        // Whoever else could ask would do so now.
+        // Any other reader that could ask would do so now.
         for _ in 0..100 {
             tokio::task::yield_now().await;
         }

@@ -75,7 +75,7 @@ pub(crate) fn bytes_below(directory: &Path) -> io::Result<u64> {
 
 /// What a client has staged.
 #[derive(Debug, Default)]
-struct Held {
+struct StagingState {
     /// Made when it is needed first.
     directory: Option<Arc<Directory>>,
     files: BTreeMap<Ino, StagedFile>,
@@ -88,7 +88,7 @@ pub(crate) struct Staging {
     /// Names the directory, and the report to the cluster.
     pub id: Uuid,
     used: AtomicBool,
-    held: tokio::sync::Mutex<Held>,
+    state: tokio::sync::Mutex<StagingState>,
 }
 
 /// Runs blocking work on a directory.
@@ -102,7 +102,7 @@ pub(crate) async fn on<T: Send + 'static>(
 
 impl Staging {
     pub fn new(root: Option<PathBuf>) -> Staging {
-        Staging { root, id: Uuid(rand::random()), used: AtomicBool::new(false), held: Default::default() }
+        Staging { root, id: Uuid(rand::random()), used: AtomicBool::new(false), state: Default::default() }
     }
 
     /// The directory for staged data, if the client has one.
@@ -121,8 +121,8 @@ impl Staging {
         let Some(root) = &self.root else { return Ok(()) };
         // Set before the slices are listed. So whoever commits one of them asks for its removal, and waits for the lock.
         self.used.store(true, Ordering::SeqCst);
-        let mut held = self.held.lock().await;
-        let Held { directory, files } = &mut *held;
+        let mut state = self.state.lock().await;
+        let StagingState { directory, files } = &mut *state;
         let (ino, modified) = (file.ino, file.modified);
         let mut staged = files.remove(&ino).unwrap_or(StagedFile { record: file, slices: BTreeMap::new() });
         staged.record.modified = modified;
@@ -136,8 +136,8 @@ impl Staging {
     /// Records that slices are about to be committed, so that the next client finds them if this one does not live to hear
     /// the answer.
     pub async fn sending(&self, ino: Ino, slices: Vec<(u64, Sent)>) {
-        let mut held = self.held.lock().await;
-        let Held { directory: Some(directory), files } = &mut *held else { return };
+        let mut state = self.state.lock().await;
+        let StagingState { directory: Some(directory), files } = &mut *state else { return };
         let Some(file) = files.get_mut(&ino) else { return };
         let mut is_new = false;
         for (serial, sent) in slices.into_iter().filter(|(serial, _)| file.slices.contains_key(serial)) {
@@ -151,8 +151,8 @@ impl Staging {
 
     /// Removes slices that need not be kept any more. `version` is that of the file after their commit.
     pub async fn remove(&self, ino: Ino, serials: Vec<u64>, version: Option<LogIndex>) {
-        let mut held = self.held.lock().await;
-        let Held { directory: Some(directory), files } = &mut *held else { return };
+        let mut state = self.state.lock().await;
+        let StagingState { directory: Some(directory), files } = &mut *state else { return };
         let Some(file) = files.get_mut(&ino) else { return };
         let staged: Vec<u64> = serials.into_iter().filter(|serial| file.slices.remove(serial).is_some()).collect();
         if staged.is_empty() {
@@ -173,7 +173,7 @@ impl Staging {
 
     /// Removes everything that is staged of a file that has no name any more.
     pub async fn discard(&self, ino: Ino) {
-        let staged = self.held.lock().await.files.get(&ino).map(|file| file.slices.keys().copied().collect());
+        let staged = self.state.lock().await.files.get(&ino).map(|file| file.slices.keys().copied().collect());
         if let Some(serials) = staged {
             self.remove(ino, serials, None).await;
         }
@@ -181,19 +181,19 @@ impl Staging {
 
     /// Bytes that are staged now.
     pub async fn bytes(&self) -> u64 {
-        self.held.lock().await.files.values().map(StagedFile::bytes).sum()
+        self.state.lock().await.files.values().map(StagedFile::bytes).sum()
     }
 
     /// Leaves what is staged to the next client. For the end of this one.
     pub async fn leave(&self) {
-        *self.held.lock().await = Held::default();
+        *self.state.lock().await = StagingState::default();
     }
 
     /// Removes the directory if nothing is staged any more.
     pub async fn tidy(&self) {
-        let mut held = self.held.lock().await;
-        if held.files.is_empty()
-            && let Some(directory) = held.directory.take()
+        let mut state = self.state.lock().await;
+        if state.files.is_empty()
+            && let Some(directory) = state.directory.take()
         {
             log(on(&directory, Directory::discard).await);
         }

@@ -5,7 +5,7 @@
 use super::Volume;
 use super::content::READ_MAX;
 use super::files::FileHandle;
-use crate::layout::{Piece, by_block};
+use crate::layout::{Fragment, by_block};
 use crate::read::{Found, Pages};
 use bytes::Bytes;
 use farshore_types::CHUNK_SIZE;
@@ -16,7 +16,7 @@ use std::ops::Deref;
 pub struct ReadBuffer {
     /// What the last part of a read came from.
     parts: Vec<u8>,
-    /// A read that has several pieces.
+    /// A read that has several fragments.
     whole: Vec<u8>,
 }
 
@@ -77,17 +77,24 @@ impl Volume {
         let slices = self.cache().slices(inode.ino, chunk, moment)?;
         let segments = self.cut(inode, &slices, offset - start, end - start).ok()?;
         let in_answer = |at: u32| (start + u64::from(at) - offset) as u32;
-        let mut pieces: Vec<Piece> = segments.iter().filter_map(|segment| segment.piece(in_answer(segment.at))).collect();
-        pieces.sort_unstable();
-        let answer = self.collect(&pieces, (end - offset) as usize, buffer, pages)?;
+        let mut fragments: Vec<Fragment> =
+            segments.iter().filter_map(|segment| segment.fragment(in_answer(segment.at))).collect();
+        fragments.sort_unstable();
+        let answer = self.collect(&fragments, (end - offset) as usize, buffer, pages)?;
         self.read_ahead(handle, offset, end, committed);
         Some(answer)
     }
 
-    /// Reads each block once. What the pieces leave out is zeros.
-    fn collect<'a>(&self, pieces: &[Piece], length: usize, buffer: &'a mut ReadBuffer, pages: Pages) -> Option<ReadData<'a>> {
+    /// Reads each block once. What the fragments leave out is zeros.
+    fn collect<'a>(
+        &self,
+        fragments: &[Fragment],
+        length: usize,
+        buffer: &'a mut ReadBuffer,
+        pages: Pages,
+    ) -> Option<ReadData<'a>> {
         let ReadBuffer { parts, whole } = buffer;
-        if let [Piece { block, inside, length: all, .. }] = pieces
+        if let [Fragment { block, inside, length: all, .. }] = fragments
             && *all as usize == length
         {
             return Some(match self.blocks.read_cached(block, &(*inside..inside + all), parts, pages)? {
@@ -97,7 +104,7 @@ impl Volume {
         }
         whole.clear();
         whole.resize(length, 0);
-        for wanted in by_block(pieces) {
+        for wanted in by_block(fragments) {
             match self.blocks.read_cached(&wanted.block, &wanted.range, parts, pages)? {
                 Found::InMemory(bytes) => wanted.copy(&bytes, whole),
                 Found::InBuffer(at) => wanted.copy(&parts[at], whole),

@@ -19,6 +19,11 @@ impl Volume {
         Ok(self.attr_of(handle.inode()).await?.size)
     }
 
+    /// Drops the cached attributes and slice lists of an open file, so that the next use asks the leader.
+    pub(crate) fn discard_metadata(&self, handle: &FileHandle) {
+        self.cache().discard(handle.ino());
+    }
+
     /// The blocks in a chunk of an open file of this size, each with the number of the file's bytes that it has. `None` stands for the
     /// bytes that no block has.
     pub(crate) async fn blocks_in(

@@ -1,8 +1,8 @@
 //! Connects to a volume and starts its background tasks.
 
 use super::creations::Creations;
-use super::keeper::Keeper;
 use super::observer::CacheObserver;
+use super::stall_monitor::StallMonitor;
 use super::table::OpenInodes;
 use super::{Volume, flusher, home, merging, recover};
 use crate::config::{ClientConfig, DEFAULT_CALL_TIMEOUT, Durable, MetadataChoice};
@@ -94,9 +94,9 @@ pub(super) async fn connect(config: ClientConfig) -> Result<Arc<Volume>, Connect
     let of_writers = (uploads.clone(), Tails::new(blocks.clone(), session.clone()));
     open.set_writers(Box::new(move |ino| Writer::new(ino, of_writers.0.clone(), of_writers.1.clone())));
     let creations = Creations::new(session.clone(), caches.clone(), config.call_timeout);
-    let keeper = Arc::new(Keeper::new(open.clone(), uploads.clone(), session.clone(), config.stalled_after));
+    let stall_monitor = Arc::new(StallMonitor::new(open.clone(), uploads.clone(), session.clone(), config.stalled_after));
     let background = start_background(&config, &open, &uploads, &session, &creations, &counters);
-    background.add(|stopped| keeper.clone().run(stopped));
+    background.add(|stopped| stall_monitor.clone().run(stopped));
     if !config.is_read_only() {
         background.add(|stopped| home::run(stores, ids, stopped));
     }
@@ -104,8 +104,20 @@ pub(super) async fn connect(config: ClientConfig) -> Result<Arc<Volume>, Connect
         background.add(|stopped| disk.run(stopped));
     }
     let unreadable = Reported::default();
-    let volume =
-        Volume { config, record, session, caches, open, blocks, uploads, creations, counters, keeper, unreadable, background };
+    let volume = Volume {
+        config,
+        record,
+        session,
+        caches,
+        open,
+        blocks,
+        uploads,
+        creations,
+        counters,
+        stall_monitor,
+        unreadable,
+        background,
+    };
     let volume = Arc::new(volume);
     for root in left {
         volume.background.add(|stopped| recover::run(Arc::downgrade(&volume), root, stopped));

@@ -7,25 +7,20 @@ use super::Volume;
 use super::files::FileHandle;
 use super::namespace::unexpected;
 use super::table::OpenInode;
-use crate::backoff;
 use crate::error::{FsError, FsErrorKind};
-use crate::health::SHORT_TROUBLE;
-use crate::layout::{BlockRead, BlockRef, Piece, Segment, by_block, segments};
-use crate::read::{Access, BlockError};
+use crate::layout::{BlockRead, BlockRef, Fragment, Segment, by_block, segments};
+use crate::read::{Access, BlockError, Retry};
 use bytes::{Bytes, BytesMut};
 use farshore_types::{CHUNK_SIZE, ExtentView, Query, QueryReply};
 use futures::StreamExt;
 use std::collections::BTreeSet;
 use std::sync::{Arc, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 /// Blocks fetched at once for one read.
 const PARALLEL_MAX: usize = 8;
 /// Most bytes that one read returns. The caller reads again for more.
 pub const READ_MAX: u32 = 16 << 20;
-/// First and longest delay before a read asks buckets again that do not answer.
-const AGAIN_FIRST: Duration = Duration::from_millis(100);
-const AGAIN_MAX: Duration = Duration::from_secs(1);
 
 impl Volume {
     /// At most `len` bytes from `offset`; fewer only at the end of the file, or beyond [`READ_MAX`]. They may be part of a larger block,
@@ -69,11 +64,11 @@ impl Volume {
 
     /// `length` committed bytes from `offset` on, all inside the file. Waits for a bucket that has just ceased to answer, if no other has them.
     async fn committed(&self, inode: &OpenInode, offset: u64, length: usize, access: Access) -> Result<Bytes, FsError> {
-        let (began, patience) = (Instant::now(), SHORT_TROUBLE.min(self.config.call_timeout));
-        let mut pieces = self.pieces(inode, offset, length).await?;
+        let mut retry = Retry::new(self.config.call_timeout);
+        let mut fragments = self.fragments(inode, offset, length).await?;
         let mut failures = 0;
         loop {
-            let (block, error) = match self.fetch(&pieces, length, access).await {
+            let (block, error) = match self.fetch(&fragments, length, access).await {
                 Ok(data) => return Ok(data),
                 Err(failed) => failed,
             };
@@ -83,12 +78,10 @@ impl Volume {
                 self.cache().discard(inode.ino);
                 self.attr_of(inode).await?;
             }
-            let current = self.pieces(inode, offset, length).await?;
-            let is_worth_another = failures == 0 && (current != pieces || error == BlockError::Absent);
-            pieces = current;
-            if matches!(error, BlockError::Unanswered(_)) && began.elapsed() < patience {
-                tokio::time::sleep(backoff::delay(AGAIN_FIRST, AGAIN_MAX, failures)).await;
-            } else if !is_worth_another {
+            let current = self.fragments(inode, offset, length).await?;
+            let is_worth_another = failures == 0 && (current != fragments || error == BlockError::Absent);
+            fragments = current;
+            if !retry.wait(&error).await && !is_worth_another {
                 if error == BlockError::Absent {
                     self.counters.absent(block.key);
                 }
@@ -110,8 +103,8 @@ impl Volume {
     }
 
     /// What a read needs of each block, sorted for [`by_block`].
-    async fn pieces(&self, inode: &OpenInode, offset: u64, length: usize) -> Result<Vec<Piece>, FsError> {
-        let mut pieces = Vec::new();
+    async fn fragments(&self, inode: &OpenInode, offset: u64, length: usize) -> Result<Vec<Fragment>, FsError> {
+        let mut fragments = Vec::new();
         let (mut at, end) = (offset, offset + length as u64);
         while at < end {
             let chunk = (at / CHUNK_SIZE) as u32;
@@ -120,11 +113,11 @@ impl Volume {
             let views = self.slices_of(inode, chunk).await?;
             let found = self.cut(inode, &views, at - chunk_start, chunk_end - chunk_start)?;
             let in_answer = |segment: &Segment| (chunk_start + u64::from(segment.at) - offset) as u32;
-            pieces.extend(found.iter().filter_map(|segment| segment.piece(in_answer(segment))));
+            fragments.extend(found.iter().filter_map(|segment| segment.fragment(in_answer(segment))));
             at = chunk_end;
         }
-        pieces.sort_unstable();
-        Ok(pieces)
+        fragments.sort_unstable();
+        Ok(fragments)
     }
 
     pub(super) fn cut(&self, inode: &OpenInode, views: &[ExtentView], from: u64, to: u64) -> Result<Vec<Segment>, FsError> {
@@ -149,14 +142,14 @@ impl Volume {
         }
     }
 
-    /// Fetches the bytes of a read of this length, each block once. What the pieces leave out is zeros.
-    async fn fetch(&self, pieces: &[Piece], length: usize, access: Access) -> Result<Bytes, (BlockRef, BlockError)> {
-        if let [Piece { block, inside, length: all, .. }] = pieces
+    /// Fetches the bytes of a read of this length, each block once. What the fragments leave out is zeros.
+    async fn fetch(&self, fragments: &[Fragment], length: usize, access: Access) -> Result<Bytes, (BlockRef, BlockError)> {
+        if let [Fragment { block, inside, length: all, .. }] = fragments
             && *all as usize == length
         {
             return self.blocks.read(*block, *inside..inside + all, access).await.map_err(|error| (*block, error));
         }
-        let wanted: Vec<BlockRead<'_>> = by_block(pieces).collect();
+        let wanted: Vec<BlockRead<'_>> = by_block(fragments).collect();
         let read = |(number, of): (usize, &BlockRead<'_>)| {
             let (blocks, block, range) = (self.blocks.clone(), of.block, of.range.clone());
             async move { (number, blocks.read(block, range, access).await) }

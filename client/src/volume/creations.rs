@@ -234,7 +234,7 @@ impl Creations {
         let up_to: Vec<_> = self.pending().range((Bound::Unbounded, last)).map(|(_, creation)| creation.clone()).collect();
         for creation in up_to.into_iter().filter(|creation| creation.is_unsent()) {
             if creation.generation != self.session.generation() {
-                self.settle(&creation, Err(FsError::of_op(OpError::SessionLost, creation.context())));
+                self.complete(&creation, Err(FsError::of_op(OpError::SessionLost, creation.context())));
                 continue;
             }
             let answer = self.session.begin(creation.op.clone(), (true, Some(creation.at)), creation.generation).await?;
@@ -256,7 +256,7 @@ impl Creations {
             }
             Err(error) => Err(FsError::of_op(error, creation.context())),
         };
-        self.settle(&creation, done);
+        self.complete(&creation, done);
     }
 
     /// Makes the cluster hold the file open, unless all its handles are closed.
@@ -277,7 +277,7 @@ impl Creations {
         }
     }
 
-    fn settle(&self, creation: &Creation, done: Result<(), FsError>) {
+    fn complete(&self, creation: &Creation, done: Result<(), FsError>) {
         if let Err(error) = &done {
             tracing::warn!(ino = %creation.inode.ino, "the cluster could not create a file that a program has open: {error}");
             self.caches.metadata.fail_local_create(creation.parent, creation.inode.ino);
@@ -352,7 +352,7 @@ impl Creations {
         // If the volume was not shut down, some creations may be unsent. Nothing will send them now, so they fail.
         let left: Vec<_> = self.pending().values().cloned().collect();
         for creation in left.into_iter().filter(|creation| creation.is_unsent()) {
-            self.settle(&creation, Err(FsError::of_op(OpError::Closed, creation.context())));
+            self.complete(&creation, Err(FsError::of_op(OpError::Closed, creation.context())));
         }
     }
 

@@ -280,7 +280,7 @@ impl Volume {
     /// Commits everything, or stages what cannot be committed. Then stops the background tasks and ends the session.
     pub async fn shutdown(&self) -> Result<(), FsError> {
         let committed = self.commit_all().await;
-        let result = self.keeper.leave().await.map_or(committed, Err);
+        let result = self.stall_monitor.leave().await.map_or(committed, Err);
         self.background.stop().await;
         self.session.shutdown().await;
         result

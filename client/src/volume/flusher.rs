@@ -118,6 +118,6 @@ impl Volume {
 
     /// Runs a part of the mount's end. Returns `None` if written data does not move any more.
     pub(crate) async fn while_moving<T>(&self, work: impl Future<Output = T>) -> Option<T> {
-        self.keeper.while_moving(work).await
+        self.stall_monitor.while_moving(work).await
     }
 }

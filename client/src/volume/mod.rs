@@ -6,7 +6,7 @@
 //! `namespace` has the operations on names, `attributes` those on attributes, `files` and `content` those on content. `at_once` has the
 //! reads that need no wait. `blocks` says which blocks a file has.
 //! `cache` decides what the client may answer without the cluster. `table` has the open inodes, and `creations` the
-//! files that the cluster does not know of yet. `flusher` commits in the background, `keeper` looks after data that does not
+//! files that the cluster does not know of yet. `flusher` commits in the background, `stall_monitor` looks after data that does not
 //! get through, `recover` uploads what an earlier client could not, and `home` changes the first bucket. `merging` keeps files fast that are written in small pieces.
 
 mod at_once;
@@ -19,11 +19,11 @@ mod creations;
 mod files;
 mod flusher;
 mod home;
-mod keeper;
 mod merging;
 mod namespace;
 mod observer;
 mod recover;
+mod stall_monitor;
 mod table;
 
 pub use at_once::{ReadBuffer, ReadData};
@@ -44,8 +44,8 @@ use crate::write::Uploads;
 use cache::{MetadataCache, Moment};
 use creations::Creations;
 use farshore_types::{ErrorKind, VolumeRecord};
-use keeper::Keeper;
 use observer::CacheObserver;
+use stall_monitor::StallMonitor;
 use std::sync::Arc;
 use std::time::Instant;
 use table::OpenInodes;
@@ -61,7 +61,7 @@ pub struct Volume {
     uploads: Arc<Uploads>,
     creations: Arc<Creations>,
     counters: Arc<Counters>,
-    keeper: Arc<Keeper>,
+    stall_monitor: Arc<StallMonitor>,
     unreadable: Reported,
     background: connect::Background,
 }

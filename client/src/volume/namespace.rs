@@ -262,7 +262,7 @@ impl Volume {
         };
         self.cache().end(op, since, outcome(done.as_ref()), self.moment());
         if matches!(op, Op::Unlink { .. } | Op::Rename { .. }) && done.is_ok() {
-            self.keeper.name_removed();
+            self.stall_monitor.name_removed();
         }
         done
     }

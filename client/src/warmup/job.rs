@@ -5,13 +5,14 @@ use super::{CacheAction, CacheFigures, CacheReport, CacheStart, CacheTarget};
 use crate::concurrency::Slots;
 use crate::error::FsError;
 use crate::layout::BlockRef;
-use crate::read::NotKept;
+use crate::read::{BlockError, NotKept};
 use crate::volume::FileHandle;
 use crate::{OpenFlags, Volume};
 use farshore_types::name::quoted;
 use farshore_types::{CHUNK_SIZE, ErrorKind};
 use futures::stream::{self, StreamExt, TryStreamExt};
 use std::collections::VecDeque;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{Semaphore, watch};
@@ -47,6 +48,8 @@ pub(super) struct Job {
 /// Why a file was not finished.
 enum Unfinished {
     Unreadable(FsError),
+    /// No bucket has one of its blocks.
+    Absent(FsError),
     /// The cause concerns all files.
     General(String),
 }
@@ -54,6 +57,21 @@ enum Unfinished {
 impl From<FsError> for Unfinished {
     fn from(error: FsError) -> Unfinished {
         if error.is_general() { Unfinished::General(error.to_string()) } else { Unfinished::Unreadable(error) }
+    }
+}
+
+/// The bytes of one file that were handled. A second pass over the file does not count them again.
+#[derive(Default)]
+struct FileProgress {
+    in_pass: AtomicU64,
+    counted: AtomicU64,
+}
+
+impl FileProgress {
+    /// Returns how many of these bytes lie beyond what was counted before.
+    fn advance(&self, bytes: u64) -> u64 {
+        let reached = self.in_pass.fetch_add(bytes, Ordering::Relaxed) + bytes;
+        reached.saturating_sub(self.counted.fetch_max(reached, Ordering::Relaxed))
     }
 }
 
@@ -129,7 +147,7 @@ impl Job {
     fn missed(&self, path: &[u8], why: Unfinished) {
         let mut state = self.state();
         match why {
-            Unfinished::Unreadable(error) => {
+            Unfinished::Unreadable(error) | Unfinished::Absent(error) => {
                 state.figures.failed += 1;
                 let text = cut(format!("{}: {error}", quoted(path)));
                 if self.start.background {
@@ -175,6 +193,17 @@ impl Job {
     }
 
     async fn blocks(&self, handle: &FileHandle) -> Result<(), Unfinished> {
+        let progress = FileProgress::default();
+        match self.pass(handle, &progress).await {
+            // The slice list may be old, and its blocks deleted. The job asks the leader for the current list, once (law 14).
+            Err(Unfinished::Absent(_)) => self.volume.discard_metadata(handle),
+            done => return done,
+        }
+        progress.in_pass.store(0, Ordering::Relaxed);
+        self.pass(handle, &progress).await
+    }
+
+    async fn pass(&self, handle: &FileHandle, progress: &FileProgress) -> Result<(), Unfinished> {
         let size = self.volume.committed_size(handle).await?;
         let chunks = stream::iter(0..size.div_ceil(CHUNK_SIZE) as u32);
         let chunks = chunks.map(|chunk| self.volume.blocks_in(handle, chunk, size)).buffered(CHUNKS_AHEAD);
@@ -182,12 +211,12 @@ impl Job {
             .map_ok(|blocks| stream::iter(blocks.into_iter().map(Ok::<_, FsError>)))
             .try_flatten()
             .map_err(Unfinished::from);
-        blocks.try_for_each_concurrent(self.start.threads as usize, |(block, bytes)| self.block(block, bytes)).await
+        blocks.try_for_each_concurrent(self.start.threads as usize, |(block, bytes)| self.block(block, bytes, progress)).await
     }
 
     /// Handles a block that has so many of the file's bytes.
-    async fn block(&self, block: Option<BlockRef>, bytes: u64) -> Result<(), Unfinished> {
-        let blocks = self.volume.blocks();
+    async fn block(&self, block: Option<BlockRef>, bytes: u64, progress: &FileProgress) -> Result<(), Unfinished> {
+        let (blocks, timeout) = (self.volume.blocks(), self.volume.config().call_timeout);
         let was_cached = match (block, self.start.action) {
             (None, action) => action != CacheAction::Evict,
             (Some(block), action) => {
@@ -195,10 +224,13 @@ impl Job {
                 match action {
                     CacheAction::Check => blocks.is_on_disk(block).await,
                     CacheAction::Evict => blocks.forget(block).await,
-                    CacheAction::Fill => blocks.keep(block, &self.slots).await.map_err(|error| not_kept(block, error))?,
+                    CacheAction::Fill => {
+                        blocks.keep(block, &self.slots, timeout).await.map_err(|error| not_kept(block, error))?
+                    }
                 }
             }
         };
+        let bytes = progress.advance(bytes);
         let mut state = self.state();
         state.figures.bytes += bytes;
         state.figures.cached_bytes += if was_cached { bytes } else { 0 };
@@ -212,8 +244,10 @@ fn cut(mut text: String) -> String {
 }
 
 fn not_kept(block: BlockRef, error: NotKept) -> Unfinished {
+    let named = |error: BlockError| FsError::io(format!("block {}: {error}", block.key));
     match error {
-        NotKept::Unreadable(error) => Unfinished::Unreadable(FsError::io(format!("block {}: {error}", block.key))),
+        NotKept::Unreadable(BlockError::Absent) => Unfinished::Absent(named(BlockError::Absent)),
+        NotKept::Unreadable(error) => Unfinished::Unreadable(named(error)),
         NotKept::Refused(reason) => Unfinished::General(reason),
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! An upload goes on until the bucket takes the block, with pauses between the attempts. It ends earlier only if nobody
 //! needs it any more, or if the request itself is wrong. A bucket that refuses the keys or is full is waited for as well: a
-//! person may mend that while the client runs. Whoever waits for an upload can give up at any time, and the upload goes on.
+//! person may mend that while the client runs. A caller that waits for an upload can give up at any time, and the upload goes on.
 //!
 //! Two bounds apply (law 27). The bucket's slots say how many uploads run at once. The blocks that wait or run lie in the write buffer,
 //! whose size is `ClientConfig::buffer_size`. Only the recovery of staged data has none there: it uploads one slice at a time.
@@ -95,6 +95,11 @@ fn trouble(error: &BucketError) -> TroubleKind {
     }
 }
 
+/// The longest delay between attempts. A caller that waits for `silence_max` sees several, so it does not fail after the bucket is back.
+fn retry_max(silence_max: Duration) -> Duration {
+    (silence_max / 4).clamp(RETRY_FIRST, RETRY_MAX)
+}
+
 /// One slice's upload: its id, and its blocks in order.
 #[derive(Debug, Default)]
 pub(super) struct SliceUpload {
@@ -179,6 +184,11 @@ impl Uploads {
         self.options.silence_max
     }
 
+    /// Time since the first failure of the oldest upload that is still repeated.
+    pub fn failing_for(&self) -> Option<Duration> {
+        self.stores.counters().health.write_failing_for()
+    }
+
     /// Reserves room in the write buffer, if there is enough.
     pub fn try_reserve(&self, bytes: u32) -> Option<OwnedSemaphorePermit> {
         self.room.clone().try_acquire_many_owned(bytes).ok()
@@ -258,7 +268,7 @@ impl Uploads {
                 }
                 drop(upload);
                 waits.get_or_insert_with(|| self.stores.counters().write_waits());
-                tokio::time::sleep(backoff::delay(RETRY_FIRST, RETRY_MAX, failures)).await;
+                tokio::time::sleep(backoff::delay(RETRY_FIRST, retry_max(self.silence_max()), failures)).await;
                 failures += 1;
             }
         }

@@ -5,7 +5,7 @@ use crate::server::{State, record};
 use crate::worker::lease;
 use crate::world::*;
 use farshore_bucket::{BucketConfig, Server};
-use farshore_client::{ClientConfig, ConnectError, Volume, Worker, WorkerOptions};
+use farshore_client::{CacheAction, ClientConfig, ConnectError, Volume, Worker, WorkerOptions};
 use farshore_objects::slow_line::SlowLine;
 use farshore_objects::{BucketUrl, Credentials};
 use farshore_types::{BlockKey, Ino, NewNode, SliceId};
@@ -201,6 +201,40 @@ async fn a_read_waits_out_a_short_trouble_of_the_only_bucket_that_has_the_block(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn law_14_a_warm_up_waits_out_a_short_trouble_and_renews_an_old_slice_list() {
+    let world = World::start().await;
+    let mut config = world.config("eu-west");
+    config.buckets.retain(|bucket| bucket.region == "eu-west");
+    let writer = Volume::connect(config).await.unwrap();
+    write_all(&writer, "a", b"old").await;
+    for name in world.blocks("eu-west").await {
+        world.bucket("eu-west").await.delete(&name).await.unwrap();
+    }
+    let server = Server::bind(first_bucket(&world)).await.unwrap();
+    let address = server.address();
+    let (stop, stopped) = oneshot::channel::<()>();
+    let serving = tokio::spawn(server.run(async {
+        let _ = stopped.await;
+    }));
+    let mut config = client_of(&world, address);
+    config.cache_dirs = vec![world.cache_dir()];
+    let volume = Volume::connect(config).await.unwrap();
+    drop(stop);
+    serving.await.unwrap();
+    world.cluster.state.faults.silent_invalidations.store(true, Ordering::Relaxed);
+    let meanwhile = async {
+        until("the warm-up to ask again", || volume.counters().breaker_skips() > 0).await;
+        let handle = open(&writer, "a").await;
+        writer.write(&handle, 0, bytes::Bytes::from_static(b"new")).await.unwrap();
+        writer.release(handle).await.unwrap();
+        let again = Server::bind(BucketConfig { listen: address, ..first_bucket(&world) }).await.unwrap();
+        tokio::spawn(again.run(std::future::pending()));
+    };
+    let (report, ()) = tokio::join!(crate::warmup::all(&volume, CacheAction::Fill), meanwhile);
+    assert_eq!((report.figures.files, report.figures.bytes), (1, 3), "{:?}", report.errors);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn while_the_first_bucket_is_silent_readers_ask_the_next_one_and_then_leave_it_alone() {
     let world = World::start().await;
     let mut config = world.config("eu-west");
@@ -212,7 +246,7 @@ async fn while_the_first_bucket_is_silent_readers_ask_the_next_one_and_then_leav
     let line = SlowLine::to(server.address(), 1 << 30).await.unwrap();
     tokio::spawn(server.run(std::future::pending()));
     let mut config = client_of(&world, line.address());
-    // Whoever waits for the silent bucket alone gets no answer within this test.
+    // A reader that waits for the silent bucket alone gets no answer within this test.
     config.connections.silence = 10 * PATIENCE;
     let reader = Volume::connect(config).await.unwrap();
     line.die();

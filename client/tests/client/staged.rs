@@ -112,7 +112,7 @@ async fn what_an_orderly_stop_leaves_is_uploaded_by_the_next_client() {
     next.shutdown().await.unwrap();
 }
 
-/// Whoever stops a client may lose patience and kill it.
+/// An operator who stops a client may lose patience and kill it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_orderly_stop_that_takes_long_stages_the_data_before_it_ends() {
     let world = World::start().await;

@@ -22,7 +22,7 @@ fn start(action: CacheAction) -> CacheRequest {
 }
 
 /// Does the work on the whole volume. Returns the last report, with all errors.
-async fn all(volume: &Arc<Volume>, action: CacheAction) -> CacheReport {
+pub async fn all(volume: &Arc<Volume>, action: CacheAction) -> CacheReport {
     let mut work = CacheWork::default();
     work.ask(volume, target(Ino::ROOT, "/"));
     let mut report = work.ask(volume, start(action));

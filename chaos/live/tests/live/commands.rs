@@ -222,4 +222,21 @@ fn mounts_are_found_and_an_interrupted_up_leaves_nothing_running() {
     world.up();
     assert_eq!(fs::read(away.join("file")).unwrap(), b"kept", "a mount elsewhere has waited");
     world.cli(&["umount", away.to_str().unwrap()]).done();
+    kill_and_repeat_down(&world);
+}
+
+/// Kills `down` while it waits for a suspended process.
+fn kill_and_repeat_down(world: &World) {
+    let before = world.pids();
+    world.pause("bucket-eu-west");
+    let mut down = world.command(&["down", "--force"]).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+    wait_for("the first process to end", SOON, || (world.pids().len() < before.len()).then_some(()));
+    down.kill().unwrap();
+    down.wait().unwrap();
+    // Only a process that has kept its record is resumed, and can end.
+    if let Some(pid) = world.pids().get("bucket-eu-west") {
+        process::signal(*pid, libc::SIGCONT);
+    }
+    world.down();
+    wait_for("all processes to be gone", SOON, || processes_of(&world.dir()).is_empty().then_some(()));
 }

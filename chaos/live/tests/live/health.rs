@@ -1,6 +1,6 @@
 //! The verdict follows the buckets (law 28): `lag --check` and `status` say what is wrong with them, and when it is over.
 
-use crate::lag::get;
+use crate::lag::{console, get};
 use farshore_live::{MountSpec, World, WorldOptions, fuse, wait_for};
 use std::collections::BTreeSet;
 use std::fs;
@@ -29,6 +29,21 @@ fn verdict(world: &World, region: &str) -> String {
     found["verdict"].as_str().unwrap().to_owned()
 }
 
+/// Waits until the console's API and its metrics show the bucket of us-east in this state.
+fn wait_shown(world: &World, state: &str) {
+    wait_for(&format!("the console's API to show the bucket as {state}"), SOON, || {
+        let page = console(world, "/api/v1/lag");
+        let lag: serde_json::Value = serde_json::from_str(page.split_once("\r\n\r\n")?.1).ok()?;
+        let region = lag["regions"].as_array()?.iter().find(|line| line["region"] == "us-east")?;
+        (region["bucket"]["state"] == state).then_some(())
+    });
+    let label = format!("state=\"{state}\"");
+    let parts = ["farshore_bucket_state_info{", "region=\"us-east\"", label.as_str()];
+    wait_for(&format!("/metrics to show the bucket as {state}"), SOON, || {
+        console(world, "/metrics").lines().any(|line| parts.iter().all(|part| line.contains(*part))).then_some(())
+    });
+}
+
 #[test]
 fn law_28_buckets_that_are_dead_or_emptied_show_and_so_does_their_return() {
     if !fuse::require_fuse() {
@@ -51,9 +66,11 @@ fn law_28_buckets_that_are_dead_or_emptied_show_and_so_does_their_return() {
     let said = wait_checked(&world, 3);
     assert!(said.contains("its bucket"), "{said}");
     assert_eq!(verdict(&world, "us-east"), "FAILING");
+    wait_shown(&world, "down");
     world.up();
     wait_checked(&world, 0);
     assert_eq!(verdict(&world, "us-east"), "ok");
+    wait_shown(&world, "ok");
     wait_exit(&world, &["status"], 0);
     assert!(writing.wait().unwrap().success());
 

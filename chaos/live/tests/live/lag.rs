@@ -21,7 +21,7 @@ fn figures(lag: &Value) -> (u64, u64) {
 }
 
 /// The console's response to a request for a path.
-fn console(world: &World, path: &str) -> String {
+pub fn console(world: &World, path: &str) -> String {
     let topology = std::fs::read_to_string(world.dir().join("topology.toml")).unwrap();
     get(topology.split("[console]").nth(1).unwrap().split('"').nth(1).unwrap(), path)
 }

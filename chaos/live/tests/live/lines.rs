@@ -1,9 +1,10 @@
 //! A line between the regions that is slow, cut or works one way only, and a bucket that is slow, silent or answers errors.
 
 use farshore_live::world::{MIRROR, PRIMARY};
-use farshore_live::{Line, LineSpec, Mount, MountSpec, Random, World, WorldOptions, fuse, wait_for};
+use farshore_live::{Line, LineSpec, Mount, MountSpec, Random, World, WorldOptions, fuse, process, wait_for};
 use std::fs;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -55,6 +56,20 @@ fn over_a_slow_line_data_crosses_once_and_does_not_hold_up_the_changelog() {
     assert!(followed > 0, "the mirror got the first change after all data");
     assert_all_arrives(&world);
     meter.assert_sent_once(data.len() as u64);
+    interrupt_and_repeat_heal(&world);
+}
+
+/// Removes two blocks from the mirror's bucket, and interrupts `heal` while they cross the line.
+fn interrupt_and_repeat_heal(world: &World) {
+    let lost: Vec<_> = world.blocks(MIRROR).into_values().take(2).collect();
+    lost.iter().for_each(|path| fs::remove_file(path).unwrap());
+    let meter = world.line().meter(TARGET);
+    let mut heal = world.command(&["heal", "demo"]).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+    wait_for("the repair to begin", SOON, || (meter.bytes() > 128 << 10).then_some(()));
+    process::signal(heal.id(), libc::SIGINT);
+    wait_for("`heal` to end", SOON, || heal.try_wait().unwrap());
+    world.cli(&["heal", "demo"]).done();
+    assert!(lost.iter().all(|path| path.exists()), "`heal` ends when the blocks are back");
 }
 
 #[test]
@@ -159,7 +174,9 @@ fn a_mount_writes_and_reads_through_a_bucket_that_is_far_and_slow_and_then_silen
     bucket.set(line(1, 80));
     let data = Random::new(5).bytes(1 << 20);
     let writer = mount(&world);
+    let meter = bucket.meter("bucket");
     fs::write(writer.join("slow"), &data).unwrap();
+    meter.assert_sent_once(data.len() as u64);
     // The cache of another mount is empty.
     let reader = world.mount(MountSpec { name: "b", ..MountSpec::default() });
     assert!(fs::read(reader.join("slow")).unwrap() == data);

@@ -137,6 +137,14 @@ fn what_one_mount_closed_another_sees_when_it_opens() {
         }
         assert_eq!(fs::read_to_string(right.join("file")).unwrap(), content, "round {round}");
     }
+    // The replaced file is still open there, and can be opened again, but not by its name.
+    for round in 0..200 {
+        let (held, old) = (File::open(right.join("file")).unwrap(), fs::read_to_string(right.join("file")).unwrap());
+        fs::write(left.join("new"), round.to_string()).unwrap();
+        fs::rename(left.join("new"), left.join("file")).unwrap();
+        assert_eq!(fs::read_to_string(right.join("file")).unwrap(), round.to_string());
+        assert_eq!(fs::read_to_string(format!("/proc/self/fd/{}", std::os::fd::AsRawFd::as_raw_fd(&held))).unwrap(), old);
+    }
     fs::remove_file(left.join("file")).unwrap();
     let gone = farshore_live::wait_for("the name to be gone", Duration::from_secs(10), || File::open(right.join("file")).err());
     assert_eq!(gone.kind(), std::io::ErrorKind::NotFound);

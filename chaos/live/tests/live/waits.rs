@@ -48,12 +48,15 @@ fn while_a_bucket_is_dead_writers_wait_or_are_killed_and_a_killed_mount_loses_no
     };
     let metrics = format!("127.0.0.1:{}", world.free_port());
     let (lives, mut dies) = (mount("lives", &["--metrics", &metrics]), mount("dies", &[]));
+    let mut retired = mount("retired", &[]);
     world.kill_bucket("us-east");
     let mut patient = writer(&source, &lives.join("patient"));
     let mut impatient = writer(&source, &lives.join("impatient"));
     let mut last = writer(&source, &dies.join("last"));
-    wait_listed(&world, 2);
+    let mut orphan = writer(&source, &retired.join("orphan"));
+    wait_listed(&world, 3);
     wait_stalled(&metrics, |seconds| seconds >= 10.0);
+    wait_for("the warning in the log", SOON, || world.client_logs().contains("written data has stalled for").then_some(()));
     assert!([&mut patient, &mut impatient].iter_mut().all(|writer| writer.try_wait().unwrap().is_none()), "both wait");
     impatient.kill().unwrap();
     assert!(process::is_gone_within(impatient.id(), KILLED_WITHIN), "a process that waits can be killed");
@@ -61,12 +64,25 @@ fn while_a_bucket_is_dead_writers_wait_or_are_killed_and_a_killed_mount_loses_no
     dies.kill();
     assert!(!last.wait().unwrap().success(), "who waited is told");
     drop(dies);
+    retired.kill();
+    orphan.wait().unwrap();
+    drop(retired);
     world.start_bucket("us-east");
     assert!(patient.wait().unwrap().success());
     assert!(fs::read(lives.join("patient")).unwrap() == data);
     wait_stalled(&metrics, |seconds| seconds < 1.0);
 
-    // Who dismisses a report sees it no more. The data stays where it is, and the next mount uploads it.
+    // Commands list and upload what a mount has left that never returns.
+    wait_listed(&world, 2);
+    assert!(world.cli(&["staged", "list", "--json"]).done().text().contains("cache-retired"));
+    let cache = world.scratch("cache-retired");
+    let staged = |action: &str| world.cli(&["staged", action, "demo", "--cache-dir", cache.to_str().unwrap()]).done().text();
+    assert_eq!(staged("list").lines().count(), 1);
+    assert!(staged("upload").starts_with("1 files"));
+    assert_eq!(staged("list"), "");
+    wait_for("the uploaded file", SOON, || fs::read(lives.join("orphan")).ok().filter(|found| *found == data));
+
+    // A dismissed report is not listed any more. The data stays where it is, and the next mount uploads it.
     wait_listed(&world, 1);
     let status = world.status();
     let id = status["staged"][0]["id"].as_str().unwrap();

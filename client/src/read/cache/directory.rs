@@ -5,7 +5,7 @@
 //! left alone for a while.
 
 use super::figures::Figures;
-use super::lane::Lane;
+use super::io_queue::IoQueue;
 use super::name_hash;
 use super::space::{Limits, Space};
 use super::usage::Usage;
@@ -94,9 +94,9 @@ pub(super) struct Directory {
     opened: Mutex<Option<Arc<Opened>>>,
     /// The device of the directory when it was opened first.
     device: OnceLock<u64>,
-    reads: Lane,
-    writes: Lane,
-    looks: Lane,
+    reads: IoQueue,
+    writes: IoQueue,
+    looks: IoQueue,
     lacks_room: AtomicBool,
     figures: Arc<Figures>,
     counters: Arc<Counters>,
@@ -111,9 +111,9 @@ impl Directory {
             limits,
             opened: Mutex::new(None),
             device: OnceLock::new(),
-            reads: Lane::new(READS_MAX, READ_SILENCE_MAX),
-            writes: Lane::new(WRITES_MAX, WRITE_SILENCE_MAX),
-            looks: Lane::new(1, WRITE_SILENCE_MAX),
+            reads: IoQueue::new(READS_MAX, READ_SILENCE_MAX),
+            writes: IoQueue::new(WRITES_MAX, WRITE_SILENCE_MAX),
+            looks: IoQueue::new(1, WRITE_SILENCE_MAX),
             lacks_room: AtomicBool::new(false),
             figures: Arc::new(Figures::new(path)),
             counters,
@@ -232,7 +232,7 @@ impl Directory {
 
     /// Enforces the limits, and finds out whether the disk works (again).
     pub async fn look(self: &Arc<Self>) {
-        let is_due = |lane: &Lane| lane.health(|health, now| health.is_due(now));
+        let is_due = |queue: &IoQueue| queue.health(|health, now| health.is_due(now));
         let is_read = self.reads.is_well();
         if !is_read && !is_due(&self.reads) {
             return self.close();
@@ -241,8 +241,8 @@ impl Directory {
         let this = self.clone();
         let looked = self.looks.run(move || this.look_now(is_probe)).await;
         let failure = looked.as_ref().err().map(io::Error::to_string);
-        for lane in [&self.reads, &self.writes] {
-            lane.health(|health, now| match &failure {
+        for queue in [&self.reads, &self.writes] {
+            queue.health(|health, now| match &failure {
                 _ if is_probe => health.tried(failure.clone(), now),
                 Some(_) => health.record(failure.clone(), now),
                 // It proves nothing about requests for blocks.
@@ -314,8 +314,8 @@ impl Directory {
     /// Makes the next attempt due, if the directory is left alone.
     #[cfg(test)]
     pub fn end_pause(&self) {
-        for lane in [&self.reads, &self.writes] {
-            lane.health(|health, now| {
+        for queue in [&self.reads, &self.writes] {
+            queue.health(|health, now| {
                 let reason = health.reason().map(str::to_owned);
                 health.tried(reason, now - super::health::ALONE_FOR);
             });
@@ -325,7 +325,7 @@ impl Directory {
     /// What is wrong with the directory, for people. Also updates its metric.
     pub fn trouble(&self) -> Option<String> {
         let shown = self.path.display();
-        let reason = |lane: &Lane| lane.health(|health, _| health.reason().map(str::to_owned));
+        let reason = |queue: &IoQueue| queue.health(|health, _| health.reason().map(str::to_owned));
         let trouble = if let Some(reason) = reason(&self.reads) {
             Some(format!("the cache directory {shown} is left alone: {reason}"))
         } else if let Some(reason) = reason(&self.writes) {

@@ -2,14 +2,14 @@
 //!
 //! - A block has its place in one of the directories that work, by rendezvous hashing. So a new directory takes over its share of the blocks, and
 //!   the others keep their places. When a disk fails, only its own blocks find another place.
-//! - A read never fails or hangs because of the cache: what a disk does not give is fetched from a bucket. `directory`, `lane` and `health`
+//! - A read never fails or hangs because of the cache: what a disk does not give is fetched from a bucket. `directory`, `io_queue` and `health`
 //!   see to that.
 //! - The limits of size and free space hold for each directory, whoever else uses it. `space` and `usage` see to that.
 
 mod directory;
 mod figures;
 mod health;
-mod lane;
+mod io_queue;
 mod space;
 #[cfg(test)]
 pub(super) mod tests;

@@ -99,7 +99,7 @@ impl DiskCache {
             Pages::InMemory => self.open.get(block)?,
             Pages::All => self.open_file(block).ok()?,
         };
-        // Whoever reads again by `read` deals with an error.
+        // The caller reads again by `read`, which deals with an error.
         open.file.read(range, buffer, pages).ok()
     }
 

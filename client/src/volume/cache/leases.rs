@@ -18,14 +18,14 @@ const LEASES_MAX: usize = 16_384;
 /// Leases that were not used for this long are released together with a recalled one.
 const IDLE: Duration = Duration::from_secs(1);
 
-type Place = (Ino, Vec<u8>);
+type Dentry = (Ino, Vec<u8>);
 
 #[derive(Debug)]
 struct Lease {
     /// The group that new files inherit from a set-group-id directory.
     group: Option<u32>,
     /// The parent and the name under which the directory was created.
-    place: Place,
+    dentry: Dentry,
     /// Whether the connection has lasted since the lease was granted, so that no recall was missed.
     reliable: bool,
     /// When this client last created something in the directory.
@@ -37,7 +37,7 @@ struct Lease {
 pub(super) struct Leases {
     leases: HashMap<Ino, Lease>,
     /// Directories that certainly still have the parent and the name under which they were created.
-    places: HashMap<Place, Ino>,
+    dentries: HashMap<Dentry, Ino>,
     /// The oldest first; may name leases that have ended.
     order: VecDeque<Ino>,
     recalled: Vec<Ino>,
@@ -54,23 +54,23 @@ impl Leases {
         if is_full {
             self.recall_oldest();
         }
-        let place = (parent, name.to_vec());
-        self.places.insert(place.clone(), dir.ino);
-        self.leases.insert(dir.ino, Lease { group: inherited_group(dir), place, reliable: true, used: now });
+        let dentry = (parent, name.to_vec());
+        self.dentries.insert(dentry.clone(), dir.ino);
+        self.leases.insert(dir.ino, Lease { group: inherited_group(dir), dentry, reliable: true, used: now });
         self.order.push_back(dir.ino);
         is_full
     }
 
     /// Ends the lease on a directory that was removed.
     pub fn removed(&mut self, parent: Ino, name: &[u8]) {
-        if let Some(ino) = self.places.remove(&(parent, name.to_vec())) {
+        if let Some(ino) = self.dentries.remove(&(parent, name.to_vec())) {
             self.end(ino);
         }
     }
 
     /// Records that this name no longer leads to the same directory.
     pub fn moved(&mut self, parent: Ino, name: &[u8]) {
-        self.places.remove(&(parent, name.to_vec()));
+        self.dentries.remove(&(parent, name.to_vec()));
     }
 
     /// The group of a file that a program of the group `gid` creates in the directory; `None` without a reliable lease.
@@ -134,8 +134,8 @@ impl Leases {
 
     fn end(&mut self, ino: Ino) -> bool {
         let Some(lease) = self.leases.remove(&ino) else { return false };
-        if self.places.get(&lease.place) == Some(&ino) {
-            self.places.remove(&lease.place);
+        if self.dentries.get(&lease.dentry) == Some(&ino) {
+            self.dentries.remove(&lease.dentry);
         }
         if self.order.len() > 2 * LEASES_MAX {
             self.order.retain(|ino| self.leases.contains_key(ino));
@@ -209,7 +209,7 @@ mod tests {
         leases.granted(&dir(7, 0o755), Ino(1), b"d", now);
         leases.invalidated(&Invalidation::Inode(Ino(5)));
         leases.removed(Ino(1), b"d");
-        assert_eq!(leases.group_in(Ino(7), 1, now), None, "its own place is still known");
+        assert_eq!(leases.group_in(Ino(7), 1, now), None, "its own dentry is still known");
     }
 
     #[test]
@@ -240,7 +240,7 @@ mod tests {
             leases.granted(&dir(n + 100_000, 0o755), Ino(1), n.to_string().as_bytes(), now);
         }
         assert_eq!(leases.take_recalled(now), [Ino(100_000)], "the oldest");
-        assert_eq!((leases.leases.len(), leases.places.len()), (LEASES_MAX, LEASES_MAX));
+        assert_eq!((leases.leases.len(), leases.dentries.len()), (LEASES_MAX, LEASES_MAX));
         assert!(leases.order.len() <= 2 * LEASES_MAX + 1);
     }
 }

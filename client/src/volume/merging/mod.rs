@@ -51,7 +51,7 @@ pub(super) async fn run(volume: Weak<Volume>, mut stop: watch::Receiver<bool>) {
 }
 
 /// One block's part of a merged slice.
-struct Piece {
+struct CopyRange {
     at: usize,
     length: usize,
     block: BlockRef,
@@ -125,22 +125,23 @@ impl Volume {
     /// The bytes in these ranges of a chunk that a reader with this list sees.
     async fn shown(&self, views: &[ExtentView], ranges: &[ChunkRange]) -> Result<Bytes, BlockError> {
         let mut shown = BytesMut::zeroed(ranges.iter().map(|range| range.length as usize).sum());
-        let (mut pieces, mut start) = (Vec::new(), 0);
+        let (mut copy_ranges, mut start) = (Vec::new(), 0);
         for range in ranges {
             let found = segments(views, range.position, range.end(), self.record.block_size);
             for segment in found.map_err(|error| BlockError::Failed(error.to_string()))? {
                 if let Some((block, inside)) = segment.source {
                     let at = start + (segment.at - range.position) as usize;
-                    pieces.push(Piece { at, length: segment.length as usize, block, inside: inside as usize });
+                    copy_ranges.push(CopyRange { at, length: segment.length as usize, block, inside: inside as usize });
                 }
             }
             start += range.length as usize;
         }
-        let read = |piece: Piece| async move { Ok::<_, BlockError>((self.blocks.get(piece.block).await?, piece)) };
-        let mut blocks = futures::stream::iter(pieces).map(read).buffer_unordered(PARALLEL_MAX);
-        while let Some((data, piece)) = blocks.try_next().await? {
-            let from = &data[piece.inside..piece.inside + piece.length];
-            shown[piece.at..piece.at + piece.length].copy_from_slice(from);
+        let read =
+            |copy_range: CopyRange| async move { Ok::<_, BlockError>((self.blocks.get(copy_range.block).await?, copy_range)) };
+        let mut blocks = futures::stream::iter(copy_ranges).map(read).buffer_unordered(PARALLEL_MAX);
+        while let Some((data, copy_range)) = blocks.try_next().await? {
+            let from = &data[copy_range.inside..copy_range.inside + copy_range.length];
+            shown[copy_range.at..copy_range.at + copy_range.length].copy_from_slice(from);
         }
         Ok(shown.freeze())
     }

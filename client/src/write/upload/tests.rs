@@ -116,3 +116,29 @@ fn a_bucket_that_refuses_the_keys_or_is_full_is_waited_for() {
     let conflict = BucketError::Conflict { bucket, object, existing_size: 1, existing_crc32c: 1, size: 2, crc32c: 2 };
     assert_eq!([denied, full, conflict].map(|error| trouble(&error)), [TroubleKind::Wait, TroubleKind::Full, TroubleKind::Wrong]);
 }
+
+#[test]
+fn a_soft_mount_repeats_an_upload_several_times_before_it_gives_up() {
+    let delays = [Duration::ZERO, Duration::from_secs(2), crate::HARD].map(retry_max);
+    assert_eq!(delays, [RETRY_FIRST, Duration::from_millis(500), RETRY_MAX]);
+}
+
+#[tokio::test]
+async fn a_refused_block_counts_as_failing_while_others_succeed() {
+    let refuses = Arc::new(AtomicBool::new(true));
+    let bucket = FakeBucket::new({
+        let refuses = refuses.clone();
+        move |name| {
+            let is_refused = name.ends_with("/1_0_4") && refuses.load(Ordering::Relaxed);
+            std::future::ready(if is_refused { Err(unreachable(&name)) } else { Ok(PutOutcome::Created) })
+        }
+    });
+    let uploads = uploads(bucket, 8);
+    let slices = [1, 2].map(slice);
+    slices.iter().for_each(|slice| uploads.start(slice, 0, Bytes::from_static(b"data")));
+    finished(&uploads, &slices[1..]).await;
+    assert!(uploads.failing_for().is_some());
+    refuses.store(false, Ordering::Relaxed);
+    finished(&uploads, &slices).await;
+    assert_eq!(uploads.failing_for(), None);
+}

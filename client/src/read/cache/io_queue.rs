@@ -21,16 +21,16 @@ struct State {
 }
 
 #[derive(Debug)]
-pub(super) struct Lane {
+pub(super) struct IoQueue {
     places: Arc<Semaphore>,
     silence_max: Duration,
     state: Mutex<State>,
 }
 
-impl Lane {
-    pub fn new(places: usize, silence_max: Duration) -> Lane {
+impl IoQueue {
+    pub fn new(places: usize, silence_max: Duration) -> IoQueue {
         let state = Mutex::new(State { health: Health::default(), answered: Instant::now() });
-        Lane { places: Arc::new(Semaphore::new(places)), silence_max, state }
+        IoQueue { places: Arc::new(Semaphore::new(places)), silence_max, state }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -115,21 +115,21 @@ mod tests {
 
     #[tokio::test]
     async fn law_27_a_request_to_a_silent_disk_is_given_up_and_holds_its_place_until_the_disk_answers() {
-        let lane = Lane::new(1, Duration::from_millis(20));
+        let queue = IoQueue::new(1, Duration::from_millis(20));
         let (answer, hangs) = mpsc::channel::<()>();
-        let hanging = lane.run(move || {
+        let hanging = queue.run(move || {
             let _ = hangs.recv();
             Ok(())
         });
         assert_eq!(hanging.await.unwrap_err().kind(), io::ErrorKind::TimedOut);
-        assert!(lane.try_place().is_none());
+        assert!(queue.try_place().is_none());
         for _ in 1..super::super::health::FAILURES_MAX {
-            lane.run(|| Ok(())).await.unwrap_err();
+            queue.run(|| Ok(())).await.unwrap_err();
         }
-        assert!(!lane.is_well());
-        assert!(lane.run_here(|| Some(())).is_none(), "there is no place");
+        assert!(!queue.is_well());
+        assert!(queue.run_here(|| Some(())).is_none(), "there is no place");
         drop(answer);
         // The thread may take longer than that to end.
-        while lane.run(|| Ok(())).await.is_err() {}
+        while queue.run(|| Ok(())).await.is_err() {}
     }
 }

@@ -1,8 +1,8 @@
 //! Sees to it that written data which does not move is not lost.
 //!
-//! Data has stalled if it waits for its commit and nothing was uploaded or committed for
-//! [`ClientConfig::stalled_after`](crate::ClientConfig::stalled_after). A slow bucket does not stall: it takes a part of a block
-//! now and then. Programs that write go on waiting. Meanwhile the keeper stages the data ([`crate::staged`]), tells the log and the
+//! Data has stalled if it has waited for its commit for [`ClientConfig::stalled_after`](crate::ClientConfig::stalled_after), and in that
+//! time nothing was uploaded or committed, or one failed upload has not got through. A slow bucket does not stall: it takes a part of a
+//! block now and then. Programs that write go on waiting. Meanwhile the monitor stages the data ([`crate::staged`]), tells the log and the
 //! metrics, and reports to the cluster what this client holds. The log also says when the data moves again.
 //!
 //! A client that stops commits what it can, and stages the rest. If that takes long, it stages everything meanwhile, since whoever
@@ -28,6 +28,8 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 const LOOK_AT_STOP: Duration = Duration::from_millis(50);
 /// How long the cluster may take to answer a question about a staged file, or to take a report.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+/// Files about which the cluster is asked at once.
+const DESCRIBED_MAX: usize = 32;
 /// Room for the records that are staged with a file's data, in bytes.
 const RECORDS_ROOM: u64 = 1 << 20;
 
@@ -49,7 +51,7 @@ struct Holding {
     is_staged: bool,
 }
 
-pub(super) struct Keeper {
+pub(super) struct StallMonitor {
     open: Arc<OpenInodes>,
     uploads: Arc<Uploads>,
     session: Arc<Session>,
@@ -63,10 +65,10 @@ pub(super) struct Keeper {
     report: tokio::sync::Mutex<Report>,
 }
 
-impl Keeper {
-    pub fn new(open: Arc<OpenInodes>, uploads: Arc<Uploads>, session: Arc<Session>, stalled_after: Duration) -> Keeper {
+impl StallMonitor {
+    pub fn new(open: Arc<OpenInodes>, uploads: Arc<Uploads>, session: Arc<Session>, stalled_after: Duration) -> StallMonitor {
         let (removed, stopping, has_left, report) = Default::default();
-        Keeper { open, uploads, session, stalled_after, removed, stopping, has_left, report }
+        StallMonitor { open, uploads, session, stalled_after, removed, stopping, has_left, report }
     }
 
     /// Records that this client has removed or replaced a name.
@@ -91,7 +93,7 @@ impl Keeper {
             if self.removed.swap(false, Ordering::AcqRel) && self.uploads.staging.is_used() {
                 kept = None;
             }
-            let still_for = self.stalled_for();
+            let still_for = self.stalled_for(self.uploads.failing_for());
             metrics::gauge!("farshore_stalled_seconds").set(still_for.unwrap_or_default().as_secs_f64());
             let is_due = kept.is_none_or(|at| at.elapsed() >= self.stalled_after);
             match still_for {
@@ -99,9 +101,7 @@ impl Keeper {
                     let Holding { sentence, is_staged, .. } = self.keep().await;
                     if warned.replace(is_staged) != Some(is_staged) {
                         let (seconds, reason) = (still_for.as_secs(), self.reason());
-                        tracing::warn!(
-                            "nothing was uploaded or committed for {seconds} s, and writers wait: {reason}; {sentence}"
-                        );
+                        tracing::warn!("written data has stalled for {seconds} s, and writers wait: {reason}; {sentence}");
                     }
                     began.get_or_insert(Instant::now() - still_for);
                     kept = Some(Instant::now());
@@ -125,10 +125,10 @@ impl Keeper {
         }
     }
 
-    /// How long data has waited for its commit while nothing moved; `None` if it has not stalled.
-    fn stalled_for(&self) -> Option<Duration> {
+    /// How long data has stalled, if an upload has been failing for `failing_for`; `None` if it has not.
+    fn stalled_for(&self, failing_for: Option<Duration>) -> Option<Duration> {
         let oldest = self.open.dirty().iter().filter_map(|inode| inode.writer.dirty_for()).max()?;
-        Some(oldest.min(self.uploads.progress.still_for())).filter(|still_for| *still_for >= self.stalled_after)
+        Some(stall(oldest, self.uploads.progress.still_for(), failing_for)).filter(|stall| *stall >= self.stalled_after)
     }
 
     /// Whether data still waits for its commit although the client began to stop a while ago.
@@ -139,22 +139,29 @@ impl Keeper {
 
     /// Why data does not move.
     fn reason(&self) -> String {
-        self.uploads.progress.reason().unwrap_or_else(|| "the cluster does not answer a commit".to_owned())
+        let is_failing = self.uploads.failing_for().is_some();
+        let otherwise = if is_failing { "the bucket has refused a block" } else { "the cluster does not answer a commit" };
+        self.uploads.progress.reason().unwrap_or_else(|| otherwise.to_owned())
     }
 
     /// Stages everything that is not committed, and reports it.
     async fn keep(&self) -> Holding {
         let (mut files, mut bytes, mut failure) = (0, 0, None);
-        let mut is_cluster_there = true;
-        for inode in self.open.dirty().into_iter().filter(|inode| !inode.writer.is_clean()) {
-            let Some(record) = self.describe(&inode, &mut is_cluster_there).await else {
-                self.uploads.staging.discard(inode.ino).await;
-                continue;
-            };
-            files += 1;
-            bytes += inode.writer.uncommitted_bytes();
-            if failure.is_none() {
-                failure = self.stage(&inode, record).await.err();
+        let is_cluster_there = AtomicBool::new(true);
+        let dirty: Vec<_> = self.open.dirty().into_iter().filter(|inode| !inode.writer.is_clean()).collect();
+        for batch in dirty.chunks(DESCRIBED_MAX) {
+            let asked: Vec<_> = batch.iter().map(|inode| self.describe(inode, &is_cluster_there)).collect();
+            let records = futures::future::join_all(asked).await;
+            for (inode, record) in batch.iter().zip(records) {
+                let Some(record) = record else {
+                    self.uploads.staging.discard(inode.ino).await;
+                    continue;
+                };
+                files += 1;
+                bytes += inode.writer.uncommitted_bytes();
+                if failure.is_none() {
+                    failure = self.stage(inode, record).await.err();
+                }
             }
         }
         let directory = self.uploads.staging.path();
@@ -193,7 +200,7 @@ impl Keeper {
 
     /// What is to be known of a file when its data is staged. `None` if the file has no name any more: nobody could open it
     /// after this client has ended.
-    async fn describe(&self, inode: &OpenInode, is_cluster_there: &mut bool) -> Option<FileRecord> {
+    async fn describe(&self, inode: &OpenInode, is_cluster_there: &AtomicBool) -> Option<FileRecord> {
         let ino = inode.ino;
         let attr = match self.ask(Query::GetAttr { ino }, is_cluster_there).await {
             Some(Ok(QueryReply::Attr(attr))) if attr.nlink == 0 => return None,
@@ -217,12 +224,12 @@ impl Keeper {
     }
 
     /// Asks the cluster, unless it did not answer an earlier question.
-    async fn ask(&self, query: Query, is_cluster_there: &mut bool) -> Option<Result<QueryReply, crate::OpError>> {
-        if !*is_cluster_there {
+    async fn ask(&self, query: Query, is_cluster_there: &AtomicBool) -> Option<Result<QueryReply, crate::OpError>> {
+        if !is_cluster_there.load(Ordering::Relaxed) {
             return None;
         }
         let answer = tokio::time::timeout(ANSWER_WITHIN, self.session.query(query)).await.ok();
-        *is_cluster_there = answer.is_some();
+        is_cluster_there.fetch_and(answer.is_some(), Ordering::Relaxed);
         answer
     }
 
@@ -255,7 +262,8 @@ impl Keeper {
     /// Runs a part of the client's stop to its end. Returns `None` if nothing moves any more.
     pub async fn while_moving<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         let since = *self.stopping.get_or_init(Instant::now);
-        let moves = || self.stalled_for().is_none() && self.uploads.progress.still_since(since) < self.stalled_after;
+        // One failing upload does not end the stop while others move.
+        let moves = || self.stalled_for(None).is_none() && self.uploads.progress.still_since(since) < self.stalled_after;
         let stalls = async {
             while moves() {
                 tokio::time::sleep(LOOK_AT_STOP).await;
@@ -287,5 +295,23 @@ impl Keeper {
             false => "what is only in memory is lost now",
         };
         Some(FsError::refused(ErrorKind::Io, format!("not everything could be committed: {}; {sentence}; {next}", self.reason())))
+    }
+}
+
+/// How long the oldest uncommitted data has waited while nothing moved, or while one upload kept failing.
+fn stall(dirty_for: Duration, still_for: Duration, failing_for: Option<Duration>) -> Duration {
+    dirty_for.min(still_for.max(failing_for.unwrap_or_default()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_failing_upload_is_a_stall_although_others_move() {
+        let [short, long, longer] = [1, 20, 30].map(Duration::from_secs);
+        assert_eq!(stall(longer, short, None), short, "the bucket is only slow");
+        assert_eq!(stall(longer, short, Some(long)), long);
+        assert_eq!(stall(short, long, Some(long)), short, "the data is new");
     }
 }
