@@ -47,15 +47,18 @@ use std::time::{Duration, Instant};
 
 /// The interval between two checks of a condition.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
+/// A look that starts a command takes processors from what it waits for. So the pause is three times as long as the look, up to this.
+const PAUSE_MAX: Duration = Duration::from_millis(400);
 
 /// Calls `look` until it returns a value. Panics with `what` after `bound`.
 pub fn wait_for<T>(what: &str, bound: Duration, mut look: impl FnMut() -> Option<T>) -> T {
     let end = Instant::now() + bound;
     loop {
+        let began = Instant::now();
         if let Some(found) = look() {
             return found;
         }
         assert!(Instant::now() < end, "timed out after {} s while waiting for: {what}", bound.as_secs());
-        std::thread::sleep(LOOK_EVERY);
+        std::thread::sleep((3 * began.elapsed()).clamp(LOOK_EVERY, PAUSE_MAX));
     }
 }
