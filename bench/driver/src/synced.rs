@@ -42,6 +42,10 @@ pub async fn run(args: Args) -> Result<SyncedFigures, BenchError> {
     loop {
         // Only the region's own ledger knows which blocks its bucket owes (law 15).
         let asked = client.call_leader(&nodes, &AdminCall::Status).await;
+        if asked.as_ref().is_err_and(|error| error.is_transient()) && begun.elapsed().as_secs_f64() <= args.at_most {
+            tokio::time::sleep(LOOK_EVERY).await;
+            continue;
+        }
         let (_, answer) = asked.map_err(|error| failed(error.to_string()))?;
         let AdminAnswer::Status(status) = answer else {
             return Err(failed("unexpected answer to a request for the status".to_owned()));

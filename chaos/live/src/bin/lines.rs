@@ -4,10 +4,12 @@
 //! stay, so that a table can be made cell by cell.
 
 use farshore_live::world::{MIRROR, PRIMARY};
-use farshore_live::{LineSpec, Meter, Random, World, WorldOptions, process, wait_for};
+use farshore_live::{LineSpec, MountSpec, Random, World, WorldOptions, process, wait_for};
 use serde_json::{Map, Value, json};
 use std::fs;
-use std::process::Command;
+use std::io::Write;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 const RATES: [(&str, u64); 3] = [("64KiB", 64 << 10), ("1MiB", 1 << 20), ("100MiB", 100 << 20)];
@@ -26,8 +28,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 const LAST_BLOCKS: f64 = 0.95;
 /// Estimates of the time left are not judged when less than this is left, in seconds.
 const LEFT_MIN: f64 = 10.0;
-/// The most data of one file.
-const FILE_BYTES: u64 = 256 << 20;
+const WRITABLE: &str = "the temporary directory can be written";
 
 const CREATES_PER_SECOND: &str = "500";
 const CREATES_SECONDS: &str = "60";
@@ -36,12 +37,34 @@ const FILES: u64 = 1_000_000;
 const SHORT: &str = "[log]\ncheckpoint_entries = 1000\nretention = \"1MiB\"\n";
 const SNAPSHOT_WITHIN: Duration = Duration::from_secs(3600);
 
+/// What moves data from the primary's region to the mirror's.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mover {
+    /// A worker beside the source.
+    Push,
+    /// A worker beside the target.
+    Pull,
+    /// A mount that writes to the far bucket.
+    Write,
+    /// A mount that reads from it.
+    Read,
+    /// The repairs after a full sync.
+    Heal,
+}
+
+/// With the ends of their cells' names.
+const MOVERS: [(&str, Mover); 5] =
+    [("", Mover::Push), ("-pull", Mover::Pull), ("-write", Mover::Write), ("-read", Mover::Read), ("-heal", Mover::Heal)];
+
 fn main() {
     let mut arguments = std::env::args().skip(1);
     let out = arguments.next().expect("usage: lines OUT [CELL...]");
     let chosen: Vec<String> = arguments.collect();
     let copies = RATES.iter().flat_map(|rate| DELAYS_MS.map(|delay| (format!("{}-{delay}ms", rate.0), (rate.1, delay))));
-    let copies: Vec<(String, (u64, u64))> = copies.collect();
+    // The longest delay is the hardest case, so the other movers are measured there.
+    let copies =
+        copies.flat_map(|(name, (rate, delay))| MOVERS.map(|(end, mover)| (format!("{name}{end}"), (rate, delay, mover))));
+    let copies: Vec<_> = copies.filter(|(_, (_, delay, mover))| *mover == Mover::Push || *delay == DELAYS_MS[2]).collect();
     let all = || copies.iter().map(|(name, _)| name.as_str()).chain(["creates", "snapshot"]);
     if let Some(unknown) = chosen.iter().find(|name| !all().any(|cell| cell == name.as_str())) {
         panic!("there is no cell {unknown}; the cells are {}", all().collect::<Vec<_>>().join(" "));
@@ -52,7 +75,7 @@ fn main() {
     for name in all().filter(|name| chosen.is_empty() || chosen.iter().any(|chosen| chosen == name)) {
         eprintln!("== {name}");
         let figures = match copies.iter().find(|(copy, _)| copy == name) {
-            Some((_, (rate, delay))) => measure_copies(*rate, Duration::from_millis(*delay)),
+            Some((_, (rate, delay, mover))) => measure_copies(*rate, Duration::from_millis(*delay), *mover),
             None if name == "creates" => measure_creates(),
             None => measure_snapshot(),
         };
@@ -72,14 +95,29 @@ struct Sample {
     left: Option<f64>,
 }
 
-fn measure_copies(rate: u64, delay: Duration) -> Value {
-    let world = World::start_apart(OPTIONS, LineSpec { bytes_per_second: Some(rate), delay });
-    world.cli(&["replication", "pause", "demo", "--for", "24h", "--reason", "a measurement"]).done();
-    let data = write(&world, rate * LENGTH.as_secs());
-    let meter = world.line().meter("bucket-eu-west");
-    world.worker(PRIMARY);
-    world.cli(&["replication", "resume", "demo"]).done();
-    let (samples, ended) = watch(&world, &meter);
+fn measure_copies(rate: u64, delay: Duration, mover: Mover) -> Value {
+    let world = World::start_apart(OPTIONS, LineSpec::default());
+    let data = rate * LENGTH.as_secs();
+    let mount = |region, flags| world.mount(MountSpec { name: "mount", region, flags, within: Some(2 * LENGTH_MAX) });
+    let mount = match mover {
+        Mover::Write => Some(mount(None, &["--flip", "--no-bgjob", "--cache-size", "0"])),
+        Mover::Read => Some(mount(Some(MIRROR), &["--read-only", "--no-bgjob", "--cache-size", "0"])),
+        _ => None,
+    };
+    prepare(&world, data, mover);
+    world.line().set(LineSpec { bytes_per_second: Some(rate), delay });
+    let before = world.line().carried_from(PRIMARY);
+    let crossed = || world.line().carried_from(PRIMARY) - before;
+    let mut program = match (mover, &mount) {
+        (Mover::Write, Some(mount)) => Some(dd(&world.scratch("source").join("file"), &mount.join("file"))),
+        (_, Some(mount)) => Some(dd(&mount.join("file"), Path::new("/dev/null"))),
+        (Mover::Heal, _) => Some(world.command(&["heal"]).stdout(Stdio::null()).spawn().expect("the program can be started")),
+        _ => {
+            world.worker(if mover == Mover::Pull { MIRROR } else { PRIMARY });
+            None
+        }
+    };
+    let (samples, ended) = watch(&world, crossed, program.as_mut());
     let warm = || samples.iter().filter(|sample| sample.seconds >= WARM.as_secs_f64());
     let full = warm().take_while(|sample| (sample.crossed as f64) < LAST_BLOCKS * data as f64);
     let full: Vec<&Sample> = full.collect();
@@ -88,39 +126,56 @@ fn measure_copies(rate: u64, delay: Duration) -> Value {
         .zip(full.last())
         .filter(|(first, last)| first.seconds < last.seconds)
         .map(|(first, last)| (last.crossed - first.crossed) as f64 / (last.seconds - first.seconds) / rate as f64);
-    let right = ended.and_then(|end| {
+    let right = ended.filter(|_| !matches!(mover, Mover::Write | Mover::Read)).and_then(|end| {
         let judged = warm().filter(|sample| end - sample.seconds >= LEFT_MIN);
-        let left: Vec<(f64, f64)> = judged.filter_map(|sample| Some((sample.left?, end - sample.seconds))).collect();
+        let left: Vec<(f64, f64)> = judged.map(|sample| (sample.left.unwrap_or(f64::INFINITY), end - sample.seconds)).collect();
         let right = left.iter().filter(|(said, was)| (said - was).abs() <= was / 5.0).count();
         (!left.is_empty()).then(|| right as f64 / left.len() as f64)
     });
-    let more = ended.map(|_| meter.bytes() as f64 / data as f64 - 1.0);
+    let more = ended.map(|_| crossed() as f64 / data as f64 - 1.0);
     json!({ "data_bytes": data, "seconds": ended, "share_of_the_line": share, "time_left_right": right, "sent_more": more })
 }
 
-/// Writes about `wanted` bytes into the volume, and returns how many.
-fn write(world: &World, wanted: u64) -> u64 {
-    let size = wanted.min(FILE_BYTES);
-    let source = world.scratch("source").join("file");
-    fs::write(&source, Random::new(1).bytes(size as usize)).expect("the temporary directory can be written");
-    let files = wanted.div_ceil(size);
-    for number in 0..files {
-        world.cli(&["cp", &source.to_string_lossy(), &format!("demo:/{number}")]).done();
-    }
-    files * size
+fn dd(from: &Path, to: &Path) -> Child {
+    let files = [format!("if={}", from.display()), format!("of={}", to.display())];
+    Command::new("dd").args(files).args(["bs=1M", "status=none"]).spawn().expect("dd is there")
 }
 
-/// Looks at the copies until no block is owed. Returns when that was, in seconds; `None` if it takes too long.
-fn watch(world: &World, meter: &Meter) -> (Vec<Sample>, Option<f64>) {
+/// Makes a file of so many bytes, which the mirror's bucket lacks. It is in the volume, unless a mount is to write it.
+fn prepare(world: &World, bytes: u64, mover: Mover) {
+    let source = world.scratch("source").join("file");
+    let (mut file, part) =
+        (fs::File::create(&source).expect(WRITABLE), Random::new(1).bytes((bytes / LENGTH.as_secs()) as usize));
+    (0..LENGTH.as_secs()).for_each(|_| file.write_all(&part).expect(WRITABLE));
+    if mover == Mover::Write {
+        return file.sync_all().expect(WRITABLE);
+    }
+    let copied = process::run(&mut world.command(&["cp", &source.to_string_lossy(), "demo:/file"]), LENGTH_MAX);
+    assert!(copied.status.success(), "{}", copied.stderr);
+    fs::remove_file(source).expect(WRITABLE);
+    let lacks = |bytes: u64| wait_for("the mirror", LENGTH_MAX, || (world.lag_of(MIRROR)["bytes_behind"] == bytes).then_some(()));
+    lacks(bytes);
+    if mover == Mover::Heal {
+        world.worker(PRIMARY);
+        lacks(0);
+        world.stop_workers();
+        world.blocks(MIRROR).values().for_each(|block| fs::remove_file(block).expect(WRITABLE));
+    }
+}
+
+/// Looks until the program has ended, or without one until no block is owed. Returns when that was, in seconds; `None` if it takes too long.
+fn watch(world: &World, crossed: impl Fn() -> u64, mut program: Option<&mut Child>) -> (Vec<Sample>, Option<f64>) {
     let (began, mut samples) = (Instant::now(), vec![]);
     while began.elapsed() < LENGTH_MAX {
         let status = world.cli_in(MIRROR, &["replication", "status", "demo", "--target", MIRROR, "--limit", "0", "--json"]);
-        let status = status.json()["regions"][0].clone();
+        let figures = &status.json()["regions"][0]["figures"];
         let seconds = began.elapsed().as_secs_f64();
-        if status["figures"]["blocks_behind"] == 0 {
+        let ended = program.as_mut().map(|program| program.try_wait().expect("it is a child"));
+        assert!(ended.flatten().is_none_or(|status| status.success()), "the program has failed");
+        if ended.map_or(figures["blocks_behind"] == 0, |status| status.is_some()) {
             return (samples, Some(seconds));
         }
-        samples.push(Sample { seconds, crossed: meter.bytes(), left: status["figures"]["copy_seconds_left"].as_f64() });
+        samples.push(Sample { seconds, crossed: crossed(), left: figures["copy_seconds_left"].as_f64() });
         std::thread::sleep(LOOK_EVERY);
     }
     (samples, None)
@@ -160,7 +215,7 @@ fn measure_snapshot() -> Value {
 /// The page for people. A figure that is not known is `-`.
 fn table<'a>(cells: &Map<String, Value>, order: impl Iterator<Item = &'a str>) -> String {
     let mut text = "# Lines between the regions\n\n".to_owned();
-    text.push_str("Cells: the rate of the line and its delay in each direction. `bench/README.md` says how to repeat this.\n\n");
+    text.push_str("Cells: the rate of the line and its delay in each direction; then what moves the data, unless it is a worker beside the source. `bench/README.md` says how to repeat this.\n\n");
     text.push_str(
         "| line | share used after a minute | time left right within a fifth | sent beyond the data |\n|---|---|---|---|\n",
     );
