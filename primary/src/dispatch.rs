@@ -1,15 +1,15 @@
-//! Leases copies, deletions and listings to clients that offered capacity: a [`Desk`] for each region whose ledger this cluster
+//! Leases copies, deletions and listings to clients that offered capacity: a [`Scheduler`] for each region whose ledger this cluster
 //! keeps. A lost lease costs one duplicate copy, nothing else.
 
 #[cfg(test)]
 mod tests;
 
-use crate::desk::{Desk, LEASE, Offer, WorkerTally, task_id};
 use crate::host::SharedHost;
 use crate::ingress::ClientRegistry;
 use crate::ledgers::{self, Ledgers};
 use crate::node::{Foundation, Node};
 use crate::raft::types::LocalAnswer;
+use crate::scheduler::{LEASE, Offer, Scheduler, WorkerTally, task_id};
 use crate::state::{State, Stopped};
 use crate::telemetry::Component;
 use farshore_meta::kv::{KvRead, StorageError};
@@ -35,9 +35,9 @@ struct Totals {
 
 #[derive(Default)]
 pub(crate) struct Inner {
-    /// What the connected clients offer. A client says so only once, and a desk may open later.
+    /// What the connected clients offer. A client says so only once, and a scheduler may open later.
     offers: BTreeMap<SessionId, Offer>,
-    desks: BTreeMap<RegionId, Desk>,
+    schedulers: BTreeMap<RegionId, Scheduler>,
     totals: BTreeMap<RegionId, Totals>,
 }
 
@@ -60,15 +60,15 @@ impl Dispatch {
         self.memory.lock().expect("no one panics while holding the dispatcher")
     }
 
-    /// Closes all desks, when this node begins or ceases to lead. They open again with the offers of the connected clients.
+    /// Closes all schedulers, when this node begins or ceases to lead. They open again with the offers of the connected clients.
     pub fn reset(&self) {
-        self.inner().desks.clear();
+        self.inner().schedulers.clear();
     }
 
     /// Records what a client offers.
     pub fn offer(&self, worker: SessionId, offer: Offer) {
         let mut inner = self.inner();
-        inner.desks.values_mut().for_each(|desk| desk.offer(worker, &offer));
+        inner.schedulers.values_mut().for_each(|scheduler| scheduler.offer(worker, &offer));
         inner.offers.insert(worker, offer);
     }
 
@@ -77,51 +77,51 @@ impl Dispatch {
         let mut inner = self.inner();
         for progress in tasks {
             let Some(task) = task_id(&progress.task) else { continue };
-            inner.desks.values_mut().for_each(|desk| desk.progress(worker, task, progress.bytes, now));
+            inner.schedulers.values_mut().for_each(|scheduler| scheduler.progress(worker, task, progress.bytes, now));
         }
     }
 
     /// Removes a disconnected client.
     pub fn forget(&self, worker: SessionId) {
         let mut inner = self.inner();
-        inner.desks.values_mut().for_each(|desk| desk.withdraw(worker));
+        inner.schedulers.values_mut().for_each(|scheduler| scheduler.withdraw(worker));
         inner.offers.remove(&worker);
     }
 
     /// Copies these blocks into a region's bucket first, because a reader there had to fetch them from another one.
     pub fn prioritise(&self, region: RegionId, blocks: &[v1::Block]) {
         let mut inner = self.inner();
-        let Inner { desks, totals, .. } = &mut *inner;
-        let Some(desk) = desks.get_mut(&region) else { return };
+        let Inner { schedulers, totals, .. } = &mut *inner;
+        let Some(scheduler) = schedulers.get_mut(&region) else { return };
         totals.entry(region).or_default().fallback_blocks += blocks.len() as u64;
-        blocks.iter().for_each(|block| desk.dispatcher.prioritise(key_of(block)));
+        blocks.iter().for_each(|block| scheduler.dispatcher.prioritise(key_of(block)));
     }
 
     /// Notes that blocks from the index `lowest` on became owed in a region.
     pub fn owed_again(&self, region: RegionId, lowest: LogIndex) {
-        if let Some(desk) = self.inner().desks.get_mut(&region) {
-            desk.dispatcher.owed_again(lowest);
+        if let Some(scheduler) = self.inner().schedulers.get_mut(&region) {
+            scheduler.dispatcher.owed_again(lowest);
         }
     }
 
-    /// Notes that the state went back: blocks that the desks have passed already may be owed again.
+    /// Notes that the state went back: blocks thin the schedulers have passed already may be owed again.
     pub fn rewound(&self) {
-        self.inner().desks.values_mut().for_each(|desk| desk.dispatcher.owed_again(LogIndex(0)));
+        self.inner().schedulers.values_mut().for_each(|scheduler| scheduler.dispatcher.owed_again(LogIndex(0)));
     }
 
     /// Sets the limits of deletion, which are the same for all buckets (law 14).
     pub fn allow_deletions(&self, window: DeletionWindow) {
-        self.inner().desks.values_mut().for_each(|desk| desk.dispatcher.allow_deletions(window));
+        self.inner().schedulers.values_mut().for_each(|scheduler| scheduler.dispatcher.allow_deletions(window));
     }
 
     /// The workers that copy into a region's bucket, with their counters and number of leases, for status views.
     pub fn workers(&self, region: RegionId) -> Vec<(SessionId, WorkerTally, u32)> {
-        self.inner().desks.get(&region).map(|desk| desk.workers().collect()).unwrap_or_default()
+        self.inner().schedulers.get(&region).map(|scheduler| scheduler.workers().collect()).unwrap_or_default()
     }
 
     /// The number of blocks that cannot be copied into a region's bucket now, by reason, if the ledger does not say so.
     pub fn failing(&self, region: RegionId) -> BTreeMap<Reason, u64> {
-        self.inner().desks.get(&region).map(Desk::failing).unwrap_or_default()
+        self.inner().schedulers.get(&region).map(Scheduler::failing).unwrap_or_default()
     }
 
     /// Adds to a region's figures what only the leader knows.
@@ -131,12 +131,12 @@ impl Dispatch {
         figures.copied_blocks_total = copied_blocks;
         figures.copied_bytes_total = copied_bytes;
         figures.fallback_blocks_total = fallback_blocks;
-        let Some(desk) = inner.desks.get(&region) else { return };
-        let forecast = desk.forecast();
+        let Some(scheduler) = inner.schedulers.get(&region) else { return };
+        let forecast = scheduler.forecast();
         figures.copy_bytes_per_second = forecast.bytes_per_second;
         figures.copy_seconds_left = forecast.seconds_left;
-        figures.workers = desk.offering();
-        for (reason, count) in desk.failing() {
+        figures.workers = scheduler.offering();
+        for (reason, count) in scheduler.failing() {
             figures.blocks_failing += count;
             *figures.failing.entry(reason.label().to_owned()).or_default() += count;
         }
@@ -144,25 +144,25 @@ impl Dispatch {
 }
 
 impl Inner {
-    /// The desk of a region whose ledger this cluster keeps. Opens it if there is none.
-    pub fn desk(&mut self, region: &RegionRecord) -> &mut Desk {
-        let Inner { offers, desks, .. } = self;
-        let is_new = !desks.contains_key(&region.id);
-        let desk = desks.entry(region.id).or_insert_with(|| Desk::new(region));
-        if desk.follow(region) || is_new {
-            offers.iter().for_each(|(worker, offer)| desk.offer(*worker, offer));
+    /// The scheduler of a region whose ledger this cluster keeps. Opens it if there is none.
+    pub fn scheduler(&mut self, region: &RegionRecord) -> &mut Scheduler {
+        let Inner { offers, schedulers, .. } = self;
+        let is_new = !schedulers.contains_key(&region.id);
+        let scheduler = schedulers.entry(region.id).or_insert_with(|| Scheduler::new(region));
+        if scheduler.follow(region) || is_new {
+            offers.iter().for_each(|(worker, offer)| scheduler.offer(*worker, offer));
         }
-        desk
+        scheduler
     }
 
-    /// The open desk of a region.
-    pub fn open_desk(&mut self, region: RegionId) -> Option<&mut Desk> {
-        self.desks.get_mut(&region)
+    /// The open scheduler of a region.
+    pub fn open_scheduler(&mut self, region: RegionId) -> Option<&mut Scheduler> {
+        self.schedulers.get_mut(&region)
     }
 
-    /// The region whose desk has leased this task.
+    /// The region whose scheduler has leased this task.
     pub fn region_of(&self, task: TaskId) -> Option<RegionId> {
-        self.desks.iter().find(|(_, desk)| desk.dispatcher.holder(task).is_some()).map(|(region, _)| *region)
+        self.schedulers.iter().find(|(_, scheduler)| scheduler.dispatcher.holder(task).is_some()).map(|(region, _)| *region)
     }
 }
 
@@ -204,17 +204,17 @@ impl Dispatch {
         Ok(())
     }
 
-    /// Gives free slots their next tasks, at each desk in turn.
+    /// Gives free slots their next tasks, from each scheduler in turn.
     pub(crate) fn next_leases(&self, kv: &dyn KvRead) -> Result<Vec<(SessionId, Lease)>, StorageError> {
         let now = self.host.boot_us();
         let regions = self.ledgers.regions(kv)?;
         let mut inner = self.inner();
-        inner.desks.retain(|open, _| regions.iter().any(|region| region.id == *open));
+        inner.schedulers.retain(|open, _| regions.iter().any(|region| region.id == *open));
         let mut leases = vec![];
         for region in &regions {
-            let desk = inner.desk(region);
+            let scheduler = inner.scheduler(region);
             let mut random = || TaskId(self.host.random());
-            let next = ledgers::read(kv, region.id, |ledger| desk.next_leases(ledger, now, &mut random))?;
+            let next = ledgers::read(kv, region.id, |ledger| scheduler.next_leases(ledger, now, &mut random))?;
             leases.extend(next.into_iter().flatten());
         }
         Ok(leases)
@@ -224,12 +224,12 @@ impl Dispatch {
     pub async fn complete(self: &Arc<Self>, worker: SessionId, completions: Vec<v1::Completion>) {
         let now = self.host.boot_us();
         let mut changes: Vec<(RegionId, LocalOp)> = vec![];
-        for (region, desk) in &mut self.inner().desks {
-            if let Some(replacement) = desk.newer_bucket(&completions) {
+        for (region, scheduler) in &mut self.inner().schedulers {
+            if let Some(replacement) = scheduler.newer_bucket(&completions) {
                 let ledgers = self.ledgers.clone();
                 self.host.spawn(async move { ledgers.adopt(replacement).await });
             }
-            changes.extend(desk.answer(worker, &completions, now).into_iter().map(|op| (*region, op)));
+            changes.extend(scheduler.answer(worker, &completions, now).into_iter().map(|op| (*region, op)));
         }
         // The worker's slots are free. Its next leases need not wait until the results are committed.
         self.registry.work.notify_one();
@@ -254,9 +254,9 @@ impl Dispatch {
         let totals = inner.totals.entry(region).or_default();
         totals.copied_blocks += answer.copied;
         totals.copied_bytes += answer.copied_bytes;
-        if let Some(desk) = inner.desks.get_mut(&region) {
-            desk.applied(worker, &blocks, rejected);
-            answer.lowest_owed.into_iter().for_each(|lowest| desk.dispatcher.owed_again(lowest));
+        if let Some(scheduler) = inner.schedulers.get_mut(&region) {
+            scheduler.applied(worker, &blocks, rejected);
+            answer.lowest_owed.into_iter().for_each(|lowest| scheduler.dispatcher.owed_again(lowest));
         }
         drop(inner);
         self.registry.work.notify_one();

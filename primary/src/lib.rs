@@ -8,7 +8,6 @@ pub mod admin;
 mod ages;
 mod apply;
 pub mod boot;
-mod desk;
 mod dispatch;
 #[cfg(test)]
 mod fake;
@@ -32,6 +31,7 @@ mod reconcile;
 mod reports;
 mod reset;
 mod role;
+mod scheduler;
 mod shared_log;
 mod snapshot_feed;
 mod state;

@@ -1,12 +1,12 @@
 //! Runs the full syncs of buckets on the leader. A worker lists the bucket under a lease, the pure comparer of `farshore-syncer`
 //! checks each page, findings become entries of the ledger, and missing blocks are leased as repair (laws 15, 17, 18).
 
-use crate::desk::{Desk, task_id};
 use crate::dispatch::Dispatch;
 use crate::host::SharedHost;
 use crate::ledgers::{self, Ledgers};
 use crate::node::Foundation;
 use crate::raft::ProposeError;
+use crate::scheduler::{Scheduler, task_id};
 use crate::state::{State, Stopped};
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_syncer::fullsync::{self, CompareError, Comparer, FINDINGS_MAX, Finding, FindingKind, Report};
@@ -59,7 +59,7 @@ fn describe(finding: &Finding) -> (FindingKind, String) {
     }
 }
 
-/// Runs the full syncs of the regions whose ledgers this cluster keeps. Its memory lies at the desks, because a page of a listing
+/// Runs the full syncs of the regions whose ledgers this cluster keeps. Its memory lies in the schedulers, because a page of a listing
 /// changes both.
 pub struct FullSync {
     ledgers: Arc<Ledgers>,
@@ -81,7 +81,7 @@ impl FullSync {
 
     /// The run whose comparison is in this node's memory. That of a dry run is 0.
     pub(crate) fn active_run(&self, region: RegionId) -> Option<u64> {
-        self.dispatch.inner().open_desk(region)?.listings.active.as_ref().map(|active| active.run)
+        self.dispatch.inner().open_scheduler(region)?.listings.active.as_ref().map(|active| active.run)
     }
 
     /// Reads a region's ledger.
@@ -103,7 +103,7 @@ impl FullSync {
         let block_size = self.block_size(region.id)?;
         if let Some(run) = self.ledgers.propose(region.id, LocalOp::FullSyncStart { begin: at }).await?.run {
             let listings = Listings { active: Some(begin(run, at, block_size, false)), last_dry: None };
-            self.dispatch.inner().desk(region).listings = listings;
+            self.dispatch.inner().scheduler(region).listings = listings;
         }
         Ok(())
     }
@@ -111,7 +111,7 @@ impl FullSync {
     /// Keeps the rest of the listing leased.
     fn keep_listing(&self, region: RegionId) {
         let mut inner = self.dispatch.inner();
-        let Some(Desk { dispatcher, listings, .. }) = inner.open_desk(region) else { return };
+        let Some(Scheduler { dispatcher, listings, .. }) = inner.open_scheduler(region) else { return };
         let Some(active) = &mut listings.active else { return };
         let held = active.task.is_some_and(|task| dispatcher.holder(task).is_some());
         if active.ended || held {
@@ -151,7 +151,7 @@ impl FullSync {
     ) -> Result<Vec<LocalOp>, StorageError> {
         let objects: Vec<(String, u64)> = page.objects.into_iter().map(|object| (object.name, object.size)).collect();
         let mut inner = self.dispatch.inner();
-        let Some(Desk { dispatcher, listings, .. }) = inner.open_desk(region) else { return Ok(vec![]) };
+        let Some(Scheduler { dispatcher, listings, .. }) = inner.open_scheduler(region) else { return Ok(vec![]) };
         let Some(active) = listings.active.as_mut() else { return Ok(vec![]) };
         if dispatcher.holder(task).is_none() || active.task.is_some_and(|held| held != task) {
             return Ok(vec![]);
@@ -193,7 +193,7 @@ impl FullSync {
 
     fn compare_rest(&self, ledger: &dyn KvRead, region: RegionId) -> Result<Vec<LocalOp>, StorageError> {
         let mut inner = self.dispatch.inner();
-        let Some(Desk { dispatcher, listings, .. }) = inner.open_desk(region) else { return Ok(vec![]) };
+        let Some(Scheduler { dispatcher, listings, .. }) = inner.open_scheduler(region) else { return Ok(vec![]) };
         let Some(active) = listings.active.as_mut().filter(|active| active.ended) else { return Ok(vec![]) };
         if let Some(findings) = active.comparer.sweep(ledger, SWEEP)? {
             return Ok(active.note(findings));
@@ -215,7 +215,7 @@ impl FullSync {
             let index = self.state.header().map_err(|error| error.to_string())?.index;
             if dry_run {
                 let block_size = self.block_size(region.id).map_err(|error| error.to_string())?;
-                self.dispatch.inner().desk(region).listings.active = Some(begin(0, index, block_size, true));
+                self.dispatch.inner().scheduler(region).listings.active = Some(begin(0, index, block_size, true));
             } else {
                 self.begin_run(region, index).await.map_err(|error| error.to_string())?;
             }
@@ -238,7 +238,7 @@ impl FullSync {
             ..FullSyncView::default()
         };
         let mut inner = self.dispatch.inner();
-        let listings = inner.open_desk(region.id).map(|desk| &desk.listings);
+        let listings = inner.open_scheduler(region.id).map(|scheduler| &scheduler.listings);
         if let Some(active) = listings.and_then(|listings| listings.active.as_ref()) {
             view.running = true;
             view.listed = active.comparer.listed();

@@ -2,7 +2,6 @@
 //! serves as primary or as mirror (law 23).
 
 use crate::admin::{Admin, Examiner};
-use crate::apply::ApplyContext;
 use crate::dispatch::Dispatch;
 use crate::feed::Feed;
 use crate::heal::Healing;
@@ -17,10 +16,7 @@ use crate::peers::Peers;
 use crate::raft::log::RaftLog;
 use crate::raft::snapshot::Checkpoints;
 use crate::raft::types::Response;
-use crate::raft::{
-    Committed, Consensus, ConsensusParts, LogStore, Machine, MachineLog, Observer, OpenRaft, PeerCall, PeerError, PeerTransport,
-    ProposeError, StartError, decode_call, encode_answer,
-};
+use crate::raft::{Consensus, Observer, PeerCall, PeerError, PeerTransport, ProposeError, decode_call, encode_answer};
 use crate::shared_log::SharedLog;
 use crate::state::{State, Stopped};
 use crate::store::SharedStore;
@@ -29,7 +25,6 @@ use farshore_types::{ClusterId, NodeId, SharedBody};
 use farshore_wire::admin::{AdminAnswer, AdminCall, NewMember};
 use farshore_wire::v1::{ChangelogFrame, SnapshotChunk, TailFrame};
 use farshore_wire::view::{LagView, RegionFigures};
-use openraft::AsyncRuntime;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc};
@@ -107,34 +102,15 @@ pub struct Node {
 }
 
 impl Node {
-    /// Starts consensus by openraft on the runtime `R`, and the leader's tasks. The node serves once its cluster is initialised.
-    pub async fn start<R: AsyncRuntime>(parts: NodeParts) -> Result<Arc<Node>, StartError> {
-        let NodeParts { config, store, log, checkpoints, transport, host } = parts;
-        let voting_state = VotingState::load(&*log)?;
-        let registry = Arc::new(ClientRegistry::new(host.clone()));
-        let flushed = Arc::new(Notify::new());
-        let committed = Committed::default();
-        let seen = MachineLog { log: log.clone(), flushed: flushed.clone(), committed: committed.clone() };
-        let own = ApplyContext { cluster: config.cluster, machine: config.machine };
-        let state = State::new(store.clone(), config.cluster, registry.clone());
-        let parts = ConsensusParts::<R> {
-            log_store: LogStore::new(log.clone(), flushed.clone(), committed),
-            machine: Machine::new(own, store, seen, checkpoints.clone(), registry.clone(), host.clone()),
-            state: state.clone(),
-            log: log.clone(),
-            transport: transport.clone(),
-            host: host.clone(),
-        };
-        let consensus = Arc::new(OpenRaft::start(&config, voting_state == VotingState::Member, parts).await?);
-        let config = Arc::new(config);
-        let of = Foundation { config, consensus, state, log, checkpoints, transport, host, registry };
+    /// Makes the parts of a node, and starts their tasks. `flushed` signals each flush of the log.
+    pub(crate) fn run(of: Foundation, voting_state: VotingState, flushed: Arc<Notify>) -> Arc<Node> {
         let (node, queues) = Node::of(of, voting_state);
         let node = Arc::new(node);
         crate::ingress::spawn(&node, queues, flushed);
         crate::reconcile::spawn(&node);
         crate::heal::spawn(&node.healing, &node.registry, &node.host);
         node.prove_checkpoints();
-        Ok(node)
+        node
     }
 
     /// Makes the parts of a node. Nothing runs yet.

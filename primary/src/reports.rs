@@ -185,8 +185,8 @@ impl Dispatch {
                 tracing::debug!(%error, "lost blocks were not listed; the next read of them reports them again");
                 continue;
             }
-            if let Some(desk) = self.inner().open_desk(region.id) {
-                desk.dispatcher.damage_listed();
+            if let Some(scheduler) = self.inner().open_scheduler(region.id) {
+                scheduler.dispatcher.damage_listed();
             }
         }
         self.registry.work.notify_one();

@@ -44,7 +44,7 @@ impl SharedLedgers for RegionLedgers {
             doubt_identity(txn)?;
         }
         apply_changes(txn, changes, at.index)?;
-        if changes.dropped.is_empty() { Ok(()) } else { settle(txn, at) }
+        if changes.dropped.is_empty() { Ok(()) } else { commit_floor(txn, at) }
     }
 
     fn operate(&mut self, rows: &mut dyn KvWrite, op: &[u8], at: &Header) -> Result<(), StorageError> {
@@ -56,7 +56,7 @@ impl SharedLedgers for RegionLedgers {
 
 /// Commits the watermark as the ledger's floor when many uncopied intervals are kept, so that those below it are forgotten
 /// (law 13). To be called after drops, which alone add intervals.
-fn settle(txn: &mut LocalTxn<'_>, at: &Header) -> Result<(), StorageError> {
+fn commit_floor(txn: &mut LocalTxn<'_>, at: &Header) -> Result<(), StorageError> {
     if counters(txn.read())?.uncopied > PASSED_MAX
         && let Some(floor) = data_synced(txn.read(), at.index, &at.lineage)?
     {

@@ -135,7 +135,7 @@ async fn live(seed: u64, scenario: &Scenario, trace: Arc<Trace>) -> Result<(u64,
     if let Some(at) = older {
         upgrade(&common, at, scenario).await?;
     }
-    settle(&common, scenario.judged).await?;
+    converge(&common, scenario.judged).await?;
     common.end();
     let entries = common.oracle.model().last().0;
     common.trace.say(format!("settled at {entries}"));
@@ -226,7 +226,7 @@ async fn upgrade(common: &Arc<Common>, at: usize, scenario: &Scenario) -> Result
 
 /// Waits until the world has settled: all digests equal, no block owed, recoverable equal to committed. Then compares the
 /// directories.
-async fn settle(common: &Arc<Common>, judged: bool) -> Result<(), String> {
+async fn converge(common: &Arc<Common>, judged: bool) -> Result<(), String> {
     common.stop_writing();
     let mut why = None;
     for _ in 0..SETTLE_LOOKS {

@@ -5,7 +5,7 @@ use super::mount::fsname;
 use super::paths::{Where, parse_all, so_far, with_volume};
 use crate::error::{CliError, Done};
 use crate::files::copy::{About, Copier, Counted, Job, Source, Target};
-use crate::files::{self, Drafts, Failure, LocalTree, OutputFile, Place, Remote, Tally, VolumeTree};
+use crate::files::{self, Drafts, Failure, InodePath, LocalTree, OutputFile, Remote, Tally, VolumeTree};
 use crate::progress::{Progress, Unit};
 use crate::world::mounts;
 use farshore_client::{Volume, fuse};
@@ -68,7 +68,7 @@ async fn print_all(volume: &Volume, paths: &[Remote], out: &mut OutputFile, tall
         let printed = async {
             let attr = files::resolve_followed(volume, path).await?;
             let mut counted = Counted { sink: &mut *out, bytes: 0, tally };
-            tree.read(&Place { ino: attr.ino, path: path.whole() }, &mut counted).await?;
+            tree.read(&InodePath { ino: attr.ino, path: path.whole() }, &mut counted).await?;
             Ok::<u64, Failure>(counted.bytes)
         };
         match printed.await {
@@ -106,7 +106,7 @@ async fn upload(args: &CpArgs, from: &[OsString], to: &OsStr, tally: &Tally) -> 
     let work = async |volume: &Volume| {
         let (local, remote) = (LocalTree { drafts, mounts }, VolumeTree { volume, drafts });
         let into = match files::resolve_followed(volume, &to).await {
-            Ok(attr) if attr.kind == NodeKind::Directory => Some(Place { ino: attr.ino, path: to.whole() }),
+            Ok(attr) if attr.kind == NodeKind::Directory => Some(InodePath { ino: attr.ino, path: to.whole() }),
             Err(failure) if failure.general || (to.slash && !args.recursive) => return Err(failure.error),
             _ => None,
         };
@@ -141,7 +141,7 @@ async fn upload(args: &CpArgs, from: &[OsString], to: &OsStr, tally: &Tally) -> 
     with_volume(&args.at, &to.volume, true, drafts, work).await
 }
 
-async fn copy_stdin(to: &VolumeTree<'_>, directory: &Place, name: &[u8], tally: &Tally) -> Result<(), CliError> {
+async fn copy_stdin(to: &VolumeTree<'_>, directory: &InodePath, name: &[u8], tally: &Tally) -> Result<(), CliError> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let mtime = Timestamp { secs: now.as_secs() as i64, nanos: now.subsec_nanos() };
     let about = About { kind: NodeKind::File, mode: STDIN_MODE, size: 0, rdev: 0, mtime };
@@ -197,7 +197,7 @@ async fn download(args: &CpArgs, from: &[OsString], to: &OsStr, tally: &Tally) -
                 Some(name) => (parent_here(&to), Some(name)),
                 None => return Err(not_a_directory(&quoted(to.as_os_str().as_bytes()))),
             };
-            jobs.push(Job { node: Place { ino: attr.ino, path: path.whole() }, about: About::from(&attr), directory, name });
+            jobs.push(Job { node: InodePath { ino: attr.ino, path: path.whole() }, about: About::from(&attr), directory, name });
         }
         copier(args, &VolumeTree { volume, drafts }, &LocalTree { drafts, mounts }, tally).run(jobs).await
     };

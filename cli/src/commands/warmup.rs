@@ -128,16 +128,16 @@ fn summary(action: CacheAction, figures: &CacheFigures) -> String {
 }
 
 /// Where the work is done.
-enum Place<'a> {
+enum CacheOwner<'a> {
     Mount(Arc<MountControl>),
     Here(&'a Arc<Volume>, CacheWork),
 }
 
-impl Place<'_> {
+impl CacheOwner<'_> {
     async fn ask(&mut self, request: CacheRequest) -> Result<CacheReport, CliError> {
         match self {
-            Place::Here(volume, work) => Ok(work.ask(volume, request)),
-            Place::Mount(mount) => {
+            CacheOwner::Here(volume, work) => Ok(work.ask(volume, request)),
+            CacheOwner::Mount(mount) => {
                 let mount = mount.clone();
                 let asked = tokio::task::spawn_blocking(move || mount.ask(&request)).await;
                 asked.map_err(|error| CliError::failed(format!("the mount was not asked: {error}"), ""))?.map_err(failed)
@@ -229,7 +229,7 @@ async fn in_mounts(args: &Args, paths: Vec<OsString>, progress: &Progress) -> Re
     let mut all = CacheFigures { failed: errors.len() as u64, ..CacheFigures::default() };
     errors.into_iter().for_each(|error| progress.print_error(&failed(error)));
     for (mount, targets) in mounts {
-        let done = Place::Mount(Arc::new(mount)).work(args, targets, progress).await?;
+        let done = CacheOwner::Mount(Arc::new(mount)).work(args, targets, progress).await?;
         all.files += done.files;
         all.failed += done.failed;
         all.bytes += done.bytes;
@@ -265,7 +265,7 @@ async fn in_volume(args: &Args, paths: &[OsString], progress: &Progress) -> Resu
                 }
             }
         }
-        let done = Place::Here(client, CacheWork::default()).work(args, targets, progress).await?;
+        let done = CacheOwner::Here(client, CacheWork::default()).work(args, targets, progress).await?;
         Ok(CacheFigures { failed: done.failed + missing, ..done })
     };
     with_client(connecting, &Drafts::default(), work).await

@@ -122,7 +122,7 @@ pub trait Target {
     async fn enter(&self, directory: &Self::Directory, name: &[u8], about: &About) -> Result<(Self::Directory, bool), Failure>;
 
     /// Gives a directory its mode and time, after everything in it was copied.
-    async fn settle(&self, directory: &Self::Directory, about: &About) -> Result<(), Failure>;
+    async fn set_attributes(&self, directory: &Self::Directory, about: &About) -> Result<(), Failure>;
 
     /// Begins a file. `free`: the name is not taken.
     async fn begin(&self, directory: &Self::Directory, name: &[u8], about: &About, free: bool) -> Result<Self::Draft, Failure>;
@@ -147,7 +147,7 @@ pub struct Job<N, D> {
 
 enum Step<N, D> {
     Enter(Job<N, D>),
-    Settle(D, About),
+    SetAttributes(D, About),
 }
 
 pub struct Copier<'a, S, T> {
@@ -218,7 +218,7 @@ impl<S: Source, T: Target> Copier<'_, S, T> {
             let what = format!("{} is a directory", self.from.shown(&job.node));
             return self.tally.leave_out(CliError::failed(what, "copy it with -r"));
         }
-        // The last step comes first, so a directory is settled after everything in it.
+        // The last step comes first, so a directory gets its attributes after everything in it.
         let mut steps = vec![Step::Enter(job)];
         // The directory that the copy goes into. The tree may lead there through a mount, and the copy would never end.
         let mut into: Option<Ino> = None;
@@ -229,7 +229,7 @@ impl<S: Source, T: Target> Copier<'_, S, T> {
                     Err(CliError::failed(what, "").into())
                 }
                 Step::Enter(job) => self.enter(job, &mut steps, &mut into).await,
-                Step::Settle(directory, about) => self.to.settle(&directory, &about).await,
+                Step::SetAttributes(directory, about) => self.to.set_attributes(&directory, &about).await,
             };
             done.or_else(|failure| self.tally.leave_out(failure))?;
             if steps.len() > WAITING_MAX {
@@ -255,7 +255,7 @@ impl<S: Source, T: Target> Copier<'_, S, T> {
         }
         *into = into.or_else(|| self.to.inode(&directory));
         if job.name.is_some() {
-            steps.push(Step::Settle(directory.clone(), job.about));
+            steps.push(Step::SetAttributes(directory.clone(), job.about));
         }
         let directory = &directory;
         let copies = self.from.entries(&job.node).map(|entry| async move {

@@ -138,14 +138,14 @@ impl Source for LocalTree<'_> {
         let mut at = 0;
         loop {
             let from = from.clone();
-            let piece = tokio::task::spawn_blocking(move || next_piece(&from, at)).await;
+            let piece = tokio::task::spawn_blocking(move || next_segment(&from, at)).await;
             match piece.unwrap_or_else(|error| Err(io::Error::other(error))).map_err(failed)? {
-                Piece::Hole(bytes) => {
+                Segment::Hole(bytes) => {
                     at += bytes;
                     to.skip(bytes).await?;
                 }
-                Piece::Data(data) if data.is_empty() => return Ok(()),
-                Piece::Data(data) => {
+                Segment::Data(data) if data.is_empty() => return Ok(()),
+                Segment::Data(data) => {
                     at += data.len() as u64;
                     to.write(Bytes::from(data)).await?;
                 }
@@ -155,21 +155,21 @@ impl Source for LocalTree<'_> {
 }
 
 /// What comes next in a file.
-enum Piece {
+enum Segment {
     /// Empty at the end of the file.
     Data(Vec<u8>),
     Hole(u64),
 }
 
-fn next_piece(mut file: &fs::File, at: u64) -> io::Result<Piece> {
+fn next_segment(mut file: &fs::File, at: u64) -> io::Result<Segment> {
     let hole = hole_at(file, at)?;
     if hole > 0 {
-        return Ok(Piece::Hole(hole));
+        return Ok(Segment::Hole(hole));
     }
     file.seek(SeekFrom::Start(at))?;
     let mut data = Vec::new();
     file.take(PIECE as u64).read_to_end(&mut data)?;
-    Ok(Piece::Data(data))
+    Ok(Segment::Data(data))
 }
 
 /// Length of the hole at an offset; 0 if there is none, or if the file system does not tell.
@@ -256,7 +256,7 @@ impl Target for LocalTree<'_> {
         Ok((path, false))
     }
 
-    async fn settle(&self, directory: &PathBuf, about: &About) -> Result<(), Failure> {
+    async fn set_attributes(&self, directory: &PathBuf, about: &About) -> Result<(), Failure> {
         let time = system_time(about.mtime).map_or(Ok(()), |time| fs::File::open(directory)?.set_modified(time));
         let done = time.and_then(|()| fs::set_permissions(directory, Permissions::from_mode(u32::from(about.mode))));
         done.map_err(|error| Failure::on_machine("set mode and time of", directory, &error))

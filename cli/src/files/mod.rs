@@ -13,7 +13,7 @@ pub use drafts::Drafts;
 pub use local::{LocalTree, OutputFile, about as about_local, base_name, pour, standard};
 pub use path::{Remote, is_remote, parent_of, parse, remove, resolve, resolve_followed};
 pub use tally::Tally;
-pub use volume::{Place, VolumeTree};
+pub use volume::{InodePath, VolumeTree};
 
 use crate::error::{CliError, io_error};
 use farshore_client::FsError;

@@ -1,6 +1,6 @@
 //! Parses `VOLUME:/PATH`, and finds the inode at such a path. The path is bytes, as in the volume.
 
-use super::{Failure, Place, Tally};
+use super::{Failure, InodePath, Tally};
 use crate::error::CliError;
 use farshore_client::Volume;
 use farshore_client::paths::{self, PathError, Removal};
@@ -108,13 +108,13 @@ pub async fn remove(volume: &Volume, path: &Remote, recursive: bool, tally: &Tal
 }
 
 /// The directory that a path is in, and its name there.
-pub async fn parent_of(volume: &Volume, path: &Remote) -> Result<(Place, Vec<u8>), CliError> {
+pub async fn parent_of(volume: &Volume, path: &Remote) -> Result<(InodePath, Vec<u8>), CliError> {
     let Some((name, parts)) = path.parts.split_last() else {
         return Err(CliError::usage(format!("{} is the root itself", path.shown()), "name something below it"));
     };
     let parent = Remote { parts: parts.to_vec(), slash: true, ..path.clone() };
     let ino = resolve_followed(volume, &parent).await?.ino;
-    Ok((Place { ino, path: parent.whole() }, name.clone()))
+    Ok((InodePath { ino, path: parent.whole() }, name.clone()))
 }
 
 #[cfg(test)]

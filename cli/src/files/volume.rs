@@ -20,14 +20,14 @@ pub struct VolumeTree<'a> {
 
 /// An inode, and the path at which it was found.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct InodePath {
     pub ino: Ino,
     pub path: Vec<u8>,
 }
 
-impl Place {
-    fn below(&self, ino: Ino, name: &[u8]) -> Place {
-        Place { ino, path: below(&self.path, name) }
+impl InodePath {
+    fn below(&self, ino: Ino, name: &[u8]) -> InodePath {
+        InodePath { ino, path: below(&self.path, name) }
     }
 }
 
@@ -50,17 +50,17 @@ impl From<&Attr> for About {
 }
 
 impl Source for VolumeTree<'_> {
-    type Node = Place;
+    type Node = InodePath;
 
-    fn shown(&self, node: &Place) -> String {
+    fn shown(&self, node: &InodePath) -> String {
         quoted(&node.path)
     }
 
-    fn inode(&self, directory: &Place) -> Option<Ino> {
+    fn inode(&self, directory: &InodePath) -> Option<Ino> {
         Some(directory.ino)
     }
 
-    fn entries(&self, directory: &Place) -> impl Stream<Item = Result<Entry<Place>, Failure>> {
+    fn entries(&self, directory: &InodePath) -> impl Stream<Item = Result<Entry<InodePath>, Failure>> {
         // The state is the name after which the next page begins; `None` after the last page.
         let pages = stream::try_unfold(Some(None), move |after: Option<Option<Vec<u8>>>| async move {
             let Some(after) = after else { return Ok::<_, Failure>(None) };
@@ -75,11 +75,11 @@ impl Source for VolumeTree<'_> {
         pages.try_flatten()
     }
 
-    async fn link(&self, node: &Place) -> Result<Vec<u8>, Failure> {
+    async fn link(&self, node: &InodePath) -> Result<Vec<u8>, Failure> {
         self.volume.readlink(node.ino).await.map_err(|error| Failure::in_volume(&node.path, &error))
     }
 
-    async fn read(&self, file: &Place, to: &mut impl Sink) -> Result<(), Failure> {
+    async fn read(&self, file: &InodePath, to: &mut impl Sink) -> Result<(), Failure> {
         let failed = |error: FsError| Failure::in_volume(&file.path, &error);
         let flags = OpenFlags { read: true, ..OpenFlags::default() };
         let (handle, _) = self.volume.open(file.ino, flags).await.map_err(failed)?;
@@ -134,14 +134,14 @@ impl Sink for VolumeDraft<'_> {
 }
 
 impl<'a> Target for VolumeTree<'a> {
-    type Directory = Place;
+    type Directory = InodePath;
     type Draft = VolumeDraft<'a>;
 
-    fn inode(&self, directory: &Place) -> Option<Ino> {
+    fn inode(&self, directory: &InodePath) -> Option<Ino> {
         Some(directory.ino)
     }
 
-    async fn look(&self, directory: &Place, name: &[u8]) -> Result<Option<About>, Failure> {
+    async fn look(&self, directory: &InodePath, name: &[u8]) -> Result<Option<About>, Failure> {
         match self.volume.lookup(directory.ino, name).await {
             Ok(attr) => Ok(Some(About::from(&attr))),
             Err(error) if error.is(ErrorKind::NotFound) => Ok(None),
@@ -149,7 +149,7 @@ impl<'a> Target for VolumeTree<'a> {
         }
     }
 
-    async fn clear(&self, directory: &Place) {
+    async fn clear(&self, directory: &InodePath) {
         // Names are in byte order, so all drafts follow this one.
         let mut after = DRAFT.as_bytes().to_vec();
         while let Ok((mut entries, more)) = self.volume.readdir(directory.ino, Some(after), DRAFTS_AT_ONCE).await {
@@ -165,7 +165,7 @@ impl<'a> Target for VolumeTree<'a> {
         }
     }
 
-    async fn enter(&self, directory: &Place, name: &[u8], about: &About) -> Result<(Place, bool), Failure> {
+    async fn enter(&self, directory: &InodePath, name: &[u8], about: &About) -> Result<(InodePath, bool), Failure> {
         let path = below(&directory.path, name);
         let failed = |error: FsError| Failure::in_volume(&path, &error);
         let (uid, gid) = owner();
@@ -182,14 +182,14 @@ impl<'a> Target for VolumeTree<'a> {
         Ok((directory.below(there.ino, name), false))
     }
 
-    async fn settle(&self, directory: &Place, about: &About) -> Result<(), Failure> {
+    async fn set_attributes(&self, directory: &InodePath, about: &About) -> Result<(), Failure> {
         let change = SetAttr { mode: Some(about.mode), mtime: Some(TimeChange::At(about.mtime)), ..SetAttr::default() };
-        let settled = self.volume.setattr(directory.ino, change).await;
-        settled.map(drop).map_err(|error| Failure::in_volume(&directory.path, &error))
+        let changed = self.volume.setattr(directory.ino, change).await;
+        changed.map(drop).map_err(|error| Failure::in_volume(&directory.path, &error))
     }
 
     /// An empty file is complete from the start, so it gets its name at once if that is free.
-    async fn begin(&self, directory: &Place, name: &[u8], about: &About, free: bool) -> Result<VolumeDraft<'a>, Failure> {
+    async fn begin(&self, directory: &InodePath, name: &[u8], about: &About, free: bool) -> Result<VolumeDraft<'a>, Failure> {
         let (parent, path) = (directory.ino, below(&directory.path, name));
         let draft = (!free || about.size > 0).then(|| draft_name().into_bytes());
         if let Some(draft) = &draft {
@@ -234,7 +234,7 @@ impl<'a> Target for VolumeTree<'a> {
         self.forget(file.parent, file.draft.as_deref());
     }
 
-    async fn make(&self, directory: &Place, name: &[u8], about: &About, link: Option<Vec<u8>>) -> Result<(), Failure> {
+    async fn make(&self, directory: &InodePath, name: &[u8], about: &About, link: Option<Vec<u8>>) -> Result<(), Failure> {
         let node = match (about.kind, link) {
             (NodeKind::Symlink, Some(target)) => NewNode::Symlink(target),
             (NodeKind::Fifo, _) => NewNode::Fifo,

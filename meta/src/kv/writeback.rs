@@ -181,13 +181,13 @@ mod tests {
     const PATIENCE: Duration = Duration::from_secs(60);
 
     /// Reports each call, and fails on request.
-    struct Told {
+    struct ScriptedPages {
         length: u64,
         asked: Sender<(u64, u64)>,
         failure: Failure,
     }
 
-    impl Pages for Told {
+    impl Pages for ScriptedPages {
         fn length(&self) -> io::Result<u64> {
             Ok(self.length)
         }
@@ -208,7 +208,7 @@ mod tests {
 
     fn start(length: u64) -> (Writeback, Receiver<(u64, u64)>, Failure) {
         let ((asked, asking), failure) = (channel(), Arc::default());
-        (Writeback::start(Told { length, asked, failure: Arc::clone(&failure) }, FAST).unwrap(), asking, failure)
+        (Writeback::start(ScriptedPages { length, asked, failure: Arc::clone(&failure) }, FAST).unwrap(), asking, failure)
     }
 
     #[test]

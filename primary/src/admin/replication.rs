@@ -3,7 +3,7 @@
 
 use super::regions::not_formatted;
 use super::{Admin, Failure};
-use crate::desk::WorkerTally;
+use crate::scheduler::WorkerTally;
 use crate::{ledgers, local};
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_syncer::LocalOp;

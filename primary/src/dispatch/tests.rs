@@ -124,7 +124,7 @@ async fn law_14_the_primary_deletes_from_a_bucket_without_a_cluster_below_the_fl
 }
 
 #[tokio::test]
-async fn an_open_desk_follows_a_change_of_who_copies() {
+async fn an_open_scheduler_follows_a_change_of_who_copies() {
     let (node, _) = fake::node(0);
     let mut volume = fake::volume_with_bucket();
     volume.regions[2].workers_from = vec![EU];

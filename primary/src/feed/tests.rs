@@ -51,6 +51,9 @@ async fn only_the_primarys_leader_feeds_and_only_mirrors_of_its_history() {
     assert_eq!(node.admin(AdminCall::Format { volume: fake::volume() }).await, AdminAnswer::Done);
     assert!(matches!(answer(&node, 0).await, Out::Beat(beat) if beat.committed == 2));
     assert_eq!(why(answer(&node, 9).await), Some(Why::Fork));
+    let change = farshore_types::RegionChange::RetireCluster { cluster: ClusterId(1) };
+    assert_eq!(node.admin(AdminCall::Region { change }).await, AdminAnswer::Done);
+    assert_eq!(why(answer(&node, 0).await), Some(Why::Retired), "a mirror that was called destroyed has come back");
     consensus.leads.store(false, Ordering::Relaxed);
     assert_eq!(why(answer(&node, 0).await), Some(Why::NotLeader));
 }

@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_peer_that_does_not_know_the_lane_is_left_alone_for_a_while() {
+    async fn a_peer_that_does_not_know_the_stream_is_left_alone_for_a_while() {
         let query_stream = QueryStream::default();
         assert!(query_stream.ask(vec![1], old).await.unwrap_err().0.contains("broke"));
         for _ in 0..3 {

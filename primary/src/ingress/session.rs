@@ -3,10 +3,10 @@
 use super::batcher::Queued;
 use super::reader::QueuedQuery;
 use super::refuse::{not_leader, refused};
-use crate::desk::Offer;
 use crate::node::Node;
 use crate::raft::ProposeError;
 use crate::raft::types::Response;
+use crate::scheduler::Offer;
 use farshore_types::{
     Control, LogIndex, LogTime, Query, RegionId, RegionRecord, RegionState, Role, Sequence, SessionId, SessionInfo,
     SessionRequest, SharedBody, VolumeRecord,

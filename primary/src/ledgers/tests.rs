@@ -1,10 +1,10 @@
 //! A region that has only a bucket, as the leaders of the primary and of a mirror see it.
 
 use super::*;
-use crate::desk::Offer;
 use crate::fake::{self, AP};
 use crate::node::Node;
 use crate::reset::Announced;
+use crate::scheduler::Offer;
 use farshore_meta::kv::Space;
 use farshore_syncer::{Class, Lease, TaskKind};
 use farshore_types::SessionId;

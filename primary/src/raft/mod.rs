@@ -14,6 +14,7 @@ mod network;
 mod paced_file;
 mod read_index;
 pub mod snapshot;
+mod start;
 pub mod types;
 
 pub use appends::UNDER_WAY as APPENDS_UNDER_WAY;

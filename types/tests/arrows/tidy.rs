@@ -38,6 +38,10 @@ fn forbidden() -> Vec<Forbidden> {
         (["_she", "lf"].concat(), "write \"slice index\"", rust),
         (["Du", "ty"].concat(), "write \"reconciler\"", rust),
         (["fn to", "ld"].concat(), "name the function for what it returns", rust),
+        (["fn set", "tle("].concat(), "name the function for what it does", rust),
+        (["struct Pla", "ce "].concat(), "name the type for what it is", rust),
+        (["struct He", "ld "].concat(), "name the type for what it is", rust),
+        (["struct To", "ld "].concat(), "name the type for what it is", rust),
     ]
 }
 

@@ -1,5 +1,5 @@
-//! The desk of one region: the leader's memory around the pure dispatcher of `farshore-syncer`. It knows who copies into the
-//! region's bucket, and how fast that goes. What happens at one desk does not hold up the others.
+//! The scheduler of one region: the leader's memory around the pure dispatcher of `farshore-syncer`. It knows who copies into the
+//! region's bucket, and how fast that goes. What happens in one scheduler does not hold up the others.
 
 #[cfg(test)]
 mod tests;
@@ -31,7 +31,7 @@ pub struct WorkerTally {
 }
 
 /// A leader's memory of the tasks for one region's bucket.
-pub(crate) struct Desk {
+pub(crate) struct Scheduler {
     region: RegionId,
     /// Whose workers copy into the bucket, besides the region's own; empty: those of every region.
     workers_from: Vec<RegionId>,
@@ -48,9 +48,9 @@ pub(crate) struct Desk {
     pub listings: Listings,
 }
 
-impl Desk {
-    pub fn new(region: &RegionRecord) -> Desk {
-        Desk {
+impl Scheduler {
+    pub fn new(region: &RegionRecord) -> Scheduler {
+        Scheduler {
             region: region.id,
             workers_from: region.workers_from.clone(),
             is_shared: region.cluster.is_none(),
@@ -128,7 +128,7 @@ impl Desk {
         self.tasks.extend(leases.iter().map(|(_, lease)| (lease.task, lease.clone())));
         // No worker answers a task whose lease has ended.
         if self.tasks.len() > 2 * self.dispatcher.leases() + 1024 {
-            let Desk { dispatcher, tasks, .. } = self;
+            let Scheduler { dispatcher, tasks, .. } = self;
             tasks.retain(|task, _| dispatcher.holder(*task).is_some());
         }
         Ok(leases)
@@ -140,7 +140,7 @@ impl Desk {
             return Ok(());
         }
         // A completed copy stays leased until it is in the ledger, so its bytes are counted once.
-        let Desk { dispatcher, moved, .. } = self;
+        let Scheduler { dispatcher, moved, .. } = self;
         moved.retain(|task, _| dispatcher.holder(*task).is_some());
         let running: u64 = moved.values().sum();
         let counters = farshore_syncer::counters(ledger)?;
@@ -160,7 +160,7 @@ impl Desk {
         Ok(())
     }
 
-    /// The entry that records a newer bucket, if one of these answers names one. To be called before [`Desk::answer`].
+    /// The entry that records a newer bucket, if one of these answers names one. To be called before [`Scheduler::answer`].
     pub fn newer_bucket(&self, completions: &[v1::Completion]) -> Option<Control> {
         completions.iter().find_map(|completion| {
             let Some(Done::Identified(found)) = &completion.result else { return None };
@@ -171,7 +171,7 @@ impl Desk {
         })
     }
 
-    /// Takes a worker's answers to the tasks of this desk, and returns the changes of the ledger that follow from them.
+    /// Takes a worker's answers to the tasks of this scheduler, and returns the changes of the ledger that follow from them.
     pub fn answer(&mut self, worker: SessionId, completions: &[v1::Completion], now: LocalTime) -> Vec<LocalOp> {
         let mut answered = CompletionBatch::default();
         for completion in completions {
