@@ -8,8 +8,10 @@ use crate::error::{CliError, Done, EXIT_DONE, io_error};
 use crate::output::{note, print, print_json};
 use crate::progress::{Progress, Unit};
 use crate::topology_file::{World, WorldArgs};
+use crate::world::dir::WorldLock;
+use crate::world::record::WorldRecord;
 use crate::world::running::{Running, ask_for};
-use crate::world::steps::{Step, is_at};
+use crate::world::steps::{Step, is_at, relied_on};
 use crate::world::{begin, filling, ports, process, secrets};
 use farshore_console::observe::addresses;
 use farshore_types::topology::{RegionSpec, bucket_process};
@@ -29,7 +31,7 @@ pub struct Options {
     /// Return only when each region that was added, or got another bucket, has a copy of all data
     #[arg(long)]
     pub wait: bool,
-    /// Longest wait for a step, such as the removal of a region; repeat the command to wait longer
+    /// Longest wait for a step, such as the removal of a region, and for the copies of --wait; repeat the command to wait longer
     #[arg(long, value_name = "SECONDS", default_value_t = 3600)]
     pub timeout: u64,
     #[command(flatten)]
@@ -66,40 +68,41 @@ pub struct Change<'a> {
     pub steps: Vec<Step>,
     progress: Progress,
     args: &'a Args,
+    /// Held from before the steps are found until they are done.
+    lock: Option<WorldLock>,
 }
 
 impl<'a> Change<'a> {
     /// Finds the steps, and checks all that they depend on. Changes nothing.
     pub async fn plan(world: World, args: &'a Args) -> Result<Change<'a>, CliError> {
+        let lock = world.dir.exists().then(|| world.dir.lock_for_change()).transpose()?;
         let running = Running::look(&world).await?;
         let steps = running.steps(&world, &args.lost)?;
         if let Some(stays) = world.topology.clusters().find(|region| args.destroyed.contains(&region.name)) {
             let what = format!("--destroyed: the topology still declares nodes in {}", stays.name);
             return Err(CliError::usage(what, "remove them from the file first"));
         }
-        // A bucket changes hands by way of the heir's own, which must hold everything in between.
-        for step in steps.iter().skip_while(|step| !matches!(step, Step::RemoveRegion { .. })) {
-            if let Step::ReplaceBucket { region, .. } = step
-                && running.has_present_bucket(&world.dir, &running.topology, region).await != Ok(true)
-            {
-                let what = format!("{region} can take over a bucket only while its own works");
-                return Err(CliError::failed(
-                    what,
-                    "give it an empty one first; `farshore config --bucket` helps its clients meanwhile",
-                ));
-            }
+        // The floors do not know of a bucket that was emptied (law 12).
+        for region in relied_on(&steps, &running.primary) {
+            let why = match running.has_present_bucket(&world.dir, &running.topology, region).await {
+                Ok(true) => continue,
+                Ok(false) => "it has lost its identity".to_owned(),
+                Err(error) => error.what,
+            };
+            let what = format!("a region is removed only while the bucket of {region} works: {why}");
+            return Err(CliError::failed(what, "mend or replace that bucket first, as runbooks/bucket-replaced.md says"));
         }
         let fresh: Vec<&str> = steps.iter().filter(|step| step.copies_everything()).filter_map(Step::region).collect();
         args.options.preflight.run(&world, &world.regions(None)?, &fresh).await?;
         let known = running.topology.listeners();
         let is_known = |name: &str| known.iter().any(|listener| listener.process == name);
         ports::check_free(&world.topology, |name| is_known(name) || process::alive(&world.dir, name).is_some())?;
-        Ok(Change { world, running, steps, progress: Progress::new(Unit::Nothing, args.options.json), args })
+        Ok(Change { world, running, steps, progress: Progress::new(Unit::Nothing, args.options.json), args, lock })
     }
 
     /// Carries out the steps.
     pub async fn make(mut self) -> Done {
-        let Options { json, wait, .. } = self.args.options;
+        let Options { json, wait, timeout, .. } = self.args.options;
         let say = |line: String| {
             if !json {
                 print(&(line + "\n"))
@@ -117,12 +120,20 @@ impl<'a> Change<'a> {
         }
         self.running.record.end_change();
         self.running.record.save(&self.world.dir)?;
+        self.lock = None;
         let changed: Vec<&str> = steps.iter().filter(|step| step.copies_everything()).filter_map(Step::region).collect();
         if wait {
-            for region in filling::wait(&self.world, &mut self.running, &changed, &self.progress).await? {
+            for region in
+                filling::wait(&self.world, &mut self.running, &changed, Duration::from_secs(timeout), &self.progress).await?
+            {
                 say(format!("{region} has a copy of all data"));
             }
-            self.tidy()?;
+            // Another command may have changed the world meanwhile, and then tidies up itself.
+            if let Ok(_lock) = self.world.dir.lock_for_change()
+                && WorldRecord::load(&self.world.dir)?.as_ref() == Some(&self.running.record)
+            {
+                self.tidy()?;
+            }
         } else {
             for region in changed {
                 say(format!("{region} gets a copy of all data now: `farshore replication status` shows how far it is"));
@@ -155,8 +166,8 @@ impl<'a> Change<'a> {
     }
 
     async fn carry_out(&mut self, step: &Step) -> Result<(), CliError> {
-        let Options { world, timeout, .. } = self.args.options.clone();
-        let of_nodes = ChangeArgs { world, timeout, json: false };
+        let Options { world, timeout, json, .. } = self.args.options.clone();
+        let of_nodes = ChangeArgs { world, timeout, json };
         match step {
             Step::AddRegion { region } => self.add_region(region).await,
             Step::AddMirror { region } => {

@@ -6,6 +6,7 @@ use crate::output::{print, print_json};
 use crate::topology_file::WorldArgs;
 use crate::world::begin;
 use crate::world::record::WorldRecord;
+use crate::world::running::Running;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -34,7 +35,7 @@ pub async fn run(args: Args) -> Done {
     let regions = world.regions(None)?;
     args.preflight.run(&world, &regions, &[]).await?;
     begin::begin(&world.dir, &world.topology, &mut record, &regions).await?;
-    let made = begin::record_of(&world.topology, &record, &volume)?;
+    let made = Running::look(&world).await?.volume;
     if args.json {
         print_json(&made);
     } else {

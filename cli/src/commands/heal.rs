@@ -56,7 +56,7 @@ pub async fn run(args: Args) -> Done {
     let helpers = helpers(&world, args.volume.as_deref()).await?;
     let interrupted = shutdown::interrupted();
     let run = move |config| Worker::run(config, WorkerOptions::default(), stopped.clone());
-    let mut helper = tokio::spawn(futures::future::try_join_all(helpers.into_iter().map(run)));
+    let mut helper = tokio::spawn(futures::future::join_all(helpers.into_iter().map(run)));
     let synced = world.topology.regions().iter().map(|region| {
         let progress = Progress::among(&bars, Unit::Steps, args.json);
         progress.begin(&region.name, None);
@@ -68,8 +68,8 @@ pub async fn run(args: Args) -> Done {
         interrupted = interrupted => (Err(interrupted), crate::world::process::SOON),
     };
     let _ = stop.send(true);
-    if let Ok(Ok(Err(error))) = tokio::time::timeout(within, &mut helper).await {
-        tracing::warn!("the worker of this command: {error}");
+    if let Ok(Ok(ends)) = tokio::time::timeout(within, &mut helper).await {
+        ends.into_iter().filter_map(Result::err).for_each(|error| tracing::warn!("a worker of this command: {error}"));
     }
     let all = all.map_err(|interrupted| CliError {
         mend: "the full syncs go on by themselves; `farshore replication status` shows them".to_owned(),

@@ -5,9 +5,10 @@ use crate::output::{bytes, print, print_json, seconds};
 use crate::topology_file::WorldArgs;
 use crate::world::running::Running;
 use crate::world::steps::Step;
-use farshore_types::topology::units;
+use farshore_types::topology::{Topology, units};
 use farshore_wire::view::{SessionView, VolumeView};
 use serde::Serialize;
+use std::num::NonZeroU32;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -16,6 +17,9 @@ pub struct Args {
     /// Bytes a second that the copies are expected to get, for the time that they take
     #[arg(long, value_name = "SIZE", default_value = "100MiB")]
     pub rate: String,
+    /// Requests a second that they are expected to get from a bucket, unless its `limits` allow fewer
+    #[arg(long, value_name = "NUMBER", default_value = "1000")]
+    pub requests: NonZeroU32,
     /// The bucket of this region has lost its content, and is to begin anew at the same URL
     #[arg(long, value_name = "REGION")]
     pub lost: Vec<String>,
@@ -27,22 +31,37 @@ pub struct Args {
 pub const HELP: &str = "\
 Changes nothing. `farshore apply` carries out the steps. No step ever moves a primary.";
 
-/// What a copy of all data takes, as an estimate.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
+/// What a step takes, as an estimate.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub struct Cost {
     pub blocks: u64,
     pub bytes: u64,
-    /// To all buckets together: each block is read once and written once.
+    /// To all buckets together.
     pub requests: u64,
+    /// For the bytes, or for the requests to the region's bucket: whichever take longer.
     pub seconds: f64,
+    /// What that bucket is expected to answer.
+    pub requests_per_second: NonZeroU32,
 }
 
 impl Cost {
-    /// A file that was written at once has at most one block that is not full.
-    fn of(volume: &VolumeView, rate: u64) -> Cost {
+    /// `expected` are bytes and requests a second. `None` for a step that touches no block.
+    fn of(step: &Step, declared: &Topology, volume: &VolumeView, expected: (u64, NonZeroU32)) -> Option<Cost> {
+        // Whether a block is looked for in the region's bucket, and whether it is read elsewhere and written there.
+        let (looks, copies) = match step {
+            Step::AddRegion { .. } | Step::AddMirror { .. } => (0, 1),
+            Step::ReplaceBucket { .. } => (1, 1),
+            Step::AddCluster { .. } | Step::RemoveCluster { .. } => (1, 0),
+            _ => return None,
+        };
+        let limit = declared.region(step.region()?)?.bucket.url.options().requests;
+        let requests_per_second = limit.map_or(expected.1, |limit| limit.min(expected.1));
+        // A file that was written at once has at most one block that is not full.
         let blocks = volume.used_bytes / u64::from(volume.block_size.max(1)) + volume.used_inodes;
-        let bytes = volume.used_bytes;
-        Cost { blocks, bytes, requests: 2 * blocks, seconds: bytes as f64 / rate as f64 }
+        let bytes = copies * volume.used_bytes;
+        let for_requests = ((looks + copies) * blocks) as f64 / f64::from(requests_per_second.get());
+        let seconds = for_requests.max(bytes as f64 / expected.0 as f64);
+        Some(Cost { blocks, bytes, requests: (looks + 2 * copies) * blocks, seconds, requests_per_second })
     }
 }
 
@@ -50,7 +69,7 @@ impl Cost {
 struct Planned {
     #[serde(flatten)]
     step: Step,
-    /// `null` for a step that copies no data.
+    /// `null` for a step that touches no block.
     cost: Option<Cost>,
 }
 
@@ -72,8 +91,8 @@ pub async fn run(args: Args) -> Done {
     let running = Running::look(&world).await?;
     let steps = running.steps(&world, &args.lost)?;
     let status = running.status().await?;
-    let cost = status.volume.as_ref().map(|volume| Cost::of(volume, rate.0));
-    let planned = steps.into_iter().map(|step| Planned { cost: cost.filter(|_| step.copies_everything()), step }).collect();
+    let cost = |step: &Step| Cost::of(step, &world.topology, status.volume.as_ref()?, (rate.0, args.requests));
+    let planned = steps.into_iter().map(|step| Planned { cost: cost(&step), step }).collect();
     let told = |session: &SessionView| Some(format!("{}:{}: {}", session.host, session.mount, session.trouble.as_ref()?));
     let plan = Plan {
         primary: running.primary.clone(),
@@ -93,9 +112,11 @@ fn text(plan: &Plan, initial_primary: &str, rate: u64) -> String {
     let mut text = String::new();
     for (number, Planned { step, cost }) in (1..).zip(&plan.steps) {
         text += &format!("{number}. {step}\n");
-        if let Some(Cost { blocks, bytes: size, requests, seconds: time }) = cost {
+        if let Some(Cost { blocks, bytes: size, requests, seconds: time, requests_per_second }) = cost {
             let (size, time, rate) = (bytes(*size), seconds(*time), bytes(rate));
-            text += &format!("   {size} in about {blocks} blocks: {requests} requests, {time} at {rate}/s\n");
+            text += &format!(
+                "   {size} in about {blocks} blocks: {requests} requests, {time} at {rate}/s and {requests_per_second} requests/s\n"
+            );
         }
     }
     text += match (plan.steps.is_empty(), plan.interrupted) {
@@ -113,11 +134,26 @@ fn text(plan: &Plan, initial_primary: &str, rate: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::topology_file::DEFAULT_TOPOLOGY;
+
+    /// For 400 MiB in so many files. The bucket of `eu-west` is limited.
+    fn cost(step: Step, used_inodes: u64) -> Option<Cost> {
+        let limited = DEFAULT_TOPOLOGY.replace(":7441\"", ":7441\", limits = { requests_per_second = 100 }");
+        let volume = VolumeView { block_size: 4 << 20, used_bytes: 400 << 20, used_inodes, ..VolumeView::default() };
+        Cost::of(&step, &Topology::parse(&limited, "t").unwrap(), &volume, (100 << 20, NonZeroU32::new(1000).unwrap()))
+    }
+
+    #[test]
+    fn small_blocks_take_as_long_as_their_requests() {
+        let of = |step| cost(step, 99_900).map(|cost| (cost.bytes >> 20, cost.requests, cost.seconds));
+        assert_eq!(of(Step::AddRegion { region: "us-east".into() }), Some((400, 200_000, 100.0)));
+        assert_eq!(of(Step::RemoveCluster { region: "eu-west".into() }), Some((0, 100_000, 1000.0)));
+        assert_eq!(of(Step::RemoveCluster { region: "leaves".into() }), None);
+    }
 
     #[test]
     fn a_plan_says_what_its_copies_take_and_that_no_primary_moves() {
-        let volume = VolumeView { block_size: 4 << 20, used_bytes: 400 << 20, used_inodes: 20, ..VolumeView::default() };
-        let cost = Cost::of(&volume, 100 << 20);
+        let cost = cost(Step::AddRegion { region: "us-east".into() }, 20).unwrap();
         assert_eq!((cost.blocks, cost.requests, cost.seconds), (120, 240, 4.0));
         let steps = vec![
             Planned { step: Step::AddRegion { region: "gcp-us".into() }, cost: Some(cost) },

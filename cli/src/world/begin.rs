@@ -63,7 +63,7 @@ pub async fn begin(
 }
 
 /// The record that `format` writes, with the ids that were drawn for this world.
-pub fn record_of(topology: &Topology, record: &WorldRecord, volume: &str) -> Result<VolumeRecord, CliError> {
+fn record_of(topology: &Topology, record: &WorldRecord, volume: &str) -> Result<VolumeRecord, CliError> {
     let damaged = || CliError::failed(format!("world.json has no ids for volume {volume:?}"), "begin anew in another --dir");
     let (uuid, buckets) = record.ids(volume).ok_or_else(damaged)?;
     if let Some(region) = topology.regions().iter().find(|region| !buckets.contains_key(region.name.as_str())) {

@@ -4,6 +4,7 @@
 //! world.json            which world this is; only a directory that carries it is ever removed
 //! topology.toml         the text that the world runs on
 //! lock                  held by `up` and `down` while they work
+//! apply.lock            held while the world is changed to follow its topology
 //! pids/NAME.json        a process: its pid and when it started
 //! pids/NAME.ended       why a process that failed had to end
 //! mounts/PID.json       a mount on this machine
@@ -112,13 +113,22 @@ impl WorldDir {
     /// Takes the lock, without waiting.
     pub fn lock(&self) -> Result<WorldLock, CliError> {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.root).map_err(|error| unwritable(&self.root, &error))?;
-        let path = self.root.join("lock");
+        self.take("lock", "`farshore up` or `down`")
+    }
+
+    /// Takes the lock for a change of a world that exists, without waiting. `up` can still start a process that the change waits for.
+    pub fn lock_for_change(&self) -> Result<WorldLock, CliError> {
+        self.take("apply.lock", "`farshore apply`, or a command that includes it,")
+    }
+
+    fn take(&self, lock: &str, holder: &str) -> Result<WorldLock, CliError> {
+        let path = self.root.join(lock);
         let file = OpenOptions::new().create(true).truncate(false).write(true).open(&path);
         let file = file.map_err(|error| unwritable(&self.root, &error))?;
         match file.try_lock() {
             Ok(()) => Ok(WorldLock(file)),
             Err(TryLockError::WouldBlock) => {
-                let what = format!("another `farshore up` or `down` is at work in {}", self.root.display());
+                let what = format!("another {holder} is at work in {}", self.root.display());
                 Err(CliError::failed(what, "wait until it has ended, or name another --dir"))
             }
             Err(TryLockError::Error(error)) => Err(io_error("lock", &path, &error)),

@@ -7,14 +7,21 @@ use crate::progress::Progress;
 use crate::topology_file::World;
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::view::RegionFigures;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
 /// Waits for the regions in `changed`, and for those that an earlier command has left without their history. Each must have all data
-/// that there is now, whatever is written meanwhile, and need no former bucket any more. Returns the regions that it waited for.
-pub async fn wait(world: &World, running: &mut Running, changed: &[&str], progress: &Progress) -> Result<Vec<String>, CliError> {
-    let observer = world.observer(None)?;
+/// that there is now, whatever is written meanwhile, and need no former bucket any more. Returns the regions that it waited for, or fails
+/// after `within`.
+pub async fn wait(
+    world: &World,
+    running: &mut Running,
+    changed: &[&str],
+    within: Duration,
+    progress: &Progress,
+) -> Result<Vec<String>, CliError> {
+    let (observer, began) = (world.observer(None)?, Instant::now());
     let now = running.status().await?.volume.map(|volume| volume.log_index);
     let mut filled = vec![];
     for region in world.topology.regions() {
@@ -39,6 +46,10 @@ pub async fn wait(world: &World, running: &mut Running, changed: &[&str], progre
                     running.refresh().await?;
                 }
                 Err(error) => progress.say(&error.to_string()),
+            }
+            if began.elapsed() >= within {
+                let what = format!("{} has no copy of all data yet: {}", region.name, progress.said());
+                return Err(CliError::failed(what, "the copies go on; `farshore apply --wait` waits longer"));
             }
             tokio::time::sleep(LOOK_EVERY).await;
         }

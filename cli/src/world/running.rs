@@ -6,8 +6,8 @@ use super::{WorldDir, begin};
 use crate::error::CliError;
 use crate::topology_file::World;
 use farshore_console::observe::{self, addresses};
-use farshore_types::VolumeRecord;
 use farshore_types::topology::{RegionSpec, Topology};
+use farshore_types::{Role, VolumeRecord};
 use farshore_wire::admin::{AdminAnswer, AdminCall, ClusterStatus};
 use farshore_wire::admin_client::{AdminClient, AdminError, unexpected};
 use std::time::Duration;
@@ -26,6 +26,8 @@ pub struct Running {
     /// The region that is primary now.
     pub primary: String,
     pub client: AdminClient,
+    /// See [`Present::retired`].
+    retired: Vec<String>,
 }
 
 impl Running {
@@ -40,7 +42,17 @@ impl Running {
         let topology = record.running(dir)?;
         let client = AdminClient::new(declared.volume(None)?.name.clone(), CALL_DEADLINE);
         let (primary, volume) = patiently(|| volume(&client, &topology)).await?;
-        Ok(Running { record, topology, volume, primary, client })
+        let mut retired = vec![];
+        // Only an interrupted change leaves one behind.
+        for region in
+            topology.clusters().filter(|region| record.is_changing() && declared.topology.region(&region.name).is_some())
+        {
+            if let Ok((_, AdminAnswer::Lag(lag))) = client.call_leader(&addresses(region), &AdminCall::Lag).await {
+                let lines = lag.regions.into_iter().filter(|line| line.role == Role::Retired.label());
+                retired.extend(lines.map(|line| line.region));
+            }
+        }
+        Ok(Running { record, topology, volume, primary, client, retired })
     }
 
     /// Reads the volume's record again.
@@ -54,9 +66,8 @@ impl Running {
         lost.iter().try_for_each(|region| declared.region(region).map(drop))?;
         let names = declared.topology.clusters().map(|region| region.name.clone());
         let unfounded: Vec<String> = names.filter(|name| !self.record.is_founded(name) && *name != self.primary).collect();
-        let present =
-            Present { topology: &self.topology, volume: &self.volume, primary: &self.primary, unfounded: &unfounded, lost };
-        steps(present, &declared.topology)
+        let Running { topology, volume, primary, retired, .. } = self;
+        steps(Present { topology, volume, primary, unfounded: &unfounded, retired, lost }, &declared.topology)
     }
 
     /// Whether the bucket that `topology` names for a region of the volume carries the region's present identity.

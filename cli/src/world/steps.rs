@@ -7,6 +7,7 @@ use crate::error::CliError;
 use farshore_types::topology::{NodeSpec, RegionSpec, Topology, VolumeSpec};
 use farshore_types::{BucketUrl, RegionRecord, RegionState, VolumeRecord};
 use serde::Serialize;
+use std::collections::BTreeSet;
 use std::fmt;
 
 /// One difference, by what removes it.
@@ -133,6 +134,8 @@ pub struct Present<'a> {
     pub primary: &'a str,
     /// Regions whose cluster was not created yet, although the record may have its number.
     pub unfounded: &'a [String],
+    /// Regions whose cluster has committed that it is out, although the record still has it.
+    pub retired: &'a [String],
     /// Regions whose bucket has lost its content, as the operator says.
     pub lost: &'a [String],
 }
@@ -164,6 +167,16 @@ pub fn steps(present: Present<'_>, declared: &Topology) -> Result<Vec<Step>, Cli
         steps.push(Step::RestartConsole);
     }
     Ok(steps)
+}
+
+/// The regions whose present buckets must hold everything when these steps remove another: the primary, unless it gets a new bucket before,
+/// and each region that takes over a bucket afterwards.
+pub fn relied_on<'a>(steps: &'a [Step], primary: &'a str) -> BTreeSet<&'a str> {
+    let Some(removal) = steps.iter().position(|step| matches!(step, Step::RemoveRegion { .. })) else { return BTreeSet::new() };
+    let replaced =
+        |steps: &'a [Step]| steps.iter().filter(|step| matches!(step, Step::ReplaceBucket { .. })).filter_map(Step::region);
+    let stays = replaced(&steps[..removal]).all(|region| region != primary);
+    replaced(&steps[removal..]).chain(stays.then_some(primary)).collect()
 }
 
 /// Refuses to change what is fixed for as long as the world runs.
@@ -237,6 +250,10 @@ fn region_steps(present: Present<'_>, region: &RegionSpec) -> Result<Vec<Step>, 
     match (record.cluster, has_nodes) {
         (None, false) => {}
         (Some(_), false) => steps.push(cluster_removal(record, present.primary)?),
+        // Its removal was interrupted and taken back. A retired cluster never follows again, so a new one takes its place.
+        (Some(_), true) if present.retired.contains(name) => {
+            steps.extend([Step::RemoveCluster { region: name.clone() }, Step::AddCluster { region: name.clone() }]);
+        }
         (Some(_), true) if !present.unfounded.contains(name) => steps.extend(node_steps(present.topology.region(name), region)?),
         (_, true) => steps.push(Step::AddCluster { region: name.clone() }),
     }
@@ -308,7 +325,7 @@ bucket = { url = \"embedded://ap-south\", listen = \"127.0.0.1:7471\" }
     }
 
     fn steps(topology: &Topology, volume: &VolumeRecord, primary: &str, declared: &Topology) -> Result<Vec<Step>, CliError> {
-        super::steps(Present { topology, volume, primary, unfounded: &[], lost: &[] }, declared)
+        super::steps(Present { topology, volume, primary, unfounded: &[], retired: &[], lost: &[] }, declared)
     }
 
     /// The steps from one topology to another, as sentences.
@@ -365,7 +382,8 @@ bucket = { url = \"embedded://ap-south\", listen = \"127.0.0.1:7471\" }
         let leaves = [Step::RemoveCluster { region: region() }, Step::RemoveRegion { region: region() }, Step::RestartConsole];
         assert_eq!(steps(&mirror, &volume, "us-east", &plain).unwrap(), leaves);
         assert!(steps(&mirror, &volume, "ap-south", &plain).unwrap_err().what.contains("is the primary"));
-        let half = Present { topology: &plain, volume: &volume, primary: "us-east", unfounded: &[region()], lost: &[] };
+        let half =
+            Present { topology: &plain, volume: &volume, primary: "us-east", unfounded: &[region()], retired: &[], lost: &[] };
         assert_eq!(super::steps(half, &mirror).unwrap(), [Step::AddCluster { region: region() }, Step::RestartConsole]);
         assert_eq!(steps(&plain, &volume, "us-east", &mirror).unwrap(), [Step::RestartConsole]);
     }

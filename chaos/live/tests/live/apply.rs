@@ -4,6 +4,8 @@ use farshore_live::load::Load;
 use farshore_live::topology::{self, DATA};
 use farshore_live::world::{MIRROR, PRIMARY};
 use farshore_live::{MountSpec, World, WorldOptions, fuse, process, tree, wait_for};
+use farshore_wire::admin::AdminCall;
+use farshore_wire::admin_client::AdminClient;
 use std::fs;
 use std::time::Duration;
 
@@ -18,14 +20,19 @@ fn planned(world: &World) -> Vec<String> {
     steps.filter(|step| step != "restart_console").collect()
 }
 
-/// Interrupts `apply` at some moments, and then lets it finish.
-fn apply_with_interruptions(world: &World) {
+/// Kills `apply` at some moments.
+fn interrupt_apply(world: &World) {
     for millis in [30, 120, 300, 700] {
         let mut cut_off = world.command(&["apply"]).spawn().unwrap();
         std::thread::sleep(Duration::from_millis(millis));
         process::signal(cut_off.id(), libc::SIGKILL);
         cut_off.wait().unwrap();
     }
+}
+
+/// The same, and then lets it finish.
+fn apply_with_interruptions(world: &World) {
+    interrupt_apply(world);
     world.cli(&["apply", "--wait"]).done();
     assert!(planned(world).is_empty(), "a repeated plan has nothing to do");
     assert!(world.cli(&["apply"]).done().text().contains("as declared"));
@@ -43,6 +50,12 @@ fn a_region_joins_and_leaves_a_volume_in_use_while_apply_is_killed_and_nobody_re
     assert!(planned(&world).is_empty());
     world.edit_topology(|text| format!("{text}{}", topology::data_region()));
     assert_eq!(planned(&world), ["add_region"]);
+    let (cost, blocks) = (&world.cli(&["plan", "--json"]).json()["steps"][0]["cost"], world.blocks(PRIMARY).len() as u64);
+    assert!((blocks..2 * blocks).contains(&cost["blocks"].as_u64().unwrap()), "{cost} for {blocks} blocks");
+    let other = fs::File::create(world.dir().join("apply.lock")).unwrap();
+    other.lock().unwrap();
+    assert!(world.cli(&["apply"]).stderr.contains("is at work"));
+    other.unlock().unwrap();
     assert!(!world.cli(&["up"]).status.success(), "`up` changes nothing of it by itself");
 
     let load = Load::steady(near.path());
@@ -60,20 +73,29 @@ fn a_region_joins_and_leaves_a_volume_in_use_while_apply_is_killed_and_nobody_re
     tree::write(&far.join("far"), 10, 200_000, 52);
     tree::assert_equal(&far.join("far"), &near.join("far"));
 
+    let written_there = world.blocks(DATA);
     // The region stays as long as blocks may be in its bucket alone. Its mount writes elsewhere from now on.
     world.edit_topology(|_| before.replace("[volume.demo]", "[volume.demo]\nfull_sync = { every = \"1d\" }"));
     assert_eq!(planned(&world), ["restart_nodes", "remove_region"]);
+    fs::create_dir(near.join("meanwhile")).unwrap();
+    let load = Load::steady(&near.join("meanwhile"));
     wait_for("only blocks to keep the region", SOON, || {
         world.cli(&["apply", "--timeout", "1"]).stderr.contains("may be in the bucket of gcp-us alone").then_some(())
     });
     world.cli(&["replication", "resume", "demo"]).done();
     world.cli(&["apply"]).done();
     assert!(planned(&world).is_empty());
+    load.wait_for_more(3, SOON);
+    load.finish().assert_in(&far.join("meanwhile"));
+    wait_for("the new interval to count", SOON, || {
+        (world.replication_of(PRIMARY)["figures"]["full_sync_next_in_seconds"].as_u64()? <= 86_400).then_some(())
+    });
     assert!(!world.pids().contains_key("bucket-gcp-us"));
     assert_eq!(world.lag()["regions"].as_array().unwrap().len(), 2);
     // Everything is in the other buckets.
     tree::read(&near.join("far")).unwrap();
-    assert!(world.blocks(DATA).keys().all(|block| world.blocks(MIRROR).contains_key(block)));
+    let copied = world.blocks(MIRROR);
+    assert!(written_there.keys().all(|block| copied.contains_key(block)));
     tree::write(&far.join("later"), 10, 200_000, 55);
     tree::assert_equal(&far.join("later"), &near.join("later"));
 }
@@ -109,9 +131,19 @@ fn laws_14_and_23_a_mirror_comes_loses_its_nodes_gets_new_ones_and_is_destroyed_
 
     mirror(&["add", "--node", &format!("ap-a=127.0.0.1:{port}"), "--wait"]).done();
     assert_eq!(number(), 3, "no number is given again");
-    world.kill_node("ap-a");
+    let with_mirror = fs::read_to_string(world.dir().join("topology.toml")).unwrap();
+    world.pause("ap-a");
     let refused = mirror(&["remove", "--timeout", "1"]);
     assert!(refused.stderr.contains("--destroyed") && roster() == 2, "{refused:?}");
+    // The request arrives after all, and the operator takes the removal back.
+    world.resume("ap-a");
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let (client, address) = (AdminClient::new("demo", SOON), format!("127.0.0.1:{port}"));
+    wait_for("the mirror to retire", SOON, || runtime.block_on(client.call(&address, &AdminCall::Retire { cluster: 3 })).ok());
+    world.edit_topology(|_| with_mirror);
+    world.cli(&["apply", "--wait"]).done();
+    assert_eq!((number(), roster()), (4.into(), 2));
+    world.kill_node("ap-a");
     mirror(&["remove", "--destroyed"]).done();
     assert_eq!((roster(), planned(&world).len()), (1, 0));
     load.wait_for_more(3, SOON);
@@ -135,6 +167,7 @@ fn law_12_the_only_bucket_with_some_blocks_is_read_until_the_one_in_its_place_ha
     let is_old = |line: &str| line.contains(&format!("embedded://{PRIMARY}"));
     let new = format!("bucket = {{ url = \"file://{}\" }}", world.scratch("new").display());
     world.edit_topology(|text| text.lines().map(|line| format!("{}\n", if is_old(line) { &new } else { line })).collect());
+    interrupt_apply(&world);
     world.cli(&["apply"]).done();
     load.wait_for_more(3, SOON);
     tree::assert_equal(&near.join("old"), &mount("meanwhile").join("old"));
@@ -158,8 +191,13 @@ fn law_31_a_mount_without_the_keys_of_a_new_bucket_goes_on_and_is_named_and_limi
     let load = Load::steady(near.path());
     let own = format!("embedded://{PRIMARY}\"");
     world.edit_topology(|text| text.replace(&own, &format!("{own}, limits = {{ requests_per_second = 500 }}")));
+    world.edit_topology(|text| text.replace("eu-west = { }", "eu-west = { rpo_data = \"77s\" }"));
     assert_eq!(planned(&world), ["set_bucket_options"]);
     world.cli(&["apply"]).done();
+    let is_objective = |line: &str| line.starts_with("farshore_replication_rpo_target_seconds") && line.ends_with(" 77");
+    wait_for("the new objective to count", SOON, || {
+        crate::lag::console(&world, "/metrics").lines().any(is_objective).then_some(())
+    });
     load.wait_for_more(3, SOON);
 
     // The new bucket is a part of the mirror's server. Only the operator's command has the variables with its keys.
@@ -204,8 +242,20 @@ fn a_mount_whose_region_was_removed_while_it_was_suspended_goes_on() {
     };
     write("before");
     far.pause();
+    // Nothing is let go on the word of a bucket that may have been emptied.
+    let (bucket, aside) = (world.bucket_dir(PRIMARY), world.scratch("aside").join("bucket"));
+    let restart = |from, to| {
+        world.kill_bucket(PRIMARY);
+        let _ = fs::remove_dir_all(to);
+        fs::rename(from, to).unwrap();
+        world.start_bucket(PRIMARY);
+    };
+    restart(&bucket, &aside);
+    assert!(world.cli(&["replication", "disable", "--target", DATA]).stderr.contains("only while the bucket of us-east works"));
+    restart(&aside, &bucket);
+    world.cli(&["replication", "disable", "--target", DATA, "--timeout", "0"]);
     world.worker(PRIMARY);
-    world.cli(&["replication", "disable", "--target", DATA]).done();
+    apply_with_interruptions(&world);
     far.resume();
     write("after");
     world.cli(&["cat", "demo:/before", "demo:/after"]).done();

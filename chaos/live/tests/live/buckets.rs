@@ -106,4 +106,13 @@ fn with_a_bucket_lost_the_other_serves_and_what_was_not_copied_was_listed_and_gi
     assert!(log.contains("not-copied") && log.contains(block.split('_').next().unwrap()), "the log names path and block:\n{log}");
     fs::write(mount.join("after"), vec![1u8; 100_000]).unwrap();
     assert_eq!(fs::read(mount.join("after")).unwrap(), vec![1u8; 100_000], "writing goes on as well");
+
+    // An empty bucket in place of the lost one is complete only without that file.
+    fs::remove_dir_all(world.bucket_dir("us-east")).unwrap();
+    world.cli(&["replication", "resume", "demo"]).done();
+    let waited = world.cli(&["apply", "--lost", "us-east", "--wait", "--timeout", "2"]);
+    assert!(waited.stderr.contains("us-east has no copy of all data yet"), "{waited:?}");
+    fs::remove_file(mount.join("not-copied")).unwrap();
+    world.cli(&["apply", "--wait"]).done();
+    assert_eq!(world.cli(&["format", "demo", "--json"]).done().json()["regions"][0]["incarnation"], 1);
 }

@@ -93,7 +93,11 @@ s3.put_bucket_lifecycle_configuration(Bucket='expiring', LifecycleConfiguration=
         amazon.address()
     );
     assert!(Command::new("python3").args(["-c", &prepare]).env("NO_PROXY", "*").status().unwrap().success());
-    let (passed, _, said) = shell("well", "shore", &own_buckets());
+    // Afterwards the running world is given a bucket that would lose data.
+    let expiring = amazon.url_at(amazon.address(), "expiring");
+    let enable = format!("farshore replication enable --target third --bucket '{expiring}' --credentials \"file=$FIRST_KEYS\"");
+    let (passed, _, said) = shell("well", "shore", &format!("{}farshore up\n! {enable} && ! grep third *.toml", own_buckets()));
+    assert!(said.contains("the rule \"tidy\""), "{said}");
     assert!(passed && said.contains("europe has a copy of all data") && said.contains("\nhello\n"), "{said}");
 
     let without_doctor = own_buckets().replace("farshore doctor", "");

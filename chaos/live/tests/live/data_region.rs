@@ -1,5 +1,6 @@
 //! A region that has only a bucket is written to, read from and filled like the others (laws 14, 15).
 
+use crate::lag::console;
 use farshore_live::topology::{self, DATA};
 use farshore_live::world::{MIRROR, PRIMARY};
 use farshore_live::{MountSpec, World, WorldOptions, fuse, tree, wait_for};
@@ -61,6 +62,15 @@ fn law_15_a_region_without_nodes_is_written_to_and_filled_and_its_debts_outlive_
     });
     assert_eq!(world.replication_of(DATA)["state"], "running");
     assert!(world.cli(&["lag", "demo"]).done().text().contains("data alone"));
+    let is_series = |line: &str| line.starts_with("farshore_recoverable_index{") && line.contains(DATA);
+    wait_for("metrics and page to show it", SOON, || {
+        (console(&world, "/metrics").lines().any(is_series) && console(&world, "/api/v1/lag").contains("data alone"))
+            .then_some(())
+    });
+    let lost = world.blocks(DATA).into_values().next().unwrap();
+    fs::remove_file(&lost).unwrap();
+    let healed = &world.cli(&["heal", "--json"]).done().json()["regions"][2];
+    assert!(healed["region"] == DATA && healed["repaired"] == 1 && lost.exists(), "{healed}");
     fs::remove_dir_all(near.join("near")).unwrap();
     wait_blocks(&world, "what was removed to be deleted from every bucket", &there);
 }

@@ -28,6 +28,9 @@ fn each_region_checks_each_bucket_and_node_and_a_missing_right_or_a_cut_line_is_
         world.bucket_answers_to(MIRROR, &[method], Some(403));
         assert_eq!(found(&world, PRIMARY, "failed"), (Some(1), vec![format!("here: bucket eu-west, {check}")]));
     }
+    world.bucket_answers_to(MIRROR, &["GET"], Some(403));
+    let said = world.cli(&["doctor"]).text();
+    assert!(["FAILED  bucket eu-west", "space (", "flush ("].iter().all(|words| said.contains(words)), "{said}");
     world.bucket_answers(MIRROR, None);
     world.line().cut();
     let (code, failed) = found(&world, MIRROR, "failed");

@@ -26,15 +26,29 @@ const ENDS_WITHIN: Duration = Duration::from_secs(20);
 
 /// What was done.
 #[derive(Debug, Serialize)]
-struct Report {
+pub struct Report {
     region: String,
     added: Option<String>,
     removed: Option<String>,
     /// The members afterwards.
     members: MembersView,
+    /// What became of the removed node's process.
+    #[serde(skip)]
+    ended: Option<String>,
 }
 
-pub async fn add(name: &str, args: &ChangeArgs) -> Done {
+impl Report {
+    pub fn print(&self, json: bool) -> Done {
+        if json {
+            print_json(self);
+        } else {
+            print(&summary(self));
+        }
+        Ok(EXIT_DONE)
+    }
+}
+
+pub async fn add(name: &str, args: &ChangeArgs) -> Result<Report, CliError> {
     let world = args.world.declared()?;
     let place = declared(&world, name)?;
     let cluster = Cluster::of(&world, place.region)?;
@@ -42,13 +56,13 @@ pub async fn add(name: &str, args: &ChangeArgs) -> Done {
     cluster.carry_out(&change, (Some(name), None), args).await
 }
 
-pub async fn remove(name: &str, args: &ChangeArgs) -> Done {
+pub async fn remove(name: &str, args: &ChangeArgs) -> Result<Report, CliError> {
     let world = args.world.declared()?;
     let (cluster, id) = Cluster::with_member(&world, name).await?;
     cluster.carry_out(&MemberChange { add: None, remove: Some(id) }, (None, Some(name)), args).await
 }
 
-pub async fn replace(old: &str, new: &str, args: &ChangeArgs) -> Done {
+pub async fn replace(old: &str, new: &str, args: &ChangeArgs) -> Result<Report, CliError> {
     let world = args.world.declared()?;
     let place = declared(&world, new)?;
     let cluster = Cluster::of(&world, place.region)?;
@@ -147,8 +161,13 @@ impl<'w> Cluster<'w> {
         }
     }
 
-    /// Takes steps until the change is complete, and reports it.
-    async fn carry_out(&self, change: &MemberChange, (new, old): (Option<&str>, Option<&str>), args: &ChangeArgs) -> Done {
+    /// Takes steps until the change is complete.
+    async fn carry_out(
+        &self,
+        change: &MemberChange,
+        (new, old): (Option<&str>, Option<&str>),
+        args: &ChangeArgs,
+    ) -> Result<Report, CliError> {
         let progress = Progress::new(Unit::Nothing, args.json);
         progress.begin("changing the nodes", None);
         let end = Instant::now() + Duration::from_secs(args.timeout);
@@ -168,14 +187,13 @@ impl<'w> Cluster<'w> {
         };
         progress.finish();
         let ended = old.filter(|old| new != Some(*old)).map(|old| self.removed_process_state(old));
-        let report =
-            Report { region: self.region.name.clone(), added: new.map(str::to_owned), removed: old.map(str::to_owned), members };
-        if args.json {
-            print_json(&report);
-        } else {
-            print(&summary(&report, ended.as_deref()));
-        }
-        Ok(EXIT_DONE)
+        Ok(Report {
+            region: self.region.name.clone(),
+            added: new.map(str::to_owned),
+            removed: old.map(str::to_owned),
+            members,
+            ended,
+        })
     }
 
     /// Looks at the members and takes the next step. Returns the members when no step is left.
@@ -210,7 +228,7 @@ impl<'w> Cluster<'w> {
     }
 }
 
-fn summary(report: &Report, ended: Option<&str>) -> String {
+fn summary(report: &Report) -> String {
     let voters: Vec<&str> =
         report.members.members.iter().filter(|member| member.voter).map(|member| member.name.as_str()).collect();
     let did = match (&report.added, &report.removed) {
@@ -219,6 +237,6 @@ fn summary(report: &Report, ended: Option<&str>) -> String {
         (None, Some(old)) => format!("{old} was taken out of {}", report.region),
         (None, None) => String::new(),
     };
-    let ended = ended.map(|ended| format!("{ended}\n")).unwrap_or_default();
+    let ended = report.ended.as_ref().map(|ended| format!("{ended}\n")).unwrap_or_default();
     format!("{did}; its voters are {}\n{ended}", voters.join(", "))
 }

@@ -120,9 +120,9 @@ impl Args {
 pub async fn run(args: Args) -> Done {
     match args.verb {
         Some(Verb::Run(RunArgs { name, world })) => run::run(&name, &world).await,
-        Some(Verb::Add(AddArgs { name, change })) => change::add(&name, &change).await,
-        Some(Verb::Remove(RemoveArgs { name, change })) => change::remove(&name, &change).await,
-        Some(Verb::Replace(ReplaceArgs { old, new, change })) => change::replace(&old, &new, &change).await,
+        Some(Verb::Add(AddArgs { name, change })) => change::add(&name, &change).await?.print(change.json),
+        Some(Verb::Remove(RemoveArgs { name, change })) => change::remove(&name, &change).await?.print(change.json),
+        Some(Verb::Replace(ReplaceArgs { old, new, change })) => change::replace(&old, &new, &change).await?.print(change.json),
         Some(Verb::Restart(args)) => restart::run(&args).await,
         Some(Verb::Recover(_)) => Err(CliError::not_yet("node recover")),
         Some(Verb::Compact(_)) => Err(CliError::not_yet("node compact")),
