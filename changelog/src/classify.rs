@@ -48,7 +48,10 @@ fn survey(file: &dyn DiskFile, offset: u64, length: u64, sequence: u64) -> io::R
         if sector.is_empty() {
             return Ok(rest);
         }
-        if let Some(last) = sector.iter().rposition(|byte| *byte != 0) {
+        // Comparing is many times faster than searching, and most of a segment is zeros.
+        if sector != [0; SECTOR]
+            && let Some(last) = sector.iter().rposition(|byte| *byte != 0)
+        {
             rest.end = at + last as u64 + 1;
             let header = BatchHeader::decode(sector);
             rest.proof |= header.is_some_and(|later| later.sequence > sequence && later.flushed > sequence);

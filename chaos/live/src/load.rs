@@ -29,9 +29,9 @@ pub struct Written {
 }
 
 impl Load {
-    /// Starts `writers` threads that make files below `root`.
+    /// Starts `writers` threads that make files below `root`. They pause in between, or they would take the processors of all other scenarios.
     pub fn start(root: &Path, writers: usize) -> Load {
-        Load::with_pause(root, writers, Duration::ZERO)
+        Load::with_pause(root, writers, Duration::from_millis(20))
     }
 
     /// Starts one writer that leaves most of the processors to others, for long scenarios.

@@ -128,7 +128,8 @@ impl World {
         network: impl Fn(&str, &Path) -> Option<Network>,
     ) -> World {
         binary::farshore();
-        let root = tempfile::Builder::new().prefix("farshore-live-").tempdir().expect("a temporary directory can be made");
+        let base = std::env::var_os("FARSHORE_WORLDS").map_or_else(std::env::temp_dir, PathBuf::from);
+        let root = tempfile::Builder::new().prefix("farshore-live-").tempdir_in(base).expect("a temporary directory can be made");
         let file = root.path().join("topology.toml");
         let preloaded = preloaded(root.path());
         let mut world = World { root, topology: file, preloaded, workers: Mutex::default(), network: None };

@@ -31,6 +31,8 @@ fn write_until(world: &World, source: &Path, purged: impl Fn() -> bool) -> usize
             return round;
         }
         assert!(Instant::now() < end, "the log was not cut in {PURGED:?}, after {round} rounds");
+        // Checkpoints are seconds apart, however much is written.
+        std::thread::sleep(Duration::from_millis(300));
     }
     unreachable!("the loop ends by itself")
 }
