@@ -86,6 +86,11 @@ impl Slots {
         Slot { slots: self.clone(), transfer, permit: Some(permit) }
     }
 
+    /// Slots that are taken.
+    pub fn taken(&self) -> usize {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner).running.len()
+    }
+
     /// Takes a slot if one is free.
     pub fn try_take(self: &Arc<Self>) -> Option<Slot> {
         self.look();
@@ -97,9 +102,11 @@ impl Slots {
     pub async fn take(self: &Arc<Self>) -> Slot {
         let mut turn = std::pin::pin!(self.free.clone().acquire_owned());
         loop {
-            match tokio::time::timeout(LOOK, &mut turn).await {
-                Ok(permit) => return self.slot(permit.expect("the semaphore is never closed")),
-                Err(_) => self.look(),
+            if self.is_full() {
+                self.look();
+            }
+            if let Ok(permit) = tokio::time::timeout(LOOK, &mut turn).await {
+                return self.slot(permit.expect("the semaphore is never closed"));
             }
         }
     }
@@ -119,7 +126,7 @@ impl Slot {
         self.transfer.acknowledged()
     }
 
-    /// Runs the transfer of `bytes`, and learns from its end. `is_break` says whether an error is one of the line. After an error
+    /// Runs the transfer of `bytes` at its pace, and learns from its end. `is_break` says whether an error is one of the line. After an error
     /// the slot can be used for another attempt.
     pub async fn run<T, E>(
         &self,
@@ -127,6 +134,11 @@ impl Slot {
         is_break: impl FnOnce(&E) -> bool,
         transfer: impl Future<Output = Result<T, E>>,
     ) -> Result<T, E> {
+        let mut wait = Duration::ZERO;
+        self.slots.update(|state, now| wait = state.limit.pace(now));
+        if !wait.is_zero() {
+            tokio::time::sleep(wait).await;
+        }
         let began = Instant::now();
         let result = self.transfer.run(transfer).await;
         let is_full = self.slots.is_full();

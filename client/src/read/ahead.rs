@@ -7,6 +7,8 @@
 const WINDOW_BLOCKS_MAX: u64 = 8;
 /// Largest window in bytes, unless a single block is larger.
 const WINDOW_BYTES_MAX: u64 = 32 << 20;
+/// Blocks that are still on their way widen the window by up to so many bytes, because a far line holds more than it.
+const IN_FLIGHT_BYTES_MAX: u64 = 64 << 20;
 /// A shorter read goes on only exactly where the last one ended.
 const SHORT: u64 = 64 << 10;
 /// A read of this length is one of several that the kernel has sent at once, and they arrive in any order.
@@ -43,9 +45,15 @@ impl Readahead {
         if offset.abs_diff(self.expected) <= near { Access::Sequential } else { Access::Random }
     }
 
-    /// Records a read of `offset..end`. Returns the range to read ahead, which may be empty.
-    pub fn advance(&mut self, offset: u64, end: u64, block_size: u64) -> std::ops::Range<u64> {
-        let max = WINDOW_BYTES_MAX.min(WINDOW_BLOCKS_MAX * block_size).max(block_size);
+    /// Whether the reader is still on its way to `offset`, up to which [`Readahead::advance`] has asked for data.
+    pub fn approaches(&self, offset: u64) -> bool {
+        self.expected < offset && offset <= self.ahead
+    }
+
+    /// Records a read of `offset..end`, while `in_flight` blocks are fetched ahead. Returns the range to read ahead, which may be empty.
+    pub fn advance(&mut self, offset: u64, end: u64, block_size: u64, in_flight: u64) -> std::ops::Range<u64> {
+        let max = WINDOW_BYTES_MAX.min(WINDOW_BLOCKS_MAX * block_size).max(block_size)
+            + (in_flight * block_size).min(IN_FLIGHT_BYTES_MAX);
         if self.access(offset, end - offset) == Access::Sequential {
             self.window = (self.window * 2).clamp(block_size, max);
             self.expected = self.expected.max(end);
@@ -74,15 +82,28 @@ mod tests {
         let mut fetched = 0;
         let mut at = 0;
         for _ in 0..4096 {
-            let range = habit.advance(at, at + (128 << 10), block);
+            let range = habit.advance(at, at + (128 << 10), block, 0);
             at += 128 << 10;
             assert!(range.is_empty() || range.start >= fetched, "nothing is fetched twice");
             assert!(range.end <= at + WINDOW_BLOCKS_MAX * block);
             fetched = fetched.max(range.end);
         }
         assert!(fetched > at, "it stays ahead");
-        assert!(habit.advance(3 << 30, (3 << 30) + 4096, block).is_empty(), "a jump closes the window");
-        assert!(!habit.advance((3 << 30) + 4096, (3 << 30) + 8192, block).is_empty(), "the next in line opens it");
+        assert!(habit.advance(3 << 30, (3 << 30) + 4096, block, 0).is_empty(), "a jump closes the window");
+        assert!(!habit.advance((3 << 30) + 4096, (3 << 30) + 8192, block, 0).is_empty(), "the next in line opens it");
+    }
+
+    #[test]
+    fn a_far_line_widens_the_window_and_a_jump_gives_up_what_waits() {
+        const MIB: u64 = 1 << 20;
+        for (in_flight, window) in [(0, 32), (4, 48), (100, 96)] {
+            let mut habit = Readahead::default();
+            let end = (0..100).map(|at| habit.advance(at * MIB, (at + 1) * MIB, 4 * MIB, in_flight).end).max().unwrap();
+            assert_eq!(habit.window, window * MIB);
+            assert!(habit.approaches(end) && !habit.approaches(50 * MIB));
+            habit.advance(0, MIB, 4 * MIB, in_flight);
+            assert!(!habit.approaches(end));
+        }
     }
 
     #[test]
@@ -93,7 +114,7 @@ mod tests {
             for four in (0..1000).step_by(4) {
                 for number in [four + 3, four + 1, four, four + 2] {
                     assert_eq!(habit.access(number * request, request), Access::Sequential);
-                    habit.advance(number * request, (number + 1) * request, block);
+                    habit.advance(number * request, (number + 1) * request, block, 0);
                 }
             }
             assert!(habit.ahead > 1000 * request, "the window stays open");
@@ -108,8 +129,8 @@ mod tests {
         for number in [9, 3, 200, 5, 4, 7, 100, 11] {
             let (offset, end) = (number * page, (number + 1) * page);
             assert_eq!(habit.access(offset, page), Access::Random, "page {number}");
-            assert!(habit.advance(offset, end, block).is_empty(), "page {number}");
+            assert!(habit.advance(offset, end, block, 0).is_empty(), "page {number}");
         }
-        assert!(!habit.advance(12 * page, 13 * page, block).is_empty(), "the next in line opens one");
+        assert!(!habit.advance(12 * page, 13 * page, block, 0).is_empty(), "the next in line opens one");
     }
 }

@@ -54,7 +54,9 @@ const MEMORY_BLOCKS: usize = 256;
 /// Share of the memory for blocks that were read. The rest keeps those that were read ahead until their reader comes.
 const MEMORY_FOR_USED: f64 = 0.25;
 /// Most concurrent fetches for readahead, on a line that is worth it.
-const AHEAD_MAX: u32 = 16;
+const AHEAD_MAX: u32 = 24;
+/// Most blocks that wait for one of those fetches. Further ones are not read ahead.
+const QUEUED_MAX: usize = 256;
 /// Most blocks at a time that are looked for in the disk cache to be read ahead. Further ones are not read ahead.
 const LOOKED_FOR_MAX: usize = 64;
 
@@ -115,6 +117,8 @@ pub(crate) struct Blocks {
     ahead: Arc<Slots>,
     /// Places for blocks that are looked for in the disk cache.
     looked_for: Arc<Semaphore>,
+    /// Places for blocks that wait to be fetched ahead.
+    queued: Semaphore,
     room: Room,
 }
 
@@ -128,7 +132,8 @@ impl Blocks {
         let remote = Arc::new(Remote::new(stores, session, counters));
         let (parts, ahead) = (Parts::new(remote.clone()), Slots::new(AHEAD_MAX));
         let (running, room, looked_for) = (Mutex::default(), Room::default(), Arc::new(Semaphore::new(LOOKED_FOR_MAX)));
-        Arc::new(Blocks { remote, memory: memory(), parts, disk, running, ahead, looked_for, room })
+        let queued = Semaphore::new(QUEUED_MAX);
+        Arc::new(Blocks { remote, memory: memory(), parts, disk, running, ahead, looked_for, queued, room })
     }
 
     /// Reads bytes of a block.
@@ -169,22 +174,33 @@ impl Blocks {
         self.disk.as_ref()?.read_into(block, range, buffer, pages).map(Found::InBuffer)
     }
 
-    /// Reads a block into memory before a reader asks for it: from the disk cache, or from a bucket. Never waits.
-    pub fn read_ahead(self: &Arc<Self>, block: BlockRef) {
+    /// Reads a block into memory before a reader asks for it: from the disk cache, or from a bucket if it `is_wanted` still when the line
+    /// has room. Never waits.
+    pub fn read_ahead(self: &Arc<Self>, block: BlockRef, is_wanted: impl FnOnce() -> bool + Send + 'static) {
         if self.memory.get(&block).is_some() {
             return;
         }
-        let Some(disk) = self.disk.clone() else { return self.fetch_ahead(block) };
         let Ok(place) = self.looked_for.clone().try_acquire_owned() else { return };
         let this = self.clone();
-        // Only the disk knows what it has.
         tokio::spawn(async move {
-            let is_cached = disk.read_ahead(block).await;
+            // Only the disk knows what it has.
+            if let Some(disk) = &this.disk
+                && disk.read_ahead(block).await
+            {
+                return;
+            }
             drop(place);
-            if !is_cached {
-                this.fetch_ahead(block);
+            let Ok(_queued) = this.queued.try_acquire() else { return };
+            let slot = this.ahead.take().await;
+            if is_wanted() {
+                drop(this.join_fetch(block, Some(slot)));
             }
         });
+    }
+
+    /// The number of blocks that are on their way from buckets for later reads.
+    pub fn fetched_ahead(&self) -> u64 {
+        self.ahead.taken() as u64
     }
 
     /// Fetches a whole block for a later read. Does nothing if as many such fetches run as the line is worth.

@@ -267,3 +267,22 @@ fn what_is_read_ahead_stays_in_memory_until_its_reader_comes() {
         memory.insert(block(slice + ahead), data.clone());
     }
 }
+
+#[tokio::test]
+async fn a_block_waits_for_the_line_and_is_read_ahead_if_its_reader_still_comes() {
+    let bucket = Arc::new(MemoryBucket::new("one"));
+    let (blocks, _) = blocks(bucket.clone(), Arc::new(MemoryBucket::new("two")));
+    let (abandoned, wanted) = (store(&bucket, 1, b"abandoned").await, store(&bucket, 2, b"wanted").await);
+    let all_slots: Vec<_> = std::iter::from_fn(|| blocks.ahead.try_take()).collect();
+    blocks.read_ahead(abandoned, || false);
+    blocks.read_ahead(wanted, || true);
+    tokio::task::yield_now().await;
+    drop(all_slots);
+    let arrives = async {
+        while blocks.memory.get(&wanted).is_none() {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), arrives).await.unwrap();
+    assert!(blocks.memory.get(&abandoned).is_none());
+}

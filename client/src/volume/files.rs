@@ -69,6 +69,12 @@ impl FileHandle {
     pub(super) fn ahead(&self) -> &Mutex<Readahead> {
         &self.0.ahead
     }
+
+    /// Tells later whether the file is still open, and read towards `offset`.
+    pub(super) fn approaches(&self, offset: u64) -> impl Fn() -> bool + Clone + use<> {
+        let handle = Arc::downgrade(&self.0);
+        move || handle.upgrade().is_some_and(|handle| handle.ahead.lock().is_ok_and(|ahead| ahead.approaches(offset)))
+    }
 }
 
 impl Volume {

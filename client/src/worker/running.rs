@@ -153,11 +153,13 @@ impl RunningTasks {
     /// Looks at all tasks, about every second: drops those that stood still for a lease, and says which others moved. A task without
     /// a lease is dropped after the same time, since another worker has its block by then.
     pub fn look(&mut self) -> v1::Progress {
-        let mut moved = v1::Progress::default();
-        self.targets.values_mut().for_each(|target| target.note_moved(&mut moved.tasks));
+        let (mut moved, now) = (v1::Progress::default(), self.started.elapsed());
+        for target in self.targets.values_mut() {
+            // First, because it finds the slower half of the copies, whose bytes are reported.
+            target.look(now);
+            target.note_moved(&mut moved.tasks);
+        }
         self.drop_if(|running| running.moved.1.elapsed() >= running.patience);
-        let now = self.started.elapsed();
-        self.targets.values_mut().for_each(|target| target.look(now));
         moved
     }
 }
