@@ -98,14 +98,14 @@ struct Sample {
 fn measure_copies(rate: u64, delay: Duration, mover: Mover) -> Value {
     let world = World::start_apart(OPTIONS, LineSpec::default());
     let data = rate * LENGTH.as_secs();
+    prepare(&world, data, mover);
+    world.line().set(LineSpec { bytes_per_second: Some(rate), delay });
     let mount = |region, flags| world.mount(MountSpec { name: "mount", region, flags, within: Some(2 * LENGTH_MAX) });
     let mount = match mover {
         Mover::Write => Some(mount(None, &["--flip", "--no-bgjob", "--cache-size", "0"])),
         Mover::Read => Some(mount(Some(MIRROR), &["--read-only", "--no-bgjob", "--cache-size", "0"])),
         _ => None,
     };
-    prepare(&world, data, mover);
-    world.line().set(LineSpec { bytes_per_second: Some(rate), delay });
     let before = world.line().carried_from(PRIMARY);
     let crossed = || world.line().carried_from(PRIMARY) - before;
     let mut program = match (mover, &mount) {
