@@ -1,19 +1,17 @@
 # shellcheck shell=bash
 # A file that was written in many small pieces, beside a fresh copy of it. Sourced by bench/data.
 
-# Copying to the other region goes on meanwhile, because objects that were merged are deleted only when that region has passed the merge.
+# Copying stays paused, so nothing that was merged is deleted, and no deletions disturb the reads.
 aged() {
   local peer=farshore at=$dir/mnt-farshore
   if [ -n "$(trouble_of farshore)" ]; then
     missing aged "$(trouble_of farshore)"
     return
   fi
-  farshore replication resume demo >&2 || true
   part aged-created timed 1 bounded "$long" cp "$top/big" "$at/written"
   part aged-writes fio_on written --rw=randwrite --norandommap --bs=4k --io_size="$((writes * 4))k" --end_fsync=1
   part aged-settled settle written
   part aged-copied timed 1 bounded "$long" cp "$at/written" "$at/fresh"
-  part aged-synced driver synced --at-most "$long"
   read_both aged-bucket read_cold --rw=read --bs=1M
   fill_cache farshore written fresh
   read_both aged-read read_cached --rw=read --bs=1M

@@ -19,6 +19,7 @@ use farshore_types::{
     BucketId, CHUNK_SIZE, ErrorKind, ExtentPlace, Ino, LogIndex, MAX_FILE_SIZE, NewSlice, Reply, SET_GID, SessionId, SessionInfo,
     SliceId, TimeChange, Timestamp,
 };
+use std::collections::btree_map::{BTreeMap, Entry};
 
 /// Most slices of one commit, inclusive.
 pub const MAX_COMMIT_SLICES: usize = 255;
@@ -92,18 +93,25 @@ impl Apply<'_> {
         let origin = self.origin(session)?;
         // The time of the file's content needs no room in the row.
         let time = self.now.to_log_time().unwrap_or(self.header.time);
+        // The list of a chunk may be long, so it is read once for all slices.
+        let mut lists = BTreeMap::new();
         for slice in new {
             self.consume_slice(session, window, slice.id)?;
             let start = u64::from(slice.chunk) * CHUNK_SIZE + u64::from(slice.position);
             if start < size {
-                self.drop_covered(ino, slice, &mut inline)?;
+                self.drop_covered(ino, slice, &mut inline, &mut lists)?;
             }
             let stored = StoredSlice { id: slice.id, time, origin, checksums: slice.checksums.clone() };
             let row = if start == 0 && inline.is_none() && (size == 0 || self.has_none(&key::chunk(ino, 0))?) {
                 inline = Some(InlineExtent { length: slice.size, added: self.index, slice: stored });
                 None
             } else {
-                Some(self.put_extent(ino, slice.chunk, Extent::new(slice.position, slice.size, Some(stored)))?)
+                let extent = Extent::new(slice.position, slice.size, Some(stored));
+                let row = self.put_extent(ino, slice.chunk, &extent)?;
+                if let Some(list) = lists.get_mut(&slice.chunk) {
+                    list.push((key::extent(ino, row.chunk, row.place).to_vec(), extent));
+                }
+                Some(row)
             };
             self.add_slice(slice, origin, SliceLocation { ino, row })?;
             size = size.max(start + u64::from(slice.size));
@@ -207,9 +215,9 @@ impl Apply<'_> {
         Ok(changed)
     }
 
-    fn put_extent(&mut self, ino: Ino, chunk: u32, extent: Extent) -> Result<ExtentKey, StorageError> {
+    fn put_extent(&mut self, ino: Ino, chunk: u32, extent: &Extent) -> Result<ExtentKey, StorageError> {
         let place = ExtentPlace { index: self.index, sub: self.sub };
-        self.txn.put_new(&key::extent(ino, chunk, place), encode(&extent))?;
+        self.txn.put_new(&key::extent(ino, chunk, place), encode(extent))?;
         self.sub = self.sub.checked_add(1).expect("bounded by the requests of an entry and the slices of a commit");
         self.relist(ino, chunk, false);
         Ok(ExtentKey { chunk, place })
@@ -219,17 +227,26 @@ impl Apply<'_> {
         self.txn.rows(from, to)?.map(|row| row.and_then(|(key, value)| Ok((key.to_vec(), decode(key, value)?)))).collect()
     }
 
-    /// Removes the extents that the new slice hides completely.
-    fn drop_covered(&mut self, ino: Ino, slice: &NewSlice, inline: &mut Option<InlineExtent>) -> Result<(), StorageError> {
+    /// Removes the extents that the new slice hides completely. `lists` has the extents of the chunks that were read already.
+    fn drop_covered(
+        &mut self,
+        ino: Ino,
+        slice: &NewSlice,
+        inline: &mut Option<InlineExtent>,
+        lists: &mut BTreeMap<u32, Vec<Keyed>>,
+    ) -> Result<(), StorageError> {
         let end = slice.position + slice.size;
         if slice.chunk == 0 && slice.position == 0 {
             self.drop_inline(inline, |inline| inline.length <= end)?;
         }
         let chunk = key::chunk(ino, slice.chunk);
-        for (key, extent) in self.extents(&chunk, &chunk.end())? {
-            if extent.position >= slice.position && extent.position + extent.length <= end {
-                self.drop_extent(ino, &key, extent)?;
-            }
+        let list = match lists.entry(slice.chunk) {
+            Entry::Occupied(list) => list.into_mut(),
+            Entry::Vacant(list) => list.insert(self.extents(&chunk, &chunk.end())?),
+        };
+        let is_covered = |(_, extent): &mut Keyed| extent.position >= slice.position && extent.position + extent.length <= end;
+        for (key, extent) in list.extract_if(.., is_covered) {
+            self.drop_extent(ino, &key, extent)?;
         }
         Ok(())
     }
@@ -314,7 +331,7 @@ impl Apply<'_> {
         }
         if reach > position {
             self.relist(ino, chunk, true);
-            self.put_extent(ino, chunk, Extent::new(position, reach - position, None))?;
+            self.put_extent(ino, chunk, &Extent::new(position, reach - position, None))?;
         }
         Ok(())
     }

@@ -25,8 +25,8 @@ use tokio::sync::watch;
 
 /// Pause after the cluster has named no chunk, or a merge has failed.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
-/// Blocks read at once. Programs go first.
-const PARALLEL_MAX: usize = 4;
+/// Parts of one merged block that are read at once. With fewer than a writer uploads at once, merging falls behind it.
+const PARALLEL_MAX: usize = 64;
 
 /// Merges until `stop` is true or the volume is gone.
 pub(super) async fn run(volume: Weak<Volume>, mut stop: watch::Receiver<bool>) {

@@ -28,14 +28,26 @@ fn size(view: &ExtentView) -> u64 {
 
 /// The positions in the list of the extents to merge: at least two, if there are so many.
 pub(super) fn neighbours(views: &[ExtentView]) -> Range<usize> {
+    // Merging has fallen behind. If it began at the bottom, the earlier content would be uploaded again for each part of the list.
+    if views.len() > EXTENTS_MAX {
+        let start = lightest(views);
+        let run = longest_run(&views[start..start + EXTENTS_MAX]);
+        return if run.len() < 2 { start..start + EXTENTS_MAX } else { start + run.start..start + run.end };
+    }
     let all = 0..views.len();
     let data = || views.iter().filter(|view| view.slice.id != SliceId::HOLE);
     let shown: u64 =
         joined(data().flat_map(|view| view.ranges.clone()).collect(), 0).iter().map(|range| u64::from(range.length)).sum();
     let hidden = data().map(size).sum::<u64>() - shown;
     let run = if hidden * HIDDEN >= shown { all.clone() } else { longest_run(views) };
-    let run = if run.len() < 2 { all } else { run };
-    run.start..run.end.min(run.start + EXTENTS_MAX)
+    if run.len() < 2 { all } else { run }
+}
+
+/// Where those [`EXTENTS_MAX`] neighbours of a longer list begin that have the fewest bytes.
+fn lightest(views: &[ExtentView]) -> usize {
+    let mut sums = vec![0];
+    views.iter().for_each(|view| sums.push(sums[sums.len() - 1] + size(view)));
+    (0..=views.len() - EXTENTS_MAX).min_by_key(|start| sums[start + EXTENTS_MAX] - sums[*start]).unwrap_or(0)
 }
 
 /// The most neighbours of which none has more than its part.
@@ -161,6 +173,15 @@ mod tests {
         assert!(over.0 <= 8 && over.1 <= 130, "pages of a database: {over:?}");
         let sparse = life(vec![], random(2).take(3000).map(page));
         assert!(sparse.0 <= 7 && sparse.1 <= 130, "pages of a new one: {sparse:?}");
+    }
+
+    #[test]
+    fn the_earlier_content_is_uploaded_once_however_far_merging_has_fallen_behind() {
+        let mut views = vec![one(0, CHUNK_SIZE as u32)];
+        views.extend(random(3).take(8000).map(|at| one(at % 16_384 * PAGE, PAGE)));
+        let last = ChunkRange { position: 0, length: PAGE };
+        let (pages, _) = life(views, [last].into_iter());
+        assert!(pages <= 16_384 + 2 * 8000, "{pages} pages were uploaded again");
     }
 
     #[test]
