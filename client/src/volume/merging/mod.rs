@@ -19,13 +19,14 @@ use crate::write::{Committed, SliceStream, Uploads};
 use bytes::{Bytes, BytesMut};
 use farshore_types::{ChunkRange, CrowdedChunk, ErrorKind, ExtentView, Merge, Op, Query, QueryReply, Reply};
 use futures::{StreamExt, TryStreamExt};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::watch;
 
 /// Pause after the cluster has named no chunk, or a merge has failed.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
-/// Parts of one merged block that are read at once. With fewer than a writer uploads at once, merging falls behind it.
+/// Blocks read at once, which are small where they are many. With fewer than a writer uploads at once, merging falls behind it.
 const PARALLEL_MAX: usize = 64;
 
 /// Merges until `stop` is true or the volume is gone.
@@ -54,7 +55,6 @@ pub(super) async fn run(volume: Weak<Volume>, mut stop: watch::Receiver<bool>) {
 struct CopyRange {
     at: usize,
     length: usize,
-    block: BlockRef,
     inside: usize,
 }
 
@@ -125,23 +125,30 @@ impl Volume {
     /// The bytes in these ranges of a chunk that a reader with this list sees.
     async fn shown(&self, views: &[ExtentView], ranges: &[ChunkRange]) -> Result<Bytes, BlockError> {
         let mut shown = BytesMut::zeroed(ranges.iter().map(|range| range.length as usize).sum());
-        let (mut copy_ranges, mut start) = (Vec::new(), 0);
+        // Hundreds of ranges may show of one block, which is read once for all of them.
+        let (mut by_block, mut start) = (BTreeMap::<BlockRef, Vec<CopyRange>>::new(), 0);
         for range in ranges {
             let found = segments(views, range.position, range.end(), self.record.block_size);
             for segment in found.map_err(|error| BlockError::Failed(error.to_string()))? {
                 if let Some((block, inside)) = segment.source {
                     let at = start + (segment.at - range.position) as usize;
-                    copy_ranges.push(CopyRange { at, length: segment.length as usize, block, inside: inside as usize });
+                    by_block.entry(block).or_default().push(CopyRange {
+                        at,
+                        length: segment.length as usize,
+                        inside: inside as usize,
+                    });
                 }
             }
             start += range.length as usize;
         }
-        let read =
-            |copy_range: CopyRange| async move { Ok::<_, BlockError>((self.blocks.get(copy_range.block).await?, copy_range)) };
-        let mut blocks = futures::stream::iter(copy_ranges).map(read).buffer_unordered(PARALLEL_MAX);
-        while let Some((data, copy_range)) = blocks.try_next().await? {
-            let from = &data[copy_range.inside..copy_range.inside + copy_range.length];
-            shown[copy_range.at..copy_range.at + copy_range.length].copy_from_slice(from);
+        let read = |(block, ranges): (BlockRef, Vec<CopyRange>)| async move {
+            Ok::<_, BlockError>((self.blocks.get(block).await?, ranges))
+        };
+        let mut blocks = futures::stream::iter(by_block).map(read).buffer_unordered(PARALLEL_MAX);
+        while let Some((data, ranges)) = blocks.try_next().await? {
+            for CopyRange { at, length, inside } in ranges {
+                shown[at..at + length].copy_from_slice(&data[inside..inside + length]);
+            }
         }
         Ok(shown.freeze())
     }
