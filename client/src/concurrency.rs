@@ -86,9 +86,8 @@ impl Slots {
         Slot { slots: self.clone(), transfer, permit: Some(permit) }
     }
 
-    /// Slots that are taken.
-    pub fn taken(&self) -> usize {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner).running.len()
+    fn is_idle(&self) -> bool {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner).running.is_empty()
     }
 
     /// Takes a slot if one is free.
@@ -102,7 +101,8 @@ impl Slots {
     pub async fn take(self: &Arc<Self>) -> Slot {
         let mut turn = std::pin::pin!(self.free.clone().acquire_owned());
         loop {
-            if self.is_full() {
+            // A slot that is free for a moment does not end a measurement; a pause does.
+            if self.is_full() || self.is_idle() {
                 self.look();
             }
             if let Ok(permit) = tokio::time::timeout(LOOK, &mut turn).await {
@@ -156,14 +156,34 @@ impl Slot {
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        self.permit = None;
-        self.slots.update(|state, _| state.running.retain(|transfer| !Arc::ptr_eq(transfer, &self.transfer)));
+        let permit = self.permit.take();
+        self.slots.update(|state, _| {
+            state.running.retain(|transfer| !Arc::ptr_eq(transfer, &self.transfer));
+            // A permit that is given back goes straight to the next in turn, whatever the limit is.
+            if let Some(permit) = permit.filter(|_| state.permits > state.limit.get()) {
+                permit.forget();
+                state.permits -= 1;
+            }
+        });
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_break_halves_what_runs_also_while_others_wait() {
+        let slots = Slots::new(8);
+        let (broken, other) = (slots.take().await, slots.take().await);
+        let mut next = std::pin::pin!(slots.take());
+        assert!(futures::poll!(&mut next).is_pending());
+        broken.run(1, |_| true, async { Err::<(), ()>(()) }).await.unwrap_err();
+        drop(broken);
+        assert!(futures::poll!(&mut next).is_pending());
+        drop(other);
+        assert!(futures::poll!(&mut next).is_ready());
+    }
 
     #[tokio::test]
     async fn a_break_takes_slots_away_as_they_become_free_and_quick_transfers_bring_them_back() {

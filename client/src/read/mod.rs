@@ -6,7 +6,7 @@
 //!
 //! Concurrent readers of a missing block, or of a part, cost one remote GET: they all wait for the same task.
 //!
-//! Reading ahead takes a slot, and does not happen when none is free. A read that a program waits for takes none. Blocks that
+//! Reading ahead waits for a slot, and is given up if its reader has left. A read that a program waits for takes none. Blocks that
 //! come from buckets take room in memory (`room`).
 
 mod ahead;
@@ -174,9 +174,9 @@ impl Blocks {
         self.disk.as_ref()?.read_into(block, range, buffer, pages).map(Found::InBuffer)
     }
 
-    /// Reads a block into memory before a reader asks for it: from the disk cache, or from a bucket if it `is_wanted` still when the line
-    /// has room. Never waits.
-    pub fn read_ahead(self: &Arc<Self>, block: BlockRef, is_wanted: impl FnOnce() -> bool + Send + 'static) {
+    /// Reads a block into memory before a reader asks for it: from the disk cache, or from a bucket when the line has room. Never waits.
+    /// `begin` then returns what is kept while the block is on its way, or `None` if it is not wanted any more.
+    pub fn read_ahead(self: &Arc<Self>, block: BlockRef, begin: impl FnOnce() -> Option<Arc<()>> + Send + 'static) {
         if self.memory.get(&block).is_some() {
             return;
         }
@@ -192,15 +192,11 @@ impl Blocks {
             drop(place);
             let Ok(_queued) = this.queued.try_acquire() else { return };
             let slot = this.ahead.take().await;
-            if is_wanted() {
-                drop(this.join_fetch(block, Some(slot)));
+            if let Some(_in_flight) = begin() {
+                // A later read of the block reports an error.
+                let _ = this.join_fetch(block, Some(slot)).await;
             }
         });
-    }
-
-    /// The number of blocks that are on their way from buckets for later reads.
-    pub fn fetched_ahead(&self) -> u64 {
-        self.ahead.taken() as u64
     }
 
     /// Fetches a whole block for a later read. Does nothing if as many such fetches run as the line is worth.

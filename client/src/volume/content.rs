@@ -169,7 +169,7 @@ impl Volume {
         let block_size = u64::from(self.record.block_size);
         let range = {
             let mut habit = handle.ahead().lock().unwrap_or_else(PoisonError::into_inner);
-            habit.advance(offset, end, block_size, self.blocks.fetched_ahead())
+            habit.advance(offset, end, block_size, handle.in_flight())
         };
         let to = range.end.min(size);
         if range.start >= to {
@@ -179,13 +179,11 @@ impl Volume {
             let start = u64::from(chunk) * CHUNK_SIZE;
             let (from, to) = (range.start.saturating_sub(start) as u32, (to - start).min(CHUNK_SIZE) as u32);
             let (ino, blocks, block_size) = (handle.ino(), self.blocks.clone(), self.record.block_size);
-            let is_wanted = handle.approaches(range.end);
+            let begin = handle.fetches_towards(range.end);
             let read = move |views: &[ExtentView]| {
                 let mut asked = BTreeSet::new();
                 let sources = segments(views, from, to, block_size).into_iter().flatten().filter_map(|segment| segment.source);
-                sources
-                    .filter(|(block, _)| asked.insert(*block))
-                    .for_each(|(block, _)| blocks.read_ahead(block, is_wanted.clone()));
+                sources.filter(|(block, _)| asked.insert(*block)).for_each(|(block, _)| blocks.read_ahead(block, begin.clone()));
             };
             if let Some(views) = self.cache().slices(ino, chunk, self.moment()) {
                 read(&views);

@@ -42,16 +42,18 @@ struct HandleInner {
     /// The history in which it was opened (law 9).
     history: u64,
     ahead: Mutex<Readahead>,
+    /// Each fetch ahead holds a clone.
+    in_flight: Arc<()>,
     released: AtomicBool,
 }
 
 impl FileHandle {
     fn new(inode: Arc<OpenInode>, flags: OpenFlags, history: u64) -> FileHandle {
-        let (ahead, released) = Default::default();
+        let (ahead, in_flight, released) = Default::default();
         if flags.write {
             inode.add_writable_handle();
         }
-        FileHandle(Arc::new(HandleInner { inode, flags, history, ahead, released }))
+        FileHandle(Arc::new(HandleInner { inode, flags, history, ahead, in_flight, released }))
     }
 
     pub fn ino(&self) -> Ino {
@@ -70,10 +72,19 @@ impl FileHandle {
         &self.0.ahead
     }
 
-    /// Tells later whether the file is still open, and read towards `offset`.
-    pub(super) fn approaches(&self, offset: u64) -> impl Fn() -> bool + Clone + use<> {
+    /// The number of blocks that are on their way from buckets for later reads through this handle.
+    pub(super) fn in_flight(&self) -> u64 {
+        Arc::strong_count(&self.0.in_flight) as u64 - 1
+    }
+
+    /// Returns a function that counts one more of them, if the file is still open then, and read towards `offset`.
+    pub(super) fn fetches_towards(&self, offset: u64) -> impl Fn() -> Option<Arc<()>> + Clone + use<> {
         let handle = Arc::downgrade(&self.0);
-        move || handle.upgrade().is_some_and(|handle| handle.ahead.lock().is_ok_and(|ahead| ahead.approaches(offset)))
+        move || {
+            let handle = handle.upgrade()?;
+            let is_wanted = handle.ahead.lock().is_ok_and(|ahead| ahead.approaches(offset));
+            is_wanted.then(|| handle.in_flight.clone())
+        }
     }
 }
 
