@@ -63,7 +63,7 @@ mod tests {
     }
 
     fn epoch(number: u64, cluster: u8, start: u64) -> Epoch {
-        Epoch { id: id(number, cluster), parent: EpochId::default(), start: LogIndex(start), chain: Chain::default() }
+        Epoch { id: id(number, cluster), start: LogIndex(start), ..Epoch::default() }
     }
 
     fn lineage() -> Lineage {

@@ -39,6 +39,8 @@ pub enum Command {
     /// Add, remove and list mirrors
     #[command(subcommand, after_help = commands::regions::HELP)]
     Mirror(commands::regions::Mirror),
+    #[command(flatten)]
+    Handover(commands::handover::Verb),
     /// Check buckets, disks, clocks and connections, here and on each node's machine
     #[command(after_help = commands::doctor::HELP)]
     Doctor(commands::doctor::Args),

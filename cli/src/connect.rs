@@ -46,6 +46,10 @@ pub async fn config(world: &World, volume: &VolumeSpec, wish: &ClientOptions) ->
     let found = discover(world, volume, DEFAULT_CALL_TIMEOUT, reader).await?;
     let mut config = configure(world, volume, wish, &found.primary)?;
     responsive_first(&mut config.clusters, &found);
+    // A mirror serves its readers also before it has reached the newest epoch.
+    if config.metadata == MetadataChoice::Primary {
+        config.rank = found.rank;
+    }
     Ok(config)
 }
 
@@ -217,8 +221,10 @@ fn place(world: &World, volume: &VolumeSpec, wish: &ClientOptions, primary: &str
         (None, true) => only_other(world, primary, "--flip")?,
     };
     // A region that has only a bucket has no metadata of its own, so its clients use the primary's, and may write.
-    let has_mirror = region != primary && !world.region(&region)?.nodes.is_empty();
-    let reads_mirror = has_mirror && !wish.flip;
+    let has_cluster = !world.region(&region)?.nodes.is_empty();
+    // A reader that names the primary's region stays there after a switchover.
+    let stays = wish.read_only && wish.region.is_some();
+    let reads_mirror = has_cluster && !wish.flip && (region != primary || stays);
     let metadata = if reads_mirror { MetadataChoice::Mirror { region: region.clone() } } else { MetadataChoice::Primary };
     if reads_mirror && !wish.read_only {
         let mend = format!("read there with --read-only, or write from there with --flip (the primary is {primary})");
@@ -296,7 +302,9 @@ mod tests {
         assert_eq!(placed(wish(None, false, true)).unwrap(), ("eu-west".into(), MetadataChoice::Primary, false));
         assert_eq!(placed(wish(Some("eu-west"), false, true)).unwrap(), ("eu-west".into(), MetadataChoice::Primary, false));
         assert_eq!(placed(wish(Some("eu-west"), true, false)).unwrap(), ("eu-west".into(), mirror, true));
-        assert_eq!(placed(wish(Some("us-east"), true, false)).unwrap(), ("us-east".into(), MetadataChoice::Primary, true));
+        let stays = MetadataChoice::Mirror { region: "us-east".into() };
+        assert_eq!(placed(wish(Some("us-east"), true, false)).unwrap(), ("us-east".into(), stays, true));
+        assert_eq!(placed(wish(None, true, false)).unwrap(), ("us-east".into(), MetadataChoice::Primary, true));
         for bad in [
             wish(Some("eu-west"), false, false),
             wish(Some("us-east"), false, true),
@@ -407,7 +415,8 @@ mod tests {
         let cluster =
             |region: &str| ClusterEndpoints { region: region.into(), nodes: vec![format!("{region}1"), format!("{region}2")] };
         let mut clusters = ["a", "b"].map(cluster);
-        responsive_first(&mut clusters, &Discovery { primary: "b".into(), responsive: vec!["a1".into(), "b2".into()] });
+        let responsive = vec!["a1".into(), "b2".into()];
+        responsive_first(&mut clusters, &Discovery { primary: "b".into(), rank: Default::default(), responsive });
         assert_eq!(clusters.map(|cluster| cluster.nodes).concat(), ["b2", "b1", "a1", "a2"]);
     }
 

@@ -109,6 +109,7 @@ async fn run(command: Command) -> Done {
         Command::Lag(args) => commands::lag::run(args).await,
         Command::Replication(args) => commands::replication::run(args).await,
         Command::Mirror(action) => commands::regions::mirror(action).await,
+        Command::Handover(verb) => commands::handover::run(verb).await,
         Command::Doctor(args) => commands::doctor::run(args).await,
         Command::Heal(args) => commands::heal::run(args).await,
         Command::Format(args) => commands::format::run(args).await,

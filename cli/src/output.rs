@@ -59,7 +59,7 @@ pub fn print_json_line(value: &impl Serialize) {
 }
 
 /// JSON in which every character that a terminal would act on is escaped as `\u009b`. JSON itself demands that only for some.
-fn json(value: &impl Serialize, pretty: bool) -> String {
+pub fn json(value: &impl Serialize, pretty: bool) -> String {
     let text = if pretty { serde_json::to_string_pretty(value) } else { serde_json::to_string(value) };
     let text = text.expect("views are plain data and always serialise");
     if !text.chars().any(|letter| letter != '\n' && is_hidden(letter)) {

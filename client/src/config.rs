@@ -1,6 +1,7 @@
 //! Configuration of a client: the volume, its clusters and buckets, and the bounds of its buffers.
 
 use farshore_objects::{BucketUrl, Connections, Credentials};
+use farshore_types::Rank;
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -57,7 +58,7 @@ impl KeySource for NoKeys {
 pub enum MetadataChoice {
     /// The primary cluster, wherever it is. Clients that write must use it.
     Primary,
-    /// The mirror in this region, read-only.
+    /// The cluster of this region, read-only, also while it is the primary.
     Mirror { region: String },
 }
 
@@ -91,6 +92,8 @@ pub struct ClientConfig {
     /// The region whose bucket is written and read first.
     pub region: String,
     pub metadata: MetadataChoice,
+    /// The newest epoch that is known to have started. The client uses no cluster that is in an older one (law 9).
+    pub rank: Rank,
     pub read_only: bool,
     pub durable: Durable,
     /// Replaces the region's own bucket for this client only.
@@ -137,6 +140,7 @@ impl ClientConfig {
             buckets,
             region: region.to_owned(),
             metadata: MetadataChoice::Primary,
+            rank: Rank::default(),
             read_only: false,
             durable: Durable::default(),
             first_bucket: None,
@@ -165,10 +169,19 @@ impl ClientConfig {
 
     /// The nodes that a session of this client may try, in turn.
     pub(crate) fn session_nodes(&self) -> Vec<String> {
-        let wanted = |cluster: &&ClusterEndpoints| match &self.metadata {
+        self.clusters.iter().filter(|cluster| self.uses(cluster)).flat_map(|cluster| cluster.nodes.clone()).collect()
+    }
+
+    /// The nodes of all other clusters.
+    pub(crate) fn other_nodes(&self) -> Vec<String> {
+        self.clusters.iter().filter(|cluster| !self.uses(cluster)).flat_map(|cluster| cluster.nodes.clone()).collect()
+    }
+
+    /// Whether a session of this client may try the cluster.
+    pub(crate) fn uses(&self, cluster: &ClusterEndpoints) -> bool {
+        match &self.metadata {
             MetadataChoice::Primary => true,
             MetadataChoice::Mirror { region } => cluster.region == *region,
-        };
-        self.clusters.iter().filter(wanted).flat_map(|cluster| cluster.nodes.clone()).collect()
+        }
     }
 }

@@ -8,7 +8,7 @@ use std::ops::Range;
 
 /// A block, and the checksum that its bytes must have (law 16).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(crate) struct BlockRef {
+pub struct BlockRef {
     pub key: BlockKey,
     pub crc32c: u32,
 }
@@ -34,7 +34,7 @@ impl Segment {
 
 /// Bytes of a block that a read needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Fragment {
+pub struct Fragment {
     pub block: BlockRef,
     /// Their offset inside the block.
     pub inside: u32,
@@ -77,6 +77,14 @@ pub(crate) fn by_block(fragments: &[Fragment]) -> impl Iterator<Item = BlockRead
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("metadata has an extent or checksums of slice {0} that do not match its length")]
 pub(crate) struct LayoutError(pub SliceId);
+
+/// What the first `length` bytes of a chunk need, sorted by block. `None` if the extents contradict themselves.
+pub fn chunk_fragments(views: &[ExtentView], length: u32, block_size: u32) -> Option<Vec<Fragment>> {
+    let found = segments(views, 0, length, block_size).ok()?;
+    let mut fragments: Vec<Fragment> = found.iter().filter_map(|segment| segment.fragment(segment.at)).collect();
+    fragments.sort_unstable();
+    Some(fragments)
+}
 
 /// Splits `from..to` of a chunk into segments, in order and without gaps.
 pub(crate) fn segments(views: &[ExtentView], from: u32, to: u32, block_size: u32) -> Result<Vec<Segment>, LayoutError> {

@@ -37,8 +37,9 @@ pub use config::{
 pub use counters::{Counters, describe_metrics};
 pub use error::{ConnectError, FsError, FsErrorKind};
 pub use invalidation::{Invalidation, InvalidationStream};
+pub use layout::{BlockRef, Fragment, chunk_fragments};
 pub use session::{OpError, Session};
-pub use staged::{StagedListing, list_staged};
+pub use staged::{Export, Exported, StagedListing, export_staged, list_staged};
 pub use volume::{FileHandle, OpenFlags, READ_MAX, ReadBuffer, ReadData, Recovered, SetAttr, StatFs, Volume};
 pub use warmup::{CacheAction, CacheFigures, CacheReport, CacheRequest, CacheStart, CacheTarget, CacheWork};
 pub use worker::{DEFAULT_SLOTS, Worker, WorkerError, WorkerOptions};

@@ -14,7 +14,7 @@ use crate::error::ConnectError;
 use crate::health::{Reports, Watched};
 use crate::site::{Site, check_identity, read_identity};
 use farshore_objects::{Bucket, BucketUrl, Connections, Credentials};
-use farshore_types::{BucketId, FormerBucket, RegionId, RegionRecord, RegionState, VolumeRecord};
+use farshore_types::{BucketId, FormerBucket, Rank, RegionId, RegionRecord, RegionState, VolumeRecord};
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
@@ -37,6 +37,8 @@ struct Known {
     turn: u64,
     /// The volume's newest record that this client has seen.
     record: Option<Arc<VolumeRecord>>,
+    /// The epoch of the cluster that sent it. A failover may undo revisions, so the rank counts first.
+    rank: Rank,
 }
 
 /// Whose bucket is to be the first one.
@@ -107,7 +109,7 @@ impl Stores {
             failed: BTreeSet::new(),
         };
         Stores {
-            known: Known { sites, turn: 0, record: None }.into(),
+            known: Known { sites, turn: 0, record: None, rank: Rank::default() }.into(),
             home,
             is_registered: AtomicBool::new(false),
             changed: Notify::new(),
@@ -194,8 +196,9 @@ impl Stores {
         if self.known().turn == turn {
             return;
         }
+        let rank = main.known().rank;
         if let Some(record) = main.record() {
-            self.follow(VolumeRecord::clone(&record)).await;
+            self.follow_at(rank, VolumeRecord::clone(&record)).await;
         }
         if let Some(site) = self.of_region(&first.region).filter(|site| site.bucket.url() == first.bucket.url()) {
             self.put_first(&site, turn);
@@ -214,11 +217,11 @@ impl Stores {
     }
 
     /// Takes up the record that a node has sent to a session, if it sent one.
-    pub fn hear(self: &Arc<Self>, record: &[u8], reports: &mut Reports) {
+    pub fn hear(self: &Arc<Self>, rank: Rank, record: &[u8], reports: &mut Reports) {
         let Ok(record) = farshore_wire::decode::<VolumeRecord>(record) else { return };
         reports.follow(&record.regions);
         let stores = self.clone();
-        tokio::spawn(async move { stores.follow(record).await });
+        tokio::spawn(async move { stores.follow_at(rank, record).await });
     }
 
     /// All buckets, the first one first.
@@ -259,15 +262,19 @@ impl Stores {
         known.record.iter().flat_map(|record| record.present()).filter(is_lacking).cloned().collect()
     }
 
+    /// As [`Stores::follow_at`], for a record whose epoch is not known.
+    pub async fn follow(&self, record: VolumeRecord) {
+        self.follow_at(Rank::default(), record).await;
+    }
+
     /// Takes up the buckets that have joined the volume since the last record, and leaves those that are gone. An older record, as that of a
     /// mirror may be, changes nothing.
-    pub async fn follow(&self, record: VolumeRecord) {
+    pub async fn follow_at(&self, rank: Rank, record: VolumeRecord) {
         if self.record().is_none() {
             self.leave_outdated(&record).await;
         }
-        let is_news = |last: &Arc<VolumeRecord>| last.revision <= record.revision && **last != record;
-        if self.known().record.as_ref().is_none_or(is_news) {
-            self.known.write().unwrap_or_else(PoisonError::into_inner).follow(record);
+        let is_news = self.known.write().unwrap_or_else(PoisonError::into_inner).take_if_newer(rank, record);
+        if is_news {
             self.open_lacking().await;
             self.changed.notify_one();
         }
@@ -355,6 +362,17 @@ pub(crate) fn for_reading(sites: &Sites) -> impl Iterator<Item = (usize, &Arc<Si
 }
 
 impl Known {
+    /// Returns whether the record has changed anything.
+    fn take_if_newer(&mut self, rank: Rank, record: VolumeRecord) -> bool {
+        let is_news =
+            self.record.as_deref().is_none_or(|last| (self.rank, last.revision) <= (rank, record.revision) && *last != record);
+        self.rank = self.rank.max(rank);
+        if is_news {
+            self.follow(record);
+        }
+        is_news
+    }
+
     /// Keeps the buckets that the record has. The first one also stays without that: writers still use it.
     fn follow(&mut self, record: VolumeRecord) {
         let before = self.record.replace(Arc::new(record.clone()));

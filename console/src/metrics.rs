@@ -2,6 +2,7 @@
 
 use crate::clock;
 use crate::observe::{Observer, RegionReplication, ReplicationStatus};
+use farshore_types::Role;
 use farshore_types::topology::Topology;
 use farshore_wire::view::{LagView, RegionLag, StatusView};
 use std::fmt::Write;
@@ -11,7 +12,10 @@ const FIGURE_SECONDS_MAX: f64 = 60.0;
 
 /// A metric that comes from a region's line of the lag view: its name, its help text and its figure.
 type Figure = fn(&RegionLag) -> Option<f64>;
-const LINE_FAMILIES: [(&str, &str, Figure); 8] = [
+const LINE_FAMILIES: [(&str, &str, Figure); 9] = [
+    ("farshore_volume_fenced", "1 while the region's cluster takes no writes, because another one may.", |line| {
+        Some(f64::from(u8::from(line.role == Role::Fenced.label() || line.role == Role::Frozen.label())))
+    }),
     ("farshore_log_committed_index", "LogIndex committed at the primary.", |line| index(line.committed)),
     ("farshore_mirror_applied_index", "LogIndex applied by the mirror.", |line| index(line.mirror_applied)),
     ("farshore_data_synced_index", "LogIndex up to which the region's bucket has all blocks.", |line| index(line.data_synced)),
@@ -40,7 +44,7 @@ pub fn render(observer: &Observer, status: Option<&StatusView>, replication: Opt
     lag(&mut text, &view);
     health(&mut text, &view);
     heartbeats(&mut text, observer);
-    targets(&mut text, observer.topology());
+    targets(&mut text, observer.topology(), &view.primary);
     if let Some(status) = status {
         nodes(&mut text, status);
     }
@@ -153,11 +157,11 @@ fn heartbeats(text: &mut Text, observer: &Observer) {
     text.family("farshore_component_heartbeat_timestamp_seconds", "When each part was alive last.", &samples);
 }
 
-fn targets(text: &mut Text, topology: &Topology) {
+fn targets(text: &mut Text, topology: &Topology, primary: &str) {
     let mut samples = Vec::new();
     for volume in topology.volumes() {
         for region in topology.regions() {
-            let wanted = volume.objectives(&region.name);
+            let wanted = volume.objectives_under(primary, &region.name);
             for (kind, target) in [("metadata", wanted.metadata), ("data", wanted.data)] {
                 if let Some(target) = target {
                     let labels =
@@ -230,6 +234,7 @@ mod tests {
     fn law_28_unknown_figures_are_absent_series() {
         let known = RegionLag {
             region: "us-east".into(),
+            role: "fenced".into(),
             committed: Some(7),
             blocks_behind: Some(0),
             age_seconds: Some(0.5),
@@ -243,6 +248,7 @@ mod tests {
         let has = |line: &str| text.0.lines().any(|l| l == line);
         assert!(has(r#"farshore_log_committed_index{volume="de\"mo",region="us-east",observer="us-east"} 7"#), "{}", text.0);
         assert!(has(r#"farshore_replication_pending_blocks{volume="de\"mo",region="us-east",observer="us-east"} 0"#));
+        assert!(has(r#"farshore_volume_fenced{volume="de\"mo",region="us-east",observer="us-east"} 1"#));
         assert!(has(r#"farshore_observation_age_seconds{volume="de\"mo",region="eu-west",observer="us-east"} 90"#));
         assert!(!text.0.contains("farshore_recoverable_index") && !text.0.contains("lag_seconds"), "{}", text.0);
         assert!(!text.0.lines().any(|l| l.starts_with("farshore_log_committed_index") && l.contains("eu-west")));
@@ -252,7 +258,7 @@ mod tests {
     fn targets_come_from_the_topology() {
         let topology = Topology::parse(include_str!("../../topology.toml"), "topology.toml").unwrap();
         let mut text = Text::default();
-        targets(&mut text, &topology);
+        targets(&mut text, &topology, "us-east");
         assert!(text.0.contains(r#"{volume="demo",region="eu-west",kind="data"} 10"#), "{}", text.0);
     }
 

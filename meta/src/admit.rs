@@ -63,7 +63,7 @@ pub fn admissible_to(known: u32, header: &Header, entry: &SharedEntry) -> Result
     if entry.epoch != head {
         return Err(Refusal::OtherEpoch { entry: entry.epoch, head });
     }
-    if header.frozen {
+    if header.frozen.is_some() {
         return Err(Refusal::Frozen);
     }
     match &entry.body {
@@ -78,7 +78,10 @@ pub fn admissible_to(known: u32, header: &Header, entry: &SharedEntry) -> Result
 
 /// Checks that a start continues exactly this history, and takes an unused slot of its cluster's stripe (laws 7, 8, 19).
 fn admissible_start(header: &Header, entry_epoch: EpochId, epoch: &Epoch, slot: Slot) -> Result<(), Refusal> {
+    let failovers = header.lineage.rank().failovers;
+    let decides = header.frozen.is_some_and(|freeze| [freeze.to, epoch.parent.cluster].contains(&epoch.id.cluster));
     let continues = epoch.id == entry_epoch
+        && if epoch.planned { decides && epoch.failovers == failovers } else { epoch.failovers >= failovers }
         && epoch.parent == header.lineage.head_id()
         && epoch.id.number > epoch.parent.number
         && epoch.start == header.index

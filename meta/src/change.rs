@@ -65,6 +65,8 @@ pub enum Event {
         on: bool,
     },
     Formatted,
+    /// A switchover has begun.
+    Frozen,
     RegionAdded(farshore_types::RegionId),
     /// A region has gained or lost a cluster, so its ledger begins anew in another place (law 15).
     LedgerMoved(farshore_types::RegionId),

@@ -4,7 +4,7 @@ use crate::key;
 use crate::kv::{KvRead, KvWrite, Space, StorageError};
 use crate::row::{decode, encode};
 use farshore_types::{
-    COUNTER_BITS, Chain, ClusterId, ControlTime, Digest, Epoch, FIRST_VERSION, Lineage, LogIndex, LogTime, SliceId, Slot,
+    COUNTER_BITS, Chain, ClusterId, ControlTime, Digest, Epoch, FIRST_VERSION, Freeze, Lineage, LogIndex, LogTime, SliceId, Slot,
     VolumeRecord,
 };
 use serde::{Deserialize, Serialize};
@@ -29,8 +29,8 @@ pub struct Header {
     /// The largest time of an entry so far.
     pub time: LogTime,
     pub control: ControlTime,
-    /// Whether only the start of an epoch is admissible (law 21).
-    pub frozen: bool,
+    /// While this is set, only the start of an epoch is admissible (law 21).
+    pub frozen: Option<Freeze>,
     /// The slot of new ids: that of the lineage's head (law 7).
     pub slot: Slot,
     /// Counter of the next inode number.
@@ -51,7 +51,7 @@ impl Default for Header {
             version: FIRST_VERSION,
             time: LogTime(0),
             control: ControlTime(0),
-            frozen: false,
+            frozen: None,
             slot: Slot(0),
             next_ino: FIRST_INO,
             next_slice: FIRST_SLICE,
@@ -68,7 +68,7 @@ struct HeaderRow {
     version: u32,
     time: LogTime,
     control: ControlTime,
-    frozen: bool,
+    frozen: Option<Freeze>,
     next_ino: u64,
     next_slice: u64,
     sessions: u32,
@@ -81,21 +81,15 @@ struct LineageRow {
 }
 
 impl Header {
-    /// Whether slices issued under `slot` may still be committed. After an unplanned start, only slices issued since then may be
-    /// (law 10). A start counts as unplanned if another cluster had the epoch before.
+    /// Whether ids issued under `slot` may still be used: all starts since then were planned (law 10).
     pub fn slot_is_open(&self, slot: Slot) -> bool {
-        let epochs = self.lineage.0.iter().zip(&self.slots).rev();
-        let mut next_owner: Option<ClusterId> = None;
-        for (epoch, (of_epoch, _)) in epochs {
-            if next_owner.is_some_and(|owner| owner != epoch.id.cluster) {
-                return false;
-            }
-            if *of_epoch == slot {
-                return true;
-            }
-            next_owner = Some(epoch.id.cluster);
-        }
-        false
+        let at = self.slots.iter().rposition(|(of_epoch, _)| *of_epoch == slot);
+        at.is_some_and(|at| self.lineage.0[at + 1..].iter().all(|epoch| epoch.planned))
+    }
+
+    /// The epoch that has this slot.
+    pub(crate) fn epoch_of(&self, slot: Slot) -> Option<&Epoch> {
+        self.lineage.0.iter().zip(&self.slots).find(|(_, (of_epoch, _))| *of_epoch == slot).map(|(epoch, _)| epoch)
     }
 
     /// Whether this history has issued the slice id.
@@ -149,6 +143,19 @@ pub fn header(kv: &dyn KvRead) -> Result<Header, StorageError> {
         next_slice: row.next_slice,
         sessions: row.sessions,
     })
+}
+
+/// The chain at an index, from before-images; `None` if they do not reach it, or if it is not applied yet.
+pub fn chain_at(kv: &dyn KvRead, index: LogIndex) -> Result<Option<Chain>, StorageError> {
+    let present = header(kv)?;
+    if index == present.index {
+        return Ok(Some(present.chain));
+    }
+    let Some(images) = crate::undo::images_of(kv, index.next())? else { return Ok(None) };
+    match images.iter().find(|image| image.key == key::HEADER).and_then(|image| image.value) {
+        Some(row) => Ok(Some(decode::<HeaderRow>(key::HEADER, row)?.chain)),
+        None => Ok(Some(Chain::default())),
+    }
 }
 
 /// The volume record; `None` before the volume is formatted.

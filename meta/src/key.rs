@@ -21,6 +21,9 @@
 //! | `I` session last | a range of slice ids issued to it and not committed yet |
 //! | `N` session | inode numbers issued to it and not used yet |
 //! | `R` session last | kept replies of one entry, up to the request `last` |
+//! | `K` session | last sequence of a session that was open at a failover, once it has ended |
+//! | `E` index | the session that this entry expired, and its last sequence |
+//! | `x` | rank below which losses are dismissed |
 //! | `D` staging | data that a client could not commit for a while |
 //! | `B` region ledger key | row of the ledger of a region that has only a bucket; `farshore-syncer` gives `key` and value |
 
@@ -32,6 +35,7 @@ pub(crate) const HEADER: &[u8] = b"h";
 pub(crate) const LINEAGE: &[u8] = b"L";
 pub(crate) const DIGEST: &[u8] = b"d";
 pub(crate) const USAGE: &[u8] = b"u";
+pub(crate) const DISMISSED: &[u8] = b"x";
 pub(crate) const VOLUME: &[u8] = b"v";
 
 pub(crate) const ROSTER_TAG: u8 = b'r';
@@ -47,6 +51,8 @@ pub(crate) const WINDOW_TAG: u8 = b'W';
 pub(crate) const ISSUED_TAG: u8 = b'I';
 pub(crate) const INO_RANGE_TAG: u8 = b'N';
 pub(crate) const REPLY_TAG: u8 = b'R';
+pub(crate) const SURVIVOR_TAG: u8 = b'K';
+pub(crate) const EXPIRED_TAG: u8 = b'E';
 pub(crate) const STAGED_TAG: u8 = b'D';
 pub(crate) const LEDGER_TAG: u8 = b'B';
 
@@ -159,6 +165,10 @@ pub(crate) fn session(id: SessionId) -> Key {
 
 pub(crate) fn window(id: SessionId) -> Key {
     Key::tag(WINDOW_TAG).with(&id.0)
+}
+
+pub(crate) fn survivor(id: SessionId) -> Key {
+    Key::tag(SURVIVOR_TAG).with(&id.0)
 }
 
 pub(crate) fn issued_all(id: SessionId) -> Key {

@@ -15,8 +15,10 @@ mod inode;
 mod key;
 pub mod kv;
 mod packed;
+mod paths;
 mod query;
 mod region_rows;
+mod retrace;
 mod rewind;
 mod row;
 mod slice_index;
@@ -27,18 +29,21 @@ pub use admit::{MAX_ENTRY_REQUESTS, Refusal, admissible, admissible_to, decode_e
 pub use apply::{
     IssuedSlices, MAX_ALLOC_INOS, MAX_ALLOC_SLICES, MAX_COMMIT_SLICES, MAX_FORMER, MAX_ISSUED_RANGES, MAX_LINKS,
     MAX_LISTED_CONFLICTS, MAX_MERGED, MAX_RANGES, MAX_RELEASED_LEASES, MAX_REPLACED, MAX_SESSION_TEXT, MAX_SESSIONS,
-    MAX_STAGED_REPORTS, MAX_SWEPT, MAX_UNACKNOWLEDGED, SharedLedgers, Stamped, apply_shared, apply_shared_with,
+    MAX_STAGED_REPORTS, MAX_SWEPT, MAX_UNACKNOWLEDGED, SharedLedgers, Stamped, apply_shared, apply_shared_with, dismissal,
+    dismissed, last_sequences,
 };
 pub use change::{Applied, Changes, Event, SliceAdded, SliceDropped, Touched};
 pub use crowded::{CROWDED, crowded_chunks};
 pub use digest::digest_of;
 pub use dump::{DumpError, DumpHeader, load_into, read_dump, read_dump_header, verify_dump, write_dump};
-pub use header::{Header, RosterMember, digest, header, roster, volume};
+pub use header::{Header, RosterMember, chain_at, digest, header, roster, volume};
+pub use paths::Paths;
 pub use query::{
     MAX_PATH_DEPTH, MAX_PATH_NAMES, MAX_READ_DIR, SessionRecord, StagedReport, orphans, path_of, query, session, session_ids,
     sessions, staged_reports,
 };
 pub use region_rows::{RegionView, region_view};
+pub use retrace::Retrace;
 pub use rewind::{RewindError, rewind};
 pub use slice_index::{SliceRecord, live_slices, slice_record};
 pub use undo::{MAX_TRIM, lowest_reachable, trim_undo};

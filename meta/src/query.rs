@@ -152,7 +152,7 @@ pub fn path_of(kv: &dyn KvRead, ino: Ino, names_left: &mut usize) -> Result<Opti
 }
 
 /// A directory that names the inode; of several, the one with the lowest number.
-fn a_parent(kv: &dyn KvRead, ino: Ino, inode: &Inode) -> Result<Ino, StorageError> {
+pub(crate) fn a_parent(kv: &dyn KvRead, ino: Ino, inode: &Inode) -> Result<Ino, StorageError> {
     if inode.is_directory() || inode.nlink == 1 {
         return Ok(inode.parent);
     }
@@ -211,7 +211,7 @@ pub fn session(kv: &dyn KvRead, id: SessionId) -> Result<Option<SessionRecord>, 
     Ok(Some(SessionRecord { id, info, acknowledged, high }))
 }
 
-fn session_id(key: &[u8]) -> Result<SessionId, StorageError> {
+pub(crate) fn session_id(key: &[u8]) -> Result<SessionId, StorageError> {
     random_id(key).map(SessionId)
 }
 

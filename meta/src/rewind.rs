@@ -170,7 +170,7 @@ fn compare(kv: &dyn KvWrite, watched: RewindDiff, old_volume: Option<VolumeRecor
 }
 
 /// The slice in a row, if there is one.
-fn slice_in(key: &[u8], value: Option<&[u8]>) -> Result<Option<SliceAdded>, StorageError> {
+pub(crate) fn slice_in(key: &[u8], value: Option<&[u8]>) -> Result<Option<SliceAdded>, StorageError> {
     let Some(value) = value else { return Ok(None) };
     let (StoredSlice { id, time, origin, .. }, size, added) = match key.first() {
         Some(&key::INODE_TAG) => match decode::<Inode>(key, value)?.body {

@@ -62,6 +62,12 @@ pub(crate) fn decode_undo<'a>(key: &[u8], bytes: &'a [u8]) -> Result<Vec<BeforeI
     }
 }
 
+/// The images of the entry at `index`; `None` if they are trimmed, or if it is not applied.
+pub(crate) fn images_of(kv: &dyn KvRead, index: LogIndex) -> Result<Option<Vec<BeforeImage<'_>>>, StorageError> {
+    let key = undo_key(index);
+    kv.get(Space::Undo, &key)?.map(|row| decode_undo(&key, row)).transpose()
+}
+
 /// The lowest index to which [`crate::rewind`] can go; the applied one when there is no undo row.
 pub fn lowest_reachable(kv: &dyn KvRead) -> Result<LogIndex, StorageError> {
     match kv.scan(Space::Undo, &[], None)?.next() {

@@ -2,13 +2,14 @@
 //! acknowledges the entries that are committed there. Checks here are an optimisation; the judge in apply decides (law 3).
 
 use crate::acknowledge::Acknowledgements;
+use crate::clusters::{Clusters, running};
 use crate::pace::Pace;
 use crate::snapshot;
 use crate::upstream::{Upstream, UpstreamError};
 use farshore_changelog::extend;
 use farshore_primary::raft::types::{Refusal, Response};
 use farshore_primary::telemetry::Component;
-use farshore_primary::{Node, Pending, Proposal, ProposeError, Stopped, UpstreamStatus, local};
+use farshore_primary::{Node, Pending, Proposal, ProposeError, Stopped, UpstreamStatus, handover, local};
 use farshore_syncer::LocalOp;
 use farshore_types::{Chain, ClusterId, Digest, Lineage, LogIndex, Role};
 use farshore_wire::dial::STREAM_STALLED;
@@ -31,13 +32,6 @@ const LOOK: Duration = Duration::from_millis(100);
 const FAR_BEHIND_MS: u64 = 10_000;
 /// The pause between attempts to find the primary: the first one, and the upper bound.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
-
-/// The addresses of the other clusters.
-#[derive(Clone, Debug)]
-pub struct TailConfig {
-    /// Addresses of the nodes of all other clusters.
-    pub others: Vec<(ClusterId, Vec<String>)>,
-}
 
 /// Why a tail ended.
 #[derive(Debug, thiserror::Error)]
@@ -66,77 +60,96 @@ enum Ended {
     Malformed(&'static str),
 }
 
-/// Starts the tail. It is active while this node leads a cluster that follows another one.
-pub fn spawn(node: &Arc<Node>, upstream: Arc<dyn Upstream>, config: TailConfig) {
-    node.host.spawn(run(Arc::downgrade(node), upstream, config));
-}
-
-async fn run(node: Weak<Node>, upstream: Arc<dyn Upstream>, config: TailConfig) {
-    let (mut at, mut pause) = (0, PAUSE.0);
-    let mut hint: Option<String> = None;
-    loop {
-        let Some(node) = node.upgrade() else { return };
-        if node.registry.stop_reason().is_some() || config.others.is_empty() {
-            return;
-        }
+/// Runs the tail. It is active while this node leads a cluster that follows another one.
+pub async fn run(node: Weak<Node>, clusters: Arc<Clusters>) {
+    let mut search = Search::default();
+    while let Some(node) = running(&node) {
         node.alive(Component::Tailer);
-        if !is_tailing(&node) {
+        let Some(primary) = source(&node) else {
             node.observations.catch_up().take();
             let pause = node.host.sleep(PAUSE.0);
             drop(node);
             pause.await;
             continue;
-        }
-        let addresses = addresses(&node, &config);
-        let address = hint.take().unwrap_or_else(|| addresses[at % addresses.len()].clone());
-        let began = node.host.boot_us();
-        let ended = tail(&node, &*upstream, &address).await;
-        tracing::debug!(%address, error = %ended, "the tail ended");
-        match &ended {
-            Ended::Refused { kind: Why::NotLeader, leader, .. } if !leader.is_empty() => hint = Some(leader.clone()),
-            Ended::Refused { kind: Why::Trimmed, .. } => {
-                if let Err(error) = snapshot::take(&node, &*upstream, &address).await {
-                    tracing::warn!(%error, "the primary's snapshot was not taken; trying again");
-                }
+        };
+        // A connection to a region that is lost may hang for a minute.
+        let moved = async {
+            let mut known = primary;
+            while let Some(now) = source(&node).filter(|now| known.is_none() || *now == known) {
+                known = now;
+                node.host.sleep(LOOK).await;
             }
-            Ended::Refused { kind: Why::Fork, text, .. } => tracing::error!(%text, "the histories of mirror and primary differ"),
-            Ended::Refused { kind: Why::Retired, text, .. } => {
-                tracing::error!(%text, "this cluster is no longer a mirror: stop its nodes");
-                // If the entry is lost, the next attempt is refused again.
-                let _ = node.consensus.propose(&Proposal::Retire).await;
-            }
-            Ended::Diverged(index) => diverge(&node, *index).await,
-            _ => at += 1,
+        };
+        tokio::select! {
+            biased;
+            () = moved => search = Search::default(),
+            () = attempt(&node, &clusters, primary, &mut search) => {}
         }
-        if let Some(view) = &mut *node.observations.catch_up() {
-            // Unknown until the next stream has run for a while.
-            (view.entries_per_second, view.seconds_left) = (None, None);
-        }
-        // A stream that ran for over a second is followed by the next after the shortest pause; otherwise the pause doubles.
-        pause = if node.host.boot_us() - began > 1_000_000 { PAUSE.0 } else { (pause * 2).min(PAUSE.1) };
-        let rest = node.host.sleep(pause);
-        drop(node);
-        rest.await;
     }
 }
 
-/// Addresses of the other clusters' nodes: first those that the clusters last reported, then those in the topology.
-fn addresses(node: &Node, config: &TailConfig) -> Vec<String> {
-    let mut all: Vec<String> = vec![];
-    for (cluster, declared) in &config.others {
-        // The read fails only while the node is stopping. The attempt that follows then fails too.
-        let told = node.state.read(|kv| local::nodes_of(kv, *cluster)).unwrap_or_default();
-        for address in told.iter().chain(declared) {
-            if !all.contains(address) {
-                all.push(address.clone());
-            }
-        }
-    }
-    all
+/// The search for the primary's leader.
+#[derive(Default)]
+struct Search {
+    at: usize,
+    hint: Option<String>,
+    pause: Duration,
 }
 
-fn is_tailing(node: &Node) -> bool {
-    node.consensus.is_leader() && node.state.role() == Ok(Role::Mirror) && node.state.read(local::diverged) == Ok(None)
+/// Follows one node for as long as that goes, and pauses afterwards.
+async fn attempt(node: &Arc<Node>, clusters: &Clusters, primary: Option<ClusterId>, search: &mut Search) {
+    let asked =
+        primary.map_or_else(|| clusters.config.others.iter().map(|(cluster, _)| *cluster).collect(), |primary| vec![primary]);
+    let addresses: Vec<String> = asked.into_iter().flat_map(|cluster| clusters.addresses(node, cluster)).collect();
+    let Some(address) = search.hint.take().or_else(|| addresses.get(search.at % addresses.len().max(1)).cloned()) else {
+        return node.host.sleep(PAUSE.1).await;
+    };
+    let (began, upstream) = (node.host.boot_us(), &*clusters.upstream);
+    let ended = tail(node, upstream, &address).await;
+    tracing::debug!(%address, error = %ended, "the tail ended");
+    match &ended {
+        Ended::Refused { kind: Why::NotLeader, leader, .. } if !leader.is_empty() => search.hint = Some(leader.clone()),
+        Ended::Refused { kind: Why::Fork, text, .. } if node.state.read(handover::fork) == Ok(None) || source(node).is_none() => {
+            tracing::warn!(%text, "the histories of mirror and primary differ")
+        }
+        Ended::Refused { kind: Why::Trimmed | Why::Fork, .. } => {
+            if let Err(error) = snapshot::take(node, upstream, &address).await {
+                tracing::warn!(%error, "the primary's snapshot was not taken; trying again");
+            }
+        }
+        Ended::Refused { kind: Why::Retired, text, .. } => {
+            tracing::error!(%text, "this cluster is no longer a mirror: stop its nodes");
+            // If the entry is lost, the next attempt is refused again.
+            let _ = node.consensus.propose(&Proposal::Retire).await;
+        }
+        Ended::Diverged(index) => diverge(node, *index).await,
+        _ => search.at += 1,
+    }
+    if let Some(view) = &mut *node.observations.catch_up() {
+        // Unknown until the next stream has run for a while.
+        (view.entries_per_second, view.seconds_left) = (None, None);
+    }
+    // A stream that ran for over a second is followed by the next after the shortest pause; otherwise the pause doubles.
+    search.pause = if node.host.boot_us() - began > 1_000_000 { PAUSE.0 } else { (search.pause * 2).clamp(PAUSE.0, PAUSE.1) };
+    node.host.sleep(search.pause).await;
+}
+
+/// `None` unless this node has to follow now; else the primary's cluster, if it is known. A mirror with entries that the primary lacks
+/// first records them and rewinds. If it cannot rewind so far, it goes on, to take a snapshot.
+fn source(node: &Node) -> Option<Option<ClusterId>> {
+    if !node.consensus.is_leader() || node.observations.handover().promotion.is_some() {
+        return None;
+    }
+    let source = node.state.read(|kv| {
+        let is_ready = match handover::fork(kv)? {
+            Some(fork) => fork < farshore_meta::lowest_reachable(kv)? && handover::losses::is_recorded(kv, fork)?,
+            None => true,
+        };
+        let follows =
+            is_ready && farshore_primary::role(kv, node.config.cluster)? == Role::Mirror && local::diverged(kv)?.is_none();
+        Ok(follows.then_some(local::followed(kv)?.head().map(|epoch| epoch.id.cluster)))
+    });
+    source.ok().flatten()
 }
 
 /// Records that this cluster's digest differs from the primary's, and logs an error. The cluster then no longer counts as a
@@ -189,9 +202,6 @@ async fn follow(node: &Arc<Node>, upstream: &dyn Upstream, address: &str) -> Res
         }
         // Proposals continue while the tail waits for the next frame.
         check_finished(&mut stream)?;
-        if !is_tailing(node) {
-            return Ok(());
-        }
         stream.acknowledgements.send_due(node)?;
     }
 }
@@ -268,9 +278,15 @@ async fn take_beat(node: &Arc<Node>, stream: &mut Stream, address: &str, beat: v
         node.consensus.propose(&Proposal::Follow { lineage: lineage.clone() }).await?;
         stream.followed = lineage;
     }
+    // This cluster knows a newer history, or this is another one than the stream began with. Digests of two histories are not compared.
+    let (newest, fork) = node.state.read(|kv| Ok((farshore_primary::newest_lineage(kv)?, handover::fork(kv)?)))?;
+    if newest != stream.followed || fork.is_some() {
+        return Err(Ended::Closed);
+    }
     learn_nodes(node, &stream.followed, &beat.nodes).await?;
     let figures = serde_json::from_slice(&beat.figures).map_err(|_| Ended::Malformed("figures"))?;
     *node.observations.upstream() = Some(UpstreamStatus {
+        epoch: newest.head_id(),
         committed: LogIndex(beat.committed),
         behind_us: beat.behind_ms * 1000,
         figures,
@@ -310,7 +326,7 @@ async fn learn_floors(node: &Arc<Node>, stream: &mut Stream, floors: &[(ClusterI
     let news = node.state.read(|kv| {
         let mut news = vec![];
         for (cluster, floor, lineage) in floors.iter().filter(|(cluster, ..)| *cluster != node.config.cluster) {
-            if *floor > farshore_syncer::known_floor(kv, *cluster, lineage)? {
+            if *floor > farshore_syncer::binding_floor(kv, *cluster, lineage)? {
                 news.push((*cluster, *floor, lineage.clone()));
             }
         }

@@ -1,10 +1,15 @@
 //! The connection to a primary's nodes: gRPC, or in the simulator a function call with a delay.
 
 use farshore_primary::grpc::pump;
+use farshore_primary::{Node, State, local};
+use farshore_wire::admin::{AdminAnswer, AdminCall};
+use farshore_wire::admin_client::{AdminClient, AdminError};
 use farshore_wire::dial;
 use farshore_wire::v1::{ChangelogFrame, SnapshotChunk, TailFrame, changelog_client::ChangelogClient};
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -28,15 +33,30 @@ pub struct UpstreamError {
 /// The future of a stream that is being opened.
 pub type UpstreamFuture<'a, T> = Pin<Box<dyn Future<Output = Result<mpsc::Receiver<T>, UpstreamError>> + Send + 'a>>;
 
+/// The future of a node's answer.
+pub type AnswerFuture<'a> = Pin<Box<dyn Future<Output = Result<AdminAnswer, UpstreamError>> + Send + 'a>>;
+
 /// Opens streams to nodes of other clusters. A stream has ended when its receiver has.
 pub trait Upstream: Send + Sync + 'static {
     fn tail<'a>(&'a self, address: &'a str, frames: mpsc::Receiver<TailFrame>) -> UpstreamFuture<'a, ChangelogFrame>;
     fn snapshot<'a>(&'a self, address: &'a str, frames: mpsc::Receiver<TailFrame>) -> UpstreamFuture<'a, SnapshotChunk>;
+    /// Makes one call. The caller bounds its time.
+    fn ask<'a>(&'a self, address: &'a str, call: &'a AdminCall) -> AnswerFuture<'a>;
 }
 
 /// Streams over gRPC, each on a connection of its own.
-#[derive(Debug, Default)]
-pub struct GrpcUpstream;
+pub struct GrpcUpstream {
+    volume: String,
+    state: State,
+    /// The connections whose last call was answered, by address. After a silence TCP would repeat lost packets ever more rarely.
+    idle: Mutex<BTreeMap<String, AdminClient>>,
+}
+
+impl GrpcUpstream {
+    pub fn new(node: &Node) -> GrpcUpstream {
+        GrpcUpstream { volume: node.config.volume.clone(), state: node.state.clone(), idle: Mutex::default() }
+    }
+}
 
 /// Connects to a node, and opens a stream with `call`.
 async fn open<T, F>(
@@ -57,6 +77,23 @@ where
 }
 
 impl Upstream for GrpcUpstream {
+    fn ask<'a>(&'a self, address: &'a str, call: &'a AdminCall) -> AnswerFuture<'a> {
+        let idle = || self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        let client = idle().remove(address).unwrap_or_else(|| AdminClient::new(&self.volume, OPEN));
+        // A cluster that is left of an earlier volume with this name must fence nobody (law 19).
+        let client = client.of_group(self.state.read(local::known_volume).ok().flatten().map_or(0, |volume| volume.group.0));
+        Box::pin(async move {
+            let answer = match client.call(address, call).await {
+                Ok(answer) => answer,
+                Err(AdminError::NotLeader { leader, .. }) => AdminAnswer::NotLeader { leader },
+                Err(AdminError::Failed { message, .. }) => AdminAnswer::Failed { message },
+                Err(error) => return Err(UpstreamError { address: address.to_owned(), text: error.to_string() }),
+            };
+            idle().insert(address.to_owned(), client);
+            Ok(answer)
+        })
+    }
+
     fn tail<'a>(&'a self, address: &'a str, frames: mpsc::Receiver<TailFrame>) -> UpstreamFuture<'a, ChangelogFrame> {
         Box::pin(open(address, |mut client| async move { client.tail(ReceiverStream::new(frames)).await }))
     }

@@ -1,7 +1,7 @@
 //! Runs one node of a metadata cluster as a process: its directory, consensus, mirror tail and listener. Every node has all of
 //! them, because the cluster's role comes from its state (law 23).
 
-pub use farshore_mirror::TailConfig;
+pub use farshore_mirror::{MirrorConfig, witness};
 
 use farshore_mirror::GrpcUpstream;
 use farshore_primary::admin::Examiner;
@@ -30,7 +30,7 @@ pub struct RunConfig {
     pub node: NodeConfig,
     pub listen: SocketAddr,
     pub directory: PathBuf,
-    pub tail: TailConfig,
+    pub mirror: MirrorConfig,
     /// `None`: the node runs no checks for `farshore doctor`.
     pub examiner: Option<Examiner>,
 }
@@ -79,7 +79,7 @@ pub fn run(config: RunConfig, shutdown: BoxFuture<'static, ()>) -> BoxFuture<'st
 async fn serve(config: RunConfig, shutdown: BoxFuture<'static, ()>) -> Result<(), RunError> {
     // Binds the port first, so that a port in use is reported before any file is opened.
     let bound = grpc::bind(config.listen).await?;
-    let RunConfig { mut node, directory, tail, examiner, .. } = config;
+    let RunConfig { mut node, directory, mirror, examiner, .. } = config;
     let drawn = node.id == NodeId(0);
     let identity = Identity {
         volume: node.volume.clone(),
@@ -102,7 +102,7 @@ async fn serve(config: RunConfig, shutdown: BoxFuture<'static, ()>) -> Result<()
     if let Some(examiner) = examiner {
         node.set_examiner(examiner);
     }
-    farshore_mirror::spawn(&node, Arc::new(GrpcUpstream), tail);
+    farshore_mirror::spawn(&node, Arc::new(GrpcUpstream::new(&node)), mirror);
     tracing::info!(name = %node.config.name, listen = %config.listen, "the node runs");
     let asked = AtomicBool::new(false);
     let stopped = async {

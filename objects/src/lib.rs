@@ -1,7 +1,7 @@
 //! Object stores ("buckets") behind one trait, all tested by one conformance suite.
 //!
 //! Owns how objects are named, stored and verified in S3 and in a local directory. Only clients and the command line use this
-//! crate, because they move data. Metadata nodes never do.
+//! crate, because they move data. Metadata nodes never do; the program hands them their witness behind a trait.
 //!
 //! - [`Bucket`] is the trait. [`open`] creates one from a [`BucketUrl`] and [`Credentials`], without network access.
 //! - The modules `remote`, `local` and `memory` implement it. All pass `conformance`.

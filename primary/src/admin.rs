@@ -1,11 +1,13 @@
 //! Answers the calls of operators' tools. Every call can be repeated.
 
+mod handover;
 mod regions;
 mod replication;
 #[cfg(test)]
 mod tests;
 
 use crate::dispatch::{self, Dispatch};
+use crate::feed::Feed;
 use crate::heal::Healing;
 use crate::host::SharedHost;
 use crate::ingress::ClientRegistry;
@@ -16,7 +18,7 @@ use crate::members::{MemberError, Members};
 use crate::node::NodeConfig;
 use crate::observe::{Figures, Observations};
 use crate::proposal::Proposal;
-use crate::raft::types::Response;
+use crate::raft::types::{Refusal, Response};
 use crate::raft::{Consensus, Member, ProposeError};
 use crate::shared_log::SharedLog;
 use crate::state::{State, Stopped};
@@ -27,6 +29,7 @@ use farshore_types::{
 };
 use farshore_wire::admin::{AdminAnswer, AdminCall, ClusterStatus, Health, MemberView, NewMember, SESSIONS_SHOWN};
 use farshore_wire::doctor::Finding;
+use farshore_wire::handover::HandoverCall;
 use farshore_wire::v1::hello::Kind;
 use farshore_wire::view::{NodeView, SessionView, StagedView, VolumeView};
 use futures::future::BoxFuture;
@@ -40,6 +43,8 @@ pub type Examiner = Arc<dyn Fn() -> BoxFuture<'static, Result<Vec<Finding>, Stri
 enum Failure {
     NotLeader(Option<String>),
     NotYet(String),
+    /// The call may have taken effect.
+    Unknown(String),
     Message(String),
 }
 
@@ -54,7 +59,7 @@ impl From<ProposeError> for Failure {
         match error {
             ProposeError::NotLeader { leader } => Failure::NotLeader(leader),
             error @ ProposeError::Unsupported(_) => Failure::Message(error.to_string()),
-            ProposeError::Unknown(why) => Failure::Message(format!("the outcome is unknown, the call can be repeated: {why}")),
+            ProposeError::Unknown(why) => Failure::Unknown(format!("the outcome is unknown, the call can be repeated: {why}")),
         }
     }
 }
@@ -81,6 +86,7 @@ pub struct Admin {
     pub(crate) healing: Arc<Healing>,
     pub(crate) members: Arc<Members>,
     pub(crate) figures: Arc<Figures>,
+    pub(crate) feed: Arc<Feed>,
     pub(crate) ledgers: Arc<Ledgers>,
     pub(crate) dispatch: Arc<Dispatch>,
     pub(crate) full_sync: Arc<FullSync>,
@@ -92,11 +98,14 @@ pub struct Admin {
 impl Admin {
     /// Answers one call.
     pub async fn answer(&self, call: AdminCall) -> AdminAnswer {
+        // The commands of a handover repeat these calls by themselves, also at the next leader.
+        let is_repeated = matches!(call, AdminCall::Handover { .. } | AdminCall::Volume);
         match self.carry_out(call).await {
             Ok(answer) => answer,
             Err(Failure::NotLeader(leader)) => AdminAnswer::NotLeader { leader },
             Err(Failure::NotYet(message)) => AdminAnswer::NotYet { message },
-            Err(Failure::Message(message)) => AdminAnswer::Failed { message },
+            Err(Failure::Unknown(message)) if is_repeated => AdminAnswer::NotYet { message },
+            Err(Failure::Unknown(message) | Failure::Message(message)) => AdminAnswer::Failed { message },
         }
     }
 
@@ -112,6 +121,7 @@ impl Admin {
                 let examiner = self.examiner.get().ok_or_else(|| Failure::Message("this node runs no checks".to_owned()))?;
                 Ok(AdminAnswer::Examined { findings: examiner().await.map_err(Failure::Message)? })
             }
+            AdminCall::Handover { step: HandoverCall::Standing { heard } } => self.tell_standing(heard).await,
             call => self.lead(call).await,
         }
     }
@@ -163,6 +173,7 @@ impl Admin {
             AdminCall::ReplaceBucket { region, bucket, address } => self.replace_bucket(&region, bucket, address).await,
             AdminCall::RegionRemove { region } => self.remove_region(&region).await,
             AdminCall::Retire { cluster } => self.retire(ClusterId(cluster)).await,
+            AdminCall::Handover { step } => self.hand_over(step).await,
             AdminCall::Rewind { to } => self.rewind(LogIndex(to)).await,
         }
     }
@@ -186,7 +197,12 @@ impl Admin {
         let leader = self.consensus.leader().await;
         let own = self.config.cluster;
         let (header, role, epoch, digest) = self.state.read(|kv| {
-            Ok((farshore_meta::header(kv)?, crate::role(kv, own)?, crate::newest_epoch(kv)?, farshore_meta::digest(kv)?))
+            Ok((
+                farshore_meta::header(kv)?,
+                crate::role(kv, own)?,
+                crate::newest_lineage(kv)?.0.pop(),
+                farshore_meta::digest(kv)?,
+            ))
         })?;
         let formatted = self.state.read(farshore_meta::volume)?.is_some();
         let volume = self.state.read(local::known_volume)?;
@@ -205,8 +221,11 @@ impl Admin {
             ready: leader.is_some() && volume.is_some(),
             volume: volume.is_some().then(|| self.config.volume.clone()),
             applied: header.index.0,
-            epoch: epoch.map_or(0, |epoch| epoch.number),
-            primary: epoch.and_then(|epoch| region_of(epoch.cluster)).map(|region| region.name.clone()),
+            epoch: epoch.map_or(0, |epoch| epoch.id.number),
+            failovers: epoch.map_or(0, |epoch| epoch.failovers),
+            role: Some(role),
+            notices: self.notices(volume.as_ref())?,
+            primary: epoch.and_then(|epoch| region_of(epoch.id.cluster)).map(|region| region.name.clone()),
             mirror: role == Role::Mirror,
             trouble: self.healing.trouble(),
             digest: Some(digest.to_string()),
@@ -254,6 +273,7 @@ impl Admin {
         for MemberView { id, name, address, voter, .. } in self.consensus.members() {
             let word = match (role.is_primary(), leader == Some(NodeId(id))) {
                 _ if !voter => "learner",
+                _ if role == Role::Fenced => "fenced",
                 (true, true) => "leader",
                 (true, false) => "follower",
                 (false, true) => "mirror-leader",
@@ -303,12 +323,13 @@ impl Admin {
             Ok(QueryReply::StatFs { used_bytes, used_inodes, .. }) => (used_bytes, used_inodes),
             _ => (0, 0),
         };
-        let epoch = crate::newest_epoch(kv)?.unwrap_or_default();
+        let farshore_types::Rank { epoch, failovers } = crate::newest_lineage(kv)?.rank();
         let mirrors = dispatch::roster(kv)?.into_iter().filter(|cluster| *cluster != epoch.cluster).map(name).collect();
         Ok(Some(VolumeView {
             name: volume.name.clone(),
             uuid: volume.uuid.to_string(),
             epoch: epoch.number,
+            failovers,
             primary: name(epoch.cluster),
             mirrors,
             replication: serde_json::json!({ "paused": farshore_syncer::pause(kv)?.is_some() }),
@@ -347,6 +368,9 @@ fn accepted(response: Response) -> Result<AdminAnswer, Failure> {
             _ => Ok(AdminAnswer::Done),
         },
         Response::Local(_) => Ok(AdminAnswer::Done),
+        Response::Refused { why: Refusal::Frozen, .. } => {
+            Err(Failure::Message("nothing changes until the switchover is decided; see `farshore status`".to_owned()))
+        }
         other => Err(Failure::Message(format!("the entry was refused: {other:?}"))),
     }
 }

@@ -1,6 +1,9 @@
 //! Applies one entry of the cluster's Raft log: shared state, ledger and local rows change in one transaction. Apply is
 //! deterministic, so it uses no async code and no clock (law 4).
 
+mod handover;
+
+use crate::handover::losses;
 use crate::local::{self, Position};
 use crate::proposal::{Proposal, ProposalError};
 use crate::raft::types::{LocalAnswer, Refusal, Response};
@@ -9,7 +12,7 @@ use farshore_changelog::{Offer, Verdict, extend, judge};
 use farshore_meta::kv::{KvRead, KvWrite, StorageError};
 use farshore_meta::{Applied, Changes, Event, Stamped};
 use farshore_syncer::{self as syncer, Home, LocalOutcome, LocalTxn, RegionLedgers};
-use farshore_types::{ClusterId, Control, Epoch, Lineage, LogIndex, RaftIndex, SharedBody, SharedEntry, Slot, VolumeRecord};
+use farshore_types::{ClusterId, Control, Lineage, LogIndex, RaftIndex, SharedBody, SharedEntry, VolumeRecord};
 
 /// An error that stops the node: its storage failed, or it does not understand an entry of the log (laws 4, 5).
 #[derive(Debug, thiserror::Error)]
@@ -75,7 +78,6 @@ pub fn apply(
         }
         Proposal::Follow { lineage } => {
             hear(kv, &lineage)?;
-            local::set_followed(kv, &lineage)?;
             Ok(Effect::accepted())
         }
         Proposal::Home { volume } => {
@@ -111,12 +113,17 @@ pub fn apply(
             Ok(Effect::accepted())
         }
         Proposal::Retire => retire(kv, own),
+        Proposal::Void { attempt } => handover::void(kv, own, attempt),
+        Proposal::Rejoin { chain } => handover::rejoin(kv, chain),
+        Proposal::Losses { end, records } => Ok(losses::store(kv, end, &records).map(|()| Effect::accepted())?),
+        Proposal::ForgetLosses => Ok(losses::forget(kv).map(|()| Effect::accepted())?),
+        Proposal::Promise(bid) => handover::promise(kv, bid),
     }
 }
 
 fn retire(kv: &mut dyn KvWrite, own: ApplyContext) -> Result<Effect, ApplyError> {
     let header = farshore_meta::header(kv)?;
-    if header.lineage.head().is_some_and(|epoch| epoch.id.cluster == own.cluster) {
+    if crate::role(kv, own.cluster)?.is_primary() {
         return Ok(Effect::refused(Refusal::WrongEpoch, header.index));
     }
     local::set_retired(kv)?;
@@ -135,15 +142,13 @@ fn decode_entry(canonical: &[u8]) -> Result<SharedEntry, ApplyError> {
 /// Applies a shared entry that this cluster made as primary.
 fn apply_own(kv: &mut dyn KvWrite, own: ApplyContext, at: RaftIndex, canonical: &[u8]) -> Result<Effect, ApplyError> {
     let entry = decode_entry(canonical)?;
-    let header = farshore_meta::header(kv)?;
     if let SharedBody::Control(Control::Start { epoch, slot }) = &entry.body {
-        let counters = local::counters(kv)?;
-        let fresh = Slot::of(own.cluster, counters.starts) == Some(*slot);
-        if !fresh || epoch.id.cluster != own.cluster || epoch.id.number <= counters.heard || local::is_retired(kv)? {
-            return Ok(Effect::refused(Refusal::StaleStart, header.index));
-        }
-    } else if entry.epoch.cluster != own.cluster {
-        return Ok(Effect::refused(Refusal::WrongEpoch, header.index));
+        return handover::start(kv, own, epoch, *slot, |kv| apply_entry(kv, own, at, &entry, canonical));
+    }
+    // After a fence, the followed lineage ends with another cluster's epoch (law 19).
+    let is_newest = local::followed(kv)?.head_id() == entry.epoch || crate::plant::fence_ignored();
+    if entry.epoch.cluster != own.cluster || !is_newest {
+        return Ok(Effect::refused(Refusal::WrongEpoch, farshore_meta::header(kv)?.index));
     }
     apply_entry(kv, own, at, &entry, canonical)
 }
@@ -186,7 +191,7 @@ fn apply_entry(
 /// Updates this cluster's local rows after a control entry.
 fn note_control(kv: &mut dyn KvWrite, own: ApplyContext, entry: &SharedEntry) -> Result<(), StorageError> {
     match &entry.body {
-        SharedBody::Control(Control::Start { epoch, .. }) => note_start(kv, own, epoch),
+        SharedBody::Control(Control::Start { .. }) => farshore_meta::header(kv).and_then(|header| hear(kv, &header.lineage)),
         SharedBody::Control(Control::Format(volume)) => note_volume(kv, own, volume),
         // An operator took this cluster for destroyed.
         SharedBody::Control(Control::Region(_)) if farshore_meta::volume(kv)?.is_some_and(|it| it.is_retired(own.cluster)) => {
@@ -205,19 +210,11 @@ fn note_volume(kv: &mut dyn KvWrite, own: ApplyContext, volume: &VolumeRecord) -
     local::set_home_volume(kv, volume)
 }
 
-/// Counts slots and epoch numbers in local rows, which no rewind changes (law 7).
-fn note_start(kv: &mut dyn KvWrite, own: ApplyContext, epoch: &Epoch) -> Result<(), StorageError> {
-    let mut counters = local::counters(kv)?;
-    counters.heard = counters.heard.max(epoch.id.number);
-    if epoch.id.cluster == own.cluster {
-        counters.starts += 1;
-        let lineage = farshore_meta::header(kv)?.lineage;
-        local::set_followed(kv, &lineage)?;
-    }
-    local::set_counters(kv, &counters)
-}
-
+/// Follows a lineage, unless a newer one is followed already. Counts epoch numbers in local rows, which no rewind changes (law 7).
 fn hear(kv: &mut dyn KvWrite, lineage: &Lineage) -> Result<(), StorageError> {
+    if lineage.rank() > local::followed(kv)?.rank() {
+        local::set_followed(kv, lineage)?;
+    }
     let mut counters = local::counters(kv)?;
     counters.heard = counters.heard.max(lineage.0.iter().map(|epoch| epoch.id.number).max().unwrap_or(0));
     local::set_counters(kv, &counters)
@@ -235,7 +232,6 @@ fn apply_rewind(kv: &mut dyn KvWrite, to: LogIndex, lineage: &Lineage) -> Result
         Err(_) => return Ok(Effect::refused(Refusal::CannotRewind, before.index)),
     };
     hear(kv, lineage)?;
-    local::set_followed(kv, lineage)?;
     local::forget_positions(kv, to.next(), before.index.next(), usize::MAX)?;
     let after = farshore_meta::header(kv)?;
     syncer::apply_changes(&mut LocalTxn::new(kv), &changes, to)?;
@@ -255,11 +251,14 @@ fn apply_reset(
     old: Option<&dyn KvRead>,
 ) -> Result<Effect, ApplyError> {
     let before = farshore_meta::header(kv)?;
+    if !handover::may_reset(kv, own)? {
+        return Ok(Effect::refused(Refusal::Fenced, before.index));
+    }
     let Some(announced) = reset::commit(kv, snapshot)? else {
         return Ok(Effect::refused(Refusal::Fork, before.index));
     };
     hear(kv, &announced.lineage)?;
-    local::set_followed(kv, &announced.lineage)?;
+    local::forget_digests(kv)?;
     local::forget_positions(kv, LogIndex(0), before.index.next(), usize::MAX)?;
     let home = syncer::home(kv)?;
     if let Some(volume) = farshore_meta::volume(kv)? {

@@ -1,13 +1,14 @@
 //! Streams shared entries to a mirror's leader from its cursor, sends heartbeats, and receives acknowledgements. Only the
 //! primary's leader does this, and it sends only applied entries, which are committed.
 
+mod read;
 #[cfg(test)]
 mod tests;
 
 use crate::dispatch;
 use crate::host::SharedHost;
 use crate::ingress::ClientRegistry;
-use crate::local::{self, Position};
+use crate::local;
 use crate::node::{Foundation, NodeConfig};
 use crate::observe::{Figures, MirrorStatus, Observations};
 use crate::peers::Peers;
@@ -15,29 +16,25 @@ use crate::proposal::Proposal;
 use crate::raft::Consensus;
 use crate::raft::log::RaftLog;
 use crate::raft::snapshot::Checkpoints;
-use crate::raft::types::{Entry, EntryPayload};
 use crate::snapshot_feed::MirrorSnapshots;
 use crate::state::{State, Stopped};
 use crate::telemetry;
-use farshore_changelog::extend;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_syncer::LocalOp;
-use farshore_types::{Chain, ClusterId, Digest, EpochId, Lineage, LogIndex};
-use farshore_wire::dial::STREAM_MESSAGE_BYTES;
+use farshore_types::{ClusterId, Digest, EpochId, Lineage, LogIndex};
 use farshore_wire::v1::{
     self, Acknowledge, ChangelogFrame, TailFrame, TailRefused, TailStart, changelog_frame::Frame as Out, tail_frame::Frame as In,
     tail_refused::Kind as Why,
 };
 use farshore_wire::{check_header, decode, encode};
 use prost::Message;
+use read::chain_at;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
 /// Most entries in one batch.
 const BATCH: u64 = 512;
-/// Bytes of log read for one batch.
-const BATCH_BYTES: usize = STREAM_MESSAGE_BYTES;
 /// Pause between heartbeats. Each has about a kilobyte, on a line that may have little room.
 const BEAT: Duration = Duration::from_millis(500);
 /// A batch with at least so many bytes of entries is full.
@@ -64,6 +61,8 @@ struct MirrorFeed {
     cluster: ClusterId,
     /// Name of its region.
     region: String,
+    /// Those of the epoch in which the stream began. After a failover the cursor may name another entry.
+    failovers: u32,
     cursor: LogIndex,
     acknowledged: LogIndex,
 }
@@ -130,7 +129,8 @@ impl Feed {
             let leader = self.consensus.leader_address().await.unwrap_or_default();
             return Err(TailRefused { leader, ..refused(Why::NotLeader, "this node does not lead") });
         }
-        if !self.state.role()?.is_primary() {
+        let tenure = self.state.tenure()?;
+        if !tenure.role.is_primary() {
             return Err(refused(Why::Fenced, "this cluster is not the primary"));
         }
         let cluster = ClusterId(u8::try_from(start.cluster).map_err(|_| refused(Why::Invalid, "no such cluster"))?);
@@ -144,7 +144,7 @@ impl Feed {
         }
         let region = volume.as_ref().and_then(|volume| volume.region_of(cluster));
         let region = region.map_or_else(|| cluster.to_string(), |region| region.name.clone());
-        Ok(MirrorFeed { cluster, region, cursor, acknowledged: cursor })
+        Ok(MirrorFeed { cluster, region, failovers: tenure.rank.failovers, cursor, acknowledged: cursor })
     }
 
     async fn feed(
@@ -162,8 +162,12 @@ impl Feed {
             if !self.consensus.is_leader() || self.registry.stop_reason().is_some() {
                 return Err(refused(Why::NotLeader, "this node does not lead any more"));
             }
+            let tenure = self.state.tenure()?;
+            if !tenure.role.is_primary() || tenure.rank.failovers != tail.failovers {
+                return Err(refused(Why::Fenced, "the volume has changed hands"));
+            }
             // Sends the heartbeat first, because the mirror must know the lineage before it judges an entry of a new epoch.
-            let (now, head) = (self.host.boot_us(), self.state.header()?.lineage.head_id());
+            let (now, head) = (self.host.boot_us(), tenure.rank.epoch);
             if beaten.is_none_or(|(last, told)| now - last >= BEAT.as_micros() as u64 || told != head) {
                 beaten = Some((now, head));
                 let beat = self.beat(tail)?;
@@ -228,72 +232,11 @@ impl Feed {
 
     /// Returns the next entries after the cursor and their size in bytes, or `None` if the mirror has all entries.
     async fn next_batch(&self, tail: &mut MirrorFeed) -> Result<Option<(v1::Batch, usize)>, TailRefused> {
-        let (chain, positions) = match self.state.read(|kv| positions_after(kv, tail.cursor))? {
-            After::Nothing => return Ok(None),
-            After::Entries(chain, positions) => (chain, positions),
-            After::Trimmed(index) => return Err(refused(Why::Trimmed, format!("the log no longer holds {index}"))),
-        };
-        let mut entries = self.canonical(&positions)?;
-        if entries.is_empty() {
-            entries = self.canonical_of_peers(tail.cursor, chain, &positions).await?;
-        }
+        let Some((chain, entries)) = self.read_after(tail.cursor, BATCH).await? else { return Ok(None) };
         let first = tail.cursor.next();
         tail.cursor = LogIndex(tail.cursor.0 + entries.len() as u64);
         let bytes = entries.iter().map(|entry| entry.len()).sum();
         Ok(Some((v1::Batch::new(first.0, chain.0.to_vec().into(), entries), bytes)))
-    }
-
-    /// Reads the canonical bytes at these positions from this node's log. Returns only the first ones if a read is too short for
-    /// all, and none if the log begins later.
-    fn canonical(&self, positions: &[Position]) -> Result<Vec<prost::bytes::Bytes>, TailRefused> {
-        let (Some(first), Some(last)) = (positions.first(), positions.last()) else { return Ok(vec![]) };
-        // Purged entries are no error. A log that cannot be read stops this node (law 24), and the mirror goes on with the next leader.
-        let records = self.state.or_stop(self.log.read(first.raft, last.raft, BATCH_BYTES))?;
-        let mut wanted = positions.iter().peekable();
-        let mut entries = vec![];
-        for (index, bytes) in records {
-            if wanted.next_if(|position| position.raft == index).is_none() {
-                continue;
-            }
-            entries.push(
-                canonical_of(&bytes)
-                    .ok_or_else(|| refused(Why::Invalid, format!("the log's entry {index} is not a shared one")))?,
-            );
-        }
-        Ok(entries)
-    }
-
-    /// Reads the same bytes from the other members' logs. A leader that started from a snapshot needs them, so that the mirror
-    /// need not take a snapshot as well. The chain, which came with the snapshot, proves every entry.
-    async fn canonical_of_peers(
-        &self,
-        cursor: LogIndex,
-        mut chain: Chain,
-        positions: &[Position],
-    ) -> Result<Vec<prost::bytes::Bytes>, TailRefused> {
-        let (Some(first), Some(last)) = (positions.first(), positions.last()) else { return Ok(vec![]) };
-        let mut wanted = positions.iter().peekable();
-        let (mut index, mut entries, mut size) = (cursor, vec![], 0);
-        for (at, bytes) in self.peers.entries(first.raft, last.raft).await {
-            let Some(position) = wanted.next_if(|position| position.raft == at) else { continue };
-            let Some(canonical) = canonical_of(&bytes) else { break };
-            index = index.next();
-            chain = extend(&chain, index, &canonical);
-            if chain != position.chain {
-                tracing::error!(%index, "a peer's log holds another entry than this cluster's history");
-                break;
-            }
-            size += canonical.len();
-            entries.push(canonical);
-            // A peer sends more at once than a message between regions may have.
-            if size >= BATCH_BYTES {
-                break;
-            }
-        }
-        if entries.is_empty() {
-            return Err(refused(Why::Trimmed, format!("no node's log holds the entries after {cursor} any more")));
-        }
-        Ok(entries)
     }
 
     fn beat(&self, tail: &MirrorFeed) -> Result<v1::Beat, Stopped> {
@@ -308,7 +251,7 @@ impl Feed {
         let (digest_index, digest) = digest_to_compare(kv, tail.acknowledged, header.index)?;
         let mut floors = vec![(self.config.cluster, farshore_syncer::floor(kv, &header.lineage)?, header.lineage.clone())];
         for cluster in dispatch::roster(kv)?.into_iter().filter(|cluster| *cluster != self.config.cluster) {
-            floors.push((cluster, farshore_syncer::known_floor(kv, cluster, &header.lineage)?, header.lineage.clone()));
+            floors.push((cluster, farshore_syncer::binding_floor(kv, cluster, &header.lineage)?, header.lineage.clone()));
         }
         Ok(v1::Beat {
             committed: header.index.0,
@@ -335,11 +278,11 @@ impl Feed {
     pub(crate) fn hear_mirror(&self, cluster: ClusterId, acknowledge: &Acknowledge) -> Result<(), TailRefused> {
         let seen = self.mirror_status(acknowledge)?;
         let floor = (seen.floor, seen.lineage.clone());
-        let applied = seen.applied;
+        let applied = self.state.header()?.lineage.reach(seen.applied, &seen.lineage);
         self.observations.mirrors().insert(cluster, seen);
         // Only now, because the log that the mirror needs is kept by either of the two.
         self.mirror_snapshots.applied(cluster, applied);
-        let known = self.state.read(|kv| farshore_syncer::known_floor(kv, cluster, &floor.1))?;
+        let known = self.state.read(|kv| farshore_syncer::binding_floor(kv, cluster, &floor.1))?;
         if floor.0 > known {
             let consensus = self.consensus.clone();
             self.host.spawn(async move {
@@ -387,42 +330,6 @@ fn refusal_at(kv: &dyn KvRead, cursor: LogIndex, chain: &[u8], theirs: &Lineage)
     Ok(None)
 }
 
-/// The entries after a cursor.
-enum After {
-    Nothing,
-    /// The chain at the cursor, and the positions of the entries after it.
-    Entries(Chain, Vec<Position>),
-    /// The log no longer holds this index.
-    Trimmed(LogIndex),
-}
-
-fn positions_after(kv: &dyn KvRead, cursor: LogIndex) -> Result<After, StorageError> {
-    let header = farshore_meta::header(kv)?;
-    if header.index <= cursor {
-        return Ok(After::Nothing);
-    }
-    let mut positions: Vec<Position> = vec![];
-    for index in cursor.next().0..=header.index.0.min(cursor.0 + BATCH) {
-        match local::position(kv, LogIndex(index))? {
-            Some(position) => positions.push(position),
-            None => return Ok(After::Trimmed(LogIndex(index))),
-        }
-    }
-    Ok(chain_at(kv, cursor)?.map_or(After::Trimmed(cursor), |chain| After::Entries(chain, positions)))
-}
-
-/// The chain at an index; `None` when it is trimmed.
-fn chain_at(kv: &dyn KvRead, index: LogIndex) -> Result<Option<Chain>, StorageError> {
-    let header = farshore_meta::header(kv)?;
-    if index == LogIndex(0) {
-        return Ok(Some(Chain::default()));
-    }
-    if index == header.index {
-        return Ok(Some(header.chain));
-    }
-    Ok(local::position(kv, index)?.map(|position| position.chain))
-}
-
 /// Returns the newest digest that a mirror at `acknowledged` can compare with its own.
 fn digest_to_compare(
     kv: &dyn KvRead,
@@ -434,14 +341,4 @@ fn digest_to_compare(
     }
     let point = local::digest_point(acknowledged);
     Ok((point, local::digest_at(kv, point)?))
-}
-
-/// The canonical bytes inside a Raft entry; `None` when it carries no shared entry.
-fn canonical_of(bytes: &[u8]) -> Option<prost::bytes::Bytes> {
-    let entry: Entry = postcard::from_bytes(bytes).ok()?;
-    let EntryPayload::Normal(payload) = entry.payload else { return None };
-    match Proposal::decode(&payload.0).ok()? {
-        Proposal::Shared(canonical) | Proposal::Mirrored { canonical, .. } => Some(canonical.into()),
-        _ => None,
-    }
 }

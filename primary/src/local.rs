@@ -10,11 +10,15 @@
 //! - `Pd<LogIndex>`: digests
 //! - `PD`: the index at which this cluster diverged
 //! - `PR`: present once this cluster has left the volume
+//! - `Ps`: the first epoch that this cluster started
+//! - `Ph`: decisions about handovers
+//! - `Pl...`: records of losses (see `handover::losses`)
 //! - `Pz` and `Z...`: a snapshot whose rows are arriving (see `reset`)
 
 use crate::raft::types::{LogId, StoredMembership};
 use farshore_meta::kv::{KvRead, KvWrite, Space, StorageError};
-use farshore_types::{Chain, ClusterId, Digest, Lineage, LogIndex, LogTime, NodeId, RaftIndex, VolumeRecord};
+use farshore_types::{Chain, ClusterId, Digest, EpochId, Lineage, LogIndex, LogTime, NodeId, RaftIndex, VolumeRecord};
+use farshore_wire::handover::Ballot;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 const APPLIED: &[u8] = b"Pa";
@@ -23,6 +27,8 @@ const COUNTERS: &[u8] = b"Pc";
 const VOLUME: &[u8] = b"Pv";
 const DIVERGED: &[u8] = b"PD";
 const RETIRED: &[u8] = b"PR";
+const FIRST_START: &[u8] = b"Ps";
+const DECISIONS: &[u8] = b"Ph";
 const DIGEST: &[u8] = b"Pd";
 const POSITION: &[u8] = b"Pi";
 const GONE: &[u8] = b"Pg";
@@ -41,7 +47,7 @@ pub struct RaftApplied {
 /// Counters in local state, which no rewind changes (law 7).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counters {
-    /// Epochs that this cluster has started.
+    /// Slots of its stripe that this cluster has used or skipped.
     pub starts: u16,
     /// The highest epoch number that it has heard of.
     pub heard: u64,
@@ -56,7 +62,7 @@ pub struct Position {
     pub chain: Chain,
 }
 
-fn load<T: DeserializeOwned>(kv: &dyn KvRead, key: &[u8]) -> Result<Option<T>, StorageError> {
+pub(crate) fn load<T: DeserializeOwned>(kv: &dyn KvRead, key: &[u8]) -> Result<Option<T>, StorageError> {
     let Some(bytes) = kv.get(Space::Local, key)? else { return Ok(None) };
     match bytes.split_first() {
         Some((&VERSION, rest)) => {
@@ -66,7 +72,7 @@ fn load<T: DeserializeOwned>(kv: &dyn KvRead, key: &[u8]) -> Result<Option<T>, S
     }
 }
 
-fn save<T: Serialize>(kv: &mut dyn KvWrite, key: &[u8], value: &T) -> Result<(), StorageError> {
+pub(crate) fn save<T: Serialize>(kv: &mut dyn KvWrite, key: &[u8], value: &T) -> Result<(), StorageError> {
     let bytes = postcard::to_extend(value, vec![VERSION]).expect("local rows always serialise into memory");
     kv.put(Space::Local, key, &bytes)
 }
@@ -217,6 +223,11 @@ pub fn digest_at(kv: &dyn KvRead, index: LogIndex) -> Result<Option<Digest>, Sto
     load(kv, &digest_key(index.0))
 }
 
+/// Forgets the digests of a history that was replaced.
+pub(crate) fn forget_digests(kv: &mut dyn KvWrite) -> Result<(), StorageError> {
+    crate::reset::clear(kv, Space::Local, DIGEST, Some(b"Pe"))
+}
+
 /// The highest index up to `index` at which a digest is stored.
 pub fn digest_point(index: LogIndex) -> LogIndex {
     LogIndex(index.0 - index.0 % DIGEST_EVERY)
@@ -238,4 +249,33 @@ pub fn is_retired(kv: &dyn KvRead) -> Result<bool, StorageError> {
 
 pub fn set_retired(kv: &mut dyn KvWrite) -> Result<(), StorageError> {
     save(kv, RETIRED, &())
+}
+
+/// What this cluster has decided about handovers. No rewind changes it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Decisions {
+    /// The last attempt at a switchover that it has voided (law 21).
+    pub voided: Option<EpochId>,
+    /// Its own epoch whose tail it has given up without being able to rewind. A snapshot replaces that tail.
+    pub yielded: Option<EpochId>,
+    pub promised: Ballot,
+}
+
+pub fn decisions(kv: &dyn KvRead) -> Result<Decisions, StorageError> {
+    Ok(load(kv, DECISIONS)?.unwrap_or_default())
+}
+
+pub(crate) fn decide(kv: &mut dyn KvWrite, change: impl FnOnce(&mut Decisions)) -> Result<(), StorageError> {
+    let mut all = decisions(kv)?;
+    change(&mut all);
+    save(kv, DECISIONS, &all)
+}
+
+/// Number of the first epoch that this cluster has started.
+pub fn first_start(kv: &dyn KvRead) -> Result<Option<u64>, StorageError> {
+    load(kv, FIRST_START)
+}
+
+pub(crate) fn note_start(kv: &mut dyn KvWrite, number: u64) -> Result<(), StorageError> {
+    if first_start(kv)?.is_none() { save(kv, FIRST_START, &number) } else { Ok(()) }
 }

@@ -98,7 +98,7 @@ mod tests {
         let volume = VolumeRecord { block_size: MIN_BLOCK_SIZE, ..VolumeRecord::sample("demo", &["r0", "r1"]) };
         apply(&store, EpochId::default(), SharedBody::Control(Control::Format(volume)));
         let id = EpochId { number: 1, cluster: ClusterId(0) };
-        let epoch = Epoch { id, parent: EpochId::default(), start: LogIndex(1), chain: Chain::default() };
+        let epoch = Epoch { id, start: LogIndex(1), ..Epoch::default() };
         apply(&store, id, SharedBody::Control(Control::Start { epoch, slot: Slot(0) }));
         for (n, region) in (0..).zip(regions) {
             let session = SessionId([10 + n as u8; 16]);

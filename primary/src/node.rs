@@ -21,7 +21,7 @@ use crate::shared_log::SharedLog;
 use crate::state::{State, Stopped};
 use crate::store::SharedStore;
 use crate::voting::VotingState;
-use farshore_types::{ClusterId, NodeId, SharedBody};
+use farshore_types::{ClusterId, LogIndex, NodeId, Rank, SharedBody, SharedEntry};
 use farshore_wire::admin::{AdminAnswer, AdminCall, NewMember};
 use farshore_wire::v1::{ChangelogFrame, SnapshotChunk, TailFrame};
 use farshore_wire::view::{LagView, RegionFigures};
@@ -134,6 +134,7 @@ impl Node {
             healing: healing.clone(),
             members: members.clone(),
             figures: figures.clone(),
+            feed: feed.clone(),
             ledgers: ledgers.clone(),
             dispatch: dispatch.clone(),
             full_sync: full_sync.clone(),
@@ -204,6 +205,16 @@ impl Node {
     /// Feeds one mirror until either side ends the stream.
     pub async fn serve_tail(&self, input: mpsc::Receiver<TailFrame>, output: mpsc::Sender<ChangelogFrame>) {
         self.feed.serve_tail(input, output).await;
+    }
+
+    /// The shared entries above the first index, up to the second (inclusive); only the last of them if the logs lack the others.
+    pub async fn entries(&self, range: (LogIndex, LogIndex)) -> Result<Vec<SharedEntry>, Stopped> {
+        self.feed.entries(range).await
+    }
+
+    /// Why this node must not answer as the primary of this epoch now; `None` if it may (law 19).
+    pub(crate) fn closed(&self, epoch: Rank) -> Option<&'static str> {
+        self.observations.handover().gate.closed(self.host.boot_us(), epoch)
     }
 
     /// Streams a snapshot to a mirror that needs one.

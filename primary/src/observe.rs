@@ -38,6 +38,8 @@ pub struct MirrorStatus {
 /// The primary's last heartbeat to this mirror.
 #[derive(Clone, Debug)]
 pub struct UpstreamStatus {
+    /// The epoch of the entry `committed`.
+    pub epoch: EpochId,
     pub committed: LogIndex,
     /// Age of the oldest entry not applied here when the heartbeat was sent, on the primary's clock.
     pub behind_us: u64,
@@ -55,6 +57,7 @@ pub struct Observations {
     upstream: Mutex<Option<UpstreamStatus>>,
     catch_up: Mutex<Option<CatchUpView>>,
     ages: Mutex<EntryAges>,
+    handover: Mutex<crate::handover::Memory>,
     pub clients: ClientReports,
 }
 
@@ -72,6 +75,17 @@ impl Observations {
         self.catch_up.lock().expect("no one panics while holding the observations")
     }
 
+    pub fn handover(&self) -> MutexGuard<'_, crate::handover::Memory> {
+        self.handover.lock().expect("no one panics while holding the observations")
+    }
+
+    /// Forgets what was observed in an epoch before this one, or in another role.
+    pub(crate) fn begin(&self, tenure: crate::role::Tenure) {
+        self.mirrors().retain(|_, seen| seen.connected && tenure.role.is_primary());
+        self.upstream().take_if(|_| tenure.role.is_primary());
+        *self.ages() = EntryAges::default();
+    }
+
     fn ages(&self) -> MutexGuard<'_, EntryAges> {
         self.ages.lock().expect("no one panics while holding the observations")
     }
@@ -87,7 +101,7 @@ struct OwnFigures {
     index: LogIndex,
     role: Role,
     /// The newest epoch that this cluster knows.
-    epoch: Option<EpochId>,
+    epoch: Option<farshore_types::Epoch>,
 }
 
 /// Computes figures for views, heartbeats and reports.
@@ -135,7 +149,7 @@ impl Figures {
         if let Some(volume) = local::known_volume(kv)? {
             (figures.buckets, figures.clients) = self.observations.clients.summary(&volume, self.host.boot_us());
         }
-        let (role, epoch) = (crate::role(kv, self.config.cluster)?, crate::newest_epoch(kv)?);
+        let (role, epoch) = (crate::role(kv, self.config.cluster)?, crate::newest_lineage(kv)?.0.pop());
         Ok(OwnFigures { figures, index: header.index, role, epoch })
     }
 
@@ -185,7 +199,13 @@ impl Figures {
             Some(leader) => self.consensus.members().into_iter().find(|member| member.id == leader.0).map(|member| member.name),
             None => None,
         };
-        self.state.read(|kv| self.lag_of(kv, leader))
+        let (mut view, tenure) =
+            self.state.read(|kv| Ok((self.lag_of(kv, leader)?, crate::role::tenure(kv, self.config.cluster)?)))?;
+        // A primary's own line is the first.
+        if let Some(own) = view.regions.first_mut().filter(|_| tenure.role == Role::Primary) {
+            own.closed = self.observations.handover().gate.closed(self.host.boot_us(), tenure.rank).map(str::to_owned);
+        }
+        Ok(view)
     }
 
     fn lag_of(&self, kv: &dyn KvRead, leader: Option<String>) -> Result<LagView, StorageError> {
@@ -200,8 +220,9 @@ impl Figures {
             observer: self.config.region.clone(),
             observed_at: rfc3339(self.host.wall_us()),
             stale: false,
-            epoch: own.epoch.map_or(0, |epoch| epoch.number),
-            primary: own.epoch.map(|epoch| name(epoch.cluster)).unwrap_or_default(),
+            epoch: own.epoch.map_or(0, |epoch| epoch.id.number),
+            failovers: own.epoch.map_or(0, |epoch| epoch.failovers),
+            primary: own.epoch.map(|epoch| name(epoch.id.cluster)).unwrap_or_default(),
             leader,
             regions: vec![],
             verdicts: vec![],
@@ -321,7 +342,7 @@ impl Figures {
 
     /// Adds all lines that a cluster has in its view of the lag while it is not the primary.
     fn mirror_view(&self, own: &OwnFigures, view: &mut LagView) {
-        let upstream = self.observations.upstream().clone();
+        let upstream = self.observations.upstream().clone().filter(|seen| own.epoch.is_none_or(|epoch| epoch.id == seen.epoch));
         let now = self.host.boot_us();
         let age = upstream.as_ref().map(|seen| now.saturating_sub(seen.heard_us));
         let silent = age.is_none_or(|age| age > SILENT_US);

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 thread_local! {
     static IGNORED: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
+    static UNFENCED: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
     static UNPROVEN: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
 }
 
@@ -22,6 +23,15 @@ pub fn set_reads_unproven(unproven: bool) {
 /// Whether queries are answered without a proof of leadership.
 pub(crate) fn reads_unproven() -> bool {
     cfg!(debug_assertions) && UNPROVEN.with(|cell| cell.get())
+}
+
+/// Breaks law 19 on this thread while `ignored` is true: a fenced cluster goes on applying its own entries.
+pub fn set_fence_ignored(ignored: bool) {
+    UNFENCED.with(|cell| cell.set(ignored));
+}
+
+pub(crate) fn fence_ignored() -> bool {
+    cfg!(debug_assertions) && UNFENCED.with(|cell| cell.get())
 }
 
 /// Returns the entry as if no reply were stored: a repeated request gets the next sequence, so it is carried out again.

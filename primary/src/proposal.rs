@@ -3,7 +3,9 @@
 //! The order of the variants is part of the persisted format: append, never reorder.
 
 use farshore_syncer::LocalOp;
-use farshore_types::{Chain, ClusterId, Digest, EpochId, Lineage, LogIndex, VolumeRecord};
+use farshore_types::loss::LossRecord;
+use farshore_types::{Chain, ClusterId, Digest, EpochId, Lineage, LogIndex, Rank, VolumeRecord};
+use farshore_wire::handover::Ballot;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -25,7 +27,7 @@ pub enum Proposal {
         #[serde(with = "bytes")]
         canonical: Vec<u8>,
     },
-    /// The lineage that this cluster follows from now on (laws 8, 19).
+    /// The lineage that this cluster follows from now on, unless it knows a newer one. It fences a primary (laws 8, 19).
     Follow { lineage: Lineage },
     /// The volume that this cluster mirrors; the first entry of a mirror.
     Home { volume: VolumeRecord },
@@ -48,6 +50,16 @@ pub enum Proposal {
     Nodes { cluster: ClusterId, addresses: Vec<String> },
     /// This mirror is out of the volume. Blocks are deleted without regard to it from now on, so it never starts an epoch (law 14).
     Retire,
+    /// This cluster will not start the epoch after `attempt` as planned, so that epoch's primary may go on (law 21).
+    Void { attempt: EpochId },
+    /// Records of the tail that ends with this epoch and index (law 22).
+    Losses { end: (Rank, LogIndex), records: Vec<LossRecord> },
+    /// Leaves the recorded tail that ends with this chain, for the followed lineage (law 20).
+    Rejoin { chain: Chain },
+    /// Forgets some records of losses that are dismissed.
+    ForgetLosses,
+    /// Gives no more leases to epochs with fewer failovers than this bid, unless as many were promised before.
+    Promise(Ballot),
 }
 
 /// An entry of the log that this node cannot decode. The node stops; it never guesses (law 4).
@@ -78,6 +90,11 @@ impl Proposal {
             | Proposal::Diverged { .. }
             | Proposal::Trim { .. }
             | Proposal::Nodes { .. }
+            | Proposal::Void { .. }
+            | Proposal::Losses { .. }
+            | Proposal::Rejoin { .. }
+            | Proposal::ForgetLosses
+            | Proposal::Promise(_)
             | Proposal::Retire => 1,
         }
     }

@@ -35,7 +35,7 @@ impl Announced {
     }
 }
 
-fn announced(kv: &dyn KvRead) -> Result<Option<Announced>, StorageError> {
+pub(crate) fn announced(kv: &dyn KvRead) -> Result<Option<Announced>, StorageError> {
     let Some(bytes) = kv.get(Space::Local, ANNOUNCED)? else { return Ok(None) };
     postcard::from_bytes(bytes).map(Some).map_err(|_| StorageError::damaged(Space::Local, ANNOUNCED, "cannot be decoded"))
 }
@@ -113,7 +113,7 @@ impl KvRead for Staged<'_> {
     }
 }
 
-fn clear(kv: &mut dyn KvWrite, space: Space, from: &[u8], to: Option<&[u8]>) -> Result<(), StorageError> {
+pub(crate) fn clear(kv: &mut dyn KvWrite, space: Space, from: &[u8], to: Option<&[u8]>) -> Result<(), StorageError> {
     loop {
         let keys: Vec<Vec<u8>> =
             kv.scan(space, from, to)?.take(MOVE_ROWS).map(|row| row.map(|(key, _)| key.to_vec())).collect::<Result<_, _>>()?;

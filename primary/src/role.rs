@@ -3,34 +3,45 @@
 
 use crate::local;
 use farshore_meta::kv::{KvRead, StorageError};
-use farshore_types::{ClusterId, EpochId, Lineage, Role};
+use farshore_types::{ClusterId, Lineage, Rank, Role};
 
 /// Returns the role of the cluster `own` by its own state `kv` (laws 8, 19, 21).
 pub fn role(kv: &dyn KvRead, own: ClusterId) -> Result<Role, StorageError> {
-    let header = farshore_meta::header(kv)?;
-    let primary_of = |lineage: &Lineage| lineage.head().map(|epoch| epoch.id.cluster);
-    if primary_of(&header.lineage) != Some(own) {
-        if local::is_retired(kv)? {
-            return Ok(Role::Retired);
-        }
-        // A mirror knows its volume before it has applied the first entry.
-        return Ok(if local::home_volume(kv)?.is_some() { Role::Mirror } else { Role::Unassigned });
-    }
-    let fenced = primary_of(&local::followed(kv)?).is_some_and(|primary| primary != own);
-    Ok(match header.frozen {
-        _ if fenced => Role::Fenced,
-        true => Role::Frozen,
-        false => Role::Primary,
-    })
+    Ok(tenure(kv, own)?.role)
 }
 
-/// Returns the newest epoch that the cluster knows; `None` before the first start. Its cluster is the volume's primary.
-///
-/// A cluster may follow a lineage whose newest epoch it has not applied yet. A fenced cluster never applies it, so its own history
-/// still names the cluster itself.
-pub fn newest_epoch(kv: &dyn KvRead) -> Result<Option<EpochId>, StorageError> {
-    let own = farshore_meta::header(kv)?.lineage;
-    let heads = [own, local::followed(kv)?].map(|lineage| lineage.head().map(|epoch| epoch.id));
-    // Of two epochs with one number the followed one counts, because the last of equal elements is returned.
-    Ok(heads.into_iter().flatten().max_by_key(|epoch| epoch.number))
+/// A role in an epoch. Clients are admitted for one tenure, and a leader's memory is of one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Tenure {
+    pub role: Role,
+    /// That of the last applied entry.
+    pub rank: Rank,
+}
+
+pub fn tenure(kv: &dyn KvRead, own: ClusterId) -> Result<Tenure, StorageError> {
+    let (header, followed) = (farshore_meta::header(kv)?, local::followed(kv)?);
+    let epoch = header.lineage.head_id();
+    let is_own = header.lineage.head().is_some() && epoch.cluster == own;
+    let role = if is_own && followed.rank() <= header.lineage.rank() {
+        if header.frozen.is_some() { Role::Frozen } else { Role::Primary }
+    } else if local::is_retired(kv)? {
+        Role::Retired
+    } else if is_own
+        && followed.reach(header.index, &header.lineage) < header.index
+        && local::decisions(kv)?.yielded != Some(epoch)
+    {
+        Role::Fenced
+    } else if local::home_volume(kv)?.is_some() {
+        // A mirror knows its volume before it has applied the first entry.
+        Role::Mirror
+    } else {
+        Role::Unassigned
+    };
+    Ok(Tenure { role, rank: header.lineage.rank() })
+}
+
+/// Returns the lineage with the highest rank that the cluster knows. It may not have applied the start of its last epoch, whose cluster
+/// is the volume's primary.
+pub fn newest_lineage(kv: &dyn KvRead) -> Result<Lineage, StorageError> {
+    Ok(std::cmp::max_by_key(farshore_meta::header(kv)?.lineage, local::followed(kv)?, Lineage::rank))
 }

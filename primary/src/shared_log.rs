@@ -1,14 +1,14 @@
 //! Makes this cluster's own shared entries: gives them the present epoch and a time, and proposes them.
 
+use crate::handover::steps::{self, Start};
 use crate::host::SharedHost;
-use crate::local;
 use crate::node::Foundation;
 use crate::proposal::Proposal;
 use crate::raft::types::Response;
 use crate::raft::{Consensus, Pending, ProposeError};
 use crate::state::State;
 use farshore_meta::Header;
-use farshore_types::{ClusterId, Control, Epoch, EpochId, LogTime, SharedBody, SharedEntry, Slot};
+use farshore_types::{ClusterId, LogTime, SharedBody, SharedEntry};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -50,16 +50,13 @@ impl SharedLog {
         self.submit(body).await?.await
     }
 
-    /// Starts an epoch of this cluster on top of its present history (laws 7, 8, 19).
+    /// Starts an unplanned epoch of this cluster on top of its present history: the volume's first one (laws 7, 8, 19).
     pub async fn start_epoch(&self) -> Result<Response, ProposeError> {
-        let (header, counters) = self.state.read(|kv| Ok((farshore_meta::header(kv)?, local::counters(kv)?)))?;
-        let number = counters.heard.max(header.lineage.head_id().number) + 1;
-        let id = EpochId { number, cluster: self.own };
-        let epoch = Epoch { id, parent: header.lineage.head_id(), start: header.index, chain: header.chain };
-        let slot = Slot::of(self.own, counters.starts)
-            .ok_or_else(|| ProposeError::Unknown("this cluster has used up its stripe of id slots".to_owned()))?;
-        let stamped = self.entry(&header, SharedBody::Control(Control::Start { epoch, slot }));
-        let entry = SharedEntry { epoch: id, ..stamped };
-        self.consensus.propose(&Proposal::Shared(farshore_meta::encode_entry(&entry))).await
+        let header = self.state.header()?;
+        let failovers = header.lineage.head().map_or(0, |epoch| epoch.failovers + 1);
+        let how = Start::Unplanned { after: header.index, failovers, above: 0 };
+        let start = self.state.read(|kv| steps::start(kv, self.own, how, LogTime(self.host.wall_us())))?;
+        let start = start.ok_or_else(|| ProposeError::Unknown("this cluster has used up its stripe of id slots".to_owned()))?;
+        self.consensus.propose(&start).await
     }
 }

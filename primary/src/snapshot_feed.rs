@@ -143,7 +143,9 @@ impl Feed {
         let _preparing = self.mirror_snapshots.preparing.lock().unwrap_or_else(PoisonError::into_inner);
         let purged = self.consensus.progress().purged.map(|id| id.index);
         let known = self.mirror_snapshots.all().get(&mirror).cloned();
-        if let Some(known) = known.filter(|known| purged <= known.last) {
+        let lineage = farshore_meta::header(&*self.state.store().read()?)?.lineage;
+        let is_kept = |of: &Announced| lineage.reach(of.index, &of.lineage) == of.index;
+        if let Some(known) = known.filter(|known| purged <= known.last && is_kept(&known.announced)) {
             return Ok(known);
         }
         // Frees the old checkpoint before another one takes its place on the disk.

@@ -49,6 +49,10 @@ impl State {
         self.read(|kv| crate::role(kv, self.own))
     }
 
+    pub(crate) fn tenure(&self) -> Result<crate::role::Tenure, Stopped> {
+        self.read(|kv| crate::role::tenure(kv, self.own))
+    }
+
     /// Refuses entries that came with the version `since` of the state machine until the volume has reached it. An older node could not
     /// decode them, and would stop (law 4).
     pub fn check_version(&self, since: u32) -> Result<(), ProposeError> {

@@ -82,7 +82,9 @@ impl Node {
         let labels = [("node", self.config.name.clone()), ("region", self.config.region.clone())];
         gauge!("farshore_log_retained_bytes", &labels).set(self.log.retained_bytes() as f64);
         let own = self.config.cluster;
-        let read = self.state.read(|kv| Ok((farshore_meta::header(kv)?.index, crate::newest_epoch(kv)?, crate::role(kv, own)?)));
+        let read = self.state.read(|kv| {
+            Ok((farshore_meta::header(kv)?.index, crate::newest_lineage(kv)?.head().map(|epoch| epoch.id), crate::role(kv, own)?))
+        });
         if let Ok((applied, epoch, role)) = read {
             gauge!("farshore_log_applied_index", &labels).set(applied.0 as f64);
             gauge!("farshore_volume_epoch", &labels).set(epoch.map_or(0, |epoch| epoch.number) as f64);

@@ -105,13 +105,22 @@ pub fn known_floor(kv: &dyn KvRead, cluster: ClusterId, lineage: &Lineage) -> Re
     best(kv, &known_prefix(cluster), lineage)
 }
 
+/// The same for deletions. After a failover only a report from the last epoch of `lineage` counts: since an earlier one the cluster may
+/// have followed a rival failover below its floor, and it can be promoted there.
+pub fn binding_floor(kv: &dyn KvRead, cluster: ClusterId, lineage: &Lineage) -> Result<LogIndex, StorageError> {
+    let last = lineage.head().filter(|epoch| epoch.failovers > 0);
+    let rows = floors_under(kv, &known_prefix(cluster))?;
+    let binding = rows.iter().filter(|(_, floor)| last.is_none_or(|epoch| floor.lineage.0.contains(epoch)));
+    Ok(binding.map(|(_, floor)| floor.reach(lineage)).max().unwrap_or_default())
+}
+
 /// The lowest floor of this cluster and the roster, as far as they count on `lineage`. No cluster returns to a state below
 /// it, so before-images (law 20) and the log may be trimmed up to it.
 pub fn lowest_floor(kv: &dyn KvRead, lineage: &Lineage, roster: &[ClusterId]) -> Result<LogIndex, StorageError> {
     let own = home::require(kv)?.cluster;
     let mut lowest = floor(kv, lineage)?;
     for cluster in roster.iter().filter(|cluster| Some(**cluster) != own) {
-        lowest = lowest.min(known_floor(kv, *cluster, lineage)?);
+        lowest = lowest.min(binding_floor(kv, *cluster, lineage)?);
     }
     Ok(lowest)
 }

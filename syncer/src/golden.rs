@@ -38,7 +38,14 @@ fn golden<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: T, bytes: 
 
 fn lineage() -> Lineage {
     let id = EpochId { number: 1, cluster: ClusterId(2) };
-    Lineage(vec![Epoch { id, parent: EpochId::default(), start: LogIndex(7), chain: Chain([0xAB; 32]) }])
+    Lineage(vec![Epoch {
+        id,
+        parent: EpochId::default(),
+        start: LogIndex(7),
+        chain: Chain([0xAB; 32]),
+        planned: true,
+        failovers: 3,
+    }])
 }
 
 #[test]
@@ -70,7 +77,7 @@ fn law_26_golden_rows() {
     golden(Pause { until: ControlTime(1), reason: "r".into(), by: "b".into(), since: ControlTime(2) }, "01010172016202");
     golden(
         Floor { floor: LogIndex(9), lineage: lineage() },
-        "0109010102000007abababababababababababababababababababababababababababababababab",
+        "0109010102000007abababababababababababababababababababababababababababababababab0103",
     );
     let tally = Tally { blocks: 1, bytes: ByteCount(2) };
     let counters = Counters {

@@ -37,7 +37,7 @@ mod watermarks;
 pub use apply::{LedgerEffects, after_reset, apply_changes};
 pub use backoff::{BACKOFF_MAX_US, BACKOFF_MIN_US};
 pub use dispatcher::{Dispatcher, LEASES_MAX, SLOTS_MAX};
-pub use floors::{Floor, deletion_horizon, floor, known_floor, lowest_floor};
+pub use floors::{Floor, binding_floor, deletion_horizon, floor, known_floor, lowest_floor};
 pub use forecast::{CopyRate, Forecast, Sample};
 pub use home::{Home, home, is_identity_due, set_home};
 pub use leases::{Lease, TaskKind};

@@ -40,7 +40,11 @@ impl SharedLedgers for RegionLedgers {
         }
         let txn = &mut LocalTxn::new(rows);
         // A primary that was rewound starts an epoch too.
-        if changes.events.iter().any(|event| matches!(event, Event::Lineage(_))) {
+        if changes
+            .events
+            .iter()
+            .any(|event| matches!(event, Event::Lineage(new) if new.head().is_some_and(|epoch| !epoch.planned)))
+        {
             doubt_identity(txn)?;
         }
         apply_changes(txn, changes, at.index)?;

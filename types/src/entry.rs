@@ -86,7 +86,7 @@ pub enum Control {
         needs: bool,
     },
     /// Forbids every shared change until the next epoch starts (law 21).
-    Freeze,
+    Freeze(crate::Freeze),
     /// Changes the ledger of a region that has only a bucket (law 15). `op` is an encoded `farshore_syncer::LocalOp`.
     Ledger {
         region: crate::RegionId,
@@ -94,6 +94,8 @@ pub enum Control {
     },
     /// Changes the volume's regions.
     Region(RegionChange),
+    /// An operator is done with what was lost before this epoch. Its records and blocks may be removed (law 22).
+    DismissLosses,
 }
 
 /// What a shared entry does.

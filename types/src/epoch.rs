@@ -28,8 +28,26 @@ impl fmt::Display for EpochId {
     }
 }
 
+/// Orders epochs: of two histories, that with the higher rank at its head goes on. A failover outranks all switchovers that it did not
+/// know of, so a region that returns never takes the volume back by itself (decision 0088).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Rank {
+    /// See [`Epoch::failovers`].
+    pub failovers: u32,
+    pub epoch: EpochId,
+}
+
+/// An attempt at a switchover. An epoch has at most one, as its last entry, so the epoch's id names the attempt (law 21).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Freeze {
+    /// The cluster that decides: it starts the next epoch, or voids the attempt.
+    pub to: ClusterId,
+    /// Whether it may start while its bucket lacks blocks.
+    pub allow_behind: bool,
+}
+
 /// One epoch of a volume: a time in which one cluster may write (law 8).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Epoch {
     pub id: EpochId,
     pub parent: EpochId,
@@ -37,6 +55,16 @@ pub struct Epoch {
     pub start: LogIndex,
     /// The chain at `start`.
     pub chain: Chain,
+    /// Whether it follows a [`Freeze`] as its decision says. Then nothing is lost, and issued ids stay valid (law 10).
+    pub planned: bool,
+    /// That of the parent after a planned start. A failover takes one more than any that it has heard of.
+    pub failovers: u32,
+}
+
+impl Epoch {
+    pub fn rank(&self) -> Rank {
+        Rank { failovers: self.failovers, epoch: self.id }
+    }
 }
 
 /// All epochs of a history, oldest first. Each one's parent is the one before it.
@@ -52,6 +80,23 @@ impl Lineage {
     /// The newest epoch's id, or `0@0` before the first start.
     pub fn head_id(&self) -> EpochId {
         self.head().map(|epoch| epoch.id).unwrap_or_default()
+    }
+
+    /// The rank of the newest epoch; the lowest one before the first start.
+    pub fn rank(&self) -> Rank {
+        self.head().map(Epoch::rank).unwrap_or_default()
+    }
+
+    /// Whether this is a history of the same volume as `other`, in which each epoch continues the one before it (law 19).
+    pub fn is_related_to(&self, other: &Lineage) -> bool {
+        let continues =
+            |pair: &[Epoch]| pair[1].parent == pair[0].id && pair[1].rank() > pair[0].rank() && pair[1].start > pair[0].start;
+        self.0.windows(2).all(continues) && (other.0.is_empty() || self.0.first() == other.0.first())
+    }
+
+    /// Whether the entry that `epoch` made at `index` belongs to this history.
+    pub fn has(&self, epoch: EpochId, index: LogIndex) -> bool {
+        self.at(index).is_some_and(|at| at.id == epoch)
     }
 
     /// The epoch to which the entry at `index` belongs.
@@ -81,12 +126,7 @@ mod tests {
     use super::*;
 
     fn epoch(number: u64, cluster: u8, start: u64) -> Epoch {
-        Epoch {
-            id: EpochId { number, cluster: ClusterId(cluster) },
-            parent: EpochId::default(),
-            start: LogIndex(start),
-            chain: Chain::default(),
-        }
+        Epoch { id: EpochId { number, cluster: ClusterId(cluster) }, start: LogIndex(start), ..Epoch::default() }
     }
 
     #[test]

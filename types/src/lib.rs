@@ -14,6 +14,7 @@ mod error;
 mod extent;
 mod ids;
 mod limit;
+pub mod loss;
 pub mod name;
 mod op;
 mod role;
@@ -30,7 +31,7 @@ pub use block::{
 pub use bucket_options::{BucketOptions, OptionError};
 pub use bucket_url::{BucketKind, BucketUrl, BucketUrlError, SCHEMES, Scheme};
 pub use entry::{Control, LocalTime, SessionInfo, SessionRequest, SharedBody, SharedEntry};
-pub use epoch::{Chain, Epoch, EpochId, Lineage};
+pub use epoch::{Chain, Epoch, EpochId, Freeze, Lineage, Rank};
 pub use error::ErrorKind;
 pub use extent::{CROWDED, ChunkRange, CrowdedChunk, ExtentPlace, ExtentView, Merge};
 pub use ids::*;

@@ -13,7 +13,8 @@ pub enum Role {
     Primary,
     /// The cluster is the primary, but refuses changes until the next epoch starts.
     Frozen,
-    /// The cluster was the primary, and has committed that another cluster started a newer epoch.
+    /// The cluster was the primary, and has committed that another cluster started a newer epoch, which lacks some of
+    /// its entries. It serves nobody until an operator lets it rejoin.
     Fenced,
     /// The cluster follows the primary's changelog.
     Mirror,

@@ -60,7 +60,8 @@ impl Control {
             | Control::RosterAdd { .. }
             | Control::RosterRemove { .. }
             | Control::RosterNeedsSnapshot { .. }
-            | Control::Freeze
+            | Control::Freeze(_)
+            | Control::DismissLosses
             | Control::Ledger { .. }
             | Control::Region(_) => 1,
         }

@@ -2,8 +2,10 @@
 //! newer node.
 
 use crate::doctor::Finding;
+use crate::handover::{HandoverCall, LackingBlock, LackingCursor, Preview, Standing};
 use crate::view::{FullSyncView, NodeView, RegionFigures, ReplicationView, SessionView, StagedView, VolumeView};
-use farshore_types::{BucketIdentity, RegionChange, Uuid, VolumeRecord};
+use farshore_types::loss::LossRecord;
+use farshore_types::{BucketIdentity, RegionChange, Role, Sequence, SessionId, Uuid, VolumeRecord};
 use serde::{Deserialize, Serialize};
 
 /// A call to one node. Calls that change something answer `NotLeader` with the leader's address on a follower.
@@ -112,6 +114,10 @@ pub enum AdminCall {
     Clock,
     /// Runs the checks of `farshore doctor` on a node's machine. Any node answers.
     Examine,
+    /// A step of a switchover, failover or failback, or a question about one.
+    Handover {
+        step: HandoverCall,
+    },
 }
 
 /// Most entries that a learner may lack when it becomes a voter. It is not 0, because some entries are always in flight.
@@ -181,6 +187,15 @@ pub struct Health {
     pub volume: Option<String>,
     pub applied: u64,
     pub epoch: u64,
+    /// It ranks before the epoch's number ([`farshore_types::Rank`]).
+    #[serde(default)]
+    pub failovers: u32,
+    /// The role of the node's cluster.
+    #[serde(default)]
+    pub role: Option<Role>,
+    /// What an operator should know about handovers and fencing, as sentences. Only a leader has any.
+    #[serde(default)]
+    pub notices: Vec<String>,
     /// The region whose cluster started `epoch`: the primary, as far as this node knows.
     #[serde(default)]
     pub primary: Option<String>,
@@ -241,6 +256,20 @@ pub enum AdminAnswer {
     },
     Examined {
         findings: Vec<Finding>,
+    },
+    Standing(Box<Standing>),
+    Preview(Preview),
+    /// `next` is where the next page begins; `null` after the last one.
+    Losses {
+        records: Vec<LossRecord>,
+        next: Option<Vec<u8>>,
+    },
+    LastSequences {
+        sessions: Vec<(SessionId, Sequence)>,
+    },
+    Lacking {
+        blocks: Vec<LackingBlock>,
+        next: Option<LackingCursor>,
     },
     NotLeader {
         leader: Option<String>,

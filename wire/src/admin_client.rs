@@ -51,6 +51,7 @@ impl AdminError {
 #[derive(Debug)]
 pub struct AdminClient {
     volume: String,
+    group: u64,
     deadline: Duration,
     dialer: Dialer,
 }
@@ -58,7 +59,12 @@ pub struct AdminClient {
 impl AdminClient {
     /// `deadline` bounds each call to one node.
     pub fn new(volume: impl Into<String>, deadline: Duration) -> AdminClient {
-        AdminClient { volume: volume.into(), deadline, dialer: Dialer::of_operator(deadline) }
+        AdminClient { volume: volume.into(), group: 0, deadline, dialer: Dialer::of_operator(deadline) }
+    }
+
+    /// Nodes of another volume with the same name refuse this client. 0 is any group.
+    pub fn of_group(self, group: u64) -> AdminClient {
+        AdminClient { group, ..self }
     }
 
     /// Makes one call to one node.
@@ -67,7 +73,7 @@ impl AdminClient {
         let malformed = |detail: String| AdminError::Malformed { address: address.to_owned(), detail };
         let mut client = self.dialer.admin(address).map_err(|error| unreachable(error.to_string()))?;
         let body = serde_json::to_vec(call).map_err(|error| malformed(error.to_string()))?;
-        let request = v1::AdminRequest { header: Some(header(&self.volume, 0)), call: body.into() };
+        let request = v1::AdminRequest { header: Some(header(&self.volume, self.group)), call: body.into() };
         let reply = match tokio::time::timeout(self.deadline, client.call(request)).await {
             Err(_) => return Err(unreachable(format!("no answer within {:?}", self.deadline))),
             Ok(Ok(reply)) => reply.into_inner(),

@@ -5,24 +5,41 @@
 
 use crate::admin::Health;
 use crate::admin_client::{AdminClient, AdminError, describe_failure};
+use farshore_types::{ClusterId, EpochId, Rank};
 use futures::stream::{FuturesUnordered, Stream, StreamExt};
+use std::time::Duration;
+use tokio::time::{Instant, timeout_at};
 
-/// Ranks the answer of region `speaker` that `primary` is primary in `epoch`; the greatest rank wins. The newest epoch ranks
-/// first, and within one epoch the primary's own answer.
-pub fn weight(epoch: u64, primary: &str, speaker: &str) -> (u64, bool) {
-    (epoch, primary == speaker)
+/// How long other regions may take to contradict a leader that is the primary after a failover. The lost region may hang for good.
+const GRACE: Duration = Duration::from_millis(500);
+
+/// Ranks an answer that names the primary of an epoch; the greatest wins. The epoch's [`Rank`] counts first, and within one epoch
+/// the primary's own answer. `cluster` is the primary's, if the caller knows it.
+pub fn weight(failovers: u32, epoch: u64, cluster: Option<ClusterId>, is_own: bool) -> (Rank, bool) {
+    (Rank { failovers, epoch: EpochId { number: epoch, cluster: cluster.unwrap_or_default() } }, is_own)
 }
 
 /// The primary's region according to the nodes' answers; `None` if no node knows it.
 fn among<'a>(nodes: impl Iterator<Item = &'a Health>) -> Option<&'a str> {
-    let words = nodes.filter_map(|node| Some((node, node.primary.as_deref()?)));
-    words.max_by_key(|(node, primary)| weight(node.epoch, primary, &node.region)).map(|(_, primary)| primary)
+    let nodes: Vec<&Health> = nodes.collect();
+    let cluster = |region: &str| nodes.iter().find(|node| node.region == region).map(|node| ClusterId(node.cluster));
+    let words = nodes.iter().copied().filter_map(|node| Some((node, node.primary.as_deref()?)));
+    let newest =
+        words.max_by_key(|(node, primary)| weight(node.failovers, node.epoch, cluster(primary), *primary == node.region));
+    newest.map(|(_, primary)| primary)
+}
+
+/// Whether the node leads a cluster that takes itself for the primary of a volume that has had a failover.
+fn has_taken_over(node: &Health) -> bool {
+    node.is_leader && node.failovers > 0 && node.primary.as_ref() == Some(&node.region)
 }
 
 /// The region that is primary, and the nodes that answered the question.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Discovery {
     pub primary: String,
+    /// That of its epoch; a little lower if none of its nodes has answered.
+    pub rank: Rank,
     /// Addresses. A node that is not among them is dead, hangs, or was slower than the others.
     pub responsive: Vec<String>,
 }
@@ -44,11 +61,21 @@ fn has_quorum(answers: &[Answer], address: &str) -> bool {
 }
 
 /// Waits until each node has answered, or a quorum of its cluster. For a client that only reads in the region `reader`, the word of
-/// that region is enough if it names another one as primary: a region knows when it is a mirror.
+/// that region is enough if it names another one as primary: a region knows when it is a mirror. After a failover
+/// the wait ends with [`GRACE`].
 async fn gather(addresses: &[String], arriving: impl Stream<Item = Answer>, reader: Option<&str>) -> Vec<Answer> {
     let mut arriving = std::pin::pin!(arriving);
     let mut answers: Vec<Answer> = vec![];
-    while let Some((from, answer)) = arriving.next().await {
+    let mut end: Option<Instant> = None;
+    loop {
+        let next = match end {
+            Some(end) => timeout_at(end, arriving.next()).await.ok().flatten(),
+            None => arriving.next().await,
+        };
+        let Some((from, answer)) = next else { break };
+        if end.is_none() && answer.as_ref().is_ok_and(has_taken_over) {
+            end = Some(Instant::now() + GRACE);
+        }
         let is_mirror = |node: &Health| node.primary.as_ref().is_some_and(|primary| *primary != node.region);
         let is_enough = answer.as_ref().is_ok_and(|node| reader == Some(node.region.as_str()) && is_mirror(node));
         answers.push((from, answer));
@@ -78,7 +105,11 @@ impl AdminClient {
         let responsive = answers.iter().filter(|(_, answer)| answer.is_ok()).map(|(from, _)| from.clone()).collect();
         let health: Vec<_> = answers.into_iter().map(|(_, answer)| answer).collect();
         if let Some(region) = among(health.iter().flatten()) {
-            return Ok(Discovery { primary: region.to_owned(), responsive });
+            let nodes = || health.iter().flatten();
+            let cluster = nodes().find(|node| node.region == region).map(|node| ClusterId(node.cluster));
+            let naming = nodes().filter(|node| node.primary.as_deref() == Some(region));
+            let rank = naming.map(|node| weight(node.failovers, node.epoch, cluster, false).0).max().unwrap_or_default();
+            return Ok(Discovery { primary: region.to_owned(), rank, responsive });
         }
         // A node of another volume or protocol gives the same answer to every retry.
         if let Some(error) = health.iter().filter_map(|health| health.as_ref().err()).find(|error| !error.is_transient()) {
@@ -156,5 +187,25 @@ mod tests {
         let other = node("us-east", 2, Some("us-eats"));
         assert_eq!(among([&itself, &other].into_iter()), Some("eu-west"));
         assert_eq!(among([&other, &itself].into_iter()), Some("eu-west"));
+    }
+
+    #[test]
+    fn law_8_failovers_rank_before_the_number_and_the_cluster_after_it() {
+        let switched = node("us-east", 5, Some("us-east"));
+        let promoted = |region: &str, cluster| Health { failovers: 1, cluster, ..node(region, 2, Some(region)) };
+        let (eu, ap) = (promoted("eu-west", 1), promoted("ap-south", 2));
+        assert_eq!(among([&eu, &switched].into_iter()), Some("eu-west"));
+        for order in [[&eu, &ap], [&ap, &eu]] {
+            assert_eq!(among(order.into_iter()), Some("ap-south"));
+        }
+    }
+
+    #[tokio::test]
+    async fn after_a_failover_a_region_that_hangs_gets_only_a_grace() {
+        let promoted = Health { failovers: 1, is_leader: true, ..node("eu-west", 2, Some("eu-west")) };
+        let addresses = ["eu-west-1", "ap-south-1", "us-east-1"].map(str::to_owned);
+        let answers = [(addresses[0].clone(), Ok(promoted)), answer("ap-south", 1, 1)];
+        let gathered = gather(&addresses, futures::stream::iter(answers).chain(futures::stream::pending()), None);
+        assert_eq!(tokio::time::timeout(Duration::from_secs(60), gathered).await.unwrap().len(), 2);
     }
 }

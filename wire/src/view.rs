@@ -2,6 +2,7 @@
 //! new ones may be added.
 
 use crate::health::{BucketHealth, BucketSight, ClientTroubles, PauseView, RegionVerdict};
+use farshore_types::Role;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -76,6 +77,9 @@ pub struct RegionLag {
     /// `fenced` (a primary that was replaced), `mirror` or `retired`. `data`: the region has only a bucket, so `recoverable` speaks of data
     /// alone. `unknown` if no cluster names the region.
     pub role: String,
+    /// Why the region does not serve although its role is `primary`. Only its own leader knows that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub closed: Option<String>,
     pub failing_blocks: Option<u64>,
     pub diverged: bool,
     /// How a mirror that is far behind catches up; `null` if it is not, or if that is unknown.
@@ -100,6 +104,13 @@ pub struct RegionLag {
     pub bucket: BucketHealth,
 }
 
+impl RegionLag {
+    /// Whether the region's indexes count entries that it has written itself. They say nothing about another primary's history.
+    pub fn has_own_history(&self) -> bool {
+        self.role == Role::Primary.label() || self.role == Role::Fenced.label()
+    }
+}
+
 /// How fast a mirror comes closer to its primary, as the mirror measures it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct CatchUpView {
@@ -122,6 +133,9 @@ pub struct LagView {
     /// Whether the primary has not been heard for a while.
     pub stale: bool,
     pub epoch: u64,
+    /// It ranks before the epoch's number ([`farshore_types::Rank`]).
+    #[serde(default)]
+    pub failovers: u32,
     pub primary: String,
     /// The leader of the primary's cluster; `null` while that is not heard.
     pub leader: Option<String>,
@@ -135,7 +149,7 @@ pub struct LagView {
 pub struct NodeView {
     pub name: String,
     pub region: String,
-    /// One of leader, follower, mirror-leader, mirror-follower, down, learner (does not vote yet) and no-member (its cluster does
+    /// One of leader, follower, mirror-leader, mirror-follower, fenced, down, learner (does not vote yet) and no-member (its cluster does
     /// not list it).
     pub role: String,
     pub pid: Option<u32>,
@@ -167,6 +181,9 @@ pub struct VolumeView {
     pub name: String,
     pub uuid: String,
     pub epoch: u64,
+    /// It ranks before the epoch's number ([`farshore_types::Rank`]).
+    #[serde(default)]
+    pub failovers: u32,
     pub primary: String,
     pub mirrors: Vec<String>,
     pub replication: serde_json::Value,
@@ -222,6 +239,9 @@ pub struct StatusView {
     /// Sessions that are not listed, because there are too many.
     #[serde(default)]
     pub more_sessions: u64,
+    /// What the clusters' leaders say about handovers and fencing, as sentences.
+    #[serde(default)]
+    pub notices: Vec<String>,
     /// How each region stands.
     #[serde(default)]
     pub verdicts: Vec<RegionVerdict>,

@@ -9,7 +9,7 @@ use farshore_primary::local::{self, RaftApplied};
 use farshore_primary::raft::types::{LeaderId, LogId, Response, StoredMembership};
 use farshore_primary::raft::{Member, stored};
 use farshore_primary::{ApplyContext, MACHINE_VERSION, Proposal, apply};
-use farshore_types::{Chain, ClusterId, Control, Epoch, EpochId, LogIndex, LogTime, SharedBody, SharedEntry, Slot, VolumeRecord};
+use farshore_types::{ClusterId, Control, Epoch, EpochId, LogIndex, LogTime, SharedBody, SharedEntry, Slot, VolumeRecord};
 use openraft::Membership;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -51,7 +51,7 @@ impl Cluster {
 
     /// Starts the first epoch and formats the volume.
     pub fn format(&mut self) -> Result<(), EngineError> {
-        let start = Epoch { id: self.epoch, parent: EpochId::default(), start: LogIndex(0), chain: Chain::default() };
+        let start = Epoch { id: self.epoch, ..Epoch::default() };
         let slot = Slot::of(self.own, 0).ok_or_else(|| EngineError::new("format", "the cluster has no slot"))?;
         for control in [Control::Start { epoch: start, slot }, Control::Format(volume())] {
             self.control(control)?;

@@ -3,7 +3,7 @@
 use crate::cluster::{NODE, US, VOLUME};
 use crate::error::{Doing, EngineError};
 use crate::process::{Resident, resident};
-use farshore_node::{RunConfig, TailConfig};
+use farshore_node::{MirrorConfig, RunConfig};
 use farshore_primary::boot::Identity;
 use farshore_primary::{MACHINE_VERSION, NodeConfig};
 use farshore_types::NodeId;
@@ -62,8 +62,7 @@ pub fn identity() -> Identity {
 /// Runs the node until a signal ends it.
 pub async fn run(args: Args) -> Result<(), EngineError> {
     let node = config();
-    let config =
-        RunConfig { node, listen: args.listen, directory: args.dir, tail: TailConfig { others: vec![] }, examiner: None };
+    let config = RunConfig { node, listen: args.listen, directory: args.dir, mirror: MirrorConfig::default(), examiner: None };
     farshore_node::run(config, Box::pin(std::future::pending())).await.doing("run the node")
 }
 

@@ -1,7 +1,7 @@
 //! A client that controls each frame of the protocol, so that it can resend a request whether or not it got the answer.
 
 use crate::{World, wait_for};
-use farshore_types::{DirEntry, Ino, NodeKind, Op, Outcome, Query, QueryReply, SessionInfo};
+use farshore_types::{DirEntry, ErrorKind, Ino, NodeKind, Op, Outcome, Query, QueryReply, SessionInfo};
 use farshore_wire::v1::{self, client_frame::Frame as Send, server_frame::Frame as Recv};
 use farshore_wire::{decode, encode, header};
 use std::collections::BTreeMap;
@@ -123,12 +123,35 @@ impl<'w> Caller<'w> {
         answers.into_values().collect()
     }
 
+    /// Sends one request. Returns `false` if the node ends the session or stays silent instead of answering.
+    pub fn is_answered(&mut self, sequence: u64, op: &Op) -> bool {
+        self.say(sequence - 1, sequence, std::slice::from_ref(op));
+        let end = Instant::now() + SOON;
+        while Instant::now() < end {
+            match self.hear() {
+                Some(Recv::Replies(all)) if all.replies.iter().any(|reply| reply.sequence == sequence) => return true,
+                Some(Recv::Refused(_)) | None => break,
+                Some(_) => {}
+            }
+        }
+        false
+    }
+
     pub fn query(&mut self, query: &Query) -> QueryReply {
         self.query_if_answered(query).expect("the node answers in time")
     }
 
     /// The answer to a query; `None` if the node does not answer in time or ends the session.
     pub fn query_if_answered(&mut self, query: &Query) -> Option<QueryReply> {
+        Some(self.result_of(query)?.unwrap_or_else(|kind| panic!("{query:?}: {kind:?}")))
+    }
+
+    /// Whether the cluster has this inode, with or without a name.
+    pub fn finds(&mut self, ino: Ino) -> bool {
+        !matches!(self.result_of(&Query::GetAttr { ino }).expect("the node answers in time"), Err(ErrorKind::Stale))
+    }
+
+    fn result_of(&mut self, query: &Query) -> Option<Result<QueryReply, ErrorKind>> {
         self.queries += 1;
         let id = self.queries;
         self.send(Send::Queries(v1::Queries { queries: vec![v1::QueryRequest { id, query: encode(query) }] }));
@@ -136,8 +159,7 @@ impl<'w> Caller<'w> {
             match self.hear()? {
                 Recv::Answers(answers) => {
                     let Some(answer) = answers.answers.into_iter().find(|answer| answer.id == id) else { continue };
-                    let result: Result<QueryReply, farshore_types::ErrorKind> = decode(&answer.result).expect("an answer");
-                    return Some(result.unwrap_or_else(|kind| panic!("{query:?}: {kind:?}")));
+                    return Some(decode(&answer.result).expect("an answer"));
                 }
                 Recv::Refused(_) => return None,
                 _ => {}

@@ -68,6 +68,12 @@ pub enum WorldEvent {
     /// From now on a program writes to the first mount.
     Load,
     StartBucket(String),
+    KillRegion(String),
+    /// The two clusters no longer reach each other. Clients and commands reach both.
+    Cut,
+    Mend,
+    /// A failover of which no other region is told.
+    Promote(String),
 }
 
 /// A mount of an example.
@@ -288,6 +294,10 @@ fn world_event(words: &str) -> Option<WorldEvent> {
         ["pause"] => Some(WorldEvent::Pause),
         ["load"] => Some(WorldEvent::Load),
         ["resume"] => Some(WorldEvent::Resume),
+        ["cut"] => Some(WorldEvent::Cut),
+        ["mend"] => Some(WorldEvent::Mend),
+        ["promote", region] => Some(WorldEvent::Promote(region.to_owned())),
+        ["kill-region", region] => Some(WorldEvent::KillRegion(region.to_owned())),
         ["kill-leader", region] => Some(WorldEvent::KillLeader(region.to_owned())),
         ["kill-bucket", region] => Some(WorldEvent::KillBucket(region.to_owned())),
         ["lose-bucket", region] => Some(WorldEvent::LoseBucket(region.to_owned())),

@@ -28,6 +28,7 @@ mod network;
 pub mod play;
 pub mod process;
 mod random;
+mod regions;
 mod shell;
 pub mod topology;
 pub mod trace;

@@ -82,6 +82,13 @@ impl Written {
     }
 }
 
+/// Writes a file, and succeeds only if it is acknowledged. `fs::write` ignores the result of `close`.
+pub fn write_durably(path: &Path, content: &[u8]) -> std::io::Result<()> {
+    let mut file = fs::File::create(path)?;
+    file.write_all(content)?;
+    file.sync_all()
+}
+
 fn write(root: &Path, number: usize, pause: Duration, stop: &AtomicBool, written: &AtomicU64) -> Written {
     let mut done = Written::default();
     let timed = |what: &mut dyn FnMut() -> std::io::Result<()>, path: &Path| {

@@ -103,7 +103,12 @@ impl World {
 
     /// Starts a world in which tests can make flushes fail and cut nodes off from each other.
     pub fn start_with_faults(options: WorldOptions) -> World {
-        World::begin(|| topology::made(options), |root| Preloaded::Faults(Faults::build(root)))
+        World::start_with_faults_and(options, "")
+    }
+
+    /// The same with additional sections.
+    pub fn start_with_faults_and(options: WorldOptions, sections: &str) -> World {
+        World::begin(|| topology::made(options) + sections, |root| Preloaded::Faults(Faults::build(root)))
     }
 
     /// Starts a world with additional sections, which traces all file operations of one node.

@@ -9,6 +9,7 @@ use farshore_primary::Node;
 use farshore_primary::raft::snapshot::SnapshotBody;
 use farshore_primary::raft::{PeerCall, PeerError, PeerTransport};
 use farshore_types::ClusterId;
+use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::checked;
 use farshore_wire::v1::{RaftReply, RaftRequest};
 use openraft::AsyncRuntime;
@@ -260,14 +261,28 @@ impl Net {
         SimRuntime::sleep(Duration::from_micros(us)).await;
     }
 
+    /// Waits until a message has arrived. Never completes if it is lost, or if its sender has died.
+    async fn deliver(&self, from: End, to: End, sender_dead: &AtomicBool) {
+        self.travel(from, to).await;
+        self.until_awake(from, to).await;
+        if sender_dead.load(Ordering::Relaxed) || self.is_lost() || !self.is_open(from, to) {
+            std::future::pending::<()>().await;
+        }
+    }
+
+    /// Makes an admin call; `None` if the node does not run. If call or answer is lost, only the caller's timeout ends the wait.
+    pub async fn ask(&self, from: End, caller_dead: &AtomicBool, to: usize, call: &AdminCall) -> Option<AdminAnswer> {
+        self.deliver(from, End::Node(to), caller_dead).await;
+        let life = self.life(to)?;
+        let answer = life.node.admin(call.clone()).await;
+        self.deliver(End::Node(to), from, &life.dead).await;
+        Some(answer)
+    }
+
     /// Sends a call and returns the answer. If either is lost, the future never completes; the caller's timeout ends it.
     async fn exchange(&self, from: usize, me: &AtomicBool, to: usize, call: Exchange) -> Result<Vec<u8>, PeerError> {
         let (a, b) = (End::Node(from), End::Node(to));
-        self.travel(a, b).await;
-        self.until_awake(a, b).await;
-        if me.load(Ordering::Relaxed) || self.is_lost() || !self.is_open(a, b) {
-            return std::future::pending().await;
-        }
+        self.deliver(a, b, me).await;
         let Some(life) = self.life(to) else { return Err(PeerError("connection refused".to_owned())) };
         let answer = match call {
             Exchange::Raft(call, body) => match self.carry(RaftRequest { body: body.into(), ..Default::default() }) {
@@ -279,11 +294,7 @@ impl Net {
                 Err(error) => Err(PeerError(error.to_string())),
             },
         };
-        self.travel(b, a).await;
-        self.until_awake(a, b).await;
-        if life.is_dead() || self.is_lost() || !self.is_open(a, b) {
-            return std::future::pending().await;
-        }
+        self.deliver(b, a, &life.dead).await;
         Ok(self.carry(RaftReply { body: answer?.into() })?.body.to_vec())
     }
 

@@ -9,7 +9,7 @@ use crate::oracle::NodeStorage;
 use crate::plant::{self, Fault};
 use crate::upstream::SimUpstream;
 use farshore_meta::kv::{Memory, Store};
-use farshore_mirror::TailConfig;
+use farshore_mirror::MirrorConfig;
 use farshore_primary::raft::log::RaftLog;
 use farshore_primary::raft::snapshot::Checkpoints;
 use farshore_primary::raft::stored;
@@ -110,7 +110,7 @@ pub async fn start(common: &Arc<Common>, at: usize, full_sync_every_us: u64) -> 
     let others = names().into_iter().filter(|(_, cluster)| *cluster != net.cluster(at)).map(|(name, _)| name).collect();
     let other = if net.cluster(at) == US { EU } else { US };
     let upstream = Arc::new(SimUpstream { net: net.clone(), from: at, dead, own });
-    farshore_mirror::spawn(&node, upstream, TailConfig { others: vec![(other, others)] });
+    farshore_mirror::spawn(&node, upstream, MirrorConfig { others: vec![(other, others)], witness: None });
     net.set_life(at, Some(life));
     common.trace.say(format!("{} starts", net.name(at)));
     Ok(())

@@ -2,9 +2,10 @@
 
 use crate::net::{End, Life, Net};
 use crate::plant::{self, Fault};
-use farshore_mirror::{Upstream, UpstreamError, UpstreamFuture};
+use farshore_mirror::{AnswerFuture, Upstream, UpstreamError, UpstreamFuture};
 use farshore_primary::Node;
 use farshore_types::ClusterId;
+use farshore_wire::admin::AdminCall;
 use farshore_wire::v1::{ChangelogFrame, ClientFrame, ServerFrame, SnapshotChunk, TailFrame, tail_frame::Frame};
 use openraft::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
@@ -78,6 +79,14 @@ impl SimUpstream {
 }
 
 impl Upstream for SimUpstream {
+    fn ask<'a>(&'a self, address: &'a str, call: &'a AdminCall) -> AnswerFuture<'a> {
+        Box::pin(async move {
+            let failed = |text: &str| UpstreamError { address: address.to_owned(), text: text.to_owned() };
+            let to = self.net.place_of(address).ok_or_else(|| failed("no such node"))?;
+            self.net.ask(End::Node(self.from), &self.dead, to, call).await.ok_or_else(|| failed("connection refused"))
+        })
+    }
+
     fn tail<'a>(&'a self, address: &'a str, frames: mpsc::Receiver<TailFrame>) -> UpstreamFuture<'a, ChangelogFrame> {
         let serve = |node: Arc<Node>, input, output| async move { node.serve_tail(input, output).await };
         Box::pin(async move { self.stream(address, frames, serve) })

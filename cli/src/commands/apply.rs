@@ -77,8 +77,12 @@ impl<'a> Change<'a> {
     pub async fn plan(world: World, args: &'a Args) -> Result<Change<'a>, CliError> {
         let lock = world.dir.exists().then(|| world.dir.lock_for_change()).transpose()?;
         let running = Running::look(&world).await?;
+        running.check_not_frozen().await?;
         let steps = running.steps(&world, &args.lost)?;
-        if let Some(stays) = world.topology.clusters().find(|region| args.destroyed.contains(&region.name)) {
+        // The witness must go before a lost cluster can, so that restart leaves the cluster out.
+        let drops_witness = running.topology.witness().is_some() && world.topology.witness().is_none();
+        let may_stay = |region: &RegionSpec| drops_witness && region.name != running.primary;
+        if let Some(stays) = world.topology.clusters().find(|region| args.destroyed.contains(&region.name) && !may_stay(region)) {
             let what = format!("--destroyed: the topology still declares nodes in {}", stays.name);
             return Err(CliError::usage(what, "remove them from the file first"));
         }
@@ -189,6 +193,9 @@ impl<'a> Change<'a> {
             Step::RemoveNode { node, .. } => change::remove(node, &of_nodes).await.map(drop),
             Step::RestartNodes { .. } => {
                 for place in self.world.topology.nodes().filter(|place| self.running.record.is_founded(&place.region.name)) {
+                    if self.args.destroyed.contains(&place.region.name) {
+                        continue;
+                    }
                     self.progress.say(&place.node.name);
                     restart::restart(&self.world, place).await?;
                 }

@@ -1,7 +1,7 @@
 //! `farshore doctor`: checks what a world depends on, from this machine and from that of each node.
 //!
 //! A node runs this command as a process of its own, with the topology and the keys of its machine. So no caller can make it send keys
-//! to another address, and the node itself never talks to a bucket.
+//! to another address, and the node itself never talks to a region's bucket.
 
 use crate::doctor::{Report, bucket, machine};
 use crate::error::{Done, EXIT_DONE, EXIT_FAILED};
@@ -85,7 +85,11 @@ pub async fn run(args: Args) -> Done {
 async fn buckets(world: &World, record: Option<&WorldRecord>) -> Vec<Finding> {
     let exists = |region: &&RegionSpec| region.bucket.embedded.is_none() || world.dir.secret(&region.name).exists();
     let examine = |region| bucket::examine(world, record, region, record.is_some_and(|record| record.is_marked(region)));
-    join_all(world.topology.regions().iter().filter(exists).map(examine)).await.concat()
+    let mut findings = join_all(world.topology.regions().iter().filter(exists).map(examine)).await.concat();
+    if let Some(witness) = world.topology.witness() {
+        findings.extend(bucket::examine_witness(world, &witness.bucket).await);
+    }
+    findings
 }
 
 /// What a node finds on its machine.

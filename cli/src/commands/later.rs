@@ -3,11 +3,8 @@
 use clap::{Arg, ArgAction, Command};
 
 /// The verb, and what it will do.
-pub const LATER: [(&str, &str); 27] = [
+pub const LATER: [(&str, &str); 22] = [
     ("destroy", "destroy a volume"),
-    ("switchover", "move the primary, planned"),
-    ("failover", "move the primary, after a loss"),
-    ("failback", "bring the old region back"),
     ("fsck", "check a volume"),
     ("gc", "collect objects that nothing names"),
     ("info", "where the blocks of a file are"),
@@ -17,8 +14,6 @@ pub const LATER: [(&str, &str); 27] = [
     ("drill", "a throw-away fork of a mirror"),
     ("backup", "snapshots of state into the buckets"),
     ("restore", "an earlier moment"),
-    ("manifest", "what a failover lost"),
-    ("fence", "stop a region from writing"),
     ("unfence", "let a fenced region write again"),
     ("credentials", "list and rotate keys"),
     ("upgrade", "nodes, one by one"),

@@ -10,6 +10,7 @@ pub mod demo;
 pub mod doctor;
 pub mod down;
 pub mod format;
+pub mod handover;
 pub mod heal;
 pub mod history;
 pub mod lag;

@@ -218,8 +218,12 @@ impl Subject {
         change(&before, &mut edit)?;
         let Running { primary, volume, record, .. } = Running::look(&before).await?;
         if primary == self.region {
-            return Err(CliError::usage(format!("{primary} is the primary"), "name another region"));
+            return Err(CliError::usage(
+                format!("{primary} is the primary"),
+                "name another region, or move it first with `farshore switchover`",
+            ));
         }
+        edit.yield_to(&primary);
         let mut topology = edit.finish()?;
         record.number(&mut topology);
         if topology.region(&self.region).is_none() && volume.regions.iter().all(|region| region.name != self.region) {

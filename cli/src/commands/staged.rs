@@ -1,11 +1,11 @@
-//! `farshore staged list|upload|dismiss`: data that clients could not commit for a while.
+//! `farshore staged list|upload|export|dismiss`: data that clients could not commit for a while.
 
 use crate::connect::{self, ClientOptions};
 use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED};
 use crate::output::{bytes, print, print_json};
 use crate::render;
 use crate::topology_file::{World, WorldArgs};
-use farshore_client::{Recovered, list_staged};
+use farshore_client::{Export, Exported, Recovered, export_staged, list_staged};
 use farshore_types::{Op, Uuid};
 use farshore_wire::view::StagedView;
 use std::path::{Path, PathBuf};
@@ -44,6 +44,16 @@ pub enum Action {
         #[command(flatten)]
         world: WorldArgs,
     },
+    /// Write what is kept in a cache directory of this machine to ordinary files, for example after a failover
+    Export {
+        /// The directory for the files. Each has the kept bytes at their offsets, and holes elsewhere
+        to: PathBuf,
+        /// The cache directory of the mounts [default: the one that mounts use without --cache-dir]
+        #[arg(long, value_name = "DIR")]
+        cache_dir: Option<PathBuf>,
+        #[command(flatten)]
+        world: WorldArgs,
+    },
     /// Do not list a client's data any more, for example because its disk is lost. Nothing is removed on the client's machine
     Dismiss {
         /// The volume
@@ -60,6 +70,8 @@ pub async fn run(args: Args) -> Done {
         Action::List { cache_dir: Some(directory), .. } => list_here(&directory),
         Action::List { volume, world, json, .. } => list(&world.running()?, volume.as_deref(), json).await,
         Action::Upload { volume, cache_dir, world } => upload(&world.running()?, &volume, cache_dir).await,
+        Action::Export { to, cache_dir: Some(directory), .. } => export(&directory, &to),
+        Action::Export { to, world, .. } => export(&default_dir(&world.running()?), &to),
         Action::Dismiss { volume, id, world } => dismiss(&world.running()?, &volume, &id).await,
     }
 }
@@ -93,6 +105,25 @@ fn list_here(directory: &Path) -> Done {
     for file in listed {
         let path = file.path.unwrap_or_else(|| format!("inode {}", file.ino));
         print(&format!("{}  {}  {}\n", &file.staging.to_string()[..8], bytes(file.bytes), path.escape_debug()));
+    }
+    Ok(EXIT_DONE)
+}
+
+fn export(directory: &Path, to: &Path) -> Done {
+    let Export { files, skipped } = export_staged(directory, to).map_err(|error| {
+        let what = format!("cannot export from {} to {}: {error}", directory.display(), to.display());
+        CliError::failed(what, "name a new directory, as the user of the mounts")
+    })?;
+    for Exported { file, ranges } in &files {
+        print(&format!("{}  bytes {ranges:?}\n", file.display().to_string().escape_debug()));
+    }
+    print(&format!("{} files exported from {}\n", files.len(), directory.display()));
+    for what in &skipped {
+        print(&format!("skipped {}\n", what.escape_debug()));
+    }
+    if !skipped.is_empty() {
+        let mend = "files that end in .partial lack data; repeat the command with a new directory, as the user of the mounts";
+        return Err(CliError::failed("not everything was exported", mend));
     }
     Ok(EXIT_DONE)
 }

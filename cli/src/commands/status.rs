@@ -20,7 +20,8 @@ pub struct Args {
 
 pub const HELP: &str = "\
 The exit code is 1 when something is broken: a node or a bucket does not answer, a bucket refuses requests, writes, reads or copies fail, \
-blocks are damaged, or a region has diverged. A region that is only late does not count; `farshore lag --check` tells that.";
+blocks are damaged, a region has diverged, is frozen or fenced, the primary does not serve, or there are two. \
+A region that is only late does not count; `farshore lag --check` tells that.";
 
 /// Prints what is known also if something is broken.
 pub async fn run(args: Args) -> Done {

@@ -1,6 +1,7 @@
 //! The demonstration. It uses real processes and buckets, and a real mount if the machine has FUSE, in a directory and on ports
 //! of its own. It leaves nothing running.
 
+mod handover;
 mod processes;
 mod steps;
 mod tree;

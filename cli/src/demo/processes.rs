@@ -8,7 +8,7 @@ use crate::progress::{Progress, Unit};
 use crate::topology_file::DEFAULT_TOPOLOGY;
 use crate::world::{WorldDir, ports, process};
 use farshore_client::fuse::is_mounted;
-use farshore_types::topology::Topology;
+use farshore_types::topology::{Topology, bucket_process};
 use farshore_wire::view::{LagView, RegionLag, StatusView};
 use serde::de::DeserializeOwned;
 use std::fs::File;
@@ -180,6 +180,17 @@ impl DemoWorld {
         // SAFETY: kill has no memory preconditions; the pid is one that `status` showed a moment ago.
         let failed = unsafe { libc::kill(pid as libc::pid_t, libc::SIGKILL) };
         if failed == 0 { Ok(()) } else { Err(io::Error::last_os_error().into()) }
+    }
+
+    /// Kills the nodes and the bucket's server of a region, and waits until they are gone. Returns their number.
+    pub fn kill_region(&self, region: &str) -> Result<usize, Failed> {
+        let dir = WorldDir::new(self.dir.join("world"));
+        let nodes = self.status()?.nodes.into_iter().filter(|node| node.region == region);
+        let names = nodes.map(|node| node.name).chain([bucket_process(region)]);
+        let running: Vec<_> = names.filter_map(|name| process::alive(&dir, &name).map(|file| (name, file))).collect();
+        running.iter().try_for_each(|(_, file)| self.kill(file.pid))?;
+        process::wait_gone(&running, GONE_MAX);
+        Ok(running.len())
     }
 
     /// Shows progress, unless with --json.

@@ -1,8 +1,8 @@
 //! The steps of the demonstration. Each one measures what it reports at its end.
 
-use super::Step;
 use super::processes::DemoWorld;
 use super::tree::{Tree, copy};
+use super::{Step, handover};
 use crate::progress::Unit;
 use farshore_wire::view::{RegionLag, StatusView};
 use serde_json::json;
@@ -16,8 +16,8 @@ const CHANGE_MAX: Duration = Duration::from_secs(120);
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// Block size of the built-in topology's volume.
 const BLOCK: u64 = 4 << 20;
-const HOME: &str = "us-east";
-const AWAY: &str = "eu-west";
+pub const HOME: &str = "us-east";
+pub const AWAY: &str = "eu-west";
 
 /// Why a step failed.
 #[derive(Debug)]
@@ -44,20 +44,24 @@ impl From<std::io::Error> for Failed {
 type StepFn = fn(&mut DemoWorld, &mut Step) -> Result<String, Failed>;
 
 /// All steps, in order.
-pub const STEPS: [(&str, StepFn); 6] = [
+pub const STEPS: [(&str, StepFn); 10] = [
     ("start", start),
     ("write a tree", write_tree),
     ("copy to the other region", copy_blocks),
     ("kill the leader while writing", kill_leader),
     ("lose a bucket", lose_bucket),
     ("read everything from the mirror", read_back),
+    ("lose the whole region", handover::lose_region),
+    ("promote the mirror", handover::promote),
+    ("show what was lost", handover::show_losses),
+    ("bring the region back", handover::come_back),
 ];
 
-fn note(step: &mut Step, key: &str, value: impl Into<serde_json::Value>) {
+pub fn note(step: &mut Step, key: &str, value: impl Into<serde_json::Value>) {
     step.figures.insert(key.to_owned(), value.into());
 }
 
-fn mib(bytes: u64) -> String {
+pub fn mib(bytes: u64) -> String {
     format!("{:.1} MiB", bytes as f64 / (1 << 20) as f64)
 }
 
@@ -120,7 +124,7 @@ fn write_tree(world: &mut DemoWorld, step: &mut Step) -> Result<String, Failed> 
 }
 
 /// Looks until it is so. A single look proves nothing: a node of a busy machine may answer too late for it.
-fn wait_for(world: &DemoWorld, what: &str, mut is: impl FnMut(&DemoWorld) -> Result<bool, Failed>) -> Result<(), Failed> {
+pub fn wait_for(world: &DemoWorld, what: &str, mut is: impl FnMut(&DemoWorld) -> Result<bool, Failed>) -> Result<(), Failed> {
     let deadline = Instant::now() + CHANGE_MAX;
     loop {
         if is(world)? {
@@ -135,7 +139,7 @@ fn wait_for(world: &DemoWorld, what: &str, mut is: impl FnMut(&DemoWorld) -> Res
 }
 
 /// Waits until the other region has everything up to what is committed now.
-fn until_synced(world: &mut DemoWorld) -> Result<(), Failed> {
+pub fn until_synced(world: &mut DemoWorld) -> Result<(), Failed> {
     let mut lag = RegionLag::default();
     wait_for(world, "the primary tells its index", |world| {
         lag = world.lag(AWAY)?;

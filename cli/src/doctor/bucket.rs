@@ -6,13 +6,14 @@ use crate::world::begin;
 use crate::world::record::WorldRecord;
 use bytes::Bytes;
 use farshore_objects::{Bucket, BucketError, LifecycleRule, check_conditions, patiently};
-use farshore_types::topology::RegionSpec;
+use farshore_types::topology::{BucketSpec, RegionSpec};
 use farshore_wire::doctor::{Finding, Severity};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 /// Name of the check that finds the keys. Nodes need none, so on their machines it may fail.
 pub const KEYS: &str = "keys";
+const SWAP: &str = "conditional replacement";
 /// How long one check may take.
 const ANSWER_MAX: Duration = Duration::from_secs(15);
 /// Most seconds by which a bucket's clock may differ without a warning. S3 and Azure refuse signatures from 900 on.
@@ -49,6 +50,33 @@ pub async fn examine(world: &World, record: Option<&WorldRecord>, region: &Regio
         }
     }
     exam.report.findings
+}
+
+/// Checks what the nodes do with the witness's bucket.
+pub async fn examine_witness(world: &World, spec: &BucketSpec) -> Vec<Finding> {
+    let (mut report, volume) = (Report::about("witness".to_owned()), world.topology.volumes()[0].name.as_str());
+    match begin::open_witness(&world.dir, &world.topology, spec).await {
+        Ok(bucket) => {
+            let mut exam = Exam { bucket: &bucket, volume, report };
+            exam.swaps().await;
+            exam.report.findings
+        }
+        Err(why) => {
+            let mend = format!("see `volume.{volume}.witness` in the topology; every node needs its keys");
+            report.note("open", Severity::Failed, why, &mend);
+            report.findings
+        }
+    }
+}
+
+/// Lets two writers replace one version of a new object. Returns whether exactly one did.
+async fn has_one_winner(bucket: &Arc<dyn Bucket>, name: &str) -> Result<bool, BucketError> {
+    bucket.put_new(name, Bytes::from_static(CONTENT), crc32c::crc32c(CONTENT)).await?;
+    let Some(tag) = bucket.get(name).await?.1.tag else { return Ok(false) };
+    let one = patiently(|| bucket.put_if_same(name, Bytes::from_static(b"one"), &tag));
+    let other = patiently(|| bucket.put_if_same(name, Bytes::from_static(b"other"), &tag));
+    let (one, other) = futures::future::join(one, other).await;
+    Ok(one?.is_some() != other?.is_some())
 }
 
 struct Exam<'a> {
@@ -106,6 +134,28 @@ impl Exam<'_> {
             let fresh = format!("{name}_race");
             self.attempt("conditional writes", "write objects", check_conditions(bucket, &fresh)).await;
         }
+    }
+
+    async fn swaps(&mut self) {
+        let (bucket, name) = (self.bucket, format!("{}/farshore_doctor_{:016x}", self.volume, rand::random::<u64>()));
+        let fresh = format!("{name}_race");
+        if self.attempt("conditional writes", "write and delete objects", check_conditions(bucket, &fresh)).await.is_some() {
+            self.replacement(&name).await;
+            self.lifecycle().await;
+        }
+    }
+
+    async fn replacement(&mut self, name: &str) {
+        let bucket = self.bucket;
+        match self.attempt("replace", "read and replace objects", has_one_winner(bucket, name)).await {
+            Some(true) => self.report.ok(SWAP),
+            Some(false) => {
+                let found = "the service does not keep the condition `If-Match`, so two clusters could get its vote";
+                self.report.note(SWAP, Severity::Danger, found, "use another service");
+            }
+            None => {}
+        }
+        self.attempt("delete", "delete objects", patiently(|| bucket.delete(name))).await;
     }
 
     async fn lifecycle(&mut self) {
@@ -170,5 +220,19 @@ mod tests {
         exam.rights().await;
         let severity = |check: &str| exam.report.findings.iter().find(|finding| finding.check == check).unwrap().severity;
         assert_eq!(["delete", "clock", "conditional writes"].map(severity), [Severity::Ok, Severity::Unknown, Severity::Danger]);
+    }
+
+    #[tokio::test]
+    async fn a_witness_that_lets_two_writers_replace_one_version_is_a_danger() {
+        let address = serve(|_| answer("200 OK", "etag: \"1\"\r\n", "")).await;
+        let url = BucketUrl::parse(&format!("s3+http://{address}/shore")).unwrap();
+        let careless = open(&url, Some(Credentials::new("a", "b"))).await.unwrap();
+        let careful: Arc<dyn Bucket> = Arc::new(farshore_objects::MemoryBucket::new("third"));
+        for (bucket, expected) in [(careless, Severity::Danger), (careful, Severity::Ok)] {
+            let mut exam = Exam { bucket: &bucket, volume: "demo", report: Report::about(String::new()) };
+            exam.replacement("demo/probe").await;
+            let findings = exam.report.findings;
+            assert!(findings.iter().any(|finding| finding.check == SWAP && finding.severity == expected), "{findings:?}");
+        }
     }
 }

@@ -67,6 +67,12 @@ impl Preflight {
         // The servers of embedded buckets may not run yet, and have neither rights nor rules.
         let mut all =
             futures::future::join_all(regions.iter().filter(|region| region.bucket.embedded.is_none()).map(examine)).await;
+        if let Some(witness) = world.topology.witness() {
+            let running = record.as_ref().map(|record| record.running(&world.dir)).transpose()?;
+            let is_in_use = running.is_some_and(|running| running.witness().is_some_and(|known| known.bucket == witness.bucket));
+            let stops_at = if is_in_use { Severity::Danger } else { Severity::Failed };
+            all.push((bucket::examine_witness(world, &witness.bucket).await, stops_at));
+        }
         all.push((machine::space(world.dir.root()).findings, Severity::Danger));
         let mut stops = vec![];
         for (findings, stops_at) in all {

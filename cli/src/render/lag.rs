@@ -66,7 +66,9 @@ fn row(view: &LagView, line: &RegionLag) -> Vec<String> {
 /// What would be lost with the primary's region now. Only a region with metadata could go on.
 fn losses(view: &LagView) -> String {
     let mut text = String::new();
-    for line in view.regions.iter().filter(|line| line.region != view.primary && line.role != DATA_ROLE) {
+    for line in
+        view.regions.iter().filter(|line| line.region != view.primary && line.role != DATA_ROLE && !line.has_own_history())
+    {
         let (Some(committed), Some(applied)) = (line.committed, line.mirror_applied) else { continue };
         let least = if view.stale || line.at_least { "at least " } else { "" };
         let data = match (line.recoverable, doubt(view, line)) {

@@ -21,6 +21,7 @@ pub fn status(view: &StatusView) -> String {
     if view.volumes.is_empty() {
         text.push_str("no cluster tells of a volume\n");
     }
+    text.extend(view.notices.iter().map(|notice| format!("note: {notice}\n")));
     text.push_str(&format!("\n{}\n{}\n", verdicts(&view.verdicts), nodes.render()));
     let troubled = view.nodes.iter().filter_map(|node| Some((&node.name, node.trouble.as_ref()?)));
     let troubles: String = troubled.map(|(name, trouble)| format!("{name}: {trouble}\n")).collect();

@@ -47,6 +47,7 @@ fn lag_view() -> LagView {
         observed_at: "2026-11-20T14:02:31Z".into(),
         stale: false,
         epoch: 7,
+        failovers: 0,
         primary: "us-east".into(),
         leader: Some("use-b".into()),
         regions: vec![primary, mirror],
@@ -110,7 +111,7 @@ us-east  unknown  never  -             -                  -         -
 eu-west  mirror   yes    >=12 / 0.1 s  >=3184 blk / 41 s  11.9 GiB  22?
 
 REGION   VERDICT  WHY
-us-east  UNKNOWN  was never heard
+us-east  UNKNOWN  was never heard; if it is lost, see runbooks/region-lost.md
                   no client tells how its bucket answers: mount the volume, or run `farshore worker`
 eu-west  LATE     its data is 41.2 s behind, more than 10 s
                   the primary is not heard, so it is behind by at least what is shown
@@ -160,10 +161,12 @@ fn status_table() {
         }],
         staged: vec![],
         more_sessions: 7,
+        notices: vec!["a loss manifest is open".into()],
         verdicts: vec![RegionVerdict { region: "us-east".into(), verdict: "ok".into(), ..RegionVerdict::default() }],
     };
     let expected = "\
 demo  epoch 1  primary us-east  mirrors eu-west  index 9  4.0 MiB in 3 files
+note: a loss manifest is open
 
 REGION   VERDICT  WHY
 us-east  ok       -

@@ -10,7 +10,7 @@ use crate::error::CliError;
 use bytes::Bytes;
 use farshore_console::observe::{self, addresses};
 use farshore_objects::{Bucket, BucketError};
-use farshore_types::topology::{RegionSpec, Topology, VolumeSpec};
+use farshore_types::topology::{BucketSpec, RegionSpec, Topology, VolumeSpec};
 use farshore_types::{BucketIdentity, BucketKind, Uuid, VolumeRecord};
 use farshore_wire::admin::{AdminAnswer, AdminCall, Health, NewMember};
 use farshore_wire::admin_client::{AdminClient, AdminError};
@@ -48,7 +48,8 @@ pub async fn begin(
                 record.save(dir)?;
             }
         }
-        if begins(&volume.initial_primary) {
+        // Once any cluster has begun, the volume exists, and any of them may be its primary.
+        if begins(&volume.initial_primary) && !topology.clusters().any(|region| record.is_founded(&region.name)) {
             format(&client, topology, volume, &volume_record).await?;
         }
         // A mirror that has begun once needs no answer from its primary.
@@ -57,6 +58,12 @@ pub async fn begin(
         }
         for region in clusters() {
             ready(&client, region).await?;
+        }
+        // A primary may need the answers of clusters that begin only after it.
+        if topology.clusters().all(|region| begins(&region.name) || record.is_founded(&region.name)) {
+            for region in clusters() {
+                serving(&client, region).await?;
+            }
         }
     }
     Ok(())
@@ -111,6 +118,12 @@ pub async fn initialize(client: &AdminClient, region: &RegionSpec, founded: bool
 pub async fn open_bucket(dir: &WorldDir, topology: &Topology, region: &RegionSpec) -> Result<Arc<dyn Bucket>, CliError> {
     let keys = secrets::of_region(dir, topology, region)?;
     farshore_objects::open(&region.bucket.url, Some(keys)).await.map_err(|error| bucket_error(region, &error))
+}
+
+/// Opens the bucket of the witness, without a request to it.
+pub async fn open_witness(dir: &WorldDir, topology: &Topology, bucket: &BucketSpec) -> Result<Arc<dyn Bucket>, String> {
+    let keys = secrets::of_bucket(dir, topology, "the witness", bucket).map_err(|error| error.what)?;
+    farshore_objects::open(&bucket.url, Some(keys)).await.map_err(|error| error.to_string())
 }
 
 pub fn bucket_error(region: &RegionSpec, error: &BucketError) -> CliError {
@@ -245,6 +258,21 @@ pub async fn ready(client: &AdminClient, region: &RegionSpec) -> Result<(), CliE
         }
         let detail = format!("its leader {} is not ready yet", health.name);
         Err(AdminError::NoLeader { asked: addresses.join(", "), detail })
+    })
+    .await
+}
+
+/// Waits until a cluster that takes itself for the primary serves, or has learned that it is none any more (law 19).
+async fn serving(client: &AdminClient, region: &RegionSpec) -> Result<(), CliError> {
+    let addresses = addresses(region);
+    retry(&format!("waiting for {} to serve", region.name), || async {
+        match client.call_leader(&addresses, &AdminCall::Lag).await? {
+            (address, AdminAnswer::Lag(view)) => match view.regions.into_iter().find_map(|line| line.closed) {
+                Some(message) => Err(AdminError::NotYet { address, message }),
+                None => Ok(()),
+            },
+            (address, other) => Err(farshore_wire::admin_client::unexpected(&address, &other)),
+        }
     })
     .await
 }

@@ -100,6 +100,21 @@ impl<'a> Edit<'a> {
         }
     }
 
+    /// If the region is the initial primary, names the present one in its place: the file must name a region with nodes there, and
+    /// none of its mirrors. That moves nothing (law 23).
+    pub fn yield_to(&mut self, primary: &str) {
+        let region = self.region;
+        let volume = self.table(&["volume", self.volume]);
+        let initial = volume.get_mut("initial_primary").and_then(Item::as_value_mut);
+        let Some(initial) = initial.filter(|initial| initial.as_str() == Some(region)) else { return };
+        let comment = initial.decor().clone();
+        *initial = Value::from(primary);
+        *initial.decor_mut() = comment;
+        if let Some(mirrors) = volume.get_mut("mirrors").and_then(Item::as_table_like_mut) {
+            mirrors.remove(primary);
+        }
+    }
+
     pub fn finish(self) -> Result<Topology, CliError> {
         Ok(Topology::parse(&self.document.to_string(), &self.before.origin)?)
     }
@@ -142,5 +157,16 @@ mod tests {
     fn a_removed_region_copies_for_nobody() {
         let three = Topology::parse(&format!("{DEFAULT_TOPOLOGY}{DATA_REGION}"), "t").unwrap();
         assert_eq!(edited(&three, "eu-west", |edit| edit.remove(None)).region("gcp-us").unwrap().workers_from, ["us-east"]);
+    }
+
+    #[test]
+    fn law_23_the_initial_primary_can_leave_after_a_handover() {
+        let plain = Topology::parse(DEFAULT_TOPOLOGY, "t").unwrap();
+        let left = edited(&plain, "us-east", |edit| {
+            edit.remove(None);
+            edit.yield_to("eu-west");
+        });
+        assert_eq!((left.volumes()[0].initial_primary.as_str(), left.regions().len()), ("eu-west", 1));
+        assert_eq!(edited(&plain, "ap", |edit| edit.yield_to("eu-west")).text, DEFAULT_TOPOLOGY);
     }
 }

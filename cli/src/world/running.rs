@@ -88,6 +88,17 @@ impl Running {
         patiently(|| self.ask(call)).await
     }
 
+    /// Refuses while a switchover is not decided (law 21).
+    pub async fn check_not_frozen(&self) -> Result<(), CliError> {
+        match self.call(&AdminCall::Health).await? {
+            AdminAnswer::Health(health) if health.role == Some(Role::Frozen) => {
+                let what = format!("{} is frozen, and nothing changes until its switchover is decided", health.region);
+                Err(CliError::failed(what, "see `farshore status` and runbooks/planned-move.md, then repeat the command"))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// What the primary's leader says of the volume and its clients.
     pub async fn status(&self) -> Result<ClusterStatus, CliError> {
         match self.call(&AdminCall::Status).await? {

@@ -4,7 +4,7 @@ use super::dir::WorldDir;
 use crate::error::{CliError, io_error};
 use farshore_disk::write_durably;
 use farshore_objects::Credentials;
-use farshore_types::topology::{self, RegionSpec, Topology};
+use farshore_types::topology::{self, BucketSpec, RegionSpec, Topology};
 use rand::Rng;
 
 const ACCESS_LENGTH: usize = 20;
@@ -22,21 +22,26 @@ pub fn ensure(dir: &WorldDir, region: &str) -> Result<(), CliError> {
 
 /// Reads the keys of a region's bucket from where the topology says.
 pub fn of_region(dir: &WorldDir, topology: &Topology, region: &RegionSpec) -> Result<Credentials, CliError> {
-    let read = match &region.bucket.credentials {
-        topology::Credentials::Generated => Credentials::from_file(&dir.secret(&region.name)),
+    of_bucket(dir, topology, &region.name, &region.bucket)
+}
+
+/// The same for the bucket of `owner`, which is a region or the witness.
+pub fn of_bucket(dir: &WorldDir, topology: &Topology, owner: &str, bucket: &BucketSpec) -> Result<Credentials, CliError> {
+    let read = match &bucket.credentials {
+        topology::Credentials::Generated => Credentials::from_file(&dir.secret(owner)),
         topology::Credentials::File(path) => Credentials::from_file(&topology.base_dir().join(path)),
         topology::Credentials::Env(prefix) => Credentials::from_env(prefix),
         // A directory does not look at them.
         topology::Credentials::Chain | topology::Credentials::None => Ok(Credentials::chain()),
     };
     read.map_err(|error| {
-        let mend = match &region.bucket.credentials {
+        let mend = match &bucket.credentials {
             topology::Credentials::Generated => {
                 "name the world's directory with --dir or $FARSHORE_DIR; `farshore up` makes the keys"
             }
             _ => "see `credentials` of the bucket in the topology",
         };
-        CliError::failed(format!("no keys for the bucket of {}: {error}", region.name), mend)
+        CliError::failed(format!("no keys for the bucket of {owner}: {error}"), mend)
     })
 }
 

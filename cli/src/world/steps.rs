@@ -166,7 +166,22 @@ pub fn steps(present: Present<'_>, declared: &Topology) -> Result<Vec<Step>, Cli
     if declared.console.is_some() && (!steps.is_empty() || !are_alike(running, declared)) {
         steps.push(Step::RestartConsole);
     }
+    check_voters(running, declared, &steps)?;
     Ok(steps)
+}
+
+/// Refuses to change who votes under a witness: majorities of two different sets need not meet (decision 0090).
+fn check_voters(running: &Topology, declared: &Topology, steps: &[Step]) -> Result<(), CliError> {
+    let of_cluster = |step: &Step| matches!(step, Step::AddMirror { .. } | Step::AddCluster { .. } | Step::RemoveCluster { .. });
+    let what = match (running.witness(), declared.witness()) {
+        (None, None) => return Ok(()),
+        (Some(old), Some(new)) if !old.bucket.url.is_place_of(&new.bucket.url) => "the witness cannot move",
+        _ if steps.iter().any(of_cluster) => "no cluster can be added or removed",
+        _ => return Ok(()),
+    };
+    let mend = "run `farshore apply` for each in turn: fencing = \"operator\" (with --destroyed REGION if one is lost), \
+                this change, fencing = \"witness\"";
+    Err(CliError::usage(format!("{what} under fencing = \"witness\", because the voters are fixed"), mend))
 }
 
 /// The regions whose present buckets must hold everything when these steps remove another: the primary, unless it gets a new bucket before,
@@ -210,6 +225,7 @@ fn changed_settings(running: &Topology, declared: &Topology) -> Vec<String> {
     let changed = [
         ("raft", running.raft != declared.raft),
         ("log", running.log != declared.log),
+        ("fencing", running.witness() != declared.witness()),
         ("full_sync", full_sync(running) != full_sync(declared)),
     ];
     changed.into_iter().filter(|(_, changed)| *changed).map(|(name, _)| name.to_owned()).collect()
@@ -295,7 +311,7 @@ fn node_steps(running: Option<&RegionSpec>, declared: &RegionSpec) -> Result<Vec
 fn cluster_removal(record: &RegionRecord, primary: &str) -> Result<Step, CliError> {
     if record.name == primary {
         let what = format!("{primary} is the primary, and cannot be removed");
-        return Err(CliError::usage(what, "bring it back into the file; moving the primary is not available yet"));
+        return Err(CliError::usage(what, "bring it back into the file, and first move the primary with `farshore switchover`"));
     }
     Ok(Step::RemoveCluster { region: record.name.clone() })
 }
@@ -415,5 +431,23 @@ bucket = { url = \"embedded://ap-south\", listen = \"127.0.0.1:7471\" }
         assert_eq!(steps(&plain, &leaving, "us-east", &plain).unwrap().len(), 2, "a removal that was interrupted goes on");
         let error = steps(&plain, &record(&plain), "eu-west", &parse(&[], "")).map(drop);
         assert_eq!(error, Ok(()), "law 23: the primary has moved, and stays where it is");
+    }
+
+    #[test]
+    fn fencing_changes_by_a_restart_and_the_voters_only_without_a_witness() {
+        const WITNESS: &str = "fencing = \"witness\"\nwitness = { url = \"file:///third\" }\n";
+        let (plain, witness) = (parse(&[], ""), parse(&[], WITNESS));
+        let automatic = parse(&[], &format!("{WITNESS}automatic_failover = \"on\""));
+        for (running, declared) in [(&plain, &witness), (&witness, &plain), (&witness, &automatic)] {
+            let steps = steps(running, &record(running), "us-east", declared).unwrap();
+            assert_eq!(steps[0], Step::RestartNodes { settings: vec!["fencing".into()] });
+        }
+        let three = parse(&[("mirrors = {", "mirrors = { ap-south = {},")], &format!("{WITNESS}{MIRROR}"));
+        let moved = parse(&[], &WITNESS.replace("third", "fourth"));
+        for (running, declared) in [(&witness, &three), (&plain, &three), (&three, &plain), (&witness, &moved)] {
+            assert!(between(running, declared).unwrap_err().what.contains("the voters are fixed"));
+        }
+        assert_eq!(between(&witness, &parse(&[], &format!("{WITNESS}{DATA_REGION}"))).unwrap()[0], "add region gcp-us");
+        assert!(steps(&witness, &record(&witness), "eu-west", &witness).unwrap().is_empty(), "a handover is no difference");
     }
 }

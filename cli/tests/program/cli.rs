@@ -48,7 +48,7 @@ fn topology_on_free_ports(dir: &Path) -> (String, Vec<u16>) {
 
 #[test]
 fn verbs_of_a_later_version_say_so_with_exit_code_2() {
-    let verbs = ["destroy", "switchover", "failover", "failback", "fsck", "gc", "events", "wait", "drill", "restore", "fence"];
+    let verbs = ["destroy", "fsck", "gc", "events", "wait", "drill", "restore", "unfence"];
     for verb in verbs {
         refused(&[verb, "demo", "--to", "eu-west", "--dry-run"], 2, &["error:", verb, "not available yet"]);
     }
@@ -69,7 +69,31 @@ fn help_offers_the_verbs_that_exist_and_no_others() {
     {
         assert!(text.lines().any(|line| line.trim_start().starts_with(&format!("{verb} "))), "no {verb} in: {text}");
     }
-    assert!(!text.contains("failover") && !text.contains("not available yet"), "{text}");
+    assert!(text.contains("  failover ") && !text.contains("fsck") && !text.contains("not available yet"), "{text}");
+}
+
+#[test]
+fn handovers_refuse_bad_usage_and_say_who_does_not_answer() {
+    let temp = tempfile::tempdir().unwrap();
+    let (topology, _) = topology_on_free_ports(temp.path());
+    let dir = temp.path().join("world");
+    let at = ["--topology", topology.as_str(), "--dir", dir.to_str().unwrap()];
+    let run = |line: &'static str, code, says: &[&str]| refused(&line.split(' ').chain(at).collect::<Vec<_>>(), code, says);
+    run("failover --to eu-west --at data", 2, &["--confirm-dead", "--accept-divergence", "--dry-run"]);
+    run("failover --to eu-west --at noon --accept-divergence", 2, &["metadata"]);
+    run("switchover --to eu-wets", 2, &["eu-west"]);
+    run("failback --to us-east --timeout soon", 2, &["5m"]);
+    for line in [
+        "switchover demo --to eu-west",
+        "failover --to eu-west --dry-run",
+        "failback --to us-east",
+        "fence --region us-east",
+        "manifest show",
+        "manifest export",
+        "manifest dismiss demo",
+    ] {
+        run(line, 1, &["us-east", "eu-west", "no cluster of demo answers"]);
+    }
 }
 
 #[test]
@@ -110,7 +134,10 @@ fn up_with_a_held_port_names_key_and_port_and_starts_nothing() {
     let line = text.lines().find(|line| line.contains("\"use-b\"")).unwrap();
     let port: u16 = line.split("127.0.0.1:").nth(1).unwrap().split('"').next().unwrap().parse().unwrap();
     assert!(ports.contains(&port));
-    let _held = TcpListener::bind(("127.0.0.1", port)).unwrap();
+    // A process that another test is starting may still have a copy of the socket by which the port was found.
+    let bind =
+        |_| TcpListener::bind(("127.0.0.1", port)).inspect_err(|_| std::thread::sleep(std::time::Duration::from_millis(50))).ok();
+    let _held = (0..200).find_map(bind).unwrap();
     let args = ["up", "--topology", &topology, "--dir", dir.to_str().unwrap()];
     refused(&args, 1, &["region.us-east.nodes[1].listen", &port.to_string(), "change the key"]);
     assert!(!dir.join("pids").exists(), "nothing was started");

@@ -84,14 +84,14 @@ impl Filesystem for Adapter {
         atime: Option<TimeOrNow>,
         mtime: Option<TimeOrNow>,
         _ctime: Option<SystemTime>,
-        _handle: Option<FileHandle>,
+        handle: Option<FileHandle>,
         _crtime: Option<SystemTime>,
         _chgtime: Option<SystemTime>,
         _bkuptime: Option<SystemTime>,
         _flags: Option<BsdFileFlags>,
         reply: ReplyAttr,
     ) {
-        self.shared.setattr(request, ino(number), size, Changes::from_kernel(mode, uid, gid, atime, mtime), reply);
+        self.shared.setattr(request, ino(number), handle, size, Changes::from_kernel(mode, uid, gid, atime, mtime), reply);
     }
 
     fn readlink(&self, request: &Request, number: INodeNo, reply: ReplyData) {

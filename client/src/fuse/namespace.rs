@@ -7,7 +7,7 @@ use super::shared::{Shared, errno, errno_of_names};
 use crate::volume::KERNEL_TTL;
 use crate::{FsError, SetAttr};
 use farshore_types::{Attr, Ino, MAX_NAME, NewNode, Op, RenameMode};
-use fuser::{Errno, RenameFlags, ReplyAttr, ReplyData, ReplyEmpty, ReplyEntry, ReplyStatfs, Request};
+use fuser::{Errno, FileHandle, RenameFlags, ReplyAttr, ReplyData, ReplyEmpty, ReplyEntry, ReplyStatfs, Request};
 use std::future::Future;
 use std::sync::Arc;
 
@@ -112,12 +112,25 @@ impl Shared {
         answer(&self.removed).filter(|attr| !self.kernel.is_open(attr.ino)).ok_or(error)
     }
 
-    pub(super) fn setattr(self: &Arc<Self>, request: &Request, ino: Ino, size: Option<u64>, changes: Changes, reply: ReplyAttr) {
+    /// The kernel names the handle for `ftruncate`, but not for `fchmod`, `fchown` or `futimens`.
+    pub(super) fn setattr(
+        self: &Arc<Self>,
+        request: &Request,
+        ino: Ino,
+        handle: Option<FileHandle>,
+        size: Option<u64>,
+        changes: Changes,
+        reply: ReplyAttr,
+    ) {
         if size.is_none() && changes.is_empty() {
             return self.getattr(request, ino, reply);
         }
         let shared = self.clone();
         self.attributes(request, reply, async move {
+            // Directories number their handles apart from files.
+            if let Some(file) = handle.and_then(|handle| shared.file(handle).ok()).filter(|file| file.handle.ino() == ino) {
+                shared.volume.valid(&file.handle).map_err(errno)?;
+            }
             let Changes { mode, uid, gid, atime, mtime } = changes;
             let change = SetAttr { mode, uid, gid, size, atime, mtime };
             let done = shared.volume.setattr(ino, change).await;

@@ -41,8 +41,8 @@ pub(crate) fn without_cluster(
     let nodes = vec!["127.0.0.1:1".to_owned()];
     let reports = crate::health::Reports::new(&counters.health, &[], "one", crate::health::Watched::All);
     let of_session = stores.clone();
-    let config =
-        SessionConfig { volume: "demo".to_owned(), group: 0, kind, info, nodes, mirror: None, reports, stores: of_session };
+    let (volume, rank) = ("demo".to_owned(), Default::default());
+    let config = SessionConfig { volume, group: 0, kind, info, nodes, rank, mirror: None, reports, stores: of_session };
     let session = Arc::new(Session::start(config, Arc::new(Nobody), Duration::from_secs(1)));
     (Blocks::new(stores, disk, session.clone(), counters), session)
 }

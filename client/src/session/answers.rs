@@ -24,7 +24,7 @@ impl Driver {
             Recv::Nodes(nodes) => {
                 self.finder.learn(&nodes.addresses);
                 self.shared.learn_machine(nodes.machine);
-                self.config.stores.hear(&nodes.volume, &mut self.config.reports);
+                self.config.stores.hear(self.rank, &nodes.volume, &mut self.config.reports);
                 None
             }
             // Leases go to workers, which have their own streams. A second welcome has nothing new.

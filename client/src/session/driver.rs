@@ -12,15 +12,17 @@
 
 use super::link::{self, Finder, Link, LinkError, frame};
 use super::mirror::{Mirror, retirement};
+use super::scout::Found;
 use super::window::Window;
 use super::{Observer, OpError, OpRequest, OpWaiter, QueryAnswer, QueryRequest, Shared};
 use crate::backoff;
 use crate::health::Reports;
 use crate::stores::Stores;
-use farshore_types::{BlockKey, EpochId, Ino, MACHINE_VERSION, Query, SessionId, SessionInfo};
+use farshore_types::{BlockKey, EpochId, Ino, MACHINE_VERSION, Query, Rank, SessionId, SessionInfo};
 use farshore_wire::boot_us;
 use farshore_wire::encode;
 use farshore_wire::v1::{self, client_frame::Frame as Send, server_frame::Frame as Recv};
+use futures::future::{BoxFuture, OptionFuture};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -45,10 +47,8 @@ const SHORT_LIVED: Duration = Duration::from_secs(1);
 const SHORT_LIVED_MAX: u32 = 2;
 /// How long the driver collects closes, to send them together.
 const CLOSES_WAIT: Duration = Duration::from_millis(100);
-/// Interval between checks whether this client was silent for too long. The timers of a suspended machine stand still.
-const LOOK: Duration = Duration::from_secs(1);
-/// Time limit for sending the goodbye, and for the end of the stream after it.
-const GOODBYE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Interval between checks whether this client or its node was silent for too long. The timers of a suspended machine stand still.
+const LOOK: Duration = Duration::from_millis(250);
 
 /// What a session tells the cluster about itself, and the nodes to try.
 #[derive(Clone, Debug)]
@@ -58,6 +58,8 @@ pub(crate) struct SessionConfig {
     pub kind: v1::hello::Kind,
     pub info: SessionInfo,
     pub nodes: Vec<String>,
+    /// The newest epoch that the client knows of when it starts.
+    pub rank: Rank,
     /// The mirror that a reader has chosen. All other sessions use the primary.
     pub mirror: Option<Mirror>,
     pub reports: Reports,
@@ -81,6 +83,8 @@ pub(super) enum End {
     SessionLost(String),
     /// The same, and the cluster has another history.
     Stale(String),
+    /// The node is silent, and another one leads a newer epoch.
+    Outranked(Found),
 }
 
 pub(crate) struct Driver {
@@ -98,6 +102,10 @@ pub(crate) struct Driver {
     /// Whether the caches were dropped after a silence, and the client has not connected since.
     pub(super) expired: bool,
     pub(super) epoch: EpochId,
+    /// The highest rank that this client has seen, in any history. A cluster with a lower one refuses it (law 9).
+    pub(super) rank: Rank,
+    /// The node that has the session's hello; empty between attempts.
+    pub(super) tried: watch::Sender<String>,
     pub(super) window: Window<OpWaiter>,
     /// Closes that were sent, each with the last sequence before it. A close is removed once all sequences up to that
     /// one are answered.
@@ -124,6 +132,8 @@ impl Driver {
     ) -> Driver {
         let finder = Finder::new(config.nodes.clone());
         Driver {
+            rank: config.rank,
+            tried: watch::Sender::new(String::new()),
             config,
             observer,
             shared,
@@ -150,16 +160,26 @@ impl Driver {
     /// Runs until the session is closed.
     pub async fn run(mut self) {
         let mut closed = self.closed.clone();
-        let mut short_lived = 0;
+        // The scout interrupts a search once for each epoch, so that a slow hello gets through in the end.
+        let (mut short_lived, mut was_led) = (0, false);
         loop {
+            let scout = self.scout(std::mem::take(&mut was_led));
             let link = tokio::select! {
                 _ = closed.wait_for(|closed| *closed) => return,
-                others = retirement(self.config.volume.clone(), self.config.mirror.clone()) => {
-                    tracing::warn!(volume = self.config.volume, "the mirror was removed: metadata comes from the primary now");
-                    (self.finder, self.config.mirror) = (Finder::new(others), None);
+                () = retirement(self.config.volume.clone(), self.config.mirror.clone()) => {
+                    self.leave_mirror("the mirror was removed");
+                    continue;
+                }
+                found = scout => {
+                    self.turn_to(found);
+                    was_led = true;
                     continue;
                 }
                 link = self.connect() => link,
+            };
+            let Some(link) = link else {
+                self.leave_mirror("this region's cluster is fenced");
+                continue;
             };
             let connected = Instant::now();
             let mut wait = Duration::ZERO;
@@ -174,6 +194,7 @@ impl Driver {
                 End::Moved(leader) => wait = self.finder.failed(leader.as_deref()),
                 End::SessionLost(reason) => self.lose_session(&reason),
                 End::Stale(reason) => self.leave_history(&reason),
+                End::Outranked(found) => self.turn_to(found),
             }
             // Avoids a tight loop with a node that accepts the session and drops it at once.
             short_lived = if connected.elapsed() < SHORT_LIVED { short_lived + 1 } else { 0 };
@@ -187,11 +208,18 @@ impl Driver {
         }
     }
 
-    async fn connect(&mut self) -> Link {
+    /// Returns `None` if the cluster that a reader has chosen is fenced.
+    async fn connect(&mut self) -> Option<Link> {
         loop {
             self.expire_caches();
             let node = self.finder.node();
-            match link::open(&node, self.finder.patience(), self.hello()).await {
+            self.tried.send_replace(node.clone());
+            let opened = link::open(&node, self.finder.patience(), self.hello()).await;
+            self.tried.send_replace(String::new());
+            match opened {
+                Err(LinkError::Refused(why)) if why.kind() == v1::refused::Kind::Fenced && self.config.mirror.is_some() => {
+                    return None;
+                }
                 Ok(link) if link.welcome.mirror && self.config.mirror.is_none() => {
                     tracing::debug!(volume = self.config.volume, node, "the node leads a mirror, not the primary");
                     tokio::time::sleep(self.finder.failed(None)).await;
@@ -199,7 +227,7 @@ impl Driver {
                 Ok(link) => {
                     self.finder.served();
                     self.finder.learn(&link.welcome.nodes);
-                    return link;
+                    return Some(link);
                 }
                 Err(error) => {
                     let wait = self.refused(&node, &error);
@@ -234,6 +262,7 @@ impl Driver {
     fn hello(&self) -> v1::Hello {
         let info = SessionInfo { bucket: self.shared.bucket(), ..self.config.info.clone() };
         let mut hello = link::hello(&self.config.volume, self.config.group, self.session, self.config.kind, encode(&info));
+        hello.rank = encode(&self.rank);
         hello.epoch_number = self.epoch.number;
         hello.epoch_cluster = u32::from(self.epoch.cluster.0);
         hello.highest_index = self.shared.highest_index.load(Ordering::Acquire);
@@ -257,6 +286,7 @@ impl Driver {
         let (mut ops, mut queries, mut notes) = (Vec::new(), Vec::new(), Vec::new());
         let mut closed = self.closed.clone();
         let shared = self.shared.clone();
+        let mut scout: Option<BoxFuture<'static, Found>> = None;
         loop {
             if self.expire_caches() {
                 return End::Broken("this client was silent for longer than a lease".to_owned());
@@ -311,22 +341,30 @@ impl Driver {
                 _ = tokio::time::sleep_until(resend_at), if self.resend_at.is_some() => self.resend_all(),
                 () = shared.closed.notified(), if self.close_at.is_none() => self.close_at = Some(Instant::now() + CLOSES_WAIT),
                 _ = tokio::time::sleep_until(close_at), if self.close_at.is_some() && room => self.tell_closes(),
-                _ = look.tick() => {}
+                _ = look.tick() => scout = self.is_unheard().then(|| scout.take().unwrap_or_else(|| self.scout(true))),
+                Some(found) = OptionFuture::from(scout.as_mut()) => return End::Outranked(found),
                 _ = closed.wait_for(|closed| *closed) => break,
             }
         }
-        say_goodbye(link).await;
+        link::say_goodbye(link).await;
         End::Closed
+    }
+
+    /// Whether callers wait for a node that says nothing.
+    fn is_unheard(&self) -> bool {
+        (self.window.acknowledged() < self.window.last() || !self.asked.is_empty()) && self.shared.contact.silent_for() >= LOOK
     }
 
     /// Starts a connection: drops the caches, since invalidations may have been lost in between (law 29), and resends
     /// requests without an answer (law 10).
     fn welcome(&mut self, link: &Link) {
         let Link { welcome, now_us, .. } = link;
-        self.epoch = EpochId { number: welcome.epoch_number, cluster: farshore_types::ClusterId(welcome.epoch_cluster as u8) };
+        let rank = link::rank(welcome);
+        (self.epoch, self.rank) = (rank.epoch, self.rank.max(rank));
+        self.shared.failovers.store(rank.failovers, Ordering::Release);
         self.saw(welcome.log_index);
         self.shared.learn_machine(welcome.machine);
-        self.config.stores.hear(&welcome.volume, &mut self.config.reports);
+        self.config.stores.hear(rank, &welcome.volume, &mut self.config.reports);
         let first = !self.opened;
         self.opened = true;
         self.shared.connections.fetch_add(1, Ordering::AcqRel);
@@ -450,12 +488,4 @@ impl Driver {
         let nobody = || oneshot::channel().0;
         self.ask_new(closed.into_iter().map(|ino| QueryRequest { query: Query::Close { ino }, answer: nobody() }));
     }
-}
-
-/// Tells the cluster to end the session now, and not when its lease expires.
-async fn say_goodbye(mut link: Link) {
-    let goodbye = link.out.send(frame(Send::Goodbye(v1::Goodbye {})));
-    let _ = tokio::time::timeout(GOODBYE_TIMEOUT, goodbye).await;
-    drop(link.out);
-    let _ = tokio::time::timeout(GOODBYE_TIMEOUT, link.inbound.next()).await;
 }

@@ -42,6 +42,7 @@ impl Driver {
             opens.clear();
             self.shared.history.fetch_add(1, Ordering::AcqRel);
         }
+        self.observer.history_left();
         self.lose_session(reason);
     }
 

@@ -3,10 +3,10 @@
 use crate::ConnectError;
 use crate::backoff;
 use bytes::Bytes;
-use farshore_types::{SessionId, VolumeRecord};
+use farshore_types::{ClusterId, EpochId, Rank, SessionId, SessionInfo, VolumeRecord};
 use farshore_wire::health::REPORT_EVERY;
 use farshore_wire::v1::{self, client_frame::Frame as Send, server_frame::Frame as Recv};
-use farshore_wire::{decode, dial, header};
+use farshore_wire::{decode, dial, encode, header};
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{Interval, MissedTickBehavior};
@@ -18,7 +18,7 @@ const OUTGOING_MAX: usize = 16;
 /// How long a node may take to accept a connection. One that does not is usually gone. If no node answers at all, the line may be slow
 /// and full, and each attempt takes twice as long as the last round's, up to `CONNECT_MAX`.
 const CONNECT_FIRST: Duration = Duration::from_secs(2);
-const CONNECT_MAX: Duration = Duration::from_secs(10);
+pub(super) const CONNECT_MAX: Duration = Duration::from_secs(10);
 /// How long a node may take to answer a hello. A leader answers after one commit.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 /// Delay after each round in which no node served. It grows from `RETRY_FIRST` to `RETRY_SOON` during the first
@@ -33,6 +33,8 @@ const LEARNED_MAX: usize = 16;
 const LEASE_MIN: Duration = Duration::from_secs(1);
 /// Most leader hints in a row that are followed without a delay. With more, the nodes only refer to each other.
 const HINTS_MAX: u32 = 4;
+/// Time limit for sending the goodbye, and for the end of the stream after it.
+const GOODBYE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// An established stream.
 pub(crate) struct Link {
@@ -111,6 +113,14 @@ pub(crate) async fn open(node: &str, patience: Duration, hello: v1::Hello) -> Re
     Ok(Link { out, inbound, welcome, now_us })
 }
 
+/// Tells the cluster to end the session now, and not when its lease expires.
+pub(super) async fn say_goodbye(mut link: Link) {
+    let goodbye = link.out.send(frame(Send::Goodbye(v1::Goodbye {})));
+    let _ = tokio::time::timeout(GOODBYE_TIMEOUT, goodbye).await;
+    drop(link.out);
+    let _ = tokio::time::timeout(GOODBYE_TIMEOUT, link.inbound.message()).await;
+}
+
 /// Decides which node to try next: first a hint, then all nodes in turn. The nodes that the cluster reported last come
 /// before those of the configuration.
 #[derive(Debug)]
@@ -146,6 +156,11 @@ impl Finder {
             Some(at) => self.at = at,
             None => (self.at, self.hint) = (0, Some(now)),
         }
+    }
+
+    /// Makes this the node to try now.
+    pub fn point_to(&mut self, node: String) {
+        (self.hint, self.hints, self.failures) = (Some(node), 0, 0);
     }
 
     /// The node to try now.
@@ -224,10 +239,32 @@ pub(crate) fn hello(volume: &str, group: u64, session: SessionId, kind: v1::hell
     }
 }
 
-/// Gets the volume's record from any serving node, through a reader's session that ends at once.
+/// The rank of the epoch in which a node has welcomed a client.
+pub(crate) fn rank(welcome: &v1::Welcome) -> Rank {
+    let epoch = EpochId { number: welcome.epoch_number, cluster: ClusterId(welcome.epoch_cluster as u8) };
+    Rank { failovers: welcome.failovers, epoch }
+}
+
+/// Gets a node's welcome, through a reader's session that ends at once. A cluster below the rank `least` refuses.
+pub(super) async fn visit(
+    node: &str,
+    patience: Duration,
+    (volume, group): (&str, u64),
+    least: Rank,
+) -> Result<v1::Welcome, LinkError> {
+    let info = SessionInfo { host: String::new(), mount: String::new(), options: String::new(), bucket: None };
+    let greeting = hello(volume, group, new_session_id(), v1::hello::Kind::Reader, encode(&info));
+    let link = open(node, patience, v1::Hello { rank: encode(&least), ..greeting }).await?;
+    let _ = link.out.send(frame(Send::Goodbye(v1::Goodbye {}))).await;
+    Ok(link.welcome)
+}
+
+/// Gets the volume's record from any of `nodes` that serves, or from `spare` ones if their cluster is fenced.
 pub(super) async fn fetch_record(
     volume: &str,
     nodes: &[String],
+    mut spare: &[String],
+    least: Rank,
     limit: Duration,
 ) -> Result<(VolumeRecord, v1::Welcome), ConnectError> {
     if nodes.is_empty() {
@@ -238,15 +275,13 @@ pub(super) async fn fetch_record(
     let search = async {
         loop {
             let node = finder.node();
-            let info =
-                farshore_types::SessionInfo { host: String::new(), mount: String::new(), options: String::new(), bucket: None };
-            let greeting = hello(volume, 0, new_session_id(), v1::hello::Kind::Reader, farshore_wire::encode(&info));
-            match open(&node, finder.patience(), greeting).await {
-                Ok(link) => {
-                    let _ = link.out.send(frame(Send::Goodbye(v1::Goodbye {}))).await;
-                    let record = decode::<VolumeRecord>(&link.welcome.volume);
-                    match record {
-                        Ok(record) => return Ok((record, link.welcome)),
+            match visit(&node, finder.patience(), (volume, 0), least).await {
+                Err(LinkError::Refused(refused)) if refused.kind() == v1::refused::Kind::Fenced && !spare.is_empty() => {
+                    finder = Finder::new(std::mem::take(&mut spare).to_vec());
+                }
+                Ok(welcome) => {
+                    match decode::<VolumeRecord>(&welcome.volume) {
+                        Ok(record) => return Ok((record, welcome)),
                         Err(error) => last = format!("{node}: {error}"),
                     }
                     tokio::time::sleep(finder.failed(None)).await;

@@ -6,8 +6,8 @@
 //! start of every connection. Files stay open across sessions, as long as the history is the same (laws 9, 11).
 //!
 //! One task (`driver`) drives the stream. Callers send it requests through bounded queues and wait for the answer until
-//! their deadline. `answers` handles the answers, `window` keeps the sequences, `link` finds the leader and connects, and
-//! `contact` measures silence, and `clock` knows the cluster's time.
+//! their deadline. `answers` handles the answers, `window` keeps the sequences, `link` finds the leader and connects,
+//! `scout` looks for the primary in all clusters, `contact` measures silence, and `clock` knows the cluster's time.
 
 mod answers;
 mod clock;
@@ -16,12 +16,14 @@ mod driver;
 mod ended;
 pub(crate) mod link;
 mod mirror;
+mod scout;
 mod window;
 
 pub(crate) use contact::while_awake;
 pub(crate) use driver::SessionConfig;
 pub(crate) use mirror::Mirror;
 
+use crate::{ClientConfig, ConnectError};
 use clock::ClusterClock;
 use contact::Contact;
 use farshore_types::{
@@ -29,6 +31,7 @@ use farshore_types::{
 };
 use farshore_wire::boot_us;
 use farshore_wire::v1;
+use futures::FutureExt;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
@@ -40,6 +43,8 @@ use tokio::sync::{Notify, mpsc, oneshot, watch};
 const QUEUE_MAX: usize = 1024;
 /// Length limit of the queue of reports, which get no answer. When it is full, reports are dropped, since they are only hints.
 const NOTES_MAX: usize = 4096;
+/// How long one cluster may take to give the volume's record before the next one is asked too. The first one's is usually the newest.
+const HEAD_START: Duration = Duration::from_secs(1);
 
 /// Why an operation or a query failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -61,6 +66,8 @@ pub(crate) trait Observer: Send + Sync + 'static {
     fn reset(&self);
     /// The session ended, and a new one follows. Its leases have ended too.
     fn session_lost(&self);
+    /// The next session is in another history, so all open inodes are stale (law 9).
+    fn history_left(&self) {}
 }
 
 /// The answer to a successful operation.
@@ -107,6 +114,8 @@ pub(crate) struct Shared {
     /// Number of the history that this client has seen, counted from 1. Inode numbers and file handles belong to one history
     /// (law 9).
     history: AtomicU64,
+    /// How many failovers the volume had at the last welcome.
+    failovers: AtomicU32,
     /// Number of opens of each inode, in this history.
     opens: Mutex<BTreeMap<Ino, u32>>,
     /// Inodes that were closed, but whose close was not sent yet.
@@ -195,6 +204,7 @@ impl Session {
         let shared = Arc::new(Shared {
             generation: AtomicU64::new(1),
             history: AtomicU64::new(1),
+            failovers: AtomicU32::new(config.rank.failovers),
             opens: Mutex::default(),
             closing: Mutex::default(),
             closed: Notify::new(),
@@ -313,6 +323,11 @@ impl Session {
         self.shared.history.load(Ordering::Acquire)
     }
 
+    /// How many failovers the volume has had. After each, the same index may name another state.
+    pub(crate) fn failovers(&self) -> u32 {
+        self.shared.failovers.load(Ordering::Acquire)
+    }
+
     /// How often the session has connected.
     pub fn connections(&self) -> u64 {
         self.shared.connections.load(Ordering::Acquire)
@@ -376,11 +391,22 @@ async fn within<T>(limit: Duration, ask: impl Future<Output = Result<T, OpError>
 }
 
 /// Gets the volume's record from the cluster, with a separate reader's session. A writer needs the record before it can
-/// open its own session.
-pub(crate) async fn fetch_record(
-    volume: &str,
-    nodes: &[String],
-    limit: Duration,
-) -> Result<(VolumeRecord, v1::Welcome), crate::ConnectError> {
-    link::fetch_record(volume, nodes, limit).await
+/// open its own session. A cluster that hangs does not keep the others from being asked.
+pub(crate) async fn fetch_record(config: &ClientConfig, limit: Duration) -> Result<(VolumeRecord, v1::Welcome), ConnectError> {
+    let spare = &config.other_nodes();
+    let mut searches = Vec::new();
+    for cluster in &config.clusters {
+        if config.uses(cluster) && !cluster.nodes.is_empty() {
+            let wait = HEAD_START * searches.len() as u32;
+            let search = async move {
+                tokio::time::sleep(wait).await;
+                link::fetch_record(&config.volume, &cluster.nodes, spare, config.rank, limit).await
+            };
+            searches.push(search.boxed());
+        }
+    }
+    if searches.is_empty() {
+        return Err(ConnectError::NoNodes { what: format!("volume `{}`", config.volume) });
+    }
+    futures::future::select_all(searches).await.0
 }

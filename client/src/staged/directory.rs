@@ -82,7 +82,7 @@ impl Directory {
     }
 
     pub fn read_slice(&self, ino: Ino, serial: u64) -> io::Result<(SliceRecord, Bytes)> {
-        read(&self.path.join(slice_name(ino, serial)))
+        slice_in(&self.path, ino, serial)
     }
 
     /// Removes slices. Without further ones, removes the file's record too.
@@ -141,7 +141,12 @@ pub(crate) fn files_in(directory: &Path) -> io::Result<Vec<StagedFile>> {
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
         if let Some((ino, serial)) = entry.file_name().to_str().and_then(parse_slice) {
-            slices.entry(ino).or_default().insert(serial, entry.metadata()?.len());
+            let bytes = match entry.metadata() {
+                // The owner has just committed it.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                metadata => metadata?.len(),
+            };
+            slices.entry(ino).or_default().insert(serial, bytes);
         }
     }
     let file = |(ino, slices)| {
@@ -154,6 +159,10 @@ pub(crate) fn files_in(directory: &Path) -> io::Result<Vec<StagedFile>> {
         StagedFile { record, slices }
     };
     Ok(slices.into_iter().map(file).collect())
+}
+
+pub(super) fn slice_in(directory: &Path, ino: Ino, serial: u64) -> io::Result<(SliceRecord, Bytes)> {
+    read(&directory.join(slice_name(ino, serial)))
 }
 
 fn read<R: Record>(path: &Path) -> io::Result<(R, Bytes)> {
@@ -177,7 +186,7 @@ fn file_name(ino: Ino) -> String {
     format!("{ino}.file")
 }
 
-fn slice_name(ino: Ino, serial: u64) -> String {
+pub(super) fn slice_name(ino: Ino, serial: u64) -> String {
     format!("{ino}-{serial}.slice")
 }
 

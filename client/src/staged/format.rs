@@ -13,6 +13,8 @@ use std::io;
 const HEADER_BYTES: usize = 16;
 /// The checksum covers everything from here.
 const COVERED_FROM: usize = 12;
+/// The [`FileRecord::version`] of data that a failover has stranded. No file ever has it.
+pub(crate) const STRANDED: LogIndex = LogIndex(u64::MAX);
 
 /// What a staging directory has of each kind.
 pub(crate) trait Record: Serialize + DeserializeOwned {
@@ -46,11 +48,13 @@ pub(crate) struct FileRecord {
     pub created: Option<Vec<u8>>,
     /// When the client last wrote to it, on the cluster's clock.
     pub modified: LogTime,
+    /// How many failovers the volume had. After another one, `version` may name another state of the file.
+    pub failovers: u32,
 }
 
 impl Record for FileRecord {
     const MAGIC: [u8; 4] = *b"FSTF";
-    const VERSION: u32 = 2;
+    const VERSION: u32 = 3;
 }
 
 /// A slice that was not committed.
@@ -127,13 +131,14 @@ mod tests {
             parent: Some(Ino(2)),
             created: Some(b"new".to_vec()),
             modified: LogTime(77),
+            failovers: 3,
         };
         assert_eq!(hex(&encode(&file, &[])), GOLDEN_FILE);
         assert_eq!(hex(&encode(&slice(), &[Bytes::from_static(b"ab"), Bytes::from_static(b"c")])), GOLDEN_SLICE);
         assert_eq!(decode::<FileRecord>(&encode(&file, &[]).into()).unwrap().0, file);
     }
 
-    const GOLDEN_FILE: &str = "4653544602000000b069528f17000000ac020501022f66a003010201070109010201036e65774d";
+    const GOLDEN_FILE: &str = "46535446030000000f5e1a9118000000ac020501022f66a003010201070109010201036e65774d03";
     const GOLDEN_SLICE: &str = "4653545301000000fce0e70706000000ac0207010501616263";
 
     #[test]

@@ -10,11 +10,13 @@
 //! has left. [`Staging`] is the staging of a living client.
 
 mod directory;
+mod export;
 mod format;
 mod plan;
 
 pub(crate) use directory::{Directory, StagedFile, directories_in};
-pub(crate) use format::{FileRecord, Sent, SliceRecord};
+pub use export::{Export, Exported, export_staged};
+pub(crate) use format::{FileRecord, STRANDED, Sent, SliceRecord};
 pub(crate) use plan::{Rest, plan};
 
 use crate::write::Uncommitted;
@@ -22,8 +24,8 @@ use farshore_types::{Ino, LogIndex, Uuid};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Name of the directory, in the one that the user named, below which each volume has its staging directories.
 const TOP: &str = "staged";
@@ -89,6 +91,8 @@ pub(crate) struct Staging {
     pub id: Uuid,
     used: AtomicBool,
     state: tokio::sync::Mutex<StagingState>,
+    /// For each file, the number of stranded writers whose data has no other copy on disk yet.
+    held: Mutex<BTreeMap<Ino, usize>>,
 }
 
 /// Runs blocking work on a directory.
@@ -102,7 +106,18 @@ pub(crate) async fn on<T: Send + 'static>(
 
 impl Staging {
     pub fn new(root: Option<PathBuf>) -> Staging {
-        Staging { root, id: Uuid(rand::random()), used: AtomicBool::new(false), state: Default::default() }
+        Staging {
+            root,
+            id: Uuid(rand::random()),
+            used: AtomicBool::new(false),
+            state: Default::default(),
+            held: Mutex::default(),
+        }
+    }
+
+    /// An empty staging beside this one.
+    pub fn another(&self) -> Staging {
+        Staging::new(self.root.clone())
     }
 
     /// The directory for staged data, if the client has one.
@@ -116,14 +131,28 @@ impl Staging {
     }
 
     /// Writes the slices of a file that are not staged yet. They are flushed when this returns. `slices` lists those that are
-    /// not committed. If some of the file are staged already, only the time of `file` counts.
+    /// not committed. If some of the file are staged already, only the time and the failovers of `file` count.
     pub async fn stage(&self, file: FileRecord, slices: impl FnOnce() -> Vec<Uncommitted>) -> io::Result<()> {
         let Some(root) = &self.root else { return Ok(()) };
         // Set before the slices are listed. So whoever commits one of them asks for its removal, and waits for the lock.
         self.used.store(true, Ordering::SeqCst);
         let mut state = self.state.lock().await;
         let StagingState { directory, files } = &mut *state;
-        let (ino, modified) = (file.ino, file.modified);
+        let (ino, modified, failovers) = (file.ino, file.modified, file.failovers);
+        if self.is_held(ino) {
+            return Err(io::Error::new(
+                io::ErrorKind::ResourceBusy,
+                format!("it has data of inode {ino} from before a failover"),
+            ));
+        }
+        // The writer has lived through a failover, so the recorded version is one of the new history too.
+        if let (Some(directory), Some(staged)) = (directory.as_ref(), files.get_mut(&ino))
+            && staged.record.failovers < failovers
+        {
+            let record = FileRecord { failovers, ..staged.record.clone() };
+            on(directory, move |directory| directory.write_file(&record)).await?;
+            staged.record.failovers = failovers;
+        }
         let mut staged = files.remove(&ino).unwrap_or(StagedFile { record: file, slices: BTreeMap::new() });
         staged.record.modified = modified;
         let written = write(directory, (root, self.id), &mut staged, slices()).await;
@@ -138,7 +167,7 @@ impl Staging {
     pub async fn sending(&self, ino: Ino, slices: Vec<(u64, Sent)>) {
         let mut state = self.state.lock().await;
         let StagingState { directory: Some(directory), files } = &mut *state else { return };
-        let Some(file) = files.get_mut(&ino) else { return };
+        let Some(file) = files.get_mut(&ino).filter(|_| !self.is_held(ino)) else { return };
         let mut is_new = false;
         for (serial, sent) in slices.into_iter().filter(|(serial, _)| file.slices.contains_key(serial)) {
             is_new |= file.record.sent.insert(serial, sent) != Some(sent);
@@ -153,7 +182,7 @@ impl Staging {
     pub async fn remove(&self, ino: Ino, serials: Vec<u64>, version: Option<LogIndex>) {
         let mut state = self.state.lock().await;
         let StagingState { directory: Some(directory), files } = &mut *state else { return };
-        let Some(file) = files.get_mut(&ino) else { return };
+        let Some(file) = files.get_mut(&ino).filter(|_| !self.is_held(ino)) else { return };
         let staged: Vec<u64> = serials.into_iter().filter(|serial| file.slices.remove(serial).is_some()).collect();
         if staged.is_empty() {
             return;
@@ -177,6 +206,29 @@ impl Staging {
         if let Some(serials) = staged {
             self.remove(ino, serials, None).await;
         }
+    }
+
+    /// Keeps what is staged of a file as it is, until [`Staging::release`]. Its writer is stranded, and a new one uses the same serials.
+    pub fn hold(&self, ino: Ino) {
+        *self.held().entry(ino).or_default() += 1;
+    }
+
+    /// Ends one hold, because another directory has the data now. The last one removes the data here. Must not run beside
+    /// [`Staging::stage`].
+    pub async fn release(&self, ino: Ino) {
+        self.held().retain(|of, holds| {
+            *holds -= usize::from(*of == ino);
+            *holds > 0
+        });
+        self.discard(ino).await;
+    }
+
+    fn held(&self) -> MutexGuard<'_, BTreeMap<Ino, usize>> {
+        self.held.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn is_held(&self, ino: Ino) -> bool {
+        self.held().contains_key(&ino)
     }
 
     /// Bytes that are staged now.
@@ -236,5 +288,63 @@ async fn write(
 fn log<T>(done: io::Result<T>) {
     if let Err(error) = done {
         tracing::warn!("the staging directory cannot be changed: {error}");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::fs;
+
+    fn staging() -> (tempfile::TempDir, Staging) {
+        let cache = tempfile::tempdir().unwrap();
+        let staging = Staging::new(Some(root(cache.path(), Uuid([7; 16]))));
+        (cache, staging)
+    }
+
+    async fn stage(staging: &Staging, ino: u64, serial: u64, failovers: u32) -> io::Result<()> {
+        let blocks = vec![bytes::Bytes::from_static(b"x")];
+        let slice = Uncommitted { serial, chunk: 0, position: serial as u32, id: None, clear_set_id: false, blocks };
+        staging.stage(FileRecord { ino: Ino(ino), failovers, ..FileRecord::default() }, || vec![slice]).await
+    }
+
+    fn on_disk(staging: &Staging) -> Vec<StagedFile> {
+        directory::files_in(&staging.path().unwrap()).unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_new_writer_does_not_touch_the_staged_data_of_a_stranded_one() {
+        let (_cache, staging) = staging();
+        stage(&staging, 3, 1, 0).await.unwrap();
+        let before = on_disk(&staging);
+        staging.hold(Ino(3));
+        assert!(stage(&staging, 3, 1, 1).await.is_err());
+        staging.remove(Ino(3), vec![1], None).await;
+        assert_eq!(on_disk(&staging), before);
+        staging.release(Ino(3)).await;
+        assert!(on_disk(&staging).is_empty());
+        stage(&staging, 3, 1, 1).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_record_follows_a_failover_without_a_new_slice() {
+        let (_cache, staging) = staging();
+        stage(&staging, 3, 1, 0).await.unwrap();
+        stage(&staging, 3, 1, 1).await.unwrap();
+        assert_eq!(on_disk(&staging)[0].record.failovers, 1);
+    }
+
+    #[tokio::test]
+    async fn an_export_names_a_damaged_slice_and_goes_on() {
+        let (cache, staging) = staging();
+        for (ino, serial) in [(3, 1), (3, 2), (4, 1)] {
+            stage(&staging, ino, serial, 0).await.unwrap();
+        }
+        fs::write(staging.path().unwrap().join(directory::slice_name(Ino(3), 1)), [0; 32]).unwrap();
+        let Export { files, skipped } = export_staged(cache.path(), &cache.path().join("out")).unwrap();
+        assert!(skipped.len() == 1 && skipped[0].contains("3-1.slice"), "{skipped:?}");
+        assert!(files[0].file.ends_with("3-unnamed.partial") && files[1].file.ends_with("4-unnamed"), "{files:?}");
+        assert_eq!(fs::read(&files[0].file).unwrap(), b"\0\0x");
+        assert_eq!(fs::read(&files[1].file).unwrap(), b"\0x");
     }
 }

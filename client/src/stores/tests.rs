@@ -113,3 +113,13 @@ async fn new_limits_of_a_bucket_count_in_a_client_that_runs() {
         assert!(stores.first().region == "one" && !Arc::ptr_eq(&before, &stores.first()), "{address} is opened anew");
     }
 }
+
+#[tokio::test]
+async fn the_record_of_a_newer_epoch_counts_although_a_failover_has_undone_revisions() {
+    let stores = two();
+    let at = |revision| VolumeRecord { revision, ..VolumeRecord::sample("demo", &["one", "two"]) };
+    for (failovers, revision, kept) in [(0, 5, 5), (1, 3, 3), (0, 6, 3), (1, 4, 4)] {
+        stores.follow_at(Rank { failovers, ..Rank::default() }, at(revision)).await;
+        assert_eq!(stores.record().unwrap().revision, kept);
+    }
+}

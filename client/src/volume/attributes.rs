@@ -171,7 +171,8 @@ pub(super) fn learn(inode: &OpenInode, (reply, index): Answer, context: impl FnO
 /// Commits an inode's creation, written data and dirty attributes, in one step where that is possible.
 pub(super) async fn commit(inode: &OpenInode, session: &Session) -> Result<(), FsError> {
     let committed = commit_rest(inode, session).await;
-    inode.wait_created().await.and(committed)
+    let created = inode.wait_created().await;
+    inode.writer.check().and(created).and(committed)
 }
 
 async fn commit_rest(inode: &OpenInode, session: &Session) -> Result<(), FsError> {

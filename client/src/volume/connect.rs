@@ -56,17 +56,15 @@ pub(super) async fn connect(config: ClientConfig) -> Result<Arc<Volume>, Connect
     let stores = Arc::new(Stores::open(&config, &counters).await?);
     let nodes = config.session_nodes();
     let patience = config.call_timeout.min(DEFAULT_CALL_TIMEOUT);
-    let (record, welcome) = session::fetch_record(&config.volume, &nodes, patience).await?;
-    stores.follow(record.clone()).await;
+    let (record, welcome) = session::fetch_record(&config, patience).await?;
+    let rank = session::link::rank(&welcome);
+    stores.follow_at(rank, record.clone()).await;
     let info = session_info(&config, &stores, &record, config.bucket_wait.saturating_sub(began.elapsed())).await?;
     let kind = if config.is_read_only() { Kind::Reader } else { Kind::Writer };
     let volume = config.volume.clone();
     let open = Arc::new(OpenInodes::default());
     let caches = Arc::new(CacheObserver::new(open.clone()));
-    let mirror = matches!(config.metadata, MetadataChoice::Mirror { .. }).then(|| {
-        let others = config.clusters.iter().flat_map(|cluster| &cluster.nodes).filter(|node| !nodes.contains(node));
-        Mirror { cluster: ClusterId(welcome.cluster as u8), others: others.cloned().collect() }
-    });
+    let mirror = chosen_cluster(&config, &record, ClusterId(welcome.cluster as u8));
     // The worker of a mount watches all buckets.
     let watched = if config.background_jobs { Watched::Failing } else { Watched::All };
     health::watch(&stores, &config.volume, watched);
@@ -74,7 +72,7 @@ pub(super) async fn connect(config: ClientConfig) -> Result<Arc<Volume>, Connect
         stores.keep_first();
     }
     let (reports, group) = (stores.reports(watched), record.group.0);
-    let of_session = SessionConfig { volume, group, kind, info, nodes, mirror, reports, stores: stores.clone() };
+    let of_session = SessionConfig { volume, group, kind, info, nodes, rank, mirror, reports, stores: stores.clone() };
     let session = Arc::new(Session::start(of_session, caches.clone(), config.call_timeout));
     session.learn_machine(welcome.machine);
     let disk = BlockCache::open(&config, record.uuid, &counters).await?;
@@ -126,6 +124,13 @@ pub(super) async fn connect(config: ClientConfig) -> Result<Arc<Volume>, Connect
         volume.background.add(|stopped| merging::run(Arc::downgrade(&volume), stopped));
     }
     Ok(volume)
+}
+
+/// The cluster that a reader has chosen. The one that has `answered` is another one if that is fenced.
+fn chosen_cluster(config: &ClientConfig, record: &VolumeRecord, answered: ClusterId) -> Option<Mirror> {
+    let MetadataChoice::Mirror { region } = &config.metadata else { return None };
+    let cluster = record.region(region).and_then(|region| region.cluster).unwrap_or(answered);
+    Some(Mirror { cluster, others: config.other_nodes() })
 }
 
 /// How a client with this configuration writes, with a buffer of `buffer_size` bytes.

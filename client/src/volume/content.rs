@@ -39,6 +39,8 @@ impl Volume {
             (covered, dirty_end) = inode.writer.overlay(offset, &mut above);
         }
         let committed_size = self.attr_of(inode).await?.size;
+        // A query that waits through a failover is answered from the new history (law 9).
+        self.valid(handle)?;
         let end = committed_size.max(dirty_end).min(asked_end);
         if end <= offset {
             return Ok(Bytes::new());
@@ -48,6 +50,7 @@ impl Volume {
             let access = handle.ahead().lock().unwrap_or_else(PoisonError::into_inner).access(offset, end - offset);
             data = self.committed(inode, offset, (end.min(committed_size) - offset) as usize, access).await?;
         }
+        self.valid(handle)?;
         self.read_ahead(handle, offset, end, committed_size);
         let length = (end - offset) as usize;
         if data.len() == length && covered.is_empty() {

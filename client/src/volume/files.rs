@@ -94,8 +94,14 @@ impl Volume {
         if flags.write || flags.truncate {
             self.writable(|| format!("open {ino} for writing"))?;
         }
-        let inode = self.open.enter(ino);
-        match self.open_inode(&inode).await {
+        let mut inode = self.open.enter(ino);
+        let mut opened = self.open_inode(&inode).await;
+        if opened.is_ok() && inode.writer.is_stranded() {
+            // The open has waited through a failover, and the program has seen nothing of the file yet.
+            inode = self.open.enter(ino);
+            opened = self.open_inode(&inode).await;
+        }
+        match opened {
             Ok((history, mut attr)) => {
                 let handle = FileHandle::new(inode, flags, history);
                 if flags.truncate && attr.size > 0 {
@@ -110,7 +116,7 @@ impl Volume {
                 Ok((handle, self.with_local(attr)))
             }
             Err(error) => {
-                self.open.leave(ino);
+                self.open.leave(&inode);
                 Err(error)
             }
         }
@@ -158,11 +164,13 @@ impl Volume {
             && !self.is_read_only()
             && let Some(file) = self.creations.create(parent, name, (mode, uid, gid), |ino| self.open.enter(ino)).await
         {
+            file.inode.made_as.get_or_init(|| (parent, name.to_vec()));
             return Ok((FileHandle::new(file.inode, flags, file.history), file.attr));
         }
         let Created { attr, index, opened } = self.make_node(parent, name, (NewNode::File, mode, uid, gid), true).await?;
         let Some(history) = opened else { return self.open(attr.ino, flags).await };
         let inode = self.open.enter(attr.ino);
+        inode.made_as.get_or_init(|| (parent, name.to_vec()));
         self.cache().created(&attr, index, self.moment());
         Ok((FileHandle::new(inode, flags, history), attr))
     }
@@ -328,9 +336,9 @@ impl Volume {
 
     /// Fails if the cluster has another history since the open: the handle's inode number may name another file there (law 9).
     /// The end of a session alone makes no handle stale (law 11).
-    pub(super) fn valid(&self, handle: &FileHandle) -> Result<(), FsError> {
+    pub(crate) fn valid(&self, handle: &FileHandle) -> Result<(), FsError> {
         if handle.0.history == self.session.history() {
-            return Ok(());
+            return handle.inode().writer.check();
         }
         Err(FsError::refused(ErrorKind::Stale, format!("inode {} was opened in another history of the volume", handle.ino())))
     }

@@ -97,7 +97,7 @@ pub(super) async fn end_use(open: &OpenInodes, session: &Session, inode: &OpenIn
     let creation = inode.creation();
     session.closed(inode.ino, history);
     drop(turn);
-    if open.leave(inode.ino)
+    if open.leave(inode)
         && let Some(creation) = creation
     {
         creation.abandon();

@@ -7,7 +7,8 @@
 //! reads that need no wait. `blocks` says which blocks a file has.
 //! `cache` decides what the client may answer without the cluster. `table` has the open inodes, and `creations` the
 //! files that the cluster does not know of yet. `flusher` commits in the background, `stall_monitor` looks after data that does not
-//! get through, `recover` uploads what an earlier client could not, and `home` changes the first bucket. `merging` keeps files fast that are written in small pieces.
+//! get through, and `stranded` after data from before a failover.
+//! `recover` uploads what an earlier client could not, and `home` changes the first bucket. `merging` keeps files fast that are written in small pieces.
 
 mod at_once;
 mod attributes;
@@ -24,6 +25,7 @@ mod namespace;
 mod observer;
 mod recover;
 mod stall_monitor;
+mod stranded;
 mod table;
 
 pub use at_once::{ReadBuffer, ReadData};

@@ -4,16 +4,18 @@ use super::cache::MetadataCache;
 use super::table::OpenInodes;
 use crate::invalidation::{Invalidation, InvalidationStream, Subscribers};
 use crate::session::Observer;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 pub(crate) struct CacheObserver {
     pub(super) metadata: Arc<MetadataCache>,
     subscribers: Subscribers,
+    /// Weak, because the open inodes hold the session, whose driver holds this.
+    open: Weak<OpenInodes>,
 }
 
 impl CacheObserver {
     pub fn new(open: Arc<OpenInodes>) -> CacheObserver {
-        CacheObserver { metadata: open.cache.clone(), subscribers: Subscribers::default() }
+        CacheObserver { metadata: open.cache.clone(), subscribers: Subscribers::default(), open: Arc::downgrade(&open) }
     }
 
     pub fn subscribe(&self) -> InvalidationStream {
@@ -29,6 +31,12 @@ impl Observer for CacheObserver {
 
     fn reset(&self) {
         self.invalidated(vec![Invalidation::Reset]);
+    }
+
+    fn history_left(&self) {
+        if let Some(open) = self.open.upgrade() {
+            open.strand(|_| true);
+        }
     }
 
     fn session_lost(&self) {

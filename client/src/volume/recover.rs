@@ -3,6 +3,8 @@
 //! Every step can be repeated after a crash. Data is committed only to the version of the file that it was written to, which the
 //! cluster checks. Staged slices are removed after the answer to their commit. If the client does not live to hear it, the next
 //! one finds the commit by the ids that were recorded before.
+//!
+//! Data from before a failover is committed to no file. It stays, and is reported. Only a person's upload makes conflict copies of it.
 
 use super::Volume;
 use super::content::READ_MAX;
@@ -10,7 +12,7 @@ use super::namespace::unexpected;
 use crate::error::FsError;
 use crate::invalidation::Invalidation;
 use crate::session::{Observer, OpError};
-use crate::staged::{self, Directory, FileRecord, Rest, Sent, StagedFile, on, plan};
+use crate::staged::{self, Directory, FileRecord, Rest, STRANDED, Sent, StagedFile, on, plan};
 use crate::{OpenFlags, backoff};
 use bytes::Bytes;
 use farshore_types::{
@@ -51,7 +53,7 @@ pub(super) async fn run(volume: Weak<Volume>, root: PathBuf, mut stop: watch::Re
         let Some(volume) = volume.upgrade() else { return };
         tokio::select! {
             _ = stop.wait_for(|stop| *stop) => return,
-            done = volume.recover(&root) => match done {
+            done = volume.recover(&root, false) => match done {
                 Ok(Recovered { files: 0, .. }) => {}
                 Ok(Recovered { files, bytes, .. }) => tracing::info!("{bytes} bytes of {files} files that were staged are uploaded now"),
                 Err(error) => tracing::warn!("staged data could not be uploaded yet: {error}"),
@@ -85,18 +87,38 @@ const PART: &str = ".part";
 impl Volume {
     /// Uploads what clients that have ended have staged below `directory`, which was their cache directory.
     pub async fn upload_staged(&self, directory: &Path) -> Result<Recovered, FsError> {
-        self.recover(&staged::root(directory, self.record.uuid)).await
+        self.recover(&staged::root(directory, self.record.uuid), true).await
     }
 
-    async fn recover(&self, root: &Path) -> Result<Recovered, FsError> {
+    /// `is_asked`: a person wants it.
+    async fn recover(&self, root: &Path, is_asked: bool) -> Result<Recovered, FsError> {
         let root = root.to_owned();
         let taken = tokio::task::spawn_blocking(move || Directory::take_abandoned(&root)).await;
         let taken = taken.unwrap_or_else(|error| Err(io::Error::other(error))).map_err(local)?;
         let mut all = Recovered::default();
         for directory in taken {
-            self.recover_directory(&Arc::new(directory), &mut all).await?;
+            let directory = Arc::new(directory);
+            if is_asked || !self.leave_stranded(&directory).await? {
+                self.recover_directory(&directory, &mut all).await?;
+            }
         }
         Ok(all)
+    }
+
+    /// Returns whether the directory has data from before a failover. Reports it once: the failover may have lost an earlier report.
+    async fn leave_stranded(&self, directory: &Arc<Directory>) -> Result<bool, FsError> {
+        let files = on(directory, Directory::files).await.map_err(local)?;
+        if files.iter().any(|file| file.record.version == STRANDED) {
+            return Ok(true);
+        }
+        let failovers = self.session.failovers();
+        let Some(file) = files.iter().find(|file| file.record.failovers != failovers) else { return Ok(false) };
+        let (path, bytes) = (directory.path.display().to_string(), files.iter().map(StagedFile::bytes).sum());
+        let data = StagedData { directory: path, files: files.len() as u64, bytes, conflicts: vec![] };
+        self.report(directory.id, Some(data)).await?;
+        let record = FileRecord { version: STRANDED, ..file.record.clone() };
+        on(directory, move |directory| directory.write_file(&record)).await.map_err(local)?;
+        Ok(true)
     }
 
     async fn recover_directory(&self, directory: &Arc<Directory>, all: &mut Recovered) -> Result<(), FsError> {
@@ -139,6 +161,9 @@ impl Volume {
                 Err(error) if error.is(ErrorKind::Stale) => None,
                 Err(error) => return Err(error),
             };
+            if file.record.failovers != self.session.failovers() {
+                file.record.version = STRANDED;
+            }
             let found = if now.is_some() { self.committed_ids(&file).await? } else { BTreeSet::new() };
             let (committed, rest) = plan(&file, now.as_ref(), &found);
             remove(directory, &mut file, committed).await?;
@@ -215,7 +240,7 @@ impl Volume {
             if slices.is_empty() {
                 continue;
             }
-            if !issued.iter().all(|of| self.uploads.is_current(of)) {
+            if !issued.iter().all(|of| self.uploads.is_current(of)) || file.record.failovers != self.session.failovers() {
                 return Ok(false);
             }
             let serials = sent.iter().map(|(serial, _)| *serial).collect();

@@ -8,10 +8,11 @@
 //! A client that stops commits what it can, and stages the rest. If that takes long, it stages everything meanwhile, since whoever
 //! stops it may kill it soon.
 
+use super::stranded::Rescue;
 use super::table::{OpenInode, OpenInodes};
 use crate::error::FsError;
 use crate::session::Session;
-use crate::staged::FileRecord;
+use crate::staged::{FileRecord, Staging};
 use crate::write::Uploads;
 use farshore_types::{Attr, ErrorKind, NodeKind, Op, Query, QueryReply, StagedData};
 use std::collections::BTreeMap;
@@ -63,12 +64,13 @@ pub(super) struct StallMonitor {
     /// Locked by whoever stages. True once the client has left the staged data to the next one.
     has_left: tokio::sync::Mutex<bool>,
     report: tokio::sync::Mutex<Report>,
+    rescue: tokio::sync::Mutex<Rescue>,
 }
 
 impl StallMonitor {
     pub fn new(open: Arc<OpenInodes>, uploads: Arc<Uploads>, session: Arc<Session>, stalled_after: Duration) -> StallMonitor {
-        let (removed, stopping, has_left, report) = Default::default();
-        StallMonitor { open, uploads, session, stalled_after, removed, stopping, has_left, report }
+        let (removed, stopping, has_left, report, rescue) = Default::default();
+        StallMonitor { open, uploads, session, stalled_after, removed, stopping, has_left, report, rescue }
     }
 
     /// Records that this client has removed or replaced a name.
@@ -89,6 +91,7 @@ impl StallMonitor {
             if *has_left {
                 return;
             }
+            self.keep_stranded().await;
             // A file that was removed is not to come back with the next client.
             if self.removed.swap(false, Ordering::AcqRel) && self.uploads.staging.is_used() {
                 kept = None;
@@ -125,6 +128,11 @@ impl StallMonitor {
         }
     }
 
+    /// Returns whether no stranded data waits in memory.
+    async fn keep_stranded(&self) -> bool {
+        self.rescue.lock().await.run(&self.open, &self.uploads, &self.session).await
+    }
+
     /// How long data has stalled, if an upload has been failing for `failing_for`; `None` if it has not.
     fn stalled_for(&self, failing_for: Option<Duration>) -> Option<Duration> {
         let oldest = self.open.dirty().iter().filter_map(|inode| inode.writer.dirty_for()).max()?;
@@ -146,7 +154,7 @@ impl StallMonitor {
 
     /// Stages everything that is not committed, and reports it.
     async fn keep(&self) -> Holding {
-        let (mut files, mut bytes, mut failure) = (0, 0, None);
+        let (mut files, mut bytes, mut failure) = (0, 0, None::<io::Error>);
         let is_cluster_there = AtomicBool::new(true);
         let dirty: Vec<_> = self.open.dirty().into_iter().filter(|inode| !inode.writer.is_clean()).collect();
         for batch in dirty.chunks(DESCRIBED_MAX) {
@@ -159,8 +167,9 @@ impl StallMonitor {
                 };
                 files += 1;
                 bytes += inode.writer.uncommitted_bytes();
-                if failure.is_none() {
-                    failure = self.stage(inode, record).await.err();
+                // A file that is held says nothing about the disk.
+                if failure.as_ref().is_none_or(|error| error.kind() == io::ErrorKind::ResourceBusy) {
+                    failure = stage(&self.uploads.staging, &self.uploads, inode, record).await.err().or(failure);
                 }
             }
         }
@@ -185,23 +194,10 @@ impl StallMonitor {
         Holding { sentence, files, is_staged }
     }
 
-    /// Stages what is not committed of a file. If the disk is full, cached blocks make room: they can be fetched again.
-    async fn stage(&self, inode: &OpenInode, record: FileRecord) -> io::Result<()> {
-        let staging = &self.uploads.staging;
-        let full = match staging.stage(record.clone(), || inode.writer.uncommitted()).await {
-            Err(error) if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => error,
-            done => return done,
-        };
-        if self.uploads.free_cache(inode.writer.uncommitted_bytes() + RECORDS_ROOM).await == 0 {
-            return Err(full);
-        }
-        staging.stage(record, || inode.writer.uncommitted()).await
-    }
-
     /// What is to be known of a file when its data is staged. `None` if the file has no name any more: nobody could open it
     /// after this client has ended.
     async fn describe(&self, inode: &OpenInode, is_cluster_there: &AtomicBool) -> Option<FileRecord> {
-        let ino = inode.ino;
+        let (ino, failovers) = (inode.ino, self.session.failovers());
         let attr = match self.ask(Query::GetAttr { ino }, is_cluster_there).await {
             Some(Ok(QueryReply::Attr(attr))) if attr.nlink == 0 => return None,
             Some(Ok(QueryReply::Attr(attr))) => attr,
@@ -219,8 +215,10 @@ impl StallMonitor {
             },
         };
         let (modified, _) = inode.writer.modified();
+        // A stranded writer's record must not pass for one of the present history.
+        let failovers = if inode.writer.is_stranded() { 0 } else { failovers };
         let Attr { version, mode, uid, gid, .. } = attr;
-        Some(FileRecord { ino, version, path, mode, uid, gid, sent: BTreeMap::new(), parent, created, modified })
+        Some(FileRecord { ino, version, path, mode, uid, gid, sent: BTreeMap::new(), parent, created, modified, failovers })
     }
 
     /// Asks the cluster, unless it did not answer an earlier question.
@@ -280,6 +278,16 @@ impl StallMonitor {
     pub async fn leave(&self) -> Option<FsError> {
         let mut has_left = self.has_left.lock().await;
         *has_left = true;
+        self.keep_stranded().await;
+        let stalled = self.leave_stalled().await;
+        // A failover may have stranded more meanwhile.
+        if self.keep_stranded().await {
+            return stalled;
+        }
+        Some(FsError::io("the disk refuses data from before a failover: only what `farshore staged export` finds is kept"))
+    }
+
+    async fn leave_stalled(&self) -> Option<FsError> {
         if self.open.dirty().iter().all(|inode| inode.writer.is_clean()) {
             self.clear().await;
             return None;
@@ -296,6 +304,18 @@ impl StallMonitor {
         };
         Some(FsError::refused(ErrorKind::Io, format!("not everything could be committed: {}; {sentence}; {next}", self.reason())))
     }
+}
+
+/// Stages what is not committed of a file. If the disk is full, cached blocks make room: they can be fetched again.
+pub(super) async fn stage(staging: &Staging, uploads: &Uploads, inode: &OpenInode, record: FileRecord) -> io::Result<()> {
+    let full = match staging.stage(record.clone(), || inode.writer.uncommitted()).await {
+        Err(error) if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => error,
+        done => return done,
+    };
+    if uploads.free_cache(inode.writer.uncommitted_bytes() + RECORDS_ROOM).await == 0 {
+        return Err(full);
+    }
+    staging.stage(record, || inode.writer.uncommitted()).await
 }
 
 /// How long the oldest uncommitted data has waited while nothing moved, or while one upload kept failing.

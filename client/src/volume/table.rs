@@ -5,9 +5,10 @@
 use super::attributes::SetAttr;
 use super::cache::MetadataCache;
 use super::creations::Creation;
+use super::stranded::Stranded;
 use crate::error::FsError;
 use crate::write::{Committed, Writer};
-use farshore_types::{Attr, Ino, LogIndex, LogTime};
+use farshore_types::{Attr, Ino, LogIndex, LogTime, NodeKind};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use std::collections::HashMap;
@@ -46,6 +47,8 @@ pub(crate) struct OpenInode {
     /// Number of open handles that may write.
     writable: AtomicUsize,
     existence: Mutex<Existence>,
+    /// The directory and the name, if this client has created the file. After a failover nobody else may know them.
+    pub made_as: OnceLock<(Ino, Vec<u8>)>,
 }
 
 /// Whether the cluster has the inode.
@@ -135,9 +138,9 @@ impl OpenInode {
         self.dirty().since.map(|since| since.elapsed())
     }
 
-    /// Whether the cluster has everything that was changed through this client.
+    /// Whether the cluster has everything that was changed through this client, and that it will ever get.
     pub fn is_clean(&self) -> bool {
-        self.writer.is_clean() && self.dirty_attributes().is_none()
+        self.writer.is_clean() && (self.dirty_attributes().is_none() || self.writer.is_stranded())
     }
 
     /// Forgets the changes after they were sent or discarded, unless another one was added after `mark`.
@@ -152,11 +155,17 @@ impl OpenInode {
 impl Committed for OpenInode {
     fn begin(&self) -> BoxFuture<'_, Result<(), FsError>> {
         let creation = self.creation();
-        async move { if let Some(creation) = creation { creation.send().await } else { Ok(()) } }.boxed()
+        let begin = async move {
+            self.writer.check()?;
+            if let Some(creation) = creation { creation.send().await } else { Ok(()) }
+        };
+        begin.boxed()
     }
 
     fn committed(&self, attr: Attr, index: LogIndex) {
-        self.cache.committed(&attr, index);
+        if !self.writer.is_stranded() {
+            self.cache.committed(&attr, index);
+        }
     }
 
     fn size(&self) -> u64 {
@@ -173,6 +182,8 @@ pub(crate) struct OpenInodes {
     inodes: Mutex<HashMap<Ino, (Arc<OpenInode>, usize)>>,
     /// Handles that programs have closed although changes could not be committed yet. Each has the history in which it was opened.
     lingering: Mutex<Vec<(Arc<OpenInode>, u64)>>,
+    /// Inodes that have left the table with uncommitted data, until that is staged.
+    stranded: Mutex<Vec<Stranded>>,
     /// Set once, before the first inode is opened. Writers need a session, which needs this table.
     make_writer: OnceLock<MakeWriter>,
 }
@@ -192,18 +203,20 @@ impl OpenInodes {
         let mut inodes = self.lock();
         let (inode, users) = inodes.entry(ino).or_insert_with(|| {
             self.cache.begin_use(ino);
-            let (dirty_attributes, opening, writable, existence) = Default::default();
+            let (dirty_attributes, opening, writable, existence, made_as) = Default::default();
             let (writer, cache) = (make(ino), self.cache.clone());
-            (Arc::new(OpenInode { ino, writer, cache, dirty_attributes, opening, writable, existence }), 0)
+            (Arc::new(OpenInode { ino, writer, cache, dirty_attributes, opening, writable, existence, made_as }), 0)
         });
         *users += 1;
         inode.clone()
     }
 
     /// Ends a use. Returns whether it was the inode's last one.
-    pub fn leave(&self, ino: Ino) -> bool {
-        let mut inodes = self.lock();
-        let Some((_, users)) = inodes.get_mut(&ino) else { return false };
+    pub fn leave(&self, inode: &OpenInode) -> bool {
+        let (ino, mut inodes) = (inode.ino, self.lock());
+        // A stranded inode has left the table, which may have a new one with its number.
+        let entry = inodes.get_mut(&ino).filter(|(present, _)| std::ptr::eq(Arc::as_ptr(present), inode));
+        let Some((_, users)) = entry else { return false };
         *users -= 1;
         let last = *users == 0;
         if last {
@@ -211,6 +224,29 @@ impl OpenInodes {
             self.cache.end_use(ino);
         }
         last
+    }
+
+    /// Takes inodes out of the table, so that the next open begins anew and sees none of their unsent changes (law 9).
+    pub fn strand(&self, which: impl Fn(&OpenInode) -> bool) {
+        self.lock().retain(|ino, (inode, _)| {
+            if !which(inode) {
+                return true;
+            }
+            inode.writer.strand();
+            if !inode.writer.is_clean() {
+                inode.writer.hold_staged();
+                let attr = self.cache.last_known(*ino).unwrap_or_else(|| Attr::zero(*ino, NodeKind::File));
+                self.stranded.lock().unwrap_or_else(PoisonError::into_inner).push((inode.clone(), attr));
+            }
+            self.cache.end_use(*ino);
+            false
+        });
+    }
+
+    /// Takes the inodes with stranded data, also those whose writers have found that out by a refusal.
+    pub fn take_stranded(&self) -> Vec<Stranded> {
+        self.strand(|inode| inode.writer.is_stranded());
+        std::mem::take(&mut *self.stranded.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Keeps a closed handle's use of its inode until the changes are committed.

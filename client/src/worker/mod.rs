@@ -19,7 +19,7 @@ mod task;
 #[cfg(test)]
 mod tests;
 
-use crate::config::ClientConfig;
+use crate::config::{ClientConfig, MetadataChoice};
 use crate::counters::Counters;
 use crate::error::ConnectError;
 use crate::health::{self, Watched};
@@ -91,19 +91,19 @@ impl Worker {
         config.connections.background = true;
         let stores = Arc::new(Stores::open(&config, &counters).await?);
         health::watch(&stores, &config.volume, Watched::All);
-        let nodes: Vec<String> = config.clusters.iter().flat_map(|cluster| cluster.nodes.clone()).collect();
-        let record = loop {
+        config.metadata = MetadataChoice::Primary;
+        let (record, welcome) = loop {
             let asked = tokio::select! {
                 _ = shutdown.wait_for(|stop| *stop) => return Ok(()),
-                asked = crate::session::fetch_record(&config.volume, &nodes, RECORD_TIMEOUT) => asked,
+                asked = crate::session::fetch_record(&config, RECORD_TIMEOUT) => asked,
             };
             match asked {
-                Ok((record, _)) => break record,
+                Ok(fetched) => break fetched,
                 Err(ConnectError::NoLeader { last, .. }) => tracing::debug!(last, "no metadata node answers yet"),
                 Err(error) => return Err(error.into()),
             }
         };
-        stores.follow(record.clone()).await;
+        stores.follow_at(crate::session::link::rank(&welcome), record.clone()).await;
         let memory = task::Memory::new(options.inflight_bytes, record.block_size);
         let bandwidth = options.bandwidth.map(|bytes| Arc::new(Bandwidth::new(bytes)));
         let tasks = Arc::new(task::Tasks::new(&config.volume, record, stores, memory, bandwidth));

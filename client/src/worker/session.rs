@@ -47,6 +47,7 @@ impl WorkerSession {
         let mut work = Work { running, ended, listed };
         loop {
             let node = finder.node();
+            // The hello names no rank: a cluster that has not reached the newest epoch needs its copies all the more.
             let mut hello = link::hello(&self.volume, group, link::new_session_id(), v1::hello::Kind::Worker, encode(&self.info));
             hello.region = Some(self.tasks.stores.reports(Watched::All).region());
             let opened = tokio::select! {
@@ -87,7 +88,8 @@ async fn serve(
 ) -> Option<Option<String>> {
     let Work { running, ended, listed } = work;
     let mut reports = stores.reports(Watched::All);
-    stores.hear(&link.welcome.volume, &mut reports);
+    let rank = link::rank(&link.welcome);
+    stores.hear(rank, &link.welcome.volume, &mut reports);
     let mut renew = link.renewals();
     let mut look = tokio::time::interval(LOOK);
     look.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -112,7 +114,7 @@ async fn serve(
                     Some(Recv::Revoked(revoked)) => running.revoke(&revoked.tasks),
                     Some(Recv::Nodes(nodes)) => {
                         finder.learn(&nodes.addresses);
-                        stores.hear(&nodes.volume, &mut reports);
+                        stores.hear(rank, &nodes.volume, &mut reports);
                     }
                     Some(Recv::Refused(refused)) => break Some(Some(refused.leader)),
                     _ => {}

@@ -5,6 +5,7 @@
 //! reader finds the data in at least one of the two.
 
 mod append;
+mod stranded;
 mod uncommitted;
 
 pub(crate) use uncommitted::Uncommitted;
@@ -74,10 +75,13 @@ struct Buffer {
     /// The time of the last change of content through this client, on the cluster's clock. The next commit gives it to the file.
     modified: LogTime,
     clear_set_id: bool,
+    is_stranded: bool,
 }
 
 pub(crate) struct Writer {
     ino: Ino,
+    /// How many failovers the volume had when the inode was opened.
+    failovers: u32,
     uploads: Arc<Uploads>,
     tails: Arc<Tails>,
     buffer: Mutex<Buffer>,
@@ -107,9 +111,9 @@ impl Writer {
     pub fn new(ino: Ino, uploads: Arc<Uploads>, tails: Arc<Tails>) -> Writer {
         let pending = Pending::new(uploads.block_size);
         let (room, lost, trouble, since, modified, clear_set_id) = Default::default();
-        let buffer = Buffer { pending, room, lost, trouble, since, modified, clear_set_id };
+        let buffer = Buffer { pending, room, lost, trouble, since, modified, clear_set_id, is_stranded: false };
         let (flushing, forgotten) = Default::default();
-        Writer { ino, uploads, tails, buffer: Mutex::new(buffer), flushing, forgotten }
+        Writer { ino, failovers: uploads.session.failovers(), uploads, tails, buffer: Mutex::new(buffer), flushing, forgotten }
     }
 
     /// Buffers all of `data`; waits for room. Fails with the error of an earlier write if no caller has received it yet. A
@@ -129,6 +133,7 @@ impl Writer {
                 self.uploads.wait_for_commits(self.below_limit()).await?;
             }
             let mut buffer = self.lock();
+            self.check_in(&buffer)?;
             if let Some(error) = buffer.lost.take().or_else(|| buffer.trouble.take()) {
                 return Err(error);
             }
@@ -145,7 +150,8 @@ impl Writer {
         }
         let Some(room) = self.uploads.try_reserve(data.len() as u32) else { return false };
         let mut buffer = self.lock();
-        if buffer.lost.is_some() || buffer.trouble.is_some() || buffer.pending.slices().count() >= PENDING_MAX {
+        let has_failed = buffer.is_stranded || buffer.lost.is_some() || buffer.trouble.is_some();
+        if has_failed || buffer.pending.slices().count() >= PENDING_MAX {
             return false;
         }
         self.add(&mut buffer, room, (place, data), clear_set_id, inode);
@@ -188,7 +194,8 @@ impl Writer {
     }
 
     fn start(&self, buffer: &mut Buffer, full: Vec<FullBlock>) {
-        for block in full {
+        let is_wanted = !buffer.is_stranded;
+        for block in full.into_iter().filter(|_| is_wanted) {
             let slice = buffer.pending.slice_mut(block.serial).expect("a block was frozen in a slice that is there");
             let upload = slice.upload.clone();
             if slice.is_sealed() {
@@ -302,6 +309,7 @@ impl Writer {
     fn report(&self) -> Result<(), FsError> {
         let mut buffer = self.lock();
         buffer.trouble = None;
+        self.check_in(&buffer)?;
         buffer.lost.take().map_or(Ok(()), Err)
     }
 
@@ -379,6 +387,7 @@ impl Writer {
         inode: &dyn Committed,
         behind: Option<impl Future<Output = T>>,
     ) -> Result<(Attempt, Option<T>), FsError> {
+        self.check()?;
         let session = &self.uploads.session;
         self.renew(batch, |upload| !self.uploads.is_usable(upload));
         for slice in batch.iter() {
@@ -428,6 +437,7 @@ impl Writer {
             Err(error @ OpError::Refused(_)) => {
                 // The cluster would refuse the data every time, so keeping it would only fill the buffer.
                 let error = FsError::of_op(error, context());
+                self.check_refusal(&error)?;
                 tracing::warn!(ino = %self.ino, slices = batch.len(), "the cluster refused written data, which is lost: {error}");
                 self.forget_first(batch.len());
                 self.lock().lost = Some(error.clone());

@@ -4,6 +4,7 @@
 mod appends;
 mod faults;
 mod files;
+mod handovers;
 mod held;
 mod keys;
 mod lines;

@@ -35,6 +35,8 @@ pub struct Faults {
     pub opens_nothing: AtomicBool,
     pub queries: AtomicU64,
     pub batches: AtomicU64,
+    /// The rank in each hello.
+    pub ranks: Mutex<Vec<Rank>>,
     /// Start a new epoch right before this many commits of slices.
     pub older_epoch: AtomicU32,
     pub silent_invalidations: AtomicBool,
@@ -46,6 +48,8 @@ pub struct Faults {
     pub late_to: Mutex<Option<SessionId>>,
     /// Say in the welcome that the cluster is a mirror.
     pub mirror: AtomicBool,
+    /// Refuse every hello, as a fenced cluster.
+    pub fenced: AtomicBool,
     /// Refuse every client that has seen an epoch, as a cluster with another history.
     pub other_history: AtomicBool,
     /// Apply this many batches of requests, but then end their session and drop the stream.
@@ -241,10 +245,12 @@ impl Cluster {
 pub fn start_epoch(state: &State, start: u16) {
     let before = state.read(|kv| header(kv).unwrap());
     let parent = before.lineage.head_id();
-    // The cluster differs from that of the last epoch, so this is an unplanned start (law 10).
+    // Without a freeze before it, each start but the first is a failover (law 10).
+    let planned = before.frozen.is_some();
+    let failovers = before.lineage.rank().failovers + u32::from(start > 0 && !planned);
     let cluster = ClusterId(start as u8 % 2);
     let id = EpochId { number: parent.number + 1, cluster };
-    let epoch = Epoch { id, parent, start: before.index, chain: before.chain };
+    let epoch = Epoch { id, parent, start: before.index, chain: before.chain, planned, failovers };
     let slot = Slot::of(cluster, start).unwrap();
     state.apply(SharedBody::Control(Control::Start { epoch, slot }));
 }
@@ -271,8 +277,18 @@ impl v1::session_server::Session for Node {
 
 async fn serve(state: Arc<State>, mut inbound: Streaming<v1::ClientFrame>, out: Sender) {
     let Some(Ok(v1::ClientFrame { frame: Some(In::Hello(hello)) })) = inbound.next().await else { return };
+    state.faults.ranks.lock().unwrap().push(decode::<Rank>(&hello.rank).unwrap_or_default());
     if let Some(leader) = state.faults.refer_to.lock().unwrap().clone() {
         let _ = out.try_send(refused(v1::refused::Kind::NotLeader, leader));
+        return;
+    }
+    if state.faults.fenced.load(Ordering::Relaxed) {
+        let _ = out.try_send(refused(v1::refused::Kind::Fenced, String::new()));
+        return;
+    }
+    let rank = state.read(|kv| header(kv).unwrap().lineage.rank());
+    if !hello.rank.is_empty() && decode::<Rank>(&hello.rank).unwrap() > rank {
+        let _ = out.try_send(refused(v1::refused::Kind::NotReady, String::new()));
         return;
     }
     if state.faults.other_history.load(Ordering::Relaxed) && hello.epoch_number > 0 {
@@ -294,9 +310,10 @@ async fn serve(state: Arc<State>, mut inbound: Streaming<v1::ClientFrame>, out: 
             state.apply(SharedBody::Control(Control::OpenSession { session, info })).outcomes[0].clone().unwrap();
         }
     }
-    let epoch = state.read(|kv| header(kv).unwrap().lineage.head_id());
+    let Rank { epoch, failovers } = rank;
     let welcome = v1::Welcome {
         protocol: PROTOCOL,
+        failovers,
         epoch_number: epoch.number,
         epoch_cluster: epoch.cluster.0.into(),
         log_index: state.index(),

@@ -60,6 +60,19 @@ async fn end(world: &World, volume: Arc<Volume>, writer: Writer) -> PathBuf {
     left
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn law_9_after_a_failover_the_same_version_is_no_proof_that_a_file_is_unchanged() {
+    let world = World::start().await;
+    let volume = client(&world).await;
+    let writer = stalled(&world, &volume, b"data").await;
+    let left = end(&world, volume, writer).await;
+    world.mend_bucket("us-east");
+    crate::server::start_epoch(&world.cluster.state, 1);
+    let next = world.client("us-east").await;
+    assert_eq!(next.upload_staged(&left).await.unwrap().conflicts.len(), 1);
+    assert!(read_all(&next, "a").await.is_empty());
+}
+
 fn slices(world: &World, ino: Ino) -> usize {
     match world.cluster.state.query(Query::Slices { ino, chunk: 0 }) {
         Ok(QueryReply::Slices(slices)) => slices.len(),

@@ -1,8 +1,8 @@
 //! Merges the regions' answers into one lag view. Pure.
 
 use super::{CALL_DEADLINE, DATA_ROLE, bucket_health, judge};
-use farshore_types::rfc3339;
 use farshore_types::topology::{RegionSpec, Topology};
+use farshore_types::{Rank, Role, rfc3339};
 use farshore_wire::primary;
 use farshore_wire::view::{LagView, RegionLag};
 use std::time::Duration;
@@ -28,8 +28,9 @@ impl LagAnswer {
         self.view.primary == self.region
     }
 
-    fn weight(&self) -> (u64, bool) {
-        primary::weight(self.view.epoch, &self.view.primary, &self.region)
+    fn weight(&self, topology: &Topology) -> (Rank, bool) {
+        let cluster = topology.region(&self.view.primary).and_then(|region| region.cluster);
+        primary::weight(self.view.failovers, self.view.epoch, cluster, self.by_primary())
     }
 }
 
@@ -48,7 +49,7 @@ pub fn merge_lag(topology: &Topology, volume: &str, answers: &[LagAnswer], now_u
 /// Uses the primary's answer if it is fresh, or else a mirror's, marked stale. A region's own line replaces an older one.
 fn merge(topology: &Topology, volume: &str, answers: &[LagAnswer], now_us: u64) -> LagView {
     let base = answers.iter().max_by(|left, right| {
-        let rank = |answer: &LagAnswer| (answer.fresh(), answer.weight(), !answer.view.stale);
+        let rank = |answer: &LagAnswer| (answer.fresh(), answer.weight(topology), !answer.view.stale);
         rank(left).cmp(&rank(right)).then(right.age.cmp(&left.age))
     });
     let Some(base) = base else {
@@ -64,7 +65,10 @@ fn merge(topology: &Topology, volume: &str, answers: &[LagAnswer], now_us: u64) 
         };
     };
     let stale = base.view.stale || !base.by_primary() || !base.fresh();
-    let committed = answers.iter().flat_map(|answer| &answer.view.regions).filter_map(|line| line.committed).max();
+    // An old primary's entries may be no part of the present history.
+    let of_epoch = answers.iter().filter(|answer| answer.weight(topology).0 == base.weight(topology).0);
+    let lines = of_epoch.flat_map(|answer| &answer.view.regions).filter(|line| line.role != Role::Fenced.label());
+    let committed = lines.filter_map(|line| line.committed).max();
     let merged = topology.regions().iter().map(|region| merge_line(region, base, answers, committed));
     // While the primary does not answer, it may have entries that no other region knows of.
     let silence = base.view.regions.iter().find(|line| line.region == base.view.primary).and_then(|line| line.age_seconds);
@@ -100,6 +104,10 @@ fn merge_line(region: &RegionSpec, base: &LagAnswer, answers: &[LagAnswer], comm
         (None, Some(itself)) => itself,
         (None, None) => return empty_line(region),
     };
+    if region.name != base.view.primary && line.has_own_history() {
+        (line.committed, line.entries_behind, line.recoverable) = (None, None, None);
+        (line.metadata_seconds_behind, line.data_seconds_behind) = (None, None);
+    }
     line.committed = line.committed.and(committed);
     if let (Some(committed), Some(applied)) = (line.committed, line.mirror_applied) {
         line.entries_behind = Some(committed.saturating_sub(applied));

@@ -1,5 +1,6 @@
 //! Merges the answers of nodes and leaders into one status view. Pure.
 
+use farshore_types::Role;
 use farshore_types::topology::{RegionSpec, Topology, bucket_process};
 use farshore_wire::admin::{ClusterStatus, Health};
 use farshore_wire::primary;
@@ -42,7 +43,9 @@ pub fn merge_status(
         pid: pid_of(&bucket_process(&region.name)),
         health: lag.regions.iter().find(|line| line.region == region.name).map(|line| line.bucket.clone()).unwrap_or_default(),
     });
-    let newest = newest(probes);
+    let newest = newest(topology, probes);
+    let leaders =
+        probes.iter().filter_map(|probe| probe.health.values().filter(|node| node.is_leader).max_by_key(|node| node.applied));
     let more = probes.iter().filter_map(|probe| probe.status.as_ref()).map(|status| status.more_sessions).max();
     StatusView {
         nodes,
@@ -51,6 +54,7 @@ pub fn merge_status(
         sessions: sessions(probes),
         staged: newest.map(|status| status.staged.clone()).unwrap_or_default(),
         more_sessions: more.unwrap_or(0),
+        notices: leaders.flat_map(|leader| leader.notices.clone()).collect(),
         verdicts: lag.verdicts.clone(),
     }
 }
@@ -94,6 +98,7 @@ fn role(health: Option<&Health>) -> &'static str {
         // An older node does not report the members.
         (None, ..) if !health.members.is_empty() || !health.initialized => "no-member",
         (Some(own), ..) if !own.voter => "learner",
+        _ if health.role == Some(Role::Fenced) => "fenced",
         (_, false, true) => "leader",
         (_, false, false) => "follower",
         (_, true, true) => "mirror-leader",
@@ -102,10 +107,11 @@ fn role(health: Option<&Health>) -> &'static str {
 }
 
 /// The answer from the newest epoch, by the primary itself if it answers. Only an answer that knows the volume counts.
-fn newest(probes: &[RegionProbe]) -> Option<&ClusterStatus> {
+fn newest<'a>(topology: &Topology, probes: &'a [RegionProbe]) -> Option<&'a ClusterStatus> {
     let weight = |probe: &RegionProbe| {
         let volume = probe.status.as_ref()?.volume.as_ref()?;
-        Some((primary::weight(volume.epoch, &volume.primary, &probe.region), volume.log_index))
+        let cluster = topology.region(&volume.primary).and_then(|region| region.cluster);
+        Some((primary::weight(volume.failovers, volume.epoch, cluster, volume.primary == probe.region), volume.log_index))
     };
     let told = probes.iter().filter_map(|probe| Some((weight(probe)?, probe.status.as_ref()?)));
     told.max_by_key(|(weight, _)| *weight).map(|(_, status)| status)

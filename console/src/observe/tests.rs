@@ -203,3 +203,25 @@ fn nodes_that_come_and_go_are_shown_beside_the_declared_ones() {
     assert_eq!(roles(probe(Some(&listed))), expected(&[("use-a", "follower"), ("use-b", "no-member"), ("use-d", "learner")]));
     assert_eq!(roles(probe(None)), expected(&[("use-a", "follower"), ("use-b", "no-member"), ("use-c", "down")]));
 }
+
+#[test]
+fn law_8_a_failover_outranks_an_old_primary_that_has_gone_further() {
+    let (mut old, mut new) = (answer("us-east", false, 0.0, 0), answer("eu-west", false, 0.0, 0));
+    let own = |region: &str, index| vec![RegionLag { role: "primary".into(), committed: Some(index), ..line(region, None, 0.0) }];
+    (old.view.epoch, old.view.regions) = (5, own("us-east", 900));
+    new.view = LagView { epoch: 2, failovers: 1, primary: "eu-west".into(), regions: own("eu-west", 100), ..new.view };
+    let merged = merge_lag(&topology(), "demo", &[new, old], 0);
+    assert_eq!((merged.primary.as_str(), merged.regions[1].committed), ("eu-west", Some(100)));
+    assert_eq!((merged.verdicts[0].verdict.as_str(), merged.regions[0].recoverable), ("SPLIT", None));
+}
+
+#[test]
+fn status_shows_a_fenced_cluster_and_what_its_leader_says() {
+    let (role, notices) = (Some(farshore_types::Role::Fenced), vec!["us-east is fenced".to_owned()]);
+    let leader = Health { name: "use-a".into(), initialized: true, is_leader: true, role, notices, ..Health::default() };
+    let health = [("127.0.0.1:7411".to_owned(), leader)].into();
+    let probe = RegionProbe { region: "us-east".into(), health, ..RegionProbe::default() };
+    let merged = merge_status(&topology(), &[probe], &LagView::default(), |_| None);
+    assert_eq!(merged.nodes[0].role, "fenced");
+    assert_eq!(merged.notices, ["us-east is fenced"]);
+}

@@ -9,8 +9,8 @@ use crate::kv::StorageError;
 use crate::row::{Window, encode};
 use crate::txn::SharedRead;
 use farshore_types::{
-    BucketId, ClusterId, Compression, Control, ControlTime, Epoch, ErrorKind, Ino, MAX_BLOCK_SIZE, MIN_BLOCK_SIZE, RegionState,
-    Reply, SessionId, SessionInfo, Slot, VolumeRecord,
+    BucketId, ClusterId, Compression, Control, ControlTime, ErrorKind, Ino, MAX_BLOCK_SIZE, MIN_BLOCK_SIZE, RegionState, Reply,
+    SessionId, SessionInfo, VolumeRecord,
 };
 
 /// Most open sessions of one volume. At this bound, opening another fails with `Busy`.
@@ -34,7 +34,8 @@ impl Apply<'_> {
                 self.header.control = ControlTime(time);
             }
             Control::OpenSession { session, info } => self.open_session(*session, info)?,
-            Control::CloseSession { session } | Control::Expire { session } => self.end_session(*session)?,
+            Control::CloseSession { session } => self.end_session(*session)?,
+            Control::Expire { session } => self.expire(*session)?,
             Control::Purge { inos } => {
                 for ino in inos {
                     self.purge(*ino)?;
@@ -47,7 +48,8 @@ impl Apply<'_> {
             Control::RosterAdd { cluster } => self.roster_add(*cluster)?,
             Control::RosterRemove { cluster } => self.roster_remove(*cluster)?,
             Control::RosterNeedsSnapshot { cluster, needs } => self.roster_needs_snapshot(*cluster, *needs)?,
-            Control::Freeze => self.header.frozen = true,
+            Control::Freeze(freeze) => self.freeze(*freeze)?,
+            Control::DismissLosses => self.dismiss_losses()?,
             Control::Ledger { region, op } => self.operate_ledger(*region, op, ledgers)?,
         }
         Ok(Reply::Done)
@@ -89,17 +91,6 @@ impl Apply<'_> {
         Ok(())
     }
 
-    fn start(&mut self, epoch: Epoch, slot: Slot) -> Result<(), Fail> {
-        self.header.lineage.0.push(epoch);
-        self.header.slots.push((slot, self.header.next_slice));
-        self.header.slot = slot;
-        self.header.frozen = false;
-        self.txn.put(key::LINEAGE, self.header.lineage_row())?;
-        let lineage = self.header.lineage.clone();
-        self.event(Event::Lineage(lineage));
-        Ok(())
-    }
-
     /// Raises the version; it never goes down (law 4). `admissible_to` has refused versions that this build does not know.
     fn raise_version(&mut self, version: u32) -> Result<(), Fail> {
         if version <= self.header.version {
@@ -135,9 +126,10 @@ impl Apply<'_> {
     }
 
     /// Ends a session in the same way for `CloseSession` and `Expire` (law 11). The work is bounded by its window and ranges.
-    fn end_session(&mut self, session: SessionId) -> Result<(), Fail> {
+    pub(super) fn end_session(&mut self, session: SessionId) -> Result<(), Fail> {
         let info: SessionInfo = self.txn.row(&key::session(session))?.ok_or(ErrorKind::SessionLost)?;
         self.leave_bucket(info.bucket)?;
+        self.keep_last_sequence(session)?;
         self.txn.delete(&key::session(session))?;
         self.txn.delete(&key::window(session))?;
         self.delete_all(key::replies(session))?;
@@ -155,7 +147,7 @@ impl Apply<'_> {
         Ok(())
     }
 
-    fn roster_add(&mut self, cluster: ClusterId) -> Result<(), Fail> {
+    pub(super) fn roster_add(&mut self, cluster: ClusterId) -> Result<(), Fail> {
         if self.volume.as_ref().is_some_and(|volume| volume.is_retired(cluster)) {
             return Err(ErrorKind::InvalidArgument.into());
         }

@@ -35,6 +35,8 @@ impl IssuedRange {
 /// The slice ids that one state has issued, and those that sessions may still commit.
 pub struct IssuedSlices {
     header: Header,
+    /// The losses of so many failovers are dismissed.
+    dismissed: u32,
     /// Ranges that are issued and not used up: first id -> last id.
     open: BTreeMap<u64, u64>,
 }
@@ -45,7 +47,11 @@ impl IssuedSlices {
         let all = key::Key::tag(key::ISSUED_TAG);
         let ranges = kv.scan(Space::Shared, &all, Some(&all.end()))?;
         let open = ranges.map(|row| IssuedRange::read(row?).map(|range| (range.first, range.last)));
-        Ok(IssuedSlices { header: header(kv)?, open: open.collect::<Result<_, _>>()? })
+        Ok(IssuedSlices {
+            header: header(kv)?,
+            dismissed: super::dismissed(kv)?.failovers,
+            open: open.collect::<Result<_, _>>()?,
+        })
     }
 
     /// Whether no commit can name a slice id any more (law 17): this history issued the id, and its session has ended, has closed the
@@ -54,7 +60,14 @@ impl IssuedSlices {
     ///
     /// An object with such an id is an orphan only if no live slice has the id ([`crate::slice_record`]) and the ledger does not list
     /// it. A dropped slice keeps its blocks until the floors have passed its drop (law 14).
+    ///
+    /// Any id from before a failover may be that of a lost write. It is unknown until the losses are dismissed, and used up afterwards.
     pub fn is_used_up(&self, id: SliceId) -> bool {
+        if let Some(epoch) =
+            self.header.epoch_of(id.slot()).filter(|epoch| epoch.failovers < self.header.lineage.rank().failovers)
+        {
+            return id != SliceId::HOLE && epoch.failovers < self.dismissed;
+        }
         let is_open = self.open.range(..=id.0).next_back().is_some_and(|(_, last)| id.0 <= *last);
         id != SliceId::HOLE && self.header.has_issued(id) && !is_open
     }

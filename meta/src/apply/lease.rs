@@ -46,14 +46,14 @@ impl Apply<'_> {
         Ok(Reply::Inos { first: Ino(next), count })
     }
 
-    /// The session's inode numbers after it has used `ino`; lower ones become void. `ino` must be from the present epoch's slot:
-    /// numbers of an older slot may belong to other inodes by now (law 7).
+    /// The session's inode numbers after it has used `ino`; lower ones become void. A number from before an unplanned start is
+    /// refused: the lost history may have used it (law 7).
     pub(super) fn ino_range_from(&self, session: SessionId, ino: Ino) -> Result<InoRange, Fail> {
         let ino_range: InoRange = self.txn.row(&key::ino_range(session))?.ok_or(ErrorKind::InvalidArgument)?;
         if !(ino_range.next..ino_range.end).contains(&ino.0) {
             return Err(ErrorKind::InvalidArgument.into());
         }
-        if SliceId(ino.0).slot() != self.header.slot {
+        if !self.header.slot_is_open(SliceId(ino.0).slot()) {
             return Err(ErrorKind::Stale.into());
         }
         Ok(InoRange { next: ino.0 + 1, ..ino_range })

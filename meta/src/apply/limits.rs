@@ -13,6 +13,7 @@ use farshore_types::*;
 
 const FULL: Ino = Ino(50);
 const FILE: Ino = Ino(51);
+const FREEZE: Freeze = Freeze { to: ClusterId(1), allow_behind: false };
 const SESSION: SessionId = SessionId([1; 16]);
 
 fn inode(body: Body, nlink: u32) -> Inode {
@@ -22,7 +23,7 @@ fn inode(body: Body, nlink: u32) -> Inode {
 
 /// Runs `test` while an entry is being applied, on a tree with a directory and a file that have the most links possible.
 fn with_full_inodes(kv: &mut dyn KvWrite, test: impl FnOnce(&mut Apply)) {
-    let body = SharedBody::Control(Control::Freeze);
+    let body = SharedBody::Control(Control::Freeze(FREEZE));
     let entry = SharedEntry { epoch: EpochId::default(), time: LogTime(1), body };
     let stamped = Stamped { index: LogIndex(1), chain: Chain::default(), entry: &entry, known: MACHINE_VERSION };
     let mut apply = Apply::new(kv, Header::default(), &stamped).unwrap();
@@ -86,11 +87,11 @@ fn law_4_a_volume_refuses_operations_of_later_versions() {
 #[test]
 fn law_4_a_volume_refuses_control_entries_of_later_versions() {
     with_full_inodes(&mut *Memory::new().write().unwrap(), |apply| {
-        let freeze = |apply: &mut Apply| outcome(apply.control(&Control::Freeze, &mut NoLedgers)).unwrap();
+        let freeze = |apply: &mut Apply| outcome(apply.control(&Control::Freeze(FREEZE), &mut NoLedgers)).unwrap();
         apply.header.version = FIRST_VERSION - 1;
-        assert_eq!((freeze(apply), apply.header.frozen), (Err(ErrorKind::Unsupported), false));
+        assert_eq!((freeze(apply), apply.header.frozen), (Err(ErrorKind::Unsupported), None));
         apply.header.version = FIRST_VERSION;
-        assert_eq!((freeze(apply), apply.header.frozen), (Ok(Reply::Done), true));
+        assert_eq!((freeze(apply), apply.header.frozen), (Ok(Reply::Done), Some(FREEZE)));
     });
 }
 

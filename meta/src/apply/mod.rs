@@ -6,6 +6,7 @@
 
 mod content;
 mod control;
+mod handover;
 mod issue;
 mod lease;
 #[cfg(test)]
@@ -32,6 +33,7 @@ use std::collections::BTreeMap;
 
 pub use content::MAX_COMMIT_SLICES;
 pub use control::{MAX_SESSION_TEXT, MAX_SESSIONS};
+pub use handover::{dismissal, dismissed, last_sequences};
 pub use issue::{IssuedSlices, MAX_ALLOC_SLICES};
 pub use lease::{MAX_ALLOC_INOS, MAX_RELEASED_LEASES};
 pub use merge::{MAX_MERGED, MAX_RANGES, MAX_REPLACED};

@@ -55,16 +55,16 @@ fn law_8_a_start_continues_exactly_this_history() {
 #[test]
 fn law_21_a_frozen_volume_takes_only_a_start() {
     let mut h = History::in_memory();
-    h.control(Control::Freeze).unwrap();
+    h.control(freeze(EU)).unwrap();
     for body in [
-        SharedBody::Control(Control::Freeze),
+        SharedBody::Control(freeze(EU)),
         SharedBody::Control(Control::Tick(ControlTime(1))),
         SharedBody::Batch(vec![h.request(ALICE, unlink(Ino::ROOT, "x"))]),
     ] {
         assert_eq!(refusal(&h, &h.entry(body)), Some(Refusal::Frozen));
     }
     h.start(EU, 0);
-    assert!(!h.header().frozen);
+    assert_eq!(h.header().frozen, None);
     h.control(Control::Tick(ControlTime(1))).unwrap();
 }
 
@@ -129,7 +129,7 @@ fn before_the_first_start_only_a_format_is_taken() {
 #[should_panic(expected = "law 1")]
 fn law_1_an_index_that_skips_is_a_bug() {
     let h = History::in_memory();
-    let entry = h.entry(SharedBody::Control(Control::Freeze));
+    let entry = h.entry(SharedBody::Control(freeze(EU)));
     let index = h.header().index.next().next();
     let stamped = Stamped { index, chain: Chain::default(), entry: &entry, known: MACHINE_VERSION };
     let _ = apply_shared(&mut *h.store.write().unwrap(), &stamped);

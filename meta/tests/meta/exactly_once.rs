@@ -139,7 +139,7 @@ fn law_27_the_window_of_kept_replies_is_bounded() {
 }
 
 #[test]
-fn law_11_only_an_entry_ends_a_session_and_nothing_of_it_stays() {
+fn law_11_only_an_entry_ends_a_session_and_frees_its_rows() {
     let mut h = History::in_memory();
     let empty = h.rows(Space::Shared).len();
     let request = h.request(BOB, make(Ino::ROOT, "x", NewNode::File));
@@ -162,10 +162,24 @@ fn law_11_only_an_entry_ends_a_session_and_nothing_of_it_stays() {
     );
     h.control(Control::Expire { session: BOB }).unwrap();
     assert_eq!(h.control(Control::CloseSession { session: BOB }), Err(ErrorKind::SessionLost));
-    // Alice keeps four replies and two ranges.
-    assert_eq!(h.rows(Space::Shared).len(), empty + 6);
+    // Alice keeps four replies and two ranges. Of Bob only his last sequence stays.
+    assert_eq!(h.rows(Space::Shared).len(), empty + 7);
     h.control(Control::CloseSession { session: ALICE }).unwrap();
     assert_eq!((h.header().sessions, h.rows(Space::Shared).iter().filter(|(key, _)| b"SWIR".contains(&key[0])).count()), (0, 0));
+}
+
+#[test]
+fn law_27_only_the_last_expired_sessions_are_remembered() {
+    let mut h = History::in_memory();
+    let info = farshore_meta::sessions(&*h.store.read().unwrap()).unwrap().remove(0).info;
+    let sessions: Vec<_> = (0..1030u128).map(|number| farshore_types::SessionId(number.to_be_bytes())).collect();
+    for &session in &sessions {
+        h.control(Control::OpenSession { session, info: info.clone() }).unwrap();
+        h.alloc(session, 1);
+        h.control(Control::Expire { session }).unwrap();
+    }
+    let newest: Vec<_> = sessions[6..].iter().map(|session| (*session, Sequence(1))).collect();
+    assert_eq!(farshore_meta::last_sequences(&*h.store.read().unwrap()).unwrap(), newest);
 }
 
 #[test]

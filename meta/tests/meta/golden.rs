@@ -63,6 +63,26 @@ fn law_26_rows_have_golden_bytes() {
 }
 
 #[test]
+fn law_26_the_rows_of_a_failover_have_golden_bytes() {
+    let of_failover = |h: &History<Memory>| {
+        let mut rows = h.rows(Space::Shared);
+        rows.retain(|(key, _)| matches!(key[0], b'E' | b'K' | b'x'));
+        text(&rows)
+    };
+    let mut h = History::in_memory();
+    h.start(EU, 0);
+    h.make(Ino::ROOT, "file", NewNode::File);
+    h.control(Control::CloseSession { session: ALICE }).unwrap();
+    assert_eq!(of_failover(&h), format!("K {} 1001\n", hex(&ALICE.0)));
+    h.control(Control::DismissLosses).unwrap();
+    assert_eq!(of_failover(&h), "x  1001020107\n");
+    let mut h = History::in_memory();
+    h.make(Ino::ROOT, "file", NewNode::File);
+    h.control(Control::Expire { session: ALICE }).unwrap();
+    assert_eq!(of_failover(&h), format!("E 0000000000000005 10{}01\n", hex(&ALICE.0)));
+}
+
+#[test]
 fn law_26_before_images_have_golden_bytes() {
     let mut h = every_row();
     h.control(Control::RosterNeedsSnapshot { cluster: EU, needs: true }).unwrap();
@@ -82,7 +102,8 @@ fn law_1_entries_have_golden_bytes() {
         request(4, make(Ino::ROOT, "file", NewNode::File)),
         request(5, commit(Ino(2), vec![slice(SliceId(300), 1, 5, BLOCK + 1)])),
     ]);
-    let start = Epoch { id: epoch, parent: EpochId { number: 1, cluster: US }, start: LogIndex(77), chain: Chain([5; 32]) };
+    let parent = EpochId { number: 1, cluster: US };
+    let start = Epoch { id: epoch, parent, start: LogIndex(77), chain: Chain([5; 32]), planned: true, failovers: 3 };
     let range = |position, length| ChunkRange { position, length };
     let place = |index, sub| ExtentPlace { index: LogIndex(index), sub };
     let merged = Merge {
@@ -105,7 +126,7 @@ fn law_1_entries_have_golden_bytes() {
             request(7, recall(Ino(2), "file")),
         ]),
         SharedBody::Control(Control::OpenSession { session: BOB, info: info() }),
-        SharedBody::Control(Control::Freeze),
+        SharedBody::Control(Control::Freeze(Freeze { to: ClusterId(2), allow_behind: true })),
         SharedBody::Batch(vec![
             request(4, commit_staged(Ino(2), LogIndex(300), vec![slice(SliceId(300), 1, 5, BLOCK + 1)])),
             request(5, Op::ReportStaged { staging: Uuid([9; 16]), data: Some(staged_data()) }),
@@ -116,6 +137,7 @@ fn law_1_entries_have_golden_bytes() {
             request(5, Op::Merge(merged)),
         ]),
         SharedBody::Control(Control::Ledger { region: RegionId(2), op: vec![1, 9] }),
+        SharedBody::Control(Control::DismissLosses),
     ];
     let text: String = bodies.into_iter().map(|body| hex(&encode_entry(&SharedEntry { epoch, time, body })) + "\n").collect();
     assert!(text == include_str!("golden/entries.txt"), "entries changed:\n{text}");

@@ -237,6 +237,7 @@ fn law_17_an_id_is_orphaned_only_when_its_range_is_closed_or_its_session_has_end
     assert!(!ended(&h, 0) && !ended(&h, bobs.0) && !ended(&h, bobs.0 + 1) && !ended(&h, u64::MAX), "unknown is not orphan");
     h.control(Control::Expire { session: ALICE }).unwrap();
     assert!(ended(&h, id.0 + 9) && !ended(&h, bobs.0));
+    h.control(freeze(EU)).unwrap();
     h.start(US, 1);
     assert!(!ended(&h, bobs.0) && !ended(&h, Slot(16).id(1)));
     h.control(Control::CloseSession { session: BOB }).unwrap();
@@ -247,6 +248,7 @@ fn law_17_an_id_is_orphaned_only_when_its_range_is_closed_or_its_session_has_end
 fn law_10_after_an_unplanned_start_older_slices_are_refused() {
     let (mut h, file) = with_file();
     let id = h.alloc(ALICE, 4);
+    h.control(freeze(EU)).unwrap();
     h.start(US, 1);
     h.op(commit(file, vec![slice(id, 0, 0, 1)])).unwrap();
     h.start(EU, 0);

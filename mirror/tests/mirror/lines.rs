@@ -1,11 +1,12 @@
 //! Mirrors on lines that are far, full or breaking, and with a disk that stands still.
 
 use crate::frozen::frozen;
-use crate::node::{applied, digest, follow, make, request, two_clusters, until};
-use farshore_mirror::{Upstream, UpstreamFuture};
+use crate::node::{applied, follow, make, request, two_clusters, until, until_equal};
+use farshore_mirror::{AnswerFuture, Upstream, UpstreamFuture};
 use farshore_primary::raft::MemoryLog;
 use farshore_primary::{Node, Proposal};
 use farshore_types::{ClusterId, LogIndex};
+use farshore_wire::admin::AdminCall;
 use farshore_wire::v1::{ChangelogFrame, SnapshotChunk, TailFrame, changelog_frame::Frame};
 use prost::Message;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -91,6 +92,10 @@ fn note_chunk(seen: &mut Seen, chunk: &SnapshotChunk, arrived: bool) -> bool {
 }
 
 impl Upstream for Line {
+    fn ask<'a>(&'a self, _: &'a str, call: &'a AdminCall) -> AnswerFuture<'a> {
+        Box::pin(async move { Ok(self.to.admin(call.clone()).await) })
+    }
+
     fn tail<'a>(&'a self, _: &'a str, frames: mpsc::Receiver<TailFrame>) -> UpstreamFuture<'a, ChangelogFrame> {
         Box::pin(async move {
             let (out, receiver) = mpsc::channel(8);
@@ -108,10 +113,6 @@ impl Upstream for Line {
             Ok(self.carry(receiver, note_chunk))
         })
     }
-}
-
-async fn until_equal(us: &Node, eu: &Node) {
-    until("the mirror to be equal", || applied(us) == applied(eu) && digest(us) == digest(eu)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -5,6 +5,7 @@
 mod clocks;
 mod divergence;
 mod frozen;
+mod handover;
 mod lines;
 mod node;
 mod storage;

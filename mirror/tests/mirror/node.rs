@@ -1,7 +1,7 @@
 //! A node in this process, whose cluster is silent and whose store can be made to fail.
 
 use farshore_meta::kv::{KvRead, KvWrite, Memory, Order, Row, Space, StorageError, Store};
-use farshore_mirror::{TailConfig, Upstream};
+use farshore_mirror::{MirrorConfig, Upstream};
 use farshore_primary::host::{OsHost, SharedHost};
 use farshore_primary::raft::snapshot::{Checkpoints, SnapshotBody};
 use farshore_primary::raft::{MemoryLog, PeerCall, PeerError, PeerFuture, PeerTransport};
@@ -146,14 +146,18 @@ pub async fn two_clusters(log: MemoryLog) -> (Arc<Node>, Arc<Node>, FailingStore
     assert_eq!(us.admin(AdminCall::Format { volume: volume() }).await, AdminAnswer::Done);
     assert_eq!(eu.admin(AdminCall::Follow { volume: volume() }).await, AdminAnswer::Done);
     assert_eq!(us.admin(AdminCall::RosterAdd { cluster: 1 }).await, AdminAnswer::Done);
-    let info = SessionInfo { host: "h".into(), mount: String::new(), options: String::new(), bucket: None };
-    us.propose_shared(SharedBody::Control(Control::OpenSession { session: SESSION, info })).await.unwrap();
+    open_session(&us).await;
     (us, eu, store)
+}
+
+pub async fn open_session(primary: &Node) {
+    let info = SessionInfo { host: "h".into(), mount: String::new(), options: String::new(), bucket: None };
+    primary.propose_shared(SharedBody::Control(Control::OpenSession { session: SESSION, info })).await.unwrap();
 }
 
 /// Lets a node follow `us` through `upstream`.
 pub fn follow(node: &Arc<Node>, upstream: Arc<dyn Upstream>) {
-    farshore_mirror::spawn(node, upstream, TailConfig { others: vec![(ClusterId(0), vec!["us".to_owned()])] });
+    farshore_mirror::spawn(node, upstream, MirrorConfig { others: vec![(ClusterId(0), vec!["us".to_owned()])], witness: None });
 }
 
 /// Commits operations of the session as one entry. The first one has this sequence.
@@ -180,6 +184,10 @@ pub fn applied(node: &Node) -> u64 {
 /// The digest of a node's shared state.
 pub fn digest(node: &Node) -> Digest {
     farshore_meta::digest(&*node.state.store().read().unwrap()).unwrap()
+}
+
+pub async fn until_equal(primary: &Node, mirror: &Node) {
+    until("the mirror to be equal", || applied(primary) == applied(mirror) && digest(primary) == digest(mirror)).await;
 }
 
 /// The volume of both regions.

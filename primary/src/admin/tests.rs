@@ -4,7 +4,7 @@ use super::replication::PAUSE_MAX_SECONDS;
 use super::*;
 use crate::fake::{self, volume};
 use crate::node::Node;
-use farshore_types::{Epoch, EpochId, Uuid};
+use farshore_types::{Epoch, EpochId, Freeze, Uuid};
 use metrics_exporter_prometheus::PrometheusBuilder;
 
 fn is_refused(answer: &AdminAnswer, why: &str) -> bool {
@@ -71,11 +71,12 @@ async fn laws_19_and_21_all_outputs_name_the_computed_role_and_the_newest_primar
     };
     assert_eq!(node.admin(AdminCall::Format { volume: volume() }).await, AdminAnswer::Done);
     assert_eq!(said(&node).await, says(1, "us", "primary", false));
-    node.propose_shared(SharedBody::Control(Control::Freeze)).await.unwrap();
-    assert_eq!(said(&node).await, says(1, "us", "frozen", true));
     let farshore_meta::Header { mut lineage, index: start, chain, .. } = node.state.header().unwrap();
+    let freeze = Freeze { to: ClusterId(1), allow_behind: false };
+    node.propose_shared(SharedBody::Control(Control::Freeze(freeze))).await.unwrap();
+    assert_eq!(said(&node).await, says(1, "us", "frozen", true));
     let id = EpochId { number: 2, cluster: ClusterId(1) };
-    lineage.0.push(Epoch { id, parent: lineage.head_id(), start, chain });
+    lineage.0.push(Epoch { id, parent: lineage.head_id(), start, chain, planned: false, failovers: 1 });
     consensus.propose(&Proposal::Follow { lineage }).await.unwrap();
     assert_eq!(said(&node).await, says(2, "eu", "fenced", true), "clients must not be sent to the old primary");
 }

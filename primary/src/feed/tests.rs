@@ -4,7 +4,7 @@ use super::*;
 use crate::fake;
 use crate::raft::log::{Flushed, LogFailure, Record};
 use crate::raft::{MemoryLog, PeerCall};
-use farshore_types::RaftIndex;
+use farshore_types::{Chain, RaftIndex};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use std::sync::atomic::Ordering;
 

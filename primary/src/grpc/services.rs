@@ -218,7 +218,8 @@ impl changelog_server::Changelog for NodeService {
 impl admin_server::Admin for NodeService {
     async fn call(&self, request: Request<v1::AdminRequest>) -> Result<Response<v1::AdminReply>, Status> {
         let request = request.into_inner();
-        check_header(request.header.as_ref(), &self.0.config.volume, 0)
+        let volume = self.0.state.read(crate::local::known_volume).map_err(|stopped| Status::unavailable(stopped.to_string()))?;
+        check_header(request.header.as_ref(), &self.0.config.volume, volume.map_or(0, |volume| volume.group.0))
             .map_err(|error| Status::failed_precondition(error.to_string()))?;
         let call: AdminCall = serde_json::from_slice(&request.call)
             .map_err(|error| Status::invalid_argument(format!("this node does not know the call: {error}")))?;

@@ -1,10 +1,12 @@
 //! Puts the requests of all sessions into shared entries. An entry takes the requests that wait, up to a bound. While it is being
 //! fsynced, the next one is proposed if it has enough requests to be worth a flush of its own (decision 0042).
 
+use super::admission;
 use super::refuse::{not_leader, refused};
 use crate::node::Node;
 use crate::raft::ProposeError;
 use crate::raft::types::{Refusal, Response};
+use crate::role::Tenure;
 use crate::telemetry;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{
@@ -143,11 +145,14 @@ pub struct Queued {
     pub bytes: usize,
     /// Whether the session holds the created inode open.
     pub open: bool,
+    /// In which the client was admitted.
+    pub(super) tenure: Tenure,
 }
 
 /// The caller that waits for the answer to one request.
 struct Waiter {
     session: SessionId,
+    tenure: Tenure,
     sequence: Sequence,
     open: bool,
     /// Number of the created inode, if the session chose it. The inode is registered as open before it is created, since a
@@ -218,13 +223,13 @@ pub async fn run(node: Weak<Node>, mut queue: mpsc::Receiver<Queued>, flushes: A
 /// their order.
 fn batch_of(mut batch: Vec<Queued>) -> (Vec<Waiter>, Vec<SessionRequest>) {
     batch.sort_by_key(|queued| queued.request.session);
-    let of = |Queued { request, open, .. }: Queued| {
+    let of = |Queued { request, open, tenure, .. }: Queued| {
         let number = if let Op::MakeAs { ino, .. } = request.op { ino.filter(|_| open) } else { None };
         let parent = match &request.op {
             Op::Make { parent, node, .. } | Op::MakeAs { parent, node, .. } if *node == NewNode::Directory => Some(*parent),
             _ => None,
         };
-        (Waiter { session: request.session, sequence: request.sequence, open, number, parent }, request)
+        (Waiter { session: request.session, sequence: request.sequence, tenure, open, number, parent }, request)
     };
     batch.into_iter().map(of).unzip()
 }
@@ -253,6 +258,11 @@ fn reply(node: &Arc<Node>, waiters: &[Waiter], index: LogIndex, outcomes: &[Outc
         let (outcomes, later) = rest.split_at(waiters.len());
         rest = later;
         let session = waiters[0].session;
+        // The node may have been paused since it took the requests.
+        if let Err(refusal) = admission::check_gate(node, waiters[0].tenure) {
+            node.registry.refuse(session, refusal);
+            continue;
+        }
         let attr = |outcome: &Outcome| if let Ok(Reply::Attr(attr)) = outcome { Some(attr.ino) } else { None };
         // Other requests of this entry may have changed the created inodes, so their changes are looked for from this entry on.
         node.registry.note_cached(session, outcomes.iter().filter_map(attr), LogIndex(index.0 - 1));
@@ -325,7 +335,9 @@ mod tests {
             at: None,
             op: Op::Unlink { parent: Ino(1), name: vec![b'a'] },
         };
-        let requests = (0..count as u64).map(|sequence| Queued { request: request(sequence), bytes, open: false }).collect();
+        let tenure = Tenure { role: farshore_types::Role::Primary, rank: Default::default() };
+        let requests =
+            (0..count as u64).map(|sequence| Queued { request: request(sequence), bytes, open: false, tenure }).collect();
         let mut waiting = Waiting { requests, ..Waiting::default() };
         waiting.count();
         waiting

@@ -46,6 +46,10 @@ impl Client {
     /// Sends the pending invalidations, then the frame: a client that gets an answer must have got the invalidations of all
     /// earlier changes. Nothing may precede a welcome.
     pub(super) fn send(&mut self, frame: Frame) {
+        // It would take an index of a new epoch for one of the epoch in which it was welcomed (law 9).
+        if self.closed {
+            return;
+        }
         if !matches!(frame, Frame::Welcome(_))
             && let Some(message) = self.take_invalidations()
         {
@@ -56,7 +60,7 @@ impl Client {
 
     /// Takes the pending invalidations, if there are any.
     pub(super) fn take_invalidations(&mut self) -> Option<v1::Invalidations> {
-        if self.pending.touched.is_empty() && !self.pending.reset {
+        if self.closed || (self.pending.touched.is_empty() && !self.pending.reset) {
             return None;
         }
         let pending = std::mem::take(&mut self.pending);

@@ -1,6 +1,7 @@
 //! Serves clients, each on a stream of its own. Requests of all sessions share entries, and queries share quorum checks. Only the
 //! leader answers; every other node names the leader.
 
+mod admission;
 mod away;
 mod batcher;
 mod cache_tracker;

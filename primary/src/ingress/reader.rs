@@ -1,9 +1,11 @@
 //! Answers queries. All that wait share one proof of leadership (ReadIndex) and one read transaction. A mirror needs no proof,
 //! since it promises only a prefix of the primary's history.
 
+use super::admission;
 use super::refuse::not_leader;
 use crate::node::Node;
 use crate::raft::ProposeError;
+use crate::role::{self, Tenure};
 use crate::state::Stopped;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{ErrorKind, Ino, Query, QueryReply, Role, SessionId};
@@ -22,6 +24,8 @@ pub struct QueuedQuery {
     pub query: Query,
     /// Whether this opens an inode that the session did not hold open before.
     pub first: bool,
+    /// In which the client was admitted.
+    pub(super) tenure: Tenure,
 }
 
 /// Empties the queue until the node is dropped.
@@ -108,7 +112,13 @@ fn answer_all(node: &Arc<Node>, batch: Vec<QueuedQuery>) -> Result<(), Stopped> 
     let (index, by_session) = node.state.read(|kv| {
         let index = farshore_meta::header(kv)?.index;
         let mut by_session: BTreeMap<SessionId, AnswerBatch> = BTreeMap::new();
+        let tenure = role::tenure(kv, node.config.cluster)?;
+        let gate = admission::check_gate(node, tenure);
         for asked in batch {
+            if let Err(refusal) = if asked.tenure == tenure { gate.clone() } else { Err(admission::changed()) } {
+                node.registry.refuse(asked.session, refusal);
+                continue;
+            }
             let result = answer(node, kv, &asked)?;
             let answer = v1::Answer { id: asked.id, log_index: index.0, result: farshore_wire::encode(&result) };
             let of_session = by_session.entry(asked.session).or_default();

@@ -361,6 +361,11 @@ impl Observer for ClientRegistry {
         for event in &changes.events {
             match event {
                 Event::Orphaned(_) => inner.orphan_hint = true,
+                // Workers stay: they copy what the target still lacks.
+                Event::Frozen => inner.clients.values_mut().filter(|client| client.kind == Kind::Writer).for_each(|writer| {
+                    writer.closed = true;
+                    writer.wake.notify_one();
+                }),
                 Event::SessionEnded(session) => {
                     inner.away.remove(*session);
                     inner.orphan_hint = true;
@@ -371,6 +376,8 @@ impl Observer for ClientRegistry {
         inner.rewound |= changes.rewound.is_some();
         let reset = changes.rewound.is_some() || changes.events.iter().any(|event| matches!(event, Event::Lineage(_)));
         if reset {
+            // What clients held open when they left says nothing after their time with another cluster.
+            inner.away = AwayClients::default();
             inner.cache_tracker.skips_to(applied.index);
             for client in inner.clients.values_mut() {
                 client.pending.index = applied.index;

@@ -1,14 +1,16 @@
 //! One client's stream: the handshake (laws 9, 10, 12), then its frames until either side ends it.
 
+use super::admission;
 use super::batcher::Queued;
 use super::reader::QueuedQuery;
 use super::refuse::{not_leader, refused};
 use crate::node::Node;
 use crate::raft::ProposeError;
 use crate::raft::types::Response;
+use crate::role::Tenure;
 use crate::scheduler::Offer;
 use farshore_types::{
-    Control, LogIndex, LogTime, Query, RegionId, RegionRecord, RegionState, Role, Sequence, SessionId, SessionInfo,
+    Control, LogIndex, LogTime, Query, Rank, RegionId, RegionRecord, RegionState, Role, Sequence, SessionId, SessionInfo,
     SessionRequest, SharedBody, VolumeRecord,
 };
 use farshore_wire::v1::{
@@ -31,6 +33,7 @@ struct Admitted {
     session: SessionId,
     region: RegionId,
     kind: Kind,
+    tenure: Tenure,
     connection: u64,
     wake: Arc<Notify>,
 }
@@ -71,16 +74,10 @@ async fn admit(node: &Arc<Node>, hello: Hello, output: &mpsc::Sender<ServerFrame
     }
     let volume = volume_of(node)?;
     check_header(hello.header.as_ref(), &node.config.volume, volume.group.0).map_err(unsupported)?;
-    let role = node.state.role()?;
-    if role == Role::Retired {
-        return Err(refused(Why::Fenced, "this mirror was removed from the volume; ask the primary"));
-    }
-    let primary = role.is_primary();
-    // Refuses a writer before `check_history`, which waits until this mirror has caught up with the client. While the primary
-    // elects a leader the mirror cannot catch up, and the writer must go on to ask other nodes.
-    if kind == Kind::Writer && !primary {
-        return Err(refused(Why::ReadOnly, "this cluster is a mirror: it takes no writes; ask the primary"));
-    }
+    // Comes before `check_history`, which waits until this mirror has caught up with the client. While the primary elects a leader the
+    // mirror cannot catch up, and a writer must go on to ask other nodes.
+    let seen = if hello.rank.is_empty() { Rank::default() } else { decode(&hello.rank).map_err(invalid)? };
+    let tenure = admission::admit(node, kind, seen).await?;
     check_history(node, &hello).await?;
     // A writer's region may have left while the writer was away. It learns that from the welcome, and it registers a bucket before it takes
     // slice ids in any session but its first (law 12).
@@ -96,7 +93,11 @@ async fn admit(node: &Arc<Node>, hello: Hello, output: &mpsc::Sender<ServerFrame
     let seen = (&hello.open[..], hello.machine);
     let (connection, wake) = node.registry.connect(session, kind, info, name.clone(), seen, output.clone());
     let header = node.state.header()?;
-    let epoch = header.lineage.head_id();
+    if node.state.tenure()? != tenure {
+        node.registry.disconnect(session, connection);
+        return Err(admission::changed());
+    }
+    let Rank { epoch, failovers } = tenure.rank;
     let welcome = v1::Welcome {
         protocol: farshore_wire::PROTOCOL,
         epoch_number: epoch.number,
@@ -107,12 +108,13 @@ async fn admit(node: &Arc<Node>, hello: Hello, output: &mpsc::Sender<ServerFrame
         volume: encode(&volume_of(node)?),
         cluster: u32::from(node.config.cluster.0),
         highest_sequence: highest_sequence.0,
-        mirror: !primary,
+        mirror: tenure.role != Role::Primary,
+        failovers,
         nodes: node.consensus.member_addresses(),
         machine: header.version,
     };
     node.registry.send(session, Out::Welcome(welcome));
-    Ok(Admitted { session, region: *region, kind, connection, wake })
+    Ok(Admitted { session, region: *region, kind, tenure, connection, wake })
 }
 
 fn session_id(bytes: &[u8]) -> Result<SessionId, Refused> {
@@ -225,7 +227,11 @@ async fn handle(node: &Arc<Node>, client: &Admitted, frame: In) -> Result<(), Re
         In::Hello(_) => Err(refused(Why::Invalid, "Hello comes once")),
         In::Requests(requests) => queue_requests(node, client, requests).await,
         In::Queries(queries) => queue_queries(node, client, queries).await,
+        In::Renew(_) if node.state.tenure()? != client.tenure => Err(admission::changed()),
         In::Renew(renew) => {
+            if client.kind != Kind::Worker {
+                admission::check_gate(node, client.tenure)?;
+            }
             let lost = node.observations.clients.take((client.session, client.connection), renew, node.host.boot_us());
             if !lost.is_empty() {
                 node.host.spawn(node.dispatch.clone().list_lost(lost));
@@ -265,10 +271,12 @@ async fn queue_requests(node: &Arc<Node>, client: &Admitted, requests: v1::Reque
     if client.kind != Kind::Writer {
         return Err(refused(Why::ReadOnly, "this session may not write"));
     }
+    admission::check_gate(node, client.tenure)?;
     for request in requests.requests {
         let queued = Queued {
             bytes: request.op.len(),
             open: request.open,
+            tenure: client.tenure,
             request: SessionRequest {
                 session: client.session,
                 sequence: Sequence(request.sequence),
@@ -286,7 +294,11 @@ async fn queue_requests(node: &Arc<Node>, client: &Admitted, requests: v1::Reque
 async fn queue_queries(node: &Arc<Node>, client: &Admitted, queries: v1::Queries) -> Result<(), Refused> {
     for asked in queries.queries {
         let query: Query = decode(&asked.query).map_err(invalid)?;
-        let sent = node.ingress.queries.send(QueuedQuery { session: client.session, id: asked.id, query, first: false }).await;
+        let sent = node
+            .ingress
+            .queries
+            .send(QueuedQuery { session: client.session, id: asked.id, query, first: false, tenure: client.tenure })
+            .await;
         sent.map_err(|_| refused(Why::NotReady, "the node is stopping"))?;
     }
     Ok(())

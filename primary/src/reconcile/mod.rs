@@ -14,6 +14,7 @@ use crate::local;
 use crate::node::Node;
 use crate::raft::ProposeError;
 use crate::raft::{Observer, stored};
+use crate::role::Tenure;
 use crate::telemetry::{self, Component};
 use disk::{Disk, Upkeep};
 use farshore_types::{ClusterId, Control, ControlTime, Ino, LocalTime, RegionId, RegionRecord, Role, SessionId, SharedBody};
@@ -42,6 +43,7 @@ struct Memory {
 
 /// What a leader remembers between rounds.
 struct Lead {
+    tenure: Tenure,
     plan: plan::Memory,
     /// The same for each region that has only a bucket.
     regions: BTreeMap<RegionId, plan::Memory>,
@@ -114,7 +116,12 @@ async fn round(node: &Arc<Node>, memory: &mut Memory) -> Result<(), ProposeError
         node.consensus.confirm_lead().await?;
         telemetry::began_to_lead();
     }
-    let begins = || Lead { plan: plan::Memory::new(now), regions: BTreeMap::new(), told: None, half_changed: None };
+    // Sessions' leases count from the start of the epoch (law 11).
+    let tenure = node.state.tenure()?;
+    if memory.lead.take_if(|lead| lead.tenure != tenure).is_some() {
+        node.observations.begin(tenure);
+    }
+    let begins = || Lead { tenure, plan: plan::Memory::new(now), regions: BTreeMap::new(), told: None, half_changed: None };
     lead(node, memory.lead.get_or_insert_with(begins), now).await
 }
 
@@ -122,7 +129,7 @@ async fn round(node: &Arc<Node>, memory: &mut Memory) -> Result<(), ProposeError
 async fn lead(node: &Arc<Node>, lead: &mut Lead, now: LocalTime) -> Result<(), ProposeError> {
     finish_change(node, lead, now).await;
     tell_members(node, lead)?;
-    if node.state.role()? == Role::Retired {
+    if matches!(lead.tenure.role, Role::Retired | Role::Fenced) {
         node.registry.refuse_all(&not_leader(None));
     }
     let kept = node.state.read(|kv| node.ledgers.regions(kv))?;
@@ -139,7 +146,12 @@ async fn lead(node: &Arc<Node>, lead: &mut Lead, now: LocalTime) -> Result<(), P
         node.full_sync.drive(region.id).await?;
     }
     node.alive(Component::FullSync);
-    if node.state.role()?.is_primary() {
+    if lead.tenure.role == Role::Primary && node.state.tenure()? == lead.tenure {
+        if node.closed(lead.tenure.rank).is_some() {
+            // Clients cannot speak to a node that is closed.
+            lead.plan.reopen(node.host.boot_us());
+            return Ok(());
+        }
         lead.plan.orphan_hint |= node.registry.take_orphan_hint();
         // The commands before these may have waited for a quorum. That is no silence of the clients.
         carry_out_all(node, own, &plan::PRIMARY, &mut lead.plan, node.host.boot_us()).await?;

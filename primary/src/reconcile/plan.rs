@@ -104,6 +104,12 @@ pub struct Memory {
 }
 
 impl Memory {
+    /// Gives all clients the time that a new leader gives them.
+    pub fn reopen(&mut self, now: LocalTime) {
+        self.leads_since = now;
+        self.heard.clear();
+    }
+
     /// The memory of a node that leads from `now` on.
     pub fn new(now: LocalTime) -> Memory {
         Memory {
@@ -161,6 +167,7 @@ pub fn commit_floor(kv: &dyn KvRead, _: &Observed<'_>, _: &mut Memory) -> Result
 pub fn allow_deletions(kv: &dyn KvRead, observed: &Observed<'_>, memory: &mut Memory) -> Result<Vec<Command>, StorageError> {
     let lineage = farshore_meta::header(kv)?.lineage;
     let horizon = farshore_syncer::deletion_horizon(kv, &lineage, &dispatch::roster(kv)?)?;
+    let horizon = horizon.min(crate::handover::losses::deletion_limit(kv)?);
     let (now, lease) = (farshore_syncer::control_time(kv)?, ControlTime(observed.session_lease.as_micros() as u64));
     let present = DeletionWindow { horizon, epoch: lineage.head_id() };
     Ok(vec![Command::AllowDeletions(memory.deletion_delay.advance(now, present, lease))])

@@ -1,5 +1,7 @@
 //! Tests which commands are due, on states that entries have made, without a cluster.
 
+mod handover;
+
 use super::disk::{CHECKPOINT_BYTES, CHECKPOINT_PAUSE_US, Disk, Upkeep, lowest_in_use, read_by_mirrors, upkeep};
 use super::plan::{
     self, Clients, Command, HELD_MAX, Memory, Observed, PURGE, PURGE_GRACE_US, PURGE_LOOK_US, Reconciler, SILENT_MAX,
@@ -93,12 +95,7 @@ struct Primary {
 impl Primary {
     fn new() -> Primary {
         let mut primary = Primary { store: kv::Memory::new(), raft: 0 };
-        let epoch = Epoch {
-            id: EpochId { number: 1, cluster: US },
-            parent: EpochId::default(),
-            start: LogIndex(0),
-            chain: Default::default(),
-        };
+        let epoch = Epoch { id: EpochId { number: 1, cluster: US }, ..Epoch::default() };
         let start = Control::Start { epoch, slot: Slot::of(US, 0).unwrap() };
         primary.shared(epoch.id, vec![SharedBody::Control(start)]);
         primary.control(Control::Format(VolumeRecord::sample("v", &["r0", "r1"])));

@@ -1,120 +1,26 @@
 //! Applies one cluster's log, entry by entry, to a store in memory (laws 1, 3, 7, 8, 19, 20).
 
-use farshore_changelog::extend;
-use farshore_meta::kv::{Memory, Space, Store};
+use crate::cluster::{Cluster, EU, FREEZE, US, history, primary, refusal, reset, volume};
+use farshore_meta::kv::{Space, Store};
 use farshore_primary::raft::types::{Refusal, Response};
-use farshore_primary::{ApplyContext, Effect, Proposal, apply, local, newest_epoch, role};
+use farshore_primary::{Proposal, local, newest_lineage, role};
 use farshore_syncer::LocalOp;
-use farshore_types::{
-    Chain, ClusterId, Control, ControlTime, Digest, Epoch, EpochId, Ino, Lineage, LogIndex, LogTime, MACHINE_VERSION, NewNode,
-    Op, RaftIndex, RegionId, RegionRecord, Role, Sequence, SessionId, SessionInfo, SessionRequest, SharedBody, SharedEntry, Slot,
-    Uuid, VolumeRecord,
-};
-
-const US: ClusterId = ClusterId(0);
-const EU: ClusterId = ClusterId(1);
-const SESSION: SessionId = SessionId([3; 16]);
-
-/// A cluster's state, and its Raft log's length.
-struct Cluster {
-    id: ClusterId,
-    store: Memory,
-    raft: u64,
-}
-
-impl Cluster {
-    fn new(id: ClusterId) -> Cluster {
-        Cluster { id, store: Memory::new(), raft: 0 }
-    }
-
-    fn apply(&mut self, proposal: &Proposal) -> Response {
-        self.raft += 1;
-        let old = self.store.read().unwrap();
-        let mut kv = self.store.write().unwrap();
-        let own = ApplyContext { cluster: self.id, machine: MACHINE_VERSION };
-        let effect: Effect = apply(&mut *kv, own, RaftIndex(self.raft), &proposal.encode(), Some(&*old)).unwrap();
-        kv.commit().unwrap();
-        effect.response
-    }
-
-    fn shared(&mut self, body: SharedBody) -> Response {
-        let header = farshore_meta::header(&*self.store.read().unwrap()).unwrap();
-        let entry = SharedEntry { epoch: header.lineage.head_id(), time: LogTime(header.time.0 + 1), body };
-        self.apply(&Proposal::Shared(farshore_meta::encode_entry(&entry)))
-    }
-
-    fn start(&mut self, number: u64, slot: Slot) -> Response {
-        let header = farshore_meta::header(&*self.store.read().unwrap()).unwrap();
-        let id = EpochId { number, cluster: self.id };
-        let epoch = Epoch { id, parent: header.lineage.head_id(), start: header.index, chain: header.chain };
-        let body = SharedBody::Control(Control::Start { epoch, slot });
-        let entry = SharedEntry { epoch: id, time: LogTime(header.time.0 + 1), body };
-        self.apply(&Proposal::Shared(farshore_meta::encode_entry(&entry)))
-    }
-
-    fn make(&mut self, sequence: u64, name: &str) -> Response {
-        let op = Op::Make { parent: Ino::ROOT, name: name.into(), node: NewNode::File, mode: 0o644, uid: 0, gid: 0 };
-        let request = SessionRequest { session: SESSION, sequence: Sequence(sequence), acknowledged: Sequence(0), at: None, op };
-        self.shared(SharedBody::Batch(vec![request]))
-    }
-
-    fn position(&self) -> (LogIndex, Chain, Digest, Lineage) {
-        let kv = self.store.read().unwrap();
-        let header = farshore_meta::header(&*kv).unwrap();
-        (header.index, header.chain, farshore_meta::digest(&*kv).unwrap(), header.lineage)
-    }
-
-    fn rows(&self) -> Vec<(Vec<u8>, Vec<u8>)> {
-        let kv = self.store.read().unwrap();
-        let rows = kv.scan(Space::Shared, &[], None).unwrap();
-        rows.map(|row| row.map(|(key, value)| (key.to_vec(), value.to_vec())).unwrap()).collect()
-    }
-}
-
-fn volume() -> VolumeRecord {
-    VolumeRecord::sample("v", &["r0", "r1"])
-}
-
-/// A primary with a session, and the canonical bytes of everything that it applied.
-fn primary() -> Cluster {
-    let mut us = Cluster::new(US);
-    us.start(1, Slot::of(US, 0).unwrap());
-    us.shared(SharedBody::Control(Control::Format(volume())));
-    let info = SessionInfo { host: "h".into(), mount: String::new(), options: String::new(), bucket: None };
-    us.shared(SharedBody::Control(Control::OpenSession { session: SESSION, info }));
-    us
-}
-
-fn refusal(response: &Response) -> Option<Refusal> {
-    if let Response::Refused { why, .. } = response { Some(*why) } else { None }
-}
-
-/// The primary's history as proposals for a mirror: replays the same bodies.
-fn history(bodies: &[SharedEntry]) -> Vec<Proposal> {
-    let mut chain = Chain::default();
-    let mut proposals = vec![];
-    for (at, entry) in bodies.iter().enumerate() {
-        let (index, canonical) = (LogIndex(at as u64 + 1), farshore_meta::encode_entry(entry));
-        proposals.push(Proposal::Mirrored { index, previous: chain, epoch: entry.epoch, canonical: canonical.clone() });
-        chain = extend(&chain, index, &canonical);
-    }
-    proposals
-}
+use farshore_types::*;
 
 fn entries() -> Vec<SharedEntry> {
     let id = EpochId { number: 1, cluster: US };
-    let epoch = Epoch { id, parent: EpochId::default(), start: LogIndex(0), chain: Chain::default() };
+    let epoch = Epoch { id, ..Epoch::default() };
     let bodies = [
         SharedBody::Control(Control::Start { epoch, slot: Slot::of(US, 0).unwrap() }),
         SharedBody::Control(Control::Format(volume())),
-        SharedBody::Control(Control::Freeze),
+        SharedBody::Control(FREEZE),
     ];
     bodies.into_iter().enumerate().map(|(at, body)| SharedEntry { epoch: id, time: LogTime(at as u64 + 1), body }).collect()
 }
 
 fn lineage_of_entries() -> Lineage {
     let id = EpochId { number: 1, cluster: US };
-    Lineage(vec![Epoch { id, parent: EpochId::default(), start: LogIndex(0), chain: Chain::default() }])
+    Lineage(vec![Epoch { id, ..Epoch::default() }])
 }
 
 #[test]
@@ -202,7 +108,7 @@ fn law_8_a_cluster_that_is_not_the_head_writes_nothing() {
         eu.apply(&proposal);
     }
     let before = eu.rows();
-    assert_eq!(refusal(&eu.shared(SharedBody::Control(Control::Freeze))), Some(Refusal::WrongEpoch));
+    assert_eq!(refusal(&eu.shared(SharedBody::Control(FREEZE))), Some(Refusal::WrongEpoch));
     assert_eq!(eu.rows(), before);
 }
 
@@ -214,8 +120,7 @@ fn laws_19_and_21_a_cluster_s_role_is_what_its_state_says() {
     eu.apply(&Proposal::Home { volume: volume() });
     eu.apply(&Proposal::Follow { lineage: lineage_of_entries() });
     assert_eq!(role(&eu), Role::Mirror, "before its first entry");
-    let newest =
-        |cluster: &Cluster| newest_epoch(&*cluster.store.read().unwrap()).unwrap().map(|epoch| (epoch.number, epoch.cluster));
+    let newest = |cluster: &Cluster| cluster.read(newest_lineage).head().map(|epoch| (epoch.id.number, epoch.id.cluster));
     assert_eq!(newest(&eu), Some((1, US)), "it knows whom it follows");
     let mut us = Cluster::new(US);
     let mut roles = vec![];
@@ -227,11 +132,16 @@ fn laws_19_and_21_a_cluster_s_role_is_what_its_state_says() {
     let (primary, mirror) = (Role::Primary, Role::Mirror);
     assert_eq!(roles, [(primary, mirror), (primary, mirror), (Role::Frozen, mirror)]);
     let (start, chain, _, mut lineage) = us.position();
-    let newer = Epoch { id: EpochId { number: 2, cluster: EU }, parent: lineage.head_id(), start, chain };
-    lineage.0.push(newer);
+    let (id, parent) = (EpochId { number: 2, cluster: EU }, lineage.head_id());
+    lineage.0.push(Epoch { id, parent, start, chain, planned: true, failovers: 0 });
     assert_eq!(newest(&us), Some((1, US)));
+    us.apply(&Proposal::Follow { lineage: lineage.clone() });
+    assert_eq!((role(&us), newest(&us)), (Role::Mirror, Some((2, EU))), "it has nothing to undo");
+    let (id, start) = (EpochId { number: 3, cluster: EU }, LogIndex(2));
+    let chain = us.read(|kv| farshore_meta::chain_at(kv, start)).unwrap();
+    lineage.0[1] = Epoch { id, parent, start, chain, planned: false, failovers: 1 };
     us.apply(&Proposal::Follow { lineage });
-    assert_eq!((role(&us), newest(&us)), (Role::Fenced, Some((2, EU))), "its own history ends with its own epoch");
+    assert_eq!((role(&us), newest(&us)), (Role::Fenced, Some((3, EU))), "the newest history lacks its last entry");
     assert!([Role::Primary, Role::Frozen].into_iter().all(Role::is_primary));
     assert!(![Role::Unassigned, Role::Fenced, Role::Mirror].into_iter().any(Role::is_primary));
 }
@@ -239,7 +149,7 @@ fn laws_19_and_21_a_cluster_s_role_is_what_its_state_says() {
 #[test]
 fn law_21_frozen_it_takes_no_request_until_the_next_start() {
     let mut us = primary();
-    assert_eq!(refusal(&us.shared(SharedBody::Control(Control::Freeze))), None);
+    assert_eq!(refusal(&us.shared(SharedBody::Control(FREEZE))), None);
     assert_eq!(refusal(&us.make(1, "a")), Some(Refusal::Frozen));
     assert_eq!(refusal(&us.start(2, Slot::of(US, 1).unwrap())), None);
     assert_eq!(refusal(&us.make(1, "a")), None);
@@ -272,17 +182,6 @@ fn law_20_below_the_trimmed_before_images_there_is_no_rewind() {
     let refused = us.apply(&Proposal::Rewind { to: LogIndex(1), lineage: us.position().3 });
     assert_eq!(refusal(&refused), Some(Refusal::CannotRewind));
     assert_eq!(us.rows(), rows);
-}
-
-fn reset(of: &Cluster, digest: Digest, into: &mut Cluster) -> Response {
-    let (index, chain, _, lineage) = of.position();
-    let snapshot = [5; 16];
-    into.apply(&Proposal::ResetBegin { snapshot, index, chain, digest, lineage });
-    for rows in of.rows().chunks(3) {
-        into.apply(&Proposal::ResetRows { snapshot, rows: rows.to_vec() });
-    }
-    into.apply(&Proposal::ResetRows { snapshot: [6; 16], rows: vec![(b"zz".to_vec(), b"of another".to_vec())] });
-    into.apply(&Proposal::ResetCommit { snapshot })
 }
 
 #[test]

@@ -3,12 +3,14 @@
 
 use farshore_meta::kv::{KvWrite, Memory, Space, StorageError, Store};
 use farshore_primary::boot::Identity;
-use farshore_primary::local::{self, Counters, Position, RaftApplied};
+use farshore_primary::local::{self, Counters, Decisions, Position, RaftApplied};
 use farshore_primary::raft::Member;
 use farshore_primary::raft::snapshot::Meta;
 use farshore_primary::raft::types::{Entry, EntryPayload, LeaderId, LogId, Membership, Payload, StoredMembership};
-use farshore_primary::{Announced, Proposal};
-use farshore_types::{Chain, ClusterId, Digest, Lineage, LogIndex, LogTime, NodeId, RaftIndex};
+use farshore_primary::{Announced, ApplyContext, Proposal, apply};
+use farshore_types::loss::{ByteRange, LossRecord, LostChunk, LostOperation, LostTail, Verb};
+use farshore_types::*;
+use farshore_wire::handover::Ballot;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
@@ -98,4 +100,70 @@ fn law_26_a_directory_s_identity_has_a_golden_text() {
     let text = r#"{"volume":"v","cluster":1,"node":9,"name":"a"}"#;
     assert_eq!(serde_json::to_string(&identity).unwrap(), text);
     assert_eq!(serde_json::from_str::<Identity>(text).unwrap(), identity);
+}
+
+const EPOCH: EpochId = EpochId { number: 2, cluster: ClusterId(1) };
+const END: (Rank, LogIndex) = (Rank { failovers: 3, epoch: EPOCH }, LogIndex(300));
+const BID: Ballot = Ballot { failovers: 4, cluster: ClusterId(5) };
+
+/// The row that an entry writes, and its key.
+#[track_caller]
+fn row_of(proposal: &Proposal, key: &str, value: &str) {
+    let set = |kv: &mut dyn KvWrite| {
+        let own = ApplyContext { cluster: ClusterId(0), machine: MACHINE_VERSION };
+        apply(kv, own, RaftIndex(1), &proposal.encode(), None).unwrap();
+        Ok(())
+    };
+    row(set, key, value);
+}
+
+#[test]
+fn law_26_the_entries_and_decisions_of_handovers_have_golden_bytes() {
+    golden(Proposal::Void { attempt: EPOCH }, "0d0201");
+    golden(Proposal::Losses { end: END, records: vec![] }, "0e030201ac0200");
+    golden(Proposal::Rejoin { chain: Chain([9; 32]) }, &format!("0f{}", "09".repeat(32)));
+    golden(Proposal::ForgetLosses, "10");
+    golden(Proposal::Promise(BID), "110405");
+    golden(Decisions { voided: Some(EPOCH), yielded: Some(EpochId { number: 7, ..EPOCH }), promised: BID }, "0102010107010405");
+    row_of(&Proposal::Promise(BID), "5068", "0100000405");
+}
+
+#[test]
+fn law_26_records_of_losses_have_golden_bytes() {
+    use Verb::*;
+    golden([Create, Mkdir, Symlink, Link, Unlink, Rmdir, Rename, SetAttr, Truncate, Write], "00010203040506070809");
+    let stored = |record, kind: &str, id: &str, value: &str| {
+        let key = format!("506c{kind}00000003000000000000000201000000000000012c{id}");
+        row_of(&Proposal::Losses { end: END, records: vec![record] }, &key, value);
+    };
+    let operation = LostOperation {
+        epoch: EPOCH,
+        index: LogIndex(3),
+        time: LogTime(4),
+        session: SessionId([5; 16]),
+        sequence: Sequence(6),
+        host: "h".to_owned(),
+        acknowledged: true,
+        verb: Write,
+        ino: Some(Ino(7)),
+        path: Some(b"/a".to_vec()),
+        to: None,
+        ranges: vec![ByteRange { offset: 8, length: 9 }],
+    };
+    let session = "05".repeat(16);
+    let value = format!("010002010304{session}0601680109010701022f6100010809");
+    stored(LossRecord::Operation(operation), "6f", &format!("{session}0000000000000006"), &value);
+    let extent = ExtentView {
+        place: ExtentPlace { index: LogIndex(3), sub: 4 },
+        ranges: vec![ChunkRange { position: 5, length: 6 }],
+        slice: Slice { id: SliceId(7), size: 8, checksums: vec![9] },
+        origin: Some(BucketId { region: RegionId(2), incarnation: Incarnation(3) }),
+    };
+    let attr = Attr::zero(Ino(7), NodeKind::File);
+    let chunk = LostChunk { end: END, attr, path: Some(b"/a".to_vec()), chunk: 2, extents: vec![extent] };
+    let value = concat!("0101030201ac02", "070000000001000000000000000000", "01022f6102", "01030401050607080109010203");
+    stored(LossRecord::Chunk(chunk), "63", "000000000000000700000002", value);
+    let [after, read_after, through, heard] = [3, 4, 5, 6].map(LogIndex);
+    let tail = LostTail { lineage: Lineage::default(), after, through, read_after, heard, files: 7, roster: vec![ClusterId(8)] };
+    stored(LossRecord::Tail(tail), "74", "0000000000000003", "01020003050406070108");
 }

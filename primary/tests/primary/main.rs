@@ -5,5 +5,7 @@
 mod apply;
 mod boot;
 mod checkpoints;
+mod cluster;
 mod golden;
+mod handover;
 mod support;

@@ -116,6 +116,8 @@ fn law_14_a_floor_of_another_lineage_counts_up_to_where_the_two_divide() {
         parent: mine.head_id(),
         start: LogIndex(3),
         chain: Chain([1; 32]),
+        planned: false,
+        failovers: 1,
     });
     let other = ClusterId(1);
     shore.local(LocalOp::KnownFloors(vec![(other, LogIndex(50), theirs.clone())]));
@@ -124,6 +126,26 @@ fn law_14_a_floor_of_another_lineage_counts_up_to_where_the_two_divide() {
         assert_eq!(known_floor(kv, other, &theirs).unwrap(), LogIndex(50));
         assert_eq!(known_floor(kv, ClusterId(2), &mine).unwrap(), LogIndex(0), "who never reported holds everything");
     });
+}
+
+#[test]
+fn law_14_after_a_failover_only_a_floor_of_the_present_epoch_allows_deletions() {
+    let mut shore = Shore::new();
+    shore.add(HERE, ONE);
+    let (floor, before, other) = (shore.applied(), shore.header().lineage, ClusterId(1));
+    shore.local(LocalOp::CommitFloor { floor });
+    shore.local(LocalOp::KnownFloors(vec![(other, floor, before.clone())]));
+    let [switched, failed_over] = [0, 1].map(|failovers| {
+        let id = EpochId { number: 2, cluster: ClusterId(0) };
+        let next = Epoch { id, parent: before.head_id(), start: floor, planned: failovers == 0, failovers, ..Epoch::default() };
+        Lineage([before.0.clone(), vec![next]].concat())
+    });
+    let horizon = |shore: &Shore, lineage: &Lineage| shore.read(|kv| deletion_horizon(kv, lineage, &[other]).unwrap());
+    assert_eq!(horizon(&shore, &switched), floor);
+    assert_eq!(horizon(&shore, &failed_over), LogIndex(0), "the other may have followed a rival since its report");
+    let lower = LogIndex(floor.0 - 1);
+    shore.local(LocalOp::KnownFloors(vec![(other, lower, failed_over.clone())]));
+    assert_eq!(horizon(&shore, &failed_over), lower);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Parses a region's bucket. Its keys beside `url` are folded into the URL, so that a file, a command line and a record say the same in
+//! Parses the bucket of a region or a witness. Its keys beside `url` are folded into the URL, so that a file, a command line and a record say the same in
 //! the same way.
 
 use super::error::{TopologyError, TopologyErrorKind as Kind};
@@ -22,19 +22,42 @@ pub(super) fn spec(region: &Section) -> Result<BucketSpec, TopologyError> {
     let Some(section) = region.section("bucket", &BUCKET)? else {
         return Err(region.error(Kind::MissingKey, "bucket", "is missing", "give the region a bucket: bucket = { url = ... }"));
     };
-    let text = section.required_text("url")?;
-    if Scheme::of(text).is_none() {
-        let (rule, mend) = (format!("is not a bucket URL{}", echo(text)), format!("write {}", Scheme::forms(|_| true)));
-        return Err(section.error(Kind::BadValue, "url", rule, mend));
-    }
-    let declared = BucketUrl::parse(text).map_err(|error| {
-        section.error(Kind::BadValue, "url", format!("is not a bucket URL{}: {}", echo(&error.url), error.rule), error.fix)
-    })?;
+    let declared = declared_url(&section)?;
     match declared.kind() {
         BucketKind::Embedded => embedded(&section, declared),
         BucketKind::File => directory(&section, declared),
         _ => remote(&section, declared),
     }
+}
+
+/// The bucket of a volume's witness.
+pub(super) fn of_witness(volume: &Section) -> Result<BucketSpec, TopologyError> {
+    let mend = "name a bucket that no region's loss takes along: witness = { url = ... }";
+    let Some(section) = volume.section("witness", &BUCKET)? else {
+        return Err(volume.error(Kind::MissingKey, "witness", "is missing, and fencing = \"witness\" needs it", mend));
+    };
+    let declared = declared_url(&section)?;
+    let spec = match declared.kind() {
+        BucketKind::Embedded => return Err(section.error(Kind::BadValue, "url", "is embedded, so it is part of a region", mend)),
+        BucketKind::File => directory(&section, declared)?,
+        _ => remote(&section, declared)?,
+    };
+    if matches!(&spec.credentials, Credentials::File(path) if path.is_relative()) {
+        let mend = "write an absolute path: the nodes run on a copy of the topology in another directory";
+        return Err(section.error(Kind::BadValue, "credentials", "names its file by a relative path", mend));
+    }
+    Ok(spec)
+}
+
+fn declared_url(section: &Section) -> Result<BucketUrl, TopologyError> {
+    let text = section.required_text("url")?;
+    if Scheme::of(text).is_none() {
+        let (rule, mend) = (format!("is not a bucket URL{}", echo(text)), format!("write {}", Scheme::forms(|_| true)));
+        return Err(section.error(Kind::BadValue, "url", rule, mend));
+    }
+    BucketUrl::parse(text).map_err(|error| {
+        section.error(Kind::BadValue, "url", format!("is not a bucket URL{}: {}", echo(&error.url), error.rule), error.fix)
+    })
 }
 
 fn embedded(section: &Section, declared: BucketUrl) -> Result<BucketSpec, TopologyError> {

@@ -9,6 +9,7 @@ pub(super) fn check(topology: &Topology) -> Result<(), TopologyError> {
     let check = Check { origin: topology.origin.display().to_string(), topology };
     for volume in &topology.volumes {
         check.volume(volume)?;
+        check.witness(volume)?;
     }
     for region in &topology.regions {
         check.region(region)?;
@@ -68,6 +69,21 @@ impl Check<'_> {
                 let mend = format!("move it to volume.{}.mirrors, or remove it if it is there or the primary", volume.name);
                 return Err(self.error(Kind::BadValue, key, rule, mend));
             }
+        }
+        Ok(())
+    }
+
+    /// A witness decides between clusters, and must outlive each region.
+    fn witness(&self, volume: &VolumeSpec) -> Result<(), TopologyError> {
+        let Some(witness) = &volume.witness else { return Ok(()) };
+        let key = format!("volume.{}.witness", volume.name);
+        if self.topology.clusters().count() < 2 {
+            let mend = "have a mirror, or first write fencing = \"operator\" and remove the witness";
+            return Err(self.error(Kind::BadValue, key, "needs at least two regions with nodes", mend));
+        }
+        if let Some(region) = self.topology.regions.iter().find(|region| region.bucket.url.is_place_of(&witness.bucket.url)) {
+            let rule = format!("is the bucket of `region.{}.bucket.url` as well", region.name);
+            return Err(self.error(Kind::Duplicate, format!("{key}.url"), rule, "give the witness a bucket in a third place"));
         }
         Ok(())
     }

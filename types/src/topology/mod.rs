@@ -9,6 +9,7 @@
 mod bucket;
 mod check;
 mod error;
+mod fencing;
 mod nearest;
 mod parse;
 mod rewrite;
@@ -19,6 +20,7 @@ mod tests;
 pub mod units;
 
 pub use error::{TopologyError, TopologyErrorKind};
+pub use fencing::{AutomaticFailover, WitnessSpec};
 pub use nearest::nearest;
 
 use crate::{BucketUrl, ByteCount, ClusterId, Compression, GroupId, RegionId, RegionRecord, SLOT_STRIPES, Uuid, VolumeRecord};
@@ -153,6 +155,8 @@ pub struct VolumeSpec {
     pub block_size: u32,
     pub compression: Compression,
     pub trash_days: u32,
+    /// `None` under `fencing = "operator"`.
+    pub witness: Option<WitnessSpec>,
 }
 
 /// A mirror of a volume, with its recovery point objectives.
@@ -186,6 +190,11 @@ impl VolumeSpec {
         let mirror = self.mirrors.iter().find(|mirror| mirror.region == region).map(of_mirror);
         let target = self.targets.iter().find(|target| target.region == region).map(of_target);
         mirror.or(target).unwrap_or_default()
+    }
+
+    /// The same while `primary` is the primary. The initial primary has the objectives of the mirror that has taken its place.
+    pub fn objectives_under(&self, primary: &str, region: &str) -> Objectives {
+        self.objectives(if region == self.initial_primary { primary } else { region })
     }
 }
 
@@ -235,6 +244,11 @@ impl Topology {
 
     pub fn volume(&self, name: &str) -> Option<&VolumeSpec> {
         self.volumes.iter().find(|volume| volume.name == name)
+    }
+
+    /// The witness of the world's one volume; `None` under `fencing = "operator"`.
+    pub fn witness(&self) -> Option<&WitnessSpec> {
+        self.volumes.first()?.witness.as_ref()
     }
 
     /// All nodes of all regions, in the order of the file.

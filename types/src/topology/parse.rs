@@ -4,7 +4,7 @@ use super::error::{TopologyError, TopologyErrorKind as Kind};
 use super::section::{Keys, Section, echo, error_at};
 use super::{
     CLUSTERS_MAX, FORMAT, LogLimits, MirrorSpec, NODES_MAX, NodeSpec, REGIONS_MAX, RaftTimes, RegionSpec, TEXT_BYTES_MAX,
-    TargetSpec, Topology, VolumeSpec, bucket, nearest, secrets,
+    TargetSpec, Topology, VolumeSpec, bucket, fencing, nearest, secrets,
 };
 use crate::{ByteCount, Compression, MAX_BLOCK_SIZE, MIN_BLOCK_SIZE};
 use std::path::{Path, PathBuf};
@@ -16,7 +16,7 @@ const TOP: Keys = Keys {
     later: &["tls", "alerts", "limits", "full_sync"],
 };
 const CONSOLE: Keys = Keys { known: &["listen"], later: &[] };
-const DEFAULTS: Keys = Keys { known: &["trash_days", "fencing"], later: &["witness", "retention"] };
+const DEFAULTS: Keys = Keys { known: &["trash_days", "fencing"], later: &["retention"] };
 const RAFT: Keys = Keys { known: &["heartbeat", "election_timeout"], later: &[] };
 const LOG: Keys = Keys { known: &["checkpoint_entries", "retention"], later: &["format", "level"] };
 const CLIENTS: Keys = Keys { known: &["session_lease"], later: &["bootstrap", "min_version"] };
@@ -24,8 +24,19 @@ const ELECTION: Keys = Keys { known: &["min", "max"], later: &[] };
 const REGION: Keys = Keys { known: &["nodes", "bucket", "workers_from"], later: &["provider", "console"] };
 const NODE: Keys = Keys { known: &["name", "listen", "advertise", "metrics"], later: &["failure_domain"] };
 const VOLUME: Keys = Keys {
-    known: &["initial_primary", "mirrors", "targets", "full_sync", "block_size", "trash_days", "compression", "fencing"],
-    later: &["delete_protection", "encryption", "witness", "automatic_failover", "backup", "retention"],
+    known: &[
+        "initial_primary",
+        "mirrors",
+        "targets",
+        "full_sync",
+        "block_size",
+        "trash_days",
+        "compression",
+        "fencing",
+        "witness",
+        "automatic_failover",
+    ],
+    later: &["delete_protection", "encryption", "backup", "retention"],
 };
 const MIRROR: Keys = Keys { known: &["rpo_metadata", "rpo_data"], later: &["at_breach", "on_divergence", "apply_delay"] };
 const TARGET: Keys = Keys { known: &["rpo_data"], later: &["history", "exclude"] };
@@ -64,7 +75,7 @@ pub(super) fn parse(text: &str, path: &Path) -> Result<Topology, TopologyError> 
     check_format(&top)?;
     let name = top.required_text("name")?;
     top.check_name("name", name)?;
-    let defaults_trash = defaults(&top)?;
+    let defaults = defaults(&top)?;
     Ok(Topology {
         name: name.to_owned(),
         origin: path.to_owned(),
@@ -75,7 +86,7 @@ pub(super) fn parse(text: &str, path: &Path) -> Result<Topology, TopologyError> 
         log: log(&top)?,
         session_lease: session_lease(&top)?,
         regions: regions(&top)?,
-        volumes: volumes(&top, defaults_trash)?,
+        volumes: volumes(&top, defaults)?,
     })
 }
 
@@ -98,26 +109,16 @@ fn check_format(top: &Section) -> Result<(), TopologyError> {
     }
 }
 
-fn defaults(top: &Section) -> Result<u32, TopologyError> {
-    let Some(defaults) = top.section("defaults", &DEFAULTS)? else { return Ok(0) };
-    fencing(&defaults)?;
-    trash_days(&defaults, 0)
+/// What a volume has unless it says otherwise.
+#[derive(Clone, Copy, Default)]
+struct Defaults {
+    trash_days: u32,
+    is_by_witness: bool,
 }
 
-/// Checks the fencing method. Only "operator" is available yet.
-fn fencing(section: &Section) -> Result<(), TopologyError> {
-    match section.text("fencing")? {
-        None | Some("operator") => Ok(()),
-        Some("witness") => Err(section.error(
-            Kind::NotAvailableYet,
-            "fencing",
-            "\"witness\" is not available yet",
-            "write \"operator\", or remove it",
-        )),
-        Some(other) => {
-            Err(section.error(Kind::BadValue, "fencing", format!("is not a fencing method{}", echo(other)), "write \"operator\""))
-        }
-    }
+fn defaults(top: &Section) -> Result<Defaults, TopologyError> {
+    let Some(defaults) = top.section("defaults", &DEFAULTS)? else { return Ok(Defaults::default()) };
+    Ok(Defaults { is_by_witness: fencing::is_by_witness(&defaults)?.unwrap_or(false), trash_days: trash_days(&defaults, 0)? })
 }
 
 fn trash_days(section: &Section, default: u32) -> Result<u32, TopologyError> {
@@ -262,13 +263,13 @@ fn node(region: &Section, at: usize, item: &Value) -> Result<NodeSpec, TopologyE
     })
 }
 
-fn volumes(top: &Section, default_trash: u32) -> Result<Vec<VolumeSpec>, TopologyError> {
+fn volumes(top: &Section, defaults: Defaults) -> Result<Vec<VolumeSpec>, TopologyError> {
     let missing = || top.error(Kind::MissingKey, "volume", "is missing", "declare one, as [volume.NAME]");
     let named = top.named("volume")?.ok_or_else(missing)?;
     let names: Vec<&str> = named.names().collect();
     match names.as_slice() {
         [] => Err(missing()),
-        [name] => Ok(vec![volume(&named, name, default_trash)?]),
+        [name] => Ok(vec![volume(&named, name, defaults)?]),
         [_, second, ..] => Err(named.error(
             Kind::NotAvailableYet,
             second,
@@ -278,9 +279,8 @@ fn volumes(top: &Section, default_trash: u32) -> Result<Vec<VolumeSpec>, Topolog
     }
 }
 
-fn volume(volumes: &Section, name: &str, default_trash: u32) -> Result<VolumeSpec, TopologyError> {
+fn volume(volumes: &Section, name: &str, defaults: Defaults) -> Result<VolumeSpec, TopologyError> {
     let section = volumes.section(name, &VOLUME)?.expect("the name came from the table");
-    fencing(&section)?;
     let every = match section.section("full_sync", &FULL_SYNC)? {
         Some(full_sync) => full_sync.duration("every")?.unwrap_or(FULL_SYNC_EVERY),
         None => FULL_SYNC_EVERY,
@@ -296,7 +296,8 @@ fn volume(volumes: &Section, name: &str, default_trash: u32) -> Result<VolumeSpe
         full_sync_every: every,
         block_size: block_size(&section)?,
         compression: compression(&section)?,
-        trash_days: trash_days(&section, default_trash)?,
+        trash_days: trash_days(&section, defaults.trash_days)?,
+        witness: fencing::witness(&section, defaults.is_by_witness)?,
     })
 }
 

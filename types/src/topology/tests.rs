@@ -82,8 +82,6 @@ fn what_comes_later_is_refused_and_never_ignored() {
         ("encryption = { key_file = \"/k\" }", "encryption"),
         ("compression = \"zstd\"", "compression"),
         ("trash_days = 7", "trash_days"),
-        ("fencing = \"witness\"", "fencing"),
-        ("automatic_failover = \"on\"", "automatic_failover"),
         ("retention = { max_log_age = \"72h\" }", "retention"),
         ("backup = {}", "backup"),
     ];
@@ -410,4 +408,31 @@ fn a_session_lease_is_a_minute_or_what_the_file_says() {
     let own = |lease| with("[raft]", &format!("[clients]\nsession_lease = {lease:?}\n[raft]"));
     assert_eq!(own("2s").unwrap().session_lease, Duration::from_secs(2));
     refused(own("900ms"), Kind::BadValue, "clients.session_lease");
+}
+
+#[test]
+fn a_witness_is_honoured_or_refused_by_name() {
+    const FENCING: &str = "fencing = \"witness\"\n";
+    const WITNESS: &str = "witness = { url = \"file:///third\" }\n";
+    let more = |lines: &[&str]| parse(&(DEFAULT.to_owned() + &lines.concat()));
+    assert_eq!(more(&["automatic_failover = \"off\""]).unwrap().witness(), None);
+    for (word, meant) in [("off", AutomaticFailover::Off), ("dry-run", AutomaticFailover::DryRun), ("on", AutomaticFailover::On)]
+    {
+        let topology = more(&[FENCING, WITNESS, &format!("automatic_failover = {word:?}")]).unwrap();
+        assert_eq!(topology.witness().unwrap().automatic_failover, meant);
+    }
+    let by_default = parse(&(DEFAULT.replace("\"operator\"", "\"witness\"") + WITNESS)).unwrap();
+    assert_eq!(by_default.witness().unwrap().bucket.url.to_string(), "file:///third");
+    refused(more(&[FENCING]), Kind::MissingKey, "volume.demo.witness");
+    refused(more(&[WITNESS]), Kind::BadValue, "volume.demo.witness");
+    refused(more(&["automatic_failover = \"dry-run\""]), Kind::BadValue, "volume.demo.automatic_failover");
+    refused(more(&[FENCING, WITNESS, "automatic_failover = \"yes\""]), Kind::BadValue, "volume.demo.automatic_failover");
+    refused(more(&[FENCING, "witness = { url = \"embedded://third\" }"]), Kind::BadValue, "volume.demo.witness.url");
+    let shared = "witness = { url = \"s3+http://127.0.0.1:7441/eu-west\", credentials = { env = \"W\" } }";
+    refused(more(&[FENCING, shared]), Kind::Duplicate, "volume.demo.witness.url");
+    let relative = "witness = { url = \"s3://third\", credentials = { file = \"keys\" } }";
+    refused(more(&[FENCING, relative]), Kind::BadValue, "volume.demo.witness.credentials");
+    let alone = DEFAULT.split_once("[region.eu-west]").unwrap().0;
+    let alone = format!("{alone}[volume.demo]\ninitial_primary = \"us-east\"\n{FENCING}{WITNESS}");
+    assert!(refused(parse(&alone), Kind::BadValue, "volume.demo.witness").rule.contains("two regions"));
 }

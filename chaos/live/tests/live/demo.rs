@@ -9,6 +9,19 @@ use std::time::Duration;
 /// The longest run of the demonstration on a small, busy machine.
 const DEMO_WITHIN: Duration = Duration::from_secs(600);
 const SOON: Duration = Duration::from_secs(60);
+/// Scripts rely on these names.
+const STEPS: [&str; 10] = [
+    "start",
+    "write a tree",
+    "copy to the other region",
+    "kill the leader while writing",
+    "lose a bucket",
+    "read everything from the mirror",
+    "lose the whole region",
+    "promote the mirror",
+    "show what was lost",
+    "bring the region back",
+];
 const FUSE_DEVICE: &str = "/dev/fuse";
 /// In a mount namespace of its own, mounts `/dev/fuse` with `nodev`, so that it cannot be opened, and then executes the program. A
 /// new namespace begins with copies of all mounts. It drops those of other tests first: as long as there is a copy, a mount does not
@@ -41,7 +54,8 @@ fn demonstrate(mut command: Command) -> Value {
     let verdict: Value = serde_json::from_slice(&ended.stdout).unwrap_or_else(|error| panic!("no JSON ({error}): {told}"));
     assert_eq!(verdict["passed"], true, "{told}");
     let steps = verdict["steps"].as_array().unwrap();
-    assert!(steps.len() > 1, "a story has steps: {told}");
+    assert_eq!(steps.iter().map(|step| step["name"].as_str().unwrap()).collect::<Vec<_>>(), STEPS);
+    assert_eq!(steps[9]["figures"]["bytes_moved"], 8 << 20, "only what was written meanwhile moves back: {told}");
     for step in steps {
         assert_eq!(step["passed"], true, "{step}");
         assert!(step["told"].as_str().is_some_and(|told| !told.is_empty()), "{step}");

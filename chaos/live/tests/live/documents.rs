@@ -5,7 +5,8 @@
 use farshore_live::document::{self, MountLine, Statement, Step, WorldEvent};
 use farshore_live::load::Load;
 use farshore_live::play::{self, Environment};
-use farshore_live::{Mount, MountSpec, World, binary, fuse, wait_for};
+use farshore_live::{Mount, MountSpec, World, WorldOptions, binary, fuse, wait_for};
+use farshore_types::Role;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -16,8 +17,19 @@ use std::time::Duration;
 const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(120);
 const PRIMARY: &str = "us-east";
 /// Every page in `runbooks` must have a test below and its name in this list.
-const RUNBOOKS: [&str; 7] =
-    ["bucket-lost", "bucket-moved", "bucket-replaced", "heal", "lag-growing", "node-lost", "replication-stuck"];
+const RUNBOOKS: [&str; 11] = [
+    "bucket-lost",
+    "bucket-moved",
+    "bucket-replaced",
+    "come-back",
+    "heal",
+    "lag-growing",
+    "node-lost",
+    "planned-move",
+    "region-lost",
+    "replication-stuck",
+    "two-primaries",
+];
 
 /// A world of processes, and the mounts of its examples.
 struct WorldEnvironment {
@@ -30,8 +42,14 @@ struct WorldEnvironment {
 }
 
 impl WorldEnvironment {
-    fn new(nodes: usize, reports: bool) -> WorldEnvironment {
-        WorldEnvironment { mounts: Vec::new(), world: World::start_shipped(nodes), reports, load: None }
+    /// The shipped world, unless the statements need one that can be cut. That has the same names, and one node in each region.
+    fn new(statements: &[Statement], nodes: usize, reports: bool) -> WorldEnvironment {
+        let world = if statements.iter().any(|statement| statement.step == Step::World(WorldEvent::Cut)) {
+            World::start_with_faults(WorldOptions { nodes: 1, ..WorldOptions::default() })
+        } else {
+            World::start_shipped(nodes)
+        };
+        WorldEnvironment { mounts: Vec::new(), world, reports, load: None }
     }
 
     /// Waits until the entry of every region in `farshore lag` meets a condition.
@@ -82,6 +100,10 @@ impl Environment for WorldEnvironment {
             }
             WorldEvent::Load => self.load = Some(Load::steady(self.mounts[0].path())),
             WorldEvent::StartBucket(region) => self.world.start_bucket(region),
+            WorldEvent::KillRegion(region) => self.world.kill_region(region),
+            WorldEvent::Cut => self.world.cut(&["use-a"], &["euw-a"]),
+            WorldEvent::Mend => self.world.mend_cuts(),
+            WorldEvent::Promote(region) => self.world.promote(region),
         }
     }
 
@@ -123,7 +145,7 @@ fn the_examples_of_the_semantics_are_true() {
     let page = document::examples(Path::new(name), &page(name)).unwrap_or_else(|failure| panic!("{failure}"));
     assert!(!page.examples.is_empty(), "{name}:0: nothing would be checked");
     for example in &page.examples {
-        let mut environment = WorldEnvironment::new(nodes_for(example), false);
+        let mut environment = WorldEnvironment::new(example, nodes_for(example), false);
         play::play(&mut environment, &page.file, example).unwrap_or_else(|failure| panic!("{failure}"));
         println!("{name}:{}: {} lines hold", example[0].line.number, example.len());
     }
@@ -138,7 +160,7 @@ fn rehearse(name: &str) -> Option<WorldEnvironment> {
     let name = format!("runbooks/{name}.md");
     let page = document::runbook(Path::new(&name), &page(&name)).unwrap_or_else(|failure| panic!("{failure}"));
     assert!(!page.lines.is_empty(), "{name}:0: nothing would be checked");
-    let mut environment = WorldEnvironment::new(3, true);
+    let mut environment = WorldEnvironment::new(&page.drill, 3, true);
     play::rehearse(&mut environment, &page).unwrap_or_else(|failure| panic!("{failure}"));
     println!("{name}: {} lines hold", page.lines.len());
     Some(environment)
@@ -193,6 +215,36 @@ fn the_runbook_node_lost_works() {
 #[test]
 fn the_runbook_replication_stuck_works() {
     rehearse("replication-stuck");
+}
+
+#[test]
+fn the_runbook_region_lost_works() {
+    let Some(environment) = rehearse("region-lost") else { return };
+    let manifest = std::fs::read_to_string(environment.world.dir().join("loss.jsonl")).unwrap();
+    assert!(manifest.lines().any(|line| line.contains("\"absent\"") && line.contains("new\"")), "{manifest}");
+}
+
+#[test]
+fn the_runbook_come_back_works() {
+    let Some(environment) = rehearse("come-back") else { return };
+    assert_eq!(std::fs::read(environment.world.dir().join("lost/epoch-1/new")).unwrap(), b"lost\n");
+}
+
+#[test]
+fn the_runbook_planned_move_works() {
+    let Some(mut environment) = rehearse("planned-move") else { return };
+    let load = environment.load.take().expect("the drill has a load");
+    load.wait_for_more(3, CAUGHT_UP_WITHIN);
+    let fresh = environment.world.mount(MountSpec { name: "fresh", ..MountSpec::default() });
+    load.finish().assert_in(fresh.path());
+}
+
+#[test]
+fn the_runbook_two_primaries_works() {
+    let Some(environment) = rehearse("two-primaries") else { return };
+    // The page ends with the choice of the old primary's history.
+    assert_ne!(environment.world.standing("eu-west").role, Role::Primary);
+    assert_eq!(environment.world.cli(&["cat", "demo:/new"]).done().stdout, b"lost\n");
 }
 
 /// The names of the pages in a directory, without `.md`.

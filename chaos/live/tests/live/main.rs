@@ -12,6 +12,7 @@ mod disks;
 mod doctor;
 mod documents;
 mod field;
+mod handovers;
 mod heal;
 mod health;
 mod kills;

@@ -7,6 +7,7 @@ pub mod change;
 mod plan;
 pub mod restart;
 mod run;
+mod witness;
 
 use crate::error::{CliError, Done};
 use crate::topology_file::WorldArgs;

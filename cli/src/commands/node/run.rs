@@ -1,18 +1,21 @@
 //! `farshore node run NAME`: one metadata node, as systemd runs it.
 
+use super::witness::BucketWitness;
 use crate::error::{CliError, Done, EXIT_DONE};
 use crate::shutdown;
 use crate::topology_file::{World, WorldArgs};
 use crate::world::process;
 use crate::world::record::WorldRecord;
 use farshore_console::observe::addresses;
-use farshore_node::{RunConfig, TailConfig};
+use farshore_node::witness::WitnessConfig;
+use farshore_node::{MirrorConfig, RunConfig};
 use farshore_primary::boot::IDENTITY;
 use farshore_primary::{MACHINE_VERSION, NodeConfig};
 use farshore_types::NodeId;
 use farshore_types::topology::{NodePlace, nearest};
 use farshore_wire::admin::Health;
 use farshore_wire::admin_client::AdminClient;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -75,7 +78,11 @@ fn config_of(world: &World, place: NodePlace<'_>, id: NodeId) -> Result<RunConfi
     let volume = world.volume(None)?;
     let (region, node) = (place.region, place.node);
     let others = world.topology.clusters().filter(|other| other.name != region.name);
-    let tail = TailConfig { others: others.filter_map(|other| Some((other.cluster?, addresses(other)))).collect() };
+    let witness = volume.witness.as_ref().map(|spec| WitnessConfig {
+        object: Arc::new(BucketWitness::new(world.clone(), spec.bucket.clone(), node.listen.to_string())),
+        automatic: spec.automatic_failover,
+    });
+    let mirror = MirrorConfig { others: others.filter_map(|other| Some((other.cluster?, addresses(other)))).collect(), witness };
     let config = NodeConfig {
         name: node.name.clone(),
         volume: volume.name.clone(),
@@ -92,5 +99,5 @@ fn config_of(world: &World, place: NodePlace<'_>, id: NodeId) -> Result<RunConfi
         session_lease: world.topology.session_lease,
     };
     let examiner = Some(crate::commands::doctor::examiner(world, &node.name));
-    Ok(RunConfig { node: config, listen: node.listen, directory: world.dir.node(&node.name), tail, examiner })
+    Ok(RunConfig { node: config, listen: node.listen, directory: world.dir.node(&node.name), mirror, examiner })
 }

@@ -26,6 +26,7 @@ impl Writer {
     /// If all that is to be committed is one short append, commits it together with short slices before it. Returns `false` if it
     /// is not, or if the cluster refuses it: then it must be committed as other data is.
     pub(super) async fn append(&self, target: u64, inode: &dyn Committed) -> Result<bool, FsError> {
+        self.check()?;
         let Some((serial, end, length)) = self.short_append(target, inode) else { return Ok(false) };
         let Some(taken) = self.tails.take_in(self.ino, end, length).await else { return Ok(false) };
         let Some(append) = self.seal_append(serial) else { return Ok(false) };

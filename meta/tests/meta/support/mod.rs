@@ -180,7 +180,8 @@ impl<S: Store> History<S> {
         self.apply(SharedBody::Control(control)).outcomes.remove(0)
     }
 
-    /// Starts the next epoch of a cluster with the `start`-th slot of its stripe.
+    /// Starts the next epoch of a cluster with the `start`-th slot of its stripe. It is planned if the volume is frozen, and
+    /// else a failover.
     pub fn start(&mut self, cluster: ClusterId, start: u16) -> Applied {
         let body = self.start_body(cluster, start);
         self.apply(body)
@@ -190,7 +191,9 @@ impl<S: Store> History<S> {
         let header = self.header();
         let parent = header.lineage.head_id();
         let id = EpochId { number: parent.number + 1, cluster };
-        let epoch = Epoch { id, parent, start: header.index, chain: header.chain };
+        let planned = header.frozen.is_some();
+        let failovers = header.lineage.head().map_or(0, |head| head.failovers + u32::from(!planned));
+        let epoch = Epoch { id, parent, start: header.index, chain: header.chain, planned, failovers };
         SharedBody::Control(Control::Start { epoch, slot: Slot::of(cluster, start).unwrap() })
     }
 
@@ -255,6 +258,10 @@ impl<S: Store> History<S> {
     pub fn rows(&self, space: Space) -> Rows {
         rows(&*self.store.read().unwrap(), space)
     }
+}
+
+pub fn freeze(to: ClusterId) -> Control {
+    Control::Freeze(Freeze { to, allow_behind: false })
 }
 
 pub fn make(parent: Ino, name: &str, node: NewNode) -> Op {

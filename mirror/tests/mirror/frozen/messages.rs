@@ -5,8 +5,8 @@ use farshore_primary::Proposal;
 use farshore_primary::raft::Member;
 use farshore_primary::raft::types::{Entry, EntryPayload, LeaderId, LogId, Membership, Payload, StoredMembership, Types};
 use farshore_types::{
-    Chain, ClusterId, Control, ControlTime, Epoch, EpochId, Ino, Lineage, LogIndex, LogTime, NewNode, Op, Query, RegionChange,
-    RegionId, SessionInfo, SharedBody, SharedEntry, Slot, Uuid,
+    ClusterId, Control, ControlTime, Epoch, EpochId, Ino, Lineage, LogIndex, LogTime, NewNode, Op, Query, RegionChange, RegionId,
+    SessionInfo, SharedBody, SharedEntry, Slot, Uuid,
 };
 use farshore_wire::admin::{AdminAnswer, AdminCall, NewMember};
 use farshore_wire::v1::{self, changelog_frame, client_frame, hello::Kind, server_frame, tail_frame};
@@ -22,7 +22,7 @@ type Raft = Types<TokioRuntime>;
 /// The first entries of a volume: the start of epoch 1, the record, a tick.
 pub fn history() -> Vec<SharedEntry> {
     let id = EpochId { number: 1, cluster: ClusterId(0) };
-    let epoch = Epoch { id, parent: EpochId::default(), start: LogIndex(0), chain: Chain::default() };
+    let epoch = Epoch { id, ..Epoch::default() };
     let bodies = [
         Control::Start { epoch, slot: Slot(0) },
         Control::Format(volume()),

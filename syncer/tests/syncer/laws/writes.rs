@@ -52,7 +52,8 @@ impl World {
         self.c[k].heard += 1;
         self.c[k].starts += 1;
         let id = EpochId { number: self.c[k].heard, cluster: self.c[k].id };
-        let epoch = Epoch { id, parent: header.lineage.head_id(), start: header.index, chain: header.chain };
+        // It counts no failover, because an open loss manifest would keep the orphans whose collection this world checks.
+        let epoch = Epoch { id, parent: header.lineage.head_id(), start: header.index, chain: header.chain, ..Epoch::default() };
         let entry = SharedEntry { epoch: id, time: LogTime(self.now), body: SharedBody::Control(Control::Start { epoch, slot }) };
         demand(farshore_meta::admissible(&header, &entry).is_ok(), 8, || format!("cluster {k} cannot start {id}"))?;
         self.c[k].apply(&entry, self.now);

@@ -1,0 +1,87 @@
+//! What happens to whole regions of a world: they are killed, paused and started again, and their clusters are asked directly.
+
+use crate::world::SOON;
+use crate::{Output, World, process, wait_for};
+use farshore_types::topology::{RegionSpec, Topology, bucket_process};
+use farshore_wire::admin::{AdminAnswer, AdminCall};
+use farshore_wire::admin_client::{AdminClient, AdminError};
+use farshore_wire::handover::{At, Failover, HandoverCall, Standing};
+use std::time::Duration;
+
+/// The longest wait for one node's answer.
+const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+
+impl World {
+    fn declared(&self, region: &str) -> RegionSpec {
+        let text = std::fs::read_to_string(&self.topology).expect("the topology was written at the start");
+        let topology = Topology::parse(&text, &self.topology).expect("the harness writes correct topologies");
+        topology.region(region).unwrap_or_else(|| panic!("the world has no region {region}")).clone()
+    }
+
+    /// Sends a signal to the running nodes and the bucket's server of a region. Returns their processes.
+    fn signal_region(&self, region: &str, signal: libc::c_int) -> Vec<u32> {
+        let running = self.pids();
+        let names = self.declared(region).nodes.into_iter().map(|node| node.name).chain([bucket_process(region)]);
+        let pids = names.filter_map(|name| running.get(&name).copied());
+        let reached: Vec<u32> = pids.filter(|pid| process::signal(*pid, signal)).collect();
+        assert!(!reached.is_empty(), "nothing runs in {region}");
+        reached
+    }
+
+    /// Kills the nodes and the bucket's server of a region at once with SIGKILL. Its mounts and workers stay.
+    pub fn kill_region(&self, region: &str) {
+        self.signal_region(region, libc::SIGKILL).into_iter().for_each(|pid| process::wait_gone(pid, SOON));
+    }
+
+    pub fn pause_region(&self, region: &str) {
+        self.signal_region(region, libc::SIGSTOP);
+    }
+
+    pub fn resume_region(&self, region: &str) {
+        self.signal_region(region, libc::SIGCONT);
+    }
+
+    /// Starts the missing processes of one region.
+    pub fn start_region(&self, region: &str) {
+        let mut command = self.command_in(region, &["up", "--region", region]);
+        self.run(command.env("FARSHORE_TOPOLOGY", &self.topology), crate::world::UP_WITHIN).done();
+    }
+
+    /// Runs a command in a region, given as one line of words without quotes. A relative path is one of [`World::scratch`]. The
+    /// line is logged, so that a failure shows how far its scenario came.
+    pub fn operate(&self, region: &str, line: &str) -> Output {
+        eprintln!("{region}$ farshore {line}");
+        self.cli_in(region, &line.split_whitespace().collect::<Vec<_>>())
+    }
+
+    /// Makes one call to the leader of a region's cluster, from inside that region.
+    pub fn call_handover(&self, region: &str, step: HandoverCall) -> Result<AdminAnswer, AdminError> {
+        let nodes: Vec<String> = self.declared(region).nodes.iter().map(|node| node.address()).collect();
+        let call = AdminCall::Handover { step };
+        let ask = || {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime can be made");
+            let client = AdminClient::new("demo", ANSWER_WITHIN);
+            runtime.block_on(client.call_leader(&nodes, &call)).map(|(_, answer)| answer)
+        };
+        if self.network.is_some() { self.inside(region, ask) } else { ask() }
+    }
+
+    /// Where a region's cluster stands. Unlike a command, this tells it nothing, and so never fences it.
+    pub fn standing(&self, region: &str) -> Standing {
+        wait_for(&format!("the leader of {region} to answer"), SOON, || {
+            match self.call_handover(region, HandoverCall::Standing { heard: None }) {
+                Ok(AdminAnswer::Standing(standing)) => Some(*standing),
+                _ => None,
+            }
+        })
+    }
+
+    /// Promotes a region at its newest metadata, as an operator does who reaches no other region.
+    pub fn promote(&self, region: &str) {
+        let order = Failover { at: At::Metadata, above: self.standing(region).newest.rank() };
+        wait_for(&format!("{region} to be promoted"), SOON, || match self.call_handover(region, HandoverCall::Promote(order)) {
+            Err(error) if error.is_transient() => None,
+            answer => Some(answer.unwrap_or_else(|error| panic!("{error}"))),
+        });
+    }
+}

@@ -1,0 +1,86 @@
+//! `fencing = "witness"`, with the witness in a directory that both regions reach.
+
+use super::*;
+use farshore_live::{Caller, LineSpec, fuse};
+use std::fs;
+use std::time::Duration;
+
+/// Longer than a lease, and than a primary under `fencing = "operator"` waits for the others.
+const LEASE: Duration = Duration::from_secs(9);
+
+/// Keys of the volume's section, which is the topology's last one.
+fn keys(witness: &Path, automatic: &str) -> String {
+    let url = format!("file://{}", witness.display());
+    format!("fencing = \"witness\"\nwitness = {{ url = \"{url}\" }}\nautomatic_failover = \"{automatic}\"\n")
+}
+
+#[track_caller]
+fn assert_no_bid(world: &World) {
+    let mirror = world.standing(MIRROR);
+    assert_eq!((mirror.role, mirror.promised.failovers), (Role::Mirror, 0), "{mirror:?}");
+}
+
+/// The line is cut, so only the witness's promise and the end of the leases can stop the primary at `address`.
+fn promote_beside_a_living_primary(world: &World, address: &str) {
+    world.inside(PRIMARY, || {
+        let mut caller = Caller::open_within(world, address, [1; 16], SOON).expect("the primary serves");
+        assert!(caller.is_answered(1, &create("early")));
+        world.promote(MIRROR);
+        assert!(!caller.is_answered(2, &create("late")), "two primaries acknowledge");
+    });
+    assert_eq!([PRIMARY, MIRROR].map(|region| world.standing(region).role), [Role::Primary; 2], "no fence has crossed");
+}
+
+#[test]
+fn law_19_under_a_witness_a_cut_moves_nothing_and_a_killed_region_is_replaced_by_itself() {
+    if !fuse::require_fuse() {
+        return;
+    }
+    let witness = tempfile::tempdir().unwrap();
+    let world = World::start_apart_with(SINGLE, &keys(witness.path(), "on"), LineSpec::default());
+    let far = mount_far(&world);
+    wait_follows(&world, MIRROR, PRIMARY);
+    let address = world.address("use-a").unwrap();
+    world.line().cut();
+    std::thread::sleep(2 * LEASE);
+    wait_notice(&world, PRIMARY, "us-east gets no lease from eu-west");
+    put(&world, PRIMARY, "during");
+    assert_no_bid(&world);
+    promote_beside_a_living_primary(&world, &address);
+    world.line().mend();
+    run(&world, PRIMARY, "failback demo --to us-east");
+    put(&world, PRIMARY, "back");
+    world.wait_recoverable();
+
+    world.kill_region(PRIMARY);
+    wait_role(&world, MIRROR, Role::Primary);
+    wait_writable(&far);
+    assert_has(&world, MIRROR, "back");
+}
+
+#[test]
+fn law_19_a_dry_run_only_gives_notice_and_a_primary_without_a_majority_stays_closed() {
+    let base = tempfile::tempdir().unwrap();
+    let (witness, aside) = (base.path().join("witness"), base.path().join("aside"));
+    fs::create_dir(&witness).unwrap();
+    let world = World::start_with(SINGLE, &keys(&witness, "dry-run"));
+    put(&world, PRIMARY, "before");
+    wait_follows(&world, MIRROR, PRIMARY);
+    let address = world.address("use-a").unwrap();
+    world.pause_region(PRIMARY);
+    wait_notice(&world, MIRROR, "eu-west would take over now");
+    assert_no_bid(&world);
+
+    fs::rename(&witness, &aside).unwrap();
+    fs::write(&witness, "no directory").unwrap();
+    let why = refused(&world, FAILOVER, 1);
+    assert!(why.contains("needs the votes"), "{why}");
+    assert_no_bid(&world);
+    world.kill_region(MIRROR);
+    world.resume_region(PRIMARY);
+    assert!(Caller::open_within(&world, &address, [1; 16], LEASE).is_none(), "the primary serves with its own vote alone");
+    wait_notice(&world, PRIMARY, "us-east does not serve: it has no leases");
+    fs::remove_file(&witness).unwrap();
+    fs::rename(&aside, &witness).unwrap();
+    put(&world, PRIMARY, "after");
+}

@@ -1,0 +1,157 @@
+//! Lists the files whose blocks a region's bucket lacks. Such a block is absent if no bucket that answers has it (law 22).
+
+use super::buckets::Buckets;
+use super::clusters::{Clusters, NEEDED, step};
+use super::{bounded, remark, waiting};
+use crate::output::{bytes, known};
+use farshore_types::loss::ByteRange;
+use farshore_types::topology::RegionSpec;
+use farshore_types::{Ino, LogIndex, name};
+use farshore_wire::admin::AdminAnswer;
+use farshore_wire::admin_client::{AdminError, unexpected};
+use farshore_wire::handover::{HandoverCall, LackingBlock, LackingCursor};
+use futures::stream::{self, StreamExt};
+use serde::Serialize;
+use std::collections::BTreeMap;
+
+/// Most blocks that are looked for at once.
+const AT_ONCE: usize = 32;
+/// Most ranges in a cell of a table.
+const RANGES_SHOWN: usize = 3;
+
+/// The bytes that one file lacks.
+#[derive(Debug, Default, Serialize)]
+pub struct Gaps {
+    /// `None` if the file has no name any more.
+    path: Option<String>,
+    inode: Ino,
+    bytes: u64,
+    ranges: Vec<ByteRange>,
+}
+
+/// The files with blocks that were added up to the entry `through` (inclusive), and are neither in the region's bucket nor `elsewhere`.
+/// `None` if the cluster cannot tell: that must not end a command that has done its work.
+pub async fn list(
+    clusters: &Clusters,
+    region: &RegionSpec,
+    through: LogIndex,
+    elsewhere: Option<&Buckets<'_>>,
+) -> Option<Vec<Gaps>> {
+    let found = Box::pin(search(clusters, region, through, elsewhere)).await;
+    found.inspect_err(|error| remark(&format!("it is not known which files lack blocks: {error}"))).ok().map(by_file)
+}
+
+async fn search(
+    clusters: &Clusters,
+    region: &RegionSpec,
+    through: LogIndex,
+    elsewhere: Option<&Buckets<'_>>,
+) -> Result<Vec<LackingBlock>, AdminError> {
+    let progress = waiting(&format!("looking for the blocks that {} lacks", region.name));
+    let (mut from, mut seen, mut lacking) = (None, 0, vec![]);
+    loop {
+        let (blocks, next) = match clusters.insist(region, &step(HandoverCall::Lacking { from }), NEEDED).await? {
+            AdminAnswer::Lacking { blocks, next } => (blocks, next),
+            other => return Err(unexpected(&region.name, &other)),
+        };
+        let is_damaged = matches!(from, Some(LackingCursor::Damaged(_)));
+        let look = |wanted: LackingBlock| async move {
+            let is_there = match elsewhere {
+                // A damaged object exists, so only its bytes tell.
+                Some(buckets) if is_damaged => buckets.read(wanted.block, None).await.is_some(),
+                Some(buckets) => buckets.has(wanted.block).await,
+                None => false,
+            };
+            (!is_there).then_some(wanted)
+        };
+        seen += blocks.len();
+        let looks = blocks.into_iter().filter(|block| block.added <= through).map(look);
+        let page: Vec<_> = stream::iter(looks).buffer_unordered(AT_ONCE).collect().await;
+        lacking.extend(page.into_iter().flatten());
+        progress.say(&format!("{seen} blocks so far"));
+        if next.is_none() {
+            return Ok(lacking);
+        }
+        from = next;
+    }
+}
+
+fn by_file(blocks: Vec<LackingBlock>) -> Vec<Gaps> {
+    let mut files: BTreeMap<Ino, Gaps> = BTreeMap::new();
+    for block in blocks {
+        let file = files.entry(block.ino).or_default();
+        (file.inode, file.path) = (block.ino, block.path.as_deref().map(name::text));
+        file.ranges.extend(block.ranges);
+    }
+    let finish = |file: Gaps| {
+        let ranges = joined(file.ranges);
+        Gaps { bytes: ranges.iter().map(|range| range.length).sum(), ranges, ..file }
+    };
+    files.into_values().map(finish).collect()
+}
+
+/// The same bytes in ascending ranges that do not touch.
+pub fn joined(mut ranges: Vec<ByteRange>) -> Vec<ByteRange> {
+    ranges.sort_by_key(|range| range.offset);
+    ranges.dedup_by(|next, last| {
+        let touches = next.offset <= last.offset + last.length;
+        if touches {
+            last.length = last.length.max(next.offset + next.length - last.offset);
+        }
+        touches
+    });
+    ranges
+}
+
+/// `0+4096, 8192+10`: offsets and lengths.
+pub fn render_ranges(ranges: &[ByteRange]) -> String {
+    let shown = ranges.iter().take(RANGES_SHOWN).map(|range| format!("{}+{}", range.offset, range.length));
+    let more = (ranges.len() > RANGES_SHOWN).then(|| format!("and {} more", ranges.len() - RANGES_SHOWN));
+    shown.chain(more).collect::<Vec<_>>().join(", ")
+}
+
+/// `2 (8.0 MiB)`.
+pub fn count(files: Option<&[Gaps]>) -> String {
+    match files {
+        None => "unknown".to_owned(),
+        Some([]) => "0".to_owned(),
+        Some(files) => format!("{} ({})", files.len(), bytes(files.iter().map(|file| file.bytes).sum())),
+    }
+}
+
+/// `all` says what lists all files.
+pub fn table(files: Option<&[Gaps]>, all: &str) -> String {
+    bounded(&["INODE", "LACKS", "OFFSET+LENGTH", "PATH"], files.unwrap_or_default(), all, |file| {
+        vec![file.inode.to_string(), bytes(file.bytes), render_ranges(&file.ranges), known(file.path.as_deref(), str::to_owned)]
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use farshore_types::{BlockKey, SliceId};
+
+    fn block(ino: u64, offset: u64) -> LackingBlock {
+        LackingBlock {
+            block: BlockKey { slice: SliceId(1), index: 0, size: 10 },
+            added: LogIndex(1),
+            ino: Ino(ino),
+            path: Some(b"/a\n\x1b[2J\xff".to_vec()),
+            ranges: vec![ByteRange { offset, length: 10 }],
+        }
+    }
+
+    #[test]
+    fn a_file_is_listed_once_and_each_byte_counts_once() {
+        let files = by_file(vec![block(2, 50), block(3, 0), block(2, 10), block(2, 0), block(2, 10)]);
+        assert_eq!(render_ranges(&files[0].ranges), "0+20, 50+10");
+        assert_eq!([count(Some(&files)), count(None)], ["2 (40 B)", "unknown"]);
+    }
+
+    #[test]
+    fn a_long_table_is_cut_and_its_names_are_escaped() {
+        let text = table(Some(&by_file((0..100).map(|ino| block(ino, 0)).collect())), "--json");
+        assert_eq!(text.lines().count(), 42);
+        assert!(text.ends_with("/a\\n\\033[2J\\377\n... and 60 more; --json lists all\n"), "{text}");
+    }
+}

@@ -1,0 +1,165 @@
+//! Looks for blocks in all buckets of a volume, also in former ones. A bucket that does not answer is named once, and not asked again.
+
+use super::clusters::{NEEDED, USUAL};
+use super::remark;
+use crate::connect;
+use crate::topology_file::World;
+use bytes::Bytes;
+use farshore_client::RegionBucket;
+use farshore_objects::{Bucket, BucketError, BucketUrl};
+use farshore_types::{BlockKey, BucketIdentity, VolumeRecord};
+use futures::future::join_all;
+use std::cell::Cell;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::OnceCell;
+
+/// How often one request is made to a bucket that answers others.
+const TRIES: usize = 3;
+
+pub struct Buckets<'a> {
+    world: &'a World,
+    pub record: &'a VolumeRecord,
+    /// Opened for the first block, since there mostly is none.
+    sources: OnceCell<Vec<Source>>,
+    /// How long a bucket may be silent.
+    patience: Duration,
+    /// Whether a bucket could not be opened.
+    lacks_source: Cell<bool>,
+}
+
+struct Source {
+    region: String,
+    bucket: Arc<dyn Bucket>,
+    /// The name of an object that the bucket must have.
+    identity: String,
+    patience: Duration,
+    given_up: Cell<bool>,
+    /// Whether a request has failed each time.
+    failed: Cell<bool>,
+}
+
+impl<'a> Buckets<'a> {
+    pub fn new(world: &'a World, record: &'a VolumeRecord) -> Buckets<'a> {
+        Buckets { world, record, sources: OnceCell::new(), patience: USUAL, lacks_source: Cell::new(false) }
+    }
+
+    /// The same buckets for an export, which asks all of them anew and waits longer.
+    pub fn patient(&self) -> Buckets<'a> {
+        Buckets { patience: NEEDED, ..Buckets::new(self.world, self.record) }
+    }
+
+    /// Whether a block that was not found may be in a bucket all the same.
+    pub fn may_have_more(&self) -> bool {
+        let mut sources = self.sources.get().into_iter().flatten();
+        self.lacks_source.get() || sources.any(|source| source.given_up.get() || source.failed.get())
+    }
+
+    fn do_without(&self, region: &str, why: &str) {
+        self.lacks_source.set(true);
+        left_out(region, why);
+    }
+
+    pub async fn has(&self, block: BlockKey) -> bool {
+        let name = self.object(&block.object_name());
+        for source in self.sources().await {
+            if source.request(|| source.bucket.head(&name)).await.is_some_and(|found| found.size == u64::from(block.size)) {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// The bytes of a block, which have the checksum that is stored with them, and `checksum` if that is known (law 16).
+    pub async fn read(&self, block: BlockKey, checksum: Option<u32>) -> Option<Bytes> {
+        let name = self.object(&block.object_name());
+        for source in self.sources().await {
+            if let Some((data, _)) = source.request(|| source.bucket.get(&name)).await
+                && data.len() == block.size as usize
+                && checksum.is_none_or(|checksum| checksum == crc32c::crc32c(&data))
+            {
+                return Some(data);
+            }
+        }
+        None
+    }
+
+    fn object(&self, name: &str) -> String {
+        format!("{}/{name}", self.record.name)
+    }
+
+    async fn sources(&self) -> &Vec<Source> {
+        let open = || async {
+            let opened = join_all(self.with_keys().into_iter().map(|bucket| self.open(bucket))).await;
+            opened.into_iter().flatten().collect::<Vec<Source>>()
+        };
+        self.sources.get_or_init(open).await
+    }
+
+    async fn open(&self, RegionBucket { region, url, credentials }: RegionBucket) -> Option<Source> {
+        let opened = farshore_objects::open(&url, credentials).await;
+        let bucket = opened.inspect_err(|error| self.do_without(&region, &error.to_string())).ok()?;
+        let (identity, patience) = (self.object(BucketIdentity::OBJECT), self.patience);
+        let source = Source { region, bucket, identity, patience, given_up: Cell::new(false), failed: Cell::new(false) };
+        source.probe().await;
+        Some(source)
+    }
+
+    /// The buckets of the topology and of the volume's record whose keys this machine has.
+    fn with_keys(&self) -> Vec<RegionBucket> {
+        let (volume, mut regions) = (self.world.topology.volume(&self.record.name), self.world.topology.regions().iter());
+        let config = regions.find_map(|region| connect::beside(self.world, volume?, &region.name).ok());
+        let mut found = config.as_ref().map(|config| config.buckets.clone()).unwrap_or_default();
+        for region in self.record.present() {
+            let addresses = region.former.iter().map(|former| &former.address).chain([&region.address]);
+            for url in addresses.filter_map(|address| BucketUrl::parse(address).ok()) {
+                if found.iter().any(|known| known.url.is_place_of(&url)) {
+                    continue;
+                }
+                match config.as_ref().and_then(|config| config.keys.keys(&url)) {
+                    None => self.do_without(&region.name, &format!("this machine has no keys for {url}")),
+                    credentials => found.push(RegionBucket { region: region.name.clone(), url, credentials }),
+                }
+            }
+        }
+        found
+    }
+}
+
+impl Source {
+    /// `None` if the bucket has no such object, or none that is whole, or is given up.
+    async fn request<T, F: Future<Output = Result<T, BucketError>>>(&self, request: impl Fn() -> F) -> Option<T> {
+        for attempt in 1..=TRIES {
+            if self.given_up.get() {
+                break;
+            }
+            // A request ends by itself when nothing moves on its connection.
+            match request().await {
+                Ok(found) => return Some(found),
+                Err(BucketError::NotFound { .. } | BucketError::Corrupt { .. } | BucketError::Damaged { .. }) => break,
+                Err(error) if attempt == TRIES => {
+                    self.failed.set(true);
+                    remark(&error.to_string());
+                }
+                Err(_) => self.probe().await,
+            }
+        }
+        None
+    }
+
+    /// Gives the bucket up unless it answers soon.
+    async fn probe(&self) {
+        let why = match tokio::time::timeout(self.patience, self.bucket.head(&self.identity)).await {
+            Ok(Ok(_) | Err(BucketError::NotFound { .. })) => return,
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => format!("{} does not answer", self.bucket.url()),
+        };
+        if !self.given_up.replace(true) {
+            left_out(&self.region, &why);
+        }
+    }
+}
+
+fn left_out(region: &str, why: &str) {
+    remark(&format!("a bucket of {region} is not searched, and may have blocks that are called absent here: {why}"));
+}

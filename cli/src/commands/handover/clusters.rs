@@ -1,0 +1,188 @@
+//! Calls the clusters of a volume. No node that hangs holds up the answer of another one.
+
+use super::survey::{Sighting, Survey};
+use super::{Common, bounded, remark};
+use crate::error::CliError;
+use crate::topology_file::World;
+use farshore_console::observe::addresses;
+use farshore_types::Lineage;
+use farshore_types::topology::RegionSpec;
+use farshore_wire::admin::{AdminAnswer, AdminCall};
+use farshore_wire::admin_client::{AdminClient, AdminError, unexpected};
+use farshore_wire::handover::{HandoverCall, Standing};
+use futures::future::join_all;
+use futures::stream::{FuturesUnordered, StreamExt};
+use serde::Serialize;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use tokio::time::{Instant, sleep, timeout_at};
+
+/// How long a cluster may be silent: one that a failover can do without, one that another command can do without, and one that is needed.
+pub const HURRIED: Duration = Duration::from_secs(1);
+pub const USUAL: Duration = Duration::from_secs(3);
+pub const NEEDED: Duration = Duration::from_secs(15);
+/// A cluster whose nodes answer gets so much longer to elect a leader.
+const ELECTION: Duration = Duration::from_millis(500);
+/// Bounds one call. A page of losses may have to cross a slow line.
+const CALL_DEADLINE: Duration = Duration::from_secs(10);
+pub const ASK_EVERY: Duration = Duration::from_millis(50);
+
+pub struct Clusters {
+    pub world: World,
+    pub volume: String,
+    client: AdminClient,
+    /// The address at which each region's leader has answered last.
+    leaders: RefCell<BTreeMap<String, String>>,
+}
+
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub struct Mount {
+    host: String,
+    mount: String,
+    region: String,
+}
+
+pub fn step(step: HandoverCall) -> AdminCall {
+    AdminCall::Handover { step }
+}
+
+impl Clusters {
+    pub(super) fn of(args: &Common) -> Result<Clusters, CliError> {
+        let world = args.world.running()?;
+        let volume = world.volume(args.volume.as_deref())?.name.clone();
+        Ok(Clusters { client: AdminClient::new(volume.clone(), CALL_DEADLINE), world, volume, leaders: RefCell::default() })
+    }
+
+    /// Refuses a region without a cluster.
+    pub fn region(&self, name: &str) -> Result<&RegionSpec, CliError> {
+        let region = self.world.region(name)?;
+        if region.nodes.is_empty() {
+            let what = format!("{name} has only a bucket, so it is never the primary");
+            return Err(CliError::usage(what, "name a region with nodes; see `farshore mirror list`"));
+        }
+        Ok(region)
+    }
+
+    /// Asks all nodes of a region where they stand, until its leader answers. Changes nothing unless `heard` is given.
+    pub async fn look(&self, region: &RegionSpec, heard: Option<&Lineage>, patience: Duration) -> Sighting {
+        let call = &step(HandoverCall::Standing { heard: heard.cloned() });
+        let ask = |address: String, pause: Duration| async move {
+            sleep(pause).await;
+            let answer = self.client.call(&address, call).await;
+            (address, answer)
+        };
+        let mut asked: FuturesUnordered<_> = addresses(region).into_iter().map(|address| ask(address, Duration::ZERO)).collect();
+        let mut seen = Sighting { region: region.name.clone(), trouble: "no node answers".to_owned(), ..Sighting::default() };
+        let (end, mut refusals, mut answering) = (Instant::now() + patience, 0, BTreeSet::new());
+        while seen.leader().is_none() {
+            let end = if seen.standing.is_some() { end + ELECTION } else { end };
+            let Ok(Some((address, answer))) = timeout_at(end, asked.next()).await else { break };
+            match answer {
+                Ok(AdminAnswer::Standing(standing)) => {
+                    if standing.leader.is_some() {
+                        self.leaders.borrow_mut().insert(region.name.clone(), address.clone());
+                    }
+                    let both = seen.standing.take().into_iter().chain([*standing]);
+                    seen.standing = both.max_by_key(|node| (node.leader.is_some(), node.newest.rank(), node.applied));
+                    answering.insert(address.clone());
+                }
+                Ok(other) => seen.trouble = unexpected(&address, &other).to_string(),
+                Err(error) => {
+                    seen.trouble = error.to_string();
+                    if seen.trouble.contains("Connection refused") {
+                        answering.remove(&address);
+                        refusals += 1;
+                        continue;
+                    }
+                }
+            }
+            asked.push(ask(address, ASK_EVERY));
+        }
+        Sighting { refuses: refusals == region.nodes.len(), has_majority: 2 * answering.len() > region.nodes.len(), ..seen }
+    }
+
+    /// Waits until the region's leader stands as `wanted`; `None` if it does not in time.
+    pub async fn watch(
+        &self,
+        region: &RegionSpec,
+        heard: Option<&Lineage>,
+        within: Duration,
+        wanted: impl Fn(&Standing) -> bool,
+    ) -> Option<Standing> {
+        let looks = async {
+            loop {
+                match self.look(region, heard, USUAL).await.standing {
+                    Some(standing) if standing.leader.is_some() && wanted(&standing) => return standing,
+                    _ => sleep(ASK_EVERY).await,
+                }
+            }
+        };
+        tokio::time::timeout(within, looks).await.ok()
+    }
+
+    /// Asks all clusters at once, and changes nothing. All but the `needed` one may be silent for `patience`.
+    pub async fn survey(&self, needed: Option<&RegionSpec>, patience: Duration) -> Result<Survey, CliError> {
+        let clusters = self.world.topology.clusters();
+        let looks = clusters.map(|region| self.look(region, None, if needed == Some(region) { NEEDED } else { patience }));
+        let regions = join_all(looks).await;
+        regions.iter().filter(|seen| seen.leader().is_none()).for_each(|seen| remark(&seen.silence()));
+        let leaders = regions.iter().filter_map(|seen| Some((seen, seen.leader()?)));
+        let Some((best, _)) = leaders.max_by_key(|(_, leader)| (leader.lineage.rank(), leader.applied)) else {
+            let mend = "see `farshore status`; is the world up (`farshore up`), and is this its topology?";
+            return Err(CliError::failed(format!("no cluster of {} answers", self.volume), mend));
+        };
+        let best = self.region(&best.region)?;
+        match self.insist(best, &AdminCall::Volume, NEEDED).await? {
+            AdminAnswer::Volume { volume } => Ok(Survey::new(volume, regions)),
+            other => Err(unexpected(&best.name, &other).into()),
+        }
+    }
+
+    /// Makes one call to a region's leader.
+    pub async fn ask(&self, region: &RegionSpec, call: &AdminCall) -> Result<AdminAnswer, AdminError> {
+        let known = || self.leaders.borrow().get(&region.name).cloned();
+        let address = match known() {
+            Some(address) => address,
+            None => {
+                let detail = self.look(region, None, USUAL).await.silence();
+                known().ok_or_else(|| AdminError::NoLeader { asked: addresses(region).join(", "), detail })?
+            }
+        };
+        let answer = Box::pin(self.client.call(&address, call)).await;
+        if matches!(answer, Err(AdminError::Unreachable { .. } | AdminError::NotLeader { .. })) {
+            self.leaders.borrow_mut().remove(&region.name);
+        }
+        answer
+    }
+
+    /// Repeats a call while it may still succeed, also at the next leader.
+    pub async fn insist(&self, region: &RegionSpec, call: &AdminCall, within: Duration) -> Result<AdminAnswer, AdminError> {
+        let end = Instant::now() + within;
+        loop {
+            match self.ask(region, call).await {
+                Err(error) if error.is_transient() && Instant::now() < end => sleep(ASK_EVERY).await,
+                answer => return answer,
+            }
+        }
+    }
+
+    /// The mounts that are connected to a leader that answers. A mount that copies blocks is connected to every cluster.
+    pub async fn mounts(&self, survey: &Survey) -> Vec<Mount> {
+        let call = AdminCall::Status;
+        let regions = self.world.topology.clusters().filter(|region| survey.leader(&region.name).is_some());
+        let mut mounts = BTreeSet::new();
+        for answer in join_all(regions.map(|region| self.ask(region, &call))).await {
+            let Ok(AdminAnswer::Status(status)) = answer else { continue };
+            let sessions = status.sessions.into_iter().filter(|session| !session.mount.is_empty());
+            mounts.extend(sessions.map(|session| Mount { host: session.host, mount: session.mount, region: session.region }));
+        }
+        mounts.into_iter().collect()
+    }
+}
+
+pub fn render_mounts(mounts: &[Mount]) -> String {
+    let row = |mount: &Mount| vec![mount.host.clone(), mount.mount.clone(), mount.region.clone()];
+    let table = bounded(&["HOST", "MOUNT", "REGION"], mounts, "--json", row);
+    format!("mounts in contact, which follow by themselves: {}\n{table}", mounts.len())
+}

@@ -1,0 +1,55 @@
+//! A worker that runs inside a command, if the command waits for blocks that nobody copies.
+
+use super::clusters::{Clusters, USUAL};
+use super::remark;
+use crate::connect;
+use farshore_client::{ClientConfig, Worker, WorkerOptions};
+use farshore_types::topology::RegionSpec;
+use farshore_wire::admin::{AdminAnswer, AdminCall};
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+
+#[derive(Default)]
+pub struct Copier {
+    running: Option<(watch::Sender<bool>, JoinHandle<()>)>,
+}
+
+impl Copier {
+    /// Starts the worker, at most once, if the region needs one now.
+    pub async fn help(&mut self, clusters: &Clusters, region: &RegionSpec) {
+        if self.running.is_some() {
+            return;
+        }
+        let answer = clusters.ask(region, &AdminCall::ReplicationStatus { limit: 0, region: None }).await;
+        let Ok(AdminAnswer::Replication(view)) = answer else { return };
+        let has_work = view.figures.blocks_behind + view.figures.blocks_damaged > 0 || view.figures.recoverable.is_none();
+        if view.figures.workers > 0 || !has_work {
+            return;
+        }
+        remark(&format!("nobody copies blocks to {}, so this command does", region.name));
+        let world = &clusters.world;
+        let config = world.volume(Some(&clusters.volume)).and_then(|volume| connect::beside(world, volume, &region.name));
+        let (stop, stopped) = watch::channel(false);
+        let task = tokio::spawn(async move {
+            let done = match config {
+                Ok(config) => {
+                    let config = ClientConfig { options: "handover".to_owned(), ..config };
+                    Worker::run(config, WorkerOptions::default(), stopped).await.map_err(|error| error.to_string())
+                }
+                Err(error) => Err(error.what),
+            };
+            if let Err(why) = done {
+                remark(&format!("this command cannot copy blocks: {why}; start `farshore worker` on another machine"));
+            }
+        });
+        self.running = Some((stop, task));
+    }
+
+    /// Lets the worker return its leases.
+    pub async fn stop(self) {
+        if let Some((stop, task)) = self.running {
+            let _ = stop.send(true);
+            let _ = tokio::time::timeout(USUAL, task).await;
+        }
+    }
+}

@@ -1,0 +1,147 @@
+//! `--manifest FILE` and `--export DIR`: saves the list of losses, and the last contents of the lost files. Only the owner can read
+//! them, because they come from all users of the volume.
+
+use super::absent::{joined, render_ranges};
+use super::buckets::Buckets;
+use super::export_dir::{Draft, ExportDir};
+use super::losses::Losses;
+use super::{manifest_file, remark, waiting};
+use crate::error::{CliError, io_error};
+use crate::output::json;
+use farshore_client::chunk_fragments;
+use farshore_types::CHUNK_SIZE;
+use farshore_types::loss::{ByteRange, LostChunk};
+use farshore_types::name::quoted;
+use futures::stream::{self, StreamExt};
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// Most files that are exported at once. Each has one block in memory.
+const AT_ONCE: usize = 8;
+
+#[derive(Debug, clap::Args)]
+pub struct Outputs {
+    /// Write the loss manifest to this file, as JSON lines; an earlier manifest that differs is kept as FILE.N
+    #[arg(long, value_name = "FILE")]
+    pub manifest: Option<PathBuf>,
+    /// Write the contents of the lost files to DIR/epoch-N/PATH; one that lacks blocks ends in .partial
+    #[arg(long, value_name = "DIR")]
+    pub export: Option<PathBuf>,
+}
+
+/// Whether the contents of the lost files are saved.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Exported {
+    No,
+    /// With all blocks that exist.
+    Yes,
+    /// Files are partial, and a bucket that was not searched in full may have the rest.
+    Doubtful,
+}
+
+impl Outputs {
+    /// Fails unless both can be written. Commands call it before a step that cannot be undone.
+    pub fn check(&self) -> Result<(), CliError> {
+        if let Some(path) = &self.export {
+            ExportDir::open(path).and_then(|dir| dir.draft().map(drop)).map_err(|error| io_error("export to", path, &error))?;
+        }
+        if let Some(path) = &self.manifest {
+            manifest_file::check(path).map_err(|error| io_error("write the manifest to", path, &error))?;
+        }
+        Ok(())
+    }
+
+    pub async fn write(&self, losses: &Losses<'_>, buckets: &Buckets<'_>) -> Result<Exported, CliError> {
+        if let Some(path) = &self.manifest {
+            let text: String = losses.lines().map(|line| json(&line, false) + "\n").collect();
+            manifest_file::write(path, &text).map_err(|error| io_error("write the manifest to", path, &error))?;
+            remark(&format!("the manifest is in {}", path.display()));
+        }
+        match &self.export {
+            Some(path) => export(path, &losses.manifest.chunks, &buckets.patient()).await,
+            None => Ok(Exported::No),
+        }
+    }
+}
+
+/// Exports all files that it can, and fails afterwards if one could not be written.
+async fn export(path: &Path, chunks: &[LostChunk], buckets: &Buckets<'_>) -> Result<Exported, CliError> {
+    let dir = &ExportDir::open(path).map_err(|error| io_error("export to", path, &error))?;
+    let files = chunks.chunk_by(|one, next| (one.end, one.attr.ino) == (next.end, next.attr.ino));
+    let exports = files.map(|file| async move { (&file[0], export_file(dir, file, buckets).await) });
+    let mut exports = stream::iter(exports).buffer_unordered(AT_ONCE);
+    let progress = waiting("exporting lost files");
+    let (mut whole, mut partial, mut failed) = (0_u64, 0_u64, 0_u64);
+    while let Some((file, done)) = exports.next().await {
+        match done {
+            Ok(true) => whole += 1,
+            Ok(false) => partial += 1,
+            Err(error) => {
+                failed += 1;
+                remark(&format!("{} is not exported: {error}", title(file)));
+            }
+        }
+        progress.say(&format!("{} so far", whole + partial));
+    }
+    drop(progress);
+    remark(&format!("lost files in {}: {whole} whole, {partial} partial", path.display()));
+    if failed > 0 {
+        let mend = "their blocks are kept until the manifest is dismissed; repeat the command with another --export, or without";
+        return Err(CliError::failed(format!("{failed} lost files are not exported"), mend));
+    }
+    if partial > 0 && buckets.may_have_more() {
+        remark("warning: a bucket may still have what the partial files lack; keep the manifest, and export again");
+        return Ok(Exported::Doubtful);
+    }
+    Ok(Exported::Yes)
+}
+
+fn title(file: &LostChunk) -> String {
+    file.path.as_deref().map_or_else(|| format!("inode {}", file.attr.ino), quoted)
+}
+
+/// Writes the file that has these chunks. Returns whether it is whole.
+async fn export_file(dir: &ExportDir, chunks: &[LostChunk], buckets: &Buckets<'_>) -> io::Result<bool> {
+    let (file, mut draft, mut missing) = (&chunks[0], dir.draft()?, vec![]);
+    for chunk in chunks {
+        missing.extend(fill(&mut draft, chunk, buckets).await?);
+    }
+    draft.finish(file.attr.size)?;
+    let (epoch, suffix) = (format!("epoch-{}", file.end.0.epoch.number), if missing.is_empty() { "" } else { ".partial" });
+    let usual = file.path.as_deref().map(|path| [epoch.as_bytes(), path, suffix.as_bytes()].concat());
+    // A name may be too long with its suffix, or something else may stand where a directory must be.
+    let name = match usual.as_deref().map(|path| draft.place(path)) {
+        Some(Ok(name)) => name,
+        _ => draft.place(format!("{epoch}-inode-{}{suffix}", file.attr.ino).as_bytes())?,
+    };
+    if usual.as_ref() != Some(&name) {
+        remark(&format!("{} is exported as {}, because its own name is taken or unusable", title(file), quoted(&name)));
+    }
+    if missing.is_empty() {
+        return Ok(true);
+    }
+    remark(&format!("{} has holes where blocks are absent: {}", quoted(&name), render_ranges(&joined(missing))));
+    Ok(false)
+}
+
+/// Writes one chunk. Returns the ranges of the file whose blocks are absent.
+async fn fill(draft: &mut Draft<'_>, chunk: &LostChunk, buckets: &Buckets<'_>) -> io::Result<Vec<ByteRange>> {
+    let start = u64::from(chunk.chunk) * CHUNK_SIZE;
+    let length = chunk.attr.size.saturating_sub(start).min(CHUNK_SIZE);
+    let Some(fragments) = chunk_fragments(&chunk.extents, length as u32, buckets.record.block_size) else {
+        return Ok(vec![ByteRange { offset: start, length }]);
+    };
+    let mut missing = vec![];
+    for fragments in fragments.chunk_by(|one, next| one.block == next.block) {
+        let block = fragments[0].block;
+        let data = buckets.read(block.key, Some(block.crc32c)).await;
+        for fragment in fragments {
+            let offset = start + u64::from(fragment.at);
+            match &data {
+                Some(data) => draft.write(offset, &data[fragment.inside as usize..][..fragment.length as usize])?,
+                None => missing.push(ByteRange { offset, length: u64::from(fragment.length) }),
+            }
+        }
+    }
+    Ok(missing)
+}

@@ -1,0 +1,201 @@
+//! Reads the loss manifest from all clusters that answer (decision 0089), and shows it to people.
+
+use super::absent::{self, Gaps, render_ranges};
+use super::buckets::Buckets;
+use super::clusters::{Clusters, NEEDED, USUAL, step};
+use super::lines::{Summary, verb};
+use super::survey::Survey;
+use super::{bounded, remark, waiting};
+use crate::error::CliError;
+use crate::output::{bytes, known};
+use farshore_types::name::quoted;
+use farshore_types::topology::RegionSpec;
+use farshore_types::{ClusterId, Lineage, Role, rfc3339};
+use farshore_wire::admin::AdminAnswer;
+use farshore_wire::admin_client::{AdminError, unexpected};
+use farshore_wire::handover::{HandoverCall, Standing};
+use farshore_wire::manifest::{Manifest, Part};
+use futures::future::join_all;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+#[derive(Clone, Copy, Debug)]
+pub struct Reading {
+    /// Whether the clusters are told the newest lineage. That fences an old primary, which then records its tail.
+    pub tells: bool,
+    /// How long a cluster other than the primary may be silent.
+    pub patience: Duration,
+}
+
+impl Reading {
+    pub const USUAL: Reading = Reading { tells: true, patience: USUAL };
+}
+
+pub struct Losses<'a> {
+    pub survey: &'a Survey,
+    pub manifest: Manifest,
+    /// The clusters that have given all their records.
+    pub answered: Vec<ClusterId>,
+    /// Whether there was a failover, or a loss, that is not dismissed.
+    pub is_open: bool,
+    /// `None` if the primary cannot tell.
+    pub absent: Option<Vec<Gaps>>,
+}
+
+impl<'a> Losses<'a> {
+    pub async fn read(
+        clusters: &Clusters,
+        survey: &'a Survey,
+        buckets: &Buckets<'_>,
+        how: Reading,
+    ) -> Result<Losses<'a>, CliError> {
+        let primary = clusters.region(&survey.primary())?;
+        let progress = waiting("reading the loss manifest");
+        let parts = clusters.world.topology.clusters().map(|region| async move {
+            let patience = if region == primary { NEEDED } else { how.patience };
+            let standing = recorded(clusters, region, how.tells.then_some(&survey.newest), patience).await?;
+            let part = part(clusters, region, standing).await;
+            part.inspect_err(|error| remark(&format!("the losses of {} cannot be read: {error}", region.name))).ok()
+        });
+        let parts: Vec<Part> = join_all(parts).await.into_iter().flatten().collect();
+        let mut standings = parts.iter().map(|part| &part.standing);
+        let Some(standing) = standings.find(|standing| standing.role.is_primary() && standing.lineage == survey.newest) else {
+            let what = format!("the loss manifest cannot be read: {} does not answer as the primary", primary.name);
+            return Err(CliError::failed(what, "see `farshore status`, and repeat the command"));
+        };
+        let manifest = match clusters.insist(primary, &step(HandoverCall::LastSequences), NEEDED).await? {
+            AdminAnswer::LastSequences { sessions } => Manifest::merge(standing, &sessions, &parts),
+            other => return Err(unexpected(&primary.name, &other).into()),
+        };
+        drop(progress);
+        let failover = survey.newest.0.iter().skip(1).rfind(|epoch| !epoch.planned && epoch.rank() > standing.dismissed);
+        let absent = match failover {
+            Some(failover) => absent::list(clusters, primary, failover.start, Some(buckets)).await,
+            None => Some(vec![]),
+        };
+        let answered = parts.iter().map(|part| part.standing.cluster).collect();
+        let is_open = failover.is_some() || manifest != Manifest::default();
+        Ok(Losses { survey, is_open, manifest, answered, absent }.with_silent(&standing.roster))
+    }
+
+    /// Counts each silent cluster as unread. It may have been promoted without the knowledge of those that answer.
+    fn with_silent(mut self, roster: &[ClusterId]) -> Losses<'a> {
+        let silent = roster.iter().filter(|cluster| !self.answered.contains(cluster));
+        let unread: BTreeSet<ClusterId> = silent.chain(&self.manifest.unread_clusters).copied().collect();
+        self.manifest.unread_clusters = unread.into_iter().collect();
+        self
+    }
+
+    /// Keeps only the operations of epochs with this number, and their files.
+    pub fn only(&mut self, epoch: u64) {
+        self.manifest.operations.retain(|op| op.epoch.number == epoch);
+        let files: BTreeSet<_> = self.manifest.operations.iter().filter_map(|op| op.ino).collect();
+        self.manifest.chunks.retain(|chunk| files.contains(&chunk.attr.ino));
+    }
+
+    /// The summary, in sentences.
+    pub fn render(&self) -> String {
+        if !self.is_open && self.manifest.is_complete() {
+            return "no loss manifest is open\n".to_owned();
+        }
+        let summary = self.summary();
+        if !self.is_open {
+            let unread = summary.unread_regions.join(", ");
+            return format!("the regions that answer have no open loss manifest; a failover may be known in {unread}\n");
+        }
+        let Summary { operations, acknowledged, in_doubt, unread_entries_at_least: unread, .. } = summary;
+        let (at_least, written) = (if summary.complete { "" } else { "at least " }, bytes(summary.bytes));
+        let mut text = format!("lost operations: {at_least}{operations} ({acknowledged} acknowledged, {in_doubt} in doubt)");
+        text += &format!(", which wrote {written}\n");
+        if unread > 0 {
+            text += &format!("further lost entries, which nobody has read: at least {unread}\n");
+        }
+        text += &match summary.unread_regions.as_slice() {
+            [] if summary.complete => "the manifest is complete\n".to_owned(),
+            [] => "the manifest is not complete: no log has those entries any more\n".to_owned(),
+            regions => format!("the manifest is not complete: more may be known in {}\n", regions.join(", ")),
+        };
+        format!("{text}files with absent blocks, whose reads give EIO: {}\n", absent::count(self.absent.as_deref()))
+    }
+
+    pub fn operations_table(&self) -> String {
+        let head = ["EPOCH", "TIME", "HOST", "STATUS", "OPERATION", "OFFSET+LENGTH", "PATH"];
+        bounded(&head, &self.manifest.operations, &self.lister(), |op| {
+            let path = op.path.as_deref().map_or_else(|| known(op.ino, |ino| format!("(inode {ino})")), quoted);
+            let to = op.to.as_deref().map(|to| format!(" -> {}", quoted(to))).unwrap_or_default();
+            vec![
+                op.epoch.number.to_string(),
+                rfc3339(op.time.0),
+                op.host.clone(),
+                String::from(if op.acknowledged { "acknowledged" } else { "in doubt" }),
+                verb(op),
+                render_ranges(&op.ranges),
+                path + &to,
+            ]
+        })
+    }
+
+    pub fn absent_table(&self) -> String {
+        absent::table(self.absent.as_deref(), &self.lister())
+    }
+
+    fn lister(&self) -> String {
+        format!("`farshore manifest export {}`", self.survey.record.name)
+    }
+}
+
+/// Whether a cluster knows this lineage, and has recorded what it loses by it.
+pub fn has_recorded(standing: &Standing, newest: &Lineage) -> bool {
+    !standing.unrecorded && standing.newest.rank() >= newest.rank()
+}
+
+/// The standing of a region's leader, which gets some time to record its tail. If it needs more, the manifest calls it unread.
+async fn recorded(clusters: &Clusters, region: &RegionSpec, heard: Option<&Lineage>, patience: Duration) -> Option<Standing> {
+    let first = clusters.look(region, heard, patience).await.leader()?.clone();
+    let is_ready = |now: &Standing| has_recorded(now, heard.unwrap_or(&now.newest));
+    if is_ready(&first) || matches!(first.role, Role::Retired | Role::Unassigned) {
+        return Some(first);
+    }
+    clusters.watch(region, heard, NEEDED, is_ready).await.or(Some(first))
+}
+
+async fn part(clusters: &Clusters, region: &RegionSpec, standing: Standing) -> Result<Part, AdminError> {
+    let (mut part, mut page) = (Part { standing, records: vec![] }, Some(vec![]));
+    while let Some(from) = page {
+        match clusters.insist(region, &step(HandoverCall::Losses { from }), NEEDED).await? {
+            AdminAnswer::Losses { records, next } => {
+                part.records.extend(records);
+                page = next;
+            }
+            other => return Err(unexpected(&region.name, &other)),
+        }
+    }
+    Ok(part)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::commands::handover::lines::BEGINNING;
+
+    #[test]
+    fn law_22_a_manifest_with_an_unread_region_never_says_that_nothing_is_lost() {
+        let survey = Survey::sample([None, Some(9), None]);
+        let manifest = Manifest { unread_clusters: vec![ClusterId(0)], ..Manifest::default() };
+        let losses = Losses { survey: &survey, manifest, answered: vec![], is_open: true, absent: None };
+        let text = losses.render();
+        assert!(text.contains("at least 0") && text.contains("may be known in us") && text.contains("EIO: unknown"), "{text}");
+        let first = serde_json::to_string(&losses.lines().next().unwrap()).unwrap();
+        assert!(first.starts_with(BEGINNING) && first.contains(r#""complete":false"#), "{first}");
+    }
+
+    #[test]
+    fn law_22_a_silent_cluster_is_unread_also_if_no_failover_is_known() {
+        let survey = Survey::sample([Some(9), None, None]);
+        let (manifest, answered) = (Manifest::default(), vec![ClusterId(0)]);
+        let alone = Losses { survey: &survey, manifest, answered, is_open: false, absent: None }.with_silent(&[ClusterId(0)]);
+        assert!(alone.summary().complete);
+        let cut_off = alone.with_silent(&[ClusterId(0), ClusterId(1)]);
+        assert!(!cut_off.summary().complete && cut_off.render().ends_with("may be known in eu\n"));
+    }
+}

@@ -1,0 +1,104 @@
+//! The verbs by which a volume changes hands (laws 19 to 22; decisions 0088 to 0090).
+//!
+//! The clusters decide and remember. A command only asks them and waits, so it may end at any step and be repeated.
+
+mod absent;
+mod buckets;
+mod clusters;
+mod copier;
+mod export;
+mod export_dir;
+mod failback;
+mod failover;
+mod fence;
+mod lines;
+mod losses;
+mod manifest;
+mod manifest_file;
+mod preview;
+mod survey;
+mod switchover;
+
+use crate::error::{CliError, Done, EXIT_DONE};
+use crate::output::{Table, note};
+use crate::progress::{Progress, Unit};
+use crate::shutdown;
+use crate::topology_file::WorldArgs;
+use farshore_types::name::printable;
+use farshore_types::topology::units;
+use futures::FutureExt;
+use std::time::Duration;
+
+/// Most rows of a table. JSON has all.
+const ROWS_MAX: usize = 40;
+
+#[derive(Debug, clap::Subcommand)]
+pub enum Verb {
+    /// Make a mirror the primary, as planned: nothing is lost
+    #[command(after_help = switchover::HELP)]
+    Switchover(switchover::Args),
+    /// Make a mirror the primary, after the primary's region is lost
+    #[command(after_help = failover::HELP)]
+    Failover(failover::Args),
+    /// Bring a region back after a failover, and make it the primary again
+    #[command(after_help = failback::HELP)]
+    Failback(failback::Args),
+    /// Tell an old primary of the newest epoch, so that it stops serving
+    Fence(fence::Args),
+    /// Show, export or dismiss what failovers have lost
+    #[command(subcommand, after_help = manifest::HELP)]
+    Manifest(manifest::Action),
+}
+
+#[derive(Debug, clap::Args)]
+struct Common {
+    /// The volume [default: the topology's only one]
+    volume: Option<String>,
+    #[command(flatten)]
+    world: WorldArgs,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+pub async fn run(verb: Verb) -> Done {
+    let work = match verb {
+        Verb::Switchover(args) => switchover::run(args).boxed_local(),
+        Verb::Failover(args) => failover::run(args).boxed_local(),
+        Verb::Failback(args) => failback::run(args).boxed_local(),
+        Verb::Fence(args) => fence::run(args).boxed_local(),
+        Verb::Manifest(action) => manifest::run(action).boxed_local(),
+    };
+    let mend = "the clusters finish what they have begun; see `farshore status`, or repeat the command".to_owned();
+    tokio::select! {
+        done = work => done.map(|()| EXIT_DONE),
+        interrupted = shutdown::interrupted() => Err(CliError { mend, ..interrupted }),
+    }
+}
+
+fn duration(text: &str) -> Result<Duration, &'static str> {
+    units::parse_duration(text).ok_or("write for example 30s, 5m or 2h")
+}
+
+/// Writes a line to stderr. It may have foreign text.
+fn remark(line: &str) {
+    note(&printable(line));
+}
+
+/// Shows what the command waits for, until it is dropped.
+fn waiting(what: &str) -> Progress {
+    let progress = Progress::new(Unit::Nothing, false);
+    progress.begin(what, None);
+    progress
+}
+
+/// A table of the first items. `all` says what lists the others too.
+fn bounded<T>(head: &[&str], items: &[T], all: &str, row: impl Fn(&T) -> Vec<String>) -> String {
+    let mut table = Table::new(head);
+    items.iter().take(ROWS_MAX).for_each(|item| table.row(row(item)));
+    match items.len() {
+        0 => String::new(),
+        1..=ROWS_MAX => table.render(),
+        count => format!("{}... and {} more; {all} lists all\n", table.render(), count - ROWS_MAX),
+    }
+}

@@ -1,0 +1,181 @@
+//! `farshore failover --dry-run`: both choices of `--at`, side by side. It changes nothing, and tells no cluster anything.
+
+use super::absent::{self, Gaps};
+use super::buckets::Buckets;
+use super::clusters::{Clusters, Mount, NEEDED, USUAL, render_mounts, step};
+use super::failover::{objection, rivals};
+use super::remark;
+use super::survey::Survey;
+use crate::error::CliError;
+use crate::output::{Table, bytes, known, print, print_json, seconds};
+use farshore_types::LogIndex;
+use farshore_types::topology::RegionSpec;
+use farshore_wire::admin::AdminAnswer;
+use farshore_wire::admin_client::unexpected;
+use farshore_wire::handover::{At, HandoverCall, Standing};
+use serde::Serialize;
+
+#[derive(Debug, Serialize)]
+struct Report {
+    volume: String,
+    from: String,
+    to: String,
+    dry_run: bool,
+    old_primary: &'static str,
+    /// How long ago the target has heard the primary.
+    knowledge_age_seconds: Option<f64>,
+    mounts: Vec<Mount>,
+    metadata: Choice,
+    data: Choice,
+}
+
+/// A figure is `None` if it is not known (law 28).
+#[derive(Debug, Serialize)]
+struct Choice {
+    possible: bool,
+    why_not: Option<String>,
+    index: Option<LogIndex>,
+    /// Of those that the target has.
+    operations_lost: Option<u64>,
+    bytes_lost: Option<u64>,
+    /// Whether these two are only what the target has counted in a second.
+    lost_at_least: bool,
+    /// Entries that are known to exist, and that the target never got.
+    unread_entries_at_least: u64,
+    absent: Option<Vec<Gaps>>,
+}
+
+pub async fn run(clusters: &Clusters, to: &RegionSpec, force: bool, json: bool) -> Result<(), CliError> {
+    let survey = clusters.survey(Some(to), USUAL).await?;
+    let target = survey.needed(&to.name)?;
+    let mut report = Report { mounts: clusters.mounts(&survey).await, ..outline(&survey, target, force) };
+    if target.recoverable.is_some() {
+        match clusters.insist(to, &step(HandoverCall::Preview), NEEDED).await {
+            Ok(AdminAnswer::Preview(lost)) => {
+                (report.data.operations_lost, report.data.bytes_lost) = (Some(lost.operations), Some(lost.bytes));
+                report.data.lost_at_least = lost.at_least;
+            }
+            Ok(other) => return Err(unexpected(&to.name, &other).into()),
+            Err(error) => remark(&format!("it is not known what --at data loses: {error}")),
+        }
+    }
+    let buckets = Buckets::new(&clusters.world, &survey.record);
+    report.metadata.absent = absent::list(clusters, to, target.applied, Some(&buckets)).await;
+    if json {
+        print_json(&report);
+    } else {
+        print(&format!("{}\n{}", render(&report), advice(&report, &survey, force)));
+    }
+    Ok(())
+}
+
+/// What the survey alone says.
+fn outline(survey: &Survey, target: &Standing, force: bool) -> Report {
+    let reach = |standing: &Standing| {
+        // What a primary has heard is from its time as a mirror.
+        let heard = standing.leader.as_ref().and_then(|leader| leader.heard).filter(|_| !standing.role.is_primary());
+        survey.newest.reach(standing.applied.max(heard.unwrap_or_default()), &standing.lineage)
+    };
+    let committed = survey.standings().map(reach).max().unwrap_or_default();
+    let choice = |at: At, index: Option<LogIndex>, lost: Option<u64>| {
+        let why_not = objection(survey, target, at, force);
+        Choice {
+            possible: why_not.is_none(),
+            why_not,
+            index,
+            operations_lost: lost,
+            bytes_lost: lost,
+            lost_at_least: false,
+            unread_entries_at_least: committed.0.saturating_sub(survey.newest.reach(target.applied, &target.lineage).0),
+            absent: Some(vec![]),
+        }
+    };
+    Report {
+        volume: survey.record.name.clone(),
+        from: survey.primary(),
+        to: survey.name(target.cluster),
+        dry_run: true,
+        old_primary: match survey.sighting(&survey.primary()) {
+            Some(seen) if survey.is_alive(&seen.region) => "answers",
+            Some(seen) if seen.refuses => "refuses connections",
+            _ => "silent",
+        },
+        knowledge_age_seconds: target.leader.as_ref().and_then(|leader| leader.silent_seconds),
+        mounts: vec![],
+        metadata: choice(At::Metadata, Some(target.applied), Some(0)),
+        data: choice(At::Data, target.recoverable, None),
+    }
+}
+
+fn render(report: &Report) -> String {
+    let Report { volume, from, to, metadata, data, .. } = report;
+    let mut text = format!("{volume}: dry run of a failover from {from} to {to}\n");
+    text += &match report.old_primary {
+        "answers" => format!("{from} answers: it is not dead\n"),
+        "silent" => format!("{from} is silent: it may be dead, or cut off and still taking writes\n"),
+        _ => format!("{from} refuses connections: its nodes do not run, unless a firewall answers for them\n"),
+    };
+    if from != to {
+        let when = report.knowledge_age_seconds.map_or("at an unknown time".to_owned(), |age| format!("{} ago", seconds(age)));
+        text += &format!("{to} last heard it {when}; what it has committed since then is lost too\n");
+    }
+    let mut table = Table::new(&["", "--at metadata", "--at data"]);
+    let mut row = |title: &str, cell: fn(&Choice) -> String| table.row(vec![title.to_owned(), cell(metadata), cell(data)]);
+    row("possible", |choice| String::from(if choice.possible { "yes" } else { "no" }));
+    row("keeps entries up to", |choice| known(choice.index, |index| index.to_string()));
+    row("lost: entries that never arrived", |choice| format!("at least {}", choice.unread_entries_at_least));
+    row("lost: operations that did arrive", |choice| known(choice.operations_lost, |lost| counted(choice, lost.to_string())));
+    row("lost: bytes that these wrote", |choice| known(choice.bytes_lost, |lost| counted(choice, bytes(lost))));
+    row("files with absent blocks (EIO)", |choice| absent::count(choice.absent.as_deref()));
+    let parts = [text, table.render(), absent::table(metadata.absent.as_deref(), "--json"), render_mounts(&report.mounts)];
+    parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("\n")
+}
+
+fn counted(choice: &Choice, figure: String) -> String {
+    if choice.lost_at_least { format!("at least {figure}") } else { figure }
+}
+
+/// The commands among which the operator chooses.
+fn advice(report: &Report, survey: &Survey, force: bool) -> String {
+    let Report { volume, to, .. } = report;
+    let rivals = rivals(survey, to);
+    if rivals.is_empty() {
+        return format!("nothing was changed; {to} is the primary already; next: farshore status {volume}\n");
+    }
+    let silent = rivals.iter().filter(|rival| !survey.is_alive(rival));
+    let mut flags: Vec<String> = silent.map(|rival| format!("--confirm-dead {rival}")).collect();
+    let mut text = "nothing was changed; next, one of:\n".to_owned();
+    if flags.is_empty() {
+        text += &format!("  farshore switchover {volume} --to {to}    # loses nothing\n");
+        flags.push("--accept-divergence".to_owned());
+    }
+    flags.extend(force.then(|| "--force".to_owned()));
+    for (at, choice) in [("metadata", &report.metadata), ("data", &report.data)] {
+        text += &match &choice.why_not {
+            None => format!("  farshore failover {volume} --to {to} --at {at} {}\n", flags.join(" ")),
+            Some(why) => format!("  (not --at {at}: {why})\n"),
+        };
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_dry_run_shows_both_choices_and_offers_only_commands_that_would_work() {
+        let shown = |applied| {
+            let survey = Survey::sample(applied);
+            let report = outline(&survey, survey.needed("eu").unwrap(), false);
+            [render(&report), advice(&report, &survey, false)].concat().split_whitespace().collect::<Vec<_>>().join(" ")
+        };
+        let lost = shown([None, Some(9), Some(12)]);
+        for part in ["us is silent", "possible no yes", "up to 9 5", "arrived at least 3", "--at data --confirm-dead us"] {
+            assert!(lost.contains(part), "no {part:?} in {lost}");
+        }
+        assert!(lost.contains("not --at metadata: it is behind ap"), "{lost}");
+        let alive = shown([Some(9), Some(9), None]);
+        assert!(alive.contains("farshore switchover demo --to eu") && !alive.contains("--confirm-dead"), "{alive}");
+    }
+}

@@ -1,0 +1,138 @@
+//! What the clusters have said at one moment. The lineage with the highest rank says who is the primary (law 8).
+
+use crate::error::CliError;
+use farshore_types::{ClusterId, Lineage, VolumeRecord};
+use farshore_wire::handover::Standing;
+
+/// The answer of one region.
+#[derive(Clone, Debug, Default)]
+pub struct Sighting {
+    pub region: String,
+    /// That of its leader, or else of the node that knows most.
+    pub standing: Option<Standing>,
+    /// Why a node did not answer.
+    pub trouble: String,
+    /// Whether all its machines say that no node runs there.
+    pub refuses: bool,
+    /// Whether a majority of its nodes has answered. Nobody waits for that once the leader has.
+    pub has_majority: bool,
+}
+
+impl Sighting {
+    pub fn leader(&self) -> Option<&Standing> {
+        self.standing.as_ref().filter(|standing| standing.leader.is_some())
+    }
+
+    /// A sentence about a region whose leader has not answered.
+    pub fn silence(&self) -> String {
+        match &self.standing {
+            Some(_) => format!("{} has nodes that answer, but no leader", self.region),
+            None if self.refuses => format!("{} refuses connections", self.region),
+            None => format!("{} is silent: {}", self.region, self.trouble),
+        }
+    }
+}
+
+#[derive(Clone, Debug)]
+pub struct Survey {
+    pub record: VolumeRecord,
+    pub regions: Vec<Sighting>,
+    pub newest: Lineage,
+}
+
+impl Survey {
+    pub fn new(record: VolumeRecord, regions: Vec<Sighting>) -> Survey {
+        let known = regions.iter().filter_map(|seen| seen.standing.as_ref()).map(|standing| standing.newest.clone());
+        let newest = known.max_by_key(Lineage::rank).unwrap_or_default();
+        Survey { record, regions, newest }
+    }
+
+    /// The region of a cluster. A topology file alone does not know the clusters' numbers.
+    pub fn name(&self, cluster: ClusterId) -> String {
+        let mut regions = self.record.regions.iter();
+        let region = regions.find(|region| region.cluster == Some(cluster) || region.retired.contains(&cluster));
+        region.map_or_else(|| format!("cluster {cluster}"), |region| region.name.clone())
+    }
+
+    pub fn primary(&self) -> String {
+        self.name(self.newest.head_id().cluster)
+    }
+
+    pub fn epoch(&self) -> u64 {
+        self.newest.head_id().number
+    }
+
+    pub fn standings(&self) -> impl Iterator<Item = &Standing> {
+        self.regions.iter().filter_map(|seen| seen.standing.as_ref())
+    }
+
+    pub fn sighting(&self, region: &str) -> Option<&Sighting> {
+        self.regions.iter().find(|seen| seen.region == region)
+    }
+
+    pub fn leader(&self, region: &str) -> Option<&Standing> {
+        self.sighting(region)?.leader()
+    }
+
+    /// Whether a region has a leader, or enough nodes to elect one.
+    pub fn is_alive(&self, region: &str) -> bool {
+        self.sighting(region).is_some_and(|seen| seen.has_majority || seen.leader().is_some())
+    }
+
+    /// The leader of a region without which the command cannot go on.
+    pub fn needed(&self, region: &str) -> Result<&Standing, CliError> {
+        let mend = "start a majority of its nodes and repeat the command; `farshore status` shows them";
+        self.leader(region).ok_or_else(|| CliError::failed(format!("the cluster of {region} does not answer"), mend))
+    }
+
+    /// The region that has to decide a switchover, if the newest epoch is frozen.
+    pub fn decider(&self) -> Option<String> {
+        let mut current = self.standings().filter(|standing| standing.lineage == self.newest);
+        current.find_map(|standing| standing.frozen).map(|freeze| self.name(freeze.to))
+    }
+
+    /// Whether a cluster is fenced, or will be when it hears of the newest epoch.
+    pub fn fences(&self, standing: &Standing) -> bool {
+        let has_tail = self.newest.reach(standing.applied, &standing.lineage) < standing.applied;
+        has_tail && standing.lineage.head_id().cluster == standing.cluster
+    }
+}
+
+#[cfg(test)]
+impl Survey {
+    /// The primary `us` and its mirrors `eu` and `ap`, with their last indexes. One without an index is silent.
+    pub fn sample(applied: [Option<u64>; 3]) -> Survey {
+        use farshore_types::{Epoch, EpochId, LogIndex, Role};
+        let names = ["us", "eu", "ap"];
+        let lineage = Lineage(vec![Epoch { id: EpochId { number: 1, cluster: ClusterId(0) }, ..Epoch::default() }]);
+        let standing = |cluster: u8, applied: u64| Standing {
+            cluster: ClusterId(cluster),
+            role: if cluster == 0 { Role::Primary } else { Role::Mirror },
+            lineage: lineage.clone(),
+            applied: LogIndex(applied),
+            newest: lineage.clone(),
+            recoverable: Some(LogIndex(5)),
+            copied_through: Some(LogIndex(5)),
+            frozen: None,
+            first_start: None,
+            voided: None,
+            unrecorded: false,
+            dismissed: Default::default(),
+            roster: (0..3).map(ClusterId).collect(),
+            diverged: false,
+            promised: Default::default(),
+            blocks_behind: 0,
+            bytes_behind: 0,
+            owed_bytes_total: 0,
+            copied_bytes_total: 0,
+            nodes: vec![],
+            leader: Some(Default::default()),
+        };
+        let seen = |at: usize| Sighting {
+            region: names[at].to_owned(),
+            standing: applied[at].map(|applied| standing(at as u8, applied)),
+            ..Sighting::default()
+        };
+        Survey::new(VolumeRecord::sample("demo", &names), (0..3).map(seen).collect())
+    }
+}

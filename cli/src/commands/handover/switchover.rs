@@ -1,0 +1,361 @@
+//! `farshore switchover`: asks the primary to freeze, and watches the two clusters decide (law 21).
+
+use super::absent::{self, Gaps};
+use super::clusters::{Clusters, Mount, NEEDED, USUAL, render_mounts, step};
+use super::copier::Copier;
+use super::survey::Survey;
+use super::{Common, duration, remark, waiting};
+use crate::error::CliError;
+use crate::output::{print, print_json, seconds};
+use farshore_types::topology::RegionSpec;
+use farshore_types::{Freeze, Lineage, LogIndex, Role};
+use farshore_wire::admin::AdminCall;
+use farshore_wire::admin_client::AdminError;
+use farshore_wire::handover::{HandoverCall, Standing};
+use serde::Serialize;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// Most attempts. Each one stalls the writers.
+const ATTEMPTS_MAX: u32 = 4;
+/// Writers get so long to recover from a void attempt.
+const AFTER_VOID: Duration = Duration::from_secs(2);
+const FREEZE_EVERY: Duration = Duration::from_millis(100);
+
+pub const HELP: &str = "\
+The primary freezes only when the target can have the rest in about a second. If that is not so within --timeout, the command fails and \
+nothing is frozen. Mounts follow by themselves. The command can be interrupted and repeated.";
+
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// The mirror that becomes the primary
+    #[arg(long, value_name = "REGION")]
+    to: String,
+    #[command(flatten)]
+    options: Options,
+    #[command(flatten)]
+    common: Common,
+}
+
+#[derive(Clone, Copy, Debug, clap::Args)]
+pub struct Options {
+    /// Only say what would happen
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Do not wait for blocks; the target reads them from other buckets until they are copied
+    #[arg(long)]
+    pub allow_behind: bool,
+    /// Longest wait until the target is near enough
+    #[arg(long, default_value = "5m", value_name = "DURATION", value_parser = duration)]
+    pub timeout: Duration,
+}
+
+#[derive(Debug, Default, Serialize)]
+pub struct Report {
+    volume: String,
+    from: String,
+    to: String,
+    pub epoch: u64,
+    dry_run: bool,
+    changed: bool,
+    ready: bool,
+    waits_for: Option<String>,
+    attempts: u32,
+    /// From the call that froze the primary until this command saw the next epoch.
+    stall_seconds: Option<f64>,
+    skipped: Option<Vec<Gaps>>,
+    mounts: Vec<Mount>,
+    #[serde(skip)]
+    allow_behind: bool,
+}
+
+pub async fn run(args: Args) -> Result<(), CliError> {
+    let clusters = Clusters::of(&args.common)?;
+    let mut copier = Copier::default();
+    let report = carry_out(&clusters, clusters.region(&args.to)?, args.options, &mut copier).await;
+    copier.stop().await;
+    if args.common.json {
+        print_json(&report?);
+    } else {
+        print(&render(&report?));
+    }
+    Ok(())
+}
+
+pub async fn carry_out(clusters: &Clusters, to: &RegionSpec, options: Options, copier: &mut Copier) -> Result<Report, CliError> {
+    let survey = clusters.survey(Some(to), USUAL).await?;
+    let mut report = Report {
+        volume: clusters.volume.clone(),
+        from: survey.primary(),
+        to: to.name.clone(),
+        epoch: survey.epoch(),
+        dry_run: options.dry_run,
+        skipped: Some(vec![]),
+        mounts: clusters.mounts(&survey).await,
+        allow_behind: options.allow_behind,
+        ..Report::default()
+    };
+    let switchover = Switchover { clusters, to, options, end: Instant::now() + options.timeout };
+    let mut through = LogIndex(u64::MAX);
+    if options.dry_run {
+        report.waits_for = switchover.waits_for(&survey).await?;
+    } else {
+        let newest = Box::pin(switchover.make(survey, copier, &mut report)).await?;
+        report.epoch = newest.head_id().number;
+        report.changed = report.from != report.to || report.attempts > 0;
+        through = newest.head().map_or(through, |epoch| epoch.start);
+    }
+    report.ready = report.waits_for.is_none();
+    if options.allow_behind && report.from != report.to {
+        report.skipped = absent::list(clusters, to, through, None).await;
+    }
+    Ok(report)
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Next {
+    Nothing,
+    Freeze,
+    /// The primary is frozen until this region has decided.
+    WaitFor(String),
+}
+
+fn next(survey: &Survey, to: &str) -> Result<Next, CliError> {
+    let (volume, from) = (&survey.record.name, survey.primary());
+    if let Some(decider) = survey.decider() {
+        let answers = survey.leader(&decider).is_some();
+        return if answers { Ok(Next::WaitFor(decider)) } else { Err(undecided(volume, &from, &decider)) };
+    }
+    let target = survey.needed(to)?;
+    if from == to {
+        return Ok(Next::Nothing);
+    }
+    if survey.leader(&from).is_none() {
+        let mend = format!("a switchover needs it; if it is lost: `farshore failover {volume} --to {to} --dry-run`");
+        return Err(CliError::failed(format!("the primary {from} does not answer"), mend));
+    }
+    if survey.fences(target) {
+        let mend = format!("`farshore failback {volume} --to {to}` brings it back");
+        return Err(CliError::failed(format!("{to} is fenced: it has entries that {from} lacks"), mend));
+    }
+    // A new mirror only has to catch up, and the command waits for that.
+    match target.obstacle().filter(|_| target.diverged || target.role == Role::Retired) {
+        Some(why) => Err(CliError::failed(format!("{to} cannot become the primary: {why}"), "see `farshore status`")),
+        None => Ok(Next::Freeze),
+    }
+}
+
+fn undecided(volume: &str, from: &str, decider: &str) -> CliError {
+    let mend = format!(
+        "it goes on by itself when the two regions reach each other; see `farshore status`\n\
+         if {decider} is lost: `farshore failover {volume} --to {from} --confirm-dead {decider}`\n\
+         if {from} is lost: `farshore failover {volume} --to {decider} --dry-run`"
+    );
+    CliError::failed(format!("{from} is frozen, and nobody can write until it has heard the decision of {decider}"), mend)
+}
+
+/// Fails if there was a failover since the survey. Then the command must not say that nothing is lost.
+fn check_planned(before: &Survey, newest: &Lineage) -> Result<(), CliError> {
+    if newest.rank().failovers <= before.newest.rank().failovers {
+        return Ok(());
+    }
+    let what = format!("there was a failover meanwhile, and {} is the primary", before.name(newest.head_id().cluster));
+    Err(CliError::failed(what, format!("it may have lost operations: see `farshore manifest show {}`", before.record.name)))
+}
+
+/// A call whose answer was lost may have frozen the primary. `error` stands only if its leader says that none has.
+fn check_frozen(before: &Survey, now: &Survey, error: CliError) -> Result<(), CliError> {
+    let from = before.primary();
+    if now.newest.rank() > before.newest.rank() || now.decider().is_some() {
+        return Ok(());
+    }
+    if now.leader(&from).is_some() {
+        return Err(error);
+    }
+    let what = format!("it is not known whether {from} is frozen: it does not answer any more");
+    Err(CliError::failed(what, "see `farshore status`, and repeat the command"))
+}
+
+struct Switchover<'a> {
+    clusters: &'a Clusters,
+    to: &'a RegionSpec,
+    options: Options,
+    end: Instant,
+}
+
+impl Switchover<'_> {
+    fn call(&self, survey: &Survey) -> Result<AdminCall, CliError> {
+        let freeze = Freeze { to: survey.needed(&self.to.name)?.cluster, allow_behind: self.options.allow_behind };
+        Ok(step(HandoverCall::Freeze { epoch: survey.newest.head_id(), freeze, dry_run: self.options.dry_run }))
+    }
+
+    /// The dry run: why the primary would not freeze now.
+    async fn waits_for(&self, survey: &Survey) -> Result<Option<String>, CliError> {
+        match next(survey, &self.to.name)? {
+            Next::Nothing => Ok(None),
+            Next::WaitFor(decider) => Ok(Some(format!("a switchover to {decider} is being decided"))),
+            Next::Freeze => match self.clusters.ask(self.clusters.region(&survey.primary())?, &self.call(survey)?).await {
+                Ok(_) => Ok(None),
+                Err(AdminError::NotYet { message, .. }) => Ok(Some(message)),
+                Err(error) => Err(error.into()),
+            },
+        }
+    }
+
+    /// Returns the lineage in which the target is the primary.
+    async fn make(&self, mut survey: Survey, copier: &mut Copier, report: &mut Report) -> Result<Lineage, CliError> {
+        let to = &self.to.name;
+        loop {
+            let (decider, frozen) = match next(&survey, to)? {
+                Next::Nothing => return Ok(survey.newest),
+                Next::WaitFor(decider) => (self.clusters.region(&decider)?, None),
+                Next::Freeze => {
+                    report.attempts += 1;
+                    match self.freeze(&survey, copier).await {
+                        Ok(frozen) => (self.to, Some(frozen)),
+                        Err(error) => {
+                            let now = self.clusters.survey(Some(self.to), USUAL).await?;
+                            check_frozen(&survey, &now, error)?;
+                            (self.clusters.region(now.decider().as_ref().unwrap_or(to))?, None)
+                        }
+                    }
+                }
+            };
+            let from = self.clusters.region(&survey.primary())?;
+            let newest = self.decision(from, decider, &survey.newest).await?;
+            check_planned(&survey, &newest)?;
+            let primary = survey.name(newest.head_id().cluster);
+            if primary == *to {
+                report.stall_seconds = frozen.map(|frozen| frozen.elapsed().as_secs_f64());
+                let follows = |old: &Standing| old.lineage.rank() >= newest.rank();
+                if self.clusters.watch(from, Some(&newest), USUAL, follows).await.is_none() {
+                    remark(&format!("{} does not follow {to} yet; see `farshore status`", from.name));
+                }
+                return Ok(newest);
+            }
+            let what = format!("the attempt was void: {to} has not taken over in time, and {primary} is the primary");
+            if report.attempts >= ATTEMPTS_MAX || Instant::now() + AFTER_VOID >= self.end {
+                return Err(self.too_far(what));
+            }
+            remark(&format!("{what}; trying again"));
+            sleep(AFTER_VOID).await;
+            let now = self.clusters.survey(Some(self.to), USUAL).await?;
+            check_planned(&survey, &now.newest)?;
+            survey = now;
+        }
+    }
+
+    /// Asks the primary until it freezes. Returns when it was asked last.
+    async fn freeze(&self, survey: &Survey, copier: &mut Copier) -> Result<Instant, CliError> {
+        let (from, to, call) = (self.clusters.region(&survey.primary())?, &self.to.name, self.call(survey)?);
+        let progress = waiting(&format!("waiting for {to}"));
+        let mut heard = Instant::now();
+        loop {
+            if !self.options.allow_behind {
+                copier.help(self.clusters, self.to).await;
+            }
+            let asked = Instant::now();
+            match self.clusters.ask(from, &call).await {
+                Ok(_) => return Ok(asked),
+                Err(AdminError::NotYet { message, .. }) if asked >= self.end => {
+                    return Err(self.too_far(format!("{to} is not near enough to take over from {}: {message}", from.name)));
+                }
+                Err(AdminError::NotYet { message, .. }) => {
+                    progress.say(&message);
+                    heard = Instant::now();
+                }
+                Err(error) if !error.is_transient() => return Err(error.into()),
+                Err(error) if heard.elapsed() < NEEDED => progress.say(&error.to_string()),
+                Err(error) => {
+                    let what = format!("it is not known whether {} is frozen: {error}", from.name);
+                    return Err(CliError::failed(what, "see `farshore status`, and repeat the command"));
+                }
+            }
+            sleep(FREEZE_EVERY).await;
+        }
+    }
+
+    /// Waits until one of the two clusters knows an epoch after the frozen one.
+    async fn decision(&self, from: &RegionSpec, decider: &RegionSpec, frozen: &Lineage) -> Result<Lineage, CliError> {
+        let _progress = waiting(&format!("{} is frozen until {} decides", from.name, decider.name));
+        let is_later = |standing: &Standing| standing.newest.rank() > frozen.rank();
+        let decided = tokio::select! {
+            standing = self.clusters.watch(from, None, NEEDED, is_later) => standing,
+            standing = self.clusters.watch(decider, None, NEEDED, is_later) => standing,
+        };
+        decided.map(|standing| standing.newest).ok_or_else(|| undecided(&self.clusters.volume, &from.name, &decider.name))
+    }
+
+    fn too_far(&self, what: String) -> CliError {
+        let mend = format!(
+            "nothing is frozen, and nothing is lost; see `farshore lag {}`\n\
+             repeat the command with a longer --timeout or with fewer writes; --allow-behind does not wait for blocks",
+            self.clusters.volume
+        );
+        CliError::failed(what, mend)
+    }
+}
+
+pub fn render(report: &Report) -> String {
+    let Report { volume, from, to, epoch, .. } = report;
+    let mut text = match &report.waits_for {
+        Some(why) => format!("{volume}: a switchover from {from} to {to} would wait: {why}\n"),
+        None if from == to && !report.changed => return format!("{to} is the primary of {volume} already, in epoch {epoch}\n"),
+        None if report.dry_run => format!("{volume}: {to} is ready to take over from {from}; nothing would be lost\n"),
+        None => format!("{to} is the primary of {volume} now, in epoch {epoch}; nothing is lost\n"),
+    };
+    if let Some(stall) = report.stall_seconds {
+        text += &format!("writes were frozen for {}\n", seconds(stall));
+    }
+    if report.allow_behind {
+        let files = report.skipped.as_deref();
+        text += &format!("skipped files, which {to} reads from other buckets until they are copied: {}\n", absent::count(files));
+        text += &absent::table(files, "--json");
+    }
+    if report.dry_run {
+        let (mounts, flag) = (render_mounts(&report.mounts), if report.allow_behind { " --allow-behind" } else { "" });
+        return format!("{text}{mounts}nothing was changed; next: farshore switchover {volume} --to {to}{flag}\n");
+    }
+    format!("{text}next: farshore status {volume}\nback: farshore switchover {volume} --to {from}\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use farshore_types::{ClusterId, Epoch, EpochId};
+
+    #[test]
+    fn a_switchover_needs_both_clusters() {
+        let survey = Survey::sample([Some(9), Some(9), None]);
+        assert_eq!([next(&survey, "us"), next(&survey, "eu")], [Ok(Next::Nothing), Ok(Next::Freeze)]);
+        assert!(next(&survey, "ap").unwrap_err().what.contains("ap does not answer"));
+        assert!(next(&Survey::sample([None, Some(9), None]), "eu").unwrap_err().mend.contains("failover demo --to eu --dry-run"));
+    }
+
+    #[test]
+    fn law_21_a_frozen_primary_waits_for_the_decision_or_for_the_operator() {
+        let mut survey = Survey::sample([Some(9), Some(9), Some(9)]);
+        survey.regions[0].standing.as_mut().unwrap().frozen = Some(Freeze { to: ClusterId(1), allow_behind: false });
+        assert_eq!(next(&survey, "us"), Ok(Next::WaitFor("eu".into())));
+        survey.regions[1].standing = None;
+        assert!(next(&survey, "eu").unwrap_err().mend.contains("failover demo --to us --confirm-dead eu"));
+    }
+
+    #[test]
+    fn a_failover_to_the_target_is_no_switchover() {
+        let (survey, id) = (Survey::sample([Some(9); 3]), EpochId { number: 2, cluster: ClusterId(1) });
+        let after = |failovers: u32| Lineage(vec![survey.newest.0[0], Epoch { id, failovers, ..Epoch::default() }]);
+        assert_eq!(check_planned(&survey, &after(0)), Ok(()));
+        assert!(check_planned(&survey, &after(1)).unwrap_err().mend.contains("manifest show demo"));
+    }
+
+    #[test]
+    fn only_the_primary_can_say_that_nothing_is_frozen() {
+        let (before, error) = (Survey::sample([Some(9); 3]), CliError::failed("too far", "nothing is frozen"));
+        assert_eq!(check_frozen(&before, &before, error.clone()), Err(error.clone()));
+        let mut now = Survey::sample([None, Some(9), None]);
+        assert!(check_frozen(&before, &now, error.clone()).unwrap_err().what.contains("not known"));
+        now.regions[1].standing.as_mut().unwrap().frozen = Some(Freeze { to: ClusterId(1), allow_behind: false });
+        assert_eq!(check_frozen(&before, &now, error), Ok(()));
+    }
+}

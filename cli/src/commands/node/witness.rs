@@ -1,0 +1,144 @@
+//! The witness object in its bucket (decision 0090).
+//!
+//! Its name has the uuid that the node's cluster has committed, so all voters mean one object, and a new volume inherits no promise.
+//! Nothing is opened before the first request, so a witness that does not work keeps no node from starting.
+
+use crate::topology_file::World;
+use crate::world::begin;
+use bytes::Bytes;
+use farshore_node::witness::Witness;
+use farshore_objects::{Bucket, BucketError, Tag};
+use farshore_types::BucketKind;
+use farshore_types::topology::BucketSpec;
+use farshore_wire::admin::{AdminAnswer, AdminCall};
+use farshore_wire::admin_client::{AdminClient, unexpected};
+use futures::future::BoxFuture;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::sync::OnceCell;
+
+/// How long the node may take to tell its volume.
+const CALL_DEADLINE: Duration = Duration::from_secs(2);
+
+#[derive(Debug)]
+pub struct BucketWitness {
+    world: World,
+    spec: BucketSpec,
+    /// The address of the node that uses it. Only a leader does.
+    node: String,
+    bucket: OnceCell<Arc<dyn Bucket>>,
+    name: OnceCell<String>,
+    /// The version that was read last.
+    seen: Mutex<Option<(Bytes, Tag)>>,
+}
+
+impl BucketWitness {
+    pub fn new(world: World, spec: BucketSpec, node: String) -> BucketWitness {
+        BucketWitness { world, spec, node, bucket: OnceCell::new(), name: OnceCell::new(), seen: Mutex::default() }
+    }
+
+    /// The bucket, and the object's name in it.
+    async fn place(&self) -> Result<(Arc<dyn Bucket>, String), String> {
+        let bucket =
+            self.bucket.get_or_try_init(|| begin::open_witness(&self.world.dir, &self.world.topology, &self.spec)).await?;
+        let name = self.name.get_or_try_init(|| self.ask_name()).await?;
+        Ok((bucket.clone(), name.clone()))
+    }
+
+    async fn ask_name(&self) -> Result<String, String> {
+        let client = AdminClient::new(self.world.topology.volumes()[0].name.clone(), CALL_DEADLINE);
+        match client.call(&self.node, &AdminCall::Volume).await.map_err(|error| error.to_string())? {
+            AdminAnswer::Volume { volume } => Ok(format!("{}/farshore_witness_{}", volume.name, volume.uuid)),
+            other => Err(unexpected(&self.node, &other).to_string()),
+        }
+    }
+
+    fn seen(&self) -> MutexGuard<'_, Option<(Bytes, Tag)>> {
+        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Witness for BucketWitness {
+    fn read(&self) -> BoxFuture<'_, Result<Option<Vec<u8>>, String>> {
+        Box::pin(async move {
+            let (bucket, name) = self.place().await?;
+            let was_there = self.seen().is_some();
+            match bucket.get(&name).await {
+                Ok((bytes, meta)) => {
+                    let tag = meta.tag.ok_or_else(|| format!("{} does not tell the versions of objects", bucket.url()))?;
+                    *self.seen() = Some((bytes.clone(), tag));
+                    Ok(Some(bytes.to_vec()))
+                }
+                // A new object would have forgotten the promise.
+                Err(BucketError::NotFound { .. }) if was_there => {
+                    Err(format!("{} has lost `{name}`; restart the nodes when all clusters name one primary", bucket.url()))
+                }
+                Err(BucketError::NotFound { .. }) => Ok(None),
+                // A directory becomes a bucket with its first object.
+                Err(BucketError::NoBucket { .. }) if self.spec.url.kind() == BucketKind::File => Ok(None),
+                Err(error) => Err(error.to_string()),
+            }
+        })
+    }
+
+    /// `true` means that the object has held `new`. After a lost response it may also have done so with an error or `false`, and
+    /// neither gives a lease or a vote.
+    fn swap(&self, old: Option<Vec<u8>>, new: Vec<u8>) -> BoxFuture<'_, Result<bool, String>> {
+        Box::pin(async move {
+            let (bucket, name) = self.place().await?;
+            let (crc32c, seen) = (crc32c::crc32c(&new), self.seen().clone());
+            let swapped = match (old, seen) {
+                (None, _) => bucket.put_new(&name, new.into(), crc32c).await.map(|_| true),
+                (Some(old), Some((bytes, tag))) if bytes == old => {
+                    bucket.put_if_same(&name, new.into(), &tag).await.map(|tag| tag.is_some())
+                }
+                // Another task has read another version meanwhile.
+                (Some(_), _) => Ok(false),
+            };
+            match swapped {
+                Err(BucketError::Conflict { .. }) => Ok(false),
+                swapped => swapped.map_err(|error| error.to_string()),
+            }
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::topology_file::DEFAULT_TOPOLOGY;
+    use crate::world::WorldDir;
+    use farshore_types::topology::Topology;
+
+    fn witness(bucket: &str) -> BucketWitness {
+        let text = format!("{DEFAULT_TOPOLOGY}fencing = \"witness\"\nwitness = {{ {bucket} }}\n");
+        let topology = Topology::parse(&text, "t").unwrap();
+        let spec = topology.witness().unwrap().bucket.clone();
+        let witness = BucketWitness::new(World { topology, dir: WorldDir::new("/w") }, spec, String::new());
+        witness.name.set("demo/witness".to_owned()).unwrap();
+        witness
+    }
+
+    #[tokio::test]
+    async fn of_two_nodes_that_swap_one_version_one_wins_and_a_lost_object_is_no_new_one() {
+        let temp = tempfile::tempdir().unwrap();
+        let url = format!("url = \"file://{}/third\"", temp.path().display());
+        let (us, eu) = (witness(&url), witness(&url));
+        for (old, new) in [(None, 1), (Some(vec![1]), 2)] {
+            assert_eq!((us.read().await, eu.read().await), (Ok(old.clone()), Ok(old.clone())));
+            assert_eq!(us.swap(old.clone(), vec![new]).await, Ok(true));
+            assert_eq!(eu.swap(old, vec![9]).await, Ok(false));
+        }
+        assert_eq!(eu.read().await, Ok(Some(vec![2])));
+        assert_eq!(eu.swap(Some(vec![1]), vec![9]).await, Ok(false), "the newer tag is not that of the old bytes");
+        let (bucket, name) = us.place().await.unwrap();
+        bucket.delete(&name).await.unwrap();
+        assert!(eu.read().await.unwrap_err().contains("has lost"));
+    }
+
+    #[tokio::test]
+    async fn missing_keys_fail_requests_and_not_the_start() {
+        let witness = witness("url = \"s3://third\", credentials = { file = \"/nonexistent/keys\" }");
+        assert!(witness.read().await.unwrap_err().contains("no keys"));
+    }
+}

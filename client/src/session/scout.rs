@@ -1,0 +1,164 @@
+//! Looks for the primary in all clusters at once, while the session's own node does not answer.
+//!
+//! The session says hello to one node at a time, and each node of a lost region may hang. The scout asks with readers' sessions of its
+//! own, which end at once. So it never opens the session a second time, and no refusal that it gets concerns the session.
+
+use super::driver::Driver;
+use super::link::{self, CONNECT_MAX, Finder, LinkError};
+use crate::backoff;
+use farshore_types::{ClusterId, EpochId, Rank};
+use farshore_wire::v1;
+use futures::FutureExt;
+use futures::future::{BoxFuture, select_all};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+/// Most searches and silences end before this time, and need no scout.
+const BEGIN_AFTER: Duration = Duration::from_millis(250);
+/// First and longest pause between two questions to one node. The longest one adds to the time of a failover.
+const PAUSE_FIRST: Duration = Duration::from_millis(100);
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// A follower is asked once in this many rounds, while the leader that it has named answers.
+const FOLLOWER_ROUNDS: u32 = 10;
+/// A leader's answer counts for this long: a pause and the next question.
+const LEADS_FOR: Duration = PAUSE_MAX.saturating_mul(2);
+
+/// A node that leads a primary.
+pub(super) struct Found {
+    node: String,
+    welcome: v1::Welcome,
+}
+
+struct Scout {
+    volume: String,
+    group: u64,
+    nodes: BTreeSet<String>,
+    /// The newest rank that the client has seen. Nodes believe a hello that such an epoch exists.
+    seen: Rank,
+    /// The lowest rank that counts. No epoch need have it, so it is never sent.
+    least: Rank,
+    /// The node to which the session talks itself.
+    tried: watch::Receiver<String>,
+    /// When each node has last answered as the leader of its cluster.
+    leaders: Mutex<BTreeMap<String, Instant>>,
+}
+
+impl Scout {
+    async fn run(self) -> Found {
+        tokio::time::sleep(BEGIN_AFTER).await;
+        let mut searches = Vec::new();
+        for node in &self.nodes {
+            searches.push(self.keep_asking(node).boxed());
+        }
+        select_all(searches).await.0
+    }
+
+    async fn keep_asking(&self, node: &str) -> Found {
+        let (mut failures, mut leader) = (0u32, String::new());
+        loop {
+            if !self.is_tried(node)
+                && (failures.is_multiple_of(FOLLOWER_ROUNDS) || !self.leads(&leader))
+                && let Some(found) = self.ask(node.to_owned(), &mut leader).await
+                && !self.is_tried(&found.node)
+            {
+                return found;
+            }
+            tokio::time::sleep(backoff::delay(PAUSE_FIRST, PAUSE_MAX, failures)).await;
+            failures = failures.saturating_add(1);
+        }
+    }
+
+    fn is_tried(&self, node: &str) -> bool {
+        *self.tried.borrow() == node
+    }
+
+    fn leads(&self, node: &str) -> bool {
+        self.leaders.lock().unwrap_or_else(PoisonError::into_inner).get(node).is_some_and(|at| at.elapsed() < LEADS_FOR)
+    }
+
+    /// Records whether the node leads its cluster. Returns the leader that a follower names, or an empty text.
+    fn note(&self, node: &str, answer: Result<&v1::Welcome, &LinkError>) -> String {
+        let mut leaders = self.leaders.lock().unwrap_or_else(PoisonError::into_inner);
+        leaders.remove(node);
+        match answer {
+            Err(LinkError::Refused(refused)) if refused.kind() == v1::refused::Kind::NotLeader => refused.leader.clone(),
+            Err(LinkError::Unreachable(_)) => String::new(),
+            _ => {
+                leaders.insert(node.to_owned(), Instant::now());
+                String::new()
+            }
+        }
+    }
+
+    async fn ask(&self, mut node: String, leader: &mut String) -> Option<Found> {
+        let mut answer = link::visit(&node, CONNECT_MAX, (&self.volume, self.group), self.seen).await;
+        *leader = self.note(&node, answer.as_ref());
+        // The leader may have joined its cluster after the list was made.
+        if let Err(LinkError::Refused(refused)) = &answer
+            && !refused.leader.is_empty()
+            && !self.nodes.contains(&refused.leader)
+        {
+            node.clone_from(&refused.leader);
+            answer = link::visit(&node, CONNECT_MAX, (&self.volume, self.group), self.seen).await;
+        }
+        let welcome = answer.ok()?;
+        (!welcome.mirror && link::rank(&welcome) >= self.least).then_some(Found { node, welcome })
+    }
+}
+
+impl Driver {
+    /// Ends when the session should go to another node. With `only_newer`, the present epoch's primary does not count.
+    pub(super) fn scout(&self, only_newer: bool) -> BoxFuture<'static, Found> {
+        let Rank { failovers, epoch } = self.rank;
+        let next = EpochId { cluster: ClusterId(epoch.cluster.0.saturating_add(1)), ..epoch };
+        let least = match &self.config.mirror {
+            None if only_newer => Rank { failovers, epoch: next },
+            None => self.rank,
+            // A primary that a failover has replaced may never answer again to say that it is fenced.
+            Some(own) if own.cluster == epoch.cluster => Rank { failovers: failovers + 1, ..Rank::default() },
+            Some(_) => return std::future::pending().boxed(),
+        };
+        let mut nodes: BTreeSet<String> = self.config.nodes.iter().cloned().collect();
+        nodes.extend(self.config.mirror.iter().flat_map(|mirror| mirror.others.clone()));
+        if let Some(record) = self.config.stores.record() {
+            nodes.extend(record.present().flat_map(|region| region.nodes.clone()));
+            // The session itself hears of a newer epoch of the present cluster.
+            if least > self.rank
+                && let Some(present) = record.present().find(|region| region.cluster == Some(epoch.cluster))
+            {
+                nodes.retain(|node| !present.nodes.contains(node));
+            }
+        }
+        if nodes.is_empty() {
+            return std::future::pending().boxed();
+        }
+        let (volume, group, tried) = (self.config.volume.clone(), self.config.group, self.tried.subscribe());
+        Scout { volume, group, nodes, seen: self.rank, least, tried, leaders: Mutex::default() }.run().boxed()
+    }
+
+    /// Sends the next hello to the node that the scout has found. No older epoch admits this client afterwards.
+    pub(super) fn turn_to(&mut self, Found { node, welcome }: Found) {
+        tracing::debug!(volume = self.config.volume, node, "the primary was found at another node");
+        self.rank = self.rank.max(link::rank(&welcome));
+        if self.config.mirror.as_ref().is_some_and(|own| u32::from(own.cluster.0) != welcome.cluster) {
+            self.leave_mirror("a failover has replaced this region's cluster");
+        }
+        if !self.opened {
+            // The hello that was given up may have opened a session.
+            self.session = link::new_session_id();
+        }
+        self.finder.learn(&welcome.nodes);
+        self.finder.point_to(node);
+    }
+
+    /// Makes the reader of one region's cluster a reader of the primary.
+    pub(super) fn leave_mirror(&mut self, why: &str) {
+        let Some(mirror) = self.config.mirror.take() else { return };
+        tracing::warn!(volume = self.config.volume, "{why}: metadata comes from the primary now");
+        self.config.nodes = [mirror.others, std::mem::take(&mut self.config.nodes)].concat();
+        self.finder = Finder::new(self.config.nodes.clone());
+    }
+}

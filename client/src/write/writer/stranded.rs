@@ -1,0 +1,48 @@
+//! A writer whose data a failover has stranded takes and commits nothing more (law 9). It keeps the data until that is on disk.
+
+use super::{Buffer, Writer};
+use crate::error::FsError;
+use farshore_types::ErrorKind;
+
+impl Writer {
+    pub fn strand(&self) {
+        self.lock().is_stranded = true;
+    }
+
+    /// Protects what a stall has staged from the file's next writer.
+    pub fn hold_staged(&self) {
+        self.uploads.staging.hold(self.ino);
+    }
+
+    pub fn is_stranded(&self) -> bool {
+        self.lock().is_stranded
+    }
+
+    /// Fails if the writer is stranded.
+    pub fn check(&self) -> Result<(), FsError> {
+        self.check_in(&self.lock())
+    }
+
+    pub(super) fn check_in(&self, buffer: &Buffer) -> Result<(), FsError> {
+        if buffer.is_stranded {
+            return Err(FsError::refused(ErrorKind::Stale, format!("inode {} was opened before a failover", self.ino)));
+        }
+        Ok(())
+    }
+
+    /// Fails if the data of a refused commit must be kept. A failover refuses the creation of a file that only this client knew of, also
+    /// if the session goes on.
+    pub(super) fn check_refusal(&self, error: &FsError) -> Result<(), FsError> {
+        if error.is(ErrorKind::Stale) && self.uploads.session.failovers() != self.failovers {
+            self.strand();
+        }
+        self.check()
+    }
+
+    /// Frees the buffer.
+    pub async fn forget_stranded(&self) {
+        let _turn = self.flushing.lock().await;
+        let count = self.lock().pending.slices().count();
+        self.forget_first(count);
+    }
+}

@@ -1,0 +1,108 @@
+//! The volume changes hands under a client.
+
+use crate::server::{BLOCK, Cluster, record, start_epoch};
+use crate::world::*;
+use bytes::Bytes;
+use farshore_client::{ClusterEndpoints, MetadataChoice, Volume, export_staged, list_staged};
+use farshore_types::{ClusterId, Control, ErrorKind, Freeze, Ino, NewNode, Query, SharedBody};
+use std::sync::atomic::Ordering;
+
+fn endpoints(region: &str, cluster: &Cluster) -> ClusterEndpoints {
+    ClusterEndpoints { region: region.to_owned(), nodes: vec![cluster.address.to_string()] }
+}
+
+fn has(cluster: &Cluster, name: &str) -> bool {
+    cluster.state.query(Query::Lookup { parent: Ino::ROOT, name: name.into() }).is_ok()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn law_10_after_a_planned_start_nothing_is_uploaded_again() {
+    let world = World::start().await;
+    let (volume, state) = (world.client("us-east").await, &world.cluster.state);
+    let (handle, data) = (create(&volume, "a").await, pattern(1, 2 * BLOCK as usize));
+    // The first commit leaves the client with slice ids of the first epoch.
+    volume.write(&handle, 0, Bytes::from_static(b"first")).await.unwrap();
+    volume.fsync(&handle).await.unwrap();
+    volume.write(&handle, 0, data.clone().into()).await.unwrap();
+    state.apply(SharedBody::Control(Control::Freeze(Freeze { to: ClusterId(1), allow_behind: false })));
+    start_epoch(state, 1);
+    state.cut_all();
+    volume.release(handle).await.unwrap();
+    assert!(read_all(&volume, "a").await == data);
+    assert_eq!((volume.session().generation(), world.blocks("us-east").await.len()), (1, 3));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_writer_leaves_a_silent_primary_for_a_newer_one_that_only_the_record_names() {
+    let (mut world, next) = (World::start().await, Cluster::start().await);
+    let mut named = record();
+    named.regions[1].nodes = vec![next.address.to_string()];
+    next.state.faults.mirror.store(true, Ordering::Relaxed);
+    world.cluster = Cluster::of(named).await;
+    let (volume, old) = (world.client("us-east").await, &world.cluster.state);
+    write_all(&volume, "before", b"data").await;
+    *old.faults.deaf_to.lock().unwrap() = Some(old.only_session());
+    start_epoch(&next.state, 1);
+    next.state.faults.other_history.store(true, Ordering::Relaxed);
+    next.state.faults.mirror.store(false, Ordering::Relaxed);
+    let in_doubt = volume.make(Ino::ROOT, b"unheard", NewNode::File, 0o644, 0, 0).await;
+    assert!(in_doubt.unwrap_err().is(ErrorKind::SessionLost));
+    write_all(&volume, "after", b"data").await;
+    assert!(has(&next, "after") && !has(&world.cluster, "after"));
+    let ranks = next.state.faults.ranks.lock().unwrap();
+    assert!(ranks.iter().all(|rank| rank.failovers == 1 || rank.epoch.cluster == ClusterId(0)), "one is invented: {ranks:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn law_9_a_new_client_that_knows_of_a_failover_passes_the_old_primary_by() {
+    let (world, next) = (World::start().await, Cluster::start().await);
+    start_epoch(&next.state, 1);
+    let mut config = world.config("us-east");
+    config.clusters.push(endpoints("eu-west", &next));
+    config.rank.failovers = 1;
+    write_all(&Volume::connect(config).await.unwrap(), "a", b"data").await;
+    assert!(has(&next, "a") && !has(&world.cluster, "a"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn readers_of_a_fenced_cluster_go_on_at_the_primary() {
+    let (world, own) = (World::start().await, Cluster::start().await);
+    write_all(&world.client("us-east").await, "a", b"data").await;
+    let mut config = world.config("eu-west");
+    config.clusters.push(endpoints("eu-west", &own));
+    config.metadata = MetadataChoice::Mirror { region: "eu-west".to_owned() };
+    let reader = Volume::connect(config.clone()).await.unwrap();
+    assert!(reader.lookup(Ino::ROOT, b"a").await.unwrap_err().is(ErrorKind::NotFound));
+    own.state.faults.fenced.store(true, Ordering::Relaxed);
+    own.state.cut_all();
+    until("another connection", || reader.session().connections() > 1).await;
+    assert_eq!(read_all(&reader, "a").await, b"data");
+    assert_eq!(read_all(&Volume::connect(config).await.unwrap(), "a").await, b"data");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn law_9_what_a_stale_session_has_written_is_kept_and_reaches_no_file() {
+    let world = World::start().await;
+    let mut config = world.config("us-east");
+    config.staging_dir = Some(world.cache_dir());
+    let (volume, state) = (Volume::connect(config).await.unwrap(), &world.cluster.state);
+    write_all(&volume, "a", b"committed").await;
+    let stale = open(&volume, "a").await;
+    volume.write(&stale, 2, Bytes::from_static(b"stranded")).await.unwrap();
+    state.faults.other_history.store(true, Ordering::Relaxed);
+    state.cut_all();
+    until("a new session", || volume.session().generation() == 2).await;
+    assert!(volume.fsync(&stale).await.unwrap_err().is(ErrorKind::Stale));
+    let fresh = open(&volume, "a").await;
+    assert!(volume.release(stale).await.unwrap_err().is(ErrorKind::Stale));
+    volume.write(&fresh, 0, Bytes::from_static(b"C")).await.unwrap();
+    volume.release(fresh).await.unwrap();
+    until("the report and a free buffer", || !state.staged().is_empty() && volume.buffered_bytes() == 0).await;
+    volume.shutdown().await.unwrap();
+    assert_eq!(list_staged(&world.cache_dir()).unwrap()[0].path.as_deref(), Some("/a"));
+    let exported = export_staged(&world.cache_dir(), &world.path("export")).unwrap();
+    assert_eq!(std::fs::read(&exported.files[0].file).unwrap(), b"\0\0stranded");
+    let next = world.client("us-east").await;
+    assert_eq!(next.upload_staged(&world.cache_dir()).await.unwrap().conflicts.len(), 1);
+    assert_eq!(read_all(&next, "a").await, b"Committed");
+}

@@ -1,0 +1,62 @@
+//! Finds the paths of many inodes, as bytes. An inode knows its directory and not its name, so each directory is read once and
+//! remembered. For a single message [`crate::path_of`] is cheaper, and gives up sooner.
+
+use crate::inode::Inode;
+use crate::key;
+use crate::kv::{KvRead, Space, StorageError};
+use crate::query::{MAX_PATH_DEPTH, a_parent};
+use crate::row::{Dentry, decode};
+use crate::txn::SharedRead;
+use farshore_types::Ino;
+use std::collections::BTreeMap;
+
+/// Most names that are remembered. At the bound all are forgotten, and directories are read again.
+pub(crate) const NAMES_MAX: usize = 1 << 20;
+
+/// One directory and name for each inode.
+pub(crate) type Names = BTreeMap<Ino, (Ino, Vec<u8>)>;
+
+/// The names that have been read of one state.
+#[derive(Default)]
+pub struct Paths {
+    names: Names,
+}
+
+impl Paths {
+    /// One path of an inode; `None` if it has none.
+    pub fn of(&mut self, kv: &dyn KvRead, ino: Ino) -> Result<Option<Vec<u8>>, StorageError> {
+        self.with(kv, &Names::new(), ino)
+    }
+
+    /// The same, if inodes had the names in `instead`.
+    pub(crate) fn with(&mut self, kv: &dyn KvRead, instead: &Names, mut ino: Ino) -> Result<Option<Vec<u8>>, StorageError> {
+        let mut names = vec![];
+        while ino != Ino::ROOT {
+            let known = instead.get(&ino).or(self.names.get(&ino)).cloned();
+            let found = if known.is_some() { known } else { self.search(kv, ino)? };
+            let Some((parent, name)) = found.filter(|_| names.len() < MAX_PATH_DEPTH) else { return Ok(None) };
+            names.push(name);
+            ino = parent;
+        }
+        names.reverse();
+        Ok(Some([b"/".to_vec(), names.join(&b'/')].concat()))
+    }
+
+    fn search(&mut self, kv: &dyn KvRead, ino: Ino) -> Result<Option<(Ino, Vec<u8>)>, StorageError> {
+        let Some(inode) = kv.row::<Inode>(&key::inode(ino))?.filter(|inode| inode.nlink > 0) else { return Ok(None) };
+        let parent = a_parent(kv, ino, &inode)?;
+        if self.names.len() >= NAMES_MAX / 2 {
+            self.names.clear();
+        }
+        let all = key::entries(parent);
+        for row in kv.scan(Space::Shared, &all, Some(&all.end()))? {
+            let (key, value) = row?;
+            let named = decode::<Dentry>(key, value)?.ino;
+            // Inodes that were made at about the same time are mostly asked for next.
+            if self.names.len() < NAMES_MAX / 4 || named.0.abs_diff(ino.0) < NAMES_MAX as u64 / 16 {
+                self.names.insert(named, (parent, key[all.len()..].to_vec()));
+            }
+        }
+        Ok(self.names.get(&ino).cloned())
+    }
+}

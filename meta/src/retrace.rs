@@ -1,0 +1,256 @@
+//! Says what the last entries of a history did, from the newest back, without changing the state (law 22).
+//!
+//! An entry has requests, and not their outcomes. Those are in the row of replies that the entry wrote, which is still in the state or
+//! in a before-image of a later entry. So a request that failed, or that was only sent again, is not taken for an operation.
+
+use crate::inode::Inode;
+use crate::key;
+use crate::kv::{KvRead, Space, StorageError};
+use crate::paths::{NAMES_MAX, Names, Paths};
+use crate::query::session_id;
+use crate::row::{Dentry, Window, decode, extent_key, key_id, key_number};
+use crate::txn::SharedRead;
+use crate::undo::{BeforeImage, images_of};
+use farshore_types::loss::{ByteRange, LossRecord, LostChunk, LostOperation, Verb};
+use farshore_types::{
+    CHUNK_SIZE, Control, Ino, LogIndex, NewNode, NewSlice, NodeKind, Op, Outcome, Query, QueryReply, Rank, Reply, Sequence,
+    SessionId, SessionInfo, SessionRequest, SharedBody, SharedEntry, SliceId,
+};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A walk back through a history.
+pub struct Retrace {
+    end: (Rank, LogIndex),
+    /// The entry that comes next.
+    next: LogIndex,
+    /// The state may go on during the walk. The before-images of its entries up to here are in `rows`.
+    absorbed: LogIndex,
+    /// The last values of sessions' rows that the state has lost. Replies are forgotten once their entry is passed.
+    rows: BTreeMap<Vec<u8>, Vec<u8>>,
+    /// Sessions that their clients have ended.
+    closed: BTreeSet<SessionId>,
+    /// Names before the last entry that was passed, where they differ from those in the state. Beyond [`NAMES_MAX`] paths are later ones.
+    former: Names,
+    paths: Paths,
+    /// The files whose chunks were given.
+    files: BTreeSet<Ino>,
+}
+
+impl Retrace {
+    /// Begins at the last entry of the state with this header.
+    pub fn new(header: &crate::Header) -> Retrace {
+        Retrace {
+            end: (header.lineage.rank(), header.index),
+            next: header.index,
+            absorbed: header.index,
+            rows: BTreeMap::new(),
+            closed: BTreeSet::new(),
+            former: Names::new(),
+            paths: Paths::default(),
+            files: BTreeSet::new(),
+        }
+    }
+
+    /// The index of the entry that [`Retrace::pass`] needs.
+    pub fn index(&self) -> LogIndex {
+        self.next
+    }
+
+    /// Number of files whose chunks were given.
+    pub fn files(&self) -> u64 {
+        self.files.len() as u64
+    }
+
+    /// The operations of the entry, and the chunks of the files that no later entry has changed. `None` if its before-images are gone.
+    pub fn pass(&mut self, kv: &dyn KvRead, entry: &SharedEntry) -> Result<Option<Vec<LossRecord>>, StorageError> {
+        while let Some(images) = images_of(kv, self.absorbed.next())? {
+            self.absorb(&images)?;
+            self.absorbed = self.absorbed.next();
+        }
+        let Some(images) = images_of(kv, self.next)? else { return Ok(None) };
+        let Some(mut replies) = self.take_replies(kv, &images)? else { return Ok(None) };
+        self.absorb(&images)?;
+        let mut records = vec![];
+        match &entry.body {
+            SharedBody::Control(Control::CloseSession { session }) => drop(self.closed.insert(*session)),
+            SharedBody::Control(_) => {}
+            SharedBody::Batch(requests) => {
+                let sizes = slice_sizes(&images, requests)?;
+                for request in requests {
+                    let Some(Ok(reply)) = replies.remove(&(request.session, request.sequence)) else { continue };
+                    let Some(mut operation) = self.describe(kv, entry, request, &reply)? else { continue };
+                    operation.ranges = ranges(&request.op, &sizes);
+                    if let (Verb::Create | Verb::Write | Verb::Truncate, Some(ino)) = (operation.verb, operation.ino) {
+                        records.extend(self.chunks(kv, ino)?.into_iter().map(LossRecord::Chunk));
+                    }
+                    records.push(LossRecord::Operation(operation));
+                }
+            }
+        }
+        self.next = LogIndex(self.next.0 - 1);
+        Ok(Some(records))
+    }
+
+    fn absorb(&mut self, images: &[BeforeImage<'_>]) -> Result<(), StorageError> {
+        for (key, value) in images.iter().filter_map(|image| Some((image.key, image.value?))) {
+            match key.first() {
+                Some(&(key::SESSION_TAG | key::WINDOW_TAG | key::REPLY_TAG)) => {
+                    self.rows.entry(key.to_vec()).or_insert_with(|| value.to_vec());
+                }
+                Some(&key::ENTRY_TAG) => {
+                    let parent = Ino(key_id(key, 1)?);
+                    self.name(decode::<Dentry>(key, value)?.ino, parent, &key[key::entries(parent).len()..]);
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn name(&mut self, ino: Ino, parent: Ino, name: &[u8]) {
+        if self.former.len() < NAMES_MAX {
+            self.former.insert(ino, (parent, name.to_vec()));
+        }
+    }
+
+    /// The last value that a session's row had.
+    fn last<T: crate::row::Value>(&self, kv: &dyn KvRead, key: &[u8]) -> Result<Option<T>, StorageError> {
+        kv.get(Space::Shared, key)?.or(self.rows.get(key).map(Vec::as_slice)).map(|bytes| decode(key, bytes)).transpose()
+    }
+
+    /// The outcomes of the requests that the entry with these images has carried out.
+    fn take_replies(&mut self, kv: &dyn KvRead, images: &[BeforeImage<'_>]) -> Result<Option<Replies>, StorageError> {
+        let mut all = Replies::new();
+        for image in images.iter().filter(|image| image.value.is_none() && image.key.first() == Some(&key::REPLY_TAG)) {
+            let Some(outcomes) = self.last::<Vec<Outcome>>(kv, image.key)? else { return Ok(None) };
+            self.rows.remove(image.key);
+            let session = session_id(image.key)?;
+            let sequences = (0..=key_number(image.key, key::replies(session).len())?).rev();
+            all.extend(sequences.map(|sequence| (session, Sequence(sequence))).zip(outcomes.into_iter().rev()));
+        }
+        Ok(Some(all))
+    }
+
+    /// `None` for a request that changed nothing that a program sees.
+    fn describe(
+        &mut self,
+        kv: &dyn KvRead,
+        entry: &SharedEntry,
+        request: &SessionRequest,
+        reply: &Reply,
+    ) -> Result<Option<LostOperation>, StorageError> {
+        let attr = if let Reply::Attr(attr) | Reply::Removed(attr) = reply { Some(attr) } else { None };
+        let Some((verb, at, name)) = subject(&request.op) else { return Ok(None) };
+        if matches!(verb, Verb::Write | Verb::Truncate) && attr.is_some_and(|attr| attr.version != self.next) {
+            return Ok(None);
+        }
+        let ino = attr.filter(|_| verb != Verb::Rename).map(|attr| attr.ino);
+        if let (Verb::Create | Verb::Mkdir, Some(ino)) = (verb, ino) {
+            self.name(ino, at, name);
+        }
+        let to = match &request.op {
+            Op::Rename { new_parent, new_name, .. } => self.path(kv, *new_parent, new_name)?,
+            Op::Make { node: NewNode::Symlink(target), .. } | Op::MakeAs { node: NewNode::Symlink(target), .. } => {
+                Some(target.clone())
+            }
+            _ => None,
+        };
+        let SessionRequest { session, sequence, .. } = *request;
+        let window: Window = self.last(kv, &key::window(session))?.unwrap_or_default();
+        Ok(Some(LostOperation {
+            epoch: entry.epoch,
+            index: self.next,
+            time: entry.time,
+            session,
+            sequence,
+            host: self.last::<SessionInfo>(kv, &key::session(session))?.map(|info| info.host).unwrap_or_default(),
+            acknowledged: sequence <= window.acknowledged || self.closed.contains(&session),
+            verb,
+            ino,
+            path: self.path(kv, at, name)?,
+            to,
+            ranges: vec![],
+        }))
+    }
+
+    /// The path of a name in the directory `at`; with an empty name, that of `at` itself.
+    fn path(&mut self, kv: &dyn KvRead, at: Ino, name: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
+        let slash: &[u8] = if at == Ino::ROOT || name.is_empty() { b"" } else { b"/" };
+        Ok(self.paths.with(kv, &self.former, at)?.map(|path| [&path, slash, name].concat()))
+    }
+
+    /// The chunks of a file that still has a name, unless they were given before.
+    fn chunks(&mut self, kv: &dyn KvRead, ino: Ino) -> Result<Vec<LostChunk>, StorageError> {
+        let attr = kv.row::<Inode>(&key::inode(ino))?.map(|inode| inode.attr(ino));
+        let Some(attr) = attr.filter(|attr| attr.kind == NodeKind::File && attr.nlink > 0 && self.files.insert(ino)) else {
+            return Ok(vec![]);
+        };
+        let path = self.paths.of(kv, ino)?;
+        let (mut chunks, mut next) = (vec![], Some(0));
+        while let Some(chunk) = next {
+            if let Ok(QueryReply::Slices(extents)) = crate::query(kv, &Query::Slices { ino, chunk })? {
+                chunks.push(LostChunk { end: self.end, attr: attr.clone(), path: path.clone(), chunk, extents });
+            }
+            let row = kv.scan(Space::Shared, &key::chunk(ino, chunk).end(), Some(&key::extents(ino).end()))?.next();
+            next = row.map(|row| extent_key(row?.0)).transpose()?.map(|(chunk, _)| chunk);
+        }
+        Ok(chunks)
+    }
+}
+
+type Replies = BTreeMap<(SessionId, Sequence), Outcome>;
+
+/// What an operation does, and where: at a name in a directory, or with an empty name at an inode.
+fn subject(op: &Op) -> Option<(Verb, Ino, &[u8])> {
+    Some(match op {
+        Op::Make { parent, name, node, .. } | Op::MakeAs { parent, name, node, .. } => match node {
+            NewNode::Directory => (Verb::Mkdir, *parent, name),
+            NewNode::Symlink(_) => (Verb::Symlink, *parent, name),
+            _ => (Verb::Create, *parent, name),
+        },
+        Op::Unlink { parent, name } => (Verb::Unlink, *parent, name),
+        Op::Rmdir { parent, name } => (Verb::Rmdir, *parent, name),
+        Op::Rename { parent, name, .. } => (Verb::Rename, *parent, name),
+        Op::Link { new_parent, new_name, .. } => (Verb::Link, *new_parent, new_name),
+        Op::SetAttr { ino, .. } => (Verb::SetAttr, *ino, b""),
+        Op::Truncate { ino, .. } | Op::Extend { ino, .. } => (Verb::Truncate, *ino, b""),
+        Op::CommitSlices { ino, .. } | Op::CommitStaged { ino, .. } | Op::CommitAppend { ino, .. } => (Verb::Write, *ino, b""),
+        Op::AllocSlices { .. }
+        | Op::CloseSlices { .. }
+        | Op::AllocInos { .. }
+        | Op::ReleaseLeases { .. }
+        | Op::Recall { .. }
+        | Op::ReportStaged { .. }
+        | Op::Merge(_)
+        | Op::UseBucket { .. } => return None,
+    })
+}
+
+fn slices(op: &Op) -> &[NewSlice] {
+    match op {
+        Op::CommitSlices { slices, .. } | Op::CommitStaged { slices, .. } => slices,
+        Op::CommitAppend { slice, .. } => std::slice::from_ref(slice),
+        _ => &[],
+    }
+}
+
+/// The sizes of all slices that an entry can have dropped.
+fn slice_sizes(images: &[BeforeImage<'_>], requests: &[SessionRequest]) -> Result<BTreeMap<SliceId, u32>, StorageError> {
+    let added = requests.iter().flat_map(|request| slices(&request.op));
+    let mut sizes: BTreeMap<_, _> = added.map(|slice| (slice.id, slice.size)).collect();
+    for image in images {
+        sizes.extend(crate::rewind::slice_in(image.key, image.value)?.map(|slice| (slice.id, slice.size)));
+    }
+    Ok(sizes)
+}
+
+/// The bytes that an operation wrote. An append begins with bytes that the file had before.
+fn ranges(op: &Op, sizes: &BTreeMap<SliceId, u32>) -> Vec<ByteRange> {
+    let old: u32 =
+        if let Op::CommitAppend { replaced, .. } = op { replaced.iter().filter_map(|id| sizes.get(id)).sum() } else { 0 };
+    let range = |slice: &NewSlice| ByteRange {
+        offset: u64::from(slice.chunk) * CHUNK_SIZE + u64::from(slice.position + old),
+        length: u64::from(slice.size - old),
+    };
+    slices(op).iter().filter(|slice| slice.size > old).map(range).collect()
+}

@@ -1,0 +1,107 @@
+//! The records of a history's tail name what it did, and nothing else (law 22).
+
+use crate::support::*;
+use farshore_meta::Retrace;
+use farshore_meta::kv::{Memory, Store};
+use farshore_types::loss::{ByteRange, LossRecord, LostChunk, LostOperation, Verb};
+use farshore_types::*;
+
+/// The operations of the entries above `after`, oldest first, and the chunks of their files.
+fn tail(h: &History<Memory>, after: LogIndex) -> (Vec<LostOperation>, Vec<LostChunk>) {
+    let mut retrace = Retrace::new(&h.header());
+    let kv = h.store.read().unwrap();
+    let (mut operations, mut chunks) = (vec![], vec![]);
+    for record in h.log[after.0 as usize..].iter().rev().flat_map(|entry| retrace.pass(&*kv, entry).unwrap().unwrap()) {
+        match record {
+            LossRecord::Operation(operation) => operations.push(operation),
+            LossRecord::Chunk(chunk) => chunks.push(chunk),
+            LossRecord::Tail(tail) => panic!("{tail:?}"),
+        }
+    }
+    operations.sort_by_key(|operation| (operation.index, operation.sequence));
+    (operations, chunks)
+}
+
+fn text(path: &Option<Vec<u8>>) -> &str {
+    std::str::from_utf8(path.as_deref().unwrap_or_default()).unwrap()
+}
+
+#[test]
+fn law_22_an_operation_has_the_path_of_its_time_after_renames_and_removals() {
+    let mut h = History::in_memory();
+    let dir = h.make(Ino::ROOT, "d", NewNode::Directory);
+    let file = h.make(dir, "f", NewNode::File);
+    let after = h.header().index;
+    let done = [
+        (Op::Truncate { ino: file, size: 5 }, (Verb::Truncate, "/d/f", "")),
+        (rename(Ino::ROOT, "d", Ino::ROOT, "e", RenameMode::Replace), (Verb::Rename, "/d", "/e")),
+        (rename(dir, "f", dir, "g", RenameMode::Replace), (Verb::Rename, "/e/f", "/e/g")),
+        (Op::Truncate { ino: file, size: 6 }, (Verb::Truncate, "/e/g", "")),
+        (make(Ino::ROOT, "l", NewNode::Symlink(b"e/g".to_vec())), (Verb::Symlink, "/l", "e/g")),
+        (unlink(dir, "g"), (Verb::Unlink, "/e/g", "")),
+        (rmdir(Ino::ROOT, "e"), (Verb::Rmdir, "/e", "")),
+    ];
+    for (op, _) in &done {
+        h.op(op.clone()).unwrap();
+    }
+    h.control(Control::Purge { inos: vec![file] }).unwrap();
+    let (operations, chunks) = tail(&h, after);
+    let said: Vec<_> = operations.iter().map(|op| (op.verb, text(&op.path), text(&op.to))).collect();
+    assert_eq!(said, done.map(|(_, expected)| expected));
+    assert!(chunks.is_empty(), "a removed file has nothing to export");
+}
+
+#[test]
+fn law_22_a_change_of_attributes_and_a_link_are_operations_without_content() {
+    let mut h = History::in_memory();
+    let dir = h.make(Ino::ROOT, "d", NewNode::Directory);
+    let file = h.make(Ino::ROOT, "f", NewNode::File);
+    let after = h.header().index;
+    h.op(Op::SetAttr { ino: dir, mode: Some(0o700), uid: None, gid: None, atime: None, mtime: None }).unwrap();
+    h.op(link(file, dir, "g")).unwrap();
+    let (operations, chunks) = tail(&h, after);
+    let said: Vec<_> = operations.iter().map(|op| (op.verb, op.ino, text(&op.path))).collect();
+    assert_eq!(said, [(Verb::SetAttr, Some(dir), "/d"), (Verb::Link, Some(file), "/d/g")]);
+    assert!(chunks.is_empty());
+}
+
+#[test]
+fn law_22_failed_and_resent_requests_are_no_operations_and_unconfirmed_ones_are_in_doubt() {
+    for (end, in_order) in [(Control::Expire { session: ALICE }, false), (Control::CloseSession { session: ALICE }, true)] {
+        let mut h = History::in_memory();
+        let after = h.header().index;
+        let resent = h.request(ALICE, make(Ino::ROOT, "a", NewNode::File));
+        let first = h.apply(SharedBody::Batch(vec![resent.clone()])).index;
+        h.acknowledged = 1;
+        let failing = h.request(ALICE, unlink(Ino::ROOT, "none"));
+        let last = h.request(ALICE, make(Ino::ROOT, "b", NewNode::File));
+        let second = h.apply(SharedBody::Batch(vec![resent, failing, last.clone(), last])).index;
+        h.control(end).unwrap();
+        let operations = tail(&h, after).0;
+        let said: Vec<_> = operations.iter().map(|op| (op.index, op.sequence.0, text(&op.path), op.acknowledged)).collect();
+        assert_eq!(said, [(first, 1, "/a", true), (second, 3, "/b", in_order)]);
+        assert!(operations.iter().all(|op| op.host == "host"), "the session's row is gone: {operations:?}");
+    }
+}
+
+#[test]
+fn law_22_a_write_has_only_its_new_bytes_and_its_file_is_recorded_once() {
+    let mut h = History::in_memory();
+    let file = h.make(Ino::ROOT, "f", NewNode::File);
+    let id = h.alloc(ALICE, 3);
+    let kept = commit(file, vec![slice(id, 0, 0, 10)]);
+    h.op(kept.clone()).unwrap();
+    let after = h.header().index;
+    // A slice that the file has already changes nothing, also under a new sequence.
+    h.op(kept).unwrap();
+    h.op(append(file, slice(SliceId(id.0 + 1), 0, 0, 25), id)).unwrap();
+    h.op(commit(file, vec![slice(SliceId(id.0 + 2), 2, 5, 7)])).unwrap();
+    h.op(rename(Ino::ROOT, "f", Ino::ROOT, "g", RenameMode::Replace)).unwrap();
+    let (operations, chunks) = tail(&h, after);
+    let range = |offset, length| vec![ByteRange { offset, length }];
+    let ranges: Vec<_> = operations.into_iter().map(|op| op.ranges).collect();
+    assert_eq!(ranges, [range(10, 15), range(2 * CHUNK_SIZE + 5, 7), vec![]]);
+    let end = (h.header().lineage.rank(), h.header().index);
+    let last = |chunk| LostChunk { end, attr: h.attr(file), path: Some(b"/g".to_vec()), chunk, extents: h.slices(file, chunk) };
+    assert_eq!(chunks, [last(0), last(2)]);
+}

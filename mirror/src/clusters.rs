@@ -1,0 +1,84 @@
+//! Finds and calls the other clusters.
+
+use crate::{MirrorConfig, Upstream};
+use farshore_primary::{Node, SILENT_US, local};
+use farshore_types::ClusterId;
+use farshore_wire::admin::{AdminAnswer, AdminCall};
+use farshore_wire::handover::{HandoverCall, Standing};
+use futures::future::select_all;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+/// The longest wait for the answer of another cluster or of the witness.
+pub const ANSWER: Duration = Duration::from_secs(4);
+
+pub struct Clusters {
+    pub upstream: Arc<dyn Upstream>,
+    pub config: MirrorConfig,
+}
+
+/// The node, unless it was dropped or has stopped.
+pub fn running(node: &Weak<Node>) -> Option<Arc<Node>> {
+    node.upgrade().filter(|node| node.registry.stop_reason().is_none())
+}
+
+/// Whether this node gets heartbeats from a primary.
+pub fn hears_primary(node: &Node) -> bool {
+    node.observations.upstream().as_ref().is_some_and(|seen| node.host.boot_us().saturating_sub(seen.heard_us) < SILENT_US)
+}
+
+impl Clusters {
+    /// Addresses of a cluster's nodes: first those that it last reported, then those in the topology, or else in the volume's record.
+    pub fn addresses(&self, node: &Node, cluster: ClusterId) -> Vec<String> {
+        // The read fails only while the node is stopping.
+        let (mut all, volume) =
+            node.state.read(|kv| Ok((local::nodes_of(kv, cluster)?, local::known_volume(kv)?))).unwrap_or_default();
+        let declared = self.config.others.iter().find(|(other, _)| *other == cluster).map(|(_, declared)| declared);
+        let recorded = volume.as_ref().and_then(|volume| volume.region_of(cluster)).map(|region| &region.nodes);
+        for address in declared.or(recorded).into_iter().flatten() {
+            if !all.contains(address) {
+                all.push(address.clone());
+            }
+        }
+        all
+    }
+
+    /// Asks all nodes of a cluster at once. Returns the first answer of which `take` makes something.
+    pub async fn ask<T>(
+        &self,
+        node: &Node,
+        cluster: ClusterId,
+        step: HandoverCall,
+        mut take: impl FnMut(AdminAnswer) -> Option<T>,
+    ) -> Option<T> {
+        let call = AdminCall::Handover { step };
+        let asking = async {
+            if cluster == node.config.cluster {
+                return take(node.admin(call.clone()).await);
+            }
+            let addresses = self.addresses(node, cluster);
+            let mut calls: Vec<_> = addresses.iter().map(|address| self.upstream.ask(address, &call)).collect();
+            while !calls.is_empty() {
+                let (answer, _, rest) = select_all(calls).await;
+                if let Some(taken) = answer.ok().and_then(&mut take) {
+                    return Some(taken);
+                }
+                calls = rest;
+            }
+            None
+        };
+        node.host.timeout(ANSWER, asking).await.flatten()
+    }
+
+    /// The standing with which a cluster's leader answers a call. The node hears of a newer epoch from followers too.
+    pub async fn standing(&self, node: &Node, cluster: ClusterId, step: HandoverCall) -> Option<Standing> {
+        let take = |answer| {
+            let AdminAnswer::Standing(standing) = answer else { return None };
+            if node.state.read(|kv| farshore_primary::handover::is_news(kv, node.config.cluster, &standing.newest)).ok()? {
+                node.observations.handover().gate.hear(&standing.newest);
+            }
+            (standing.cluster == cluster && standing.leader.is_some()).then_some(*standing)
+        };
+        self.ask(node, cluster, step, take).await
+    }
+}

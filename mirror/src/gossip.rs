@@ -1,0 +1,104 @@
+//! Clusters tell each other the newest lineage that they know (law 19). So an old primary is fenced as soon as it reaches any cluster
+//! that knows better, a mirror finds the new primary, and a frozen primary reads its target's decision.
+//!
+//! While the changelog flows it says all that. A leader asks those with whom it does not flow, and any node asks after it was away.
+
+use crate::clusters::{Clusters, hears_primary, running};
+use farshore_primary::{Node, Proposal, SILENT_US, Stopped, local, newest_lineage};
+use farshore_types::{ClusterId, LocalTime, Rank, Role};
+use farshore_wire::handover::HandoverCall;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+/// Pause between two rounds of a leader, and of another node.
+const ROUND: (Duration, Duration) = (Duration::from_millis(100), Duration::from_millis(500));
+/// Microseconds between two questions to a cluster: while clients wait for the answer, while the changelog does not flow, and otherwise.
+const URGENT_US: u64 = 100_000;
+const APART_US: u64 = 1_000_000;
+const IDLE_US: u64 = 60_000_000;
+
+/// The last question to a cluster.
+struct Asked {
+    at: LocalTime,
+    /// What it told.
+    rank: Rank,
+    /// Its task has a clone until it ends.
+    open: Arc<()>,
+}
+
+/// The other clusters on the roster.
+pub fn roster(node: &Node) -> Result<BTreeSet<ClusterId>, Stopped> {
+    let (members, newest) = node.state.read(|kv| Ok((farshore_meta::roster(kv)?, newest_lineage(kv)?)))?;
+    let all = members.iter().map(|member| member.cluster).chain(newest.head().map(|epoch| epoch.id.cluster));
+    Ok(all.filter(|cluster| *cluster != node.config.cluster).collect())
+}
+
+pub async fn run(node: Weak<Node>, clusters: Arc<Clusters>) {
+    let mut asked = BTreeMap::new();
+    while let Some(node) = running(&node) {
+        if round(&node, &clusters, &mut asked).is_err() {
+            return;
+        }
+        let pause = node.host.sleep(if node.consensus.is_leader() { ROUND.0 } else { ROUND.1 });
+        drop(node);
+        pause.await;
+    }
+}
+
+fn round(node: &Arc<Node>, clusters: &Arc<Clusters>, asked: &mut BTreeMap<ClusterId, Asked>) -> Result<(), Stopped> {
+    let leads = node.consensus.is_leader();
+    // Until the node has applied an entry of its leader, its state may be an old one, from a checkpoint, with another roster.
+    let progress = node.consensus.progress();
+    if !progress.vote.committed || progress.applied.is_none_or(|applied| applied.leader_id != progress.vote.leader_id) {
+        return Ok(());
+    }
+    let (now, role, rank) = (node.host.boot_us(), node.state.role()?, node.state.read(newest_lineage)?.rank());
+    let others = roster(node)?;
+    let (unheard, is_closed) = {
+        let gate = &mut node.observations.handover().gate;
+        gate.awake(now, &others);
+        (gate.unheard().clone(), gate.closed(now, rank).is_some() && clusters.config.witness.is_none())
+    };
+    for cluster in others.into_iter().filter(|cluster| role != Role::Retired && (leads || unheard.contains(cluster))) {
+        let is_fed =
+            node.observations.mirrors().get(&cluster).is_some_and(|seen| seen.connected && now < seen.heard_us + SILENT_US);
+        let every = match role {
+            Role::Frozen => URGENT_US,
+            Role::Primary if is_closed => URGENT_US,
+            _ if unheard.contains(&cluster) => APART_US,
+            Role::Primary if is_fed => IDLE_US,
+            Role::Mirror if hears_primary(node) => IDLE_US,
+            _ => APART_US,
+        };
+        if asked
+            .get(&cluster)
+            .is_none_or(|last| last.rank != rank || (Arc::strong_count(&last.open) == 1 && now >= last.at + every))
+        {
+            let open = Arc::new(());
+            asked.insert(cluster, Asked { at: now, rank, open: open.clone() });
+            let (own, clusters) = (node.clone(), clusters.clone());
+            node.host.spawn(async move {
+                exchange(&own, &clusters, cluster).await;
+                drop(open);
+            });
+        }
+    }
+    Ok(())
+}
+
+/// Tells a cluster the newest lineage, and notes its answer. What fails is tried again with the next question.
+async fn exchange(node: &Node, clusters: &Clusters, cluster: ClusterId) -> Option<()> {
+    let (asked, heard) = (node.host.boot_us(), node.state.read(newest_lineage).ok());
+    let standing = clusters.standing(node, cluster, HandoverCall::Standing { heard }).await?;
+    {
+        let mut memory = node.observations.handover();
+        memory.gate.answered(cluster, asked);
+        memory.voided.extend(standing.voided.map(|attempt| (cluster, attempt)));
+        memory.leaders.insert(cluster, standing.leader?.address);
+    }
+    if node.consensus.is_leader() && node.state.read(|kv| local::nodes_of(kv, cluster)).ok()? != standing.nodes {
+        node.consensus.submit(&Proposal::Nodes { cluster, addresses: standing.nodes }).await.ok().map(drop)?;
+    }
+    Some(())
+}

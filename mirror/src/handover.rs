@@ -1,0 +1,174 @@
+//! Runs a leader's steps in a handover, which `farshore_primary::handover::steps` decides. A step that fails is due again in the next
+//! round, also for the next leader.
+
+use crate::clusters::{Clusters, hears_primary, running};
+use crate::witness;
+use farshore_primary::handover::losses::Recorder;
+use farshore_primary::handover::steps::{self, Promotion, Seen, Step};
+use farshore_primary::raft::types::Response;
+use farshore_primary::{Node, Proposal, ProposeError, newest_lineage};
+use farshore_types::loss::LossRecord;
+use farshore_types::{EpochId, LocalTime, LogIndex, LogTime, Role, SharedEntry};
+use farshore_wire::handover::Failover;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+/// Pause between two rounds: while writers wait for a decision, of a leader otherwise, and of another node.
+const FROZEN_ROUND: Duration = Duration::from_millis(10);
+const ROUND: Duration = Duration::from_millis(100);
+const FOLLOWER_ROUND: Duration = Duration::from_millis(300);
+/// Most steps of one failover. It takes two, and again two whenever an entry of the old primary, or a floor, was still on its way.
+const STEPS_MAX: usize = 1000;
+
+/// How often a leader whose own log lacks a tail asks again while a member is down, and the pause before that.
+const MEMBER_TRIES: usize = 60;
+const MEMBER_PAUSE: Duration = Duration::from_secs(1);
+
+/// The attempt at a switchover that the leader sees, and since when.
+type Frozen = Option<(EpochId, LocalTime)>;
+
+pub async fn run(node: Weak<Node>, clusters: Arc<Clusters>) {
+    let mut frozen: Frozen = None;
+    while let Some(node) = running(&node) {
+        let pause = if node.consensus.is_leader() {
+            if let Err(error) = round(&node, &clusters, &mut frozen).await {
+                tracing::debug!(%error, "a step of a handover failed; the next round retries");
+            }
+            let is_urgent = frozen.is_some_and(|(_, since)| node.host.boot_us() < since + 2 * steps::DRAIN_US);
+            if is_urgent { FROZEN_ROUND } else { ROUND }
+        } else {
+            let mut memory = node.observations.handover();
+            (memory.promotion, memory.leased_us) = (None, node.host.boot_us());
+            FOLLOWER_ROUND
+        };
+        let pause = node.host.sleep(pause);
+        drop(node);
+        pause.await;
+    }
+}
+
+async fn round(node: &Node, clusters: &Clusters, frozen: &mut Frozen) -> Result<(), ProposeError> {
+    commit_news(node).await?;
+    let order = node.observations.handover().promotion;
+    if let Some(order) = order {
+        let refusal = promote(node, clusters, order).await;
+        let mut memory = node.observations.handover();
+        memory.promotion = None;
+        memory.refusal = refusal?.map(|why| (order, why));
+        return Ok(());
+    }
+    let (header, now) = (node.state.header()?, node.host.boot_us());
+    let attempt = header.frozen.map(|_| header.lineage.head_id());
+    *frozen = attempt.map(|attempt| frozen.filter(|(seen, _)| *seen == attempt).unwrap_or((attempt, now)));
+    // A heartbeat alone may have waited in a socket while this node was paused.
+    let has_answered = node.observations.handover().gate.is_confirmed(header.lineage.rank(), now);
+    let seen = Seen {
+        time: LogTime(node.host.wall_us()),
+        hears_primary: has_answered && hears_primary(node),
+        frozen_us: frozen.map_or(0, |(_, since)| now - since),
+        voided: node.observations.handover().voided.values().copied().collect(),
+    };
+    match node.state.read(|kv| steps::due(kv, node.config.cluster, &seen))? {
+        Some(step) => carry_out(node, step).await.map(drop),
+        None => Ok(()),
+    }
+}
+
+/// Commits the newest lineage that this node has heard of. On a primary that is the fence.
+async fn commit_news(node: &Node) -> Result<(), ProposeError> {
+    let committed = node.state.read(newest_lineage)?.rank();
+    let news = node.observations.handover().gate.news(committed).cloned();
+    if let Some(lineage) = news {
+        tracing::info!(epoch = %lineage.head_id(), "another cluster has started an epoch");
+        node.consensus.propose(&Proposal::Follow { lineage }).await?;
+    }
+    Ok(())
+}
+
+/// Carries out a failover. Returns why it was refused, if it was.
+async fn promote(node: &Node, clusters: &Clusters, order: Failover) -> Result<Option<String>, ProposeError> {
+    // A campaign for an order that is void would take the leases of a primary that works.
+    if node.state.read(newest_lineage)?.rank() > order.above {
+        return Ok(None);
+    }
+    let known = order.above.max(node.observations.handover().of_clients).failovers;
+    let failovers = match witness::campaign(node, clusters, known).await {
+        Ok(failovers) => failovers,
+        Err(why) => return Ok(Some(why)),
+    };
+    for _ in 0..STEPS_MAX {
+        commit_news(node).await?;
+        let time = LogTime(node.host.wall_us());
+        match node.state.read(|kv| steps::promotion(kv, node.config.cluster, order, failovers, time))? {
+            Promotion::Done => return Ok(None),
+            Promotion::Refused(why) => return Ok(Some(why)),
+            Promotion::Next(step) => {
+                if carry_out(node, step).await? {
+                    node.observations.handover().gate.started();
+                }
+            }
+        }
+    }
+    Ok(Some("its state does not stand still; stop its writers and repeat the command".to_owned()))
+}
+
+/// Returns whether the step has started an epoch.
+async fn carry_out(node: &Node, step: Step) -> Result<bool, ProposeError> {
+    match step {
+        Step::Propose(proposal) => {
+            tracing::info!(?proposal, "a step of a handover");
+            node.consensus.propose(&proposal).await?;
+        }
+        Step::Start(proposal) => {
+            if let Response::Shared { index, .. } = node.consensus.propose(&proposal).await? {
+                tracing::info!(%index, "this cluster has started an epoch, and is the primary");
+                return Ok(true);
+            }
+        }
+        Step::Record { after } => record(node, after).await?,
+    }
+    Ok(false)
+}
+
+/// Commits this cluster's part of the loss manifest.
+async fn record(node: &Node, after: LogIndex) -> Result<(), ProposeError> {
+    // An earlier leader's rewind must not come in the middle of this.
+    node.consensus.confirm_lead().await?;
+    let (header, vote) = (node.state.header()?, node.consensus.progress().vote);
+    let heard =
+        node.observations.upstream().as_ref().filter(|seen| seen.epoch == header.lineage.head_id()).map(|seen| seen.committed);
+    let mut recorder = node.state.read(|kv| Recorder::new(kv, after, heard))?;
+    loop {
+        let wanted = recorder.wants();
+        let records = match wanted {
+            Some(wanted) => {
+                let entries = entries(node, wanted).await?;
+                node.state.read(|kv| recorder.read(kv, &entries))?
+            }
+            None => vec![LossRecord::Tail(recorder.finish())],
+        };
+        if node.state.header()?.chain != header.chain || node.consensus.progress().vote != vote {
+            return Ok(());
+        }
+        for proposal in recorder.proposals(records) {
+            node.consensus.propose(&proposal).await?;
+        }
+        if wanted.is_none() {
+            tracing::info!(%after, through = %header.index, "the entries that this cluster leaves are recorded");
+            return Ok(());
+        }
+    }
+}
+
+/// What a fenced primary cannot read, nobody ever will. So it waits a while for a member whose log may reach further back.
+async fn entries(node: &Node, wanted: (LogIndex, LogIndex)) -> Result<Vec<SharedEntry>, ProposeError> {
+    for _ in 0..MEMBER_TRIES {
+        let all_answer = node.consensus.other_members().iter().all(|member| member.answers == Some(true));
+        let entries = node.entries(wanted).await?;
+        if !entries.is_empty() || all_answer || node.state.role()? != Role::Fenced {
+            return Ok(entries);
+        }
+        node.host.sleep(MEMBER_PAUSE).await;
+    }
+    Ok(vec![])
+}

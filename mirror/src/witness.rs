@@ -1,0 +1,228 @@
+//! `fencing = "witness"`: at most one epoch acknowledges at any time (decision 0090).
+//!
+//! The voters are the clusters of the topology and one object in a third bucket. A primary answers only while it has leases from a majority.
+//! A cluster that is to take over first gets promises from a majority to give no more of those leases, and then waits until the last
+//! ones have run out. Any two majorities share a voter.
+
+use crate::clusters::{ANSWER, Clusters, hears_primary, running};
+use farshore_primary::handover::{LEASE_US, standing};
+use farshore_primary::{Node, Stopped};
+use farshore_types::topology::AutomaticFailover;
+use farshore_types::{ClusterId, LocalTime, Role};
+use farshore_wire::admin::AdminAnswer;
+use farshore_wire::handover::{At, Ballot, Failover, HandoverCall, Standing};
+use futures::FutureExt;
+use futures::future::{BoxFuture, join, join_all, select_all};
+use serde::{Deserialize, Serialize};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+/// Clocks may differ in speed by an eighth.
+const RUN_OUT: Duration = Duration::from_micros(LEASE_US + LEASE_US / 8);
+/// Microseconds between two renewals, or two looks of a mirror. Google allows one write of an object in a second.
+const RENEW_US: u64 = 2_000_000;
+const _: () = assert!(RENEW_US + (ANSWER.as_micros() as u64) < LEASE_US, "a voter that hangs ends no lease");
+/// The same while the primary has no lease.
+const RETRY_US: u64 = 500_000;
+const ROUND: Duration = Duration::from_millis(100);
+/// How often a swap is tried that somebody else's comes before.
+const SWAPS_MAX: usize = 4;
+/// Format of the witness object.
+const FORMAT: u32 = 1;
+
+/// The witness object. The program provides it, since this crate does not depend on buckets. Errors are sentences for an operator.
+pub trait Witness: std::fmt::Debug + Send + Sync {
+    /// Its bytes; `None` if it does not exist.
+    fn read(&self) -> BoxFuture<'_, Result<Option<Vec<u8>>, String>>;
+    /// Replaces it atomically if it is still `old`. Returns whether it did.
+    fn swap(&self, old: Option<Vec<u8>>, new: Vec<u8>) -> BoxFuture<'_, Result<bool, String>>;
+}
+
+#[derive(Clone, Debug)]
+pub struct WitnessConfig {
+    pub object: Arc<dyn Witness>,
+    pub automatic: AutomaticFailover,
+}
+
+/// The witness object's content, as JSON.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Record {
+    farshore_witness: u32,
+    promised: Ballot,
+    /// Each swap raises it, so a mirror sees that the primary lives.
+    counter: u64,
+}
+
+impl WitnessConfig {
+    /// Reads the record, and stores it with the promise that `change` returns, if any. Returns the record as it is afterwards.
+    async fn update(&self, node: &Node, change: impl Fn(Ballot) -> Option<Ballot>) -> Result<Record, String> {
+        let swapping = async {
+            for _ in 0..SWAPS_MAX {
+                let old = self.object.read().await?;
+                let parse = |bytes: &[u8]| serde_json::from_slice(bytes).ok().filter(|it: &Record| it.farshore_witness == FORMAT);
+                let record = old
+                    .as_deref()
+                    .map_or(Some(Record::default()), parse)
+                    .ok_or("its object is damaged, or of a newer version")?;
+                let Some(promised) = change(record.promised) else { return Ok(record) };
+                let new = Record { farshore_witness: FORMAT, promised, counter: record.counter.wrapping_add(1) };
+                if self.object.swap(old, serde_json::to_vec(&new).expect("numbers always serialise")).await? {
+                    return Ok(new);
+                }
+            }
+            Err("others keep changing its object".to_owned())
+        };
+        node.host.timeout(ANSWER, swapping).await.unwrap_or_else(|| Err(NO_ANSWER.to_owned()))
+    }
+}
+
+const STANDING: HandoverCall = HandoverCall::Standing { heard: None };
+const NO_ANSWER: &str = "no answer";
+
+/// The clusters that vote, and how many of them and the witness are a majority.
+fn voters(node: &Node, clusters: &Clusters) -> (Vec<ClusterId>, usize) {
+    let all: Vec<_> = clusters.config.others.iter().map(|(cluster, _)| *cluster).chain([node.config.cluster]).collect();
+    let with_witness = all.len() + 1;
+    (all, with_witness / 2 + 1)
+}
+
+/// What voters have promised; with a bid, the promises that it gets. Once there is a majority, no other voter is waited for.
+async fn promises(node: &Node, clusters: &Clusters, witness: &WitnessConfig, bid: Option<Ballot>) -> Vec<Ballot> {
+    let (call, (voters, majority)) = (bid.map_or(STANDING, HandoverCall::Vote), voters(node, clusters));
+    let mut open =
+        vec![witness.update(node, |promised| Some(promised.after(bid?))).map(|record| Some(record.ok()?.promised)).boxed()];
+    for cluster in voters {
+        open.push(clusters.standing(node, cluster, call.clone()).map(|standing| Some(standing?.promised)).boxed());
+    }
+    let mut promises = vec![];
+    while !open.is_empty() && promises.len() < majority {
+        let (promised, _, rest) = select_all(open).await;
+        promises.extend(promised.filter(|promised| bid.is_none_or(|bid| bid == *promised)));
+        open = rest;
+    }
+    promises
+}
+
+/// Returns the count of failovers with which this cluster may start an epoch now, above `known`, or why it may not.
+pub(crate) async fn campaign(node: &Node, clusters: &Clusters, known: u32) -> Result<u32, String> {
+    let Some(witness) = &clusters.config.witness else { return Ok(known.saturating_add(1)) };
+    let majority = voters(node, clusters).1;
+    let too_few = |count| Err(format!("it needs the votes of {majority} of the clusters and the witness, and gets {count}"));
+    // A bid that cannot win would still cost the primary the leases of those who hear it.
+    let before = promises(node, clusters, witness, None).await;
+    if before.len() < majority {
+        return too_few(before.len());
+    }
+    let highest = before.iter().map(|promised| promised.failovers).fold(known, u32::max);
+    let bid = Ballot { failovers: highest.saturating_add(1), cluster: node.config.cluster };
+    let votes = promises(node, clusters, witness, Some(bid)).await.len();
+    if votes < majority {
+        return too_few(votes);
+    }
+    node.host.sleep(RUN_OUT).await;
+    Ok(bid.failovers)
+}
+
+/// What the task remembers between rounds.
+#[derive(Default)]
+struct Watch {
+    /// When the next round is due, unless the cluster has another role or count of failovers before.
+    due: Option<(LocalTime, Role, u32)>,
+    /// The witness's counter, and since when this node has seen it.
+    counter: Option<(u64, LocalTime)>,
+}
+
+pub(crate) async fn run(node: Weak<Node>, clusters: Arc<Clusters>) {
+    let Some(witness) = &clusters.config.witness else { return };
+    let mut watch = Watch::default();
+    while let Some(node) = running(&node) {
+        if node.consensus.is_leader() && round(&node, &clusters, witness, &mut watch).await.is_err() {
+            return;
+        }
+        let pause = node.host.sleep(ROUND);
+        drop(node);
+        pause.await;
+    }
+}
+
+async fn round(node: &Node, clusters: &Clusters, witness: &WitnessConfig, watch: &mut Watch) -> Result<(), Stopped> {
+    let (now, here) = (node.host.boot_us(), node.state.read(|kv| standing(kv, node.config.cluster))?);
+    let rank = here.newest.rank();
+    if watch.due.is_some_and(|(due, role, failovers)| now < due && (role, failovers) == (here.role, rank.failovers)) {
+        return Ok(());
+    }
+    let mut notice = if here.role == Role::Primary { renew(node, clusters, witness, rank.failovers).await? } else { None };
+    let is_closed = here.role == Role::Primary && node.observations.handover().gate.closed(node.host.boot_us(), rank).is_some();
+    watch.due = Some((now + if is_closed { RETRY_US } else { RENEW_US }, here.role, rank.failovers));
+    // A primary is a candidate too: its switchover's target may be lost, or a candidate that had won the vote.
+    let is_candidate = is_closed || here.role == Role::Frozen || (here.role == Role::Mirror && !hears_primary(node));
+    let is_promoted = node.observations.handover().promotion.is_some();
+    if is_candidate
+        && !is_promoted
+        && witness.automatic != AutomaticFailover::Off
+        && is_vacant(node, clusters, witness, &here, watch).await
+    {
+        if witness.automatic == AutomaticFailover::On {
+            tracing::warn!("no primary has renewed its leases: this cluster takes over");
+            node.observations.handover().promotion.get_or_insert(Failover { at: At::Metadata, above: rank });
+        } else {
+            notice = Some("would take over now, if automatic_failover were \"on\"".to_owned());
+        }
+    }
+    let before = std::mem::replace(&mut node.observations.handover().witness_notice, notice.clone());
+    if let Some(notice) = notice.filter(|_| before.is_none()) {
+        tracing::warn!("this cluster {notice}");
+    }
+    Ok(())
+}
+
+/// Asks all voters for a lease, and opens the gate as soon as a majority has given one. Returns a notice if any has not.
+async fn renew(node: &Node, clusters: &Clusters, witness: &WitnessConfig, failovers: u32) -> Result<Option<String>, Stopped> {
+    let (asked, (voters, majority)) = (node.host.boot_us(), voters(node, clusters));
+    let volume = node.state.read(farshore_meta::volume)?;
+    let mut open = vec![];
+    for cluster in voters {
+        let name =
+            volume.as_ref().and_then(|volume| volume.region_of(cluster)).map(|region| region.name.clone()).unwrap_or_default();
+        let answer = clusters.ask(node, cluster, HandoverCall::Lease { failovers }, |answer| match answer {
+            AdminAnswer::Done => Some(Ok(())),
+            AdminAnswer::Failed { message } => Some(Err(message)),
+            _ => None,
+        });
+        open.push(async move { (name, answer.await.unwrap_or_else(|| Err(NO_ANSWER.to_owned()))) }.boxed());
+    }
+    let of_witness = async {
+        let record = witness.update(node, |promised| promised.allows(failovers).then_some(promised)).await?;
+        if record.promised.allows(failovers) { Ok(()) } else { Err("it has voted for a failover".to_owned()) }
+    };
+    open.push(async { ("the witness".to_owned(), of_witness.await) }.boxed());
+    let (mut given, mut refusals) = (0, vec![]);
+    while !open.is_empty() {
+        let ((voter, answer), _, rest) = select_all(open).await;
+        match answer {
+            Ok(()) => given += 1,
+            Err(why) => refusals.push(format!("{voter} ({why})")),
+        }
+        if given >= majority {
+            node.observations.handover().gate.leased(failovers, asked);
+        }
+        open = rest;
+    }
+    Ok((!refusals.is_empty()).then(|| format!("gets no lease from {}", refusals.join(", "))))
+}
+
+/// Whether a majority has given no lease for as long as one lasts, and no cluster that answers would be a better primary than this one.
+async fn is_vacant(node: &Node, clusters: &Clusters, witness: &WitnessConfig, here: &Standing, watch: &mut Watch) -> bool {
+    let asked = node.host.boot_us();
+    let standings = voters(node, clusters).0.into_iter().map(|cluster| clusters.standing(node, cluster, STANDING));
+    let (standings, record) = join(join_all(standings), witness.update(node, |_| None)).await;
+    let (standings, record): (Vec<Standing>, _) = (standings.into_iter().flatten().collect(), record.ok());
+    let now = node.host.boot_us();
+    watch.counter =
+        record.map(|record| watch.counter.filter(|(seen, _)| *seen == record.counter).unwrap_or((record.counter, now)));
+    let idle = standings.iter().filter(|voter| voter.leader.as_ref().is_some_and(|leader| !leader.leasing)).count();
+    let idle = idle + usize::from(watch.counter.is_some_and(|(_, since)| asked >= since + LEASE_US));
+    let merit = |of: &Standing| (of.keeps(&here.newest, At::Metadata), of.role.is_primary(), of.cluster);
+    let mut others = standings.iter().filter(|other| other.cluster != here.cluster && other.role != Role::Fenced);
+    idle >= voters(node, clusters).1 && here.obstacle().is_none() && others.all(|other| merit(other) < merit(here))
+}

@@ -1,0 +1,168 @@
+//! Answers the calls by which a volume changes hands, of operators and of other clusters.
+
+use super::{Admin, Failure, accepted};
+use crate::handover::losses::{self, Recorder};
+use crate::handover::steps::{self, Promotion};
+use crate::handover::{self, LEASE_US, lacking, notices};
+use crate::observe::SILENT_US;
+use crate::proposal::Proposal;
+use farshore_types::loss::LossRecord;
+use farshore_types::{Control, EpochId, Freeze, Lineage, LogIndex, LogTime, Role, SharedBody, SharedEntry, VolumeRecord};
+use farshore_wire::admin::AdminAnswer;
+use farshore_wire::handover::{Failover, HandoverCall, LeaderStanding, Preview, Standing};
+use std::time::Duration;
+
+/// A preview counts for so many microseconds, and then says "at least".
+const PREVIEW_US: u64 = 1_000_000;
+/// A node that has not proven its leadership in this time answers as a follower.
+const PROOF: Duration = Duration::from_secs(1);
+
+impl Admin {
+    /// The caller has proven that this node leads.
+    pub(super) async fn hand_over(&self, call: HandoverCall) -> Result<AdminAnswer, Failure> {
+        match call {
+            HandoverCall::Standing { heard } => self.tell_standing(heard).await,
+            HandoverCall::Freeze { epoch, freeze, dry_run } => self.freeze(epoch, freeze, dry_run).await,
+            HandoverCall::Promote(order) => self.promote(order),
+            HandoverCall::Preview => Ok(AdminAnswer::Preview(self.preview().await?)),
+            HandoverCall::Rejoin => self.rejoin().await,
+            HandoverCall::Losses { from } => {
+                let (records, next) = self.state.read(|kv| losses::page(kv, &from))?;
+                Ok(AdminAnswer::Losses { records, next })
+            }
+            HandoverCall::LastSequences => {
+                Ok(AdminAnswer::LastSequences { sessions: self.state.read(farshore_meta::last_sequences)? })
+            }
+            HandoverCall::Dismiss { epoch } => self.propose_in(epoch, Control::DismissLosses).await,
+            HandoverCall::Lacking { from } => {
+                if self.state.read(farshore_syncer::history)?.pending {
+                    return Err(Failure::NotYet(format!("{} is still listing the blocks that it may lack", self.config.region)));
+                }
+                let (blocks, next) = self.state.read(|kv| lacking::page(kv, from))?;
+                Ok(AdminAnswer::Lacking { blocks, next })
+            }
+            HandoverCall::Lease { failovers } => {
+                let here = self.standing()?;
+                if !here.promised.allows(failovers) || here.newest.rank().failovers > failovers {
+                    return Err(Failure::Message("it has voted for a failover".to_owned()));
+                }
+                self.observations.handover().leased_us = self.host.boot_us();
+                Ok(AdminAnswer::Done)
+            }
+            HandoverCall::Vote(bid) => {
+                self.consensus.propose(&Proposal::Promise(bid)).await?;
+                self.tell_standing(None).await
+            }
+        }
+    }
+
+    fn standing(&self) -> Result<Standing, Failure> {
+        Ok(self.state.read(|kv| handover::standing(kv, self.config.cluster))?)
+    }
+
+    /// Any node answers this. One that hears of a newer epoch closes its gate at once, and a leader commits the fence before it answers.
+    pub(super) async fn tell_standing(&self, heard: Option<Lineage>) -> Result<AdminAnswer, Failure> {
+        if let Some(lineage) = heard
+            && self.state.read(|kv| handover::is_news(kv, self.config.cluster, &lineage))?
+        {
+            self.observations.handover().gate.hear(&lineage);
+            // If this fails, the caller sees it in the answer.
+            self.host.timeout(PROOF, self.consensus.propose(&Proposal::Follow { lineage })).await;
+        }
+        let leads = self.consensus.is_leader() && self.host.timeout(PROOF, self.consensus.confirm_lead()).await == Some(Ok(()));
+        let now = self.host.boot_us();
+        let (here, upstream) = (self.standing()?, self.observations.upstream().clone());
+        let leader = leads.then(|| LeaderStanding {
+            address: self.consensus.address_of(self.config.id).unwrap_or_default(),
+            heard: upstream.as_ref().filter(|seen| seen.epoch == here.newest.head_id()).map(|seen| seen.committed),
+            silent_seconds: upstream.map(|seen| now.saturating_sub(seen.heard_us) as f64 / 1e6),
+            leasing: now < self.observations.handover().leased_us + LEASE_US,
+        });
+        Ok(AdminAnswer::Standing(Box::new(Standing { nodes: self.consensus.member_addresses(), leader, ..here })))
+    }
+
+    pub(super) fn notices(&self, volume: Option<&VolumeRecord>) -> Result<Vec<String>, Failure> {
+        let Some(volume) = volume.filter(|_| self.consensus.is_leader()) else { return Ok(vec![]) };
+        Ok(notices::of(&self.standing()?, volume, &self.observations.handover(), self.host.boot_us()))
+    }
+
+    /// Proposes an entry that counts only in this epoch, so that a late call does nothing.
+    async fn propose_in(&self, epoch: EpochId, control: Control) -> Result<AdminAnswer, Failure> {
+        let entry = SharedEntry { epoch, time: LogTime(self.host.wall_us()), body: SharedBody::Control(control) };
+        accepted(self.consensus.propose(&Proposal::Shared(farshore_meta::encode_entry(&entry))).await?)
+    }
+
+    async fn freeze(&self, epoch: EpochId, freeze: Freeze, dry_run: bool) -> Result<AdminAnswer, Failure> {
+        let here = self.standing()?;
+        if here.lineage.head_id() == epoch && here.frozen.is_some_and(|frozen| frozen.to == freeze.to) {
+            return Ok(AdminAnswer::Done);
+        }
+        if here.role != Role::Primary || here.lineage.head_id() != epoch {
+            let (region, now) = (&self.config.region, here.newest.head_id().number);
+            return Err(Failure::Message(format!("{region} is {} in epoch {now}; see `farshore status`", here.role)));
+        }
+        if freeze.to == here.cluster || !here.roster.contains(&freeze.to) {
+            return Err(Failure::Message("the target is no mirror of this volume; see `farshore mirror list`".to_owned()));
+        }
+        let target = self.observations.mirrors().get(&freeze.to).cloned();
+        let is_heard =
+            |seen: &crate::MirrorStatus| seen.connected && self.host.boot_us().saturating_sub(seen.heard_us) < SILENT_US;
+        let Some(target) = target.filter(|seen| is_heard(seen) && seen.lineage == here.lineage) else {
+            return Err(Failure::NotYet("it does not follow the primary now".to_owned()));
+        };
+        let behind_us = |index| self.state.read(|kv| self.figures.behind_us(kv, index, here.applied));
+        // Not `data_synced`, which stands still while one file is rewritten faster than it is copied.
+        let synced = target.figures.oldest_owed_index.map_or(target.applied, |owed| LogIndex(owed.saturating_sub(1)));
+        match steps::misfit(&target.figures, (behind_us(target.applied)?, behind_us(synced)?), freeze.allow_behind) {
+            Some(why) => Err(Failure::NotYet(why)),
+            None if dry_run => Ok(AdminAnswer::Done),
+            None => self.propose_in(epoch, Control::Freeze(freeze)).await,
+        }
+    }
+
+    /// Leaves the work to the node's own task, since it may take longer than a call.
+    fn promote(&self, order: Failover) -> Result<AdminAnswer, Failure> {
+        let failovers = order.above.failovers.saturating_add(1);
+        let state = self.state.read(|kv| steps::promotion(kv, self.config.cluster, order, failovers, LogTime(0)))?;
+        let mut memory = self.observations.handover();
+        match (state, memory.refusal.take().filter(|(refused, _)| *refused == order)) {
+            (Promotion::Done, _) => Ok(AdminAnswer::Done),
+            (Promotion::Refused(why), _) | (_, Some((_, why))) => {
+                Err(Failure::Message(format!("{} was not promoted: {why}", self.config.region)))
+            }
+            _ if *memory.promotion.get_or_insert(order) != order => {
+                Err(Failure::Message(format!("another failover to {} is under way; see `farshore status`", self.config.region)))
+            }
+            _ => Err(Failure::NotYet(format!("{} is being promoted", self.config.region))),
+        }
+    }
+
+    async fn preview(&self) -> Result<Preview, Failure> {
+        let Some(after) = self.standing()?.recoverable else {
+            return Err(Failure::Message(format!("{} knows no state whose blocks are all in its bucket", self.config.region)));
+        };
+        let mut recorder = self.state.read(|kv| Recorder::new(kv, after, None))?;
+        let (mut preview, end) = (Preview::default(), self.host.boot_us() + PREVIEW_US);
+        while let Some(wanted) = recorder.wants().filter(|_| self.host.boot_us() < end) {
+            let entries = self.feed.entries(wanted).await?;
+            for record in self.state.read(|kv| recorder.read(kv, &entries))? {
+                if let LossRecord::Operation(op) = record {
+                    preview.operations += 1;
+                    preview.bytes += op.bytes();
+                    preview.since = Some(op.time);
+                }
+            }
+        }
+        Ok(Preview { at_least: recorder.finish().read_after > after, ..preview })
+    }
+
+    async fn rejoin(&self) -> Result<AdminAnswer, Failure> {
+        let (here, region) = (self.standing()?, &self.config.region);
+        match here.role {
+            Role::Mirror => Ok(AdminAnswer::Done),
+            Role::Fenced if here.unrecorded => Err(Failure::NotYet(format!("{region} is still recording what it loses"))),
+            Role::Fenced => accepted(self.consensus.propose(&Proposal::Rejoin { chain: self.state.header()?.chain }).await?),
+            role => Err(Failure::Message(format!("{region} is {role}, and not fenced"))),
+        }
+    }
+}

@@ -1,0 +1,82 @@
+//! Lists the bytes of files that this cluster's bucket may lack: what a failover `--at metadata` has to look for elsewhere.
+
+use farshore_meta::Paths;
+use farshore_meta::kv::{KvRead, StorageError};
+use farshore_types::loss::ByteRange;
+use farshore_types::{BlockKey, CHUNK_SIZE, ExtentView, LogIndex, Query, QueryReply};
+use farshore_wire::handover::{LackingBlock, LackingCursor};
+use std::ops::Range;
+
+/// Most blocks that one page looks at.
+const PAGE: usize = 512;
+
+/// A page of owed blocks, and after those of damaged ones, and where the next one begins.
+pub fn page(kv: &dyn KvRead, from: Option<LackingCursor>) -> Result<(Vec<LackingBlock>, Option<LackingCursor>), StorageError> {
+    let (blocks, next): (Vec<BlockKey>, _) = if let Some(LackingCursor::Damaged(after)) = from {
+        let blocks: Vec<_> = farshore_syncer::damage_after(kv, after, PAGE)?.into_iter().map(|(block, _)| block).collect();
+        let next = blocks.get(PAGE - 1).map(|last| LackingCursor::Damaged(Some(*last)));
+        (blocks, next)
+    } else {
+        let first = if let Some(LackingCursor::Owed(added, block)) = from { (added, Some(block)) } else { (LogIndex(0), None) };
+        let owed = farshore_syncer::owed_from(kv, first, PAGE + 1)?;
+        let next = owed.get(PAGE).map_or(LackingCursor::Damaged(None), |(added, block, _)| LackingCursor::Owed(*added, *block));
+        (owed.into_iter().take(PAGE).map(|(_, block, _)| block).collect(), Some(next))
+    };
+    let block_size = farshore_syncer::home(kv)?.map_or(0, |home| home.block_size);
+    let (mut paths, mut found) = (Paths::default(), vec![]);
+    for block in blocks {
+        let Some(farshore_meta::SliceRecord { ino, chunk, added, .. }) = farshore_meta::slice_record(kv, block.slice)? else {
+            continue;
+        };
+        let Ok(QueryReply::Slices(extents)) = farshore_meta::query(kv, &Query::Slices { ino, chunk })? else { continue };
+        let in_file = |range: Range<u32>| ByteRange {
+            offset: u64::from(chunk) * CHUNK_SIZE + u64::from(range.start),
+            length: range.len() as u64,
+        };
+        let ranges: Vec<_> = shown(&extents, block, block_size).into_iter().map(in_file).collect();
+        if !ranges.is_empty() {
+            found.push(LackingBlock { block, added, ino, path: paths.of(kv, ino)?, ranges });
+        }
+    }
+    Ok((found, next))
+}
+
+/// The bytes of a chunk that come from a block, and that no later extent hides.
+fn shown(extents: &[ExtentView], block: BlockKey, block_size: u32) -> Vec<Range<u32>> {
+    let mut extents = extents.iter().skip_while(|extent| extent.slice.id != block.slice);
+    let (first, mut in_slice, mut shown) = (block.index * block_size, 0, vec![]);
+    for range in extents.next().iter().flat_map(|extent| &extent.ranges) {
+        let in_chunk = |byte: u32| range.position + byte.saturating_sub(in_slice).min(range.length);
+        shown.push(in_chunk(first)..in_chunk(first + block.size));
+        in_slice += range.length;
+    }
+    shown.retain(|range| !range.is_empty());
+    for later in extents.flat_map(|extent| &extent.ranges) {
+        let around = |range: Range<u32>| [range.start..range.end.min(later.position), range.start.max(later.end())..range.end];
+        shown = shown.into_iter().flat_map(around).filter(|range| !range.is_empty()).collect();
+    }
+    shown
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use farshore_types::{ChunkRange, ExtentPlace, Slice, SliceId};
+
+    fn extent(id: u64, ranges: &[(u32, u32)]) -> ExtentView {
+        let ranges = ranges.iter().map(|&(position, length)| ChunkRange { position, length }).collect();
+        ExtentView {
+            place: ExtentPlace::INLINE,
+            ranges,
+            slice: Slice { id: SliceId(id), size: 0, checksums: vec![] },
+            origin: None,
+        }
+    }
+
+    #[test]
+    fn a_block_shows_where_its_extent_puts_it_and_no_later_one_does() {
+        let extents = [extent(1, &[(0, 1000)]), extent(2, &[(10, 150), (500, 150)]), extent(3, &[(120, 10)])];
+        assert_eq!(shown(&extents, BlockKey { slice: SliceId(2), index: 1, size: 100 }, 100), [110..120, 130..160, 500..550]);
+        assert_eq!(shown(&extents, BlockKey { slice: SliceId(1), index: 5, size: 100 }, 100), []);
+    }
+}

@@ -1,0 +1,82 @@
+//! A volume changes hands (laws 19 to 22). [`steps`] decides what a cluster does next, [`losses`] keeps what it leaves behind, and
+//! [`Gate`] says whether a node may serve as the primary. All are values in, effects out: `farshore-mirror` runs them.
+
+mod gate;
+pub(crate) mod lacking;
+pub mod losses;
+pub(crate) mod notices;
+pub mod steps;
+
+pub use gate::{Gate, LEASE_US};
+
+use crate::{dispatch, local};
+use farshore_meta::kv::{KvRead, StorageError};
+use farshore_types::{ClusterId, EpochId, Lineage, LocalTime, LogIndex, Rank};
+use farshore_wire::handover::{Failover, Standing};
+use std::collections::BTreeMap;
+
+/// What a node knows about handovers besides its state.
+#[derive(Debug, Default)]
+pub struct Memory {
+    pub gate: Gate,
+    /// The failover to this cluster that is under way. The cluster follows nobody meanwhile.
+    pub promotion: Option<Failover>,
+    /// Why the last one ended without a start, until the operator has heard it.
+    pub refusal: Option<(Failover, String)>,
+    /// The attempts that other clusters have voided last.
+    pub voided: BTreeMap<ClusterId, EpochId>,
+    /// Addresses of the other clusters' leaders, as a hint for clients.
+    pub leaders: BTreeMap<ClusterId, String>,
+    /// The newest epoch that a client has shown. It fences nobody, but a failover to this cluster outranks it.
+    pub of_clients: Rank,
+    /// When this node last gave a lease, or last did not lead.
+    pub leased_us: LocalTime,
+    /// What an operator should know of the witness, or of automatic failover.
+    pub witness_notice: Option<String>,
+}
+
+/// The last index that this cluster shares with the newest lineage, if it has entries after that.
+pub fn fork(kv: &dyn KvRead) -> Result<Option<LogIndex>, StorageError> {
+    let header = farshore_meta::header(kv)?;
+    Ok(crate::newest_lineage(kv)?.fork_index(&header.lineage).filter(|fork| *fork < header.index))
+}
+
+/// Whether the cluster `own` has to follow a lineage that it hears of. A bare number fences nobody, nor does a removed cluster (law 19).
+pub fn is_news(kv: &dyn KvRead, own: ClusterId, heard: &Lineage) -> Result<bool, StorageError> {
+    let (newest, primary) = (crate::newest_lineage(kv)?, heard.head_id().cluster);
+    Ok(heard.rank() > newest.rank()
+        && heard.is_related_to(&newest)
+        && primary != own
+        && local::known_volume(kv)?.is_some_and(|volume| !volume.is_retired(primary)))
+}
+
+/// Where the cluster `own` stands, as far as its state says it: without nodes and leader.
+pub fn standing(kv: &dyn KvRead, own: ClusterId) -> Result<Standing, StorageError> {
+    let (header, decisions) = (farshore_meta::header(kv)?, local::decisions(kv)?);
+    let (marks, counters) = (farshore_syncer::watermarks(kv, header.index, &header.lineage)?, farshore_syncer::counters(kv)?);
+    let is_known = marks.unverified == 0 && !farshore_syncer::history(kv)?.pending && !farshore_syncer::is_identity_due(kv)?;
+    let below_owed = marks.oldest_owed.map_or(header.index, |(added, _)| LogIndex(added.0.saturating_sub(1)));
+    Ok(Standing {
+        cluster: own,
+        role: crate::role(kv, own)?,
+        applied: header.index,
+        lineage: header.lineage,
+        newest: crate::newest_lineage(kv)?,
+        recoverable: marks.recoverable,
+        copied_through: is_known.then_some(below_owed.min(header.index)),
+        frozen: header.frozen,
+        first_start: local::first_start(kv)?,
+        voided: decisions.voided,
+        unrecorded: fork(kv)?.map(|fork| losses::is_recorded(kv, fork)).transpose()? == Some(false),
+        dismissed: farshore_meta::dismissed(kv)?,
+        roster: dispatch::roster(kv)?,
+        diverged: local::diverged(kv)?.is_some(),
+        promised: decisions.promised,
+        blocks_behind: marks.blocks_behind,
+        bytes_behind: marks.bytes_behind.0,
+        owed_bytes_total: counters.owed_ever.bytes.0,
+        copied_bytes_total: counters.copied.bytes.0,
+        nodes: vec![],
+        leader: None,
+    })
+}

@@ -1,0 +1,162 @@
+//! The next step of a cluster in a handover, as a function of its state and of what its leader has seen. Apply checks each entry again,
+//! so a step may be proposed late or twice.
+
+use super::{fork, losses, standing};
+use crate::local;
+use crate::proposal::Proposal;
+use farshore_meta::kv::{KvRead, StorageError};
+use farshore_types::{ClusterId, Control, Epoch, EpochId, LogIndex, LogTime, Role, SLOT_STRIPES, SharedBody, SharedEntry, Slot};
+use farshore_wire::handover::{At, Failover};
+use farshore_wire::view::RegionFigures;
+
+/// A primary freezes only if its target should have the rest in so many microseconds.
+pub const FITS_US: u64 = 1_200_000;
+/// The target voids the attempt if it has not got the rest after so long. The entries of the handover take the remainder of 2 s.
+pub const DRAIN_US: u64 = 1_400_000;
+const _: () = assert!(FITS_US < DRAIN_US);
+/// So many bytes are taken to fit while the rate of copies is not known.
+const FITS_BYTES: u64 = 1 << 20;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Step {
+    Propose(Proposal),
+    /// Proposes an entry that starts an epoch of this cluster.
+    Start(Proposal),
+    /// Records the tail above this index with a [`losses::Recorder`].
+    Record {
+        after: LogIndex,
+    },
+}
+
+/// What a leader has seen besides its state.
+#[derive(Clone, Debug, Default)]
+pub struct Seen {
+    /// For a new entry.
+    pub time: LogTime,
+    /// Whether this mirror hears its primary. One that was away starts nothing as planned: an operator may have taken it for dead.
+    pub hears_primary: bool,
+    /// For how many microseconds the leader has seen the present freeze.
+    pub frozen_us: u64,
+    /// Attempts that other clusters have voided.
+    pub voided: Vec<EpochId>,
+}
+
+/// What the cluster `own` does by itself.
+pub fn due(kv: &dyn KvRead, own: ClusterId, seen: &Seen) -> Result<Option<Step>, StorageError> {
+    let header = farshore_meta::header(kv)?;
+    if let Some(after) = fork(kv)? {
+        if !losses::is_recorded(kv, after)? {
+            return Ok(Some(Step::Record { after }));
+        }
+        // A fenced primary waits for the operator, who may prefer its history. A mirror that cannot rewind takes a snapshot.
+        let rewinds = crate::role(kv, own)? == Role::Mirror && after >= farshore_meta::lowest_reachable(kv)?;
+        return Ok(rewinds.then_some(Step::Propose(Proposal::Rejoin { chain: header.chain })));
+    }
+    let Some(freeze) = header.frozen else {
+        return Ok(losses::has_dismissed(kv)?.then_some(Step::Propose(Proposal::ForgetLosses)));
+    };
+    let (here, attempt) = (standing(kv, own)?, header.lineage.head_id());
+    let planned = || start(kv, own, Start::Planned, seen.time).map(|start| start.map(Step::Start));
+    if here.role == Role::Frozen && seen.voided.contains(&attempt) {
+        return planned();
+    }
+    if freeze.to != own || here.newest.head_id() != attempt || here.voided == Some(attempt) {
+        return Ok(None);
+    }
+    let is_drained = freeze.allow_behind || here.recoverable == Some(header.index);
+    let start = if is_drained && seen.hears_primary && here.obstacle().is_none() { planned()? } else { None };
+    Ok(start.or((seen.frozen_us >= DRAIN_US).then_some(Step::Propose(Proposal::Void { attempt }))))
+}
+
+/// How far a failover is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Promotion {
+    Done,
+    Next(Step),
+    /// With the reason, as the end of a sentence.
+    Refused(String),
+}
+
+/// The next step of a failover to the cluster `own`. `failovers` is that of the new epoch: more than those of `order.above`.
+pub fn promotion(
+    kv: &dyn KvRead,
+    own: ClusterId,
+    order: Failover,
+    failovers: u32,
+    time: LogTime,
+) -> Result<Promotion, StorageError> {
+    let here = standing(kv, own)?;
+    let refused = |why: &str| Ok(Promotion::Refused(why.to_owned()));
+    if here.newest.rank() > order.above {
+        let is_done = here.role.is_primary() && here.newest.rank().failovers > order.above.failovers;
+        return if is_done { Ok(Promotion::Done) } else { refused("another epoch has begun meanwhile; see `farshore status`") };
+    }
+    if let Some(obstacle) = here.obstacle() {
+        return refused(obstacle);
+    }
+    let after = if order.at == At::Data { here.recoverable } else { Some(here.applied) };
+    let lowest = farshore_meta::lowest_reachable(kv)?;
+    let Some(after) = after.filter(|after| *after >= lowest) else {
+        return refused("it knows no state whose blocks are all in its bucket; use --at metadata");
+    };
+    if !losses::is_recorded(kv, after)? {
+        return Ok(Promotion::Next(Step::Record { after }));
+    }
+    match start(kv, own, Start::Unplanned { after, failovers, above: order.above.epoch.number }, time)? {
+        Some(start) => Ok(Promotion::Next(Step::Start(start))),
+        None => refused("the volume has used up its slots of ids"),
+    }
+}
+
+/// How an epoch begins.
+#[derive(Clone, Copy, Debug)]
+pub enum Start {
+    Planned,
+    /// It continues the entry `after`, and its number is higher than `above`.
+    Unplanned {
+        after: LogIndex,
+        failovers: u32,
+        above: u64,
+    },
+}
+
+/// The entry that starts an epoch of the cluster `own` (laws 7, 8). `None` if no slot is left, or before-images do not reach its start.
+pub fn start(kv: &dyn KvRead, own: ClusterId, how: Start, time: LogTime) -> Result<Option<Proposal>, StorageError> {
+    let (header, counters) = (farshore_meta::header(kv)?, local::counters(kv)?);
+    let (start, failovers, above) = match how {
+        Start::Planned => (header.index, header.lineage.rank().failovers, 0),
+        Start::Unplanned { after, failovers, above } => (after, failovers, above),
+    };
+    // Slots grow along a lineage, because a session closes its ids in ascending order.
+    let unused = (counters.starts.max(header.slot.0 / SLOT_STRIPES)..).map_while(|start| Slot::of(own, start));
+    let slot = unused.take(2).find(|slot| header.slots.is_empty() || *slot > header.slot);
+    let (Some(slot), Some(chain)) = (slot, farshore_meta::chain_at(kv, start)?) else { return Ok(None) };
+    let id = EpochId { number: counters.heard.max(above) + 1, cluster: own };
+    let parent = header.lineage.at(start).map(|parent| parent.id).unwrap_or_default();
+    let epoch = Epoch { id, parent, start, chain, planned: matches!(how, Start::Planned), failovers };
+    let entry = SharedEntry { epoch: id, time, body: SharedBody::Control(Control::Start { epoch, slot }) };
+    Ok(Some(Proposal::Shared(farshore_meta::encode_entry(&entry))))
+}
+
+/// Why a primary does not freeze now for a target with these figures; `None` if it does. `behind_us` are the ages of the oldest entry
+/// that the target lacks, and of the oldest one whose blocks it lacks.
+pub fn misfit(target: &RegionFigures, behind_us: (u64, u64), allow_behind: bool) -> Option<String> {
+    let seconds = |us: u64| us as f64 / 1e6;
+    let RegionFigures { blocks_behind: blocks, bytes_behind: bytes, .. } = *target;
+    let fitting = target.copy_bytes_per_second.map_or(FITS_BYTES, |rate| (rate as f64 * seconds(FITS_US)) as u64);
+    Some(match target.data_synced {
+        _ if target.diverged => "its metadata differs from the primary's".to_owned(),
+        _ if behind_us.0 > FITS_US => format!("its metadata is {:.1} s behind", seconds(behind_us.0)),
+        _ if allow_behind => return None,
+        _ if blocks > 0 && target.paused => {
+            format!("it lacks {blocks} blocks, and copying is paused (`farshore replication resume`)")
+        }
+        _ if blocks > 0 && target.workers == 0 => format!("it lacks {blocks} blocks, and nobody copies (`farshore worker`)"),
+        _ if target.blocks_damaged > 0 => format!("{} blocks in its bucket are damaged", target.blocks_damaged),
+        None => format!("its bucket is still being filled or verified: {blocks} blocks are left"),
+        _ if behind_us.1 > FITS_US || bytes > fitting => {
+            format!("it lacks {blocks} blocks with {bytes} bytes, the oldest for {:.1} s", seconds(behind_us.1))
+        }
+        _ => return None,
+    })
+}

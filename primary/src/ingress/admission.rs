@@ -1,0 +1,67 @@
+//! Whom this cluster serves in its present role (laws 9, 19, 21).
+
+use super::refuse::refused;
+use crate::handover::fork;
+use crate::handover::steps::DRAIN_US;
+use crate::node::Node;
+use crate::role::Tenure;
+use farshore_types::{Rank, Role};
+use farshore_wire::v1::{Refused, hello::Kind, refused::Kind as Why};
+use std::time::Duration;
+
+/// Pause between two looks of a writer that waits for this cluster's epoch.
+const LOOK: Duration = Duration::from_millis(10);
+
+/// Returns the tenure in which a client is served. `seen` is the newest epoch that the client knows.
+pub async fn admit(node: &Node, kind: Kind, seen: Rank) -> Result<Tenure, Refused> {
+    if kind == Kind::Writer {
+        await_start(node).await?;
+    }
+    let tenure = node.state.tenure()?;
+    let (frozen, newest) = node.state.read(|kv| Ok((farshore_meta::header(kv)?.frozen, crate::newest_lineage(kv)?.head_id())))?;
+    let next = frozen.filter(|_| tenure.role == Role::Frozen).map_or(newest.cluster, |freeze| freeze.to);
+    let leader = {
+        let mut memory = node.observations.handover();
+        memory.of_clients = memory.of_clients.max(seen);
+        memory.leaders.get(&next).filter(|_| kind == Kind::Writer).cloned().unwrap_or_default()
+    };
+    let (why, text) = match tenure.role {
+        Role::Retired => (Why::Fenced, "this mirror was removed from the volume; ask the primary"),
+        Role::Fenced => (Why::Fenced, "this cluster was fenced by a newer epoch; ask the primary"),
+        Role::Frozen if kind == Kind::Writer => (Why::Fenced, "this cluster is frozen for a switchover; ask its target"),
+        Role::Mirror | Role::Unassigned if kind == Kind::Writer => {
+            (Why::ReadOnly, "this cluster is a mirror: it takes no writes; ask the primary")
+        }
+        _ if seen > tenure.rank => (Why::NotReady, "this cluster has not reached the epoch that the client has seen"),
+        _ if node.state.read(fork)?.is_some() => (Why::NotReady, "this mirror is leaving a history that a failover has ended"),
+        _ if kind == Kind::Worker => return Ok(tenure),
+        _ => return check_gate(node, tenure).map(|()| tenure),
+    };
+    Err(Refused { leader, ..refused(why, text) })
+}
+
+/// Holds a writer while this cluster is about to decide a switchover, which saves it a search across regions.
+async fn await_start(node: &Node) -> Result<(), Refused> {
+    let end = node.host.boot_us() + DRAIN_US;
+    loop {
+        let (header, decisions) = node.state.read(|kv| Ok((farshore_meta::header(kv)?, crate::local::decisions(kv)?)))?;
+        let decides = header.frozen.is_some_and(|freeze| freeze.to == node.config.cluster);
+        if !decides || decisions.voided == Some(header.lineage.head_id()) || node.host.boot_us() > end {
+            return Ok(());
+        }
+        node.host.sleep(LOOK).await;
+    }
+}
+
+/// Refuses a client of the primary while this node's gate is closed.
+pub fn check_gate(node: &Node, tenure: Tenure) -> Result<(), Refused> {
+    match node.closed(tenure.rank).filter(|_| tenure.role == Role::Primary) {
+        Some(why) => Err(refused(Why::NotReady, format!("this cluster does not serve: {why}"))),
+        None => Ok(()),
+    }
+}
+
+/// The refusal of a client that was admitted in another tenure.
+pub fn changed() -> Refused {
+    refused(Why::NotReady, "the cluster's role or epoch has changed: connect again")
+}

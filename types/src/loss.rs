@@ -1,0 +1,97 @@
+//! What a cluster records of a history before it leaves it (law 22). The loss manifest is made of the records of all clusters.
+//!
+//! The order of variants and fields is part of the persisted format: append, never reorder.
+
+use crate::{Attr, ClusterId, EpochId, ExtentView, Ino, Lineage, LogIndex, LogTime, Rank, Sequence, SessionId};
+use serde::{Deserialize, Serialize};
+
+/// Some bytes of a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ByteRange {
+    pub offset: u64,
+    /// At least 1.
+    pub length: u64,
+}
+
+/// What an operation did, in the words of POSIX.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Verb {
+    /// Made anything but a directory or a symbolic link.
+    Create,
+    Mkdir,
+    Symlink,
+    Link,
+    Unlink,
+    Rmdir,
+    Rename,
+    SetAttr,
+    Truncate,
+    Write,
+}
+
+/// A committed operation that changed names, attributes or content.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LostOperation {
+    pub epoch: EpochId,
+    pub index: LogIndex,
+    pub time: LogTime,
+    pub session: SessionId,
+    pub sequence: Sequence,
+    /// The client's machine.
+    pub host: String,
+    /// Whether the client had the answer: it confirmed that, or ended its session in order. Otherwise the operation is in doubt.
+    pub acknowledged: bool,
+    pub verb: Verb,
+    /// `None` for a rename.
+    pub ino: Option<Ino>,
+    /// A path at that time, or the last one that the inode had; `None` if it is not known.
+    pub path: Option<Vec<u8>>,
+    /// The new path of a rename, or the target of a symbolic link.
+    pub to: Option<Vec<u8>>,
+    /// The bytes of a write.
+    pub ranges: Vec<ByteRange>,
+}
+
+impl LostOperation {
+    /// Bytes that it wrote.
+    pub fn bytes(&self) -> u64 {
+        self.ranges.iter().map(|range| range.length).sum()
+    }
+}
+
+/// One chunk of a file that a tail has made or changed, as it was at the tail's end. Chunks without extents have no record, except
+/// the first.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LostChunk {
+    /// The tail's last epoch and index.
+    pub end: (Rank, LogIndex),
+    pub attr: Attr,
+    pub path: Option<Vec<u8>>,
+    pub chunk: u32,
+    pub extents: Vec<ExtentView>,
+}
+
+/// The last entries of a history. It is recorded after its operations and chunks.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LostTail {
+    pub lineage: Lineage,
+    /// It has the entries above this index, up to `through` (inclusive). There may be none.
+    pub after: LogIndex,
+    pub through: LogIndex,
+    /// Operations are recorded above this index. It is higher than `after` if the log no longer had all entries.
+    pub read_after: LogIndex,
+    /// The highest index that the primary was heard to have committed, at least `through`.
+    pub heard: LogIndex,
+    /// Number of files with [`LostChunk`]s.
+    pub files: u64,
+    /// The clusters that may have continued it.
+    pub roster: Vec<ClusterId>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LossRecord {
+    Operation(LostOperation),
+    Chunk(LostChunk),
+    Tail(LostTail),
+}

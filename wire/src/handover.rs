@@ -1,0 +1,180 @@
+//! What operators and clusters say to each other when a volume changes hands (laws 19 to 22; decisions 0088 to 0090).
+
+use farshore_types::loss::ByteRange;
+use farshore_types::{BlockKey, ClusterId, EpochId, Freeze, Ino, Lineage, LogIndex, LogTime, Rank, Role};
+use serde::{Deserialize, Serialize};
+
+/// Where a failover continues the history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum At {
+    /// After the last entry that the target has. Files may lack blocks.
+    Metadata,
+    /// At `recoverable`, where the target's bucket has every block.
+    Data,
+}
+
+/// An order to a cluster to become the primary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Failover {
+    pub at: At,
+    /// The newest epoch that the operator knows. The order is void once the cluster knows a newer one, so it is carried out once.
+    pub above: Rank,
+}
+
+/// A cluster's bid for a failover under `fencing = "witness"`. A voter promises each count of failovers to one cluster at most.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ballot {
+    pub failovers: u32,
+    pub cluster: ClusterId,
+}
+
+impl Ballot {
+    /// What a voter that has promised this has promised after it was asked for `bid`.
+    pub fn after(self, bid: Ballot) -> Ballot {
+        if bid.failovers > self.failovers { bid } else { self }
+    }
+
+    /// Whether a voter that has promised this gives a lease to the primary of an epoch with so many failovers.
+    pub fn allows(self, failovers: u32) -> bool {
+        self.failovers <= failovers
+    }
+}
+
+/// Each can be repeated. Only a leader answers, except [`HandoverCall::Standing`].
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum HandoverCall {
+    /// Tells the newest lineage that the caller knows, which fences an older primary. Answers `Standing`.
+    Standing { heard: Option<Lineage> },
+    /// Lets the primary of `epoch` begin a switchover. Answers `NotYet` with the reason while the target is too far behind. After `Done`
+    /// the two clusters finish by themselves: the next epoch is the target's, or the old primary's if the attempt was void.
+    Freeze { epoch: EpochId, freeze: Freeze, dry_run: bool },
+    /// Answers `NotYet` until the cluster has started its epoch.
+    Promote(Failover),
+    /// What a failover to this cluster would lose `--at data`, and not `--at metadata`. Answers `Preview`.
+    Preview,
+    /// Lets a fenced cluster rewind and follow. Answers `NotYet` until it has recorded its tail.
+    Rejoin,
+    /// A page of this cluster's records of losses. The first is `from` no bytes. Answers `Losses`.
+    Losses { from: Vec<u8> },
+    /// Asks the primary which operations clients have repeated. Answers `LastSequences`.
+    LastSequences,
+    /// Lets the primary of `epoch` dismiss all losses before it.
+    Dismiss { epoch: EpochId },
+    /// A page of the live blocks that this cluster's bucket may lack. Answers `Lacking`, or `NotYet` while the history is being listed.
+    Lacking { from: Option<LackingCursor> },
+    /// Asks for a lease for the primary of an epoch with so many failovers. `Done` gives it.
+    Lease { failovers: u32 },
+    /// Asks for a promise. Answers `Standing`, whose `promised` is the bid if it was given.
+    Vote(Ballot),
+}
+
+/// Where a cluster stands in the volume's history, by the committed state of one node.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Standing {
+    pub cluster: ClusterId,
+    pub role: Role,
+    /// Of the entries that it has applied.
+    pub lineage: Lineage,
+    pub applied: LogIndex,
+    /// The lineage with the highest rank that it knows.
+    pub newest: Lineage,
+    pub recoverable: Option<LogIndex>,
+    /// Its bucket is owed no block of the entries up to here (inclusive); `None` while that is not known. Unlike `recoverable`, this
+    /// advances while a file is rewritten faster than it is copied.
+    pub copied_through: Option<LogIndex>,
+    /// The switchover with which its last applied entry ends the epoch.
+    pub frozen: Option<Freeze>,
+    /// Number of the first epoch that it has started. A cluster that has lost all its disks knows nothing of its earlier ones.
+    pub first_start: Option<u64>,
+    /// The last attempt at a switchover that it has voided as the target.
+    pub voided: Option<EpochId>,
+    /// Whether it has entries that `newest` lacks, and has not recorded them yet.
+    pub unrecorded: bool,
+    /// Losses of epochs below this rank are dismissed.
+    pub dismissed: Rank,
+    /// With the primary.
+    pub roster: Vec<ClusterId>,
+    /// Whether its digest differs from its primary's.
+    pub diverged: bool,
+    pub promised: Ballot,
+    /// What its bucket lacks now.
+    pub blocks_behind: u64,
+    pub bytes_behind: u64,
+    /// Bytes that its bucket was ever owed, and bytes that were copied into it or found there.
+    pub owed_bytes_total: u64,
+    pub copied_bytes_total: u64,
+    /// Addresses of its nodes.
+    pub nodes: Vec<String>,
+    /// `None` unless the node has proven that it leads. Other nodes may be behind.
+    pub leader: Option<LeaderStanding>,
+}
+
+/// What only a leader knows.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct LeaderStanding {
+    pub address: String,
+    /// The last index that this mirror has heard its primary commit, and how long ago it last heard it.
+    pub heard: Option<LogIndex>,
+    pub silent_seconds: Option<f64>,
+    /// Whether a lease that it has given may still run.
+    pub leasing: bool,
+}
+
+impl Standing {
+    /// The last index of `lineage` that a failover to this cluster would keep; `None` if it cannot be promoted so.
+    pub fn keeps(&self, lineage: &Lineage, at: At) -> Option<LogIndex> {
+        let index = if at == At::Data { self.recoverable? } else { self.applied };
+        self.obstacle().is_none().then(|| lineage.reach(index, &self.lineage))
+    }
+
+    /// Why the cluster must not start an epoch, if that is so (laws 2, 14).
+    pub fn obstacle(&self) -> Option<&'static str> {
+        match self.role {
+            Role::Retired => Some("it was removed from the volume"),
+            _ if self.diverged => Some("its metadata differs from its primary's"),
+            _ if !self.roster.contains(&self.cluster) => Some("it is new, and has not caught up with the entry that added it"),
+            _ => None,
+        }
+    }
+
+    /// The one of `others` that would keep most of `newest`, if that is more than this cluster would. The primary is none of them (law 22).
+    pub fn is_behind<'a>(&self, others: &'a [Standing], newest: &Lineage, at: At) -> Option<&'a Standing> {
+        let candidates = others.iter().filter(|other| ![self.cluster, newest.head_id().cluster].contains(&other.cluster));
+        candidates.max_by_key(|other| other.keeps(newest, at)).filter(|other| other.keeps(newest, at) > self.keeps(newest, at))
+    }
+}
+
+/// The operations between a cluster's `recoverable` and its last entry.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Preview {
+    pub operations: u64,
+    pub bytes: u64,
+    /// The time of the oldest one.
+    pub since: Option<LogTime>,
+    /// Whether there are more than were counted.
+    pub at_least: bool,
+}
+
+/// Where a page of [`HandoverCall::Lacking`] begins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LackingCursor {
+    /// Inclusive.
+    Owed(LogIndex, BlockKey),
+    /// Exclusive.
+    Damaged(Option<BlockKey>),
+}
+
+/// A block that a file shows, and that is not proven to be in a region's bucket.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LackingBlock {
+    pub block: BlockKey,
+    /// The entry that added it.
+    pub added: LogIndex,
+    pub ino: Ino,
+    /// `None` if the file has no name any more.
+    pub path: Option<Vec<u8>>,
+    /// The bytes of the file that come from it; at least one range.
+    pub ranges: Vec<ByteRange>,
+}
