@@ -4,9 +4,11 @@
 
 mod cut_off;
 mod determinism;
+mod handovers;
 mod linear;
 mod mixed;
 mod plants;
 mod rotting;
+mod spec;
 mod upgrade;
 mod worlds;

@@ -1,0 +1,193 @@
+//! One client in each region. It sends all its unanswered requests again with each new one, and follows to another primary if that has
+//! all that the client has seen (laws 9, 10). Clients share a few names, so many of their operations fail.
+
+use super::Checked;
+use super::blocks::checksum;
+use super::oracle::Entry;
+use super::world::{BLOCK_SIZE, REGIONS, World};
+use farshore_meta::kv::KvRead;
+use farshore_types::{
+    BucketId, Control, ErrorKind, Incarnation, Ino, NewNode, NewSlice, Op, Outcome, Query, QueryReply, RegionId, RenameMode,
+    Reply, Sequence, SessionId, SessionInfo, SessionRequest, SharedBody, SliceId, blocks_of,
+};
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::rc::Rc;
+
+/// A client with so many unanswered requests makes no new one.
+const UNANSWERED_MAX: usize = 4;
+/// The names of files in a directory, and of directories in the root.
+const NAMES: u64 = 3;
+
+pub struct Client {
+    session: SessionId,
+    /// The newest entry that it knows of. It hears answers only from that epoch.
+    seen: Rc<Entry>,
+    answered: Sequence,
+    /// The requests after `answered`.
+    unanswered: VecDeque<Op>,
+    /// Its unused slice ids.
+    ids: Range<u64>,
+}
+
+impl World {
+    /// Some clients speak to this primary, which makes one entry of their requests.
+    pub fn serve(&mut self, at: usize, kv: &dyn KvRead) -> Checked {
+        let mut requests = vec![];
+        for region in 0..REGIONS {
+            if self.reaches(region, at) && self.dice.chance(400) {
+                match self.clients[region].take() {
+                    Some(client) => self.clients[region] = self.converse((region, at), kv, client, &mut requests)?,
+                    None => self.open_session(region, at),
+                }
+            }
+        }
+        if !requests.is_empty() {
+            self.propose_shared(at, SharedBody::Batch(requests));
+        }
+        Ok(())
+    }
+
+    /// The primary frees unlinked files, and ends a session whose client is gone, or has moved on to a newer epoch.
+    pub fn clean_up(&mut self, at: usize, kv: &dyn KvRead) -> Checked {
+        let inos = farshore_meta::orphans(kv, None, usize::MAX)?;
+        if !inos.is_empty() {
+            self.propose_control(at, Control::Purge { inos });
+        }
+        let mut silent = farshore_meta::session_ids(kv)?;
+        let rank = self.clusters[at].head().rank;
+        silent
+            .retain(|session| self.clients.iter().flatten().all(|client| client.session != *session || client.seen.rank > rank));
+        if let Some(session) = self.dice.pick(&silent) {
+            self.propose_control(at, Control::Expire { session });
+        }
+        Ok(())
+    }
+
+    /// Gives clients the outcomes of an entry, unless the answer is lost.
+    pub fn answer(&mut self, entry: &Rc<Entry>, body: &SharedBody, outcomes: &[Outcome]) {
+        // The second copy of an opening must not start the session's sequences again.
+        if let SharedBody::Control(Control::OpenSession { session, info: SessionInfo { bucket: Some(bucket), .. } }) = body
+            && self.oracle.opened.insert(*session)
+        {
+            let (session, seen) = (*session, entry.clone());
+            let client = Client { session, seen, answered: Sequence(0), unanswered: VecDeque::new(), ids: 0..0 };
+            self.clients[usize::from(bucket.region.0)].get_or_insert(client);
+        }
+        let SharedBody::Batch(requests) = body else { return };
+        for region in 0..REGIONS {
+            if self.reaches(region, entry.author()) && self.dice.chance(750) {
+                requests.iter().zip(outcomes).for_each(|(request, outcome)| self.hear(region, entry, request, outcome));
+            }
+        }
+    }
+
+    fn hear(&mut self, region: usize, entry: &Rc<Entry>, request: &SessionRequest, outcome: &Outcome) {
+        let Some(client) = &mut self.clients[region] else { return };
+        if (request.session, request.sequence.0, entry.rank) != (client.session, client.answered.0 + 1, client.seen.rank) {
+            return;
+        }
+        (client.answered, client.seen) = (request.sequence, entry.clone());
+        client.unanswered.pop_front();
+        match outcome {
+            Ok(Reply::Slices { first, count }) => client.ids = first.0..first.0 + u64::from(*count),
+            Ok(_) => {
+                self.oracle.answered.insert((request.session, request.sequence));
+            }
+            Err(ErrorKind::SliceOfOlderEpoch) => client.ids = 0..0,
+            Err(ErrorKind::SessionLost) => self.clients[region] = None,
+            Err(_) => {}
+        }
+    }
+
+    pub fn open_session(&mut self, region: usize, at: usize) {
+        let bucket = Some(BucketId { region: RegionId(region as u8), incarnation: Incarnation(0) });
+        let info = SessionInfo { host: format!("host-{region}"), mount: String::new(), options: String::new(), bucket };
+        let session = SessionId(self.dice.id());
+        self.propose_control(at, Control::OpenSession { session, info });
+    }
+
+    /// Adds the client's requests. Returns the client unless it has given up its session.
+    fn converse(
+        &mut self,
+        (region, at): (usize, usize),
+        kv: &dyn KvRead,
+        mut client: Client,
+        requests: &mut Vec<SessionRequest>,
+    ) -> Checked<Option<Client>> {
+        let (head, session) = (self.clusters[at].head(), client.session);
+        if client.seen.rank > head.rank {
+            return Ok(Some(client));
+        }
+        if !self.clusters[at].has(&client.seen) {
+            self.report.note(region, "client is stale");
+            return Ok(None);
+        }
+        if client.seen.rank < head.rank {
+            self.report.note(region, "client follows");
+            client.seen = head.clone();
+        }
+        if self.dice.chance(50) {
+            self.report.note(region, if client.unanswered.is_empty() { "client closes" } else { "client dies" });
+            if client.unanswered.is_empty() {
+                self.propose_control(at, Control::CloseSession { session });
+            }
+            return Ok(None);
+        }
+        for _ in 0..self.portion(3).min(UNANSWERED_MAX - client.unanswered.len()) {
+            let op = self.choose(region, kv, &head, &mut client)?;
+            client.unanswered.push_back(op);
+        }
+        let acknowledged = client.answered;
+        for (sequence, op) in (acknowledged.0 + 1..).map(Sequence).zip(client.unanswered.iter().cloned()) {
+            requests.push(SessionRequest { session, sequence, acknowledged, at: None, op });
+        }
+        Ok(Some(client))
+    }
+
+    fn choose(&mut self, region: usize, kv: &dyn KvRead, head: &Entry, client: &mut Client) -> Checked<Op> {
+        let allocate = Op::AllocSlices { count: 16 };
+        if client.ids.is_empty() && !client.unanswered.contains(&allocate) {
+            return Ok(allocate);
+        }
+        let (files, mut directories): (Vec<Ino>, Vec<Ino>) =
+            head.paths.keys().copied().partition(|ino| head.paths[ino].contains('f'));
+        directories.push(Ino::ROOT);
+        let directory = || self.dice.pick(&directories).unwrap_or(Ino::ROOT);
+        let (parent, new_parent, number) = (directory(), directory(), self.dice.below(NAMES));
+        let (name, new_name) = (format!("f{number}").into_bytes(), format!("f{}", (number + 1) % NAMES).into_bytes());
+        let make = |parent, name, node| Op::Make { parent, name, node, mode: 0o755, uid: 0, gid: 0 };
+        Ok(match (self.dice.below(20), self.dice.pick(&files)) {
+            (0, _) => make(Ino::ROOT, format!("d{number}").into_bytes(), NewNode::Directory),
+            (1..3, _) => Op::Unlink { parent, name },
+            (3..6, _) => Op::Rename { parent, name, new_parent, new_name, mode: RenameMode::Replace },
+            (6..8, Some(ino)) => Op::Truncate { ino, size: self.dice.below(2) * 1500 },
+            (8..16, Some(ino)) if !client.ids.is_empty() => self.write(region, kv, ino, &mut client.ids)?,
+            _ => make(parent, name, NewNode::File),
+        })
+    }
+
+    /// Uploads an append, or one or two new slices, and returns their commit. `ids` is not empty.
+    fn write(&mut self, region: usize, kv: &dyn KvRead, ino: Ino, ids: &mut Range<u64>) -> Checked<Op> {
+        if self.dice.chance(400)
+            && let Ok(QueryReply::Slices(extents)) = farshore_meta::query(kv, &Query::Slices { ino, chunk: 0 })?
+            && let Some(last) = extents.last().filter(|last| last.slice.id != SliceId::HOLE)
+            && let Some(id) = ids.next()
+        {
+            let size = last.slice.size + self.dice.between(1, 500) as u32;
+            let slice = self.upload(region, SliceId(id), (0, last.ranges[0].position), size);
+            return Ok(Op::CommitAppend { ino, slice, replaced: vec![last.slice.id], clear_set_id: false });
+        }
+        let mut slices = vec![];
+        for (chunk, id) in (0..=u32::from(self.dice.chance(150))).zip(ids) {
+            let (position, size) = (self.dice.below(2) * 1000, self.dice.between(1, u64::from(BLOCK_SIZE) * 5 / 4));
+            slices.push(self.upload(region, SliceId(id), (chunk, position as u32), size as u32));
+        }
+        Ok(Op::CommitSlices { ino, slices, clear_set_id: false })
+    }
+
+    fn upload(&mut self, region: usize, id: SliceId, (chunk, position): (u32, u32), size: u32) -> NewSlice {
+        self.buckets[region].objects.extend(blocks_of(id, size, BLOCK_SIZE));
+        NewSlice { chunk, position, id, size, checksums: blocks_of(id, size, BLOCK_SIZE).map(checksum).collect() }
+    }
+}

@@ -1,0 +1,78 @@
+//! A volume changes hands at random among three clusters, with a data region, from a seed (laws 7, 13, 14, 19 to 22).
+//!
+//! Whole nodes are too slow for thousands of seeds. So a cluster here is one store in memory and a list of entries, and a queue of
+//! proposals stands in for Raft: they may be delayed, lost or duplicated. Apply, the steps of a handover, the recorder of losses, the
+//! ledger with its floors, and the merge of the manifest are the real code. The loops that call them, and the clients, are imitations.
+//! No gate and no lease delays anything, so safety rests on apply alone. The witness is not part of this world.
+//!
+//! The oracle remembers every entry that any primary has committed. The checks compare with it at random times, and after all faults
+//! have ended. Everything is synchronous, and the same seed gives the same trace.
+
+mod blocks;
+mod checks;
+mod clients;
+mod cluster;
+mod expiry;
+mod leader;
+mod operator;
+mod oracle;
+mod world;
+
+pub use expiry::repeat_and_expire;
+
+use crate::{Failure, panics};
+use std::collections::BTreeSet;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use world::World;
+
+/// An error ends the world: a check has failed, or the real code would have stopped its node.
+type Checked<T = ()> = Result<T, Box<dyn std::error::Error>>;
+
+/// A law that a test breaks on purpose.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fault {
+    /// A dropped block is deleted at once (14).
+    DeletionWithoutFloors,
+    /// A fenced cluster applies its own entries (19). Only builds with debug assertions have this fault.
+    FenceIgnored,
+    /// A frozen primary takes its target's silence for a void attempt (21).
+    ThawByTimeout,
+    /// The manifest keeps operations that their clients have repeated (22).
+    RepeatsListed,
+    /// The first records of a cluster's part do not reach the manifest (22).
+    PageDropped,
+}
+
+/// What happened in a world.
+#[derive(Debug, Default)]
+pub struct Report {
+    pub trace: Vec<String>,
+    /// The kinds of events that occurred.
+    pub events: BTreeSet<&'static str>,
+}
+
+impl Report {
+    /// Notes an event at a cluster, or in its region.
+    fn note(&mut self, at: usize, event: &'static str) {
+        self.events.insert(event);
+        self.say(at, event);
+    }
+
+    fn say(&mut self, at: usize, line: impl std::fmt::Display) {
+        self.trace.push(format!("@{at} {line}"));
+    }
+}
+
+/// Runs the world of a seed.
+pub fn run(seed: u64, fault: Option<Fault>) -> Result<Report, Box<Failure>> {
+    let mut world = World::new(seed, fault);
+    farshore_primary::plant::set_fence_ignored(fault == Some(Fault::FenceIgnored));
+    panics::watch();
+    let lived = catch_unwind(AssertUnwindSafe(|| world.live())).unwrap_or_else(|_| Err(panics::take().join("; ").into()));
+    panics::unwatch();
+    farshore_primary::plant::set_fence_ignored(false);
+    match lived {
+        Ok(()) => Ok(world.report),
+        Err(what) => Err(Box::new(Failure { seed, scenario: "handovers", what: what.to_string(), trace: world.report.trace })),
+    }
+}

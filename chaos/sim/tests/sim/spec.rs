@@ -1,0 +1,191 @@
+//! Searches all states of the specifications of handovers, and shows that the search finds a planted fault for each property.
+//!
+//! `--nocapture` prints the numbers of states and the counterexamples. `FARSHORE_SPEC=large` adds larger bounds, which take gigabytes.
+
+use farshore_sim::spec::{Finding, Spec, search};
+
+/// A search fails at more states than this: ordinarily, and with the larger bounds.
+const STATES_MAX: (usize, usize) = (3_000_000, 20_000_000);
+
+fn is_large() -> bool {
+    let size = std::env::var("FARSHORE_SPEC").ok();
+    assert!(size.as_deref().is_none_or(|size| size == "large"), "FARSHORE_SPEC is `large` or not set");
+    size.is_some()
+}
+
+fn holds<S: Spec>(spec: &S, never: &[S::Fact], sometimes: &[S::Fact]) {
+    match search(spec, never, sometimes, if is_large() { STATES_MAX.1 } else { STATES_MAX.0 }) {
+        Ok(states) => println!("{states} states: {spec:?}"),
+        Err(finding) => panic!("{spec:?}: {finding}"),
+    }
+}
+
+fn finds<S: Spec>(spec: &S, fact: S::Fact) {
+    match search(spec, &[fact], &[], STATES_MAX.0) {
+        Err(finding @ Finding::Counterexample { .. }) => println!("{spec:?}: {finding}"),
+        other => panic!("{spec:?} should show {fact:?}: {other:?}"),
+    }
+}
+
+/// Counts from 0 to at most 9, in steps of 2 or 3.
+#[derive(Debug)]
+struct Counter;
+
+impl Spec for Counter {
+    type State = u8;
+    type Action = u8;
+    type Fact = u8;
+
+    fn first(&self) -> u8 {
+        0
+    }
+
+    fn steps(&self, state: &u8, steps: &mut Vec<(u8, u8)>) {
+        steps.extend([2, 3].into_iter().map(|step| (step, state + step)).filter(|(_, next)| *next <= 9));
+    }
+
+    fn shows(&self, state: &u8, fact: u8) -> bool {
+        *state == fact
+    }
+}
+
+#[test]
+fn the_search_gives_the_shortest_counterexample_and_fails_when_it_proves_nothing() {
+    assert_eq!(search(&Counter, &[1], &[9], 9), Ok(9));
+    assert_eq!(search(&Counter, &[8], &[], 9).unwrap_err().to_string(), "8 after:\n  2\n  3\n  3");
+    assert_eq!(search(&Counter, &[], &[1, 2], 9), Err(Finding::Unreached("[1]".to_owned())));
+    assert_eq!(search(&Counter, &[], &[], 8), Err(Finding::TooManyStates(8)));
+}
+
+mod operator {
+    use super::{finds, holds, is_large};
+    use farshore_sim::spec::operator::{Fact, Operator, Plant, VIOLATIONS};
+
+    const NOTHING: Operator =
+        Operator { writes: 0, switchovers: 0, failovers: 0, blocks: false, late_starts: false, plant: None };
+    const BLOCKS: Operator = Operator { blocks: true, ..NOTHING };
+    const SWITCHOVERS: Operator = Operator { writes: 1, switchovers: 3, late_starts: true, ..NOTHING };
+    const FAILOVERS: Operator = Operator { writes: 2, failovers: 2, ..NOTHING };
+    const DELETION: Operator = Operator { writes: 1, failovers: 1, late_starts: true, ..BLOCKS };
+
+    #[test]
+    fn law_21_switchovers_leave_one_writer_and_lose_nothing() {
+        holds(&SWITCHOVERS, &[VIOLATIONS, &[Fact::LossNamed]].concat(), &[Fact::Switched, Fact::Thawed]);
+    }
+
+    #[test]
+    fn law_22_a_complete_manifest_names_all_that_was_lost_and_nothing_else() {
+        for spec in [FAILOVERS, Operator { writes: 1, failovers: 3, ..NOTHING }] {
+            holds(&spec, VIOLATIONS, &[Fact::SplitBrain, Fact::LossUnread, Fact::LossNamed, Fact::LossUndone]);
+        }
+    }
+
+    #[test]
+    fn law_19_a_failover_may_come_at_any_step_of_a_switchover() {
+        let both = Operator { writes: 1, switchovers: 1, failovers: 1, ..NOTHING };
+        holds(&Operator { late_starts: true, ..both }, VIOLATIONS, &[Fact::FailedBack, Fact::Thawed]);
+        holds(&Operator { failovers: 2, ..both }, VIOLATIONS, &[Fact::FailedBack, Fact::LossUndone]);
+    }
+
+    #[test]
+    fn law_14_deleted_stays_deleted() {
+        for spec in [DELETION, Operator { failovers: 2, ..BLOCKS }, Operator { switchovers: 1, failovers: 1, ..BLOCKS }] {
+            holds(&spec, VIOLATIONS, &[Fact::DeletedEverywhere]);
+        }
+    }
+
+    /// A cluster reports its floor, follows a failover below it, and is promoted there. Its old report must allow no deletion.
+    #[test]
+    fn law_14_floors_of_older_epochs_are_found() {
+        let plant = Some(Plant::FloorsOfOlderEpochs);
+        finds(&Operator { failovers: 3, plant, ..BLOCKS }, Fact::DeletedIsNamed);
+    }
+
+    #[test]
+    fn each_planted_fault_is_found() {
+        for (spec, plant, fact) in [
+            (SWITCHOVERS, Plant::ThawByTimeout, Fact::TwoWriters),
+            (SWITCHOVERS, Plant::StartAfterVoid, Fact::TwoWriters),
+            (SWITCHOVERS, Plant::VoidInMemory, Fact::TwoWriters),
+            (FAILOVERS, Plant::FenceIgnored, Fact::FencedWriter),
+            (FAILOVERS, Plant::RewindWithoutRecord, Fact::WriteVanished),
+            (FAILOVERS, Plant::RewindWithoutRecord, Fact::LossUnnamed),
+            (FAILOVERS, Plant::CompleteWithoutOldPrimary, Fact::LossUnnamed),
+            (FAILOVERS, Plant::CompleteWithoutThirdCluster, Fact::LossUnnamed),
+            (FAILOVERS, Plant::AllRecordsAreLost, Fact::LossInvented),
+            (DELETION, Plant::DeletionAtAck, Fact::DeletedIsNamed),
+            (DELETION, Plant::StartBelowFloor, Fact::DeletedIsNamed),
+        ] {
+            finds(&Operator { plant: Some(plant), ..spec }, fact);
+        }
+    }
+
+    #[test]
+    fn larger_bounds_on_request() {
+        if is_large() {
+            for spec in [Operator { switchovers: 2, failovers: 1, ..SWITCHOVERS }, Operator { failovers: 3, ..BLOCKS }] {
+                holds(&spec, VIOLATIONS, &[Fact::SplitBrain]);
+            }
+        }
+    }
+}
+
+mod witness {
+    use super::{finds, holds, is_large};
+    use farshore_sim::spec::Region::{Ap, Eu, Us};
+    use farshore_sim::spec::witness::{Fact, Plant, VIOLATIONS, Witness};
+
+    const ONE: Witness = Witness { candidates: &[Eu], switchover: None, pauses: true, clusters: &[Us, Eu, Ap], plant: None };
+    const TWO: Witness = Witness { candidates: &[Eu, Ap], pauses: false, ..ONE };
+    const SWITCHOVER: Witness = Witness { candidates: &[Us], switchover: Some(Eu), ..TWO };
+    /// With four voters, two majorities share two. So a fault of one voter shows only without the third cluster.
+    const PAIR: Witness = Witness { clusters: &[Us, Eu], ..ONE };
+
+    #[test]
+    fn law_19_a_paused_primary_answers_nothing_after_a_failover() {
+        for spec in [ONE, PAIR, Witness { candidates: &[Us], ..ONE }] {
+            holds(
+                &spec,
+                VIOLATIONS,
+                &[Fact::WritableAfter(0), Fact::WritableAfter(1), Fact::AnswerWithheld, Fact::SwapOvertaken],
+            );
+        }
+    }
+
+    #[test]
+    fn two_candidates_leave_one_writer() {
+        for spec in [TWO, Witness { candidates: &[Us, Eu], ..PAIR }] {
+            holds(&spec, VIOLATIONS, &[Fact::WritableAfter(1), Fact::WritableAfter(2), Fact::SwapOvertaken]);
+        }
+    }
+
+    #[test]
+    fn law_21_a_bid_may_come_at_any_step_of_a_switchover() {
+        holds(&SWITCHOVER, VIOLATIONS, &[Fact::Switched, Fact::WritableAfter(1)]);
+    }
+
+    #[test]
+    fn each_planted_fault_is_found() {
+        for (spec, plant, fact) in [
+            (ONE, Plant::NoWaitForDrift, Fact::TwoWriters),
+            (ONE, Plant::LeaseFromAnswer, Fact::TwoWriters),
+            (ONE, Plant::NoCheckAfterCommit, Fact::LateAnswer),
+            (ONE, Plant::HalfIsMajority, Fact::TwoWriters),
+            (PAIR, Plant::BlindWrite, Fact::TwoWriters),
+            (PAIR, Plant::PromiseInMemory, Fact::TwoWriters),
+            (Witness { candidates: &[Us, Eu], ..PAIR }, Plant::PromiseTwice, Fact::TwoWriters),
+            (SWITCHOVER, Plant::ThawByTimeout, Fact::TwoWriters),
+        ] {
+            finds(&Witness { plant: Some(plant), ..spec }, fact);
+        }
+    }
+
+    #[test]
+    fn larger_bounds_on_request() {
+        if is_large() {
+            for spec in [Witness { pauses: true, ..TWO }, Witness { candidates: &[Ap], ..SWITCHOVER }] {
+                holds(&spec, VIOLATIONS, &[Fact::WritableAfter(1)]);
+            }
+        }
+    }
+}
