@@ -38,7 +38,9 @@ impl Manifest {
         for record in records() {
             let LossRecord::Operation(op) = record else { continue };
             let is_repeated = last.get(&op.session).is_some_and(|last| op.sequence <= *last);
-            let is_open = tails.iter().any(|tail| tail.after < op.index && tail.lineage.has(op.epoch, op.index));
+            // The tail of a newer epoch may begin with entries whose loss was dismissed.
+            let mut epochs = tails.iter().filter(|tail| tail.after < op.index).filter_map(|tail| tail.lineage.at(op.index));
+            let is_open = epochs.any(|epoch| epoch.id == op.epoch && epoch.rank() >= primary.dismissed);
             if is_open && !is_repeated && !primary.lineage.has(op.epoch, op.index) {
                 let known = operations.entry((op.session, op.sequence)).or_insert_with(|| op.clone());
                 if (op.acknowledged, op.epoch) > (known.acknowledged, known.epoch) {

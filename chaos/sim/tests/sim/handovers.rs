@@ -67,6 +67,14 @@ fn seeds(part: u64) {
     assert!(missing.is_empty() || count < SEEDS, "no world had {missing:?}");
 }
 
+/// In this world a rival failover continues entries whose loss the winner has dismissed.
+#[test]
+fn law_22_a_dismissed_loss_is_not_listed_again() {
+    if let Err(failure) = run(7057, None) {
+        panic!("{failure}");
+    }
+}
+
 #[test]
 fn even_seeds_hold() {
     seeds(0);
