@@ -137,7 +137,8 @@ fn law_24_a_power_cut_after_any_write_of_a_node_loses_nothing_that_was_acknowled
     let world = World::start_traced(WorldOptions { nodes: 1, block_size: "64KiB" }, SHORT, NODE);
     let (known, traces) = live(&world);
     let address = world.address(NODE).unwrap();
-    world.kill_all();
+    // The mirror stays, because each start would wait for its word (law 19).
+    world.kill_node(NODE);
     // A single node need not wait long for others. It reads the copy of the topology that `up` made.
     let copy = world.dir().join("topology.toml");
     let text = fs::read_to_string(&copy).unwrap();
