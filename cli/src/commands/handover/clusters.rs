@@ -18,9 +18,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// How long a cluster may be silent: one that a failover can do without, one that another command can do without, and one that is needed.
-pub const HURRIED: Duration = Duration::from_secs(1);
-pub const USUAL: Duration = Duration::from_secs(3);
+/// How long a cluster may be silent: one that a command can do without, and one that is needed.
+pub const USUAL: Duration = Duration::from_secs(5);
 pub const NEEDED: Duration = Duration::from_secs(15);
 /// A cluster whose nodes answer gets so much longer to elect a leader.
 const ELECTION: Duration = Duration::from_millis(500);

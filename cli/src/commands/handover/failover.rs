@@ -2,11 +2,11 @@
 //! after it.
 
 use super::buckets::Buckets;
-use super::clusters::{Clusters, HURRIED, NEEDED, USUAL, step};
+use super::clusters::{Clusters, NEEDED, USUAL, step};
 use super::export::Outputs;
 use super::losses::{Losses, Reading};
 use super::survey::Survey;
-use super::{Common, preview, remark, waiting};
+use super::{Common, duration, preview, remark, waiting};
 use crate::error::CliError;
 use crate::output::{print, print_json, seconds};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
@@ -29,6 +29,9 @@ pub struct Args {
     /// Only show both choices of --at; write no file
     #[arg(long)]
     dry_run: bool,
+    /// How long another cluster may take to answer before it counts as silent; raise it on a far or full line
+    #[arg(long, default_value = "1s", value_name = "DURATION", value_parser = duration)]
+    patience: Duration,
     #[command(flatten)]
     outputs: Outputs,
     #[command(flatten)]
@@ -58,18 +61,18 @@ fn at_parser() -> impl TypedValueParser<Value = At> {
     PossibleValuesParser::new(["metadata", "data"]).map(|word: String| if word == "data" { At::Data } else { At::Metadata })
 }
 
-pub async fn run(Args { order, dry_run, outputs, common }: Args) -> Result<(), CliError> {
+pub async fn run(Args { order, dry_run, patience, outputs, common }: Args) -> Result<(), CliError> {
     let began = Instant::now();
     let clusters = Clusters::of(&common)?;
     let (volume, to, target) = (&clusters.volume, &order.to, clusters.region(&order.to)?);
     if dry_run {
-        return preview::run(&clusters, target, order.force, common.json).await;
+        return preview::run(&clusters, target, order.force, patience.max(USUAL), common.json).await;
     }
     if order.confirm_dead.is_empty() && !order.accept_divergence {
         let mend = format!("the old primary may still take writes; see `farshore failover {volume} --to {to} --dry-run`");
         return Err(CliError::usage("a failover needs --confirm-dead REGION or --accept-divergence", mend));
     }
-    let mut survey = clusters.survey(Some(target), HURRIED).await?;
+    let mut survey = clusters.survey(Some(target), patience).await?;
     let (from, at, changed) = (survey.primary(), continues_at(&survey, &order), promotes(&survey, &order)?);
     outputs.check()?;
     if changed {
@@ -89,7 +92,7 @@ pub async fn run(Args { order, dry_run, outputs, common }: Args) -> Result<(), C
     let afterwards = |error: CliError| CliError { what: format!("{done}; but {}", error.what), ..error };
     let buckets = Buckets::new(&clusters.world, &survey.record);
     // This also tells every cluster of the new epoch. One that was silent a moment ago is not waited for long.
-    let patience = if survey.leader(&from).is_some() { USUAL } else { HURRIED };
+    let patience = if survey.leader(&from).is_some() { USUAL.max(patience) } else { patience };
     let losses = Losses::read(&clusters, &survey, &buckets, Reading { tells: true, patience }).await.map_err(afterwards)?;
     outputs.write(&losses, &buckets).await.map_err(afterwards)?;
     if common.json {

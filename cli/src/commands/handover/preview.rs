@@ -2,7 +2,7 @@
 
 use super::absent::{self, Gaps};
 use super::buckets::Buckets;
-use super::clusters::{Clusters, Mount, NEEDED, USUAL, render_mounts, step};
+use super::clusters::{Clusters, Mount, NEEDED, render_mounts, step};
 use super::failover::{objection, rivals};
 use super::remark;
 use super::survey::Survey;
@@ -45,8 +45,14 @@ struct Choice {
     absent: Option<Vec<Gaps>>,
 }
 
-pub async fn run(clusters: &Clusters, to: &RegionSpec, force: bool, json: bool) -> Result<(), CliError> {
-    let survey = clusters.survey(Some(to), USUAL).await?;
+pub async fn run(
+    clusters: &Clusters,
+    to: &RegionSpec,
+    force: bool,
+    patience: std::time::Duration,
+    json: bool,
+) -> Result<(), CliError> {
+    let survey = clusters.survey(Some(to), patience).await?;
     let target = survey.needed(&to.name)?;
     let mut report = Report { mounts: clusters.mounts(&survey).await, ..outline(&survey, target, force) };
     if target.recoverable.is_some() {

@@ -17,7 +17,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// Most attempts. Each one stalls the writers.
-const ATTEMPTS_MAX: u32 = 4;
+const ATTEMPTS_MAX: u32 = 8;
 /// Writers get so long to recover from a void attempt.
 const AFTER_VOID: Duration = Duration::from_secs(2);
 const FREEZE_EVERY: Duration = Duration::from_millis(100);

@@ -14,7 +14,7 @@ fn lose_the_region(world: &World, content: &[u8]) -> Vec<String> {
         write_durably(&near.join(name), content).unwrap();
     }
     world.wait_recoverable();
-    assert!(refused(world, FAILOVER, 1).contains("it is not dead"));
+    assert!(refused(world, &format!("{FAILOVER} --patience 30s"), 1).contains("it is not dead"));
     run(world, PRIMARY, "replication pause demo");
     let part = File::options().write(true).open(near.join("part")).unwrap();
     part.write_all_at(&content[BLOCK..2 * BLOCK], BLOCK as u64).unwrap();

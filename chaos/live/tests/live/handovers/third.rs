@@ -38,7 +38,7 @@ fn law_22_a_target_behind_another_needs_force_and_the_other_regions_follow_it() 
     world.kill_node("use-a");
     world.start_region(MIRROR);
 
-    let why = refused(&world, FAILOVER, 1);
+    let why = refused(&world, &format!("{FAILOVER} --patience 10s"), 1);
     assert!(why.contains(THIRD) && why.contains("--force"), "{why}");
     let done = run(&world, MIRROR, &format!("{FAILOVER} --force"));
     assert!(paths(&done["absent"]).is_empty(), "the old primary's bucket answers, and has every block: {done}");
