@@ -54,16 +54,22 @@ pub fn on_free_ports(topology: &Topology) -> Result<Topology, TopologyError> {
 mod tests {
     use super::*;
 
+    /// A process that another test is starting has copies of this one's sockets for a moment, also of those that were just closed.
+    fn soon<T, E>(attempt: impl Fn() -> Result<T, E>) -> Result<T, E> {
+        let pause = |_: &E| std::thread::sleep(std::time::Duration::from_millis(50));
+        (0..200).find_map(|_| attempt().inspect_err(pause).ok()).map_or_else(&attempt, Ok)
+    }
+
     #[test]
     fn a_held_port_is_named_with_its_key_and_our_own_process_is_no_obstacle() {
         let topology = Topology::parse(include_str!("../../../topology.toml"), "t").unwrap();
         let topology = on_free_ports(&topology).unwrap();
-        check_free(&topology, |_| false).unwrap();
+        soon(|| check_free(&topology, |_| false)).unwrap();
         let address = topology.node("euw-b").unwrap().node.listen;
-        let _held = TcpListener::bind(address).unwrap();
-        let error = check_free(&topology, |_| false).unwrap_err();
+        let _held = soon(|| TcpListener::bind(address)).unwrap();
+        let error = check_free(&topology, |name| name != "euw-b").unwrap_err();
         assert!(error.what.contains("region.eu-west.nodes[1].listen"), "{error}");
         assert!(error.what.contains(&address.port().to_string()) && !error.mend.is_empty(), "{error}");
-        check_free(&topology, |name| name == "euw-b").unwrap();
+        soon(|| check_free(&topology, |name| name == "euw-b")).unwrap();
     }
 }
