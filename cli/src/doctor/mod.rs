@@ -80,7 +80,7 @@ impl Preflight {
                 let text = format!("{subject}, {check}: {found}\n  {mend}");
                 if severity >= stops_at {
                     stops.push(text);
-                } else if severity >= Severity::Warning {
+                } else if severity >= said_from(stops_at) {
                     note(&text);
                 }
             }
@@ -90,4 +90,9 @@ impl Preflight {
         }
         Err(CliError::failed("nothing was started or changed, because of what `farshore doctor` finds", stops.join("\n")))
     }
+}
+
+/// The lowest severity that is printed. Of a new bucket that includes what could not be checked, such as its lifecycle rules.
+fn said_from(stops_at: Severity) -> Severity {
+    if stops_at == Severity::Failed { Severity::Unknown } else { Severity::Warning }
 }
