@@ -258,7 +258,7 @@ impl Volume {
     }
 
     /// As [`Volume::flush`], for a caller that has not written the data: an error is kept for the next write or flush.
-    pub(crate) async fn flush_for_writer(&self, handle: &FileHandle) {
+    pub async fn flush_for_writer(&self, handle: &FileHandle) {
         commit_in_background(handle.inode(), &self.session).await;
     }
 

@@ -222,3 +222,16 @@ async fn attributes_that_are_refused_are_heard_of_at_the_close() {
     assert!(matches!(refused.kind, FsErrorKind::Refused(_)), "{refused}");
     assert!(one.flush(&file).await.is_ok(), "heard once");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn data_that_is_refused_at_the_close_of_an_inherited_descriptor_is_heard_of_by_the_writer() {
+    let world = World::start().await;
+    let one = at_close(&world).await;
+    let file = create(&one, "a").await;
+    one.unlink(Ino::ROOT, b"a").await.unwrap();
+    one.write(&file, 0, Bytes::from_static(b"lost")).await.unwrap();
+    world.cluster.state.apply(SharedBody::Control(Control::Purge { inos: vec![file.ino()] }));
+    one.flush_for_writer(&file).await;
+    let refused = one.flush(&file).await.unwrap_err();
+    assert!(matches!(refused.kind, FsErrorKind::Refused(_)), "{refused}");
+}
