@@ -24,7 +24,7 @@ const STEPS_MAX: usize = 1000;
 const MEMBER_TRIES: usize = 60;
 const MEMBER_PAUSE: Duration = Duration::from_secs(1);
 
-/// The attempt at a switchover that the leader sees, and since when.
+/// The attempt at a switchover that the leader sees, and since when the primary is frozen for it.
 type Frozen = Option<(EpochId, LocalTime)>;
 
 pub async fn run(node: Weak<Node>, clusters: Arc<Clusters>) {
@@ -59,7 +59,9 @@ async fn round(node: &Node, clusters: &Clusters, frozen: &mut Frozen) -> Result<
     }
     let (header, now) = (node.state.header()?, node.host.boot_us());
     let attempt = header.frozen.map(|_| header.lineage.head_id());
-    *frozen = attempt.map(|attempt| frozen.filter(|(seen, _)| *seen == attempt).unwrap_or((attempt, now)));
+    // Writers have been waiting since the primary committed the freeze, which is as long ago as this mirror is behind.
+    let since = now.saturating_sub(node.observations.upstream().as_ref().map_or(0, |seen| seen.behind_us.min(steps::FITS_US)));
+    *frozen = attempt.map(|attempt| frozen.filter(|(seen, _)| *seen == attempt).unwrap_or((attempt, since)));
     // A heartbeat alone may have waited in a socket while this node was paused.
     let has_answered = node.observations.handover().gate.is_confirmed(header.lineage.rank(), now);
     let seen = Seen {
@@ -104,7 +106,9 @@ async fn promote(node: &Node, clusters: &Clusters, order: Failover) -> Result<Op
             Promotion::Refused(why) => return Ok(Some(why)),
             Promotion::Next(step) => {
                 if carry_out(node, step).await? {
-                    node.observations.handover().gate.started();
+                    let mut memory = node.observations.handover();
+                    memory.gate.started();
+                    memory.outbid = false;
                 }
             }
         }

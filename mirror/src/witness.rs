@@ -5,7 +5,7 @@
 //! ones have run out. Any two majorities share a voter.
 
 use crate::clusters::{ANSWER, Clusters, hears_primary, running};
-use farshore_primary::handover::{LEASE_US, standing};
+use farshore_primary::handover::{LEASE_US, OUTBID, standing};
 use farshore_primary::{Node, Stopped};
 use farshore_types::topology::AutomaticFailover;
 use farshore_types::{ClusterId, LocalTime, Role};
@@ -154,7 +154,8 @@ async fn round(node: &Node, clusters: &Clusters, witness: &WitnessConfig, watch:
     let mut notice = if here.role == Role::Primary { renew(node, clusters, witness, rank.failovers).await? } else { None };
     let is_closed = here.role == Role::Primary && node.observations.handover().gate.closed(node.host.boot_us(), rank).is_some();
     watch.due = Some((now + if is_closed { RETRY_US } else { RENEW_US }, here.role, rank.failovers));
-    // A primary is a candidate too: its switchover's target may be lost, or a candidate that had won the vote.
+    // A primary is a candidate too: its switchover's target may be lost. One that was outbid still gives itself leases, so it takes
+    // over only if a majority without it is idle. Otherwise it could outbid a winner that is still waiting out the old leases.
     let is_candidate = is_closed || here.role == Role::Frozen || (here.role == Role::Mirror && !hears_primary(node));
     let is_promoted = node.observations.handover().promotion.is_some();
     if is_candidate
@@ -193,12 +194,13 @@ async fn renew(node: &Node, clusters: &Clusters, witness: &WitnessConfig, failov
     }
     let of_witness = async {
         let record = witness.update(node, |promised| promised.allows(failovers).then_some(promised)).await?;
-        if record.promised.allows(failovers) { Ok(()) } else { Err("it has voted for a failover".to_owned()) }
+        if record.promised.allows(failovers) { Ok(()) } else { Err(OUTBID.to_owned()) }
     };
     open.push(async { ("the witness".to_owned(), of_witness.await) }.boxed());
-    let (mut given, mut refusals) = (0, vec![]);
+    let (mut given, mut refusals, mut outbid) = (0, vec![], false);
     while !open.is_empty() {
         let ((voter, answer), _, rest) = select_all(open).await;
+        outbid |= answer.as_ref().is_err_and(|why| why == OUTBID);
         match answer {
             Ok(()) => given += 1,
             Err(why) => refusals.push(format!("{voter} ({why})")),
@@ -208,6 +210,7 @@ async fn renew(node: &Node, clusters: &Clusters, witness: &WitnessConfig, failov
         }
         open = rest;
     }
+    node.observations.handover().outbid = outbid;
     Ok((!refusals.is_empty()).then(|| format!("gets no lease from {}", refusals.join(", "))))
 }
 

@@ -24,8 +24,8 @@ use crate::shared_log::SharedLog;
 use crate::state::{State, Stopped};
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{
-    BucketIdentity, ClusterId, Control, LogIndex, NodeId, Query, QueryReply, Role, SharedBody, SliceId, StagedData, VolumeRecord,
-    rfc3339,
+    BucketIdentity, ClusterId, Control, LogIndex, NodeId, Query, QueryReply, Role, SessionId, SessionInfo, SharedBody, SliceId,
+    StagedData, VolumeRecord, rfc3339,
 };
 use farshore_wire::admin::{AdminAnswer, AdminCall, ClusterStatus, Health, MemberView, NewMember, SESSIONS_SHOWN};
 use farshore_wire::doctor::Finding;
@@ -297,20 +297,8 @@ impl Admin {
                 status.more_sessions += 1;
                 return;
             }
-            let kind = match client.kind {
-                Kind::Writer => "writer",
-                Kind::Reader => "reader",
-                Kind::Worker => "worker",
-            };
-            status.sessions.push(SessionView {
-                id: id.to_string(),
-                host: client.info.host.clone(),
-                mount: client.info.mount.clone(),
-                region: client.region.clone(),
-                options: client.info.options.clone(),
-                kind: kind.to_owned(),
-                trouble: self.observations.clients.trouble_of(id),
-            });
+            let trouble = self.observations.clients.trouble_of(id);
+            status.sessions.push(SessionView { trouble, ..session_view(id, client.kind, &client.info, &client.region) });
         });
         Ok(status)
     }
@@ -353,6 +341,16 @@ impl Admin {
         };
         Ok(AdminAnswer::Identity { identity })
     }
+}
+
+fn session_view(id: SessionId, kind: Kind, info: &SessionInfo, region: &str) -> SessionView {
+    let kind = match kind {
+        Kind::Writer => "writer",
+        Kind::Reader => "reader",
+        Kind::Worker => "worker",
+    };
+    let SessionInfo { host, mount, options, .. } = info.clone();
+    SessionView { id: id.to_string(), host, mount, region: region.to_owned(), options, kind: kind.to_owned(), trouble: None }
 }
 
 fn staged_view(report: farshore_meta::StagedReport) -> StagedView {

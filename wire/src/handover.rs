@@ -60,6 +60,8 @@ pub enum HandoverCall {
     Losses { from: Vec<u8> },
     /// Asks the primary which operations clients have repeated. Answers `LastSequences`.
     LastSequences,
+    /// Lists the sessions in the shared state, whether their clients are connected or not. Answers `Status`, with sessions alone.
+    Writers,
     /// Lets the primary of `epoch` dismiss all losses before it.
     Dismiss { epoch: EpochId },
     /// A page of the live blocks that this cluster's bucket may lack. Answers `Lacking`, or `NotYet` while the history is being listed.
@@ -120,6 +122,9 @@ pub struct LeaderStanding {
     pub silent_seconds: Option<f64>,
     /// Whether a lease that it has given may still run.
     pub leasing: bool,
+    /// Whether a voter refuses this primary its lease because it has voted for a failover.
+    #[serde(default)]
+    pub outbid: bool,
 }
 
 impl Standing {

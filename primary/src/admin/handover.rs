@@ -1,6 +1,6 @@
 //! Answers the calls by which a volume changes hands, of operators and of other clusters.
 
-use super::{Admin, Failure, accepted};
+use super::{Admin, Failure, accepted, session_view};
 use crate::handover::losses::{self, Recorder};
 use crate::handover::steps::{self, Promotion};
 use crate::handover::{self, LEASE_US, lacking, notices};
@@ -8,8 +8,9 @@ use crate::observe::SILENT_US;
 use crate::proposal::Proposal;
 use farshore_types::loss::LossRecord;
 use farshore_types::{Control, EpochId, Freeze, Lineage, LogIndex, LogTime, Role, SharedBody, SharedEntry, VolumeRecord};
-use farshore_wire::admin::AdminAnswer;
+use farshore_wire::admin::{AdminAnswer, ClusterStatus, SESSIONS_SHOWN};
 use farshore_wire::handover::{Failover, HandoverCall, LeaderStanding, Preview, Standing};
+use farshore_wire::v1::hello::Kind;
 use std::time::Duration;
 
 /// A preview counts for so many microseconds, and then says "at least".
@@ -33,6 +34,7 @@ impl Admin {
             HandoverCall::LastSequences => {
                 Ok(AdminAnswer::LastSequences { sessions: self.state.read(farshore_meta::last_sequences)? })
             }
+            HandoverCall::Writers => Ok(AdminAnswer::Status(self.writers()?)),
             HandoverCall::Dismiss { epoch } => self.propose_in(epoch, Control::DismissLosses).await,
             HandoverCall::Lacking { from } => {
                 if self.state.read(farshore_syncer::history)?.pending {
@@ -44,7 +46,7 @@ impl Admin {
             HandoverCall::Lease { failovers } => {
                 let here = self.standing()?;
                 if !here.promised.allows(failovers) || here.newest.rank().failovers > failovers {
-                    return Err(Failure::Message("it has voted for a failover".to_owned()));
+                    return Err(Failure::Message(handover::OUTBID.to_owned()));
                 }
                 self.observations.handover().leased_us = self.host.boot_us();
                 Ok(AdminAnswer::Done)
@@ -54,6 +56,20 @@ impl Admin {
                 self.tell_standing(None).await
             }
         }
+    }
+
+    fn writers(&self) -> Result<ClusterStatus, Failure> {
+        let (volume, all) = (self.volume()?, self.state.read(farshore_meta::sessions)?);
+        let more_sessions = all.len().saturating_sub(SESSIONS_SHOWN) as u64;
+        let view = |farshore_meta::SessionRecord { id, info, .. }| {
+            let region = info.bucket.and_then(|bucket| volume.region_by_id(bucket.region)).map(|region| region.name.clone());
+            session_view(id, Kind::Writer, &info, &region.unwrap_or_default())
+        };
+        Ok(ClusterStatus {
+            sessions: all.into_iter().take(SESSIONS_SHOWN).map(view).collect(),
+            more_sessions,
+            ..Default::default()
+        })
     }
 
     fn standing(&self) -> Result<Standing, Failure> {
@@ -72,7 +88,9 @@ impl Admin {
         let leads = self.consensus.is_leader() && self.host.timeout(PROOF, self.consensus.confirm_lead()).await == Some(Ok(()));
         let now = self.host.boot_us();
         let (here, upstream) = (self.standing()?, self.observations.upstream().clone());
+        let outbid = here.role == Role::Primary && self.observations.handover().outbid;
         let leader = leads.then(|| LeaderStanding {
+            outbid,
             address: self.consensus.address_of(self.config.id).unwrap_or_default(),
             heard: upstream.as_ref().filter(|seen| seen.epoch == here.newest.head_id()).map(|seen| seen.committed),
             silent_seconds: upstream.map(|seen| now.saturating_sub(seen.heard_us) as f64 / 1e6),

@@ -15,6 +15,9 @@ use farshore_types::{ClusterId, EpochId, Lineage, LocalTime, LogIndex, Rank};
 use farshore_wire::handover::{Failover, Standing};
 use std::collections::BTreeMap;
 
+/// Why a voter refuses a lease.
+pub const OUTBID: &str = "it has voted for a failover";
+
 /// What a node knows about handovers besides its state.
 #[derive(Debug, Default)]
 pub struct Memory {
@@ -31,6 +34,8 @@ pub struct Memory {
     pub of_clients: Rank,
     /// When this node last gave a lease, or last did not lead.
     pub leased_us: LocalTime,
+    /// Whether a voter answered the last request for a lease with [`OUTBID`].
+    pub outbid: bool,
     /// What an operator should know of the witness, or of automatic failover.
     pub witness_notice: Option<String>,
 }

@@ -28,6 +28,11 @@ pub fn of(here: &Standing, volume: &VolumeRecord, memory: &Memory, now: LocalTim
                 let unheard = unheard.join(", ");
                 notices.push(format!("{own} serves although {unheard} has not confirmed since its return that it is still the primary"));
             }
+            if memory.outbid {
+                notices.push(format!(
+                    "{own} was outbid; if the other region is lost: `farshore failover {volume} --to {own} --confirm-dead REGION`"
+                ));
+            }
             if memory.of_clients > rank {
                 notices.push(format!(
                     "{own} refuses clients that have seen a newer epoch of {}; if that is lost, fail over to {own} with --force",

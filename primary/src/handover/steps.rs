@@ -35,7 +35,7 @@ pub struct Seen {
     pub time: LogTime,
     /// Whether this mirror hears its primary. One that was away starts nothing as planned: an operator may have taken it for dead.
     pub hears_primary: bool,
-    /// For how many microseconds the leader has seen the present freeze.
+    /// For how many microseconds the primary has been frozen, as far as this leader knows.
     pub frozen_us: u64,
     /// Attempts that other clusters have voided.
     pub voided: Vec<EpochId>,

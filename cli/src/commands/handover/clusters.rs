@@ -10,6 +10,7 @@ use farshore_types::topology::RegionSpec;
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::{AdminClient, AdminError, unexpected};
 use farshore_wire::handover::{HandoverCall, Standing};
+use farshore_wire::view::SessionView;
 use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt};
 use serde::Serialize;
@@ -35,11 +36,13 @@ pub struct Clusters {
     leaders: RefCell<BTreeMap<String, String>>,
 }
 
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Debug, Serialize)]
 pub struct Mount {
     host: String,
     mount: String,
     region: String,
+    /// Whether it is connected to a leader that answers.
+    in_contact: bool,
 }
 
 pub fn step(step: HandoverCall) -> AdminCall {
@@ -166,22 +169,26 @@ impl Clusters {
         }
     }
 
-    /// The mounts that are connected to a leader that answers. A mount that copies blocks is connected to every cluster.
+    /// The mounts that the leaders which answer know of. A mount that copies blocks is connected to every cluster. Any other writer is
+    /// connected to the primary alone, and mirrors know it by its session.
     pub async fn mounts(&self, survey: &Survey) -> Vec<Mount> {
-        let call = AdminCall::Status;
-        let regions = self.world.topology.clusters().filter(|region| survey.leader(&region.name).is_some());
-        let mut mounts = BTreeSet::new();
-        for answer in join_all(regions.map(|region| self.ask(region, &call))).await {
-            let Ok(AdminAnswer::Status(status)) = answer else { continue };
-            let sessions = status.sessions.into_iter().filter(|session| !session.mount.is_empty());
-            mounts.extend(sessions.map(|session| Mount { host: session.host, mount: session.mount, region: session.region }));
+        let mut mounts = BTreeMap::new();
+        for (call, in_contact) in [(step(HandoverCall::Writers), false), (AdminCall::Status, true)] {
+            let regions = self.world.topology.clusters().filter(|region| survey.leader(&region.name).is_some());
+            for answer in join_all(regions.map(|region| self.ask(region, &call))).await {
+                let Ok(AdminAnswer::Status(status)) = answer else { continue };
+                for SessionView { host, mount, region, .. } in status.sessions.into_iter().filter(|it| !it.mount.is_empty()) {
+                    mounts.insert((host.clone(), mount.clone()), Mount { host, mount, region, in_contact });
+                }
+            }
         }
-        mounts.into_iter().collect()
+        mounts.into_values().collect()
     }
 }
 
 pub fn render_mounts(mounts: &[Mount]) -> String {
-    let row = |mount: &Mount| vec![mount.host.clone(), mount.mount.clone(), mount.region.clone()];
-    let table = bounded(&["HOST", "MOUNT", "REGION"], mounts, "--json", row);
-    format!("mounts in contact, which follow by themselves: {}\n{table}", mounts.len())
+    let contact = |mount: &Mount| if mount.in_contact { "yes" } else { "no" }.to_owned();
+    let row = |mount: &Mount| vec![mount.host.clone(), mount.mount.clone(), mount.region.clone(), contact(mount)];
+    let table = bounded(&["HOST", "MOUNT", "REGION", "IN CONTACT"], mounts, "--json", row);
+    format!("mounts, which follow by themselves if they still run: {}\n{table}", mounts.len())
 }

@@ -134,7 +134,11 @@ fn promotes(survey: &Survey, order: &Order) -> Result<bool, CliError> {
     let (target, is_primary) = (survey.needed(to)?, survey.primary() == *to);
     if is_primary && target.role == Role::Primary {
         // Voters that have promised a bid that lost give no lease until the primary outbids it (decision 0090).
-        return Ok(order.force || survey.standings().any(|voter| !voter.promised.allows(survey.newest.rank().failovers)));
+        // Only the primary knows what the witness has promised.
+        let is_outbid = target.leader.as_ref().is_some_and(|leader| leader.outbid);
+        return Ok(order.force
+            || is_outbid
+            || survey.standings().any(|voter| !voter.promised.allows(survey.newest.rank().failovers)));
     }
     let compare = format!("`farshore failover {volume} --to {to} --dry-run` shows both choices of --at");
     if order.at.is_none() && !is_primary {
@@ -229,7 +233,9 @@ mod tests {
         let running = Survey::sample([Some(9), None, Some(9)]);
         let again = Order { at: None, ..order("us", "eu") };
         assert_eq!(promotes(&running, &again), Ok(false));
-        let (mut outbid, mut frozen) = (running.clone(), running);
+        let (mut outbid, mut at_the_witness, mut frozen) = (running.clone(), running.clone(), running);
+        at_the_witness.regions[0].standing.as_mut().unwrap().leader.as_mut().unwrap().outbid = true;
+        assert_eq!(promotes(&at_the_witness, &again), Ok(true));
         outbid.regions[2].standing.as_mut().unwrap().promised.failovers = 1;
         assert_eq!(promotes(&outbid, &again), Ok(true));
         let primary = frozen.regions[0].standing.as_mut().unwrap();

@@ -4,7 +4,7 @@ use super::*;
 use farshore_live::{LineSpec, Random, fuse};
 use std::fs;
 
-const LARGE: WorldOptions = WorldOptions { nodes: 1, block_size: "1MiB" };
+const LARGE: WorldOptions = WorldOptions { nodes: 1, block_size: "256KiB" };
 const COMMON: usize = 32 << 20;
 const DIFFERENCE: usize = 20 << 20;
 

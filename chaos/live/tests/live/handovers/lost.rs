@@ -27,6 +27,9 @@ fn lose_the_region(world: &World, content: &[u8]) -> Vec<String> {
     let before = world.blocks(PRIMARY);
     write_durably(&near.join("tail"), content).unwrap();
     near.unmount();
+    // Until the session has ended, its last operations are in doubt.
+    let has_ended = |status: &Value| status["sessions"].as_array().unwrap().iter().all(|session| session["kind"] != "writer");
+    wait_until("the session to end", || world.status(), has_ended);
     world.kill_region(PRIMARY);
     world.start_region(MIRROR);
     world.blocks(PRIMARY).into_keys().filter(|name| !before.contains_key(name)).collect()
@@ -131,6 +134,8 @@ fn law_20_a_failover_at_data_leaves_nothing_dangling_and_keeps_what_was_not_comm
     }
     let world = World::start(SINGLE);
     let near = mount_near(&world, "near");
+    // It copies no blocks, so it never connects to the mirror.
+    let _quiet = world.mount(MountSpec { name: "quiet", region: None, flags: &["--no-bgjob"], within: Some(15 * SOON) });
     write_durably(&near.join("kept"), b"old").unwrap();
     world.wait_recoverable();
     run(&world, PRIMARY, "replication pause demo");
@@ -149,6 +154,9 @@ fn law_20_a_failover_at_data_leaves_nothing_dangling_and_keeps_what_was_not_comm
 
     let preview = run(&world, MIRROR, "failover demo --to eu-west --dry-run");
     assert!(preview["knowledge_age_seconds"].as_f64().is_some_and(|age| age > 0.0), "{preview}");
+    let is_quiet = |mount: &&Value| mount["mount"].as_str().is_some_and(|point| point.ends_with("mount-quiet"));
+    let quiet = preview["mounts"].as_array().unwrap().iter().find(is_quiet);
+    assert!(quiet.is_some_and(|mount| mount["in_contact"] == false), "{preview}");
     let done = run(&world, MIRROR, "failover demo --to eu-west --at data --confirm-dead us-east");
     assert!(paths(&done["absent"]).is_empty(), "{done}");
     let manifest = run(&world, MIRROR, "manifest show demo");

@@ -56,6 +56,7 @@ fn switch_to_a_mirror_that_lacks_a_block(world: &World) {
     }
     assert_eq!(world.standing(MIRROR).role, Role::Primary);
     assert_has(world, MIRROR, "skipped");
+    assert_eq!(switchover("")["changed"], false, "the command can be repeated");
 }
 
 /// Freezes the primary for a target that is paused before it reads the freeze.
@@ -86,6 +87,9 @@ fn law_21_a_frozen_primary_whose_target_is_lost_opens_only_by_a_failover() {
     assert!(why.contains("switchover"), "{why}");
     assert_eq!(recorded(), declared);
     world.edit_topology(|_| declared);
+    // A repeated command neither thaws the primary nor begins a second attempt.
+    let why = refused(&world, "switchover demo --to us-east", 1);
+    assert!(why.contains("us-east is frozen") && why.contains("--confirm-dead eu-west"), "{why}");
     let address = world.address("use-a").unwrap();
     assert!(Caller::open_within(&world, &address, [1; 16], PAUSE / 2).is_none(), "a timeout has thawed the primary");
     let still = world.standing(PRIMARY);

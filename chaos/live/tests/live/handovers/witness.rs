@@ -2,6 +2,7 @@
 
 use super::*;
 use farshore_live::{Caller, LineSpec, fuse};
+use farshore_types::BucketUrl;
 use std::fs;
 use std::time::Duration;
 
@@ -83,4 +84,26 @@ fn law_19_a_dry_run_only_gives_notice_and_a_primary_without_a_majority_stays_clo
     fs::remove_file(&witness).unwrap();
     fs::rename(&aside, &witness).unwrap();
     put(&world, PRIMARY, "after");
+    outbid_a_lost_candidate(&world, &witness);
+}
+
+/// Leaves the witness as a candidate does that has won its vote and is lost then. No cluster that answers knows of that promise.
+fn outbid_a_lost_candidate(world: &World, witness: &Path) {
+    let object = format!("demo/farshore_witness_{}", world.status()["volumes"][0]["uuid"].as_str().unwrap());
+    let url = BucketUrl::parse(&format!("file://{}", witness.display())).unwrap();
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let bucket = farshore_objects::open(&url, None).await.unwrap();
+        // The primary swaps the object every 2 s, and may come first.
+        loop {
+            let (bytes, meta) = bucket.get(&object).await.unwrap();
+            let mut record: Value = serde_json::from_slice(&bytes).unwrap();
+            record["promised"] = serde_json::json!({ "failovers": 1, "cluster": 1 });
+            if bucket.put_if_same(&object, record.to_string().into(), &meta.tag.unwrap()).await.unwrap().is_some() {
+                return;
+            }
+        }
+    });
+    wait_notice(world, PRIMARY, "us-east was outbid");
+    assert_eq!(run(world, PRIMARY, "failover demo --to us-east --confirm-dead eu-west")["changed"], true);
+    put(world, PRIMARY, "outbid");
 }
