@@ -12,8 +12,18 @@ use std::path::{Path, PathBuf};
 /// Writes or replaces a whole file. After a crash it has either the old or the new content; once this function has returned, it
 /// has the new one. The file gets `mode`, less the process's umask.
 pub fn write_durably(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
+    write_durably_with(path, bytes, mode, || Ok(()))
+}
+
+/// The same, and calls `before_rename` when the new content is safe and the old one is still in its place.
+pub fn write_durably_with(
+    path: &Path,
+    bytes: &[u8],
+    mode: u32,
+    before_rename: impl FnOnce() -> io::Result<()>,
+) -> io::Result<()> {
     let aside = beside(path);
-    if let Err(error) = write_synced(&aside, bytes, mode).and_then(|()| fs::rename(&aside, path)) {
+    if let Err(error) = write_synced(&aside, bytes, mode).and_then(|()| before_rename()).and_then(|()| fs::rename(&aside, path)) {
         // A leftover temporary file does no harm, and the caller needs the first error.
         let _ = fs::remove_file(&aside);
         return Err(error);

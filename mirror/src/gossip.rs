@@ -23,7 +23,7 @@ struct Asked {
     at: LocalTime,
     /// What it told.
     rank: Rank,
-    /// Its task has a clone until it ends.
+    /// The request's task holds a clone while it runs.
     open: Arc<()>,
 }
 

@@ -5,7 +5,7 @@
 //! ones have run out. Any two majorities share a voter.
 
 use crate::clusters::{ANSWER, Clusters, hears_primary, running};
-use farshore_primary::handover::{LEASE_US, OUTBID, standing};
+use farshore_primary::handover::{LEASE_US, OUTBID, standing, steps};
 use farshore_primary::{Node, Stopped};
 use farshore_types::topology::AutomaticFailover;
 use farshore_types::{ClusterId, LocalTime, Role};
@@ -214,7 +214,7 @@ async fn renew(node: &Node, clusters: &Clusters, witness: &WitnessConfig, failov
     Ok((!refusals.is_empty()).then(|| format!("gets no lease from {}", refusals.join(", "))))
 }
 
-/// Whether a majority has given no lease for as long as one lasts, and no cluster that answers would be a better primary than this one.
+/// Asks all voters whether this cluster should take over.
 async fn is_vacant(node: &Node, clusters: &Clusters, witness: &WitnessConfig, here: &Standing, watch: &mut Watch) -> bool {
     let asked = node.host.boot_us();
     let standings = voters(node, clusters).0.into_iter().map(|cluster| clusters.standing(node, cluster, STANDING));
@@ -223,9 +223,6 @@ async fn is_vacant(node: &Node, clusters: &Clusters, witness: &WitnessConfig, he
     let now = node.host.boot_us();
     watch.counter =
         record.map(|record| watch.counter.filter(|(seen, _)| *seen == record.counter).unwrap_or((record.counter, now)));
-    let idle = standings.iter().filter(|voter| voter.leader.as_ref().is_some_and(|leader| !leader.leasing)).count();
-    let idle = idle + usize::from(watch.counter.is_some_and(|(_, since)| asked >= since + LEASE_US));
-    let merit = |of: &Standing| (of.keeps(&here.newest, At::Metadata), of.role.is_primary(), of.cluster);
-    let mut others = standings.iter().filter(|other| other.cluster != here.cluster && other.role != Role::Fenced);
-    idle >= voters(node, clusters).1 && here.obstacle().is_none() && others.all(|other| merit(other) < merit(here))
+    let is_witness_idle = watch.counter.is_some_and(|(_, since)| asked >= since + LEASE_US);
+    steps::is_vacant(here, &standings, is_witness_idle, voters(node, clusters).1)
 }

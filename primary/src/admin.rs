@@ -31,7 +31,7 @@ use farshore_wire::admin::{AdminAnswer, AdminCall, ClusterStatus, Health, Member
 use farshore_wire::doctor::Finding;
 use farshore_wire::handover::HandoverCall;
 use farshore_wire::v1::hello::Kind;
-use farshore_wire::view::{NodeView, SessionView, StagedView, VolumeView};
+use farshore_wire::view::{NodeView, SessionView, StagedView, VolumeView, member_role};
 use futures::future::BoxFuture;
 use regions::region_named;
 use std::sync::{Arc, OnceLock};
@@ -271,19 +271,11 @@ impl Admin {
         let staged = self.state.read(farshore_meta::staged_reports)?.into_iter().map(staged_view).collect();
         let mut status = ClusterStatus { figures: Some(self.figures.own()?), volume, staged, ..ClusterStatus::default() };
         for MemberView { id, name, address, voter, .. } in self.consensus.members() {
-            let word = match (role.is_primary(), leader == Some(NodeId(id))) {
-                _ if !voter => "learner",
-                _ if role == Role::Fenced => "fenced",
-                (true, true) => "leader",
-                (true, false) => "follower",
-                (false, true) => "mirror-leader",
-                (false, false) => "mirror-follower",
-            };
             let applied = (id == self.config.id.0).then_some(header.index.0);
             status.nodes.push(NodeView {
                 name,
                 region: self.config.region.clone(),
-                role: word.to_owned(),
+                role: member_role(role, voter, leader == Some(NodeId(id))).to_owned(),
                 pid: None,
                 address,
                 applied,

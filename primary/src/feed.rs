@@ -61,7 +61,7 @@ struct MirrorFeed {
     cluster: ClusterId,
     /// Name of its region.
     region: String,
-    /// Those of the epoch in which the stream began. After a failover the cursor may name another entry.
+    /// The count of failovers when the stream began. After a failover the cursor may name another entry.
     failovers: u32,
     cursor: LogIndex,
     acknowledged: LogIndex,

@@ -56,7 +56,7 @@ pub enum HandoverCall {
     Preview,
     /// Lets a fenced cluster rewind and follow. Answers `NotYet` until it has recorded its tail.
     Rejoin,
-    /// A page of this cluster's records of losses. The first is `from` no bytes. Answers `Losses`.
+    /// A page of this cluster's records of losses. An empty `from` asks for the first page. Answers `Losses`.
     Losses { from: Vec<u8> },
     /// Asks the primary which operations clients have repeated. Answers `LastSequences`.
     LastSequences,
@@ -96,7 +96,7 @@ pub struct Standing {
     pub unrecorded: bool,
     /// Losses of epochs below this rank are dismissed.
     pub dismissed: Rank,
-    /// With the primary.
+    /// The clusters on the roster, including the primary.
     pub roster: Vec<ClusterId>,
     /// Whether its digest differs from its primary's.
     pub diverged: bool,

@@ -96,8 +96,8 @@ fn unread_entries(kept: &Lineage, tails: &[&LostTail]) -> u64 {
     bounds.iter().zip(bounds.iter().skip(1)).map(unread).sum()
 }
 
-/// Any cluster that does not follow the primary's lineage yet may have been a primary meanwhile. A leader's word stands for a majority of
-/// its cluster's logs. One that was removed since, or has lost all its disks, stays unread.
+/// Any cluster that does not follow the primary's lineage yet may have been a primary meanwhile. A leader's answer covers every entry
+/// that its cluster has committed. A cluster that was removed since, or has lost all its disks, stays unread.
 fn unread_clusters(primary: &Standing, tails: &[&LostTail], parts: &[Part]) -> Vec<ClusterId> {
     let Some(last_failover) = primary.lineage.0.iter().rfind(|epoch| !epoch.planned).filter(|epoch| epoch.failovers > 0) else {
         return vec![];

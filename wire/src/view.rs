@@ -9,6 +9,18 @@ use std::collections::BTreeMap;
 /// The role of a region that has only a bucket. What is recoverable there is data alone.
 pub const DATA_ROLE: &str = "data";
 
+/// The word for a member of a cluster that has this role, as `status` shows it.
+pub fn member_role(cluster: Role, votes: bool, leads: bool) -> &'static str {
+    match (cluster, leads) {
+        _ if !votes => "learner",
+        (Role::Fenced, _) => "fenced",
+        (Role::Mirror | Role::Retired, true) => "mirror-leader",
+        (Role::Mirror | Role::Retired, false) => "mirror-follower",
+        (Role::Primary | Role::Frozen | Role::Unassigned, true) => "leader",
+        (Role::Primary | Role::Frozen | Role::Unassigned, false) => "follower",
+    }
+}
+
 /// Figures of one region as its own cluster computes them.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct RegionFigures {

@@ -62,7 +62,7 @@ struct Tally {
     refused: Option<Refused>,
     emptied: bool,
     /// Whether the clusters were last told that the bucket is down.
-    told_down: Option<bool>,
+    reported_down: Option<bool>,
     /// Requests that had failed when the bucket last came back. They say nothing about it any more.
     over: u64,
 }
@@ -95,11 +95,11 @@ impl Tally {
         if !down && failure.is_some() {
             return false;
         }
-        let told = self.told_down.replace(down);
-        if told == Some(true) && !down {
+        let reported = self.reported_down.replace(down);
+        if reported == Some(true) && !down {
             self.over = self.failed;
         }
-        told != Some(down)
+        reported != Some(down)
     }
 
     /// Whether it has answered nothing for long, or ever.
@@ -113,7 +113,7 @@ impl Tally {
         let silent = self.last_answered.map_or(began, |at| at.max(began));
         let Some(since) = &mut self.failing_since else { return false };
         *since = silent.min(*since);
-        self.is_down(now) && self.told_down.replace(true) != Some(true)
+        self.is_down(now) && self.reported_down.replace(true) != Some(true)
     }
 
     fn is_down(&self, now: Instant) -> bool {
@@ -207,7 +207,7 @@ impl Health {
 
     /// Whether the last request to the bucket of `region` failed, or the clusters take it for down.
     pub fn is_failing(&self, region: &str) -> bool {
-        let fails = |tally: &Tally| tally.failing_since.is_some() || tally.emptied || tally.told_down == Some(true);
+        let fails = |tally: &Tally| tally.failing_since.is_some() || tally.emptied || tally.reported_down == Some(true);
         self.seen().buckets.get(region).is_some_and(fails)
     }
 

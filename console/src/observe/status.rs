@@ -4,7 +4,7 @@ use farshore_types::Role;
 use farshore_types::topology::{RegionSpec, Topology, bucket_process};
 use farshore_wire::admin::{ClusterStatus, Health};
 use farshore_wire::primary;
-use farshore_wire::view::{BucketView, LagView, NodeView, SessionView, StatusView};
+use farshore_wire::view::{BucketView, LagView, NodeView, SessionView, StatusView, member_role};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A node that a cluster lists.
@@ -94,16 +94,12 @@ fn nodes_of(region: &RegionSpec, probe: Option<&RegionProbe>) -> Vec<NodeView> {
 fn role(health: Option<&Health>) -> &'static str {
     let Some(health) = health else { return "down" };
     let own = health.members.iter().find(|member| member.id == health.node);
-    match (own, health.mirror, health.is_leader) {
-        // An older node does not report the members.
-        (None, ..) if !health.members.is_empty() || !health.initialized => "no-member",
-        (Some(own), ..) if !own.voter => "learner",
-        _ if health.role == Some(Role::Fenced) => "fenced",
-        (_, false, true) => "leader",
-        (_, false, false) => "follower",
-        (_, true, true) => "mirror-leader",
-        (_, true, false) => "mirror-follower",
+    // An older node reports neither the members nor the role.
+    if own.is_none() && (!health.members.is_empty() || !health.initialized) {
+        return "no-member";
     }
+    let cluster = health.role.unwrap_or(if health.mirror { Role::Mirror } else { Role::Primary });
+    member_role(cluster, own.is_none_or(|own| own.voter), health.is_leader)
 }
 
 /// The answer from the newest epoch, by the primary itself if it answers. Only an answer that knows the volume counts.

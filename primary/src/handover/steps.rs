@@ -6,7 +6,7 @@ use crate::local;
 use crate::proposal::Proposal;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{ClusterId, Control, Epoch, EpochId, LogIndex, LogTime, Role, SLOT_STRIPES, SharedBody, SharedEntry, Slot};
-use farshore_wire::handover::{At, Failover};
+use farshore_wire::handover::{At, Failover, Standing};
 use farshore_wire::view::RegionFigures;
 
 /// A primary freezes only if its target should have the rest in so many microseconds.
@@ -33,7 +33,7 @@ pub enum Step {
 pub struct Seen {
     /// For a new entry.
     pub time: LogTime,
-    /// Whether this mirror hears its primary. One that was away starts nothing as planned: an operator may have taken it for dead.
+    /// Whether this mirror hears its primary. A mirror that has lost contact accepts no switchover: an operator may have taken it for dead.
     pub hears_primary: bool,
     /// For how many microseconds the primary has been frozen, as far as this leader knows.
     pub frozen_us: u64,
@@ -106,6 +106,15 @@ pub fn promotion(
         Some(start) => Ok(Promotion::Next(Step::Start(start))),
         None => refused("the volume has used up its slots of ids"),
     }
+}
+
+/// Whether the cluster `here` takes over by itself: a `majority` of the voters has given no lease for as long as one lasts, and no cluster
+/// that answers would be a better primary. `voters` are the answers of the clusters, including this one.
+pub fn is_vacant(here: &Standing, voters: &[Standing], is_witness_idle: bool, majority: usize) -> bool {
+    let idle = voters.iter().filter(|voter| voter.leader.as_ref().is_some_and(|leader| !leader.leasing)).count();
+    let merit = |of: &Standing| (of.keeps(&here.newest, At::Metadata), of.role.is_primary(), of.cluster);
+    let mut others = voters.iter().filter(|other| other.cluster != here.cluster && other.role != Role::Fenced);
+    idle + usize::from(is_witness_idle) >= majority && here.obstacle().is_none() && others.all(|other| merit(other) < merit(here))
 }
 
 /// How an epoch begins.

@@ -1,4 +1,4 @@
-//! Whom this cluster serves in its present role (laws 9, 19, 21).
+//! Decides which clients this cluster serves in its present role (laws 9, 19, 21).
 
 use super::refuse::refused;
 use crate::handover::fork;

@@ -376,7 +376,7 @@ impl Observer for ClientRegistry {
         inner.rewound |= changes.rewound.is_some();
         let reset = changes.rewound.is_some() || changes.events.iter().any(|event| matches!(event, Event::Lineage(_)));
         if reset {
-            // What clients held open when they left says nothing after their time with another cluster.
+            // Forgets the open files of absent clients, which may have used another cluster since.
             inner.away = AwayClients::default();
             inner.cache_tracker.skips_to(applied.index);
             for client in inner.clients.values_mut() {

@@ -93,9 +93,10 @@ fn needed_after(kv: &dyn KvRead, applied: LogIndex) -> Result<Option<u64>, Stora
 /// Returns the last openraft index that no mirror on the roster needs any more, or `None` if no mirror lacks any entry.
 fn needed_by_mirrors(kv: &dyn KvRead, own: ClusterId) -> Result<Option<u64>, StorageError> {
     let header = farshore_meta::header(kv)?;
-    // A mirror reads the entries above its own floor when it is promoted at that index (law 22).
-    let is_mirror = header.lineage.head_id().cluster != own;
-    let mut lowest = is_mirror.then(|| farshore_syncer::floor(kv, &header.lineage)).transpose()?;
+    // A mirror reads the entries above its own floor when it is promoted at that index (law 22). That begins with the first entry of
+    // another cluster's epoch, whatever the role is meanwhile.
+    let has_foreign_entries = header.lineage.head_id().cluster != own;
+    let mut lowest = has_foreign_entries.then(|| farshore_syncer::floor(kv, &header.lineage)).transpose()?;
     for mirror in dispatch::roster(kv)?.into_iter().filter(|cluster| *cluster != own) {
         let floor = farshore_syncer::known_floor(kv, mirror, &header.lineage)?;
         lowest = Some(lowest.map_or(floor, |lowest| lowest.min(floor)));

@@ -28,7 +28,7 @@ use std::time::Duration;
 /// Pause between two rounds.
 const ROUND: Duration = Duration::from_millis(100);
 /// Pause between two updates of the figures on `/metrics`.
-const TELL_US: u64 = 1_000_000;
+const PUBLISH_US: u64 = 1_000_000;
 /// The caller that changes the members should finish the change. The leader finishes it after this long.
 const HALF_CHANGED_US: u64 = 2_000_000;
 
@@ -36,7 +36,7 @@ const HALF_CHANGED_US: u64 = 2_000_000;
 #[derive(Default)]
 struct Memory {
     checkpoint_us: LocalTime,
-    told_us: LocalTime,
+    published_us: LocalTime,
     /// `None` while the node does not lead.
     lead: Option<Lead>,
 }
@@ -48,7 +48,7 @@ struct Lead {
     /// The same for each region that has only a bucket.
     regions: BTreeMap<RegionId, plan::Memory>,
     /// What the clients were last sent.
-    told: Option<v1::Nodes>,
+    announced: Option<v1::Nodes>,
     half_changed: Option<LocalTime>,
 }
 
@@ -93,8 +93,8 @@ async fn round(node: &Arc<Node>, memory: &mut Memory) -> Result<(), ProposeError
     keep_disk(node, memory).await?;
     let now = node.host.boot_us();
     node.alive(Component::Reconciler);
-    if now.saturating_sub(memory.told_us) > TELL_US {
-        memory.told_us = now;
+    if now.saturating_sub(memory.published_us) > PUBLISH_US {
+        memory.published_us = now;
         node.tell_metrics();
     }
     node.peers.ask_around(now).await;
@@ -121,7 +121,7 @@ async fn round(node: &Arc<Node>, memory: &mut Memory) -> Result<(), ProposeError
     if memory.lead.take_if(|lead| lead.tenure != tenure).is_some() {
         node.observations.begin(tenure);
     }
-    let begins = || Lead { tenure, plan: plan::Memory::new(now), regions: BTreeMap::new(), told: None, half_changed: None };
+    let begins = || Lead { tenure, plan: plan::Memory::new(now), regions: BTreeMap::new(), announced: None, half_changed: None };
     lead(node, memory.lead.get_or_insert_with(begins), now).await
 }
 
@@ -249,7 +249,7 @@ fn tell_members(node: &Node, lead: &mut Lead) -> Result<(), ProposeError> {
     let volume = node.state.read(local::known_volume)?.map(|volume| encode(&volume));
     let addresses = node.consensus.member_addresses();
     let now = v1::Nodes { addresses, machine: node.state.header()?.version, volume: volume.unwrap_or_default() };
-    if lead.told.as_ref() == Some(&now) {
+    if lead.announced.as_ref() == Some(&now) {
         return Ok(());
     }
     let mut sessions = vec![];
@@ -257,7 +257,7 @@ fn tell_members(node: &Node, lead: &mut Lead) -> Result<(), ProposeError> {
     for session in sessions {
         node.registry.send(session, Frame::Nodes(now.clone()));
     }
-    lead.told = Some(now);
+    lead.announced = Some(now);
     Ok(())
 }
 

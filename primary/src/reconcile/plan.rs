@@ -104,7 +104,7 @@ pub struct Memory {
 }
 
 impl Memory {
-    /// Gives all clients the time that a new leader gives them.
+    /// Restarts the leases of all sessions, as a new leader does.
     pub fn reopen(&mut self, now: LocalTime) {
         self.leads_since = now;
         self.heard.clear();

@@ -8,6 +8,7 @@ use farshore_primary::{Proposal, handover, local, newest_lineage, role};
 use farshore_syncer::LocalOp;
 use farshore_types::loss::LossRecord;
 use farshore_types::*;
+use farshore_wire::handover::{LeaderStanding, Standing};
 use farshore_wire::view::RegionFigures;
 
 const FIRST: EpochId = EpochId { number: 1, cluster: US };
@@ -249,4 +250,22 @@ fn law_21_a_primary_freezes_only_if_the_rest_fits_into_the_stall() {
         assert!(steps::misfit(&target, behind_us, false).is_some_and(|said| said.contains(why)), "{why}");
         assert_eq!(steps::misfit(&target, behind_us, true).is_none(), may_be_skipped, "{why}");
     }
+}
+
+#[test]
+fn law_19_a_cluster_takes_over_by_itself_only_if_a_majority_is_idle_and_nobody_is_ahead() {
+    let (_, eu) = pair();
+    let here = Standing { leader: Some(LeaderStanding::default()), ..eu.read(|kv| handover::standing(kv, EU)) };
+    let third = |applied: u64, leasing: bool| Standing {
+        cluster: ClusterId(2),
+        roster: vec![US, EU, ClusterId(2)],
+        applied: LogIndex(applied),
+        leader: Some(LeaderStanding { leasing, ..LeaderStanding::default() }),
+        ..here.clone()
+    };
+    let is_vacant = |third: Standing, is_witness_idle| steps::is_vacant(&here, &[here.clone(), third], is_witness_idle, 3);
+    assert!(is_vacant(third(COMMON.0 - 1, false), true));
+    assert!(!is_vacant(third(COMMON.0 - 1, false), false), "the primary still reaches the witness");
+    assert!(!is_vacant(third(COMMON.0 - 1, true), true), "the primary still reaches the third cluster");
+    assert!(!is_vacant(third(COMMON.0 + 1, false), true), "the third cluster would keep more");
 }

@@ -3,7 +3,7 @@
 use super::lines::BEGINNING;
 use super::remark;
 use std::fs::{self, File};
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
@@ -13,24 +13,15 @@ const EARLIER_MAX: usize = 1000;
 /// Fails unless a manifest can be written there. Leaves nothing behind.
 pub fn check(path: &Path) -> io::Result<()> {
     earlier(path, BEGINNING.len())?;
-    fs::remove_file(draft(path)?.0)
+    let probe = suffixed(path, &format!(".draft-{:08x}", rand::random::<u32>()));
+    File::create_new(&probe)?;
+    fs::remove_file(probe)
 }
 
 pub fn write(path: &Path, text: &str) -> io::Result<()> {
     let earlier = earlier(path, text.len() + 1)?;
-    let (aside, mut file) = draft(path)?;
-    let mut place = || -> io::Result<()> {
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        if !earlier.is_empty() && earlier != text.as_bytes() {
-            keep(path)?;
-        }
-        fs::rename(&aside, path)?;
-        File::open(path.with_file_name("."))?.sync_all()
-    };
-    let placed = place();
-    let _ = fs::remove_file(&aside);
-    placed
+    let differs = !earlier.is_empty() && earlier != text.as_bytes();
+    farshore_disk::write_durably_with(path, text.as_bytes(), 0o600, || if differs { keep(path) } else { Ok(()) })
 }
 
 /// The first bytes of the manifest that is there, if any. Fails if something else is there.
@@ -53,12 +44,6 @@ fn suffixed(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(suffix);
     name.into()
-}
-
-fn draft(path: &Path) -> io::Result<(PathBuf, File)> {
-    let aside = suffixed(path, &format!(".draft-{:08x}", rand::random::<u32>()));
-    let file = File::options().write(true).create_new(true).mode(0o600).open(&aside)?;
-    Ok((aside, file))
 }
 
 fn keep(path: &Path) -> io::Result<()> {

@@ -35,7 +35,7 @@ struct Choice {
     possible: bool,
     why_not: Option<String>,
     index: Option<LogIndex>,
-    /// Of those that the target has.
+    /// Operations that the target has applied and this choice discards.
     operations_lost: Option<u64>,
     bytes_lost: Option<u64>,
     /// Whether these two are only what the target has counted in a second.

@@ -30,8 +30,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Fails if the data of a refused commit must be kept. A failover refuses the creation of a file that only this client knew of, also
-    /// if the session goes on.
+    /// Fails if the data of a refused commit must be kept. After a failover the cluster refuses to create a file that only this client
+    /// knew of, even if the session survives.
     pub(super) fn check_refusal(&self, error: &FsError) -> Result<(), FsError> {
         if error.is(ErrorKind::Stale) && self.uploads.session.failovers() != self.failovers {
             self.strand();
