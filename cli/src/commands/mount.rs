@@ -12,13 +12,15 @@ use crate::topology_file::{World, WorldArgs};
 use crate::world::mounts;
 use crate::world::process::{self, spawn_apart, tail};
 use farshore_client::fuse::{self, MountOptions};
-use farshore_client::{Durable, HARD};
+use farshore_client::{Durable, HARD, Volume};
 use farshore_objects::Credentials;
+use farshore_types::Ino;
 use farshore_types::name::{printable, quoted};
 use farshore_types::topology::units;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::net::unix::pipe;
@@ -116,7 +118,7 @@ pub async fn run(args: Args) -> Done {
     let read_only = config.is_read_only();
     let mut ended = std::pin::pin!(shutdown::requested());
     let volume = tokio::select! {
-        volume = connect::connect(config) => volume?,
+        volume = connect_with_session(config) => volume?,
         () = &mut ended => return Err(CliError::failed("stopped before the volume was mounted", "")),
     };
     let options = MountOptions { read_only, allow_other: args.allow_other, threads: 0, fsname: fsname(&args.volume) };
@@ -137,6 +139,16 @@ pub async fn run(args: Args) -> Done {
     mounted.unmount().await;
     volume.shutdown().await.map_err(|error| CliError::failed(format!("not everything was written: {error}"), "see the log"))?;
     Ok(EXIT_DONE)
+}
+
+/// Returns when the cluster has admitted the session. From then on `status` and `down` know of the mount.
+async fn connect_with_session(config: farshore_client::ClientConfig) -> Result<Arc<Volume>, CliError> {
+    let volume = connect::connect(config).await?;
+    if let Err(error) = volume.getattr(Ino::ROOT).await {
+        let _ = volume.shutdown().await;
+        return Err(CliError::failed(format!("cannot read the root directory: {error}"), "see `farshore status`"));
+    }
+    Ok(volume)
 }
 
 async fn config(world: &World, args: &Args) -> Result<farshore_client::ClientConfig, CliError> {
