@@ -32,7 +32,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 fn main() -> ExitCode {
     let done = match args::parse() {
         Asked::Later(verb) => Err(CliError::not_yet(&verb)),
-        Asked::Now(command) => start(*command),
+        Asked::Now(command) => world::process::await_pid_file().and_then(|()| start(*command)),
     };
     match done {
         Ok(code) => ExitCode::from(code),

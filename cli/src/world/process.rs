@@ -15,6 +15,8 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+/// Names a started process its pid file.
+const PID_FILE_VARIABLE: &str = "FARSHORE_PID_FILE";
 /// How long a process may take to end after SIGTERM.
 const TERM_MAX: Duration = Duration::from_secs(15);
 /// The same for a command that was interrupted.
@@ -55,14 +57,28 @@ pub fn start(dir: &WorldDir, spec: &ProcessSpec) -> Result<Child, CliError> {
     // Removes the note that says why the previous process ended.
     let _ = fs::remove_file(dir.end_file(&spec.name));
     command.args(&spec.verb).arg("--topology").arg(dir.topology()).arg("--dir").arg(dir.root());
-    command.current_dir("/").stdin(Stdio::null()).stdout(log).stderr(errors);
-    let child = spawn_apart(&mut command).map_err(|error| io_failed(&format!("start {}", spec.name), &error))?;
+    let path = dir.pid_file(&spec.name);
+    command.env(PID_FILE_VARIABLE, &path).current_dir("/").stdin(Stdio::piped()).stdout(log).stderr(errors);
+    let mut child = spawn_apart(&mut command).map_err(|error| io_failed(&format!("start {}", spec.name), &error))?;
+    // The process waits until this is closed.
+    let _gate = child.stdin.take();
     let file = PidFile::of(child.id(), &spec.verb)
         .ok_or_else(|| CliError::failed(format!("{} ended at once\n{}", spec.name, tail(&log_path)), "see its log"))?;
-    let path = dir.pid_file(&spec.name);
     let json = serde_json::to_vec(&file).expect("plain data always serialises");
     write_durably(&path, &json, 0o600).map_err(|error| io_error("write", &path, &error))?;
     Ok(child)
+}
+
+/// In a process that [`start`] has started, waits until that has returned or its own process has died. Fails unless the pid file names
+/// this process: no command could find it, and it would keep its successor from its port. `main` calls this first.
+pub fn await_pid_file() -> Result<(), CliError> {
+    let Some(path) = std::env::var_os(PID_FILE_VARIABLE) else { return Ok(()) };
+    // SAFETY: the process has no other thread yet. Its own children must not inherit the variable.
+    unsafe { std::env::remove_var(PID_FILE_VARIABLE) };
+    let _ = std::io::stdin().read(&mut [0]);
+    let file = fs::read(path).ok().and_then(|bytes| serde_json::from_slice::<PidFile>(&bytes).ok());
+    let is_ours = file.is_some_and(|file| file.pid == std::process::id());
+    if is_ours { Ok(()) } else { Err(CliError::failed("the command that started this process has not recorded it", "repeat it")) }
 }
 
 /// Spawns into a session of its own, so that no terminal's signals reach it. Returns when [`PidFile::is_alive`] can recognise the process.
@@ -89,6 +105,13 @@ impl PidFile {
     /// Whether this same process still runs.
     pub fn is_alive(&self) -> bool {
         self.boot == boot_id() && start_time(self.pid) == Some(self.start) && runs_verb(self.pid, &self.verb)
+    }
+
+    /// Whether it may still have its ports and locks. A process that ends has them until its last thread has gone.
+    fn lingers(&self) -> bool {
+        let stat = fs::read_to_string(format!("/proc/{}/stat", self.pid)).unwrap_or_default();
+        let has_threads = || fs::read_dir(format!("/proc/{}/task", self.pid)).is_ok_and(|threads| threads.count() > 1);
+        self.boot == boot_id() && parse_stat(&stat).is_some_and(|(runs, start)| start == self.start && (runs || has_threads()))
     }
 }
 
@@ -224,7 +247,7 @@ pub fn has_ended(dir: &WorldDir, name: &str, at_most: Duration) -> bool {
 /// Waits until all have ended, at most so long.
 pub fn wait_gone(processes: &[(String, PidFile)], at_most: Duration) {
     let end = Instant::now() + at_most;
-    while Instant::now() < end && processes.iter().any(|(_, process)| process.is_alive()) {
+    while Instant::now() < end && processes.iter().any(|(_, process)| process.lingers()) {
         std::thread::sleep(LOOK_EVERY);
     }
 }
@@ -243,17 +266,14 @@ fn forget(dir: &WorldDir, name: &str) {
 
 /// Start time in ticks after boot; `None` for a pid that is free or a process that has ended (a zombie too).
 fn start_time(pid: u32) -> Option<u64> {
-    parse_stat(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
+    parse_stat(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?).and_then(|(runs, start)| runs.then_some(start))
 }
 
-/// The name in parentheses may contain anything, so fields are counted from its end: the first is the state, the 20th the start
-/// time.
-fn parse_stat(stat: &str) -> Option<u64> {
+/// Whether the main thread runs, and the start time. The name in parentheses may contain anything, so fields are counted from its end: the
+/// first is the state, the 20th the start time.
+fn parse_stat(stat: &str) -> Option<(bool, u64)> {
     let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_ascii_whitespace().collect();
-    if matches!(*fields.first()?, "Z" | "X") {
-        return None;
-    }
-    fields.get(19)?.parse().ok()
+    Some((!matches!(*fields.first()?, "Z" | "X"), fields.get(19)?.parse().ok()?))
 }
 
 fn command_line(pid: u32) -> std::io::Result<Vec<u8>> {
@@ -298,8 +318,8 @@ mod tests {
     #[test]
     fn a_stat_line_is_read_from_behind_the_name() {
         let rest = "S 1 2 3 0 -1 4194560 9 0 0 0 1 2 0 0 20 0 1 0 8675309 1 2";
-        assert_eq!(parse_stat(&format!("12 (a) b (c) {rest}")), Some(8_675_309));
-        assert_eq!(parse_stat(&format!("12 (x) Z{}", &rest[1..])), None);
+        assert_eq!(parse_stat(&format!("12 (a) b (c) {rest}")), Some((true, 8_675_309)));
+        assert_eq!(parse_stat(&format!("12 (x) Z{}", &rest[1..])), Some((false, 8_675_309)));
         assert_eq!(parse_stat("12 (x) S 1"), None);
         assert_eq!(parse_stat(""), None);
     }

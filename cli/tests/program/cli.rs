@@ -239,3 +239,12 @@ fn a_worker_serves_its_own_metrics_also_while_it_waits_for_its_cluster() {
     assert!(process::signal(worker.id(), libc::SIGTERM));
     assert!(worker.wait().unwrap().success());
 }
+
+#[test]
+fn a_process_whose_starter_died_before_it_was_recorded_ends_by_itself() {
+    let temp = tempfile::tempdir().unwrap();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_farshore"));
+    command.args(["node", "run", "use-a", "--dir"]).arg(temp.path()).env("FARSHORE_PID_FILE", temp.path().join("use-a.json"));
+    let ended = process::run(&mut command, Duration::from_secs(60));
+    assert!(ended.status.code() == Some(1) && ended.stderr.contains("has not recorded it"), "{}", ended.stderr);
+}
