@@ -228,7 +228,8 @@ impl Checkpoints {
             // After an error the other checkpoints are still verified.
             first_error = first_error.and(self.prove_one(&body, &store));
         }
-        first_error
+        // The loop was itself a user of those that it has replaced.
+        first_error.and(self.remove_unused())
     }
 
     fn prove_one<S: Store>(&self, body: &SnapshotBody, store: impl Fn() -> Option<S>) -> Result<(), CheckpointError> {

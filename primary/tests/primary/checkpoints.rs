@@ -155,3 +155,17 @@ fn law_25_a_checkpoint_that_somebody_takes_stays_after_newer_ones_have_replaced_
     assert_eq!(names(&directory).len(), 2, "nobody needs it any more");
     fs::remove_dir_all(&directory).unwrap();
 }
+
+#[test]
+fn law_25_a_damaged_checkpoint_leaves_the_disk_when_a_later_one_has_taken_its_place() {
+    let directory = std::env::temp_dir().join(format!("farshore-leaves-{}", std::process::id()));
+    let store = two(&directory);
+    let path = directory.join(&names(&directory)[1]);
+    let mut bytes = fs::read(&path).unwrap();
+    *bytes.last_mut().unwrap() ^= 1;
+    fs::write(&path, &bytes).unwrap();
+    set_last_applied(&store, 3);
+    Checkpoints::in_directory(&directory).unwrap().prove(|| Some(store.clone())).unwrap();
+    assert!(names(&directory).len() == 2 && !path.exists());
+    fs::remove_dir_all(&directory).unwrap();
+}
