@@ -49,6 +49,12 @@ pub enum Command {
     Heal(commands::heal::Args),
     /// Create a volume that the topology declares
     Format(commands::format::Args),
+    /// Make, list and revoke the tokens of clients
+    #[command(subcommand, after_help = commands::token::HELP)]
+    Token(commands::token::Action),
+    /// Make an authority and certificates for a world of several hosts
+    #[command(subcommand, after_help = commands::certificate::HELP)]
+    Certificate(commands::certificate::Action),
     /// Mount a volume on a directory
     Mount(commands::mount::Args),
     /// Unmount a directory
@@ -81,8 +87,7 @@ pub enum Command {
     /// Run the server of an embedded bucket
     #[command(hide = true)]
     Bucket(commands::bucket::Args),
-    /// Run the console
-    #[command(hide = true)]
+    /// Run the console, which shows the lag in a browser, or print a link to it
     Console(commands::console::Args),
     /// Run random operations from several clients at once, and record their answers
     #[command(hide = true)]

@@ -172,7 +172,7 @@ mod tests {
     }
 
     fn world(root: &Path) -> World {
-        let world = WorldArgs { topology: None, dir: Some(root.to_owned()) }.declared().unwrap();
+        let world = WorldArgs { topology: None, dir: Some(root.to_owned()), token: None }.declared().unwrap();
         world.dir.create().unwrap();
         fs::write(world.dir.record(), "").unwrap();
         world
@@ -181,7 +181,16 @@ mod tests {
     #[test]
     fn options_reach_the_client_and_slips_are_named() {
         let temp = tempfile::tempdir().unwrap();
-        let (world, mut config) = (world(temp.path()), ClientConfig::new("demo", "us-east", vec![], vec![]));
+        let (world, mut config) = (
+            world(temp.path()),
+            ClientConfig::new(
+                farshore_wire::tls::Identity::sample(farshore_wire::tls::Holder::Operator),
+                "demo",
+                "us-east",
+                vec![],
+                vec![],
+            ),
+        );
         let args = |size: &str, free: &str| CacheArgs {
             cache_dir: Some("/a:/b".into()),
             cache_size: Some(size.into()),
@@ -200,7 +209,13 @@ mod tests {
         let temp = tempfile::tempdir().unwrap();
         let world = world(temp.path());
         let cached = |args: CacheArgs| {
-            let mut config = ClientConfig::new("demo", "us-east", vec![], vec![]);
+            let mut config = ClientConfig::new(
+                farshore_wire::tls::Identity::sample(farshore_wire::tls::Holder::Operator),
+                "demo",
+                "us-east",
+                vec![],
+                vec![],
+            );
             args.apply(&world, &mut config).unwrap();
             config.cache_dirs
         };

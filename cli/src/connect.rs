@@ -123,16 +123,22 @@ fn with_buckets(
             Err(_) => {}
         }
     }
-    let config = ClientConfig::new(&volume.name, own, clusters.collect(), buckets);
-    let keys = Arc::new(KeysOfWorld { given, dir: world.dir.clone(), origin: world.topology.origin.clone() });
+    let config = ClientConfig::new(world.identity()?, &volume.name, own, clusters.collect(), buckets);
+    let keys = Arc::new(KeysOfWorld {
+        given,
+        token: world.token.clone(),
+        dir: world.dir.clone(),
+        origin: world.topology.origin.clone(),
+    });
     Ok(ClientConfig { host: hostname(), keys, first_bucket, ..config })
 }
 
-/// The keys of buckets that a client opens while it runs: from its command line, from its topology file as it is now, or from the topologies
+/// The keys of buckets that a client opens while it runs: from its command line, from its token or topology file as it is now, or from the topologies
 /// of the world on this machine. Keys are used only at the address for which they were named here, whatever a cluster says.
 #[derive(Debug)]
 struct KeysOfWorld {
     given: Vec<RegionBucket>,
+    token: Option<PathBuf>,
     dir: WorldDir,
     origin: PathBuf,
 }
@@ -141,6 +147,9 @@ impl KeySource for KeysOfWorld {
     fn keys(&self, url: &BucketUrl) -> Option<Credentials> {
         if let Some(given) = self.given.iter().find(|given| given.url.is_place_of(url)) {
             return given.credentials.clone();
+        }
+        if let Some(keys) = self.token.as_ref().and_then(|file| secrets::of_token(file, url).ok()) {
+            return Some(keys);
         }
         let file = std::fs::read_to_string(&self.origin).ok().and_then(|text| Topology::parse(&text, &self.origin).ok());
         let recorded = WorldRecord::load(&self.dir).ok().flatten().map(|record| record.topologies(&self.dir));
@@ -157,7 +166,7 @@ pub async fn primary(world: &World, volume: &VolumeSpec, patience: Duration) -> 
 
 /// The same for a client that only reads in the region `reader`, if that is given: a mirror's word is enough for it.
 async fn discover(world: &World, volume: &VolumeSpec, patience: Duration, reader: Option<&str>) -> Result<Discovery, CliError> {
-    let client = AdminClient::new(volume.name.clone(), CALL_DEADLINE);
+    let client = AdminClient::new(world.identity()?, volume.name.clone(), CALL_DEADLINE);
     let nodes: Vec<String> = world.topology.nodes().map(|place| place.node.address()).collect();
     let end = Instant::now().checked_add(patience);
     loop {
@@ -277,7 +286,10 @@ mod tests {
     use crate::topology_file::{DATA_REGION, DEFAULT_TOPOLOGY, WorldArgs};
 
     fn world(root: &std::path::Path) -> World {
-        let mut world = WorldArgs { topology: None, dir: Some(root.to_owned()) }.declared().unwrap();
+        let mut world = WorldArgs { topology: None, dir: Some(root.to_owned()), token: None }
+            .declared()
+            .unwrap()
+            .with_identity(fake_nodes::operator());
         world.dir = WorldDir::new(root);
         world.dir.create().unwrap();
         ["us-east", "eu-west", "gcp-us"].iter().for_each(|region| secrets::ensure(&world.dir, region).unwrap());

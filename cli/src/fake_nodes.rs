@@ -2,12 +2,13 @@
 
 use farshore_types::topology::Topology;
 use farshore_wire::admin::{AdminAnswer, AdminCall, Health};
+use farshore_wire::tls::{Holder, Identity};
 use farshore_wire::v1::admin_server::{Admin, AdminServer};
 use farshore_wire::v1::{AdminReply, AdminRequest};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use tokio::net::TcpListener;
-use tonic::transport::server::{Server, TcpIncoming};
+use tonic::transport::server::Server;
 use tonic::{Request, Response, Status};
 
 /// The calls that nodes got, each with the node's region. Questions about their health are not among them.
@@ -33,6 +34,11 @@ impl Admin for Node {
     }
 }
 
+/// An identity that these nodes accept.
+pub fn operator() -> Identity {
+    Identity::sample(Holder::Operator)
+}
+
 /// Starts all nodes of a topology on free ports, and returns the topology with these. `says` returns the epoch and the primary that a
 /// region's nodes report.
 pub async fn start(topology: &Topology, says: impl Fn(&str) -> (u64, &'static str)) -> (Topology, Calls) {
@@ -44,7 +50,11 @@ pub async fn start(topology: &Topology, says: impl Fn(&str) -> (u64, &'static st
         let (mirror, primary) = (region != primary, Some(primary.to_owned()));
         let health = Health { region, epoch, primary, mirror, is_leader: true, ..Health::default() };
         let node = AdminServer::new(Node { health, calls: calls.clone() });
-        tokio::spawn(Server::builder().add_service(node).serve_with_incoming(TcpIncoming::from(listener)));
+        tokio::spawn(
+            Server::builder()
+                .add_service(node)
+                .serve_with_incoming(farshore_wire::accept::incoming(listener, Identity::sample(Holder::Node))),
+        );
     }
     (topology.readdressed(|address| *moved.get(&address).unwrap_or(&address)).unwrap(), calls)
 }

@@ -11,11 +11,13 @@ mod exporter;
 #[cfg(test)]
 mod fake_nodes;
 mod files;
+mod fstab;
 mod log_file;
 mod measure;
 mod open_files;
 mod output;
 mod progress;
+mod remote;
 mod render;
 mod shutdown;
 mod topology_file;
@@ -30,10 +32,10 @@ use tracing_subscriber::EnvFilter;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    let done = match args::parse() {
+    let done = fstab::run_if_helper().and_then(|()| match args::parse() {
         Asked::Later(verb) => Err(CliError::not_yet(&verb)),
         Asked::Now(command) => world::process::await_pid_file().and_then(|()| start(*command)),
-    };
+    });
     match done {
         Ok(code) => ExitCode::from(code),
         Err(error) => {
@@ -113,6 +115,8 @@ async fn run(command: Command) -> Done {
         Command::Doctor(args) => commands::doctor::run(args).await,
         Command::Heal(args) => commands::heal::run(args).await,
         Command::Format(args) => commands::format::run(args).await,
+        Command::Token(action) => commands::token::run(action).await,
+        Command::Certificate(action) => commands::certificate::run(action),
         Command::Mount(args) => commands::mount::run(args).await,
         Command::Umount(args) => commands::umount::run(args).await,
         Command::Warmup(args) => commands::warmup::run(args).await,

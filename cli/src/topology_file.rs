@@ -1,12 +1,17 @@
 //! Finds the topology that a command uses, and the directory of its world.
 
 use crate::error::{CliError, io_error};
-use crate::world::WorldDir;
 use crate::world::dir::DEFAULT_DIR;
 use crate::world::record::WorldRecord;
+use crate::world::{WorldDir, hosts, tls};
 use farshore_console::observe::Observer;
 use farshore_types::topology::{RegionSpec, Topology, VolumeSpec, nearest};
+use farshore_wire::admin_client::AdminClient;
+use farshore_wire::tls::Identity;
+use farshore_wire::token::TokenFile;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 /// Two regions on one machine: the repository's own topology.
 pub const DEFAULT_TOPOLOGY: &str = include_str!("../../topology.toml");
@@ -16,7 +21,7 @@ pub const DATA_REGION: &str = include_str!("../../types/src/topology/data-region
 const HERE: &str = "topology.toml";
 const SYSTEM: &str = "/etc/farshore/topology.toml";
 
-/// `--topology` and `--dir`, on every verb that needs a world.
+/// `--topology`, `--dir` and `--token`, on every verb that needs a world.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct WorldArgs {
     /// The file that declares regions, nodes and buckets [default: ./topology.toml, /etc/farshore/topology.toml, a built-in one]
@@ -25,6 +30,9 @@ pub struct WorldArgs {
     /// The directory with the data and logs of all local processes [default: `data_dir` of the topology, ./.farshore]
     #[arg(long, env = "FARSHORE_DIR", value_name = "DIR")]
     pub dir: Option<PathBuf>,
+    /// The file of `farshore token create`, or an operator's [default: the operator's in that directory]
+    #[arg(long, env = "FARSHORE_TOKEN", value_name = "FILE")]
+    pub token: Option<PathBuf>,
 }
 
 /// A topology with the directory of its world.
@@ -32,6 +40,10 @@ pub struct WorldArgs {
 pub struct World {
     pub topology: Topology,
     pub dir: WorldDir,
+    /// The file of `--token`.
+    pub token: Option<PathBuf>,
+    /// Read when it is first needed, because `up` may have to make it.
+    identity: Arc<OnceLock<Identity>>,
 }
 
 impl WorldArgs {
@@ -48,7 +60,19 @@ impl WorldArgs {
             (None, Some(record)) => record.declared(&dir)?,
             (None, None) => Topology::parse(DEFAULT_TOPOLOGY, "built-in topology")?,
         };
-        Ok(World { topology, dir })
+        Ok(World::new(topology, dir, self.token.clone()))
+    }
+
+    /// The same for a command that changes a running world. If that has several hosts, its clusters say how it stands.
+    pub async fn to_change(&self) -> Result<World, CliError> {
+        let mut world = self.declared()?;
+        if hosts::adopt(&mut world).await? {
+            return Ok(world);
+        }
+        Err(CliError::failed(
+            "no node has a volume yet",
+            "start the nodes on their hosts; `farshore apply` then founds the world",
+        ))
     }
 
     /// The topology file, if there is one, and the directory of its world.
@@ -63,8 +87,9 @@ impl WorldArgs {
     pub fn running(&self) -> Result<World, CliError> {
         if let (None, Some(dir)) = (&self.topology, &self.dir) {
             let dir = WorldDir::new(dir);
-            if let Some(record) = WorldRecord::load(&dir)? {
-                return Ok(World { topology: record.declared(&dir)?, dir });
+            // The record on one of several hosts may be outdated.
+            if let Some(record) = WorldRecord::load(&dir)?.filter(|record| !record.has_hosts()) {
+                return Ok(World::new(record.declared(&dir)?, dir, self.token.clone()));
             }
         }
         self.declared()
@@ -104,12 +129,42 @@ fn read(path: &Path) -> Result<Topology, CliError> {
 }
 
 impl World {
+    pub fn new(topology: Topology, dir: WorldDir, token: Option<PathBuf>) -> World {
+        World { topology, dir, token, identity: Arc::default() }
+    }
+
+    pub fn with_identity(self, identity: Identity) -> World {
+        World { identity: Arc::new(identity.into()), ..self }
+    }
+
+    /// What this process shows to nodes.
+    pub fn identity(&self) -> Result<Identity, CliError> {
+        if let Some(identity) = self.identity.get() {
+            return Ok(identity.clone());
+        }
+        let identity = tls::of_command(&self.dir, &self.topology, self.token.as_deref())?;
+        Ok(self.identity.get_or_init(|| identity).clone())
+    }
+
+    /// The file of `--token`, as it is now.
+    pub fn token_file(&self) -> Result<Option<TokenFile>, CliError> {
+        self.token.as_deref().map(TokenFile::read).transpose().map_err(tls::unusable_token)
+    }
+
+    /// A client for operators' calls, each of which may take as long as `deadline`.
+    pub fn admin(&self, deadline: Duration) -> Result<AdminClient, CliError> {
+        Ok(AdminClient::new(self.identity()?, self.volume(None)?.name.clone(), deadline))
+    }
+
     /// The volume of this name; `None` means the only one.
     pub fn volume(&self, name: Option<&str>) -> Result<&VolumeSpec, CliError> {
         let volumes = self.topology.volumes();
         let Some(name) = name else { return Ok(volumes.first().expect("every topology has a volume")) };
-        if name.starts_with("farshore://") {
-            return Err(CliError::not_yet("volumes given as farshore://HOST:PORT/VOLUME"));
+        if name.starts_with(crate::remote::SCHEME) {
+            return Err(CliError::usage(
+                "only `mount` and `worker` take a volume's URL",
+                "name the volume, and the topology with --topology",
+            ));
         }
         self.topology.volume(name).ok_or_else(|| {
             let names: Vec<&str> = volumes.iter().map(|volume| volume.name.as_str()).collect();
@@ -119,7 +174,8 @@ impl World {
 
     /// An observer that asks the nodes about the volume of this name; `None` means the only one.
     pub fn observer(&self, volume: Option<&str>) -> Result<Observer, CliError> {
-        Ok(Observer::new(self.topology.clone(), self.volume(volume)?.name.clone()))
+        let volume = self.volume(volume)?.name.clone();
+        Ok(Observer::new(self.identity()?, self.topology.clone(), volume))
     }
 
     /// Refuses a region that is not declared.
@@ -152,7 +208,7 @@ mod tests {
     use super::*;
 
     fn args(topology: Option<&Path>, dir: Option<&Path>) -> WorldArgs {
-        WorldArgs { topology: topology.map(Path::to_owned), dir: dir.map(Path::to_owned) }
+        WorldArgs { topology: topology.map(Path::to_owned), dir: dir.map(Path::to_owned), token: None }
     }
 
     #[test]
@@ -175,7 +231,7 @@ mod tests {
         assert_eq!(world.volume(None).unwrap().name, "demo");
         assert!(world.volume(Some("dem")).unwrap_err().mend.contains("\"demo\""));
         assert!(world.region("us-eats").unwrap_err().mend.contains("us-east"));
-        assert!(world.volume(Some("farshore://h:1/v")).unwrap_err().what.contains("not available yet"));
+        assert!(world.volume(Some("farshore://h:1/v")).unwrap_err().what.contains("only `mount`"));
         let missing = args(Some(Path::new("/nonexistent/t.toml")), None).declared().unwrap_err();
         assert_eq!(missing.exit, 2);
     }

@@ -2,6 +2,7 @@
 
 use farshore_objects::{BucketUrl, Connections, Credentials};
 use farshore_types::Rank;
+use farshore_wire::tls::Identity;
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -85,6 +86,8 @@ pub enum FreeSpace {
 /// Configuration of a client.
 #[derive(Clone, Debug)]
 pub struct ClientConfig {
+    /// The certificate and the token that it shows to nodes.
+    pub identity: Identity,
     /// The volume's name; also the prefix of its objects in each bucket.
     pub volume: String,
     pub clusters: Vec<ClusterEndpoints>,
@@ -133,8 +136,15 @@ pub struct ClientConfig {
 
 impl ClientConfig {
     /// A client of `volume` that writes to the bucket of `region` first, with default bounds.
-    pub fn new(volume: &str, region: &str, clusters: Vec<ClusterEndpoints>, buckets: Vec<RegionBucket>) -> ClientConfig {
+    pub fn new(
+        identity: Identity,
+        volume: &str,
+        region: &str,
+        clusters: Vec<ClusterEndpoints>,
+        buckets: Vec<RegionBucket>,
+    ) -> ClientConfig {
         ClientConfig {
+            identity,
             volume: volume.to_owned(),
             clusters,
             buckets,

@@ -60,6 +60,7 @@ impl FsError {
             OpError::Refused(kind) => FsErrorKind::Refused(kind),
             OpError::Unknown => FsErrorKind::Unknown,
             OpError::SessionLost => FsErrorKind::Refused(ErrorKind::SessionLost),
+            OpError::Denied => FsErrorKind::Refused(ErrorKind::Denied),
             OpError::Closed => FsErrorKind::Closed,
         };
         FsError::new(kind, context)
@@ -104,6 +105,7 @@ fn errno_of(kind: ErrorKind) -> i32 {
         ErrorKind::NameTooLong => libc::ENAMETOOLONG,
         ErrorKind::TooManyLinks => libc::EMLINK,
         ErrorKind::NotPermitted => libc::EPERM,
+        ErrorKind::Denied => libc::EACCES,
         ErrorKind::FileTooLarge => libc::EFBIG,
         ErrorKind::ReadOnly => libc::EROFS,
         // `Changed` is an answer to staged data, which no program waits for.

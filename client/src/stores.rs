@@ -85,7 +85,17 @@ impl Stores {
     /// All of `sites`, the first one first.
     #[cfg(test)]
     pub fn new(sites: Vec<Site>, counters: &Arc<Counters>) -> Stores {
-        Stores::with(sites, counters, &ClientConfig::new("demo", "one", vec![], vec![]))
+        Stores::with(
+            sites,
+            counters,
+            &ClientConfig::new(
+                farshore_wire::tls::Identity::sample(farshore_wire::tls::Holder::Operator),
+                "demo",
+                "one",
+                vec![],
+                vec![],
+            ),
+        )
     }
 
     /// The same for a client that has seen this record.

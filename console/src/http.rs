@@ -1,6 +1,7 @@
 //! The HTTP server. A poller asks the clusters for figures, and requests return what it has found last. Only the list of owed
 //! blocks is asked for on request, because the clusters must search directories for their paths.
 
+use crate::login::{self, Login};
 use crate::metrics;
 use crate::observe::{Observer, ReplicationStatus};
 use axum::extract::State;
@@ -9,6 +10,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
 use farshore_types::topology::Topology;
+use farshore_wire::tls::Identity;
 use farshore_wire::view::{LagView, StatusView};
 use std::future::Future;
 use std::sync::Arc;
@@ -32,6 +34,8 @@ pub type PidOf = Arc<dyn Fn(&str) -> Option<u32> + Send + Sync>;
 
 /// What the console shows.
 pub struct ConsoleConfig {
+    pub identity: Identity,
+    pub login: Login,
     pub topology: Topology,
     pub volume: String,
     pub pid_of: PidOf,
@@ -53,10 +57,11 @@ struct Polled {
 /// Serves until `shutdown` resolves.
 pub async fn serve(config: ConsoleConfig, listener: TcpListener, shutdown: impl Future<Output = ()>) -> std::io::Result<()> {
     let (publish, seen) = watch::channel(Polled::default());
-    let observer = Observer::new(config.topology, config.volume);
+    let observer = Observer::new(config.identity, config.topology, config.volume);
     let console = Arc::new(Console { observer, pid_of: config.pid_of, seen, owed: Default::default() });
     let (stop, mut stopped) = watch::channel(false);
-    let server = axum::serve(listener, router(console.clone())).with_graceful_shutdown(async move {
+    let router = router(console.clone()).layer(axum::middleware::from_fn_with_state(Arc::new(config.login), login::guard));
+    let server = axum::serve(listener, router).with_graceful_shutdown(async move {
         // An error means that the sender was dropped, which also means to stop.
         let _ = stopped.wait_for(|stop| *stop).await;
     });
@@ -137,8 +142,12 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     async fn fetch(address: &str, path: &str) -> String {
+        fetch_with(address, path, "Host: localhost:9\r\nCookie: other=1; console=secret").await
+    }
+
+    async fn fetch_with(address: &str, path: &str, headers: &str) -> String {
         let mut stream = tokio::net::TcpStream::connect(address).await.unwrap();
-        let request = format!("GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
+        let request = format!("GET {path} HTTP/1.1\r\n{headers}\r\nConnection: close\r\n\r\n");
         stream.write_all(request.as_bytes()).await.unwrap();
         let mut answer = String::new();
         stream.read_to_string(&mut answer).await.unwrap();
@@ -155,7 +164,10 @@ mod tests {
             next += 1;
             address
         });
-        let config = ConsoleConfig { topology: topology.unwrap(), volume: "demo".into(), pid_of: Arc::new(|_| None) };
+        let login = Login { cookie: "console=secret".into(), redeem: Box::new(|code| code == "code") };
+        let identity = Identity::sample(farshore_wire::tls::Holder::Operator);
+        let config =
+            ConsoleConfig { identity, login, topology: topology.unwrap(), volume: "demo".into(), pid_of: Arc::new(|_| None) };
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
@@ -169,6 +181,23 @@ mod tests {
         let metrics = fetch(&address, "/metrics").await;
         assert!(metrics.contains("farshore_build_info") && !metrics.contains("farshore_log_committed_index"), "{metrics}");
         assert!(fetch(&address, "/nothing").await.starts_with("HTTP/1.1 404"));
+        for (path, headers, status) in [
+            ("/", "Host: 127.0.0.1:9", "401"),
+            ("/api/v1/status", "Host: [::1]:9\r\nCookie: console=secre", "401"),
+            ("/login/other", "Host: localhost", "401"),
+            ("/metrics", "Host: localhost", "200"),
+            ("/metrics", "Host: localhost.example.org:9", "421"),
+            ("/", "Host: example.org\r\nCookie: console=secret", "421"),
+        ] {
+            let answer = fetch_with(&address, path, headers).await;
+            assert!(
+                answer.starts_with(&format!("HTTP/1.1 {status}")) && !answer.contains("secret"),
+                "{path} {headers}: {answer}"
+            );
+        }
+        assert!(
+            fetch_with(&address, "/login/code", "Host: localhost").await.contains("set-cookie: console=secret; Path=/; HttpOnly")
+        );
         stop.send(()).unwrap();
         served.await.unwrap().unwrap();
     }

@@ -6,7 +6,9 @@
 
 mod clock;
 pub mod http;
+mod login;
 mod metrics;
 pub mod observe;
 
 pub use http::{ConsoleConfig, serve};
+pub use login::{LINK_PATH, Login};

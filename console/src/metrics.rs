@@ -265,7 +265,8 @@ mod tests {
     #[test]
     fn every_family_has_one_type_line_and_every_line_parses() {
         let topology = Topology::parse(include_str!("../../topology.toml"), "topology.toml").unwrap();
-        let observer = Observer::new(topology, "demo");
+        let observer =
+            Observer::new(farshore_wire::tls::Identity::sample(farshore_wire::tls::Holder::Operator), topology, "demo");
         let text = render(&observer, Some(&StatusView::default()), None);
         let types: Vec<&str> = text.lines().filter(|line| line.starts_with("# TYPE")).collect();
         let unique: std::collections::BTreeSet<&&str> = types.iter().collect();

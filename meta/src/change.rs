@@ -71,6 +71,7 @@ pub enum Event {
     /// A region has gained or lost a cluster, so its ledger begins anew in another place (law 15).
     LedgerMoved(farshore_types::RegionId),
     BucketReplaced(farshore_types::RegionId),
+    TokenRevoked,
 }
 
 /// Everything that one entry changed. After a rewind, `added` has the slices that are live again, and `removed` those whose

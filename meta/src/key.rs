@@ -17,6 +17,7 @@
 //! | `m` ino chunk | mark of a chunk with many extents, which should be merged |
 //! | `s` index row | slice index: the locations of the live slices of a group of ids |
 //! | `S` session | description of a session |
+//! | `A` session | the token by which it was opened, if any |
 //! | `W` session | its window of sequences |
 //! | `I` session last | a range of slice ids issued to it and not committed yet |
 //! | `N` session | inode numbers issued to it and not used yet |
@@ -24,11 +25,13 @@
 //! | `K` session | last sequence of a session that was open at a failover, once it has ended |
 //! | `E` index | the session that this entry expired, and its last sequence |
 //! | `x` | rank below which losses are dismissed |
+//! | `T` token | token |
+//! | `t` | text of the applied topology |
 //! | `D` staging | data that a client could not commit for a while |
 //! | `B` region ledger key | row of the ledger of a region that has only a bucket; `farshore-syncer` gives `key` and value |
 
 use crate::packed::{self, MAX_ID};
-use farshore_types::{ClusterId, ExtentPlace, Ino, MAX_NAME, RegionId, Sequence, SessionId, SliceId, Uuid};
+use farshore_types::{ClusterId, ExtentPlace, Ino, MAX_NAME, RegionId, Sequence, SessionId, SliceId, TokenId, Uuid};
 use std::ops::Deref;
 
 pub(crate) const HEADER: &[u8] = b"h";
@@ -36,6 +39,7 @@ pub(crate) const LINEAGE: &[u8] = b"L";
 pub(crate) const DIGEST: &[u8] = b"d";
 pub(crate) const USAGE: &[u8] = b"u";
 pub(crate) const DISMISSED: &[u8] = b"x";
+pub(crate) const TOPOLOGY: &[u8] = b"t";
 pub(crate) const VOLUME: &[u8] = b"v";
 
 pub(crate) const ROSTER_TAG: u8 = b'r';
@@ -47,6 +51,8 @@ pub(crate) const EXTENT_TAG: u8 = b'c';
 pub(crate) const CROWDED_TAG: u8 = b'm';
 pub(crate) const SLICE_INDEX_TAG: u8 = b's';
 pub(crate) const SESSION_TAG: u8 = b'S';
+const SESSION_TOKEN_TAG: u8 = b'A';
+pub(crate) const TOKEN_TAG: u8 = b'T';
 pub(crate) const WINDOW_TAG: u8 = b'W';
 pub(crate) const ISSUED_TAG: u8 = b'I';
 pub(crate) const INO_RANGE_TAG: u8 = b'N';
@@ -161,6 +167,14 @@ pub(crate) fn slice_index(number: u64) -> Key {
 
 pub(crate) fn session(id: SessionId) -> Key {
     Key::tag(SESSION_TAG).with(&id.0)
+}
+
+pub(crate) fn session_token(id: SessionId) -> Key {
+    Key::tag(SESSION_TOKEN_TAG).with(&id.0)
+}
+
+pub(crate) fn token(id: TokenId) -> Key {
+    Key::tag(TOKEN_TAG).with(&id.0)
 }
 
 pub(crate) fn window(id: SessionId) -> Key {

@@ -4,6 +4,7 @@
 //! transaction of a [`kv::Store`], applies a shared entry with [`apply_shared_with`], hands the returned [`Changes`] to the
 //! ledger in the same transaction, and commits. A [`kv::StorageError`] stops the node; it never becomes a reply (law 5).
 
+mod access;
 mod admit;
 mod apply;
 mod change;
@@ -25,12 +26,13 @@ mod slice_index;
 mod txn;
 mod undo;
 
+pub use access::{applied_topology, is_within, token, token_of, tokens};
 pub use admit::{MAX_ENTRY_REQUESTS, Refusal, admissible, admissible_to, decode_entry, encode_entry, epoch_of_entry};
 pub use apply::{
     IssuedSlices, MAX_ALLOC_INOS, MAX_ALLOC_SLICES, MAX_COMMIT_SLICES, MAX_FORMER, MAX_ISSUED_RANGES, MAX_LINKS,
     MAX_LISTED_CONFLICTS, MAX_MERGED, MAX_RANGES, MAX_RELEASED_LEASES, MAX_REPLACED, MAX_SESSION_TEXT, MAX_SESSIONS,
-    MAX_STAGED_REPORTS, MAX_SWEPT, MAX_UNACKNOWLEDGED, SharedLedgers, Stamped, apply_shared, apply_shared_with, dismissal,
-    dismissed, last_sequences,
+    MAX_STAGED_REPORTS, MAX_SWEPT, MAX_TOKENS, MAX_TOPOLOGY_BYTES, MAX_UNACKNOWLEDGED, SharedLedgers, Stamped, apply_shared,
+    apply_shared_with, dismissal, dismissed, last_sequences,
 };
 pub use change::{Applied, Changes, Event, SliceAdded, SliceDropped, Touched};
 pub use crowded::{CROWDED, crowded_chunks};
@@ -39,8 +41,8 @@ pub use dump::{DumpError, DumpHeader, load_into, read_dump, read_dump_header, ve
 pub use header::{Header, RosterMember, chain_at, digest, header, roster, volume};
 pub use paths::Paths;
 pub use query::{
-    MAX_PATH_DEPTH, MAX_PATH_NAMES, MAX_READ_DIR, SessionRecord, StagedReport, orphans, path_of, query, session, session_ids,
-    sessions, staged_reports,
+    MAX_PATH_DEPTH, MAX_PATH_NAMES, MAX_READ_DIR, SessionRecord, StagedReport, orphans, path_of, query, query_within, session,
+    session_ids, sessions, staged_reports,
 };
 pub use region_rows::{RegionView, region_view};
 pub use retrace::Retrace;

@@ -1,5 +1,6 @@
 //! Answers queries from one consistent state.
 
+use crate::access::{parent_within, within};
 use crate::apply::{Fail, outcome};
 use crate::crowded::crowded_chunks;
 use crate::header::volume;
@@ -24,10 +25,19 @@ pub const MAX_PATH_NAMES: usize = 65_536;
 /// Answers a query. `Open` is answered like `GetAttr`, `Close` like `Done`, and `NextMerge` by the first crowded chunk: only the
 /// leader's memory knows which inodes are open and which chunks are leased.
 pub fn query(kv: &dyn KvRead, query: &Query) -> Result<Result<QueryReply, ErrorKind>, StorageError> {
-    outcome(answer(kv, query))
+    query_within(kv, query, Ino::ROOT)
 }
 
-fn answer(kv: &dyn KvRead, query: &Query) -> Result<QueryReply, Fail> {
+/// The same for a client whose root is this directory. An inode outside it is answered like one that does not exist, and no answer names
+/// one, except that of `NextMerge`.
+pub fn query_within(kv: &dyn KvRead, query: &Query, root: Ino) -> Result<Result<QueryReply, ErrorKind>, StorageError> {
+    outcome(answer(kv, query, root))
+}
+
+fn answer(kv: &dyn KvRead, query: &Query, root: Ino) -> Result<QueryReply, Fail> {
+    if let Some(ino) = query.subject() {
+        within(&kv, ino, root)?.then_some(()).ok_or(ErrorKind::Stale)?;
+    }
     match query {
         Query::Lookup { parent, name } => lookup(kv, *parent, name).map(QueryReply::Attr),
         Query::GetAttr { ino } | Query::Open { ino } => Ok(QueryReply::Attr(inode(kv, *ino)?.attr(*ino))),
@@ -45,9 +55,9 @@ fn answer(kv: &dyn KvRead, query: &Query) -> Result<QueryReply, Fail> {
         }
         Query::Parent { ino } => match inode(kv, *ino)? {
             inode if inode.nlink == 0 && !inode.is_directory() => Err(ErrorKind::Stale.into()),
-            inode => Ok(QueryReply::Parent(a_parent(kv, *ino, &inode)?)),
+            inode => Ok(QueryReply::Parent(a_parent_within(kv, *ino, &inode, root)?)),
         },
-        Query::PathOf { ino } => Ok(QueryReply::Path(path_of(kv, *ino, &mut { MAX_PATH_NAMES })?)),
+        Query::PathOf { ino } => Ok(QueryReply::Path(path_within(kv, *ino, root, &mut { MAX_PATH_NAMES })?)),
         Query::NextMerge => Ok(QueryReply::Merge(crowded_chunks(kv, None, 1)?.pop())),
     }
 }
@@ -130,14 +140,19 @@ fn view(place: ExtentPlace, extent: Extent) -> ExtentView {
 /// Builds one path of an inode. It searches each directory for the name, and reads at most `names_left` names, which it counts
 /// down. `None` also if that does not suffice.
 pub fn path_of(kv: &dyn KvRead, ino: Ino, names_left: &mut usize) -> Result<Option<String>, StorageError> {
+    path_within(kv, ino, Ino::ROOT, names_left)
+}
+
+/// The same from `root` on, within which the inode must be.
+fn path_within(kv: &dyn KvRead, ino: Ino, root: Ino, names_left: &mut usize) -> Result<Option<String>, StorageError> {
     let mut names = Vec::new();
     let mut at = ino;
-    while at != Ino::ROOT {
+    while at != root {
         let Some(inode) = kv.row::<Inode>(&key::inode(at))? else { return Ok(None) };
         if inode.nlink == 0 || names.len() >= MAX_PATH_DEPTH {
             return Ok(None);
         }
-        let parent = a_parent(kv, at, &inode)?;
+        let parent = if at == ino { a_parent_within(kv, at, &inode, root)? } else { inode.parent };
         let name = match name_in(kv, parent, at, names_left)? {
             Some(name) => name,
             None if *names_left == 0 => return Ok(None),
@@ -149,6 +164,10 @@ pub fn path_of(kv: &dyn KvRead, ino: Ino, names_left: &mut usize) -> Result<Opti
     let root_is_there = kv.bytes(&key::inode(Ino::ROOT))?.is_some();
     let path = names.iter().rev().map(|name| farshore_types::name::text(name)).collect::<Vec<_>>().join("/");
     Ok(root_is_there.then(|| format!("/{path}")))
+}
+
+fn a_parent_within(kv: &dyn KvRead, ino: Ino, inode: &Inode, root: Ino) -> Result<Ino, StorageError> {
+    if root == Ino::ROOT { a_parent(kv, ino, inode) } else { Ok(parent_within(&kv, ino, root)?.unwrap_or(root)) }
 }
 
 /// A directory that names the inode; of several, the one with the lowest number.

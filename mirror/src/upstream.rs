@@ -5,6 +5,7 @@ use farshore_primary::{Node, State, local};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::{AdminClient, AdminError};
 use farshore_wire::dial;
+use farshore_wire::tls::Identity;
 use farshore_wire::v1::{ChangelogFrame, SnapshotChunk, TailFrame, changelog_client::ChangelogClient};
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -46,6 +47,7 @@ pub trait Upstream: Send + Sync + 'static {
 
 /// Streams over gRPC, each on a connection of its own.
 pub struct GrpcUpstream {
+    identity: Identity,
     volume: String,
     state: State,
     /// The connections whose last call was answered, by address. After a silence TCP would repeat lost packets ever more rarely.
@@ -53,13 +55,14 @@ pub struct GrpcUpstream {
 }
 
 impl GrpcUpstream {
-    pub fn new(node: &Node) -> GrpcUpstream {
-        GrpcUpstream { volume: node.config.volume.clone(), state: node.state.clone(), idle: Mutex::default() }
+    pub fn new(identity: Identity, node: &Node) -> GrpcUpstream {
+        GrpcUpstream { identity, volume: node.config.volume.clone(), state: node.state.clone(), idle: Mutex::default() }
     }
 }
 
 /// Connects to a node, and opens a stream with `call`.
 async fn open<T, F>(
+    identity: &Identity,
     address: &str,
     call: impl FnOnce(ChangelogClient<Channel>) -> F + Send,
 ) -> Result<mpsc::Receiver<T>, UpstreamError>
@@ -69,7 +72,7 @@ where
 {
     let failed = |text: String| UpstreamError { address: address.to_owned(), text };
     let opening = async {
-        let client = dial::changelog(address).await.map_err(|error| failed(error.to_string()))?;
+        let client = dial::changelog(identity, address).await.map_err(|error| failed(error.to_string()))?;
         call(client).await.map_err(|status| failed(status.message().to_owned()))
     };
     let opened = tokio::time::timeout(OPEN, opening).await.map_err(|_| failed(format!("no answer within {OPEN:?}")))?;
@@ -79,7 +82,7 @@ where
 impl Upstream for GrpcUpstream {
     fn ask<'a>(&'a self, address: &'a str, call: &'a AdminCall) -> AnswerFuture<'a> {
         let idle = || self.idle.lock().unwrap_or_else(PoisonError::into_inner);
-        let client = idle().remove(address).unwrap_or_else(|| AdminClient::new(&self.volume, OPEN));
+        let client = idle().remove(address).unwrap_or_else(|| AdminClient::new(self.identity.clone(), &self.volume, OPEN));
         // A cluster that is left of an earlier volume with this name must fence nobody (law 19).
         let client = client.of_group(self.state.read(local::known_volume).ok().flatten().map_or(0, |volume| volume.group.0));
         Box::pin(async move {
@@ -95,10 +98,10 @@ impl Upstream for GrpcUpstream {
     }
 
     fn tail<'a>(&'a self, address: &'a str, frames: mpsc::Receiver<TailFrame>) -> UpstreamFuture<'a, ChangelogFrame> {
-        Box::pin(open(address, |mut client| async move { client.tail(ReceiverStream::new(frames)).await }))
+        Box::pin(open(&self.identity, address, |mut client| async move { client.tail(ReceiverStream::new(frames)).await }))
     }
 
     fn snapshot<'a>(&'a self, address: &'a str, frames: mpsc::Receiver<TailFrame>) -> UpstreamFuture<'a, SnapshotChunk> {
-        Box::pin(open(address, |mut client| async move { client.snapshot(ReceiverStream::new(frames)).await }))
+        Box::pin(open(&self.identity, address, |mut client| async move { client.snapshot(ReceiverStream::new(frames)).await }))
     }
 }

@@ -10,6 +10,7 @@ use farshore_primary::grpc::{self, GrpcTransport, ServeError};
 use farshore_primary::host::{Host, OsHost};
 use farshore_primary::{Node, NodeConfig, NodeParts, SharedStore, StartError};
 use farshore_types::NodeId;
+use farshore_wire::tls::Identity as TlsIdentity;
 use futures::future::BoxFuture;
 use openraft::TokioRuntime;
 use std::net::SocketAddr;
@@ -29,6 +30,10 @@ const CLOSE: Duration = Duration::from_secs(3);
 pub struct RunConfig {
     pub node: NodeConfig,
     pub listen: SocketAddr,
+    /// Its certificate must be that of a node.
+    pub tls: TlsIdentity,
+    /// A digest of the settings, by which operators see whether the node has read the present ones.
+    pub settings: String,
     pub directory: PathBuf,
     pub mirror: MirrorConfig,
     /// `None`: the node runs no checks for `farshore doctor`.
@@ -79,7 +84,7 @@ pub fn run(config: RunConfig, shutdown: BoxFuture<'static, ()>) -> BoxFuture<'st
 async fn serve(config: RunConfig, shutdown: BoxFuture<'static, ()>) -> Result<(), RunError> {
     // Binds the port first, so that a port in use is reported before any file is opened.
     let bound = grpc::bind(config.listen).await?;
-    let RunConfig { mut node, directory, mirror, examiner, .. } = config;
+    let RunConfig { mut node, directory, mirror, examiner, tls, settings, .. } = config;
     let drawn = node.id == NodeId(0);
     let identity = Identity {
         volume: node.volume.clone(),
@@ -89,7 +94,7 @@ async fn serve(config: RunConfig, shutdown: BoxFuture<'static, ()>) -> Result<()
     };
     let disk = boot::open(&directory, &identity, drawn, node.peers.is_empty())?;
     node.id = disk.node;
-    let transport = Arc::new(GrpcTransport::new(node.volume.clone(), node.cluster));
+    let transport = Arc::new(GrpcTransport::new(tls.clone(), node.volume.clone(), node.cluster));
     let parts = NodeParts {
         config: node,
         store: SharedStore::new(disk.store),
@@ -102,11 +107,15 @@ async fn serve(config: RunConfig, shutdown: BoxFuture<'static, ()>) -> Result<()
     if let Some(examiner) = examiner {
         node.set_examiner(examiner);
     }
-    farshore_mirror::spawn(&node, Arc::new(GrpcUpstream::new(&node)), mirror);
+    farshore_mirror::spawn(&node, Arc::new(GrpcUpstream::new(tls.clone(), &node)), mirror);
     tracing::info!(name = %node.config.name, listen = %config.listen, "the node runs");
     let asked = AtomicBool::new(false);
     let stopped = async {
+        let mut expires = 0;
         loop {
+            if std::mem::replace(&mut expires, tls.expires()) != expires {
+                farshore_primary::telemetry::certificate_expires(&node.config.name, expires);
+            }
             tokio::time::sleep(WATCH).await;
             if asked.load(Ordering::Relaxed) {
                 std::future::pending::<()>().await;
@@ -120,7 +129,7 @@ async fn serve(config: RunConfig, shutdown: BoxFuture<'static, ()>) -> Result<()
         }
     };
     let (close, closing) = tokio::sync::oneshot::channel::<()>();
-    let serving = bound.serve(node.clone(), async {
+    let serving = bound.serve(node.clone(), tls.clone(), &settings, async {
         shutdown.await;
         asked.store(true, Ordering::Relaxed);
         hand_over_leadership(&node).await;

@@ -132,6 +132,27 @@ impl Credentials {
         Ok(Credentials { file: Some(path.to_owned()), ..Credentials::parse(&text, path)? })
     }
 
+    /// The text of a file with these keys; `None` for the chain. Not to be printed.
+    pub fn text(&self) -> Option<String> {
+        let (access, secret) = self.keys.as_ref()?;
+        let optional =
+            |name: &str, value: &Option<String>| value.as_ref().map(|value| format!("{name}={value}\n")).unwrap_or_default();
+        Some(match &self.kind {
+            KeyKind::Pair => {
+                format!("access_key={access}\nsecret_key={secret}\n{}", optional("session_token", &self.session_token))
+            }
+            KeyKind::Sas => format!("sas={secret}\n"),
+            KeyKind::Token => format!("access_token={secret}\n"),
+            KeyKind::Entra { tenant, authority } => {
+                format!(
+                    "tenant_id={tenant}\nclient_id={access}\nclient_secret={secret}\n{}",
+                    optional("authority_host", authority)
+                )
+            }
+            KeyKind::GoogleFile => secret.clone(),
+        })
+    }
+
     /// Finds a secret that is not one of a pair among named values.
     fn other(value: impl Fn(&str) -> Option<String>) -> Option<Credentials> {
         let single = |name: &str, kind| Some(Credentials { kind, ..Credentials::new(format!("`{name}`"), value(name)?) });
@@ -141,7 +162,8 @@ impl Credentials {
         })
     }
 
-    fn parse(text: &str, path: &Path) -> Result<Credentials, CredentialsError> {
+    /// From the text of such a file. `path` names it in errors.
+    pub fn parse(text: &str, path: &Path) -> Result<Credentials, CredentialsError> {
         let pairs: Vec<(String, String)> = if text.trim_start().starts_with('{') {
             // The parser's own message may quote the file, so it is not passed on.
             let json: serde_json::Map<String, serde_json::Value> =
@@ -211,6 +233,7 @@ mod tests {
         for (text, kind) in texts {
             let found = Credentials::parse(&text, Path::new("/x")).unwrap();
             assert_eq!(found.kind, kind);
+            assert_eq!(Credentials::parse(&found.text().unwrap(), Path::new("/y")).as_ref(), Ok(&found));
             assert!(found.secret_key().unwrap().contains(CANARY) && !format!("{found:?}").contains(CANARY));
         }
         let found = Credentials::from_variables("MINE", |name| (name == "MINE_SAS").then(|| CANARY.to_owned()));

@@ -5,6 +5,7 @@ mod regions;
 mod replication;
 #[cfg(test)]
 mod tests;
+mod tokens;
 
 use crate::dispatch::{self, Dispatch};
 use crate::feed::Feed;
@@ -98,8 +99,15 @@ pub struct Admin {
 impl Admin {
     /// Answers one call.
     pub async fn answer(&self, call: AdminCall) -> AdminAnswer {
-        // The commands of a handover repeat these calls by themselves, also at the next leader.
-        let is_repeated = matches!(call, AdminCall::Handover { .. } | AdminCall::Volume);
+        // Their commands repeat these calls by themselves, also at the next leader.
+        let is_repeated = matches!(
+            call,
+            AdminCall::Handover { .. }
+                | AdminCall::Volume
+                | AdminCall::TokenAdd { .. }
+                | AdminCall::TokenRevoke { .. }
+                | AdminCall::TopologyApplied { .. }
+        );
         match self.carry_out(call).await {
             Ok(answer) => answer,
             Err(Failure::NotLeader(leader)) => AdminAnswer::NotLeader { leader },
@@ -174,6 +182,13 @@ impl Admin {
             AdminCall::RegionRemove { region } => self.remove_region(&region).await,
             AdminCall::Retire { cluster } => self.retire(ClusterId(cluster)).await,
             AdminCall::Handover { step } => self.hand_over(step).await,
+            AdminCall::TokenAdd { token } => self.add_token(token).await,
+            AdminCall::TokenRevoke { id } => self.revoke_token(id).await,
+            AdminCall::Tokens => self.tokens(),
+            AdminCall::Topology => Ok(AdminAnswer::Topology { text: self.state.read(farshore_meta::applied_topology)? }),
+            AdminCall::TopologyApplied { text } => {
+                accepted(self.shared_log.propose(SharedBody::Control(Control::Topology(text))).await?)
+            }
             AdminCall::Rewind { to } => self.rewind(LogIndex(to)).await,
         }
     }
@@ -231,6 +246,8 @@ impl Admin {
             digest: Some(digest.to_string()),
             members: self.consensus.members(),
             machine: self.config.machine,
+            // The listener knows the rest.
+            ..Health::default()
         })
     }
 
@@ -282,6 +299,7 @@ impl Admin {
                 trouble: self.healing.trouble().filter(|_| id == self.config.id.0),
                 digest: None,
                 machine: None,
+                certificate_expires: None,
             });
         }
         self.registry.each(|id, client| {

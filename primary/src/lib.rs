@@ -4,6 +4,7 @@
 //! [`boot`] and [`host::OsHost`] takes clock, tasks, randomness, disk and network as arguments, so that the simulator runs the real
 //! code. Only consensus ([`raft`]) knows the type of the runtime.
 
+mod access;
 pub mod admin;
 mod ages;
 mod apply;

@@ -4,7 +4,7 @@
 use crate::node::Node;
 use farshore_meta::crowded_chunks;
 use farshore_meta::kv::{KvRead, StorageError};
-use farshore_types::{BucketId, CrowdedChunk, Ino, SessionId};
+use farshore_types::{Access, BucketId, CrowdedChunk, Grant, Ino, SessionId};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 
@@ -29,13 +29,13 @@ impl MergeLeases {
         self.0.lock().expect("no one panics while holding the leases")
     }
 
-    /// Leases the next crowded chunk to a client that writes to `bucket`. Its lease before ends, and so do those of clients that do not
+    /// Leases the next crowded chunk to a client that writes to `bucket`, below `root`. Its lease before ends, and so do those of clients that do not
     /// live. A chunk is merged where it was written, since its blocks are there.
     fn next(
         &self,
         kv: &dyn KvRead,
         session: SessionId,
-        bucket: BucketId,
+        (bucket, root): (BucketId, Ino),
         lives: impl Fn(SessionId) -> bool,
     ) -> Result<Option<CrowdedChunk>, StorageError> {
         let mut inner = self.inner();
@@ -49,7 +49,13 @@ impl MergeLeases {
             let is_near = chunk.bucket.is_none_or(|written| written.region == bucket.region);
             is_near && !inner.leased.values().any(|leased| *leased == (chunk.ino, chunk.chunk))
         };
-        let found = page.iter().find(is_free).copied();
+        let mut found = None;
+        for chunk in page.iter().filter(is_free) {
+            if farshore_meta::is_within(kv, chunk.ino, root)? {
+                found = Some(*chunk);
+                break;
+            }
+        }
         inner.after = found.as_ref().or(page.last()).map(|chunk| (chunk.ino, chunk.chunk));
         inner.leased.extend(found.map(|chunk| (session, (chunk.ino, chunk.chunk))));
         Ok(found)
@@ -58,11 +64,17 @@ impl MergeLeases {
 
 impl Node {
     /// Leases a chunk to a session until it asks again, or is silent for longer than a session lease. A reader gets none.
-    pub(crate) fn next_merge(&self, kv: &dyn KvRead, session: SessionId) -> Result<Option<CrowdedChunk>, StorageError> {
-        let Some(bucket) = self.registry.bucket_of(session) else { return Ok(None) };
+    pub(crate) fn next_merge(
+        &self,
+        kv: &dyn KvRead,
+        session: SessionId,
+        grant: &Grant,
+    ) -> Result<Option<CrowdedChunk>, StorageError> {
+        let may_merge = grant.background_jobs && grant.access == Access::ReadWrite;
+        let Some(bucket) = self.registry.bucket_of(session).filter(|_| may_merge) else { return Ok(None) };
         let (now, lease) = (self.host.boot_us(), self.config.session_lease.as_micros() as u64);
         let lives = |session| self.registry.last_heard(session).is_some_and(|heard| now.saturating_sub(heard) <= lease);
-        self.merges.next(kv, session, bucket, lives)
+        self.merges.next(kv, session, (bucket, grant.root), lives)
     }
 }
 
@@ -135,8 +147,9 @@ mod tests {
         let (store, leases) = (crowded(&[0, 1, 0]), MergeLeases::default());
         let next = |session, region, alive: &[SessionId]| {
             let kv = store.read().expect("memory is readable");
-            let chunk =
-                leases.next(&*kv, session, bucket(region), |session| alive.contains(&session)).expect("memory does not fail");
+            let chunk = leases
+                .next(&*kv, session, (bucket(region), Ino::ROOT), |session| alive.contains(&session))
+                .expect("memory does not fail");
             chunk.map(|chunk| chunk.ino.0)
         };
         let both = [ALICE, BOB];

@@ -47,6 +47,7 @@ pub fn describe_metrics() {
     describe_gauge!("farshore_volume_fenced", Unit::Count, "1 while this cluster takes no writes, because another one may.");
     describe_gauge!("farshore_node_has_vote", Unit::Count, "0 while this node has no vote, because it lacks part of its log.");
     describe_gauge!("farshore_node_leads", Unit::Count, "1 while this node leads its cluster.");
+    describe_gauge!("farshore_tls_certificate_expiry_timestamp_seconds", Unit::Seconds, "When this node's certificate ends.");
     describe_gauge!("farshore_sessions", Unit::Count, "Clients that are connected to this node.");
 }
 
@@ -58,6 +59,11 @@ pub fn flushed(after: Duration) {
 /// Records how long a batch of requests took to be committed and applied.
 pub fn committed(after: Duration) {
     histogram!("farshore_raft_commit_duration_seconds").record(after.as_secs_f64());
+}
+
+/// Records the last second in which a node's certificate is valid, since 1970.
+pub fn certificate_expires(node: &str, at: u64) {
+    gauge!("farshore_tls_certificate_expiry_timestamp_seconds", "node" => node.to_owned()).set(at as f64);
 }
 
 /// Counts that this node began to lead.

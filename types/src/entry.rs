@@ -96,6 +96,19 @@ pub enum Control {
     Region(RegionChange),
     /// An operator is done with what was lost before this epoch. Its records and blocks may be removed (law 22).
     DismissLosses,
+    AddToken(crate::Token),
+    /// From this entry on, no operation of the token's sessions is applied.
+    RevokeToken {
+        id: crate::TokenId,
+    },
+    /// Opens a session that may do what the token allows. [`Control::OpenSession`] opens one that may do everything.
+    OpenSessionBy {
+        session: SessionId,
+        info: SessionInfo,
+        token: crate::TokenId,
+    },
+    /// Keeps the text of the topology that was applied, so that `farshore apply` finds it from any host. It changes nothing else.
+    Topology(String),
 }
 
 /// What a shared entry does.

@@ -57,6 +57,8 @@ pub enum ErrorKind {
     Leased,
     #[error("the file was changed meanwhile")]
     Changed,
+    #[error("the token does not allow this, or is not valid any more")]
+    Denied,
 }
 
 impl ErrorKind {

@@ -20,6 +20,7 @@ mod op;
 mod role;
 mod staged;
 mod time;
+mod token;
 pub mod topology;
 mod version;
 mod volume;
@@ -40,5 +41,6 @@ pub use op::{DirEntry, MAX_NAME, MAX_SYMLINK, NewNode, NewSlice, Op, Outcome, Qu
 pub use role::Role;
 pub use staged::{MAX_STAGED_TEXT, StagedData};
 pub use time::rfc3339;
+pub use token::{Access, Grant, Token, TokenId};
 pub use version::{FIRST_VERSION, MACHINE_VERSION};
 pub use volume::{BucketIdentity, Compression, FormerBucket, RegionChange, RegionRecord, RegionState, VolumeRecord};

@@ -63,7 +63,11 @@ impl Control {
             | Control::Freeze(_)
             | Control::DismissLosses
             | Control::Ledger { .. }
-            | Control::Region(_) => 1,
+            | Control::Region(_)
+            | Control::AddToken(_)
+            | Control::RevokeToken { .. }
+            | Control::OpenSessionBy { .. }
+            | Control::Topology(_) => 1,
         }
     }
 }
@@ -115,7 +119,8 @@ impl ErrorKind {
             | ErrorKind::Busy
             | ErrorKind::Io
             | ErrorKind::Leased
-            | ErrorKind::Changed => 1,
+            | ErrorKind::Changed
+            | ErrorKind::Denied => 1,
         }
     }
 }

@@ -5,7 +5,7 @@ use crate::doctor::Finding;
 use crate::handover::{HandoverCall, LackingBlock, LackingCursor, Preview, Standing};
 use crate::view::{FullSyncView, NodeView, RegionFigures, ReplicationView, SessionView, StagedView, VolumeView};
 use farshore_types::loss::LossRecord;
-use farshore_types::{BucketIdentity, RegionChange, Role, Sequence, SessionId, Uuid, VolumeRecord};
+use farshore_types::{BucketIdentity, RegionChange, Role, Sequence, SessionId, Token, TokenId, Uuid, VolumeRecord};
 use serde::{Deserialize, Serialize};
 
 /// A call to one node. Calls that change something answer `NotLeader` with the leader's address on a follower.
@@ -118,6 +118,22 @@ pub enum AdminCall {
     Handover {
         step: HandoverCall,
     },
+    /// Adds a token, at the primary, which finds its root by its `subdir`; repeating it is no error.
+    TokenAdd {
+        token: Token,
+    },
+    /// Revokes a token, at the primary; repeating it is no error.
+    TokenRevoke {
+        id: TokenId,
+    },
+    /// Lists the tokens that this cluster has.
+    Tokens,
+    /// Returns the text of the topology that was applied last in a world of several hosts.
+    Topology,
+    /// Replaces that text, at the primary.
+    TopologyApplied {
+        text: String,
+    },
 }
 
 /// Most entries that a learner may lack when it becomes a voter. It is not 0, because some entries are always in flight.
@@ -213,6 +229,12 @@ pub struct Health {
     /// The highest state machine version that this node supports.
     #[serde(default)]
     pub machine: u32,
+    /// The last second in which the node's certificate is valid, since 1970.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub certificate_expires: Option<u64>,
+    /// A digest of the settings that the node has read at its start.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub settings: String,
 }
 
 /// The leader's answer to [`AdminCall::Status`].
@@ -270,6 +292,14 @@ pub enum AdminAnswer {
     Lacking {
         blocks: Vec<LackingBlock>,
         next: Option<LackingCursor>,
+    },
+    Tokens {
+        tokens: Vec<Token>,
+        /// How old the list may be: 0 at the primary, `null` at a mirror that has not heard its primary since its leader began.
+        age_seconds: Option<f64>,
+    },
+    Topology {
+        text: Option<String>,
     },
     NotLeader {
         leader: Option<String>,

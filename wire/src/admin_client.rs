@@ -4,7 +4,8 @@
 //! client does not retry a failed call. It only follows redirects to the leader, at most [`HOPS_MAX`] times.
 
 use crate::admin::{AdminAnswer, AdminCall, Health};
-use crate::dial::{Dialer, innermost};
+use crate::dial::{Dialer, UNTRUSTED, innermost};
+use crate::tls::Identity;
 use crate::{header, v1};
 use futures::stream::{FuturesUnordered, StreamExt};
 use std::time::Duration;
@@ -43,7 +44,10 @@ impl AdminError {
     /// Whether the same call may succeed later, unchanged.
     pub fn is_transient(&self) -> bool {
         use AdminError::{NoLeader, NoPrimary, NotLeader, NotYet, Unreachable};
-        matches!(self, Unreachable { .. } | NotLeader { .. } | NoLeader { .. } | NoPrimary { .. } | NotYet { .. })
+        // Waiting does not make a certificate right.
+        let is_untrusted = matches!(self, Unreachable { detail, .. } if detail.contains(UNTRUSTED));
+        !is_untrusted
+            && matches!(self, Unreachable { .. } | NotLeader { .. } | NoLeader { .. } | NoPrimary { .. } | NotYet { .. })
     }
 }
 
@@ -58,8 +62,12 @@ pub struct AdminClient {
 
 impl AdminClient {
     /// `deadline` bounds each call to one node.
-    pub fn new(volume: impl Into<String>, deadline: Duration) -> AdminClient {
-        AdminClient { volume: volume.into(), group: 0, deadline, dialer: Dialer::of_operator(deadline) }
+    pub fn new(identity: Identity, volume: impl Into<String>, deadline: Duration) -> AdminClient {
+        AdminClient { volume: volume.into(), group: 0, deadline, dialer: Dialer::of_operator(identity, deadline) }
+    }
+
+    pub fn identity(&self) -> &Identity {
+        self.dialer.identity()
     }
 
     /// Nodes of another volume with the same name refuse this client. 0 is any group.
@@ -73,7 +81,8 @@ impl AdminClient {
         let malformed = |detail: String| AdminError::Malformed { address: address.to_owned(), detail };
         let mut client = self.dialer.admin(address).map_err(|error| unreachable(error.to_string()))?;
         let body = serde_json::to_vec(call).map_err(|error| malformed(error.to_string()))?;
-        let request = v1::AdminRequest { header: Some(header(&self.volume, self.group)), call: body.into() };
+        let header = v1::Header { token: self.dialer.identity().token(), ..header(&self.volume, self.group) };
+        let request = v1::AdminRequest { header: Some(header), call: body.into() };
         let reply = match tokio::time::timeout(self.deadline, client.call(request)).await {
             Err(_) => return Err(unreachable(format!("no answer within {:?}", self.deadline))),
             Ok(Ok(reply)) => reply.into_inner(),
@@ -166,6 +175,12 @@ fn leader_among(addresses: &[String], health: &[Result<Health, AdminError>]) -> 
 }
 
 fn no_leader(addresses: &[String], health: &[Result<Health, AdminError>]) -> AdminError {
+    // Other nodes would refuse a retry in the same way.
+    if let Some(Err(error)) =
+        health.first().filter(|_| health.iter().all(|node| node.as_ref().is_err_and(|error| !error.is_transient())))
+    {
+        return error.clone();
+    }
     AdminError::NoLeader { asked: addresses.join(", "), detail: describe_failure(health, "and know no leader") }
 }
 
@@ -181,6 +196,7 @@ pub(crate) fn describe_failure(health: &[Result<Health, AdminError>], and: &str)
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::tls::Holder;
 
     fn health(is_leader: bool, applied: u64, names: Option<&str>) -> Result<Health, AdminError> {
         Ok(Health { is_leader, applied, leader_address: names.map(str::to_owned), ..Health::default() })
@@ -228,9 +244,9 @@ mod tests {
         let (hangs, leads) = (bind().await, bind().await);
         let addresses = [&hangs, &leads].map(|listener| listener.local_addr().unwrap().to_string());
         let node = v1::admin_server::AdminServer::new(Leader);
-        let incoming = tonic::transport::server::TcpIncoming::from(leads);
+        let incoming = crate::accept::incoming(leads, Identity::sample(Holder::Node));
         tokio::spawn(tonic::transport::Server::builder().add_service(node).serve_with_incoming(incoming));
-        let client = AdminClient::new("demo", Duration::from_secs(24 * 3600));
+        let client = AdminClient::new(Identity::sample(Holder::Operator), "demo", Duration::from_secs(24 * 3600));
         let called = client.call_leader(&addresses, &AdminCall::ReplicationResume { region: None }).await;
         assert_eq!(called, Ok((addresses[1].clone(), AdminAnswer::Done)));
     }
@@ -238,7 +254,7 @@ mod tests {
     #[tokio::test]
     async fn a_port_without_listener_is_unreachable_in_time() {
         let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
-        let client = AdminClient::new("demo", Duration::from_secs(5));
+        let client = AdminClient::new(Identity::sample(Holder::Operator), "demo", Duration::from_secs(5));
         let error = client.health(&free).await.unwrap_err();
         assert!(matches!(error, AdminError::Unreachable { .. }), "{error}");
         assert!(error.is_transient() && error.to_string().contains(&free));

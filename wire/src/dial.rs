@@ -1,22 +1,31 @@
 //! Connects to nodes: for client sessions, from other nodes, and for operators.
 //!
-//! All connections are made here, so that timeouts, flow-control windows and message sizes are set in one place. The server side
+//! All connections are made here, so that TLS, timeouts, flow-control windows and message sizes are set in one place. The server side
 //! is [`crate::listen`].
 //!
 //! A line between regions may be slow, and full of block copies. So what crosses it ends when nothing moves ([`crate::silence`]), and never
 //! because it takes long.
 
 use crate::MAX_MESSAGE_BYTES;
-use crate::silence::Connector;
+use crate::silence::Watched;
+use crate::tls::Identity;
 use crate::v1::admin_client::AdminClient;
 use crate::v1::changelog_client::ChangelogClient;
 use crate::v1::peer_client::PeerClient;
 use crate::v1::session_client::SessionClient;
+use futures::future::BoxFuture;
+use hyper_util::rt::TokioIo;
 use std::collections::BTreeMap;
 use std::error::Error;
+use std::io;
 use std::sync::{Mutex, PoisonError};
+use std::task::{Context, Poll};
 use std::time::Duration;
-use tonic::transport::{Channel, Endpoint};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+use tonic::codegen::Service;
+use tonic::transport::{Channel, Endpoint, Uri};
 
 /// How long another node of the cluster may take to accept a connection.
 const CONNECT: Duration = Duration::from_secs(2);
@@ -34,6 +43,12 @@ pub const STREAM_MESSAGE_BYTES: usize = 128 << 10;
 /// A mirror leaves a node that has sent no whole message for so long, although its connection lives: the node's disk may hang. A message
 /// crosses any line in this time that gives the stream 220 bytes a second.
 pub const STREAM_STALLED: Duration = Duration::from_secs(600);
+/// Interval between two looks whether a [`Use::Far`] is silent.
+const FAR_LOOK: Duration = Duration::from_secs(1);
+/// The same for other connections. They are left to the deadlines of their calls.
+const RARE_LOOK: Duration = Duration::from_secs(3600);
+/// Begins the error about a peer whose certificate is not that of a node of this world.
+pub(crate) const UNTRUSTED: &str = "it is not trusted as a node of this world";
 /// Most connections that a [`Dialer`] keeps. At the limit it drops them all and connects again when needed. A world has at most
 /// 16 clusters of 7 nodes.
 const CHANNELS_MAX: usize = 128;
@@ -62,11 +77,9 @@ enum Use {
 impl Use {
     fn endpoint(self, address: &str) -> Result<Endpoint, DialError> {
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
-            .map_err(|error| DialError::Address { address: address.to_owned(), detail: innermost(&error) })?
-            .tcp_nodelay(true);
+            .map_err(|error| DialError::Address { address: address.to_owned(), detail: innermost(&error) })?;
         Ok(match self {
-            Use::Far { patience } => endpoint
-                .connect_timeout(patience)
+            Use::Far { .. } => endpoint
                 .http2_keep_alive_interval(FAR_PING)
                 .keep_alive_timeout(FAR_PONG)
                 .keep_alive_while_idle(true)
@@ -83,30 +96,74 @@ impl Use {
     }
 }
 
+/// Makes connections to one `host:port`.
+#[derive(Clone, Debug)]
+struct Connector {
+    address: String,
+    identity: Identity,
+    of: Use,
+}
+
+impl Connector {
+    async fn connect(self) -> io::Result<TokioIo<TlsStream<Watched>>> {
+        let connecting = TcpStream::connect(&self.address);
+        let (stream, look) = match self.of {
+            // The handshake may wait behind copies, so only silence ends it.
+            Use::Far { patience } => (tokio::time::timeout(patience, connecting).await??, FAR_LOOK),
+            Use::Node | Use::Operator { .. } => (connecting.await?, RARE_LOOK),
+        };
+        stream.set_nodelay(true)?;
+        let loaded = self.identity.loaded();
+        let shaken =
+            TlsConnector::from(loaded.client.clone()).connect(loaded.node_name.clone(), Watched::new(stream, look)).await;
+        shaken.map(TokioIo::new).map_err(|error| match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+            Some(rustls::Error::InvalidCertificate(why)) => {
+                io::Error::other(format!("{UNTRUSTED} ({why}); is the token or the authority that of another world?"))
+            }
+            _ => error,
+        })
+    }
+}
+
+impl Service<Uri> for Connector {
+    type Response = TokioIo<TlsStream<Watched>>;
+    type Error = io::Error;
+    type Future = BoxFuture<'static, io::Result<Self::Response>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, _: Uri) -> Self::Future {
+        Box::pin(self.clone().connect())
+    }
+}
+
 /// Makes a connection that ends when nothing moves on it.
-async fn far(address: &str, patience: Duration) -> Result<Channel, DialError> {
-    let endpoint = Use::Far { patience }.endpoint(address)?;
-    let connected = endpoint.connect_with_connector(Connector(address.to_owned())).await;
+async fn far(identity: &Identity, address: &str, patience: Duration) -> Result<Channel, DialError> {
+    let of = Use::Far { patience };
+    let connector = Connector { address: address.to_owned(), identity: identity.clone(), of };
+    let connected = of.endpoint(address)?.connect_with_connector(connector).await;
     connected.map_err(|error| DialError::Connect(innermost(&error)))
 }
 
 /// Connects a client's session to `address`, a `host:port`, which may take as long as `patience`. Each session has its own connection,
 /// so that dropping one that hangs does not break others.
-pub async fn session(address: &str, patience: Duration) -> Result<SessionClient<Channel>, DialError> {
-    let channel = far(address, patience).await?;
+pub async fn session(identity: &Identity, address: &str, patience: Duration) -> Result<SessionClient<Channel>, DialError> {
+    let channel = far(identity, address, patience).await?;
     Ok(SessionClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).max_encoding_message_size(MAX_MESSAGE_BYTES))
 }
 
 /// Connects a mirror to a node of its primary, for one stream. After a silence the next stream begins on a fresh connection: TCP
 /// would repeat lost packets of the old one ever more rarely.
-pub async fn changelog(address: &str) -> Result<ChangelogClient<Channel>, DialError> {
-    let channel = far(address, FAR_CONNECT).await?;
+pub async fn changelog(identity: &Identity, address: &str) -> Result<ChangelogClient<Channel>, DialError> {
+    let channel = far(identity, address, FAR_CONNECT).await?;
     Ok(ChangelogClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).max_encoding_message_size(MAX_MESSAGE_BYTES))
 }
 
 /// Connects to another node of the cluster, to send it a snapshot. Heartbeats have another connection and do not wait behind it.
-pub async fn snapshot(address: &str) -> Result<PeerClient<Channel>, DialError> {
-    let channel = far(address, FAR_CONNECT).await?;
+pub async fn snapshot(identity: &Identity, address: &str) -> Result<PeerClient<Channel>, DialError> {
+    let channel = far(identity, address, FAR_CONNECT).await?;
     Ok(PeerClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).max_encoding_message_size(MAX_MESSAGE_BYTES))
 }
 
@@ -114,18 +171,23 @@ pub async fn snapshot(address: &str) -> Result<PeerClient<Channel>, DialError> {
 #[derive(Debug)]
 pub struct Dialer {
     of: Use,
+    identity: Identity,
     channels: Mutex<BTreeMap<String, Channel>>,
 }
 
 impl Dialer {
     /// For calls of a node to others in its cluster.
-    pub fn of_node() -> Dialer {
-        Dialer { of: Use::Node, channels: Mutex::default() }
+    pub fn of_node(identity: Identity) -> Dialer {
+        Dialer { of: Use::Node, identity, channels: Mutex::default() }
     }
 
     /// For calls of the command line or the console. `deadline` bounds connecting; the caller bounds the call itself.
-    pub fn of_operator(deadline: Duration) -> Dialer {
-        Dialer { of: Use::Operator { deadline }, channels: Mutex::default() }
+    pub fn of_operator(identity: Identity, deadline: Duration) -> Dialer {
+        Dialer { of: Use::Operator { deadline }, identity, channels: Mutex::default() }
+    }
+
+    pub fn identity(&self) -> &Identity {
+        &self.identity
     }
 
     /// For Raft's messages.
@@ -147,7 +209,8 @@ impl Dialer {
         if let Some(channel) = channels.get(address) {
             return Ok(channel.clone());
         }
-        let channel = self.of.endpoint(address)?.connect_lazy();
+        let connector = Connector { address: address.to_owned(), identity: self.identity.clone(), of: self.of };
+        let channel = self.of.endpoint(address)?.connect_with_connector_lazy(connector);
         if channels.len() >= CHANNELS_MAX {
             channels.clear();
         }

@@ -1,8 +1,10 @@
-//! Farshore's wire protocol: the generated gRPC code, connecting and listening, the codec of operations and queries, the
+//! Farshore's wire protocol: the generated gRPC code, connecting and listening by TLS, tokens, the codec of operations and queries, the
 //! handshake, the clock of leases, and the JSON views for operators, console and scripts.
 
+pub mod accept;
 pub mod admin;
 pub mod admin_client;
+pub mod authority;
 mod batch;
 mod capacity;
 pub mod checked;
@@ -16,6 +18,8 @@ pub mod listen;
 pub mod manifest;
 pub mod primary;
 mod silence;
+pub mod tls;
+pub mod token;
 pub mod view;
 
 pub use batch::BatchError;

@@ -4,7 +4,6 @@
 //! of their connection. So this looks below HTTP/2, in regular steps: a connection lives while bytes arrive, or while the other end
 //! acknowledges what was queued for it. HTTP/2's questions see to it that a healthy peer always has something to answer.
 
-use std::future::Future;
 use std::io;
 use std::os::fd::AsRawFd;
 use std::pin::Pin;
@@ -13,12 +12,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
-use tonic::codegen::Service;
-use tonic::transport::Uri;
-use tonic::transport::server::{Connected, TcpConnectInfo};
 
-/// Interval between two looks at a connection.
-const LOOK: Duration = Duration::from_secs(1);
 /// Silent looks in a row that end a connection.
 const LOOKS: u32 = 8;
 
@@ -134,37 +128,6 @@ impl AsyncWrite for Watched {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.stream).poll_shutdown(cx)
-    }
-}
-
-impl Connected for Watched {
-    type ConnectInfo = TcpConnectInfo;
-
-    fn connect_info(&self) -> TcpConnectInfo {
-        self.stream.connect_info()
-    }
-}
-
-/// Makes such connections to one `host:port`.
-#[derive(Clone, Debug)]
-pub(crate) struct Connector(pub String);
-
-impl Service<Uri> for Connector {
-    type Response = hyper_util::rt::TokioIo<Watched>;
-    type Error = io::Error;
-    type Future = Pin<Box<dyn Future<Output = io::Result<Self::Response>> + Send>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, _: Uri) -> Self::Future {
-        let address = self.0.clone();
-        Box::pin(async move {
-            let stream = TcpStream::connect(address).await?;
-            stream.set_nodelay(true)?;
-            Ok(hyper_util::rt::TokioIo::new(Watched::new(stream, LOOK)))
-        })
     }
 }
 

@@ -170,6 +170,9 @@ pub struct NodeView {
     /// What is wrong with the node. If it runs: why it has no vote. If it is down: why it ended, if this machine knows.
     #[serde(default)]
     pub trouble: Option<String>,
+    /// The last second in which its certificate is valid, since 1970.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub certificate_expires: Option<u64>,
     /// Digest of the shared state at `applied`; equal on all nodes that have applied the same index.
     #[serde(default)]
     pub digest: Option<String>,

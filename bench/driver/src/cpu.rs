@@ -1,7 +1,6 @@
 //! CPU time per operation by kind of process, in user and system microseconds. On a small machine the CPU is the bottleneck.
 
 use crate::world::World;
-use farshore_wire::admin_client::AdminClient;
 use serde::Serialize;
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -27,7 +26,7 @@ impl Watch {
     /// Observes the processes of a world (each node by its role, buckets, console) and this process.
     pub async fn of_world(world: &World) -> Watch {
         let mut processes = world.processes();
-        let client = AdminClient::new(world.volume_name(), DEADLINE);
+        let client = world.admin(DEADLINE);
         for health in client.health_of_all(&world.all_nodes()).await.into_iter().flatten() {
             let role = if health.is_leader { "leader" } else { "follower" };
             let role = if health.mirror { format!("mirror_{role}") } else { role.to_owned() };

@@ -114,7 +114,7 @@ pub async fn run(args: Args) -> Result<FailoverFigures, BenchError> {
 }
 
 async fn kill_all(args: &Args, world: &World, seen: &Seen, times: &mut Vec<Duration>) -> Result<(), BenchError> {
-    let client = AdminClient::new(world.volume_name(), DEADLINE);
+    let client = world.admin(DEADLINE);
     let nodes = world.primary_nodes();
     for number in 0..args.kills {
         let pid = leader_of_whole(&client, &nodes).await?;

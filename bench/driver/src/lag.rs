@@ -68,8 +68,8 @@ pub async fn run(args: Args) -> Result<LagFigures, BenchError> {
     let volume = world.connect().await?;
     let parents = directories(&volume, DIRECTORIES).await?;
     let (upto, wanted) = watch::channel(None);
-    let poller = tokio::spawn(poll_mirror(world.volume_name().to_owned(), world.mirror()?.1, wanted.clone()));
-    let reporter = tokio::spawn(sample_reports(world.volume_name().to_owned(), world.primary_nodes(), world.mirror()?.0, wanted));
+    let poller = tokio::spawn(poll_mirror(world.admin(DEADLINE), world.mirror()?.1, wanted.clone()));
+    let reporter = tokio::spawn(sample_reports(world.admin(DEADLINE), world.primary_nodes(), world.mirror()?.0, wanted));
     let begun = Instant::now();
     let created = create_at(&args, &volume, &parents).await;
     let ran = begun.elapsed();
@@ -131,11 +131,10 @@ async fn create_at(args: &Args, volume: &Arc<Volume>, parents: &[Ino]) -> Result
 
 /// Polls the applied index of the mirror's leader until it reaches the wanted one.
 async fn poll_mirror(
-    volume: String,
+    client: AdminClient,
     nodes: Vec<String>,
     wanted: watch::Receiver<Option<u64>>,
 ) -> Result<(Seen, Times), BenchError> {
-    let client = AdminClient::new(volume, DEADLINE);
     let failed = |why: String| BenchError::new("ask the mirror's leader", why);
     let (leader, _) = client.call_leader(&nodes, &AdminCall::Lag).await.map_err(|error| failed(error.to_string()))?;
     let (mut seen, mut polls, mut ended): (Seen, Times, Option<Instant>) = (Vec::new(), Times::default(), None);
@@ -161,12 +160,11 @@ async fn poll_mirror(
 /// Samples the lag that the primary's leader reports for the mirror's region while creates run. Also returns how often the
 /// lag was unknown.
 async fn sample_reports(
-    volume: String,
+    client: AdminClient,
     nodes: Vec<String>,
     region: String,
     ended: watch::Receiver<Option<u64>>,
 ) -> Result<(Times, usize), BenchError> {
-    let client = AdminClient::new(volume, DEADLINE);
     let failed = |why: String| BenchError::new("ask for the lag", why);
     let (leader, _) = client.call_leader(&nodes, &AdminCall::Lag).await.map_err(|error| failed(error.to_string()))?;
     let (mut times, mut unknown) = (Times::default(), 0);

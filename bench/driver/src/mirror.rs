@@ -80,7 +80,7 @@ struct Clusters {
 
 impl Clusters {
     fn of(world: &World) -> Result<Clusters, BenchError> {
-        let client = AdminClient::new(world.volume_name(), DEADLINE);
+        let client = world.admin(DEADLINE);
         Ok(Clusters { client, primary: world.primary_nodes(), mirror: world.mirror()?.1 })
     }
 

@@ -3,7 +3,6 @@
 use crate::error::BenchError;
 use crate::world::WorldArgs;
 use farshore_wire::admin::{AdminAnswer, AdminCall};
-use farshore_wire::admin_client::AdminClient;
 use serde::Serialize;
 use std::time::{Duration, Instant};
 
@@ -36,7 +35,7 @@ pub async fn run(args: Args) -> Result<SyncedFigures, BenchError> {
     let begun = Instant::now();
     let world = args.world.open().await?;
     let (region, nodes) = world.mirror()?;
-    let client = AdminClient::new(world.volume_name(), DEADLINE);
+    let client = world.admin(DEADLINE);
     let failed = |why: String| BenchError::new(format!("wait for the bucket of {region}"), why);
     let mut first = None;
     loop {

@@ -6,6 +6,7 @@ use farshore_objects::Credentials;
 use farshore_types::topology::{self, Topology, VolumeSpec};
 use farshore_types::{Attr, Ino, LogIndex, NewNode, Op, Reply};
 use farshore_wire::admin_client::AdminClient;
+use farshore_wire::tls::Identity;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -25,6 +26,7 @@ pub struct WorldArgs {
 }
 
 pub struct World {
+    identity: Identity,
     dir: PathBuf,
     topology: Topology,
     volume: VolumeSpec,
@@ -44,9 +46,11 @@ impl WorldArgs {
     pub async fn open(&self) -> Result<World, BenchError> {
         let (topology, volume) = self.declared()?;
         let nodes: Vec<String> = topology.nodes().map(|place| place.node.address()).collect();
-        let primary = AdminClient::new(volume.name.clone(), DEADLINE).primary(&nodes, None).await;
+        let identity = Identity::of_token_file(&self.dir.join("tls/operator.token"));
+        let identity = identity.map_err(|error| BenchError::new("read the token", error))?;
+        let primary = AdminClient::new(identity.clone(), volume.name.clone(), DEADLINE).primary(&nodes, None).await;
         let primary = primary.map_err(|error| BenchError::new("find the primary", error))?;
-        Ok(World { dir: self.dir.clone(), topology, volume, primary })
+        Ok(World { identity, dir: self.dir.clone(), topology, volume, primary })
     }
 
     fn declared(&self) -> Result<(Topology, VolumeSpec), BenchError> {
@@ -66,6 +70,11 @@ impl WorldArgs {
 impl World {
     pub fn dir(&self) -> &Path {
         &self.dir
+    }
+
+    /// A client whose calls may each take as long as `deadline`.
+    pub fn admin(&self, deadline: Duration) -> AdminClient {
+        AdminClient::new(self.identity.clone(), self.volume_name(), deadline)
     }
 
     pub fn volume_name(&self) -> &str {
@@ -122,12 +131,14 @@ impl World {
                 topology::Credentials::Generated => Credentials::from_file(&secret(&self.dir, &region.name)),
                 topology::Credentials::File(path) => Credentials::from_file(&self.topology.base_dir().join(path)),
                 topology::Credentials::Env(prefix) => Credentials::from_env(prefix),
-                topology::Credentials::Chain | topology::Credentials::None => Ok(Credentials::chain()),
+                topology::Credentials::Chain | topology::Credentials::Token(_) | topology::Credentials::None => {
+                    Ok(Credentials::chain())
+                }
             };
             let keys = keys.map_err(|error| failed(error.to_string()))?;
             buckets.push(RegionBucket { region: region.name.clone(), url: region.bucket.url.clone(), credentials: Some(keys) });
         }
-        let mut config = ClientConfig::new(&self.volume.name, &self.primary, clusters, buckets);
+        let mut config = ClientConfig::new(self.identity.clone(), &self.volume.name, &self.primary, clusters, buckets);
         config.background_jobs = false;
         config.options = "bench".to_owned();
         Volume::connect(config).await.map_err(|error| failed(error.to_string()))
@@ -168,7 +179,13 @@ mod tests {
         assert!(args(None).declared().is_err(), "no world is no world");
         std::fs::write(temp.path().join("topology.toml"), include_str!("../../../topology.toml")).unwrap();
         let (topology, volume) = args(None).declared().unwrap();
-        let world = World { dir: temp.path().to_owned(), topology, volume, primary: "us-east".to_owned() };
+        let world = World {
+            identity: Identity::sample(farshore_wire::tls::Holder::Operator),
+            dir: temp.path().to_owned(),
+            topology,
+            volume,
+            primary: "us-east".to_owned(),
+        };
         assert_eq!((world.volume_name(), world.primary_nodes().len()), ("demo", 3));
         let (region, nodes) = world.mirror().unwrap();
         assert_eq!((region.as_str(), nodes.len()), ("eu-west", 3));

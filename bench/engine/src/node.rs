@@ -9,6 +9,9 @@ use farshore_primary::{MACHINE_VERSION, NodeConfig};
 use farshore_types::NodeId;
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::AdminClient;
+use farshore_wire::authority::{Authority, LIFETIME_MAX};
+use farshore_wire::tls::{Holder, Identity as TlsIdentity};
+use farshore_wire::token::TokenFile;
 use serde::Serialize;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -29,6 +32,9 @@ pub struct StartArgs {
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
+    /// A token file with a node's certificate
+    #[arg(long)]
+    token: PathBuf,
     #[arg(long)]
     dir: PathBuf,
     #[arg(long)]
@@ -62,7 +68,16 @@ pub fn identity() -> Identity {
 /// Runs the node until a signal ends it.
 pub async fn run(args: Args) -> Result<(), EngineError> {
     let node = config();
-    let config = RunConfig { node, listen: args.listen, directory: args.dir, mirror: MirrorConfig::default(), examiner: None };
+    let tls = TlsIdentity::of_token_file(&args.token).doing("read the certificate")?;
+    let config = RunConfig {
+        node,
+        tls,
+        settings: String::new(),
+        listen: args.listen,
+        directory: args.dir,
+        mirror: MirrorConfig::default(),
+        examiner: None,
+    };
     farshore_node::run(config, Box::pin(std::future::pending())).await.doing("run the node")
 }
 
@@ -87,11 +102,15 @@ impl Drop for Running {
 pub async fn start(directory: &Path) -> Result<Start, EngineError> {
     let listen = free_port()?;
     let program = std::env::current_exe().doing("find this program")?;
+    let issued = Authority::create(VOLUME).and_then(|authority| authority.issue(Holder::Node, NAME, LIFETIME_MAX));
+    let token = tempfile::NamedTempFile::new().doing("make a file for the certificate")?;
+    std::fs::write(&token, TokenFile::of(issued.doing("make a certificate")?).text()).doing("write the certificate")?;
+    let identity = TlsIdentity::of_token_file(token.path()).doing("read the certificate")?;
     let begun = Instant::now();
     let mut command = Command::new(program);
-    command.arg("node").arg("--dir").arg(directory).arg("--listen").arg(listen.to_string());
+    command.arg("node").arg("--dir").arg(directory).arg("--listen").arg(listen.to_string()).arg("--token").arg(token.path());
     let mut child = Running(command.spawn().doing("start a node")?);
-    let client = AdminClient::new(VOLUME, Duration::from_secs(5));
+    let client = AdminClient::new(identity, VOLUME, Duration::from_secs(5));
     loop {
         let health = client.call(&listen.to_string(), &AdminCall::Health).await;
         if matches!(&health, Ok(AdminAnswer::Health(health)) if health.is_leader && health.ready) {

@@ -9,6 +9,7 @@ use farshore_primary::host::OsHost;
 use farshore_primary::raft::types::Response;
 use farshore_primary::{Node, NodeParts, SharedStore, boot};
 use farshore_types::{Control, Ino, NewNode, Op, Sequence, SessionId, SessionInfo, SessionRequest, SharedBody};
+use farshore_wire::tls::{Holder, Identity};
 use serde::Serialize;
 use std::path::Path;
 use std::sync::Arc;
@@ -44,7 +45,7 @@ pub struct Stall {
 pub async fn run(directory: &Path) -> Result<Stall, EngineError> {
     let config = config();
     let disk = boot::open(directory, &identity(), false, true).doing("open the node's directory")?;
-    let transport = Arc::new(GrpcTransport::new(VOLUME.to_owned(), config.cluster));
+    let transport = Arc::new(GrpcTransport::new(Identity::sample(Holder::Node), VOLUME.to_owned(), config.cluster));
     let store = SharedStore::new(disk.store);
     let parts = NodeParts { config, store, log: disk.log, checkpoints: disk.checkpoints, transport, host: Arc::new(OsHost) };
     let node = farshore_node::start(parts).await.doing("start a node")?;

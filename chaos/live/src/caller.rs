@@ -2,7 +2,9 @@
 
 use crate::{World, wait_for};
 use farshore_types::{DirEntry, ErrorKind, Ino, NodeKind, Op, Outcome, Query, QueryReply, SessionInfo};
+use farshore_wire::tls::Identity;
 use farshore_wire::v1::{self, client_frame::Frame as Send, server_frame::Frame as Recv};
+use farshore_wire::v1::{hello::Kind, refused::Kind as Why};
 use farshore_wire::{decode, encode, header};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -10,7 +12,6 @@ use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
-use tonic::transport::Endpoint;
 
 const VOLUME: &str = "demo";
 const SOON: Duration = Duration::from_secs(60);
@@ -29,6 +30,8 @@ pub struct Caller<'w> {
     stream: Option<Stream>,
     /// The number of queries so far.
     queries: u64,
+    /// The names in all invalidations that came before an answer to a query.
+    pub names_heard: Vec<Vec<u8>>,
 }
 
 struct Stream {
@@ -56,10 +59,25 @@ impl<'w> Caller<'w> {
         let mut caller = Caller::new(world, session);
         let end = Instant::now() + bound;
         while caller.stream.is_none() && Instant::now() < end {
-            caller.stream = caller.runtime.block_on(dial(address, session, false));
+            caller.stream = caller.runtime.block_on(dial(&world.identity(), address, session, false));
             std::thread::sleep(DIAL_EVERY);
         }
         caller.stream.is_some().then_some(caller)
+    }
+
+    /// Opens a session of this kind with another identity than the operator's, or says why the node refuses it.
+    pub fn open_as(
+        world: &'w World,
+        identity: &Identity,
+        address: &str,
+        kind: Kind,
+        session: [u8; 16],
+    ) -> Result<Caller<'w>, Why> {
+        let mut caller = Caller::new(world, session);
+        let answer =
+            wait_for("the node to answer", SOON, || caller.runtime.block_on(greet(identity, address, kind, session, false)));
+        caller.stream = Some(answer.map_err(|refused| refused.kind())?);
+        Ok(caller)
     }
 
     /// All names in the volume with their attributes, including versions.
@@ -79,7 +97,7 @@ impl<'w> Caller<'w> {
 
     fn new(world: &'w World, session: [u8; 16]) -> Caller<'w> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime can be made");
-        Caller { world, runtime, session, stream: None, queries: 0 }
+        Caller { world, runtime, session, stream: None, queries: 0, names_heard: vec![] }
     }
 
     /// Continues the session at the present leader.
@@ -92,7 +110,7 @@ impl<'w> Caller<'w> {
     fn connect(&mut self, leader: impl Fn() -> Option<String>, resumes: bool) {
         let stream = wait_for("a session at the leader", SOON, || {
             let address = self.world.address(&leader()?)?;
-            self.runtime.block_on(dial(&address, self.session, resumes))
+            self.runtime.block_on(dial(&self.world.identity(), &address, self.session, resumes))
         });
         self.stream = Some(stream);
     }
@@ -162,6 +180,7 @@ impl<'w> Caller<'w> {
                     return Some(decode(&answer.result).expect("an answer"));
                 }
                 Recv::Refused(_) => return None,
+                Recv::Invalidations(all) => self.names_heard.extend(all.entries.iter().map(|entry| entry.name.to_vec())),
                 _ => {}
             }
         }
@@ -179,16 +198,28 @@ impl<'w> Caller<'w> {
 }
 
 /// Opens a stream; `None` if the node does not accept the session now.
-async fn dial(address: &str, session: [u8; 16], resumes: bool) -> Option<Stream> {
-    let endpoint = Endpoint::from_shared(format!("http://{address}")).expect("a node has an address");
-    let channel = endpoint.connect_timeout(PATIENCE).connect().await.ok()?;
-    let mut client = v1::session_client::SessionClient::new(channel);
+async fn dial(identity: &Identity, address: &str, session: [u8; 16], resumes: bool) -> Option<Stream> {
+    let answer = greet(identity, address, Kind::Writer, session, resumes).await?;
+    answer
+        .inspect_err(|why| assert!(!matches!(why.kind(), Why::SessionLost | Why::Stale), "the session is gone: {}", why.text))
+        .ok()
+}
+
+/// Says hello; `None` if the node does not answer.
+async fn greet(
+    identity: &Identity,
+    address: &str,
+    kind: Kind,
+    session: [u8; 16],
+    resumes: bool,
+) -> Option<Result<Stream, v1::Refused>> {
+    let mut client = farshore_wire::dial::session(identity, address, PATIENCE).await.ok()?;
     let (out, outgoing) = mpsc::channel(FRAMES);
     let info = SessionInfo { host: "live".to_owned(), mount: String::new(), options: String::new(), bucket: None };
     let hello = v1::Hello {
-        header: Some(header(VOLUME, 0)),
+        header: Some(v1::Header { token: identity.token(), ..header(VOLUME, 0) }),
         session: session.to_vec().into(),
-        kind: v1::hello::Kind::Writer.into(),
+        kind: kind.into(),
         info: encode(&info),
         resumes,
         ..Default::default()
@@ -200,15 +231,8 @@ async fn dial(address: &str, session: [u8; 16], resumes: bool) -> Option<Stream>
         Some((inbound, first.frame?))
     };
     match tokio::time::timeout(PATIENCE, first).await.ok()?? {
-        (inbound, Recv::Welcome(_)) => Some(Stream { out, inbound }),
-        (_, Recv::Refused(refused)) => {
-            assert!(
-                !matches!(refused.kind(), v1::refused::Kind::SessionLost | v1::refused::Kind::Stale),
-                "the session is gone: {}",
-                refused.text
-            );
-            None
-        }
+        (inbound, Recv::Welcome(_)) => Some(Ok(Stream { out, inbound })),
+        (_, Recv::Refused(refused)) => Some(Err(refused)),
         _ => None,
     }
 }

@@ -19,6 +19,7 @@ pub mod differential;
 pub mod document;
 mod faults;
 pub mod fuse;
+pub mod hosts;
 pub mod line;
 pub mod load;
 pub mod loopdisk;

@@ -31,6 +31,18 @@ impl Namespace {
         made.unwrap_or_else(|error| panic!("no network namespace can be made ({error}): a world with a line needs root"))
     }
 
+    /// The same with all addresses of 10.0.0.0/8, so that the harness can stand for other hosts there.
+    pub fn of_host() -> Namespace {
+        let namespace = Namespace::create();
+        namespace.run(add_private_network).expect("a new namespace has no such address");
+        namespace
+    }
+
+    /// A path by which other processes can enter it.
+    pub fn path(&self) -> String {
+        format!("/proc/{}/fd/{}", std::process::id(), self.file.as_ref().expect("it is not the harness's own").as_raw_fd())
+    }
+
     /// The namespace of the harness itself.
     pub fn own() -> Namespace {
         Namespace::start(|| Ok(None)).expect("a thread can be started")
@@ -103,14 +115,28 @@ fn enter(file: &File) -> io::Result<()> {
     checked(unsafe { libc::setns(file.as_raw_fd(), libc::CLONE_NEWNET) })
 }
 
-/// Starts the loopback interface, which is down in a new namespace. The kernel then gives it its addresses.
-fn raise_loopback() -> io::Result<()> {
-    let socket = UdpSocket::bind("0.0.0.0:0")?;
+fn request_for(interface: &str) -> libc::ifreq {
     // SAFETY: the structure is plain data, for which zeros are valid.
     let mut request: libc::ifreq = unsafe { std::mem::zeroed() };
-    for (to, from) in request.ifr_name.iter_mut().zip(*b"lo") {
+    for (to, from) in request.ifr_name.iter_mut().zip(interface.bytes()) {
         *to = from as libc::c_char;
     }
+    request
+}
+
+/// Gives the loopback interface the address 10.0.0.1. The kernel takes all of its network for local then.
+fn add_private_network() -> io::Result<()> {
+    let (socket, mut request) = (UdpSocket::bind("0.0.0.0:0")?, request_for("lo:1"));
+    // The port comes before the address.
+    let sa_data = [0, 0, 10, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0];
+    request.ifr_ifru.ifru_addr = libc::sockaddr { sa_family: libc::AF_INET as libc::sa_family_t, sa_data };
+    // SAFETY: the call reads this structure, which lives until it returns.
+    checked(unsafe { libc::ioctl(socket.as_raw_fd(), libc::SIOCSIFADDR, &request) })
+}
+
+/// Starts the loopback interface, which is down in a new namespace. The kernel then gives it its addresses.
+fn raise_loopback() -> io::Result<()> {
+    let (socket, mut request) = (UdpSocket::bind("0.0.0.0:0")?, request_for("lo"));
     // SAFETY: both calls take this structure, which lives until they return. The first one fills in the flags.
     unsafe {
         checked(libc::ioctl(socket.as_raw_fd(), libc::SIOCGIFFLAGS, &mut request))?;

@@ -6,6 +6,8 @@ use farshore_types::topology::{RegionSpec, Topology, bucket_process};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::{AdminClient, AdminError};
 use farshore_wire::handover::{At, Failover, HandoverCall, Standing};
+use farshore_wire::tls::Identity;
+use farshore_wire::token::TokenFile;
 use std::time::Duration;
 
 /// The longest wait for one node's answer.
@@ -54,13 +56,19 @@ impl World {
         self.cli_in(region, &line.split_whitespace().collect::<Vec<_>>())
     }
 
+    /// The operator's identity, which `up` has made.
+    pub fn identity(&self) -> Identity {
+        let file = TokenFile::read(&self.dir().join("tls/operator.token")).expect("the world was started");
+        Identity::fixed(file.material()).expect("the certificate is new")
+    }
+
     /// Makes one call to the leader of a region's cluster, from inside that region.
     pub fn call_handover(&self, region: &str, step: HandoverCall) -> Result<AdminAnswer, AdminError> {
         let nodes: Vec<String> = self.declared(region).nodes.iter().map(|node| node.address()).collect();
         let call = AdminCall::Handover { step };
         let ask = || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime can be made");
-            let client = AdminClient::new("demo", ANSWER_WITHIN);
+            let client = AdminClient::new(self.identity(), "demo", ANSWER_WITHIN);
             runtime.block_on(client.call_leader(&nodes, &call)).map(|(_, answer)| answer)
         };
         if self.network.is_some() { self.inside(region, ask) } else { ask() }

@@ -50,7 +50,7 @@ pub fn data_region() -> String {
 }
 
 /// Slow elections, for a machine that runs several worlds at once.
-const RAFT: &str = "[raft]\nheartbeat = \"200ms\"\nelection_timeout = { min = \"1000ms\", max = \"2000ms\" }\n";
+pub const RAFT: &str = "[raft]\nheartbeat = \"200ms\"\nelection_timeout = { min = \"1000ms\", max = \"2000ms\" }\n";
 
 /// The shipped topology on free ports, with slower elections and only the first `nodes` nodes of each region.
 pub(crate) fn shipped(nodes: usize) -> String {

@@ -116,6 +116,6 @@ pub async fn connect(net: &Arc<Net>, from: ClusterId, to: usize) -> Option<Conne
     let input = net.stream((here, there), vec![life.clone()], sent);
     let (output, out) = mpsc::channel(FRAMES);
     let node = life.node.clone();
-    drop(SimRuntime::spawn(async move { node.serve_session(input, output).await }));
+    drop(SimRuntime::spawn(async move { node.serve_session(farshore_wire::accept::Caller::LOCAL, input, output).await }));
     Some(Connection { send, receive: net.stream((there, here), vec![life], out) })
 }

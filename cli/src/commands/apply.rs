@@ -12,7 +12,7 @@ use crate::world::dir::WorldLock;
 use crate::world::record::WorldRecord;
 use crate::world::running::{Running, ask_for};
 use crate::world::steps::{Step, is_at, relied_on};
-use crate::world::{begin, filling, ports, process, secrets};
+use crate::world::{begin, filling, hosts, ports, process, secrets};
 use farshore_console::observe::addresses;
 use farshore_types::topology::{RegionSpec, bucket_process};
 use farshore_types::{BucketIdentity, RegionChange, RegionId, RegionRecord, Uuid};
@@ -55,10 +55,24 @@ pub struct Args {
 
 pub const HELP: &str = "\
 `farshore plan` shows the steps first. Mounts go on, and use a new region's bucket as soon as their machine has its keys. The command can be \
-interrupted and repeated.";
+interrupted and repeated. On nodes that run on their own hosts and have no volume yet, it founds the world.";
 
 pub async fn run(args: Args) -> Done {
-    Change::plan(args.options.world.declared()?, &args).await?.make().await
+    let mut world = args.options.world.declared()?;
+    if hosts::adopt(&mut world).await? {
+        return Change::plan(world, &args).await?.make().await;
+    }
+    args.options.preflight.run(&world, &world.regions(None)?, &[]).await?;
+    hosts::found(&world).await?;
+    let volume = &world.volume(None)?.name;
+    if args.options.json {
+        print_json(&serde_json::json!({ "founded": volume, "done": [] }));
+    } else {
+        print(&format!(
+            "the clusters and the volume {volume} are founded\nnext: farshore token create {volume} --read-write --out FILE\n"
+        ));
+    }
+    Ok(EXIT_DONE)
 }
 
 /// The change from what runs to what is declared.
@@ -99,7 +113,7 @@ impl<'a> Change<'a> {
         let fresh: Vec<&str> = steps.iter().filter(|step| step.copies_everything()).filter_map(Step::region).collect();
         args.options.preflight.run(&world, &world.regions(None)?, &fresh).await?;
         let known = running.topology.listeners();
-        let is_known = |name: &str| known.iter().any(|listener| listener.process == name);
+        let is_known = |name: &str| running.record.has_hosts() || known.iter().any(|listener| listener.process == name);
         ports::check_free(&world.topology, |name| is_known(name) || process::alive(&world.dir, name).is_some())?;
         Ok(Change { world, running, steps, progress: Progress::new(Unit::Nothing, args.options.json), args, lock })
     }
@@ -121,6 +135,9 @@ impl<'a> Change<'a> {
             self.tidy()?;
             self.progress.finish();
             say(format!("done: {step}"));
+        }
+        if self.running.record.has_hosts() {
+            hosts::publish(&self.world).await?;
         }
         self.running.record.end_change();
         self.running.record.save(&self.world.dir)?;
@@ -153,7 +170,7 @@ impl<'a> Change<'a> {
 
     /// Records what is declared, since new processes read it. The ids of new buckets are drawn before anything is started.
     fn begin(&mut self, steps: &[Step]) -> Result<(), CliError> {
-        let World { topology, dir } = &self.world;
+        let World { topology, dir, .. } = &self.world;
         let _lock = dir.lock()?;
         let replaced = steps.iter().filter(|step| matches!(step, Step::ReplaceBucket { .. })).filter_map(Step::region);
         let volume = &self.running.volume;
@@ -192,10 +209,12 @@ impl<'a> Change<'a> {
             Step::AddNode { node, .. } => change::add(node, &of_nodes).await.map(drop),
             Step::RemoveNode { node, .. } => change::remove(node, &of_nodes).await.map(drop),
             Step::RestartNodes { .. } => {
-                for place in self.world.topology.nodes().filter(|place| self.running.record.is_founded(&place.region.name)) {
-                    if self.args.destroyed.contains(&place.region.name) {
-                        continue;
-                    }
+                let runs = |region: &String| self.running.record.is_founded(region) && !self.args.destroyed.contains(region);
+                let places: Vec<_> = self.world.topology.nodes().filter(|place| runs(&place.region.name)).collect();
+                if self.running.record.has_hosts() {
+                    return hosts::check_restarted(&self.world, &places).await;
+                }
+                for place in places {
                     self.progress.say(&place.node.name);
                     restart::restart(&self.world, place).await?;
                 }

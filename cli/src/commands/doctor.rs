@@ -55,11 +55,15 @@ pub async fn run(args: Args) -> Done {
     let world = args.world.declared()?;
     let only = args.bucket.as_deref().map(|name| world.region(name)).transpose()?.map(|region| format!("bucket {}", region.name));
     let record = WorldRecord::load(&world.dir)?;
-    let running = record.as_ref().map(|record| record.running(&world.dir)).transpose()?;
+    let running = match &record {
+        Some(record) if !record.has_hosts() => Some(record.running(&world.dir)?),
+        _ => crate::world::hosts::has_hosts(&world)?.then(|| world.topology.clone()),
+    };
     let nodes: Vec<NodePlace<'_>> = running.iter().flat_map(|running| running.nodes()).collect();
-    let volume = &world.volume(None)?.name;
-    let client = AdminClient::new(volume, ANSWER_MAX);
-    let reached = join_all(nodes.iter().map(|place| machine::node(&client, place.node))).await;
+    // A world that does not run yet has no certificates.
+    let client = |deadline| (!nodes.is_empty()).then(|| world.admin(deadline)).transpose();
+    let quick = client(ANSWER_MAX)?;
+    let reached = join_all(quick.iter().flat_map(|client| nodes.iter().map(|place| machine::node(client, place.node)))).await;
     let directory = args.for_node.as_ref().map_or_else(|| world.dir.root().to_owned(), |node| world.dir.node(node));
     let here = [buckets(&world, record.as_ref()).await, reached.concat(), machine::disk(&directory)].concat();
     if args.for_node.is_some() {
@@ -67,10 +71,11 @@ pub async fn run(args: Args) -> Done {
         return Ok(EXIT_DONE);
     }
     let mut seen: Vec<Seen> = here.into_iter().map(|finding| Seen { from: "here".to_owned(), finding }).collect();
-    let client = AdminClient::new(volume, EXAMINATION_MAX);
     let answering =
         nodes.iter().zip(&reached).filter(|(_, found)| found.iter().all(|finding| finding.severity < Severity::Failed));
-    seen.extend(join_all(answering.map(|(place, _)| ask(&client, *place))).await.into_iter().flatten());
+    if let Some(client) = client(EXAMINATION_MAX)? {
+        seen.extend(join_all(answering.map(|(place, _)| ask(&client, *place))).await.into_iter().flatten());
+    }
     seen.retain(|seen| only.as_ref().is_none_or(|only| seen.finding.subject == *only));
     let passed = seen.iter().all(|seen| seen.finding.severity < Severity::Failed);
     if args.json {

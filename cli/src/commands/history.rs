@@ -155,7 +155,7 @@ fn known<T>(result: Result<(T, LogIndex), OpError>, read: impl FnOnce(T) -> Answ
     match result {
         Ok((reply, index)) => Some((read(reply), Some(index))),
         Err(OpError::Refused(kind)) => Some((Answer::Refused(kind), None)),
-        Err(OpError::Unknown | OpError::SessionLost | OpError::Closed) => None,
+        Err(OpError::Unknown | OpError::SessionLost | OpError::Denied | OpError::Closed) => None,
     }
 }
 

@@ -21,7 +21,7 @@ pub const LATER: [(&str, &str); 22] = [
     ("debug", "a bundle for a report"),
     ("session", "list and evict sessions"),
     ("quota", "limits of directories"),
-    ("token", "tokens of clients"),
+    ("audit", "who has changed what"),
     ("stats", "counters of a mount"),
     ("profile", "operations of a mount"),
     ("sync", "copy between object stores"),

@@ -3,6 +3,7 @@
 pub mod apply;
 pub mod bench;
 pub mod bucket;
+pub mod certificate;
 pub mod config;
 pub mod console;
 pub mod copy;
@@ -24,6 +25,7 @@ pub mod regions;
 pub mod replication;
 pub mod staged;
 pub mod status;
+pub mod token;
 pub mod umount;
 pub mod up;
 pub mod warmup;

@@ -5,18 +5,18 @@ use crate::commands::staged;
 use crate::connect::{self, ClientOptions, GivenBucket};
 use crate::error::{CliError, Done, EXIT_DONE, io_error, io_failed};
 use crate::exporter::MetricsArgs;
-use crate::log_file;
 use crate::output::{note, print, tell};
 use crate::shutdown;
 use crate::topology_file::{World, WorldArgs};
 use crate::world::mounts;
 use crate::world::process::{self, spawn_apart, tail};
+use crate::{fstab, log_file};
 use farshore_client::fuse::{self, MountOptions};
-use farshore_client::{Durable, HARD, Volume};
+use farshore_client::{DEFAULT_CALL_TIMEOUT, Durable, HARD, Volume};
 use farshore_objects::Credentials;
-use farshore_types::Ino;
 use farshore_types::name::{printable, quoted};
 use farshore_types::topology::units;
+use farshore_types::{Access, Ino};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -39,7 +39,7 @@ const LOG_NAME_MAX: usize = 200;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The volume's name in the topology
+    /// The volume's name, or farshore://HOST:PORT,HOST:PORT/VOLUME with --token
     pub volume: String,
     /// The directory to mount on
     pub dir_to_mount_on: PathBuf,
@@ -81,6 +81,9 @@ pub struct Args {
     /// Run in the background; the command returns once the directory is mounted
     #[arg(long, visible_alias = "background-mount", short = 'd')]
     pub background: bool,
+    /// Also mount it at every boot: write it into /etc/fstab, and link /sbin/mount.farshore
+    #[arg(long)]
+    pub update_fstab: bool,
     /// Neither copy blocks between regions nor merge small writes in the background
     #[arg(long)]
     pub no_bgjob: bool,
@@ -107,9 +110,10 @@ pub enum When {
 }
 
 pub async fn run(args: Args) -> Done {
-    let world = args.world.running()?;
+    let (world, name) = args.world.of_client(&args.volume, DEFAULT_CALL_TIMEOUT).await?;
     clear_place(&world, &args.dir_to_mount_on)?;
-    let config = config(&world, &args).await?;
+    let config = config(&world, &name, &args).await?;
+    let at_boot = args.update_fstab.then(|| fstab_options(&world)).transpose()?;
     config.cache_dirs.iter().try_for_each(|cache| check_cache_dir(cache, &args.dir_to_mount_on))?;
     if args.background {
         return background(&world, &args).await;
@@ -121,7 +125,7 @@ pub async fn run(args: Args) -> Done {
         volume = connect_with_session(config) => volume?,
         () = &mut ended => return Err(CliError::failed("stopped before the volume was mounted", "")),
     };
-    let options = MountOptions { read_only, allow_other: args.allow_other, threads: 0, fsname: fsname(&args.volume) };
+    let options = MountOptions { read_only, allow_other: args.allow_other, threads: 0, fsname: fsname(&name) };
     let mounted = match fuse::mount(volume.clone(), &args.dir_to_mount_on, options) {
         Ok(mounted) => mounted,
         Err(error) => {
@@ -130,6 +134,11 @@ pub async fn run(args: Args) -> Done {
         }
     };
     let _registered = mounts::register(&world.dir, mounted.point());
+    if let Some(Err(error)) = at_boot.map(|options| fstab::update(&args.volume, mounted.point(), &options)) {
+        mounted.unmount().await;
+        let _ = volume.shutdown().await;
+        return Err(error);
+    }
     tell(&mounted_message(&args.volume, mounted.point(), ""));
     leave_stdout();
     tokio::select! {
@@ -151,8 +160,15 @@ async fn connect_with_session(config: farshore_client::ClientConfig) -> Result<A
     Ok(volume)
 }
 
-async fn config(world: &World, args: &Args) -> Result<farshore_client::ClientConfig, CliError> {
-    let volume = world.volume(Some(&args.volume))?;
+/// At boot no current directory leads to the world.
+fn fstab_options(world: &World) -> Result<String, CliError> {
+    let found = [("dir", world.dir.root()), ("topology", &world.topology.origin)];
+    fstab::options(&found.into_iter().filter(|(_, path)| !world.topology.text.is_empty() && path.exists()).collect::<Vec<_>>())
+}
+
+async fn config(world: &World, name: &str, args: &Args) -> Result<farshore_client::ClientConfig, CliError> {
+    let volume = world.volume(Some(name))?;
+    let token = world.token_file()?.unwrap_or_default();
     let given = |url: &Option<String>, keys: [&Option<String>; 2], names: [&str; 2]| match keys {
         [Some(access), Some(secret)] => Ok(GivenBucket { url: url.clone(), keys: Some(Credentials::new(access, secret)) }),
         [None, None] => Ok(GivenBucket { url: url.clone(), keys: None }),
@@ -160,7 +176,7 @@ async fn config(world: &World, args: &Args) -> Result<farshore_client::ClientCon
     };
     let wish = ClientOptions {
         region: args.region.clone(),
-        read_only: args.read_only,
+        read_only: args.read_only || token.access == Some(Access::ReadOnly),
         flip: args.flip,
         bucket: given(&args.bucket, [&args.access_key, &args.secret_key], [ENV_ACCESS, ENV_SECRET])?,
         bucket2: given(&args.bucket2, [&args.access_key2, &args.secret_key2], [ENV_ACCESS2, ENV_SECRET2])?,
@@ -177,7 +193,7 @@ async fn config(world: &World, args: &Args) -> Result<farshore_client::ClientCon
             .ok_or_else(|| CliError::usage(format!("--soft: {text:?} is not a duration"), "write for example 30s"))?,
     };
     config.bucket_wait = config.call_timeout.min(BUCKET_WAIT_MAX);
-    config.background_jobs = !args.no_bgjob;
+    config.background_jobs = !args.no_bgjob && token.background_jobs != Some(false);
     config.durable = match args.durable {
         When::Call => Durable::AtCall,
         When::Close => Durable::AtClose,

@@ -6,7 +6,7 @@ use crate::files::{self, Drafts, ENTRIES_AT_ONCE, Remote, Tally};
 use crate::output::{Table, print, print_bytes, print_json, print_json_line};
 use crate::progress::{Progress, Unit};
 use crate::shutdown;
-use crate::topology_file::{World, WorldArgs};
+use crate::topology_file::WorldArgs;
 use farshore_client::{Durable, Volume};
 use farshore_types::name::{quoted, text};
 use farshore_types::{Attr, NodeKind, rfc3339};
@@ -118,7 +118,7 @@ pub async fn with_client<T>(
 }
 
 async fn connect(at: &Where, volume: &str, writes: bool) -> Result<Arc<Volume>, CliError> {
-    let world: World = at.world.running()?;
+    let (world, _) = at.world.of_client(volume, farshore_client::DEFAULT_CALL_TIMEOUT).await?;
     let volume = world.volume(Some(volume))?;
     let wish = ClientOptions { region: at.region.clone(), read_only: !writes, ..ClientOptions::default() };
     let mut config = connect::config(&world, volume, &wish).await?;

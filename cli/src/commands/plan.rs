@@ -87,7 +87,7 @@ pub async fn run(args: Args) -> Done {
     let rate = units::parse_size(args.rate.trim_end_matches("/s")).filter(|rate| rate.0 > 0);
     let rate =
         rate.ok_or_else(|| CliError::usage(format!("--rate: {:?} is not a size", args.rate), "write for example 50MiB"))?;
-    let world = args.world.declared()?;
+    let world = args.world.to_change().await?;
     let running = Running::look(&world).await?;
     let steps = running.steps(&world, &args.lost)?;
     let status = running.status().await?;

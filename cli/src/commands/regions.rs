@@ -213,7 +213,7 @@ impl Subject {
         is_destroyed: bool,
         change: impl FnOnce(&World, &mut Edit<'_>) -> Result<(), CliError>,
     ) -> Done {
-        let before = self.options.world.declared()?;
+        let before = self.options.world.to_change().await?;
         let mut edit = Edit::of(&before.topology, &before.volume(self.volume.as_deref())?.name, &self.region);
         change(&before, &mut edit)?;
         let Running { primary, volume, record, .. } = Running::look(&before).await?;
@@ -231,7 +231,7 @@ impl Subject {
         }
         let (text, destroyed) = (topology.text.clone(), Vec::from_iter(is_destroyed.then(|| self.region.clone())));
         let args = apply::Args { lost: vec![], destroyed, options: self.options.clone() };
-        let change = Change::plan(World { topology, dir: before.dir.clone() }, &args).await?;
+        let change = Change::plan(World::new(topology, before.dir.clone(), before.token.clone()), &args).await?;
         let is_asked_for = |step: &Step| match step {
             Step::RestartConsole | Step::SetWorkers { .. } => true,
             step => step.region().is_some_and(|region| region == self.region || Some(region) == heir),

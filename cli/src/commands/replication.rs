@@ -171,7 +171,8 @@ mod tests {
     async fn the_present_primary_steers_copies_to_a_region_that_has_only_a_bucket() {
         let declared = Topology::parse(&format!("{DEFAULT_TOPOLOGY}{DATA_REGION}"), "t").unwrap();
         let (topology, calls) = fake_nodes::start(&declared, |_| (2, "eu-west")).await;
-        let observer = Observer::new(topology, "demo");
+        let observer =
+            Observer::new(farshore_wire::tls::Identity::sample(farshore_wire::tls::Holder::Operator), topology, "demo");
         let args = Line::parse_from(["pause", "--target", "gcp-us"]).args;
         assert_eq!(change(&args, &observer, "paused", pause(None, None).unwrap()).await.unwrap(), EXIT_DONE);
         let args = Line::parse_from(["resume"]).args;

@@ -69,7 +69,10 @@ pub async fn run(args: Args) -> Done {
     match args.action {
         Action::List { cache_dir: Some(directory), .. } => list_here(&directory),
         Action::List { volume, world, json, .. } => list(&world.running()?, volume.as_deref(), json).await,
-        Action::Upload { volume, cache_dir, world } => upload(&world.running()?, &volume, cache_dir).await,
+        Action::Upload { volume, cache_dir, world } => {
+            let (world, name) = world.of_client(&volume, farshore_client::DEFAULT_CALL_TIMEOUT).await?;
+            upload(&world, &name, cache_dir).await
+        }
         Action::Export { to, cache_dir: Some(directory), .. } => export(&directory, &to),
         Action::Export { to, world, .. } => export(&default_dir(&world.running()?), &to),
         Action::Dismiss { volume, id, world } => dismiss(&world.running()?, &volume, &id).await,

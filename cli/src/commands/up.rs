@@ -10,11 +10,10 @@ use crate::shutdown;
 use crate::topology_file::{World, WorldArgs};
 use crate::world::process::{self, ProcessSpec};
 use crate::world::record::{Change, WorldRecord};
-use crate::world::{WorldDir, begin, ports, secrets};
+use crate::world::{WorldDir, begin, hosts, ports, secrets, tls};
 use farshore_types::Uuid;
 use farshore_types::name::quoted;
-use farshore_types::topology::{CONSOLE_PROCESS, RegionSpec, Topology, bucket_process};
-use farshore_wire::admin_client::AdminClient;
+use farshore_types::topology::{CONSOLE_PROCESS, NodePlace, RegionSpec, Topology, bucket_process};
 use rand::Rng;
 use serde::Serialize;
 use std::net::SocketAddr;
@@ -123,14 +122,14 @@ fn summary(report: &Report, dir: Option<&Path>) -> String {
 
 /// Starts what is missing of these regions, waits until it is healthy, and initialises them.
 pub async fn bring_up(world: &World, regions: &[&RegionSpec], progress: &Progress) -> Result<Report, CliError> {
-    let World { topology, dir } = world;
+    let World { topology, dir, .. } = world;
     let specs = processes(topology, regions);
     let is_ours = |name: &str| specs.iter().any(|spec| spec.name == name);
-    if dir.is_foreign() {
-        let what = format!("{} holds files, and no world", dir.root().display());
-        return Err(CliError::usage(what, "name an empty directory with --dir or $FARSHORE_DIR"));
-    }
+    dir.check_not_foreign()?;
     let known = WorldRecord::load(dir)?;
+    if known.as_ref().is_some_and(WorldRecord::has_hosts) {
+        return Err(CliError::usage("the nodes of this world run on their own hosts", "start them there with `systemctl`"));
+    }
     let change = known.as_ref().map(|record| record.change(dir, topology)).transpose()?;
     let lock = dir.lock()?;
     ports::check_free(topology, |name| !is_ours(name) || process::alive(dir, name).is_some())?;
@@ -150,6 +149,7 @@ pub async fn bring_up(world: &World, regions: &[&RegionSpec], progress: &Progres
         }
     };
     dir.create()?;
+    tls::ensure(dir, topology)?;
     for region in topology.regions().iter().filter(|region| region.bucket.embedded.is_some()) {
         secrets::ensure(dir, &region.name)?;
     }
@@ -157,18 +157,19 @@ pub async fn bring_up(world: &World, regions: &[&RegionSpec], progress: &Progres
     progress.begin("starting", Some(specs.len() as u64 + 1));
     for spec in &specs {
         progress.say(&spec.name);
-        healthy(dir, topology, spec, children.iter_mut().find(|(name, _)| *name == spec.name).map(|(_, child)| child)).await?;
+        healthy(world, spec, children.iter_mut().find(|(name, _)| *name == spec.name).map(|(_, child)| child)).await?;
         progress.advance(1);
     }
     progress.say("the clusters");
-    begin::begin(dir, topology, &mut record, regions).await?;
+    begin::begin(world, &mut record, regions).await?;
     if record.found(regions) {
         record.save(dir)?;
     }
     drop(lock);
     report.world = topology.name.clone();
     report.dir = dir.root().display().to_string();
-    report.console = topology.console.filter(|_| is_ours(CONSOLE_PROCESS)).map(|address| format!("http://{address}/"));
+    report.console =
+        topology.console.filter(|_| is_ours(CONSOLE_PROCESS)).map(|address| super::console::link(dir, address)).transpose()?;
     report.volumes = topology.volumes().iter().map(|volume| volume.name.clone()).collect();
     Ok(report)
 }
@@ -198,7 +199,7 @@ pub fn node_process(name: &str) -> ProcessSpec {
 /// Starts a node that the topology declares, unless it runs, and waits until it answers. The topology may have changed its nodes
 /// since the world was created.
 pub async fn start_node(world: &World, name: &str) -> Result<(), CliError> {
-    let World { topology, dir } = world;
+    let World { topology, dir, .. } = world;
     let lock = dir.lock()?;
     if let Some(mut record) = WorldRecord::load(dir)?
         && record.change(dir, topology)? == Change::Nodes
@@ -214,7 +215,7 @@ pub async fn start_node(world: &World, name: &str) -> Result<(), CliError> {
             Some(process::start(dir, &spec)?)
         }
     };
-    healthy(dir, topology, &spec, child.as_mut()).await?;
+    healthy(world, &spec, child.as_mut()).await?;
     drop(lock);
     Ok(())
 }
@@ -223,6 +224,12 @@ type Children = Vec<(String, Child)>;
 
 /// Starts the processes of one region that do not run yet, and waits until they answer.
 pub async fn start_region(world: &World, region: &RegionSpec) -> Result<(), CliError> {
+    if hosts::has_hosts(world)? {
+        for node in &region.nodes {
+            hosts::await_node(world, NodePlace { region, node }).await?;
+        }
+        return Ok(());
+    }
     let specs = processes(&world.topology, &[region]);
     start(world, specs.into_iter().filter(|spec| spec.name != CONSOLE_PROCESS).collect()).await
 }
@@ -238,12 +245,12 @@ pub async fn start_console(world: &World) -> Result<(), CliError> {
 }
 
 async fn start(world: &World, specs: Vec<ProcessSpec>) -> Result<(), CliError> {
-    let World { topology, dir } = world;
+    let World { topology, dir, .. } = world;
     ports::check_free(topology, |name| !specs.iter().any(|spec| spec.name == name) || process::alive(dir, name).is_some())?;
     let (_, mut children) = start_missing(dir, &specs)?;
     for spec in &specs {
         let child = children.iter_mut().find(|(name, _)| *name == spec.name).map(|(_, child)| child);
-        healthy(dir, topology, spec, child).await?;
+        healthy(world, spec, child).await?;
     }
     Ok(())
 }
@@ -263,10 +270,11 @@ fn start_missing(dir: &WorldDir, specs: &[ProcessSpec]) -> Result<(Report, Child
 }
 
 /// Waits until a process answers. If it does not, the error names it and shows the end of its log.
-async fn healthy(dir: &WorldDir, topology: &Topology, spec: &ProcessSpec, mut child: Option<&mut Child>) -> Result<(), CliError> {
+async fn healthy(world: &World, spec: &ProcessSpec, mut child: Option<&mut Child>) -> Result<(), CliError> {
+    let dir = &world.dir;
     let end = Instant::now() + HEALTHY_MAX;
     loop {
-        if answers(topology, spec).await {
+        if answers(world, spec).await? {
             return Ok(());
         }
         // `try_wait` also reaps a child that has ended.
@@ -289,17 +297,14 @@ async fn healthy(dir: &WorldDir, topology: &Topology, spec: &ProcessSpec, mut ch
 }
 
 /// Whether a process answers. A node must report its health; any other process must accept a connection.
-async fn answers(topology: &Topology, spec: &ProcessSpec) -> bool {
-    if let Some(place) = topology.node(&spec.name) {
-        let volume = topology.volumes().first().map(|volume| volume.name.clone()).unwrap_or_default();
-        let client = AdminClient::new(volume, LOOK_DEADLINE);
-        return client.health(&place.node.address()).await.is_ok_and(|health| health.name == spec.name);
+async fn answers(world: &World, spec: &ProcessSpec) -> Result<bool, CliError> {
+    if let Some(place) = world.topology.node(&spec.name) {
+        let health = world.admin(LOOK_DEADLINE)?.health(&place.node.address()).await;
+        return Ok(health.is_ok_and(|health| health.name == spec.name));
     }
-    let address =
-        topology.listeners().into_iter().find(|listener| listener.process == spec.name).map(|listener| listener.address);
-    match address {
-        Some(address) => connects(address).await,
-        None => true,
+    match world.topology.listeners().into_iter().find(|listener| listener.process == spec.name) {
+        Some(listener) => Ok(connects(listener.address).await),
+        None => Ok(true),
     }
 }
 

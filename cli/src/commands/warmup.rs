@@ -246,7 +246,7 @@ async fn in_volume(args: &Args, paths: &[OsString], progress: &Progress) -> Resu
     }
     let (volume, paths) = parse_all(paths)?;
     let connecting = async {
-        let world = args.at.world.running()?;
+        let (world, _) = args.at.world.of_client(&volume, farshore_client::DEFAULT_CALL_TIMEOUT).await?;
         let wish = ClientOptions { region: args.at.region.clone(), read_only: true, ..ClientOptions::default() };
         let mut config = connect::config(&world, world.volume(Some(&volume))?, &wish).await?;
         config.background_jobs = false;

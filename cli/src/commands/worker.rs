@@ -50,8 +50,14 @@ pub async fn run(args: Args) -> Done {
             _ => return Err(CliError::usage(format!("--bandwidth: {text:?} is not a size"), "write for example 50MiB")),
         },
     };
-    let world = args.world.running()?;
-    let volume = world.volume(Some(&args.volume))?;
+    let (world, name) = args.world.of_client(&args.volume, Duration::MAX).await?;
+    if world.token_file()?.is_some_and(|file| file.background_jobs == Some(false)) {
+        return Err(CliError::usage(
+            "the token allows no background jobs",
+            "make one with --read-write, and without --no-background-jobs",
+        ));
+    }
+    let volume = world.volume(Some(&name))?;
     // A worker reads no metadata of its own. Its region only decides which bucket is near.
     let region = match &args.region {
         Some(region) => world.region(region)?.name.clone(),
@@ -63,10 +69,12 @@ pub async fn run(args: Args) -> Done {
     };
     let mut config = connect::beside(&world, volume, &region)?;
     config.options = args.metrics.note("worker");
+    // Whoever sees the metrics may stop the worker.
+    let requested = shutdown::requested();
     args.metrics.serve().await?;
     let (stop, stopped) = watch::channel(false);
     let signal = async {
-        shutdown::requested().await;
+        requested.await;
         let _ = stop.send(true);
         std::future::pending::<()>().await
     };

@@ -94,7 +94,7 @@ async fn on_volume<W: Workload>(
 
 /// Connects a client that copies no blocks in the background.
 async fn open(place: &TargetArgs, path: &Remote) -> Result<Arc<Volume>, CliError> {
-    let world = place.at.world.running()?;
+    let (world, _) = place.at.world.of_client(&path.volume, farshore_client::DEFAULT_CALL_TIMEOUT).await?;
     let wish = ClientOptions { region: place.at.region.clone(), ..ClientOptions::default() };
     let mut config = connect::config(&world, world.volume(Some(&path.volume))?, &wish).await?;
     config.background_jobs = false;

@@ -2,14 +2,18 @@
 
 use super::verdicts;
 use crate::output::{Table, bytes, known, seconds};
+use farshore_types::rfc3339;
 use farshore_wire::view::{StatusView, VolumeView};
 
 pub fn status(view: &StatusView) -> String {
-    let mut nodes = Table::new(&["NODE", "REGION", "ROLE", "APPLIED", "PID", "ADDRESS"]);
+    let mut nodes = Table::new(&["NODE", "REGION", "ROLE", "APPLIED", "PID", "ADDRESS", "CERTIFICATE ENDS"]);
     for node in &view.nodes {
         let applied = known(node.applied, |index| index.to_string());
         let pid = known(node.pid, |pid| pid.to_string());
-        nodes.row(vec![node.name.clone(), node.region.clone(), node.role.clone(), applied, pid, node.address.clone()]);
+        let ends = known(node.certificate_expires, |at| {
+            rfc3339(at.saturating_mul(1_000_000)).chars().take("YYYY-MM-DD".len()).collect()
+        });
+        nodes.row(vec![node.name.clone(), node.region.clone(), node.role.clone(), applied, pid, node.address.clone(), ends]);
     }
     let mut buckets = Table::new(&["BUCKET", "STATE", "ANSWERED", "PID", "URL"]);
     for bucket in &view.buckets {

@@ -133,6 +133,7 @@ fn status_table() {
         trouble: (role == "down").then(|| "no space left on the disk".to_owned()),
         digest: None,
         machine: pid.map(|_| 8),
+        certificate_expires: pid.map(|_| 1_800_000_000),
     };
     let mut view = StatusView {
         nodes: vec![node("use-a", "leader", Some(12)), node("use-b", "down", None)],
@@ -171,9 +172,9 @@ note: a loss manifest is open
 REGION   VERDICT  WHY
 us-east  ok       -
 
-NODE   REGION   ROLE    APPLIED  PID  ADDRESS
-use-a  us-east  leader  9        12   127.0.0.1:7411
-use-b  us-east  down    -        -    127.0.0.1:7411
+NODE   REGION   ROLE    APPLIED  PID  ADDRESS         CERTIFICATE ENDS
+use-a  us-east  leader  9        12   127.0.0.1:7411  2027-01-15
+use-b  us-east  down    -        -    127.0.0.1:7411  -
 
 use-b: no space left on the disk
 

@@ -7,11 +7,12 @@ use super::record::WorldRecord;
 use super::running::ask_for;
 use super::secrets;
 use crate::error::CliError;
+use crate::topology_file::World;
 use bytes::Bytes;
 use farshore_console::observe::{self, addresses};
 use farshore_objects::{Bucket, BucketError};
 use farshore_types::topology::{BucketSpec, RegionSpec, Topology, VolumeSpec};
-use farshore_types::{BucketIdentity, BucketKind, Uuid, VolumeRecord};
+use farshore_types::{BucketIdentity, BucketKind, ClusterId, Uuid, VolumeRecord};
 use farshore_wire::admin::{AdminAnswer, AdminCall, Health, NewMember};
 use farshore_wire::admin_client::{AdminClient, AdminError};
 use std::sync::Arc;
@@ -26,16 +27,12 @@ const CALL_DEADLINE: Duration = Duration::from_secs(5);
 
 /// Runs all steps for these regions that are not done yet. Returns when their clusters are ready. Of a region that has only a
 /// bucket, the bucket is marked.
-pub async fn begin(
-    dir: &WorldDir,
-    topology: &Topology,
-    record: &mut WorldRecord,
-    regions: &[&RegionSpec],
-) -> Result<(), CliError> {
+pub async fn begin(world: &World, record: &mut WorldRecord, regions: &[&RegionSpec]) -> Result<(), CliError> {
+    let World { topology, dir, .. } = world;
     let begins = |name: &str| regions.iter().any(|region| region.name == name);
     let clusters = || regions.iter().filter(|region| !region.nodes.is_empty());
     for volume in topology.volumes() {
-        let client = AdminClient::new(volume.name.clone(), CALL_DEADLINE);
+        let client = world.admin(CALL_DEADLINE)?;
         for region in clusters() {
             initialize(&client, region, record.is_founded(&region.name)).await?;
         }
@@ -105,6 +102,12 @@ pub async fn initialize(client: &AdminClient, region: &RegionSpec, founded: bool
             let message =
                 "it was made before, and none of these nodes belongs to it: bring its own nodes or their directories back";
             return Err(AdminError::Failed { address: first.clone(), message: message.to_owned() });
+        }
+        if let Some(other) =
+            health.iter().find(|node| node.region != region.name || Some(ClusterId(node.cluster)) != region.cluster)
+        {
+            let message = format!("{} has started on another topology: give it this one, and an empty directory", other.name);
+            return Err(AdminError::Failed { address: first.clone(), message });
         }
         let members = health.into_iter().zip(&addresses);
         let members = members.map(|(health, address)| NewMember { id: health.node, name: health.name, address: address.clone() });
@@ -358,7 +361,7 @@ bucket = { url = "embedded://ap-south", listen = "127.0.0.1:7461" }
         let declared = Topology::parse(&text, "topology.toml").unwrap();
         assert_eq!(declared.volumes()[0].initial_primary, "us-east", "which is a mirror now");
         let (topology, calls) = fake_nodes::start(&declared, |_| (2, "eu-west")).await;
-        let client = AdminClient::new("demo", CALL_DEADLINE);
+        let client = AdminClient::new(fake_nodes::operator(), "demo", CALL_DEADLINE);
         let record = VolumeRecord::sample("demo", &["us-east", "eu-west", "ap-south"]);
         follow(&client, &topology, "ap-south", &record).await.unwrap();
         let cluster = topology.region("ap-south").unwrap().cluster.unwrap().0;

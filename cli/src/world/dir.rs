@@ -12,6 +12,8 @@
 //! nodes/NAME/           a metadata node's log and state
 //! buckets/REGION/       an embedded bucket's objects
 //! secrets/REGION.json   its keys, readable by the owner only
+//! secrets/console-*     the console's cookie, and the code of its link
+//! tls/                  the authority, certificates, and the operator's token
 //! mounts/               what mounts without `--cache-dir` could not upload yet
 //! cache/                blocks that these mounts have cached
 //! ```
@@ -87,6 +89,15 @@ impl WorldDir {
         self.root.join("secrets").join(format!("{region}.json"))
     }
 
+    /// `what` is `cookie` or `link`.
+    pub fn console_secret(&self, what: &str) -> PathBuf {
+        self.root.join("secrets").join(format!("console-{what}.txt"))
+    }
+
+    pub fn tls(&self) -> PathBuf {
+        self.root.join("tls")
+    }
+
     pub fn cache(&self) -> PathBuf {
         self.root.join("cache")
     }
@@ -98,7 +109,22 @@ impl WorldDir {
 
     /// Whether the directory holds anything that is not a world's.
     pub fn is_foreign(&self) -> bool {
-        !self.exists() && fs::read_dir(&self.root).is_ok_and(|entries| entries.flatten().any(|entry| entry.file_name() != "lock"))
+        // A world may get its certificates first.
+        let is_ours = |entry: fs::DirEntry| ["lock", "tls"].iter().any(|name| entry.file_name() == *name);
+        !self.exists() && fs::read_dir(&self.root).is_ok_and(|entries| !entries.flatten().all(is_ours))
+    }
+
+    pub fn check_not_foreign(&self) -> Result<(), CliError> {
+        if !self.is_foreign() {
+            return Ok(());
+        }
+        let what = format!("{} holds files, and no world", self.root.display());
+        Err(CliError::usage(what, "name an empty directory with --dir or $FARSHORE_DIR"))
+    }
+
+    /// Creates the directory alone.
+    pub fn create_root(&self) -> Result<(), CliError> {
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.root).map_err(|error| unwritable(&self.root, &error))
     }
 
     /// Creates the directory with its parts, accessible only to the owner, because it holds keys and data.
@@ -112,7 +138,7 @@ impl WorldDir {
 
     /// Takes the lock, without waiting.
     pub fn lock(&self) -> Result<WorldLock, CliError> {
-        fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.root).map_err(|error| unwritable(&self.root, &error))?;
+        self.create_root()?;
         self.take("lock", "`farshore up` or `down`")
     }
 

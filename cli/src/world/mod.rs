@@ -5,6 +5,8 @@
 //! | `dir` | the directory's layout and its lock |
 //! | `record` | `world.json`: which world this is |
 //! | `secrets` | generated keys of embedded buckets |
+//! | `tls` | its authority, and the certificates of nodes and commands |
+//! | `hosts` | a world whose nodes run on several hosts |
 //! | `process` | starting, recognising and stopping processes |
 //! | `mounts` | which mounts of this machine belong to the world |
 //! | `ports` | addresses that something else holds |
@@ -16,6 +18,7 @@ pub mod begin;
 pub mod dir;
 pub mod edit;
 pub mod filling;
+pub mod hosts;
 pub mod mounts;
 pub mod ports;
 pub mod process;
@@ -23,5 +26,6 @@ pub mod record;
 pub mod running;
 pub mod secrets;
 pub mod steps;
+pub mod tls;
 
 pub use dir::WorldDir;

@@ -11,6 +11,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 
+mod hosts;
+
 const MAGIC: &str = "farshore-world";
 const VERSION: u32 = 1;
 /// Lines of difference that an error shows at most.
@@ -44,6 +46,9 @@ pub struct WorldRecord {
     /// Earlier topologies, the oldest first. They say where the keys of replaced buckets are.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     earlier: Vec<String>,
+    /// Whether the nodes run on several hosts. Then this record is only what this host knows.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    hosts: bool,
     /// CRC-32C of the JSON of this record with 0 here.
     checksum: u32,
 }
@@ -83,6 +88,7 @@ impl WorldRecord {
             founded: Vec::new(),
             marked: BTreeMap::new(),
             earlier: Vec::new(),
+            hosts: false,
             checksum: 0,
         };
         record.checksum = record.sum();

@@ -40,7 +40,7 @@ impl Running {
         })?;
         record.check_name(dir, &declared.topology)?;
         let topology = record.running(dir)?;
-        let client = AdminClient::new(declared.volume(None)?.name.clone(), CALL_DEADLINE);
+        let client = declared.admin(CALL_DEADLINE)?;
         let (primary, volume) = patiently(|| volume(&client, &topology)).await?;
         let mut retired = vec![];
         // Only an interrupted change leaves one behind.
@@ -67,7 +67,10 @@ impl Running {
         let names = declared.topology.clusters().map(|region| region.name.clone());
         let unfounded: Vec<String> = names.filter(|name| !self.record.is_founded(name) && *name != self.primary).collect();
         let Running { topology, volume, primary, retired, .. } = self;
-        steps(Present { topology, volume, primary, unfounded: &unfounded, retired, lost }, &declared.topology)
+        let mut steps = steps(Present { topology, volume, primary, unfounded: &unfounded, retired, lost }, &declared.topology)?;
+        // Only `up` starts consoles.
+        steps.retain(|step| *step != Step::RestartConsole || !self.record.has_hosts());
+        Ok(steps)
     }
 
     /// Whether the bucket that `topology` names for a region of the volume carries the region's present identity.
@@ -79,13 +82,12 @@ impl Running {
 
     /// Makes a call to the primary once.
     pub async fn ask(&self, call: &AdminCall) -> Result<AdminAnswer, AdminError> {
-        let primary = primary(&self.client, &self.topology).await?;
-        self.client.call_leader(&addresses(primary), call).await.map(|(_, answer)| answer)
+        ask_primary(&self.client, &self.topology, call).await
     }
 
     /// Makes a call that can be repeated to the primary, until it is answered.
     pub async fn call(&self, call: &AdminCall) -> Result<AdminAnswer, CliError> {
-        patiently(|| self.ask(call)).await
+        call_primary(&self.client, &self.topology, call).await
     }
 
     /// Refuses while a switchover is not decided (law 21).
@@ -108,13 +110,22 @@ impl Running {
     }
 }
 
+async fn ask_primary(client: &AdminClient, topology: &Topology, call: &AdminCall) -> Result<AdminAnswer, AdminError> {
+    client.call_leader(&addresses(primary(client, topology).await?), call).await.map(|(_, answer)| answer)
+}
+
+/// Makes a call that can be repeated to the present primary, until it is answered.
+pub async fn call_primary(client: &AdminClient, topology: &Topology, call: &AdminCall) -> Result<AdminAnswer, CliError> {
+    patiently(|| ask_primary(client, topology, call)).await
+}
+
 async fn primary<'t>(client: &AdminClient, topology: &'t Topology) -> Result<&'t RegionSpec, AdminError> {
     let nodes: Vec<String> = topology.nodes().map(|place| place.node.address()).collect();
     observe::primary(client, topology, &nodes).await
 }
 
 /// The primary's region, and the volume's record there.
-async fn volume(client: &AdminClient, topology: &Topology) -> Result<(String, VolumeRecord), AdminError> {
+pub async fn volume(client: &AdminClient, topology: &Topology) -> Result<(String, VolumeRecord), AdminError> {
     let primary = primary(client, topology).await?;
     match client.call_leader(&addresses(primary), &AdminCall::Volume).await? {
         (_, AdminAnswer::Volume { volume }) => Ok((primary.name.clone(), volume)),
@@ -123,7 +134,7 @@ async fn volume(client: &AdminClient, topology: &Topology) -> Result<(String, Vo
 }
 
 /// Asks again while the world has no primary that answers, at most [`SILENT_MAX`].
-async fn patiently<T, F: Future<Output = Result<T, AdminError>>>(ask: impl Fn() -> F) -> Result<T, CliError> {
+pub async fn patiently<T, F: Future<Output = Result<T, AdminError>>>(ask: impl Fn() -> F) -> Result<T, CliError> {
     ask_for(SILENT_MAX, ask).await
 }
 
@@ -132,10 +143,12 @@ pub async fn ask_for<T, F: Future<Output = Result<T, AdminError>>>(
     patience: Duration,
     ask: impl Fn() -> F,
 ) -> Result<T, CliError> {
-    let end = Instant::now() + patience;
+    let end = Instant::now().checked_add(patience);
     loop {
         match ask().await {
-            Err(error) if error.is_transient() && Instant::now() < end => tokio::time::sleep(ASK_EVERY).await,
+            Err(error) if error.is_transient() && end.is_none_or(|end| Instant::now() < end) => {
+                tokio::time::sleep(ASK_EVERY).await
+            }
             answer => return Ok(answer?),
         }
     }

@@ -3,9 +3,11 @@
 use super::dir::WorldDir;
 use crate::error::{CliError, io_error};
 use farshore_disk::write_durably;
-use farshore_objects::Credentials;
+use farshore_objects::{BucketUrl, Credentials};
 use farshore_types::topology::{self, BucketSpec, RegionSpec, Topology};
+use farshore_wire::token::TokenFile;
 use rand::Rng;
+use std::path::Path;
 
 const ACCESS_LENGTH: usize = 20;
 const SECRET_LENGTH: usize = 40;
@@ -31,6 +33,7 @@ pub fn of_bucket(dir: &WorldDir, topology: &Topology, owner: &str, bucket: &Buck
         topology::Credentials::Generated => Credentials::from_file(&dir.secret(owner)),
         topology::Credentials::File(path) => Credentials::from_file(&topology.base_dir().join(path)),
         topology::Credentials::Env(prefix) => Credentials::from_env(prefix),
+        topology::Credentials::Token(file) => return of_token(file, &bucket.url),
         // A directory does not look at them.
         topology::Credentials::Chain | topology::Credentials::None => Ok(Credentials::chain()),
     };
@@ -43,6 +46,22 @@ pub fn of_bucket(dir: &WorldDir, topology: &Topology, owner: &str, bucket: &Buck
         };
         CliError::failed(format!("no keys for the bucket of {owner}: {error}"), mend)
     })
+}
+
+/// The keys that a token file has for the bucket at this URL.
+pub fn of_token(file: &Path, url: &BucketUrl) -> Result<Credentials, CliError> {
+    let buckets = TokenFile::read(file).map_err(super::tls::unusable_token)?.buckets;
+    let found = buckets.into_iter().find(|bucket| BucketUrl::parse(&bucket.url).is_ok_and(|named| named.is_place_of(url)));
+    let mend = "make a new token, which has the keys of the present buckets, and put it into the same file";
+    match found.ok_or_else(|| CliError::failed(format!("{} has no keys for {url}", file.display()), mend))?.keys {
+        Some(text) => Credentials::parse(&text, file).map_err(|error| CliError::failed(error.to_string(), mend)),
+        None => Ok(Credentials::chain()),
+    }
+}
+
+/// A secret of the console, with as many random bits as a bucket's.
+pub fn draw_code() -> String {
+    draw(SECRET_LENGTH)
 }
 
 fn draw(length: usize) -> String {

@@ -78,6 +78,8 @@ fn handovers_refuse_bad_usage_and_say_who_does_not_answer() {
     let (topology, _) = topology_on_free_ports(temp.path());
     let dir = temp.path().join("world");
     let at = ["--topology", topology.as_str(), "--dir", dir.to_str().unwrap()];
+    refused(&["status", at[0], at[1], at[2], at[3]], 1, &["needs a token", "farshore up"]);
+    make_authority(&topology, &dir);
     let run = |line: &'static str, code, says: &[&str]| refused(&line.split(' ').chain(at).collect::<Vec<_>>(), code, says);
     run("failover --to eu-west --at data", 2, &["--confirm-dead", "--accept-divergence", "--dry-run"]);
     run("failover --to eu-west --at noon --accept-divergence", 2, &["metadata"]);
@@ -173,6 +175,7 @@ fn with_no_world_up_lag_and_status_say_what_is_not_known() {
     let (topology, _) = topology_on_free_ports(temp.path());
     let dir = temp.path().join("world");
     let at = ["--topology", topology.as_str(), "--dir", dir.to_str().unwrap()];
+    make_authority(&topology, &dir);
     let run = |verb: &[&str]| farshore(&[verb, at.as_slice()].concat());
     let check = run(&["lag", "demo", "--check", "--json"]);
     assert_eq!(check.status.code(), Some(4), "{}", stderr(&check));
@@ -200,10 +203,16 @@ fn page_at(port: u16, path: &str) -> Option<String> {
     Some(answer)
 }
 
+fn make_authority(topology: &str, dir: &Path) {
+    let made = farshore(&["certificate", "init", "--topology", topology, "--dir", dir.to_str().unwrap()]);
+    assert!(made.status.success(), "{}", stderr(&made));
+}
+
 #[test]
 fn a_service_goes_on_when_the_disk_with_its_log_is_full() {
     let temp = tempfile::tempdir().unwrap();
     let (topology, ports) = topology_on_free_ports(temp.path());
+    make_authority(&topology, &temp.path().join("world"));
     let mut command = Command::new(env!("CARGO_BIN_EXE_farshore"));
     command.args(["console", "--topology", &topology, "--dir"]).arg(temp.path().join("world")).env_remove("RUST_LOG");
     let mut console = command.stderr(File::options().write(true).open("/dev/full").unwrap()).spawn().unwrap();
@@ -222,6 +231,7 @@ fn a_worker_serves_its_own_metrics_also_while_it_waits_for_its_cluster() {
     let temp = tempfile::tempdir().unwrap();
     let (topology, _) = topology_on_free_ports(temp.path());
     let dir = temp.path().join("world");
+    make_authority(&topology, &dir);
     std::fs::create_dir_all(dir.join("secrets")).unwrap();
     for region in ["us-east", "eu-west"] {
         std::fs::write(dir.join("secrets").join(format!("{region}.json")), r#"{"access_key":"a","secret_key":"s"}"#).unwrap();

@@ -42,7 +42,18 @@ pub(crate) fn without_cluster(
     let reports = crate::health::Reports::new(&counters.health, &[], "one", crate::health::Watched::All);
     let of_session = stores.clone();
     let (volume, rank) = ("demo".to_owned(), Default::default());
-    let config = SessionConfig { volume, group: 0, kind, info, nodes, rank, mirror: None, reports, stores: of_session };
+    let config = SessionConfig {
+        identity: farshore_wire::tls::Identity::sample(farshore_wire::tls::Holder::Operator),
+        volume,
+        group: 0,
+        kind,
+        info,
+        nodes,
+        rank,
+        mirror: None,
+        reports,
+        stores: of_session,
+    };
     let session = Arc::new(Session::start(config, Arc::new(Nobody), Duration::from_secs(1)));
     (Blocks::new(stores, disk, session.clone(), counters), session)
 }

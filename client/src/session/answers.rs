@@ -33,8 +33,8 @@ impl Driver {
     }
 
     fn replied(&mut self, reply: v1::Reply) -> Option<End> {
-        let outcome: Outcome = match decode(&reply.outcome) {
-            Ok(outcome) => outcome,
+        let outcome = match decode::<Outcome>(&reply.outcome) {
+            Ok(outcome) => outcome.map(|reply| reply.translated(&self.grant)),
             Err(error) => return Some(End::Broken(error.to_string())),
         };
         if outcome == Err(ErrorKind::SessionLost) {
@@ -64,8 +64,8 @@ impl Driver {
     }
 
     fn answered(&mut self, answer: v1::Answer) -> Option<End> {
-        let result: Result<QueryReply, ErrorKind> = match decode(&answer.result) {
-            Ok(result) => result,
+        let result = match decode::<Result<QueryReply, ErrorKind>>(&answer.result) {
+            Ok(result) => result.map(|reply| reply.translated(&self.grant)),
             Err(error) => return Some(End::Broken(error.to_string())),
         };
         if let Err(kind) = result
@@ -102,10 +102,11 @@ impl Driver {
         if message.reset {
             return self.observer.reset();
         }
-        let inodes = message.inodes.into_iter().map(|ino| Invalidation::Inode(Ino(ino)));
+        let own = |ino: u64| self.grant.translate(Ino(ino));
+        let inodes = message.inodes.into_iter().map(|ino| Invalidation::Inode(own(ino)));
         let entries =
-            message.entries.into_iter().map(|entry| Invalidation::Entry { parent: Ino(entry.parent), name: entry.name.to_vec() });
-        let slices = message.slices.into_iter().map(|ino| Invalidation::Slices(Ino(ino)));
+            message.entries.into_iter().map(|entry| Invalidation::Entry { parent: own(entry.parent), name: entry.name.to_vec() });
+        let slices = message.slices.into_iter().map(|ino| Invalidation::Slices(own(ino)));
         // The kernel must not ask for a removed inode by a name that it still has.
         self.observer.invalidated(entries.chain(inodes).chain(slices).collect());
     }

@@ -18,9 +18,10 @@ use super::{Observer, OpError, OpRequest, OpWaiter, QueryAnswer, QueryRequest, S
 use crate::backoff;
 use crate::health::Reports;
 use crate::stores::Stores;
-use farshore_types::{BlockKey, EpochId, Ino, MACHINE_VERSION, Query, Rank, SessionId, SessionInfo};
+use farshore_types::{BlockKey, EpochId, Grant, Ino, MACHINE_VERSION, Query, Rank, SessionId, SessionInfo};
 use farshore_wire::boot_us;
 use farshore_wire::encode;
+use farshore_wire::tls::Identity;
 use farshore_wire::v1::{self, client_frame::Frame as Send, server_frame::Frame as Recv};
 use futures::future::{BoxFuture, OptionFuture};
 use std::collections::{BTreeMap, VecDeque};
@@ -53,6 +54,7 @@ const LOOK: Duration = Duration::from_millis(250);
 /// What a session tells the cluster about itself, and the nodes to try.
 #[derive(Clone, Debug)]
 pub(crate) struct SessionConfig {
+    pub identity: Identity,
     pub volume: String,
     pub group: u64,
     pub kind: v1::hello::Kind,
@@ -91,10 +93,13 @@ pub(crate) struct Driver {
     pub(super) config: SessionConfig,
     pub(super) observer: Arc<dyn Observer>,
     pub(super) shared: Arc<Shared>,
-    ops: mpsc::Receiver<OpRequest>,
-    queries: mpsc::Receiver<QueryRequest>,
+    pub(super) ops: mpsc::Receiver<OpRequest>,
+    pub(super) queries: mpsc::Receiver<QueryRequest>,
     notes: mpsc::Receiver<BlockKey>,
     closed: watch::Receiver<bool>,
+    /// The rights of the last welcome. Inode numbers are translated by them where they leave and enter the driver.
+    pub(super) grant: Grant,
+    pub(super) is_denied: bool,
     pub(super) finder: Finder,
     pub(super) session: SessionId,
     /// Whether the cluster has welcomed this session before.
@@ -114,7 +119,7 @@ pub(crate) struct Driver {
     next_query: u64,
     pub(super) outbox: VecDeque<v1::ClientFrame>,
     /// When to send the collected closes.
-    close_at: Option<Instant>,
+    pub(super) close_at: Option<Instant>,
     /// When to resend all requests without an answer.
     resend_at: Option<Instant>,
     pub(super) resends: u32,
@@ -141,6 +146,8 @@ impl Driver {
             queries,
             notes,
             closed,
+            grant: Grant::ALL,
+            is_denied: false,
             finder,
             session: link::new_session_id(),
             opened: false,
@@ -166,7 +173,7 @@ impl Driver {
             let scout = self.scout(std::mem::take(&mut was_led));
             let link = tokio::select! {
                 _ = closed.wait_for(|closed| *closed) => return,
-                () = retirement(self.config.volume.clone(), self.config.mirror.clone()) => {
+                () = retirement(self.config.identity.clone(), self.config.volume.clone(), self.config.mirror.clone()) => {
                     self.leave_mirror("the mirror was removed");
                     continue;
                 }
@@ -214,11 +221,15 @@ impl Driver {
             self.expire_caches();
             let node = self.finder.node();
             self.tried.send_replace(node.clone());
-            let opened = link::open(&node, self.finder.patience(), self.hello()).await;
+            let opened = link::open(&self.config.identity, &node, self.finder.patience(), self.hello()).await;
             self.tried.send_replace(String::new());
             match opened {
                 Err(LinkError::Refused(why)) if why.kind() == v1::refused::Kind::Fenced && self.config.mirror.is_some() => {
                     return None;
+                }
+                Err(LinkError::Refused(why)) if why.kind() == v1::refused::Kind::Denied => {
+                    self.denied(&why.text).await;
+                    self.finder.failed(None);
                 }
                 Ok(link) if link.welcome.mirror && self.config.mirror.is_none() => {
                     tracing::debug!(volume = self.config.volume, node, "the node leads a mirror, not the primary");
@@ -269,7 +280,7 @@ impl Driver {
         // A writer's session is shared state and must still exist. A reader's session exists only in the memory of one leader.
         hello.resumes = self.opened && self.config.kind == v1::hello::Kind::Writer;
         hello.machine = MACHINE_VERSION;
-        hello.open = self.shared.opens().keys().map(|ino| ino.0).collect();
+        hello.open = self.shared.opens().keys().map(|ino| self.grant.translate(*ino).0).collect();
         hello
     }
 
@@ -359,6 +370,7 @@ impl Driver {
     /// requests without an answer (law 10).
     fn welcome(&mut self, link: &Link) {
         let Link { welcome, now_us, .. } = link;
+        self.granted(link.grant);
         let rank = link::rank(welcome);
         (self.epoch, self.rank) = (rank.epoch, self.rank.max(rank));
         self.shared.failovers.store(rank.failovers, Ordering::Release);
@@ -420,7 +432,8 @@ impl Driver {
         let mut bytes = 0;
         for &sequence in sequences {
             let (op, waiter) = self.window.send(sequence).expect("only unanswered sequences are sent");
-            let (op, open, at_us) = (encode(op), waiter.open, waiter.at.map_or(0, |at| at.0));
+            let op = if self.grant.is_confined() { encode(&op.clone().translated(&self.grant)) } else { encode(op) };
+            let (open, at_us) = (waiter.open, waiter.at.map_or(0, |at| at.0));
             bytes += op.len();
             requests.push(v1::Request { sequence, op, open, at_us });
             if requests.len() == BATCH_MAX || bytes >= BATCH_BYTES_MAX {
@@ -438,7 +451,7 @@ impl Driver {
         }
     }
 
-    fn ask_new(&mut self, requests: impl Iterator<Item = QueryRequest>) {
+    pub(super) fn ask_new(&mut self, requests: impl Iterator<Item = QueryRequest>) {
         let mut ids = Vec::new();
         for request in requests {
             if let Query::Close { ino } = request.query {
@@ -454,38 +467,9 @@ impl Driver {
 
     fn ask_ids(&mut self, ids: &[u64]) {
         for ids in ids.chunks(BATCH_MAX) {
-            let queries = ids.iter().map(|id| v1::QueryRequest { id: *id, query: encode(&self.asked[id].query) }).collect();
+            let query = |id| encode(&self.asked[id].query.clone().translated(&self.grant));
+            let queries = ids.iter().map(|id| v1::QueryRequest { id: *id, query: query(id) }).collect();
             self.outbox.push_back(frame(Send::Queries(v1::Queries { queries })));
         }
-    }
-}
-
-impl Driver {
-    fn note_close(&mut self, ino: Ino) {
-        let answered = self.window.acknowledged();
-        while self.closes.front().is_some_and(|(last, _)| *last <= answered) {
-            self.closes.pop_front();
-        }
-        self.closes.push_back((self.window.last(), ino));
-    }
-
-    /// Records that the session holds the created inode open, and returns the history. Returns `None` if a close of
-    /// the inode was sent after this operation, for another handle of this client: the cluster may have processed that
-    /// close last.
-    pub(super) fn opened(&mut self, sequence: u64, ino: Ino) -> Option<u64> {
-        let crossed = self.closes.iter().any(|(last, closed)| *last >= sequence && *closed == ino);
-        (!crossed).then(|| self.shared.count_open(ino))
-    }
-
-    fn tell_closes(&mut self) {
-        self.close_at = None;
-        let closing = std::mem::take(&mut *self.shared.closing());
-        // Skips inodes that are open again. If one is opened after this check, the driver sends its `Open` after the close.
-        let closed: Vec<Ino> = {
-            let opens = self.shared.opens();
-            closing.into_iter().filter(|ino| !opens.contains_key(ino)).collect()
-        };
-        let nobody = || oneshot::channel().0;
-        self.ask_new(closed.into_iter().map(|ino| QueryRequest { query: Query::Close { ino }, answer: nobody() }));
     }
 }

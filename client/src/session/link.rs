@@ -3,8 +3,9 @@
 use crate::ConnectError;
 use crate::backoff;
 use bytes::Bytes;
-use farshore_types::{ClusterId, EpochId, Rank, SessionId, SessionInfo, VolumeRecord};
+use farshore_types::{ClusterId, EpochId, Grant, Rank, SessionId, SessionInfo, VolumeRecord};
 use farshore_wire::health::REPORT_EVERY;
+use farshore_wire::tls::Identity;
 use farshore_wire::v1::{self, client_frame::Frame as Send, server_frame::Frame as Recv};
 use farshore_wire::{decode, dial, encode, header};
 use std::time::Duration;
@@ -41,6 +42,7 @@ pub(crate) struct Link {
     pub out: mpsc::Sender<v1::ClientFrame>,
     pub inbound: Streaming<v1::ServerFrame>,
     pub welcome: v1::Welcome,
+    pub grant: Grant,
     /// The leader's clock when it sent the welcome.
     pub now_us: u64,
 }
@@ -87,10 +89,11 @@ pub(crate) fn frame(frame: Send) -> v1::ClientFrame {
 }
 
 /// Dials `node`, which may take as long as `patience`, sends `hello` and waits for the welcome.
-pub(crate) async fn open(node: &str, patience: Duration, hello: v1::Hello) -> Result<Link, LinkError> {
+pub(crate) async fn open(identity: &Identity, node: &str, patience: Duration, mut hello: v1::Hello) -> Result<Link, LinkError> {
     let unreachable = |error: &dyn std::fmt::Display| LinkError::Unreachable(error.to_string());
-    let mut client = dial::session(node, patience).await.map_err(|error| unreachable(&error))?;
+    let mut client = dial::session(identity, node, patience).await.map_err(|error| unreachable(&error))?;
     let (out, outgoing) = mpsc::channel(OUTGOING_MAX);
+    hello.header.get_or_insert_default().token = identity.token();
     out.try_send(frame(Send::Hello(hello))).expect("the queue is new and empty");
     let shake = async {
         let mut inbound = client.open(ReceiverStream::new(outgoing)).await.map_err(|status| unreachable(&status))?.into_inner();
@@ -110,7 +113,8 @@ pub(crate) async fn open(node: &str, patience: Duration, hello: v1::Hello) -> Re
         let text = format!("the node speaks protocol {}, this client {}", welcome.protocol, farshore_wire::PROTOCOL);
         return Err(LinkError::Unreachable(text));
     }
-    Ok(Link { out, inbound, welcome, now_us })
+    let grant = grant(&welcome).map_err(|error| unreachable(&error))?;
+    Ok(Link { out, inbound, welcome, grant, now_us })
 }
 
 /// Tells the cluster to end the session now, and not when its lease expires.
@@ -239,6 +243,11 @@ pub(crate) fn hello(volume: &str, group: u64, session: SessionId, kind: v1::hell
     }
 }
 
+/// The rights that a welcome gives.
+pub(crate) fn grant(welcome: &v1::Welcome) -> Result<Grant, farshore_wire::CodecError> {
+    if welcome.grant.is_empty() { Ok(Grant::ALL) } else { decode(&welcome.grant) }
+}
+
 /// The rank of the epoch in which a node has welcomed a client.
 pub(crate) fn rank(welcome: &v1::Welcome) -> Rank {
     let epoch = EpochId { number: welcome.epoch_number, cluster: ClusterId(welcome.epoch_cluster as u8) };
@@ -247,6 +256,7 @@ pub(crate) fn rank(welcome: &v1::Welcome) -> Rank {
 
 /// Gets a node's welcome, through a reader's session that ends at once. A cluster below the rank `least` refuses.
 pub(super) async fn visit(
+    identity: &Identity,
     node: &str,
     patience: Duration,
     (volume, group): (&str, u64),
@@ -254,13 +264,14 @@ pub(super) async fn visit(
 ) -> Result<v1::Welcome, LinkError> {
     let info = SessionInfo { host: String::new(), mount: String::new(), options: String::new(), bucket: None };
     let greeting = hello(volume, group, new_session_id(), v1::hello::Kind::Reader, encode(&info));
-    let link = open(node, patience, v1::Hello { rank: encode(&least), ..greeting }).await?;
+    let link = open(identity, node, patience, v1::Hello { rank: encode(&least), ..greeting }).await?;
     let _ = link.out.send(frame(Send::Goodbye(v1::Goodbye {}))).await;
     Ok(link.welcome)
 }
 
 /// Gets the volume's record from any of `nodes` that serves, or from `spare` ones if their cluster is fenced.
 pub(super) async fn fetch_record(
+    identity: &Identity,
     volume: &str,
     nodes: &[String],
     mut spare: &[String],
@@ -275,7 +286,7 @@ pub(super) async fn fetch_record(
     let search = async {
         loop {
             let node = finder.node();
-            match visit(&node, finder.patience(), (volume, 0), least).await {
+            match visit(identity, &node, finder.patience(), (volume, 0), least).await {
                 Err(LinkError::Refused(refused)) if refused.kind() == v1::refused::Kind::Fenced && !spare.is_empty() => {
                     finder = Finder::new(std::mem::take(&mut spare).to_vec());
                 }
@@ -289,7 +300,10 @@ pub(super) async fn fetch_record(
                 Err(error) => {
                     last = error.text(&node);
                     if let LinkError::Refused(refused) = &error
-                        && matches!(refused.kind(), v1::refused::Kind::Invalid | v1::refused::Kind::Unsupported)
+                        && matches!(
+                            refused.kind(),
+                            v1::refused::Kind::Invalid | v1::refused::Kind::Unsupported | v1::refused::Kind::Denied
+                        )
                     {
                         return Err(ConnectError::Refused { volume: volume.to_owned(), text: last.clone() });
                     }

@@ -11,7 +11,9 @@
 
 mod answers;
 mod clock;
+mod closes;
 mod contact;
+mod denied;
 mod driver;
 mod ended;
 pub(crate) mod link;
@@ -34,7 +36,7 @@ use farshore_wire::v1;
 use futures::FutureExt;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
@@ -55,6 +57,8 @@ pub enum OpError {
     Unknown,
     #[error("the session ended before the answer; the operation may or may not have taken effect")]
     SessionLost,
+    #[error("the token is not valid; the operation may or may not have taken effect")]
+    Denied,
     #[error("the client was shut down")]
     Closed,
 }
@@ -132,6 +136,8 @@ pub(crate) struct Shared {
     machine: AtomicU32,
     /// The bucket that a new session registers (law 12); `None` for a reader.
     bucket: Mutex<Option<BucketId>>,
+    /// Whether the token lets this client only append, as of the last welcome.
+    only_appends: AtomicBool,
 }
 
 impl Shared {
@@ -214,6 +220,7 @@ impl Session {
             highest_index: AtomicU64::new(0),
             machine: AtomicU32::new(0),
             bucket: config.info.bucket.into(),
+            only_appends: AtomicBool::new(false),
         });
         let driver = driver::Driver::new(config, observer, shared.clone(), ops_rx, queries_rx, notes_rx, closed_rx);
         tokio::spawn(driver.run());
@@ -296,6 +303,11 @@ impl Session {
     /// The bucket to which this client uploads; `None` for a reader.
     pub(crate) fn bucket(&self) -> Option<BucketId> {
         self.shared.bucket()
+    }
+
+    /// Whether the token forbids to replace what a file has, even by the same bytes.
+    pub(crate) fn only_appends(&self) -> bool {
+        self.shared.only_appends.load(Ordering::Acquire)
     }
 
     /// Later sessions of this client register this bucket. The present one has to be told by an operation.
@@ -400,7 +412,7 @@ pub(crate) async fn fetch_record(config: &ClientConfig, limit: Duration) -> Resu
             let wait = HEAD_START * searches.len() as u32;
             let search = async move {
                 tokio::time::sleep(wait).await;
-                link::fetch_record(&config.volume, &cluster.nodes, spare, config.rank, limit).await
+                link::fetch_record(&config.identity, &config.volume, &cluster.nodes, spare, config.rank, limit).await
             };
             searches.push(search.boxed());
         }

@@ -7,6 +7,7 @@ use super::driver::Driver;
 use super::link::{self, CONNECT_MAX, Finder, LinkError};
 use crate::backoff;
 use farshore_types::{ClusterId, EpochId, Rank};
+use farshore_wire::tls::Identity;
 use farshore_wire::v1;
 use futures::FutureExt;
 use futures::future::{BoxFuture, select_all};
@@ -33,6 +34,7 @@ pub(super) struct Found {
 }
 
 struct Scout {
+    identity: Identity,
     volume: String,
     group: u64,
     nodes: BTreeSet<String>,
@@ -94,7 +96,7 @@ impl Scout {
     }
 
     async fn ask(&self, mut node: String, leader: &mut String) -> Option<Found> {
-        let mut answer = link::visit(&node, CONNECT_MAX, (&self.volume, self.group), self.seen).await;
+        let mut answer = link::visit(&self.identity, &node, CONNECT_MAX, (&self.volume, self.group), self.seen).await;
         *leader = self.note(&node, answer.as_ref());
         // The leader may have joined its cluster after the list was made.
         if let Err(LinkError::Refused(refused)) = &answer
@@ -102,7 +104,7 @@ impl Scout {
             && !self.nodes.contains(&refused.leader)
         {
             node.clone_from(&refused.leader);
-            answer = link::visit(&node, CONNECT_MAX, (&self.volume, self.group), self.seen).await;
+            answer = link::visit(&self.identity, &node, CONNECT_MAX, (&self.volume, self.group), self.seen).await;
         }
         let welcome = answer.ok()?;
         (!welcome.mirror && link::rank(&welcome) >= self.least).then_some(Found { node, welcome })
@@ -136,7 +138,18 @@ impl Driver {
             return std::future::pending().boxed();
         }
         let (volume, group, tried) = (self.config.volume.clone(), self.config.group, self.tried.subscribe());
-        Scout { volume, group, nodes, seen: self.rank, least, tried, leaders: Mutex::default() }.run().boxed()
+        Scout {
+            identity: self.config.identity.clone(),
+            volume,
+            group,
+            nodes,
+            seen: self.rank,
+            least,
+            tried,
+            leaders: Mutex::default(),
+        }
+        .run()
+        .boxed()
     }
 
     /// Sends the next hello to the node that the scout has found. No older epoch admits this client afterwards.

@@ -17,7 +17,16 @@ impl KeySource for KeysOf {
 fn two() -> Stores {
     let counters = Arc::new(Counters::new("one"));
     let site = |region: &str| Site::new(region, Arc::new(MemoryBucket::new(region)), "demo", counters.clone());
-    let config = ClientConfig { keys: Arc::new(KeysOf("three")), ..ClientConfig::new("demo", "one", vec![], vec![]) };
+    let config = ClientConfig {
+        keys: Arc::new(KeysOf("three")),
+        ..ClientConfig::new(
+            farshore_wire::tls::Identity::sample(farshore_wire::tls::Holder::Operator),
+            "demo",
+            "one",
+            vec![],
+            vec![],
+        )
+    };
     Stores::with(vec![site("one"), site("two")], &counters, &config)
 }
 

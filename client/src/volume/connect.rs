@@ -66,13 +66,25 @@ pub(super) async fn connect(config: ClientConfig) -> Result<Arc<Volume>, Connect
     let caches = Arc::new(CacheObserver::new(open.clone()));
     let mirror = chosen_cluster(&config, &record, ClusterId(welcome.cluster as u8));
     // The worker of a mount watches all buckets.
-    let watched = if config.background_jobs { Watched::Failing } else { Watched::All };
+    let works = config.background_jobs && session::link::grant(&welcome).is_ok_and(|grant| grant.may_work());
+    let watched = if works { Watched::Failing } else { Watched::All };
     health::watch(&stores, &config.volume, watched);
     if info.bucket.is_some() {
         stores.keep_first();
     }
     let (reports, group) = (stores.reports(watched), record.group.0);
-    let of_session = SessionConfig { volume, group, kind, info, nodes, rank, mirror, reports, stores: stores.clone() };
+    let of_session = SessionConfig {
+        identity: config.identity.clone(),
+        volume,
+        group,
+        kind,
+        info,
+        nodes,
+        rank,
+        mirror,
+        reports,
+        stores: stores.clone(),
+    };
     let session = Arc::new(Session::start(of_session, caches.clone(), config.call_timeout));
     session.learn_machine(welcome.machine);
     let disk = BlockCache::open(&config, record.uuid, &counters).await?;
@@ -93,7 +105,7 @@ pub(super) async fn connect(config: ClientConfig) -> Result<Arc<Volume>, Connect
     open.set_writers(Box::new(move |ino| Writer::new(ino, of_writers.0.clone(), of_writers.1.clone())));
     let creations = Creations::new(session.clone(), caches.clone(), config.call_timeout);
     let stall_monitor = Arc::new(StallMonitor::new(open.clone(), uploads.clone(), session.clone(), config.stalled_after));
-    let background = start_background(&config, &open, &uploads, &session, &creations, &counters);
+    let background = start_background((&config, works), &open, &uploads, &session, &creations, &counters);
     background.add(|stopped| stall_monitor.clone().run(stopped));
     if !config.is_read_only() {
         background.add(|stopped| home::run(stores, ids, stopped));
@@ -174,7 +186,7 @@ fn left_by_others(config: &ClientConfig, record: &VolumeRecord) -> BTreeSet<Path
 }
 
 fn start_background(
-    config: &ClientConfig,
+    (config, works): (&ClientConfig, bool),
     open: &Arc<OpenInodes>,
     uploads: &Arc<Uploads>,
     session: &Arc<Session>,
@@ -186,7 +198,7 @@ fn start_background(
     if config.durable == Durable::AtClose {
         tasks.push(tokio::spawn(creations.clone().run(stopped.clone())));
     }
-    if config.background_jobs {
+    if works {
         let options = WorkerOptions { slots: MOUNT_SLOTS, bandwidth: None, inflight_bytes: MOUNT_INFLIGHT_BYTES };
         let config = config.clone();
         let of_worker = Arc::new(Counters::new(&config.region));

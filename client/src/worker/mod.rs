@@ -115,7 +115,14 @@ impl Worker {
             running.extract_if(.., |cluster, _| !clusters.contains_key(cluster)).for_each(|(_, session)| session.abort());
             for (cluster, nodes) in clusters {
                 let (volume, info, tasks) = (config.volume.clone(), info.clone(), tasks.clone());
-                let session = session::WorkerSession { volume, nodes, info, slots: options.slots, tasks };
+                let session = session::WorkerSession {
+                    identity: config.identity.clone(),
+                    volume,
+                    nodes,
+                    info,
+                    slots: options.slots,
+                    tasks,
+                };
                 running.entry(cluster).or_insert_with(|| sessions.spawn(session.run(shutdown.clone())));
             }
             tokio::select! {

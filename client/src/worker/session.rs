@@ -24,6 +24,7 @@ const RETRY: Duration = Duration::from_millis(200);
 
 /// One worker's session.
 pub(super) struct WorkerSession {
+    pub identity: farshore_wire::tls::Identity,
     pub volume: String,
     pub nodes: Vec<String>,
     pub info: SessionInfo,
@@ -52,7 +53,7 @@ impl WorkerSession {
             hello.region = Some(self.tasks.stores.reports(Watched::All).region());
             let opened = tokio::select! {
                 _ = shutdown.wait_for(|stop| *stop) => return,
-                opened = link::open(&node, finder.patience(), hello) => opened,
+                opened = link::open(&self.identity, &node, finder.patience(), hello) => opened,
             };
             let wait = match opened {
                 Ok(link) => {

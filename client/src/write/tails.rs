@@ -104,6 +104,9 @@ impl Tails {
 
     /// What an append of `size` bytes to the end of a file, which is at `end`, takes in. `None`: nothing, or it cannot be read now.
     pub(super) async fn take_in(&self, ino: Ino, end: u64, size: u32) -> Option<TakenIn> {
+        if self.session.only_appends() {
+            return None;
+        }
         let known = self.known().of.get(&ino).filter(|tail| tail.end == end).cloned();
         let tail = match known {
             Some(tail) => tail,

@@ -434,6 +434,10 @@ impl Writer {
                 self.uploads.discard_ids().await;
                 Ok(Attempt::Again)
             }
+            // The token has ended, and the next one may commit the data. Only an appender is denied for what it writes.
+            Err(error @ OpError::Refused(ErrorKind::Denied)) if !self.uploads.session.only_appends() => {
+                Err(FsError::of_op(error, context()))
+            }
             Err(error @ OpError::Refused(_)) => {
                 // The cluster would refuse the data every time, so keeping it would only fill the buffer.
                 let error = FsError::of_op(error, context());

@@ -3,6 +3,7 @@
 use farshore_meta::kv::{KvRead, Memory, Store};
 use farshore_meta::{Applied, Event, Stamped, Touched, admissible, apply_shared, encode_entry, header, query};
 use farshore_types::*;
+use farshore_wire::tls::{Holder, Identity};
 use farshore_wire::v1::{self, client_frame::Frame as In, server_frame::Frame as Out};
 use farshore_wire::{PROTOCOL, decode, encode};
 use std::collections::HashMap;
@@ -13,7 +14,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
-use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
+use tokio_stream::wrappers::ReceiverStream;
 use tokio_stream::{Stream, StreamExt};
 use tonic::{Request, Response, Status, Streaming};
 
@@ -236,7 +237,7 @@ impl Cluster {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let service = v1::session_server::SessionServer::new(Node(state.clone()));
-        let incoming = TcpListenerStream::new(listener);
+        let incoming = farshore_wire::accept::incoming(listener, Identity::sample(Holder::Node));
         tokio::spawn(tonic::transport::Server::builder().add_service(service).serve_with_incoming(incoming));
         Cluster { state, address }
     }

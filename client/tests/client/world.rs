@@ -82,7 +82,13 @@ impl World {
         let nodes = vec![self.cluster.address.to_string()];
         let cluster = ClusterEndpoints { region: "us-east".to_owned(), nodes };
         let buckets = self.regions.iter().map(|region| bucket(&region.name)).collect();
-        let mut config = ClientConfig::new("demo", region, vec![cluster], buckets);
+        let mut config = ClientConfig::new(
+            farshore_wire::tls::Identity::sample(farshore_wire::tls::Holder::Operator),
+            "demo",
+            region,
+            vec![cluster],
+            buckets,
+        );
         config.background_jobs = false;
         config.call_timeout = PATIENCE;
         // The machine's disk may be nearly full.

@@ -19,6 +19,7 @@ pub use verdict::{is_broken, judge, overall};
 use farshore_types::topology::{RegionSpec, Topology};
 use farshore_wire::admin::{AdminAnswer, AdminCall, ClusterStatus, Health};
 use farshore_wire::admin_client::{AdminClient, AdminError, unexpected};
+use farshore_wire::tls::Identity;
 use farshore_wire::view::{LagView, NodeView, ReplicationView, StatusView};
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -64,9 +65,9 @@ pub struct Observer {
 }
 
 impl Observer {
-    pub fn new(topology: Topology, volume: impl Into<String>) -> Observer {
+    pub fn new(identity: Identity, topology: Topology, volume: impl Into<String>) -> Observer {
         let volume = volume.into();
-        let client = AdminClient::new(volume.clone(), CALL_DEADLINE);
+        let client = AdminClient::new(identity, volume.clone(), CALL_DEADLINE);
         Observer { topology, volume, client, heard: Mutex::default(), reported_members: Mutex::default() }
     }
 
@@ -117,7 +118,9 @@ impl Observer {
     pub async fn status(&self, pid_of: impl Fn(&str) -> Option<u32>) -> StatusView {
         let probes = self.topology.clusters().map(|region| self.probe(region));
         let (probes, lag) = futures::future::join(futures::future::join_all(probes), self.poll_lag()).await;
-        merge_status(&self.topology, &probes, &lag, pid_of)
+        let mut view = merge_status(&self.topology, &probes, &lag, pid_of);
+        view.notices.extend(status::ending_certificates(&view.nodes, crate::clock::now_us() / 1_000_000));
+        view
     }
 
     /// Asks about the ledger of each region. Each answer lists at most `limit` owed blocks.

@@ -59,6 +59,19 @@ pub fn merge_status(
     }
 }
 
+/// A notice for each node whose certificate ends within a month of `now`, in seconds since 1970.
+pub(super) fn ending_certificates(nodes: &[NodeView], now: u64) -> Vec<String> {
+    const SOON: u64 = 30 * 86_400;
+    let notice = |node: &NodeView| {
+        let days = Some(node.certificate_expires?.saturating_sub(now)).filter(|left| *left < SOON)? / 86_400;
+        Some(format!(
+            "the certificate of {} ends in {days} days; replace its files, for example by `farshore certificate node`",
+            node.name
+        ))
+    };
+    nodes.iter().filter_map(notice).collect()
+}
+
 /// The topology's nodes in its order, then cluster members that the topology does not declare. A declared node that neither
 /// belongs to the cluster nor answers was taken out, and is not shown.
 fn nodes_of(region: &RegionSpec, probe: Option<&RegionProbe>) -> Vec<NodeView> {
@@ -82,6 +95,7 @@ fn nodes_of(region: &RegionSpec, probe: Option<&RegionProbe>) -> Vec<NodeView> {
             digest: health.and_then(|health| health.digest.clone()),
             trouble: health.and_then(|health| health.trouble.clone()),
             machine: health.map(|health| health.machine).filter(|machine| *machine > 0),
+            certificate_expires: health.and_then(|health| health.certificate_expires),
             region: region.name.clone(),
             name,
             address,

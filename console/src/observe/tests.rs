@@ -165,7 +165,8 @@ async fn a_world_that_is_down_is_shown_as_down() {
         port = if port > 1100 { port - 1 } else { 65_000 };
         address
     });
-    let observer = Observer::new(topology.unwrap(), "demo");
+    let observer =
+        Observer::new(farshore_wire::tls::Identity::sample(farshore_wire::tls::Holder::Operator), topology.unwrap(), "demo");
     assert!(observer.poll_lag().await.stale);
     let heard = observer.heard_seconds();
     assert!(heard.len() == 2 && heard.iter().all(|(_, age)| age.is_none()), "one for each cluster: {heard:?}");
@@ -224,4 +225,18 @@ fn status_shows_a_fenced_cluster_and_what_its_leader_says() {
     let merged = merge_status(&topology(), &[probe], &LagView::default(), |_| None);
     assert_eq!(merged.nodes[0].role, "fenced");
     assert_eq!(merged.notices, ["us-east is fenced"]);
+}
+
+#[test]
+fn a_certificate_is_named_in_its_last_month() {
+    const DAY: u64 = 86_400;
+    let node = |name: &str, certificate_expires| farshore_wire::view::NodeView {
+        name: name.into(),
+        certificate_expires,
+        ..Default::default()
+    };
+    let nodes = [node("late", Some(130 * DAY)), node("soon", Some(130 * DAY - 1)), node("over", Some(DAY)), node("down", None)];
+    let notices = super::status::ending_certificates(&nodes, 100 * DAY);
+    let said: Vec<_> = notices.iter().map(|notice| notice.split_once(';').unwrap().0).collect();
+    assert_eq!(said, ["the certificate of soon ends in 29 days", "the certificate of over ends in 0 days"]);
 }

@@ -16,8 +16,8 @@ use crate::row::{Extent, StoredSlice, Window, decode, encode, extent_key};
 use crate::slice_index::{self, ExtentKey, SliceIndexRow, SliceLocation, SliceRecord};
 use crate::txn::SharedRead;
 use farshore_types::{
-    BucketId, CHUNK_SIZE, ErrorKind, ExtentPlace, Ino, LogIndex, MAX_FILE_SIZE, NewSlice, Reply, SET_GID, SessionId, SessionInfo,
-    SliceId, TimeChange, Timestamp,
+    Access, BucketId, CHUNK_SIZE, ErrorKind, ExtentPlace, Ino, LogIndex, MAX_FILE_SIZE, NewSlice, Reply, SET_GID, SessionId,
+    SessionInfo, SliceId, TimeChange, Timestamp,
 };
 use std::collections::btree_map::{BTreeMap, Entry};
 
@@ -82,6 +82,10 @@ impl Apply<'_> {
         if new.is_empty() {
             return Ok(Reply::Attr(inode.attr(ino)));
         }
+        let start_of = |slice: &NewSlice| u64::from(slice.chunk) * CHUNK_SIZE + u64::from(slice.position);
+        if self.grant.is_some_and(|grant| grant.access == Access::Append) && new.iter().any(|slice| start_of(slice) < size) {
+            return Err(ErrorKind::Denied.into());
+        }
         let holds = match condition {
             If::Always => true,
             If::Version(version) => version == inode.version,
@@ -97,7 +101,7 @@ impl Apply<'_> {
         let mut lists = BTreeMap::new();
         for slice in new {
             self.consume_slice(session, window, slice.id)?;
-            let start = u64::from(slice.chunk) * CHUNK_SIZE + u64::from(slice.position);
+            let start = start_of(slice);
             if start < size {
                 self.drop_covered(ino, slice, &mut inline, &mut lists)?;
             }

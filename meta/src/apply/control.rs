@@ -34,6 +34,10 @@ impl Apply<'_> {
                 self.header.control = ControlTime(time);
             }
             Control::OpenSession { session, info } => self.open_session(*session, info)?,
+            Control::OpenSessionBy { session, info, token } => self.open_session_by(*session, info, *token)?,
+            Control::AddToken(token) => self.add_token(token)?,
+            Control::RevokeToken { id } => self.revoke_token(*id)?,
+            Control::Topology(text) => self.note_topology(text)?,
             Control::CloseSession { session } => self.end_session(*session)?,
             Control::Expire { session } => self.expire(*session)?,
             Control::Purge { inos } => {
@@ -100,7 +104,7 @@ impl Apply<'_> {
         Ok(())
     }
 
-    fn open_session(&mut self, session: SessionId, info: &SessionInfo) -> Result<(), Fail> {
+    pub(super) fn open_session(&mut self, session: SessionId, info: &SessionInfo) -> Result<(), Fail> {
         let texts = [&info.host, &info.mount, &info.options];
         let volume = self.volume.as_ref().ok_or(ErrorKind::NotFound)?;
         let takes_writers = |bucket: BucketId| {
@@ -131,6 +135,9 @@ impl Apply<'_> {
         self.leave_bucket(info.bucket)?;
         self.keep_last_sequence(session)?;
         self.txn.delete(&key::session(session))?;
+        if self.txn.bytes(&key::session_token(session))?.is_some() {
+            self.txn.delete(&key::session_token(session))?;
+        }
         self.txn.delete(&key::window(session))?;
         self.delete_all(key::replies(session))?;
         self.delete_all(key::issued_all(session))?;

@@ -41,6 +41,7 @@ fn with_full_inodes(kv: &mut dyn KvWrite, test: impl FnOnce(&mut Apply)) {
         apply.put_entry(Ino::ROOT, name.as_bytes(), Dentry { ino, kind }).unwrap();
     }
     apply.put_entry(FULL, b"inside", Dentry { ino: FILE, kind: NodeKind::File }).unwrap();
+    apply.grant = Some(farshore_types::Grant::ALL);
     test(&mut apply);
 }
 

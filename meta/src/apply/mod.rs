@@ -19,6 +19,7 @@ mod remove;
 mod rename;
 mod session;
 mod staged;
+mod tokens;
 mod tree;
 
 use crate::change::{Applied, Changes, Event, Touched};
@@ -28,7 +29,9 @@ use crate::key::{self, Key};
 use crate::kv::{KvWrite, Space, StorageError};
 use crate::row::{Usage, encode};
 use crate::txn::{SharedRead, SharedTxn};
-use farshore_types::{Chain, ErrorKind, Ino, LogIndex, Outcome, SessionId, SharedBody, SharedEntry, Timestamp, VolumeRecord};
+use farshore_types::{
+    Chain, ErrorKind, Grant, Ino, LogIndex, Outcome, SessionId, SharedBody, SharedEntry, Timestamp, VolumeRecord,
+};
 use std::collections::BTreeMap;
 
 pub use content::MAX_COMMIT_SLICES;
@@ -44,6 +47,7 @@ pub use regions::{MAX_FORMER, MAX_SWEPT};
 use session::SessionBatch;
 pub use session::{MAX_ISSUED_RANGES, MAX_UNACKNOWLEDGED};
 pub use staged::{MAX_LISTED_CONFLICTS, MAX_STAGED_REPORTS};
+pub use tokens::{MAX_TOKENS, MAX_TOPOLOGY_BYTES};
 
 /// An entry with the position in the history that the judge assigned to it (laws 1 and 3).
 #[derive(Clone, Copy, Debug)]
@@ -130,6 +134,8 @@ pub(crate) struct Apply<'a> {
     pub now: Timestamp,
     /// The session whose request is being applied; `None` for a control entry.
     pub session: Option<SessionId>,
+    /// The rights of that session; `None` also if its token is not valid any more.
+    pub grant: Option<Grant>,
     /// Number of the next extent that this entry adds.
     pub sub: u16,
     /// Chunks whose list of extents this entry has changed, and whether merges by the list of before must fail.
@@ -155,6 +161,7 @@ impl<'a> Apply<'a> {
             now: Timestamp::from_log_time(header.time),
             header,
             session: None,
+            grant: None,
             sub: 0,
             relisted: BTreeMap::new(),
             session_batches: BTreeMap::new(),

@@ -19,6 +19,7 @@ impl Apply<'_> {
         if op.since() > self.header.version {
             return Err(ErrorKind::Unsupported.into());
         }
+        self.authorize(op)?;
         match op {
             Op::Make { parent, name, node, mode, uid, gid } => {
                 let (mode, uid, gid) = (*mode, *uid, *gid);

@@ -31,6 +31,10 @@ impl Apply<'_> {
             assert!(inode.nlink > 0, "a name counts as a link");
             self.uncount_name(ino, &mut inode, parent)?;
         }
+        // Its directory may be purged while the inode is still open, and the client must go on reaching it.
+        if let Some(grant) = self.grant.filter(|grant| grant.is_confined() && inode.nlink == 0) {
+            inode.parent = grant.root;
+        }
         inode.changed(self.now, self.index);
         self.put_inode(ino, &inode)?;
         self.touch(Touched::Inode(ino));

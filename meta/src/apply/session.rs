@@ -9,7 +9,7 @@ use crate::key;
 use crate::kv::{Space, StorageError};
 use crate::row::{Window, decode, encode, key_number};
 use crate::txn::SharedRead;
-use farshore_types::{ErrorKind, Outcome, Sequence, SessionId, SessionRequest, Timestamp};
+use farshore_types::{ErrorKind, Grant, Outcome, Sequence, SessionId, SessionRequest, Timestamp};
 
 /// Most replies kept for one session. At this bound a new request is not applied, and is answered `Busy`.
 pub const MAX_UNACKNOWLEDGED: u64 = 1024;
@@ -23,6 +23,7 @@ const AHEAD_MAX_US: u64 = 1_000_000;
 /// The progress of one session's requests in an entry.
 pub(crate) struct SessionBatch {
     window: Window,
+    grant: Option<Grant>,
     /// Whether `window.acknowledged` has advanced, so that rows of replies may be deleted.
     acknowledged: bool,
     /// The replies of this entry; the last one is that of `window.high`.
@@ -35,7 +36,9 @@ impl Apply<'_> {
         let mut batch = match self.session_batches.remove(&request.session) {
             Some(batch) => batch,
             None => match self.txn.row::<Window>(&key::window(request.session))? {
-                Some(window) => SessionBatch { window, acknowledged: false, replies: Vec::new() },
+                Some(window) => {
+                    SessionBatch { window, grant: self.grant_of(request.session)?, acknowledged: false, replies: Vec::new() }
+                }
                 None => return Ok(Err(ErrorKind::SessionLost)),
             },
         };
@@ -60,11 +63,11 @@ impl Apply<'_> {
         if request.sequence.0 - acknowledged.0 > MAX_UNACKNOWLEDGED {
             return Ok(Err(ErrorKind::Busy));
         }
-        self.session = Some(request.session);
+        (self.session, self.grant) = (Some(request.session), batch.grant);
         let latest = self.header.time.0.saturating_add(AHEAD_MAX_US);
         self.now = Timestamp::from_log_time(request.at.filter(|at| at.0 <= latest).unwrap_or(self.header.time));
         let reply = outcome(self.op(request.session, &request.op, window))?;
-        self.session = None;
+        (self.session, self.grant) = (None, None);
         let is_final = !reply.as_ref().is_err_and(|kind| kind.is_retryable());
         assert!(is_final, "every retry gets the kept reply, so an operation must not fail with a retryable error");
         batch.acknowledged |= acknowledged > window.acknowledged;

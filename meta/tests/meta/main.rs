@@ -20,3 +20,4 @@ mod rewind;
 mod slices;
 mod staged;
 mod support;
+mod tokens;

@@ -38,7 +38,7 @@ async fn law_5_a_handshake_that_cannot_read_the_state_stops_the_node_and_hides_t
     let (frames, input) = mpsc::channel(1);
     let (output, mut answers) = mpsc::channel(1);
     frames.send(v1::ClientFrame { frame: Some(client_frame::Frame::Hello(hello)) }).await.unwrap();
-    node.serve_session(input, output).await;
+    node.serve_session(farshore_wire::accept::Caller::LOCAL, input, output).await;
     let Some(server_frame::Frame::Refused(refused)) = answers.recv().await.and_then(|answer| answer.frame) else {
         panic!("the client is refused")
     };

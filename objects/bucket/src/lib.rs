@@ -2,7 +2,7 @@
 //!
 //! Owns the protocol: requests, signatures, listings, multipart uploads. [`farshore_objects::store`] stores the objects. The
 //! server uses its directory alone, so every object that a client sees is durable. Before it answers with success, the file and
-//! its directory are fsynced (law 24). One key pair has all rights.
+//! its directory are fsynced (law 24). One key pair has all rights, and one that is derived from it only reads.
 //!
 //! This crate is separate from `farshore-objects`, so that clients do not link a server.
 
@@ -17,4 +17,5 @@ mod server;
 mod service;
 
 pub use error::ServeError;
+pub use keys::read_only_keys;
 pub use server::{BucketConfig, Server, serve};

@@ -2,7 +2,7 @@
 
 use crate::connections::{Connections, Slot};
 use crate::error::ServeError;
-use crate::keys::OneKey;
+use crate::keys::{BucketKeys, Rights};
 use crate::service::Service;
 use farshore_objects::Credentials;
 use farshore_objects::store::{Sharing, Store};
@@ -62,7 +62,8 @@ impl Server {
         let address = listener.local_addr().map_err(failed)?;
         let mut builder =
             S3ServiceBuilder::new(Service::new(open_store(config.directory.clone()).await?, config.bucket_name.clone()));
-        builder.set_auth(OneKey::new(config.credentials));
+        builder.set_auth(BucketKeys::new(config.credentials));
+        builder.set_access(Rights);
         Ok(Server { listener, address, service: builder.build(), connections: Connections::new(CONNECTIONS_MAX) })
     }
 

@@ -1,10 +1,14 @@
 //! One listener, four services: peers, sessions, changelog, operators.
 
+use crate::access;
 use crate::node::Node;
 use crate::raft::{APPENDS_UNDER_WAY, PeerCall};
-use farshore_wire::admin::AdminCall;
+use farshore_types::LogTime;
+use farshore_wire::accept::Caller;
+use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::check_header;
 use farshore_wire::listen::{Listener, ServeError};
+use farshore_wire::tls::Identity;
 use farshore_wire::v1::{self, admin_server, changelog_server, peer_server, raft_request::Kind, session_server};
 use std::future::Future;
 use std::io::{self, Read};
@@ -29,24 +33,34 @@ pub async fn bind(address: SocketAddr) -> Result<BoundNode, ServeError> {
 }
 
 impl BoundNode {
-    /// Serves a node until `shutdown`.
-    pub async fn serve(self, node: Arc<Node>, shutdown: impl Future<Output = ()> + Send) -> Result<(), ServeError> {
-        self.0.serve(NodeService(node), shutdown).await
+    /// Serves a node until `shutdown`. `settings` is for [`farshore_wire::admin::Health::settings`].
+    pub async fn serve(
+        self,
+        node: Arc<Node>,
+        identity: Identity,
+        settings: &str,
+        shutdown: impl Future<Output = ()> + Send,
+    ) -> Result<(), ServeError> {
+        self.0.serve(identity.clone(), NodeService { node, identity, settings: settings.into() }, shutdown).await
     }
 }
 
 /// All services of a node.
 #[derive(Clone)]
-struct NodeService(Arc<Node>);
+struct NodeService {
+    node: Arc<Node>,
+    identity: Identity,
+    settings: Arc<str>,
+}
 
 impl NodeService {
     fn check_peer(&self, header: Option<&v1::Header>, cluster: u32, target: u64) -> Result<(), Status> {
-        check_header(header, &self.0.config.volume, 0).map_err(|error| Status::failed_precondition(error.to_string()))?;
-        if cluster != u32::from(self.0.config.cluster.0) {
-            let text = format!("this node is in cluster {}, not in {cluster}: check the topology", self.0.config.cluster);
+        check_header(header, &self.node.config.volume, 0).map_err(|error| Status::failed_precondition(error.to_string()))?;
+        if cluster != u32::from(self.node.config.cluster.0) {
+            let text = format!("this node is in cluster {}, not in {cluster}: check the topology", self.node.config.cluster);
             return Err(Status::failed_precondition(text));
         }
-        let own = self.0.config.id;
+        let own = self.node.config.id;
         if target != 0 && target != own.0 {
             // A node that lost its directory may have a new id. It must not vote, or report its log, under the old one.
             return Err(Status::failed_precondition(format!("this is node {own}, the peer asks for node {target}")));
@@ -101,7 +115,7 @@ impl peer_server::Peer for NodeService {
         let request = request.into_inner();
         self.check_peer(request.header.as_ref(), request.cluster, request.target)?;
         let body =
-            self.0.handle_peer(call_of(request.kind()), &request.body).await.map_err(|error| Status::unavailable(error.0))?;
+            self.node.handle_peer(call_of(request.kind()), &request.body).await.map_err(|error| Status::unavailable(error.0))?;
         Ok(Response::new(v1::RaftReply { body: body.into() }))
     }
 
@@ -120,7 +134,7 @@ impl peer_server::Peer for NodeService {
             if !matches!(call, PeerCall::Append | PeerCall::Confirm) {
                 return Err(Status::invalid_argument(format!("{call:?} is no stream")));
             }
-            Ok::<_, Status>((service.0.clone(), call, message.body))
+            Ok::<_, Status>((service.node.clone(), call, message.body))
         });
         // Starts and answers the requests in order. The next one starts without waiting for the flush of the one before.
         let replies = futures::StreamExt::buffered(
@@ -153,7 +167,7 @@ impl peer_server::Peer for NodeService {
             }
         });
         let reader = ChunkReader { receiver, chunk: Default::default() };
-        let body = self.0.handle_snapshot(&first.meta, Box::new(reader)).await;
+        let body = self.node.handle_snapshot(&first.meta, Box::new(reader)).await;
         let body = body.map_err(|error| Status::unavailable(error.0))?;
         Ok(Response::new(v1::RaftReply { body: body.into() }))
     }
@@ -185,9 +199,10 @@ impl session_server::Session for NodeService {
 
     async fn open(&self, request: Request<Streaming<v1::ClientFrame>>) -> Result<Response<Self::OpenStream>, Status> {
         let (output, receiver) = mpsc::channel(FRAMES);
+        let caller = Caller::of(&request)?;
         let input = pump(request.into_inner(), FRAMES);
-        let node = self.0.clone();
-        tokio::spawn(async move { node.serve_session(input, output).await });
+        let node = self.node.clone();
+        tokio::spawn(async move { node.serve_session(caller, input, output).await });
         Ok(frames(receiver))
     }
 }
@@ -200,7 +215,7 @@ impl changelog_server::Changelog for NodeService {
     async fn tail(&self, request: Request<Streaming<v1::TailFrame>>) -> Result<Response<Self::TailStream>, Status> {
         let (output, receiver) = mpsc::channel(CHUNKS);
         let input = pump(request.into_inner(), FRAMES);
-        let node = self.0.clone();
+        let node = self.node.clone();
         tokio::spawn(async move { node.serve_tail(input, output).await });
         Ok(frames(receiver))
     }
@@ -208,7 +223,7 @@ impl changelog_server::Changelog for NodeService {
     async fn snapshot(&self, request: Request<Streaming<v1::TailFrame>>) -> Result<Response<Self::SnapshotStream>, Status> {
         let (output, receiver) = mpsc::channel(CHUNKS);
         let input = pump(request.into_inner(), FRAMES);
-        let node = self.0.clone();
+        let node = self.node.clone();
         tokio::spawn(async move { node.serve_shared_snapshot(input, output).await });
         Ok(frames(receiver))
     }
@@ -217,13 +232,22 @@ impl changelog_server::Changelog for NodeService {
 #[tonic::async_trait]
 impl admin_server::Admin for NodeService {
     async fn call(&self, request: Request<v1::AdminRequest>) -> Result<Response<v1::AdminReply>, Status> {
-        let request = request.into_inner();
-        let volume = self.0.state.read(crate::local::known_volume).map_err(|stopped| Status::unavailable(stopped.to_string()))?;
-        check_header(request.header.as_ref(), &self.0.config.volume, volume.map_or(0, |volume| volume.group.0))
+        let (caller, request) = (Caller::of(&request)?, request.into_inner());
+        let volume =
+            self.node.state.read(crate::local::known_volume).map_err(|stopped| Status::unavailable(stopped.to_string()))?;
+        check_header(request.header.as_ref(), &self.node.config.volume, volume.map_or(0, |volume| volume.group.0))
             .map_err(|error| Status::failed_precondition(error.to_string()))?;
         let call: AdminCall = serde_json::from_slice(&request.call)
             .map_err(|error| Status::invalid_argument(format!("this node does not know the call: {error}")))?;
-        let answer = self.0.admin(call).await;
+        let (secret, now) = (request.header.unwrap_or_default().token, LogTime(self.node.host.wall_us()));
+        let principal = self.node.state.read(|kv| access::authenticate(kv, caller, &secret, now));
+        if let Some(why) = access::objection(principal.map_err(|stopped| Status::unavailable(stopped.to_string()))?, &call) {
+            return Err(Status::permission_denied(why));
+        }
+        let mut answer = self.node.admin(call).await;
+        if let AdminAnswer::Health(health) = &mut answer {
+            (health.certificate_expires, health.settings) = (Some(self.identity.expires()), self.settings.to_string());
+        }
         let answer = serde_json::to_vec(&answer).map_err(|error| Status::internal(error.to_string()))?;
         Ok(Response::new(v1::AdminReply { answer: answer.into() }))
     }

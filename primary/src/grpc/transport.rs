@@ -6,6 +6,7 @@ use crate::raft::{Answers, AppendStreams, Bodies, PeerCall, PeerError, PeerStrea
 use farshore_types::ClusterId;
 use farshore_wire::dial::{self, Dialer};
 use farshore_wire::header;
+use farshore_wire::tls::Identity;
 use farshore_wire::v1::{self, peer_client::PeerClient, raft_request::Kind};
 use futures::StreamExt;
 use std::collections::BTreeMap;
@@ -33,8 +34,8 @@ pub struct GrpcTransport {
 }
 
 impl GrpcTransport {
-    pub fn new(volume: String, cluster: ClusterId) -> Self {
-        GrpcTransport { dialer: Dialer::of_node(), volume, cluster, query_streams: Mutex::default() }
+    pub fn new(identity: Identity, volume: String, cluster: ClusterId) -> Self {
+        GrpcTransport { dialer: Dialer::of_node(identity), volume, cluster, query_streams: Mutex::default() }
     }
 
     fn client(&self, address: &str) -> Result<PeerClient<Channel>, PeerError> {
@@ -110,7 +111,8 @@ impl PeerTransport for GrpcTransport {
                 target,
                 ..Default::default()
             };
-            let mut client = dial::snapshot(address).await.map_err(|error| PeerError(error.to_string()))?;
+            let mut client =
+                dial::snapshot(self.dialer.identity(), address).await.map_err(|error| PeerError(error.to_string()))?;
             let read = body.clone();
             let reader = std::thread::spawn(move || read_chunks(first, &read, &chunks));
             // No deadline: as long as the peer answers pings, the snapshot is on its way, or the peer loads it.

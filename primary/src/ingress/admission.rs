@@ -11,6 +11,9 @@ use std::time::Duration;
 
 /// Pause between two looks of a writer that waits for this cluster's epoch.
 const LOOK: Duration = Duration::from_millis(10);
+/// A client is believed to have seen at most so many failovers that this cluster has missed. The next failover here counts on from the
+/// client's word, which must not use the counter up.
+const FAILOVERS_BELIEVED: u32 = 1024;
 
 /// Returns the tenure in which a client is served. `seen` is the newest epoch that the client knows.
 pub async fn admit(node: &Node, kind: Kind, seen: Rank) -> Result<Tenure, Refused> {
@@ -22,7 +25,9 @@ pub async fn admit(node: &Node, kind: Kind, seen: Rank) -> Result<Tenure, Refuse
     let next = frozen.filter(|_| tenure.role == Role::Frozen).map_or(newest.cluster, |freeze| freeze.to);
     let leader = {
         let mut memory = node.observations.handover();
-        memory.of_clients = memory.of_clients.max(seen);
+        if seen.failovers.saturating_sub(tenure.rank.failovers) <= FAILOVERS_BELIEVED {
+            memory.of_clients = memory.of_clients.max(seen);
+        }
         memory.leaders.get(&next).filter(|_| kind == Kind::Writer).cloned().unwrap_or_default()
     };
     let (why, text) = match tenure.role {

@@ -1,8 +1,8 @@
 //! Puts the requests of all sessions into shared entries. An entry takes the requests that wait, up to a bound. While it is being
 //! fsynced, the next one is proposed if it has enough requests to be worth a flush of its own (decision 0042).
 
-use super::admission;
 use super::refuse::{not_leader, refused};
+use super::{admission, rights};
 use crate::node::Node;
 use crate::raft::ProposeError;
 use crate::raft::types::{Refusal, Response};
@@ -10,8 +10,8 @@ use crate::role::Tenure;
 use crate::telemetry;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{
-    ErrorKind, FIRST_VERSION, Ino, LogIndex, NewNode, Op, Outcome, Query, QueryReply, Reply, Sequence, SessionId, SessionRequest,
-    SharedBody,
+    ErrorKind, FIRST_VERSION, Grant, Ino, LogIndex, NewNode, Op, Outcome, Query, QueryReply, Reply, Sequence, SessionId,
+    SessionRequest, SharedBody,
 };
 use farshore_wire::encode;
 use farshore_wire::v1::{self, refused::Kind, server_frame::Frame};
@@ -145,6 +145,7 @@ pub struct Queued {
     pub bytes: usize,
     /// Whether the session holds the created inode open.
     pub open: bool,
+    pub(super) grant: Grant,
     /// In which the client was admitted.
     pub(super) tenure: Tenure,
 }
@@ -153,6 +154,7 @@ pub struct Queued {
 struct Waiter {
     session: SessionId,
     tenure: Tenure,
+    grant: Grant,
     sequence: Sequence,
     open: bool,
     /// Number of the created inode, if the session chose it. The inode is registered as open before it is created, since a
@@ -223,13 +225,13 @@ pub async fn run(node: Weak<Node>, mut queue: mpsc::Receiver<Queued>, flushes: A
 /// their order.
 fn batch_of(mut batch: Vec<Queued>) -> (Vec<Waiter>, Vec<SessionRequest>) {
     batch.sort_by_key(|queued| queued.request.session);
-    let of = |Queued { request, open, tenure, .. }: Queued| {
+    let of = |Queued { request, open, tenure, grant, .. }: Queued| {
         let number = if let Op::MakeAs { ino, .. } = request.op { ino.filter(|_| open) } else { None };
         let parent = match &request.op {
             Op::Make { parent, node, .. } | Op::MakeAs { parent, node, .. } if *node == NewNode::Directory => Some(*parent),
             _ => None,
         };
-        (Waiter { session: request.session, sequence: request.sequence, tenure, open, number, parent }, request)
+        (Waiter { session: request.session, sequence: request.sequence, tenure, grant, open, number, parent }, request)
     };
     batch.into_iter().map(of).unzip()
 }
@@ -267,7 +269,10 @@ fn reply(node: &Arc<Node>, waiters: &[Waiter], index: LogIndex, outcomes: &[Outc
         // Other requests of this entry may have changed the created inodes, so their changes are looked for from this entry on.
         node.registry.note_cached(session, outcomes.iter().filter_map(attr), LogIndex(index.0 - 1));
         for (waiter, outcome) in waiters.iter().zip(outcomes) {
-            if let (Some(parent), Some(directory)) = (waiter.parent, attr(outcome)) {
+            // A repeated request gets the first one's outcome, whatever it says itself.
+            if let (Some(parent), Some(directory)) = (waiter.parent, attr(outcome))
+                && rights::reaches(node, &waiter.grant, parent).unwrap_or(false)
+            {
                 node.registry.note_made_directory(session, directory, parent);
             }
         }
@@ -290,7 +295,7 @@ fn reply(node: &Arc<Node>, waiters: &[Waiter], index: LogIndex, outcomes: &[Outc
         };
         let made: Vec<(usize, Ino)> = waiters.iter().zip(outcomes).enumerate().filter_map(made).collect();
         for (waiter, outcome) in waiters.iter().zip(outcomes) {
-            if let (Some(ino), Err(_)) = (waiter.number, outcome) {
+            if let Some(ino) = waiter.number.filter(|ino| attr(outcome) != Some(*ino)) {
                 node.registry.close(session, ino);
             }
         }
@@ -336,8 +341,9 @@ mod tests {
             op: Op::Unlink { parent: Ino(1), name: vec![b'a'] },
         };
         let tenure = Tenure { role: farshore_types::Role::Primary, rank: Default::default() };
-        let requests =
-            (0..count as u64).map(|sequence| Queued { request: request(sequence), bytes, open: false, tenure }).collect();
+        let requests = (0..count as u64)
+            .map(|sequence| Queued { request: request(sequence), bytes, open: false, tenure, grant: Grant::ALL })
+            .collect();
         let mut waiting = Waiting { requests, ..Waiting::default() };
         waiting.count();
         waiting

@@ -116,7 +116,7 @@ impl CacheTracker {
         now_us: u64,
     ) -> Vec<Ino> {
         self.turn(now_us);
-        let hears_all = self.tables().iter().any(|table| table.everything.contains(&session));
+        let hears_all = self.hears_all(session);
         let behind = self.recent.iter().rev().take_while(|(at, ..)| *at > index).filter(|(_, by, _)| *by != Some(session));
         let changed: HashSet<Ino> = behind.map(|(.., ino)| *ino).collect();
         let mut missed = Vec::new();
@@ -128,6 +128,11 @@ impl CacheTracker {
             }
         }
         missed
+    }
+
+    /// Whether the client gets all invalidations, because a table was full.
+    pub fn hears_all(&self, session: SessionId) -> bool {
+        self.tables().iter().any(|table| table.everything.contains(&session))
     }
 
     /// Records that the client caches the inode until it releases it or disconnects.

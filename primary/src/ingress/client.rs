@@ -36,6 +36,8 @@ pub struct Client {
     pub(super) made: BTreeSet<Ino>,
     pub(super) pending: PendingInvalidations,
     pub(super) closed: bool,
+    /// Whether it sees only a subdirectory.
+    pub(super) is_confined: bool,
     /// Tells two connections of one session apart.
     pub(super) connection: u64,
     /// The highest version of the state machine whose answers the client understands.
@@ -65,7 +67,8 @@ impl Client {
         }
         let pending = std::mem::take(&mut self.pending);
         let mut message = v1::Invalidations { log_index: pending.index.0, reset: pending.reset, ..Default::default() };
-        for touched in pending.touched {
+        // A reset covers them all.
+        for touched in pending.touched.into_iter().filter(|_| !(pending.reset && self.is_confined)) {
             match touched {
                 Touched::Inode(ino) => message.inodes.push(ino.0),
                 Touched::Slices(ino) => message.slices.push(ino.0),

@@ -9,6 +9,7 @@ mod client;
 mod reader;
 mod refuse;
 mod registry;
+mod rights;
 mod session;
 
 pub use batcher::Queued;
@@ -54,9 +55,10 @@ impl Node {
     /// Serves one client's stream until either side ends it.
     pub async fn serve_session(
         self: &Arc<Self>,
+        caller: farshore_wire::accept::Caller,
         input: mpsc::Receiver<farshore_wire::v1::ClientFrame>,
         output: mpsc::Sender<farshore_wire::v1::ServerFrame>,
     ) {
-        session::serve(self, input, output).await;
+        session::serve(self, caller, input, output).await;
     }
 }

@@ -8,7 +8,7 @@ use crate::raft::ProposeError;
 use crate::role::{self, Tenure};
 use crate::state::Stopped;
 use farshore_meta::kv::{KvRead, StorageError};
-use farshore_types::{ErrorKind, Ino, Query, QueryReply, Role, SessionId};
+use farshore_types::{ErrorKind, Grant, Ino, Query, QueryReply, Role, SessionId};
 use farshore_wire::v1::{self, server_frame::Frame};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -24,6 +24,7 @@ pub struct QueuedQuery {
     pub query: Query,
     /// Whether this opens an inode that the session did not hold open before.
     pub first: bool,
+    pub(super) grant: Grant,
     /// In which the client was admitted.
     pub(super) tenure: Tenure,
 }
@@ -74,21 +75,6 @@ fn register_opens(node: &Node, batch: &mut [QueuedQuery]) {
     }
 }
 
-/// The inode that a query is about.
-fn subject(query: &Query) -> Option<Ino> {
-    match query {
-        Query::Lookup { parent: ino, .. }
-        | Query::GetAttr { ino }
-        | Query::Open { ino }
-        | Query::ReadLink { ino }
-        | Query::ReadDir { ino, .. }
-        | Query::Slices { ino, .. }
-        | Query::Parent { ino }
-        | Query::PathOf { ino } => Some(*ino),
-        Query::Close { .. } | Query::StatFs | Query::NextMerge => None,
-    }
-}
-
 /// The inodes whose attributes are in a reply.
 fn brought(reply: &QueryReply) -> impl Iterator<Item = Ino> {
     let (attr, entries) = match reply {
@@ -108,7 +94,7 @@ struct AnswerBatch {
 
 fn answer_all(node: &Arc<Node>, batch: Vec<QueuedQuery>) -> Result<(), Stopped> {
     // Registers the inodes before the state is read, so that the client gets the invalidations of all later changes.
-    node.registry.note_reading(batch.iter().filter_map(|asked| Some((asked.session, subject(&asked.query)?))));
+    node.registry.note_reading(batch.iter().filter_map(|asked| Some((asked.session, asked.query.subject()?))));
     let (index, by_session) = node.state.read(|kv| {
         let index = farshore_meta::header(kv)?.index;
         let mut by_session: BTreeMap<SessionId, AnswerBatch> = BTreeMap::new();
@@ -136,9 +122,9 @@ fn answer_all(node: &Arc<Node>, batch: Vec<QueuedQuery>) -> Result<(), Stopped> 
 
 fn answer(node: &Node, kv: &dyn KvRead, asked: &QueuedQuery) -> Result<Result<QueryReply, ErrorKind>, StorageError> {
     if asked.query == Query::NextMerge {
-        return Ok(Ok(QueryReply::Merge(node.next_merge(kv, asked.session)?)));
+        return Ok(Ok(QueryReply::Merge(node.next_merge(kv, asked.session, &asked.grant)?)));
     }
-    let result = farshore_meta::query(kv, &asked.query)?;
+    let result = farshore_meta::query_within(kv, &asked.query, asked.grant.root)?;
     if let Query::Open { ino } = asked.query {
         let refused = match &result {
             // Only a session that holds an unlinked inode open may open it again, because the purger may be deleting it.

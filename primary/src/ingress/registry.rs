@@ -76,6 +76,8 @@ impl Inner {
             // A client never receives its own invalidation (law 29).
             for session in watchers.iter().filter(|session| Some(**session) != *by) {
                 if let Some(client) = clients.get_mut(session) {
+                    // It would hear of names outside its subdirectory.
+                    client.pending.reset |= client.is_confined && cache_tracker.hears_all(*session);
                     client.touched(touched.clone(), applied.index);
                 }
             }
@@ -161,6 +163,7 @@ impl ClientRegistry {
             made: BTreeSet::new(),
             pending: PendingInvalidations::default(),
             closed: false,
+            is_confined: false,
             connection,
             machine,
         };
@@ -173,6 +176,13 @@ impl ClientRegistry {
             inner.keep(session, Ino(ino), |client| &mut client.opens);
         }
         (connection, wake)
+    }
+
+    /// Records that a connected client sees only a subdirectory.
+    pub fn confine(&self, session: SessionId) {
+        if let Some(client) = self.inner().clients.get_mut(&session) {
+            client.is_confined = true;
+        }
     }
 
     /// Removes a connection that has ended. The session may reconnect, and holds its inodes open until then.
@@ -361,6 +371,8 @@ impl Observer for ClientRegistry {
         for event in &changes.events {
             match event {
                 Event::Orphaned(_) => inner.orphan_hint = true,
+                // Each client's task checks its token when it wakes.
+                Event::TokenRevoked => inner.clients.values().for_each(|client| client.wake.notify_one()),
                 // Workers stay: they copy what the target still lacks.
                 Event::Frozen => inner.clients.values_mut().filter(|client| client.kind == Kind::Writer).for_each(|writer| {
                     writer.closed = true;

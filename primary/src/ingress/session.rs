@@ -1,18 +1,20 @@
 //! One client's stream: the handshake (laws 9, 10, 12), then its frames until either side ends it.
 
-use super::admission;
 use super::batcher::Queued;
 use super::reader::QueuedQuery;
 use super::refuse::{not_leader, refused};
+use super::{admission, rights};
+use crate::access::Principal;
 use crate::node::Node;
 use crate::raft::ProposeError;
 use crate::raft::types::Response;
 use crate::role::Tenure;
 use crate::scheduler::Offer;
 use farshore_types::{
-    Control, LogIndex, LogTime, Query, Rank, RegionId, RegionRecord, RegionState, Role, Sequence, SessionId, SessionInfo,
-    SessionRequest, SharedBody, VolumeRecord,
+    Control, ErrorKind, Grant, Ino, LogIndex, LogTime, Op, Query, QueryReply, Rank, RegionId, RegionRecord, RegionState, Role,
+    Sequence, SessionId, SessionInfo, SessionRequest, SharedBody, TokenId, VolumeRecord,
 };
+use farshore_wire::accept::Caller;
 use farshore_wire::v1::{
     self, ClientFrame, Hello, Refused, ServerFrame, client_frame::Frame as In, hello::Kind, refused::Kind as Why,
     server_frame::Frame as Out,
@@ -27,23 +29,26 @@ const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a mirror waits to reach the index that a client has seen elsewhere.
 const CATCH_UP: Duration = Duration::from_secs(5);
 const CATCH_UP_POLL: Duration = Duration::from_millis(20);
+/// Most bytes of an encoded operation, and of what a client says about itself, inclusive. No valid one has half as many.
+const PART_BYTES_MAX: usize = 1 << 20;
 
 /// A client that has passed the handshake.
 struct Admitted {
     session: SessionId,
     region: RegionId,
     kind: Kind,
+    principal: Principal,
     tenure: Tenure,
     connection: u64,
     wake: Arc<Notify>,
 }
 
-pub async fn serve(node: &Arc<Node>, mut input: mpsc::Receiver<ClientFrame>, output: mpsc::Sender<ServerFrame>) {
+pub async fn serve(node: &Arc<Node>, caller: Caller, mut input: mpsc::Receiver<ClientFrame>, output: mpsc::Sender<ServerFrame>) {
     let hello = match node.host.timeout(HELLO_TIMEOUT, input.recv()).await {
         Some(Some(ClientFrame { frame: Some(In::Hello(hello)) })) => hello,
         _ => return refuse(&output, refused(Why::Invalid, "a stream begins with Hello")).await,
     };
-    match admit(node, hello, &output).await {
+    match admit(node, caller, hello, &output).await {
         Ok(client) => converse(node, &client, &mut input).await,
         Err(refusal) => refuse(&output, refusal).await,
     }
@@ -58,15 +63,23 @@ fn invalid(error: CodecError) -> Refused {
     refused(Why::Invalid, error.to_string())
 }
 
+/// Decodes something of a client's that will be in an entry.
+fn decode_part<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T, Refused> {
+    if bytes.len() > PART_BYTES_MAX {
+        return Err(refused(Why::Invalid, format!("{} bytes are too many for one request", bytes.len())));
+    }
+    decode(bytes).map_err(invalid)
+}
+
 fn unsupported(error: CodecError) -> Refused {
     let kind = if matches!(error, CodecError::Protocol { .. }) { Why::Unsupported } else { Why::Invalid };
     refused(kind, error.to_string())
 }
 
-async fn admit(node: &Arc<Node>, hello: Hello, output: &mpsc::Sender<ServerFrame>) -> Result<Admitted, Refused> {
+async fn admit(node: &Arc<Node>, caller: Caller, hello: Hello, output: &mpsc::Sender<ServerFrame>) -> Result<Admitted, Refused> {
     check_header(hello.header.as_ref(), &node.config.volume, 0).map_err(unsupported)?;
     let session = session_id(&hello.session)?;
-    let mut info: SessionInfo = decode(&hello.info).map_err(invalid)?;
+    let mut info: SessionInfo = decode_part(&hello.info)?;
     let kind = hello.kind();
     if let Err(error) = node.consensus.confirm_lead().await {
         let leader = if let ProposeError::NotLeader { leader } = error { leader } else { None };
@@ -74,9 +87,10 @@ async fn admit(node: &Arc<Node>, hello: Hello, output: &mpsc::Sender<ServerFrame
     }
     let volume = volume_of(node)?;
     check_header(hello.header.as_ref(), &node.config.volume, volume.group.0).map_err(unsupported)?;
+    let seen = if hello.rank.is_empty() { Rank::default() } else { decode(&hello.rank).map_err(invalid)? };
+    let principal = rights::authenticate(node, caller, &hello, seen)?;
     // Comes before `check_history`, which waits until this mirror has caught up with the client. While the primary elects a leader the
     // mirror cannot catch up, and a writer must go on to ask other nodes.
-    let seen = if hello.rank.is_empty() { Rank::default() } else { decode(&hello.rank).map_err(invalid)? };
     let tenure = admission::admit(node, kind, seen).await?;
     check_history(node, &hello).await?;
     // A writer's region may have left while the writer was away. It learns that from the welcome, and it registers a bucket before it takes
@@ -85,13 +99,21 @@ async fn admit(node: &Arc<Node>, hello: Hello, output: &mpsc::Sender<ServerFrame
         info.bucket
             .take_if(|bucket| volume.region_by_id(bucket.region).is_some_and(|region| region.state != RegionState::Active));
     }
+    check_owner(node, session, principal.token)?;
     let highest_sequence = match kind {
-        Kind::Writer => open_writer(node, session, &hello, &info).await?,
+        Kind::Writer => open_writer(node, session, &hello, &info, principal.token).await?,
         _ => Sequence(0),
     };
     let RegionRecord { id: region, name, .. } = region_of(&volume, &info, &hello, node)?;
-    let seen = (&hello.open[..], hello.machine);
+    let mut opens = Vec::with_capacity(hello.open.len());
+    for &ino in &hello.open {
+        opens.extend(rights::reaches(node, &principal.grant, Ino(ino))?.then_some(ino));
+    }
+    let seen = (&opens[..], hello.machine);
     let (connection, wake) = node.registry.connect(session, kind, info, name.clone(), seen, output.clone());
+    if principal.grant.is_confined() {
+        node.registry.confine(session);
+    }
     let header = node.state.header()?;
     if node.state.tenure()? != tenure {
         node.registry.disconnect(session, connection);
@@ -112,9 +134,17 @@ async fn admit(node: &Arc<Node>, hello: Hello, output: &mpsc::Sender<ServerFrame
         failovers,
         nodes: node.consensus.member_addresses(),
         machine: header.version,
+        grant: Some(principal.grant).filter(|grant| *grant != Grant::ALL).map(|grant| encode(&grant)).unwrap_or_default(),
     };
     node.registry.send(session, Out::Welcome(welcome));
-    Ok(Admitted { session, region: *region, kind, tenure, connection, wake })
+    Ok(Admitted { session, region: *region, kind, principal, tenure, connection, wake })
+}
+
+/// Refuses a client that names the session of another token. A client whose token file was replaced opens a new session then.
+fn check_owner(node: &Node, session: SessionId, token: Option<TokenId>) -> Result<(), Refused> {
+    let (exists, owner) =
+        node.state.read(|kv| Ok((farshore_meta::session(kv, session)?.is_some(), farshore_meta::token_of(kv, session)?)))?;
+    if exists && owner != token { Err(refused(Why::SessionLost, "the session belongs to another token")) } else { Ok(()) }
 }
 
 fn session_id(bytes: &[u8]) -> Result<SessionId, Refused> {
@@ -166,14 +196,24 @@ async fn check_history(node: &Arc<Node>, hello: &Hello) -> Result<(), Refused> {
 }
 
 /// Opens a writer's session with an entry (law 10). Refuses a client that resumes a session which has ended.
-async fn open_writer(node: &Arc<Node>, session: SessionId, hello: &Hello, info: &SessionInfo) -> Result<Sequence, Refused> {
+async fn open_writer(
+    node: &Arc<Node>,
+    session: SessionId,
+    hello: &Hello,
+    info: &SessionInfo,
+    token: Option<TokenId>,
+) -> Result<Sequence, Refused> {
     if let Some(existing) = node.state.read(|kv| farshore_meta::session(kv, session))? {
         return Ok(existing.high);
     }
     if hello.resumes {
         return Err(refused(Why::SessionLost, "the session has ended: what was not answered is unknown"));
     }
-    let body = SharedBody::Control(Control::OpenSession { session, info: info.clone() });
+    let info = info.clone();
+    let body = SharedBody::Control(match token {
+        Some(token) => Control::OpenSessionBy { session, info, token },
+        None => Control::OpenSession { session, info },
+    });
     match node.shared_log.propose(body).await {
         Ok(Response::Shared { outcomes, .. }) => match outcomes.first() {
             Some(Ok(_)) => Ok(Sequence(0)),
@@ -203,6 +243,10 @@ async fn converse(node: &Arc<Node>, client: &Admitted, input: &mut mpsc::Receive
         if !node.registry.is_current(client.session, client.connection) {
             break;
         }
+        if let Err(refusal) = rights::check_valid(node, &client.principal) {
+            node.registry.refuse(client.session, refusal);
+            break;
+        }
         match turn {
             Turn::Frame(Some(ClientFrame { frame: Some(frame) })) => {
                 node.registry.heard(client.session);
@@ -223,6 +267,9 @@ async fn converse(node: &Arc<Node>, client: &Admitted, input: &mut mpsc::Receive
 }
 
 async fn handle(node: &Arc<Node>, client: &Admitted, frame: In) -> Result<(), Refused> {
+    if matches!(frame, In::Capacity(_) | In::Progress(_) | In::Completions(_) | In::Listing(_)) {
+        rights::check_background_jobs(&client.principal.grant)?;
+    }
     match frame {
         In::Hello(_) => Err(refused(Why::Invalid, "Hello comes once")),
         In::Requests(requests) => queue_requests(node, client, requests).await,
@@ -233,6 +280,7 @@ async fn handle(node: &Arc<Node>, client: &Admitted, frame: In) -> Result<(), Re
                 admission::check_gate(node, client.tenure)?;
             }
             let lost = node.observations.clients.take((client.session, client.connection), renew, node.host.boot_us());
+            let lost = rights::own_blocks(node, &client.principal.grant, lost)?;
             if !lost.is_empty() {
                 node.host.spawn(node.dispatch.clone().list_lost(lost));
             }
@@ -273,16 +321,18 @@ async fn queue_requests(node: &Arc<Node>, client: &Admitted, requests: v1::Reque
     }
     admission::check_gate(node, client.tenure)?;
     for request in requests.requests {
+        let (op, grant): (Op, _) = (decode_part(&request.op)?, client.principal.grant);
         let queued = Queued {
             bytes: request.op.len(),
-            open: request.open,
+            open: request.open && rights::may_open(node, &grant, &op)?,
+            grant,
             tenure: client.tenure,
             request: SessionRequest {
                 session: client.session,
                 sequence: Sequence(request.sequence),
                 acknowledged: Sequence(requests.acknowledged),
                 at: Some(LogTime(request.at_us)).filter(|at| at.0 > 0),
-                op: decode(&request.op).map_err(invalid)?,
+                op,
             },
         };
         let sent = node.ingress.requests.send(queued).await;
@@ -294,10 +344,17 @@ async fn queue_requests(node: &Arc<Node>, client: &Admitted, requests: v1::Reque
 async fn queue_queries(node: &Arc<Node>, client: &Admitted, queries: v1::Queries) -> Result<(), Refused> {
     for asked in queries.queries {
         let query: Query = decode(&asked.query).map_err(invalid)?;
+        let grant = client.principal.grant;
+        if !query.subject().map_or(Ok(true), |ino| rights::reaches(node, &grant, ino))? {
+            let result = encode(&Err::<QueryReply, _>(ErrorKind::Stale));
+            let answers = vec![v1::Answer { id: asked.id, log_index: node.state.header()?.index.0, result }];
+            node.registry.send(client.session, Out::Answers(v1::Answers { answers }));
+            continue;
+        }
         let sent = node
             .ingress
             .queries
-            .send(QueuedQuery { session: client.session, id: asked.id, query, first: false, tenure: client.tenure })
+            .send(QueuedQuery { session: client.session, id: asked.id, query, first: false, grant, tenure: client.tenure })
             .await;
         sent.map_err(|_| refused(Why::NotReady, "the node is stopping"))?;
     }

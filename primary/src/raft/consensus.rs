@@ -24,6 +24,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tonic::async_trait;
 
+/// More than the log adds to a proposal in its entry.
+const ENVELOPE_BYTES: usize = 1024;
 /// Most entries in one replication message (law 27).
 const APPEND_ENTRIES: u64 = 256;
 /// A member counts as answering if it answered the leader within this many longest election timeouts.
@@ -135,8 +137,13 @@ impl<R: AsyncRuntime> Consensus for OpenRaft<R> {
 
     async fn submit(&self, proposal: &Proposal) -> Result<Pending, ProposeError> {
         self.state.check_version(proposal.since())?;
+        let payload = proposal.encode();
+        // The log would refuse it too, and Raft would take that for a broken disk.
+        if payload.len() > farshore_changelog::MAX_ENTRY_BYTES - ENVELOPE_BYTES {
+            return Err(ProposeError::Unknown(format!("an entry of {} bytes is too large for the log", payload.len())));
+        }
         let (responder, pending) = ProgressResponder::complete_only();
-        let sent = self.raft.client_write_ff(Payload(proposal.encode()), Some(responder)).await;
+        let sent = self.raft.client_write_ff(Payload(payload), Some(responder)).await;
         sent.map_err(|error| ProposeError::Unknown(error.to_string()))?;
         let raft = self.raft.clone();
         Ok(Box::pin(async move {

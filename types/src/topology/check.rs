@@ -3,7 +3,7 @@
 use super::error::{TopologyError, TopologyErrorKind as Kind};
 use super::section::{echo, error_at};
 use super::{CONSOLE_PROCESS, Listener, RegionSpec, Topology, VolumeSpec, bucket_process, nearest};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) fn check(topology: &Topology) -> Result<(), TopologyError> {
     let check = Check { origin: topology.origin.display().to_string(), topology };
@@ -15,6 +15,7 @@ pub(super) fn check(topology: &Topology) -> Result<(), TopologyError> {
         check.region(region)?;
     }
     check.process_names()?;
+    check.reach()?;
     check.ports()?;
     check.buckets()
 }
@@ -170,12 +171,28 @@ impl Check<'_> {
         Ok(())
     }
 
-    /// Compares ports alone. Two loopback addresses could share a port, but people would mix them up.
+    /// Refuses what is on loopback and must be reached from another host.
+    fn reach(&self) -> Result<(), TopologyError> {
+        let hosts: BTreeSet<String> = self.topology.nodes().map(|place| place.node.host()).collect();
+        let is_needed = |listener: &Listener| listener.key.starts_with("region.") && listener.key.ends_with(".listen");
+        let near =
+            listeners(self.topology).into_iter().find(|listener| is_needed(listener) && listener.address.ip().is_loopback());
+        match near.filter(|_| hosts.len() > 1) {
+            Some(Listener { key, .. }) => {
+                let mend = "give each node an address of its host, and each region a bucket that is not embedded";
+                Err(self.error(Kind::BadValue, key, "is on loopback, and nodes of other hosts cannot reach it", mend))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Compares the ports of each host. Two loopback addresses could share a port, but people would mix them up.
     fn ports(&self) -> Result<(), TopologyError> {
-        let mut taken: BTreeMap<u16, String> = BTreeMap::new();
+        let mut taken: BTreeMap<(String, u16), String> = BTreeMap::new();
         for listener in listeners(self.topology) {
+            let host = self.topology.node(&listener.process).map(|place| place.node.host()).unwrap_or_default();
             let port = listener.address.port();
-            if let Some(holder) = taken.insert(port, listener.key.clone()) {
+            if let Some(holder) = taken.insert((host, port), listener.key.clone()) {
                 let rule = format!("has port {port}, which `{holder}` has already");
                 return Err(self.error(Kind::Duplicate, listener.key, rule, "give each listener a port of its own"));
             }

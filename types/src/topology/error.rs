@@ -21,7 +21,7 @@ pub enum TopologyErrorKind {
     UnknownName,
     /// The file contains a secret. No message repeats its value (law 31).
     LiteralSecret,
-    /// A listener that is not on loopback. It would need TLS.
+    /// A listener without TLS that is not on loopback.
     OpenListener,
 }
 

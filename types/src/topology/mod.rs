@@ -1,7 +1,7 @@
 //! The topology file: regions with their metadata nodes and buckets, volumes with their mirrors and targets, and the console.
 //!
 //! [`Topology::parse`] is the only constructor, so every value of this type keeps all rules: names, ports and buckets
-//! are unique, every listener is on loopback, clusters have odd sizes, mirrors name regions that have nodes, and targets those that
+//! are unique, only nodes listen off loopback, clusters have odd sizes, mirrors name regions that have nodes, and targets those that
 //! have only a bucket. Features of later versions are refused as "not available yet"; nothing in the file is silently ignored
 //! (law 28).
 //! Every error names the key, the rule and the correction (law 30), and no error repeats a secret (law 31).
@@ -12,6 +12,7 @@ mod error;
 mod fencing;
 mod nearest;
 mod parse;
+mod remote;
 mod rewrite;
 mod secrets;
 mod section;
@@ -51,6 +52,8 @@ pub struct Topology {
     /// The data directory of `farshore up`, relative to the file's directory; `None`: the caller's default.
     pub data_dir: Option<PathBuf>,
     pub console: Option<SocketAddr>,
+    /// `None`: the files are in the world's directory.
+    pub tls: Option<TlsFiles>,
     pub raft: RaftTimes,
     pub log: LogLimits,
     /// How long a client may be silent. After that it uses nothing from its caches, its session may end, and deleted blocks are
@@ -59,6 +62,14 @@ pub struct Topology {
     /// In the order of the file.
     regions: Vec<RegionSpec>,
     volumes: Vec<VolumeSpec>,
+}
+
+/// The files of PEM on each node's host, relative to the topology's directory.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TlsFiles {
+    pub ca: PathBuf,
+    pub cert: PathBuf,
+    pub key: PathBuf,
 }
 
 /// How long every node's log may grow.
@@ -108,6 +119,12 @@ impl NodeSpec {
     pub fn address(&self) -> String {
         self.advertise.clone().unwrap_or_else(|| self.listen.to_string())
     }
+
+    /// The host in that address; empty if the node listens on loopback.
+    pub fn host(&self) -> String {
+        let address = Some(self.address()).filter(|_| !self.listen.ip().is_loopback()).unwrap_or_default();
+        address.rsplit_once(':').map(|(host, _)| host.to_owned()).unwrap_or_default()
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -138,6 +155,8 @@ pub enum Credentials {
     Env(String),
     /// What the cloud's own tools use on the machine: variables, profiles, or the machine's role.
     Chain,
+    /// A token file, which has keys by the URLs of buckets. Only [`Topology::of_volume`] has this.
+    Token(PathBuf),
     /// None, for a directory. The rights of its files count.
     None,
 }
@@ -260,6 +279,11 @@ impl Topology {
     /// created.
     pub fn node(&self, name: &str) -> Option<NodePlace<'_>> {
         self.nodes().find(|place| place.node.name == name)
+    }
+
+    /// Whether any node can be reached from another machine.
+    pub fn is_off_loopback(&self) -> bool {
+        self.nodes().any(|place| !place.node.listen.ip().is_loopback())
     }
 
     /// The directory that relative paths in the file start from.

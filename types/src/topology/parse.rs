@@ -4,7 +4,7 @@ use super::error::{TopologyError, TopologyErrorKind as Kind};
 use super::section::{Keys, Section, echo, error_at};
 use super::{
     CLUSTERS_MAX, FORMAT, LogLimits, MirrorSpec, NODES_MAX, NodeSpec, REGIONS_MAX, RaftTimes, RegionSpec, TEXT_BYTES_MAX,
-    TargetSpec, Topology, VolumeSpec, bucket, fencing, nearest, secrets,
+    TargetSpec, TlsFiles, Topology, VolumeSpec, bucket, fencing, nearest, secrets,
 };
 use crate::{ByteCount, Compression, MAX_BLOCK_SIZE, MIN_BLOCK_SIZE};
 use std::path::{Path, PathBuf};
@@ -12,10 +12,11 @@ use std::time::Duration;
 use toml::{Table, Value};
 
 const TOP: Keys = Keys {
-    known: &["format", "name", "data_dir", "console", "defaults", "raft", "log", "clients", "region", "volume"],
-    later: &["tls", "alerts", "limits", "full_sync"],
+    known: &["format", "name", "data_dir", "console", "tls", "defaults", "raft", "log", "clients", "region", "volume"],
+    later: &["alerts", "limits", "full_sync"],
 };
 const CONSOLE: Keys = Keys { known: &["listen"], later: &[] };
+const TLS: Keys = Keys { known: &["ca", "cert", "key"], later: &["client_names"] };
 const DEFAULTS: Keys = Keys { known: &["trash_days", "fencing"], later: &["retention"] };
 const RAFT: Keys = Keys { known: &["heartbeat", "election_timeout"], later: &[] };
 const LOG: Keys = Keys { known: &["checkpoint_entries", "retention"], later: &["format", "level"] };
@@ -43,23 +44,23 @@ const TARGET: Keys = Keys { known: &["rpo_data"], later: &["history", "exclude"]
 const FULL_SYNC: Keys = Keys { known: &["every"], later: &["start", "timezone", "window", "listing", "budget"] };
 
 /// Default interval between two full syncs: a week.
-const FULL_SYNC_EVERY: Duration = Duration::from_secs(7 * 86_400);
+pub(super) const FULL_SYNC_EVERY: Duration = Duration::from_secs(7 * 86_400);
 /// Shortest interval of full syncs: below it one run would not end before the next.
 const FULL_SYNC_EVERY_MIN: Duration = Duration::from_secs(1);
 const BLOCK_SIZE: ByteCount = ByteCount(4 << 20);
 /// A follower stands for election after `election_max` and a random time between `election_min` and `election_max`: 0.6 to 0.8 s
 /// after the last heartbeat. With these times callers waited for less than a second in each of one hundred kills of the leader,
 /// on a busy machine of two processors. Pre-votes keep one slow node from unseating a leader.
-const RAFT_TIMES: RaftTimes = RaftTimes {
+pub(super) const RAFT_TIMES: RaftTimes = RaftTimes {
     heartbeat: Duration::from_millis(75),
     election_min: Duration::from_millis(200),
     election_max: Duration::from_millis(400),
 };
 /// Fewest entries between two checkpoints. With fewer, a node would spend most of its time on checkpoints.
 const CHECKPOINT_ENTRIES_MIN: i64 = 100;
-const LOG_LIMITS: LogLimits = LogLimits { checkpoint_entries: 100_000, retention: ByteCount(8 << 30) };
+pub(super) const LOG_LIMITS: LogLimits = LogLimits { checkpoint_entries: 100_000, retention: ByteCount(8 << 30) };
 const HEARTBEAT_MIN: Duration = Duration::from_millis(10);
-const SESSION_LEASE: Duration = Duration::from_secs(60);
+pub(super) const SESSION_LEASE: Duration = Duration::from_secs(60);
 /// Shortest session lease. With a shorter one, a client on a busy machine would count as silent all the time.
 const SESSION_LEASE_MIN: Duration = Duration::from_secs(1);
 
@@ -82,6 +83,7 @@ pub(super) fn parse(text: &str, path: &Path) -> Result<Topology, TopologyError> 
         text: text.to_owned(),
         data_dir: top.text("data_dir")?.map(PathBuf::from),
         console: top.section("console", &CONSOLE)?.map(|console| console.required_listener("listen")).transpose()?,
+        tls: top.section("tls", &TLS)?.map(|section| tls(&section)).transpose()?,
         raft: raft(&top)?,
         log: log(&top)?,
         session_lease: session_lease(&top)?,
@@ -131,6 +133,11 @@ fn trash_days(section: &Section, default: u32) -> Result<u32, TopologyError> {
             Err(section.error(Kind::NotAvailableYet, "trash_days", "other than 0 is not available yet", mend))
         }
     }
+}
+
+fn tls(section: &Section) -> Result<TlsFiles, TopologyError> {
+    let path = |key| section.required_text(key).map(PathBuf::from);
+    Ok(TlsFiles { ca: path("ca")?, cert: path("cert")?, key: path("key")? })
 }
 
 fn raft(top: &Section) -> Result<RaftTimes, TopologyError> {
@@ -255,12 +262,12 @@ fn node(region: &Section, at: usize, item: &Value) -> Result<NodeSpec, TopologyE
         let rule = format!("is not an address{}", echo(text));
         return Err(section.error(Kind::BadValue, "advertise", rule, "write HOST:PORT, as others dial it"));
     }
-    Ok(NodeSpec {
-        name: name.to_owned(),
-        listen: section.required_listener("listen")?,
-        advertise: advertise.map(str::to_owned),
-        metrics: section.listener("metrics")?,
-    })
+    let listen = section.address("listen")?.ok_or_else(|| section.missing("listen"))?;
+    if listen.ip().is_unspecified() && advertise.is_none() {
+        let rule = format!("listens on {}, which nobody can dial", listen.ip());
+        return Err(section.error(Kind::BadValue, "listen", rule, "add advertise = \"HOST:PORT\", or name the host's address"));
+    }
+    Ok(NodeSpec { name: name.to_owned(), listen, advertise: advertise.map(str::to_owned), metrics: section.listener("metrics")? })
 }
 
 fn volumes(top: &Section, defaults: Defaults) -> Result<Vec<VolumeSpec>, TopologyError> {

@@ -117,8 +117,8 @@ impl<'a> Section<'a> {
         self.parsed(name, units::parse_size, "is not a size", "write a number and B, KiB, MiB, GiB or TiB, such as \"4MiB\"")
     }
 
-    /// An address to listen on. It must be on loopback, since there is no TLS yet, and its port must not be 0.
-    pub fn listener(&self, name: &str) -> Result<Option<SocketAddr>, TopologyError> {
+    /// An address to listen on. Its port must not be 0.
+    pub fn address(&self, name: &str) -> Result<Option<SocketAddr>, TopologyError> {
         let mend = "write ADDRESS:PORT, such as \"127.0.0.1:7411\"";
         let Some(address) = self.parsed(name, |text| text.parse::<SocketAddr>().ok(), "is not an address", mend)? else {
             return Ok(None);
@@ -126,8 +126,14 @@ impl<'a> Section<'a> {
         if address.port() == 0 {
             return Err(self.error(Kind::BadValue, name, "has port 0, which means a random port", "give it a fixed port"));
         }
+        Ok(Some(address))
+    }
+
+    /// The same for a server without TLS, which must be on loopback.
+    pub fn listener(&self, name: &str) -> Result<Option<SocketAddr>, TopologyError> {
+        let Some(address) = self.address(name)? else { return Ok(None) };
         if !address.ip().is_loopback() {
-            let rule = format!("listens on {}, which is off loopback, and TLS is not available yet", address.ip());
+            let rule = format!("listens on {}, which is off loopback, and only nodes speak TLS", address.ip());
             return Err(self.error(
                 Kind::OpenListener,
                 name,

@@ -72,7 +72,7 @@ fn an_unknown_key_is_refused_with_its_neighbour() {
 
 #[test]
 fn what_comes_later_is_refused_and_never_ignored() {
-    let top = ["[tls]\nca = \"x\"", "[alerts]\n", "[[limits]]\nto = \"eu-west\"", "[full_sync]\n"];
+    let top = ["[alerts]\n", "[[limits]]\nto = \"eu-west\"", "[full_sync]\n"];
     for text in top {
         let key = text.trim_matches(['[', '\n']).split(']').next().unwrap();
         refused(with("[raft]", &format!("{text}\n[raft]")), Kind::NotAvailableYet, key);
@@ -168,7 +168,8 @@ fn the_traps_of_the_operators_surface_are_refused() {
     let node = "  { name = \"euw-c\", listen = \"127.0.0.1:7433\", metrics = \"127.0.0.1:7533\" },\n";
     refused(with(node, ""), Kind::BadValue, "region.eu-west.nodes");
     for open in ["0.0.0.0:7411", "10.1.1.11:7411", "[::]:7411"] {
-        refused(with("127.0.0.1:7411", open), Kind::OpenListener, "region.us-east.nodes[0].listen");
+        refused(with("127.0.0.1:7511", open), Kind::OpenListener, "region.us-east.nodes[0].metrics");
+        refused(with("127.0.0.1:7421", open), Kind::OpenListener, "region.us-east.bucket.listen");
     }
     refused(with("127.0.0.1:7400", "0.0.0.0:7400"), Kind::OpenListener, "console.listen");
     let (before, rest) = DEFAULT.split_once("[region.eu-west]").unwrap();
@@ -435,4 +436,22 @@ fn a_witness_is_honoured_or_refused_by_name() {
     let alone = DEFAULT.split_once("[region.eu-west]").unwrap().0;
     let alone = format!("{alone}[volume.demo]\ninitial_primary = \"us-east\"\n{FENCING}{WITNESS}");
     assert!(refused(parse(&alone), Kind::BadValue, "volume.demo.witness").rule.contains("two regions"));
+}
+
+#[test]
+fn nodes_on_several_hosts_may_share_a_port_and_need_addresses_that_the_others_reach() {
+    let hosts = |second: &str, bucket: &str| {
+        parse(&format!(
+            "format = 1\nname = \"w\"\n[tls]\nca = \"ca.pem\"\ncert = \"node.pem\"\nkey = \"node.key\"\n[region.r]\nbucket = {{ {bucket} }}\n\
+             nodes = [{{ name = \"a\", listen = \"10.0.0.1:1\", metrics = \"127.0.0.1:2\" }}, {{ name = \"b\", {second} }},\n\
+             {{ name = \"c\", listen = \"0.0.0.0:1\", advertise = \"c.example:1\", metrics = \"127.0.0.1:2\" }}]\n\
+             [volume.v]\ninitial_primary = \"r\"\n"
+        ))
+    };
+    let (listen, shared) = ("listen = \"10.0.0.2:1\"", "url = \"file:///b\"");
+    assert!(hosts(listen, shared).unwrap().is_off_loopback());
+    refused(hosts("listen = \"10.0.0.1:1\"", shared), Kind::Duplicate, "region.r.nodes[1].listen");
+    refused(hosts("listen = \"0.0.0.0:1\"", shared), Kind::BadValue, "region.r.nodes[1].listen");
+    refused(hosts("listen = \"127.0.0.1:3\"", shared), Kind::BadValue, "region.r.nodes[1].listen");
+    refused(hosts(listen, "url = \"embedded://bucket\", listen = \"127.0.0.1:3\""), Kind::BadValue, "region.r.bucket.listen");
 }

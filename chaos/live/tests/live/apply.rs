@@ -138,7 +138,7 @@ fn laws_14_and_23_a_mirror_comes_loses_its_nodes_gets_new_ones_and_is_destroyed_
     // The request arrives after all, and the operator takes the removal back.
     world.resume("ap-a");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let (client, address) = (AdminClient::new("demo", SOON), format!("127.0.0.1:{port}"));
+    let (client, address) = (AdminClient::new(world.identity(), "demo", SOON), format!("127.0.0.1:{port}"));
     wait_for("the mirror to retire", SOON, || runtime.block_on(client.call(&address, &AdminCall::Retire { cluster: 3 })).ok());
     world.edit_topology(|_| with_mirror);
     world.cli(&["apply", "--wait"]).done();

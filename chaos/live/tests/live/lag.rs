@@ -22,14 +22,22 @@ fn figures(lag: &Value) -> (u64, u64) {
 
 /// The console's response to a request for a path.
 pub fn console(world: &World, path: &str) -> String {
-    let topology = std::fs::read_to_string(world.dir().join("topology.toml")).unwrap();
-    get(topology.split("[console]").nth(1).unwrap().split('"').nth(1).unwrap(), path)
+    let link = world.cli(&["console", "--link"]).done().text();
+    let (address, login) = link.trim().strip_prefix("http://").and_then(|rest| rest.split_at_checked(rest.find('/')?)).unwrap();
+    let answer = get(address, login);
+    let cookie = answer.split_once("set-cookie: ").and_then(|(_, rest)| rest.split(';').next()).expect(&answer);
+    assert!(get(address, login).starts_with("HTTP/1.1 401"), "a link works once");
+    get_with(address, path, &format!("Cookie: {cookie}\r\n"))
 }
 
 /// The response of the HTTP server at `address` to a request for a path.
 pub fn get(address: &str, path: &str) -> String {
+    get_with(address, path, "")
+}
+
+fn get_with(address: &str, path: &str, headers: &str) -> String {
     let mut stream = TcpStream::connect(address).unwrap();
-    write!(stream, "GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n").unwrap();
+    write!(stream, "GET {path} HTTP/1.1\r\nHost: {address}\r\n{headers}Connection: close\r\n\r\n").unwrap();
     let mut answer = String::new();
     stream.read_to_string(&mut answer).unwrap();
     answer

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "these are tests")]
 
+mod access;
 mod apply;
 mod buckets;
 mod clouds;
@@ -15,6 +16,7 @@ mod field;
 mod handovers;
 mod heal;
 mod health;
+mod hosts;
 mod kills;
 mod lag;
 mod leases;

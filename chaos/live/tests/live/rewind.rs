@@ -32,7 +32,7 @@ fn stand_alike(world: &World) -> (u64, String) {
 
 fn rewind(world: &World, region: &str, to: u64) -> Result<AdminAnswer, AdminError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let client = AdminClient::new("demo", SOON);
+    let client = AdminClient::new(world.identity(), "demo", SOON);
     wait_for("the leader to answer", SOON, || {
         let address = world.address(&world.leader(region)?)?;
         match runtime.block_on(client.call(&address, &AdminCall::Rewind { to })) {

@@ -53,7 +53,7 @@ impl Clusters {
     pub(super) fn of(args: &Common) -> Result<Clusters, CliError> {
         let world = args.world.running()?;
         let volume = world.volume(args.volume.as_deref())?.name.clone();
-        Ok(Clusters { client: AdminClient::new(volume.clone(), CALL_DEADLINE), world, volume, leaders: RefCell::default() })
+        Ok(Clusters { client: world.admin(CALL_DEADLINE)?, world, volume, leaders: RefCell::default() })
     }
 
     /// Refuses a region without a cluster.

@@ -7,7 +7,7 @@ use crate::error::{CliError, Done, EXIT_DONE};
 use crate::output::{print, print_json};
 use crate::progress::{Progress, Unit};
 use crate::topology_file::World;
-use crate::world::process;
+use crate::world::{hosts, process};
 use farshore_console::observe::addresses;
 use farshore_types::topology::{NodePlace, RegionSpec, nearest};
 use farshore_wire::admin::{AdminAnswer, AdminCall, MembersView, NewMember};
@@ -49,7 +49,7 @@ impl Report {
 }
 
 pub async fn add(name: &str, args: &ChangeArgs) -> Result<Report, CliError> {
-    let world = args.world.declared()?;
+    let world = args.world.to_change().await?;
     let place = declared(&world, name)?;
     let cluster = Cluster::of(&world, place.region)?;
     let change = MemberChange { add: Some(arrival(&world, place, &cluster.client).await?), remove: None };
@@ -57,13 +57,13 @@ pub async fn add(name: &str, args: &ChangeArgs) -> Result<Report, CliError> {
 }
 
 pub async fn remove(name: &str, args: &ChangeArgs) -> Result<Report, CliError> {
-    let world = args.world.declared()?;
+    let world = args.world.to_change().await?;
     let (cluster, id) = Cluster::with_member(&world, name).await?;
     cluster.carry_out(&MemberChange { add: None, remove: Some(id) }, (None, Some(name)), args).await
 }
 
 pub async fn replace(old: &str, new: &str, args: &ChangeArgs) -> Result<Report, CliError> {
-    let world = args.world.declared()?;
+    let world = args.world.to_change().await?;
     let place = declared(&world, new)?;
     let cluster = Cluster::of(&world, place.region)?;
     let arrives = arrival(&world, place, &cluster.client).await?;
@@ -93,7 +93,9 @@ fn declared<'w>(world: &'w World, name: &str) -> Result<NodePlace<'w>, CliError>
 /// Asks the new node for its id. If this machine has the world, the node is started first.
 async fn arrival(world: &World, place: NodePlace<'_>, client: &AdminClient) -> Result<NewMember, CliError> {
     let (name, address) = (&place.node.name, place.node.address());
-    if world.dir.exists() {
+    if hosts::has_hosts(world)? {
+        hosts::await_node(world, place).await?;
+    } else if world.dir.exists() {
         up::start_node(world, name).await?;
     }
     let health = client.health(&address).await.map_err(|error| {
@@ -125,8 +127,7 @@ struct Cluster<'w> {
 
 impl<'w> Cluster<'w> {
     fn of(world: &'w World, region: &'w RegionSpec) -> Result<Cluster<'w>, CliError> {
-        let volume = world.volume(None)?.name.clone();
-        Ok(Cluster { world, region, client: AdminClient::new(volume, CALL_DEADLINE) })
+        Ok(Cluster { world, region, client: world.admin(CALL_DEADLINE)? })
     }
 
     /// Finds the cluster with a member of this name, even if the topology no longer declares the node.
@@ -186,6 +187,7 @@ impl<'w> Cluster<'w> {
             tokio::time::sleep(LOOK_EVERY).await;
         };
         progress.finish();
+        hosts::publish_nodes(self.world).await?;
         let ended = old.filter(|old| new != Some(*old)).map(|old| self.removed_process_state(old));
         Ok(Report {
             region: self.region.name.clone(),
@@ -218,7 +220,7 @@ impl<'w> Cluster<'w> {
 
     /// Says whether a removed node's process has ended. A node ends by itself when it learns that it was removed.
     fn removed_process_state(&self, old: &str) -> String {
-        if !self.world.dir.exists() {
+        if !self.world.dir.exists() || hosts::has_hosts(self.world).unwrap_or(true) {
             return format!("{old} ends by itself when it learns of its removal");
         }
         match process::has_ended(&self.world.dir, old, ENDS_WITHIN) {

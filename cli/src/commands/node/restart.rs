@@ -6,11 +6,10 @@ use crate::commands::up;
 use crate::error::{CliError, Done, EXIT_DONE};
 use crate::output::{print, print_json};
 use crate::topology_file::World;
-use crate::world::process;
+use crate::world::{hosts, process};
 use farshore_console::observe::addresses;
 use farshore_types::topology::NodePlace;
 use farshore_wire::admin::{AdminAnswer, AdminCall, MembersView};
-use farshore_wire::admin_client::AdminClient;
 use serde::Serialize;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -28,6 +27,10 @@ struct Restarted {
 
 pub async fn run(args: &RestartArgs) -> Done {
     let world = args.world.running()?;
+    if hosts::has_hosts(&world)? {
+        let mend = "run `systemctl restart farshore-node@NAME` on one host after another: a node hands over its leadership first";
+        return Err(CliError::usage("the nodes of this world run on their own hosts", mend));
+    }
     if !world.dir.exists() {
         let what = format!("no world lives in {}", world.dir.root().display());
         return Err(CliError::usage(
@@ -88,7 +91,7 @@ fn missing(view: &MembersView, node: &str, when: Moment) -> Vec<String> {
 /// Waits until the voters of the node's cluster answer and have caught up. Otherwise stopping one node could cost the cluster its
 /// quorum.
 async fn whole(world: &World, place: NodePlace<'_>, when: Moment) -> Result<(), CliError> {
-    let client = AdminClient::new(world.volume(None)?.name.clone(), CALL_DEADLINE);
+    let client = world.admin(CALL_DEADLINE)?;
     let addresses = addresses(place.region);
     let end = Instant::now() + CAUGHT_UP_WITHIN;
     loop {

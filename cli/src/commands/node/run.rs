@@ -4,8 +4,8 @@ use super::witness::BucketWitness;
 use crate::error::{CliError, Done, EXIT_DONE};
 use crate::shutdown;
 use crate::topology_file::{World, WorldArgs};
-use crate::world::process;
 use crate::world::record::WorldRecord;
+use crate::world::{hosts, process, tls};
 use farshore_console::observe::addresses;
 use farshore_node::witness::WitnessConfig;
 use farshore_node::{MirrorConfig, RunConfig};
@@ -14,7 +14,6 @@ use farshore_primary::{MACHINE_VERSION, NodeConfig};
 use farshore_types::NodeId;
 use farshore_types::topology::{NodePlace, nearest};
 use farshore_wire::admin::Health;
-use farshore_wire::admin_client::AdminClient;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -35,6 +34,13 @@ pub async fn run(name: &str, world: &WorldArgs) -> Done {
         };
         return Err(CliError::usage(format!("the topology has no node {name:?}"), mend));
     };
+    let region = place.region.name.clone();
+    let identity = tls::of_node(&world.dir, &world.topology)?;
+    let mut world = world.with_identity(identity);
+    if hosts::has_hosts(&world)? {
+        hosts::number_clusters(&mut world, &region).await?;
+    }
+    let place = world.topology.node(name).expect("it was found above");
     let config = config_of(&world, place, former(&world, place).await?)?;
     if let Some(listen) = place.node.metrics {
         crate::exporter::serve(listen, "change the node's `metrics` key to a free address of this machine").await?;
@@ -54,11 +60,12 @@ async fn former(world: &World, place: NodePlace<'_>) -> Result<NodeId, CliError>
     let others: Vec<String> =
         place.region.nodes.iter().filter(|other| other.name != *name).map(|other| other.address()).collect();
     // A cluster that `up` has not created yet has no members.
-    let unfounded = WorldRecord::load(&world.dir)?.is_some_and(|record| !record.is_founded(&place.region.name));
+    let unfounded =
+        WorldRecord::load(&world.dir)?.is_some_and(|record| !record.has_hosts() && !record.is_founded(&place.region.name));
     if others.is_empty() || unfounded || world.dir.node(name).join(IDENTITY).exists() {
         return Ok(NodeId(0));
     }
-    let client = AdminClient::new(world.volume(None)?.name.clone(), FORMER_ASK);
+    let client = world.admin(FORMER_ASK)?;
     let end = Instant::now() + FORMER_WITHIN;
     loop {
         let health: Vec<Health> = client.health_of_all(&others).await.into_iter().flatten().collect();
@@ -77,7 +84,10 @@ async fn former(world: &World, place: NodePlace<'_>) -> Result<NodeId, CliError>
 fn config_of(world: &World, place: NodePlace<'_>, id: NodeId) -> Result<RunConfig, CliError> {
     let volume = world.volume(None)?;
     let (region, node) = (place.region, place.node);
-    let others = world.topology.clusters().filter(|other| other.name != region.name);
+    // The file on a host may have a mirror that was not added yet.
+    let record = WorldRecord::load(&world.dir)?.filter(WorldRecord::has_hosts);
+    let is_numbered = |name: &str| record.as_ref().is_none_or(|record| record.cluster_of(name).is_some());
+    let others = world.topology.clusters().filter(|other| other.name != region.name && is_numbered(&other.name));
     let witness = volume.witness.as_ref().map(|spec| WitnessConfig {
         object: Arc::new(BucketWitness::new(world.clone(), spec.bucket.clone(), node.listen.to_string())),
         automatic: spec.automatic_failover,
@@ -99,5 +109,6 @@ fn config_of(world: &World, place: NodePlace<'_>, id: NodeId) -> Result<RunConfi
         session_lease: world.topology.session_lease,
     };
     let examiner = Some(crate::commands::doctor::examiner(world, &node.name));
-    Ok(RunConfig { node: config, listen: node.listen, directory: world.dir.node(&node.name), mirror, examiner })
+    let (tls, settings) = (world.identity()?, hosts::settings(&world.topology));
+    Ok(RunConfig { node: config, listen: node.listen, tls, settings, directory: world.dir.node(&node.name), mirror, examiner })
 }

@@ -11,7 +11,7 @@ use farshore_objects::{Bucket, BucketError, Tag};
 use farshore_types::BucketKind;
 use farshore_types::topology::BucketSpec;
 use farshore_wire::admin::{AdminAnswer, AdminCall};
-use farshore_wire::admin_client::{AdminClient, unexpected};
+use farshore_wire::admin_client::unexpected;
 use futures::future::BoxFuture;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -46,7 +46,7 @@ impl BucketWitness {
     }
 
     async fn ask_name(&self) -> Result<String, String> {
-        let client = AdminClient::new(self.world.topology.volumes()[0].name.clone(), CALL_DEADLINE);
+        let client = self.world.admin(CALL_DEADLINE).map_err(|error| error.what)?;
         match client.call(&self.node, &AdminCall::Volume).await.map_err(|error| error.to_string())? {
             AdminAnswer::Volume { volume } => Ok(format!("{}/farshore_witness_{}", volume.name, volume.uuid)),
             other => Err(unexpected(&self.node, &other).to_string()),
@@ -114,7 +114,7 @@ mod tests {
         let text = format!("{DEFAULT_TOPOLOGY}fencing = \"witness\"\nwitness = {{ {bucket} }}\n");
         let topology = Topology::parse(&text, "t").unwrap();
         let spec = topology.witness().unwrap().bucket.clone();
-        let witness = BucketWitness::new(World { topology, dir: WorldDir::new("/w") }, spec, String::new());
+        let witness = BucketWitness::new(World::new(topology, WorldDir::new("/w"), None), spec, String::new());
         witness.name.set("demo/witness".to_owned()).unwrap();
         witness
     }

@@ -21,7 +21,13 @@ fn room_for(blocks: u64) -> u64 {
 }
 
 async fn open(paths: &[PathBuf], volume: u8, size: u64, free: FreeSpace) -> Arc<BlockCache> {
-    let mut config = ClientConfig::new("demo", "us-east", vec![], vec![]);
+    let mut config = ClientConfig::new(
+        farshore_wire::tls::Identity::sample(farshore_wire::tls::Holder::Operator),
+        "demo",
+        "us-east",
+        vec![],
+        vec![],
+    );
     (config.cache_dirs, config.cache_size, config.cache_free) = (paths.to_vec(), size, free);
     BlockCache::open(&config, Uuid([volume; 16]), &Arc::default()).await.unwrap().unwrap()
 }
@@ -231,7 +237,13 @@ async fn a_client_starts_if_any_of_its_directories_works() {
     let cache = open(&[broken.clone(), dir.path().join("good")], 1, 1 << 20, FreeSpace::Bytes(0)).await;
     store(&cache, 1).await.unwrap();
     assert!(cache.trouble().unwrap().contains("file/cache is left alone"));
-    let mut config = ClientConfig::new("demo", "us-east", vec![], vec![]);
+    let mut config = ClientConfig::new(
+        farshore_wire::tls::Identity::sample(farshore_wire::tls::Holder::Operator),
+        "demo",
+        "us-east",
+        vec![],
+        vec![],
+    );
     config.cache_dirs = vec![broken];
     let refused = BlockCache::open(&config, Uuid([1; 16]), &Arc::default()).await.unwrap_err();
     assert!(refused.to_string().contains("file/cache cannot be used"), "{refused}");

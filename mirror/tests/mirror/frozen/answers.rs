@@ -69,7 +69,7 @@ async fn a_leader_serves_a_client_of_version_1() {
     }
     let serving = tokio::spawn({
         let node = node.clone();
-        async move { node.serve_session(input, output).await }
+        async move { node.serve_session(farshore_wire::accept::Caller::LOCAL, input, output).await }
     });
     let (mut welcomed, mut made, mut found) = (false, false, false);
     while !(welcomed && made && found) {

@@ -1,0 +1,132 @@
+//! Hosts of a world that `up` does not run: a network namespace and a directory each, with lines between all of them.
+//!
+//! Scripts run as an operator types them. Two programs are imitated, because the test machine has neither server: `ssh` enters the host's
+//! namespace and puts the host's directory before `/etc/`, and `systemctl` runs the `ExecStart` of the shipped unit.
+
+use crate::line::End;
+use crate::namespace::Namespace;
+use crate::process::{self, Ended};
+use crate::world::SOON;
+use crate::{Line, LineSpec, binary, fuse};
+use std::fs;
+use std::net::SocketAddr;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+const UNIT: &str = include_str!("../../../packaging/farshore-node@.service");
+const SSH: &str = r#"HOST=$ROOT/${1#root@}; export HOST; cd "$HOST"
+exec nsenter --net="$HOST/net" sh -ec "$(printf %s "$2" | sed "s# /etc/# $HOST/etc/#g")""#;
+const SYSTEMCTL: &str = r#"[ "$1 $2" = "enable --now" ]
+set -- $(sed -n "s#^ExecStart=/usr/bin/##p" "$ROOT/unit" | sed "s#%i#${3#farshore-node@}#; s# /# $HOST/#g")
+setsid "$@" </dev/null >>"$HOST/log" 2>&1 &
+echo $! >"$HOST/pid""#;
+
+/// A host: its name, its region, and the one address on which it listens.
+pub type HostSpec = (&'static str, &'static str, &'static str);
+
+/// Dropping it kills the hosts' nodes and removes their mounts.
+pub struct Hosts {
+    root: tempfile::TempDir,
+    hosts: Vec<(HostSpec, Namespace)>,
+    /// Each with whether it crosses between regions.
+    lines: Vec<(Line, bool)>,
+}
+
+impl Hosts {
+    /// `far` is the line between any two hosts of different regions.
+    pub fn start(specs: &[HostSpec], far: LineSpec) -> Hosts {
+        let base = std::env::var_os("FARSHORE_WORLDS").map_or_else(std::env::temp_dir, PathBuf::from);
+        let root = tempfile::Builder::new().prefix("farshore-hosts-").tempdir_in(base).unwrap();
+        let bin = root.path().join("bin");
+        fs::create_dir(&bin).unwrap();
+        fs::write(root.path().join("unit"), UNIT).unwrap();
+        ["farshore", "mount.farshore"].iter().for_each(|name| symlink(binary::farshore(), bin.join(name)).unwrap());
+        for (name, script) in [("ssh", SSH), ("systemctl", SYSTEMCTL)] {
+            // A file that this process has written cannot be run while a process that another test starts has its descriptor.
+            fs::write(root.path().join(name), format!("#!/bin/sh -e\n{script}\n")).unwrap();
+            assert!(Command::new("install").arg(root.path().join(name)).arg(&bin).status().unwrap().success());
+        }
+        let hosts: Vec<_> = specs.iter().map(|spec| (*spec, Namespace::of_host())).collect();
+        for ((name, ..), namespace) in &hosts {
+            fs::create_dir_all(root.path().join(name).join("etc/farshore")).unwrap();
+            symlink(namespace.path(), root.path().join(name).join("net")).unwrap();
+        }
+        let mut lines = vec![];
+        for (one, other) in hosts.iter().enumerate().flat_map(|(at, one)| hosts[..at].iter().map(move |other| (one, other))) {
+            let ends = [one, other].map(|((name, _, address), namespace)| End {
+                region: name,
+                namespace,
+                listeners: vec![((*name).to_owned(), address.parse::<SocketAddr>().unwrap())],
+            });
+            let is_far = one.0.1 != other.0.1;
+            lines.push((Line::between(ends, if is_far { far } else { LineSpec::default() }), is_far));
+        }
+        Hosts { root, hosts, lines }
+    }
+
+    /// The host's directory, in which its scripts begin.
+    pub fn dir(&self, host: &str) -> PathBuf {
+        self.root.path().join(host)
+    }
+
+    pub fn namespace(&self, host: &str) -> &Namespace {
+        &self.hosts.iter().find(|((name, ..), _)| *name == host).expect("it is one of the hosts").1
+    }
+
+    /// Runs a script on a host, until its first command that fails.
+    pub fn try_run(&self, host: &str, script: &str) -> Ended {
+        eprintln!("{host}$ {script}");
+        let mut command = Command::new("sh");
+        let path = format!("{}:/usr/bin:/bin", self.root.path().join("bin").display());
+        command.args(["-ec", script]).current_dir(self.dir(host)).env_clear();
+        command.env("PATH", path).env("ROOT", self.root.path()).env("TMPDIR", self.dir(host));
+        self.namespace(host).enter(&mut command);
+        process::run(&mut command, 3 * SOON)
+    }
+
+    /// The same for a script that must succeed. Returns what it has printed.
+    #[track_caller]
+    pub fn run(&self, host: &str, script: &str) -> String {
+        let Ended { status, stdout, stderr } = self.try_run(host, script);
+        let stdout = String::from_utf8_lossy(&stdout).into_owned();
+        assert!(status.success(), "{script} failed ({status}): {stdout}{stderr}");
+        stdout
+    }
+
+    /// Cuts or mends all lines between regions.
+    pub fn set_cut(&self, is_cut: bool) {
+        self.lines.iter().filter(|(_, is_far)| *is_far).for_each(|(line, _)| if is_cut { line.cut() } else { line.mend() });
+    }
+
+    /// Kills a host's node, if it has one.
+    pub fn kill(&self, host: &str) {
+        let pid = fs::read_to_string(self.dir(host).join("pid")).ok().and_then(|text| text.trim().parse().ok());
+        if let Some(pid) = pid.filter(|pid| process::runs(*pid, binary::farshore())) {
+            process::signal(pid, libc::SIGKILL);
+            process::is_gone_within(pid, SOON);
+        }
+    }
+}
+
+fn print_logs(directory: &Path) {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
+    for path in entries.filter(|path| path.to_string_lossy().ends_with("log")) {
+        eprintln!("--- {} ---\n{}", path.display(), fs::read_to_string(&path).unwrap_or_default());
+    }
+}
+
+impl Drop for Hosts {
+    fn drop(&mut self) {
+        for mounted in fuse::mounts().into_iter().filter(|mounted| mounted.point.starts_with(self.root.path())) {
+            fuse::abort(mounted.connection);
+            fuse::detach(&mounted.point);
+        }
+        for ((name, ..), _) in &self.hosts {
+            if std::thread::panicking() {
+                print_logs(&self.dir(name));
+            }
+            self.kill(name);
+        }
+    }
+}

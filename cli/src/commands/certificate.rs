@@ -1,0 +1,81 @@
+//! `farshore certificate init | node | client`: an authority and its certificates, for operators who have none.
+
+use crate::error::{CliError, Done, EXIT_DONE};
+use crate::output::print;
+use crate::topology_file::WorldArgs;
+use crate::world::tls;
+use farshore_types::rfc3339;
+use farshore_types::topology::units;
+use farshore_wire::tls::{Holder, Identity};
+use farshore_wire::token::TokenFile;
+use std::path::PathBuf;
+use std::time::Duration;
+
+pub const HELP: &str = "\
+`farshore up` does this by itself. A running process uses new files within a second. docs/SECURITY.md says what certificates of your own \
+authority must have.";
+
+#[derive(Debug, clap::Subcommand)]
+pub enum Action {
+    /// Make an authority and an operator's token in the world's directory; one that is there stays
+    Init {
+        #[command(flatten)]
+        world: WorldArgs,
+    },
+    /// Write ca.pem, node.pem and node.key for the host of a node
+    Node(IssueArgs),
+    /// Write ca.pem, client.pem and client.key, for `token create --certificate` on a machine without the authority's key
+    Client {
+        #[command(flatten)]
+        issue: IssueArgs,
+        /// Write operator.token instead, which has all rights and cannot be revoked
+        #[arg(long)]
+        operator: bool,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+pub struct IssueArgs {
+    /// Whose it is, for people
+    name: String,
+    /// The directory for the files
+    #[arg(long, value_name = "DIR")]
+    out: PathBuf,
+    /// How long it is valid
+    #[arg(long, default_value = "730d", value_name = "DURATION", value_parser = duration)]
+    expires: Duration,
+    #[command(flatten)]
+    world: WorldArgs,
+}
+
+pub fn duration(text: &str) -> Result<Duration, &'static str> {
+    units::parse_duration(text).filter(|time| !time.is_zero()).ok_or("write for example 12h or 30d")
+}
+
+pub fn run(action: Action) -> Done {
+    match action {
+        Action::Init { world } => {
+            let world = world.declared()?;
+            world.dir.check_not_foreign()?;
+            let state = if tls::ensure_authority(&world.dir, &world.topology.name)? { "made" } else { "there already" };
+            print(&format!("the authority of {} is {state}, in {}\n", world.topology.name, world.dir.tls().display()));
+            Ok(EXIT_DONE)
+        }
+        Action::Node(args) => issue(&args, Holder::Node),
+        Action::Client { issue: args, operator } => issue(&args, if operator { Holder::Operator } else { Holder::Client }),
+    }
+}
+
+fn issue(IssueArgs { name, out, expires, world }: &IssueArgs, holder: Holder) -> Done {
+    let world = world.declared()?;
+    let material = tls::issue(&world.dir, &world.topology.name, holder, name, *expires)?;
+    let until = Identity::fixed(material.clone()).map_err(|why| CliError::failed(why, ""))?.expires();
+    if holder == Holder::Operator {
+        tls::write(&out.join(tls::OPERATOR), &TokenFile::of(material).text())?;
+    } else {
+        tls::write(&out.join(tls::AUTHORITY), &material.authority)?;
+        tls::write_pair(out, if holder == Holder::Node { "node" } else { "client" }, &material)?;
+    }
+    print(&format!("the certificate of {name} is in {}, valid until {}\n", out.display(), rfc3339(until * 1_000_000)));
+    Ok(EXIT_DONE)
+}

@@ -1,0 +1,36 @@
+//! Tells the cluster which inodes the client has closed, and notices a close that has crossed an open.
+
+use super::QueryRequest;
+use super::driver::Driver;
+use farshore_types::{Ino, Query};
+use tokio::sync::oneshot;
+
+impl Driver {
+    pub(super) fn note_close(&mut self, ino: Ino) {
+        let answered = self.window.acknowledged();
+        while self.closes.front().is_some_and(|(last, _)| *last <= answered) {
+            self.closes.pop_front();
+        }
+        self.closes.push_back((self.window.last(), ino));
+    }
+
+    /// Records that the session holds the created inode open, and returns the history. Returns `None` if a close of
+    /// the inode was sent after this operation, for another handle of this client: the cluster may have processed that
+    /// close last.
+    pub(super) fn opened(&mut self, sequence: u64, ino: Ino) -> Option<u64> {
+        let crossed = self.closes.iter().any(|(last, closed)| *last >= sequence && *closed == ino);
+        (!crossed).then(|| self.shared.count_open(ino))
+    }
+
+    pub(super) fn tell_closes(&mut self) {
+        self.close_at = None;
+        let closing = std::mem::take(&mut *self.shared.closing());
+        // Skips inodes that are open again. If one is opened after this check, the driver sends its `Open` after the close.
+        let closed: Vec<Ino> = {
+            let opens = self.shared.opens();
+            closing.into_iter().filter(|ino| !opens.contains_key(ino)).collect()
+        };
+        let nobody = || oneshot::channel().0;
+        self.ask_new(closed.into_iter().map(|ino| QueryRequest { query: Query::Close { ino }, answer: nobody() }));
+    }
+}

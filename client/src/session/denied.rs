@@ -1,0 +1,37 @@
+//! Follows what the client's token allows. While the cluster denies the token, calls fail at once and nothing is answered from caches.
+//! The driver keeps asking, because somebody may put a new token into the file.
+
+use super::OpError;
+use super::driver::Driver;
+use farshore_types::{Access, Grant};
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// Pause between two attempts with a token that was denied.
+const DENIED_PAUSE: Duration = Duration::from_secs(1);
+
+impl Driver {
+    /// Takes the rights of a welcome.
+    pub(super) fn granted(&mut self, grant: Grant) {
+        (self.grant, self.is_denied) = (grant, false);
+        self.shared.only_appends.store(grant.access == Access::Append, Ordering::Release);
+    }
+
+    /// Ends the session, and refuses all calls for a while.
+    pub(super) async fn denied(&mut self, why: &str) {
+        if !std::mem::replace(&mut self.is_denied, true) {
+            tracing::error!(volume = self.config.volume, "access is denied: {why}");
+            self.lose_session(why);
+        }
+        self.window.abandon().into_iter().for_each(|abandoned| drop(abandoned.waiter.answer.send(Err(OpError::Denied))));
+        std::mem::take(&mut self.asked).into_values().for_each(|waiter| drop(waiter.answer.send(Err(OpError::Denied))));
+        let mut pause = std::pin::pin!(tokio::time::sleep(DENIED_PAUSE));
+        loop {
+            tokio::select! {
+                () = &mut pause => return,
+                Some(request) = self.ops.recv() => drop(request.waiter.answer.send(Err(OpError::Denied))),
+                Some(request) = self.queries.recv() => drop(request.answer.send(Err(OpError::Denied))),
+            }
+        }
+    }
+}

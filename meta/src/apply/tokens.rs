@@ -1,0 +1,120 @@
+//! Adds and revokes tokens, and checks each operation against the token of its session. The check is part of apply, so no rename or
+//! revocation can come between it and the operation.
+
+use super::{Apply, Fail};
+use crate::access::within;
+use crate::change::Event;
+use crate::inode::Body;
+use crate::key::{self, Key};
+use crate::kv::StorageError;
+use crate::row::{decode, encode};
+use crate::txn::SharedRead;
+use farshore_types::{Access, ErrorKind, Grant, Op, SessionId, SessionInfo, TimeChange, Token, TokenId};
+
+/// Most tokens of one volume that have not expired. At this bound, adding another fails with `Busy`.
+pub const MAX_TOKENS: usize = 10_000;
+/// Longest row of a token in bytes, inclusive.
+const MAX_TOKEN_BYTES: usize = 8 << 10;
+/// Longest text of a topology that the volume keeps, in bytes, inclusive.
+pub const MAX_TOPOLOGY_BYTES: usize = 64 << 10;
+
+impl Apply<'_> {
+    /// Adds a token, and deletes those that have expired.
+    pub(super) fn add_token(&mut self, token: &Token) -> Result<(), Fail> {
+        let (key, row) = (key::token(token.id), encode(token));
+        if row.len() > MAX_TOKEN_BYTES {
+            return Err(ErrorKind::InvalidArgument.into());
+        }
+        self.inode(token.grant.root)?.is_directory().then_some(()).ok_or(ErrorKind::NotDirectory)?;
+        match self.txn.row::<Token>(&key)? {
+            // The operator repeated the call.
+            Some(known) if known == *token => return Ok(()),
+            Some(_) => return Err(ErrorKind::Exists.into()),
+            None => {}
+        }
+        let all = Key::tag(key::TOKEN_TAG);
+        let rows = self.txn.rows(&all, &all.end())?.map(|row| row.and_then(|(key, value)| decode::<Token>(key, value)));
+        let known = rows.collect::<Result<Vec<_>, _>>()?;
+        let (expired, valid): (Vec<_>, Vec<_>) = known.into_iter().partition(|known| known.has_expired(self.header.time));
+        if valid.len() >= MAX_TOKENS {
+            return Err(ErrorKind::Busy.into());
+        }
+        for Token { id, .. } in expired {
+            self.txn.delete(&key::token(id))?;
+        }
+        Ok(self.txn.put(&key, row)?)
+    }
+
+    pub(super) fn revoke_token(&mut self, id: TokenId) -> Result<(), Fail> {
+        self.txn.bytes(&key::token(id))?.ok_or(ErrorKind::NotFound)?;
+        self.txn.delete(&key::token(id))?;
+        self.event(Event::TokenRevoked);
+        Ok(())
+    }
+
+    pub(super) fn open_session_by(&mut self, session: SessionId, info: &SessionInfo, token: TokenId) -> Result<(), Fail> {
+        self.grant_of_token(token)?.ok_or(ErrorKind::Denied)?;
+        let key = key::session_token(session);
+        if self.txn.bytes(&key::session(session))?.is_some() && self.txn.row(&key)? != Some(token) {
+            return Err(ErrorKind::Exists.into());
+        }
+        self.open_session(session, info)?;
+        Ok(self.txn.put(&key, encode(&token))?)
+    }
+
+    pub(super) fn note_topology(&mut self, text: &String) -> Result<(), Fail> {
+        if text.len() > MAX_TOPOLOGY_BYTES {
+            return Err(ErrorKind::InvalidArgument.into());
+        }
+        Ok(self.txn.put(key::TOPOLOGY, encode(text))?)
+    }
+
+    /// The rights of a session; `None` if its token was revoked or has expired.
+    pub(super) fn grant_of(&self, session: SessionId) -> Result<Option<Grant>, StorageError> {
+        self.txn.row(&key::session_token(session))?.map_or(Ok(Some(Grant::ALL)), |token| self.grant_of_token(token))
+    }
+
+    fn grant_of_token(&self, id: TokenId) -> Result<Option<Grant>, StorageError> {
+        let token: Option<Token> = self.txn.row(&key::token(id))?;
+        Ok(token.filter(|token| !token.has_expired(self.header.time)).map(|token| token.grant))
+    }
+
+    /// Refuses an operation that the present session may not do. An inode outside its subdirectory is answered like one that does not
+    /// exist. Whether a commit only appends is checked with its slices.
+    pub(super) fn authorize(&self, op: &Op) -> Result<(), Fail> {
+        let grant = self.grant.filter(|grant| grant.access != Access::ReadOnly).ok_or(ErrorKind::Denied)?;
+        for ino in op.subjects() {
+            within(&self.txn, ino, grant.root)?.then_some(()).ok_or(ErrorKind::Stale)?;
+        }
+        let is_allowed = match op {
+            Op::Merge(_) if !grant.background_jobs => false,
+            _ => grant.access == Access::ReadWrite || self.only_adds(op)?,
+        };
+        if is_allowed { Ok(()) } else { Err(ErrorKind::Denied.into()) }
+    }
+
+    fn only_adds(&self, op: &Op) -> Result<bool, Fail> {
+        Ok(match op {
+            // Nobody can check that the last two keep the bytes which they replace.
+            Op::Unlink { .. } | Op::Rmdir { .. } | Op::Rename { .. } | Op::CommitAppend { .. } | Op::Merge(_) => false,
+            Op::SetAttr { mode, uid, gid, atime, mtime, .. } => {
+                let sets_a_time = [atime, mtime].iter().any(|time| matches!(time, Some(TimeChange::At(_))));
+                mode.is_none() && uid.is_none() && gid.is_none() && !sets_a_time
+            }
+            Op::Truncate { ino, size } => !matches!(self.inode(*ino)?.body, Body::File { size: now, .. } if now > *size),
+            Op::Make { .. }
+            | Op::MakeAs { .. }
+            | Op::Link { .. }
+            | Op::Extend { .. }
+            | Op::CommitSlices { .. }
+            | Op::CommitStaged { .. }
+            | Op::AllocSlices { .. }
+            | Op::CloseSlices { .. }
+            | Op::AllocInos { .. }
+            | Op::ReleaseLeases { .. }
+            | Op::Recall { .. }
+            | Op::ReportStaged { .. }
+            | Op::UseBucket { .. } => true,
+        })
+    }
+}

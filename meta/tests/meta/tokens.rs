@@ -1,0 +1,170 @@
+//! What a session may do by its token.
+
+use crate::support::*;
+use farshore_meta::kv::{Memory, Space, Store};
+use farshore_meta::{query_within, token_of, tokens};
+use farshore_types::*;
+
+const ID: TokenId = TokenId([9; 8]);
+
+fn token(access: Access, root: Ino) -> Token {
+    let grant = Grant { access, root, background_jobs: true, is_operator: false };
+    Token { id: ID, hash: [1; 32], name: "n".into(), grant, subdir: "/s".into(), from: vec!["::1".into()], expires: None }
+}
+
+/// A directory with the file `file` of 100 bytes, and the empty directory `empty`.
+#[derive(Clone, Copy)]
+struct Tree {
+    dir: Ino,
+    file: Ino,
+    slice: SliceId,
+}
+
+fn tree(h: &mut History<Memory>, parent: Ino, name: &str) -> Tree {
+    let dir = h.make(parent, name, NewNode::Directory);
+    let (file, id) = (h.make(dir, "file", NewNode::File), h.alloc(ALICE, 1));
+    h.make(dir, "empty", NewNode::Directory);
+    h.op(commit(file, vec![slice(id, 0, 0, 100)])).unwrap();
+    Tree { dir, file, slice: id }
+}
+
+/// Bob's token is for `/home`, which has one tree. The other one is beside that directory.
+fn world(access: Access, is_confined: bool) -> (History<Memory>, Ino, [Tree; 2]) {
+    let mut h = History::in_memory();
+    let home = h.make(Ino::ROOT, "home", NewNode::Directory);
+    let trees = [tree(&mut h, home, "inside"), tree(&mut h, Ino::ROOT, "outside")];
+    h.control(Control::AddToken(token(access, if is_confined { home } else { Ino::ROOT }))).unwrap();
+    h.control(Control::OpenSessionBy { session: BOB, info: info(), token: ID }).unwrap();
+    (h, home, trees)
+}
+
+fn bob(h: &mut History<Memory>, op: Op) -> Outcome {
+    h.apply_op(BOB, op).outcomes.remove(0)
+}
+
+/// Every operation on a tree, with whether an appending token may do it. `own` is inside in any case, and `id` is Bob's.
+fn operations(Tree { dir, file, slice: old }: Tree, own: Tree, id: SliceId) -> Vec<(Op, bool)> {
+    let set = |mode, mtime| Op::SetAttr { ino: file, mode, uid: None, gid: None, atime: None, mtime };
+    let (ranges, place) = (vec![ChunkRange { position: 0, length: 100 }], ExtentPlace::INLINE);
+    let merge = Merge { ino: file, chunk: 0, since: LogIndex(0), first: place, last: place, id, ranges, checksums: vec![0] };
+    vec![
+        (make(dir, "new", NewNode::File), true),
+        (make_as(dir, "new", NewNode::Directory, None, true), true),
+        (link(file, own.dir, "new"), true),
+        (link(own.file, dir, "new"), true),
+        (recall(dir, "empty"), true),
+        (unlink(dir, "file"), false),
+        (rmdir(dir, "empty"), false),
+        (rename(dir, "file", own.dir, "new", RenameMode::Replace), false),
+        (rename(own.dir, "file", dir, "new", RenameMode::Replace), false),
+        (set(None, Some(TimeChange::Now)), true),
+        (set(None, Some(TimeChange::At(Timestamp::default()))), false),
+        (set(Some(0o777), None), false),
+        (Op::Truncate { ino: file, size: 100 }, true),
+        (Op::Truncate { ino: file, size: 99 }, false),
+        (Op::Extend { ino: file, size: 200 }, true),
+        (commit(file, vec![slice(id, 0, 100, 10)]), true),
+        (commit(file, vec![slice(id, 0, 99, 10)]), false),
+        (commit_staged(file, LogIndex(0), vec![slice(id, 0, 99, 10)]), false),
+        (append(file, slice(id, 0, 0, 110), old), false),
+        (Op::Merge(merge), false),
+    ]
+}
+
+#[test]
+fn every_operation_is_allowed_or_refused_by_mode_and_subdirectory() {
+    let (_, _, [sample, _]) = world(Access::ReadWrite, false);
+    let all = operations(sample, sample, SliceId(0));
+    let verbs: std::collections::BTreeSet<usize> = all.iter().map(|(op, _)| op.verb()).collect();
+    assert_eq!(verbs.len() + 6, Op::VERBS, "six operations concern no inode; add a new one to the table");
+    let modes = [Access::ReadOnly, Access::Append, Access::ReadWrite];
+    let places = [(false, false), (false, true), (true, false), (true, true)];
+    for (access, (is_confined, is_outside)) in modes.into_iter().flat_map(|access| places.map(|place| (access, place))) {
+        for at in 0..all.len() {
+            let (mut h, _, trees) = world(access, is_confined);
+            let id = if access == Access::ReadOnly { SliceId(0) } else { h.alloc(BOB, 1) };
+            let (op, only_adds) = operations(trees[usize::from(is_outside)], trees[0], id).remove(at);
+            let expected = match access {
+                Access::ReadOnly => Some(ErrorKind::Denied),
+                _ if is_confined && is_outside => Some(ErrorKind::Stale),
+                Access::Append if !only_adds => Some(ErrorKind::Denied),
+                _ => None,
+            };
+            let before = trees.map(|tree| [h.attr(tree.dir), h.attr(tree.file)]);
+            let refusal = bob(&mut h, op.clone()).err().filter(|kind| matches!(kind, ErrorKind::Denied | ErrorKind::Stale));
+            assert_eq!(refusal, expected, "{access}, confined {is_confined}, outside {is_outside}: {op:?}");
+            assert!(expected.is_none() || before == trees.map(|tree| [h.attr(tree.dir), h.attr(tree.file)]));
+        }
+    }
+}
+
+#[test]
+fn no_query_reaches_or_names_anything_above_the_root() {
+    let (mut h, home, [inside, outside]) = world(Access::ReadWrite, true);
+    // Its directory outside has the lower number.
+    let later = h.make(home, "later", NewNode::Directory);
+    h.op(link(outside.file, later, "shared")).unwrap();
+    let secret = h.make(outside.dir, "secret", NewNode::File);
+    let ask = |h: &History<Memory>, query| query_within(&*h.store.read().unwrap(), &query, home).unwrap();
+    for ino in [Ino::ROOT, outside.dir, secret] {
+        let of_directory = [Query::Lookup { parent: ino, name: "file".into() }, Query::ReadDir { ino, after: None, limit: 9 }];
+        let of_any = [Query::GetAttr { ino }, Query::Open { ino }, Query::ReadLink { ino }, Query::Slices { ino, chunk: 0 }];
+        for query in of_directory.into_iter().chain(of_any).chain([Query::Parent { ino }, Query::PathOf { ino }]) {
+            assert_eq!(ask(&h, query.clone()), Err(ErrorKind::Stale), "{query:?}");
+        }
+    }
+    assert_eq!(ask(&h, Query::Lookup { parent: home, name: "..".into() }), Err(ErrorKind::NotFound));
+    assert_eq!(ask(&h, Query::Parent { ino: home }), Ok(QueryReply::Parent(home)));
+    assert_eq!(ask(&h, Query::Parent { ino: outside.file }), Ok(QueryReply::Parent(later)));
+    assert_eq!(ask(&h, Query::PathOf { ino: outside.file }), Ok(QueryReply::Path(Some("/later/shared".into()))));
+    h.op(rename(home, "inside", Ino::ROOT, "moved", RenameMode::Replace)).unwrap();
+    assert_eq!(ask(&h, Query::GetAttr { ino: inside.file }), Err(ErrorKind::Stale), "what is moved out is out");
+}
+
+#[test]
+fn a_removed_file_stays_within_reach_after_its_directory_was_purged() {
+    let (mut h, home, [inside, _]) = world(Access::ReadWrite, true);
+    for op in [unlink(inside.dir, "file"), rmdir(inside.dir, "empty"), rmdir(home, "inside")] {
+        bob(&mut h, op).unwrap();
+    }
+    h.control(Control::Purge { inos: vec![inside.dir] }).unwrap();
+    bob(&mut h, Op::Truncate { ino: inside.file, size: 1 }).unwrap();
+}
+
+#[test]
+fn a_token_ends_with_its_revocation_or_its_time_and_a_session_stays_with_its_token() {
+    let (mut h, home, _) = world(Access::ReadWrite, true);
+    assert_eq!(h.control(Control::OpenSessionBy { session: ALICE, info: info(), token: ID }), Err(ErrorKind::Exists));
+    h.control(Control::RevokeToken { id: ID }).unwrap();
+    assert_eq!(bob(&mut h, make(home, "late", NewNode::File)), Err(ErrorKind::Denied));
+    h.control(Control::CloseSession { session: BOB }).unwrap();
+    assert_eq!(token_of(&*h.store.read().unwrap(), BOB).unwrap(), None);
+    assert_eq!(h.control(Control::OpenSessionBy { session: BOB, info: info(), token: ID }), Err(ErrorKind::Denied));
+
+    // Entries are 1001 microseconds apart.
+    let expires = Some(LogTime(h.header().time.0 + 4 * 1001));
+    h.control(Control::AddToken(Token { expires, ..token(Access::ReadWrite, home) })).unwrap();
+    h.control(Control::OpenSessionBy { session: BOB, info: info(), token: ID }).unwrap();
+    h.used.insert(BOB, 0);
+    assert_eq!(
+        ["in time", "late"].map(|name| bob(&mut h, make(home, name, NewNode::File)).err()),
+        [None, Some(ErrorKind::Denied)]
+    );
+    let next = Token { id: TokenId([3; 8]), ..token(Access::ReadOnly, home) };
+    h.control(Control::AddToken(next.clone())).unwrap();
+    assert_eq!(tokens(&*h.store.read().unwrap()).unwrap(), [next], "law 27: what has expired goes");
+}
+
+#[test]
+fn law_26_the_rows_of_tokens_have_golden_bytes() {
+    let (mut h, ..) = world(Access::Append, false);
+    h.control(Control::Topology("t".into())).unwrap();
+    let rows: Rows = h.rows(Space::Shared).into_iter().filter(|(key, _)| b"ATt".contains(&key[0])).collect();
+    let token = [&[0x10][..], &ID.0, &[1; 32], b"\x01n\x01\x01\x01\x00\x02/s\x01\x03::1\x00"].concat();
+    let expected = [
+        ([b"A", &BOB.0[..]].concat(), [&[0x10][..], &ID.0].concat()),
+        ([b"T", &ID.0[..]].concat(), token),
+        (b"t".to_vec(), b"\x10\x01t".to_vec()),
+    ];
+    assert_eq!(rows, expected);
+}

@@ -1,0 +1,66 @@
+//! Decides who a caller is, and what it may do (decision 0092). Apply checks operations once more, by the token of their session.
+
+use farshore_meta::kv::{KvRead, StorageError};
+use farshore_types::{Grant, LogTime, Token, TokenId, rfc3339};
+use farshore_wire::accept::Caller;
+use farshore_wire::admin::AdminCall;
+use farshore_wire::tls::Holder;
+use farshore_wire::token;
+
+/// A caller whose rights are known.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Principal {
+    /// `None`: its certificate gives the rights.
+    pub token: Option<TokenId>,
+    pub grant: Grant,
+}
+
+/// The rights of a caller that shows this secret, which may be empty, or why it has none.
+pub fn authenticate(
+    kv: &dyn KvRead,
+    caller: Caller,
+    secret: &[u8],
+    now: LogTime,
+) -> Result<Result<Principal, String>, StorageError> {
+    if secret.is_empty() {
+        return Ok(match caller.holder {
+            Holder::Node | Holder::Operator => Ok(Principal { token: None, grant: Grant::ALL }),
+            Holder::Client => Err("a client needs a token; `farshore token create` makes one".to_owned()),
+        });
+    }
+    let Some(id) = token::id_of(secret) else { return Ok(Err("the token is damaged; copy its file again".to_owned())) };
+    let known = farshore_meta::token(kv, id)?.filter(|known| token::is_secret_of(secret, known));
+    Ok(valid(id, known, now).and_then(|known| {
+        if token::allows_address(&known, caller.address) {
+            return Ok(Principal { token: Some(id), grant: known.grant });
+        }
+        Err(format!("token {id} may not be used from {}, only from {}", caller.address, known.from.join(", ")))
+    }))
+}
+
+/// Why a token that was valid is not any more; `None` if it is.
+pub fn lapse(kv: &dyn KvRead, id: TokenId, now: LogTime) -> Result<Option<String>, StorageError> {
+    Ok(valid(id, farshore_meta::token(kv, id)?, now).err())
+}
+
+fn valid(id: TokenId, known: Option<Token>, now: LogTime) -> Result<Token, String> {
+    let known =
+        known.ok_or_else(|| format!("token {id} was revoked, or this cluster has never had it; see `farshore token list`"))?;
+    match known.expires.filter(|_| known.has_expired(now)) {
+        Some(at) => Err(format!("token {id} expired at {}; `farshore token create` makes a new one", rfc3339(at.0))),
+        None => Ok(known),
+    }
+}
+
+/// Why a caller may not make an operator's call; `None` if it may.
+pub fn objection(principal: Result<Principal, String>, call: &AdminCall) -> Option<String> {
+    match (principal, call) {
+        // Clients find the leader by it, and a node that is behind may not have their token yet.
+        (_, AdminCall::Health) => None,
+        (Err(why), _) => Some(why),
+        // Every welcome has the same record.
+        (Ok(_), AdminCall::Volume) => None,
+        (Ok(principal), _) if principal.grant.is_operator => None,
+        (Ok(_), _) => Some("this is for operators: use an operator's token file, or a token made with --operator".to_owned()),
+    }
+}

@@ -1,0 +1,53 @@
+//! Answers the calls about tokens.
+
+use super::{Admin, Failure, accepted};
+use farshore_types::{Control, ErrorKind, Ino, NodeKind, Query, QueryReply, Role, SharedBody, Token, TokenId};
+use farshore_wire::admin::AdminAnswer;
+
+impl Admin {
+    /// Adds a token whose root is the directory at its `subdir` now.
+    pub(super) async fn add_token(&self, mut token: Token) -> Result<AdminAnswer, Failure> {
+        if self.token(token.id)?.is_some_and(|known| known.hash == token.hash) {
+            return Ok(AdminAnswer::Done);
+        }
+        token.grant.root = self.directory_at(&token.subdir)?;
+        accepted(self.shared_log.propose(SharedBody::Control(Control::AddToken(token))).await?)
+    }
+
+    pub(super) async fn revoke_token(&self, id: TokenId) -> Result<AdminAnswer, Failure> {
+        if self.state.role()?.is_primary() && self.token(id)?.is_none() {
+            return Ok(AdminAnswer::Done);
+        }
+        accepted(self.shared_log.propose(SharedBody::Control(Control::RevokeToken { id })).await?)
+    }
+
+    pub(super) fn tokens(&self) -> Result<AdminAnswer, Failure> {
+        let tokens = self.state.read(farshore_meta::tokens)?;
+        let age_seconds = match self.state.role()? {
+            Role::Primary | Role::Frozen => Some(0.0),
+            _ => {
+                let upstream = self.observations.upstream().clone();
+                upstream.map(|seen| (self.host.boot_us().saturating_sub(seen.heard_us) + seen.behind_us) as f64 / 1e6)
+            }
+        };
+        Ok(AdminAnswer::Tokens { tokens, age_seconds })
+    }
+
+    fn token(&self, id: TokenId) -> Result<Option<Token>, Failure> {
+        Ok(self.state.read(|kv| farshore_meta::token(kv, id))?)
+    }
+
+    /// Follows no symbolic link, because a client may have made it.
+    fn directory_at(&self, path: &str) -> Result<Ino, Failure> {
+        path.split('/').filter(|name| !name.is_empty()).try_fold(Ino::ROOT, |parent, name| {
+            let found = self.state.read(|kv| farshore_meta::query(kv, &Query::Lookup { parent, name: name.into() }))?;
+            match found {
+                Ok(QueryReply::Attr(attr)) if attr.kind == NodeKind::Directory => Ok(attr.ino),
+                other => {
+                    let why = other.err().unwrap_or(ErrorKind::NotDirectory);
+                    Err(Failure::Message(format!("--subdir {path}: {name}: {why}; make the directory first")))
+                }
+            }
+        })
+    }
+}

@@ -1,0 +1,53 @@
+//! The topology of a client that has no file of it.
+
+use super::{BucketSpec, Credentials, NodeSpec, RegionSpec, Topology, VolumeSpec, parse};
+use crate::{BucketUrl, BucketUrlError, RegionRecord, VolumeRecord};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
+
+impl Topology {
+    /// The regions of a volume's record, whose buckets have their keys in the file `token`. Nodes are named by their addresses, and what only
+    /// nodes and operators need has its default.
+    pub fn of_volume(world: &str, volume: &VolumeRecord, token: &Path) -> Result<Topology, BucketUrlError> {
+        let node = |address: &String| NodeSpec {
+            name: address.clone(),
+            listen: SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)),
+            advertise: Some(address.clone()),
+            metrics: None,
+        };
+        let region = |record: &RegionRecord| {
+            let (url, credentials) = (BucketUrl::parse(&record.address)?, Credentials::Token(token.to_owned()));
+            Ok(RegionSpec {
+                name: record.name.clone(),
+                cluster: record.cluster,
+                nodes: record.nodes.iter().filter(|_| record.cluster.is_some()).map(node).collect(),
+                bucket: BucketSpec { declared: url.clone(), url, embedded: None, credentials },
+                workers_from: vec![],
+            })
+        };
+        let spec = VolumeSpec {
+            name: volume.name.clone(),
+            initial_primary: String::new(),
+            mirrors: vec![],
+            targets: vec![],
+            full_sync_every: parse::FULL_SYNC_EVERY,
+            block_size: volume.block_size,
+            compression: volume.compression,
+            trash_days: volume.trash_days,
+            witness: None,
+        };
+        Ok(Topology {
+            name: world.to_owned(),
+            origin: format!("volume {}", volume.name).into(),
+            text: String::new(),
+            data_dir: None,
+            console: None,
+            tls: None,
+            raft: parse::RAFT_TIMES,
+            log: parse::LOG_LIMITS,
+            session_lease: parse::SESSION_LEASE,
+            regions: volume.present().map(region).collect::<Result<_, _>>()?,
+            volumes: vec![spec],
+        })
+    }
+}

@@ -1,0 +1,70 @@
+//! A certificate authority for a world whose operator has none. Keys are ECDSA on P-256.
+
+use crate::tls::{Holder, Identity, Material};
+use rcgen::{
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    KeyUsagePurpose,
+};
+use std::sync::LazyLock;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+/// How long an authority lasts, and so the longest life of a certificate: ten years.
+pub const LIFETIME_MAX: Duration = Duration::from_secs(3653 * 86_400);
+/// A certificate is valid from so long before it was made, because the clocks of other machines may be behind.
+const BACKDATED: Duration = Duration::from_secs(86_400);
+
+/// An authority's certificate and its private key, in PEM.
+pub struct Authority {
+    pub world: String,
+    pub certificate: String,
+    pub key: String,
+}
+
+impl Authority {
+    pub fn create(world: &str) -> Result<Authority, rcgen::Error> {
+        let key = KeyPair::generate()?;
+        let certificate = own_params(world).self_signed(&key)?.pem();
+        Ok(Authority { world: world.to_owned(), certificate, key: key.serialize_pem() })
+    }
+
+    /// Makes a key and its certificate. `name` is for people. The authority must be one that [`Authority::create`] has made.
+    pub fn issue(&self, holder: Holder, name: &str, lifetime: Duration) -> Result<Material, rcgen::Error> {
+        let mut params = dated(CertificateParams::new([holder.name(&self.world)])?, name, lifetime.min(LIFETIME_MAX));
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+        params.extended_key_usages.extend((holder == Holder::Node).then_some(ExtendedKeyUsagePurpose::ServerAuth));
+        params.use_authority_key_identifier_extension = true;
+        let (key, issuer) = (KeyPair::generate()?, Issuer::new(own_params(&self.world), KeyPair::from_pem(&self.key)?));
+        Ok(Material {
+            world: self.world.clone(),
+            authority: self.certificate.clone(),
+            certificate: params.signed_by(&key, &issuer)?.pem(),
+            key: key.serialize_pem(),
+            token: String::new(),
+        })
+    }
+}
+
+fn own_params(world: &str) -> CertificateParams {
+    let mut params = dated(CertificateParams::default(), &format!("Farshore authority of {world}"), LIFETIME_MAX);
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    params
+}
+
+fn dated(mut params: CertificateParams, name: &str, lifetime: Duration) -> CertificateParams {
+    let now = rcgen::date_time_ymd(1970, 1, 1) + SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    (params.not_before, params.not_after) = (now - BACKDATED, now + lifetime);
+    params.distinguished_name = DistinguishedName::new();
+    params.distinguished_name.push(DnType::CommonName, name);
+    params
+}
+
+impl Identity {
+    /// An identity for tests within one process, all of one authority that exists only in its memory.
+    pub fn sample(holder: Holder) -> Identity {
+        const WORKS: &str = "the kernel has random numbers";
+        static AUTHORITY: LazyLock<Authority> = LazyLock::new(|| Authority::create("sample").expect(WORKS));
+        Identity::fixed(AUTHORITY.issue(holder, "sample", LIFETIME_MAX).expect(WORKS)).expect("it was made a moment ago")
+    }
+}
