@@ -93,6 +93,10 @@ impl Slot {
         self.end.notified().await;
     }
 
+    pub fn is_busy(&self) -> bool {
+        self.connections.open().get(&self.number).is_some_and(|open| open.idle_since.is_none())
+    }
+
     /// A request has arrived, or its answer is ready.
     pub fn set_busy(&self, is_busy: bool) {
         if let Some(open) = self.connections.open().get_mut(&self.number) {

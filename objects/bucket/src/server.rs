@@ -15,6 +15,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 
@@ -118,12 +119,15 @@ async fn serve_connection(stream: TcpStream, service: S3Service, slot: Slot) {
     if let Err(error) = stream.set_nodelay(true) {
         tracing::debug!(%error, "cannot set TCP_NODELAY on a connection");
     }
-    let slot = &slot;
-    let service = service_fn(|request| {
-        slot.set_busy(true);
+    let (slot, is_known) = (&slot, &AtomicBool::new(false));
+    let service = service_fn(|request: hyper::Request<_>| {
+        // The body of a form is read before its signature, and a stranger may take for ever to send it.
+        let is_signed = request.headers().contains_key("authorization") || request.method() != hyper::Method::POST;
+        slot.set_busy(is_signed);
         let answer = HttpService::call(&service, request);
         async move {
             let answer = answer.await;
+            is_known.fetch_or(answer.as_ref().is_ok_and(|answer| answer.status().is_success()), Ordering::Relaxed);
             slot.set_busy(false);
             answer
         }
@@ -136,6 +140,10 @@ async fn serve_connection(stream: TcpStream, service: S3Service, slot: Slot) {
     let ended = tokio::select! {
         ended = connection.as_mut() => ended,
         () = slot.ended() => {
+            // An orderly end would wait for the rest of a request that a stranger has begun.
+            if !is_known.load(Ordering::Relaxed) && !slot.is_busy() {
+                return;
+            }
             connection.as_mut().graceful_shutdown();
             connection.await
         }

@@ -195,3 +195,24 @@ async fn killed_in_the_middle() {
         assert!(found.body.collect().await.unwrap().to_vec() == expected, "{key} is shown, so it is whole");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn law_27_idle_and_unfinished_requests_of_a_stranger_keep_nobody_out() {
+    let directory = TempDir::new().unwrap();
+    let server = Server::bind(config(directory.path(), any_port())).await.unwrap();
+    let address = server.address();
+    tokio::spawn(server.run(std::future::pending()));
+    let form =
+        "POST /shore HTTP/1.1\r\nHost: h\r\nContent-Type: multipart/form-data; boundary=b\r\nContent-Length: 9999\r\n\r\n--b";
+    for said in ["", "GET /shore HTTP/1.1\r\nHo", form] {
+        let mut strangers = vec![];
+        for _ in 0..639 {
+            let mut stream = TcpStream::connect(address).await.unwrap();
+            stream.write_all(said.as_bytes()).await.unwrap();
+            strangers.push(stream);
+        }
+        // The server's own time for a request's headers is longer.
+        let put = client(address).put_object().bucket(BUCKET).key("key").body(ByteStream::from_static(b"data")).send();
+        tokio::time::timeout(BOUND * 3 / 4, put).await.expect(said).unwrap();
+    }
+}
