@@ -205,3 +205,20 @@ impl SmallFile {
         SmallFileError::Io { action, path: self.path.clone(), cause: error.to_string() }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_mutation_of_a_slot_panics_also_with_the_right_checksum() {
+        let golden = encode(1, b"value");
+        farshore_mutate::each(&golden[..HEADER + 5], |used| {
+            let mut slot = golden.clone();
+            put(&mut slot, 0, used);
+            let crc = crc32c::crc32c(&slot[..SLOT - FOOTER]);
+            put(&mut slot, SLOT - FOOTER, &crc.to_le_bytes());
+            decode(&slot).is_some()
+        });
+    }
+}

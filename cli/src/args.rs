@@ -55,6 +55,14 @@ pub enum Command {
     /// Make an authority and certificates for a world of several hosts
     #[command(subcommand, after_help = commands::certificate::HELP)]
     Certificate(commands::certificate::Action),
+    /// Show who has changed what, when and from where
+    #[command(after_help = commands::audit::HELP)]
+    Audit(commands::audit::Args),
+    /// Show which moments of a volume the backups in the buckets have
+    Backup(commands::restore::ListArgs),
+    /// Bring a moment of a volume back from its backup, as a new volume
+    #[command(after_help = commands::restore::HELP)]
+    Restore(commands::restore::Args),
     /// Mount a volume on a directory
     Mount(commands::mount::Args),
     /// Unmount a directory
@@ -89,6 +97,11 @@ pub enum Command {
     Bucket(commands::bucket::Args),
     /// Run the console, which shows the lag in a browser, or print a link to it
     Console(commands::console::Args),
+    /// Print the script by which a shell completes commands
+    Completions { shell: clap_complete::Shell },
+    /// Write the pages for `man` into a directory
+    #[command(hide = true)]
+    Manual { directory: std::path::PathBuf },
     /// Run random operations from several clients at once, and record their answers
     #[command(hide = true)]
     History(commands::history::Args),

@@ -1,6 +1,7 @@
 //! The one binary. Parses, runs one verb, prints the error if there is one, and exits: 0 done, 1 failed, 2 bad usage.
 
 mod args;
+mod backup;
 mod cache;
 mod commands;
 mod connect;
@@ -14,6 +15,7 @@ mod files;
 mod fstab;
 mod log_file;
 mod measure;
+mod moment;
 mod open_files;
 mod output;
 mod progress;
@@ -91,8 +93,8 @@ fn is_service(command: &Command) -> bool {
 
 /// Services log at info, other verbs only errors. `RUST_LOG` overrides both.
 fn log_to_stderr(service: bool) {
-    // openraft's messages at info are useful only to its authors.
-    let level = if service { "info,openraft=error" } else { "error" };
+    // openraft's messages at info are useful only to its authors, and s3s logs each request of a stranger as an error.
+    let level = if service { "info,openraft=error,s3s=off" } else { "error" };
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(level));
     let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).with_ansi(false);
     // When a full disk does not take a line, the library would say so on stderr too, and panic if that fails.
@@ -117,6 +119,11 @@ async fn run(command: Command) -> Done {
         Command::Format(args) => commands::format::run(args).await,
         Command::Token(action) => commands::token::run(action).await,
         Command::Certificate(action) => commands::certificate::run(action),
+        Command::Audit(args) => commands::audit::run(args).await,
+        Command::Backup(args) => commands::restore::list(args).await,
+        Command::Restore(args) => commands::restore::run(args).await,
+        Command::Completions { shell } => commands::manual::completions(shell),
+        Command::Manual { directory } => commands::manual::pages(&directory),
         Command::Mount(args) => commands::mount::run(args).await,
         Command::Umount(args) => commands::umount::run(args).await,
         Command::Warmup(args) => commands::warmup::run(args).await,

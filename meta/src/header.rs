@@ -158,6 +158,11 @@ pub fn chain_at(kv: &dyn KvRead, index: LogIndex) -> Result<Option<Chain>, Stora
     }
 }
 
+/// The index after which no dropped block may be deleted, if the volume has backups.
+pub fn blocks_kept_from(kv: &dyn KvRead) -> Result<Option<LogIndex>, StorageError> {
+    crate::txn::SharedRead::row(&kv, key::BLOCKS_KEPT)
+}
+
 /// The volume record; `None` before the volume is formatted.
 pub fn volume(kv: &dyn KvRead) -> Result<Option<VolumeRecord>, StorageError> {
     kv.get(Space::Shared, key::VOLUME)?.map(|bytes| decode(key::VOLUME, bytes)).transpose()

@@ -27,6 +27,7 @@
 //! | `x` | rank below which losses are dismissed |
 //! | `T` token | token |
 //! | `t` | text of the applied topology |
+//! | `k` | index after which dropped blocks are kept for backups |
 //! | `D` staging | data that a client could not commit for a while |
 //! | `B` region ledger key | row of the ledger of a region that has only a bucket; `farshore-syncer` gives `key` and value |
 
@@ -39,6 +40,7 @@ pub(crate) const LINEAGE: &[u8] = b"L";
 pub(crate) const DIGEST: &[u8] = b"d";
 pub(crate) const USAGE: &[u8] = b"u";
 pub(crate) const DISMISSED: &[u8] = b"x";
+pub(crate) const BLOCKS_KEPT: &[u8] = b"k";
 pub(crate) const TOPOLOGY: &[u8] = b"t";
 pub(crate) const VOLUME: &[u8] = b"v";
 

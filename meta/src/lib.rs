@@ -38,7 +38,7 @@ pub use change::{Applied, Changes, Event, SliceAdded, SliceDropped, Touched};
 pub use crowded::{CROWDED, crowded_chunks};
 pub use digest::digest_of;
 pub use dump::{DumpError, DumpHeader, load_into, read_dump, read_dump_header, verify_dump, write_dump};
-pub use header::{Header, RosterMember, chain_at, digest, header, roster, volume};
+pub use header::{Header, RosterMember, blocks_kept_from, chain_at, digest, header, roster, volume};
 pub use paths::Paths;
 pub use query::{
     MAX_PATH_DEPTH, MAX_PATH_NAMES, MAX_READ_DIR, SessionRecord, StagedReport, orphans, path_of, query, query_within, session,

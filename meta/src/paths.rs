@@ -28,7 +28,31 @@ impl Paths {
         self.with(kv, &Names::new(), ino)
     }
 
-    /// The same, if inodes had the names in `instead`.
+    /// One path of an inode in a state that changes between the calls. What is remembered is checked against the state; what has no name
+    /// any more has the one that was seen last.
+    pub fn latest(&mut self, kv: &dyn KvRead, mut ino: Ino) -> Result<Option<Vec<u8>>, StorageError> {
+        let mut names = vec![];
+        while ino != Ino::ROOT {
+            let known = self.names.get(&ino).cloned();
+            let entry = known.as_ref().map(|(parent, name)| kv.row::<Dentry>(&key::entry(*parent, name))).transpose()?.flatten();
+            let found = if entry.is_some_and(|entry| entry.ino == ino) { known } else { self.search(kv, ino)?.or(known) };
+            let Some((parent, name)) = found.filter(|_| names.len() < MAX_PATH_DEPTH) else { return Ok(None) };
+            names.push(name);
+            ino = parent;
+        }
+        names.reverse();
+        Ok(Some([b"/".to_vec(), names.join(&b'/')].concat()))
+    }
+
+    /// Remembers the name of a new inode, which saves [`Paths::latest`] the reading of its directory.
+    pub fn note(&mut self, ino: Ino, parent: Ino, name: &[u8]) {
+        if self.names.len() >= NAMES_MAX / 2 {
+            self.names.clear();
+        }
+        self.names.insert(ino, (parent, name[..name.len().min(farshore_types::MAX_NAME)].to_vec()));
+    }
+
+    /// The same as [`Paths::of`], if inodes had the names in `instead`.
     pub(crate) fn with(&mut self, kv: &dyn KvRead, instead: &Names, mut ino: Ino) -> Result<Option<Vec<u8>>, StorageError> {
         let mut names = vec![];
         while ino != Ino::ROOT {

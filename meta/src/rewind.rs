@@ -40,7 +40,11 @@ pub fn rewind(kv: &mut dyn KvWrite, to: LogIndex) -> Result<Changes, RewindError
     put_digest_of(kv, to, hasher.digest())?;
     let mut changes = compare(kv, watched, old_volume)?;
     let back = header(kv)?;
-    assert_eq!(back.index, to, "law 20: the before-images lead to the index that they claim");
+    if back.index != to {
+        return Err(
+            StorageError::damaged(Space::Undo, &to.next().0.to_be_bytes(), "the before-images lead to another index").into()
+        );
+    }
     changes.events.push(Event::Lineage(back.lineage));
     changes.rewound = Some(to);
     Ok(changes)

@@ -5,11 +5,13 @@ pub use farshore_mirror::{MirrorConfig, witness};
 
 use farshore_mirror::GrpcUpstream;
 use farshore_primary::admin::Examiner;
+use farshore_primary::audit::AuditLog;
 use farshore_primary::boot::{self, BootError, Identity};
 use farshore_primary::grpc::{self, GrpcTransport, ServeError};
 use farshore_primary::host::{Host, OsHost};
 use farshore_primary::{Node, NodeConfig, NodeParts, SharedStore, StartError};
 use farshore_types::NodeId;
+use farshore_types::topology::AuditSpec;
 use farshore_wire::tls::Identity as TlsIdentity;
 use futures::future::BoxFuture;
 use openraft::TokioRuntime;
@@ -38,7 +40,12 @@ pub struct RunConfig {
     pub mirror: MirrorConfig,
     /// `None`: the node runs no checks for `farshore doctor`.
     pub examiner: Option<Examiner>,
+    pub audit: Option<AuditSpec>,
+    pub companion: Option<Companion>,
 }
+
+/// A task that runs as long as the node, for work on buckets, which no crate here can reach.
+pub type Companion = Arc<dyn Fn(Arc<Node>) -> BoxFuture<'static, ()> + Send + Sync>;
 
 /// The node did not start, or stopped by itself.
 #[derive(Debug, thiserror::Error)]
@@ -49,6 +56,8 @@ pub enum RunError {
     Boot(#[from] BootError),
     #[error(transparent)]
     Start(#[from] StartError),
+    #[error("cannot open the audit log in {}: {error}", directory.display())]
+    Audit { error: std::io::Error, directory: PathBuf },
     #[error("the node stopped: {why}; its directory is {}", directory.display())]
     Stopped { why: String, directory: PathBuf },
 }
@@ -84,7 +93,7 @@ pub fn run(config: RunConfig, shutdown: BoxFuture<'static, ()>) -> BoxFuture<'st
 async fn serve(config: RunConfig, shutdown: BoxFuture<'static, ()>) -> Result<(), RunError> {
     // Binds the port first, so that a port in use is reported before any file is opened.
     let bound = grpc::bind(config.listen).await?;
-    let RunConfig { mut node, directory, mirror, examiner, tls, settings, .. } = config;
+    let RunConfig { mut node, directory, mirror, examiner, tls, settings, audit, companion, .. } = config;
     let drawn = node.id == NodeId(0);
     let identity = Identity {
         volume: node.volume.clone(),
@@ -94,6 +103,8 @@ async fn serve(config: RunConfig, shutdown: BoxFuture<'static, ()>) -> Result<()
     };
     let disk = boot::open(&directory, &identity, drawn, node.peers.is_empty())?;
     node.id = disk.node;
+    let audit = audit.map(|spec| AuditLog::open(&directory.join("audit"), spec)).transpose();
+    let audit = audit.map_err(|error| RunError::Audit { error, directory: directory.clone() })?;
     let transport = Arc::new(GrpcTransport::new(tls.clone(), node.volume.clone(), node.cluster));
     let parts = NodeParts {
         config: node,
@@ -107,6 +118,10 @@ async fn serve(config: RunConfig, shutdown: BoxFuture<'static, ()>) -> Result<()
     if let Some(examiner) = examiner {
         node.set_examiner(examiner);
     }
+    if let Some(audit) = audit {
+        node.set_audit_log(audit);
+    }
+    let companion = companion.map(|companion| tokio::spawn(companion(node.clone())));
     farshore_mirror::spawn(&node, Arc::new(GrpcUpstream::new(tls.clone(), &node)), mirror);
     tracing::info!(name = %node.config.name, listen = %config.listen, "the node runs");
     let asked = AtomicBool::new(false);
@@ -116,6 +131,7 @@ async fn serve(config: RunConfig, shutdown: BoxFuture<'static, ()>) -> Result<()
             if std::mem::replace(&mut expires, tls.expires()) != expires {
                 farshore_primary::telemetry::certificate_expires(&node.config.name, expires);
             }
+            node.audit_log().inspect(|log| log.prune(node.host.wall_us()));
             tokio::time::sleep(WATCH).await;
             if asked.load(Ordering::Relaxed) {
                 std::future::pending::<()>().await;
@@ -149,6 +165,7 @@ async fn serve(config: RunConfig, shutdown: BoxFuture<'static, ()>) -> Result<()
         () = overdue => Ok(()),
         why = stopped => if node.peers.is_removed() { Ok(()) } else { Err(RunError::Stopped { why, directory: directory.clone() }) },
     };
+    companion.inspect(|task| task.abort());
     node.shutdown().await;
     if matches!(result, Err(RunError::Stopped { .. })) {
         boot::distrust(&directory);

@@ -94,6 +94,7 @@ pub struct Admin {
     pub(crate) observations: Arc<Observations>,
     pub(crate) host: SharedHost,
     pub(crate) examiner: OnceLock<Examiner>,
+    pub(crate) audit: OnceLock<crate::audit::AuditLog>,
 }
 
 impl Admin {
@@ -129,6 +130,11 @@ impl Admin {
                 let examiner = self.examiner.get().ok_or_else(|| Failure::Message("this node runs no checks".to_owned()))?;
                 Ok(AdminAnswer::Examined { findings: examiner().await.map_err(Failure::Message)? })
             }
+            AdminCall::Audit { at, since_us, below } => {
+                let log = self.audit.get().ok_or_else(|| Failure::Message("it runs without `audit`; restart it".to_owned()))?;
+                let page = log.page(at, since_us, below.as_deref());
+                Ok(AdminAnswer::Audit(page.map_err(|error| Failure::Message(format!("cannot read the audit log: {error}")))?))
+            }
             AdminCall::Handover { step: HandoverCall::Standing { heard } } => self.tell_standing(heard).await,
             call => self.lead(call).await,
         }
@@ -148,7 +154,11 @@ impl Admin {
     async fn lead(&self, call: AdminCall) -> Result<AdminAnswer, Failure> {
         self.consensus.confirm_lead().await?;
         match call {
-            AdminCall::Health | AdminCall::Initialize { .. } | AdminCall::Clock | AdminCall::Examine => Ok(AdminAnswer::Done),
+            AdminCall::Health
+            | AdminCall::Initialize { .. }
+            | AdminCall::Clock
+            | AdminCall::Examine
+            | AdminCall::Audit { .. } => Ok(AdminAnswer::Done),
             AdminCall::Members => Ok(AdminAnswer::Members(self.members.view()?)),
             AdminCall::MemberAdd { member, instead_of } => {
                 self.members.add(&member, instead_of).await?;

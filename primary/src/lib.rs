@@ -1,13 +1,14 @@
 //! A node of a metadata cluster: ingress, consensus, apply (metadata and ledger in one transaction), changelog feed.
 //!
 //! The same node serves in the primary and in a mirror; `farshore-mirror` adds the tail. Everything but [`grpc`],
-//! [`boot`] and [`host::OsHost`] takes clock, tasks, randomness, disk and network as arguments, so that the simulator runs the real
+//! [`boot`], [`audit`] and [`host::OsHost`] takes clock, tasks, randomness, disk and network as arguments, so that the simulator runs the real
 //! code. Only consensus ([`raft`]) knows the type of the runtime.
 
 mod access;
 pub mod admin;
 mod ages;
 mod apply;
+pub mod audit;
 pub mod boot;
 mod dispatch;
 #[cfg(test)]

@@ -2,6 +2,7 @@
 //! serves as primary or as mirror (law 23).
 
 use crate::admin::{Admin, Examiner};
+use crate::audit::AuditLog;
 use crate::dispatch::Dispatch;
 use crate::feed::Feed;
 use crate::heal::Healing;
@@ -21,7 +22,7 @@ use crate::shared_log::SharedLog;
 use crate::state::{State, Stopped};
 use crate::store::SharedStore;
 use crate::voting::VotingState;
-use farshore_types::{ClusterId, LogIndex, NodeId, Rank, SharedBody, SharedEntry};
+use farshore_types::{Chain, ClusterId, LogIndex, NodeId, Rank, SharedBody, SharedEntry};
 use farshore_wire::admin::{AdminAnswer, AdminCall, NewMember};
 use farshore_wire::v1::{ChangelogFrame, SnapshotChunk, TailFrame};
 use farshore_wire::view::{LagView, RegionFigures};
@@ -141,6 +142,7 @@ impl Node {
             observations: observations.clone(),
             host: of.host.clone(),
             examiner: Default::default(),
+            audit: Default::default(),
         };
         let Foundation { config, consensus, state, log, checkpoints, host, registry, .. } = of;
         let (ingress, queues) = Ingress::new();
@@ -195,6 +197,20 @@ impl Node {
     /// Lets the node answer [`AdminCall::Examine`]. The first examiner stays.
     pub fn set_examiner(&self, examiner: Examiner) {
         self.admin.examiner.get_or_init(|| examiner);
+    }
+
+    /// Lets the node record what it answers. To be called before it serves; the first log stays.
+    pub fn set_audit_log(&self, log: AuditLog) {
+        self.admin.audit.get_or_init(|| log);
+    }
+
+    pub fn audit_log(&self) -> Option<&AuditLog> {
+        self.admin.audit.get()
+    }
+
+    /// The chain at `cursor`, and the canonical bytes of 1 to `limit` entries after it; `None` if there are none, or the logs lack them.
+    pub async fn canonical_after(&self, cursor: LogIndex, limit: u64) -> Option<(Chain, Vec<prost::bytes::Bytes>)> {
+        self.feed.read_after(cursor, limit).await.ok().flatten()
     }
 
     /// Proposes a shared entry of the present epoch.

@@ -58,6 +58,7 @@ pub struct Observations {
     catch_up: Mutex<Option<CatchUpView>>,
     ages: Mutex<EntryAges>,
     handover: Mutex<crate::handover::Memory>,
+    backup_troubles: Mutex<BTreeMap<String, String>>,
     pub clients: ClientReports,
 }
 
@@ -77,6 +78,11 @@ impl Observations {
 
     pub fn handover(&self) -> MutexGuard<'_, crate::handover::Memory> {
         self.handover.lock().expect("no one panics while holding the observations")
+    }
+
+    /// Why backups fail, as sentences for `status`, by the regions of their buckets.
+    pub fn backup_troubles(&self) -> MutexGuard<'_, BTreeMap<String, String>> {
+        self.backup_troubles.lock().expect("no one panics while holding the observations")
     }
 
     /// Forgets what was observed in an epoch before this one, or in another role.

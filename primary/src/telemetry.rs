@@ -48,6 +48,12 @@ pub fn describe_metrics() {
     describe_gauge!("farshore_node_has_vote", Unit::Count, "0 while this node has no vote, because it lacks part of its log.");
     describe_gauge!("farshore_node_leads", Unit::Count, "1 while this node leads its cluster.");
     describe_gauge!("farshore_tls_certificate_expiry_timestamp_seconds", Unit::Seconds, "When this node's certificate ends.");
+    describe_gauge!(
+        "farshore_backup_last_success_timestamp_seconds",
+        Unit::Seconds,
+        "Up to when a bucket's backup has all changes."
+    );
+    describe_counter!("farshore_audit_lost_records_total", Unit::Count, "Records that the disk of the audit log did not take.");
     describe_gauge!("farshore_sessions", Unit::Count, "Clients that are connected to this node.");
 }
 
@@ -64,6 +70,11 @@ pub fn committed(after: Duration) {
 /// Records the last second in which a node's certificate is valid, since 1970.
 pub fn certificate_expires(node: &str, at: u64) {
     gauge!("farshore_tls_certificate_expiry_timestamp_seconds", "node" => node.to_owned()).set(at as f64);
+}
+
+/// Records that the backup in a region's bucket has every change up to a time, in microseconds since 1970.
+pub fn backed_up(region: &str, until_us: u64) {
+    gauge!("farshore_backup_last_success_timestamp_seconds", "region" => region.to_owned()).set(until_us as f64 / 1e6);
 }
 
 /// Counts that this node began to lead.

@@ -109,6 +109,10 @@ pub enum Control {
     },
     /// Keeps the text of the topology that was applied, so that `farshore apply` finds it from any host. It changes nothing else.
     Topology(String),
+    /// No bucket's object of a block that is dropped after this index is deleted, because a backup needs it. `None` ends that.
+    KeepBlocks {
+        from: Option<crate::LogIndex>,
+    },
 }
 
 /// What a shared entry does.

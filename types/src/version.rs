@@ -67,7 +67,8 @@ impl Control {
             | Control::AddToken(_)
             | Control::RevokeToken { .. }
             | Control::OpenSessionBy { .. }
-            | Control::Topology(_) => 1,
+            | Control::Topology(_)
+            | Control::KeepBlocks { .. } => 1,
         }
     }
 }

@@ -134,6 +134,12 @@ pub enum AdminCall {
     TopologyApplied {
         text: String,
     },
+    /// Reads on in a node's audit log: the records from a time on (inclusive), and with `below` only those about that path. Any node answers.
+    Audit {
+        at: crate::audit::AuditCursor,
+        since_us: u64,
+        below: Option<String>,
+    },
 }
 
 /// Most entries that a learner may lack when it becomes a voter. It is not 0, because some entries are always in flight.
@@ -263,6 +269,7 @@ pub enum AdminAnswer {
     Lag(crate::view::LagView),
     Replication(ReplicationView),
     FullSync(FullSyncView),
+    Audit(crate::audit::AuditPage),
     Path {
         path: Option<String>,
     },

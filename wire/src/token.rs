@@ -148,6 +148,7 @@ mod tests {
         let golden = "farshore_token = 1\nworld = \"w\"\nnodes = [\"h:1\"]\naccess = \"read-only\"\nbackground_jobs = false\n\
                       token = \"canary\"\nauthority = \"a\"\ncertificate = \"c\"\nkey = \"k\"\n\n[[buckets]]\nurl = \"s3://b\"\nkeys = \"x\"\n";
         assert!(read(golden).is_ok_and(|file| file.text().ends_with(golden)));
+        farshore_mutate::each(golden.as_bytes(), |bytes| toml::from_slice::<TokenFile>(bytes).is_ok());
         for (broken, says) in [(golden.replace("\"canary\"", "canary"), "line 6"), (golden.replace("= 1", "= 2"), "format 2")] {
             let error = read(&broken).map(drop).unwrap_err().to_string();
             assert!(error.contains(says) && !error.contains("canary"), "{error}");

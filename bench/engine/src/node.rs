@@ -77,6 +77,8 @@ pub async fn run(args: Args) -> Result<(), EngineError> {
         directory: args.dir,
         mirror: MirrorConfig::default(),
         examiner: None,
+        audit: None,
+        companion: None,
     };
     farshore_node::run(config, Box::pin(std::future::pending())).await.doing("run the node")
 }

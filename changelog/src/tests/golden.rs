@@ -1,8 +1,8 @@
 //! Fixes the persisted bytes (law 26). A change here is a new format version.
 
 use super::*;
-use crate::batch::{BatchBuilder, Kind, Record};
-use crate::format::{SegmentHeader, Void};
+use crate::batch::{BatchBuilder, Kind, Record, Records};
+use crate::format::{BATCH_HEADER, BatchHeader, SECTOR, SegmentHeader, Void, put, sealed};
 use crate::{FailureMark, SmallFile};
 
 fn hex(bytes: &[u8]) -> String {
@@ -30,6 +30,13 @@ fn law_26_golden_segment_header() {
     assert_eq!(SegmentHeader::decode(&bytes), Ok(header));
     let plain = SegmentHeader { void: None, ..header };
     assert_eq!(SegmentHeader::decode(&plain.encode()), Ok(plain));
+    farshore_mutate::each(&bytes[..72], |fields| {
+        let mut sector = bytes;
+        put(&mut sector, 0, fields);
+        let crc = crc32c::crc32c(&sector[..SECTOR - 8]);
+        put(&mut sector, SECTOR - 8, &crc.to_le_bytes());
+        SegmentHeader::decode(&sector).is_ok()
+    });
 }
 
 #[test]
@@ -49,6 +56,15 @@ fn law_26_golden_batch() {
     assert!(bytes[108..504].iter().all(|byte| *byte == 0));
     assert_eq!(hex(&bytes[504..]), "aa945485454e44e7");
     assert_eq!(crc, u32::from_le_bytes(bytes[504..508].try_into().unwrap()));
+    farshore_mutate::each(&bytes[..108], |used| {
+        let mut batch = bytes.to_vec();
+        put(&mut batch, 0, used);
+        assert!(batch == bytes || sealed(&batch).is_none());
+        let crc = crc32c::crc32c(&batch[..40]);
+        put(&mut batch[..BATCH_HEADER], 40, &crc.to_le_bytes());
+        let header = BatchHeader::decode(&batch).filter(|header| header.length as usize <= batch.len());
+        header.is_some_and(|header| Records::of(&header, &batch).all(|record| record.is_some()))
+    });
 }
 
 #[test]
@@ -70,5 +86,6 @@ fn law_26_golden_small_file_and_names() {
 fn law_26_golden_failure_mark() {
     let mark = FailureMark { untrusted_from: RaftIndex(0x0102), cause: "why".to_owned(), segment: 3, offset: 1536 };
     assert_eq!(hex(&mark.encode()), "020100000000000003000000000000000006000000000000776879");
+    farshore_mutate::each(&mark.encode(), |bytes| FailureMark::decode(bytes).is_some());
     assert_eq!(FailureMark::decode(&mark.encode()), Some(mark));
 }

@@ -3,7 +3,7 @@
 use clap::{Arg, ArgAction, Command};
 
 /// The verb, and what it will do.
-pub const LATER: [(&str, &str); 22] = [
+pub const LATER: [(&str, &str); 19] = [
     ("destroy", "destroy a volume"),
     ("fsck", "check a volume"),
     ("gc", "collect objects that nothing names"),
@@ -12,8 +12,6 @@ pub const LATER: [(&str, &str); 22] = [
     ("events", "what changed, and when"),
     ("wait", "until a path has arrived in a region"),
     ("drill", "a throw-away fork of a mirror"),
-    ("backup", "snapshots of state into the buckets"),
-    ("restore", "an earlier moment"),
     ("unfence", "let a fenced region write again"),
     ("credentials", "list and rotate keys"),
     ("upgrade", "nodes, one by one"),
@@ -21,7 +19,6 @@ pub const LATER: [(&str, &str); 22] = [
     ("debug", "a bundle for a report"),
     ("session", "list and evict sessions"),
     ("quota", "limits of directories"),
-    ("audit", "who has changed what"),
     ("stats", "counters of a mount"),
     ("profile", "operations of a mount"),
     ("sync", "copy between object stores"),

@@ -1,6 +1,7 @@
 //! One file for each verb.
 
 pub mod apply;
+pub mod audit;
 pub mod bench;
 pub mod bucket;
 pub mod certificate;
@@ -16,6 +17,7 @@ pub mod heal;
 pub mod history;
 pub mod lag;
 pub mod later;
+pub mod manual;
 pub mod mdtest;
 pub mod mount;
 pub mod node;
@@ -23,6 +25,7 @@ pub mod paths;
 pub mod plan;
 pub mod regions;
 pub mod replication;
+pub mod restore;
 pub mod staged;
 pub mod status;
 pub mod token;

@@ -16,7 +16,7 @@ use farshore_wire::authority::LIFETIME_MAX;
 use farshore_wire::tls::{Holder, Identity, Material};
 use farshore_wire::token::{self, BucketKeys, TokenFile};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 /// A token's certificate lasts so much longer than the token, so that its client hears from the cluster what has ended.
 const CERTIFICATE_SPARE: Duration = Duration::from_secs(7 * 86_400);
@@ -179,7 +179,7 @@ fn describe(args: &CreateArgs, id: TokenId, secret: &str) -> Result<Token, CliEr
 }
 
 fn now() -> LogTime {
-    LogTime(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_micros() as u64)
+    LogTime(crate::moment::now_us())
 }
 
 fn certificate(world: &World, args: &CreateArgs, name: &str) -> Result<Material, CliError> {

@@ -155,8 +155,8 @@ pub async fn await_node(world: &World, place: NodePlace<'_>) -> Result<(), CliEr
 
 /// A digest of what nodes read only when they start.
 pub fn settings(topology: &Topology) -> String {
-    let full_sync: Vec<Duration> = topology.volumes().iter().map(|volume| volume.full_sync_every).collect();
-    let text = format!("{:?}", (topology.raft, topology.log, topology.witness(), full_sync));
+    let of_volumes: Vec<_> = topology.volumes().iter().map(|volume| (volume.full_sync_every, volume.audit)).collect();
+    let text = format!("{:?}", (topology.raft, topology.log, topology.witness(), of_volumes, topology.backup()));
     blake3::hash(text.as_bytes()).to_hex()[..16].to_owned()
 }
 

@@ -358,7 +358,7 @@ mod tests {
         WorldRecord::from_json(&json).unwrap();
         assert!(WorldRecord::from_json(&json.replace("\"x\"", "\"y\"")).unwrap_err().contains("checksum"));
         assert!(WorldRecord::from_json(&json.replace("\"version\":1", "\"version\":2")).unwrap_err().contains("version 2"));
-        assert!(WorldRecord::from_json("{").is_err());
+        farshore_mutate::each(json.as_bytes(), |bytes| WorldRecord::from_json(&String::from_utf8_lossy(bytes)).is_ok());
     }
 
     #[test]

@@ -202,6 +202,12 @@ mod tests {
         let hex: String = std::fs::read(file.path()).unwrap().iter().map(|byte| format!("{byte:02x}")).collect();
         let golden = "6162 46534243 02000000 0403020100000000 05000000 02000000 3629a2e2 3629a2e2";
         assert_eq!(hex, golden.replace(' ', ""));
+        farshore_mutate::each(&farshore_mutate::unhex(&hex), |bytes| {
+            file.as_file().set_len(bytes.len() as u64).and_then(|()| file.as_file().write_all_at(bytes, 0)).unwrap();
+            let (block, mut buffer) = (BlockRef { key, crc32c: crc32c::crc32c(b"ab") }, vec![]);
+            let read = CacheFile::open(file.path(), &block).and_then(|cached| cached.read(&(0..2), &mut buffer, Pages::All));
+            read.map(|at| assert_eq!(buffer[at], *b"ab")).is_ok()
+        });
     }
 
     #[test]

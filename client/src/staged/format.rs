@@ -136,6 +136,12 @@ mod tests {
         assert_eq!(hex(&encode(&file, &[])), GOLDEN_FILE);
         assert_eq!(hex(&encode(&slice(), &[Bytes::from_static(b"ab"), Bytes::from_static(b"c")])), GOLDEN_SLICE);
         assert_eq!(decode::<FileRecord>(&encode(&file, &[]).into()).unwrap().0, file);
+        farshore_mutate::each(&encode(&file, &[]), |bytes| {
+            if let Some((head, covered)) = bytes.split_at_mut_checked(COVERED_FROM) {
+                head[8..].copy_from_slice(&crc32c::crc32c(covered).to_le_bytes());
+            }
+            decode::<FileRecord>(&bytes.to_vec().into()).is_ok()
+        });
     }
 
     const GOLDEN_FILE: &str = "46535446030000000f5e1a9118000000ac020501022f66a003010201070109010201036e65774d03";

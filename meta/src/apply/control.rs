@@ -37,6 +37,8 @@ impl Apply<'_> {
             Control::OpenSessionBy { session, info, token } => self.open_session_by(*session, info, *token)?,
             Control::AddToken(token) => self.add_token(token)?,
             Control::RevokeToken { id } => self.revoke_token(*id)?,
+            Control::KeepBlocks { from: Some(from) } => self.txn.put(key::BLOCKS_KEPT, crate::row::encode(from))?,
+            Control::KeepBlocks { from: None } => self.txn.delete(key::BLOCKS_KEPT)?,
             Control::Topology(text) => self.note_topology(text)?,
             Control::CloseSession { session } => self.end_session(*session)?,
             Control::Expire { session } => self.expire(*session)?,

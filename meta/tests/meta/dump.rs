@@ -169,6 +169,11 @@ fn law_26_the_stream_has_golden_bytes() {
     let hex: String = out.iter().map(|byte| format!("{byte:02x}")).collect();
     assert_eq!(hex, GOLDEN);
     assert_eq!(read_dump(&mut out.as_slice(), &mut |_, _, _| Ok(())).unwrap(), header);
+    assert_eq!(
+        farshore_mutate::each(&out, |bytes| read_dump(&mut &*bytes, &mut |_, _, _| Ok(())).is_ok() && !bytes.starts_with(&out)
+            || *bytes == *out),
+        0
+    );
 }
 
 /// Header, one block, end.

@@ -142,3 +142,54 @@ fn law_1_entries_have_golden_bytes() {
     let text: String = bodies.into_iter().map(|body| hex(&encode_entry(&SharedEntry { epoch, time, body })) + "\n").collect();
     assert!(text == include_str!("golden/entries.txt"), "entries changed:\n{text}");
 }
+
+/// Each entry of the history is mutated, and applied in its place if it is admissible there.
+#[test]
+fn no_mutation_of_an_entry_stops_apply() {
+    let (log, mut h) = (every_row().log, History::empty(Memory::new()));
+    let golden: Vec<_> = include_str!("golden/entries.txt").lines().map(farshore_mutate::unhex).collect();
+    for bytes in &golden {
+        farshore_mutate::some(farshore_mutate::count() / golden.len(), bytes, |bytes| farshore_meta::decode_entry(bytes).is_ok());
+    }
+    for entry in &log {
+        let before = h.header();
+        farshore_mutate::some(farshore_mutate::count() / log.len(), &encode_entry(entry), |bytes| {
+            let entry =
+                farshore_meta::decode_entry(bytes).and_then(|entry| farshore_meta::admissible(&before, &entry).map(|()| entry));
+            let stamp =
+                |entry| farshore_meta::Stamped { index: before.index.next(), chain: before.chain, entry, known: MACHINE_VERSION };
+            entry
+                .as_ref()
+                .map(|entry| farshore_meta::apply_shared(&mut *h.store.write().unwrap(), &stamp(entry)).unwrap())
+                .is_ok()
+        });
+        h.apply_entry(entry.clone());
+    }
+}
+
+#[test]
+fn no_mutation_of_a_row_or_a_before_image_panics_its_readers() {
+    let h = every_row();
+    let (rows, last) = (h.rows(Space::Shared), h.header().index);
+    for (key, value) in &rows {
+        farshore_mutate::some(farshore_mutate::count() / rows.len(), value, |bytes| {
+            let mut kv = h.store.write().unwrap();
+            kv.put(Space::Shared, key, bytes).unwrap();
+            let ask = |query| farshore_meta::query(&*kv, &query).is_ok();
+            match key[0] {
+                b'i' | b'c' => (1..12).all(|ino| ask(Query::Slices { ino: Ino(ino), chunk: 0 })),
+                b'e' | b'l' => (1..3).all(|ino| ask(Query::ReadDir { ino: Ino(ino), after: None, limit: 20 })),
+                b's' => farshore_meta::live_slices(&*kv, SliceId(0), None).is_ok_and(|mut all| all.all(|slice| slice.is_ok())),
+                b'S' | b'W' | b'I' | b'N' | b'R' => farshore_meta::sessions(&*kv).is_ok(),
+                b'D' => farshore_meta::staged_reports(&*kv).is_ok(),
+                _ => farshore_meta::header(&*kv).is_ok() && farshore_meta::roster(&*kv).is_ok() && ask(Query::StatFs),
+            }
+        });
+    }
+    let (key, value) = h.rows(Space::Undo).pop().unwrap();
+    farshore_mutate::some(farshore_mutate::count() / 10, &value, |bytes| {
+        let mut kv = h.store.write().unwrap();
+        kv.put(Space::Undo, &key, bytes).unwrap();
+        farshore_meta::rewind(&mut *kv, LogIndex(last.0 - 1)).is_ok()
+    });
+}

@@ -197,6 +197,12 @@ mod tests {
         let parts_and_md5 = "0000000030313233343536373839616263646566";
         let time_and_checksum = "7b68e5cf8b01000000000000bdae5d80";
         assert_eq!(hex, [headers, magic_version_flags, lengths_and_crc, parts_and_md5, time_and_checksum].concat());
+        farshore_mutate::each(&farshore_mutate::unhex(&hex), |bytes| {
+            if let Some((covered, crc)) = bytes.split_last_chunk_mut() {
+                *crc = crc32c::crc32c(covered).to_le_bytes();
+            }
+            ObjectInfo::decode_tail(bytes, 5 + bytes.len() as u64).is_ok()
+        });
     }
 
     #[test]

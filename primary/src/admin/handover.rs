@@ -101,7 +101,10 @@ impl Admin {
 
     pub(super) fn notices(&self, volume: Option<&VolumeRecord>) -> Result<Vec<String>, Failure> {
         let Some(volume) = volume.filter(|_| self.consensus.is_leader()) else { return Ok(vec![]) };
-        Ok(notices::of(&self.standing()?, volume, &self.observations.handover(), self.host.boot_us()))
+        let mut notices = notices::of(&self.standing()?, volume, &self.observations.handover(), self.host.boot_us());
+        notices.extend(self.observations.backup_troubles().values().cloned());
+        notices.extend(self.audit.get().and_then(|log| log.notice(&self.config.name)));
+        Ok(notices)
     }
 
     /// Proposes an entry that counts only in this epoch, so that a late call does nothing.

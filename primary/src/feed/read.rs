@@ -17,7 +17,7 @@ const BATCH_BYTES: usize = STREAM_MESSAGE_BYTES;
 
 impl Feed {
     /// The chain at `cursor`, and the canonical bytes of 1 to `limit` entries after it; `None` if there is none yet.
-    pub(super) async fn read_after(&self, cursor: LogIndex, limit: u64) -> Result<Option<(Chain, Vec<Bytes>)>, TailRefused> {
+    pub(crate) async fn read_after(&self, cursor: LogIndex, limit: u64) -> Result<Option<(Chain, Vec<Bytes>)>, TailRefused> {
         let (chain, positions) = match self.state.read(|kv| positions_after(kv, cursor, limit))? {
             After::Nothing => return Ok(None),
             After::Entries(chain, positions) => (chain, positions),

@@ -1,11 +1,12 @@
 //! One listener, four services: peers, sessions, changelog, operators.
 
-use crate::access;
 use crate::node::Node;
 use crate::raft::{APPENDS_UNDER_WAY, PeerCall};
+use crate::{access, audit};
 use farshore_types::LogTime;
 use farshore_wire::accept::Caller;
 use farshore_wire::admin::{AdminAnswer, AdminCall};
+use farshore_wire::audit::{Actor, Deed};
 use farshore_wire::check_header;
 use farshore_wire::listen::{Listener, ServeError};
 use farshore_wire::tls::Identity;
@@ -241,14 +242,45 @@ impl admin_server::Admin for NodeService {
             .map_err(|error| Status::invalid_argument(format!("this node does not know the call: {error}")))?;
         let (secret, now) = (request.header.unwrap_or_default().token, LogTime(self.node.host.wall_us()));
         let principal = self.node.state.read(|kv| access::authenticate(kv, caller, &secret, now));
-        if let Some(why) = access::objection(principal.map_err(|stopped| Status::unavailable(stopped.to_string()))?, &call) {
-            return Err(Status::permission_denied(why));
-        }
-        let mut answer = self.node.admin(call).await;
+        let denied = access::objection(principal.map_err(|stopped| Status::unavailable(stopped.to_string()))?, &call);
+        let answer = match (self.node.audit_log().and_then(|_| audit::of_call(&call)), denied) {
+            // In a task of its own, so that a caller who hangs up does not prevent the record.
+            (Some(deed), denied) => {
+                let task =
+                    answer_audited(self.node.clone(), denied.map_or(Ok(call), Err), audit::actor(caller, &secret, None), deed);
+                tokio::spawn(task).await.map_err(|error| Status::internal(error.to_string()))?
+            }
+            (None, Some(why)) => Err(why),
+            (None, None) => Ok(self.node.admin(call).await),
+        };
+        let mut answer = answer.map_err(Status::permission_denied)?;
         if let AdminAnswer::Health(health) = &mut answer {
             (health.certificate_expires, health.settings) = (Some(self.identity.expires()), self.settings.to_string());
         }
         let answer = serde_json::to_vec(&answer).map_err(|error| Status::internal(error.to_string()))?;
         Ok(Response::new(v1::AdminReply { answer: answer.into() }))
     }
+}
+
+/// Answers a call, or passes on why it is denied, and records that.
+async fn answer_audited(
+    node: Arc<Node>,
+    call: Result<AdminCall, String>,
+    actor: Actor,
+    deed: Deed,
+) -> Result<AdminAnswer, String> {
+    let answer = match call {
+        Ok(call) => Ok(node.admin(call).await),
+        Err(why) => Err(why),
+    };
+    let error = match &answer {
+        // A follower has only sent the caller on.
+        Ok(AdminAnswer::NotLeader { .. }) => return answer,
+        Err(message) | Ok(AdminAnswer::Failed { message } | AdminAnswer::NotYet { message }) => Some(message.clone()),
+        Ok(_) => None,
+    };
+    if let Some(log) = node.audit_log() {
+        log.record(node.host.wall_us(), [(&actor, Deed { error, ..deed })]);
+    }
+    answer
 }

@@ -13,6 +13,7 @@ use farshore_types::{
     ErrorKind, FIRST_VERSION, Grant, Ino, LogIndex, NewNode, Op, Outcome, Query, QueryReply, Reply, Sequence, SessionId,
     SessionRequest, SharedBody,
 };
+use farshore_wire::audit::Actor;
 use farshore_wire::encode;
 use farshore_wire::v1::{self, refused::Kind, server_frame::Frame};
 use std::sync::{Arc, Weak};
@@ -146,6 +147,8 @@ pub struct Queued {
     /// Whether the session holds the created inode open.
     pub open: bool,
     pub(super) grant: Grant,
+    /// `None` without an audit log.
+    pub(super) actor: Option<Arc<Actor>>,
     /// In which the client was admitted.
     pub(super) tenure: Tenure,
 }
@@ -199,7 +202,12 @@ pub async fn run(node: Weak<Node>, mut queue: mpsc::Receiver<Queued>, flushes: A
             continue;
         }
         let Some(node) = node.upgrade() else { return };
-        let (waiters, batch) = batch_of(waiting.take());
+        let mut taken = waiting.take();
+        // Grouped by session, the entry is shorter. Each session's requests keep their order.
+        taken.sort_by_key(|queued| queued.request.session);
+        let ops = taken.iter().map(|queued| (queued.actor.as_ref(), &queued.request.op));
+        let intents = node.audit_log().map(|log| log.begin(&node.state, ops));
+        let (waiters, batch) = batch_of(taken);
         in_flight.sets_out(node.host.boot_us(), waiters.len());
         let slot = InFlightSlot { requests: waiters.len(), back: back.clone() };
         for (session, ino) in waiters.iter().filter_map(|waiter| Some((waiter.session, waiter.number?))) {
@@ -212,6 +220,9 @@ pub async fn run(node: Weak<Node>, mut queue: mpsc::Receiver<Queued>, flushes: A
                     let began = node.host.boot_us();
                     let result = pending.await;
                     telemetry::committed(Duration::from_micros(node.host.boot_us() - began));
+                    if let (Some(log), Some(intents)) = (node.audit_log(), intents) {
+                        log.end(&node.state, node.host.wall_us(), intents, outcomes_of(&result));
+                    }
                     answer(&node, &waiters, result);
                     drop(slot);
                 });
@@ -221,10 +232,17 @@ pub async fn run(node: Weak<Node>, mut queue: mpsc::Receiver<Queued>, flushes: A
     }
 }
 
-/// Returns an entry's callers and requests, grouped by session because that makes the entry shorter. Each session's requests keep
-/// their order.
-fn batch_of(mut batch: Vec<Queued>) -> (Vec<Waiter>, Vec<SessionRequest>) {
-    batch.sort_by_key(|queued| queued.request.session);
+/// The outcomes of an entry's requests, or what is to be said of them all.
+fn outcomes_of(result: &Result<Response, ProposeError>) -> Result<&[Outcome], &'static str> {
+    match result {
+        Ok(Response::Shared { outcomes, .. }) => Ok(outcomes),
+        Ok(_) => Err("this cluster took no writes"),
+        Err(_) => Err("the outcome is unknown"),
+    }
+}
+
+/// Returns an entry's callers and requests.
+fn batch_of(batch: Vec<Queued>) -> (Vec<Waiter>, Vec<SessionRequest>) {
     let of = |Queued { request, open, tenure, grant, .. }: Queued| {
         let number = if let Op::MakeAs { ino, .. } = request.op { ino.filter(|_| open) } else { None };
         let parent = match &request.op {
@@ -342,7 +360,7 @@ mod tests {
         };
         let tenure = Tenure { role: farshore_types::Role::Primary, rank: Default::default() };
         let requests = (0..count as u64)
-            .map(|sequence| Queued { request: request(sequence), bytes, open: false, tenure, grant: Grant::ALL })
+            .map(|sequence| Queued { request: request(sequence), bytes, open: false, tenure, grant: Grant::ALL, actor: None })
             .collect();
         let mut waiting = Waiting { requests, ..Waiting::default() };
         waiting.count();

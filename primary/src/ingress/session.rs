@@ -15,6 +15,7 @@ use farshore_types::{
     Sequence, SessionId, SessionInfo, SessionRequest, SharedBody, TokenId, VolumeRecord,
 };
 use farshore_wire::accept::Caller;
+use farshore_wire::audit::{Actor, Deed};
 use farshore_wire::v1::{
     self, ClientFrame, Hello, Refused, ServerFrame, client_frame::Frame as In, hello::Kind, refused::Kind as Why,
     server_frame::Frame as Out,
@@ -38,6 +39,8 @@ struct Admitted {
     region: RegionId,
     kind: Kind,
     principal: Principal,
+    /// `None` without an audit log.
+    actor: Option<Arc<Actor>>,
     tenure: Tenure,
     connection: u64,
     wake: Arc<Notify>,
@@ -48,10 +51,24 @@ pub async fn serve(node: &Arc<Node>, caller: Caller, mut input: mpsc::Receiver<C
         Some(Some(ClientFrame { frame: Some(In::Hello(hello)) })) => hello,
         _ => return refuse(&output, refused(Why::Invalid, "a stream begins with Hello")).await,
     };
-    match admit(node, caller, hello, &output).await {
-        Ok(client) => converse(node, &client, &mut input).await,
+    let (actor, kind) = (node.audit_log().map(|_| actor_of(caller, &hello)), hello.kind());
+    let admitted = admit(node, caller, hello, &output).await;
+    let refusal = admitted.as_ref().err();
+    if let (Some(log), Some(actor), true) =
+        (node.audit_log(), &actor, refusal.is_none_or(|refusal| refusal.kind() == Why::Denied))
+    {
+        let (detail, error) = (kind.as_str_name().to_lowercase(), refusal.map(|refusal| refusal.text.clone()));
+        log.record(node.host.wall_us(), [(&**actor, Deed { action: "connect".to_owned(), detail, error, ..Deed::default() })]);
+    }
+    match admitted {
+        Ok(client) => converse(node, &Admitted { actor, ..client }, &mut input).await,
         Err(refusal) => refuse(&output, refusal).await,
     }
+}
+
+fn actor_of(caller: Caller, hello: &Hello) -> Arc<Actor> {
+    let secret = hello.header.as_ref().map_or(&[][..], |header| &header.token);
+    Arc::new(crate::audit::actor(caller, secret, decode_part(&hello.info).ok()))
 }
 
 async fn refuse(output: &mpsc::Sender<ServerFrame>, refusal: Refused) {
@@ -137,7 +154,7 @@ async fn admit(node: &Arc<Node>, caller: Caller, hello: Hello, output: &mpsc::Se
         grant: Some(principal.grant).filter(|grant| *grant != Grant::ALL).map(|grant| encode(&grant)).unwrap_or_default(),
     };
     node.registry.send(session, Out::Welcome(welcome));
-    Ok(Admitted { session, region: *region, kind, principal, tenure, connection, wake })
+    Ok(Admitted { session, region: *region, kind, principal, actor: None, tenure, connection, wake })
 }
 
 /// Refuses a client that names the session of another token. A client whose token file was replaced opens a new session then.
@@ -326,6 +343,7 @@ async fn queue_requests(node: &Arc<Node>, client: &Admitted, requests: v1::Reque
             bytes: request.op.len(),
             open: request.open && rights::may_open(node, &grant, &op)?,
             grant,
+            actor: client.actor.clone(),
             tenure: client.tenure,
             request: SessionRequest {
                 session: client.session,

@@ -30,6 +30,8 @@ pub const PURGE_GRACE_US: u64 = 10_000_000;
 pub const PURGE_LOOK_US: u64 = 5_000_000;
 /// Entries that one trim forgets. A trim that would free fewer waits.
 pub const TRIM: u64 = 4096;
+/// If the volume has backups, entries are not trimmed for so long, because an upload finds them by their positions.
+const BACKUP_LAG_US: u64 = 120_000_000;
 
 /// A command that is due.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -168,6 +170,7 @@ pub fn allow_deletions(kv: &dyn KvRead, observed: &Observed<'_>, memory: &mut Me
     let lineage = farshore_meta::header(kv)?.lineage;
     let horizon = farshore_syncer::deletion_horizon(kv, &lineage, &dispatch::roster(kv)?)?;
     let horizon = horizon.min(crate::handover::losses::deletion_limit(kv)?);
+    let horizon = farshore_meta::blocks_kept_from(kv)?.map_or(horizon, |from| from.min(horizon));
     let (now, lease) = (farshore_syncer::control_time(kv)?, ControlTime(observed.session_lease.as_micros() as u64));
     let present = DeletionWindow { horizon, epoch: lineage.head_id() };
     Ok(vec![Command::AllowDeletions(memory.deletion_delay.advance(now, present, lease))])
@@ -178,6 +181,12 @@ pub fn trim(kv: &dyn KvRead, _: &Observed<'_>, _: &mut Memory) -> Result<Vec<Com
     let lineage = farshore_meta::header(kv)?.lineage;
     let lowest = farshore_syncer::lowest_floor(kv, &lineage, &dispatch::roster(kv)?)?;
     let below = local::first_position(kv)?.map(|first| LogIndex(first.0 + TRIM)).filter(|below| *below <= lowest);
+    if let (Some(below), Some(_)) = (below, farshore_meta::blocks_kept_from(kv)?) {
+        let now = farshore_meta::header(kv)?.time;
+        if local::position(kv, below)?.is_some_and(|at| now.0.saturating_sub(at.time.0) < BACKUP_LAG_US) {
+            return Ok(vec![]);
+        }
+    }
     Ok(below.into_iter().map(|below| Command::Propose(Proposal::Trim { below })).collect())
 }
 

@@ -1,5 +1,6 @@
 //! Tests which commands are due, on states that entries have made, without a cluster.
 
+mod backup;
 mod handover;
 
 use super::disk::{CHECKPOINT_BYTES, CHECKPOINT_PAUSE_US, Disk, Upkeep, lowest_in_use, read_by_mirrors, upkeep};

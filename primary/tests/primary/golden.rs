@@ -65,6 +65,7 @@ fn golden<T: Serialize + DeserializeOwned + PartialEq + std::fmt::Debug>(value: 
     let written = postcard::to_stdvec(&value).unwrap();
     assert_eq!(hex(&written), bytes);
     assert_eq!(postcard::from_bytes::<T>(&written).unwrap(), value);
+    farshore_mutate::some(farshore_mutate::count() / 5, &written, |bytes| postcard::from_bytes::<T>(bytes).is_ok());
 }
 
 #[test]

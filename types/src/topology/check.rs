@@ -63,6 +63,9 @@ impl Check<'_> {
                 return Err(self.error(Kind::BadValue, key, "is the initial primary as well", mend));
             }
         }
+        for region in volume.backup.iter().flat_map(|backup| &backup.to) {
+            self.declared(&format!("{key}.backup.to"), region)?;
+        }
         for target in &volume.targets {
             let key = format!("{key}.targets.{}", target.region);
             if !self.declared(&key, &target.region)?.nodes.is_empty() {

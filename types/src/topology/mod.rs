@@ -10,6 +10,7 @@ mod bucket;
 mod check;
 mod error;
 mod fencing;
+mod keeping;
 mod nearest;
 mod parse;
 mod remote;
@@ -22,6 +23,7 @@ pub mod units;
 
 pub use error::{TopologyError, TopologyErrorKind};
 pub use fencing::{AutomaticFailover, WitnessSpec};
+pub use keeping::{AuditSpec, BackupSpec};
 pub use nearest::nearest;
 
 use crate::{BucketUrl, ByteCount, ClusterId, Compression, GroupId, RegionId, RegionRecord, SLOT_STRIPES, Uuid, VolumeRecord};
@@ -176,6 +178,8 @@ pub struct VolumeSpec {
     pub trash_days: u32,
     /// `None` under `fencing = "operator"`.
     pub witness: Option<WitnessSpec>,
+    pub backup: Option<BackupSpec>,
+    pub audit: Option<AuditSpec>,
 }
 
 /// A mirror of a volume, with its recovery point objectives.
@@ -268,6 +272,12 @@ impl Topology {
     /// The witness of the world's one volume; `None` under `fencing = "operator"`.
     pub fn witness(&self) -> Option<&WitnessSpec> {
         self.volumes.first()?.witness.as_ref()
+    }
+
+    /// The backup of the world's one volume, with the URLs of its buckets.
+    pub fn backup(&self) -> Option<(&BackupSpec, Vec<String>)> {
+        let backup = self.volumes.first()?.backup.as_ref()?;
+        Some((backup, backup.to.iter().filter_map(|name| Some(self.region(name)?.bucket.url.to_string())).collect()))
     }
 
     /// All nodes of all regions, in the order of the file.

@@ -4,7 +4,7 @@ use super::error::{TopologyError, TopologyErrorKind as Kind};
 use super::section::{Keys, Section, echo, error_at};
 use super::{
     CLUSTERS_MAX, FORMAT, LogLimits, MirrorSpec, NODES_MAX, NodeSpec, REGIONS_MAX, RaftTimes, RegionSpec, TEXT_BYTES_MAX,
-    TargetSpec, TlsFiles, Topology, VolumeSpec, bucket, fencing, nearest, secrets,
+    TargetSpec, TlsFiles, Topology, VolumeSpec, bucket, fencing, keeping, nearest, secrets,
 };
 use crate::{ByteCount, Compression, MAX_BLOCK_SIZE, MIN_BLOCK_SIZE};
 use std::path::{Path, PathBuf};
@@ -36,8 +36,10 @@ const VOLUME: Keys = Keys {
         "fencing",
         "witness",
         "automatic_failover",
+        "backup",
+        "audit",
     ],
-    later: &["delete_protection", "encryption", "backup", "retention"],
+    later: &["delete_protection", "encryption", "retention"],
 };
 const MIRROR: Keys = Keys { known: &["rpo_metadata", "rpo_data"], later: &["at_breach", "on_divergence", "apply_delay"] };
 const TARGET: Keys = Keys { known: &["rpo_data"], later: &["history", "exclude"] };
@@ -305,6 +307,8 @@ fn volume(volumes: &Section, name: &str, defaults: Defaults) -> Result<VolumeSpe
         compression: compression(&section)?,
         trash_days: trash_days(&section, defaults.trash_days)?,
         witness: fencing::witness(&section, defaults.is_by_witness)?,
+        backup: keeping::backup(&section)?,
+        audit: keeping::audit(&section)?,
     })
 }
 

@@ -35,6 +35,8 @@ impl Topology {
             compression: volume.compression,
             trash_days: volume.trash_days,
             witness: None,
+            backup: None,
+            audit: None,
         };
         Ok(Topology {
             name: world.to_owned(),

@@ -83,7 +83,6 @@ fn what_comes_later_is_refused_and_never_ignored() {
         ("compression = \"zstd\"", "compression"),
         ("trash_days = 7", "trash_days"),
         ("retention = { max_log_age = \"72h\" }", "retention"),
-        ("backup = {}", "backup"),
     ];
     for (line, key) in volume {
         refused(with("[volume.demo]", &format!("[volume.demo]\n{line}")), Kind::NotAvailableYet, &format!("volume.demo.{key}"));

@@ -7,7 +7,7 @@ use crate::{none_of, root};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A crate, and the crates that its product build may use.
-const TABLE: [(&str, &[&str]); 25] = [
+const TABLE: [(&str, &[&str]); 26] = [
     ("farshore-types", &[]),
     ("farshore-disk", &[]),
     ("farshore-meta", &["farshore-types"]),
@@ -61,6 +61,7 @@ const TABLE: [(&str, &[&str]); 25] = [
     // Starts the binary, talks to it over the wire, and reads the histories that it writes. It links none of its internals.
     ("farshore-live", &["farshore-history", "farshore-wire", "farshore-types"]),
     ("farshore-clouds", &[]),
+    ("farshore-mutate", &[]),
     ("farshore-ceiling", &[]),
     // Is a client like any other.
     ("farshore-bench", &["farshore-client", "farshore-wire", "farshore-objects", "farshore-types"]),

@@ -107,7 +107,7 @@ impl<'a> Buckets<'a> {
 
     /// The buckets of the topology and of the volume's record whose keys this machine has.
     fn with_keys(&self) -> Vec<RegionBucket> {
-        let (volume, mut regions) = (self.world.topology.volume(&self.record.name), self.world.topology.regions().iter());
+        let (volume, mut regions) = (self.world.topology.volumes().first(), self.world.topology.regions().iter());
         let config = regions.find_map(|region| connect::beside(self.world, volume?, &region.name).ok());
         let mut found = config.as_ref().map(|config| config.buckets.clone()).unwrap_or_default();
         for region in self.record.present() {

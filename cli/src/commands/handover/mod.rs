@@ -19,6 +19,8 @@ mod preview;
 mod survey;
 mod switchover;
 
+pub use buckets::Buckets;
+
 use crate::error::{CliError, Done, EXIT_DONE};
 use crate::output::{Table, note};
 use crate::progress::{Progress, Unit};

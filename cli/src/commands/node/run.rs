@@ -8,7 +8,7 @@ use crate::world::record::WorldRecord;
 use crate::world::{hosts, process, tls};
 use farshore_console::observe::addresses;
 use farshore_node::witness::WitnessConfig;
-use farshore_node::{MirrorConfig, RunConfig};
+use farshore_node::{Companion, MirrorConfig, RunConfig};
 use farshore_primary::boot::IDENTITY;
 use farshore_primary::{MACHINE_VERSION, NodeConfig};
 use farshore_types::NodeId;
@@ -110,5 +110,17 @@ fn config_of(world: &World, place: NodePlace<'_>, id: NodeId) -> Result<RunConfi
     };
     let examiner = Some(crate::commands::doctor::examiner(world, &node.name));
     let (tls, settings) = (world.identity()?, hosts::settings(&world.topology));
-    Ok(RunConfig { node: config, listen: node.listen, tls, settings, directory: world.dir.node(&node.name), mirror, examiner })
+    let (directory, audit, world) = (world.dir.node(&node.name), volume.audit, world.clone());
+    let backups: Companion = Arc::new(move |node| Box::pin(crate::backup::upload::run(world.clone(), node)));
+    Ok(RunConfig {
+        node: config,
+        listen: node.listen,
+        tls,
+        settings,
+        directory,
+        mirror,
+        examiner,
+        audit,
+        companion: Some(backups),
+    })
 }

@@ -195,6 +195,7 @@ mod tests {
         let hex: String = bytes[..32].iter().map(|byte| format!("{byte:02x}")).collect();
         assert_eq!((hex.as_str(), bytes.len()), ("4653435501000000a3e402a20000000000000000020100000000000000000000", 2060));
         assert_eq!(decode(&bytes), Some(counts));
+        assert_eq!(farshore_mutate::each(&bytes, |bytes| (&*bytes).try_into().ok().and_then(decode).is_some()), 0);
         let mut damaged = bytes;
         damaged[BYTES - 1] ^= 1;
         assert_eq!(decode(&damaged), None);

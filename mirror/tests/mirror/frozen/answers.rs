@@ -154,3 +154,45 @@ fn what_servers_said_is_understood() {
     assert_eq!(chunk.target, 1);
     v1::RaftRequest::decode(&frozen("raft.txt", "request")[..]).unwrap();
 }
+
+#[test]
+fn no_mutation_of_a_message_panics_its_decoder() {
+    fn each(file: &str, accepts: impl Fn(&[u8]) -> bool) {
+        let lines = super::lines(file);
+        for line in lines.values() {
+            let golden = if file == "admin.txt" { line.clone().into_bytes() } else { farshore_mutate::unhex(line) };
+            farshore_mutate::some(farshore_mutate::count() / lines.len(), &golden, |bytes| accepts(bytes) || *bytes == *golden);
+        }
+    }
+    each("client.txt", |bytes| v1::ClientFrame::decode(bytes).is_ok());
+    each("server.txt", |bytes| v1::ServerFrame::decode(bytes).is_ok());
+    each("admin.txt", |bytes| serde_json::from_slice::<AdminCall>(bytes).is_ok());
+    each("raft.txt", |bytes| postcard::from_bytes::<openraft::raft::AppendEntriesRequest<Raft>>(bytes).is_ok());
+    each("changelog.txt", |bytes| match v1::ChangelogFrame::decode(bytes).map(|frame| frame.frame) {
+        Ok(Some(changelog_frame::Frame::Batch(batch))) => batch.entries().is_ok(),
+        _ => v1::TailFrame::decode(bytes).is_ok(),
+    });
+}
+
+/// A client with a valid certificate gets this far with any bytes.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_mutation_of_a_client_s_frame_stops_a_leader() {
+    let (node, all) = (leader().await, super::lines("client.txt"));
+    let frame = |name: &str| v1::ClientFrame::decode(&frozen("client.txt", name)[..]).unwrap();
+    let (hello, goodbye) = (frame("hello"), frame("goodbye"));
+    for (name, line) in &all {
+        let golden = farshore_mutate::unhex(line);
+        let mutated =
+            farshore_mutate::mutations(&golden).take(10_000).filter_map(|bytes| v1::ClientFrame::decode(&bytes[..]).ok());
+        for mutated in mutated.take(farshore_mutate::count() / 100 / all.len()) {
+            let ((frames, input), (output, _answers)) = (mpsc::channel(3), mpsc::channel(1024));
+            for frame in [hello.clone(), mutated, goodbye.clone()].into_iter().skip(usize::from(name == "hello")) {
+                frames.send(frame).await.unwrap();
+            }
+            drop(frames);
+            node.serve_session(farshore_wire::accept::Caller::LOCAL, input, output).await;
+        }
+    }
+    assert!(matches!(call(&node, "status").await, AdminAnswer::Status(_)) && node.registry.stop_reason().is_none());
+    node.shutdown().await;
+}

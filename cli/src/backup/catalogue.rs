@@ -1,0 +1,192 @@
+//! What a bucket has of a volume's backup, by the names of its objects alone.
+
+use farshore_objects::{Bucket, BucketError};
+use std::collections::BTreeSet;
+
+/// Names that are asked for at once.
+const PAGE: usize = 1000;
+const COMPLETE: &str = "complete";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Checkpoint {
+    pub failovers: u32,
+    pub index: u64,
+    pub time_us: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Segment {
+    pub failovers: u32,
+    pub first: u64,
+    pub last: u64,
+    pub time_us: u64,
+}
+
+impl Checkpoint {
+    /// The name of a part; `None` for the one that says that all are there.
+    pub fn name(&self, volume: &str, part: Option<u32>) -> String {
+        let part = part.map_or(COMPLETE.to_owned(), |part| format!("{part:06}"));
+        format!("{volume}/backup/{:010}/state/{:020}-{:020}/{part}", self.failovers, self.index, self.time_us)
+    }
+}
+
+impl Segment {
+    pub fn name(&self, volume: &str) -> String {
+        format!("{volume}/backup/{:010}/log/{:020}-{:020}-{:020}", self.failovers, self.first, self.last, self.time_us)
+    }
+}
+
+/// A span of time in which every moment can be restored. Both ends are inclusive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Window {
+    pub from_us: u64,
+    pub until_us: u64,
+}
+
+#[derive(Debug, Default)]
+pub struct Catalogue {
+    /// Those that are complete.
+    pub checkpoints: BTreeSet<Checkpoint>,
+    /// The parts of all checkpoints, also of those whose upload was broken off.
+    parts: BTreeSet<(Checkpoint, u32)>,
+    segments: BTreeSet<Segment>,
+    pub bytes: u64,
+}
+
+impl Catalogue {
+    pub async fn of(bucket: &dyn Bucket, volume: &str) -> Result<Catalogue, BucketError> {
+        let (prefix, mut catalogue, mut after) = (format!("{volume}/backup/"), Catalogue::default(), None);
+        loop {
+            let mut page = bucket.list(&prefix, after.as_deref(), PAGE).await?;
+            for object in &page.objects {
+                catalogue.bytes +=
+                    object.name.strip_prefix(&prefix).and_then(|name| catalogue.add(name)).map_or(0, |()| object.size);
+            }
+            after = page.objects.pop().filter(|_| page.more).map(|last| last.name);
+            if after.is_none() {
+                return Ok(catalogue);
+            }
+        }
+    }
+
+    /// `None` for a name that is not ours.
+    fn add(&mut self, name: &str) -> Option<()> {
+        let words: Vec<&str> = name.split(['/', '-']).collect();
+        let (failovers, number) = (words.first()?.parse().ok()?, |at: usize| words.get(at)?.parse::<u64>().ok());
+        let checkpoint = || Some(Checkpoint { failovers, index: number(2)?, time_us: number(3)? });
+        match words[1..] {
+            ["log", _, _, _] => {
+                self.segments.insert(Segment { failovers, first: number(2)?, last: number(3)?, time_us: number(4)? })
+            }
+            ["state", _, _, COMPLETE] => self.checkpoints.insert(checkpoint()?),
+            ["state", _, _, part] => self.parts.insert((checkpoint()?, part.parse().ok()?)),
+            _ => return None,
+        };
+        Some(())
+    }
+
+    /// The segments that continue a checkpoint, up to the first gap. They may overlap, since two leaders may have written them.
+    pub fn after(&self, checkpoint: Checkpoint) -> Vec<Segment> {
+        let (mut reached, mut found) = (checkpoint.index, vec![]);
+        for segment in self.segments.iter().filter(|segment| segment.failovers == checkpoint.failovers) {
+            if segment.first.saturating_sub(1) <= reached && reached < segment.last {
+                reached = segment.last;
+                found.push(*segment);
+            }
+        }
+        found
+    }
+
+    /// The last entry of a history that the newest checkpoint and its log have; `None` without a checkpoint.
+    pub fn end(&self, failovers: u32) -> Option<u64> {
+        let newest = *self.checkpoints.iter().rfind(|checkpoint| checkpoint.failovers == failovers)?;
+        Some(self.after(newest).last().map_or(newest.index, |last| last.last))
+    }
+
+    /// The checkpoint from which a moment is restored.
+    pub fn before(&self, time_us: u64) -> Option<Checkpoint> {
+        self.checkpoints.iter().rfind(|checkpoint| checkpoint.time_us <= time_us).copied()
+    }
+
+    /// The oldest first.
+    pub fn windows(&self) -> Vec<Window> {
+        let (mut windows, mut reached) = (Vec::<Window>::new(), None);
+        for checkpoint in &self.checkpoints {
+            let is_reached =
+                reached.is_some_and(|(failovers, index)| failovers == checkpoint.failovers && index >= checkpoint.index);
+            if let Some(window) = windows.last_mut().filter(|_| is_reached) {
+                window.until_us = window.until_us.max(checkpoint.time_us);
+                continue;
+            }
+            let (index, time_us) = self.after(*checkpoint).last().map_or((checkpoint.index, 0), |last| (last.last, last.time_us));
+            windows.push(Window { from_us: checkpoint.time_us, until_us: time_us.max(checkpoint.time_us) });
+            reached = Some((checkpoint.failovers, index));
+        }
+        windows
+    }
+
+    /// The lowest index that a restore of a moment from `from_us` on begins with, and the objects that none needs, in the order in which
+    /// they may be deleted. `None` without a checkpoint.
+    pub fn surplus(&self, volume: &str, from_us: u64) -> Option<(u64, Vec<String>)> {
+        let (oldest, newest) = (self.before(from_us).or(self.checkpoints.first().copied())?, self.checkpoints.last()?);
+        let is_surplus =
+            |checkpoint: &Checkpoint| *checkpoint < oldest || (checkpoint < newest && !self.checkpoints.contains(checkpoint));
+        let marks = self.checkpoints.range(..oldest).map(|checkpoint| checkpoint.name(volume, None));
+        let parts = self.parts.iter().filter(|(of, _)| is_surplus(of)).map(|(of, part)| of.name(volume, Some(*part)));
+        let segments =
+            self.segments.iter().filter(|segment| (segment.failovers, segment.last) <= (oldest.failovers, oldest.index));
+        let lowest = self.checkpoints.range(oldest..).map(|checkpoint| checkpoint.index).min()?;
+        Some((lowest, marks.chain(parts).chain(segments.map(|segment| segment.name(volume))).collect()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn catalogue(names: &str) -> Catalogue {
+        let mut catalogue = Catalogue::default();
+        names.split_whitespace().for_each(|name| catalogue.add(name).unwrap());
+        catalogue
+    }
+
+    /// Entry N is of the time 10 N. The entries 31 to 39 are missing, the upload at 25 was broken off, and a failover went back to 42.
+    const NAMES: &str = "0/state/10-100/0 0/state/10-100/complete 0/log/5-12-120 0/log/13-20-200 0/log/13-22-220 0/log/21-30-300
+        0/state/20-200/0 0/state/20-200/complete 0/state/25-250/0 0/log/40-45-450 0/state/44-440/complete 1/state/43-500/complete 1/state/50-600/0";
+
+    #[test]
+    fn a_gap_and_a_failover_end_a_window() {
+        let catalogue = catalogue(NAMES);
+        let windows: Vec<_> = catalogue.windows().iter().map(|window| (window.from_us, window.until_us)).collect();
+        assert_eq!(windows, [(100, 300), (440, 450), (500, 500)]);
+        assert_eq!([0, 1, 2].map(|failovers| catalogue.end(failovers)), [Some(45), Some(43), None]);
+        assert_eq!(
+            [99, 199, 260, 999].map(|time| catalogue.before(time).map(|found| found.index)),
+            [None, Some(10), Some(20), Some(43)]
+        );
+    }
+
+    #[test]
+    fn what_the_oldest_moment_needs_stays_and_so_does_an_upload_under_way() {
+        let surplus = |from| {
+            let (lowest, names) = catalogue(NAMES).surplus("v", from).unwrap();
+            let short = |name: &String| {
+                name.split_inclusive(['/', '-']).skip(3).map(|word| word.trim_start_matches('0')).collect::<String>()
+            };
+            (lowest, names.iter().map(short).collect::<Vec<_>>().join(" "))
+        };
+        assert_eq!(surplus(0), (10, "state/25-250/".to_owned()));
+        assert_eq!(surplus(299), (20, "state/10-100/complete state/10-100/ state/25-250/ log/5-12-120 log/13-20-200".to_owned()));
+        assert_eq!(surplus(440).0, 43);
+        assert!(!surplus(999).1.contains("600"));
+    }
+
+    #[test]
+    fn law_26_names_are_golden_and_others_are_left_alone() {
+        let segment = Segment { failovers: 1, first: 2, last: 3, time_us: 4 }.name("v");
+        assert_eq!(segment, "v/backup/0000000001/log/00000000000000000002-00000000000000000003-00000000000000000004");
+        let mark = Checkpoint { failovers: 1, index: 2, time_us: 3 }.name("v", None);
+        assert_eq!(mark, "v/backup/0000000001/state/00000000000000000002-00000000000000000003/complete");
+        assert!(["", "0", "notes.txt", "0/log/1-2", "0/state/1-2/x"].iter().all(|name| Catalogue::default().add(name).is_none()));
+    }
+}

@@ -1,0 +1,174 @@
+//! Copies the tree of a moment into an empty volume, with owners, modes, times, holes and hard links.
+
+use crate::commands::handover::Buckets;
+use crate::error::CliError;
+use crate::files::{ENTRIES_AT_ONCE, failed};
+use crate::output::note;
+use crate::progress::Progress;
+use farshore_client::{FileHandle, FsError, OpenFlags, SetAttr, Volume, chunk_fragments};
+use farshore_meta::kv::{Lmdb, Store};
+use farshore_types::name::quoted;
+use farshore_types::{Attr, CHUNK_SIZE, DirEntry, Ino, NewNode, NodeKind, Query, QueryReply, TimeChange};
+use futures::stream::{self, StreamExt, TryStreamExt};
+use std::cell::Cell;
+use std::collections::BTreeMap;
+
+/// Most files that are copied at once. Each has one block in memory.
+const AT_ONCE: usize = 16;
+
+/// What was copied.
+#[derive(Debug, Default)]
+pub struct Counts {
+    /// Names of all kinds.
+    pub names: Cell<u64>,
+    pub bytes: Cell<u64>,
+    /// Files with holes where no bucket has a block.
+    pub partial: Cell<u64>,
+}
+
+pub struct TreeCopy<'a> {
+    pub store: &'a Lmdb,
+    pub buckets: Buckets<'a>,
+    pub to: &'a Volume,
+    pub progress: &'a Progress,
+    pub counts: Counts,
+}
+
+/// A directory of the moment, and the one that is its copy.
+struct Directory {
+    path: Vec<u8>,
+    attr: Attr,
+    copy: Ino,
+}
+
+/// Asks the state of a moment about a path.
+pub fn ask(store: &Lmdb, path: &[u8], query: &Query) -> Result<QueryReply, CliError> {
+    let broken = |error: String| CliError::failed(format!("{} in the backup: {error}", quoted(path)), "");
+    let answer = store.read().and_then(|kv| farshore_meta::query(&*kv, query)).map_err(|error| broken(error.to_string()))?;
+    answer.map_err(|kind| broken(kind.to_string()))
+}
+
+impl TreeCopy<'_> {
+    /// Makes the volume's root a copy of the directory `top`, which is at `path`.
+    pub async fn run(&self, path: &[u8], top: Attr) -> Result<(), CliError> {
+        let mut waiting = vec![Directory { path: path.strip_suffix(b"/").unwrap_or(path).to_vec(), attr: top, copy: Ino::ROOT }];
+        let mut linked = BTreeMap::new();
+        while let Some(directory) = waiting.pop() {
+            let mut after = None;
+            loop {
+                let query = Query::ReadDir { ino: directory.attr.ino, after, limit: ENTRIES_AT_ONCE };
+                let QueryReply::Entries { entries, more } = ask(self.store, &directory.path, &query)? else { break };
+                waiting.extend(self.page(&directory, &entries, &mut linked).await?);
+                after = entries.last().filter(|_| more).map(|last| last.name.clone());
+                if after.is_none() {
+                    break;
+                }
+            }
+            self.set_attributes(directory.copy, &directory.attr)
+                .await
+                .map_err(|error| failed(&quoted(&directory.path), &error))?;
+        }
+        Ok(())
+    }
+
+    /// Copies entries of a directory, and returns the directories among them, which are still empty. `linked` has the copies of the inodes
+    /// with several names.
+    async fn page(
+        &self,
+        directory: &Directory,
+        entries: &[DirEntry],
+        linked: &mut BTreeMap<Ino, Ino>,
+    ) -> Result<Vec<Directory>, CliError> {
+        let path = |entry: &DirEntry| [&directory.path[..], b"/", &entry.name].concat();
+        let (shared, single): (Vec<_>, Vec<_>) =
+            entries.iter().partition(|entry| entry.attr.kind != NodeKind::Directory && entry.attr.nlink > 1);
+        for entry in shared {
+            if let Some(copy) = linked.get(&entry.attr.ino) {
+                self.to.link(*copy, directory.copy, &entry.name).await.map_err(|error| failed(&quoted(&path(entry)), &error))?;
+            } else {
+                linked.insert(entry.attr.ino, self.node(directory.copy, entry, &path(entry)).await?);
+            }
+        }
+        let copies = stream::iter(single).map(async |entry| {
+            let copy = self.node(directory.copy, entry, &path(entry)).await?;
+            Ok::<_, CliError>((entry.attr.kind == NodeKind::Directory).then(|| Directory {
+                path: path(entry),
+                attr: entry.attr.clone(),
+                copy,
+            }))
+        });
+        let made: Vec<_> = copies.buffer_unordered(AT_ONCE).try_collect().await?;
+        self.counts.names.update(|names| names + entries.len() as u64);
+        Ok(made.into_iter().flatten().collect())
+    }
+
+    /// Makes the copy of an inode under its name, and returns its number.
+    async fn node(&self, parent: Ino, DirEntry { name, attr }: &DirEntry, path: &[u8]) -> Result<Ino, CliError> {
+        let refused = |error: FsError| failed(&quoted(path), &error);
+        let node = match attr.kind {
+            NodeKind::File => NewNode::File,
+            NodeKind::Directory => NewNode::Directory,
+            NodeKind::Symlink => match ask(self.store, path, &Query::ReadLink { ino: attr.ino })? {
+                QueryReply::Target(target) => NewNode::Symlink(target),
+                other => unreachable!("a link's target is answered by {other:?}"),
+            },
+            NodeKind::Fifo => NewNode::Fifo,
+            NodeKind::Socket => NewNode::Socket,
+            NodeKind::CharDevice => NewNode::CharDevice(attr.rdev),
+            NodeKind::BlockDevice => NewNode::BlockDevice(attr.rdev),
+        };
+        let copy = if node == NewNode::File {
+            let (file, made) =
+                self.to.create(parent, name, attr.mode, (attr.uid, attr.gid), OpenFlags::READ_WRITE).await.map_err(refused)?;
+            let filled = self.fill(&file, attr, path).await;
+            filled.and(self.to.release(file).await.map_err(refused))?;
+            made.ino
+        } else {
+            self.to.make(parent, name, node, attr.mode, attr.uid, attr.gid).await.map_err(refused)?.ino
+        };
+        self.set_attributes(copy, attr).await.map_err(refused)?;
+        Ok(copy)
+    }
+
+    async fn fill(&self, file: &FileHandle, attr: &Attr, path: &[u8]) -> Result<(), CliError> {
+        let (refused, mut missing, mut end) = (|error: FsError| failed(&quoted(path), &error), 0, 0);
+        for chunk in 0..attr.size.div_ceil(CHUNK_SIZE) {
+            let (start, query) = (chunk * CHUNK_SIZE, Query::Slices { ino: attr.ino, chunk: chunk as u32 });
+            let length = (attr.size - start).min(CHUNK_SIZE);
+            let QueryReply::Slices(extents) = ask(self.store, path, &query)? else { continue };
+            let Some(fragments) = chunk_fragments(&extents, length as u32, self.buckets.record.block_size) else {
+                missing += length;
+                continue;
+            };
+            for fragments in fragments.chunk_by(|one, next| one.block == next.block) {
+                let block = self.buckets.read(fragments[0].block.key, Some(fragments[0].block.crc32c)).await;
+                for fragment in fragments {
+                    let (offset, inside, length) =
+                        (start + u64::from(fragment.at), fragment.inside as usize, u64::from(fragment.length));
+                    let Some(block) = &block else {
+                        missing += length;
+                        continue;
+                    };
+                    self.to.write(file, offset, block.slice(inside..inside + length as usize)).await.map_err(refused)?;
+                    end = end.max(offset + length);
+                    self.counts.bytes.update(|bytes| bytes + length);
+                    self.progress.advance(length);
+                }
+            }
+        }
+        if missing > 0 {
+            self.counts.partial.update(|partial| partial + 1);
+            note(&format!("{} has holes: no bucket has {missing} of its bytes", quoted(path)));
+        }
+        if end < attr.size { self.to.extend(file, attr.size).await.map_err(refused) } else { Ok(()) }
+    }
+
+    async fn set_attributes(&self, copy: Ino, attr: &Attr) -> Result<(), FsError> {
+        let (atime, mtime) = (Some(TimeChange::At(attr.atime)), Some(TimeChange::At(attr.mtime)));
+        let mode = Some(attr.mode).filter(|_| attr.kind != NodeKind::Symlink);
+        self.to
+            .setattr(copy, SetAttr { mode, uid: Some(attr.uid), gid: Some(attr.gid), size: None, atime, mtime })
+            .await
+            .map(drop)
+    }
+}

@@ -1,0 +1,17 @@
+//! Backups of a volume's metadata in buckets, and the way back from them (decision 0095).
+//!
+//! ```text
+//! VOLUME/backup/FAILOVERS/state/INDEX-TIME/PART      a checkpoint in parts; the part `complete` comes last and has their number
+//! VOLUME/backup/FAILOVERS/log/FIRST-LAST-TIME        the entries from FIRST to LAST, both inclusive
+//! ```
+//!
+//! A failover begins another history, in which the same indices name other entries. TIME is in microseconds since 1970: no entry in the
+//! object is later.
+
+mod catalogue;
+pub mod copy;
+pub mod replay;
+mod segment;
+pub mod upload;
+
+pub use catalogue::Catalogue;

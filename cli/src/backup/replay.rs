@@ -1,0 +1,107 @@
+//! Builds the state of a moment on this machine: loads the checkpoint before it, and applies the log up to it.
+
+use super::catalogue::{Catalogue, Checkpoint};
+use super::segment::Entries;
+use crate::error::CliError;
+use bytes::Bytes;
+use farshore_changelog::extend;
+use farshore_meta::kv::{KvWrite, Lmdb, Store};
+use farshore_meta::{Header, Stamped};
+use farshore_objects::Bucket;
+use farshore_types::{MACHINE_VERSION, rfc3339};
+use std::io::{BufReader, Seek, Write};
+use tempfile::TempDir;
+
+type Failure = Box<dyn std::error::Error>;
+
+/// The metadata of a moment, in a temporary directory.
+pub struct Moment {
+    pub store: Lmdb,
+    pub header: Header,
+    /// Whether the backup has a later entry, so that nothing up to the moment can be missing.
+    pub is_exact: bool,
+    _directory: TempDir,
+}
+
+/// The state after the last entry whose time is at most `at_us`.
+pub async fn moment(bucket: &dyn Bucket, catalogue: &Catalogue, volume: &str, at_us: u64) -> Result<Moment, CliError> {
+    let failed = |what: String| CliError::failed(what, "`farshore backup` shows which times each bucket has");
+    let none = || {
+        failed(format!(
+            "{} has no backup of {volume} from {} or before",
+            bucket.url(),
+            rfc3339(at_us.min(crate::moment::now_us()))
+        ))
+    };
+    let checkpoint = catalogue.before(at_us).ok_or_else(none)?;
+    let moment = replay(bucket, catalogue, volume, checkpoint, at_us).await;
+    let moment = moment.map_err(|error| failed(format!("cannot restore from {}: {error}", bucket.url())))?;
+    let next = catalogue.checkpoints.range(checkpoint..).nth(1).filter(|next| next.failovers == checkpoint.failovers);
+    match next {
+        Some(next) if !moment.is_exact && next.index > moment.header.index.0 => Err(failed(format!(
+            "{} has no log between {} and {}",
+            bucket.url(),
+            rfc3339(moment.header.time.0),
+            rfc3339(next.time_us)
+        ))),
+        _ => Ok(Moment { is_exact: moment.is_exact || next.is_some(), ..moment }),
+    }
+}
+
+async fn replay(
+    bucket: &dyn Bucket,
+    catalogue: &Catalogue,
+    volume: &str,
+    checkpoint: Checkpoint,
+    at_us: u64,
+) -> Result<Moment, Failure> {
+    let directory = tempfile::Builder::new().prefix("farshore-restore-").tempdir()?;
+    let store = Lmdb::open(directory.path())?;
+    let mut dump = tempfile::tempfile_in(directory.path())?;
+    let parts: u32 = std::str::from_utf8(&get(bucket, &checkpoint.name(volume, None)).await?)?.parse()?;
+    for part in 0..parts {
+        dump.write_all(&get(bucket, &checkpoint.name(volume, Some(part))).await?)?;
+    }
+    dump.rewind()?;
+    farshore_meta::load_into(&store, &mut BufReader::new(dump))?;
+    let mut is_exact = false;
+    for segment in catalogue.after(checkpoint) {
+        let name = segment.name(volume);
+        let entries = Entries::decode(get(bucket, &name).await?).ok_or_else(|| format!("{name} is damaged"))?;
+        let mut kv = store.write()?;
+        is_exact = apply(&mut *kv, &entries, at_us).map_err(|error| format!("{name}: {error}"))?;
+        kv.commit()?;
+        if is_exact {
+            break;
+        }
+    }
+    let header = farshore_meta::header(&*store.read()?)?;
+    Ok(Moment { store, header, is_exact, _directory: directory })
+}
+
+async fn get(bucket: &dyn Bucket, name: &str) -> Result<Bytes, Failure> {
+    Ok(bucket.get(name).await?.0)
+}
+
+/// Applies the entries that the state lacks. Returns whether it has stopped at one that is later than `at_us`.
+fn apply(kv: &mut dyn KvWrite, entries: &Entries, at_us: u64) -> Result<bool, Failure> {
+    for ((index, before), canonical) in entries.placed() {
+        let header = farshore_meta::header(kv)?;
+        if index <= header.index {
+            continue;
+        }
+        if (index, before) != (header.index.next(), header.chain) {
+            return Err(format!("entry {index} is of another history").into());
+        }
+        let entry = farshore_meta::decode_entry(canonical)?;
+        if entry.time.0 > at_us {
+            return Ok(true);
+        }
+        farshore_meta::admissible(&header, &entry)?;
+        farshore_meta::apply_shared(
+            kv,
+            &Stamped { index, chain: extend(&before, index, canonical), entry: &entry, known: MACHINE_VERSION },
+        )?;
+    }
+    Ok(false)
+}

@@ -1,0 +1,281 @@
+//! Writes the backups. It runs in the process of every node, and works while that node leads the primary. All that it must know is in the
+//! buckets' listings and in the state, so the next leader goes on where the last one has stopped.
+
+use super::catalogue::{Catalogue, Checkpoint, Segment};
+use super::segment::Entries;
+use crate::moment::now_us;
+use crate::topology_file::World;
+use crate::world::begin::open_bucket;
+use bytes::Bytes;
+use farshore_objects::Bucket;
+use farshore_primary::Node;
+use farshore_primary::raft::snapshot::SnapshotBody;
+use farshore_types::topology::{BackupSpec, Topology};
+use farshore_types::{Control, LogIndex, Role, SharedBody};
+use futures::future::{join_all, try_join};
+use std::convert::Infallible;
+use std::io::Read;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// Pause between two looks at the node's role, and before the next attempt after a failure.
+const LOOK: Duration = Duration::from_millis(500);
+/// Longest pause between two uploads of the log. About so much is lost if all clusters are.
+const LOG_EVERY: Duration = Duration::from_secs(10);
+/// Bytes of a checkpoint's part, and of a segment that takes no further entries.
+const OBJECT_BYTES: usize = 8 << 20;
+/// Entries that are read at once.
+const READ_ENTRIES: u64 = 4096;
+
+type Failure = Box<dyn std::error::Error + Send + Sync>;
+
+/// Never returns.
+pub async fn run(world: World, node: Arc<Node>) {
+    let spec = world.topology.volumes().first().and_then(|volume| volume.backup.clone());
+    loop {
+        sleep(LOOK).await;
+        let Some(failovers) = leads(&node) else { continue };
+        let Some(spec) = &spec else {
+            // The next round tries again.
+            let _ = keep_blocks(&node, |before| before.filter(|_| has_missed_backup(&node))).await;
+            continue;
+        };
+        let backup = Backup {
+            world: &world,
+            node: &node,
+            spec,
+            failovers,
+            lowest: Mutex::new(vec![None; spec.to.len()]),
+            taken: Default::default(),
+        };
+        let is_over = async {
+            while leads(&node) == Some(failovers) {
+                sleep(LOOK).await;
+            }
+        };
+        tokio::select! {
+            _ = join_all((0..spec.to.len()).map(|target| backup.keep_up(target))) => {}
+            () = is_over => node.observations.backup_troubles().clear(),
+        }
+    }
+}
+
+/// The number of failovers, if this node leads the primary.
+fn leads(node: &Node) -> Option<u32> {
+    let leads = node.consensus.is_leader() && node.state.role().ok()? == Role::Primary;
+    leads.then(|| Some(node.state.header().ok()?.lineage.rank().failovers))?
+}
+
+/// Whether the topology that was applied last has a backup, which this node's own file lacks. `status` is told.
+fn has_missed_backup(node: &Node) -> bool {
+    let applied = node.state.read(farshore_meta::applied_topology).ok().flatten();
+    let has_missed =
+        applied.is_some_and(|text| Topology::parse(&text, "applied").is_ok_and(|applied| applied.backup().is_some()));
+    let trouble = format!("no backup is written, because the topology of {} has none; run `farshore apply`", node.config.name);
+    *node.observations.backup_troubles() = has_missed.then_some((String::new(), trouble)).into_iter().collect();
+    has_missed
+}
+
+/// Changes the index after which no dropped block is deleted, and returns it.
+async fn keep_blocks(
+    node: &Node,
+    change: impl FnOnce(Option<LogIndex>) -> Option<LogIndex>,
+) -> Result<Option<LogIndex>, Failure> {
+    let before = node.state.read(farshore_meta::blocks_kept_from)?;
+    let from = change(before);
+    if from != before {
+        node.propose_shared(SharedBody::Control(Control::KeepBlocks { from })).await?;
+    }
+    Ok(node.state.read(farshore_meta::blocks_kept_from)?)
+}
+
+struct Backup<'a> {
+    world: &'a World,
+    node: &'a Node,
+    spec: &'a BackupSpec,
+    failovers: u32,
+    /// The index of each bucket's oldest checkpoint, once it is known.
+    lowest: Mutex<Vec<Option<u64>>>,
+    /// The checkpoint that was taken last, for all buckets. While it is held, the node keeps its file and the log after it (law 25).
+    taken: tokio::sync::Mutex<Option<(Checkpoint, SnapshotBody)>>,
+}
+
+/// What the uploads of one bucket's log and checkpoints tell each other.
+struct Marks {
+    /// The index after which the log goes on.
+    uploaded: AtomicU64,
+    /// After a gap in the log, the index that the next checkpoint must reach. Otherwise 0.
+    needed: AtomicU64,
+}
+
+impl Backup<'_> {
+    fn volume(&self) -> &str {
+        &self.node.config.volume
+    }
+
+    fn lowest(&self) -> MutexGuard<'_, Vec<Option<u64>>> {
+        self.lowest.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Keeps the backup in one bucket up to date.
+    async fn keep_up(&self, target: usize) {
+        let region = &self.spec.to[target];
+        loop {
+            let Err(error) = self.work(target).await;
+            let trouble =
+                format!("the backup to the bucket of {region} fails, and keeps the blocks that its moments need: {error}");
+            if self.node.observations.backup_troubles().insert(region.clone(), trouble.clone()).is_none() {
+                tracing::warn!("{trouble}");
+            }
+            sleep(self.spec.every.min(LOG_EVERY)).await;
+        }
+    }
+
+    async fn work(&self, target: usize) -> Result<Infallible, Failure> {
+        let now = self.node.state.header()?.index;
+        let kept_from =
+            keep_blocks(self.node, |before| before.or(Some(now))).await?.ok_or("the cluster keeps no blocks for it")?;
+        let region = self.world.region(&self.spec.to[target]).map_err(|error| error.what)?;
+        let bucket = open_bucket(&self.world.dir, &self.world.topology, region).await.map_err(|error| error.what)?;
+        let catalogue = Catalogue::of(&*bucket, self.volume()).await?;
+        // A bucket that is full gets room, and one that takes nothing costs no checkpoint.
+        self.prune(&*bucket, &catalogue, target).await?;
+        bucket.put_replace(&format!("{}/backup/probe", self.volume()), "probe".into()).await?;
+        // A backup that was switched off for a while has lost blocks, and is not continued.
+        let end = catalogue.end(self.failovers).filter(|end| (kept_from.0..=now.0).contains(end));
+        let newest = catalogue.checkpoints.last().copied().filter(|_| end.is_some());
+        let marks = &Marks { uploaded: end.unwrap_or(now.0).into(), needed: if end.is_some() { 0 } else { now.0 }.into() };
+        Ok(try_join(self.upload_log(&*bucket, &region.name, marks), self.upload_checkpoints(&*bucket, target, newest, marks))
+            .await?
+            .0)
+    }
+
+    async fn upload_log(&self, bucket: &dyn Bucket, region: &str, marks: &Marks) -> Result<Infallible, Failure> {
+        let mut cursor = LogIndex(marks.uploaded.load(Relaxed));
+        loop {
+            let (began_us, applied) = (now_us(), self.node.state.header()?.index);
+            while cursor < applied {
+                let Some(entries) = self.read(cursor, applied).await else {
+                    tracing::warn!(region, "the log after {cursor} is gone, so the backup has a gap and needs a checkpoint");
+                    cursor = self.node.state.header()?.index;
+                    marks.needed.store(cursor.0, Relaxed);
+                    break;
+                };
+                let times = entries.canonical.iter().map(|entry| farshore_meta::decode_entry(entry).map(|entry| entry.time.0));
+                let time_us = times.collect::<Result<Vec<_>, _>>()?.into_iter().max().unwrap_or_default();
+                let segment = Segment {
+                    failovers: self.failovers,
+                    first: cursor.0 + 1,
+                    last: cursor.0 + entries.canonical.len() as u64,
+                    time_us,
+                };
+                self.put(bucket, &segment.name(self.volume()), entries.encode()).await?;
+                cursor = LogIndex(segment.last);
+            }
+            marks.uploaded.store(cursor.0, Relaxed);
+            if marks.needed.load(Relaxed) == 0 {
+                self.node.observations.backup_troubles().remove(region);
+                farshore_primary::telemetry::backed_up(region, began_us);
+            }
+            sleep(self.spec.every.min(LOG_EVERY)).await;
+        }
+    }
+
+    /// The next segment's entries; `None` if no node has the first one any more.
+    async fn read(&self, cursor: LogIndex, last: LogIndex) -> Option<Entries> {
+        let (chain, mut canonical) = self.node.canonical_after(cursor, READ_ENTRIES).await?;
+        while cursor.0 + (canonical.len() as u64) < last.0 && canonical.iter().map(Bytes::len).sum::<usize>() < OBJECT_BYTES {
+            let Some((_, more)) = self.node.canonical_after(LogIndex(cursor.0 + canonical.len() as u64), READ_ENTRIES).await
+            else {
+                break;
+            };
+            canonical.extend(more);
+        }
+        Some(Entries { after: (cursor, chain), canonical })
+    }
+
+    /// What was read is of this history only if no failover has come in between.
+    async fn put(&self, bucket: &dyn Bucket, name: &str, data: Bytes) -> Result<(), Failure> {
+        if leads(self.node) != Some(self.failovers) {
+            return Err("this node leads no more".into());
+        }
+        let crc32c = crc32c::crc32c(&data);
+        Ok(bucket.put_new(name, data, crc32c).await.map(drop)?)
+    }
+
+    /// Uploads a checkpoint when one is due, or when the log begins after the newest one. Then deletes what is too old.
+    async fn upload_checkpoints(
+        &self,
+        bucket: &dyn Bucket,
+        target: usize,
+        mut newest: Option<Checkpoint>,
+        marks: &Marks,
+    ) -> Result<Infallible, Failure> {
+        let (every_us, mut pruned_us) = (self.spec.every.as_micros() as u64, now_us());
+        loop {
+            let (least, applied) = (marks.needed.load(Relaxed), self.node.state.header()?.index.0);
+            if least > 0 || newest.is_none_or(|newest| newest.index < applied && newest.time_us + every_us <= now_us()) {
+                let least = least.max(newest.map_or(0, |newest| newest.index + 1));
+                if let Some(uploaded) = self.upload_checkpoint(bucket, least, marks).await? {
+                    let _ = marks.needed.fetch_update(Relaxed, Relaxed, |needed| (needed <= uploaded.index).then_some(0));
+                    newest = Some(uploaded);
+                }
+            }
+            if newest.is_some() && pruned_us + every_us <= now_us() {
+                pruned_us = now_us();
+                self.prune(bucket, &Catalogue::of(bucket, self.volume()).await?, target).await?;
+            }
+            sleep(LOOK).await;
+        }
+    }
+
+    /// A recent checkpoint, which has reached the index `least` unless the stored state has not.
+    async fn checkpoint(&self, least: u64) -> Result<(Checkpoint, SnapshotBody), Failure> {
+        let (mut taken, every_us) = (self.taken.lock().await, self.spec.every.as_micros() as u64);
+        if let Some(recent) = taken.clone().filter(|(taken, _)| taken.index >= least && now_us() < taken.time_us + every_us) {
+            return Ok(recent);
+        }
+        let (checkpoints, store) = (self.node.checkpoints.clone(), self.node.state.store().clone());
+        let (_, body) = tokio::task::spawn_blocking(move || checkpoints.take(&store)).await??;
+        let index = farshore_meta::read_dump_header(&mut body.open()?)?.index.0;
+        let time_us = now_us().max(self.node.state.header()?.time.0);
+        Ok(taken.insert((Checkpoint { failovers: self.failovers, index, time_us }, body)).clone())
+    }
+
+    /// `None` if the stored state has not reached the index `least` yet.
+    async fn upload_checkpoint(&self, bucket: &dyn Bucket, least: u64, marks: &Marks) -> Result<Option<Checkpoint>, Failure> {
+        let (checkpoint, body) = self.checkpoint(least).await?;
+        if checkpoint.index < least {
+            return Ok(None);
+        }
+        let mut file = body.open()?;
+        for part in 0.. {
+            let mut data = vec![];
+            tokio::task::block_in_place(|| file.by_ref().take(OBJECT_BYTES as u64).read_to_end(&mut data))?;
+            if data.is_empty() {
+                // The next leader continues the log after the newest checkpoint, which must leave no gap.
+                while marks.uploaded.load(Relaxed) < checkpoint.index {
+                    sleep(LOOK).await;
+                }
+                self.put(bucket, &checkpoint.name(self.volume(), None), part.to_string().into()).await?;
+                break;
+            }
+            self.put(bucket, &checkpoint.name(self.volume(), Some(part)), data.into()).await?;
+        }
+        Ok(Some(checkpoint))
+    }
+
+    /// Deletes what no moment within `keep` needs, and then lets go of the blocks that no bucket's backup needs.
+    async fn prune(&self, bucket: &dyn Bucket, catalogue: &Catalogue, target: usize) -> Result<(), Failure> {
+        let from_us = now_us().saturating_sub(self.spec.keep.as_micros() as u64);
+        let Some((lowest, surplus)) = catalogue.surplus(self.volume(), from_us) else { return Ok(()) };
+        for name in surplus {
+            bucket.delete(&name).await?;
+        }
+        self.lowest()[target] = Some(lowest);
+        let of_all = self.lowest().iter().copied().min().flatten().map(LogIndex);
+        keep_blocks(self.node, |before| before.max(of_all)).await.map(drop)
+    }
+}

@@ -1,0 +1,160 @@
+//! Says what operations and operators' calls do, in the words of the audit log.
+
+use farshore_meta::Paths;
+use farshore_meta::kv::{KvRead, StorageError};
+use farshore_types::name::text;
+use farshore_types::{Ino, MAX_NAME, NewNode, Op, Outcome, Query, QueryReply, Reply};
+use farshore_wire::admin::AdminCall;
+use farshore_wire::audit::Deed;
+use farshore_wire::handover::HandoverCall;
+
+/// A record has only the beginning of a longer path.
+const PATH_BYTES_MAX: usize = 4096;
+
+/// An inode, or a name in a directory.
+struct Subject {
+    ino: Ino,
+    name: Option<Vec<u8>>,
+    /// The inode's path, once it is known.
+    path: Option<Vec<u8>>,
+}
+
+impl Subject {
+    fn find(&mut self, kv: &dyn KvRead, paths: &mut Paths) -> Result<(), StorageError> {
+        if self.path.is_none() {
+            self.path = paths.latest(kv, self.ino)?.map(|path| path[..path.len().min(PATH_BYTES_MAX)].to_vec());
+        }
+        Ok(())
+    }
+
+    fn text(self) -> String {
+        let base = self.path.map_or_else(|| format!("inode {}", self.ino), |path| text(&path));
+        self.name.map_or_else(|| base.clone(), |name| format!("{}/{}", base.trim_end_matches('/'), text(&name)))
+    }
+}
+
+/// An operation whose outcome is not known yet.
+pub struct Intent {
+    action: &'static str,
+    subject: Subject,
+    to: Option<Subject>,
+    detail: String,
+}
+
+impl Intent {
+    /// `None` for an operation that changes nothing which a program can see.
+    pub fn of(op: &Op) -> Option<Intent> {
+        let inode = |ino: &Ino| Subject { ino: *ino, name: None, path: None };
+        let entry = |parent, name: &[u8]| Subject { name: Some(name[..name.len().min(MAX_NAME + 1)].to_vec()), ..inode(parent) };
+        let (action, subject, to, detail) = match op {
+            Op::Make { parent, name, node, uid, .. } | Op::MakeAs { parent, name, node, uid, .. } => {
+                let action = match node {
+                    NewNode::File => "create",
+                    NewNode::Directory => "mkdir",
+                    NewNode::Symlink(_) => "symlink",
+                    _ => "mknod",
+                };
+                (action, entry(parent, name), None, format!("uid {uid}"))
+            }
+            Op::Unlink { parent, name } => ("unlink", entry(parent, name), None, String::new()),
+            Op::Rmdir { parent, name } => ("rmdir", entry(parent, name), None, String::new()),
+            Op::Rename { parent, name, new_parent, new_name, .. } => {
+                ("rename", entry(parent, name), Some(entry(new_parent, new_name)), String::new())
+            }
+            Op::Link { ino, new_parent, new_name } => ("link", inode(ino), Some(entry(new_parent, new_name)), String::new()),
+            Op::SetAttr { ino, mode, uid, gid, atime, mtime } => {
+                let parts = [
+                    mode.map(|mode| format!("mode {mode:04o}")),
+                    uid.map(|uid| format!("uid {uid}")),
+                    gid.map(|gid| format!("gid {gid}")),
+                    atime.or(*mtime).map(|_| "times".to_owned()),
+                ];
+                ("setattr", inode(ino), None, parts.into_iter().flatten().collect::<Vec<_>>().join(", "))
+            }
+            Op::Truncate { ino, size } | Op::Extend { ino, size } => ("truncate", inode(ino), None, format!("{size} bytes")),
+            Op::CommitSlices { ino, .. } | Op::CommitStaged { ino, .. } | Op::CommitAppend { ino, .. } => {
+                ("write", inode(ino), None, String::new())
+            }
+            // The cluster cannot check that a merge keeps the file's bytes.
+            Op::Merge(merge) => ("write", inode(&merge.ino), None, "merge of small writes".to_owned()),
+            Op::AllocSlices { .. }
+            | Op::CloseSlices { .. }
+            | Op::AllocInos { .. }
+            | Op::ReleaseLeases { .. }
+            | Op::Recall { .. }
+            | Op::ReportStaged { .. }
+            | Op::UseBucket { .. } => return None,
+        };
+        Some(Intent { action, subject, to, detail })
+    }
+
+    /// Looks for the paths that are not known yet. Before the operation they are still there, and after it those that others were making.
+    pub fn find(&mut self, kv: &dyn KvRead, paths: &mut Paths) -> Result<(), StorageError> {
+        std::iter::once(&mut self.subject).chain(&mut self.to).try_for_each(|subject| subject.find(kv, paths))
+    }
+
+    pub fn ended(mut self, kv: &dyn KvRead, paths: &mut Paths, outcome: Result<&Outcome, &str>) -> Result<Deed, StorageError> {
+        self.find(kv, paths)?;
+        match (outcome, self.to.as_ref().unwrap_or(&self.subject)) {
+            (Ok(Ok(Reply::Attr(made))), Subject { ino, name: Some(name), .. }) => paths.note(made.ino, *ino, name),
+            (Ok(Ok(_)), Subject { ino, name: Some(name), .. }) if self.to.is_some() => {
+                let moved = farshore_meta::query(kv, &Query::Lookup { parent: *ino, name: name.clone() })?;
+                if let Ok(QueryReply::Attr(moved)) = moved {
+                    paths.note(moved.ino, *ino, name);
+                }
+            }
+            _ => {}
+        }
+        let error = outcome.map_or_else(|why| Some(why.to_owned()), |outcome| outcome.as_ref().err().map(ToString::to_string));
+        let (path, to) = (Some(self.subject.text()), self.to.map(Subject::text));
+        Ok(Deed { action: self.action.to_owned(), path, to, detail: self.detail, error })
+    }
+}
+
+/// `None` for a call that only asks, and for what clusters tell each other all the time.
+pub fn of_call(call: &AdminCall) -> Option<Deed> {
+    use {AdminCall as A, HandoverCall as H};
+    let (action, detail) = match call {
+        A::Initialize { .. } => ("initialize", String::new()),
+        A::MemberAdd { member, .. } => ("node add", member.name.clone()),
+        A::MemberChange { add, remove } => ("node change", format!("add {add:?}, remove {remove:?}")),
+        A::Format { .. } => ("format", String::new()),
+        A::Follow { .. } => ("follow", String::new()),
+        A::RosterAdd { cluster } => ("mirror add", format!("cluster {cluster}")),
+        A::Retire { cluster } => ("mirror remove", format!("cluster {cluster}")),
+        A::ReplicationPause { reason, by, .. } => ("replication pause", format!("by {by}: {reason}")),
+        A::ReplicationResume { .. } => ("replication resume", String::new()),
+        A::FullSyncStart { dry_run: false, .. } => ("heal", String::new()),
+        A::StepDown => ("step down", String::new()),
+        A::Rewind { to } => ("rewind", format!("to {to}")),
+        A::Region { change } => ("region change", format!("{change:?}")),
+        A::ReplaceBucket { region, address, .. } => ("bucket replace", format!("{region}: {address}")),
+        A::RegionRemove { region } => ("region remove", region.clone()),
+        A::TokenAdd { token } => {
+            ("token create", format!("{} {}: {} {}", token.id, token.name, token.grant.access, token.subdir))
+        }
+        A::TokenRevoke { id } => ("token revoke", id.to_string()),
+        A::TopologyApplied { .. } => ("apply", String::new()),
+        A::Handover { step: H::Freeze { freeze, dry_run: false, .. } } => ("switchover", format!("to cluster {}", freeze.to)),
+        A::Handover { step: H::Promote(_) } => ("failover", String::new()),
+        A::Handover { step: H::Rejoin } => ("failback", String::new()),
+        A::Handover { step: H::Dismiss { .. } } => ("manifest dismiss", String::new()),
+        A::Handover { .. }
+        | A::FullSyncStart { .. }
+        | A::Health
+        | A::Members
+        | A::Status
+        | A::Lag
+        | A::ReplicationStatus { .. }
+        | A::FullSyncStatus { .. }
+        | A::Locate { .. }
+        | A::Identity { .. }
+        | A::Volume
+        | A::Clock
+        | A::Examine
+        | A::Tokens
+        | A::Topology
+        | A::Audit { .. } => return None,
+    };
+    Some(Deed { action: action.to_owned(), detail: super::short(&detail), ..Deed::default() })
+}

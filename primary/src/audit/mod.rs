@@ -1,0 +1,119 @@
+//! The audit log: each node writes down whom it has answered what, before the answer leaves (decision 0094).
+
+mod deeds;
+mod files;
+
+use crate::state::State;
+use deeds::Intent;
+use farshore_meta::Paths;
+use farshore_types::topology::AuditSpec;
+use farshore_types::{Op, Outcome, SessionInfo};
+use farshore_wire::accept::Caller;
+use farshore_wire::audit::{Actor, AuditCursor, AuditPage, AuditRecord, Deed};
+use farshore_wire::tls::Holder;
+use files::Files;
+use std::io;
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+pub(crate) use deeds::of_call;
+
+/// Most characters that a record has of one text of a caller's.
+const TEXT_MAX: usize = 256;
+
+pub struct AuditLog {
+    files: Mutex<Files>,
+    paths: Mutex<Paths>,
+    /// How many records could not be written since the node's start, and why the last one could not.
+    lost: Mutex<(usize, String)>,
+}
+
+/// The operations of an entry that is under way.
+pub(crate) struct Intents(Vec<Option<(Arc<Actor>, Intent)>>);
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn short(text: &str) -> String {
+    text.chars().take(TEXT_MAX).collect()
+}
+
+/// A caller that has shown this secret, which may be empty.
+pub(crate) fn actor(caller: Caller, secret: &[u8], info: Option<SessionInfo>) -> Actor {
+    let holder = match caller.holder {
+        Holder::Node => "node",
+        Holder::Operator => "operator",
+        Holder::Client => "client",
+    };
+    let token = farshore_wire::token::id_of(secret).map(|id| id.to_string());
+    let (host, mount) = info.map(|info| (short(&info.host), short(&info.mount))).unwrap_or_default();
+    Actor { holder: holder.to_owned(), token, address: caller.address, host, mount }
+}
+
+impl AuditLog {
+    /// Makes the directory if it is missing.
+    pub fn open(directory: &Path, spec: AuditSpec) -> io::Result<AuditLog> {
+        Ok(AuditLog { files: Mutex::new(Files::open(directory, spec)?), paths: Mutex::default(), lost: Mutex::default() })
+    }
+
+    /// Writes records. A disk that does not take them stops nothing, and `status` says so.
+    pub(crate) fn record<'a>(&self, now_us: u64, deeds: impl IntoIterator<Item = (&'a Actor, Deed)>) {
+        let mut files = locked(&self.files);
+        let (time_us, mut lines, mut count) = (files.stamp(now_us), vec![], 0);
+        for (actor, deed) in deeds {
+            let record = AuditRecord { time_us, actor: actor.clone(), deed };
+            serde_json::to_writer(&mut lines, &record).expect("a record has only texts and numbers");
+            lines.push(b'\n');
+            count += 1;
+        }
+        if let Some(Err(error)) = (count > 0).then(|| files.append(&lines)) {
+            metrics::counter!("farshore_audit_lost_records_total").increment(count as u64);
+            let mut lost = locked(&self.lost);
+            *lost = (lost.0 + count, error.to_string());
+        }
+    }
+
+    /// Notes the paths of operations that are about to be proposed.
+    pub(crate) fn begin<'a>(&self, state: &State, ops: impl Iterator<Item = (Option<&'a Arc<Actor>>, &'a Op)>) -> Intents {
+        let mut all: Vec<_> = ops.map(|(actor, op)| Some((actor?.clone(), Intent::of(op)?))).collect();
+        let mut paths = locked(&self.paths);
+        // The read fails only while the node is stopping.
+        let _ = state.read(|kv| all.iter_mut().flatten().try_for_each(|(_, intent)| intent.find(kv, &mut paths)));
+        Intents(all)
+    }
+
+    /// Records them with their outcomes, or with why there are none.
+    pub(crate) fn end(&self, state: &State, now_us: u64, Intents(all): Intents, outcomes: Result<&[Outcome], &str>) {
+        let mut paths = locked(&self.paths);
+        let deeds = state.read(|kv| {
+            let numbered = all.into_iter().enumerate().filter_map(|(at, intent)| Some((at, intent?)));
+            let ended =
+                numbered.map(|(at, (actor, intent))| Ok((actor, intent.ended(kv, &mut paths, outcomes.map(|all| &all[at]))?)));
+            ended.collect::<Result<(Vec<_>, Vec<_>), _>>()
+        });
+        let (actors, deeds) = deeds.unwrap_or_default();
+        self.record(now_us, actors.iter().map(|actor| &**actor).zip(deeds));
+    }
+
+    /// Removes what is too old, or too much. To be called every second or so.
+    pub fn prune(&self, now_us: u64) {
+        if let Err(error) = locked(&self.files).prune(now_us) {
+            tracing::debug!(%error, "an old file of the audit log was not removed");
+        }
+    }
+
+    /// The next records from `since_us` on (inclusive), and with `below` only those about that path and what is in it.
+    pub(crate) fn page(&self, at: AuditCursor, since_us: u64, below: Option<&str>) -> io::Result<AuditPage> {
+        let Some(unread) = locked(&self.files).locate(at, since_us) else {
+            return Ok(AuditPage { next: at, ..AuditPage::default() });
+        };
+        unread.read(|record| record.time_us >= since_us && below.is_none_or(|top| record.deed.is_below(top)))
+    }
+
+    /// What `status` is to say about this log.
+    pub(crate) fn notice(&self, node: &str) -> Option<String> {
+        let (count, why) = &*locked(&self.lost);
+        (*count > 0).then(|| format!("{count} records are missing in the audit log of {node}: {why}"))
+    }
+}
