@@ -17,7 +17,12 @@ use std::process::Command;
 const UNIT: &str = include_str!("../../../packaging/farshore-node@.service");
 const SSH: &str = r#"HOST=$ROOT/${1#root@}; export HOST; cd "$HOST"
 exec nsenter --net="$HOST/net" sh -ec "$(printf %s "$2" | sed "s# /etc/# $HOST/etc/#g")""#;
-const SYSTEMCTL: &str = r#"[ "$1 $2" = "enable --now" ]
+const SYSTEMCTL: &str = r#"if [ "$1" = restart ]; then
+  pid=$(cat "$HOST/pid"); kill "$pid"
+  while grep -qs node "/proc/$pid/cmdline"; do sleep 0.1; done
+  set -- enable --now "$2"
+fi
+[ "$1 $2" = "enable --now" ]
 set -- $(sed -n "s#^ExecStart=/usr/bin/##p" "$ROOT/unit" | sed "s#%i#${3#farshore-node@}#; s# /# $HOST/#g")
 setsid "$@" </dev/null >>"$HOST/log" 2>&1 &
 echo $! >"$HOST/pid""#;

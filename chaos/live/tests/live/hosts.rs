@@ -104,8 +104,34 @@ fn the_readme_founds_a_world_on_hosts_which_outlives_a_cut_and_a_lost_host_and_g
     edit(&hosts, "\"200ms\"", "\"210ms\"");
     let refused = hosts.try_run("office", "farshore apply").stderr;
     assert!(refused.contains("declared settings: ap1, va4, va2") && refused.contains("systemctl restart"), "{refused}");
+    nodes_restart_in_turn_and_no_call_fails(&hosts);
     hosts.run("office", "farshore umount near && farshore umount ../branch/far");
     assert!(!near.has_fired() && !far.has_fired());
+}
+
+/// The steps of an upgrade. No earlier package exists, so the program stays the same.
+fn nodes_restart_in_turn_and_no_call_fails(hosts: &Hosts) {
+    let load =
+        "n=0; while [ ! -e enough ]; do n=$((n + 1)); echo $n >near/count; [ $(cat near/count) = $n ]; sleep 0.1; done; echo $n";
+    std::thread::scope(|scope| {
+        let restarts = scope.spawn(|| {
+            for node in ["ap1", "eu1", "eu2", "eu3", "va2", "va3", "va4"] {
+                let restart = format!("tar x -C /etc/farshore && systemctl restart farshore-node@{node}");
+                hosts.run("office", &format!("tar c topology.toml | ssh root@{node} '{restart}'"));
+                let is_back = |view: &Value| {
+                    view["name"] == node && ["leader", "follower"].iter().any(|role| view["role"].to_string().contains(role))
+                };
+                wait_for("the node to be back", SOON, || {
+                    json(hosts, "office", "status")["nodes"].as_array()?.iter().find(|view| is_back(view)).map(drop)
+                });
+            }
+        });
+        let load = scope.spawn(|| hosts.run("office", load));
+        let restarted = restarts.join();
+        fs::write(hosts.dir("office").join("enough"), "").unwrap();
+        assert!(load.join().unwrap().trim().parse::<u32>().unwrap() > 1 && restarted.is_ok());
+    });
+    hosts.run("office", "farshore apply");
 }
 
 fn a_lost_host_is_replaced_from_another_host(hosts: &Hosts) {
@@ -142,9 +168,11 @@ fn the_package_is_installed_used_and_removed() {
     let script = format!(
         "package=$({}/../packaging/deb .)
          mkdir -p root/var/lib/dpkg/updates && touch root/var/lib/dpkg/status
-         dpkg='dpkg --root=root --log=/dev/null --force-depends'
+         dpkg='dpkg --root=root --log=/dev/null --force-depends --path-include=*'
          $dpkg --install \"$package\"
          root/usr/bin/farshore --version && readlink root/sbin/mount.farshore && ls root/lib/systemd/system root/etc/farshore
+         zcat root/usr/share/man/man1/farshore-token-create.1.gz | grep subdir
+         bash -c '. root/usr/share/bash-completion/completions/farshore && complete -p farshore'
          $dpkg --purge farshore
          [ ! -e root/usr ] && [ ! -e root/sbin ] && [ ! -e root/lib ]",
         env!("CARGO_MANIFEST_DIR")
@@ -155,4 +183,23 @@ fn the_package_is_installed_used_and_removed() {
     let said = String::from_utf8_lossy(&ended.stdout).into_owned() + &ended.stderr;
     let expected = [concat!("farshore ", env!("CARGO_PKG_VERSION")), "/usr/bin/farshore\n", "farshore-node@.service"];
     assert!(ended.status.success() && expected.iter().all(|text| said.contains(text)), "{said}");
+}
+
+#[test]
+fn the_manifests_for_kubernetes_fit_its_schemas() {
+    let validate = |text: &str| {
+        let file = tempfile::Builder::new().suffix(".yaml").tempfile().unwrap();
+        fs::write(file.path(), text).unwrap();
+        Command::new("kubernetes-validate").arg("--strict").arg(file.path()).output()
+    };
+    let all = [
+        include_str!("../../../../packaging/kubernetes/cluster.yaml"),
+        include_str!("../../../../packaging/kubernetes/workers.yaml"),
+    ];
+    let all = all.join("---\n");
+    let Ok(checked) = validate(&all) else {
+        return farshore_clouds::not_run("the check of the manifests", "`pip install kubernetes-validate` was not run");
+    };
+    assert!(checked.status.success() && String::from_utf8_lossy(&checked.stdout).matches("INFO").count() == 4, "{checked:?}");
+    assert!(!validate(&all.replace("replicas: 2", "replica: 2")).unwrap().status.success());
 }
