@@ -287,7 +287,7 @@ impl Shared {
     }
 
     async fn end_file(&self, file: &OpenFile) {
-        if let Err(error) = self.volume.release(file.handle.clone()).await {
+        if let Err(error) = self.volume.release_unheard(file.handle.clone()).await {
             tracing::warn!("a file was closed before everything was committed: {error}");
         }
     }

@@ -275,11 +275,23 @@ impl Volume {
     /// Flushes, and ends a handle. The end of an inode's last handle also tells the cluster. Changes that could not be
     /// committed are committed later; until then the inode stays open.
     pub async fn release(&self, handle: FileHandle) -> Result<(), FsError> {
+        self.end_handle(handle, false).await
+    }
+
+    /// As [`Volume::release`], where nobody hears the result. The kernel ends a handle some time after close(2), and another handle may
+    /// have written by then. An error is kept for that one's next write or flush.
+    pub async fn release_unheard(&self, handle: FileHandle) -> Result<(), FsError> {
+        let keeps_errors = handle.inode().has_other_writer(handle.0.flags.write);
+        self.end_handle(handle, keeps_errors).await
+    }
+
+    async fn end_handle(&self, handle: FileHandle, keeps_errors: bool) -> Result<(), FsError> {
         if handle.0.released.swap(true, Ordering::AcqRel) {
             return Err(FsError::new(FsErrorKind::BadHandle, format!("release {} twice", handle.ino())));
         }
         let inode = handle.inode().clone();
-        let mut flushed = commit(&inode, &self.session).await;
+        let has_failed = keeps_errors && !commit_in_background(&inode, &self.session).await;
+        let mut flushed = if keeps_errors { Ok(()) } else { commit(&inode, &self.session).await };
         if handle.0.flags.write {
             inode.remove_writable_handle();
             // Attributes may have been set since the commit began.
@@ -287,7 +299,7 @@ impl Volume {
                 flushed = commit(&inode, &self.session).await;
             }
         }
-        if flushed.is_err() && !inode.is_clean() {
+        if (has_failed || flushed.is_err()) && !inode.is_clean() {
             self.open.linger(inode, handle.0.history);
         } else {
             end_use(&self.open, &self.session, &inode, handle.0.history).await;

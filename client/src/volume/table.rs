@@ -80,6 +80,11 @@ impl OpenInode {
         self.writable.load(Ordering::Acquire) > 0
     }
 
+    /// Whether a handle can write, besides one that can if `writes`.
+    pub fn has_other_writer(&self, writes: bool) -> bool {
+        self.writable.load(Ordering::Acquire) > writes.into()
+    }
+
     fn existence(&self) -> MutexGuard<'_, Existence> {
         self.existence.lock().unwrap_or_else(PoisonError::into_inner)
     }

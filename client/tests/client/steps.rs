@@ -228,10 +228,12 @@ async fn data_that_is_refused_at_the_close_of_an_inherited_descriptor_is_heard_o
     let world = World::start().await;
     let one = at_close(&world).await;
     let file = create(&one, "a").await;
+    let (earlier, _) = one.open(file.ino(), farshore_client::OpenFlags::READ_WRITE).await.unwrap();
     one.unlink(Ino::ROOT, b"a").await.unwrap();
     one.write(&file, 0, Bytes::from_static(b"lost")).await.unwrap();
     world.cluster.state.apply(SharedBody::Control(Control::Purge { inos: vec![file.ino()] }));
     one.flush_for_writer(&file).await;
+    one.release_unheard(earlier).await.unwrap();
     let refused = one.flush(&file).await.unwrap_err();
     assert!(matches!(refused.kind, FsErrorKind::Refused(_)), "{refused}");
 }
