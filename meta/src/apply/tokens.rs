@@ -52,13 +52,14 @@ impl Apply<'_> {
         Ok(())
     }
 
+    /// Opens a session, or hands one over from a valid token with the same rights: its client has got a new token.
     pub(super) fn open_session_by(&mut self, session: SessionId, info: &SessionInfo, token: TokenId) -> Result<(), Fail> {
-        self.grant_of_token(token)?.ok_or(ErrorKind::Denied)?;
-        let key = key::session_token(session);
-        if self.txn.bytes(&key::session(session))?.is_some() && self.txn.row(&key)? != Some(token) {
+        let (key, grant) = (key::session_token(session), self.grant_of_token(token)?.ok_or(ErrorKind::Denied)?);
+        if self.txn.bytes(&key::session(session))?.is_none() {
+            self.open_session(session, info)?;
+        } else if self.txn.bytes(&key)?.is_none() || self.grant_of(session)? != Some(grant) {
             return Err(ErrorKind::Exists.into());
         }
-        self.open_session(session, info)?;
         Ok(self.txn.put(&key, encode(&token))?)
     }
 

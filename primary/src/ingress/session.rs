@@ -116,7 +116,7 @@ async fn admit(node: &Arc<Node>, caller: Caller, hello: Hello, output: &mpsc::Se
         info.bucket
             .take_if(|bucket| volume.region_by_id(bucket.region).is_some_and(|region| region.state != RegionState::Active));
     }
-    check_owner(node, session, principal.token)?;
+    check_owner(node, (session, &info), kind, principal.token).await?;
     let highest_sequence = match kind {
         Kind::Writer => open_writer(node, session, &hello, &info, principal.token).await?,
         _ => Sequence(0),
@@ -157,11 +157,27 @@ async fn admit(node: &Arc<Node>, caller: Caller, hello: Hello, output: &mpsc::Se
     Ok(Admitted { session, region: *region, kind, principal, actor: None, tenure, connection, wake })
 }
 
-/// Refuses a client that names the session of another token. A client whose token file was replaced opens a new session then.
-fn check_owner(node: &Node, session: SessionId, token: Option<TokenId>) -> Result<(), Refused> {
+/// Refuses a client that names the session of another token, unless it writes and that token has the same rights: then its token file was
+/// replaced, and the session goes on. Otherwise such a client opens a new session.
+async fn check_owner(
+    node: &Node,
+    (session, info): (SessionId, &SessionInfo),
+    kind: Kind,
+    token: Option<TokenId>,
+) -> Result<(), Refused> {
     let (exists, owner) =
         node.state.read(|kv| Ok((farshore_meta::session(kv, session)?.is_some(), farshore_meta::token_of(kv, session)?)))?;
-    if exists && owner != token { Err(refused(Why::SessionLost, "the session belongs to another token")) } else { Ok(()) }
+    if !exists || owner == token {
+        return Ok(());
+    }
+    if let (Some(token), Some(_), Kind::Writer) = (token, owner, kind) {
+        match node.shared_log.propose(SharedBody::Control(Control::OpenSessionBy { session, info: info.clone(), token })).await {
+            Ok(Response::Shared { outcomes, .. }) if outcomes.iter().all(Result::is_ok) => return Ok(()),
+            Ok(Response::Shared { .. }) => {}
+            _ => return Err(refused(Why::NotReady, "the session was not handed to the new token")),
+        }
+    }
+    Err(refused(Why::SessionLost, "the session belongs to another token"))
 }
 
 fn session_id(bytes: &[u8]) -> Result<SessionId, Refused> {
