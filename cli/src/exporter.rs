@@ -18,7 +18,7 @@ pub struct MetricsArgs {
     pub listen: Option<SocketAddr>,
 }
 
-/// An address to listen on. There is no TLS yet, so it must be on loopback.
+/// An address to listen on. It speaks plain HTTP, so it must be on loopback.
 fn loopback(text: &str) -> Result<SocketAddr, String> {
     match text.parse::<SocketAddr>() {
         Ok(address) if address.ip().is_loopback() && address.port() > 0 => Ok(address),
@@ -56,7 +56,7 @@ pub async fn serve(listen: SocketAddr, mend: &str) -> Result<(), CliError> {
     metrics::gauge!("farshore_build_info", "version" => env!("CARGO_PKG_VERSION")).set(1.0);
     let router = Router::new().route("/metrics", get(move || std::future::ready(recorder.render())));
     tokio::spawn(async move {
-        if let Err(error) = axum::serve(listener, router).await {
+        if let Err(error) = axum::serve(farshore_console::bounded::BoundedListener::new(listener), router).await {
             tracing::error!(%error, "/metrics of this process ended");
         }
     });

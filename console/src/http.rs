@@ -61,7 +61,7 @@ pub async fn serve(config: ConsoleConfig, listener: TcpListener, shutdown: impl 
     let console = Arc::new(Console { observer, pid_of: config.pid_of, seen, owed: Default::default() });
     let (stop, mut stopped) = watch::channel(false);
     let router = router(console.clone()).layer(axum::middleware::from_fn_with_state(Arc::new(config.login), login::guard));
-    let server = axum::serve(listener, router).with_graceful_shutdown(async move {
+    let server = axum::serve(crate::bounded::BoundedListener::new(listener), router).with_graceful_shutdown(async move {
         // An error means that the sender was dropped, which also means to stop.
         let _ = stopped.wait_for(|stop| *stop).await;
     });

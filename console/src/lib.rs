@@ -4,6 +4,7 @@
 //! cluster. Every figure has an observer and an age. An unknown figure is `null` in JSON, an absent series in `/metrics` and a
 //! grey cell on the page, never 0 (law 28).
 
+pub mod bounded;
 mod clock;
 pub mod http;
 mod login;
