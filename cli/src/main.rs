@@ -59,6 +59,10 @@ fn start(command: Command) -> Done {
         log_file::keep_short();
     }
     open_files::raise_limit();
+    // A core dump would have keys and tokens (law 31). A limit on its size does not count where dumps go to a program, and this does.
+    if std::env::var_os("FARSHORE_CORE_DUMPS").is_none() {
+        let _ = std::fs::write("/proc/self/coredump_filter", "0");
+    }
     #[cfg(feature = "azure")]
     farshore_azure::register();
     #[cfg(feature = "google")]

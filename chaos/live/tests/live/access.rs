@@ -267,6 +267,13 @@ fn no_secret_is_shown(world: &World, tokens: &[Material]) {
         let secrets = [token.rsplit('_').next().unwrap(), key.lines().nth(2).unwrap()];
         assert!(!shown.iter().any(|text| secrets.iter().any(|secret| text.contains(secret))));
     }
+    for pid in world.pids().values() {
+        assert_eq!(
+            fs::read_to_string(format!("/proc/{pid}/coredump_filter")).unwrap(),
+            "00000000\n",
+            "a core dump has no memory"
+        );
+    }
     let search =
         |text: &str| std::process::Command::new("grep").args(["-rqaF", text]).arg(world.dir().join("nodes/euw-a")).status();
     assert_eq!(["/team", &tokens[1].token].map(|text| search(text).unwrap().success()), [true, false]);
