@@ -17,13 +17,15 @@ use std::process::Command;
 const UNIT: &str = include_str!("../../../packaging/farshore-node@.service");
 const SSH: &str = r#"HOST=$ROOT/${1#root@}; export HOST; cd "$HOST"
 exec nsenter --net="$HOST/net" sh -ec "$(printf %s "$2" | sed "s# /etc/# $HOST/etc/#g")""#;
-const SYSTEMCTL: &str = r#"if [ "$1" = restart ]; then
+const SYSTEMCTL: &str = r#"program=farshore-before
+if [ "$1" = restart ]; then
+  program=farshore
   pid=$(cat "$HOST/pid"); kill "$pid"
   while grep -qs node "/proc/$pid/cmdline"; do sleep 0.1; done
   set -- enable --now "$2"
 fi
 [ "$1 $2" = "enable --now" ]
-set -- $(sed -n "s#^ExecStart=/usr/bin/##p" "$ROOT/unit" | sed "s#%i#${3#farshore-node@}#; s# /# $HOST/#g")
+set -- $(sed -n "s#^ExecStart=/usr/bin/farshore#$program#p" "$ROOT/unit" | sed "s#%i#${3#farshore-node@}#; s# /# $HOST/#g")
 setsid "$@" </dev/null >>"$HOST/log" 2>&1 &
 echo $! >"$HOST/pid""#;
 
@@ -47,6 +49,7 @@ impl Hosts {
         fs::create_dir(&bin).unwrap();
         fs::write(root.path().join("unit"), UNIT).unwrap();
         ["farshore", "mount.farshore"].iter().for_each(|name| symlink(binary::farshore(), bin.join(name)).unwrap());
+        symlink(before(), bin.join("farshore-before")).unwrap();
         for (name, script) in [("ssh", SSH), ("systemctl", SYSTEMCTL)] {
             // A file that this process has written cannot be run while a process that another test starts has its descriptor.
             fs::write(root.path().join(name), format!("#!/bin/sh -e\n{script}\n")).unwrap();
@@ -107,11 +110,16 @@ impl Hosts {
     /// Kills a host's node, if it has one.
     pub fn kill(&self, host: &str) {
         let pid = fs::read_to_string(self.dir(host).join("pid")).ok().and_then(|text| text.trim().parse().ok());
-        if let Some(pid) = pid.filter(|pid| process::runs(*pid, binary::farshore())) {
+        if let Some(pid) = pid.filter(|pid| process::runs(*pid, binary::farshore()) || process::runs(*pid, &before())) {
             process::signal(pid, libc::SIGKILL);
             process::is_gone_within(pid, SOON);
         }
     }
+}
+
+/// The program that nodes run until they are restarted: `FARSHORE_BEFORE`, else the present one.
+fn before() -> PathBuf {
+    std::env::var_os("FARSHORE_BEFORE").map_or_else(|| binary::farshore().to_owned(), PathBuf::from)
 }
 
 fn print_logs(directory: &Path) {

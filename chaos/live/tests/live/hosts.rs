@@ -109,7 +109,7 @@ fn the_readme_founds_a_world_on_hosts_which_outlives_a_cut_and_a_lost_host_and_g
     assert!(!near.has_fired() && !far.has_fired());
 }
 
-/// The steps of an upgrade. No earlier package exists, so the program stays the same.
+/// The steps of an upgrade. No release exists yet, so the program stays the same unless `FARSHORE_BEFORE` names an earlier one.
 fn nodes_restart_in_turn_and_no_call_fails(hosts: &Hosts) {
     let load =
         "n=0; while [ ! -e enough ]; do n=$((n + 1)); echo $n >near/count; [ $(cat near/count) = $n ]; sleep 0.1; done; echo $n";
