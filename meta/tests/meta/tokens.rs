@@ -135,12 +135,6 @@ fn a_removed_file_stays_within_reach_after_its_directory_was_purged() {
 fn a_token_ends_with_its_revocation_or_its_time_and_a_session_stays_with_its_token() {
     let (mut h, home, _) = world(Access::ReadWrite, true);
     assert_eq!(h.control(Control::OpenSessionBy { session: ALICE, info: info(), token: ID }), Err(ErrorKind::Exists));
-    for (id, access, outcome) in [(1, Access::Append, Err(ErrorKind::Exists)), (2, Access::ReadWrite, Ok(Reply::Done))] {
-        h.control(Control::AddToken(Token { id: TokenId([id; 8]), ..token(access, home) })).unwrap();
-        assert_eq!(h.control(Control::OpenSessionBy { session: BOB, info: info(), token: TokenId([id; 8]) }), outcome);
-    }
-    assert_eq!(token_of(&*h.store.read().unwrap(), BOB).unwrap(), Some(TokenId([2; 8])));
-    h.control(Control::OpenSessionBy { session: BOB, info: info(), token: ID }).unwrap();
     h.control(Control::RevokeToken { id: ID }).unwrap();
     assert_eq!(bob(&mut h, make(home, "late", NewNode::File)), Err(ErrorKind::Denied));
     h.control(Control::CloseSession { session: BOB }).unwrap();
@@ -173,4 +167,14 @@ fn law_26_the_rows_of_tokens_have_golden_bytes() {
         (b"t".to_vec(), b"\x10\x01t".to_vec()),
     ];
     assert_eq!(rows, expected);
+}
+
+#[test]
+fn a_session_goes_over_to_a_token_with_the_same_rights_and_to_no_other() {
+    let (mut h, home, _) = world(Access::ReadWrite, true);
+    for (id, access, outcome) in [(1, Access::Append, Err(ErrorKind::Exists)), (2, Access::ReadWrite, Ok(Reply::Done))] {
+        h.control(Control::AddToken(Token { id: TokenId([id; 8]), ..token(access, home) })).unwrap();
+        assert_eq!(h.control(Control::OpenSessionBy { session: BOB, info: info(), token: TokenId([id; 8]) }), outcome);
+    }
+    assert_eq!(token_of(&*h.store.read().unwrap(), BOB).unwrap(), Some(TokenId([2; 8])));
 }
