@@ -3,7 +3,7 @@
 use crate::tls::{Holder, Identity, Material};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose,
+    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
 };
 use std::sync::LazyLock;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -22,7 +22,7 @@ pub struct Authority {
 
 impl Authority {
     pub fn create(world: &str) -> Result<Authority, rcgen::Error> {
-        let key = KeyPair::generate()?;
+        let key = new_key()?;
         let certificate = own_params(world).self_signed(&key)?.pem();
         Ok(Authority { world: world.to_owned(), certificate, key: key.serialize_pem() })
     }
@@ -34,7 +34,7 @@ impl Authority {
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         params.extended_key_usages.extend((holder == Holder::Node).then_some(ExtendedKeyUsagePurpose::ServerAuth));
         params.use_authority_key_identifier_extension = true;
-        let (key, issuer) = (KeyPair::generate()?, Issuer::new(own_params(&self.world), KeyPair::from_pem(&self.key)?));
+        let (key, issuer) = (new_key()?, Issuer::new(own_params(&self.world), KeyPair::from_pem(&self.key)?));
         Ok(Material {
             world: self.world.clone(),
             authority: self.certificate.clone(),
@@ -43,6 +43,11 @@ impl Authority {
             token: String::new(),
         })
     }
+}
+
+/// rcgen's own choice is P-384, for which ring has no assembly. Every command would pay for that with each node that it calls.
+fn new_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
 }
 
 fn own_params(world: &str) -> CertificateParams {
@@ -66,5 +71,18 @@ impl Identity {
         const WORKS: &str = "the kernel has random numbers";
         static AUTHORITY: LazyLock<Authority> = LazyLock::new(|| Authority::create("sample").expect(WORKS));
         Identity::fixed(AUTHORITY.issue(holder, "sample", LIFETIME_MAX).expect(WORKS)).expect("it was made a moment ago")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_are_on_the_curve_that_is_fast() {
+        let authority = Authority::create("world").unwrap();
+        for key in [authority.issue(Holder::Operator, "name", LIFETIME_MAX).unwrap().key, authority.key] {
+            assert_eq!(KeyPair::from_pem(&key).unwrap().algorithm(), &PKCS_ECDSA_P256_SHA256);
+        }
     }
 }
