@@ -35,12 +35,16 @@ fn reach_of<R: AsyncRuntime>(request: &AppendEntriesRequest<Types<R>>) -> Reach 
 pub async fn stream<'s, R: AsyncRuntime, S>(
     streams: &'s dyn AppendStreams,
     (target, address): (u64, &'s str),
-    input: S,
+    mut input: S,
     ttl: Duration,
 ) -> Result<Appended<'s, R>, RPCError<Types<R>>>
 where
     S: Stream<Item = AppendEntriesRequest<Types<R>>> + OptionalSend + Unpin + 'static,
 {
+    // openraft waits out its backoff before it yields a request. If the stream were opened before that, a leader would dial a dead
+    // follower without a pause.
+    let Some(first) = input.next().await else { return Ok(Box::pin(futures::stream::empty())) };
+    let input = futures::stream::iter([first]).chain(input);
     let (sent, waiting) = mpsc::channel::<Reach>(UNDER_WAY);
     let mut end = None;
     let input = input.filter(move |request| {
@@ -79,4 +83,27 @@ fn result_of<R: AsyncRuntime>(body: &[u8], (before, last): Reach) -> Result<Stre
     let undecodable = |error| unreachable::<R>(PeerError(format!("the answer cannot be decoded: {error}")));
     let response: AppendEntriesResponse<Types<R>> = postcard::from_bytes(body).map_err(undecodable)?;
     Ok(response.into_stream_result(before, last))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::network::PeerStream;
+    use super::*;
+    use futures::FutureExt;
+    use openraft::TokioRuntime;
+
+    struct NotToBeDialled;
+
+    impl AppendStreams for NotToBeDialled {
+        fn open<'a>(&'a self, _: u64, _: &'a str, _: Bodies) -> PeerStream<'a> {
+            panic!("the follower is dialled during the backoff");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_follower_is_not_dialled_while_openraft_holds_the_first_request_back() {
+        let opened =
+            stream::<TokioRuntime, _>(&NotToBeDialled, (2, "dead:1"), futures::stream::pending(), Duration::from_secs(1));
+        assert!(opened.now_or_never().is_none());
+    }
 }
