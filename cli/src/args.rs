@@ -33,7 +33,31 @@ pub enum Command {
     Status(commands::status::Args),
     /// Show how far each region is behind the primary
     Lag(commands::lag::Args),
-    /// Show which blocks each region still lacks; pause copying; add and remove buckets
+    /// Show what has changed: leaders, epochs, outages, pauses, operators' calls
+    #[command(after_help = commands::events::HELP)]
+    Events(commands::events::Args),
+    /// Show which regions have the blocks of a file or a tree
+    Info(commands::arrival::InfoArgs),
+    /// Wait until a region has what was written so far
+    #[command(after_help = commands::arrival::WAIT_HELP)]
+    Wait(commands::arrival::WaitArgs),
+    /// List the files that depend on one region's bucket
+    #[command(after_help = commands::arrival::LOCATE_HELP)]
+    Locate(commands::arrival::LocateArgs),
+    /// List the clients' sessions, or end one
+    #[command(subcommand)]
+    Session(commands::session::Action),
+    /// Show which clients write and read most
+    Top(commands::top::Args),
+    /// Show the rates of a mount: kernel, metadata, cache and bucket
+    #[command(after_help = commands::stats::STATS_HELP)]
+    Stats(commands::stats::Args),
+    /// Show on which operations a mount spends its time
+    Profile(commands::stats::Args),
+    /// Collect states and logs for a report, without secrets
+    #[command(subcommand)]
+    Debug(commands::debug::Action),
+    /// Show what each region still lacks; pause, limit or retry copies; add and remove buckets
     #[command(subcommand)]
     Replication(commands::replication::Action),
     /// Add, remove and list mirrors
@@ -84,7 +108,7 @@ pub enum Command {
     Rm(commands::paths::RmArgs),
     /// Show the attributes of files in a volume
     Stat(commands::paths::StatArgs),
-    /// Run a client that only copies blocks between the regions' buckets
+    /// Run a client that only copies blocks between buckets; list and drain workers
     Worker(commands::worker::Args),
     /// Measure writing and reading of big and small files
     Bench(commands::bench::Args),
@@ -95,7 +119,7 @@ pub enum Command {
     /// Run the server of an embedded bucket
     #[command(hide = true)]
     Bucket(commands::bucket::Args),
-    /// Run the console, which shows the lag in a browser, or print a link to it
+    /// Run the console, which serves the operator's pages, or print a link to it
     Console(commands::console::Args),
     /// Print the script by which a shell completes commands
     Completions { shell: clap_complete::Shell },
@@ -107,6 +131,28 @@ pub enum Command {
     History(commands::history::Args),
 }
 
+/// The verbs as `--help` lists them.
+const GROUPS: [(&str, &str); 7] = [
+    ("Set up", "demo up down plan apply format config mirror node console completions"),
+    ("Use files", "mount umount ls cat cp rm stat warmup staged"),
+    ("Watch", "status lag events info wait locate top stats profile"),
+    ("Steer the copies", "replication worker heal"),
+    ("Change the primary, and recover", "switchover failover failback fence manifest backup restore"),
+    ("Control access", "token certificate session audit"),
+    ("Examine", "doctor debug bench mdtest"),
+];
+
+/// clap has no headings for verbs, so the help's template has their list.
+fn help_template(cli: &clap::Command) -> String {
+    let line = |verb: &str| {
+        format!("  {verb:<12} {}\n", cli.find_subcommand(verb).and_then(|it| it.get_about()).cloned().unwrap_or_default())
+    };
+    let groups = GROUPS.map(|(title, verbs)| format!("{title}:\n{}\n", verbs.split(' ').map(line).collect::<String>())).concat();
+    format!(
+        "{{about}}\n\n{{usage-heading}} {{usage}}\n\n{groups}Options:\n{{options}}\n\n`farshore help COMMAND` says more about each.\n"
+    )
+}
+
 /// What the command line asks for.
 pub enum Asked {
     Now(Box<Command>),
@@ -116,7 +162,9 @@ pub enum Asked {
 
 /// Reads the command line; prints help and usage errors (exit code 2) by itself.
 pub fn parse() -> Asked {
-    let mut cli = Cli::command();
+    let cli = Cli::command();
+    let template = help_template(&cli);
+    let mut cli = cli.help_template(template);
     for (name, about) in later::LATER {
         cli = cli.subcommand(later::command(name, about));
     }
@@ -124,5 +172,22 @@ pub fn parse() -> Asked {
     match matches.subcommand_name() {
         Some(name) if later::is_later(name) => Asked::Later(name.to_owned()),
         _ => Asked::Now(Box::new(Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()).command)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_verb_that_is_offered_is_in_one_group() {
+        let cli = Cli::command();
+        let mut offered: Vec<&str> =
+            cli.get_subcommands().filter(|verb| !verb.is_hide_set()).map(|verb| verb.get_name()).collect();
+        let mut grouped: Vec<&str> = GROUPS.iter().flat_map(|(_, verbs)| verbs.split(' ')).collect();
+        offered.sort_unstable();
+        grouped.sort_unstable();
+        assert_eq!(offered, grouped);
+        cli.debug_assert();
     }
 }

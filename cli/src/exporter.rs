@@ -10,6 +10,9 @@ use std::net::SocketAddr;
 /// Upper bounds, in seconds, of the buckets of every duration.
 const BOUNDS: [f64; 12] = [0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 5.0];
 
+/// The same for the time until a block is copied, which may be hours.
+const COPIED_BOUNDS: [f64; 12] = [0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 15.0, 60.0, 300.0, 900.0, 3600.0, 14_400.0];
+
 /// The option of mounts and workers.
 #[derive(Clone, Copy, Debug, Default, clap::Args)]
 pub struct MetricsArgs {
@@ -45,8 +48,10 @@ impl MetricsArgs {
 /// Installs the recorder and serves it until the process ends. `mend` says what to do if the address cannot be used.
 pub async fn serve(listen: SocketAddr, mend: &str) -> Result<(), CliError> {
     let failed = |what: String| CliError::failed(what, mend);
+    let copied = "farshore_replication_close_to_copied_seconds".to_owned();
     let recorder = PrometheusBuilder::new()
         .set_buckets_for_metric(Matcher::Suffix("_seconds".to_owned()), &BOUNDS)
+        .and_then(|builder| builder.set_buckets_for_metric(Matcher::Full(copied), &COPIED_BOUNDS))
         .and_then(|builder| builder.install_recorder())
         .map_err(|error| failed(format!("metrics cannot be recorded: {error}")))?;
     let listener = tokio::net::TcpListener::bind(listen)

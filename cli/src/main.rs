@@ -90,7 +90,8 @@ fn workers() -> usize {
 fn is_service(command: &Command) -> bool {
     match command {
         Command::Node(args) => args.is_service(),
-        Command::Bucket(_) | Command::Console(_) | Command::Mount(_) | Command::Worker(_) => true,
+        Command::Bucket(_) | Command::Console(_) | Command::Mount(_) => true,
+        Command::Worker(args) => args.is_service(),
         _ => false,
     }
 }
@@ -115,6 +116,15 @@ async fn run(command: Command) -> Done {
         Command::Demo(args) => commands::demo::run(args).await,
         Command::Status(args) => commands::status::run(args).await,
         Command::Lag(args) => commands::lag::run(args).await,
+        Command::Events(args) => commands::events::run(args).await,
+        Command::Info(args) => commands::arrival::info(args).await,
+        Command::Wait(args) => commands::arrival::wait(args).await,
+        Command::Locate(args) => commands::arrival::locate(args).await,
+        Command::Session(action) => commands::session::run(action).await,
+        Command::Top(args) => commands::top::run(args).await,
+        Command::Stats(args) => commands::stats::stats(args).await,
+        Command::Profile(args) => commands::stats::profile(args).await,
+        Command::Debug(action) => commands::debug::run(action).await,
         Command::Replication(args) => commands::replication::run(args).await,
         Command::Mirror(action) => commands::regions::mirror(action).await,
         Command::Handover(verb) => commands::handover::run(verb).await,

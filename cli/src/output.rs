@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use std::io::Write;
 
 /// Moves the cursor home and clears the screen, at the beginning of a text that replaces the one before.
-const CLEAR: &str = "\x1b[H\x1b[2J";
+pub const CLEAR: &str = "\x1b[H\x1b[2J";
 
 /// Writes lines of text to stdout, with foreign characters that a terminal would act on escaped.
 pub fn print(text: &str) {
@@ -122,6 +122,11 @@ pub fn seconds(age: f64) -> String {
         120..=7199 => format!("{}m{:02}s", whole / 60, whole % 60),
         _ => format!("{}h{:02}m", whole / 3600, whole / 60 % 60),
     }
+}
+
+/// `-` for an empty cell.
+pub fn or_dash(cell: &str) -> String {
+    if cell.is_empty() { "-".to_owned() } else { cell.to_owned() }
 }
 
 /// A figure that may be unknown (law 28).

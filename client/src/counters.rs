@@ -31,6 +31,7 @@ pub fn describe_metrics() {
         Unit::Bytes,
         "Written data that is staged on this machine until its bucket takes it."
     );
+    describe_gauge!("farshore_writeback_unuploaded_bytes", Unit::Bytes, "Written data that is not committed yet.");
     describe_counter!("farshore_link_bytes_total", Unit::Bytes, "Bytes of blocks sent from one region to another, by purpose.");
     describe_counter!("farshore_bucket_requests_total", Unit::Count, "Requests to a region's bucket, by operation and outcome.");
     describe_counter!(
@@ -67,6 +68,9 @@ pub struct Counters {
     damaged_bucket_blocks: AtomicU64,
     disk_cache_hits: AtomicU64,
     breaker_skips: AtomicU64,
+    /// Bytes that were read from the cache on disk, and written to it.
+    pub(crate) cache_read_bytes: AtomicU64,
+    pub(crate) cache_written_bytes: AtomicU64,
     pub(crate) health: Arc<Health>,
 }
 
@@ -80,6 +84,9 @@ fn value(counter: &AtomicU64) -> u64 {
 
 impl Counters {
     pub(crate) fn new(region: &str) -> Counters {
+        // A rule sees the first increase of a counter only if the counter was there before.
+        counter!("farshore_read_absent_blocks_total", "region" => region.to_owned()).increment(0);
+        counter!("farshore_readonly_rejections_total", "region" => region.to_owned()).increment(0);
         Counters { region: region.to_owned(), ..Counters::default() }
     }
 

@@ -1,75 +1,94 @@
-//! The HTTP server. A poller asks the clusters for figures, and requests return what it has found last. Only the list of owed
-//! blocks is asked for on request, because the clusters must search directories for their paths.
+//! The HTTP server. Most requests get what the poller has found last. Lists that can be long are asked for on request: blocks with their
+//! files, workers, sessions and directories.
 
-use crate::login::{self, Login};
-use crate::metrics;
-use crate::observe::{Observer, ReplicationStatus};
-use axum::extract::State;
-use axum::http::{StatusCode, header};
+use crate::actions::{Action, Jobs};
+use crate::history::History;
+use crate::login::{self, Door, Login};
+use crate::observe::{Observer, locked};
+use crate::poller::Poller;
+use crate::webhook::{self, Post};
+use axum::extract::{Path, Query, State};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
+use axum::routing::{get, post};
 use axum::{Json, Router};
-use farshore_types::topology::Topology;
+use farshore_types::name::text;
+use farshore_types::topology::{RegionSpec, Topology};
+use farshore_wire::admin::{AdminAnswer, AdminCall};
+use farshore_wire::parts::STOPPED_SECONDS;
 use farshore_wire::tls::Identity;
-use farshore_wire::view::{LagView, StatusView};
-use std::future::Future;
+use farshore_wire::wall_us;
+use serde::Deserialize;
+use serde_json::json;
+use std::ffi::OsString;
+use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::net::TcpListener;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 
-/// Pause between two polls of the clusters' figures.
-const POLL_EVERY: Duration = Duration::from_secs(1);
-/// Owed blocks that the API lists for each region. A list is used for [`POLL_EVERY`], however many ask.
-const OWED_MAX: u32 = 20;
+/// Blocks that the API lists for a region, and events.
+const BLOCKS_MAX: u32 = 20;
+const EVENTS_MAX: usize = 1000;
+/// Requests that ask a cluster at the same time. The others wait.
+const ASKING_MAX: usize = 8;
 /// How long open requests may go on after the console was told to stop.
 const DRAIN_MAX: Duration = Duration::from_secs(2);
-const PAGE: &str = include_str!("page.html");
-/// The page loads nothing from other origins, and no other page may embed it.
-const PAGE_POLICY: &str =
-    "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; connect-src 'self'; frame-ancestors 'none'";
+/// The page loads nothing from other origins, runs no inline script, and no other page may embed it.
+const PAGE_POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; img-src data:; \
+                           form-action 'none'; base-uri 'none'; frame-ancestors 'none'";
+
+macro_rules! assets {
+    ($($name:literal)*) => { [$(($name, include_str!(concat!("../assets/", $name)))),*] };
+}
+const ASSETS: [(&str, &str); 10] = assets! {
+    "index.html" "style.css" "app.js" "dom.js" "lag.js" "charts.js" "pages.js" "actions.js" "vendor/uPlot.iife.min.js" "vendor/uPlot.min.css"
+};
 
 /// Returns the process id of a local process by its name; `None` if it does not run.
 pub type PidOf = Arc<dyn Fn(&str) -> Option<u32> + Send + Sync>;
 
-/// What the console shows.
+/// What the console shows, and what it works with.
 pub struct ConsoleConfig {
     pub identity: Identity,
     pub login: Login,
     pub topology: Topology,
     pub volume: String,
     pub pid_of: PidOf,
+    /// For its history and events. It is made if it is missing.
+    pub directory: PathBuf,
+    /// The command line's program, and the arguments by which a command finds this world.
+    pub command: (PathBuf, Vec<OsString>),
+    pub webhook: Option<Post>,
 }
 
 struct Console {
-    observer: Observer,
-    pid_of: PidOf,
-    seen: watch::Receiver<Polled>,
-    owed: tokio::sync::Mutex<Option<(Instant, Arc<ReplicationStatus>)>>,
+    poller: Poller,
+    door: Arc<Door>,
+    jobs: Arc<Jobs>,
+    asking: Semaphore,
 }
 
-#[derive(Clone, Default)]
-struct Polled {
-    status: Option<Arc<StatusView>>,
-    replication: Option<Arc<ReplicationStatus>>,
-}
+type Shared = State<Arc<Console>>;
+type Answer = Result<Json<serde_json::Value>, (StatusCode, String)>;
 
 /// Serves until `shutdown` resolves.
 pub async fn serve(config: ConsoleConfig, listener: TcpListener, shutdown: impl Future<Output = ()>) -> std::io::Result<()> {
-    let (publish, seen) = watch::channel(Polled::default());
-    let observer = Observer::new(config.identity, config.topology, config.volume);
-    let console = Arc::new(Console { observer, pid_of: config.pid_of, seen, owed: Default::default() });
+    let jobs = Jobs::new(config.command.0, config.command.1, config.volume.clone());
+    let poller = Poller::new(Observer::new(config.identity, config.topology, config.volume), config.directory, config.pid_of);
+    let door = Arc::new(Door { login: config.login, keys: Default::default() });
+    let console = Arc::new(Console { poller, door: door.clone(), jobs, asking: Semaphore::new(ASKING_MAX) });
     let (stop, mut stopped) = watch::channel(false);
-    let router = router(console.clone()).layer(axum::middleware::from_fn_with_state(Arc::new(config.login), login::guard));
+    let router = router(console.clone()).layer(axum::middleware::from_fn_with_state(door, login::guard));
     let server = axum::serve(crate::bounded::BoundedListener::new(listener), router).with_graceful_shutdown(async move {
         // An error means that the sender was dropped, which also means to stop.
         let _ = stopped.wait_for(|stop| *stop).await;
     });
     let mut server = std::pin::pin!(server.into_future());
-    let poller = poll(&console, &publish);
+    let sender = futures::future::OptionFuture::from(config.webhook.as_ref().map(|post| webhook::run(&console.poller, post)));
     tokio::select! {
         result = &mut server => return result,
-        () = poller => unreachable!("the poller never ends"),
+        _ = futures::future::join(sender, console.poller.run()) => unreachable!("the poller never ends"),
         () = shutdown => {}
     }
     let _ = stop.send(true);
@@ -77,63 +96,162 @@ pub async fn serve(config: ConsoleConfig, listener: TcpListener, shutdown: impl 
     tokio::time::timeout(DRAIN_MAX, server).await.unwrap_or(Ok(()))
 }
 
-async fn poll(console: &Console, publish: &watch::Sender<Polled>) {
-    loop {
-        let status = console.observer.status(|name| (console.pid_of)(name));
-        let (status, replication) = tokio::join!(status, console.observer.replication(0));
-        publish.send_replace(Polled { status: Some(Arc::new(status)), replication: Some(Arc::new(replication)) });
-        tokio::time::sleep(POLL_EVERY).await;
-    }
-}
-
 fn router(console: Arc<Console>) -> Router {
     Router::new()
-        .route("/", get(page))
-        .route("/metrics", get(metrics_text))
-        .route("/api/v1/lag", get(lag))
+        .route("/", get(|| asset(Path("index.html".to_owned()))))
+        .route("/assets/{*name}", get(asset))
+        .route("/metrics", get(metrics))
+        .route("/api/v1/lag", get(async |State(console): Shared| Json(console.poller.observer.lag())))
         .route("/api/v1/status", get(status))
         .route("/api/v1/replication", get(replication))
+        .route("/api/v1/overview", get(overview))
+        .route("/api/v1/region", get(region))
+        .route("/api/v1/history", get(history))
+        .route("/api/v1/events", get(events))
+        .route("/api/v1/sessions", get(sessions))
+        .route("/api/v1/tree", get(tree))
+        .route("/api/v1/actions", post(act))
+        .route("/api/v1/actions/{id}", get(job))
         .with_state(console)
 }
 
-async fn page() -> Response {
-    let headers = [
-        (header::CONTENT_TYPE, "text/html; charset=utf-8"),
-        (header::CONTENT_SECURITY_POLICY, PAGE_POLICY),
-        (header::CACHE_CONTROL, "no-store"),
-    ];
-    (headers, PAGE).into_response()
+async fn asset(Path(name): Path<String>) -> Response {
+    let Some((_, content)) = ASSETS.iter().find(|(known, _)| *known == name) else {
+        return StatusCode::NOT_FOUND.into_response();
+    };
+    let kind = name.rsplit('.').next().filter(|kind| *kind != "js").unwrap_or("javascript");
+    let headers = [(header::CONTENT_SECURITY_POLICY, PAGE_POLICY), (header::CACHE_CONTROL, "no-store")];
+    (headers, [(header::CONTENT_TYPE, format!("text/{kind}; charset=utf-8"))], *content).into_response()
 }
 
-async fn lag(State(console): State<Arc<Console>>) -> Json<LagView> {
-    Json(console.observer.lag())
+async fn metrics(State(console): Shared) -> Response {
+    let text = crate::metrics::render(&console.poller.observer, &console.poller.snapshot());
+    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response()
 }
 
-/// Answers 503 before the first poll: unknown is not the same as empty (law 28).
-async fn status(State(console): State<Arc<Console>>) -> Response {
-    let seen = console.seen.borrow().status.clone();
-    match seen.as_deref() {
-        Some(seen) => Json(seen).into_response(),
-        None => (StatusCode::SERVICE_UNAVAILABLE, "not observed yet; ask again in a second\n").into_response(),
+/// The parameters of all questions.
+#[derive(Deserialize)]
+struct Asked {
+    #[serde(default)]
+    region: String,
+    /// How far back.
+    seconds: Option<u64>,
+    /// The names of a directory's path, each in hexadecimal digits, because names are bytes.
+    #[serde(default)]
+    path: String,
+}
+
+fn unavailable(why: impl ToString) -> (StatusCode, String) {
+    (StatusCode::SERVICE_UNAVAILABLE, why.to_string())
+}
+
+impl Console {
+    fn region(&self, name: &str) -> Result<&RegionSpec, (StatusCode, String)> {
+        self.poller.observer.topology().region(name).ok_or((StatusCode::NOT_FOUND, "name a region with ?region=".to_owned()))
+    }
+
+    /// The primary; while that is not heard, the cluster whose figures are shown.
+    fn observed_cluster(&self) -> Result<&RegionSpec, (StatusCode, String)> {
+        self.region(&self.poller.observer.lag().observer).map_err(|_| unavailable("no cluster answers"))
     }
 }
 
-async fn replication(State(console): State<Arc<Console>>) -> Response {
-    // The lock lets only one request at a time ask the clusters.
-    let mut owed = console.owed.lock().await;
-    let fresh = owed.take().filter(|(at, _)| at.elapsed() < POLL_EVERY);
-    let (at, status) = match fresh {
-        Some(fresh) => fresh,
-        None => (Instant::now(), Arc::new(console.observer.replication(OWED_MAX).await)),
-    };
-    *owed = Some((at, status.clone()));
-    Json(&*status).into_response()
+/// Answers 503 without a recent poll: unknown is not the same as empty (law 28).
+async fn status(State(console): Shared) -> Answer {
+    let snapshot = Some(console.poller.snapshot()).filter(|snapshot| snapshot.age_seconds() < STOPPED_SECONDS);
+    Ok(Json(json!(snapshot.ok_or_else(|| unavailable("not observed lately; ask again in a second"))?.status)))
 }
 
-async fn metrics_text(State(console): State<Arc<Console>>) -> Response {
-    let Polled { status, replication } = console.seen.borrow().clone();
-    let text = metrics::render(&console.observer, status.as_deref(), replication.as_deref());
-    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response()
+async fn replication(State(console): Shared) -> Answer {
+    let _turn = console.asking.acquire().await;
+    Ok(Json(json!(console.poller.observer.replication(BLOCKS_MAX).await)))
+}
+
+/// All that the pages need each second.
+async fn overview(State(console): Shared, headers: HeaderMap) -> Answer {
+    let snapshot = console.poller.snapshot();
+    let (status, troubles) = (&snapshot.status, snapshot.troubles.values().flatten());
+    Ok(Json(json!({
+        "now_us": wall_us(),
+        "polled_seconds_ago": (snapshot.polled_us > 0).then(|| snapshot.age_seconds()),
+        "stopped_seconds": STOPPED_SECONDS,
+        "may_act": console.door.may_act(&headers),
+        "lag": console.poller.observer.lag(),
+        "replication": snapshot.replication,
+        "rates": snapshot.rates,
+        "nodes": status.nodes,
+        "buckets": status.buckets,
+        "volume": status.volumes.first(),
+        "staged": status.staged,
+        "notices": troubles.chain(&status.notices).collect::<Vec<_>>(),
+        "last_event": locked(&console.poller.events).last_id(),
+    })))
+}
+
+/// A region's failing and oldest blocks, and its workers.
+async fn region(State(console): Shared, Query(asked): Query<Asked>) -> Answer {
+    let (region, observer) = (console.region(&asked.region)?, &console.poller.observer);
+    let keeper = if region.nodes.is_empty() { console.observed_cluster()? } else { region };
+    let _turn = console.asking.acquire().await;
+    let failing = AdminCall::ReplicationFailing { limit: BLOCKS_MAX, region: Some(region.name.clone()) };
+    let (view, failing) = tokio::join!(observer.replication_of(region, keeper, 1), observer.ask(keeper, &failing));
+    Ok(Json(json!({ "replication": view, "failing": failing.map_err(unavailable)? })))
+}
+
+async fn history(State(console): Shared, Query(asked): Query<Asked>) -> Answer {
+    let (region, history) = (console.region(&asked.region)?.name.clone(), History::new(&console.poller.directory));
+    let read = tokio::task::spawn_blocking(move || history.read(&region, wall_us() / 1_000_000, asked.seconds.unwrap_or(3600)));
+    Ok(Json(json!(read.await.map_err(unavailable)?.map_err(unavailable)?)))
+}
+
+/// The newest first.
+async fn events(State(console): Shared, Query(asked): Query<Asked>) -> Answer {
+    let since = wall_us().saturating_sub(asked.seconds.unwrap_or(3600).saturating_mul(1_000_000));
+    let events = locked(&console.poller.events);
+    Ok(Json(json!(events.after(0).rev().filter(|event| event.time_us >= since).take(EVENTS_MAX).collect::<Vec<_>>())))
+}
+
+async fn sessions(State(console): Shared) -> Answer {
+    let _turn = console.asking.acquire().await;
+    let clusters = console.poller.observer.sessions().await.into_iter().map(|(region, sessions)| match sessions {
+        Ok(sessions) => json!({ "region": region.name, "sessions": sessions }),
+        Err(error) => json!({ "region": region.name, "error": error.to_string() }),
+    });
+    Ok(Json(clusters.collect()))
+}
+
+async fn tree(State(console): Shared, Query(asked): Query<Asked>) -> Answer {
+    let byte = |pair: &[u8]| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok();
+    let names: Option<Vec<Vec<u8>>> = asked.path.split('/').map(|name| name.as_bytes().chunks(2).map(byte).collect()).collect();
+    let names = names.ok_or((StatusCode::BAD_REQUEST, "write each name of the path in hexadecimal digits".to_owned()))?;
+    let _turn = console.asking.acquire().await;
+    let call = AdminCall::Tree { path: names.join(&b'/') };
+    let AdminAnswer::Tree(tree) = console.poller.observer.ask(console.observed_cluster()?, &call).await.map_err(unavailable)?
+    else {
+        return Err(unavailable("the node is of another version"));
+    };
+    let entries = tree.entries.iter().map(|entry| {
+        let hex: String = entry.name.iter().map(|byte| format!("{byte:02x}")).collect();
+        let (name, directory) = (text(&entry.name), entry.is_directory.then_some(hex));
+        json!({ "name": name, "directory": directory, "bytes": entry.bytes, "files": entry.files, "at_least": entry.at_least })
+    });
+    let names: Vec<String> = names.iter().filter(|name| !name.is_empty()).map(|name| text(name)).collect();
+    Ok(Json(json!({ "names": names, "entries": entries.collect::<Vec<_>>(), "more": tree.more })))
+}
+
+fn check_operator(console: &Console, headers: &HeaderMap) -> Result<(), (StatusCode, String)> {
+    let refusal = "this is for operators: open the link that `farshore console --link --operator` prints";
+    if console.door.may_act(headers) { Ok(()) } else { Err((StatusCode::FORBIDDEN, refusal.to_owned())) }
+}
+
+async fn act(State(console): Shared, headers: HeaderMap, Json(action): Json<Action>) -> Answer {
+    check_operator(&console, &headers)?;
+    Ok(Json(json!({ "id": console.jobs.begin(action).map_err(|why| (StatusCode::CONFLICT, why.to_owned()))? })))
+}
+
+async fn job(State(console): Shared, headers: HeaderMap, Path(id): Path<u64>) -> Answer {
+    check_operator(&console, &headers)?;
+    Ok(Json(json!(console.jobs.view(id).ok_or((StatusCode::NOT_FOUND, "this console has no such job".to_owned()))?)))
 }
 
 #[cfg(test)]
@@ -146,8 +264,19 @@ mod tests {
     }
 
     async fn fetch_with(address: &str, path: &str, headers: &str) -> String {
+        send(address, &format!("GET {path} HTTP/1.1\r\n{headers}\r\nConnection: close\r\n\r\n")).await
+    }
+
+    /// The status of the answer to an action with this key.
+    async fn act(address: &str, key: &str) -> String {
+        let head = "Host: localhost\r\nCookie: console=secret\r\nContent-Type: application/json\r\nConnection: close";
+        let body = "Content-Length: 20\r\n\r\n{\"action\":\"restart\"}";
+        send(address, &format!("POST /api/v1/actions HTTP/1.1\r\n{head}\r\nX-Farshore-Key: {key}\r\n{body}")).await[9..12]
+            .to_owned()
+    }
+
+    async fn send(address: &str, request: &str) -> String {
         let mut stream = tokio::net::TcpStream::connect(address).await.unwrap();
-        let request = format!("GET {path} HTTP/1.1\r\n{headers}\r\nConnection: close\r\n\r\n");
         stream.write_all(request.as_bytes()).await.unwrap();
         let mut answer = String::new();
         stream.read_to_string(&mut answer).await.unwrap();
@@ -164,10 +293,19 @@ mod tests {
             next += 1;
             address
         });
-        let login = Login { cookie: "console=secret".into(), redeem: Box::new(|code| code == "code") };
+        let login = Login { cookie: "console=secret".into(), redeem: Box::new(|code| code == "code" || code == "operator-code") };
         let identity = Identity::sample(farshore_wire::tls::Holder::Operator);
-        let config =
-            ConsoleConfig { identity, login, topology: topology.unwrap(), volume: "demo".into(), pid_of: Arc::new(|_| None) };
+        let directory = tempfile::tempdir().unwrap();
+        let config = ConsoleConfig {
+            identity,
+            login,
+            topology: topology.unwrap(),
+            volume: "demo".into(),
+            pid_of: Arc::new(|_| None),
+            directory: directory.path().to_owned(),
+            command: ("true".into(), vec![]),
+            webhook: None,
+        };
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
@@ -175,7 +313,7 @@ mod tests {
             let _ = stopped.await;
         }));
         let page = fetch(&address, "/").await;
-        assert!(page.starts_with("HTTP/1.1 200") && page.contains("content-security-policy") && page.contains("/api/v1/lag"));
+        assert!(page.starts_with("HTTP/1.1 200") && page.contains("content-security-policy") && page.contains("/assets/app.js"));
         let lag = fetch(&address, "/api/v1/lag").await;
         assert!(lag.contains("\"stale\":true") && lag.contains("\"committed\":null") && lag.contains("UNKNOWN"), "{lag}");
         let metrics = fetch(&address, "/metrics").await;
@@ -198,14 +336,23 @@ mod tests {
         assert!(
             fetch_with(&address, "/login/code", "Host: localhost").await.contains("set-cookie: console=secret; Path=/; HttpOnly")
         );
+        for link in ["/login/code", "/login/operator-guess"] {
+            assert!(fetch(&address, link).await.contains("location: /\r\n"), "{link} gives no key");
+        }
+        let answer = fetch(&address, "/login/operator-code").await;
+        let key = &answer.split_once("location: /#key=").unwrap().1[..32];
+        assert_eq!([act(&address, "").await, act(&address, &key[1..]).await, act(&address, key).await], ["403", "403", "200"]);
+        assert!(fetch(&address, "/api/v1/history?region=../x").await.starts_with("HTTP/1.1 404"));
         stop.send(()).unwrap();
         served.await.unwrap().unwrap();
     }
 
     #[test]
     fn the_page_needs_nothing_from_elsewhere() {
-        for foreign in ["http://", "https://", "src=", "@import", "innerHTML"] {
-            assert!(!PAGE.contains(foreign), "the page has {foreign}");
+        for (name, content) in ASSETS.iter().filter(|(name, _)| !name.starts_with("vendor/")) {
+            for foreign in ["http://", "https://", "@import", "innerHTML"] {
+                assert!(!content.contains(foreign), "{name} has {foreign}");
+            }
         }
     }
 }

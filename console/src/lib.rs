@@ -1,15 +1,22 @@
-//! The console: a lag page, a read-only REST API, and `/metrics`.
+//! The console: the operator's pages, their API, `/metrics`, and a memory of what happened.
 //!
-//! Merges the clusters' answers into one view ([`observe`]), which the command line shows as well. Never changes anything in a
-//! cluster. Every figure has an observer and an age. An unknown figure is `null` in JSON, an absent series in `/metrics` and a
-//! grey cell on the page, never 0 (law 28).
+//! Merges the clusters' answers into one view ([`observe`]), which the command line shows as well. Every figure has an observer and an
+//! age. An unknown figure is `null` in JSON, an absent series in `/metrics` and a grey cell on the page, never 0 (law 28).
+//!
+//! The console itself changes nothing in a cluster: an operator's action runs the command line. Decision 0096 has the reasons.
 
+mod actions;
 pub mod bounded;
-mod clock;
+pub mod events;
+mod history;
 pub mod http;
 mod login;
 mod metrics;
 pub mod observe;
+mod poller;
+mod webhook;
 
 pub use http::{ConsoleConfig, serve};
-pub use login::{LINK_PATH, Login};
+pub use login::{LINK_PATH, Login, OPERATOR_CODE};
+pub use poller::last_poll_us;
+pub use webhook::Post;

@@ -2,17 +2,28 @@
 //!
 //! A link that works once sets a cookie. `/metrics` has figures alone, like those of nodes, and needs none. Every request must name a
 //! loopback host, because a foreign page can make its own name point here.
+//!
+//! The cookie lets a browser look. To act it needs a key, which only an operator's link gives. The key is no cookie, because a browser sends
+//! those to every port of the host, and with requests that foreign pages cause. The page keeps it, and sends it in a header.
 
+use crate::observe::locked;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use farshore_wire::token::hash;
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
 /// The path of a link, before its code.
 pub const LINK_PATH: &str = "/login/";
+/// The code of an operator's link begins with this.
+pub const OPERATOR_CODE: &str = "operator-";
+const KEY_HEADER: &str = "x-farshore-key";
+/// How long a key is valid, and how many are. The oldest ends first, and all end with the process.
+const KEY_LIFE: Duration = Duration::from_secs(12 * 3600);
+const KEYS_MAX: usize = 64;
 
 /// Who may see the console.
 pub struct Login {
@@ -22,15 +33,37 @@ pub struct Login {
     pub redeem: Box<dyn Fn(&str) -> bool + Send + Sync>,
 }
 
-pub(crate) async fn guard(State(login): State<Arc<Login>>, request: Request, next: Next) -> Response {
-    match answer(&login, request.uri().path(), request.headers()) {
+pub(crate) struct Door {
+    pub login: Login,
+    /// The hashes of the operators' keys, each with the time at which it was made.
+    pub keys: Mutex<Vec<([u8; 32], Instant)>>,
+}
+
+impl Door {
+    /// Whether a request has an operator's key.
+    pub fn may_act(&self, headers: &HeaderMap) -> bool {
+        let shown = headers.get(KEY_HEADER).map(|key| hash(key.as_bytes()));
+        locked(&self.keys).iter().any(|(key, made)| Some(*key) == shown && made.elapsed() < KEY_LIFE)
+    }
+
+    fn new_key(&self) -> String {
+        let (key, mut keys) = (format!("{:032x}", rand::random::<u128>()), locked(&self.keys));
+        keys.truncate(KEYS_MAX - 1);
+        keys.insert(0, (hash(key.as_bytes()), Instant::now()));
+        key
+    }
+}
+
+pub(crate) async fn guard(State(door): State<Arc<Door>>, request: Request, next: Next) -> Response {
+    match answer(&door, request.uri().path(), request.headers()) {
         Some(answer) => answer,
         None => next.run(request).await,
     }
 }
 
 /// `None` if the request may pass.
-fn answer(login: &Login, path: &str, headers: &HeaderMap) -> Option<Response> {
+fn answer(door: &Door, path: &str, headers: &HeaderMap) -> Option<Response> {
+    let login = &door.login;
     let text = |name| headers.get_all(name).into_iter().filter_map(|value| value.to_str().ok());
     if !text(header::HOST).next().is_some_and(is_loopback) {
         return Some((StatusCode::MISDIRECTED_REQUEST, "ask for localhost or a loopback address\n").into_response());
@@ -38,9 +71,12 @@ fn answer(login: &Login, path: &str, headers: &HeaderMap) -> Option<Response> {
     // Hashes are compared, so that the time does not tell how much of a guess is right.
     let is_ours = |cookie: &str| hash(cookie.trim().as_bytes()) == hash(login.cookie.as_bytes());
     let is_known = text(header::COOKIE).flat_map(|cookies| cookies.split(';')).any(is_ours);
-    if path.strip_prefix(LINK_PATH).is_some_and(|code| (login.redeem)(code) || is_known) {
+    let redeemed = path.strip_prefix(LINK_PATH).filter(|code| (login.redeem)(code));
+    if redeemed.is_some() || (is_known && path.starts_with(LINK_PATH)) {
         let cookie = format!("{}; Path=/; HttpOnly; SameSite=Lax", login.cookie);
-        return Some((StatusCode::SEE_OTHER, [(header::SET_COOKIE, cookie), (header::LOCATION, "/".to_owned())]).into_response());
+        let is_operator = redeemed.is_some_and(|code| code.starts_with(OPERATOR_CODE));
+        let page = if is_operator { format!("/#key={}", door.new_key()) } else { "/".to_owned() };
+        return Some((StatusCode::SEE_OTHER, [(header::SET_COOKIE, cookie), (header::LOCATION, page)]).into_response());
     }
     let refusal = (StatusCode::UNAUTHORIZED, "open the link that `farshore console --link` prints; each one works once\n");
     (!is_known && path != "/metrics").then(|| refusal.into_response())

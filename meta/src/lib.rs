@@ -41,8 +41,8 @@ pub use dump::{DumpError, DumpHeader, load_into, read_dump, read_dump_header, ve
 pub use header::{Header, RosterMember, blocks_kept_from, chain_at, digest, header, roster, volume};
 pub use paths::Paths;
 pub use query::{
-    MAX_PATH_DEPTH, MAX_PATH_NAMES, MAX_READ_DIR, SessionRecord, StagedReport, orphans, path_of, query, query_within, session,
-    session_ids, sessions, staged_reports,
+    MAX_PATH_DEPTH, MAX_PATH_NAMES, MAX_READ_DIR, SessionRecord, StagedReport, next_chunk, orphans, path_of, query, query_within,
+    session, session_ids, sessions, staged_reports,
 };
 pub use region_rows::{RegionView, region_view};
 pub use retrace::Retrace;

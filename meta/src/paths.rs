@@ -30,18 +30,12 @@ impl Paths {
 
     /// One path of an inode in a state that changes between the calls. What is remembered is checked against the state; what has no name
     /// any more has the one that was seen last.
-    pub fn latest(&mut self, kv: &dyn KvRead, mut ino: Ino) -> Result<Option<Vec<u8>>, StorageError> {
-        let mut names = vec![];
-        while ino != Ino::ROOT {
+    pub fn latest(&mut self, kv: &dyn KvRead, ino: Ino) -> Result<Option<Vec<u8>>, StorageError> {
+        up_to_root(ino, |ino| {
             let known = self.names.get(&ino).cloned();
             let entry = known.as_ref().map(|(parent, name)| kv.row::<Dentry>(&key::entry(*parent, name))).transpose()?.flatten();
-            let found = if entry.is_some_and(|entry| entry.ino == ino) { known } else { self.search(kv, ino)?.or(known) };
-            let Some((parent, name)) = found.filter(|_| names.len() < MAX_PATH_DEPTH) else { return Ok(None) };
-            names.push(name);
-            ino = parent;
-        }
-        names.reverse();
-        Ok(Some([b"/".to_vec(), names.join(&b'/')].concat()))
+            Ok(if entry.is_some_and(|entry| entry.ino == ino) { known } else { self.search(kv, ino)?.or(known) })
+        })
     }
 
     /// Remembers the name of a new inode, which saves [`Paths::latest`] the reading of its directory.
@@ -53,17 +47,11 @@ impl Paths {
     }
 
     /// The same as [`Paths::of`], if inodes had the names in `instead`.
-    pub(crate) fn with(&mut self, kv: &dyn KvRead, instead: &Names, mut ino: Ino) -> Result<Option<Vec<u8>>, StorageError> {
-        let mut names = vec![];
-        while ino != Ino::ROOT {
-            let known = instead.get(&ino).or(self.names.get(&ino)).cloned();
-            let found = if known.is_some() { known } else { self.search(kv, ino)? };
-            let Some((parent, name)) = found.filter(|_| names.len() < MAX_PATH_DEPTH) else { return Ok(None) };
-            names.push(name);
-            ino = parent;
-        }
-        names.reverse();
-        Ok(Some([b"/".to_vec(), names.join(&b'/')].concat()))
+    pub(crate) fn with(&mut self, kv: &dyn KvRead, instead: &Names, ino: Ino) -> Result<Option<Vec<u8>>, StorageError> {
+        up_to_root(ino, |ino| match instead.get(&ino).or(self.names.get(&ino)) {
+            Some(known) => Ok(Some(known.clone())),
+            None => self.search(kv, ino),
+        })
     }
 
     fn search(&mut self, kv: &dyn KvRead, ino: Ino) -> Result<Option<(Ino, Vec<u8>)>, StorageError> {
@@ -83,4 +71,19 @@ impl Paths {
         }
         Ok(self.names.get(&ino).cloned())
     }
+}
+
+/// Builds a path from the directory and name that `named` gives each inode on the way.
+fn up_to_root(
+    mut ino: Ino,
+    mut named: impl FnMut(Ino) -> Result<Option<(Ino, Vec<u8>)>, StorageError>,
+) -> Result<Option<Vec<u8>>, StorageError> {
+    let mut names = vec![];
+    while ino != Ino::ROOT {
+        let Some((parent, name)) = named(ino)?.filter(|_| names.len() < MAX_PATH_DEPTH) else { return Ok(None) };
+        names.push(name);
+        ino = parent;
+    }
+    names.reverse();
+    Ok(Some([b"/".to_vec(), names.join(&b'/')].concat()))
 }

@@ -128,6 +128,12 @@ fn slices(kv: &dyn KvRead, ino: Ino, chunk: u32) -> Result<QueryReply, Fail> {
     Ok(QueryReply::Slices(views))
 }
 
+/// The first chunk of a file after `chunk` that has extents. A sparse file may have few among billions.
+pub fn next_chunk(kv: &dyn KvRead, ino: Ino, chunk: u32) -> Result<Option<u32>, StorageError> {
+    let mut rows = kv.scan(Space::Shared, &key::chunk(ino, chunk).end(), Some(&key::extents(ino).end()))?;
+    rows.next().map(|row| Ok(extent_key(row?.0)?.0)).transpose()
+}
+
 fn view(place: ExtentPlace, extent: Extent) -> ExtentView {
     let (ranges, size) = (extent.ranges(), extent.size());
     let (id, origin, checksums) = match extent.slice {

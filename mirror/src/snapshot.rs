@@ -9,9 +9,9 @@ use crate::acknowledge::Acknowledgements;
 use crate::pace::Pace;
 use crate::upstream::{Upstream, UpstreamError};
 use farshore_primary::raft::types::Response;
-use farshore_primary::telemetry::Component;
 use farshore_primary::{Announced, Node, Proposal, ProposeError, Rows, Stopped, staged};
 use farshore_wire::dial::STREAM_STALLED;
+use farshore_wire::parts::Part;
 use farshore_wire::v1::{SnapshotChunk, SnapshotRequest, tail_frame::Frame};
 use farshore_wire::view::CatchUpView;
 use farshore_wire::{BatchError, header};
@@ -61,7 +61,6 @@ pub async fn take(node: &Arc<Node>, upstream: &dyn Upstream, address: &str) -> R
     let mut progress = Progress::default();
     let mut heard = node.host.boot_us();
     loop {
-        node.alive(Component::Tailer);
         acknowledgements.send_due(node)?;
         let chunk = match node.host.timeout(LOOK, chunks.recv()).await {
             Some(chunk) => chunk.ok_or(SnapshotError::Cut)?,
@@ -76,11 +75,14 @@ pub async fn take(node: &Arc<Node>, upstream: &dyn Upstream, address: &str) -> R
             stage(node, announced, &chunk).await?;
             progress.show(node, &chunk);
             if chunk.done_bytes == chunk.total_bytes {
+                // The time of this step grows with the volume.
+                node.observations.heartbeats.rest(Part::Tailer);
                 return commit(node, announced).await;
             }
         }
         // What this cluster's own disks take is no silence of the primary.
         heard = node.host.boot_us();
+        node.alive(Part::Tailer);
     }
 }
 

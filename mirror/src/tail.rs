@@ -8,11 +8,11 @@ use crate::snapshot;
 use crate::upstream::{Upstream, UpstreamError};
 use farshore_changelog::extend;
 use farshore_primary::raft::types::{Refusal, Response};
-use farshore_primary::telemetry::Component;
 use farshore_primary::{Node, Pending, Proposal, ProposeError, Stopped, UpstreamStatus, handover, local};
 use farshore_syncer::LocalOp;
 use farshore_types::{Chain, ClusterId, Digest, Lineage, LogIndex, Role};
 use farshore_wire::dial::STREAM_STALLED;
+use farshore_wire::parts::Part;
 use farshore_wire::v1::{
     self, ChangelogFrame, TailFrame, changelog_frame::Frame as In, tail_frame::Frame as Out, tail_refused::Kind as Why,
 };
@@ -64,8 +64,8 @@ enum Ended {
 pub async fn run(node: Weak<Node>, clusters: Arc<Clusters>) {
     let mut search = Search::default();
     while let Some(node) = running(&node) {
-        node.alive(Component::Tailer);
         let Some(primary) = source(&node) else {
+            [Part::Tailer, Part::Digest].into_iter().for_each(|part| node.observations.heartbeats.forget(part));
             node.observations.catch_up().take();
             let pause = node.host.sleep(PAUSE.0);
             drop(node);
@@ -98,6 +98,7 @@ struct Search {
 
 /// Follows one node for as long as that goes, and pauses afterwards.
 async fn attempt(node: &Arc<Node>, clusters: &Clusters, primary: Option<ClusterId>, search: &mut Search) {
+    node.begin(Part::Tailer).await;
     let asked =
         primary.map_or_else(|| clusters.config.others.iter().map(|(cluster, _)| *cluster).collect(), |primary| vec![primary]);
     let addresses: Vec<String> = asked.into_iter().flat_map(|cluster| clusters.addresses(node, cluster)).collect();
@@ -188,12 +189,13 @@ async fn follow(node: &Arc<Node>, upstream: &dyn Upstream, address: &str) -> Res
     let mut input = upstream.tail(address, frames).await?;
     let mut heard = node.host.boot_us();
     loop {
-        node.alive(Component::Tailer);
+        node.begin(Part::Tailer).await;
         match node.host.timeout(LOOK, input.recv()).await {
             Some(Some(frame)) => {
                 take_frame(node, &mut stream, address, frame).await?;
                 // Only now: what this cluster's own disks take is no silence of the primary.
                 heard = node.host.boot_us();
+                node.alive(Part::Tailer);
             }
             Some(None) => return Ok(()),
             // The stream ends by itself when its connection is silent.
@@ -341,14 +343,19 @@ async fn learn_floors(node: &Arc<Node>, stream: &mut Stream, floors: &[(ClusterI
 /// Compares this cluster's digest with the primary's (law 2). The primary names an index that this cluster has acknowledged, so there is
 /// nothing to wait for.
 fn compare_digest(node: &Node, beat: &v1::Beat) -> Result<(), Ended> {
-    let Ok(theirs) = <[u8; 16]>::try_from(&beat.digest[..]).map(u128::from_be_bytes).map(Digest) else { return Ok(()) };
+    node.observations.heartbeats.expect(Part::Digest, node.host.boot_us());
+    if Part::Digest.is_stopped_by_test() {
+        return Ok(());
+    }
+    let theirs = <[u8; 16]>::try_from(&beat.digest[..]).ok().map(u128::from_be_bytes).map(Digest);
     let index = LogIndex(beat.digest_index);
     let ours = node.state.read(|kv| match farshore_meta::header(kv)?.index == index {
         true => Ok(Some(farshore_meta::digest(kv)?)),
         false => local::digest_at(kv, index),
     })?;
-    match ours {
-        Some(ours) if ours != theirs => Err(Ended::Diverged(index)),
-        _ => Ok(()),
-    }
+    let is_equal = ours.zip(theirs).map(|(ours, theirs)| ours == theirs);
+    is_equal.inspect(|is_equal| node.compared_digest(index, *is_equal));
+    // On a full line the next heartbeat may take long, which is not this part's fault.
+    node.observations.heartbeats.rest(Part::Digest);
+    if is_equal == Some(false) { Err(Ended::Diverged(index)) } else { Ok(()) }
 }

@@ -19,10 +19,12 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Interval at which the process checks whether its node has failed.
 const WATCH: Duration = Duration::from_millis(100);
+/// Interval at which it updates its metrics.
+const MEASURE: Duration = Duration::from_secs(1);
 
 /// How long open streams may take to end after a shutdown request; then the process exits anyway.
 const CLOSE: Duration = Duration::from_secs(3);
@@ -126,8 +128,12 @@ async fn serve(config: RunConfig, shutdown: BoxFuture<'static, ()>) -> Result<()
     tracing::info!(name = %node.config.name, listen = %config.listen, "the node runs");
     let asked = AtomicBool::new(false);
     let stopped = async {
-        let mut expires = 0;
+        let (mut expires, mut measured) = (0, None);
         loop {
+            if measured.is_none_or(|at: Instant| at.elapsed() >= MEASURE) {
+                node.tell_metrics(&directory);
+                measured = Some(Instant::now());
+            }
             if std::mem::replace(&mut expires, tls.expires()) != expires {
                 farshore_primary::telemetry::certificate_expires(&node.config.name, expires);
             }

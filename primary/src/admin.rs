@@ -1,8 +1,11 @@
 //! Answers the calls of operators' tools. Every call can be repeated.
 
+mod files;
 mod handover;
 mod regions;
 mod replication;
+mod sessions;
+mod steering;
 #[cfg(test)]
 mod tests;
 mod tokens;
@@ -25,20 +28,24 @@ use crate::shared_log::SharedLog;
 use crate::state::{State, Stopped};
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{
-    BucketIdentity, ClusterId, Control, LogIndex, NodeId, Query, QueryReply, Role, SessionId, SessionInfo, SharedBody, SliceId,
-    StagedData, VolumeRecord, rfc3339,
+    BucketIdentity, ClusterId, Control, LogIndex, NodeId, Query, QueryReply, Role, SharedBody, SliceId, StagedData, VolumeRecord,
+    rfc3339,
 };
-use farshore_wire::admin::{AdminAnswer, AdminCall, ClusterStatus, Health, MemberView, NewMember, SESSIONS_SHOWN};
+use farshore_wire::admin::{AdminAnswer, AdminCall, CallView, ClusterStatus, Health, MemberView, NewMember};
+use farshore_wire::audit::Deed;
 use farshore_wire::doctor::Finding;
 use farshore_wire::handover::HandoverCall;
-use farshore_wire::v1::hello::Kind;
-use farshore_wire::view::{NodeView, SessionView, StagedView, VolumeView, member_role};
+use farshore_wire::view::{NodeView, StagedView, VolumeView, member_role};
 use futures::future::BoxFuture;
 use regions::region_named;
-use std::sync::{Arc, OnceLock};
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 /// Runs the checks of `farshore doctor` on this machine, outside the node: a node never talks to buckets.
 pub type Examiner = Arc<dyn Fn() -> BoxFuture<'static, Result<Vec<Finding>, String>> + Send + Sync>;
+
+/// Most calls that a leader remembers for the console, which asks every second.
+const CALLS_MAX: usize = 32;
 
 /// Why a call was not carried out.
 enum Failure {
@@ -95,6 +102,9 @@ pub struct Admin {
     pub(crate) host: SharedHost,
     pub(crate) examiner: OnceLock<Examiner>,
     pub(crate) audit: OnceLock<crate::audit::AuditLog>,
+    pub(crate) log: Arc<dyn crate::raft::log::RaftLog>,
+    /// The last calls that changed something.
+    pub(crate) calls: Mutex<VecDeque<CallView>>,
 }
 
 impl Admin {
@@ -109,13 +119,25 @@ impl Admin {
                 | AdminCall::TokenRevoke { .. }
                 | AdminCall::TopologyApplied { .. }
         );
+        let deed = crate::audit::of_call(&call);
         match self.carry_out(call).await {
-            Ok(answer) => answer,
+            Ok(answer) => {
+                deed.filter(|_| answer != AdminAnswer::Count { count: 0 }).into_iter().for_each(|deed| self.remember(deed));
+                answer
+            }
             Err(Failure::NotLeader(leader)) => AdminAnswer::NotLeader { leader },
             Err(Failure::NotYet(message)) => AdminAnswer::NotYet { message },
             Err(Failure::Unknown(message)) if is_repeated => AdminAnswer::NotYet { message },
             Err(Failure::Unknown(message) | Failure::Message(message)) => AdminAnswer::Failed { message },
         }
+    }
+
+    fn remember(&self, Deed { action, detail, .. }: Deed) {
+        let mut calls = self.calls.lock().unwrap_or_else(PoisonError::into_inner);
+        if calls.len() == CALLS_MAX {
+            calls.pop_front();
+        }
+        calls.push_back(CallView { time_us: self.host.wall_us(), action, detail });
     }
 
     async fn carry_out(&self, call: AdminCall) -> Result<AdminAnswer, Failure> {
@@ -176,6 +198,18 @@ impl Admin {
             AdminCall::ReplicationStatus { limit, region } => self.replication(region, limit as usize),
             AdminCall::ReplicationPause { seconds, reason, by, region } => self.pause(region, seconds, reason, by).await,
             AdminCall::ReplicationResume { region } => self.resume(region).await,
+            AdminCall::ReplicationLimit { bytes_per_second, seconds, reason, by, region } => {
+                self.limit(region, bytes_per_second, seconds, (reason, by)).await
+            }
+            AdminCall::ReplicationRetry { reason, region } => self.retry(region, reason),
+            AdminCall::ReplicationFailing { limit, region } => self.failing(region, limit as usize),
+            AdminCall::WriteOff { path, undo, reason, by, region } => self.write_off(region, &path, undo, (reason, by)).await,
+            AdminCall::Sessions => self.sessions(),
+            AdminCall::SessionEvict { session } => self.evict(session).await,
+            AdminCall::WorkerDrain { session } => Ok(self.drain(session)),
+            AdminCall::Files { path, after } => Ok(AdminAnswer::Files(self.files(&path, after)?)),
+            AdminCall::Presence { region, index, blocks } => self.presence(&region, index, &blocks),
+            AdminCall::Tree { path } => self.tree(&path).await,
             AdminCall::FullSyncStart { dry_run, region } => {
                 self.full_sync.start(&self.kept(region)?, dry_run).await.map_err(Failure::Message)
             }
@@ -256,6 +290,10 @@ impl Admin {
             digest: Some(digest.to_string()),
             members: self.consensus.members(),
             machine: self.config.machine,
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            wall_us: self.host.wall_us(),
+            parts: self.observations.heartbeats.of_node(&*self.log, self.host.boot_us()),
+            usage: self.observations.usage().as_ref().map(|(_, usage)| usage.clone()),
             // The listener knows the rest.
             ..Health::default()
         })
@@ -303,23 +341,14 @@ impl Admin {
                 name,
                 region: self.config.region.clone(),
                 role: member_role(role, voter, leader == Some(NodeId(id))).to_owned(),
-                pid: None,
                 address,
                 applied,
                 trouble: self.healing.trouble().filter(|_| id == self.config.id.0),
-                digest: None,
-                machine: None,
-                certificate_expires: None,
+                ..NodeView::default()
             });
         }
-        self.registry.each(|id, client| {
-            if status.sessions.len() >= SESSIONS_SHOWN {
-                status.more_sessions += 1;
-                return;
-            }
-            let trouble = self.observations.clients.trouble_of(id);
-            status.sessions.push(SessionView { trouble, ..session_view(id, client.kind, &client.info, &client.region) });
-        });
+        status.calls = self.calls.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect();
+        self.add_clients(&mut status)?;
         Ok(status)
     }
 
@@ -361,16 +390,6 @@ impl Admin {
         };
         Ok(AdminAnswer::Identity { identity })
     }
-}
-
-fn session_view(id: SessionId, kind: Kind, info: &SessionInfo, region: &str) -> SessionView {
-    let kind = match kind {
-        Kind::Writer => "writer",
-        Kind::Reader => "reader",
-        Kind::Worker => "worker",
-    };
-    let SessionInfo { host, mount, options, .. } = info.clone();
-    SessionView { id: id.to_string(), host, mount, region: region.to_owned(), options, kind: kind.to_owned(), trouble: None }
 }
 
 fn staged_view(report: farshore_meta::StagedReport) -> StagedView {

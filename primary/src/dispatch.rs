@@ -11,10 +11,10 @@ use crate::node::{Foundation, Node};
 use crate::raft::types::LocalAnswer;
 use crate::scheduler::{LEASE, Offer, Scheduler, WorkerTally, task_id};
 use crate::state::{State, Stopped};
-use crate::telemetry::Component;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_syncer::{Class, DeletionWindow, Lease, LocalOp, Reason, TaskKind};
 use farshore_types::{BlockKey, LocalTime, LogIndex, RegionId, RegionRecord, SessionId, SliceId, TaskId, VolumeRecord};
+use farshore_wire::parts::{Part, Parts};
 use farshore_wire::v1::{self, lease::Kind, server_frame::Frame};
 use farshore_wire::view::RegionFigures;
 use std::collections::BTreeMap;
@@ -104,7 +104,7 @@ impl Dispatch {
         }
     }
 
-    /// Notes that the state went back: blocks thin the schedulers have passed already may be owed again.
+    /// Notes that the state went back: blocks that the schedulers have passed already may be owed again.
     pub fn rewound(&self) {
         self.inner().schedulers.values_mut().for_each(|scheduler| scheduler.dispatcher.owed_again(LogIndex(0)));
     }
@@ -124,6 +124,11 @@ impl Dispatch {
         self.inner().schedulers.get(&region).map(Scheduler::failing).unwrap_or_default()
     }
 
+    /// How long each part of the copying into a region's bucket has got nothing done. Only the leader has any.
+    pub fn parts(&self, region: RegionId) -> Parts {
+        self.inner().schedulers.get(&region).map(|scheduler| scheduler.parts(self.host.boot_us())).unwrap_or_default()
+    }
+
     /// Adds to a region's figures what only the leader knows.
     pub fn add_figures(&self, region: RegionId, figures: &mut RegionFigures) {
         let inner = self.inner();
@@ -135,7 +140,7 @@ impl Dispatch {
         let forecast = scheduler.forecast();
         figures.copy_bytes_per_second = forecast.bytes_per_second;
         figures.copy_seconds_left = forecast.seconds_left;
-        figures.workers = scheduler.offering();
+        figures.workers = scheduler.dispatcher.offering() as u64;
         for (reason, count) in scheduler.failing() {
             figures.blocks_failing += count;
             *figures.failing.entry(reason.label().to_owned()).or_default() += count;
@@ -177,10 +182,11 @@ pub async fn run(node: Weak<Node>) {
         if strong.registry.stop_reason().is_some() {
             return;
         }
-        strong.alive(Component::Dispatcher);
+        strong.begin(Part::Dispatcher).await;
         if strong.consensus.is_leader() && strong.dispatch.hand_out().is_err() {
             return;
         }
+        strong.alive(Part::Dispatcher);
         let (host, registry) = (strong.host.clone(), strong.registry.clone());
         drop(strong);
         // New work wakes this loop. The timeout finds tasks whose backoff or lease has ended.
@@ -241,6 +247,10 @@ impl Dispatch {
 
     async fn apply_completions(self: Arc<Self>, worker: SessionId, region: RegionId, op: LocalOp) {
         let blocks = blocks_of(&op);
+        if matches!(op, LocalOp::Completions(_)) {
+            // The read fails only while the node is stopping.
+            let _ = self.state.read(|kv| self.record_ages(kv, region, &blocks));
+        }
         // A lost or refused completion has done nothing. Its blocks are leased again.
         let answer = self.ledgers.propose(region, op).await.unwrap_or_else(|error| {
             tracing::debug!(%error, "a completion was not applied");
@@ -260,6 +270,18 @@ impl Dispatch {
         }
         drop(inner);
         self.registry.work.notify_one();
+    }
+
+    /// Records how long these copied blocks were owed. Those of the history were old to begin with.
+    fn record_ages(&self, kv: &dyn KvRead, region: RegionId, blocks: &[BlockKey]) -> Result<(), StorageError> {
+        let (volume, now) = (farshore_meta::volume(kv)?, self.host.wall_us());
+        let Some(record) = volume.as_ref().and_then(|volume| volume.region_by_id(region)) else { return Ok(()) };
+        let rows = |ledger: &dyn KvRead| blocks.iter().map(|block| farshore_syncer::owed(ledger, *block)).collect();
+        let rows: Vec<_> = ledgers::read(kv, region, rows)?.unwrap_or_default();
+        for (_, row) in rows.into_iter().flatten().filter(|(_, row)| row.class == Class::Live) {
+            crate::telemetry::copied(&record.name, now.saturating_sub(row.time.0));
+        }
+        Ok(())
     }
 }
 

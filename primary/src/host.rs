@@ -4,7 +4,7 @@
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use std::sync::{Arc, mpsc};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 /// What a node takes from its machine.
 pub trait Host: Send + Sync + 'static {
@@ -61,7 +61,7 @@ pub struct OsHost;
 
 impl Host for OsHost {
     fn wall_us(&self) -> u64 {
-        SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_micros() as u64)
+        farshore_wire::wall_us()
     }
 
     fn boot_us(&self) -> u64 {

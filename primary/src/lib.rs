@@ -17,6 +17,7 @@ mod feed;
 pub mod grpc;
 pub mod handover;
 mod heal;
+mod heartbeats;
 pub mod host;
 pub mod ingress;
 mod ledgers;
@@ -41,6 +42,7 @@ mod state;
 mod store;
 pub mod telemetry;
 pub mod voting;
+mod walk;
 
 pub use apply::{ApplyContext, ApplyError, Effect, apply};
 pub use farshore_types::MACHINE_VERSION;

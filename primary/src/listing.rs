@@ -11,7 +11,7 @@ use crate::state::{State, Stopped};
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_syncer::fullsync::{self, CompareError, Comparer, FINDINGS_MAX, Finding, FindingKind, Report};
 use farshore_syncer::{LocalOp, Reason};
-use farshore_types::{ControlTime, LogIndex, RegionId, RegionRecord, SessionId, TaskId};
+use farshore_types::{ControlTime, LocalTime, LogIndex, RegionId, RegionRecord, SessionId, TaskId};
 use farshore_wire::admin::AdminAnswer;
 use farshore_wire::v1;
 use farshore_wire::view::FullSyncView;
@@ -31,6 +31,7 @@ struct Active {
     /// Run and object name after which a listing was last requested.
     wanted: Option<(u64, Option<String>)>,
     ended: bool,
+    failures: farshore_syncer::Failures,
     /// The report of a dry run, which changes nothing; `None` in other runs.
     dry: Option<Report>,
     found: Vec<String>,
@@ -45,9 +46,24 @@ pub(crate) struct Listings {
     last_dry: Option<(Report, Vec<String>)>,
 }
 
+impl Listings {
+    pub fn fails_since(&self, now: LocalTime) -> Option<LocalTime> {
+        self.active.as_ref()?.failures.since(now)
+    }
+}
+
 fn begin(run: u64, at: LogIndex, block_size: u32, dry: bool) -> Active {
     let dry = dry.then(|| Report { run, begin: at, ..Report::default() });
-    Active { run, comparer: Comparer::new(at, block_size), task: None, wanted: None, ended: false, dry, found: vec![] }
+    Active {
+        run,
+        comparer: Comparer::new(at, block_size),
+        task: None,
+        wanted: None,
+        ended: false,
+        failures: Default::default(),
+        dry,
+        found: vec![],
+    }
 }
 
 fn describe(finding: &Finding) -> (FindingKind, String) {
@@ -159,10 +175,11 @@ impl FullSync {
         active.task = Some(task);
         // A page is progress.
         dispatcher.progress(worker, task, self.host.boot_us());
+        let if_failed = std::mem::take(&mut active.failures).and_one_at(self.host.boot_us());
         if !page.failed.is_empty() {
             tracing::warn!(reason = %page.failed, "a listing of the bucket failed; it goes on with another worker");
             dispatcher.failed(task, Reason::TargetUnreachable, self.host.boot_us());
-            active.task = None;
+            (active.task, active.failures) = (None, if_failed);
             return Ok(vec![]);
         }
         let findings = match active.comparer.page(ledger, &objects, page.last) {
@@ -171,7 +188,7 @@ impl FullSync {
             Err(error) => {
                 tracing::warn!(%error, "a page of a listing was refused");
                 dispatcher.failed(task, Reason::Other, self.host.boot_us());
-                active.task = None;
+                (active.task, active.failures) = (None, if_failed);
                 return Ok(vec![]);
             }
         };
@@ -234,6 +251,7 @@ impl FullSync {
         let mut view = FullSyncView {
             region: region.name.clone(),
             runs: state.runs,
+            interval_seconds: state.next.map(|_| state.interval.0 / 1_000_000),
             next_in_seconds: state.next.map(|next| next.0.saturating_sub(now.0) / 1_000_000),
             ..FullSyncView::default()
         };

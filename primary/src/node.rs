@@ -143,6 +143,8 @@ impl Node {
             host: of.host.clone(),
             examiner: Default::default(),
             audit: Default::default(),
+            log: of.log.clone(),
+            calls: Default::default(),
         };
         let Foundation { config, consensus, state, log, checkpoints, host, registry, .. } = of;
         let (ingress, queues) = Ingress::new();

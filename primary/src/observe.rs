@@ -3,16 +3,20 @@
 
 use crate::ages::EntryAges;
 use crate::dispatch::{self, Dispatch};
+use crate::heartbeats::Heartbeats;
 use crate::host::SharedHost;
 use crate::ledgers;
 use crate::local;
 use crate::node::{Foundation, NodeConfig};
 use crate::raft::Consensus;
+use crate::raft::log::RaftLog;
 use crate::reports::ClientReports;
 use crate::state::{State, Stopped};
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{ClusterId, ControlTime, EpochId, Lineage, LocalTime, LogIndex, RegionId, RegionRecord, Role, rfc3339};
 use farshore_wire::health::PauseView;
+use farshore_wire::parts;
+use farshore_wire::usage::NodeUsage;
 use farshore_wire::view::{CatchUpView, DATA_ROLE, LagView, RegionFigures, RegionLag};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -59,8 +63,13 @@ pub struct Observations {
     ages: Mutex<EntryAges>,
     handover: Mutex<crate::handover::Memory>,
     backup_troubles: Mutex<BTreeMap<String, String>>,
+    usage: Mutex<Option<Measured>>,
     pub clients: ClientReports,
+    pub heartbeats: Heartbeats,
 }
+
+/// When the process was measured and how much processor time it had used then, and the result.
+type Measured = ((LocalTime, f64), NodeUsage);
 
 impl Observations {
     pub fn mirrors(&self) -> MutexGuard<'_, BTreeMap<ClusterId, MirrorStatus>> {
@@ -85,6 +94,10 @@ impl Observations {
         self.backup_troubles.lock().expect("no one panics while holding the observations")
     }
 
+    pub(crate) fn usage(&self) -> MutexGuard<'_, Option<Measured>> {
+        self.usage.lock().expect("no one panics while holding the observations")
+    }
+
     /// Forgets what was observed in an epoch before this one, or in another role.
     pub(crate) fn begin(&self, tenure: crate::role::Tenure) {
         self.mirrors().retain(|_, seen| seen.connected && tenure.role.is_primary());
@@ -103,6 +116,8 @@ fn seconds(us: u64) -> f64 {
 
 /// Figures of this cluster's own region, all from one read transaction.
 struct OwnFigures {
+    /// A mirror has entries that the newest epoch lacks, and has not rewound yet.
+    is_forked: bool,
     figures: RegionFigures,
     index: LogIndex,
     role: Role,
@@ -115,6 +130,7 @@ pub struct Figures {
     config: Arc<NodeConfig>,
     consensus: Arc<dyn Consensus>,
     state: State,
+    log: Arc<dyn RaftLog>,
     host: SharedHost,
     dispatch: Arc<Dispatch>,
     observations: Arc<Observations>,
@@ -123,7 +139,7 @@ pub struct Figures {
 impl Figures {
     pub(crate) fn new(of: &Foundation, dispatch: Arc<Dispatch>, observations: Arc<Observations>) -> Figures {
         let (config, consensus) = (of.config.clone(), of.consensus.clone());
-        Figures { config, consensus, state: of.state.clone(), host: of.host.clone(), dispatch, observations }
+        Figures { config, consensus, state: of.state.clone(), log: of.log.clone(), host: of.host.clone(), dispatch, observations }
     }
 
     /// The figures of this cluster's own region.
@@ -155,8 +171,10 @@ impl Figures {
         if let Some(volume) = local::known_volume(kv)? {
             (figures.buckets, figures.clients) = self.observations.clients.summary(&volume, self.host.boot_us());
         }
+        figures.stopped.extend(only_stopped(&self.observations.heartbeats.of_node(&*self.log, self.host.boot_us())));
         let (role, epoch) = (crate::role(kv, self.config.cluster)?, crate::newest_lineage(kv)?.0.pop());
-        Ok(OwnFigures { figures, index: header.index, role, epoch })
+        let is_forked = role == Role::Mirror && crate::handover::fork(kv)?.is_some();
+        Ok(OwnFigures { figures, index: header.index, role, epoch, is_forked })
     }
 
     /// What a region's ledger says, and what this node knows of the copies into its bucket.
@@ -196,6 +214,7 @@ impl Figures {
             ..RegionFigures::default()
         };
         self.dispatch.add_figures(region, &mut figures);
+        figures.stopped = only_stopped(&self.dispatch.parts(region));
         Ok(figures)
     }
 
@@ -365,6 +384,11 @@ impl Figures {
                 ..region_of(&seen.figures)
             });
         }
+        if own.is_forked {
+            let line =
+                RegionLag { age_seconds: Some(0.0), at_least: true, role: own.role.to_string(), ..region_of(&own.figures) };
+            return view.regions.push(RegionLag { data_synced: None, recoverable: None, ..line });
+        }
         let committed = upstream.as_ref().map(|seen| seen.committed.max(own.index));
         let behind = upstream.as_ref().map(|seen| {
             let base = if own.index >= seen.committed { 0 } else { seen.behind_us };
@@ -387,6 +411,11 @@ impl Figures {
     }
 }
 
+/// In whole seconds, so that a mirror has no news with each look.
+fn only_stopped(all: &parts::Parts) -> parts::Parts {
+    parts::stopped(all).map(|(part, seconds)| (part.label().to_owned(), seconds.floor())).collect()
+}
+
 fn region_of(figures: &RegionFigures) -> RegionLag {
     RegionLag {
         region: figures.region.clone(),
@@ -397,6 +426,8 @@ fn region_of(figures: &RegionFigures) -> RegionLag {
         failing_blocks: Some(figures.blocks_failing),
         failing: figures.failing.clone(),
         damaged_blocks: Some(figures.blocks_damaged),
+        written_off_blocks: Some(figures.blocks_written_off),
+        stopped: figures.stopped.clone(),
         pause: figures.pause.clone(),
         clients: figures.clients.clone(),
         buckets_seen: figures.buckets.clone(),

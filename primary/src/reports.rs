@@ -8,8 +8,9 @@ use crate::dispatch::Dispatch;
 use crate::ledgers;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_syncer::{DamageKind, LocalOp};
-use farshore_types::{BlockKey, LocalTime, SessionId, SliceId, VolumeRecord};
+use farshore_types::{BlockKey, LocalTime, RegionId, SessionId, SliceId, VolumeRecord};
 use farshore_wire::health::{BucketSight, ClientTroubles, REPORT_EVERY};
+use farshore_wire::usage::{DURATION_CLASSES, OPERATIONS, OperationSight};
 use farshore_wire::v1;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -38,7 +39,7 @@ struct Inner {
     reports: BTreeMap<SessionId, Report>,
     /// When each region's bucket last answered clients of each region, also of clients that have left.
     answered: BTreeMap<(u8, u8), LocalTime>,
-    combined: Option<(LocalTime, Combined)>,
+    combined: Option<(LocalTime, Arc<Combined>)>,
 }
 
 struct Report {
@@ -51,13 +52,18 @@ struct Report {
     troubles: ClientTroubles,
     /// What is wrong on the client's machine; empty if nothing is.
     trouble: String,
+    /// Requests to buckets, and the time in which they were made.
+    operations: Vec<v1::OperationReport>,
+    span_ms: u64,
 }
 
 /// The reports of all clients. `buckets` is by the regions of the bucket and of its clients.
-#[derive(Clone, Default)]
+#[derive(Default)]
 struct Combined {
     buckets: BTreeMap<(u8, u8), BucketSight>,
     troubles: ClientTroubles,
+    /// By the same two regions, and the operation.
+    operations: BTreeMap<(u8, u8, &'static str), OperationSight>,
 }
 
 impl Inner {
@@ -82,7 +88,15 @@ impl Inner {
         };
         let mut trouble = renew.trouble;
         trouble.truncate(trouble.floor_char_boundary(TROUBLE_MAX));
-        self.reports.insert(session, Report { connection, until: now + REPORT_US, region, buckets, troubles, trouble });
+        let (mut operations, span_ms) = (renew.operations, renew.span_ms);
+        operations.retain(|report| span_ms > 0 && OPERATIONS.contains(&report.operation.as_str()));
+        operations.truncate(BUCKETS_MAX * OPERATIONS.len());
+        operations
+            .iter_mut()
+            .for_each(|report| report.durations = report.durations.iter().take(DURATION_CLASSES).copied().collect());
+        operations.shrink_to_fit();
+        let until = now + REPORT_US;
+        self.reports.insert(session, Report { connection, until, region, buckets, troubles, trouble, operations, span_ms });
     }
 
     /// Notes that a connection has ended. The client may have another by now, whose report stays.
@@ -92,7 +106,7 @@ impl Inner {
         }
     }
 
-    fn combined(&mut self, now: LocalTime) -> Combined {
+    fn combined(&mut self, now: LocalTime) -> Arc<Combined> {
         if let Some((at, combined)) = &self.combined
             && now.saturating_sub(*at) < COMBINED_US
         {
@@ -104,6 +118,12 @@ impl Inner {
             for (bucket, told) in &report.buckets {
                 add(combined.buckets.entry((*bucket, report.region)).or_default(), told);
             }
+            for told in &report.operations {
+                let operation = OPERATIONS.into_iter().find(|known| *known == told.operation);
+                if let Some((bucket, operation)) = u8::try_from(told.region).ok().zip(operation) {
+                    combined.operations.entry((bucket, report.region, operation)).or_default().add(told, report.span_ms);
+                }
+            }
             combined.troubles.sessions += report.troubles.sessions;
             combined.troubles.waiting_writes += report.troubles.waiting_writes;
             combined.troubles.failed_writes += report.troubles.failed_writes;
@@ -113,8 +133,7 @@ impl Inner {
             let sight = combined.buckets.entry(*place).or_default();
             sight.answered_seconds_ago = Some(now.saturating_sub(*last) as f64 / 1e6);
         }
-        self.combined = Some((now, combined.clone()));
-        combined
+        self.combined.insert((now, Arc::new(combined))).1.clone()
     }
 }
 
@@ -151,15 +170,36 @@ impl ClientReports {
         (!report.trouble.is_empty()).then(|| report.trouble.clone())
     }
 
+    /// What a client has read from buckets, by its last report.
+    pub fn fetch_rate_of(&self, session: SessionId) -> Option<f64> {
+        let inner = self.inner();
+        let report = inner.reports.get(&session).filter(|report| report.span_ms > 0)?;
+        let bytes = report.operations.iter().filter(|told| told.operation == "get").map(|told| told.bytes as f64);
+        Some(bytes.fold(0.0, |sum, bytes| sum + bytes) * 1e3 / report.span_ms as f64)
+    }
+
     /// What all clients report now, with the names of the volume's regions.
     pub fn summary(&self, volume: &VolumeRecord, now: LocalTime) -> (Vec<BucketSight>, ClientTroubles) {
-        let Combined { buckets, troubles } = self.inner().combined(now);
-        let name = |id: u8| volume.regions.iter().find(|region| region.id.0 == id).map(|region| region.name.clone());
-        let named = buckets
-            .into_iter()
-            .filter_map(|((bucket, from), sight)| Some(BucketSight { bucket: name(bucket)?, from: name(from)?, ..sight }));
-        (named.collect(), troubles)
+        let combined = self.inner().combined(now);
+        let named = combined.buckets.iter().filter_map(|((bucket, from), sight)| {
+            Some(BucketSight { bucket: name(volume, *bucket)?, from: name(volume, *from)?, ..sight.clone() })
+        });
+        (named.collect(), combined.troubles.clone())
     }
+
+    /// The same for their requests to buckets.
+    pub fn operations(&self, volume: &VolumeRecord, now: LocalTime) -> Vec<OperationSight> {
+        let combined = self.inner().combined(now);
+        let named = combined.operations.iter().filter_map(|((bucket, from, operation), sight)| {
+            let (bucket, from) = (name(volume, *bucket)?, name(volume, *from)?);
+            Some(OperationSight { bucket, from, operation: (*operation).to_owned(), ..sight.clone() })
+        });
+        named.collect()
+    }
+}
+
+fn name(volume: &VolumeRecord, region: u8) -> Option<String> {
+    volume.region_by_id(RegionId(region)).map(|region| region.name.clone())
 }
 
 /// Takes the blocks that a client has found absent or rotten.

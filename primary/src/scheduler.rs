@@ -8,6 +8,7 @@ use crate::listing::Listings;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_syncer::{Class, Completion, CopyRate, Dispatcher, Forecast, Lease, LocalOp, Reason, Sample, TaskKind};
 use farshore_types::{BlockKey, Control, Incarnation, LocalTime, RegionId, RegionRecord, SessionId, TRANSFER_COST, TaskId, Uuid};
+use farshore_wire::parts::{Part, Parts};
 use farshore_wire::v1::{self, completion::Result as Done};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,6 +28,7 @@ pub struct Offer {
 pub struct WorkerTally {
     pub slots: u32,
     pub done: u64,
+    pub done_bytes: u64,
     pub rejected: u64,
 }
 
@@ -45,6 +47,8 @@ pub(crate) struct Scheduler {
     /// Whether the ledger is still entering the history, so that it does not know yet how much is owed.
     is_counting: bool,
     workers: BTreeMap<SessionId, WorkerTally>,
+    /// Since when there is work for workers, and none has moved or answered anything.
+    waits_since: Option<LocalTime>,
     pub listings: Listings,
 }
 
@@ -60,6 +64,7 @@ impl Scheduler {
             rate: CopyRate::default(),
             is_counting: false,
             workers: BTreeMap::new(),
+            waits_since: None,
             listings: Listings::default(),
         }
     }
@@ -87,13 +92,21 @@ impl Scheduler {
 
     /// All workers that may copy into this bucket, with their counters and number of leases.
     pub fn workers(&self) -> impl Iterator<Item = (SessionId, WorkerTally, u32)> {
-        let used = self.workers.iter().filter(|(_, tally)| **tally != WorkerTally::default());
+        let used = self
+            .workers
+            .iter()
+            .filter(|(worker, tally)| **tally != WorkerTally::default() || self.dispatcher.leased_to(**worker) > 0);
         used.map(move |(worker, tally)| (*worker, *tally, self.dispatcher.leased_to(*worker)))
     }
 
-    /// The number of workers that offer slots.
-    pub fn offering(&self) -> u64 {
-        self.workers.values().filter(|tally| tally.slots > 0).count() as u64
+    /// How long each part of the copying has got nothing done.
+    pub fn parts(&self, now: LocalTime) -> Parts {
+        let waits = [
+            (Part::Workers, self.waits_since),
+            (Part::Deleter, self.dispatcher.deletions_fail_since(now)),
+            (Part::FullSync, self.listings.fails_since(now)),
+        ];
+        waits.into_iter().map(|(part, since)| crate::heartbeats::entry(part, since, now)).collect()
     }
 
     /// How fast copies go, and when they will be done.
@@ -109,9 +122,11 @@ impl Scheduler {
 
     /// Keeps the lease of a task that has moved `bytes` in all, if the worker holds it here.
     pub fn progress(&mut self, worker: SessionId, task: TaskId, bytes: u64, now: LocalTime) {
-        if self.dispatcher.progress(worker, task, now)
-            && let Some(Lease { kind: TaskKind::Copy { block, .. }, .. }) = self.tasks.get(&task)
-        {
+        if !self.dispatcher.progress(worker, task, now) {
+            return;
+        }
+        self.waits_since = None;
+        if let Some(Lease { kind: TaskKind::Copy { block, .. }, .. }) = self.tasks.get(&task) {
             self.moved.insert(task, bytes.min(u64::from(block.size)));
         }
     }
@@ -150,13 +165,12 @@ impl Scheduler {
         if std::mem::replace(&mut self.is_counting, farshore_syncer::history(ledger)?.pending) && !self.is_counting {
             self.rate = CopyRate::default();
         }
-        self.rate.note(Sample {
-            at: now,
-            copied,
-            owed: (counters.owed_total().bytes.0 + counters.damaged.bytes.0).saturating_sub(running),
-            owed_ever: counters.owed_ever.bytes.0,
-            is_paused: farshore_syncer::pause(ledger)?.is_some(),
-        });
+        let owed = counters.owed_total().bytes.0 + counters.damaged.bytes.0;
+        let is_paused = farshore_syncer::pause(ledger)?.is_some();
+        let waits = !is_paused && (self.dispatcher.awaits_answers() || (owed > 0 && self.dispatcher.offering() == 0));
+        self.waits_since = waits.then(|| self.waits_since.unwrap_or(now));
+        let (owed, owed_ever) = (owed.saturating_sub(running), counters.owed_ever.bytes.0);
+        self.rate.note(Sample { at: now, copied, owed, owed_ever, is_paused });
         Ok(())
     }
 
@@ -177,6 +191,7 @@ impl Scheduler {
         for completion in completions {
             let Some(lease) = task_id(&completion.task).and_then(|task| self.tasks.remove(&task)) else { continue };
             let Some(done) = &completion.result else { continue };
+            self.waits_since = None;
             if let (TaskKind::Copy { block, .. }, Done::Copied(_)) = (&lease.kind, done) {
                 self.moved.insert(lease.task, u64::from(block.size));
             }
@@ -184,6 +199,7 @@ impl Scheduler {
         }
         if let Some(tally) = self.workers.get_mut(&worker) {
             tally.done += answered.copied.len() as u64;
+            tally.done_bytes += answered.copied.iter().map(|copy| u64::from(copy.block.size)).sum::<u64>();
         }
         if self.is_shared {
             // Every cluster stores the entries of a shared ledger. A bucket that is down for a week must not fill their logs.

@@ -2,29 +2,12 @@
 //! never 0 (law 28).
 
 use crate::node::Node;
-use farshore_types::Role;
+use farshore_types::{LogIndex, Role};
+use farshore_wire::parts::Part;
+use farshore_wire::usage::{self, NodeUsage};
 use metrics::{Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
+use std::path::Path;
 use std::time::Duration;
-
-/// Parts of a node that report a heartbeat.
-#[derive(Clone, Copy, Debug)]
-pub enum Component {
-    Reconciler,
-    Dispatcher,
-    Tailer,
-    FullSync,
-}
-
-impl Component {
-    fn label(self) -> &'static str {
-        match self {
-            Component::Reconciler => "reconciler",
-            Component::Dispatcher => "dispatcher",
-            Component::Tailer => "tailer",
-            Component::FullSync => "fullsync",
-        }
-    }
-}
 
 /// Tells the recorder what each series of a node means.
 pub fn describe_metrics() {
@@ -41,7 +24,25 @@ pub fn describe_metrics() {
         Unit::Bytes,
         "Bytes of entries sent to a mirror, without the transport's."
     );
-    describe_gauge!("farshore_log_retained_bytes", Unit::Bytes, "Size of the log on this node's disk.");
+    describe_gauge!(
+        "farshore_log_retained_bytes",
+        Unit::Bytes,
+        "Size of a node's log; with `holder`, of what that mirror needs."
+    );
+    describe_gauge!("farshore_log_retention_limit_bytes", Unit::Bytes, "A mirror that needs more log must take a snapshot.");
+    describe_gauge!("farshore_disk_free_bytes", Unit::Bytes, "Free space where the node has its directory.");
+    describe_gauge!("farshore_disk_size_bytes", Unit::Bytes, "Size of the file system that has the node's directory.");
+    describe_gauge!("farshore_mirror_digest_compared_index", Unit::Count, "LogIndex at which the digests were last equal.");
+    describe_counter!(
+        "farshore_mirror_digest_mismatches_total",
+        Unit::Count,
+        "How often the digest differed from the primary's."
+    );
+    describe_histogram!(
+        "farshore_replication_close_to_copied_seconds",
+        Unit::Seconds,
+        "Time from the commit of a new block until its copy was reported."
+    );
     describe_gauge!("farshore_log_applied_index", Unit::Count, "LogIndex that this node has applied.");
     describe_gauge!("farshore_volume_epoch", Unit::Count, "Number of the volume's epoch.");
     describe_gauge!("farshore_volume_fenced", Unit::Count, "1 while this cluster takes no writes, because another one may.");
@@ -54,7 +55,7 @@ pub fn describe_metrics() {
         "Up to when a bucket's backup has all changes."
     );
     describe_counter!("farshore_audit_lost_records_total", Unit::Count, "Records that the disk of the audit log did not take.");
-    describe_gauge!("farshore_sessions", Unit::Count, "Clients that are connected to this node.");
+    describe_gauge!("farshore_node_sessions", Unit::Count, "Clients that are connected to this node.");
 }
 
 /// Records how long appended entries took to become durable.
@@ -87,30 +88,76 @@ pub fn changelog_sent(node: &str, to: &str, bytes: u64) {
     counter!("farshore_changelog_sent_bytes_total", "node" => node.to_owned(), "to" => to.to_owned()).increment(bytes);
 }
 
+/// Records how old a new block was when its copy into a region's bucket was reported.
+pub(crate) fn copied(region: &str, age_us: u64) {
+    histogram!("farshore_replication_close_to_copied_seconds", "region" => region.to_owned()).record(age_us as f64 / 1e6);
+}
+
 impl Node {
-    /// Updates the heartbeat of a part.
-    pub fn alive(&self, component: Component) {
-        let labels = [("component", component.label().to_owned()), ("node", self.config.name.clone())];
-        gauge!("farshore_component_heartbeat_timestamp_seconds", &labels).set(self.host.wall_us() as f64 / 1e6);
+    fn labels(&self) -> [(&'static str, String); 2] {
+        [("node", self.config.name.clone()), ("region", self.config.region.clone())]
     }
 
-    /// Updates the figures of this node's disk and role.
-    pub fn tell_metrics(&self) {
-        let labels = [("node", self.config.name.clone()), ("region", self.config.region.clone())];
-        gauge!("farshore_log_retained_bytes", &labels).set(self.log.retained_bytes() as f64);
+    /// Records a comparison of this mirror's digest with the primary's.
+    pub fn compared_digest(&self, index: LogIndex, is_equal: bool) {
+        counter!("farshore_mirror_digest_mismatches_total", &self.labels()).increment(u64::from(!is_equal));
+        if is_equal {
+            gauge!("farshore_mirror_digest_compared_index", &self.labels()).set(index.0 as f64);
+        }
+    }
+
+    /// Measures what the process uses, and updates all gauges. To be called about every second, by a task that none of the parts can hold
+    /// up. `directory` is the node's.
+    pub fn tell_metrics(&self, directory: &Path) {
+        let (usage, labels) = (self.measure(directory), self.labels());
+        gauge!("farshore_log_retained_bytes", &labels).set(usage.log_bytes as f64);
+        gauge!("farshore_log_retention_limit_bytes", &labels).set(usage.log_limit_bytes as f64);
+        if let Some((free, size)) = usage.disk_free_bytes.zip(usage.disk_bytes) {
+            gauge!("farshore_disk_free_bytes", &labels).set(free as f64);
+            gauge!("farshore_disk_size_bytes", &labels).set(size as f64);
+        }
+        let parts = self.observations.heartbeats.of_node(&*self.log, self.host.boot_us());
+        for part in [Part::Disk, Part::Reconciler, Part::Dispatcher, Part::Tailer, Part::Digest] {
+            // A series cannot be withdrawn, so a part that is not needed now counts as alive.
+            let alive = self.host.wall_us() as f64 / 1e6 - parts.get(part.label()).unwrap_or(&0.0);
+            let labels = [&labels[..], &[("component", part.label().to_owned())]].concat();
+            gauge!("farshore_component_heartbeat_timestamp_seconds", &labels).set(alive);
+        }
+        for (holder, bytes) in self.state.read(|kv| crate::reconcile::log_held(self, kv)).unwrap_or_default() {
+            gauge!("farshore_log_retained_bytes", &[&labels[..], &[("holder", holder)]].concat()).set(bytes as f64);
+        }
+        self.tell_role(&labels);
+    }
+
+    fn measure(&self, directory: &Path) -> NodeUsage {
+        let (disk, now) = (farshore_disk::usage(directory).ok(), (self.host.boot_us(), usage::cpu_seconds()));
+        let before = self.observations.usage().as_ref().map(|(at, _)| *at);
+        let usage = NodeUsage {
+            cpu: before.map_or(0.0, |before| (now.1 - before.1) * 1e6 / (now.0 - before.0).max(1) as f64),
+            memory_bytes: usage::memory_bytes(),
+            disk_free_bytes: disk.map(|disk| disk.f_bavail * disk.f_frsize),
+            disk_bytes: disk.map(|disk| disk.f_blocks * disk.f_frsize),
+            log_bytes: self.log.retained_bytes(),
+            log_limit_bytes: self.config.log_retention,
+        };
+        *self.observations.usage() = Some((now, usage.clone()));
+        usage
+    }
+
+    fn tell_role(&self, labels: &[(&'static str, String); 2]) {
         let own = self.config.cluster;
         let read = self.state.read(|kv| {
             Ok((farshore_meta::header(kv)?.index, crate::newest_lineage(kv)?.head().map(|epoch| epoch.id), crate::role(kv, own)?))
         });
         if let Ok((applied, epoch, role)) = read {
-            gauge!("farshore_log_applied_index", &labels).set(applied.0 as f64);
-            gauge!("farshore_volume_epoch", &labels).set(epoch.map_or(0, |epoch| epoch.number) as f64);
-            gauge!("farshore_volume_fenced", &labels).set(f64::from(u8::from(matches!(role, Role::Frozen | Role::Fenced))));
+            gauge!("farshore_log_applied_index", labels).set(applied.0 as f64);
+            gauge!("farshore_volume_epoch", labels).set(epoch.map_or(0, |epoch| epoch.number) as f64);
+            gauge!("farshore_volume_fenced", labels).set(f64::from(u8::from(matches!(role, Role::Frozen | Role::Fenced))));
         }
-        gauge!("farshore_node_has_vote", &labels).set(f64::from(u8::from(self.healing.trouble().is_none())));
-        gauge!("farshore_node_leads", &labels).set(f64::from(u8::from(self.consensus.is_leader())));
+        gauge!("farshore_node_has_vote", labels).set(f64::from(u8::from(self.healing.trouble().is_none())));
+        gauge!("farshore_node_leads", labels).set(f64::from(u8::from(self.consensus.is_leader())));
         let mut sessions = 0u32;
         self.registry.each(|_, _| sessions += 1);
-        gauge!("farshore_sessions", &labels).set(f64::from(sessions));
+        gauge!("farshore_node_sessions", labels).set(f64::from(sessions));
     }
 }

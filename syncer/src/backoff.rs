@@ -70,6 +70,28 @@ impl Backoff {
         reasons
     }
 
+    /// Why a block's last copy failed, and how often one has.
+    pub fn failure(&self, block: BlockKey) -> Option<(Reason, u32)> {
+        self.delays.get(&block).map(|rest| (rest.reason, rest.tries))
+    }
+
+    /// All failed blocks, in order.
+    pub fn blocks(&self) -> impl Iterator<Item = BlockKey> {
+        self.delays.keys().copied()
+    }
+
+    /// Ends the delays of all blocks, or of those that failed for this reason. Returns their number.
+    pub fn end_delays(&mut self, reason: Option<Reason>) -> u64 {
+        let mut count = 0;
+        for (block, rest) in self.delays.iter_mut().filter(|(_, rest)| reason.is_none_or(|reason| reason == rest.reason)) {
+            if self.wakes.remove(&(rest.until, *block)) {
+                self.wakes.insert((0, *block));
+            }
+            (rest.until, count) = (0, count + 1);
+        }
+        count
+    }
+
     /// Takes the next block whose delay is over, and returns its add index with it.
     pub fn wake_one(&mut self, now: LocalTime) -> Option<(LogIndex, BlockKey)> {
         let &(until, block) = self.wakes.first().filter(|(until, _)| *until <= now)?;

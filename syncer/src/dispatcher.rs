@@ -8,33 +8,34 @@
 //!
 //! While a new bucket is owed its history, new writes go before that: the history may take weeks.
 
+mod steering;
+
 use crate::backoff::{BACKOFF_MIN_US, Backoff};
 use crate::cursor::{Cursor, PAGE};
+use crate::failures::Failures;
 use crate::home;
 use crate::leases::{Grant, Lease, LeaseTable, LeaseTarget, TaskKind};
 use crate::ledger::counters::Class;
 use crate::ledger::damage::{damage, damage_after};
 use crate::ledger::deletions::{DeletionWindow, deletable, pending_deletion};
 use crate::ledger::history::history;
-use crate::ledger::owed::{owed, owed_since};
+use crate::ledger::owed::{OwedRow, owed, owed_since};
+use crate::limit::{Allowance, limit};
 use crate::local::{self, LocalOp};
 use crate::outage::Outage;
 use crate::reason::Reason;
+use crate::workers::Workers;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{AdaptiveLimit, BlockKey, BucketId, LocalTime, LogIndex, SessionId, TaskId};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 /// The most live leases. At the limit no worker gets a new one.
 pub const LEASES_MAX: usize = 65_536;
-/// The most slots that one worker may offer. A larger offer counts as this.
-pub const SLOTS_MAX: u32 = 1024;
 /// The most blocks in the priority queue. At the limit further ones keep their place in the order.
 pub const PRIORITY_MAX: usize = 4096;
-/// The most copies at once that [`Dispatcher::look`] allows.
-const COPIES_MAX: u32 = 4096;
-/// The most workers with an offer. At the limit a further worker gets no tasks.
-pub const WORKERS_MAX: usize = 4096;
+/// The most copies at once that [`Dispatcher::look`] allows. The other leases are for copies that wait for their commit.
+const COPIES_MAX: u32 = LEASES_MAX as u32 * 3 / 4;
 /// How long the dispatcher waits before it looks again for damage or deletions after finding none.
 const IDLE_US: LocalTime = 1_000_000;
 
@@ -43,9 +44,10 @@ type OwedKey = (LogIndex, BlockKey);
 /// Hands out the tasks for one region's bucket.
 pub struct Dispatcher {
     lease_us: LocalTime,
-    /// The slots that each worker offers, in the order of service. A served worker moves to the back.
-    workers: VecDeque<(SessionId, u32)>,
+    workers: Workers,
     lease_table: LeaseTable,
+    expired: u64,
+    allowance: Allowance,
     /// How many copies may run at once beside each other; `None` before the first [`Dispatcher::look`], and then there is no limit.
     copies: Option<AdaptiveLimit>,
     /// Whether this limit has held a copy back since the last look.
@@ -67,6 +69,7 @@ pub struct Dispatcher {
     deletions_idle_until: LocalTime,
     /// After a failed deletion all deletions wait until this time: they are not urgent, and the next one would probably fail too.
     deletions_backoff_until: LocalTime,
+    failed_deletions: Failures,
     listing: Option<(u64, Option<String>)>,
     /// The bucket's identity is not read again before this time.
     identity_idle_until: LocalTime,
@@ -78,8 +81,10 @@ impl Dispatcher {
         assert!(lease_us > 0, "a lease must have a duration");
         Dispatcher {
             lease_us,
-            workers: VecDeque::new(),
+            workers: Workers::default(),
             lease_table: LeaseTable::default(),
+            expired: 0,
+            allowance: Allowance::default(),
             copies: None,
             was_full: false,
             cursor: Cursor::default(),
@@ -96,6 +101,7 @@ impl Dispatcher {
             deletions: VecDeque::new(),
             deletions_idle_until: 0,
             deletions_backoff_until: 0,
+            failed_deletions: Failures::default(),
             listing: None,
             identity_idle_until: 0,
         }
@@ -103,13 +109,7 @@ impl Dispatcher {
 
     /// Sets how many tasks a worker holds at once. 0 withdraws the offer and keeps its leases.
     pub fn offer(&mut self, worker: SessionId, capacity: u32) {
-        let capacity = capacity.min(SLOTS_MAX);
-        match self.workers.iter().position(|(known, _)| *known == worker) {
-            Some(at) if capacity == 0 => drop(self.workers.remove(at)),
-            Some(at) => self.workers[at].1 = capacity,
-            None if capacity > 0 && self.workers.len() < WORKERS_MAX => self.workers.push_back((worker, capacity)),
-            None => {}
-        }
+        self.workers.offer(worker, capacity);
     }
 
     /// Decides how many copies may run at once. To be called about every second with all that copies have moved so far, in bytes.
@@ -120,9 +120,9 @@ impl Dispatcher {
     pub fn look(&mut self, now: LocalTime, moved: u64) {
         let was_full = std::mem::take(&mut self.was_full);
         let limit = self.copies.get_or_insert_with(|| AdaptiveLimit::new(COPIES_MAX));
-        match self.workers.front() {
+        match self.workers.slots_if_alone() {
             // What one worker has found is where several begin.
-            Some((_, slots)) if self.workers.len() == 1 => *limit = AdaptiveLimit::beginning_with(*slots, COPIES_MAX),
+            Some(slots) => *limit = AdaptiveLimit::beginning_with(slots, COPIES_MAX),
             _ if was_full => limit.look(Duration::from_micros(now), moved, true),
             // The workers' own limits are lower. They may rise to this one.
             _ => limit.interrupt(),
@@ -131,6 +131,9 @@ impl Dispatcher {
 
     /// Whether one more copy may begin.
     fn may_copy(&mut self) -> bool {
+        if self.allowance.is_spent() {
+            return false;
+        }
         let limit = self.copies.as_ref().filter(|_| self.workers.len() > 1);
         let is_full = limit.is_some_and(|limit| self.lease_table.unanswered_copies() >= limit.get());
         self.was_full |= is_full;
@@ -183,26 +186,6 @@ impl Dispatcher {
         self.listing = listing;
     }
 
-    /// The number of live leases.
-    pub fn leases(&self) -> usize {
-        self.lease_table.len()
-    }
-
-    /// The number of leases that a worker has not answered.
-    pub fn leased_to(&self, worker: SessionId) -> u32 {
-        self.lease_table.unanswered_by(worker)
-    }
-
-    /// The number of blocks whose last copy failed, by reason. Only this leader knows it, and it counts at most 65,536 blocks.
-    pub fn failing(&self) -> BTreeMap<Reason, u64> {
-        self.backoff.reasons()
-    }
-
-    /// The worker that holds a task, and the lease's deadline. `None` if the task has ended.
-    pub fn holder(&self, task: TaskId) -> Option<(SessionId, LocalTime)> {
-        self.lease_table.get(task).map(|grant| (grant.worker, grant.deadline))
-    }
-
     /// A worker's task has made progress: its lease begins anew. Returns `false` if the worker does not hold the task.
     pub fn progress(&mut self, worker: SessionId, task: TaskId, now: LocalTime) -> bool {
         self.lease_table.extend(worker, task, now.saturating_add(self.lease_us))
@@ -221,11 +204,12 @@ impl Dispatcher {
     /// A worker reports a task as done, which frees its slot. The block stays leased until [`Dispatcher::release`] confirms
     /// that the completion was applied, or until the lease expires. Then it is leased again if it is still owed.
     pub fn done(&mut self, task: TaskId) -> bool {
-        let is_new = self.lease_table.answer(task).is_some();
-        if is_new {
-            self.outage.ended();
+        let Some(grant) = self.lease_table.answer(task) else { return false };
+        self.outage.ended();
+        if let LeaseTarget::Delete(_) = grant.target {
+            self.failed_deletions = Failures::default();
         }
-        is_new
+        true
     }
 
     /// A worker has read the bucket's identity. It is read again if the ledger still doubts it a little later.
@@ -252,6 +236,7 @@ impl Dispatcher {
         self.outage.failed(reason, now);
         if let LeaseTarget::Delete(_) = grant.target {
             self.deletions_backoff_until = now.saturating_add(BACKOFF_MIN_US);
+            self.failed_deletions = self.failed_deletions.and_one_at(now);
         }
         let LeaseTarget::Copy(block) = grant.target else { return None };
         let tries = self.backoff.fail(block, grant.added, reason, now);
@@ -270,6 +255,7 @@ impl Dispatcher {
     /// Ends expired leases, and makes blocks available whose backoff is over.
     fn advance(&mut self, kv: &dyn KvRead, now: LocalTime) -> Result<(), StorageError> {
         while let Some(grant) = self.lease_table.expire_one(now) {
+            self.expired += 1;
             self.requeue(&grant);
         }
         while let Some((added, block)) = self.backoff.wake_one(now) {
@@ -292,21 +278,24 @@ impl Dispatcher {
         random: &mut dyn FnMut() -> TaskId,
     ) -> Result<Vec<(SessionId, Lease)>, StorageError> {
         self.advance(kv, now)?;
+        self.lease_table.take_freed().into_iter().for_each(|worker| self.workers.wait(worker));
         let mut leases = Vec::new();
         let Some(home) = home::home(kv)? else { return Ok(leases) };
         if local::pause(kv)?.is_some() {
             return Ok(leases);
         }
-        let mut full_in_a_row = 0;
-        while full_in_a_row < self.workers.len() && self.lease_table.len() < LEASES_MAX {
-            let Some((worker, slots)) = self.workers.pop_front() else { break };
-            self.workers.push_back((worker, slots));
+        self.allowance.refill(limit(kv)?.map(|limit| limit.bytes_per_second), now);
+        let is_identity_due = home::is_identity_due(kv)?;
+        while self.lease_table.len() < LEASES_MAX {
+            let Some((worker, slots)) = self.workers.next() else { break };
             if self.lease_table.unanswered_by(worker) >= slots {
-                full_in_a_row += 1;
                 continue;
             }
-            full_in_a_row = 0;
-            let Some((kind, target, added)) = self.next_task(kv, now)? else { break };
+            self.workers.wait(worker);
+            let Some((kind, target, added)) = self.next_task(kv, is_identity_due, now)? else { break };
+            if let LeaseTarget::Copy(block) = target {
+                self.allowance.spend(block.size);
+            }
             leases.push((worker, self.grant(worker, home.bucket(), (kind, target, added), now, random)));
         }
         Ok(leases)
@@ -332,11 +321,16 @@ impl Dispatcher {
         unreachable!("{DRAWS_MAX} random ids of 128 bits were all taken: the source of randomness is broken");
     }
 
-    fn next_task(&mut self, kv: &dyn KvRead, now: LocalTime) -> Result<Option<(TaskKind, LeaseTarget, LogIndex)>, StorageError> {
+    fn next_task(
+        &mut self,
+        kv: &dyn KvRead,
+        is_identity_due: bool,
+        now: LocalTime,
+    ) -> Result<Option<(TaskKind, LeaseTarget, LogIndex)>, StorageError> {
         if self.outage.lasts() && (self.lease_table.has_unanswered() || !self.outage.may_probe(now)) {
             return Ok(None);
         }
-        if home::is_identity_due(kv)? {
+        if is_identity_due {
             if now < self.identity_idle_until || self.lease_table.is_leased(LeaseTarget::Identity) {
                 return Ok(None);
             }
@@ -374,35 +368,31 @@ impl Dispatcher {
             self.prioritised.remove(&block);
             if let Some((added, row)) = self.leasable(kv, block, now)? {
                 self.ready.remove(&(added, block));
-                return Ok(Some((block, added, row, Class::Reader)));
+                return Ok(Some((block, added, row.unverified, Class::Reader)));
             }
         }
         while let Some((_, block)) = self.ready.pop_first() {
-            if let Some((added, head_first)) = self.leasable(kv, block, now)? {
-                return Ok(Some((block, added, head_first, self.class_of(kv, block)?)));
+            if let Some((added, row)) = self.leasable(kv, block, now)? {
+                return Ok(Some((block, added, row.unverified, row.class)));
             }
             if owed_since(kv, block)?.is_none() {
                 self.backoff.forget(block);
             }
         }
         while let Some(block) = self.next_in_order(kv)? {
-            if let Some((added, head_first)) = self.leasable(kv, block, now)? {
-                return Ok(Some((block, added, head_first, self.class_of(kv, block)?)));
+            if let Some((added, row)) = self.leasable(kv, block, now)? {
+                return Ok(Some((block, added, row.unverified, row.class)));
             }
         }
         Ok(None)
     }
 
-    fn class_of(&self, kv: &dyn KvRead, block: BlockKey) -> Result<Class, StorageError> {
-        Ok(owed(kv, block)?.map_or(Class::Live, |(_, row)| row.class))
-    }
-
-    /// The add index of an owed block that is neither leased nor delayed, and whether the worker must first send a HEAD.
-    fn leasable(&self, kv: &dyn KvRead, block: BlockKey, now: LocalTime) -> Result<Option<(LogIndex, bool)>, StorageError> {
+    /// The add index and the row of an owed block that is neither leased nor delayed.
+    fn leasable(&self, kv: &dyn KvRead, block: BlockKey, now: LocalTime) -> Result<Option<(LogIndex, OwedRow)>, StorageError> {
         if self.lease_table.is_leased(LeaseTarget::Copy(block)) || self.backoff.is_delayed(block, now) {
             return Ok(None);
         }
-        Ok(owed(kv, block)?.map(|(added, row)| (added, row.unverified)))
+        owed(kv, block)
     }
 
     /// The next owed row after the cursor. When the rows are exhausted, the cursor starts over at the lowest block that found

@@ -9,6 +9,7 @@ use crate::ledger::damage::{DamageKind, DamageRow};
 use crate::ledger::history::History;
 use crate::ledger::owed::{OwedRow, owed_key};
 use crate::ledger::writeoff::{WriteOffState, WrittenOff};
+use crate::limit::Limit;
 use crate::local::{Completion, LocalOp, Pause};
 use crate::reason::Reason;
 use crate::rows::{decode, encode};
@@ -126,6 +127,9 @@ fn law_26_golden_entries() {
     golden(LocalOp::UndoWriteOff { block: BLOCK, by: "b".into() }, "010782020380200162");
     golden(LocalOp::Pause { until: ControlTime(1), reason: "r".into(), by: "b".into() }, "01080101720162");
     golden(LocalOp::Resume, "0109");
+    let limit = Limit { bytes_per_second: 3, until: ControlTime(1), reason: "r".into(), by: "b".into() };
+    golden(limit.clone(), "01030101720162");
+    golden(LocalOp::Limit(Some(limit)), "011201030101720162");
     golden(LocalOp::Tick { delta: ControlTime(5) }, "010a05");
     golden(LocalOp::OweHistory { cursor: Some(SliceId(4)), limit: 5 }, "010b010405");
     golden(LocalOp::FullSyncSchedule { interval: ControlTime(6) }, "010c06");

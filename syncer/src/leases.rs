@@ -63,10 +63,19 @@ pub(crate) struct LeaseTable {
     grants: BTreeMap<TaskId, Grant>,
     held: BTreeMap<LeaseTarget, TaskId>,
     deadlines: BTreeSet<(LocalTime, TaskId)>,
-    /// The number of unanswered leases per worker.
-    open: BTreeMap<SessionId, u32>,
-    /// The number of unanswered copies of all workers.
+    /// The workers that hold leases.
+    holders: BTreeMap<SessionId, Holder>,
+    /// The number of unanswered copies of all workers, and of their unanswered tasks other than a listing.
     copies: u32,
+    tasks: u32,
+    /// Workers that have got a slot back since [`LeaseTable::take_freed`].
+    freed: BTreeSet<SessionId>,
+}
+
+#[derive(Default)]
+struct Holder {
+    tasks: BTreeSet<TaskId>,
+    unanswered: u32,
 }
 
 impl LeaseTable {
@@ -79,7 +88,7 @@ impl LeaseTable {
     }
 
     pub fn unanswered_by(&self, worker: SessionId) -> u32 {
-        self.open.get(&worker).copied().unwrap_or_default()
+        self.holders.get(&worker).map_or(0, |holder| holder.unanswered)
     }
 
     pub fn unanswered_copies(&self) -> u32 {
@@ -88,7 +97,12 @@ impl LeaseTable {
 
     /// Whether a worker holds a copy or a deletion that it has not answered.
     pub fn has_unanswered(&self) -> bool {
-        self.grants.values().any(|grant| !grant.answered && grant.target != LeaseTarget::List)
+        self.tasks > 0
+    }
+
+    /// The workers that have got a slot back since the last call.
+    pub fn take_freed(&mut self) -> BTreeSet<SessionId> {
+        std::mem::take(&mut self.freed)
     }
 
     pub fn get(&self, task: TaskId) -> Option<&Grant> {
@@ -102,18 +116,19 @@ impl LeaseTable {
         }
         self.held.insert(grant.target, task);
         self.deadlines.insert((grant.deadline, task));
-        *self.open.entry(grant.worker).or_default() += 1;
+        let holder = self.holders.entry(grant.worker).or_default();
+        holder.tasks.insert(task);
+        holder.unanswered += 1;
+        self.tasks += u32::from(grant.target != LeaseTarget::List);
         self.copies += u32::from(grant.is_copy());
         self.grants.insert(task, grant);
         true
     }
 
     fn close(&mut self, grant: &Grant) {
-        let open = self.open.get_mut(&grant.worker).expect("a worker with a lease is counted");
-        *open = open.checked_sub(1).expect("a lease is counted before it ends");
-        if *open == 0 {
-            self.open.remove(&grant.worker);
-        }
+        self.holders.get_mut(&grant.worker).expect("a worker with a lease is counted").unanswered -= 1;
+        self.freed.insert(grant.worker);
+        self.tasks -= u32::from(grant.target != LeaseTarget::List);
         self.copies -= u32::from(grant.is_copy());
     }
 
@@ -143,6 +158,11 @@ impl LeaseTable {
         if !grant.answered {
             self.close(&grant);
         }
+        let holder = self.holders.get_mut(&grant.worker).expect("a worker with a lease is counted");
+        holder.tasks.remove(&task);
+        if holder.tasks.is_empty() {
+            self.holders.remove(&grant.worker);
+        }
         Some(grant)
     }
 
@@ -159,7 +179,7 @@ impl LeaseTable {
     }
 
     pub fn end_all_of(&mut self, worker: SessionId) -> Vec<Grant> {
-        let tasks: Vec<TaskId> = self.grants.iter().filter(|(_, grant)| grant.worker == worker).map(|(task, _)| *task).collect();
+        let tasks = self.holders.get(&worker).map(|holder| holder.tasks.clone()).unwrap_or_default();
         tasks.into_iter().filter_map(|task| self.end(task)).collect()
     }
 }

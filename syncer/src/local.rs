@@ -8,6 +8,7 @@ use crate::ledger::counters::Class;
 use crate::ledger::damage::{DamageKind, damage};
 use crate::ledger::owed::{OwedRow, owed, owed_since};
 use crate::ledger::writeoff::{self, WriteOffState, WrittenOff};
+use crate::limit::{self, Limit};
 use crate::plant::{self, Plant};
 use crate::reason::Reason;
 use crate::rows::{self, prefix};
@@ -102,6 +103,8 @@ pub enum LocalOp {
     Identified {
         incarnation: Incarnation,
     },
+    /// Bounds the copies into the bucket; `None` ends that.
+    Limit(Option<Limit>),
 }
 
 impl LocalOp {
@@ -135,7 +138,8 @@ impl LocalOp {
             | LocalOp::FullSyncFindings { .. }
             | LocalOp::FullSyncFinish { .. }
             | LocalOp::Damage { .. }
-            | LocalOp::Identified { .. } => 1,
+            | LocalOp::Identified { .. }
+            | LocalOp::Limit(_) => 1,
         }
     }
 }
@@ -208,6 +212,7 @@ pub fn apply_local(
             txn.delete(prefix::PAUSE)?;
             LocalOutcome { done, ..LocalOutcome::default() }
         }
+        LocalOp::Limit(wanted) => LocalOutcome { done: limit::set(txn, wanted.as_ref())?, ..LocalOutcome::default() },
         LocalOp::Tick { delta } => {
             rows::put(txn, prefix::CONTROL, &ControlTime(now.0.saturating_add(delta.0)))?;
             LocalOutcome { done: true, ..LocalOutcome::default() }

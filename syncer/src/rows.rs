@@ -19,6 +19,7 @@ pub(crate) mod prefix {
     /// Present while the identity of the bucket has to be read.
     pub const IDENTITY_DUE: &[u8] = b"Li";
     pub const PAUSE: &[u8] = b"Lp";
+    pub const LIMIT: &[u8] = b"Ll";
     pub const CONTROL: &[u8] = b"Lt";
     /// Owed blocks by (added, block).
     pub const OWED: &[u8; 2] = b"Lo";

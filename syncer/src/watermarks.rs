@@ -7,7 +7,7 @@ use crate::floors;
 use crate::home::is_identity_due;
 use crate::ledger::counters::{self, Tally};
 use crate::ledger::history::{self, History};
-use crate::ledger::{owed, uncopied};
+use crate::ledger::{owed, uncopied, writeoff};
 use crate::plant::{self, Plant};
 use crate::reason::Reason;
 use farshore_meta::kv::{KvRead, StorageError};
@@ -36,6 +36,7 @@ pub struct Watermarks {
     pub damaged: u64,
     /// Blocks whose last attempt failed, by its reason.
     pub failing: BTreeMap<Reason, u64>,
+    /// Blocks that are written off, and that a file still has.
     pub written_off: u64,
     /// Dropped blocks whose objects wait for deletion.
     pub deletion_held: Tally,
@@ -96,7 +97,7 @@ pub fn watermarks(kv: &dyn KvRead, applied: LogIndex, lineage: &Lineage) -> Resu
         unverified: counters.unverified,
         damaged: counters.damaged.blocks,
         failing: counters.failing.into_iter().filter(|(_, count)| *count > 0).collect(),
-        written_off: counters.written_off.blocks,
+        written_off: writeoff::still_live(kv, counters.written_off.blocks)?,
         deletion_held: counters.deletions,
     })
 }

@@ -56,6 +56,19 @@ impl fmt::Display for BlockKey {
     }
 }
 
+/// What a region's ledger says about a block.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Presence {
+    Present,
+    /// Not proven to be there yet. The region may not even have heard of it.
+    Owed,
+    Damaged,
+    WrittenOff,
+    /// No file has it any more.
+    Dropped,
+}
+
 /// The object's name is not the name of a block.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("`{0}` is not the name of a block (chunks/A/B/ID_INDEX_SIZE)")]

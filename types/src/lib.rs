@@ -27,7 +27,7 @@ mod volume;
 
 pub use attr::{Attr, NodeKind, SET_GID, Timestamp};
 pub use block::{
-    BlockKey, BlockKeyError, CHUNK_SIZE, MAX_BLOCK_SIZE, MAX_FILE_SIZE, MIN_BLOCK_SIZE, ParseRegion, Slice, blocks_of,
+    BlockKey, BlockKeyError, CHUNK_SIZE, MAX_BLOCK_SIZE, MAX_FILE_SIZE, MIN_BLOCK_SIZE, ParseRegion, Presence, Slice, blocks_of,
 };
 pub use bucket_options::{BucketOptions, OptionError};
 pub use bucket_url::{BucketKind, BucketUrl, BucketUrlError, SCHEMES, Scheme};

@@ -3,9 +3,14 @@
 
 use crate::doctor::Finding;
 use crate::handover::{HandoverCall, LackingBlock, LackingCursor, Preview, Standing};
-use crate::view::{FullSyncView, NodeView, RegionFigures, ReplicationView, SessionView, StagedView, VolumeView};
+use crate::inventory::{FilePage, TreeView, WalkCursor};
+use crate::parts::Parts;
+use crate::usage::{NodeUsage, OperationSight, SessionCount};
+use crate::view::{FullSyncView, NodeView, OwedBlock, RegionFigures, ReplicationView, SessionView, StagedView, VolumeView};
 use farshore_types::loss::LossRecord;
-use farshore_types::{BucketIdentity, RegionChange, Role, Sequence, SessionId, Token, TokenId, Uuid, VolumeRecord};
+use farshore_types::{
+    BlockKey, BucketIdentity, LogIndex, Presence, RegionChange, Role, Sequence, SessionId, Token, TokenId, Uuid, VolumeRecord,
+};
 use serde::{Deserialize, Serialize};
 
 /// A call to one node. Calls that change something answer `NotLeader` with the leader's address on a follower.
@@ -46,6 +51,7 @@ pub enum AdminCall {
     Status,
     Lag,
     ReplicationStatus {
+        /// Most owed blocks to list. With 0 it lists no workers and no findings either.
         limit: u32,
         /// Region whose ledger is meant; `None`: that of the cluster.
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -63,6 +69,58 @@ pub enum AdminCall {
         /// Region whose ledger is meant; `None`: that of the cluster.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         region: Option<String>,
+    },
+    /// Bounds what all workers together copy into a bucket, for a while; without `bytes_per_second` it ends the limit.
+    ReplicationLimit {
+        bytes_per_second: Option<u64>,
+        seconds: Option<u64>,
+        reason: String,
+        by: String,
+        /// Here and in the next three calls: the region whose ledger is meant; `None`: that of the cluster.
+        region: Option<String>,
+    },
+    /// Ends the backoff of the blocks whose last copy failed, or of those with this reason. Answers `Count`.
+    ReplicationRetry {
+        reason: Option<String>,
+        region: Option<String>,
+    },
+    /// Lists blocks that are damaged or whose last copy failed. Answers `Blocks`.
+    ReplicationFailing {
+        limit: u32,
+        region: Option<String>,
+    },
+    /// Declares the failing blocks of a file lost for a region, or undoes that. Answers `Count`.
+    WriteOff {
+        path: Vec<u8>,
+        undo: bool,
+        reason: String,
+        by: String,
+        region: Option<String>,
+    },
+    /// Lists all sessions, also those whose clients are away.
+    Sessions,
+    /// Ends a session and its connection. Answers `Count`: 0 if there is no such session.
+    SessionEvict {
+        session: SessionId,
+    },
+    /// Tells a connected worker to finish its tasks and to take no more. Answers `Count`: 0 if there is no such worker.
+    WorkerDrain {
+        session: SessionId,
+    },
+    /// Returns a page of the files at and below a path, with their blocks.
+    Files {
+        path: Vec<u8>,
+        after: Option<WalkCursor>,
+    },
+    /// Says of each block whether the region's bucket has it. The blocks were live at `index`.
+    Presence {
+        region: String,
+        index: LogIndex,
+        blocks: Vec<BlockKey>,
+    },
+    /// Lists a directory with the sizes of its subtrees.
+    Tree {
+        path: Vec<u8>,
     },
     /// Starts a full sync of the region's bucket now; `dry_run` only reports.
     FullSyncStart {
@@ -241,6 +299,26 @@ pub struct Health {
     /// A digest of the settings that the node has read at its start.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub settings: String,
+    /// The version of the node's program.
+    #[serde(default)]
+    pub version: String,
+    /// The node's wall clock, in microseconds since 1970; 0 if it does not say.
+    #[serde(default)]
+    pub wall_us: u64,
+    #[serde(default)]
+    pub parts: Parts,
+    #[serde(default)]
+    pub usage: Option<NodeUsage>,
+}
+
+/// A call that a leader has carried out for an operator.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CallView {
+    /// Microseconds since 1970, on the leader's clock.
+    pub time_us: u64,
+    /// As in the audit log.
+    pub action: String,
+    pub detail: String,
 }
 
 /// The leader's answer to [`AdminCall::Status`].
@@ -256,6 +334,15 @@ pub struct ClusterStatus {
     #[serde(default)]
     pub more_sessions: u64,
     pub figures: Option<RegionFigures>,
+    /// All connected sessions.
+    #[serde(default)]
+    pub session_counts: Vec<SessionCount>,
+    /// The requests to buckets in the last reports of this cluster's clients.
+    #[serde(default)]
+    pub operations: Vec<OperationSight>,
+    /// The last calls that changed something, oldest first.
+    #[serde(default)]
+    pub calls: Vec<CallView>,
 }
 
 /// The answer to a call.
@@ -270,6 +357,23 @@ pub enum AdminAnswer {
     Replication(ReplicationView),
     FullSync(FullSyncView),
     Audit(crate::audit::AuditPage),
+    Files(FilePage),
+    Tree(TreeView),
+    /// One for each block that was asked for, in order.
+    Presence {
+        blocks: Vec<Presence>,
+    },
+    Blocks {
+        blocks: Vec<OwedBlock>,
+        more: bool,
+    },
+    Sessions {
+        sessions: Vec<SessionView>,
+    },
+    /// How many things the call has changed.
+    Count {
+        count: u64,
+    },
     Path {
         path: Option<String>,
     },

@@ -11,6 +11,11 @@ pub fn boot_us() -> LocalTime {
     time.tv_sec as u64 * 1_000_000 + time.tv_nsec as u64 / 1000
 }
 
+/// Microseconds since 1970 on the wall clock. For stamps and display, never for decisions (law 6).
+pub fn wall_us() -> u64 {
+    std::time::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_micros() as u64)
+}
+
 #[cfg(test)]
 mod tests {
     use super::boot_us;

@@ -169,6 +169,8 @@ pub enum LackingCursor {
     Owed(LogIndex, BlockKey),
     /// Exclusive.
     Damaged(Option<BlockKey>),
+    /// Exclusive.
+    WrittenOff(Option<BlockKey>),
 }
 
 /// A block that a file shows, and that is not proven to be in a region's bucket.

@@ -93,6 +93,29 @@ pub struct PauseView {
     pub until_us: u64,
 }
 
+/// A bound on what all workers together copy into a region's bucket. It ends by itself.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LimitView {
+    pub bytes_per_second: u64,
+    pub by: String,
+    pub reason: String,
+    /// Microseconds since 1970, as in [`PauseView`].
+    pub until_us: u64,
+}
+
+/// Whether a mirror could take the primary's place now.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Promotion {
+    /// It has every entry and every block.
+    Lossless,
+    /// It could, and would lose what it lacks.
+    Lossy,
+    Impossible,
+    #[default]
+    Unknown,
+}
+
 /// How much a concern matters. `lag --check` has an exit code for each.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -139,6 +162,8 @@ pub struct RegionVerdict {
     /// What is recoverable there, and what would be lost if the region became primary now. For people.
     #[serde(default)]
     pub outlook: String,
+    #[serde(default)]
+    pub promotion: Promotion,
     pub rpo_metadata_seconds: Option<f64>,
     pub rpo_data_seconds: Option<f64>,
 }

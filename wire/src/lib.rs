@@ -15,16 +15,19 @@ pub mod dial;
 pub mod doctor;
 pub mod handover;
 pub mod health;
+pub mod inventory;
 pub mod listen;
 pub mod manifest;
+pub mod parts;
 pub mod primary;
 mod silence;
 pub mod tls;
 pub mod token;
+pub mod usage;
 pub mod view;
 
 pub use batch::BatchError;
-pub use clock::boot_us;
+pub use clock::{boot_us, wall_us};
 pub use codec::{CodecError, MAX_MESSAGE_BYTES, PROTOCOL, check_header, decode, encode, header};
 
 /// Generated from `proto/farshore.proto`.

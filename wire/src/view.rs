@@ -1,7 +1,9 @@
 //! The JSON views that `--json`, the console and scripts show. An unknown figure is `null`, never 0 (law 28). Keys are stable;
 //! new ones may be added.
 
-use crate::health::{BucketHealth, BucketSight, ClientTroubles, PauseView, RegionVerdict};
+use crate::health::{BucketHealth, BucketSight, ClientTroubles, LimitView, PauseView, RegionVerdict};
+use crate::parts::Parts;
+use crate::usage::{Activity, NodeUsage, OperationSight, SessionCount};
 use farshore_types::Role;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -65,6 +67,9 @@ pub struct RegionFigures {
     pub buckets: Vec<BucketSight>,
     #[serde(default, skip_serializing_if = "ClientTroubles::is_none")]
     pub clients: ClientTroubles,
+    /// The parts of the leader, and of this region's copying, that have stopped.
+    #[serde(default, skip_serializing_if = "Parts::is_empty")]
+    pub stopped: Parts,
 }
 
 /// One region's line of `lag --json`.
@@ -103,6 +108,12 @@ pub struct RegionLag {
     /// Blocks that were in the bucket and are lost or rotten.
     #[serde(default)]
     pub damaged_blocks: Option<u64>,
+    /// Blocks of files that an operator has declared lost for this region. `recoverable` does not wait for them.
+    #[serde(default)]
+    pub written_off_blocks: Option<u64>,
+    /// The parts that have stopped.
+    #[serde(default)]
+    pub stopped: Parts,
     /// The pause of copying into this region's bucket, if there is one.
     #[serde(default)]
     pub pause: Option<PauseView>,
@@ -179,6 +190,16 @@ pub struct NodeView {
     /// The highest state machine version that the node supports; `null` if the node does not report it.
     #[serde(default)]
     pub machine: Option<u32>,
+    /// The version of its program.
+    #[serde(default)]
+    pub version: Option<String>,
+    /// Seconds by which its clock is at least ahead of the observer's; negative if it is behind.
+    #[serde(default)]
+    pub clock_offset_seconds: Option<f64>,
+    #[serde(default)]
+    pub parts: Parts,
+    #[serde(default)]
+    pub usage: Option<NodeUsage>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -189,6 +210,9 @@ pub struct BucketView {
     /// How it answers, as clients report it.
     #[serde(default)]
     pub health: BucketHealth,
+    /// What clients have lately asked of it.
+    #[serde(default)]
+    pub operations: Vec<OperationSight>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -223,6 +247,17 @@ pub struct SessionView {
     /// What is wrong on the client's machine, such as a cache directory on a disk that fails; `null` if nothing is.
     #[serde(default)]
     pub trouble: Option<String>,
+    /// Version and process of the client's program; empty and 0 if it is away, or does not say.
+    #[serde(default)]
+    pub version: String,
+    #[serde(default)]
+    pub pid: u32,
+    /// Seconds since the leader last heard the client; `null` if it never did.
+    #[serde(default)]
+    pub seen_seconds_ago: Option<f64>,
+    /// `null` while the client is away.
+    #[serde(default)]
+    pub activity: Option<Activity>,
 }
 
 /// Data that a client could not commit for a while. It is shown also after the client's session has ended.
@@ -254,6 +289,9 @@ pub struct StatusView {
     /// Sessions that are not listed, because there are too many.
     #[serde(default)]
     pub more_sessions: u64,
+    /// All connected sessions of each cluster.
+    #[serde(default)]
+    pub session_counts: Vec<SessionCount>,
     /// What the clusters' leaders say about handovers and fencing, as sentences.
     #[serde(default)]
     pub notices: Vec<String>,
@@ -291,6 +329,36 @@ pub struct ReplicationView {
     pub more: bool,
     pub workers: Vec<WorkerView>,
     pub full_sync: FullSyncView,
+    /// `null` from a node that does not say.
+    #[serde(default)]
+    pub ledger: Option<LedgerView>,
+}
+
+/// A number of blocks, and their bytes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Amount {
+    pub blocks: u64,
+    pub bytes: u64,
+}
+
+/// The figures of a ledger that do not travel with each heartbeat.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct LedgerView {
+    /// What the bucket lacks, by class: `live`, `history` and `repair`.
+    pub classes: BTreeMap<String, Amount>,
+    /// Totals since the ledger began.
+    pub owed_bytes_total: u64,
+    pub copied_bytes_total: u64,
+    pub rejected_completions_total: u64,
+    /// Since this node began to lead.
+    pub expired_leases_total: u64,
+    pub limit: Option<LimitView>,
+    /// Bytes of dropped blocks whose objects still exist, and the region whose floor they wait for, if it is another one's.
+    pub deletion_held_bytes: u64,
+    pub deletion_held_by: Option<String>,
+    /// All workers by their state, also those that are not listed.
+    pub workers: BTreeMap<String, u64>,
+    pub parts: Parts,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -301,6 +369,22 @@ pub struct WorkerView {
     pub leases: u32,
     pub done: u64,
     pub rejected: u64,
+    #[serde(default)]
+    pub pid: u32,
+    /// The region that it is in.
+    #[serde(default)]
+    pub region: String,
+    /// The mount that it is part of; empty for `farshore worker`.
+    #[serde(default)]
+    pub mount: String,
+    /// `active`, `idle`, or `drained` if it offers no slots.
+    #[serde(default)]
+    pub state: String,
+    /// Bytes of the copies in `done`.
+    #[serde(default)]
+    pub done_bytes: u64,
+    #[serde(default)]
+    pub seen_seconds_ago: Option<f64>,
 }
 
 /// State and last report of the full sync of one region.
@@ -322,4 +406,7 @@ pub struct FullSyncView {
     pub findings: Vec<String>,
     /// Number of full syncs that have finished.
     pub runs: u64,
+    /// The time between two of them.
+    #[serde(default)]
+    pub interval_seconds: Option<u64>,
 }

@@ -26,6 +26,8 @@ impl Identity {
         frame(In::Hello(Hello {
             machine: farshore_types::MACHINE_VERSION,
             region: None,
+            version: String::new(),
+            pid: 0,
             header: Some(header(volume, 0)),
             session: self.id.0.to_vec().into(),
             kind: self.kind.into(),

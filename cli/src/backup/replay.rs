@@ -30,7 +30,7 @@ pub async fn moment(bucket: &dyn Bucket, catalogue: &Catalogue, volume: &str, at
         failed(format!(
             "{} has no backup of {volume} from {} or before",
             bucket.url(),
-            rfc3339(at_us.min(crate::moment::now_us()))
+            rfc3339(at_us.min(farshore_wire::wall_us()))
         ))
     };
     let checkpoint = catalogue.before(at_us).ok_or_else(none)?;

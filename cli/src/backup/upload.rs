@@ -3,7 +3,6 @@
 
 use super::catalogue::{Catalogue, Checkpoint, Segment};
 use super::segment::Entries;
-use crate::moment::now_us;
 use crate::topology_file::World;
 use crate::world::begin::open_bucket;
 use bytes::Bytes;
@@ -12,6 +11,7 @@ use farshore_primary::Node;
 use farshore_primary::raft::snapshot::SnapshotBody;
 use farshore_types::topology::{BackupSpec, Topology};
 use farshore_types::{Control, LogIndex, Role, SharedBody};
+use farshore_wire::wall_us;
 use futures::future::{join_all, try_join};
 use std::convert::Infallible;
 use std::io::Read;
@@ -155,7 +155,7 @@ impl Backup<'_> {
     async fn upload_log(&self, bucket: &dyn Bucket, region: &str, marks: &Marks) -> Result<Infallible, Failure> {
         let mut cursor = LogIndex(marks.uploaded.load(Relaxed));
         loop {
-            let (began_us, applied) = (now_us(), self.node.state.header()?.index);
+            let (began_us, applied) = (wall_us(), self.node.state.header()?.index);
             while cursor < applied {
                 let Some(entries) = self.read(cursor, applied).await else {
                     tracing::warn!(region, "the log after {cursor} is gone, so the backup has a gap and needs a checkpoint");
@@ -213,18 +213,18 @@ impl Backup<'_> {
         mut newest: Option<Checkpoint>,
         marks: &Marks,
     ) -> Result<Infallible, Failure> {
-        let (every_us, mut pruned_us) = (self.spec.every.as_micros() as u64, now_us());
+        let (every_us, mut pruned_us) = (self.spec.every.as_micros() as u64, wall_us());
         loop {
             let (least, applied) = (marks.needed.load(Relaxed), self.node.state.header()?.index.0);
-            if least > 0 || newest.is_none_or(|newest| newest.index < applied && newest.time_us + every_us <= now_us()) {
+            if least > 0 || newest.is_none_or(|newest| newest.index < applied && newest.time_us + every_us <= wall_us()) {
                 let least = least.max(newest.map_or(0, |newest| newest.index + 1));
                 if let Some(uploaded) = self.upload_checkpoint(bucket, least, marks).await? {
                     let _ = marks.needed.fetch_update(Relaxed, Relaxed, |needed| (needed <= uploaded.index).then_some(0));
                     newest = Some(uploaded);
                 }
             }
-            if newest.is_some() && pruned_us + every_us <= now_us() {
-                pruned_us = now_us();
+            if newest.is_some() && pruned_us + every_us <= wall_us() {
+                pruned_us = wall_us();
                 self.prune(bucket, &Catalogue::of(bucket, self.volume()).await?, target).await?;
             }
             sleep(LOOK).await;
@@ -234,13 +234,13 @@ impl Backup<'_> {
     /// A recent checkpoint, which has reached the index `least` unless the stored state has not.
     async fn checkpoint(&self, least: u64) -> Result<(Checkpoint, SnapshotBody), Failure> {
         let (mut taken, every_us) = (self.taken.lock().await, self.spec.every.as_micros() as u64);
-        if let Some(recent) = taken.clone().filter(|(taken, _)| taken.index >= least && now_us() < taken.time_us + every_us) {
+        if let Some(recent) = taken.clone().filter(|(taken, _)| taken.index >= least && wall_us() < taken.time_us + every_us) {
             return Ok(recent);
         }
         let (checkpoints, store) = (self.node.checkpoints.clone(), self.node.state.store().clone());
         let (_, body) = tokio::task::spawn_blocking(move || checkpoints.take(&store)).await??;
         let index = farshore_meta::read_dump_header(&mut body.open()?)?.index.0;
-        let time_us = now_us().max(self.node.state.header()?.time.0);
+        let time_us = wall_us().max(self.node.state.header()?.time.0);
         Ok(taken.insert((Checkpoint { failovers: self.failovers, index, time_us }, body)).clone())
     }
 
@@ -269,7 +269,7 @@ impl Backup<'_> {
 
     /// Deletes what no moment within `keep` needs, and then lets go of the blocks that no bucket's backup needs.
     async fn prune(&self, bucket: &dyn Bucket, catalogue: &Catalogue, target: usize) -> Result<(), Failure> {
-        let from_us = now_us().saturating_sub(self.spec.keep.as_micros() as u64);
+        let from_us = wall_us().saturating_sub(self.spec.keep.as_micros() as u64);
         let Some((lowest, surplus)) = catalogue.surplus(self.volume(), from_us) else { return Ok(()) };
         for name in surplus {
             bucket.delete(&name).await?;

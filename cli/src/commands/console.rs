@@ -1,14 +1,20 @@
-//! `farshore console`: the lag page, its API, and `/metrics`.
+//! `farshore console`: the operator's pages, their API, and `/metrics`.
 
-use crate::error::{CliError, Done, EXIT_DONE};
-use crate::output::print;
+use crate::error::{CliError, Done, EXIT_DONE, io_failed};
+use crate::output::{print, seconds};
 use crate::topology_file::{World, WorldArgs};
 use crate::world::{WorldDir, secrets, tls};
 use crate::{shutdown, world::process};
-use farshore_console::{ConsoleConfig, LINK_PATH, Login};
+use axum::http::Request;
+use farshore_console::{ConsoleConfig, LINK_PATH, Login, OPERATOR_CODE, Post, last_poll_us};
+use farshore_objects::remote::{Http, causes};
 use farshore_types::topology::CONSOLE_PROCESS;
+use farshore_wire::parts::STOPPED_SECONDS;
 use farshore_wire::token::hash;
+use farshore_wire::wall_us;
+use std::ffi::OsString;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::net::TcpListener;
 
@@ -17,6 +23,9 @@ pub struct Args {
     /// Only print a link to the running console; it works once, and ends the link before
     #[arg(long)]
     pub link: bool,
+    /// Let who opens the link also act: pause, limit, restart, change the primary
+    #[arg(long, requires = "link")]
+    pub operator: bool,
     #[command(flatten)]
     pub world: WorldArgs,
 }
@@ -36,7 +45,11 @@ pub async fn run(args: Args) -> Done {
         return Err(CliError::usage("the topology has no console", "add [console] listen = \"127.0.0.1:7400\""));
     };
     if args.link {
-        print(&(link(&world.dir, address)? + "\n"));
+        if !world.dir.console_secret("cookie").exists() {
+            let what = format!("no console has run in {}", world.dir.root().display());
+            return Err(CliError::failed(what, "name its directory with --dir; that of the package's unit is /var/lib/farshore"));
+        }
+        print(&(link(&world.dir, address, args.operator)? + "\n"));
         return Ok(EXIT_DONE);
     }
     let failed = |error: std::io::Error| {
@@ -47,15 +60,54 @@ pub async fn run(args: Args) -> Done {
     let volume = world.volume(None)?.name.clone();
     let pid_of = Arc::new(move |name: &str| process::alive(&dir, name).map(|file| file.pid));
     let (identity, login) = (world.identity()?, login(&world.dir, address)?);
-    let config = ConsoleConfig { identity, login, topology: world.topology, volume, pid_of };
+    let webhook = world.topology.webhook.as_ref().map(|file| webhook(world.topology.base_dir().join(file))).transpose()?;
+    let (directory, command) = (world.dir.console(), command(&args.world, &world)?);
+    let config = ConsoleConfig { identity, login, topology: world.topology, volume, pid_of, directory, command, webhook };
     tracing::info!(%address, "the console listens");
     farshore_console::serve(config, listener, shutdown::requested()).await.map_err(failed)?;
     Ok(EXIT_DONE)
 }
 
-/// Makes the link with which a browser gets the console's cookie.
-pub fn link(dir: &WorldDir, address: SocketAddr) -> Result<String, CliError> {
-    let code = secrets::draw_code();
+/// The program and the arguments by which the page's actions reach the same world as this process.
+fn command(given: &WorldArgs, world: &World) -> Result<(PathBuf, Vec<OsString>), CliError> {
+    let program = std::env::current_exe().map_err(|error| io_failed("find this program", &error))?;
+    let options = [("--topology", given.topology.as_deref()), ("--token", given.token.as_deref())];
+    // `--dir` alone would let the recorded topology count, where this process has read a file that it has found by itself.
+    let dir = ("--dir", given.dir.as_ref().map(|_| world.dir.root()));
+    let words = options.into_iter().chain([dir]).filter_map(|(option, path)| Some([option.into(), path?.into()]));
+    Ok((program, words.flatten().collect()))
+}
+
+/// Posts to the URL that the file has at that time. No error has the URL, which may be a secret (law 31).
+fn webhook(file: PathBuf) -> Result<Post, CliError> {
+    let http = Http::for_keys().map_err(|why| CliError::failed(format!("no client for the webhook: {why}"), ""))?;
+    Ok(Box::new(move |body| {
+        let (http, file) = (http.clone(), file.clone());
+        Box::pin(async move {
+            let url =
+                tokio::fs::read_to_string(&file).await.map_err(|error| format!("cannot read {}: {error}", file.display()))?;
+            let request =
+                Request::post(url.trim()).header("content-type", "application/json").header("content-length", body.len());
+            let request = request.body(body.into()).map_err(|_| format!("{} has no URL", file.display()))?;
+            let status = http.send(request).await.map_err(|error| causes(&*error))?.status();
+            if status.is_success() { Ok(()) } else { Err(format!("it answers {status}")) }
+        })
+    }))
+}
+
+/// Says so if a console has run on this machine, and has stopped looking.
+pub fn silence(world: &World) -> Option<String> {
+    let polled_us = last_poll_us(&world.dir.console()).filter(|_| world.topology.console.is_some())?;
+    let age = wall_us().saturating_sub(polled_us) as f64 / 1e6;
+    let started = std::fs::metadata(world.dir.pid_file(CONSOLE_PROCESS)).and_then(|file| file.modified());
+    let is_new = started.is_ok_and(|at| at.elapsed().is_ok_and(|since| since.as_secs_f64() < STOPPED_SECONDS));
+    (age >= STOPPED_SECONDS && !is_new)
+        .then(|| format!("the console has finished no poll for {}, so its pages and events miss what happens", seconds(age)))
+}
+
+/// Makes the link with which a browser gets the console's cookie, and an operator also the key for actions.
+pub fn link(dir: &WorldDir, address: SocketAddr, is_operator: bool) -> Result<String, CliError> {
+    let code = [if is_operator { OPERATOR_CODE } else { "" }, &secrets::draw_code()].concat();
     tls::write(&dir.console_secret("link"), &code)?;
     Ok(format!("http://{address}{LINK_PATH}{code}"))
 }

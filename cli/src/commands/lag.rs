@@ -1,7 +1,7 @@
 //! `farshore lag`: all watermarks of all regions.
 
 use crate::error::{Done, EXIT_DONE, EXIT_FAILED, EXIT_LATE, EXIT_UNKNOWN};
-use crate::output::{print, print_json};
+use crate::output::{CLEAR, print, print_json};
 use crate::render;
 use crate::topology_file::WorldArgs;
 use farshore_console::observe::overall;
@@ -37,8 +37,7 @@ pub async fn run(args: Args) -> Done {
         match (args.json, args.watch) {
             (true, true) => print(&(serde_json::to_string(&view).expect("views always serialise") + "\n")),
             (true, false) => print_json(&view),
-            // Moves the cursor home and clears the screen, then prints the table.
-            (false, true) => print(&format!("\x1b[H\x1b[2J{}", render::lag(&view))),
+            (false, true) => print(&format!("{CLEAR}{}", render::lag(&view))),
             (false, false) => print(&render::lag(&view)),
         }
         if !args.watch {

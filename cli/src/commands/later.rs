@@ -3,24 +3,15 @@
 use clap::{Arg, ArgAction, Command};
 
 /// The verb, and what it will do.
-pub const LATER: [(&str, &str); 19] = [
+pub const LATER: [(&str, &str); 10] = [
     ("destroy", "destroy a volume"),
     ("fsck", "check a volume"),
     ("gc", "collect objects that nothing names"),
-    ("info", "where the blocks of a file are"),
-    ("locate", "files by where their blocks are"),
-    ("events", "what changed, and when"),
-    ("wait", "until a path has arrived in a region"),
     ("drill", "a throw-away fork of a mirror"),
     ("unfence", "let a fenced region write again"),
     ("credentials", "list and rotate keys"),
     ("upgrade", "nodes, one by one"),
-    ("top", "who writes and reads"),
-    ("debug", "a bundle for a report"),
-    ("session", "list and evict sessions"),
     ("quota", "limits of directories"),
-    ("stats", "counters of a mount"),
-    ("profile", "operations of a mount"),
     ("sync", "copy between object stores"),
     ("clone", "a copy of a tree without copying blocks"),
 ];

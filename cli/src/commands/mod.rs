@@ -1,6 +1,7 @@
 //! One file for each verb.
 
 pub mod apply;
+pub mod arrival;
 pub mod audit;
 pub mod bench;
 pub mod bucket;
@@ -8,9 +9,11 @@ pub mod certificate;
 pub mod config;
 pub mod console;
 pub mod copy;
+pub mod debug;
 pub mod demo;
 pub mod doctor;
 pub mod down;
+pub mod events;
 pub mod format;
 pub mod handover;
 pub mod heal;
@@ -26,9 +29,12 @@ pub mod plan;
 pub mod regions;
 pub mod replication;
 pub mod restore;
+pub mod session;
 pub mod staged;
+pub mod stats;
 pub mod status;
 pub mod token;
+pub mod top;
 pub mod umount;
 pub mod up;
 pub mod warmup;

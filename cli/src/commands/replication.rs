@@ -1,22 +1,30 @@
-//! `farshore replication status|pause|resume`.
+//! `farshore replication status|pause|resume|limit|retry|write-off`.
 
 use super::regions;
 use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED};
-use crate::output::{print, print_json};
+use crate::output::{note, print, print_json};
 use crate::render;
 use crate::topology_file::WorldArgs;
 use farshore_console::observe::{Observer, RegionReplication};
-use farshore_types::topology::{nearest, units};
-use farshore_wire::admin::AdminCall;
+use farshore_types::topology::{RegionSpec, nearest, units};
+use farshore_wire::admin::{AdminAnswer, AdminCall};
+use farshore_wire::admin_client::unexpected;
 use serde::Serialize;
+use serde_json::json;
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStringExt;
 use std::time::Duration;
 
 /// Owed blocks listed for each region.
 const LIMIT: u32 = 20;
-/// How long a pause lasts unless said otherwise: a pause that nobody ends is worse than one that ends too early.
-const PAUSE: Duration = Duration::from_secs(3600);
-const KNOWN: [&str; 5] = ["status", "pause", "resume", "enable", "disable"];
-const LATER: [&str; 4] = ["limit", "retry", "write-off", "policy"];
+/// How long a pause or a limit lasts unless said otherwise: one that nobody ends is worse than one that ends too early.
+const LENGTH: Duration = Duration::from_secs(3600);
+const KNOWN: [&str; 8] = ["status", "pause", "resume", "limit", "retry", "write-off", "enable", "disable"];
+const LATER: [&str; 1] = ["policy"];
+const WRITE_OFF_HELP: &str = "\
+Only blocks whose copy has failed, or that are damaged, are written off. `recoverable` then no longer waits for them. They stay in \
+`farshore info`, and in the dry run and the manifest of a failover to that region.";
 
 #[derive(Debug, clap::Subcommand)]
 pub enum Action {
@@ -25,22 +33,54 @@ pub enum Action {
         /// List at most this many missing blocks for each region
         #[arg(long, default_value_t = LIMIT)]
         limit: u32,
+        /// List only the blocks that fail to copy or are damaged
+        #[arg(long)]
+        failing: bool,
         #[command(flatten)]
         args: Args,
     },
     /// Stop copying for a while
     Pause {
-        /// How long the pause lasts, such as 30m; then copying resumes by itself [default: 1h]
-        #[arg(long = "for", value_name = "DURATION")]
-        length: Option<String>,
-        /// The reason for the pause, kept with it
-        #[arg(long)]
-        reason: Option<String>,
+        #[command(flatten)]
+        terms: Terms,
         #[command(flatten)]
         args: Args,
     },
     /// End a pause
     Resume(Args),
+    /// Bound what all workers together copy into a bucket, for a while
+    Limit {
+        /// Such as 100MiB/s; `none` ends the limit
+        #[arg(long, value_name = "SIZE")]
+        bandwidth: String,
+        #[command(flatten)]
+        terms: Terms,
+        #[command(flatten)]
+        args: Args,
+    },
+    /// Try the blocks whose copy has failed again now
+    Retry {
+        /// Only those that have failed for this reason, as `status --failing` shows it
+        #[arg(long)]
+        reason: Option<String>,
+        #[command(flatten)]
+        args: Args,
+    },
+    /// Declare the failing blocks of a file lost for a region
+    #[command(after_help = WRITE_OFF_HELP)]
+    WriteOff {
+        /// The file's path in the volume
+        #[arg(long, value_name = "/PATH", requires = "target")]
+        file: OsString,
+        /// Why; it is kept with the blocks
+        #[arg(long, required_unless_present = "undo")]
+        reason: Option<String>,
+        /// Let the region owe them again
+        #[arg(long)]
+        undo: bool,
+        #[command(flatten)]
+        args: Args,
+    },
     /// Add a region that has only a bucket, which gets a copy of all data
     #[command(after_help = regions::HELP)]
     Enable(regions::Enable),
@@ -63,8 +103,16 @@ pub struct Args {
     /// Print JSON
     #[arg(long)]
     pub json: bool,
-    #[arg(long, hide = true)]
-    pub bandwidth: Option<String>,
+}
+
+#[derive(Debug, Default, clap::Args)]
+pub struct Terms {
+    /// How long it lasts, such as 30m; then it ends by itself [default: 1h]
+    #[arg(long = "for", value_name = "DURATION")]
+    length: Option<String>,
+    /// Why; it is shown with it
+    #[arg(long)]
+    reason: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -72,12 +120,33 @@ struct Change {
     region: String,
     done: bool,
     error: Option<String>,
+    /// Of a retry and a write-off.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    blocks: Option<u64>,
 }
 
 pub async fn run(action: Action) -> Done {
     match action {
-        Action::Status { limit, args } => status(&args, &args.observer()?, limit).await,
-        Action::Pause { length, reason, args } => change(&args, &args.observer()?, "paused", pause(length, reason)?).await,
+        Action::Status { limit, failing: false, args } => status(&args, &args.observer()?, limit).await,
+        Action::Status { limit, failing: true, args } => failing(&args, &args.observer()?, limit).await,
+        Action::Pause { terms, args } => change(&args, &args.observer()?, "paused", pause(terms)?).await,
+        Action::Limit { bandwidth, terms, args } => {
+            let bytes_per_second = (bandwidth != "none").then(|| super::worker::bandwidth(&bandwidth)).transpose()?;
+            let (seconds, reason) = terms.read()?;
+            let call =
+                |region| AdminCall::ReplicationLimit { bytes_per_second, seconds, reason: reason.clone(), by: user(), region };
+            change(&args, &args.observer()?, if bytes_per_second.is_some() { "limited" } else { "freed of its limit" }, call)
+                .await
+        }
+        Action::Retry { reason, args } => {
+            change(&args, &args.observer()?, "retried", |region| AdminCall::ReplicationRetry { reason: reason.clone(), region })
+                .await
+        }
+        Action::WriteOff { file, reason, undo, args } => {
+            let (path, reason) = (file.into_vec(), reason.unwrap_or_default());
+            let call = |region| AdminCall::WriteOff { path: path.clone(), undo, reason: reason.clone(), by: user(), region };
+            change(&args, &args.observer()?, if undo { "owed again" } else { "written off" }, call).await
+        }
         Action::Resume(args) => {
             change(&args, &args.observer()?, "resumed", |region| AdminCall::ReplicationResume { region }).await
         }
@@ -96,14 +165,15 @@ pub async fn run(action: Action) -> Done {
 
 impl Args {
     fn observer(&self) -> Result<Observer, CliError> {
-        if self.bandwidth.is_some() {
-            return Err(CliError::not_yet("replication --bandwidth"));
-        }
         let world = self.world.running()?;
         if let Some(target) = &self.target {
             world.region(target)?;
         }
         world.observer(self.volume.as_deref())
+    }
+
+    fn targets<'a>(&self, observer: &'a Observer) -> impl Iterator<Item = &'a RegionSpec> {
+        observer.topology().regions().iter().filter(|region| self.target.as_ref().is_none_or(|target| region.name == *target))
     }
 }
 
@@ -119,34 +189,68 @@ async fn status(args: &Args, observer: &Observer, limit: u32) -> Done {
     Ok(if silent { EXIT_FAILED } else { EXIT_DONE })
 }
 
+async fn failing(args: &Args, observer: &Observer, limit: u32) -> Done {
+    let (mut all, mut exit) = (BTreeMap::new(), EXIT_DONE);
+    for region in args.targets(observer) {
+        match observer.ask_keeper(region, |region| AdminCall::ReplicationFailing { limit, region }).await {
+            Ok(AdminAnswer::Blocks { blocks, more }) if args.json => {
+                drop(all.insert(&region.name, json!({ "blocks": blocks, "more": more })))
+            }
+            Ok(AdminAnswer::Blocks { blocks, more: false }) if blocks.is_empty() => {
+                print(&format!("{}  no block fails\n", region.name))
+            }
+            Ok(AdminAnswer::Blocks { blocks, more }) => print(&render::blocks("FAILING", &region.name, &blocks, more)),
+            Ok(other) => return Err(unexpected(&region.name, &other).into()),
+            Err(error) => {
+                note(&format!("{} is not heard: {error}", region.name));
+                exit = EXIT_FAILED;
+            }
+        }
+    }
+    if args.json {
+        print_json(&all);
+    }
+    Ok(exit)
+}
+
+impl Terms {
+    /// The seconds and the reason.
+    fn read(self) -> Result<(Option<u64>, String), CliError> {
+        let length = match self.length.as_deref() {
+            None => LENGTH,
+            Some(text) => units::parse_duration(text).filter(|length| length.as_secs() > 0).ok_or_else(|| {
+                CliError::usage(format!("--for: {text:?} is not a duration of a second or more"), "write for example 30m")
+            })?,
+        };
+        Ok((Some(length.as_secs()), self.reason.unwrap_or_default()))
+    }
+}
+
+fn user() -> String {
+    std::env::var("USER").unwrap_or_else(|_| "operator".to_owned())
+}
+
 /// The call that pauses the copying into the bucket of a region.
-fn pause(length: Option<String>, reason: Option<String>) -> Result<impl Fn(Option<String>) -> AdminCall, CliError> {
-    let length = match length.as_deref() {
-        None => PAUSE,
-        Some(text) => units::parse_duration(text).filter(|length| length.as_secs() > 0).ok_or_else(|| {
-            CliError::usage(format!("--for: {text:?} is not a duration of a second or more"), "write for example 30m")
-        })?,
-    };
-    let by = std::env::var("USER").unwrap_or_else(|_| "operator".to_owned());
-    let reason = reason.unwrap_or_default();
-    let seconds = Some(length.as_secs());
-    Ok(move |region| AdminCall::ReplicationPause { seconds, reason: reason.clone(), by: by.clone(), region })
+fn pause(terms: Terms) -> Result<impl Fn(Option<String>) -> AdminCall, CliError> {
+    let (seconds, reason) = terms.read()?;
+    Ok(move |region| AdminCall::ReplicationPause { seconds, reason: reason.clone(), by: user(), region })
 }
 
 /// Makes the call for each bucket that is meant. `done` says what it does.
 async fn change(args: &Args, observer: &Observer, done: &str, call: impl Fn(Option<String>) -> AdminCall) -> Done {
     let mut changes = Vec::new();
-    for region in observer.topology().regions() {
-        if args.target.as_deref().is_none_or(|target| region.name == target) {
-            let error = observer.ask_keeper(region, &call).await.err().map(|error| error.to_string());
-            changes.push(Change { region: region.name.clone(), done: error.is_none(), error });
-        }
+    for region in args.targets(observer) {
+        let answer = observer.ask_keeper(region, &call).await;
+        let blocks = if let Ok(AdminAnswer::Count { count }) = answer { Some(count) } else { None };
+        let error = answer.err().map(|error| error.to_string());
+        changes.push(Change { region: region.name.clone(), done: error.is_none(), error, blocks });
     }
     if args.json {
         print_json(&changes);
     } else {
-        for Change { region, error, .. } in &changes {
-            let outcome = error.as_ref().map_or_else(|| done.to_owned(), |error| format!("not {done}: {error}"));
+        for Change { region, error, blocks, .. } in &changes {
+            let blocks = blocks.map(|count| format!("{count} blocks ")).unwrap_or_default();
+            let outcome = error.as_ref().map_or_else(|| blocks + done, |error| format!("not {done}: {error}"));
             print(&format!("{region}  {outcome}\n"));
         }
     }
@@ -174,7 +278,7 @@ mod tests {
         let observer =
             Observer::new(farshore_wire::tls::Identity::sample(farshore_wire::tls::Holder::Operator), topology, "demo");
         let args = Line::parse_from(["pause", "--target", "gcp-us"]).args;
-        assert_eq!(change(&args, &observer, "paused", pause(None, None).unwrap()).await.unwrap(), EXIT_DONE);
+        assert_eq!(change(&args, &observer, "paused", pause(Terms::default()).unwrap()).await.unwrap(), EXIT_DONE);
         let args = Line::parse_from(["resume"]).args;
         assert_eq!(
             change(&args, &observer, "resumed", |region| AdminCall::ReplicationResume { region }).await.unwrap(),

@@ -6,6 +6,8 @@ use crate::render;
 use crate::topology_file::WorldArgs;
 use crate::world::process;
 use farshore_console::observe::is_broken;
+use farshore_wire::parts::{Part, stopped};
+use farshore_wire::view::NodeView;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -20,7 +22,7 @@ pub struct Args {
 
 pub const HELP: &str = "\
 The exit code is 1 when something is broken: a node or a bucket does not answer, a bucket refuses requests, writes, reads or copies fail, \
-blocks are damaged, a region has diverged, is frozen or fenced, the primary does not serve, or there are two. \
+blocks are damaged, a part has stopped, a region has diverged, is frozen or fenced, the primary does not serve, or there are two. \
 A region that is only late does not count; `farshore lag --check` tells that.";
 
 /// Prints what is known also if something is broken.
@@ -31,11 +33,14 @@ pub async fn run(args: Args) -> Done {
     for node in view.nodes.iter_mut().filter(|node| node.role == "down") {
         node.trouble = process::end_of(&world.dir, &node.name);
     }
+    view.notices.extend(super::console::silence(&world));
     if args.json {
         print_json(&view);
     } else {
         print(&render::status(&view));
     }
-    let broken = view.nodes.iter().any(|node| node.role == "down") || is_broken(&view.verdicts);
+    // A mirror's own parts may only wait for its primary, which the verdicts tell apart.
+    let has_stopped = |node: &NodeView| stopped(&node.parts).any(|(part, _)| part <= Part::Dispatcher);
+    let broken = view.nodes.iter().any(|node| node.role == "down" || has_stopped(node)) || is_broken(&view.verdicts);
     Ok(if broken { EXIT_FAILED } else { EXIT_DONE })
 }

@@ -179,7 +179,7 @@ fn describe(args: &CreateArgs, id: TokenId, secret: &str) -> Result<Token, CliEr
 }
 
 fn now() -> LogTime {
-    LogTime(crate::moment::now_us())
+    LogTime(farshore_wire::wall_us())
 }
 
 fn certificate(world: &World, args: &CreateArgs, name: &str) -> Result<Material, CliError> {

@@ -168,8 +168,11 @@ pub async fn bring_up(world: &World, regions: &[&RegionSpec], progress: &Progres
     drop(lock);
     report.world = topology.name.clone();
     report.dir = dir.root().display().to_string();
-    report.console =
-        topology.console.filter(|_| is_ours(CONSOLE_PROCESS)).map(|address| super::console::link(dir, address)).transpose()?;
+    report.console = topology
+        .console
+        .filter(|_| is_ours(CONSOLE_PROCESS))
+        .map(|address| super::console::link(dir, address, false))
+        .transpose()?;
     report.volumes = topology.volumes().iter().map(|volume| volume.name.clone()).collect();
     Ok(report)
 }

@@ -1,21 +1,30 @@
-//! `farshore worker VOLUME`: a client that only copies blocks.
+//! `farshore worker VOLUME`: a client that only copies blocks. `list` and `drain` are about all workers, also those in mounts.
 
-use crate::connect;
-use crate::error::{CliError, Done, EXIT_DONE};
+use super::session;
+use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED};
 use crate::exporter::MetricsArgs;
+use crate::output::{note, print, print_json};
 use crate::shutdown;
 use crate::topology_file::WorldArgs;
+use crate::{connect, render};
 use farshore_client::{DEFAULT_SLOTS, Worker, WorkerOptions};
+use farshore_console::observe::RegionReplication;
 use farshore_types::topology::units;
+use farshore_wire::admin::AdminCall;
+use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::sync::watch;
 
 const SLOTS_MAX: u32 = 1024;
 
 #[derive(Debug, clap::Args)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 pub struct Args {
+    #[command(subcommand)]
+    verb: Option<Verb>,
     /// The volume's name in the topology
-    pub volume: String,
+    #[arg(required = true)]
+    pub volume: Option<String>,
     /// The region in which this worker runs [default: the primary region]
     #[arg(long)]
     pub region: Option<String>,
@@ -29,28 +38,70 @@ pub struct Args {
     pub metrics: MetricsArgs,
     #[command(flatten)]
     pub world: WorldArgs,
-    #[arg(hide = true)]
-    rest: Vec<String>,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Verb {
+    /// List the workers of each region's bucket, also those in mounts
+    List(session::ListArgs),
+    /// Let a worker finish its copies and take no more, until it is started again
+    Drain(session::OneArgs),
+}
+
+impl Args {
+    pub fn is_service(&self) -> bool {
+        self.verb.is_none()
+    }
+}
+
+async fn list(args: session::ListArgs) -> Done {
+    let status = args.world.running()?.observer(args.volume.as_deref())?.replication(1).await;
+    let known = || status.regions.iter().filter_map(RegionReplication::known);
+    if args.json {
+        print_json(&known().map(|view| (&view.region, &view.workers)).collect::<BTreeMap<_, _>>());
+    } else {
+        print(&render::workers(known()));
+    }
+    for region in &status.regions {
+        if let RegionReplication::Unknown { region, error, .. } = region {
+            note(&format!("the workers for {region} are missing: {error}"));
+        }
+    }
+    Ok(if known().count() == status.regions.len() { EXIT_DONE } else { EXIT_FAILED })
+}
+
+/// A worker has a session with each cluster for which it copies.
+async fn drain(args: session::OneArgs) -> Done {
+    let observer = args.world.running()?.observer(args.volume.as_deref())?;
+    let (mut all, is_complete) = session::all(&observer).await;
+    all.retain(|(_, it)| it.kind == "worker");
+    let name = session::name(&session::named(&all, &args.name, "farshore worker list")?[0].1);
+    for (cluster, worker) in all.iter().filter(|(_, it)| session::name(it) == name) {
+        let session = session::id(worker)?;
+        observer.ask_keeper(cluster, |_| AdminCall::WorkerDrain { session }).await?;
+        print(&format!("{name}  takes no more copies from {}\n", cluster.name));
+    }
+    Ok(if is_complete { EXIT_DONE } else { EXIT_FAILED })
+}
+
+/// Reads bytes a second, such as `50MiB` or `50MiB/s`.
+pub fn bandwidth(text: &str) -> Result<u64, CliError> {
+    let size = units::parse_size(text.trim_end_matches("/s")).map(|size| size.0).filter(|size| *size > 0);
+    size.ok_or_else(|| CliError::usage(format!("--bandwidth: {text:?} is not a size"), "write for example 50MiB"))
 }
 
 pub async fn run(args: Args) -> Done {
-    if matches!(args.volume.as_str(), "list" | "drain") {
-        return Err(CliError::not_yet(&format!("worker {}", args.volume)));
-    }
-    if let Some(extra) = args.rest.first() {
-        return Err(CliError::usage(format!("`worker` takes one volume, not also {extra:?}"), "see `farshore worker --help`"));
+    match args.verb {
+        Some(Verb::List(args)) => return list(args).await,
+        Some(Verb::Drain(args)) => return drain(args).await,
+        None => {}
     }
     if args.slots == 0 || args.slots > SLOTS_MAX {
         return Err(CliError::usage(format!("--slots: {} is out of bounds", args.slots), format!("write 1 to {SLOTS_MAX}")));
     }
-    let bandwidth = match &args.bandwidth {
-        None => None,
-        Some(text) => match units::parse_size(text.trim_end_matches("/s")) {
-            Some(size) if size.0 > 0 => Some(size.0),
-            _ => return Err(CliError::usage(format!("--bandwidth: {text:?} is not a size"), "write for example 50MiB")),
-        },
-    };
-    let (world, name) = args.world.of_client(&args.volume, Duration::MAX).await?;
+    let bandwidth = args.bandwidth.as_deref().map(bandwidth).transpose()?;
+    let (world, name) =
+        args.world.of_client(args.volume.as_deref().expect("clap requires it without a verb"), Duration::MAX).await?;
     if world.token_file()?.is_some_and(|file| file.background_jobs == Some(false)) {
         return Err(CliError::usage(
             "the token allows no background jobs",

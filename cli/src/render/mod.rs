@@ -9,7 +9,7 @@ mod tests;
 mod verdict;
 
 pub use lag::lag;
-pub use replication::{full_sync, replication};
+pub use replication::{blocks, full_sync, replication, workers};
 pub use staged::staged;
 pub use status::status;
 pub use verdict::verdicts;

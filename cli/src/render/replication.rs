@@ -1,10 +1,10 @@
 //! `farshore replication status`, and what a full sync found.
 
-use crate::output::{Table, bytes, seconds};
+use crate::output::{Table, bytes, known, or_dash, seconds};
 use farshore_console::observe::{RegionReplication, ReplicationStatus};
 use farshore_types::name::printable;
 use farshore_types::rfc3339;
-use farshore_wire::view::{FullSyncView, RegionFigures, ReplicationView};
+use farshore_wire::view::{FullSyncView, OwedBlock, RegionFigures, ReplicationView};
 
 pub fn replication(status: &ReplicationStatus) -> String {
     let head = ["TARGET", "STATE", "OWED blk", "OWED", "FAILING", "DAMAGED", "UNVERIFIED", "WORKERS", "COPIED", "FALLBACK blk"];
@@ -51,44 +51,71 @@ fn details(view: &ReplicationView) -> String {
         text.push_str(&format!("\nCOPIES {}  {}\n", view.region, progress(&view.figures)));
     }
     if let Some(pause) = &view.figures.pause {
-        let reason = if pause.reason.is_empty() { "no reason given".to_owned() } else { format!("{:?}", pause.reason) };
+        let reason = reason(&pause.reason);
         let (since, until) = (rfc3339(pause.since_us), rfc3339(pause.until_us));
         text.push_str(&format!("\n{}  paused by {} at {since} until {until}: {reason}\n", view.region, pause.by));
     }
+    if let Some(limit) = view.ledger.as_ref().and_then(|ledger| ledger.limit.as_ref()) {
+        let (rate, until) = (bytes(limit.bytes_per_second), rfc3339(limit.until_us));
+        text.push_str(&format!(
+            "\n{}  limited to {rate}/s by {} until {until}: {}\n",
+            view.region,
+            limit.by,
+            reason(&limit.reason)
+        ));
+    }
+    if view.figures.blocks_written_off > 0 {
+        text.push_str(&format!("\n{}  ! {} blocks are written off\n", view.region, view.figures.blocks_written_off));
+    }
     if !view.owed.is_empty() {
-        let mut owed = Table::new(&["OWED", "BLOCK", "BYTES", "CLASS", "TRIES", "REASON", "FILE"]);
-        for block in &view.owed {
-            owed.row(vec![
-                view.region.clone(),
-                block.block.clone(),
-                bytes(block.bytes),
-                block.class.clone(),
-                block.tries.to_string(),
-                block.reason.clone().unwrap_or_else(|| "-".into()),
-                match (&block.path, block.inode) {
-                    (Some(path), _) => path.clone(),
-                    (None, Some(inode)) => format!("inode {inode}, in a large directory"),
-                    (None, None) => "(no path any more)".into(),
-                },
-            ]);
-        }
-        text.push_str(&format!("\n{}", owed.render()));
-        if view.more {
-            text.push_str("more are owed than listed; --limit N lists more\n");
-        }
+        text.push_str(&format!("\n{}", blocks("OWED", &view.region, &view.owed, view.more)));
     }
     if !view.workers.is_empty() {
-        let mut workers = Table::new(&["WORKER", "FOR", "HOST", "SLOTS", "LEASES", "DONE", "REJECTED"]);
-        for worker in &view.workers {
-            let id = worker.id.chars().take(8).collect();
-            let figures = [u64::from(worker.slots), u64::from(worker.leases), worker.done, worker.rejected];
-            workers
-                .row([id, view.region.clone(), worker.host.clone()].into_iter().chain(figures.map(|n| n.to_string())).collect());
-        }
-        text.push_str(&format!("\n{}", workers.render()));
+        text.push_str(&format!("\n{}", workers([view])));
     }
     text.push_str(&format!("\n{}", full_sync(&view.region, &view.full_sync)));
     text
+}
+
+fn reason(given: &str) -> String {
+    if given.is_empty() { "no reason given".to_owned() } else { format!("{given:?}") }
+}
+
+/// Blocks that a region lacks, with their files.
+pub fn blocks(title: &str, region: &str, blocks: &[OwedBlock], more: bool) -> String {
+    let mut table = Table::new(&[title, "BLOCK", "BYTES", "CLASS", "TRIES", "REASON", "FILE"]);
+    for block in blocks {
+        table.row(vec![
+            region.to_owned(),
+            block.block.clone(),
+            bytes(block.bytes),
+            block.class.clone(),
+            block.tries.to_string(),
+            block.reason.clone().unwrap_or_else(|| "-".into()),
+            match (&block.path, block.inode) {
+                (Some(path), _) => path.clone(),
+                (None, Some(inode)) => format!("inode {inode}, in a large directory"),
+                (None, None) => "(no path any more)".into(),
+            },
+        ]);
+    }
+    table.render() + if more { "more are owed than listed; --limit N lists more\n" } else { "" }
+}
+
+/// The workers of these regions' buckets.
+pub fn workers<'a>(views: impl IntoIterator<Item = &'a ReplicationView>) -> String {
+    let mut table =
+        Table::new(&["WORKER", "FOR", "IN", "STATE", "SLOTS", "LEASES", "DONE", "REJECTED", "COPIED", "SEEN", "MOUNT"]);
+    for (view, worker) in views.into_iter().flat_map(|view| view.workers.iter().map(move |worker| (view, worker))) {
+        let mut row =
+            vec![format!("{}:{}", worker.host, worker.pid), view.region.clone(), or_dash(&worker.region), worker.state.clone()];
+        row.extend(
+            [u64::from(worker.slots), u64::from(worker.leases), worker.done, worker.rejected].map(|count| count.to_string()),
+        );
+        row.extend([bytes(worker.done_bytes), known(worker.seen_seconds_ago, seconds), or_dash(&worker.mount)]);
+        table.row(row);
+    }
+    table.render()
 }
 
 /// One line on a region's full sync, and its first findings.

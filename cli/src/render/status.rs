@@ -1,8 +1,9 @@
 //! `farshore status`.
 
 use super::verdicts;
-use crate::output::{Table, bytes, known, seconds};
+use crate::output::{Table, bytes, known, or_dash, seconds};
 use farshore_types::rfc3339;
+use farshore_wire::parts::stopped;
 use farshore_wire::view::{StatusView, VolumeView};
 
 pub fn status(view: &StatusView) -> String {
@@ -28,7 +29,11 @@ pub fn status(view: &StatusView) -> String {
     text.extend(view.notices.iter().map(|notice| format!("note: {notice}\n")));
     text.push_str(&format!("\n{}\n{}\n", verdicts(&view.verdicts), nodes.render()));
     let troubled = view.nodes.iter().filter_map(|node| Some((&node.name, node.trouble.as_ref()?)));
-    let troubles: String = troubled.map(|(name, trouble)| format!("{name}: {trouble}\n")).collect();
+    let mut troubles: String = troubled.map(|(name, trouble)| format!("{name}: {trouble}\n")).collect();
+    for node in &view.nodes {
+        troubles
+            .extend(stopped(&node.parts).map(|(part, age)| format!("{}: {} for {}\n", node.name, part.symptom(), seconds(age))));
+    }
     if !troubles.is_empty() {
         text.push_str(&format!("{troubles}\n"));
     }
@@ -84,8 +89,4 @@ fn volume(volume: &VolumeView) -> String {
         bytes(volume.used_bytes),
         volume.used_inodes
     )
-}
-
-fn or_dash(cell: &str) -> String {
-    if cell.is_empty() { "-".to_owned() } else { cell.to_owned() }
 }

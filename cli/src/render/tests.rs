@@ -134,8 +134,10 @@ fn status_table() {
         digest: None,
         machine: pid.map(|_| 8),
         certificate_expires: pid.map(|_| 1_800_000_000),
+        ..NodeView::default()
     };
     let mut view = StatusView {
+        session_counts: vec![],
         nodes: vec![node("use-a", "leader", Some(12)), node("use-b", "down", None)],
         buckets: vec![BucketView {
             region: "us-east".into(),

@@ -8,6 +8,7 @@
 //! pids/NAME.json        a process: its pid and when it started
 //! pids/NAME.ended       why a process that failed had to end
 //! mounts/PID.json       a mount on this machine
+//! console/              the console's history and events
 //! logs/NAME.log         what it printed; logs/NAME.log.1 has what it printed before
 //! nodes/NAME/           a metadata node's log and state
 //! buckets/REGION/       an embedded bucket's objects
@@ -92,6 +93,10 @@ impl WorldDir {
     /// `what` is `cookie` or `link`.
     pub fn console_secret(&self, what: &str) -> PathBuf {
         self.root.join("secrets").join(format!("console-{what}.txt"))
+    }
+
+    pub fn console(&self) -> PathBuf {
+        self.root.join("console")
     }
 
     pub fn tls(&self) -> PathBuf {

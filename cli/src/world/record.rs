@@ -260,7 +260,9 @@ impl WorldRecord {
     pub fn change(&self, dir: &WorldDir, topology: &Topology) -> Result<Change, CliError> {
         self.check_name(dir, topology)?;
         let running = self.declared(dir)?;
-        let settings = |topology: &Topology| (topology.console, topology.raft, topology.log, topology.session_lease);
+        let settings = |topology: &Topology| {
+            (topology.console, topology.webhook.clone(), topology.raft, topology.log, topology.session_lease)
+        };
         let same = running.volumes() == topology.volumes() && settings(&running) == settings(topology);
         if same && in_order(&running) == in_order(topology) {
             return Ok(Change::None);

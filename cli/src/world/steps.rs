@@ -241,7 +241,9 @@ fn are_alike(running: &Topology, declared: &Topology) -> bool {
         regions.sort_by(|one, other| one.name.cmp(&other.name));
         regions
     };
-    running.console == declared.console && running.volumes() == declared.volumes() && by_name(running) == by_name(declared)
+    (running.console, &running.webhook) == (declared.console, &declared.webhook)
+        && running.volumes() == declared.volumes()
+        && by_name(running) == by_name(declared)
 }
 
 /// Whether the region's present bucket is at this URL, whatever its options.

@@ -48,15 +48,12 @@ fn topology_on_free_ports(dir: &Path) -> (String, Vec<u16>) {
 
 #[test]
 fn verbs_of_a_later_version_say_so_with_exit_code_2() {
-    let verbs = ["destroy", "fsck", "gc", "events", "wait", "drill", "unfence"];
+    let verbs = ["destroy", "fsck", "gc", "drill", "unfence"];
     for verb in verbs {
         refused(&[verb, "demo", "--to", "eu-west", "--dry-run"], 2, &["error:", verb, "not available yet"]);
     }
-    for action in ["limit", "retry", "write-off"] {
-        refused(&["replication", action, "demo"], 2, &["not available yet"]);
-    }
+    refused(&["replication", "policy", "demo"], 2, &["not available yet"]);
     refused(&["node", "recover", "--from-survivor"], 2, &["not available yet"]);
-    refused(&["worker", "drain", "w-1"], 2, &["not available yet"]);
 }
 
 #[test]
@@ -108,6 +105,10 @@ fn bad_usage_is_exit_code_2() {
     refused(&["node", "add", "use-d"], 2, &["declares no node", "use-d", "listen"]);
     refused(&["mirror", "add", "--region", "ap", "--node", "ap-a=127.0.0.1:1"], 2, &["new region", "--bucket"]);
     refused(&["replication", "disable", "--target", "eu-west"], 2, &["has nodes", "farshore mirror"]);
+    refused(&["replication", "write-off", "--file", "/a", "--reason", "lost"], 2, &["--target"]);
+    refused(&["replication", "limit", "--bandwidth", "fast"], 2, &["50MiB"]);
+    refused(&["stats", "/proc"], 2, &["not in a mount"]);
+    refused(&["worker"], 2, &["VOLUME"]);
     refused(&["upp"], 2, &["upp"]);
     refused(&["lag", "--topology", "/nonexistent/topology.toml"], 2, &["/nonexistent/topology.toml", "--topology"]);
     refused(&["replication", "stat"], 2, &["status"]);

@@ -3,6 +3,7 @@
 
 use super::attr::{Changes, ino};
 use super::control;
+use super::profile::Operation;
 use super::shared::Shared;
 use fuser::{
     BsdFileFlags, CopyFileRangeFlags, Errno, FileHandle, Filesystem, INodeNo, InitFlags, IoctlFlags, KernelConfig, LockOwner,
@@ -39,6 +40,12 @@ pub(super) struct Adapter {
     pub shared: Arc<Shared>,
 }
 
+impl Adapter {
+    fn timed(&self, operation: Operation, handler: impl FnOnce()) {
+        self.shared.profile.time(operation, handler);
+    }
+}
+
 fn bytes(name: &OsStr) -> Vec<u8> {
     name.as_bytes().to_vec()
 }
@@ -60,7 +67,7 @@ impl Filesystem for Adapter {
     }
 
     fn lookup(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
-        self.shared.lookup(request, ino(parent), bytes(name), reply);
+        self.timed(Operation::Lookup, || self.shared.lookup(request, ino(parent), bytes(name), reply));
     }
 
     fn forget(&self, _: &Request, number: INodeNo, _: u64) {
@@ -70,7 +77,7 @@ impl Filesystem for Adapter {
     }
 
     fn getattr(&self, request: &Request, number: INodeNo, _: Option<FileHandle>, reply: ReplyAttr) {
-        self.shared.getattr(request, ino(number), reply);
+        self.timed(Operation::Getattr, || self.shared.getattr(request, ino(number), reply));
     }
 
     fn setattr(
@@ -91,31 +98,35 @@ impl Filesystem for Adapter {
         _flags: Option<BsdFileFlags>,
         reply: ReplyAttr,
     ) {
-        self.shared.setattr(request, ino(number), handle, size, Changes::from_kernel(mode, uid, gid, atime, mtime), reply);
+        self.timed(Operation::Setattr, || {
+            self.shared.setattr(request, ino(number), handle, size, Changes::from_kernel(mode, uid, gid, atime, mtime), reply)
+        });
     }
 
     fn readlink(&self, request: &Request, number: INodeNo, reply: ReplyData) {
-        self.shared.readlink(request, ino(number), reply);
+        self.timed(Operation::Readlink, || self.shared.readlink(request, ino(number), reply));
     }
 
     fn mknod(&self, request: &Request, parent: INodeNo, name: &OsStr, mode: u32, _umask: u32, rdev: u32, reply: ReplyEntry) {
-        self.shared.mknod(request, ino(parent), bytes(name), mode, rdev, reply);
+        self.timed(Operation::Mknod, || self.shared.mknod(request, ino(parent), bytes(name), mode, rdev, reply));
     }
 
     fn mkdir(&self, request: &Request, parent: INodeNo, name: &OsStr, mode: u32, _umask: u32, reply: ReplyEntry) {
-        self.shared.mkdir(request, ino(parent), bytes(name), mode, reply);
+        self.timed(Operation::Mkdir, || self.shared.mkdir(request, ino(parent), bytes(name), mode, reply));
     }
 
     fn unlink(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        self.shared.unlink(request, ino(parent), bytes(name), reply);
+        self.timed(Operation::Unlink, || self.shared.unlink(request, ino(parent), bytes(name), reply));
     }
 
     fn rmdir(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        self.shared.rmdir(request, ino(parent), bytes(name), reply);
+        self.timed(Operation::Rmdir, || self.shared.rmdir(request, ino(parent), bytes(name), reply));
     }
 
     fn symlink(&self, request: &Request, parent: INodeNo, name: &OsStr, target: &Path, reply: ReplyEntry) {
-        self.shared.symlink(request, ino(parent), bytes(name), bytes(target.as_os_str()), reply);
+        self.timed(Operation::Symlink, || {
+            self.shared.symlink(request, ino(parent), bytes(name), bytes(target.as_os_str()), reply)
+        });
     }
 
     fn rename(
@@ -128,19 +139,21 @@ impl Filesystem for Adapter {
         flags: RenameFlags,
         reply: ReplyEmpty,
     ) {
-        self.shared.rename(request, (ino(parent), bytes(name)), (ino(new_parent), bytes(new_name)), flags, reply);
+        self.timed(Operation::Rename, || {
+            self.shared.rename(request, (ino(parent), bytes(name)), (ino(new_parent), bytes(new_name)), flags, reply)
+        });
     }
 
     fn link(&self, request: &Request, number: INodeNo, new_parent: INodeNo, new_name: &OsStr, reply: ReplyEntry) {
-        self.shared.link(request, ino(number), ino(new_parent), bytes(new_name), reply);
+        self.timed(Operation::Link, || self.shared.link(request, ino(number), ino(new_parent), bytes(new_name), reply));
     }
 
     fn open(&self, request: &Request, number: INodeNo, flags: OpenFlags, reply: ReplyOpen) {
-        self.shared.open(request, ino(number), flags, reply);
+        self.timed(Operation::Open, || self.shared.open(request, ino(number), flags, reply));
     }
 
     fn create(&self, request: &Request, parent: INodeNo, name: &OsStr, mode: u32, _umask: u32, flags: i32, reply: ReplyCreate) {
-        self.shared.create(request, ino(parent), bytes(name), mode, OpenFlags(flags), reply);
+        self.timed(Operation::Create, || self.shared.create(request, ino(parent), bytes(name), mode, OpenFlags(flags), reply));
     }
 
     fn read(
@@ -154,7 +167,7 @@ impl Filesystem for Adapter {
         _owner: Option<LockOwner>,
         reply: ReplyData,
     ) {
-        self.shared.read(request, handle, offset, size, reply);
+        self.timed(Operation::Read, || self.shared.read(request, handle, offset, size, reply));
     }
 
     fn write(
@@ -169,11 +182,12 @@ impl Filesystem for Adapter {
         _owner: Option<LockOwner>,
         reply: ReplyWrite,
     ) {
-        self.shared.write(request, handle, offset, data, write_flags, reply);
+        self.shared.profile.wrote(data.len());
+        self.timed(Operation::Write, || self.shared.write(request, handle, offset, data, write_flags, reply));
     }
 
     fn flush(&self, request: &Request, _: INodeNo, handle: FileHandle, _owner: LockOwner, reply: ReplyEmpty) {
-        self.shared.flush(request, handle, reply);
+        self.timed(Operation::Flush, || self.shared.flush(request, handle, reply));
     }
 
     fn release(
@@ -186,23 +200,23 @@ impl Filesystem for Adapter {
         _flush: bool,
         reply: ReplyEmpty,
     ) {
-        self.shared.release(handle, reply);
+        self.timed(Operation::Release, || self.shared.release(handle, reply));
     }
 
     fn fsync(&self, request: &Request, _: INodeNo, handle: FileHandle, _datasync: bool, reply: ReplyEmpty) {
-        self.shared.fsync(request, handle, reply);
+        self.timed(Operation::Fsync, || self.shared.fsync(request, handle, reply));
     }
 
     fn opendir(&self, _: &Request, _: INodeNo, _flags: OpenFlags, reply: ReplyOpen) {
-        self.shared.opendir(reply);
+        self.timed(Operation::Opendir, || self.shared.opendir(reply));
     }
 
     fn readdir(&self, request: &Request, number: INodeNo, handle: FileHandle, offset: u64, reply: ReplyDirectory) {
-        self.shared.readdir(request, ino(number), handle, offset, reply);
+        self.timed(Operation::Readdir, || self.shared.readdir(request, ino(number), handle, offset, reply));
     }
 
     fn readdirplus(&self, request: &Request, number: INodeNo, handle: FileHandle, offset: u64, reply: ReplyDirectoryPlus) {
-        self.shared.readdir(request, ino(number), handle, offset, reply);
+        self.timed(Operation::Readdir, || self.shared.readdir(request, ino(number), handle, offset, reply));
     }
 
     fn releasedir(&self, _: &Request, _: INodeNo, handle: FileHandle, _flags: OpenFlags, reply: ReplyEmpty) {
@@ -212,11 +226,11 @@ impl Filesystem for Adapter {
     }
 
     fn fsyncdir(&self, request: &Request, dir: INodeNo, _: FileHandle, _datasync: bool, reply: ReplyEmpty) {
-        self.shared.fsyncdir(request, ino(dir), reply);
+        self.timed(Operation::Fsyncdir, || self.shared.fsyncdir(request, ino(dir), reply));
     }
 
     fn statfs(&self, request: &Request, _: INodeNo, reply: ReplyStatfs) {
-        self.shared.statfs(request, reply);
+        self.timed(Operation::Statfs, || self.shared.statfs(request, reply));
     }
 
     fn fallocate(
@@ -229,7 +243,7 @@ impl Filesystem for Adapter {
         mode: i32,
         reply: ReplyEmpty,
     ) {
-        self.shared.fallocate(request, handle, offset, length, mode, reply);
+        self.timed(Operation::Fallocate, || self.shared.fallocate(request, handle, offset, length, mode, reply));
     }
 
     // After the first ENOSYS, the kernel no longer sends these requests. It does seek and copy itself, and refuses
@@ -267,7 +281,7 @@ impl Filesystem for Adapter {
         reply: ReplyIoctl,
     ) {
         let is_ours = flags.contains(IoctlFlags::FUSE_IOCTL_DIR) && control::is_ours(command);
-        match is_ours.then(|| self.shared.control(request, handle, data)) {
+        match is_ours.then(|| self.shared.control(request, handle, command, data)) {
             Some(Ok(answer)) => reply.ioctl(answer.len() as i32, &answer),
             Some(Err(errno)) => reply.error(errno),
             None => reply.error(Errno::ENOTTY),

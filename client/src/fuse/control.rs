@@ -8,9 +8,12 @@
 use super::handles::lock;
 use super::kernel::is_our_device;
 use super::shared::Shared;
+use crate::stats::MountStats;
 use crate::warmup::{CacheReport, CacheRequest, CacheTarget, CacheWork, ERROR_BYTES_MAX, REPORTED_MAX};
 use farshore_types::name::text;
 use fuser::{Errno, FileHandle, Request};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use std::collections::HashMap;
 use std::fs::{File, Metadata, OpenOptions};
 use std::io;
@@ -19,18 +22,21 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Length of a message in both directions. The number of the ioctl has 14 bits for it.
 const MESSAGE_BYTES: usize = 14 << 10;
 /// Longest path in a message, in bytes. Of a longer one only the end is shown.
 const PATH_BYTES_MAX: usize = 1000;
 const COMMAND: u32 = libc::_IOWR::<[u8; MESSAGE_BYTES]>(b'F' as u32, 0xca) as u32;
+/// Asks for [`MountStats`].
+const STATS: u32 = COMMAND + 1;
 /// A report has so many errors, and the one that has ended the work. JSON makes a text twice as long at most, because names are quoted
 /// already. The figures take less than 1 KiB.
 const _: () = assert!((REPORTED_MAX + 1) * 2 * ERROR_BYTES_MAX + (1 << 10) < MESSAGE_BYTES && MESSAGE_BYTES < 1 << 14);
 
 pub(super) fn is_ours(command: u32) -> bool {
-    command == COMMAND
+    command == COMMAND || command == STATS
 }
 
 /// The commands at work, by the handles of their directories.
@@ -46,18 +52,32 @@ impl Controls {
 
 impl Shared {
     /// Answers a message.
-    pub(super) fn control(&self, request: &Request, handle: FileHandle, data: &[u8]) -> Result<Vec<u8>, Errno> {
+    pub(super) fn control(&self, request: &Request, handle: FileHandle, command: u32, data: &[u8]) -> Result<Vec<u8>, Errno> {
         // SAFETY: geteuid has no preconditions and cannot fail.
         let owner = unsafe { libc::geteuid() };
         if request.uid() != owner && request.uid() != 0 {
             return Err(Errno::EPERM);
         }
+        if command == STATS {
+            let (profile, total) = (&self.profile, |bytes: &AtomicU64| bytes.load(Ordering::Relaxed));
+            let (read_bytes, written_bytes) = (total(&profile.read_bytes), total(&profile.written_bytes));
+            return fitting(&MountStats {
+                operations: profile.totals(),
+                read_bytes,
+                written_bytes,
+                ..MountStats::of(&self.volume)
+            });
+        }
         let end = data.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
         let asked: CacheRequest = serde_json::from_slice(&data[..end]).map_err(|_| Errno::EINVAL)?;
         let _on_runtime = self.runtime.enter();
         let report = lock(&self.controls.0).entry(handle.0).or_default().ask(&self.volume, asked);
-        serde_json::to_vec(&report).ok().filter(|answer| answer.len() <= MESSAGE_BYTES).ok_or(Errno::EOVERFLOW)
+        fitting(&report)
     }
+}
+
+fn fitting(answer: &impl Serialize) -> Result<Vec<u8>, Errno> {
+    serde_json::to_vec(answer).ok().filter(|answer| answer.len() <= MESSAGE_BYTES).ok_or(Errno::EOVERFLOW)
 }
 
 /// Why a command did not reach a mount.
@@ -107,6 +127,15 @@ impl MountControl {
     }
 
     pub fn ask(&self, request: &CacheRequest) -> Result<CacheReport, ControlError> {
+        self.exchange(COMMAND, request)
+    }
+
+    /// What the mount has done since it began.
+    pub fn stats(&self) -> Result<MountStats, ControlError> {
+        self.exchange(STATS, &())
+    }
+
+    fn exchange<T: DeserializeOwned>(&self, command: u32, request: &impl Serialize) -> Result<T, ControlError> {
         let path = || self.path.clone();
         let failed = |source| ControlError::Failed { path: path(), source };
         let mut message = serde_json::to_vec(request).map_err(|error| failed(error.into()))?;
@@ -115,7 +144,7 @@ impl MountControl {
         }
         message.resize(MESSAGE_BYTES, 0);
         // SAFETY: the kernel reads and writes at most the number of bytes in the command's number, which is the buffer's length.
-        let length = unsafe { libc::ioctl(self.directory.as_raw_fd(), COMMAND as _, message.as_mut_ptr()) };
+        let length = unsafe { libc::ioctl(self.directory.as_raw_fd(), command as _, message.as_mut_ptr()) };
         let Ok(length) = usize::try_from(length) else {
             let error = io::Error::last_os_error();
             return Err(match error.raw_os_error() {

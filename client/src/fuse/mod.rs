@@ -27,6 +27,7 @@
 //! | `file`, `handles`, `read` | open files; the ways that reads take |
 //! | `dir`, `cursor` | open directories |
 //! | `notify` | invalidations |
+//! | `profile` | how many requests of each kind there were, and how long they took |
 //! | `control` | commands of the mount's owner |
 
 mod adapter;
@@ -41,6 +42,7 @@ mod kernel;
 mod mount;
 mod namespace;
 mod notify;
+mod profile;
 mod read;
 mod removed;
 mod shared;

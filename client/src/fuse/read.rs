@@ -11,6 +11,7 @@
 use super::caller::Caller;
 use super::file::OpenFile;
 use super::handles::lock;
+use super::profile::Timing;
 use super::shared::{Answer, Shared, errno};
 use crate::read::Pages;
 use crate::volume::ReadBuffer;
@@ -38,6 +39,7 @@ pub(super) struct Read {
     offset: u64,
     size: u32,
     reply: ReplyData,
+    timing: Option<Timing>,
 }
 
 /// Reads that wait for a disk, each with the time of its begin. The thread that takes one out answers it.
@@ -81,14 +83,14 @@ impl Shared {
         let runtime = self.runtime.enter();
         let left = BUFFER.with_borrow_mut(|buffer| match self.volume.read_now(&file.handle, offset, size, buffer) {
             Some(data) => {
-                reply.data(&data);
+                self.send(reply, &data);
                 None
             }
             None => Some(reply),
         });
         drop(runtime);
         let Some(reply) = left else { return };
-        let read = Read { caller: Caller::of(request), file, offset, size, reply };
+        let read = Read { caller: Caller::of(request), file, offset, size, reply, timing: Timing::keep() };
         if size <= FROM_DISK_MAX && self.volume.blocks().has_disk() {
             self.read_from_disk(read)
         } else {
@@ -104,7 +106,7 @@ impl Shared {
             BUFFER.with_borrow_mut(|buffer| {
                 let data = shared.volume.read_cached(&file.handle, offset, size, buffer, Pages::All);
                 match (shared.disk_reads.take(number), data) {
-                    (Some(read), Some(data)) => read.reply.data(&data),
+                    (Some(read), Some(data)) => shared.send(read.reply, &data),
                     (Some(read), None) => shared.read_anywhere(read),
                     (None, _) => {}
                 }
@@ -114,14 +116,20 @@ impl Shared {
 
     /// The third way.
     fn read_anywhere(self: &Arc<Self>, read: Read) {
-        let Read { caller, file, offset, size, reply } = read;
+        let Read { caller, file, offset, size, reply, timing } = read;
         self.admit(reply, move |shared, reply| async move {
             match shared.wait_for(caller, shared.volume.read(&file.handle, offset, size)).await {
-                Ok(Ok(data)) => reply.data(&data),
+                Ok(Ok(data)) => shared.send(reply, &data),
                 Ok(Err(error)) => reply.fail(errno(error)),
                 Err(errno) => reply.fail(errno),
             }
+            drop(timing);
         });
+    }
+
+    fn send(&self, reply: ReplyData, data: &[u8]) {
+        self.profile.read(data.len());
+        reply.data(data);
     }
 }
 

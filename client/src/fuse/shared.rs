@@ -14,6 +14,7 @@ use super::cursor::Cursor;
 use super::file::{OpenFile, Reopens};
 use super::handles::Table;
 use super::notify::Attributes;
+use super::profile::{Profile, Timing};
 use super::read::{Read, Waiting};
 use super::removed::Removed;
 use crate::volume::KernelCache;
@@ -43,6 +44,7 @@ pub(super) struct Shared {
     pub dirs: Table<tokio::sync::Mutex<Cursor>>,
     pub disk_reads: Waiting<Read>,
     pub controls: Controls,
+    pub profile: Profile,
     pub kernel: Arc<KernelCache>,
     pub removed: Removed,
     pub reopens: Reopens,
@@ -132,6 +134,7 @@ impl Shared {
             dirs: Table::default(),
             disk_reads: Waiting::default(),
             controls: Controls::default(),
+            profile: Profile::default(),
             kernel: Arc::new(KernelCache::default()),
             removed: Removed::default(),
             attributes: OnceLock::new(),
@@ -198,9 +201,10 @@ impl Shared {
             self.waiting.fetch_sub(1, Ordering::Relaxed);
             return reply.fail(Errno::ENOMEM);
         }
-        let shared = self.clone();
+        let (shared, timing) = (self.clone(), Timing::keep());
         self.runtime.spawn(async move {
             run(shared.clone(), reply).await;
+            drop(timing);
             shared.waiting.fetch_sub(1, Ordering::Relaxed);
         });
     }

@@ -29,6 +29,7 @@ impl ObservedBucket {
         &self,
         operation: &'static str,
         name: &str,
+        bytes_of: impl FnOnce(&T) -> usize,
         request: impl Future<Output = Result<T, BucketError>>,
     ) -> Result<T, BucketError> {
         let started = Instant::now();
@@ -45,6 +46,8 @@ impl ObservedBucket {
             _ => "ok",
         };
         self.counters.request(&self.region, operation, started.elapsed(), outcome);
+        let bytes = result.as_ref().map_or(0, bytes_of) as u64;
+        self.counters.health.operation(&self.region, operation, (started.elapsed(), bytes), failure);
         // Without a free file descriptor the bucket was not asked.
         if !matches!(result, Err(BucketError::TooManyFiles { .. })) {
             self.counters.health.request(&self.region, purpose, failure);
@@ -71,35 +74,38 @@ fn failure(error: &BucketError, of_identity: bool) -> Option<&'static str> {
 #[async_trait]
 impl Bucket for ObservedBucket {
     async fn get(&self, name: &str) -> Result<(Bytes, ObjectMeta), BucketError> {
-        self.counted("get", name, self.bucket.get(name)).await
+        self.counted("get", name, |(data, _): &(Bytes, _)| data.len(), self.bucket.get(name)).await
     }
 
     async fn get_range(&self, name: &str, range: Range<u64>) -> Result<(Bytes, ObjectMeta), BucketError> {
-        self.counted("get", name, self.bucket.get_range(name, range)).await
+        self.counted("get", name, |(data, _): &(Bytes, _)| data.len(), self.bucket.get_range(name, range)).await
     }
 
     async fn head(&self, name: &str) -> Result<ObjectMeta, BucketError> {
-        self.counted("head", name, self.bucket.head(name)).await
+        self.counted("head", name, |_| 0, self.bucket.head(name)).await
     }
 
     async fn put_new(&self, name: &str, data: Bytes, crc32c: u32) -> Result<PutOutcome, BucketError> {
-        self.counted("put", name, self.bucket.put_new(name, data, crc32c)).await
+        let bytes = data.len();
+        self.counted("put", name, |_| bytes, self.bucket.put_new(name, data, crc32c)).await
     }
 
     async fn put_replace(&self, name: &str, data: Bytes) -> Result<(), BucketError> {
-        self.counted("put", name, self.bucket.put_replace(name, data)).await
+        let bytes = data.len();
+        self.counted("put", name, |_| bytes, self.bucket.put_replace(name, data)).await
     }
 
     async fn put_if_same(&self, name: &str, data: Bytes, was: &Tag) -> Result<Option<Tag>, BucketError> {
-        self.counted("put", name, self.bucket.put_if_same(name, data, was)).await
+        let bytes = data.len();
+        self.counted("put", name, |_| bytes, self.bucket.put_if_same(name, data, was)).await
     }
 
     async fn delete(&self, name: &str) -> Result<(), BucketError> {
-        self.counted("delete", name, self.bucket.delete(name)).await
+        self.counted("delete", name, |_| 0, self.bucket.delete(name)).await
     }
 
     async fn list(&self, prefix: &str, after: Option<&str>, limit: usize) -> Result<ListPage, BucketError> {
-        self.counted("list", prefix, self.bucket.list(prefix, after, limit)).await
+        self.counted("list", prefix, |_| 0, self.bucket.list(prefix, after, limit)).await
     }
 
     async fn lifecycle_rules(&self) -> Result<Option<Vec<LifecycleRule>>, BucketError> {

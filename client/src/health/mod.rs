@@ -4,6 +4,7 @@
 //! bucket is down or emptied, and that it is back. Nodes never talk to buckets: they know only what clients report ([`Reports`]).
 
 mod bucket;
+mod operations;
 mod probe;
 mod reports;
 
@@ -136,6 +137,8 @@ enum Loss {
 struct Seen {
     /// By the region of the bucket.
     buckets: BTreeMap<String, Tally>,
+    /// The same by operation.
+    operations: BTreeMap<String, BTreeMap<&'static str, operations::Totals>>,
     /// Uploads that have failed and are repeated: when each failed first.
     waiting_writes: BTreeMap<u64, Instant>,
     writes_ever: u64,

@@ -1,5 +1,6 @@
 //! What one session reports to its cluster with each renewal.
 
+use super::operations::Totals;
 use super::{DOWN_AFTER, Health, Loss, Seen, Tally, Watched};
 use farshore_types::RegionRecord;
 use farshore_wire::v1;
@@ -18,6 +19,7 @@ const KNOWN_MAX: Duration = Duration::from_secs(30);
 struct ReportedTotals {
     /// Answered and failed requests, by the region of the bucket.
     requests: BTreeMap<u32, (u64, u64)>,
+    operations: BTreeMap<String, BTreeMap<&'static str, Totals>>,
     failed_writes: u64,
     absent_reads: u64,
     lost_ever: u64,
@@ -48,6 +50,7 @@ impl Reports {
         });
         let reported = ReportedTotals {
             requests: requests.collect(),
+            operations: seen.operations.clone(),
             failed_writes: seen.failed_writes,
             absent_reads: seen.absent_reads,
             // Lost blocks are reported all the same, because earlier sessions may not have done it.
@@ -75,12 +78,16 @@ impl Reports {
 
     /// The next renewal.
     pub fn renewal(&mut self) -> v1::Renew {
-        self.renewed = tokio::time::Instant::now();
+        let span = std::mem::replace(&mut self.renewed, tokio::time::Instant::now()).elapsed();
         self.news.mark_unchanged();
         let now = Instant::now();
         let seen = self.health.seen();
-        let mut buckets = vec![];
+        let (mut buckets, mut operations) = (vec![], vec![]);
         for (id, name) in &self.regions {
+            for (operation, totals) in seen.operations.get(name).into_iter().flatten() {
+                let reported = self.reported.operations.entry(name.clone()).or_default().insert(operation, *totals);
+                operations.extend(totals.since(&reported.unwrap_or_default(), *id, operation));
+            }
             let Some(tally) = seen.buckets.get(name) else { continue };
             let reported = self.reported.requests.insert(*id, (tally.answered, tally.failed)).unwrap_or_default();
             let report = report(*id, tally, reported, now);
@@ -95,6 +102,8 @@ impl Reports {
             absent: lost_since(&seen, self.reported.lost_ever, Loss::Absent),
             damaged: lost_since(&seen, self.reported.lost_ever, Loss::Damaged),
             trouble: seen.trouble(),
+            operations,
+            span_ms: span.as_millis() as u64,
         };
         self.reported.failed_writes = seen.failed_writes;
         self.reported.absent_reads = seen.absent_reads;

@@ -28,7 +28,7 @@ impl Driver {
                 None
             }
             // Leases go to workers, which have their own streams. A second welcome has nothing new.
-            Recv::Welcome(_) | Recv::Leases(_) | Recv::Revoked(_) => None,
+            Recv::Welcome(_) | Recv::Leases(_) | Recv::Revoked(_) | Recv::Drain(_) => None,
         }
     }
 

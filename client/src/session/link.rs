@@ -118,7 +118,7 @@ pub(crate) async fn open(identity: &Identity, node: &str, patience: Duration, mu
 }
 
 /// Tells the cluster to end the session now, and not when its lease expires.
-pub(super) async fn say_goodbye(mut link: Link) {
+pub(crate) async fn say_goodbye(mut link: Link) {
     let goodbye = link.out.send(frame(Send::Goodbye(v1::Goodbye {})));
     let _ = tokio::time::timeout(GOODBYE_TIMEOUT, goodbye).await;
     drop(link.out);
@@ -239,6 +239,8 @@ pub(crate) fn hello(volume: &str, group: u64, session: SessionId, kind: v1::hell
         session: session.0.to_vec().into(),
         kind: kind.into(),
         info,
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        pid: std::process::id(),
         ..Default::default()
     }
 }

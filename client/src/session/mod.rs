@@ -198,6 +198,8 @@ pub struct Session {
     closed: watch::Sender<bool>,
     shared: Arc<Shared>,
     call_timeout: Duration,
+    /// The calls for whose answers callers have waited.
+    pub(crate) calls: crate::stats::Timer,
 }
 
 impl Session {
@@ -224,7 +226,7 @@ impl Session {
         });
         let driver = driver::Driver::new(config, observer, shared.clone(), ops_rx, queries_rx, notes_rx, closed_rx);
         tokio::spawn(driver.run());
-        Session { ops, queries, notes, closed, shared, call_timeout }
+        Session { ops, queries, notes, closed, shared, call_timeout, calls: Default::default() }
     }
 
     /// Executes an operation exactly once, and waits for its answer.
@@ -291,7 +293,10 @@ impl Session {
             queue.send(request).await.map_err(|_| OpError::Closed)?;
             waiting.await.map_err(|_| OpError::Closed)?
         };
-        within(self.call_timeout, ask).await
+        let began = std::time::Instant::now();
+        let answer = within(self.call_timeout, ask).await;
+        self.calls.record(began);
+        answer
     }
 
     /// Reports that a reader had to fetch a block from another region. Drops the report if too many wait, since it is

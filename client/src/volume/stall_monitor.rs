@@ -98,6 +98,7 @@ impl StallMonitor {
             }
             let still_for = self.stalled_for(self.uploads.failing_for());
             metrics::gauge!("farshore_stalled_seconds").set(still_for.unwrap_or_default().as_secs_f64());
+            metrics::gauge!("farshore_writeback_unuploaded_bytes").set(self.uploads.buffered() as f64);
             let is_due = kept.is_none_or(|at| at.elapsed() >= self.stalled_after);
             match still_for {
                 Some(still_for) if is_due => {

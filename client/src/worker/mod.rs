@@ -70,7 +70,7 @@ pub enum WorkerError {
 pub struct Worker;
 
 impl Worker {
-    /// Runs until `shutdown` is true. Keeps trying clusters that it cannot reach, which does not delay the others.
+    /// Runs until `shutdown` is true, or an operator has drained it. Keeps trying clusters that it cannot reach, which does not delay the others.
     pub async fn run(config: ClientConfig, options: WorkerOptions, shutdown: watch::Receiver<bool>) -> Result<(), WorkerError> {
         let counters = Arc::new(Counters::new(&config.region));
         Worker::run_counted(counters, config, options, shutdown).await
@@ -128,6 +128,8 @@ impl Worker {
             tokio::select! {
                 _ = shutdown.wait_for(|stop| *stop) => break,
                 () = tasks.stores.changed.notified() => {}
+                // Only the session of a drained worker ends by itself.
+                Some(ended) = sessions.join_next() => if ended.is_ok() { break },
             }
         }
         while sessions.join_next().await.is_some() {}

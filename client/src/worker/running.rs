@@ -9,6 +9,7 @@ use bytes::Bytes;
 use farshore_wire::v1::{self, completion::Result as Done};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -61,11 +62,26 @@ impl RunningTasks {
 
     /// How many leases the worker can start at once for each bucket, with those that it has.
     pub fn capacity(&self) -> v1::Capacity {
+        if self.tasks.is_drained.load(Ordering::Relaxed) {
+            return v1::Capacity::default();
+        }
         let room = self.tasks.memory.blocks();
         let mut regions: BTreeMap<u32, u32> = self.targets.iter().map(|(&region, target)| (region, target.slots(room))).collect();
         regions.extend(self.tasks.lacking().into_iter().map(|region| (region, 0)));
         let regions = regions.into_iter().map(|(region, slots)| v1::RegionCapacity { region, slots });
         v1::Capacity { slots: Target::new(self.slots).slots(room), regions: regions.collect() }
+    }
+
+    /// Has the worker take no more tasks, from any cluster.
+    pub fn drain(&self) {
+        if !self.tasks.is_drained.swap(true, Ordering::Relaxed) {
+            tracing::info!("an operator drains this worker: it finishes its tasks, and takes no more");
+        }
+    }
+
+    /// Whether the worker is drained, and has reported all its tasks for this cluster.
+    pub fn has_drained(&self) -> bool {
+        self.tasks.is_drained.load(Ordering::Relaxed) && self.running().next().is_none()
     }
 
     fn running(&self) -> impl Iterator<Item = &Running> {

@@ -10,6 +10,7 @@ use farshore_types::SessionInfo;
 use farshore_wire::encode;
 use farshore_wire::v1::{self, client_frame::Frame as Send, server_frame::Frame as Recv};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, MissedTickBehavior};
@@ -37,16 +38,22 @@ struct Work {
     running: RunningTasks,
     ended: mpsc::Receiver<Ended>,
     listed: mpsc::Receiver<v1::Listing>,
+    ends_when_drained: bool,
 }
 
 impl WorkerSession {
-    /// Keeps a stream with the cluster's leader until `shutdown` turns true.
+    /// Keeps a stream with the cluster's leader until `shutdown` turns true, or the worker has drained. That of a mount stays, because it
+    /// also tells the cluster how the buckets answer.
     pub async fn run(self, mut shutdown: watch::Receiver<bool>) {
         let mut finder = Finder::new(self.nodes.clone());
         let group = self.tasks.record.group.0;
         let (running, ended, listed) = RunningTasks::new(self.tasks.clone(), self.slots);
-        let mut work = Work { running, ended, listed };
+        let ends_when_drained = self.info.mount.is_empty();
+        let mut work = Work { running, ended, listed, ends_when_drained };
         loop {
+            if ends_when_drained && self.tasks.is_drained.load(Ordering::Relaxed) {
+                return;
+            }
             let node = finder.node();
             // The hello names no rank: a cluster that has not reached the newest epoch needs its copies all the more.
             let mut hello = link::hello(&self.volume, group, link::new_session_id(), v1::hello::Kind::Worker, encode(&self.info));
@@ -87,7 +94,7 @@ async fn serve(
     stores: &Arc<Stores>,
     mut shutdown: watch::Receiver<bool>,
 ) -> Option<Option<String>> {
-    let Work { running, ended, listed } = work;
+    let Work { running, ended, listed, ends_when_drained } = work;
     let mut reports = stores.reports(Watched::All);
     let rank = link::rank(&link.welcome);
     stores.hear(rank, &link.welcome.volume, &mut reports);
@@ -104,6 +111,9 @@ async fn serve(
             } else if capacity != offered {
                 offered.clone_from(&capacity);
                 outgoing = Some(frame(Send::Capacity(capacity)));
+            } else if *ends_when_drained && running.has_drained() {
+                link::say_goodbye(link).await;
+                return None;
             }
         }
         let (idle, due) = (outgoing.is_none(), running.results_due());
@@ -112,6 +122,7 @@ async fn serve(
             received = link.inbound.next() => match received {
                 Some(Ok(message)) => match message.frame {
                     Some(Recv::Leases(leases)) => running.take(leases.leases),
+                    Some(Recv::Drain(_)) => running.drain(),
                     Some(Recv::Revoked(revoked)) => running.revoke(&revoked.tasks),
                     Some(Recv::Nodes(nodes)) => {
                         finder.learn(&nodes.addresses);

@@ -165,6 +165,8 @@ pub(super) struct Tasks {
     pub stores: Arc<Stores>,
     pub memory: Memory,
     pub bandwidth: Option<Arc<Bandwidth>>,
+    /// Whether an operator has told the worker to take no more tasks.
+    pub is_drained: AtomicBool,
     /// The regions of which the worker knows another bucket than the present one, and until when it asks for no tasks there.
     wrong: Mutex<BTreeMap<u32, Instant>>,
 }
@@ -177,7 +179,15 @@ impl Tasks {
         memory: Memory,
         bandwidth: Option<Arc<Bandwidth>>,
     ) -> Tasks {
-        Tasks { volume: volume.to_owned(), record, stores, memory, bandwidth, wrong: Mutex::default() }
+        Tasks {
+            volume: volume.to_owned(),
+            record,
+            stores,
+            memory,
+            bandwidth,
+            is_drained: AtomicBool::new(false),
+            wrong: Mutex::default(),
+        }
     }
 
     fn wrong(&self) -> MutexGuard<'_, BTreeMap<u32, Instant>> {

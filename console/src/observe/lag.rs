@@ -69,7 +69,10 @@ fn merge(topology: &Topology, volume: &str, answers: &[LagAnswer], now_us: u64) 
     let of_epoch = answers.iter().filter(|answer| answer.weight(topology).0 == base.weight(topology).0);
     let lines = of_epoch.flat_map(|answer| &answer.view.regions).filter(|line| line.role != Role::Fenced.label());
     let committed = lines.filter_map(|line| line.committed).max();
-    let merged = topology.regions().iter().map(|region| merge_line(region, base, answers, committed));
+    let is_of_the_past = |region: &RegionSpec| {
+        answers.iter().any(|it| it.region == region.name && it.weight(topology).0 < base.weight(topology).0)
+    };
+    let merged = topology.regions().iter().map(|region| merge_line(region, base, answers, committed, is_of_the_past(region)));
     // While the primary does not answer, it may have entries that no other region knows of.
     let silence = base.view.regions.iter().find(|line| line.region == base.view.primary).and_then(|line| line.age_seconds);
     let regions = merged.map(|line| if stale { unheard(line, silence.unwrap_or(0.0)) } else { line }).collect();
@@ -89,8 +92,14 @@ fn unheard(line: RegionLag, silence: f64) -> RegionLag {
     }
 }
 
-/// The newer line about a region: that of `base`, or the region's own.
-fn merge_line(region: &RegionSpec, base: &LagAnswer, answers: &[LagAnswer], committed: Option<u64>) -> RegionLag {
+/// The newer line about a region: that of `base`, or the region's own. `is_of_the_past`: its own answer is of an earlier epoch.
+fn merge_line(
+    region: &RegionSpec,
+    base: &LagAnswer,
+    answers: &[LagAnswer],
+    committed: Option<u64>,
+    is_of_the_past: bool,
+) -> RegionLag {
     let line_of = |answer: &LagAnswer| {
         let line = answer.view.regions.iter().find(|line| line.region == region.name)?;
         Some(aged(line, answer.age))
@@ -99,6 +108,16 @@ fn merge_line(region: &RegionSpec, base: &LagAnswer, answers: &[LagAnswer], comm
     let by_itself = answers.iter().find(|answer| answer.region == region.name).and_then(line_of);
     let age = |line: &RegionLag| line.age_seconds.unwrap_or(f64::INFINITY);
     let mut line = match (by_base, by_itself) {
+        // A mirror that has not heard of this epoch counts the entries of another history.
+        (Some(base), Some(itself)) if is_of_the_past && itself.role == Role::Mirror.label() && age(&itself) < age(&base) => {
+            RegionLag {
+                role: itself.role,
+                age_seconds: itself.age_seconds,
+                diverged: itself.diverged,
+                at_least: true,
+                ..empty_line(region)
+            }
+        }
         (Some(base), Some(itself)) if age(&itself) < age(&base) => itself,
         (Some(base), _) => base,
         (None, Some(itself)) => itself,

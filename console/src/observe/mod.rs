@@ -17,10 +17,13 @@ pub use status::{Member, RegionProbe, merge_status};
 pub use verdict::{is_broken, judge, overall};
 
 use farshore_types::topology::{RegionSpec, Topology};
-use farshore_wire::admin::{AdminAnswer, AdminCall, ClusterStatus, Health};
+use farshore_wire::admin::{AdminAnswer, AdminCall, Health};
 use farshore_wire::admin_client::{AdminClient, AdminError, unexpected};
 use farshore_wire::tls::Identity;
-use farshore_wire::view::{LagView, NodeView, ReplicationView, StatusView};
+use farshore_wire::view::{LagView, NodeView, ReplicationView, SessionView, StatusView};
+use farshore_wire::wall_us;
+use futures::FutureExt;
+use futures::future::join_all;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -45,6 +48,10 @@ pub enum RegionReplication {
 }
 
 impl RegionReplication {
+    pub fn known(&self) -> Option<&ReplicationView> {
+        if let RegionReplication::Known(view) = self { Some(view) } else { None }
+    }
+
     pub fn region(&self) -> &str {
         match self {
             RegionReplication::Known(view) => &view.region,
@@ -60,6 +67,8 @@ pub struct Observer {
     volume: String,
     client: AdminClient,
     heard: Mutex<BTreeMap<String, (Instant, LagView)>>,
+    /// By region: the address at which its leader has last answered a question.
+    leaders: Mutex<BTreeMap<String, String>>,
     /// By region: the members that its cluster has last reported. The topology may be outdated, since nodes come and go.
     reported_members: Mutex<BTreeMap<String, Vec<Member>>>,
 }
@@ -68,7 +77,14 @@ impl Observer {
     pub fn new(identity: Identity, topology: Topology, volume: impl Into<String>) -> Observer {
         let volume = volume.into();
         let client = AdminClient::new(identity, volume.clone(), CALL_DEADLINE);
-        Observer { topology, volume, client, heard: Mutex::default(), reported_members: Mutex::default() }
+        Observer {
+            topology,
+            volume,
+            client,
+            heard: Mutex::default(),
+            leaders: Mutex::default(),
+            reported_members: Mutex::default(),
+        }
     }
 
     pub fn topology(&self) -> &Topology {
@@ -81,35 +97,56 @@ impl Observer {
 
     /// Asks all clusters for the lag. A cluster that does not answer keeps its last figures.
     pub async fn poll_lag(&self) -> LagView {
-        let asked = self.topology.clusters().map(|region| async move {
-            (region.name.clone(), self.client.call_leader(&self.addresses(region), &AdminCall::Lag).await)
-        });
-        let answers = futures::future::join_all(asked).await;
-        let now = Instant::now();
-        let mut heard = self.heard.lock().unwrap_or_else(PoisonError::into_inner);
-        for (region, answer) in answers {
-            if let Ok((_, AdminAnswer::Lag(view))) = answer {
-                heard.insert(region, (now, view));
-            }
+        let asked = self.topology.clusters().map(|region| async move { (region, self.ask(region, &AdminCall::Lag).await) });
+        // All count as heard now, so that a slow cluster does not make the others' answers old.
+        for (region, answer) in join_all(asked).await {
+            self.hear(region, answer);
         }
-        drop(heard);
         self.lag()
+    }
+
+    /// Keeps a cluster's answer about the lag. Returns whether that cluster takes writes.
+    pub(crate) fn hear(&self, region: &RegionSpec, answer: Result<AdminAnswer, AdminError>) -> bool {
+        let Ok(AdminAnswer::Lag(view)) = answer else { return false };
+        let is_primary = view.primary == region.name;
+        locked(&self.heard).insert(region.name.clone(), (Instant::now(), view));
+        is_primary
+    }
+
+    /// Asks the leader of a region's cluster something that changes nothing. Looks for the leader only if the last one does not answer.
+    pub async fn ask(&self, region: &RegionSpec, call: &AdminCall) -> Result<AdminAnswer, AdminError> {
+        let known = locked(&self.leaders).get(&region.name).cloned();
+        if let Some(address) = known {
+            match self.client.call(&address, call).await {
+                Err(AdminError::Unreachable { .. } | AdminError::NotLeader { .. }) => locked(&self.leaders).remove(&region.name),
+                answer => return answer,
+            };
+        }
+        let (address, answer) = self.client.call_leader(&self.addresses(region), call).await?;
+        locked(&self.leaders).insert(region.name.clone(), address);
+        Ok(answer)
+    }
+
+    /// The region that is primary now, by the word of all clusters.
+    pub async fn primary(&self) -> Result<&RegionSpec, AdminError> {
+        let nodes: Vec<String> = self.topology.clusters().flat_map(|region| self.addresses(region)).collect();
+        primary(&self.client, &self.topology, &nodes).await
     }
 
     /// Merges the last answers, with their ages as of now.
     pub fn lag(&self) -> LagView {
         let now = Instant::now();
-        let heard = self.heard.lock().unwrap_or_else(PoisonError::into_inner);
+        let heard = locked(&self.heard);
         let answers: Vec<LagAnswer> = heard
             .iter()
             .map(|(region, (at, view))| LagAnswer { region: region.clone(), view: view.clone(), age: now.duration_since(*at) })
             .collect();
-        merge_lag(&self.topology, &self.volume, &answers, crate::clock::now_us())
+        merge_lag(&self.topology, &self.volume, &answers, wall_us())
     }
 
     /// Seconds since each region's cluster answered last; `None`: never.
     pub fn heard_seconds(&self) -> Vec<(String, Option<f64>)> {
-        let heard = self.heard.lock().unwrap_or_else(PoisonError::into_inner);
+        let heard = locked(&self.heard);
         let age = |region: &RegionSpec| heard.get(&region.name).map(|(at, _)| at.elapsed().as_secs_f64());
         self.topology.clusters().map(|region| (region.name.clone(), age(region))).collect()
     }
@@ -117,22 +154,45 @@ impl Observer {
     /// Asks every node and cluster now, also for the lag. `pid_of` returns a bucket server's process id by the process's name.
     pub async fn status(&self, pid_of: impl Fn(&str) -> Option<u32>) -> StatusView {
         let probes = self.topology.clusters().map(|region| self.probe(region));
-        let (probes, lag) = futures::future::join(futures::future::join_all(probes), self.poll_lag()).await;
-        let mut view = merge_status(&self.topology, &probes, &lag, pid_of);
-        view.notices.extend(status::ending_certificates(&view.nodes, crate::clock::now_us() / 1_000_000));
-        view
+        let (probes, lag) = futures::future::join(join_all(probes), self.poll_lag()).await;
+        merge_status(&self.topology, &probes, &lag, pid_of, wall_us())
     }
 
     /// Asks about the ledger of each region. Each answer lists at most `limit` owed blocks.
     pub async fn replication(&self, limit: u32) -> ReplicationStatus {
-        let asked = self.topology.regions().iter().map(|region| async move {
-            match self.ask_keeper(region, |region| AdminCall::ReplicationStatus { limit, region }).await {
-                Ok(AdminAnswer::Replication(view)) => RegionReplication::Known(Box::new(view)),
-                Ok(other) => unknown(&region.name, &unexpected(&region.name, &other)),
-                Err(error) => unknown(&region.name, &error),
+        let primary = self.primary().shared();
+        let asked = self.topology.regions().iter().map(|region| {
+            let primary = primary.clone();
+            async move {
+                match if region.nodes.is_empty() { primary.await } else { Ok(region) } {
+                    Ok(keeper) => self.replication_of(region, keeper, limit).await,
+                    Err(error) => unknown(&region.name, &error),
+                }
             }
         });
-        ReplicationStatus { volume: self.volume.clone(), regions: futures::future::join_all(asked).await }
+        ReplicationStatus { volume: self.volume.clone(), regions: join_all(asked).await }
+    }
+
+    /// The same for one region, whose ledger the cluster of `keeper` has.
+    pub(crate) async fn replication_of(&self, region: &RegionSpec, keeper: &RegionSpec, limit: u32) -> RegionReplication {
+        let call = AdminCall::ReplicationStatus { limit, region: region.nodes.is_empty().then(|| region.name.clone()) };
+        match self.ask(keeper, &call).await {
+            Ok(AdminAnswer::Replication(view)) => RegionReplication::Known(Box::new(view)),
+            Ok(other) => unknown(&region.name, &unexpected(&region.name, &other)),
+            Err(error) => unknown(&region.name, &error),
+        }
+    }
+
+    /// The sessions of each cluster, or why it has not said.
+    pub async fn sessions(&self) -> Vec<(&RegionSpec, Result<Vec<SessionView>, AdminError>)> {
+        let ask = |region| async move {
+            let sessions = self.ask(region, &AdminCall::Sessions).await.and_then(|answer| match answer {
+                AdminAnswer::Sessions { sessions } => Ok(sessions),
+                other => Err(unexpected(&region.name, &other)),
+            });
+            (region, sessions)
+        };
+        join_all(self.topology.clusters().map(ask)).await
     }
 
     /// Calls the leader that keeps a region's ledger: that of the region's own cluster, or the primary's if the region has only a
@@ -142,51 +202,49 @@ impl Observer {
         region: &RegionSpec,
         call: impl Fn(Option<String>) -> AdminCall,
     ) -> Result<AdminAnswer, AdminError> {
-        let (keeper, call) = if region.nodes.is_empty() {
-            let nodes: Vec<String> = self.topology.clusters().flat_map(|region| self.addresses(region)).collect();
-            (primary(&self.client, &self.topology, &nodes).await?, call(Some(region.name.clone())))
-        } else {
-            (region, call(None))
-        };
+        let (keeper, call) =
+            if region.nodes.is_empty() { (self.primary().await?, call(Some(region.name.clone()))) } else { (region, call(None)) };
         self.client.call_leader(&self.addresses(keeper), &call).await.map(|(_, answer)| answer)
     }
 
-    async fn probe(&self, region: &RegionSpec) -> RegionProbe {
+    /// A node's health, and how far its clock is at least from this machine's.
+    async fn health(&self, address: &str) -> Option<(String, Health, Option<f64>)> {
+        let before = wall_us();
+        let health = self.client.health(address).await.ok()?;
+        let nearest = health.wall_us.clamp(before, wall_us().max(before));
+        let offset = (health.wall_us > 0).then(|| (health.wall_us as f64 - nearest as f64) / 1e6);
+        Some((address.to_owned(), health, offset))
+    }
+
+    pub(crate) async fn probe(&self, region: &RegionSpec) -> RegionProbe {
         let addresses = self.addresses(region);
         // At the same time, because a node that hangs is waited for.
-        let health = self.client.health_of_all(&addresses);
-        let (health, status) = futures::future::join(health, self.client.call_leader(&addresses, &AdminCall::Status)).await;
-        let status = match status {
-            Ok((_, AdminAnswer::Status(status))) => Some(status),
-            _ => None::<ClusterStatus>,
-        };
-        let answers = addresses.iter().zip(health).filter_map(|(address, health)| Some((address.clone(), health.ok()?)));
-        let mut health: BTreeMap<String, Health> = answers.collect();
+        let health = join_all(addresses.iter().map(|address| self.health(address)));
+        let (mut answers, status) = futures::future::join(health, self.ask(region, &AdminCall::Status)).await;
+        let status = if let Ok(AdminAnswer::Status(status)) = status { Some(status) } else { None };
         let of_node = |node: &NodeView| Member { name: node.name.clone(), address: node.address.clone() };
         let members = status.as_ref().map(|status| status.nodes.iter().map(of_node).collect::<Vec<_>>());
         // Also asks nodes that joined since the last probe.
-        for Member { address, .. } in members.iter().flatten() {
-            if !addresses.contains(address)
-                && let Ok(known) = self.client.health(address).await
-            {
-                health.insert(address.clone(), known);
-            }
+        for Member { address, .. } in members.iter().flatten().filter(|member| !addresses.contains(&member.address)) {
+            answers.push(self.health(address).await);
         }
-        let mut reported = self.reported_members();
+        let mut reported = locked(&self.reported_members);
         if let Some(members) = members {
             reported.insert(region.name.clone(), members);
         }
-        RegionProbe { region: region.name.clone(), health, status, members: reported.get(&region.name).cloned() }
-    }
-
-    fn reported_members(&self) -> MutexGuard<'_, BTreeMap<String, Vec<Member>>> {
-        self.reported_members.lock().unwrap_or_else(PoisonError::into_inner)
+        let members = reported.get(&region.name).cloned();
+        let mut probe = RegionProbe { region: region.name.clone(), status, members, ..RegionProbe::default() };
+        for (address, health, offset) in answers.into_iter().flatten() {
+            probe.clock_offsets.extend(offset.map(|offset| (address.clone(), offset)));
+            probe.health.insert(address, health);
+        }
+        probe
     }
 
     /// Addresses of a region's nodes: first those that its cluster has last reported, then those in the topology.
     fn addresses(&self, region: &RegionSpec) -> Vec<String> {
         let mut all: Vec<String> =
-            self.reported_members().get(&region.name).into_iter().flatten().map(|member| member.address.clone()).collect();
+            locked(&self.reported_members).get(&region.name).into_iter().flatten().map(|member| member.address.clone()).collect();
         let declared = addresses(region).into_iter().filter(|address| !all.contains(address)).collect::<Vec<_>>();
         all.extend(declared);
         all
@@ -207,6 +265,10 @@ pub async fn primary<'t>(client: &AdminClient, topology: &'t Topology, nodes: &[
     })
 }
 
-fn unknown(region: &str, error: &AdminError) -> RegionReplication {
+pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+pub(crate) fn unknown(region: &str, error: &dyn std::fmt::Display) -> RegionReplication {
     RegionReplication::Unknown { region: region.to_owned(), state: "unknown", figures: None, error: error.to_string() }
 }

@@ -4,6 +4,7 @@ use farshore_types::Role;
 use farshore_types::topology::{RegionSpec, Topology, bucket_process};
 use farshore_wire::admin::{ClusterStatus, Health};
 use farshore_wire::primary;
+use farshore_wire::usage::OperationSight;
 use farshore_wire::view::{BucketView, LagView, NodeView, SessionView, StatusView, member_role};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,6 +21,8 @@ pub struct RegionProbe {
     pub region: String,
     /// By address; only nodes that answered.
     pub health: BTreeMap<String, Health>,
+    /// By address: seconds by which a node's clock is at least ahead of the observer's.
+    pub clock_offsets: BTreeMap<String, f64>,
     /// The leader's answer.
     pub status: Option<ClusterStatus>,
     /// The members that the leader has last named, perhaps earlier; `None`: never.
@@ -33,20 +36,24 @@ pub fn merge_status(
     probes: &[RegionProbe],
     lag: &LagView,
     pid_of: impl Fn(&str) -> Option<u32>,
+    now_us: u64,
 ) -> StatusView {
     let regions = || topology.regions().iter();
     let probe_of = |region: &RegionSpec| probes.iter().find(|probe| probe.region == region.name);
-    let nodes = regions().flat_map(|region| nodes_of(region, probe_of(region))).collect();
+    let nodes: Vec<_> = regions().flat_map(|region| nodes_of(region, probe_of(region))).collect();
     let buckets = regions().map(|region| BucketView {
         region: region.name.clone(),
         url: region.bucket.url.to_string(),
         pid: pid_of(&bucket_process(&region.name)),
         health: lag.regions.iter().find(|line| line.region == region.name).map(|line| line.bucket.clone()).unwrap_or_default(),
+        operations: operations(&region.name, probes),
     });
     let newest = newest(topology, probes);
     let leaders =
         probes.iter().filter_map(|probe| probe.health.values().filter(|node| node.is_leader).max_by_key(|node| node.applied));
     let more = probes.iter().filter_map(|probe| probe.status.as_ref()).map(|status| status.more_sessions).max();
+    let notices =
+        leaders.flat_map(|leader| leader.notices.clone()).chain(ending_certificates(&nodes, now_us / 1_000_000)).collect();
     StatusView {
         nodes,
         buckets: buckets.collect(),
@@ -54,9 +61,20 @@ pub fn merge_status(
         sessions: sessions(probes),
         staged: newest.map(|status| status.staged.clone()).unwrap_or_default(),
         more_sessions: more.unwrap_or(0),
-        notices: leaders.flat_map(|leader| leader.notices.clone()).collect(),
+        session_counts: probes.iter().flat_map(|probe| &probe.status).flat_map(|status| status.session_counts.clone()).collect(),
+        notices,
         verdicts: lag.verdicts.clone(),
     }
+}
+
+/// What clients ask of a region's bucket. A worker reports to every cluster, so the cluster that knows of the most requests counts.
+fn operations(bucket: &str, probes: &[RegionProbe]) -> Vec<OperationSight> {
+    let all = probes.iter().flat_map(|probe| &probe.status).flat_map(|status| &status.operations);
+    let mut all: Vec<_> = all.filter(|sight| sight.bucket == bucket).cloned().collect();
+    let key = |sight: &OperationSight| (sight.operation.clone(), sight.from.clone());
+    all.sort_by(|one, other| key(one).cmp(&key(other)).then(other.requests.total_cmp(&one.requests)));
+    all.dedup_by_key(|sight| key(sight));
+    all
 }
 
 /// A notice for each node whose certificate ends within a month of `now`, in seconds since 1970.
@@ -96,6 +114,10 @@ fn nodes_of(region: &RegionSpec, probe: Option<&RegionProbe>) -> Vec<NodeView> {
             trouble: health.and_then(|health| health.trouble.clone()),
             machine: health.map(|health| health.machine).filter(|machine| *machine > 0),
             certificate_expires: health.and_then(|health| health.certificate_expires),
+            version: health.map(|health| health.version.clone()).filter(|version| !version.is_empty()),
+            clock_offset_seconds: health.and(probe).and_then(|probe| probe.clock_offsets.get(&address).copied()),
+            parts: health.map(|health| health.parts.clone()).unwrap_or_default(),
+            usage: health.and_then(|health| health.usage.clone()),
             region: region.name.clone(),
             name,
             address,

@@ -1,5 +1,5 @@
 use super::*;
-use farshore_wire::admin::{Health, MemberView};
+use farshore_wire::admin::{ClusterStatus, Health, MemberView};
 use farshore_wire::health::{BucketSight, Level};
 use farshore_wire::view::{RegionLag, SessionView, VolumeView};
 
@@ -116,19 +116,19 @@ fn silent_nodes_are_down_and_the_primary_tells_of_the_volume() {
             region: "eu-west".into(),
             health: [health("euw-a", true, true), health("euw-b", false, true)].into(),
             status: Some(status("us-east", 1, &["a", "b"])),
-            members: None,
+            ..RegionProbe::default()
         },
         RegionProbe {
             region: "us-east".into(),
             health: [health("use-b", true, false)].into(),
             status: Some(status("us-east", 2, &["a"])),
-            members: None,
+            ..RegionProbe::default()
         },
     ];
     let connected = &mut probes[1].status.as_mut().unwrap().sessions[0];
     connected.trouble = Some("its disk fails".into());
     let lag = merge_lag(&topology, "demo", &[answer("us-east", false, 0.1, 0)], 0);
-    let merged = merge_status(&topology, &probes, &lag, |name| (name == "bucket-eu-west").then_some(9));
+    let merged = merge_status(&topology, &probes, &lag, |name| (name == "bucket-eu-west").then_some(9), 0);
     let roles: Vec<&str> = merged.nodes.iter().map(|node| node.role.as_str()).collect();
     assert_eq!(roles, ["down", "leader", "down", "mirror-leader", "mirror-follower", "down"]);
     assert_eq!((merged.nodes[0].pid, merged.nodes[0].applied), (None, None));
@@ -151,7 +151,7 @@ fn a_region_that_has_only_a_bucket_has_a_line_by_the_word_of_a_cluster() {
     primary.view.regions.push(RegionLag { role: "data".into(), ..line("gcp-us", None, 0.1) });
     let merged = merge_lag(&topology, "demo", &[primary], 0);
     assert_eq!(last(&merged), ("gcp-us".into(), "data".into(), Some(80)));
-    let status = merge_status(&topology, &[], &merged, |name| (name == "bucket-gcp-us").then_some(9));
+    let status = merge_status(&topology, &[], &merged, |name| (name == "bucket-gcp-us").then_some(9), 0);
     assert!(status.nodes.iter().all(|node| node.region != "gcp-us"));
     assert_eq!((status.buckets[2].region.as_str(), status.buckets[2].pid), ("gcp-us", Some(9)));
 }
@@ -191,11 +191,12 @@ fn nodes_that_come_and_go_are_shown_beside_the_declared_ones() {
     let probe = |members: Option<&[Member]>| RegionProbe {
         region: "us-east".into(),
         health: health.clone().into(),
+        clock_offsets: BTreeMap::new(),
         status: None,
         members: members.map(<[Member]>::to_vec),
     };
     let roles = |probe: RegionProbe| -> Vec<(String, String)> {
-        let merged = merge_status(&topology(), &[probe], &LagView::default(), |_| None);
+        let merged = merge_status(&topology(), &[probe], &LagView::default(), |_| None, 0);
         let here = merged.nodes.into_iter().filter(|node| node.region == "us-east");
         here.map(|node| (node.name, node.role)).collect()
     };
@@ -217,12 +218,20 @@ fn law_8_a_failover_outranks_an_old_primary_that_has_gone_further() {
 }
 
 #[test]
+fn law_8_a_mirror_that_has_not_heard_of_a_failover_has_no_index_in_the_new_history() {
+    let (mut primary, mut mirror) = (answer("us-east", false, 9.0, 0), answer("eu-west", false, 0.0, 0));
+    (primary.view.epoch, primary.view.failovers, mirror.view.regions[1].role) = (2, 1, "mirror".into());
+    let line = &merge_lag(&topology(), "demo", &[primary, mirror], 0).regions[1];
+    assert_eq!((line.mirror_applied, line.recoverable, line.age_seconds), (None, None, Some(0.0)));
+}
+
+#[test]
 fn status_shows_a_fenced_cluster_and_what_its_leader_says() {
     let (role, notices) = (Some(farshore_types::Role::Fenced), vec!["us-east is fenced".to_owned()]);
     let leader = Health { name: "use-a".into(), initialized: true, is_leader: true, role, notices, ..Health::default() };
     let health = [("127.0.0.1:7411".to_owned(), leader)].into();
     let probe = RegionProbe { region: "us-east".into(), health, ..RegionProbe::default() };
-    let merged = merge_status(&topology(), &[probe], &LagView::default(), |_| None);
+    let merged = merge_status(&topology(), &[probe], &LagView::default(), |_| None, 0);
     assert_eq!(merged.nodes[0].role, "fenced");
     assert_eq!(merged.notices, ["us-east is fenced"]);
 }

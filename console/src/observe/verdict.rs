@@ -6,7 +6,8 @@
 use super::{DATA_ROLE, HEARD_SECONDS_MAX};
 use farshore_types::topology::{Objectives, Topology};
 use farshore_types::{Role, rfc3339};
-use farshore_wire::health::{BucketSight, BucketState, ConcernView, Level, RegionVerdict};
+use farshore_wire::health::{BucketSight, BucketState, ConcernView, Level, Promotion, RegionVerdict};
+use farshore_wire::parts::{Part, stopped};
 use farshore_wire::view::{LagView, RegionLag};
 use std::time::Duration;
 
@@ -28,6 +29,7 @@ enum Concern {
     WritesFail,
     ReadsFail,
     CopiesFail,
+    Stopped(Part),
     MetadataLate,
     DataLate,
     History,
@@ -52,6 +54,7 @@ impl Concern {
             Concern::WritesFail => ("writes_fail", "FAILING", Level::Late),
             Concern::ReadsFail => ("reads_fail", "FAILING", Level::Late),
             Concern::CopiesFail => ("copies_fail", "FAILING", Level::Late),
+            Concern::Stopped(part) => (part.label(), "STOPPED", Level::Late),
             Concern::MetadataLate => ("metadata_late", "LATE", Level::Late),
             Concern::DataLate => ("data_late", "LATE", Level::Late),
             Concern::History => ("history", "INIT", Level::Late),
@@ -78,9 +81,10 @@ pub fn overall(view: &LagView) -> Level {
     [Level::Late, Level::Unknown].into_iter().find(|level| levels().any(|it| it == *level)).unwrap_or(Level::Well)
 }
 
-/// Whether something is broken in a region. One that is only late, or is still being filled, is not.
+/// Whether something is broken in a region. One that is only late, is still being filled, or waits for a worker, is not.
 pub fn is_broken(verdicts: &[RegionVerdict]) -> bool {
-    let on_its_way = [Concern::MetadataLate, Concern::DataLate, Concern::History].map(|concern| concern.terms().0);
+    let on_its_way = [Concern::MetadataLate, Concern::DataLate, Concern::History, Concern::Stopped(Part::Workers)]
+        .map(|concern| concern.terms().0);
     let mut concerns = verdicts.iter().flat_map(|verdict| &verdict.concerns);
     concerns.any(|it| it.level == Level::Late && !on_its_way.contains(&it.concern.as_str()))
 }
@@ -97,6 +101,7 @@ fn judge_region(topology: &Topology, view: &LagView, line: &RegionLag) -> Region
     match line.age_seconds {
         Some(age) if age <= HEARD_SECONDS_MAX => {
             troubles(line, &mut found);
+            found.extend(stopped_parts(view, line));
             found.extend(handover(view, line, age));
             objectives(wanted.filter(|_| !line.has_own_history()), line, &mut found);
             if view.stale && line.region != view.primary {
@@ -118,6 +123,7 @@ fn judge_region(topology: &Topology, view: &LagView, line: &RegionLag) -> Region
         level: first.map_or(Level::Well, |(_, _, level)| level),
         concerns: found.into_iter().map(|(concern, text)| view_of(concern, text)).collect(),
         outlook: outlook(view, line, doubt.as_deref()),
+        promotion: promotion(view, line, doubt.is_some()),
         doubt,
         rpo_metadata_seconds: seconds(|wanted| wanted.metadata),
         rpo_data_seconds: seconds(|wanted| wanted.data),
@@ -153,6 +159,36 @@ fn handover(view: &LagView, line: &RegionLag, age: f64) -> Option<(Concern, Stri
         });
     }
     line.closed.as_ref().map(|why| (Concern::Closed, format!("does not serve, because {why}: see `farshore status`")))
+}
+
+/// Leaves out a part that only waits for another stopped one, or for a primary that is not heard.
+fn stopped_parts(view: &LagView, line: &RegionLag) -> Found {
+    let has_stopped = |part| stopped(&line.stopped).any(|(other, _)| other == part);
+    let follows = |part| match part {
+        Part::Reconciler => has_stopped(Part::Disk),
+        Part::Tailer => view.stale,
+        Part::Digest => has_stopped(Part::Tailer),
+        Part::Workers => has_stopped(Part::Dispatcher),
+        _ => false,
+    };
+    let concern = |(part, seconds): (Part, f64)| {
+        (Concern::Stopped(part), format!("{} for {seconds:.0} s: see runbooks/replication-stuck.md", part.symptom()))
+    };
+    stopped(&line.stopped).filter(|(part, _)| !follows(*part)).map(concern).collect()
+}
+
+fn promotion(view: &LagView, line: &RegionLag, is_in_doubt: bool) -> Promotion {
+    if line.region == view.primary || line.role == DATA_ROLE || line.diverged {
+        return Promotion::Impossible;
+    }
+    let is_complete = line.recoverable.is_some() && line.recoverable == line.committed;
+    match line.mirror_applied {
+        _ if line.age_seconds.is_none_or(|age| age > HEARD_SECONDS_MAX) => Promotion::Unknown,
+        _ if line.role != Role::Mirror.label() => Promotion::Impossible,
+        None | Some(0) => Promotion::Impossible,
+        Some(_) if is_complete && !(view.stale || line.at_least || is_in_doubt) => Promotion::Lossless,
+        Some(_) => Promotion::Lossy,
+    }
 }
 
 fn troubles(line: &RegionLag, found: &mut Found) {
@@ -243,6 +279,8 @@ fn doubt(line: &RegionLag) -> Option<String> {
     match (line.bucket.state, line.damaged_blocks) {
         (BucketState::Down, _) => Some("its bucket is down".to_owned()),
         (_, Some(count)) if count > 0 => Some("blocks in its bucket are damaged".to_owned()),
+        _ if line.written_off_blocks > Some(0) => Some("blocks of its files are written off".to_owned()),
+        (BucketState::Failing, _) => Some("its bucket fails some requests".to_owned()),
         (BucketState::Unknown, _) => Some("no client tells how its bucket answers".to_owned()),
         _ => None,
     }

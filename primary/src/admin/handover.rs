@@ -1,6 +1,7 @@
 //! Answers the calls by which a volume changes hands, of operators and of other clusters.
 
-use super::{Admin, Failure, accepted, session_view};
+use super::sessions::described;
+use super::{Admin, Failure, accepted};
 use crate::handover::losses::{self, Recorder};
 use crate::handover::steps::{self, Promotion};
 use crate::handover::{self, LEASE_US, lacking, notices};
@@ -63,7 +64,7 @@ impl Admin {
         let more_sessions = all.len().saturating_sub(SESSIONS_SHOWN) as u64;
         let view = |farshore_meta::SessionRecord { id, info, .. }| {
             let region = info.bucket.and_then(|bucket| volume.region_by_id(bucket.region)).map(|region| region.name.clone());
-            session_view(id, Kind::Writer, &info, &region.unwrap_or_default())
+            described(id, Kind::Writer, info, region.unwrap_or_default())
         };
         Ok(ClusterStatus {
             sessions: all.into_iter().take(SESSIONS_SHOWN).map(view).collect(),

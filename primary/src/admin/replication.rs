@@ -3,19 +3,18 @@
 
 use super::regions::not_formatted;
 use super::{Admin, Failure};
-use crate::scheduler::WorkerTally;
-use crate::{ledgers, local};
+use crate::scheduler::{Scheduler, WorkerTally};
+use crate::{dispatch, ledgers, local};
 use farshore_meta::kv::{KvRead, StorageError};
-use farshore_syncer::LocalOp;
-use farshore_types::{BlockKey, ControlTime, Ino, LogIndex, RegionRecord, SessionId, SliceId};
+use farshore_syncer::{Class, Limit, OwedRow};
+use farshore_types::{BlockKey, ClusterId, Ino, LogIndex, RegionId, RegionRecord, SliceId};
 use farshore_wire::admin::AdminAnswer;
-use farshore_wire::view::{OwedBlock, ReplicationView, WorkerView};
+use farshore_wire::health::LimitView;
+use farshore_wire::view::{Amount, LedgerView, OwedBlock, ReplicationView, WorkerView};
 use std::collections::BTreeMap;
 
-/// Longest pause of replication, in seconds. A pause always ends by itself.
-pub(super) const PAUSE_MAX_SECONDS: u64 = 7 * 86_400;
-/// Length of a pause if the call names none, in seconds.
-const PAUSE_SECONDS: u64 = 3600;
+/// Owed rows that are searched for failures which a new leader has not seen itself. A block that keeps failing becomes the oldest.
+const OLDEST_SEARCHED: usize = 1024;
 /// Most owed blocks in one answer, and most workers.
 const OWED_MAX: usize = 10_000;
 const WORKERS_MAX: usize = 1000;
@@ -39,46 +38,18 @@ impl Admin {
         }))
     }
 
-    pub(super) async fn pause(
-        &self,
-        region: Option<String>,
-        seconds: Option<u64>,
-        reason: String,
-        by: String,
-    ) -> Result<AdminAnswer, Failure> {
-        let seconds = seconds.unwrap_or(PAUSE_SECONDS);
-        if seconds == 0 || seconds > PAUSE_MAX_SECONDS {
-            return Err(Failure::Message(format!("a pause lasts 1 to {PAUSE_MAX_SECONDS} seconds, not {seconds}")));
-        }
-        let region = self.kept(region)?.id;
-        let now = self.state.read(|kv| ledgers::read(kv, region, farshore_syncer::control_time))?.unwrap_or_default();
-        let until = ControlTime(now.0 + seconds * 1_000_000);
-        self.ledgers.propose(region, LocalOp::Pause { until, reason, by }).await?;
-        Ok(AdminAnswer::Done)
-    }
-
-    pub(super) async fn resume(&self, region: Option<String>) -> Result<AdminAnswer, Failure> {
-        self.ledgers.propose(self.kept(region)?.id, LocalOp::Resume).await?;
-        Ok(AdminAnswer::Done)
-    }
-
     pub(super) fn replication(&self, region: Option<String>, limit: usize) -> Result<AdminAnswer, Failure> {
         let region = self.kept(region)?;
         let owed = self.state.read(|kv| ledgers::read(kv, region.id, |ledger| owed_blocks(ledger, limit.min(OWED_MAX))))?;
-        let (owed, more) = owed.unwrap_or_default();
+        let (mut owed, more) = owed.unwrap_or_default();
+        self.add_failures(region.id, &mut owed);
         let figures = self.figures.of(&region)?;
-        let workers = self.dispatch.workers(region.id).into_iter().take(WORKERS_MAX);
-        let mut workers: BTreeMap<SessionId, WorkerView> = workers
-            .map(|(id, tally, leases)| {
-                let WorkerTally { slots, done, rejected } = tally;
-                (id, WorkerView { id: id.to_string(), host: String::new(), slots, leases, done, rejected })
-            })
-            .collect();
-        self.registry.each(|id, client| {
-            if let Some(worker) = workers.get_mut(&id) {
-                worker.host.clone_from(&client.info.host);
-            }
-        });
+        let mut workers = if limit > 0 { self.workers(region.id) } else { vec![] };
+        let mut full_sync = self.full_sync.view(&region)?;
+        full_sync.findings.retain(|_| limit > 0);
+        // Those that hold the most leases are of most interest.
+        workers.sort_by_key(|worker| std::cmp::Reverse(worker.leases));
+        workers.truncate(WORKERS_MAX);
         let state = match (figures.paused, figures.history_pending) {
             (true, _) => "paused",
             (_, true) => "history",
@@ -89,9 +60,65 @@ impl Admin {
             state: state.to_owned(),
             owed,
             more,
-            workers: workers.into_values().collect(),
-            full_sync: self.full_sync.view(&region)?,
+            workers,
+            ledger: self.ledger_view(region.id)?,
+            full_sync,
             figures,
+        }))
+    }
+
+    /// Lists the blocks that are damaged, or whose last copy failed.
+    pub(super) fn failing(&self, region: Option<String>, limit: usize) -> Result<AdminAnswer, Failure> {
+        let (region, limit) = (self.kept(region)?.id, limit.min(OWED_MAX));
+        let failed = |scheduler: &mut Scheduler| scheduler.dispatcher.failing_blocks().take(OWED_MAX).collect();
+        let failed: Vec<BlockKey> = self.dispatch.inner().open_scheduler(region).map(failed).unwrap_or_default();
+        let found = self.state.read(|kv| ledgers::read(kv, region, |ledger| failing_blocks(ledger, &failed, limit)))?;
+        let (mut blocks, more) = found.unwrap_or_default();
+        self.add_failures(region, &mut blocks);
+        Ok(AdminAnswer::Blocks { blocks, more })
+    }
+
+    /// Adds what the leader remembers. A ledger has only some of the failures, and a shared one has none.
+    fn add_failures(&self, region: RegionId, blocks: &mut [OwedBlock]) {
+        let mut inner = self.dispatch.inner();
+        let Some(scheduler) = inner.open_scheduler(region) else { return };
+        for view in blocks {
+            if let Some((reason, tries)) = BlockKey::parse(&view.block).ok().and_then(|key| scheduler.dispatcher.failure(key)) {
+                (view.reason, view.tries) = (Some(reason.label().to_owned()), tries.max(view.tries));
+            }
+        }
+    }
+
+    fn workers(&self, region: RegionId) -> Vec<WorkerView> {
+        let view = |(id, WorkerTally { slots, done, done_bytes, rejected }, leases): (farshore_types::SessionId, _, _)| {
+            let state = worker_state(slots, leases).to_owned();
+            (id, WorkerView { id: id.to_string(), state, slots, leases, done, done_bytes, rejected, ..WorkerView::default() })
+        };
+        let mut workers: BTreeMap<_, _> = self.dispatch.workers(region).into_iter().map(view).collect();
+        self.registry.each(|id, client| {
+            let Some(worker) = workers.get_mut(&id) else { return };
+            let session = self.connected(id, client);
+            (worker.host, worker.pid, worker.region) = (session.host, session.pid, session.region);
+            (worker.mount, worker.seen_seconds_ago) = (session.mount, session.seen_seconds_ago);
+        });
+        workers.into_values().collect()
+    }
+
+    fn ledger_view(&self, region: RegionId) -> Result<Option<LedgerView>, Failure> {
+        let now_us = self.host.wall_us();
+        let view = self.state.read(|kv| {
+            let deletion_held_by = slowest_floor(kv, self.config.cluster)?;
+            ledgers::read(kv, region, |ledger| Ok(LedgerView { deletion_held_by, ..ledger_view(ledger, now_us)? }))
+        })?;
+        let states: Vec<_> =
+            self.dispatch.workers(region).iter().map(|(_, tally, leases)| worker_state(tally.slots, *leases)).collect();
+        let count = |state: &str| (state.to_owned(), states.iter().filter(|its| **its == state).count() as u64);
+        let expired = self.dispatch.inner().open_scheduler(region).map(|scheduler| scheduler.dispatcher.expired());
+        Ok(view.map(|view| LedgerView {
+            expired_leases_total: expired.unwrap_or_default(),
+            workers: ["active", "idle", "drained"].map(count).into(),
+            parts: self.dispatch.parts(region),
+            ..view
         }))
     }
 
@@ -100,16 +127,77 @@ impl Admin {
     }
 }
 
+fn worker_state(slots: u32, leases: u32) -> &'static str {
+    match (slots, leases) {
+        (_, 1..) => "active",
+        (0, _) => "drained",
+        _ => "idle",
+    }
+}
+
+/// What a ledger's own rows say.
+fn ledger_view(ledger: &dyn KvRead, now_us: u64) -> Result<LedgerView, StorageError> {
+    let (counters, now) = (farshore_syncer::counters(ledger)?, farshore_syncer::control_time(ledger)?);
+    let owed = |class| counters.owed.get(&class).copied().unwrap_or_default();
+    let classes = [("live", owed(Class::Live)), ("history", owed(Class::History)), ("repair", counters.damaged)];
+    let limit = farshore_syncer::limit(ledger)?.map(|Limit { bytes_per_second, until, reason, by }| LimitView {
+        bytes_per_second,
+        by,
+        reason,
+        until_us: (now_us + until.0).saturating_sub(now.0),
+    });
+    Ok(LedgerView {
+        classes: classes.map(|(class, tally)| (class.to_owned(), Amount { blocks: tally.blocks, bytes: tally.bytes.0 })).into(),
+        owed_bytes_total: counters.owed_ever.bytes.0,
+        copied_bytes_total: counters.copied.bytes.0,
+        rejected_completions_total: counters.rejected,
+        deletion_held_bytes: counters.deletions.bytes.0,
+        limit,
+        ..LedgerView::default()
+    })
+}
+
+/// The region whose floor is the lowest, if it is below this cluster's own. All deletions wait for it (law 14).
+fn slowest_floor(kv: &dyn KvRead, own: ClusterId) -> Result<Option<String>, StorageError> {
+    let lineage = farshore_meta::header(kv)?.lineage;
+    let mut lowest = (farshore_syncer::floor(kv, &lineage)?, None);
+    for cluster in dispatch::roster(kv)?.into_iter().filter(|cluster| *cluster != own) {
+        lowest = lowest.min((farshore_syncer::binding_floor(kv, cluster, &lineage)?, Some(cluster)));
+    }
+    let volume = local::known_volume(kv)?;
+    Ok(lowest.1.and_then(|cluster| Some(volume?.region_of(cluster)?.name.clone())))
+}
+
 /// Returns at most `limit` blocks: first those that the region's bucket owes, then damaged ones. The flag says whether it owes
 /// more.
 fn owed_blocks(kv: &dyn KvRead, limit: usize) -> Result<(Vec<OwedBlock>, bool), StorageError> {
+    let rows = farshore_syncer::owed_from(kv, (LogIndex(0), None), limit + 1)?;
+    let more = rows.len() > limit;
+    Ok((views(kv, rows, limit)?, more))
+}
+
+/// The same for the owed blocks that are among `failed`, or among the oldest and have a failure in their row.
+fn failing_blocks(kv: &dyn KvRead, failed: &[BlockKey], limit: usize) -> Result<(Vec<OwedBlock>, bool), StorageError> {
+    let counters = farshore_syncer::counters(kv)?;
+    let oldest = if counters.failing.values().any(|count| *count > 0) { OLDEST_SEARCHED } else { 0 };
+    let mut rows = farshore_syncer::owed_from(kv, (LogIndex(0), None), oldest)?;
+    rows.retain(|(_, _, row)| row.reason.is_some());
+    for block in failed.iter().take(limit + OLDEST_SEARCHED) {
+        rows.extend(farshore_syncer::owed(kv, *block)?.map(|(added, row)| (added, *block, row)));
+    }
+    rows.sort_by_key(|(added, block, _)| (*added, *block));
+    rows.dedup();
+    let more = rows.len() as u64 + counters.damaged.blocks > limit as u64;
+    Ok((views(kv, rows, limit)?, more))
+}
+
+/// At most `limit` blocks with their files: these owed ones, then damaged ones.
+fn views(kv: &dyn KvRead, rows: Vec<(LogIndex, BlockKey, OwedRow)>, limit: usize) -> Result<Vec<OwedBlock>, StorageError> {
     let (mut owed, mut files) = (vec![], Files::default());
     let mut view = |block: BlockKey| -> Result<OwedBlock, StorageError> {
         let (inode, path) = files.of(kv, block.slice)?;
         Ok(OwedBlock { block: block.object_name(), path, inode, bytes: u64::from(block.size), ..OwedBlock::default() })
     };
-    let rows = farshore_syncer::owed_from(kv, (LogIndex(0), None), limit + 1)?;
-    let more = rows.len() > limit;
     for (added, block, row) in rows.into_iter().take(limit) {
         let class = format!("{:?}", row.class).to_lowercase();
         let reason = row.reason.map(|reason| reason.label().to_owned());
@@ -119,7 +207,7 @@ fn owed_blocks(kv: &dyn KvRead, limit: usize) -> Result<(Vec<OwedBlock>, bool), 
         let reason = Some(row.reason.map_or("damaged", |reason| reason.label()).to_owned());
         owed.push(OwedBlock { class: "repair".to_owned(), reason, tries: row.tries, ..view(block)? });
     }
-    Ok((owed, more))
+    Ok(owed)
 }
 
 /// Finds the files of slices. All searches of one view share a bound on the names that they read, so that a view costs no more

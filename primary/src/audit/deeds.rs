@@ -124,6 +124,17 @@ pub fn of_call(call: &AdminCall) -> Option<Deed> {
         A::Retire { cluster } => ("mirror remove", format!("cluster {cluster}")),
         A::ReplicationPause { reason, by, .. } => ("replication pause", format!("by {by}: {reason}")),
         A::ReplicationResume { .. } => ("replication resume", String::new()),
+        A::ReplicationLimit { bytes_per_second: None, by, .. } => ("replication limit", format!("by {by}: none")),
+        A::ReplicationLimit { bytes_per_second: Some(rate), by, reason, .. } => {
+            ("replication limit", format!("by {by}: {rate} B/s {reason}"))
+        }
+        A::ReplicationRetry { reason, .. } => ("replication retry", reason.clone().unwrap_or_default()),
+        A::WriteOff { path, undo, reason, by, region } => {
+            let region = region.as_ref().map(|region| format!(" for {region}")).unwrap_or_default();
+            (if *undo { "undo write-off" } else { "write-off" }, format!("{}{region} by {by}: {reason}", text(path)))
+        }
+        A::SessionEvict { session } => ("session evict", session.to_string()),
+        A::WorkerDrain { session } => ("worker drain", session.to_string()),
         A::FullSyncStart { dry_run: false, .. } => ("heal", String::new()),
         A::StepDown => ("step down", String::new()),
         A::Rewind { to } => ("rewind", format!("to {to}")),
@@ -146,6 +157,11 @@ pub fn of_call(call: &AdminCall) -> Option<Deed> {
         | A::Status
         | A::Lag
         | A::ReplicationStatus { .. }
+        | A::ReplicationFailing { .. }
+        | A::Sessions
+        | A::Files { .. }
+        | A::Presence { .. }
+        | A::Tree { .. }
         | A::FullSyncStatus { .. }
         | A::Locate { .. }
         | A::Identity { .. }

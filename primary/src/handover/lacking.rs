@@ -2,6 +2,7 @@
 
 use farshore_meta::Paths;
 use farshore_meta::kv::{KvRead, StorageError};
+use farshore_syncer::WriteOffState;
 use farshore_types::loss::ByteRange;
 use farshore_types::{BlockKey, CHUNK_SIZE, ExtentView, LogIndex, Query, QueryReply};
 use farshore_wire::handover::{LackingBlock, LackingCursor};
@@ -10,12 +11,16 @@ use std::ops::Range;
 /// Most blocks that one page looks at.
 const PAGE: usize = 512;
 
-/// A page of owed blocks, and after those of damaged ones, and where the next one begins.
+/// A page of owed blocks, then of damaged ones, then of those that are written off, and where the next one begins.
 pub fn page(kv: &dyn KvRead, from: Option<LackingCursor>) -> Result<(Vec<LackingBlock>, Option<LackingCursor>), StorageError> {
     let (blocks, next): (Vec<BlockKey>, _) = if let Some(LackingCursor::Damaged(after)) = from {
         let blocks: Vec<_> = farshore_syncer::damage_after(kv, after, PAGE)?.into_iter().map(|(block, _)| block).collect();
-        let next = blocks.get(PAGE - 1).map(|last| LackingCursor::Damaged(Some(*last)));
-        (blocks, next)
+        let next = blocks.get(PAGE - 1).map_or(LackingCursor::WrittenOff(None), |last| LackingCursor::Damaged(Some(*last)));
+        (blocks, Some(next))
+    } else if let Some(LackingCursor::WrittenOff(after)) = from {
+        let rows = farshore_syncer::written_off_after(kv, after, PAGE)?;
+        let next = rows.get(PAGE - 1).map(|(last, _)| LackingCursor::WrittenOff(Some(*last)));
+        (rows.into_iter().filter(|(_, row)| row.state == WriteOffState::Standing).map(|(block, _)| block).collect(), next)
     } else {
         let first = if let Some(LackingCursor::Owed(added, block)) = from { (added, Some(block)) } else { (LogIndex(0), None) };
         let owed = farshore_syncer::owed_from(kv, first, PAGE + 1)?;

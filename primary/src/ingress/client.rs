@@ -3,6 +3,7 @@
 use crate::host::SharedHost;
 use farshore_meta::Touched;
 use farshore_types::{Ino, LogIndex, SessionInfo};
+use farshore_wire::usage::Activity;
 use farshore_wire::v1::{self, ServerFrame, hello::Kind, server_frame::Frame};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,11 +25,14 @@ pub struct Client {
     pub kind: Kind,
     pub info: SessionInfo,
     pub region: String,
+    /// Version and process id of its program.
+    pub program: (String, u32),
+    pub activity: Activity,
     pub(super) out: mpsc::Sender<ServerFrame>,
     /// Its clock dates the frames: clients date changes with it that they send later.
     pub(super) host: SharedHost,
     pub wake: Arc<Notify>,
-    pub(super) heard_us: u64,
+    pub heard_us: u64,
     /// Inodes that the client holds open. It reports each inode once, however many handles it has, so a repeated report after a
     /// reconnect changes nothing.
     pub(super) opens: BTreeSet<Ino>,

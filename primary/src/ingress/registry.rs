@@ -155,6 +155,8 @@ impl ClientRegistry {
             kind,
             info,
             region,
+            program: Default::default(),
+            activity: Default::default(),
             out,
             host: self.host.clone(),
             wake: wake.clone(),
@@ -178,11 +180,9 @@ impl ClientRegistry {
         (connection, wake)
     }
 
-    /// Records that a connected client sees only a subdirectory.
-    pub fn confine(&self, session: SessionId) {
-        if let Some(client) = self.inner().clients.get_mut(&session) {
-            client.is_confined = true;
-        }
+    /// Changes what is known about a connected client.
+    pub(super) fn amend(&self, session: SessionId, change: impl FnOnce(&mut Client)) {
+        self.inner().clients.get_mut(&session).map(change);
     }
 
     /// Removes a connection that has ended. The session may reconnect, and holds its inodes open until then.

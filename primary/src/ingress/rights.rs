@@ -58,6 +58,9 @@ pub fn may_open(node: &Node, grant: &Grant, op: &Op) -> Result<bool, Refused> {
 
 /// The lost blocks, of those that a client reports, that it can have tried to read.
 pub fn own_blocks<T>(node: &Node, grant: &Grant, reported: Vec<(BlockKey, T)>) -> Result<Vec<(BlockKey, T)>, Refused> {
+    if !grant.is_confined() {
+        return Ok(reported);
+    }
     let mut own = vec![];
     for (block, kind) in reported {
         let slice = node.state.read(|kv| farshore_meta::slice_record(kv, block.slice))?;

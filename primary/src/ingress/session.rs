@@ -33,6 +33,9 @@ const CATCH_UP_POLL: Duration = Duration::from_millis(20);
 /// Most bytes of an encoded operation, and of what a client says about itself, inclusive. No valid one has half as many.
 const PART_BYTES_MAX: usize = 1 << 20;
 
+/// Most characters that are kept of a client's version.
+const VERSION_MAX: usize = 32;
+
 /// A client that has passed the handshake.
 struct Admitted {
     session: SessionId,
@@ -128,9 +131,10 @@ async fn admit(node: &Arc<Node>, caller: Caller, hello: Hello, output: &mpsc::Se
     }
     let seen = (&opens[..], hello.machine);
     let (connection, wake) = node.registry.connect(session, kind, info, name.clone(), seen, output.clone());
-    if principal.grant.is_confined() {
-        node.registry.confine(session);
-    }
+    node.registry.amend(session, |client| {
+        client.is_confined = principal.grant.is_confined();
+        client.program = (hello.version.chars().take(VERSION_MAX).collect(), hello.pid);
+    });
     let header = node.state.header()?;
     if node.state.tenure()? != tenure {
         node.registry.disconnect(session, connection);
@@ -353,8 +357,10 @@ async fn queue_requests(node: &Arc<Node>, client: &Admitted, requests: v1::Reque
         return Err(refused(Why::ReadOnly, "this session may not write"));
     }
     admission::check_gate(node, client.tenure)?;
+    let (changes, mut written) = (requests.requests.len() as u64, 0);
     for request in requests.requests {
         let (op, grant): (Op, _) = (decode_part(&request.op)?, client.principal.grant);
+        written += written_bytes(&op);
         let queued = Queued {
             bytes: request.op.len(),
             open: request.open && rights::may_open(node, &grant, &op)?,
@@ -372,10 +378,23 @@ async fn queue_requests(node: &Arc<Node>, client: &Admitted, requests: v1::Reque
         let sent = node.ingress.requests.send(queued).await;
         sent.map_err(|_| refused(Why::NotReady, "the node is stopping"))?;
     }
+    node.registry.amend(client.session, |client| {
+        client.activity.changes += changes;
+        client.activity.written_bytes += written;
+    });
     Ok(())
 }
 
+fn written_bytes(op: &Op) -> u64 {
+    match op {
+        Op::CommitSlices { slices, .. } | Op::CommitStaged { slices, .. } => slices.iter().map(|new| u64::from(new.size)).sum(),
+        Op::CommitAppend { slice, .. } => u64::from(slice.size),
+        _ => 0,
+    }
+}
+
 async fn queue_queries(node: &Arc<Node>, client: &Admitted, queries: v1::Queries) -> Result<(), Refused> {
+    node.registry.amend(client.session, |client| client.activity.queries += queries.queries.len() as u64);
     for asked in queries.queries {
         let query: Query = decode(&asked.query).map_err(invalid)?;
         let grant = client.principal.grant;

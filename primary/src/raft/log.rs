@@ -2,6 +2,7 @@
 
 use farshore_types::RaftIndex;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// An entry's index and bytes.
 pub type Record = (RaftIndex, Arc<[u8]>);
@@ -30,6 +31,10 @@ pub trait RaftLog: Send + Sync + 'static {
     fn bytes_above(&self, index: RaftIndex) -> u64;
     /// Size of the whole log, in bytes.
     fn retained_bytes(&self) -> u64;
+    /// How long the oldest append has waited that is not durable yet; zero if there is none.
+    fn flush_wait(&self) -> Duration {
+        Duration::ZERO
+    }
     /// A small durable value: the vote, the purge point.
     fn load_small(&self, name: &str) -> Result<Option<Vec<u8>>, LogFailure>;
     /// Durable when it returns.

@@ -6,10 +6,10 @@ use super::types::LogId;
 use crate::voting::{PURGED, VOTE, VOTING_STATE, VotingState};
 use farshore_changelog::{Disk, FAILURE_MARK, Log, LogError, Options, Recovered, SmallFile, SmallFileError};
 use farshore_types::{GroupId, RaftIndex};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, mpsc};
-use std::time::Instant;
+use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::time::{Duration, Instant};
 
 const SEGMENTS: &str = "segments";
 
@@ -51,6 +51,8 @@ pub struct DiskLog {
     disk: Arc<dyn Disk>,
     directory: PathBuf,
     small: Mutex<BTreeMap<String, SmallFile>>,
+    /// When each append began that is not durable yet. They end in order.
+    unflushed: Arc<Mutex<VecDeque<Instant>>>,
 }
 
 /// Converts an index: segments count from 0, the trait counts from 1.
@@ -66,7 +68,7 @@ impl DiskLog {
     /// Opens the log in a directory, which is created if needed. Also returns what recovery found.
     pub fn open(directory: &Path, group: GroupId, disk: Arc<dyn Disk>) -> Result<(DiskLog, Recovered), DiskLogError> {
         let (log, recovered) = Log::open(&directory.join(SEGMENTS), Options::new(group), disk.clone())?;
-        let opened = DiskLog { log, disk, directory: directory.to_owned(), small: Mutex::default() };
+        let opened = DiskLog { log, disk, directory: directory.to_owned(), small: Mutex::default(), unflushed: Arc::default() };
         if opened.log.failure().is_none() {
             opened.finish_purge()?;
         }
@@ -154,9 +156,11 @@ impl DiskLog {
 impl RaftLog for DiskLog {
     fn append(&self, records: Vec<Record>, done: Flushed) {
         let entries = records.into_iter().map(|(index, bytes)| (below(index), bytes)).collect();
-        let began = Instant::now();
+        let unflushed = self.unflushed.clone();
+        unflushed.lock().unwrap_or_else(PoisonError::into_inner).push_back(Instant::now());
         let flushed = move |result: Result<(), LogError>| {
-            crate::telemetry::flushed(began.elapsed());
+            let began = unflushed.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
+            began.inspect(|began| crate::telemetry::flushed(began.elapsed()));
             done(result.map_err(failed));
         };
         self.log.append(entries, Box::new(flushed));
@@ -195,6 +199,10 @@ impl RaftLog for DiskLog {
 
     fn retained_bytes(&self) -> u64 {
         self.log.retained_bytes()
+    }
+
+    fn flush_wait(&self) -> Duration {
+        self.unflushed.lock().unwrap_or_else(PoisonError::into_inner).front().map_or(Duration::ZERO, Instant::elapsed)
     }
 
     fn load_small(&self, name: &str) -> Result<Option<Vec<u8>>, LogFailure> {

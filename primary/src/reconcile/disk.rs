@@ -82,7 +82,7 @@ pub fn upkeep(kv: &dyn KvRead, disk: &Disk, checkpoint_us: &mut LocalTime) -> Re
 
 /// Returns the last openraft index that a mirror at `applied` does not need any more, or `None` if it lacks no entry. It needs the
 /// whole log if the position of its next entry is not known.
-fn needed_after(kv: &dyn KvRead, applied: LogIndex) -> Result<Option<u64>, StorageError> {
+pub fn needed_after(kv: &dyn KvRead, applied: LogIndex) -> Result<Option<u64>, StorageError> {
     if applied >= farshore_meta::header(kv)?.index {
         return Ok(None);
     }

@@ -15,10 +15,12 @@ use crate::node::Node;
 use crate::raft::ProposeError;
 use crate::raft::{Observer, stored};
 use crate::role::Tenure;
-use crate::telemetry::{self, Component};
+use crate::telemetry;
 use disk::{Disk, Upkeep};
+use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{ClusterId, Control, ControlTime, Ino, LocalTime, RegionId, RegionRecord, Role, SessionId, SharedBody};
 use farshore_wire::encode;
+use farshore_wire::parts::Part;
 use farshore_wire::v1::{self, server_frame::Frame};
 use plan::{Clients, Command, Observed, Reconciler};
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,8 +29,6 @@ use std::time::Duration;
 
 /// Pause between two rounds.
 const ROUND: Duration = Duration::from_millis(100);
-/// Pause between two updates of the figures on `/metrics`.
-const PUBLISH_US: u64 = 1_000_000;
 /// The caller that changes the members should finish the change. The leader finishes it after this long.
 const HALF_CHANGED_US: u64 = 2_000_000;
 
@@ -36,7 +36,6 @@ const HALF_CHANGED_US: u64 = 2_000_000;
 #[derive(Default)]
 struct Memory {
     checkpoint_us: LocalTime,
-    published_us: LocalTime,
     /// `None` while the node does not lead.
     lead: Option<Lead>,
 }
@@ -79,8 +78,10 @@ async fn run(node: Weak<Node>) {
         if node.registry.stop_reason().is_some() {
             return;
         }
-        if let Err(error) = round(&node, &mut memory).await {
-            tracing::debug!(%error, "a reconcile round failed; the next one retries");
+        node.begin(Part::Reconciler).await;
+        match round(&node, &mut memory).await {
+            Ok(()) => node.alive(Part::Reconciler),
+            Err(error) => tracing::debug!(%error, "a reconcile round failed; the next one retries"),
         }
         let pause = node.host.sleep(ROUND);
         drop(node);
@@ -92,11 +93,6 @@ async fn round(node: &Arc<Node>, memory: &mut Memory) -> Result<(), ProposeError
     node.state.check()?;
     keep_disk(node, memory).await?;
     let now = node.host.boot_us();
-    node.alive(Component::Reconciler);
-    if now.saturating_sub(memory.published_us) > PUBLISH_US {
-        memory.published_us = now;
-        node.tell_metrics();
-    }
     node.peers.ask_around(now).await;
     if node.peers.is_removed() {
         node.registry.stopped("the cluster has taken this node out");
@@ -145,7 +141,6 @@ async fn lead(node: &Arc<Node>, lead: &mut Lead, now: LocalTime) -> Result<(), P
     for region in &kept {
         node.full_sync.drive(region.id).await?;
     }
-    node.alive(Component::FullSync);
     if lead.tenure.role == Role::Primary && node.state.tenure()? == lead.tenure {
         if node.closed(lead.tenure.rank).is_some() {
             // Clients cannot speak to a node that is closed.
@@ -295,4 +290,19 @@ async fn keep_disk(node: &Arc<Node>, memory: &mut Memory) -> Result<(), ProposeE
         }
     }
     Ok(())
+}
+
+/// The bytes of this node's log that each mirror still needs, by its region. Only the primary's leader knows; others say 0.
+pub(crate) fn log_held(node: &Node, kv: &dyn KvRead) -> Result<Vec<(String, u64)>, StorageError> {
+    let (Some(volume), header) = (farshore_meta::volume(kv)?, farshore_meta::header(kv)?) else { return Ok(vec![]) };
+    let feeds = node.consensus.is_leader() && header.lineage.head_id().cluster == node.config.cluster;
+    let mut held = vec![];
+    for (region, cluster) in volume.regions.iter().filter_map(|region| Some((region, region.cluster?))) {
+        let applied = node.observations.mirrors().get(&cluster).map(|seen| seen.applied);
+        let applied = applied.map_or_else(|| farshore_syncer::known_floor(kv, cluster, &header.lineage), Ok)?;
+        let after = disk::needed_after(kv, applied)?.filter(|_| feeds && region.is_there());
+        let bytes = after.map_or(0, |index| node.log.bytes_above(stored(index)));
+        held.extend((cluster != node.config.cluster).then(|| (region.name.clone(), bytes)));
+    }
+    Ok(held)
 }

@@ -99,8 +99,8 @@ pub struct Memory {
     deletion_delay: DeletionDelay,
     /// When each session was last heard, or when this leader first saw it in the state.
     heard: BTreeMap<SessionId, LocalTime>,
-    /// The end of the pause that the last round saw, for a region that has only a bucket.
-    pub(super) paused: Option<ControlTime>,
+    /// The ends of the pause and of the limit that the last round saw, for a region that has only a bucket.
+    pub(super) ends: [Option<ControlTime>; 2],
     /// Whether something was unlinked or closed since the last search for unlinked inodes.
     pub orphan_hint: bool,
 }
@@ -121,7 +121,7 @@ impl Memory {
             searched: None,
             deletion_delay: DeletionDelay::default(),
             heard: BTreeMap::new(),
-            paused: None,
+            ends: [None; 2],
             orphan_hint: false,
         }
     }

@@ -7,7 +7,7 @@ use farshore_meta::kv::{KvRead, StorageError};
 use farshore_syncer::{LocalOp, fullsync::fullsync};
 use farshore_types::ControlTime;
 
-/// Control time advances this often while copying is paused, and this often at other times. A new leader measures anew, so this
+/// Control time advances this often while copying is paused or limited, and this often at other times. A new leader measures anew, so this
 /// much of a pause, or of the time until the next full sync, may count twice.
 pub const PAUSED_TICK_US: u64 = 60_000_000;
 pub const IDLE_TICK_US: u64 = 3_600_000_000;
@@ -16,20 +16,20 @@ pub const IDLE_TICK_US: u64 = 3_600_000_000;
 /// region no floor is proposed, since apply commits it, and its deletions follow the floors of the roster.
 pub const DATA_REGION: [Reconciler; 3] = [tick, owe_history, full_sync];
 
-/// Advances control time at the end of a pause, when a full sync is due, and now and then before. It advances by no more than
+/// Advances control time at the end of a pause or a limit, when a full sync is due, and now and then before. It advances by no more than
 /// this leader measured on its own clock (law 6).
 pub fn tick(ledger: &dyn KvRead, observed: &Observed<'_>, memory: &mut Memory) -> Result<Vec<Command>, StorageError> {
-    let paused = farshore_syncer::pause(ledger)?.map(|pause| pause.until);
-    if paused != memory.paused {
-        // A pause began, or ended early. What was measured before does not count for it.
-        memory.paused = paused;
+    let ends = [farshore_syncer::pause(ledger)?.map(|pause| pause.until), farshore_syncer::limit(ledger)?.map(|it| it.until)];
+    if ends != memory.ends {
+        // A pause or a limit began, or ended early. What was measured before does not count for it.
+        memory.ends = ends;
         memory.ticked_us = observed.now;
     }
     let passed = observed.now.saturating_sub(memory.ticked_us);
     let told = farshore_syncer::control_time(ledger)?;
     let now = ControlTime(told.0.saturating_add(passed));
-    let ends_now = [paused, fullsync(ledger)?.next].into_iter().flatten().any(|end| told < end && end <= now);
-    let every = if paused.is_some() { PAUSED_TICK_US } else { IDLE_TICK_US };
+    let ends_now = ends.into_iter().chain([fullsync(ledger)?.next]).flatten().any(|end| told < end && end <= now);
+    let every = if ends != [None; 2] { PAUSED_TICK_US } else { IDLE_TICK_US };
     if !ends_now && passed < every {
         return Ok(vec![]);
     }

@@ -4,8 +4,8 @@
 //! is found after all, only the row's state changes.
 
 use super::Ledger;
-use crate::rows::{self, Key, prefix};
-use farshore_meta::kv::{KvRead, StorageError};
+use crate::rows::{self, Key, KeyReader, end_of, prefix};
+use farshore_meta::kv::{KvRead, Space, StorageError};
 use farshore_types::{BlockKey, ControlTime, LogIndex, LogTime};
 use serde::{Deserialize, Serialize};
 
@@ -51,6 +51,30 @@ pub fn written_off(kv: &dyn KvRead, block: BlockKey) -> Result<Option<WrittenOff
 /// Whether a block is written off now.
 pub fn is_written_off(kv: &dyn KvRead, block: BlockKey) -> Result<bool, StorageError> {
     Ok(written_off(kv, block)?.is_some_and(|row| row.state == WriteOffState::Standing))
+}
+
+/// At most `limit` write-offs after `after` (exclusive), whatever their state, in order of blocks.
+pub fn written_off_after(
+    kv: &dyn KvRead,
+    after: Option<BlockKey>,
+    limit: usize,
+) -> Result<Vec<(BlockKey, WrittenOff)>, StorageError> {
+    let from = after.map_or_else(|| prefix::WRITTEN_OFF.to_vec(), |block| [key_of(block), vec![0]].concat());
+    let rows = kv.scan(Space::Local, &from, Some(&end_of(prefix::WRITTEN_OFF)))?.take(limit);
+    rows.map(|row| {
+        row.and_then(|(key, bytes)| Ok((KeyReader::new(key, prefix::WRITTEN_OFF)?.block()?, rows::decode(key, bytes)?)))
+    })
+    .collect()
+}
+
+/// How many of the `standing` write-offs are of blocks that a file still has. Only the first rows are checked, and the rest is counted.
+pub(crate) fn still_live(kv: &dyn KvRead, standing: u64) -> Result<u64, StorageError> {
+    const CHECKED: usize = 1024;
+    let mut live = standing;
+    for (block, row) in written_off_after(kv, None, if standing > 0 { CHECKED } else { 0 })? {
+        live -= u64::from(row.state == WriteOffState::Standing && farshore_meta::slice_record(kv, block.slice)?.is_none());
+    }
+    Ok(live)
 }
 
 impl Ledger<'_, '_> {

@@ -355,3 +355,30 @@ fn new_writes_go_before_the_history_of_a_new_bucket() {
     fixture.dispatcher.offer(worker(1), 9);
     assert_eq!(fixture.blocks(0), [&new[..], &old[1..]].concat(), "and each block once");
 }
+
+#[test]
+fn a_limit_bounds_the_bytes_that_are_leased_and_ends_by_itself() {
+    const SECOND: LocalTime = 1_000_000;
+    let mut fixture = Fixture { dispatcher: Dispatcher::new(1000 * SECOND), ..Fixture::new() };
+    (0..50).for_each(|_| drop(fixture.shore.add(THERE, 100)));
+    fixture.dispatcher.offer(worker(1), 100);
+    let limit = Limit { bytes_per_second: 200, until: ControlTime(5), reason: "r".into(), by: "b".into() };
+    fixture.shore.local(LocalOp::Limit(Some(limit)));
+    let leased: usize = (0..=100).map(|tenth| fixture.blocks(tenth * SECOND / 10).len()).sum();
+    assert_eq!(leased, 21, "2,000 bytes in ten seconds, and one block ahead");
+    assert_eq!(fixture.blocks(100 * SECOND).len(), 3, "idle time saves up one second");
+    fixture.shore.local(LocalOp::Tick { delta: ControlTime(5) });
+    assert_eq!(fixture.blocks(100 * SECOND).len(), 26);
+}
+
+#[test]
+fn a_retry_ends_the_backoff_of_the_blocks_with_that_reason() {
+    let mut fixture = Fixture::new();
+    let blocks = fixture.shore.add(THERE, 2 * BLOCK);
+    fixture.dispatcher.offer(worker(1), 2);
+    for ((_, lease), reason) in fixture.leases(0).into_iter().zip([Reason::NoSource, Reason::Denied]) {
+        fixture.dispatcher.failed(lease.task, reason, 0);
+    }
+    assert_eq!(fixture.blocks(1), []);
+    assert_eq!((fixture.dispatcher.retry(Some(Reason::Denied)), fixture.blocks(1)), (1, vec![blocks[1]]));
+}

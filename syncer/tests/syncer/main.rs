@@ -8,5 +8,6 @@ mod fullsync;
 mod laws;
 mod ledger;
 mod plants;
+mod scale;
 mod shared;
 mod world;

@@ -54,6 +54,8 @@ pub struct Topology {
     /// The data directory of `farshore up`, relative to the file's directory; `None`: the caller's default.
     pub data_dir: Option<PathBuf>,
     pub console: Option<SocketAddr>,
+    /// The file with the URL to which the console posts its events, relative to the topology's directory.
+    pub webhook: Option<PathBuf>,
     /// `None`: the files are in the world's directory.
     pub tls: Option<TlsFiles>,
     pub raft: RaftTimes,

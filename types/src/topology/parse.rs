@@ -12,10 +12,12 @@ use std::time::Duration;
 use toml::{Table, Value};
 
 const TOP: Keys = Keys {
-    known: &["format", "name", "data_dir", "console", "tls", "defaults", "raft", "log", "clients", "region", "volume"],
-    later: &["alerts", "limits", "full_sync"],
+    known: &["format", "name", "data_dir", "console", "alerts", "tls", "defaults", "raft", "log", "clients", "region", "volume"],
+    later: &["limits", "full_sync"],
 };
 const CONSOLE: Keys = Keys { known: &["listen"], later: &[] };
+const ALERTS: Keys = Keys { known: &["webhook"], later: &[] };
+const WEBHOOK: Keys = Keys { known: &["url_file"], later: &[] };
 const TLS: Keys = Keys { known: &["ca", "cert", "key"], later: &["client_names"] };
 const DEFAULTS: Keys = Keys { known: &["trash_days", "fencing"], later: &["retention"] };
 const RAFT: Keys = Keys { known: &["heartbeat", "election_timeout"], later: &[] };
@@ -85,6 +87,7 @@ pub(super) fn parse(text: &str, path: &Path) -> Result<Topology, TopologyError> 
         text: text.to_owned(),
         data_dir: top.text("data_dir")?.map(PathBuf::from),
         console: top.section("console", &CONSOLE)?.map(|console| console.required_listener("listen")).transpose()?,
+        webhook: webhook(&top)?,
         tls: top.section("tls", &TLS)?.map(|section| tls(&section)).transpose()?,
         raft: raft(&top)?,
         log: log(&top)?,
@@ -135,6 +138,17 @@ fn trash_days(section: &Section, default: u32) -> Result<u32, TopologyError> {
             Err(section.error(Kind::NotAvailableYet, "trash_days", "other than 0 is not available yet", mend))
         }
     }
+}
+
+/// The URL is in a file, because most services put a secret into it (law 31).
+fn webhook(top: &Section) -> Result<Option<PathBuf>, TopologyError> {
+    let Some(alerts) = top.section("alerts", &ALERTS)? else { return Ok(None) };
+    let webhook = alerts.section("webhook", &WEBHOOK)?.ok_or_else(|| alerts.missing("webhook"))?;
+    if !top.has("console") {
+        let mend = "add [console] listen = \"127.0.0.1:7400\"";
+        return Err(alerts.error(Kind::BadValue, "webhook", "needs the console, which sends the events", mend));
+    }
+    Ok(Some(webhook.required_text("url_file")?.into()))
 }
 
 fn tls(section: &Section) -> Result<TlsFiles, TopologyError> {

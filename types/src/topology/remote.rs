@@ -44,6 +44,7 @@ impl Topology {
             text: String::new(),
             data_dir: None,
             console: None,
+            webhook: None,
             tls: None,
             raft: parse::RAFT_TIMES,
             log: parse::LOG_LIMITS,

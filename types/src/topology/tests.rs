@@ -71,8 +71,15 @@ fn an_unknown_key_is_refused_with_its_neighbour() {
 }
 
 #[test]
+fn law_31_a_webhook_has_its_url_in_a_file() {
+    let alerts = |value: &str| with("[raft]", &format!("[alerts]\nwebhook = {value}\n[raft]"));
+    assert_eq!(alerts("{ url_file = \"hook\" }").unwrap().webhook, Some("hook".into()));
+    assert!(alerts("\"https://example.org/secret\"").is_err_and(|error| !error.to_string().contains("org/secret")));
+}
+
+#[test]
 fn what_comes_later_is_refused_and_never_ignored() {
-    let top = ["[alerts]\n", "[[limits]]\nto = \"eu-west\"", "[full_sync]\n"];
+    let top = ["[[limits]]\nto = \"eu-west\"", "[full_sync]\n"];
     for text in top {
         let key = text.trim_matches(['[', '\n']).split(']').next().unwrap();
         refused(with("[raft]", &format!("{text}\n[raft]")), Kind::NotAvailableYet, key);

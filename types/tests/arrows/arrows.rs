@@ -40,7 +40,7 @@ const TABLE: [(&str, &[&str]); 26] = [
         ],
     ),
     ("farshore-client", &["farshore-wire", "farshore-objects", "farshore-disk", "farshore-types"]),
-    ("farshore-console", &["farshore-wire", "farshore-types"]),
+    ("farshore-console", &["farshore-wire", "farshore-disk", "farshore-types"]),
     ("farshore-history", &["farshore-types"]),
     ("farshore", &ALL),
     (

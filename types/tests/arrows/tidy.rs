@@ -13,7 +13,7 @@ const LONGER: [(&str, &str); 0] = [];
 /// Pages that are to be read at one glance, and the most lines of each.
 const SHORT_PAGES: [(&str, usize); 1] = [("docs/PERFORMANCE.md", 60)];
 /// Files that others wrote, or that a tool writes.
-const NOT_OURS: [&str; 2] = ["LICENSE", "Cargo.lock"];
+const NOT_OURS: [&str; 3] = ["LICENSE", "Cargo.lock", "console/assets/vendor/uPlot.iife.min.js"];
 const DECISIONS: &str = "docs/decisions/";
 const RESULTS: &str = "bench/results/";
 /// What the scripts in `bench` write after DATE-COMMIT into the names of their results.

@@ -54,7 +54,9 @@ fn assert_shown_alike(world: &World, lag: &Value) {
         ("farshore_recoverable_index", "recoverable"),
     ]
     .iter()
-    .map(|(metric, key)| format!("{metric}{{{labels}}} {}", lag[key]))
+    .map(|(metric, key)| {
+        format!("{metric}{{{labels}{}}} {}", if key.ends_with("behind") { ",class=\"live\"" } else { "" }, lag[key])
+    })
     .collect();
     wait_for("/metrics to show the same figures", SOON, || {
         let metrics = console(world, "/metrics");

@@ -54,7 +54,7 @@ async fn search(
             AdminAnswer::Lacking { blocks, next } => (blocks, next),
             other => return Err(unexpected(&region.name, &other)),
         };
-        let is_damaged = matches!(from, Some(LackingCursor::Damaged(_)));
+        let is_damaged = matches!(from, Some(LackingCursor::Damaged(_) | LackingCursor::WrittenOff(_)));
         let look = |wanted: LackingBlock| async move {
             let is_there = match elsewhere {
                 // A damaged object exists, so only its bytes tell.

@@ -67,6 +67,10 @@ pub async fn run(
     }
     let buckets = Buckets::new(&clusters.world, &survey.record);
     report.metadata.absent = absent::list(clusters, to, target.applied, Some(&buckets)).await;
+    if let Some(index) = target.recoverable {
+        // Damaged blocks, and those that are written off, do not hold `recoverable` back.
+        report.data.absent = absent::list(clusters, to, index, Some(&buckets)).await;
+    }
     if json {
         print_json(&report);
     } else {

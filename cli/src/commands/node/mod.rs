@@ -37,8 +37,10 @@ enum Verb {
     /// Restart nodes of this machine one after another; each hands over leadership first
     Restart(RestartArgs),
     /// (not available yet) make a cluster of the nodes that survived
+    #[command(hide = true)]
     Recover(LaterArgs),
     /// (not available yet) free a node's disk
+    #[command(hide = true)]
     Compact(LaterArgs),
 }
 

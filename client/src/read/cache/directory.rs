@@ -115,7 +115,7 @@ impl Directory {
             writes: IoQueue::new(WRITES_MAX, WRITE_SILENCE_MAX),
             looks: IoQueue::new(1, WRITE_SILENCE_MAX),
             lacks_room: AtomicBool::new(false),
-            figures: Arc::new(Figures::new(path)),
+            figures: Arc::new(Figures::new(path, counters.clone())),
             counters,
         }
     }
@@ -222,8 +222,7 @@ impl Directory {
     fn count(&self, key: &BlockKey, stored: &io::Result<bool>) {
         match stored {
             Ok(true) => {
-                self.figures.written.increment(1);
-                self.figures.written_bytes.increment(u64::from(key.size));
+                self.figures.written(key.size);
             }
             Ok(false) => {}
             Err(error) => tracing::debug!(block = %key, "not cached: {error}"),

@@ -1,10 +1,14 @@
 //! Prometheus text. A figure that is not known is an absent series, never 0 (law 28).
 
-use crate::clock;
-use crate::observe::{Observer, RegionReplication, ReplicationStatus};
+mod ledgers;
+
+use crate::observe::Observer;
+use crate::poller::Snapshot;
 use farshore_types::Role;
 use farshore_types::topology::Topology;
+use farshore_wire::parts::Part;
 use farshore_wire::view::{LagView, RegionLag, StatusView};
+use farshore_wire::wall_us;
 use std::fmt::Write;
 
 /// Figures older than this are left out. Their age is still reported (`farshore_observation_age_seconds`).
@@ -23,8 +27,12 @@ const LINE_FAMILIES: [(&str, &str, Figure); 9] = [
         index(line.recoverable)
     }),
     ("farshore_replication_entries_behind", "Entries not applied by the mirror.", |line| index(line.entries_behind)),
-    ("farshore_replication_pending_blocks", "Blocks that the region's bucket owes.", |line| index(line.blocks_behind)),
-    ("farshore_replication_pending_bytes", "Bytes that the region's bucket owes.", |line| index(line.bytes_behind)),
+    ("farshore_stream_connected", "1 while the mirror hears the primary's changelog.", |line| {
+        (line.role == Role::Mirror.label()).then_some(f64::from(u8::from(!line.at_least)))
+    }),
+    ("farshore_replication_written_off_blocks", "Blocks of files that are declared lost for the region.", |line| {
+        index(line.written_off_blocks)
+    }),
     ("farshore_replication_damaged_blocks", "Blocks that the region's bucket had and has lost.", |line| {
         index(line.damaged_blocks)
     }),
@@ -37,19 +45,28 @@ fn index(figure: Option<u64>) -> Option<f64> {
 }
 
 /// Renders everything that `/metrics` shows.
-pub fn render(observer: &Observer, status: Option<&StatusView>, replication: Option<&ReplicationStatus>) -> String {
+pub fn render(observer: &Observer, snapshot: &Snapshot) -> String {
     let mut text = Text::default();
     text.family("farshore_build_info", "Version of this process.", &[(vec![("version", env!("CARGO_PKG_VERSION"))], 1.0)]);
     let view = observer.lag();
     lag(&mut text, &view);
     health(&mut text, &view);
-    heartbeats(&mut text, observer);
     targets(&mut text, observer.topology(), &view.primary);
-    if let Some(status) = status {
-        nodes(&mut text, status);
-    }
-    if let Some(replication) = replication {
-        states(&mut text, replication);
+    heartbeats(&mut text, observer, snapshot);
+    let of_volume = |more: (&'static str, &str)| vec![("volume", view.volume.clone()), (more.0, more.1.to_owned())];
+    let events: Vec<_> = snapshot.event_counts.iter().map(|(kind, count)| (of_volume(("kind", kind)), *count as f64)).collect();
+    text.family("farshore_events_total", "Events that this console has recorded since its start.", &events);
+    let troubles =
+        snapshot.troubles.iter().map(|(what, trouble)| (of_volume(("what", what)), f64::from(u8::from(trouble.is_some()))));
+    text.family(
+        "farshore_console_failing",
+        "1 while the console cannot record or send what it sees.",
+        &troubles.collect::<Vec<_>>(),
+    );
+    // A poller that has stopped knows nothing about now.
+    if snapshot.age_seconds() <= FIGURE_SECONDS_MAX {
+        nodes(&mut text, &view.volume, &snapshot.status);
+        ledgers::render(&mut text, &view, &snapshot.replication);
     }
     text.0
 }
@@ -73,7 +90,9 @@ fn lag(text: &mut Text, view: &LagView) {
     }
     let mut seconds = Vec::new();
     for line in shown() {
-        for (kind, figure) in [("metadata", line.metadata_seconds_behind), ("data", line.data_seconds_behind)] {
+        // The data is never less behind than the metadata. Nothing is recoverable before the history is there.
+        let (metadata, data) = (line.metadata_seconds_behind, line.data_seconds_behind);
+        for (kind, figure) in [("metadata", metadata), ("data", data), ("recoverable", line.recoverable.and(data))] {
             if let Some(figure) = figure {
                 let mut labels = labels(line);
                 labels.push(("kind", kind.to_owned()));
@@ -104,7 +123,7 @@ fn health(text: &mut Text, view: &LagView) {
     text.family("farshore_volume_verdict_info", "How each region stands.", &verdicts);
     text.family("farshore_volume_concern_info", "Why a region is not well; an operator need not act on the level ok.", &concerns);
     let (mut states, mut answers, mut failed) = (Vec::new(), Vec::new(), Vec::new());
-    let now = clock::now_us() as f64 / 1e6;
+    let now = wall_us() as f64 / 1e6;
     for line in &view.regions {
         states.push((with(&line.region, &[("state", line.bucket.state.word())]), 1.0));
         answers.extend(line.bucket.answered_seconds_ago.map(|ago| (with(&line.region, &[]), now - ago)));
@@ -145,14 +164,22 @@ fn troubles(text: &mut Text, view: &LagView) {
     text.family("farshore_replication_pause_expires_timestamp_seconds", "When the pause ends by itself.", &ends);
 }
 
-/// Reports when the console was alive, which is now, and when each region's leader last answered it.
-fn heartbeats(text: &mut Text, observer: &Observer) {
-    let now = clock::now_us() as f64 / 1e6;
-    let mut samples = vec![(vec![("component", "console".to_owned()), ("region", String::new())], now)];
-    for (region, age) in observer.heard_seconds() {
-        if let Some(age) = age {
-            samples.push((vec![("component", "leader".to_owned()), ("region", region)], now - age));
-        }
+/// When each part last got something done, or had nothing to do.
+fn heartbeats(text: &mut Text, observer: &Observer, snapshot: &Snapshot) {
+    let (now, polled) = (wall_us() as f64 / 1e6, snapshot.polled_us as f64 / 1e6);
+    let labels = |part: &str, region: &str, node: &str| -> Labels {
+        let all = [("volume", observer.volume()), ("component", part), ("region", region), ("node", node)];
+        all.into_iter().filter(|(_, value)| !value.is_empty()).map(|(key, value)| (key, value.to_owned())).collect()
+    };
+    let mut samples = vec![(labels(Part::Console.label(), "", ""), snapshot.polled_us.max(snapshot.started_us) as f64 / 1e6)];
+    samples
+        .extend(observer.heard_seconds().iter().filter_map(|(region, age)| Some((labels("leader", region, ""), now - (*age)?))));
+    for node in &snapshot.status.nodes {
+        samples.extend(node.parts.iter().map(|(part, age)| (labels(part, &node.region, &node.name), polled - age)));
+    }
+    for view in snapshot.replication.iter().filter_map(|region| region.known()) {
+        let parts = view.ledger.iter().flat_map(|ledger| &ledger.parts);
+        samples.extend(parts.map(|(part, age)| (labels(part, &view.region, ""), polled - age)));
     }
     text.family("farshore_component_heartbeat_timestamp_seconds", "When each part was alive last.", &samples);
 }
@@ -174,46 +201,31 @@ fn targets(text: &mut Text, topology: &Topology, primary: &str) {
     text.family("farshore_replication_rpo_target_seconds", "The declared recovery point objective.", &samples);
 }
 
-fn nodes(text: &mut Text, status: &StatusView) {
-    let samples: Vec<_> = status
-        .nodes
-        .iter()
-        .map(|node| (vec![("node", node.name.clone()), ("region", node.region.clone()), ("role", node.role.clone())], 1.0))
-        .collect();
-    text.family("farshore_node_role_info", "The role of each node.", &samples);
-}
-
-fn states(text: &mut Text, replication: &ReplicationStatus) {
-    let (mut states, mut workers) = (Vec::new(), Vec::new());
-    for region in &replication.regions {
-        let labels = || vec![("volume", replication.volume.clone()), ("region", region.region().to_owned())];
-        let mut stated = labels();
-        match region {
-            RegionReplication::Known(view) => {
-                stated.push(("state", view.state.clone()));
-                let mut active = labels();
-                active.push(("state", "active".to_owned()));
-                workers.push((active, view.figures.workers as f64));
-            }
-            RegionReplication::Unknown { .. } => stated.push(("state", "unknown".to_owned())),
-        }
-        states.push((stated, 1.0));
+fn nodes(text: &mut Text, volume: &str, status: &StatusView) {
+    let (mut roles, mut offsets) = (vec![], vec![]);
+    for node in &status.nodes {
+        roles.push((vec![("volume", volume), ("node", &node.name), ("region", &node.region), ("role", &node.role)], 1.0));
+        offsets.extend(node.clock_offset_seconds.map(|offset| (vec![("peer", &node.name)], offset)));
     }
-    text.family("farshore_replication_state", "State of each region's replication.", &states);
-    text.family("farshore_workers", "Clients that offer capacity.", &workers);
+    text.family("farshore_node_role_info", "The role of each node.", &roles);
+    text.family("farshore_clock_offset_seconds", "How far a node's clock is at least ahead of the console's.", &offsets);
+    let sessions = status.session_counts.iter().map(|it| {
+        (vec![("volume", volume), ("region", &it.region), ("mode", &it.kind), ("version", &it.version)], it.count as f64)
+    });
+    text.family("farshore_sessions", "Sessions that are connected to the region's cluster.", &sessions.collect::<Vec<_>>());
 }
 
 #[derive(Default)]
 struct Text(String);
 
 impl Text {
-    /// Writes one family of gauges, or nothing if it has no samples.
+    /// Writes one family, or nothing if it has no samples. A name that ends in `_total` is a counter's.
     fn family<V: AsRef<str>>(&mut self, name: &str, help: &str, samples: &[(Vec<(&str, V)>, f64)]) {
         if samples.is_empty() {
             return;
         }
-        let out = &mut self.0;
-        let _ = writeln!(out, "# HELP {name} {help}\n# TYPE {name} gauge");
+        let (out, kind) = (&mut self.0, if name.ends_with("_total") { "counter" } else { "gauge" });
+        let _ = writeln!(out, "# HELP {name} {help}\n# TYPE {name} {kind}");
         for (labels, figure) in samples {
             let labels: Vec<String> = labels.iter().map(|(key, value)| format!("{key}=\"{}\"", escape(value.as_ref()))).collect();
             let _ = writeln!(out, "{name}{{{}}} {figure}", labels.join(","));
@@ -236,7 +248,7 @@ mod tests {
             region: "us-east".into(),
             role: "fenced".into(),
             committed: Some(7),
-            blocks_behind: Some(0),
+            written_off_blocks: Some(0),
             age_seconds: Some(0.5),
             ..RegionLag::default()
         };
@@ -247,7 +259,7 @@ mod tests {
         lag(&mut text, &view);
         let has = |line: &str| text.0.lines().any(|l| l == line);
         assert!(has(r#"farshore_log_committed_index{volume="de\"mo",region="us-east",observer="us-east"} 7"#), "{}", text.0);
-        assert!(has(r#"farshore_replication_pending_blocks{volume="de\"mo",region="us-east",observer="us-east"} 0"#));
+        assert!(has(r#"farshore_replication_written_off_blocks{volume="de\"mo",region="us-east",observer="us-east"} 0"#));
         assert!(has(r#"farshore_volume_fenced{volume="de\"mo",region="us-east",observer="us-east"} 1"#));
         assert!(has(r#"farshore_observation_age_seconds{volume="de\"mo",region="eu-west",observer="us-east"} 90"#));
         assert!(!text.0.contains("farshore_recoverable_index") && !text.0.contains("lag_seconds"), "{}", text.0);
@@ -256,7 +268,7 @@ mod tests {
 
     #[test]
     fn targets_come_from_the_topology() {
-        let topology = Topology::parse(include_str!("../../topology.toml"), "topology.toml").unwrap();
+        let topology = Topology::parse(include_str!("../../../topology.toml"), "topology.toml").unwrap();
         let mut text = Text::default();
         targets(&mut text, &topology, "us-east");
         assert!(text.0.contains(r#"{volume="demo",region="eu-west",kind="data"} 10"#), "{}", text.0);
@@ -264,10 +276,10 @@ mod tests {
 
     #[test]
     fn every_family_has_one_type_line_and_every_line_parses() {
-        let topology = Topology::parse(include_str!("../../topology.toml"), "topology.toml").unwrap();
+        let topology = Topology::parse(include_str!("../../../topology.toml"), "topology.toml").unwrap();
         let observer =
             Observer::new(farshore_wire::tls::Identity::sample(farshore_wire::tls::Holder::Operator), topology, "demo");
-        let text = render(&observer, Some(&StatusView::default()), None);
+        let text = render(&observer, &Snapshot::default());
         let types: Vec<&str> = text.lines().filter(|line| line.starts_with("# TYPE")).collect();
         let unique: std::collections::BTreeSet<&&str> = types.iter().collect();
         assert_eq!(types.len(), unique.len());
@@ -293,7 +305,7 @@ mod tests {
             ..RegionLag::default()
         };
         let mut view = LagView { volume: "demo".into(), observer: "us-east".into(), regions: vec![line], ..LagView::default() };
-        view.verdicts = crate::observe::judge(&Topology::parse(include_str!("../../topology.toml"), "t").unwrap(), &view);
+        view.verdicts = crate::observe::judge(&Topology::parse(include_str!("../../../topology.toml"), "t").unwrap(), &view);
         let mut text = Text::default();
         health(&mut text, &view);
         for expected in [

@@ -1,0 +1,388 @@
+//! `farshore info`, `wait` and `locate`: which regions have the blocks of which files.
+//!
+//! They ask the ledgers and not the buckets. `farshore heal` compares the two.
+
+use crate::error::{CliError, Done, EXIT_DONE, EXIT_LATE, EXIT_UNKNOWN};
+use crate::files;
+use crate::moment;
+use crate::output::{Table, bytes, known, note, print, print_bytes, print_json};
+use crate::topology_file::WorldArgs;
+use farshore_console::observe::Observer;
+use farshore_types::name::{printable, text};
+use farshore_types::topology::RegionSpec;
+use farshore_types::{BlockKey, Presence, Role};
+use farshore_wire::admin::{AdminAnswer, AdminCall};
+use farshore_wire::admin_client::{AdminError, unexpected};
+use farshore_wire::inventory::{FilePage, WalkCursor};
+use farshore_wire::view::{LagView, RegionLag};
+use futures::future::join_all;
+use serde::Serialize;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStrExt;
+use std::time::Duration;
+
+const LOOK_EVERY: Duration = Duration::from_millis(200);
+
+pub const WAIT_HELP: &str = "\
+It waits for what was committed when it began, so close or fsync the files first. With a PATH and --data it waits for the blocks of those \
+files alone, and may miss one that is renamed meanwhile. The exit code is 0 when all is there, 3 after the timeout, and 1 if it cannot arrive, such as blocks that are written off.";
+pub const LOCATE_HELP: &str = "\
+A file is listed if no other region is known to have one of its blocks. That region itself is not asked, so it may be lost. The exit code is 4 \
+if a cluster did not answer. The list may then be too long; without the primary it also lacks the files that no mirror has heard of.";
+
+#[derive(Debug, clap::Args)]
+pub struct InfoArgs {
+    /// A file or a directory
+    #[arg(value_name = "VOLUME:/PATH")]
+    path: OsString,
+    /// Also list each block
+    #[arg(long)]
+    blocks: bool,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    world: WorldArgs,
+}
+
+#[derive(Debug, clap::Args)]
+pub struct WaitArgs {
+    /// The volume's name in the topology
+    volume: String,
+    /// Only this file or tree
+    #[arg(value_name = "/PATH")]
+    path: Option<OsString>,
+    /// The region at which it is to arrive
+    #[arg(long)]
+    region: String,
+    /// Wait for the blocks too, and not only for names and attributes
+    #[arg(long)]
+    data: bool,
+    /// Give up after so long, such as 5m [default: never]
+    #[arg(long, value_name = "DURATION", value_parser = moment::length)]
+    timeout: Option<Duration>,
+    #[command(flatten)]
+    world: WorldArgs,
+}
+
+#[derive(Debug, clap::Args)]
+pub struct LocateArgs {
+    /// The volume [default: the topology's only one]
+    volume: Option<String>,
+    /// The region without whose bucket the files could not be read
+    #[arg(long, value_name = "REGION")]
+    only_in: String,
+    /// Look only at this tree
+    #[arg(long, value_name = "/PATH", default_value = "/")]
+    path: OsString,
+    /// End each path with a zero byte, and print it as it is
+    #[arg(long, short = '0')]
+    null: bool,
+    #[command(flatten)]
+    world: WorldArgs,
+}
+
+/// Reads the files below a path from one cluster, and asks the ledgers about their blocks.
+struct Walk<'a> {
+    observer: &'a Observer,
+    source: &'a RegionSpec,
+    path: &'a [u8],
+    /// Regions that have failed to answer. [`Walk::presences`] does not ask them again.
+    silent: RefCell<BTreeSet<String>>,
+}
+
+impl<'a> Walk<'a> {
+    /// From the primary. While that is not heard, from a mirror, which it says.
+    async fn begin(observer: &'a Observer, path: &'a [u8]) -> Result<Walk<'a>, CliError> {
+        let view = observer.poll_lag().await;
+        let source = observer.topology().region(&view.observer);
+        let source = source.ok_or_else(|| CliError::failed("no cluster answers", "see `farshore status`"))?;
+        let silent = BTreeSet::from_iter(view.stale.then(|| view.primary.clone()).filter(|primary| *primary != source.name));
+        if view.stale {
+            note(&format!("the primary is not heard: these are the files that {} knows", source.name));
+        }
+        Ok(Walk { observer, source, path, silent: silent.into() })
+    }
+
+    async fn page(&self, after: Option<WalkCursor>) -> Result<FilePage, AdminError> {
+        match self.observer.ask(self.source, &AdminCall::Files { path: self.path.to_vec(), after }).await? {
+            AdminAnswer::Files(page) => Ok(page),
+            other => Err(unexpected(&self.source.name, &other)),
+        }
+    }
+
+    /// For each block of the page, in order.
+    async fn presence(&self, region: &RegionSpec, page: &FilePage) -> Result<Vec<Presence>, AdminError> {
+        let blocks: Vec<BlockKey> = page.files.iter().flat_map(|file| file.blocks.iter().copied()).collect();
+        let (count, call) = (blocks.len(), AdminCall::Presence { region: region.name.clone(), index: page.index, blocks });
+        match self.observer.ask(if region.nodes.is_empty() { self.source } else { region }, &call).await? {
+            AdminAnswer::Presence { blocks } if blocks.len() == count => Ok(blocks),
+            other => Err(unexpected(&region.name, &other)),
+        }
+    }
+
+    /// The same of several regions; `None` for one that does not answer.
+    async fn presences(&self, regions: &[&RegionSpec], page: &FilePage) -> Vec<Option<Vec<Presence>>> {
+        let ask = async |region: &&RegionSpec| {
+            let is_silent = self.silent.borrow().contains(&region.name);
+            let answer = if is_silent { return None } else { self.presence(region, page).await };
+            let silence = |error: &AdminError| {
+                note(&format!("it is not known what {} has: {error}", region.name));
+                self.silent.borrow_mut().insert(region.name.clone());
+            };
+            answer.inspect_err(silence).ok()
+        };
+        join_all(regions.iter().map(ask)).await
+    }
+
+    fn exit_code(&self) -> u8 {
+        if self.silent.borrow().is_empty() { EXIT_DONE } else { EXIT_UNKNOWN }
+    }
+}
+
+fn word(presence: Presence) -> &'static str {
+    match presence {
+        Presence::Present => "present",
+        Presence::Owed => "owed",
+        Presence::Damaged => "damaged",
+        Presence::WrittenOff => "written_off",
+        Presence::Dropped => "dropped",
+    }
+}
+
+#[derive(Debug, Default, Serialize)]
+struct Info {
+    path: String,
+    files: u64,
+    bytes: u64,
+    block_count: u64,
+    /// The number of blocks by their state; `null` for a region that does not answer.
+    regions: BTreeMap<String, Option<BTreeMap<&'static str, u64>>>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    blocks: Vec<BlockInfo>,
+}
+
+#[derive(Debug, Serialize)]
+struct BlockInfo {
+    block: String,
+    file: String,
+    regions: BTreeMap<String, Option<&'static str>>,
+}
+
+const COUNTED: [Presence; 4] = [Presence::Present, Presence::Owed, Presence::Damaged, Presence::WrittenOff];
+
+pub async fn info(args: InfoArgs) -> Done {
+    let remote = files::parse(&args.path)?;
+    let (observer, inside) = (args.world.running()?.observer(Some(&remote.volume))?, remote.inside());
+    let (walk, regions) = (Walk::begin(&observer, &inside).await?, Vec::from_iter(observer.topology().regions()));
+    let zeros = |region: &&RegionSpec| (region.name.clone(), Some(COUNTED.map(|it| (word(it), 0)).into()));
+    let mut info = Info { path: text(&remote.whole()), regions: regions.iter().map(zeros).collect(), ..Info::default() };
+    let (mut cursor, mut last) = (Some(None), None);
+    while let Some(after) = cursor {
+        let page = walk.page(after).await?;
+        let presences = walk.presences(&regions, &page).await;
+        for (region, presence) in regions.iter().zip(&presences) {
+            let counts = info.regions.entry(region.name.clone()).or_default();
+            counts.take_if(|_| presence.is_none());
+            if let Some(counts) = counts {
+                presence.iter().flatten().for_each(|it| *counts.entry(word(*it)).or_default() += 1);
+            }
+        }
+        for file in page.files.iter().filter(|file| last.replace(file.path.clone()).as_ref() != Some(&file.path)) {
+            (info.files, info.bytes) = (info.files + 1, info.bytes.saturating_add(file.size));
+        }
+        for (at, (file, block)) in
+            page.files.iter().flat_map(|file| file.blocks.iter().map(move |block| (file, block))).enumerate()
+        {
+            let of_region = |(region, all): (&&RegionSpec, &Option<Vec<Presence>>)| {
+                (region.name.clone(), all.as_ref().map(|all| word(all[at])))
+            };
+            let regions = regions.iter().zip(&presences).map(of_region);
+            info.blocks.extend(args.blocks.then(|| BlockInfo {
+                block: block.to_string(),
+                file: text(&file.path),
+                regions: regions.collect(),
+            }));
+            info.block_count += 1;
+        }
+        cursor = page.next.map(Some);
+    }
+    if args.json {
+        print_json(&info);
+    } else {
+        print(&render(&info));
+    }
+    Ok(walk.exit_code())
+}
+
+fn render(info: &Info) -> String {
+    let mut regions = Table::new(&["REGION", "PRESENT", "OWED", "DAMAGED", "WRITTEN OFF"]);
+    for (region, counts) in &info.regions {
+        let cells = COUNTED.map(|it| known(counts.as_ref(), |counts| counts[word(it)].to_string()));
+        regions.row([region.clone()].into_iter().chain(cells).collect());
+    }
+    let mut blocks =
+        Table::new(&["BLOCK"].into_iter().chain(info.regions.keys().map(String::as_str)).chain(["FILE"]).collect::<Vec<_>>());
+    for block in &info.blocks {
+        let cells = block.regions.values().map(|it| known(*it, str::to_owned));
+        blocks.row([block.block.clone()].into_iter().chain(cells).chain([block.file.clone()]).collect());
+    }
+    let blocks = if info.blocks.is_empty() { String::new() } else { format!("\n{}", blocks.render()) };
+    format!(
+        "{}  {} files, {}, {} blocks\n\n{}{blocks}",
+        info.path,
+        info.files,
+        bytes(info.bytes),
+        info.block_count,
+        regions.render()
+    )
+}
+
+pub async fn locate(args: LocateArgs) -> Done {
+    let world = args.world.running()?;
+    let (only, observer) = (world.region(&args.only_in)?, world.observer(args.volume.as_deref())?);
+    let others: Vec<_> = world.topology.regions().iter().filter(|region| region.name != only.name).collect();
+    let (walk, mut cursor, mut last) = (Walk::begin(&observer, args.path.as_bytes()).await?, Some(None), None);
+    while let Some(after) = cursor {
+        let page = walk.page(after).await?;
+        let presences: Vec<_> = walk.presences(&others, &page).await.into_iter().flatten().collect();
+        let mut blocks = 0..;
+        for file in page.files {
+            // A block that was dropped in the meantime has a successor, of which nothing is known.
+            let alone =
+                blocks.by_ref().take(file.blocks.len()).filter(|at| presences.iter().all(|all| all[*at] != Presence::Present));
+            if alone.count() > 0 && last.replace(file.path.clone()).as_ref() != Some(&file.path) {
+                print_bytes(&if args.null {
+                    [&file.path[..], b"\0"].concat()
+                } else {
+                    (printable(&text(&file.path)) + "\n").into_bytes()
+                });
+            }
+        }
+        cursor = page.next.map(Some);
+    }
+    Ok(walk.exit_code())
+}
+
+/// One `wait`. `awaited` says what it waits for now.
+struct Waiter<'a> {
+    observer: &'a Observer,
+    region: &'a RegionSpec,
+    awaited: RefCell<String>,
+}
+
+pub async fn wait(args: WaitArgs) -> Done {
+    let world = args.world.running()?;
+    let (region, observer) = (world.region(&args.region)?, world.observer(Some(&args.volume))?);
+    if region.nodes.is_empty() && !args.data {
+        return Err(CliError::usage(format!("{} has only a bucket, and gets no metadata", region.name), "add --data"));
+    }
+    let waiter = Waiter { observer: &observer, region, awaited: "the primary to answer".to_owned().into() };
+    let arrived = waiter.run(args.path.as_deref().map(OsStrExt::as_bytes), args.data);
+    let Ok(index) = tokio::time::timeout(args.timeout.unwrap_or(Duration::MAX), arrived).await else {
+        let what = format!("the time is over while waiting for {}", waiter.awaited.borrow());
+        return Err(CliError { exit: EXIT_LATE, what, mend: "`farshore replication status` says what holds it up".to_owned() });
+    };
+    print(&format!(
+        "{}  has {} as of entry {}\n",
+        region.name,
+        if args.data { "metadata and data" } else { "the metadata" },
+        index?
+    ));
+    Ok(EXIT_DONE)
+}
+
+impl Waiter<'_> {
+    async fn pause(&self, awaited: String) {
+        self.awaited.replace(awaited);
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+
+    /// The lag, and the region's line of it. Fails if waiting is of no use. `failovers` is their number when it began.
+    async fn look(&self, failovers: u32) -> Result<(LagView, RegionLag), CliError> {
+        let (view, name) = (self.observer.poll_lag().await, &self.region.name);
+        let line = line(&view, name).cloned().unwrap_or_default();
+        if view.failovers != failovers {
+            return Err(hopeless("there was a failover, which may have lost it"));
+        }
+        if line.diverged || [Role::Fenced, Role::Retired].iter().any(|role| line.role == role.label()) {
+            return Err(hopeless(&format!("{name} does not follow the primary")));
+        }
+        Ok((view, line))
+    }
+
+    /// Returns the last entry that it has waited for.
+    async fn run(&self, path: Option<&[u8]>, data: bool) -> Result<u64, CliError> {
+        let (first, source, mut index) = loop {
+            let view = self.observer.poll_lag().await;
+            let committed = line(&view, &view.primary).and_then(|line| line.committed).filter(|_| !view.stale);
+            match committed.zip(self.observer.topology().region(&view.primary)) {
+                Some((committed, source)) => break (view, source, committed),
+                None => self.pause("the primary to answer".to_owned()).await,
+            }
+        };
+        if let Some(path) = path {
+            let walk = Walk { observer: self.observer, source, path, silent: RefCell::default() };
+            index = index.max(self.files(&walk, data, first.failovers).await?);
+        }
+        let (name, whole) = (&self.region.name, data && path.is_none());
+        loop {
+            let (view, line) = self.look(first.failovers).await?;
+            let reached = match () {
+                () if whole && line.written_off_blocks > Some(0) => {
+                    return Err(hopeless(&format!("blocks are written off for {name}")));
+                }
+                () if whole => line.recoverable.filter(|_| line.damaged_blocks == Some(0)),
+                () if *name != view.primary && line.has_own_history() => None,
+                () if *name == view.primary || self.region.nodes.is_empty() => line.committed,
+                () => line.mirror_applied,
+            };
+            if reached >= Some(index) {
+                return Ok(index);
+            }
+            self.pause(format!("entry {index}: {name} is at {}", known(reached, |reached| reached.to_string()))).await;
+        }
+    }
+
+    /// Checks that the path exists, and with `data` waits for its blocks. Returns the entry as of which it has read the last file.
+    async fn files(&self, walk: &Walk<'_>, data: bool, failovers: u32) -> Result<u64, CliError> {
+        let (mut after, mut read) = (None, None);
+        loop {
+            let page = match if let Some(page) = read.take() { Ok(page) } else { walk.page(after.clone()).await } {
+                Ok(page) => page,
+                Err(error @ AdminError::Failed { .. }) => return Err(error.into()),
+                Err(error) => {
+                    self.look(failovers).await?;
+                    self.pause(format!("the primary: {error}")).await;
+                    continue;
+                }
+            };
+            match if data { walk.presence(self.region, &page).await } else { Ok(vec![]) } {
+                Ok(all) if all.contains(&Presence::WrittenOff) => return Err(hopeless("some of its blocks are written off")),
+                Ok(all) if all.iter().all(|it| *it == Presence::Present) => match page.next.filter(|_| data) {
+                    Some(next) => after = Some(next),
+                    None => return Ok(page.index.0),
+                },
+                Ok(all) => {
+                    // A file that was rewritten or compacted has other blocks now, so its page is read again.
+                    read = (!all.contains(&Presence::Dropped)).then_some(page);
+                    self.pause(format!("at least {} blocks", all.iter().filter(|it| **it != Presence::Present).count())).await;
+                }
+                Err(error) => {
+                    self.look(failovers).await?;
+                    self.pause(format!("{}: {error}", self.region.name)).await;
+                }
+            }
+        }
+    }
+}
+
+fn line<'a>(view: &'a LagView, region: &str) -> Option<&'a RegionLag> {
+    view.regions.iter().find(|line| line.region == region)
+}
+
+fn hopeless(why: &str) -> CliError {
+    CliError::failed(format!("it cannot arrive: {why}"), "see `farshore status` and `farshore info`")
+}

@@ -1,0 +1,71 @@
+//! What a mount has done since it began, for `farshore stats` and `farshore profile`.
+
+use crate::Volume;
+use farshore_wire::usage;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Instant;
+
+/// A number of calls, and the time that they took together.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Timed {
+    pub count: u64,
+    pub nanoseconds: u64,
+}
+
+/// Adds up calls of any thread.
+#[derive(Debug, Default)]
+pub(crate) struct Timer {
+    count: AtomicU64,
+    nanoseconds: AtomicU64,
+}
+
+impl Timer {
+    /// Counts a call that ends now.
+    pub fn record(&self, began: Instant) {
+        self.count.fetch_add(1, Ordering::Relaxed);
+        self.nanoseconds.fetch_add(began.elapsed().as_nanos() as u64, Ordering::Relaxed);
+    }
+
+    pub fn total(&self) -> Timed {
+        Timed { count: self.count.load(Ordering::Relaxed), nanoseconds: self.nanoseconds.load(Ordering::Relaxed) }
+    }
+}
+
+/// Totals, except for memory and buffer. The copies that the mount makes as a worker are not in those of the buckets.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct MountStats {
+    pub cpu_seconds: f64,
+    pub memory_bytes: Option<u64>,
+    /// Written, and not committed yet.
+    pub buffered_bytes: u64,
+    /// The kernel's requests, by their kind, and the bytes of its reads and writes.
+    pub operations: BTreeMap<String, Timed>,
+    pub read_bytes: u64,
+    pub written_bytes: u64,
+    /// Calls to the metadata cluster that somebody waited for.
+    pub metadata: Timed,
+    pub cache_read_bytes: u64,
+    pub cache_written_bytes: u64,
+    pub bucket_read_bytes: u64,
+    pub bucket_written_bytes: u64,
+}
+
+impl MountStats {
+    /// All that does not concern the kernel.
+    pub(crate) fn of(volume: &Volume) -> MountStats {
+        let counters = volume.counters();
+        MountStats {
+            cpu_seconds: usage::cpu_seconds(),
+            memory_bytes: usage::memory_bytes(),
+            buffered_bytes: volume.buffered_bytes(),
+            metadata: volume.session().calls.total(),
+            cache_read_bytes: counters.cache_read_bytes.load(Ordering::Relaxed),
+            cache_written_bytes: counters.cache_written_bytes.load(Ordering::Relaxed),
+            bucket_read_bytes: counters.health.bytes_of("get"),
+            bucket_written_bytes: counters.health.bytes_of("put"),
+            ..MountStats::default()
+        }
+    }
+}

@@ -1,0 +1,89 @@
+// Asks the console for what the present page needs, and draws the page each second.
+
+import { begin } from "./actions.js";
+import { drawCharts } from "./charts.js";
+import { ask, h, known, link, moment, morph, place, seconds, toned } from "./dom.js";
+import { lagPage, regionsOf } from "./lag.js";
+import { bucketsPage, clustersPage, volumePage } from "./pages.js";
+
+const PAGES = { lag: lagPage, volume: volumePage, clusters: clustersPage, buckets: bucketsPage };
+/** The page is grey when the console has not answered, or has not polled, for so many seconds. */
+const FRESH_SECONDS = 5;
+
+/** The last answer to each question, by its path. */
+const answers = new Map();
+
+/** Returns the last answer as `{ value, error, age }`. Asks again in the background if that is `every` seconds old, and then draws. */
+function latest(path, every) {
+  if (!answers.has(path)) answers.set(path, { askedAt: -Infinity });
+  const entry = answers.get(path), now = performance.now() / 1000;
+  entry.usedAt = now;
+  if (!entry.asking && now - entry.askedAt >= every) {
+    Object.assign(entry, { asking: true, askedAt: now });
+    ask(path)
+      .then(value => ({ value, error: null, answeredAt: performance.now() / 1000 }), error => ({ error: error.message }))
+      .then(result => { Object.assign(entry, result, { asking: false }); draw(); });
+  }
+  return { value: entry.value, error: entry.error, age: now - entry.answeredAt };
+}
+
+/** Why the figures are not of now; null if they are. */
+function staleness({ value, error, age }) {
+  if (error || age > FRESH_SECONDS) return `the console does not answer (${error ?? "for " + seconds(age)})`;
+  if (!known(value.polled_seconds_ago)) return "the console has finished no poll yet";
+  return value.polled_seconds_ago > FRESH_SECONDS ? `the console has finished no poll for ${seconds(value.polled_seconds_ago)}` : null;
+}
+
+function header(view, page, stale) {
+  const { lag, notices } = view;
+  const why = stale ?? (lag.stale ? "the primary is not heard" : null);
+  const tab = name => link({ page: name }, name[0].toUpperCase() + name.slice(1), name === page && "page");
+  const primary = lag.primary ? `epoch ${lag.epoch}, primary ${lag.primary}, leader ${lag.leader ?? "unknown"}` : "no primary is known";
+  return h("header", { id: "header" },
+    h("h1", null, "Farshore ", toned("grey", lag.volume)),
+    h("nav", { "aria-label": "Pages" }, Object.keys(PAGES).map(tab)),
+    h("span", { id: "epoch" }, primary),
+    toned("grey", view.may_act ? "operator" : "view only"),
+    h("span", { id: "state", class: why ? "bad" : "ok" }, why ? `STALE: ${why}` : `live, ${moment(view.now_us)}`),
+    notices.length > 0 && h("ul", { id: "notices", class: "late", tabindex: 0 }, notices.map(notice => h("li", null, notice))));
+}
+
+/** Tells a screen reader, and the tab's title, which regions are not well. Only a change is spoken. */
+function announce(view, stale) {
+  const unwell = regionsOf(view).filter(region => region.verdict.verdict !== "ok");
+  const words = unwell.slice(0, 3).map(region => `${region.name} ${region.verdict.verdict}`).join(", ");
+  const summary = stale ? "STALE" : (words || "all is well") + (unwell.length > 3 ? ` and ${unwell.length - 3} more` : "");
+  document.title = `${summary} · ${view.lag.volume} · Farshore`;
+  const spoken = document.getElementById("announcement");
+  if (spoken.textContent !== summary) spoken.textContent = summary;
+}
+
+function draw() {
+  const overview = latest("overview", 0.9), main = document.getElementById("main");
+  if (!overview.value) return main.replaceChildren(h("p", null, overview.error ?? "Asking the console."));
+  const page = Object.hasOwn(PAGES, place().page) ? place().page : "lag";
+  const view = overview.value, stale = staleness(overview);
+  morph(document.getElementById("header"), header(view, page, stale));
+  const { sections, charts } = PAGES[page](view, latest);
+  morph(main, h("main", { id: "main", class: page + (stale ? " stale" : "") }, sections));
+  if (charts) drawCharts(charts);
+  announce(view, stale);
+  for (const [path, entry] of answers) if (performance.now() / 1000 - entry.usedAt > 60) answers.delete(path);
+}
+
+/** An operator's link brings the key in the address. It must not stay there, where it would be copied and bookmarked. */
+function arrive() {
+  if (place().key) {
+    sessionStorage.setItem("key", place().key);
+    history.replaceState(null, "", "/");
+  }
+  draw();
+}
+
+document.addEventListener("click", event => {
+  const button = event.target.closest("button[data-action]");
+  if (button) begin(JSON.parse(button.dataset.action));
+});
+addEventListener("hashchange", arrive);
+setInterval(draw, 1000);
+arrive();

@@ -1,0 +1,93 @@
+// The pages about the volume, the clusters and the buckets.
+
+import { button } from "./actions.js";
+import { bar, bytes, count, facts, figure, h, known, link, moment, note, percent, place, plural, rate, seconds, section, table, text, toned }
+  from "./dom.js";
+import { partList } from "./lag.js";
+
+/** Clients on one page of their list. */
+const CLIENTS = 50;
+
+export function volumePage(view, latest) {
+  const { volume, staged } = view;
+  const summary = !volume ? note("Unknown: no cluster describes the volume.") : facts([
+    ["Used", `${bytes(volume.used_bytes)} in ${plural(volume.used_inodes, "inode")}`], ["Block size", bytes(volume.block_size)],
+    ["Mirrors", volume.mirrors.join(", ") || "none"], ["UUID", volume.uuid], ["State machine", `version ${volume.machine}`],
+  ]);
+  const waiting = staged.map(it => [it.host, text(it.mount), plural(it.files, "file"), bytes(it.bytes), it.since, text(it.conflicts.join(", "))]);
+  const path = place().path ?? "";
+  return { sections: [
+    section("volume", "Volume", null, summary), tree(path, latest(`tree?path=${encodeURIComponent(path)}`, 30)), clients(latest("sessions", 4.9)),
+    staged.length > 0 && section("staged", "Data that clients could not commit", null,
+      table(["Host", "Mount", "Files", "Bytes", "Since", "Conflicts"], waiting)),
+  ] };
+}
+
+function tree(path, { value, error }) {
+  const parts = path.split("/").filter(Boolean), to = names => ({ path: names.join("/") });
+  const above = [link(to([]), "root"), (value?.names ?? []).map((name, at) => link(to(parts.slice(0, at + 1)), `/ ${name}`))];
+  const entries = (value?.entries ?? []).toSorted((one, other) => other.bytes - one.bytes);
+  const row = it => [
+    known(it.directory) ? link(to([...parts, it.directory]), it.name + "/") : it.name,
+    figure(it.bytes, bytes, it.at_least), bar(it.bytes, entries[0].bytes), figure(it.files, count, it.at_least),
+  ];
+  return section("tree", "Files", null, h("nav", { "aria-label": "Directories above" }, above),
+    error ? note(`Unknown: ${error}`) : table(["Name", "Size", "Share", "Files"], entries.map(row), value ? "It is empty." : "Asking."),
+    value?.more && note("These are its first names. farshore ls lists all."));
+}
+
+function clients({ value = [], error }) {
+  const all = value.flatMap(cluster => cluster.sessions ?? []), isWell = it => Number(known(it.activity) && !it.trouble);
+  all.sort((one, other) => isWell(one) - isWell(other) || one.host.localeCompare(other.host, "en", { numeric: true }));
+  const from = Math.max(0, Math.min(Number(place().from) || 0, all.length - 1));
+  const row = it => [
+    `${it.host}:${it.pid}`, it.region, it.kind, text(it.mount), it.version || toned("grey", "unknown"), text(it.options),
+    it.activity ? figure(it.seen_seconds_ago, seconds) : toned("late", "away"), toned("bad", text(it.trouble ?? "")),
+  ];
+  const versions = Object.entries(Object.groupBy(all, it => it.version || "unknown")).map(([version, some]) => `${count(some.length)} of ${version}`);
+  const pages = [from > 0 && link({ from: from - CLIENTS }, "Previous"), from + CLIENTS < all.length && link({ from: from + CLIENTS }, "Next")];
+  return section("clients", "Clients", all.length > CLIENTS && h("nav", { "aria-label": "More clients" }, pages),
+    h("div", null, [{ region: "console", error }, ...value].filter(it => it.error).map(it => note(`Unknown in ${it.region}: ${it.error}`))),
+    h("p", null, `${plural(all.length, "client")}${all.length ? ": " + versions.join(", ") : "."}`),
+    table(["Client", "Region", "Kind", "Mount", "Version", "Options", "Seen", "Trouble"], all.slice(from, from + CLIENTS).map(row), ""));
+}
+
+export function clustersPage(view) {
+  const row = ({ name, role, address, applied, version, usage, parts, trouble, clock_offset_seconds: offset, certificate_expires: expires }) => [
+    name, toned(role === "down" ? "bad" : null, role), address, figure(version, String), figure(applied), figure(usage?.cpu, percent),
+    figure(usage?.memory_bytes, bytes), figure(usage?.disk_free_bytes, free => `${bytes(free)} of ${bytes(usage.disk_bytes)}`),
+    figure(usage?.log_bytes, log => `${bytes(log)} of ${bytes(usage.log_limit_bytes)}`), figure(offset, it => `${it.toFixed(3)} s`),
+    figure(expires, it => moment(it * 1e6).slice(0, 10)), [partList(parts, view.stopped_seconds), toned("bad", text(trouble ?? ""))],
+  ];
+  const headings = ["Node", "Role", "Address", "Version", "Applied", "CPU", "Memory", "Disk free", "Log", "Clock", "Certificate until", "Parts"];
+  const up = view.nodes.filter(node => node.role !== "down").length;
+  const clusters = Object.entries(Object.groupBy(view.nodes, node => node.region));
+  return { sections: [
+    section("clusters", "Clusters", button(view, { action: "restart" }), h("p", null, `${up} of ${plural(view.nodes.length, "node")} answer.`)),
+    clusters.map(([region, nodes], at) => section(`cluster-${at}`, region, null, table(headings, nodes.map(row)))),
+  ] };
+}
+
+/** The upper end of the class of durations that holds a quantile. Class N ends at 2^N ms. */
+function quantile({ durations, requests }, part) {
+  let below = 0;
+  const at = durations.findIndex(it => (below += it) >= part * requests * 0.999999);
+  return at < 0 ? "-" : `< ${at < 10 ? `${2 ** at} ms` : seconds(2 ** at / 1000)}`;
+}
+
+export function bucketsPage(view) {
+  const share = (part, it, tone) => toned(part > 0 ? tone : null, percent(it.requests ? part / it.requests : 0));
+  const row = it => [
+    it.operation, it.from, `${count(it.requests)}/s`, share(it.failed, it, "bad"), share(it.throttled, it, "late"), quantile(it, 0.5),
+    quantile(it, 0.99), rate(it.bytes),
+  ];
+  const headings = ["Operation", "Clients in", "Requests", "Errors", "Throttled", "Median", "99 %", "Bytes"];
+  const bucket = ({ region, url, health, operations }, at) => {
+    const failures = health.seen.flatMap(({ from, failed = {} }) => Object.entries(failed).map(([why, times]) => `${why} (${times}, from ${from})`));
+    return section(`bucket-${at}`, region, null,
+      h("p", null, h("b", { class: { ok: "ok", unknown: "grey" }[health.state] ?? "bad" }, health.state), ` ${url}; last answer: `,
+        figure(health.answered_seconds_ago, ago => `${seconds(ago)} ago`), failures.length > 0 && toned("bad", `; ${failures.join(", ")}`)),
+      table(headings, operations.map(row), "No client has reported a request lately."));
+  };
+  return { sections: view.buckets.map(bucket) };
+}

@@ -1,0 +1,89 @@
+//! Answers the calls about files: their blocks, where those are, and the sizes of trees.
+
+use super::regions::region_named;
+use super::{Admin, Failure};
+use crate::{ledgers, local, walk};
+use farshore_meta::kv::KvRead;
+use farshore_types::name::quoted;
+use farshore_types::{Attr, BlockKey, LogIndex, NodeKind, Presence, Role};
+use farshore_wire::admin::AdminAnswer;
+use farshore_wire::inventory::{FileBlocks, FilePage, PAGE_BLOCKS, TreeEntry, TreeView, WalkCursor};
+use std::collections::VecDeque;
+use std::time::Duration;
+
+/// Most names of a directory that are shown with their sizes, and the time after which the counting ends.
+const TREE_NAMES: u32 = 500;
+const TREE_US: u64 = 2_000_000;
+/// The pause after each page of a tree, in which the node serves its clients.
+const TREE_PAUSE: Duration = Duration::from_millis(1);
+
+impl Admin {
+    pub(super) fn resolve(&self, path: &[u8]) -> Result<Attr, Failure> {
+        let missing = || Failure::Message(format!("the volume has no {}; symbolic links are not followed here", quoted(path)));
+        self.state.read(|kv| walk::resolve(kv, path))?.ok_or_else(missing)
+    }
+
+    /// Refuses in a cluster whose state says nothing about the primary's history.
+    fn check_history(&self) -> Result<(), Failure> {
+        let is_apart = |kv: &dyn KvRead| Ok(local::diverged(kv)?.is_some() || crate::handover::fork(kv)?.is_some());
+        if self.state.read(is_apart)? || matches!(self.state.role()?, Role::Fenced | Role::Retired) {
+            return Err(Failure::Message(format!("{} does not follow the primary; see `farshore status`", self.config.region)));
+        }
+        Ok(())
+    }
+
+    pub(super) fn files(&self, path: &[u8], after: Option<WalkCursor>) -> Result<FilePage, Failure> {
+        self.check_history()?;
+        let (top, block_size) = (self.resolve(path)?, self.volume()?.block_size);
+        let (index, (files, next)) =
+            self.state.read(|kv| Ok((farshore_meta::header(kv)?.index, walk::page(kv, &top, after, Some(block_size))?)))?;
+        let file = |(names, attr, blocks): walk::Visit| {
+            let path = [path.strip_suffix(b"/").unwrap_or(path).to_vec()].into_iter().chain(names).collect::<Vec<_>>();
+            FileBlocks { path: path.join(&b'/'), ino: attr.ino, size: attr.size, blocks }
+        };
+        Ok(FilePage { index, files: files.into_iter().map(file).collect(), next })
+    }
+
+    /// A mirror also answers for regions that have only a bucket, as of its last entry.
+    pub(super) fn presence(&self, region: &str, index: LogIndex, blocks: &[BlockKey]) -> Result<AdminAnswer, Failure> {
+        self.check_history()?;
+        if blocks.len() > PAGE_BLOCKS {
+            return Err(Failure::Message(format!("ask for at most {PAGE_BLOCKS} blocks at once")));
+        }
+        let id = region_named(&self.volume()?, region)?.id;
+        let of_all = |ledger: &dyn KvRead| {
+            let is_behind = farshore_meta::header(ledger)?.index < index;
+            let of_block = |block: &BlockKey| match farshore_syncer::presence(ledger, *block)? {
+                Presence::Dropped if is_behind => Ok(Presence::Owed),
+                presence => Ok(presence),
+            };
+            blocks.iter().map(of_block).collect()
+        };
+        let blocks = self.state.read(|kv| ledgers::read(kv, id, of_all))?;
+        let elsewhere = || Failure::Message(format!("{} does not have the ledger of {region}", self.config.region));
+        Ok(AdminAnswer::Presence { blocks: blocks.ok_or_else(elsewhere)? })
+    }
+
+    /// Counts a page of each subtree in turn, so that a large one leaves time for the others.
+    pub(super) async fn tree(&self, path: &[u8]) -> Result<AdminAnswer, Failure> {
+        let top = self.resolve(path)?;
+        let (names, more) = self.state.read(|kv| walk::list(kv, top.ino, None, TREE_NAMES))?;
+        let (mut entries, mut unfinished) = (vec![], VecDeque::new());
+        for entry in names {
+            let (is_directory, files) = (entry.attr.kind == NodeKind::Directory, u64::from(entry.attr.kind == NodeKind::File));
+            let bytes = files * entry.attr.size;
+            unfinished.extend(is_directory.then_some((entries.len(), entry.attr, None)));
+            entries.push(TreeEntry { name: entry.name, is_directory, bytes, files, at_least: is_directory });
+        }
+        let end = self.host.boot_us() + TREE_US;
+        while let Some((at, attr, after)) = unfinished.pop_front().filter(|_| self.host.boot_us() < end) {
+            let (files, next) = self.state.read(|kv| walk::page(kv, &attr, after, None))?;
+            let entry: &mut TreeEntry = &mut entries[at];
+            entry.bytes = files.iter().fold(entry.bytes, |sum, (_, attr, _)| sum.saturating_add(attr.size));
+            (entry.files, entry.at_least) = (entry.files + files.len() as u64, next.is_some());
+            unfinished.extend(next.map(|next| (at, attr, Some(next))));
+            self.host.sleep(TREE_PAUSE).await;
+        }
+        Ok(AdminAnswer::Tree(TreeView { entries, more }))
+    }
+}

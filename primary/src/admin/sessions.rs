@@ -1,0 +1,107 @@
+//! Answers the calls about clients: who is there, and who is to go.
+
+use super::{Admin, Failure, accepted};
+use crate::ingress::{Client, refused};
+use crate::local;
+use farshore_types::{Control, Role, SessionId, SessionInfo, SharedBody};
+use farshore_wire::admin::{AdminAnswer, ClusterStatus, SESSIONS_SHOWN};
+use farshore_wire::usage::{Activity, SessionCount};
+use farshore_wire::v1::{self, hello::Kind, refused::Kind as Why, server_frame::Frame};
+use farshore_wire::view::SessionView;
+use std::collections::BTreeMap;
+
+/// Most sessions in a list of all. Those that are away come first.
+const LISTED_MAX: usize = 10_000;
+/// The most of each text that a client chooses.
+const TEXT_BYTES: usize = 400;
+
+fn word(kind: Kind) -> &'static str {
+    match kind {
+        Kind::Writer => "writer",
+        Kind::Reader => "reader",
+        Kind::Worker => "worker",
+    }
+}
+
+pub(super) fn described(id: SessionId, kind: Kind, info: SessionInfo, region: String) -> SessionView {
+    let [host, mount, options] =
+        [info.host, info.mount, info.options].map(|text| text[..text.floor_char_boundary(TEXT_BYTES)].to_owned());
+    SessionView { id: id.to_string(), host, mount, region, options, kind: word(kind).to_owned(), ..SessionView::default() }
+}
+
+impl Admin {
+    fn seconds_since(&self, heard_us: u64) -> f64 {
+        self.host.boot_us().saturating_sub(heard_us) as f64 / 1e6
+    }
+
+    pub(super) fn connected(&self, id: SessionId, client: &Client) -> SessionView {
+        let (reports, (version, pid)) = (&self.observations.clients, client.program.clone());
+        SessionView {
+            trouble: reports.trouble_of(id),
+            version,
+            pid,
+            seen_seconds_ago: Some(self.seconds_since(client.heard_us)),
+            activity: Some(Activity { fetched_bytes_per_second: reports.fetch_rate_of(id), ..client.activity }),
+            ..described(id, client.kind, client.info.clone(), client.region.clone())
+        }
+    }
+
+    /// Adds the connected clients to a status, and what they report.
+    pub(super) fn add_clients(&self, status: &mut ClusterStatus) -> Result<(), Failure> {
+        let mut counts: BTreeMap<_, u64> = BTreeMap::new();
+        self.registry.each(|id, client| {
+            *counts.entry((word(client.kind), client.program.0.clone())).or_default() += 1;
+            if status.sessions.len() < SESSIONS_SHOWN {
+                status.sessions.push(self.connected(id, client));
+            } else {
+                status.more_sessions += 1;
+            }
+        });
+        let count = |((kind, version), count): ((&str, _), _)| SessionCount {
+            region: self.config.region.clone(),
+            kind: kind.to_owned(),
+            version,
+            count,
+        };
+        status.session_counts = counts.into_iter().take(SESSIONS_SHOWN).map(count).collect();
+        if let Some(volume) = self.state.read(local::known_volume)? {
+            status.operations = self.observations.clients.operations(&volume, self.host.boot_us());
+        }
+        Ok(())
+    }
+
+    /// A mirror has the writers' sessions too, and leaves them to the primary.
+    pub(super) fn sessions(&self) -> Result<AdminAnswer, Failure> {
+        let (mut sessions, volume) = (vec![], self.volume()?);
+        let writers = if self.state.role()?.is_primary() { self.state.read(farshore_meta::sessions)? } else { vec![] };
+        for away in writers.into_iter().filter(|writer| self.registry.connection(writer.id).is_none()) {
+            let region = away.info.bucket.and_then(|bucket| volume.region_by_id(bucket.region)).map(|it| it.name.clone());
+            let seen_seconds_ago = self.registry.last_heard(away.id).map(|heard| self.seconds_since(heard));
+            sessions.push(SessionView {
+                seen_seconds_ago,
+                ..described(away.id, Kind::Writer, away.info, region.unwrap_or_default())
+            });
+        }
+        self.registry.each(|id, client| sessions.extend((sessions.len() < LISTED_MAX).then(|| self.connected(id, client))));
+        sessions.truncate(LISTED_MAX);
+        Ok(AdminAnswer::Sessions { sessions })
+    }
+
+    /// The entry comes first, because a client that connects again before it would go on with its session.
+    pub(super) async fn evict(&self, session: SessionId) -> Result<AdminAnswer, Failure> {
+        let in_state =
+            self.state.role()? == Role::Primary && self.state.read(|kv| farshore_meta::session(kv, session))?.is_some();
+        let count = u64::from(in_state || self.registry.connection(session).is_some());
+        if in_state {
+            accepted(self.shared_log.propose(SharedBody::Control(Control::Expire { session })).await?)?;
+        }
+        self.registry.refuse(session, refused(Why::SessionLost, "an operator has evicted this session"));
+        Ok(AdminAnswer::Count { count })
+    }
+
+    pub(super) fn drain(&self, session: SessionId) -> AdminAnswer {
+        let count = u64::from(self.registry.connection(session).is_some());
+        self.registry.send(session, Frame::Drain(v1::Drain {}));
+        AdminAnswer::Count { count }
+    }
+}

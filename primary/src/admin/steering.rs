@@ -1,0 +1,139 @@
+//! Answers the calls that steer the copies into a region's bucket: pause, limit, retry and write-off.
+
+use super::{Admin, Failure};
+use crate::ledgers;
+use farshore_meta::kv::{KvRead, StorageError};
+use farshore_syncer::{Limit, LocalOp, Reason};
+use farshore_types::name::quoted;
+use farshore_types::{BlockKey, ControlTime, NodeKind, Presence, RegionId};
+use farshore_wire::admin::AdminAnswer;
+use futures::future::try_join_all;
+
+/// Longest pause or limit, in seconds. Both always end by themselves.
+pub(super) const PAUSE_MAX_SECONDS: u64 = 7 * 86_400;
+/// Their length if the call names none, in seconds.
+const PAUSE_SECONDS: u64 = 3600;
+/// Entries of one write-off that are under way at once.
+const AT_ONCE: usize = 256;
+
+impl Admin {
+    /// The control time of a region's ledger after so many seconds. `what` lasts so long.
+    fn end_of(&self, what: &str, region: RegionId, seconds: Option<u64>) -> Result<ControlTime, Failure> {
+        let seconds = seconds.unwrap_or(PAUSE_SECONDS);
+        if seconds == 0 || seconds > PAUSE_MAX_SECONDS {
+            return Err(Failure::Message(format!("a {what} lasts 1 to {PAUSE_MAX_SECONDS} seconds, not {seconds}")));
+        }
+        let now = self.state.read(|kv| ledgers::read(kv, region, farshore_syncer::control_time))?.unwrap_or_default();
+        Ok(ControlTime(now.0 + seconds * 1_000_000))
+    }
+
+    pub(super) async fn pause(
+        &self,
+        region: Option<String>,
+        seconds: Option<u64>,
+        reason: String,
+        by: String,
+    ) -> Result<AdminAnswer, Failure> {
+        let region = self.kept(region)?.id;
+        let until = self.end_of("pause", region, seconds)?;
+        self.ledgers.propose(region, LocalOp::Pause { until, reason, by }).await?;
+        Ok(AdminAnswer::Done)
+    }
+
+    pub(super) async fn resume(&self, region: Option<String>) -> Result<AdminAnswer, Failure> {
+        self.ledgers.propose(self.kept(region)?.id, LocalOp::Resume).await?;
+        Ok(AdminAnswer::Done)
+    }
+
+    pub(super) async fn limit(
+        &self,
+        region: Option<String>,
+        bytes_per_second: Option<u64>,
+        seconds: Option<u64>,
+        (reason, by): (String, String),
+    ) -> Result<AdminAnswer, Failure> {
+        if bytes_per_second == Some(0) {
+            return Err(Failure::Message("a limit of 0 is a pause; use `farshore replication pause`".to_owned()));
+        }
+        let region = self.kept(region)?.id;
+        let until = self.end_of("limit", region, seconds)?;
+        let limit = bytes_per_second.map(|bytes_per_second| Limit { bytes_per_second, until, reason, by });
+        self.ledgers.propose(region, LocalOp::Limit(limit)).await?;
+        Ok(AdminAnswer::Done)
+    }
+
+    pub(super) fn retry(&self, region: Option<String>, reason: Option<String>) -> Result<AdminAnswer, Failure> {
+        let known = |label: String| {
+            let unknown =
+                || format!("no copy fails for {label:?}; the reasons are {}", Reason::ALL.map(Reason::label).join(", "));
+            Reason::ALL.into_iter().find(|reason| reason.label() == label).ok_or_else(|| Failure::Message(unknown()))
+        };
+        let (region, reason) = (self.kept(region)?.id, reason.map(known).transpose()?);
+        let count = self.dispatch.inner().open_scheduler(region).map_or(0, |scheduler| scheduler.dispatcher.retry(reason));
+        self.registry.work.notify_one();
+        Ok(AdminAnswer::Count { count })
+    }
+
+    /// Only blocks that have failed can be written off, so that no slip gives up what is on its way.
+    pub(super) async fn write_off(
+        &self,
+        region: Option<String>,
+        path: &[u8],
+        undo: bool,
+        (reason, by): (String, String),
+    ) -> Result<AdminAnswer, Failure> {
+        let region = self.kept(region)?.id;
+        if self.resolve(path)?.kind != NodeKind::File {
+            return Err(Failure::Message(format!("{} is no regular file; write off one file at a time", quoted(path))));
+        }
+        let (mut after, mut count) = (None, 0);
+        loop {
+            let page = self.files(path, after)?;
+            let blocks: Vec<BlockKey> = page.files.into_iter().flat_map(|file| file.blocks).collect();
+            let meant = self.state.read(|kv| ledgers::read(kv, region, |ledger| self.meant(ledger, region, &blocks, undo)))?;
+            for part in meant.unwrap_or_default().chunks(AT_ONCE) {
+                let propose = |&block: &BlockKey| {
+                    let (reason, by) = (reason.clone(), by.clone());
+                    self.ledgers.propose(
+                        region,
+                        if undo { LocalOp::UndoWriteOff { block, by } } else { LocalOp::WriteOff { block, reason, by } },
+                    )
+                };
+                for (block, answer) in part.iter().zip(try_join_all(part.iter().map(propose)).await?) {
+                    count += u64::from(answer.done);
+                    self.dispatch.inner().open_scheduler(region).into_iter().for_each(|it| it.dispatcher.release(*block));
+                    answer.lowest_owed.into_iter().for_each(|lowest| self.dispatch.owed_again(region, lowest));
+                }
+            }
+            after = page.next;
+            if after.is_none() {
+                return Ok(AdminAnswer::Count { count });
+            }
+        }
+    }
+
+    /// The blocks among these that a write-off, or its undoing, is about.
+    fn meant(
+        &self,
+        ledger: &dyn KvRead,
+        region: RegionId,
+        blocks: &[BlockKey],
+        undo: bool,
+    ) -> Result<Vec<BlockKey>, StorageError> {
+        let has_failed =
+            |block| self.dispatch.inner().open_scheduler(region).and_then(|it| it.dispatcher.failure(block)).is_some();
+        let mut meant = vec![];
+        for &block in blocks {
+            let is_meant = match farshore_syncer::presence(ledger, block)? {
+                Presence::WrittenOff => undo,
+                Presence::Damaged => !undo,
+                Presence::Owed if !undo => {
+                    has_failed(block) || farshore_syncer::owed(ledger, block)?.is_some_and(|(_, row)| row.reason.is_some())
+                }
+                _ => false,
+            };
+            meant.extend(is_meant.then_some(block));
+        }
+        Ok(meant)
+    }
+}

@@ -1,0 +1,65 @@
+//! What the leader and operators see of a dispatcher, and how operators steer it.
+
+use super::Dispatcher;
+use crate::reason::Reason;
+use farshore_types::{BlockKey, LocalTime, SessionId, TaskId};
+use std::collections::BTreeMap;
+
+impl Dispatcher {
+    /// The number of live leases.
+    pub fn leases(&self) -> usize {
+        self.lease_table.len()
+    }
+
+    /// The number of leases that a worker has not answered.
+    pub fn leased_to(&self, worker: SessionId) -> u32 {
+        self.lease_table.unanswered_by(worker)
+    }
+
+    /// Whether any worker owes the answer to a task other than a listing.
+    pub fn awaits_answers(&self) -> bool {
+        self.lease_table.has_unanswered()
+    }
+
+    /// The number of workers that offer slots.
+    pub fn offering(&self) -> usize {
+        self.workers.len()
+    }
+
+    /// The number of leases that have expired.
+    pub fn expired(&self) -> u64 {
+        self.expired
+    }
+
+    /// The worker that holds a task, and the lease's deadline. `None` if the task has ended.
+    pub fn holder(&self, task: TaskId) -> Option<(SessionId, LocalTime)> {
+        self.lease_table.get(task).map(|grant| (grant.worker, grant.deadline))
+    }
+
+    /// The number of blocks whose last copy failed, by reason. Only this leader knows it, and it counts at most 65,536 blocks.
+    pub fn failing(&self) -> BTreeMap<Reason, u64> {
+        self.backoff.reasons()
+    }
+
+    /// These blocks, in order.
+    pub fn failing_blocks(&self) -> impl Iterator<Item = BlockKey> {
+        self.backoff.blocks()
+    }
+
+    /// Why the last copy of such a block failed, and how often one has.
+    pub fn failure(&self, block: BlockKey) -> Option<(Reason, u32)> {
+        self.backoff.failure(block)
+    }
+
+    /// Since when deletions keep failing.
+    pub fn deletions_fail_since(&self, now: LocalTime) -> Option<LocalTime> {
+        self.failed_deletions.since(now)
+    }
+
+    /// Tries all failing blocks again at once, or those that failed for this reason. Returns their number.
+    pub fn retry(&mut self, reason: Option<Reason>) -> u64 {
+        self.outage.ended();
+        self.repairs_idle_until = 0;
+        self.backoff.end_delays(reason)
+    }
+}

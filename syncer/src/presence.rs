@@ -1,0 +1,23 @@
+//! Says whether a region's bucket has one block, by its ledger.
+
+use crate::home::{is_identity_due, require};
+use crate::ledger::{damage, history, owed, writeoff};
+use farshore_meta::kv::{KvRead, StorageError};
+use farshore_types::{BlockKey, Presence};
+
+/// The state of a block that was live at or before the last entry that is applied.
+pub fn presence(kv: &dyn KvRead, block: BlockKey) -> Result<Presence, StorageError> {
+    let Some(slice) = farshore_meta::slice_record(kv, block.slice)? else { return Ok(Presence::Dropped) };
+    let history = history::history(kv)?;
+    let is_unlisted =
+        history.hides(block.slice, slice.added) && (history.unverified || slice.origin != Some(require(kv)?.bucket()));
+    Ok(if writeoff::is_written_off(kv, block)? {
+        Presence::WrittenOff
+    } else if damage::damage(kv, block)?.is_some() {
+        Presence::Damaged
+    } else if is_unlisted || owed::owed_since(kv, block)?.is_some() || is_identity_due(kv)? {
+        Presence::Owed
+    } else {
+        Presence::Present
+    })
+}

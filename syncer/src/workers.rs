@@ -1,0 +1,62 @@
+//! The workers' offers, and whose turn it is. No operation looks at all workers, so that a lease costs the same with ten thousand.
+
+use farshore_types::SessionId;
+use std::collections::BTreeMap;
+
+/// The most slots that one worker may offer. A larger offer counts as this.
+pub const SLOTS_MAX: u32 = 1024;
+/// The most workers with an offer. At the limit a further worker gets no tasks.
+pub const WORKERS_MAX: usize = 16_384;
+
+struct Offer {
+    slots: u32,
+    /// Its key in the queue, while it is there.
+    turn: Option<u64>,
+}
+
+#[derive(Default)]
+pub(crate) struct Workers {
+    offers: BTreeMap<SessionId, Offer>,
+    /// The workers that may have a free slot, in the order of service.
+    queue: BTreeMap<u64, SessionId>,
+    turns: u64,
+}
+
+impl Workers {
+    pub fn len(&self) -> usize {
+        self.offers.len()
+    }
+
+    /// The slots of the only worker.
+    pub fn slots_if_alone(&self) -> Option<u32> {
+        self.offers.values().next().filter(|_| self.len() == 1).map(|offer| offer.slots)
+    }
+
+    /// Sets how many tasks a worker holds at once. 0 withdraws its offer.
+    pub fn offer(&mut self, worker: SessionId, slots: u32) {
+        if slots == 0 {
+            let turn = self.offers.remove(&worker).and_then(|offer| offer.turn);
+            turn.and_then(|turn| self.queue.remove(&turn));
+        } else if self.len() < WORKERS_MAX || self.offers.contains_key(&worker) {
+            self.offers.entry(worker).or_insert(Offer { slots, turn: None }).slots = slots.min(SLOTS_MAX);
+            self.wait(worker);
+        }
+    }
+
+    /// Puts a worker at the end of the queue, unless it is in it or offers nothing.
+    pub fn wait(&mut self, worker: SessionId) {
+        if let Some(offer) = self.offers.get_mut(&worker).filter(|offer| offer.turn.is_none()) {
+            self.turns += 1;
+            offer.turn = Some(self.turns);
+            self.queue.insert(self.turns, worker);
+        }
+    }
+
+    /// Takes the first worker out of the queue, and returns it with its slots.
+    pub fn next(&mut self) -> Option<(SessionId, u32)> {
+        let (_, worker) = self.queue.pop_first()?;
+        let offer = self.offers.get_mut(&worker).expect("a worker in the queue has an offer");
+        offer.turn = None;
+        Some((worker, offer.slots))
+    }
+}

@@ -1,0 +1,54 @@
+//! Answers about files: which blocks they have, whether a region has those, and how large a tree is.
+
+use farshore_types::{BlockKey, Ino, LogIndex};
+use serde::{Deserialize, Serialize};
+
+/// Most blocks in one question about their presence. A page of files has no more.
+pub const PAGE_BLOCKS: usize = 4096;
+
+/// Where a walk goes on. It visits names in byte order, and a directory before what is in it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WalkCursor {
+    /// The path of the last inode that it has visited, from where it began.
+    pub names: Vec<Vec<u8>>,
+    /// If that is a file with more blocks: the chunk with which to go on, and how many of its blocks were listed.
+    pub within: Option<(u32, usize)>,
+}
+
+/// A regular file. One with many blocks is in several pages in a row, and one with several names is listed under each.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FileBlocks {
+    /// From the volume's root.
+    pub path: Vec<u8>,
+    pub ino: Ino,
+    pub size: u64,
+    pub blocks: Vec<BlockKey>,
+}
+
+/// Some files, as they were at `index`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FilePage {
+    pub index: LogIndex,
+    pub files: Vec<FileBlocks>,
+    /// `None` in the last page.
+    pub next: Option<WalkCursor>,
+}
+
+/// A name in a directory.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TreeEntry {
+    pub name: Vec<u8>,
+    pub is_directory: bool,
+    /// Sizes and number of the regular files at and below it.
+    pub bytes: u64,
+    pub files: u64,
+    /// Whether the count ended before the tree did.
+    pub at_least: bool,
+}
+
+/// The first names of a directory.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TreeView {
+    pub entries: Vec<TreeEntry>,
+    pub more: bool,
+}
