@@ -1,20 +1,189 @@
+# Each alert stays quiet before its fault has lasted long enough, and then fires. alerts.quick.test.yml has those that count seconds.
 rule_files: [alerts.yml]
+evaluation_interval: 1m
 tests:
+  - interval: 30s
+    input_series:
+      - { series: 'farshore_replication_rpo_target_seconds{volume="v",region="r",kind="data"}', values: 60x200 }
+      - { series: 'farshore_replication_lag_seconds{volume="v",region="r",kind="recoverable"}', values: 0+30x20 }
+    promql_expr_test:
+      - { eval_time: 3m, expr: &firing 'group by (alertname) (ALERTS{alertstate="firing", alertname="FarshoreRpoDataBreached"})', exp_samples: [] }
+      - { eval_time: 4m, expr: *firing, exp_samples: [{ labels: '{alertname="FarshoreRpoDataBreached"}', value: 1 }] }
+  - interval: 30s
+    input_series:
+      - { series: 'farshore_replication_rpo_target_seconds{volume="v",region="r",kind="metadata"}', values: 5x20 }
+      - { series: 'farshore_replication_lag_seconds{volume="v",region="r",kind="metadata"}', values: 0x4 30+30x9 }
+    promql_expr_test:
+      - { eval_time: 3m, expr: &firing 'group by (alertname) (ALERTS{alertstate="firing", alertname="FarshoreRpoMetadataBreached"})', exp_samples: [] }
+      - { eval_time: 4m, expr: *firing, exp_samples: [{ labels: '{alertname="FarshoreRpoMetadataBreached"}', value: 1 }] }
   - interval: 1m
     input_series:
-      # It ends 30 days and 10 minutes after the start. The backup works for 5 minutes.
-      - { series: 'farshore_tls_certificate_expiry_timestamp_seconds{node="a"}', values: 2592600x30 }
-      - { series: 'farshore_backup_last_success_timestamp_seconds{region="r"}', values: 0+60x5 300x25 }
-    alert_rule_test:
-      - { eval_time: 9m, alertname: FarshoreCertificateEnds, exp_alerts: [] }
-      - eval_time: 11m
-        alertname: FarshoreCertificateEnds
-        exp_alerts:
-          - exp_labels: { node: a }
-            exp_annotations: { summary: The certificate of a ends within a month. SECURITY.md says how to renew it. }
-      - { eval_time: 19m, alertname: FarshoreBackupIsOld, exp_alerts: [] }
-      - eval_time: 21m
-        alertname: FarshoreBackupIsOld
-        exp_alerts:
-          - exp_labels: { region: r }
-            exp_annotations: { summary: The backup in the bucket of r is a quarter of an hour behind. `farshore status` says why. }
+      - { series: 'farshore_replication_rpo_target_seconds{volume="v",region="r",kind="data"}', values: 60x200 }
+      - { series: 'farshore_replication_lag_seconds{volume="v",region="r",kind="recoverable"}', values: 1x15 2+1x40 }
+      - { series: 'farshore_replication_pending_bytes{volume="v",region="r",class="live"}', values: 9x15 10+9x40 }
+    promql_expr_test:
+      - { eval_time: 20m, expr: &firing 'group by (alertname) (ALERTS{alertstate="firing", alertname="FarshoreRpoWillBreach"})', exp_samples: [] }
+      - { eval_time: 45m, expr: *firing, exp_samples: [{ labels: '{alertname="FarshoreRpoWillBreach"}', value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'farshore_recoverable_index{volume="v",region="r"}', values: 0+1x5 5x20 }
+      - { series: 'farshore_replication_pending_blocks{volume="v",region="r"}', values: 3x30 }
+      - { series: 'farshore_replication_copied_bytes_total{volume="v",region="r"}', values: 0+9x30 }
+    promql_expr_test:
+      - { eval_time: 14m, expr: &firing 'group by (alertname) (ALERTS{alertstate="firing", alertname="FarshoreWatermarkFrozen"})', exp_samples: [] }
+      - { eval_time: 16m, expr: *firing, exp_samples: [{ labels: '{alertname="FarshoreWatermarkFrozen"}', value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'farshore_replication_failing_blocks{volume="v",region="r"}', values: 0x5 2x20 }
+    promql_expr_test:
+      - { eval_time: 15m, expr: &firing 'group by (alertname) (ALERTS{alertstate="firing", alertname="FarshoreBlocksFailing"})', exp_samples: [] }
+      - { eval_time: 17m, expr: *firing, exp_samples: [{ labels: '{alertname="FarshoreBlocksFailing"}', value: 1 }] }
+  - interval: 30s
+    input_series:
+      - { series: 'farshore_replication_pending_blocks{volume="v",region="r"}', values: 3x20 }
+      - { series: 'farshore_workers{volume="v",region="r",state="active"}', values: 1x4 0x20 }
+    promql_expr_test:
+      - { eval_time: 3m, expr: &firing 'group by (alertname) (ALERTS{alertstate="firing", alertname="FarshoreNoWorkers"})', exp_samples: [] }
+      - { eval_time: 4m, expr: *firing, exp_samples: [{ labels: '{alertname="FarshoreNoWorkers"}', value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'farshore_replication_pause_expires_timestamp_seconds{volume="v",region="r"}', values: 86400x70 }
+    promql_expr_test:
+      - { eval_time: 59m, expr: &firing 'group by (alertname) (ALERTS{alertstate="firing", alertname="FarshorePaused"})', exp_samples: [] }
+      - { eval_time: 61m, expr: *firing, exp_samples: [{ labels: '{alertname="FarshorePaused"}', value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'farshore_mirror_digest_mismatches_total{volume="v",region="r"}', values: 0x3 1x3 }
+    promql_expr_test:
+      - { eval_time: 3m, expr: &firing 'group by (alertname) (ALERTS{alertstate="firing", alertname="FarshoreMirrorDiverged"})', exp_samples: [] }
+      - { eval_time: 4m, expr: *firing, exp_samples: [{ labels: '{alertname="FarshoreMirrorDiverged"}', value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'farshore_log_retention_limit_bytes{volume="v",region="r"}', values: 100x20 }
+      - { series: 'farshore_log_retained_bytes{volume="v",region="r",holder="m"}', values: 1x5 61x20 }
+    promql_expr_test:
+      - { eval_time: 5m, expr: &firing 'group by (alertname) (ALERTS{alertstate="firing", alertname="FarshoreLogRetentionHigh"})', exp_samples: [] }
+      - { eval_time: 12m, expr: *firing, exp_samples: [{ labels: '{alertname="FarshoreLogRetentionHigh"}', value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'farshore_log_retention_limit_bytes{volume="v",region="r"}', values: 100x40 }
+      - { series: 'farshore_log_retained_bytes{volume="v",region="r",holder="m"}', values: 1x10 2+2x30 }
+    promql_expr_test:
+      - { eval_time: 12m, expr: &firing 'group by (alertname) (ALERTS{alertstate="firing", alertname="FarshoreLogRetentionEnds"})', exp_samples: [] }
+      - { eval_time: 30m, expr: *firing, exp_samples: [{ labels: '{alertname="FarshoreLogRetentionEnds"}', value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'farshore_node_role_info{volume="v",region="r",node="a",role="leader"}', values: 1x20 }
+      - { series: 'farshore_node_role_info{volume="v",region="r",node="b",role="follower"}', values: 1x20 }
+      - { series: 'farshore_node_role_info{volume="v",region="r",node="c",role="follower"}', values: 1x5 stale }
+      - { series: 'farshore_node_role_info{volume="v",region="r",node="c",role="down"}', values: _x6 1x14 }
+    promql_expr_test:
+      - { eval_time: 10m, expr: &firing 'group by (alertname) (ALERTS{alertstate="firing", alertname="FarshoreQuorumThin"})', exp_samples: [] }
+      - { eval_time: 12m, expr: *firing, exp_samples: [{ labels: '{alertname="FarshoreQuorumThin"}', value: 1 }] }
+  - interval: 30s
+    input_series:
+      - { series: 'farshore_bucket_requests_total{bucket="r",outcome="ok"}', values: 0+50x30 }
+      - { series: 'farshore_bucket_requests_total{bucket="r",outcome="throttled"}', values: 0+50x30 }
+      - { series: 'farshore_bucket_requests_total{bucket="r",outcome="denied"}', values: 0x10 20+20x20 }
+    promql_expr_test:
+      - { eval_time: 6m, expr: &firing 'group by (alertname) (ALERTS{alertstate="firing", alertname="FarshoreBucketErrors"})', exp_samples: [] }
+      - { eval_time: 10m, expr: *firing, exp_samples: [{ labels: '{alertname="FarshoreBucketErrors"}', value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'farshore_read_absent_blocks_total{volume="v",region="r"}', values: 0x3 1x3 }
+    promql_expr_test:
+      - { eval_time: 3m, expr: &firing 'group by (alertname) (ALERTS{alertstate="firing", alertname="FarshoreReadersSeeAbsent"})', exp_samples: [] }
+      - { eval_time: 4m, expr: *firing, exp_samples: [{ labels: '{alertname="FarshoreReadersSeeAbsent"}', value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'farshore_fullsync_last_success_timestamp_seconds{volume="v",region="r"}', values: 0x99 }
+      - { series: 'farshore_fullsync_interval_seconds{volume="v",region="r"}', values: 600x99 }
+    promql_expr_test:
+      - { eval_time: 74m, expr: &firing 'group by (alertname) (ALERTS{alertstate="firing", alertname="FarshoreFullSyncOverdue"})', exp_samples: [] }
+      - { eval_time: 77m, expr: *firing, exp_samples: [{ labels: '{alertname="FarshoreFullSyncOverdue"}', value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'farshore_fullsync_findings_blocks{volume="v",region="r",kind="unrepairable"}', values: 0x3 1x3 }
+    promql_expr_test:
+      - { eval_time: 3m, expr: &firing 'group by (alertname) (ALERTS{alertstate="firing", alertname="FarshoreFullSyncUnrepairable"})', exp_samples: [] }
+      - { eval_time: 4m, expr: *firing, exp_samples: [{ labels: '{alertname="FarshoreFullSyncUnrepairable"}', value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'farshore_tls_certificate_expiry_timestamp_seconds{volume="v",region="r"}', values: 2592600x80 }
+    promql_expr_test:
+      - { eval_time: 69m, expr: &firing 'group by (alertname) (ALERTS{alertstate="firing", alertname="FarshoreKeysExpire"})', exp_samples: [] }
+      - { eval_time: 71m, expr: *firing, exp_samples: [{ labels: '{alertname="FarshoreKeysExpire"}', value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'farshore_tls_certificate_expiry_timestamp_seconds{volume="v",region="r"}', values: 87000x20 }
+    promql_expr_test:
+      - { eval_time: 9m, expr: &firing 'group by (alertname) (ALERTS{alertstate="firing", alertname="FarshoreKeysExpireToday"})', exp_samples: [] }
+      - { eval_time: 11m, expr: *firing, exp_samples: [{ labels: '{alertname="FarshoreKeysExpireToday"}', value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'farshore_disk_size_bytes{volume="v",region="r"}', values: 100x20 }
+      - { series: 'farshore_disk_free_bytes{volume="v",region="r"}', values: 50x5 9x20 }
+    promql_expr_test:
+      - { eval_time: 10m, expr: &firing 'group by (alertname) (ALERTS{alertstate="firing", alertname="FarshoreDiskLow"})', exp_samples: [] }
+      - { eval_time: 12m, expr: *firing, exp_samples: [{ labels: '{alertname="FarshoreDiskLow"}', value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'farshore_clock_offset_seconds{volume="v",region="r"}', values: 0.1x5 -0.3x20 }
+    promql_expr_test:
+      - { eval_time: 10m, expr: &firing 'group by (alertname) (ALERTS{alertstate="firing", alertname="FarshoreClockOffset"})', exp_samples: [] }
+      - { eval_time: 12m, expr: *firing, exp_samples: [{ labels: '{alertname="FarshoreClockOffset"}', value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'farshore_console_failing{volume="v",region="r"}', values: 0x5 1x20 }
+    promql_expr_test:
+      - { eval_time: 10m, expr: &firing 'group by (alertname) (ALERTS{alertstate="firing", alertname="FarshoreConsoleFailing"})', exp_samples: [] }
+      - { eval_time: 12m, expr: *firing, exp_samples: [{ labels: '{alertname="FarshoreConsoleFailing"}', value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'farshore_backup_last_success_timestamp_seconds{volume="v",region="r"}', values: 0+60x5 300x25 }
+    promql_expr_test:
+      - { eval_time: 19m, expr: &firing 'group by (alertname) (ALERTS{alertstate="firing", alertname="FarshoreBackupIsOld"})', exp_samples: [] }
+      - { eval_time: 21m, expr: *firing, exp_samples: [{ labels: '{alertname="FarshoreBackupIsOld"}', value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'farshore_mirror_digest_compared_index{region="r"}', values: 0+1x5 5x20 }
+      - { series: 'farshore_log_applied_index{region="r"}', values: 0+1x30 }
+      - { series: 'farshore_node_leads{region="r"}', values: 1x30 }
+      - { series: 'farshore_stream_connected{volume="v",region="r"}', values: 1x30 }
+    promql_expr_test:
+      - { eval_time: 16m, expr: &firing 'group by (alertname) (ALERTS{alertstate="firing", alertname="FarshoreDigestNotCompared"})', exp_samples: [] }
+      - { eval_time: 18m, expr: *firing, exp_samples: [{ labels: '{alertname="FarshoreDigestNotCompared"}', value: 1 }] }
+  # None fires for a region that is idle with a lag of 0, one that is paused with an end, or one that is getting its history.
+  - interval: 1m
+    input_series:
+      - { series: 'farshore_volume_verdict_info{volume="v",region="idle"}', values: 1x40 }
+      - { series: 'farshore_observation_age_seconds{volume="v",region="idle"}', values: 1x40 }
+      - { series: 'farshore_stream_connected{volume="v",region="idle"}', values: 1x40 }
+      - { series: 'farshore_replication_rpo_target_seconds{volume="v",region="idle",kind="data"}', values: 60x40 }
+      - { series: 'farshore_volume_verdict_info{volume="v",region="paused"}', values: 1x40 }
+      - { series: 'farshore_observation_age_seconds{volume="v",region="paused"}', values: 1x40 }
+      - { series: 'farshore_stream_connected{volume="v",region="paused"}', values: 1x40 }
+      - { series: 'farshore_replication_rpo_target_seconds{volume="v",region="paused",kind="data"}', values: 60x40 }
+      - { series: 'farshore_volume_verdict_info{volume="v",region="new"}', values: 1x40 }
+      - { series: 'farshore_observation_age_seconds{volume="v",region="new"}', values: 1x40 }
+      - { series: 'farshore_stream_connected{volume="v",region="new"}', values: 1x40 }
+      - { series: 'farshore_replication_rpo_target_seconds{volume="v",region="new",kind="data"}', values: 60x40 }
+      - { series: 'farshore_replication_lag_seconds{volume="v",region="idle",kind="recoverable"}', values: 0x40 }
+      - { series: 'farshore_replication_pending_blocks{volume="v",region="idle"}', values: 0x40 }
+      - { series: 'farshore_recoverable_index{volume="v",region="idle"}', values: 7x40 }
+      - { series: 'farshore_replication_copied_bytes_total{volume="v",region="idle"}', values: 9x40 }
+      - { series: 'farshore_component_heartbeat_timestamp_seconds{volume="v",region="idle",component="tailer"}', values: 0+60x40 }
+      - { series: 'farshore_node_role_info{volume="v",region="idle",node="a",role="mirror-leader"}', values: 1x40 }
+      - { series: 'farshore_replication_state{volume="v",region="paused",state="paused"}', values: 1x40 }
+      - { series: 'farshore_replication_pause_expires_timestamp_seconds{volume="v",region="paused"}', values: 3600x40 }
+      - { series: 'farshore_replication_lag_seconds{volume="v",region="paused",kind="recoverable"}', values: 0+60x40 }
+      - { series: 'farshore_replication_pending_blocks{volume="v",region="paused"}', values: 1+1x40 }
+      - { series: 'farshore_replication_pending_bytes{volume="v",region="paused",class="live"}', values: 1+9x40 }
+      - { series: 'farshore_recoverable_index{volume="v",region="paused"}', values: 7x40 }
+      - { series: 'farshore_replication_copied_bytes_total{volume="v",region="paused"}', values: 9x40 }
+      - { series: 'farshore_replication_lag_seconds{volume="v",region="new",kind="data"}', values: 86400x40 }
+      - { series: 'farshore_replication_pending_blocks{volume="v",region="new",class="history"}', values: 9000-1x40 }
+      - { series: 'farshore_replication_copied_bytes_total{volume="v",region="new"}', values: 0+9x40 }
+      - { series: 'farshore_workers{volume="v",region="new",state="active"}', values: 1x40 }
+    promql_expr_test:
+      - { eval_time: 40m, expr: 'count_over_time(ALERTS{alertstate="firing"}[40m])', exp_samples: [] }

@@ -1,0 +1,18 @@
+# Scrapes the world of topology.toml. All listeners for metrics are on loopback, so on several hosts each needs a Prometheus or an agent of
+# its own, with the targets of that host.
+global:
+  # A stopped part pages within 30 s only at this interval: 15 s of silence, a scrape, and 10 s of `for`.
+  scrape_interval: 5s
+  scrape_timeout: 4s
+rule_files: [alerts.yml]
+scrape_configs:
+  - job_name: farshore-console
+    static_configs:
+      - targets: ["127.0.0.1:7400"]
+  - job_name: farshore-nodes
+    static_configs:
+      - targets: ["127.0.0.1:7511", "127.0.0.1:7512", "127.0.0.1:7513", "127.0.0.1:7531", "127.0.0.1:7532", "127.0.0.1:7533"]
+  # The addresses that mounts and workers are given with `--metrics`.
+  - job_name: farshore-clients
+    static_configs:
+      - targets: []
