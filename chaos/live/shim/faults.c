@@ -2,6 +2,7 @@
 
    flush-PID      The next fdatasync or fsync of a file of PID's log fails with EIO, and removes the request. The bytes are
                   not flushed, and later flushes succeed, as after a failed write-back of the kernel.
+   stop-PID-disk  While the file exists, each fdatasync and fsync of PID hangs.
    cut-PID-PORT   While the file exists, PID is cut off from the listener on PORT: sent bytes are lost, nothing is received,
                   and new connections are refused. A connection that lost bytes is reset after the file is removed.
 
@@ -31,6 +32,10 @@ static void name_of(char *to, const char *kind, int port) {
 
 static int flush_fails(int fd) {
     char path[PATH_MAX + 1], asked[PATH_MAX];
+    const char *directory = getenv("FAULTS");
+    snprintf(asked, PATH_MAX, "%s/stop-%d-disk", directory ? directory : "", (int)getpid());
+    while (access(asked, F_OK) == 0)
+        usleep(100000);
     path_of(fd, path);
     name_of(asked, "flush", -1);
     return strstr(path, "/log/segments/") != NULL && unlink(asked) == 0;

@@ -3,6 +3,7 @@
 use crate::{World, wait_for};
 use farshore_types::{DirEntry, ErrorKind, Ino, NodeKind, Op, Outcome, Query, QueryReply, SessionInfo};
 use farshore_wire::tls::Identity;
+use farshore_wire::v1::session_client::SessionClient;
 use farshore_wire::v1::{self, client_frame::Frame as Send, server_frame::Frame as Recv};
 use farshore_wire::v1::{hello::Kind, refused::Kind as Why};
 use farshore_wire::{decode, encode, header};
@@ -12,6 +13,7 @@ use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
+use tonic::transport::Channel;
 
 const VOLUME: &str = "demo";
 const SOON: Duration = Duration::from_secs(60);
@@ -197,6 +199,31 @@ impl<'w> Caller<'w> {
     }
 }
 
+/// Many readers that say hello and nothing more. Their sessions end with this, or with their leases.
+pub struct Crowd {
+    _streams: Vec<Stream>,
+    _runtime: Runtime,
+}
+
+impl Crowd {
+    pub fn open(world: &World, address: &str, readers: u128) -> Crowd {
+        const ON_ONE_CONNECTION: usize = 100;
+        let runtime =
+            tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a runtime can be made");
+        let (identity, mut streams) = (world.identity(), vec![]);
+        runtime.block_on(async {
+            for numbers in Vec::from_iter(1..=readers).chunks(ON_ONE_CONNECTION) {
+                let client = farshore_wire::dial::session(&identity, address, PATIENCE).await.expect("the node listens");
+                for number in numbers {
+                    let answer = greet_on(client.clone(), &identity, Kind::Reader, number.to_le_bytes(), false).await;
+                    streams.push(answer.expect("the node answers").expect("the node takes a reader"));
+                }
+            }
+        });
+        Crowd { _streams: streams, _runtime: runtime }
+    }
+}
+
 /// Opens a stream; `None` if the node does not accept the session now.
 async fn dial(identity: &Identity, address: &str, session: [u8; 16], resumes: bool) -> Option<Stream> {
     let answer = greet(identity, address, Kind::Writer, session, resumes).await?;
@@ -213,7 +240,17 @@ async fn greet(
     session: [u8; 16],
     resumes: bool,
 ) -> Option<Result<Stream, v1::Refused>> {
-    let mut client = farshore_wire::dial::session(identity, address, PATIENCE).await.ok()?;
+    let client = farshore_wire::dial::session(identity, address, PATIENCE).await.ok()?;
+    greet_on(client, identity, kind, session, resumes).await
+}
+
+async fn greet_on(
+    mut client: SessionClient<Channel>,
+    identity: &Identity,
+    kind: Kind,
+    session: [u8; 16],
+    resumes: bool,
+) -> Option<Result<Stream, v1::Refused>> {
     let (out, outgoing) = mpsc::channel(FRAMES);
     let info = SessionInfo { host: "live".to_owned(), mount: String::new(), options: String::new(), bucket: None };
     let hello = v1::Hello {

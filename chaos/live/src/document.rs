@@ -65,6 +65,8 @@ pub enum WorldEvent {
     KillBucket(String),
     /// Kills the bucket's server, and removes its objects.
     LoseBucket(String),
+    /// Deletes the blocks in a bucket, ends a pause, and waits until a copy has failed for that.
+    LoseBlocks(String),
     /// From now on a program writes to the first mount.
     Load,
     StartBucket(String),
@@ -300,6 +302,7 @@ fn world_event(words: &str) -> Option<WorldEvent> {
         ["kill-region", region] => Some(WorldEvent::KillRegion(region.to_owned())),
         ["kill-leader", region] => Some(WorldEvent::KillLeader(region.to_owned())),
         ["kill-bucket", region] => Some(WorldEvent::KillBucket(region.to_owned())),
+        ["lose-blocks", region] => Some(WorldEvent::LoseBlocks(region.to_owned())),
         ["lose-bucket", region] => Some(WorldEvent::LoseBucket(region.to_owned())),
         ["start-bucket", region] => Some(WorldEvent::StartBucket(region.to_owned())),
         _ => None,

@@ -2,6 +2,7 @@
 //! other while all others reach both. A library intercepts libc calls in the nodes' processes. It is written in C, and the
 //! machine's C compiler builds it.
 
+use farshore_wire::parts::Part;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -32,6 +33,16 @@ impl Faults {
     /// Whether the requested flush failure has happened.
     pub fn flush_has_failed(&self, pid: u32) -> bool {
         !self.directory.join(format!("flush-{pid}")).exists()
+    }
+
+    /// Stops a part of this process, or lets it go on. The program looks for these requests itself, except for that of its disk.
+    pub fn stop(&self, pid: u32, part: Part, is_stopped: bool) {
+        let name = format!("stop-{pid}-{}", part.label());
+        if is_stopped {
+            self.ask(&name);
+        } else {
+            std::fs::remove_file(self.directory.join(name)).expect("the part was stopped");
+        }
     }
 
     /// Blocks connections between this process and the listener on `port`.

@@ -12,6 +12,7 @@
 
 pub mod binary;
 pub mod blocks;
+pub mod browser;
 mod bucket_proxy;
 mod busy;
 mod caller;
@@ -37,7 +38,7 @@ pub mod tree;
 pub mod world;
 
 pub use busy::{Busy, busy};
-pub use caller::Caller;
+pub use caller::{Caller, Crowd};
 pub use line::{Line, LineSpec, Meter};
 pub use loopdisk::{LoopDisk, require_loop_disks};
 pub use mount::{Mount, MountSpec};

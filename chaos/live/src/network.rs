@@ -110,8 +110,13 @@ impl World {
 
     /// Starts an ordinary world with a proxy in front of each bucket, for [`World::bucket_answers`] and [`World::bucket_line`].
     pub fn start_with_bucket_proxies(options: WorldOptions) -> World {
+        World::start_with_bucket_proxies_and(options, "")
+    }
+
+    /// The same with additional sections.
+    pub fn start_with_bucket_proxies_and(options: WorldOptions, sections: &str) -> World {
         let network = |text: &str, root: &Path| Some(Network::shared(text, root));
-        World::begin_in(|| topology::made(options), |_| Preloaded::Nothing, network)
+        World::begin_in(|| topology::made(options) + sections, |_| Preloaded::Nothing, network)
     }
 
     /// Runs `up`, once for each region that has a network of its own. Returns the first output that reports a failure, or the last.

@@ -6,6 +6,7 @@ use farshore_types::topology::{RegionSpec, Topology, bucket_process};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::{AdminClient, AdminError};
 use farshore_wire::handover::{At, Failover, HandoverCall, Standing};
+use farshore_wire::parts::Part;
 use farshore_wire::tls::Identity;
 use farshore_wire::token::TokenFile;
 use std::time::Duration;
@@ -43,6 +44,11 @@ impl World {
         self.signal_region(region, libc::SIGCONT);
     }
 
+    /// Stops one part of a process while the others go on, or lets it go on.
+    pub fn stop_part(&self, process: &str, part: Part, is_stopped: bool) {
+        self.faults().stop(self.pids()[process], part, is_stopped);
+    }
+
     /// Starts the missing processes of one region.
     pub fn start_region(&self, region: &str) {
         let mut command = self.command_in(region, &["up", "--region", region]);
@@ -62,10 +68,13 @@ impl World {
         Identity::fixed(file.material()).expect("the certificate is new")
     }
 
-    /// Makes one call to the leader of a region's cluster, from inside that region.
     pub fn call_handover(&self, region: &str, step: HandoverCall) -> Result<AdminAnswer, AdminError> {
+        self.call(region, AdminCall::Handover { step })
+    }
+
+    /// Makes one call to the leader of a region's cluster, from inside that region.
+    pub fn call(&self, region: &str, call: AdminCall) -> Result<AdminAnswer, AdminError> {
         let nodes: Vec<String> = self.declared(region).nodes.iter().map(|node| node.address()).collect();
-        let call = AdminCall::Handover { step };
         let ask = || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime can be made");
             let client = AdminClient::new(self.identity(), "demo", ANSWER_WITHIN);

@@ -333,7 +333,7 @@ impl World {
         assert!(process::signal(self.pid(name), libc::SIGCONT), "{name} does not run");
     }
 
-    fn faults(&self) -> &Faults {
+    pub(crate) fn faults(&self) -> &Faults {
         let Preloaded::Faults(faults) = &self.preloaded else { panic!("the test asked for no world with faults") };
         faults
     }

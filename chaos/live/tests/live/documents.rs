@@ -17,7 +17,8 @@ use std::time::Duration;
 const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(120);
 const PRIMARY: &str = "us-east";
 /// Every page in `runbooks` must have a test below and its name in this list.
-const RUNBOOKS: [&str; 11] = [
+const RUNBOOKS: [&str; 12] = [
+    "block-failing",
     "bucket-lost",
     "bucket-moved",
     "bucket-replaced",
@@ -97,6 +98,13 @@ impl Environment for WorldEnvironment {
             WorldEvent::LoseBucket(region) => {
                 self.world.kill_bucket(region);
                 std::fs::remove_dir_all(self.world.bucket_dir(region)).unwrap();
+            }
+            WorldEvent::LoseBlocks(region) => {
+                self.world.blocks(region).values().for_each(|block| std::fs::remove_file(block).unwrap());
+                self.event(&WorldEvent::Resume);
+                self.wait_regions("a copy to fail", |line| {
+                    line["region"] == **region || line["failing_blocks"].as_u64() > Some(0)
+                });
             }
             WorldEvent::Load => self.load = Some(Load::steady(self.mounts[0].path())),
             WorldEvent::StartBucket(region) => self.world.start_bucket(region),
@@ -195,6 +203,11 @@ fn the_runbook_bucket_replaced_works() {
 #[test]
 fn the_runbook_bucket_lost_works() {
     rehearse("bucket-lost");
+}
+
+#[test]
+fn the_runbook_block_failing_works() {
+    rehearse("block-failing");
 }
 
 #[test]

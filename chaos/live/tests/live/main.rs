@@ -7,6 +7,7 @@ mod apply;
 mod buckets;
 mod clouds;
 mod commands;
+mod console;
 mod data_region;
 mod demo;
 mod disks;

@@ -1,0 +1,47 @@
+//! What an operator sees and does: the console's pages in a real browser, the metrics, and the commands (law 28).
+
+mod metrics;
+mod pages;
+mod silence;
+mod verbs;
+
+use farshore_live::browser::{self, Browser};
+use farshore_live::{World, WorldOptions, fuse};
+
+const ONE: WorldOptions = WorldOptions { nodes: 1, block_size: "64KiB" };
+
+/// A browser, if this machine has one and can mount.
+fn browser() -> Option<Browser> {
+    let browser = fuse::require_fuse().then(Browser::start)?;
+    if browser.is_none() {
+        farshore_clouds::not_run("the tests of the console's pages", &format!("{} is not installed", browser::PROGRAM));
+    }
+    browser
+}
+
+/// Opens the lag page by a new link.
+fn log_in(browser: &mut Browser, world: &World, flags: &[&str]) {
+    browser.open(&world.cli(&[&["console", "--link"], flags].concat()).done().text());
+    browser.shows("header", &["live", if flags.is_empty() { "view only" } else { "operator" }]);
+}
+
+/// Goes to a place in the page, as its links do.
+fn go(browser: &mut Browser, place: &str) {
+    browser.evaluate(&format!("location.hash = '{place}'"));
+}
+
+/// The address of a listener in the topology, by the text before it.
+fn address(world: &World, after: &str, key: &str) -> String {
+    let text = std::fs::read_to_string(world.dir().join("topology.toml")).unwrap();
+    let (_, rest) = text.split_once(after).unwrap().1.split_once(&format!("{key} = \"")).unwrap();
+    rest.split('"').next().unwrap().to_owned()
+}
+
+/// The body of `/metrics` at an address.
+fn scrape(address: &str) -> String {
+    crate::lag::get(address, "/metrics").split_once("\r\n\r\n").unwrap().1.to_owned()
+}
+
+fn console_metrics(world: &World) -> String {
+    scrape(&address(world, "[console]", "listen"))
+}

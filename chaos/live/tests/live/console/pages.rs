@@ -1,0 +1,232 @@
+//! The pages in each state of a world, used by keyboard alone.
+
+use super::{ONE, browser, go, log_in};
+use farshore_live::browser::Browser;
+use farshore_live::world::{MIRROR, PRIMARY, SOON};
+use farshore_live::{Crowd, MountSpec, World, WorldOptions, topology, tree, wait_for};
+use std::fs;
+use std::os::unix::fs::FileExt;
+
+const FITS: &str = "[document.documentElement, document.querySelector('main')].every(it => it.scrollHeight <= it.clientHeight)";
+
+/// The rules of WCAG and of good practice that axe-core finds broken; `None` without axe-core.
+fn violations(browser: &mut Browser) -> Option<String> {
+    if browser.evaluate("typeof axe") != "object" {
+        let Some(axe) = std::env::var_os("FARSHORE_AXE").and_then(|file| fs::read_to_string(file).ok()) else {
+            farshore_clouds::not_run("the check of accessibility", "$FARSHORE_AXE does not name axe-core's axe.min.js");
+            return None;
+        };
+        browser.evaluate(&axe);
+    }
+    let run = "axe.run().then(it => it.violations.map(it => `${it.id}: ${it.nodes[0].html} ${it.nodes[0].failureSummary}`).join('\\n'))";
+    Some(browser.evaluate(run).as_str().expect("axe-core has run").to_owned())
+}
+
+#[track_caller]
+fn assert_accessible(browser: &mut Browser, picture: &str) {
+    browser.picture(picture);
+    assert_eq!(violations(browser).unwrap_or_default(), "", "{picture}");
+}
+
+/// Opens an action's dialog, fills it in, confirms it, and closes it when the command has succeeded.
+#[track_caller]
+fn act(browser: &mut Browser, label: &str, preview: &[&str], fields: &[(&str, &str)]) {
+    browser.activate(label);
+    browser.shows("dialog", preview);
+    fields.iter().for_each(|(name, text)| browser.fill(name, text));
+    browser.activate(label);
+    browser.shows("#outcome", &["Done."]);
+    browser.press("Escape");
+}
+
+fn with_objectives(options: WorldOptions) -> String {
+    topology::made(options).replace("= { } }", "= { rpo_metadata = \"5s\", rpo_data = \"5s\" } }")
+}
+
+#[test]
+fn the_page_shows_a_world_that_is_well_paused_late_and_without_its_leader() {
+    let Some(mut page) = browser() else { return };
+    let world = World::start_from(|| with_objectives(WorldOptions { nodes: 3, ..ONE }));
+    let mount = world.mount(MountSpec { name: "a", ..MountSpec::default() });
+    tree::write(&mount.join("<img src=x onerror=alert(1)>/inner"), 5, 200_000, 1);
+    log_in(&mut page, &world, &[]);
+    page.shows("#promote", &["Yes: eu-west would lose nothing."]);
+    page.shows("main", &["Nobody.", "No: nothing is owed.", "us-east is the primary in epoch 1", "dispatcher", "tailer"]);
+    let questions = [
+        "Safe to promote?",
+        "What would eu-west lose?",
+        "Is the lag of eu-west growing?",
+        "Who is stuck in eu-west?",
+        "What changed?",
+    ];
+    assert_eq!(page.text("h2"), questions.join("\n"));
+    assert_eq!(
+        (page.evaluate(FITS), page.text("button")),
+        (true.into(), String::new()),
+        "it fits, and who may only look has no buttons"
+    );
+
+    log_in(&mut page, &world, &["--operator"]);
+    assert_eq!(page.evaluate("location.hash"), "", "the key does not stay in the address");
+    act(&mut page, "Pause", &[], &[("length", "10m"), ("reason", "the line is repaired")]);
+    tree::write(&mount.join("owed"), 30, 400_000, 2);
+    page.shows("#stuck", &["paused by console until", "the line is repaired"]);
+    page.shows("#promote", &["PAUSED", "With loss: eu-west would lack"]);
+    page.shows("#lost", &["live: ", "entries"]);
+
+    act(&mut page, "Limit", &[], &[("bandwidth", "128KiB/s"), ("reason", "backup runs")]);
+    act(&mut page, "Resume", &[], &[]);
+    page.shows(
+        "main",
+        &["LATE", "128.0 KiB/s by console", "backup runs", "over: copying is paused", "active", "owed, copied in"],
+    );
+    assert!(page.evaluate("document.querySelector('.uplot').dataset.marks > 2") == true, "events are marks on the graphs");
+    assert_accessible(&mut page, "late");
+    page.prefer("dark");
+    page.resize(360, 740);
+    page.until("that it fits a phone", |page| page.evaluate("document.documentElement.scrollWidth <= 360") == true);
+    assert_accessible(&mut page, "phone");
+    page.evaluate("document.querySelector('header').after(document.createElement('input'))");
+    assert!(violations(&mut page).is_none_or(|found| found.contains("label")), "the check finds a planted fault");
+    page.evaluate("document.querySelector('body > input').remove()");
+    page.resize(1920, 940);
+    act(&mut page, "Limit", &[], &[("bandwidth", "none"), ("reason", "it has ended")]);
+
+    // Who comes late sees what has happened, also after a restart of the console.
+    page.shows("#growing", &["No: nothing is owed."]);
+    world.kill_node("console");
+    page.shows("#state", &["STALE: the console does not answer"]);
+    world.up();
+    log_in(&mut page, &world, &["--operator"]);
+    page.shows("#changed", &["the line is repaired", "it has seen nothing since"]);
+    let peak = "document.querySelector('#chart-owed canvas').ariaLabel";
+    page.until("the peak of the past", |page| page.evaluate(peak).as_str().is_some_and(|label| label.ends_with("MiB")));
+
+    let leader = world.wait_leader(PRIMARY);
+    world.kill_node(&leader);
+    go(&mut page, "region=us-east");
+    page.shows("main", &[&format!("{leader} does not answer"), &format!("{leader}: is down")]);
+    page.shows("#changed", &[&format!("{} leads its cluster", world.wait_leader(PRIMARY))]);
+    page.activate("Clusters");
+    page.shows("main", &["5 of 6 nodes answer.", "down", "mirror-leader", "MiB", env!("CARGO_PKG_VERSION")]);
+    assert_accessible(&mut page, "clusters");
+    page.activate("Volume");
+    page.shows("#clients", &["mount-a", "writer", env!("CARGO_PKG_VERSION")]);
+    page.activate("<img src=x onerror=alert(1)>/");
+    page.shows("#tree", &["/ <img src=x", "inner/", "KiB"]);
+    assert_accessible(&mut page, "volume");
+}
+
+#[test]
+fn the_page_shows_a_lost_bucket_and_a_lost_region_and_hands_the_volume_over() {
+    let Some(mut page) = browser() else { return };
+    let world = World::start_from(|| with_objectives(ONE));
+    let mount = world.mount(MountSpec { name: "a", ..MountSpec::default() });
+    world.worker(MIRROR);
+    world.wait_recoverable();
+    log_in(&mut page, &world, &["--operator"]);
+    world.kill_bucket(MIRROR);
+    fs::write(mount.join("report.pdf"), [7; 100_000]).unwrap();
+    page.shows("#promote", &["FAILING", "With loss"]);
+    page.shows("#stuck", &["its bucket is down", "Failing blocks", "/report.pdf", "unreachable"]);
+    assert_accessible(&mut page, "bucket-lost");
+    act(&mut page, "Write off", &["/report.pdf"], &[("reason", "nobody needs it")]);
+    page.shows("#lost", &["Written off"]);
+    page.activate("Buckets");
+    page.shows("main", &["down", "unreachable", "put"]);
+    assert_accessible(&mut page, "buckets");
+    world.start_bucket(MIRROR);
+    world.operate(PRIMARY, "replication write-off --target eu-west --file /report.pdf --undo").done();
+    page.activate("Lag");
+    act(&mut page, "Retry", &[], &[]);
+    world.wait_recoverable();
+    world.operate(PRIMARY, "replication pause --target eu-west").done();
+    fs::write(mount.join("never copied"), [8; 100_000]).unwrap();
+    mount.unmount();
+
+    world.kill_region(PRIMARY);
+    page.shows("#state", &["STALE: the primary is not heard"]);
+    page.shows("#promote", &["With loss: eu-west may lack", "UNKNOWN", "≥"]);
+    assert_eq!(page.text("#promote .ok"), "", "nothing is green");
+    assert_accessible(&mut page, "region-lost");
+    act(
+        &mut page,
+        "Failover",
+        &["nothing has changed", "--at metadata", "refuses connections"],
+        &[("at", "data"), ("dead", PRIMARY)],
+    );
+    page.shows("body", &["epoch 2, primary eu-west", "eu-west is the primary in epoch 2", "live"]);
+
+    world.operate(MIRROR, "replication resume --target eu-west").done();
+    world.start_region(PRIMARY);
+    go(&mut page, "region=us-east");
+    page.shows("#promote", &["FENCED"]);
+    act(&mut page, "Failback", &["nothing has changed"], &[]);
+    page.shows("#epoch", &["primary us-east"]);
+    go(&mut page, "region=eu-west");
+    act(&mut page, "Switchover", &["nothing has changed"], &[]);
+    page.shows("#epoch", &["primary eu-west"]);
+    let before = world.pids();
+    page.activate("Clusters");
+    act(&mut page, "Restart in turn", &[], &[]);
+    assert!(["use-a", "euw-a"].iter().all(|node| world.pids()[*node] != before[*node]));
+}
+
+/// Flips a bit of the digest in a node's state, as a bad disk would. The state has it in seven bits a byte, the lowest first.
+fn spoil_digest(world: &World, node: &str) -> Option<()> {
+    let digest: u128 = world.node(node)?["digest"].as_str()?.parse().unwrap();
+    let stored: Vec<u8> = (0..12).map(|at| (digest >> (7 * at)) as u8 | 0x80).collect();
+    let files = fs::read_dir(world.dir().join("nodes").join(node).join("state")).unwrap().flatten();
+    for path in files.map(|file| file.path()).filter(|path| path.is_file()) {
+        let file = fs::File::options().write(true).open(&path).unwrap();
+        for (at, _) in fs::read(&path).unwrap().windows(stored.len()).enumerate().filter(|(_, bytes)| *bytes == stored) {
+            file.write_all_at(&[stored[0] ^ 1], at as u64).unwrap();
+        }
+    }
+    (world.lag_of(MIRROR)["diverged"] == true).then_some(())
+}
+
+#[test]
+fn the_page_forbids_a_mirror_that_has_diverged() {
+    let Some(mut page) = browser() else { return };
+    let world = World::start(ONE);
+    log_in(&mut page, &world, &["--operator"]);
+    wait_for("the mirror to find its digest spoilt", SOON, || spoil_digest(&world, "euw-a"));
+    page.shows("#promote", &["No: there is no mirror that may be promoted.", "DIVERGED"]);
+    page.activate("Switchover");
+    page.shows("#outcome", &["It has failed"]);
+    assert_eq!(page.evaluate("document.getElementById('confirm').disabled"), true, "a dry run that fails allows nothing");
+    assert_accessible(&mut page, "diverged");
+    let mismatches = "farshore_mirror_digest_mismatches_total{node=\"euw-a\",region=\"eu-west\"} 1";
+    assert!(super::scrape(&super::address(&world, "\"euw-a\"", "metrics")).contains(mismatches));
+}
+
+#[test]
+fn the_page_has_the_worst_of_fifty_regions_first_and_lists_a_thousand_clients() {
+    let Some(mut page) = browser() else { return };
+    let buckets = tempfile::tempdir().unwrap();
+    let region = |number| {
+        let (name, root) = (format!("far-{number}"), buckets.path().display());
+        fs::create_dir(buckets.path().join(&name)).unwrap();
+        format!(
+            "[region.{name}]\nbucket = {{ url = \"file://{root}/{name}\" }}\nworkers_from = [\"{PRIMARY}\"]\n[volume.demo.targets.{name}]\n"
+        )
+    };
+    let world = World::start_with(ONE, &(0..48).map(region).collect::<String>());
+    let mount = world.mount(MountSpec { name: "a", ..MountSpec::default() });
+    world.operate(PRIMARY, "replication pause --target far-31 --reason audit").done();
+    farshore_live::load::write_durably(&mount.join("file"), &[1; 100_000]).unwrap();
+    log_in(&mut page, &world, &[]);
+    page.until("49 regions that are well", |page| page.text("#promote b.ok").lines().count() == 49);
+    page.shows("#promote tbody tr:first-child", &["far-31", "PAUSED"]);
+    assert_eq!(page.evaluate(FITS), true);
+    page.picture("fifty-regions");
+    let _crowd = Crowd::open(&world, &world.address("euw-a").unwrap(), 1000);
+    go(&mut page, "page=volume");
+    page.shows("#clients p", &["1,0", "1,000 of unknown"]);
+    page.activate("Next");
+    assert_eq!(page.evaluate("document.querySelectorAll('#clients tbody tr').length"), 50);
+    wait_for("the metric of sessions", SOON, || {
+        super::console_metrics(&world).contains("mode=\"reader\",version=\"\"} 1000").then_some(())
+    });
+}
