@@ -134,7 +134,7 @@ impl Poller {
         };
         let figures = async {
             loop {
-                let is_primary = self.observer.hear(cluster, self.observer.ask(cluster, &AdminCall::Lag).await);
+                let is_primary = self.observer.hear(cluster, self.observer.ask(cluster, &AdminCall::Lag).await, Instant::now());
                 let regions = self.observer.topology().regions().iter();
                 let kept = regions.filter(|region| region.name == cluster.name || (is_primary && region.nodes.is_empty()));
                 let ledgers = join_all(kept.map(|region| self.observer.replication_of(region, cluster, 0))).await;

@@ -32,6 +32,8 @@ use std::time::{Duration, Instant};
 /// How long one node may take to answer an observer. It may be far, on a line that is full of block copies.
 pub const CALL_DEADLINE: Duration = Duration::from_secs(5);
 
+const RIVAL_FOR: Duration = Duration::from_secs(3);
+
 /// `replication status --json`.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct ReplicationStatus {
@@ -60,13 +62,30 @@ impl RegionReplication {
     }
 }
 
+/// A cluster's last answer about the lag.
+#[derive(Debug)]
+struct Heard {
+    at: Instant,
+    view: LagView,
+    /// It has called itself the primary after another cluster had told of a newer epoch.
+    is_rival: bool,
+}
+
+impl Heard {
+    /// The verdict takes an old primary for gone if the new one has answered later. Two that live are asked in turn, so a rival's answer
+    /// counts as of now until its next one is overdue.
+    fn age(&self, now: Instant) -> Duration {
+        Some(now.duration_since(self.at)).filter(|age| !self.is_rival || *age > RIVAL_FOR).unwrap_or_default()
+    }
+}
+
 /// Asks the clusters of one topology about one volume.
 #[derive(Debug)]
 pub struct Observer {
     topology: Topology,
     volume: String,
     client: AdminClient,
-    heard: Mutex<BTreeMap<String, (Instant, LagView)>>,
+    heard: Mutex<BTreeMap<String, Heard>>,
     /// By region: the address at which its leader has last answered a question.
     leaders: Mutex<BTreeMap<String, String>>,
     /// By region: the members that its cluster has last reported. The topology may be outdated, since nodes come and go.
@@ -99,17 +118,20 @@ impl Observer {
     pub async fn poll_lag(&self) -> LagView {
         let asked = self.topology.clusters().map(|region| async move { (region, self.ask(region, &AdminCall::Lag).await) });
         // All count as heard now, so that a slow cluster does not make the others' answers old.
-        for (region, answer) in join_all(asked).await {
-            self.hear(region, answer);
+        let (answers, now) = (join_all(asked).await, Instant::now());
+        for (region, answer) in answers {
+            self.hear(region, answer, now);
         }
         self.lag()
     }
 
     /// Keeps a cluster's answer about the lag. Returns whether that cluster takes writes.
-    pub(crate) fn hear(&self, region: &RegionSpec, answer: Result<AdminAnswer, AdminError>) -> bool {
+    pub(crate) fn hear(&self, region: &RegionSpec, answer: Result<AdminAnswer, AdminError>, at: Instant) -> bool {
         let Ok(AdminAnswer::Lag(view)) = answer else { return false };
         let is_primary = view.primary == region.name;
-        locked(&self.heard).insert(region.name.clone(), (Instant::now(), view));
+        let (mut heard, rank) = (locked(&self.heard), |view: &LagView| (view.failovers, view.epoch));
+        let is_rival = is_primary && heard.values().any(|other| rank(&other.view) > rank(&view));
+        heard.insert(region.name.clone(), Heard { at, view, is_rival });
         is_primary
     }
 
@@ -139,7 +161,7 @@ impl Observer {
         let heard = locked(&self.heard);
         let answers: Vec<LagAnswer> = heard
             .iter()
-            .map(|(region, (at, view))| LagAnswer { region: region.clone(), view: view.clone(), age: now.duration_since(*at) })
+            .map(|(region, heard)| LagAnswer { region: region.clone(), view: heard.view.clone(), age: heard.age(now) })
             .collect();
         merge_lag(&self.topology, &self.volume, &answers, wall_us())
     }
@@ -147,7 +169,7 @@ impl Observer {
     /// Seconds since each region's cluster answered last; `None`: never.
     pub fn heard_seconds(&self) -> Vec<(String, Option<f64>)> {
         let heard = locked(&self.heard);
-        let age = |region: &RegionSpec| heard.get(&region.name).map(|(at, _)| at.elapsed().as_secs_f64());
+        let age = |region: &RegionSpec| heard.get(&region.name).map(|heard| heard.at.elapsed().as_secs_f64());
         self.topology.clusters().map(|region| (region.name.clone(), age(region))).collect()
     }
 

@@ -226,6 +226,19 @@ fn law_8_a_mirror_that_has_not_heard_of_a_failover_has_no_index_in_the_new_histo
 }
 
 #[test]
+fn law_8_two_primaries_that_answer_in_turn_are_a_split_and_one_that_has_not_answered_since_is_not() {
+    let observer = Observer::new(Identity::sample(farshore_wire::tls::Holder::Operator), topology(), "demo");
+    let hear = |region: &str, epoch| {
+        let regions = vec![RegionLag { role: "primary".into(), ..line(region, None, 0.0) }];
+        let view = LagView { epoch, failovers: epoch as u32, primary: region.into(), regions, ..view(region, false, 0.0) };
+        observer.hear(observer.topology().region(region).unwrap(), Ok(AdminAnswer::Lag(view)), Instant::now());
+        observer.lag().verdicts[0].verdict.clone()
+    };
+    hear("us-east", 1);
+    assert_eq!([hear("eu-west", 2), hear("us-east", 1), hear("eu-west", 2)], ["UNKNOWN", "SPLIT", "SPLIT"]);
+}
+
+#[test]
 fn status_shows_a_fenced_cluster_and_what_its_leader_says() {
     let (role, notices) = (Some(farshore_types::Role::Fenced), vec!["us-east is fenced".to_owned()]);
     let leader = Health { name: "use-a".into(), initialized: true, is_leader: true, role, notices, ..Health::default() };
