@@ -48,7 +48,8 @@ fn law_20_a_mirror_goes_back_to_what_it_was_and_follows_again() {
     let history: Vec<_> = (0..6).map(|round| grow(&world, round)).collect();
     let refused = rewind(&world, "us-east", history[0].0);
     assert!(matches!(&refused, Err(AdminError::Failed { message, .. }) if message.contains("only a mirror")), "{refused:?}");
-    let beyond = rewind(&world, "eu-west", history[5].0 + 1);
+    // The leader writes a few entries of its own.
+    let beyond = rewind(&world, "eu-west", history[5].0 + 1000);
     assert!(matches!(&beyond, Err(AdminError::Failed { message, .. }) if message.contains("from ")), "{beyond:?}");
     // The primary is paused, so that the mirror does not receive the undone entries again at once.
     PRIMARIES.into_iter().for_each(|node| world.pause(node));

@@ -114,6 +114,11 @@ fn clients_are_listed_measured_drained_and_evicted() {
     world.wait_recoverable();
     assert_eq!(of(workers(), idle.pid()).unwrap()["done"], drained["done"], "the other one has copied it all");
 
+    let mut alone = world.command(&["worker", "demo"]).stderr(Stdio::null()).spawn().unwrap();
+    wait_for("a worker without a mount", SOON, || of(workers(), alone.id()));
+    run(&format!("worker drain {}:{}", worker["host"].as_str().unwrap(), alone.id()));
+    assert!(wait_for("it to end", SOON, || alone.try_wait().unwrap()).success());
+
     let session = of(run("session list --json").json(), idle.pid()).unwrap()["id"].as_str().unwrap().to_owned();
     idle.kill();
     wait_for("its session to be away", SOON, || run("session list").text().contains("(away)").then_some(()));
