@@ -154,7 +154,7 @@ fn a_mirror_joins_whose_node_was_started_first(hosts: &Hosts) {
     );
     edit(hosts, "mirrors = {", "mirrors = { asia = {},");
     hosts.run("office", &deploy("ap1"));
-    let log = || fs::read_to_string(hosts.dir("ap1").join("log")).unwrap();
+    let log = || fs::read_to_string(hosts.dir("ap1").join("log")).unwrap_or_default();
     wait_for("the node to wait for its number", SOON, || log().contains("which number asia has").then_some(()));
     // The mount gets the new bucket with a new token in its file.
     hosts.run("office", "farshore apply && farshore token create files --read-write --out app.token");
