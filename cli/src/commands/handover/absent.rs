@@ -37,8 +37,18 @@ pub async fn list(
     through: LogIndex,
     elsewhere: Option<&Buckets<'_>>,
 ) -> Option<Vec<Gaps>> {
+    blocks(clusters, region, through, elsewhere).await.map(by_file)
+}
+
+/// The same, as blocks.
+pub async fn blocks(
+    clusters: &Clusters,
+    region: &RegionSpec,
+    through: LogIndex,
+    elsewhere: Option<&Buckets<'_>>,
+) -> Option<Vec<LackingBlock>> {
     let found = Box::pin(search(clusters, region, through, elsewhere)).await;
-    found.inspect_err(|error| remark(&format!("it is not known which files lack blocks: {error}"))).ok().map(by_file)
+    found.inspect_err(|error| remark(&format!("it is not known which files lack blocks: {error}"))).ok()
 }
 
 async fn search(
@@ -76,7 +86,7 @@ async fn search(
     }
 }
 
-fn by_file(blocks: Vec<LackingBlock>) -> Vec<Gaps> {
+pub fn by_file(blocks: Vec<LackingBlock>) -> Vec<Gaps> {
     let mut files: BTreeMap<Ino, Gaps> = BTreeMap::new();
     for block in blocks {
         let file = files.entry(block.ino).or_default();

@@ -66,11 +66,13 @@ pub async fn run(
         }
     }
     let buckets = Buckets::new(&clusters.world, &survey.record);
-    report.metadata.absent = absent::list(clusters, to, target.applied, Some(&buckets)).await;
+    let lacking = absent::blocks(clusters, to, target.applied, Some(&buckets)).await;
     if let Some(index) = target.recoverable {
         // Damaged blocks, and those that are written off, do not hold `recoverable` back.
-        report.data.absent = absent::list(clusters, to, index, Some(&buckets)).await;
+        let older = lacking.as_ref().map(|all| all.iter().filter(|block| block.added <= index).cloned().collect());
+        report.data.absent = older.map(absent::by_file);
     }
+    report.metadata.absent = lacking.map(absent::by_file);
     if json {
         print_json(&report);
     } else {
