@@ -14,7 +14,7 @@ pub fn parse(text: &str) -> Result<u64, &'static str> {
 }
 
 /// Reads a length of time.
-pub fn length(text: &str) -> Result<Duration, &'static str> {
+pub fn duration(text: &str) -> Result<Duration, &'static str> {
     units::parse_duration(text).ok_or("write for example 30s, 5m or 2h")
 }
 

@@ -23,6 +23,7 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 use std::time::Duration;
 
+/// The pause between two questions of `wait`. The clusters have no call that waits.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 pub const WAIT_HELP: &str = "\
@@ -61,7 +62,7 @@ pub struct WaitArgs {
     #[arg(long)]
     data: bool,
     /// Give up after so long, such as 5m [default: never]
-    #[arg(long, value_name = "DURATION", value_parser = moment::length)]
+    #[arg(long, value_name = "DURATION", value_parser = moment::duration)]
     timeout: Option<Duration>,
     #[command(flatten)]
     world: WorldArgs,
@@ -323,6 +324,7 @@ impl Waiter<'_> {
                 None => self.pause("the primary to answer".to_owned()).await,
             }
         };
+        self.awaited.replace(format!("{} to answer", self.region.name));
         if let Some(path) = path {
             let walk = Walk { observer: self.observer, source, path, silent: RefCell::default() };
             index = index.max(self.files(&walk, data, first.failovers).await?);

@@ -16,30 +16,37 @@ use std::time::Duration;
 
 /// How long a node may take for a page, and the pause between two rounds of `--follow`.
 const DEADLINE: Duration = Duration::from_secs(30);
-const FOLLOW_EVERY: Duration = Duration::from_millis(500);
+pub const FOLLOW_EVERY: Duration = Duration::from_millis(500);
 
 pub const HELP: &str = "\
 It needs `audit = { keep = \"30d\" }` in the topology's volume. It shows changes of files, connections and operators' calls, also those \
 that were refused; reads are not recorded. Each node has what it has answered itself: the exit code is 1 if one cannot be asked.";
 
+/// The options of the commands that read a log: this one and `events`.
 #[derive(Debug, clap::Args)]
-pub struct Args {
+pub struct LogArgs {
     /// The volume [default: the topology's only one]
-    volume: Option<String>,
+    pub volume: Option<String>,
     /// From when on: a time such as 2026-12-24T14:00:00Z, or how long ago
     #[arg(long, default_value = "1h", value_name = "TIME", value_parser = moment::parse)]
-    since: u64,
+    pub since: u64,
+    /// Go on with new records until Ctrl-C
+    #[arg(long)]
+    pub follow: bool,
+    /// Print a line of JSON for each record
+    #[arg(long)]
+    pub json: bool,
+    #[command(flatten)]
+    pub world: WorldArgs,
+}
+
+#[derive(Debug, clap::Args)]
+pub struct Args {
     /// Only what concerns this path, and those below it
     #[arg(long, value_name = "/PATH")]
     path: Option<String>,
-    /// Go on with new records until Ctrl-C
-    #[arg(long)]
-    follow: bool,
-    /// Print a line of JSON for each record
-    #[arg(long)]
-    json: bool,
     #[command(flatten)]
-    world: WorldArgs,
+    log: LogArgs,
 }
 
 /// The log of one node, as far as it was read.
@@ -57,7 +64,7 @@ impl Source {
     /// Reads until there is a record to print, or the log ends for now.
     async fn fill(&mut self, client: &AdminClient, args: &Args) {
         while self.unprinted.is_empty() && !self.is_at_end {
-            let call = AdminCall::Audit { at: self.at, since_us: args.since, below: args.path.clone() };
+            let call = AdminCall::Audit { at: self.at, since_us: args.log.since, below: args.path.clone() };
             let page = client.call(&self.address, &call).await.and_then(|answer| match answer {
                 AdminAnswer::Audit(page) => Ok(page),
                 other => Err(unexpected(&self.address, &other)),
@@ -74,8 +81,8 @@ impl Source {
 }
 
 pub async fn run(args: Args) -> Done {
-    let world = args.world.running()?;
-    if world.volume(args.volume.as_deref())?.audit.is_none() {
+    let world = args.log.world.running()?;
+    if world.volume(args.log.volume.as_deref())?.audit.is_none() {
         return Err(CliError::usage(
             "the volume has no audit log",
             "write `audit = { keep = \"30d\" }` under it, and run `farshore apply`",
@@ -98,9 +105,11 @@ pub async fn run(args: Args) -> Done {
             .filter_map(|source| Some((source.unprinted.front()?.time_us, source)))
             .min_by_key(|(time, _)| *time);
         match oldest.and_then(|(_, source)| Some((source.unprinted.pop_front()?, &source.node))) {
-            Some((record, node)) if args.json => print_json_line(&Line { time: rfc3339(record.time_us), node, record: &record }),
+            Some((record, node)) if args.log.json => {
+                print_json_line(&Line { time: rfc3339(record.time_us), node, record: &record })
+            }
             Some((record, _)) => print(&(printable(&line(&record)) + "\n")),
-            None if args.follow => {
+            None if args.log.follow => {
                 tokio::time::sleep(FOLLOW_EVERY).await;
                 sources.iter_mut().for_each(|source| source.is_at_end = false);
             }

@@ -1,17 +1,13 @@
 //! `farshore events`: what the console on this machine has recorded.
 
+use super::audit::{FOLLOW_EVERY, LogArgs};
 use super::console::silence;
 use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED};
-use crate::moment;
 use crate::output::{note, or_dash, print, print_json_line};
-use crate::topology_file::WorldArgs;
 use clap::builder::PossibleValuesParser;
 use farshore_console::events::{self, Event, KINDS};
 use farshore_types::name::printable;
 use farshore_types::rfc3339;
-use std::time::Duration;
-
-const FOLLOW_EVERY: Duration = Duration::from_millis(500);
 
 pub const HELP: &str = "\
 The console records the events, so ask on the machine where it runs. The exit code is 1 if it has stopped, because events may then be \
@@ -19,37 +15,26 @@ missing. Who has changed which file is in `farshore audit`.";
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The volume [default: the topology's only one]
-    volume: Option<String>,
-    /// From when on: a time such as 2026-12-24T14:00:00Z, or how long ago
-    #[arg(long, default_value = "1h", value_name = "TIME", value_parser = moment::parse)]
-    since: u64,
     /// Only events of this kind
     #[arg(long, value_parser = PossibleValuesParser::new(KINDS))]
     kind: Option<String>,
     /// Only events of this region, and of the whole volume
     #[arg(long)]
     region: Option<String>,
-    /// Go on with new events until Ctrl-C
-    #[arg(long)]
-    follow: bool,
-    /// Print a line of JSON for each event
-    #[arg(long)]
-    json: bool,
     #[command(flatten)]
-    world: WorldArgs,
+    log: LogArgs,
 }
 
 impl Args {
     fn wants(&self, event: &Event) -> bool {
         let is_of_region = event.region.is_empty() || self.region.as_ref().is_none_or(|region| event.region == *region);
-        event.time_us >= self.since && is_of_region && self.kind.as_ref().is_none_or(|kind| event.kind == *kind)
+        event.time_us >= self.log.since && is_of_region && self.kind.as_ref().is_none_or(|kind| event.kind == *kind)
     }
 }
 
 pub async fn run(args: Args) -> Done {
-    let world = args.world.running()?;
-    world.volume(args.volume.as_deref())?;
+    let world = args.log.world.running()?;
+    world.volume(args.log.volume.as_deref())?;
     let (directory, mut last, mut was_silent) = (world.dir.console(), None, false);
     loop {
         let all = events::read(&directory).map_err(|error| {
@@ -59,7 +44,7 @@ pub async fn run(args: Args) -> Done {
         // If the last one is gone, so are all before it.
         let printed = all.iter().rposition(|event| Some(event) == last.as_ref()).map_or(0, |at| at + 1);
         for event in all[printed..].iter().filter(|event| args.wants(event)) {
-            if args.json {
+            if args.log.json {
                 print_json_line(event);
             } else {
                 let (time, level, region) = (rfc3339(event.time_us), event.level.word(), or_dash(&event.region));
@@ -70,9 +55,10 @@ pub async fn run(args: Args) -> Done {
         let silent = silence(&world);
         silent.iter().filter(|_| !was_silent).for_each(|what| note(what));
         was_silent = silent.is_some();
-        if !args.follow {
+        if !args.log.follow {
             return Ok(if was_silent { EXIT_FAILED } else { EXIT_DONE });
         }
+        // The console only writes a file, and tells nobody.
         tokio::time::sleep(FOLLOW_EVERY).await;
     }
 }

@@ -37,7 +37,7 @@ pub struct Repeat {
 
 fn interval(text: &str) -> Result<Duration, &'static str> {
     // A number alone means seconds, as in JuiceFS.
-    let length = text.parse().map(Duration::from_secs).or_else(|_| moment::length(text))?;
+    let length = text.parse().map(Duration::from_secs).or_else(|_| moment::duration(text))?;
     if length.is_zero() { Err("it must be longer than 0") } else { Ok(length) }
 }
 

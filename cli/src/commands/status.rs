@@ -40,7 +40,8 @@ pub async fn run(args: Args) -> Done {
         print(&render::status(&view));
     }
     // A mirror's own parts may only wait for its primary, which the verdicts tell apart.
-    let has_stopped = |node: &NodeView| stopped(&node.parts).any(|(part, _)| part <= Part::Dispatcher);
+    let has_stopped =
+        |node: &NodeView| stopped(&node.parts).any(|(part, _)| matches!(part, Part::Disk | Part::Reconciler | Part::Dispatcher));
     let broken = view.nodes.iter().any(|node| node.role == "down" || has_stopped(node)) || is_broken(&view.verdicts);
     Ok(if broken { EXIT_FAILED } else { EXIT_DONE })
 }

@@ -7,7 +7,7 @@ use super::export::Outputs;
 use super::lines::Summary;
 use super::losses::{Losses, Reading, has_recorded};
 use super::survey::Survey;
-use super::{Common, duration, manifest, switchover, waiting};
+use super::{Common, manifest, switchover, waiting};
 use crate::error::CliError;
 use crate::output::{bytes, print, print_json};
 use farshore_types::topology::RegionSpec;
@@ -36,7 +36,7 @@ pub struct Args {
     #[command(flatten)]
     outputs: Outputs,
     /// Longest wait for each step; repeat the command to wait longer
-    #[arg(long, default_value = "1h", value_name = "DURATION", value_parser = duration)]
+    #[arg(long, default_value = "1h", value_name = "DURATION", value_parser = crate::moment::duration)]
     timeout: Duration,
     #[command(flatten)]
     common: Common,

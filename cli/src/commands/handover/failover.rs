@@ -6,7 +6,7 @@ use super::clusters::{Clusters, NEEDED, USUAL, step};
 use super::export::Outputs;
 use super::losses::{Losses, Reading};
 use super::survey::Survey;
-use super::{Common, duration, preview, remark, waiting};
+use super::{Common, preview, remark, waiting};
 use crate::error::CliError;
 use crate::output::{print, print_json, seconds};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
@@ -30,7 +30,7 @@ pub struct Args {
     #[arg(long)]
     dry_run: bool,
     /// How long another cluster may take to answer before it counts as silent; raise it on a far or full line
-    #[arg(long, default_value = "1s", value_name = "DURATION", value_parser = duration)]
+    #[arg(long, default_value = "1s", value_name = "DURATION", value_parser = crate::moment::duration)]
     patience: Duration,
     #[command(flatten)]
     outputs: Outputs,

@@ -27,9 +27,7 @@ use crate::progress::{Progress, Unit};
 use crate::shutdown;
 use crate::topology_file::WorldArgs;
 use farshore_types::name::printable;
-use farshore_types::topology::units;
 use futures::FutureExt;
-use std::time::Duration;
 
 /// Most rows of a table. JSON has all.
 const ROWS_MAX: usize = 40;
@@ -76,10 +74,6 @@ pub async fn run(verb: Verb) -> Done {
         done = work => done.map(|()| EXIT_DONE),
         interrupted = shutdown::interrupted() => Err(CliError { mend, ..interrupted }),
     }
-}
-
-fn duration(text: &str) -> Result<Duration, &'static str> {
-    units::parse_duration(text).ok_or("write for example 30s, 5m or 2h")
 }
 
 /// Writes a line to stderr. It may have foreign text.

@@ -4,7 +4,7 @@ use super::absent::{self, Gaps};
 use super::clusters::{Clusters, Mount, NEEDED, USUAL, render_mounts, step};
 use super::copier::Copier;
 use super::survey::Survey;
-use super::{Common, duration, remark, waiting};
+use super::{Common, remark, waiting};
 use crate::error::CliError;
 use crate::output::{print, print_json, seconds};
 use farshore_types::topology::RegionSpec;
@@ -46,7 +46,7 @@ pub struct Options {
     #[arg(long)]
     pub allow_behind: bool,
     /// Longest wait until the target is near enough
-    #[arg(long, default_value = "5m", value_name = "DURATION", value_parser = duration)]
+    #[arg(long, default_value = "5m", value_name = "DURATION", value_parser = crate::moment::duration)]
     pub timeout: Duration,
 }
 
