@@ -1,6 +1,6 @@
 //! Answers about files: which blocks they have, whether a region has those, and how large a tree is.
 
-use farshore_types::{BlockKey, Ino, LogIndex};
+use farshore_types::{BlockKey, LogIndex};
 use serde::{Deserialize, Serialize};
 
 /// Most blocks in one question about their presence. A page of files has no more.
@@ -20,7 +20,6 @@ pub struct WalkCursor {
 pub struct FileBlocks {
     /// From the volume's root.
     pub path: Vec<u8>,
-    pub ino: Ino,
     pub size: u64,
     pub blocks: Vec<BlockKey>,
 }

@@ -1,6 +1,6 @@
 //! Answers the calls by which a volume changes hands, of operators and of other clusters.
 
-use super::sessions::described;
+use super::sessions::recorded;
 use super::{Admin, Failure, accepted};
 use crate::handover::losses::{self, Recorder};
 use crate::handover::steps::{self, Promotion};
@@ -11,7 +11,6 @@ use farshore_types::loss::LossRecord;
 use farshore_types::{Control, EpochId, Freeze, Lineage, LogIndex, LogTime, Role, SharedBody, SharedEntry, VolumeRecord};
 use farshore_wire::admin::{AdminAnswer, ClusterStatus, SESSIONS_SHOWN};
 use farshore_wire::handover::{Failover, HandoverCall, LeaderStanding, Preview, Standing};
-use farshore_wire::v1::hello::Kind;
 use std::time::Duration;
 
 /// A preview counts for so many microseconds, and then says "at least".
@@ -62,12 +61,8 @@ impl Admin {
     fn writers(&self) -> Result<ClusterStatus, Failure> {
         let (volume, all) = (self.volume()?, self.state.read(farshore_meta::sessions)?);
         let more_sessions = all.len().saturating_sub(SESSIONS_SHOWN) as u64;
-        let view = |farshore_meta::SessionRecord { id, info, .. }| {
-            let region = info.bucket.and_then(|bucket| volume.region_by_id(bucket.region)).map(|region| region.name.clone());
-            described(id, Kind::Writer, info, region.unwrap_or_default())
-        };
         Ok(ClusterStatus {
-            sessions: all.into_iter().take(SESSIONS_SHOWN).map(view).collect(),
+            sessions: all.into_iter().take(SESSIONS_SHOWN).map(|writer| recorded(&volume, writer)).collect(),
             more_sessions,
             ..Default::default()
         })

@@ -3,7 +3,8 @@
 use super::{Admin, Failure, accepted};
 use crate::ingress::{Client, refused};
 use crate::local;
-use farshore_types::{Control, Role, SessionId, SessionInfo, SharedBody};
+use farshore_meta::SessionRecord;
+use farshore_types::{Control, Role, SessionId, SessionInfo, SharedBody, VolumeRecord};
 use farshore_wire::admin::{AdminAnswer, ClusterStatus, SESSIONS_SHOWN};
 use farshore_wire::usage::{Activity, SessionCount};
 use farshore_wire::v1::{self, hello::Kind, refused::Kind as Why, server_frame::Frame};
@@ -23,10 +24,16 @@ fn word(kind: Kind) -> &'static str {
     }
 }
 
-pub(super) fn described(id: SessionId, kind: Kind, info: SessionInfo, region: String) -> SessionView {
+fn described(id: SessionId, kind: Kind, info: SessionInfo, region: String) -> SessionView {
     let [host, mount, options] =
         [info.host, info.mount, info.options].map(|text| text[..text.floor_char_boundary(TEXT_BYTES)].to_owned());
     SessionView { id: id.to_string(), host, mount, region, options, kind: word(kind).to_owned(), ..SessionView::default() }
+}
+
+/// A writer as the shared state knows it.
+pub(super) fn recorded(volume: &VolumeRecord, SessionRecord { id, info, .. }: SessionRecord) -> SessionView {
+    let region = info.bucket.and_then(|bucket| volume.region_by_id(bucket.region)).map(|region| region.name.clone());
+    described(id, Kind::Writer, info, region.unwrap_or_default())
 }
 
 impl Admin {
@@ -75,12 +82,8 @@ impl Admin {
         let (mut sessions, volume) = (vec![], self.volume()?);
         let writers = if self.state.role()?.is_primary() { self.state.read(farshore_meta::sessions)? } else { vec![] };
         for away in writers.into_iter().filter(|writer| self.registry.connection(writer.id).is_none()) {
-            let region = away.info.bucket.and_then(|bucket| volume.region_by_id(bucket.region)).map(|it| it.name.clone());
             let seen_seconds_ago = self.registry.last_heard(away.id).map(|heard| self.seconds_since(heard));
-            sessions.push(SessionView {
-                seen_seconds_ago,
-                ..described(away.id, Kind::Writer, away.info, region.unwrap_or_default())
-            });
+            sessions.push(SessionView { seen_seconds_ago, ..recorded(&volume, away) });
         }
         self.registry.each(|id, client| sessions.extend((sessions.len() < LISTED_MAX).then(|| self.connected(id, client))));
         sessions.truncate(LISTED_MAX);
