@@ -184,12 +184,15 @@ mod tests {
 
     async fn ended(jobs: &Arc<Jobs>, action: Action) -> Result<JobView, &'static str> {
         let id = jobs.begin(action)?;
-        loop {
-            match jobs.view(id).filter(|job| job.exit.is_some()) {
-                Some(job) => return Ok(job),
-                None => tokio::time::sleep(Duration::from_millis(5)).await,
+        let ended = async {
+            loop {
+                match jobs.view(id).filter(|job| job.exit.is_some()) {
+                    Some(job) => return job,
+                    None => tokio::time::sleep(Duration::from_millis(5)).await,
+                }
             }
-        }
+        };
+        Ok(tokio::time::timeout(Duration::from_secs(60), ended).await.expect("the job ends"))
     }
 
     #[tokio::test]

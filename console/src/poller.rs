@@ -219,6 +219,7 @@ impl Poller {
     }
 }
 
+/// Waits for the next poll, because clusters answer and do not push. This is where a test can stop the poller.
 async fn pause(time: Duration) {
     tokio::time::sleep(time).await;
     while Part::Console.is_stopped_by_test() {

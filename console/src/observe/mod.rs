@@ -32,6 +32,7 @@ use std::time::{Duration, Instant};
 /// How long one node may take to answer an observer. It may be far, on a line that is full of block copies.
 pub const CALL_DEADLINE: Duration = Duration::from_secs(5);
 
+/// A cluster is asked about every second. After this time the next answer of a second primary is overdue.
 const RIVAL_FOR: Duration = Duration::from_secs(3);
 
 /// `replication status --json`.
