@@ -140,10 +140,10 @@ impl Dispatcher {
         !is_full
     }
 
-    /// Removes a lost worker and makes its tasks available at once.
+    /// Removes a lost worker and makes its tasks available at once. Those that it has reported stay leased, as [`Dispatcher::done`] says.
     pub fn withdraw(&mut self, worker: SessionId) {
         self.offer(worker, 0);
-        for grant in self.lease_table.end_all_of(worker) {
+        for grant in self.lease_table.end_unanswered_of(worker) {
             self.requeue(&grant);
         }
     }

@@ -178,8 +178,10 @@ impl LeaseTable {
         if deadline > now { None } else { self.end(task) }
     }
 
-    pub fn end_all_of(&mut self, worker: SessionId) -> Vec<Grant> {
-        let tasks = self.holders.get(&worker).map(|holder| holder.tasks.clone()).unwrap_or_default();
+    /// Ends the leases that a worker has not answered.
+    pub fn end_unanswered_of(&mut self, worker: SessionId) -> Vec<Grant> {
+        let mut tasks = self.holders.get(&worker).map(|holder| holder.tasks.clone()).unwrap_or_default();
+        tasks.retain(|task| !self.grants[task].answered);
         tasks.into_iter().filter_map(|task| self.end(task)).collect()
     }
 }

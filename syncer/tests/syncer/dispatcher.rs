@@ -110,6 +110,22 @@ fn an_expired_lease_and_a_lost_worker_are_leased_again() {
 }
 
 #[test]
+fn what_a_lost_worker_has_reported_is_not_copied_again() {
+    let mut fixture = Fixture::new();
+    let blocks = fixture.shore.add(THERE, 3 * BLOCK);
+    fixture.dispatcher.offer(worker(1), 3);
+    for (_, lease) in &fixture.leases(0)[..2] {
+        fixture.dispatcher.done(lease.task);
+    }
+    fixture.dispatcher.withdraw(worker(1));
+    fixture.dispatcher.offer(worker(2), 9);
+    assert_eq!(fixture.blocks(1), blocks[2..], "two reports are on their way into the log");
+    fixture.shore.copy(&blocks[..1]);
+    blocks[..2].iter().for_each(|block| fixture.dispatcher.release(*block));
+    assert_eq!(fixture.blocks(2), blocks[1..2], "the second report was refused");
+}
+
+#[test]
 fn a_lease_lives_as_long_as_its_worker_reports_progress() {
     let mut fixture = Fixture::new();
     let blocks = fixture.shore.add(THERE, 2 * BLOCK);

@@ -115,7 +115,7 @@ fn ten_thousand_workers_stay_busy_while_some_die_and_some_hang() {
     // From when all slots are first busy until nothing is left to lease: the time, and the copies that ran in each tick.
     let (mut full_at, mut running, mut samples, mut memory) = (None, 0u64, (0, 0), 0);
     let (began, first_memory) = (std::time::Instant::now(), resident_mib());
-    while done < owed {
+    while done < owed || !due.is_empty() {
         now += TICK;
         for happening in due.remove(&now).unwrap_or_default() {
             match happening {
@@ -138,23 +138,6 @@ fn ten_thousand_workers_stay_busy_while_some_die_and_some_hang() {
                 }
             }
         }
-        if now % SECOND == 0 {
-            dispatcher.look(now, (done + duplicates) * u64::from(SIZE));
-            // Each second one worker dies and is replaced, and another one hangs.
-            let second = u128::from(now / SECOND);
-            for (kind, id) in [(0, 2 * second), (1, 2 * second + 1)].into_iter().filter(|_| full_at.is_some() && leased < owed) {
-                let worker = workers.get_mut(&id).unwrap();
-                orphans.extend(worker.blocks.iter().map(|block| (*block, (kind, now))));
-                (worker.hangs_until, orphaned[kind]) = (now + HANG, orphaned[kind] + worker.blocks.len() as u64);
-                if kind == 0 {
-                    workers.remove(&id);
-                    dispatcher.withdraw(session(id));
-                    workers.insert(WORKERS + id, Worker::default());
-                    dispatcher.offer(session(WORKERS + id), SLOTS);
-                }
-            }
-            memory = memory.max(resident_mib());
-        }
         let leases = shore.read(|real| {
             let kv =
                 Generated { real, template: &template, copied: &copied, pages: vec![OnceCell::new(); 256], used: Cell::new(0) };
@@ -176,6 +159,23 @@ fn ten_thousand_workers_stay_busy_while_some_die_and_some_hang() {
                 .or_default()
                 .push(Happening::Copied(id, lease));
             running += 1;
+        }
+        if now % SECOND == 0 {
+            dispatcher.look(now, (done + duplicates) * u64::from(SIZE));
+            // Each second one worker dies and is replaced, and another one hangs with all that it was leased so far.
+            let second = u128::from(now / SECOND);
+            for (kind, id) in [(0, 2 * second), (1, 2 * second + 1)].into_iter().filter(|_| full_at.is_some() && leased < owed) {
+                let worker = workers.get_mut(&id).unwrap();
+                orphans.extend(worker.blocks.iter().map(|block| (*block, (kind, now))));
+                (worker.hangs_until, orphaned[kind]) = (now + HANG, orphaned[kind] + worker.blocks.len() as u64);
+                if kind == 0 {
+                    workers.remove(&id);
+                    dispatcher.withdraw(session(id));
+                    workers.insert(WORKERS + id, Worker::default());
+                    dispatcher.offer(session(WORKERS + id), SLOTS);
+                }
+            }
+            memory = memory.max(resident_mib());
         }
         most_leases = most_leases.max(dispatcher.leases());
         full_at = full_at.or((running >= WORKERS as u64 * u64::from(SLOTS)).then_some(now));
