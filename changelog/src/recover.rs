@@ -10,7 +10,7 @@ use crate::error::LogError;
 use crate::format::{SECTOR, Void, sealed};
 use crate::mark::FailureMark;
 use crate::reader::ReadBuffer;
-use crate::segment::{Found, Segment};
+use crate::segment::{Segment, SegmentFile};
 use farshore_types::{GroupId, RaftIndex};
 use std::path::PathBuf;
 
@@ -70,7 +70,7 @@ struct Stop {
 
 struct Replayer<'a> {
     group: GroupId,
-    found: &'a [Found],
+    found: &'a [SegmentFile],
     /// For each segment, the offset at which its replay ends.
     limits: Vec<u64>,
     /// The place where the failure mark ends the replay.
@@ -83,7 +83,7 @@ struct Replayer<'a> {
 }
 
 /// Replays all segments; `found` must not be empty. Stops at `mark`, unless the part behind it was already discarded.
-pub(crate) fn replay(found: &[Found], group: GroupId, mark: Option<Void>) -> Result<Replay, LogError> {
+pub(crate) fn replay(found: &[SegmentFile], group: GroupId, mark: Option<Void>) -> Result<Replay, LogError> {
     let mut limits = limits(found);
     let marked = mark.and_then(|mark| {
         let at = found.iter().position(|segment| segment.ordinal == mark.ordinal)?;
@@ -121,7 +121,7 @@ pub(crate) fn replay(found: &[Found], group: GroupId, mark: Option<Void>) -> Res
 }
 
 /// The offset at which each segment ends, after removing the parts that later segments declare void.
-fn limits(found: &[Found]) -> Vec<u64> {
+fn limits(found: &[SegmentFile]) -> Vec<u64> {
     let mut limits = vec![u64::MAX; found.len()];
     for (at, later) in found.iter().enumerate() {
         let Some(void) = later.header.and_then(|header| header.void) else { continue };
@@ -265,7 +265,7 @@ impl Replayer<'_> {
 }
 
 /// Ends the trusted part at `stop`. The segments behind it stay listed, so that only a purge removes them.
-fn end_trust(replay: &mut Replay, found: &[Found], stop: &Stop) -> Result<(), LogError> {
+fn end_trust(replay: &mut Replay, found: &[SegmentFile], stop: &Stop) -> Result<(), LogError> {
     let listed = replay.catalogue.segments.back().map(|segment| segment.ordinal);
     for later in found.iter().filter(|later| listed.is_none_or(|listed| later.ordinal > listed)) {
         replay.catalogue.add_segment(Segment {
@@ -291,7 +291,7 @@ fn end_trust(replay: &mut Replay, found: &[Found], stop: &Stop) -> Result<(), Lo
 }
 
 /// Scans every sector behind damage for intact batches. Returns the highest entry in them and a sequence above all of theirs.
-fn salvage(found: &Found, from: u64) -> Result<(Option<RaftIndex>, u64), LogError> {
+fn salvage(found: &SegmentFile, from: u64) -> Result<(Option<RaftIndex>, u64), LogError> {
     let mut window = ReadBuffer::new(found.file.as_ref(), found.length);
     let mut offset = from.next_multiple_of(SECTOR as u64).max(SECTOR as u64);
     let (mut last_seen, mut sequence) = (None, 0);

@@ -84,7 +84,7 @@ pub(crate) fn create(disk: &dyn Disk, dir: &Path, header: SegmentHeader, spare: 
 }
 
 /// A segment file as found at open.
-pub(crate) struct Found {
+pub(crate) struct SegmentFile {
     pub ordinal: u64,
     pub path: PathBuf,
     pub file: Arc<dyn DiskFile>,
@@ -94,7 +94,7 @@ pub(crate) struct Found {
 }
 
 /// Opens all segments of a directory, in the order of their ordinals.
-pub(crate) fn find(disk: &dyn Disk, dir: &Path, group: GroupId) -> Result<Vec<Found>, LogError> {
+pub(crate) fn find(disk: &dyn Disk, dir: &Path, group: GroupId) -> Result<Vec<SegmentFile>, LogError> {
     let names = disk.list(dir).map_err(|error| LogError::io("list", dir, &error))?;
     let mut found = Vec::new();
     for name in names {
@@ -114,7 +114,7 @@ pub(crate) fn find(disk: &dyn Disk, dir: &Path, group: GroupId) -> Result<Vec<Fo
             }
         };
         let length = file.len().map_err(|error| LogError::io("measure", &path, &error))?;
-        found.push(Found { ordinal, path, file, length, header });
+        found.push(SegmentFile { ordinal, path, file, length, header });
     }
     found.sort_by_key(|found| found.ordinal);
     Ok(found)

@@ -3,7 +3,7 @@
 
 use crate::actions::{Action, Jobs};
 use crate::history::History;
-use crate::login::{self, Door, Login};
+use crate::login::{self, Authenticator, Login};
 use crate::observe::{Observer, locked};
 use crate::poller::Poller;
 use crate::webhook::{self, Post};
@@ -64,7 +64,7 @@ pub struct ConsoleConfig {
 
 struct Console {
     poller: Poller,
-    door: Arc<Door>,
+    authenticator: Arc<Authenticator>,
     jobs: Arc<Jobs>,
     asking: Semaphore,
 }
@@ -76,10 +76,10 @@ type Answer = Result<Json<serde_json::Value>, (StatusCode, String)>;
 pub async fn serve(config: ConsoleConfig, listener: TcpListener, shutdown: impl Future<Output = ()>) -> std::io::Result<()> {
     let jobs = Jobs::new(config.command.0, config.command.1, config.volume.clone());
     let poller = Poller::new(Observer::new(config.identity, config.topology, config.volume), config.directory, config.pid_of);
-    let door = Arc::new(Door { login: config.login, keys: Default::default() });
-    let console = Arc::new(Console { poller, door: door.clone(), jobs, asking: Semaphore::new(ASKING_MAX) });
+    let authenticator = Arc::new(Authenticator { login: config.login, keys: Default::default() });
+    let console = Arc::new(Console { poller, authenticator: authenticator.clone(), jobs, asking: Semaphore::new(ASKING_MAX) });
     let (stop, mut stopped) = watch::channel(false);
-    let router = router(console.clone()).layer(axum::middleware::from_fn_with_state(door, login::guard));
+    let router = router(console.clone()).layer(axum::middleware::from_fn_with_state(authenticator, login::guard));
     let server = axum::serve(crate::bounded::BoundedListener::new(listener), router).with_graceful_shutdown(async move {
         // An error means that the sender was dropped, which also means to stop.
         let _ = stopped.wait_for(|stop| *stop).await;
@@ -175,7 +175,7 @@ async fn overview(State(console): Shared, headers: HeaderMap) -> Answer {
         "now_us": wall_us(),
         "polled_seconds_ago": (snapshot.polled_us > 0).then(|| snapshot.age_seconds()),
         "stopped_seconds": STOPPED_SECONDS,
-        "may_act": console.door.may_act(&headers),
+        "may_act": console.authenticator.may_act(&headers),
         "lag": console.poller.observer.lag(),
         "replication": snapshot.replication,
         "rates": snapshot.rates,
@@ -241,7 +241,7 @@ async fn tree(State(console): Shared, Query(asked): Query<Asked>) -> Answer {
 
 fn check_operator(console: &Console, headers: &HeaderMap) -> Result<(), (StatusCode, String)> {
     let refusal = "this is for operators: open the link that `farshore console --link --operator` prints";
-    if console.door.may_act(headers) { Ok(()) } else { Err((StatusCode::FORBIDDEN, refusal.to_owned())) }
+    if console.authenticator.may_act(headers) { Ok(()) } else { Err((StatusCode::FORBIDDEN, refusal.to_owned())) }
 }
 
 async fn act(State(console): Shared, headers: HeaderMap, Json(action): Json<Action>) -> Answer {

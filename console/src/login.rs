@@ -33,13 +33,13 @@ pub struct Login {
     pub redeem: Box<dyn Fn(&str) -> bool + Send + Sync>,
 }
 
-pub(crate) struct Door {
+pub(crate) struct Authenticator {
     pub login: Login,
     /// The hashes of the operators' keys, each with the time at which it was made.
     pub keys: Mutex<Vec<([u8; 32], Instant)>>,
 }
 
-impl Door {
+impl Authenticator {
     /// Whether a request has an operator's key.
     pub fn may_act(&self, headers: &HeaderMap) -> bool {
         let shown = headers.get(KEY_HEADER).map(|key| hash(key.as_bytes()));
@@ -54,16 +54,16 @@ impl Door {
     }
 }
 
-pub(crate) async fn guard(State(door): State<Arc<Door>>, request: Request, next: Next) -> Response {
-    match answer(&door, request.uri().path(), request.headers()) {
+pub(crate) async fn guard(State(authenticator): State<Arc<Authenticator>>, request: Request, next: Next) -> Response {
+    match answer(&authenticator, request.uri().path(), request.headers()) {
         Some(answer) => answer,
         None => next.run(request).await,
     }
 }
 
 /// `None` if the request may pass.
-fn answer(door: &Door, path: &str, headers: &HeaderMap) -> Option<Response> {
-    let login = &door.login;
+fn answer(authenticator: &Authenticator, path: &str, headers: &HeaderMap) -> Option<Response> {
+    let login = &authenticator.login;
     let text = |name| headers.get_all(name).into_iter().filter_map(|value| value.to_str().ok());
     if !text(header::HOST).next().is_some_and(is_loopback) {
         return Some((StatusCode::MISDIRECTED_REQUEST, "ask for localhost or a loopback address\n").into_response());
@@ -75,7 +75,7 @@ fn answer(door: &Door, path: &str, headers: &HeaderMap) -> Option<Response> {
     if redeemed.is_some() || (is_known && path.starts_with(LINK_PATH)) {
         let cookie = format!("{}; Path=/; HttpOnly; SameSite=Lax", login.cookie);
         let is_operator = redeemed.is_some_and(|code| code.starts_with(OPERATOR_CODE));
-        let page = if is_operator { format!("/#key={}", door.new_key()) } else { "/".to_owned() };
+        let page = if is_operator { format!("/#key={}", authenticator.new_key()) } else { "/".to_owned() };
         return Some((StatusCode::SEE_OTHER, [(header::SET_COOKIE, cookie), (header::LOCATION, page)]).into_response());
     }
     let refusal = (StatusCode::UNAUTHORIZED, "open the link that `farshore console --link` prints; each one works once\n");

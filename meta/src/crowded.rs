@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 /// The mark of a chunk, which has one exactly while it has at least [`CROWDED`] rows of extents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Mark {
+pub(crate) struct CrowdedMark {
     /// The entry that made the mark. A merge must name it: then no truncation and no other merge has come between.
     pub since: LogIndex,
     /// The bucket of the client that made the chunk crowded. Clients with this bucket merge the chunk, since it has the blocks.
@@ -28,7 +28,7 @@ pub fn crowded_chunks(kv: &dyn KvRead, after: Option<(Ino, u32)>, limit: usize) 
         let mut ids = Unpack(key.get(1..).unwrap_or_default());
         let chunk = ids.id().zip(ids.id().and_then(|chunk| u32::try_from(chunk).ok()));
         let (ino, chunk) = chunk.ok_or_else(|| StorageError::damaged(Space::Shared, key, "the mark names no chunk"))?;
-        let Mark { since, bucket } = decode(key, value)?;
+        let CrowdedMark { since, bucket } = decode(key, value)?;
         Ok(CrowdedChunk { ino: Ino(ino), chunk, since, bucket })
     });
     let is_after = |chunk: &Result<CrowdedChunk, _>| !matches!(chunk, Ok(chunk) if Some((chunk.ino, chunk.chunk)) == after);

@@ -19,7 +19,7 @@ use farshore_primary::handover::Gate;
 use farshore_types::ClusterId;
 use std::sync::Arc;
 
-/// Who else has a part in the volume.
+/// The volume's other clusters, and its witness.
 #[derive(Clone, Debug, Default)]
 pub struct MirrorConfig {
     /// Addresses of the nodes of all other clusters.

@@ -9,7 +9,7 @@ const STEP_US: u64 = 1_000_000;
 
 /// How far the mirror was at a time, and how far it had to come: entries, or bytes of a snapshot.
 #[derive(Clone, Copy, Debug)]
-struct Mark {
+struct ProgressSample {
     us: u64,
     done: u64,
     goal: u64,
@@ -17,7 +17,7 @@ struct Mark {
 
 /// The marks of the last [`SPAN_US`], oldest first.
 #[derive(Debug, Default)]
-pub struct Pace(VecDeque<Mark>);
+pub struct Pace(VecDeque<ProgressSample>);
 
 impl Pace {
     /// Records how far the mirror is at `us`. Ignores marks that come too often.
@@ -25,14 +25,14 @@ impl Pace {
         if self.0.back().is_some_and(|last| us < last.us + STEP_US) {
             return;
         }
-        self.0.push_back(Mark { us, done, goal });
+        self.0.push_back(ProgressSample { us, done, goal });
         while self.0.front().is_some_and(|first| first.us + SPAN_US < us) {
             self.0.pop_front();
         }
     }
 
     /// The first and the last mark, and the seconds between them.
-    fn ends(&self) -> Option<(Mark, Mark, f64)> {
+    fn ends(&self) -> Option<(ProgressSample, ProgressSample, f64)> {
         let (first, last) = (*self.0.front()?, *self.0.back()?);
         let us = last.us - first.us;
         (us >= SPAN_MIN_US).then_some((first, last, us as f64 / 1e6))
@@ -46,7 +46,7 @@ impl Pace {
     /// The time until the goal is reached, which may move on meanwhile. `None` if the mirror does not come closer.
     pub fn seconds_left(&self) -> Option<f64> {
         let (first, last, seconds) = self.ends()?;
-        let left = |mark: Mark| mark.goal.saturating_sub(mark.done) as f64;
+        let left = |mark: ProgressSample| mark.goal.saturating_sub(mark.done) as f64;
         let closer = (left(first) - left(last)) / seconds;
         (closer > 0.0).then(|| left(last) / closer)
     }

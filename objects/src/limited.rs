@@ -1,7 +1,7 @@
 //! A bucket with at most so many requests a second, and so many at a time. Services bill requests, and refuse what is too much.
 //!
-//! One call counts as one request, also if it is retried or lists more than one page. Whoever waits here is told apart from one whose
-//! bucket is silent, by [`Transfer::hold`].
+//! One call counts as one request, also if it is retried or lists more than one page. [`Transfer::hold`] keeps a wait for this
+//! limit from counting as the bucket's silence.
 //!
 //! All handles of a process that name the same bucket and the same limits share them. So a read may wait for the turn of a slow copy.
 

@@ -100,7 +100,7 @@ impl Transfer {
         self.acknowledged.load(Ordering::Relaxed)
     }
 
-    /// A number that grows with all that moves, and with each answer. Who sees the same number twice has seen a silence.
+    /// A number that grows with all that moves, and with each answer. Two equal readings mean that the transfer was silent between them.
     pub fn progress(&self) -> u64 {
         self.received() + self.acknowledged() + self.answers.load(Ordering::Relaxed)
     }

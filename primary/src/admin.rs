@@ -32,7 +32,7 @@ use farshore_types::{
     rfc3339,
 };
 use farshore_wire::admin::{AdminAnswer, AdminCall, CallView, ClusterStatus, Health, MemberView, NewMember};
-use farshore_wire::audit::Deed;
+use farshore_wire::audit::AuditEvent;
 use farshore_wire::doctor::Finding;
 use farshore_wire::handover::HandoverCall;
 use farshore_wire::view::{NodeView, StagedView, VolumeView, member_role};
@@ -119,10 +119,10 @@ impl Admin {
                 | AdminCall::TokenRevoke { .. }
                 | AdminCall::TopologyApplied { .. }
         );
-        let deed = crate::audit::of_call(&call);
+        let event = crate::audit::of_call(&call);
         match self.carry_out(call).await {
             Ok(answer) => {
-                deed.filter(|_| answer != AdminAnswer::Count { count: 0 }).into_iter().for_each(|deed| self.remember(deed));
+                event.filter(|_| answer != AdminAnswer::Count { count: 0 }).into_iter().for_each(|event| self.remember(event));
                 answer
             }
             Err(Failure::NotLeader(leader)) => AdminAnswer::NotLeader { leader },
@@ -132,7 +132,7 @@ impl Admin {
         }
     }
 
-    fn remember(&self, Deed { action, detail, .. }: Deed) {
+    fn remember(&self, AuditEvent { action, detail, .. }: AuditEvent) {
         let mut calls = self.calls.lock().unwrap_or_else(PoisonError::into_inner);
         if calls.len() == CALLS_MAX {
             calls.pop_front();

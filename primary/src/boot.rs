@@ -8,7 +8,7 @@ use crate::peers::REMOVED;
 use crate::raft::log::{LogFailure, RaftLog};
 use crate::raft::snapshot::{CheckpointError, Checkpoints, restore};
 use crate::raft::types::Entry;
-use crate::raft::{DiskLog, DiskLogError, Found, stored};
+use crate::raft::{DiskLog, DiskLogError, LogContents, stored};
 use crate::voting::{PURGED, VotingState};
 use farshore_changelog::{Disk, OsDisk};
 use farshore_meta::kv::{Lmdb, StorageError, Store};
@@ -183,7 +183,7 @@ impl LogDirectory {
 
     /// Starts an empty log if small files are damaged or all segments are gone. Returns whether anything was lost; a new
     /// directory has lost nothing.
-    fn give_up_what_is_lost(&self, found: &Found) -> Result<bool, BootError> {
+    fn give_up_what_is_lost(&self, found: &LogContents) -> Result<bool, BootError> {
         if let Some(path) = found.damaged.first() {
             let why = format!("both copies in {} were damaged", path.display());
             self.must_have_peers(&why)?;
@@ -210,7 +210,7 @@ impl LogDirectory {
     }
 
     /// Keeps `Lost` if the node was in that state already, because a lost vote does not come back.
-    fn of(&self, found: &Found, voting_state: VotingState) -> VotingState {
+    fn of(&self, found: &LogContents, voting_state: VotingState) -> VotingState {
         match found.voting_state.as_deref().map(VotingState::decode) {
             Some(Ok(lost @ VotingState::Lost { .. })) => lost,
             _ => voting_state,

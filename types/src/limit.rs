@@ -137,11 +137,11 @@ impl AdaptiveLimit {
         match (self.before, growth) {
             // Many transfers are a sign of a far line, which gets its room below.
             (Some((limit, _)), Some(growth)) if growth < GROWTH && !(self.doubles && limit > QUICK_MAX) => {
-                self.settle_for(limit, now)
+                self.pause_probing(limit, now)
             }
             (Some((limit, _)), Some(growth)) if growth < STEEP && self.doubles => {
                 let full = (f64::from(limit) * growth.max(1.0) * ROOM).ceil() as u32;
-                self.settle_for(full.min(self.limit), now);
+                self.pause_probing(full.min(self.limit), now);
             }
             _ => {
                 let more = if self.doubles { self.limit } else { (self.limit / 2).max(1) };
@@ -153,7 +153,7 @@ impl AdaptiveLimit {
     }
 
     /// Ends the attempts for a while.
-    fn settle_for(&mut self, limit: u32, now: Duration) {
+    fn pause_probing(&mut self, limit: u32, now: Duration) {
         self.set(limit, now + self.rest);
         self.doubles = false;
         self.rest = (self.rest * 2).min(REST_MAX);

@@ -22,7 +22,7 @@ pub struct Actor {
 
 /// What was asked for, and how it ended.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Deed {
+pub struct AuditEvent {
     /// `connect`, the name of an operator's call, or `create`, `mkdir`, `symlink`, `mknod`, `link`, `unlink`, `rmdir`, `rename`, `setattr`,
     /// `truncate` or `write`.
     pub action: String,
@@ -40,7 +40,7 @@ pub struct Deed {
     pub error: Option<String>,
 }
 
-impl Deed {
+impl AuditEvent {
     /// Whether it concerns this path or one below it.
     pub fn is_below(&self, top: &str) -> bool {
         let is_below = |path: &String| {
@@ -57,7 +57,7 @@ pub struct AuditRecord {
     #[serde(flatten)]
     pub actor: Actor,
     #[serde(flatten)]
-    pub deed: Deed,
+    pub event: AuditEvent,
 }
 
 /// A place in one node's audit log.
@@ -87,7 +87,7 @@ mod tests {
         let record: AuditRecord = serde_json::from_str(golden).unwrap();
         assert_eq!(serde_json::to_string(&record).unwrap(), golden);
         assert_eq!(
-            ["/", "/a", "/a/", "/a/b", "/c", "/a/b/c", "/a/bb", "/cc"].map(|top| u8::from(record.deed.is_below(top))),
+            ["/", "/a", "/a/", "/a/b", "/c", "/a/b/c", "/a/bb", "/cc"].map(|top| u8::from(record.event.is_below(top))),
             [1, 1, 1, 1, 1, 0, 0, 0]
         );
         farshore_mutate::each(golden.as_bytes(), |bytes| serde_json::from_slice::<AuditRecord>(bytes).is_ok());

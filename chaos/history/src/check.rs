@@ -1,7 +1,7 @@
 //! Checks a whole history, group by group, and that the groups are independent.
 
 use crate::Operation;
-use crate::search::{Found, search};
+use crate::search::{SearchResult, search};
 use crate::witness::{self, Witness};
 use std::collections::BTreeMap;
 
@@ -64,9 +64,9 @@ pub fn check(history: &[Operation]) -> Result<Checked, Failure> {
     for (group, operations) in &groups {
         checked.largest = checked.largest.max(operations.len());
         match search(operations.iter().copied()) {
-            Found::Linearizable { configurations } => checked.configurations += configurations,
-            Found::Violation => bad.push(operations),
-            Found::Undecided(what, bound) => {
+            SearchResult::Linearizable { configurations } => checked.configurations += configurations,
+            SearchResult::Violation => bad.push(operations),
+            SearchResult::Undecided(what, bound) => {
                 undecided = Some(Failure::Undecided { group: *group, what, bound, whole: Witness::whole(operations) })
             }
         }

@@ -23,7 +23,7 @@ pub const MAX_CONFIGURATIONS: usize = 100_000;
 
 /// The result of a search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Found {
+pub enum SearchResult {
     Linearizable {
         configurations: usize,
     },
@@ -49,14 +49,14 @@ struct Frame {
 }
 
 /// Whether the operations of one group have a linearization.
-pub fn search<'a>(operations: impl IntoIterator<Item = &'a Operation>) -> Found {
+pub fn search<'a>(operations: impl IntoIterator<Item = &'a Operation>) -> SearchResult {
     let steps = prepare(operations);
     if steps.len() > MAX_OPERATIONS {
-        return Found::Undecided("operations in one group", MAX_OPERATIONS);
+        return SearchResult::Undecided("operations in one group", MAX_OPERATIONS);
     }
     match Search::new(&steps, Order::OfLog).run() {
-        found @ Found::Linearizable { .. } => found,
-        Found::Violation | Found::Undecided(..) => Search::new(&steps, Order::Any).run(),
+        found @ SearchResult::Linearizable { .. } => found,
+        SearchResult::Violation | SearchResult::Undecided(..) => Search::new(&steps, Order::Any).run(),
     }
 }
 
@@ -127,23 +127,23 @@ impl<'a> Search<'a> {
         }
     }
 
-    fn run(mut self) -> Found {
+    fn run(mut self) -> SearchResult {
         let mut frames = vec![];
         let mut entered = Some(State::default());
         loop {
             if self.open == 0 {
-                return Found::Linearizable { configurations: self.visited.len() };
+                return SearchResult::Linearizable { configurations: self.visited.len() };
             }
             if let Some(state) = entered.take() {
                 if self.visited.len() >= MAX_CONFIGURATIONS {
-                    return Found::Undecided("configurations of one group", MAX_CONFIGURATIONS);
+                    return SearchResult::Undecided("configurations of one group", MAX_CONFIGURATIONS);
                 }
                 if self.visited.insert((self.taken.clone(), state.clone())) {
                     let next = self.candidates(&state);
                     frames.push(Frame { next, taken: None });
                 }
             }
-            let Some(frame) = frames.last_mut() else { return Found::Violation };
+            let Some(frame) = frames.last_mut() else { return SearchResult::Violation };
             if let Some(at) = frame.taken.take() {
                 self.flip(at);
             }

@@ -1,6 +1,6 @@
 //! Shows a violation as the shortest part of one group's history that has no linearization.
 
-use crate::search::{Found, search};
+use crate::search::{SearchResult, search};
 use crate::{Answered, Operation};
 use std::fmt;
 
@@ -32,7 +32,7 @@ pub(crate) fn of(operations: &[&Operation]) -> Witness {
         at -= 1;
         if kept[at].changes_nothing() {
             let without: Vec<&Operation> = kept[..at].iter().chain(&kept[at + 1..]).collect();
-            if search(without) == Found::Violation {
+            if search(without) == SearchResult::Violation {
                 kept.remove(at);
             }
         }
@@ -48,7 +48,7 @@ fn earliest(whole: &[Operation]) -> Vec<Operation> {
     let (mut low, mut high) = (0, returns.len().saturating_sub(1));
     while low < high {
         let middle = (low + high) / 2;
-        if search(&until(whole, returns[middle])) == Found::Violation { high = middle } else { low = middle + 1 }
+        if search(&until(whole, returns[middle])) == SearchResult::Violation { high = middle } else { low = middle + 1 }
     }
     returns.get(high).map_or_else(Vec::new, |at| until(whole, *at))
 }

@@ -126,16 +126,16 @@ struct Line<'a> {
     record: &'a AuditRecord,
 }
 
-fn line(AuditRecord { time_us, actor, deed }: &AuditRecord) -> String {
+fn line(AuditRecord { time_us, actor, event }: &AuditRecord) -> String {
     let who = actor.token.as_ref().map_or_else(|| actor.holder.clone(), |token| format!("token {token}"));
     let parts = [
         Some(format!("{}  {who}  {}", rfc3339(*time_us), actor.address)),
         Some(&actor.host).filter(|host| !host.is_empty()).map(|host| format!(" ({host})")),
-        Some(format!("  {}", deed.action)),
-        deed.path.as_ref().map(|path| format!(" {path}")),
-        deed.to.as_ref().map(|to| format!(" -> {to}")),
-        Some(&deed.detail).filter(|detail| !detail.is_empty()).map(|detail| format!(" [{detail}]")),
-        deed.error.as_ref().map(|error| format!("  FAILED: {error}")),
+        Some(format!("  {}", event.action)),
+        event.path.as_ref().map(|path| format!(" {path}")),
+        event.to.as_ref().map(|to| format!(" -> {to}")),
+        Some(&event.detail).filter(|detail| !detail.is_empty()).map(|detail| format!(" [{detail}]")),
+        event.error.as_ref().map(|error| format!("  FAILED: {error}")),
     ];
     parts.into_iter().flatten().collect()
 }

@@ -11,7 +11,7 @@ use farshore_types::rfc3339;
 
 pub const HELP: &str = "\
 The console records the events, so ask on the machine where it runs. The exit code is 1 if it has stopped, because events may then be \
-missing. Who has changed which file is in `farshore audit`.";
+missing. `farshore audit` shows who changed which file.";
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

@@ -100,7 +100,7 @@ pub async fn with_client<T>(
         error = &mut interrupted => Err(error),
     };
     if done.is_err() {
-        // What is not complete is not worth writing.
+        // Removes unfinished files instead of flushing them.
         let end = async {
             drafts.remove(&volume).await;
             volume.session().shutdown().await;

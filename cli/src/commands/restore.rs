@@ -64,21 +64,21 @@ pub struct Args {
 }
 
 /// The backup in one region's bucket.
-struct Found<'a> {
+struct RegionBackup<'a> {
     region: &'a RegionSpec,
     bucket: Arc<dyn Bucket>,
     catalogue: Catalogue,
 }
 
 /// The backups of a volume, and whether every bucket has answered. The others are named.
-async fn find<'a>(world: &'a World, volume: &str, region: Option<&str>) -> Result<(Vec<Found<'a>>, bool), CliError> {
+async fn find<'a>(world: &'a World, volume: &str, region: Option<&str>) -> Result<(Vec<RegionBackup<'a>>, bool), CliError> {
     let look = async |region: &'a RegionSpec| {
         let bucket = open_bucket(&world.dir, &world.topology, region).await?;
         let silent = |_| CliError::failed(format!("the bucket of {} does not answer", region.name), "");
         let first = tokio::time::timeout(PATIENCE, bucket.list(&format!("{volume}/backup/"), None, 1)).await.map_err(silent)?;
         first.map_err(|error| bucket_error(region, &error))?;
         let catalogue = Catalogue::of(&*bucket, volume).await.map_err(|error| bucket_error(region, &error))?;
-        Ok::<_, CliError>(Found { region, bucket, catalogue })
+        Ok::<_, CliError>(RegionBackup { region, bucket, catalogue })
     };
     let all = join_all(world.regions(region)?.into_iter().map(look)).await;
     let silent = all.iter().filter_map(|found| found.as_ref().err()).inspect(|error| note(&error.what)).count();
@@ -94,7 +94,7 @@ pub async fn list(args: ListArgs) -> Done {
     let world = args.world.running()?;
     let (found, is_all) = find(&world, args.volume.as_ref().unwrap_or(&world.volume(None)?.name), None).await?;
     let (mut table, mut json) = (Table::new(&["BUCKET", "FROM", "LAST CHANGE", "SIZE OF ALL"]), vec![]);
-    for Found { region, catalogue, .. } in &found {
+    for RegionBackup { region, catalogue, .. } in &found {
         for window in catalogue.windows() {
             table.row(vec![region.name.clone(), rfc3339(window.from_us), rfc3339(window.until_us), bytes(catalogue.bytes)]);
             json.push(serde_json::json!({ "region": region.name, "from_us": window.from_us, "until_us": window.until_us }));
@@ -122,7 +122,7 @@ async fn restore(args: &Args) -> Done {
     let (world, at_us) = (args.world.running()?, args.at.unwrap_or(u64::MAX));
     let (found, _) = find(&world, &args.volume, args.from.as_deref()).await?;
     // A primary that was cut off may have gone on with its own bucket's backup after a failover.
-    let reach = |Found { catalogue, .. }: &&Found| {
+    let reach = |RegionBackup { catalogue, .. }: &&RegionBackup| {
         let until = catalogue.windows().iter().filter(|window| window.from_us <= at_us).map(|window| window.until_us).max();
         (catalogue.before(at_us).map(|checkpoint| checkpoint.failovers), until)
     };

@@ -46,10 +46,10 @@ pub struct OneArgs {
 }
 
 /// A session, with the region of the cluster that has it.
-pub type Found<'a> = (&'a RegionSpec, SessionView);
+pub type RegionSession<'a> = (&'a RegionSpec, SessionView);
 
 /// The sessions of all clusters that answer, and whether all do. Says on stderr which do not.
-pub async fn all(observer: &Observer) -> (Vec<Found<'_>>, bool) {
+pub async fn all(observer: &Observer) -> (Vec<RegionSession<'_>>, bool) {
     let (mut all, mut is_complete) = (vec![], true);
     for (region, sessions) in observer.sessions().await {
         is_complete &=
@@ -73,7 +73,7 @@ pub fn id(session: &SessionView) -> Result<SessionId, CliError> {
 }
 
 /// The sessions that `word` names: at least one, and all of one process. `list` is the command that shows them.
-pub fn named<'a, 'r>(all: &'a [Found<'r>], word: &str, list: &str) -> Result<Vec<&'a Found<'r>>, CliError> {
+pub fn named<'a, 'r>(all: &'a [RegionSession<'r>], word: &str, list: &str) -> Result<Vec<&'a RegionSession<'r>>, CliError> {
     let is_meant = |session: &SessionView| name(session) == word || (word.len() >= ID_DIGITS && session.id.starts_with(word));
     let found: Vec<_> = all.iter().filter(|(_, session)| is_meant(session)).collect();
     match found.first() {

@@ -242,7 +242,7 @@ async fn in_mounts(args: &Args, paths: Vec<OsString>, progress: &Progress) -> Re
 async fn in_volume(args: &Args, paths: &[OsString], progress: &Progress) -> Result<CacheFigures, CliError> {
     if args.background {
         let mend = "leave --background out, or warm up a path in a mount";
-        return Err(CliError::usage("--background: without a mount nobody would go on", mend));
+        return Err(CliError::usage("--background needs a mount to run the job", mend));
     }
     let (volume, paths) = parse_all(paths)?;
     let connecting = async {

@@ -23,7 +23,7 @@ pub(super) const DOTS: u64 = 2;
 
 /// A name that was listed.
 #[derive(Debug)]
-struct Mark {
+struct ListedName {
     /// The position behind it.
     next: u64,
     name: Box<[u8]>,
@@ -65,7 +65,7 @@ pub(super) struct Cursor {
     /// Whether no entry follows the last one in memory.
     is_end: bool,
     /// In the order of positions: each `every`th.
-    marks: Vec<Mark>,
+    marks: Vec<ListedName>,
     every: u64,
     /// The highest position that was given.
     top: u64,
@@ -111,7 +111,7 @@ impl Cursor {
         }
     }
 
-    fn jump(&self, Mark { next, name }: &Mark) -> PageRequest {
+    fn jump(&self, ListedName { next, name }: &ListedName) -> PageRequest {
         // More than lies between two remembered names, since the position may be anywhere between them.
         let limit = JUMP_ENTRIES.saturating_add(u32::try_from(self.every).unwrap_or(u32::MAX));
         PageRequest { first: *next, after: Some(name.to_vec()), limit }
@@ -149,7 +149,7 @@ impl Cursor {
         if !(next - DOTS).is_multiple_of(self.every) {
             return;
         }
-        let mark = Mark { next, name: name.into() };
+        let mark = ListedName { next, name: name.into() };
         match self.marks.binary_search_by_key(&next, |mark| mark.next) {
             Ok(at) => self.marks[at] = mark,
             Err(at) => self.marks.insert(at, mark),

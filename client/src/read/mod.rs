@@ -101,7 +101,7 @@ fn memory() -> Memory {
 }
 
 /// Bytes that were found in a cache.
-pub(crate) enum Found {
+pub(crate) enum CacheHit {
     InMemory(Bytes),
     /// In the caller's buffer.
     InBuffer(Range<usize>),
@@ -166,12 +166,12 @@ impl Blocks {
 
     /// Reads bytes of a block that are in memory or in the disk cache. Waits for nothing else than a disk, and only if `pages` allows it. May use
     /// `buffer`.
-    pub fn read_cached(&self, block: &BlockRef, range: &Range<u32>, buffer: &mut Vec<u8>, pages: Pages) -> Option<Found> {
+    pub fn read_cached(&self, block: &BlockRef, range: &Range<u32>, buffer: &mut Vec<u8>, pages: Pages) -> Option<CacheHit> {
         let whole = self.memory.get(block).map(|data| data.slice(range.start as usize..range.end as usize));
         if let Some(data) = whole.or_else(|| self.parts.held(block, range)) {
-            return Some(Found::InMemory(data));
+            return Some(CacheHit::InMemory(data));
         }
-        self.disk.as_ref()?.read_into(block, range, buffer, pages).map(Found::InBuffer)
+        self.disk.as_ref()?.read_into(block, range, buffer, pages).map(CacheHit::InBuffer)
     }
 
     /// Reads a block into memory before a reader asks for it: from the disk cache, or from a bucket when the line has room. Never waits.

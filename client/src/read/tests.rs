@@ -201,7 +201,7 @@ async fn law_16_a_random_reader_gets_verified_parts_and_damage_only_counts_where
     assert_eq!((counters.damaged_bucket_blocks(), counters.fallback_blocks()), (1, 0), "one block is damaged, and not new");
     let mut buffer = Vec::new();
     let held = blocks.read_cached(&block, &(499_500..499_600), &mut buffer, Pages::All);
-    assert!(matches!(held, Some(Found::InMemory(held)) if held == data[499_500..499_600]), "the part stays in memory");
+    assert!(matches!(held, Some(CacheHit::InMemory(held)) if held == data[499_500..499_600]), "the part stays in memory");
     assert!(blocks.read_cached(&block, &(600_000..600_001), &mut buffer, Pages::All).is_none(), "the others were not read");
 }
 

@@ -12,7 +12,7 @@
 
 use super::link::{self, Finder, Link, LinkError, frame};
 use super::mirror::{Mirror, retirement};
-use super::scout::Found;
+use super::scout::PrimaryLeader;
 use super::window::Window;
 use super::{Observer, OpError, OpRequest, OpWaiter, QueryAnswer, QueryRequest, Shared};
 use crate::backoff;
@@ -86,7 +86,7 @@ pub(super) enum End {
     /// The same, and the cluster has another history.
     Stale(String),
     /// The node is silent, and another one leads a newer epoch.
-    Outranked(Found),
+    Outranked(PrimaryLeader),
 }
 
 pub(crate) struct Driver {
@@ -297,7 +297,7 @@ impl Driver {
         let (mut ops, mut queries, mut notes) = (Vec::new(), Vec::new(), Vec::new());
         let mut closed = self.closed.clone();
         let shared = self.shared.clone();
-        let mut scout: Option<BoxFuture<'static, Found>> = None;
+        let mut scout: Option<BoxFuture<'static, PrimaryLeader>> = None;
         loop {
             if self.expire_caches() {
                 return End::Broken("this client was silent for longer than a lease".to_owned());

@@ -28,7 +28,7 @@ const FOLLOWER_ROUNDS: u32 = 10;
 const LEADS_FOR: Duration = PAUSE_MAX.saturating_mul(2);
 
 /// A node that leads a primary.
-pub(super) struct Found {
+pub(super) struct PrimaryLeader {
     node: String,
     welcome: v1::Welcome,
 }
@@ -49,7 +49,7 @@ struct Scout {
 }
 
 impl Scout {
-    async fn run(self) -> Found {
+    async fn run(self) -> PrimaryLeader {
         tokio::time::sleep(BEGIN_AFTER).await;
         let mut searches = Vec::new();
         for node in &self.nodes {
@@ -58,7 +58,7 @@ impl Scout {
         select_all(searches).await.0
     }
 
-    async fn keep_asking(&self, node: &str) -> Found {
+    async fn keep_asking(&self, node: &str) -> PrimaryLeader {
         let (mut failures, mut leader) = (0u32, String::new());
         loop {
             if !self.is_tried(node)
@@ -95,7 +95,7 @@ impl Scout {
         }
     }
 
-    async fn ask(&self, mut node: String, leader: &mut String) -> Option<Found> {
+    async fn ask(&self, mut node: String, leader: &mut String) -> Option<PrimaryLeader> {
         let mut answer = link::visit(&self.identity, &node, CONNECT_MAX, (&self.volume, self.group), self.seen).await;
         *leader = self.note(&node, answer.as_ref());
         // The leader may have joined its cluster after the list was made.
@@ -107,13 +107,13 @@ impl Scout {
             answer = link::visit(&self.identity, &node, CONNECT_MAX, (&self.volume, self.group), self.seen).await;
         }
         let welcome = answer.ok()?;
-        (!welcome.mirror && link::rank(&welcome) >= self.least).then_some(Found { node, welcome })
+        (!welcome.mirror && link::rank(&welcome) >= self.least).then_some(PrimaryLeader { node, welcome })
     }
 }
 
 impl Driver {
     /// Ends when the session should go to another node. With `only_newer`, the present epoch's primary does not count.
-    pub(super) fn scout(&self, only_newer: bool) -> BoxFuture<'static, Found> {
+    pub(super) fn scout(&self, only_newer: bool) -> BoxFuture<'static, PrimaryLeader> {
         let Rank { failovers, epoch } = self.rank;
         let next = EpochId { cluster: ClusterId(epoch.cluster.0.saturating_add(1)), ..epoch };
         let least = match &self.config.mirror {
@@ -153,7 +153,7 @@ impl Driver {
     }
 
     /// Sends the next hello to the node that the scout has found. No older epoch admits this client afterwards.
-    pub(super) fn turn_to(&mut self, Found { node, welcome }: Found) {
+    pub(super) fn turn_to(&mut self, PrimaryLeader { node, welcome }: PrimaryLeader) {
         tracing::debug!(volume = self.config.volume, node, "the primary was found at another node");
         self.rank = self.rank.max(link::rank(&welcome));
         if self.config.mirror.as_ref().is_some_and(|own| u32::from(own.cluster.0) != welcome.cluster) {

@@ -6,7 +6,7 @@ use super::Volume;
 use super::content::READ_MAX;
 use super::files::FileHandle;
 use crate::layout::{Fragment, by_block};
-use crate::read::{Found, Pages};
+use crate::read::{CacheHit, Pages};
 use bytes::Bytes;
 use farshore_types::CHUNK_SIZE;
 use std::ops::Deref;
@@ -98,16 +98,16 @@ impl Volume {
             && *all as usize == length
         {
             return Some(match self.blocks.read_cached(block, &(*inside..inside + all), parts, pages)? {
-                Found::InMemory(bytes) => ReadData::Shared(bytes),
-                Found::InBuffer(at) => ReadData::Buffered(&parts[at]),
+                CacheHit::InMemory(bytes) => ReadData::Shared(bytes),
+                CacheHit::InBuffer(at) => ReadData::Buffered(&parts[at]),
             });
         }
         whole.clear();
         whole.resize(length, 0);
         for wanted in by_block(fragments) {
             match self.blocks.read_cached(&wanted.block, &wanted.range, parts, pages)? {
-                Found::InMemory(bytes) => wanted.copy(&bytes, whole),
-                Found::InBuffer(at) => wanted.copy(&parts[at], whole),
+                CacheHit::InMemory(bytes) => wanted.copy(&bytes, whole),
+                CacheHit::InBuffer(at) => wanted.copy(&parts[at], whole),
             }
         }
         Some(ReadData::Buffered(whole))

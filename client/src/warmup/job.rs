@@ -1,6 +1,6 @@
 //! The work itself. Files are handled side by side, and so are the blocks of a file. What cannot be read is noted, and the work goes on.
 
-use super::walk::{self, Found, Missed};
+use super::walk::{self, Missed, WalkEntry};
 use super::{CacheAction, CacheFigures, CacheReport, CacheStart, CacheTarget};
 use crate::concurrency::Slots;
 use crate::error::FsError;
@@ -170,7 +170,7 @@ impl Job {
         }
     }
 
-    async fn file(&self, file: Found) {
+    async fn file(&self, file: WalkEntry) {
         // An open that was begun is always ended, also when the work stops.
         let flags = OpenFlags { read: true, ..OpenFlags::default() };
         let done = match self.volume.open(file.ino, flags).await {

@@ -14,7 +14,7 @@ const WAITING_MAX: usize = 1 << 20;
 
 /// A file or a directory, and the path at which it was found.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Found {
+pub(super) struct WalkEntry {
     pub ino: Ino,
     pub path: Vec<u8>,
     pub size: u64,
@@ -30,21 +30,21 @@ pub(super) struct Missed {
 struct Walk {
     volume: Arc<Volume>,
     targets: std::vec::IntoIter<CacheTarget>,
-    waiting: Vec<Found>,
+    waiting: Vec<WalkEntry>,
     /// The directory that is being read, and the entries of its present page.
-    here: Found,
+    here: WalkEntry,
     page: std::vec::IntoIter<DirEntry>,
     /// The name after which its next page begins; `None` after the last page.
     next_page: Option<Option<Vec<u8>>>,
 }
 
 /// All files below the targets. What cannot be read is an error, after which the walk goes on.
-pub(super) fn files(volume: &Arc<Volume>, targets: Vec<CacheTarget>) -> impl Stream<Item = Result<Found, Missed>> + use<> {
+pub(super) fn files(volume: &Arc<Volume>, targets: Vec<CacheTarget>) -> impl Stream<Item = Result<WalkEntry, Missed>> + use<> {
     let walk = Walk {
         volume: volume.clone(),
         targets: targets.into_iter(),
         waiting: vec![],
-        here: Found::default(),
+        here: WalkEntry::default(),
         page: vec![].into_iter(),
         next_page: None,
     };
@@ -52,7 +52,7 @@ pub(super) fn files(volume: &Arc<Volume>, targets: Vec<CacheTarget>) -> impl Str
 }
 
 impl Walk {
-    async fn next(&mut self) -> Option<Result<Found, Missed>> {
+    async fn next(&mut self) -> Option<Result<WalkEntry, Missed>> {
         loop {
             let (path, attr) = if let Some(entry) = self.page.next() {
                 let slash: &[u8] = if self.here.path.ends_with(b"/") { b"" } else { b"/" };
@@ -74,7 +74,7 @@ impl Walk {
                 }
             };
             let Attr { ino, kind, size, .. } = attr;
-            let found = Found { ino, path, size };
+            let found = WalkEntry { ino, path, size };
             match kind {
                 NodeKind::File => return Some(Ok(found)),
                 NodeKind::Directory if self.waiting.len() >= WAITING_MAX => {

@@ -36,7 +36,7 @@ type Keyed = (Vec<u8>, Extent);
 
 /// What must hold for a commit.
 #[derive(Clone, Copy)]
-pub(super) enum If<'a> {
+pub(super) enum Precondition<'a> {
     Always,
     /// The inode still has this version.
     Version(LogIndex),
@@ -72,7 +72,7 @@ impl Apply<'_> {
         &mut self,
         session: SessionId,
         window: &mut Window,
-        (ino, condition): (Ino, If),
+        (ino, condition): (Ino, Precondition),
         slices: &[NewSlice],
         clear_set_id: bool,
     ) -> Result<Reply, Fail> {
@@ -87,9 +87,9 @@ impl Apply<'_> {
             return Err(ErrorKind::Denied.into());
         }
         let holds = match condition {
-            If::Always => true,
-            If::Version(version) => version == inode.version,
-            If::Newest(replaced) => self.are_newest(ino, new[0], replaced, inline.as_ref())?,
+            Precondition::Always => true,
+            Precondition::Version(version) => version == inode.version,
+            Precondition::Newest(replaced) => self.are_newest(ino, new[0], replaced, inline.as_ref())?,
         };
         if !holds {
             return Err(ErrorKind::Changed.into());

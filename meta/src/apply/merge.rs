@@ -8,7 +8,7 @@
 use super::content::take_content;
 use super::{Apply, Fail};
 use crate::change::Touched;
-use crate::crowded::{CROWDED, Mark};
+use crate::crowded::{CROWDED, CrowdedMark};
 use crate::inode::{Body, InlineExtent};
 use crate::key;
 use crate::kv::StorageError;
@@ -74,7 +74,7 @@ impl Apply<'_> {
         if self.check_slices(session, window, ino, from_ref(&slice))?.is_empty() {
             return Ok(Reply::Attr(inode.attr(ino)));
         }
-        let mark: Option<Mark> = self.txn.row(&key::crowded(ino, chunk))?;
+        let mark: Option<CrowdedMark> = self.txn.row(&key::crowded(ino, chunk))?;
         if mark.is_none_or(|mark| mark.since != merge.since) || self.relisted.get(&(ino, chunk)) == Some(&true) {
             return Err(ErrorKind::Changed.into());
         }
@@ -124,7 +124,7 @@ impl Apply<'_> {
             } else if anew || !is_marked {
                 let newest = self.txn.last(&all, &all.end())?.map(|(key, value)| decode::<Extent>(key, value)).transpose()?;
                 let bucket = newest.and_then(|extent| extent.slice).and_then(|slice| slice.origin);
-                self.txn.put(&mark, encode(&Mark { since: self.index, bucket }))?;
+                self.txn.put(&mark, encode(&CrowdedMark { since: self.index, bucket }))?;
             }
         }
         Ok(())

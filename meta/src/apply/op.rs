@@ -1,6 +1,6 @@
 //! Dispatches operations, and makes the checks that all of them need.
 
-use super::content::If;
+use super::content::Precondition;
 use super::tree::NewInode;
 use super::{Apply, Fail};
 use crate::inode::Inode;
@@ -38,7 +38,7 @@ impl Apply<'_> {
             Op::SetAttr { ino, mode, uid, gid, atime, mtime } => self.set_attr(*ino, *mode, (*uid, *gid), (*atime, *mtime)),
             Op::Truncate { ino, size } => self.truncate(*ino, *size),
             Op::CommitSlices { ino, slices, clear_set_id } => {
-                self.commit_slices(session, window, (*ino, If::Always), slices, *clear_set_id)
+                self.commit_slices(session, window, (*ino, Precondition::Always), slices, *clear_set_id)
             }
             Op::AllocSlices { count } => self.alloc_slices(session, window, *count),
             Op::CloseSlices { below } => self.close_slices(session, window, *below),
@@ -46,11 +46,11 @@ impl Apply<'_> {
             Op::ReleaseLeases { dirs } => self.release_leases(session, dirs),
             Op::Recall { dir, name, take } => self.recall(*dir, name, *take),
             Op::CommitStaged { ino, version, slices, clear_set_id } => {
-                self.commit_slices(session, window, (*ino, If::Version(*version)), slices, *clear_set_id)
+                self.commit_slices(session, window, (*ino, Precondition::Version(*version)), slices, *clear_set_id)
             }
             Op::ReportStaged { staging, data } => self.report_staged(session, *staging, data.as_ref()),
             Op::CommitAppend { ino, slice, replaced, clear_set_id } => {
-                self.commit_slices(session, window, (*ino, If::Newest(replaced)), from_ref(slice), *clear_set_id)
+                self.commit_slices(session, window, (*ino, Precondition::Newest(replaced)), from_ref(slice), *clear_set_id)
             }
             Op::Merge(merge) => self.merge(session, window, merge),
             Op::Extend { ino, size } => self.extend(*ino, *size),

@@ -68,7 +68,7 @@ pub(crate) fn check_conditions(
 }
 
 /// What a request to read an object gets.
-pub(crate) struct Found {
+pub(crate) struct GetResponse {
     pub(crate) info: ObjectInfo,
     pub(crate) body: StreamingBlob,
     /// Bytes of `body`.
@@ -78,7 +78,7 @@ pub(crate) struct Found {
 }
 
 /// Opens the object, checks the request's conditions, and reads what is sent in one piece. Blocks.
-pub(crate) fn read(store: &Store, request: &GetObjectInput) -> S3Result<Found> {
+pub(crate) fn read(store: &Store, request: &GetObjectInput) -> S3Result<GetResponse> {
     let reader = store.read(&request.key).map_err(to_s3_error)?;
     let info = reader.info().clone();
     check_conditions(&info, request.if_match.as_ref(), request.if_none_match.as_ref())?;
@@ -86,7 +86,7 @@ pub(crate) fn read(store: &Store, request: &GetObjectInput) -> S3Result<Found> {
     let content_range = range.as_ref().map(|range| format!("bytes {}-{}/{}", range.start, range.end - 1, info.size));
     let range = range.unwrap_or(0..info.size);
     let length = range.end - range.start;
-    Ok(Found { info, body: content(reader, range)?, length, content_range })
+    Ok(GetResponse { info, body: content(reader, range)?, length, content_range })
 }
 
 /// The content of `range`. Verifies the checksum if that is the whole object (law 16).

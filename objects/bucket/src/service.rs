@@ -1,6 +1,6 @@
 //! The S3 operations that this server supports. All others answer `NotImplemented`, by the trait's defaults.
 
-use crate::answer::{self, Found, check_conditions, etag, header, kept, metadata, modified, now_unix_ms};
+use crate::answer::{self, GetResponse, check_conditions, etag, header, kept, metadata, modified, now_unix_ms};
 use crate::body::{self, Claims};
 use crate::error::{answering, blocking, to_s3_error};
 use crate::listing;
@@ -130,7 +130,7 @@ impl S3 for Service {
     async fn get_object(&self, req: S3Request<GetObjectInput>) -> S3Result<S3Response<GetObjectOutput>> {
         self.check_bucket(&req.input.bucket)?;
         let (store, input) = (self.store.clone(), req.input);
-        let Found { info, body, length, content_range } = answering(move || answer::read(&store, &input)).await?;
+        let GetResponse { info, body, length, content_range } = answering(move || answer::read(&store, &input)).await?;
         Ok(S3Response::new(GetObjectOutput {
             body: Some(body),
             content_length: Some(length as i64),

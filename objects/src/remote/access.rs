@@ -30,7 +30,7 @@ impl PartialEq for Signer {
 
 pub(super) struct Access {
     keys: Keys,
-    /// The latest keys for which a client was made, or could not be made. Who makes a client holds this lock.
+    /// The latest keys for which a client was made, or could not be made. This lock is held while a client is built.
     adopted: tokio::sync::Mutex<Arc<Credentials>>,
     signers: Mutex<Rotation<Signer>>,
 }

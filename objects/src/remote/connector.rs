@@ -47,7 +47,7 @@ type Connecting = Pin<Box<dyn Future<Output = Result<TokioIo<Line>, BoxError>> +
 
 /// A pool of connections for requests whose bodies have the type `B`.
 #[derive(Debug)]
-pub(crate) struct Pool<B>(Client<HttpsConnector<Way>, B>);
+pub(crate) struct Pool<B>(Client<HttpsConnector<ProxyDialer>, B>);
 
 impl<B: Body<Data: Send, Error: Into<BoxError>> + Send + Unpin + 'static> Pool<B> {
     /// The connections to a bucket's service. Only `https` needs certificates.
@@ -66,7 +66,7 @@ impl<B: Body<Data: Send, Error: Into<BoxError>> + Send + Unpin + 'static> Pool<B
     }
 
     fn new(connections: Connections, tls: ClientConfig, proxies: Option<Matcher>) -> Pool<B> {
-        let way = Way { dial: Dial::new(connections), proxies: proxies.map(Arc::new) };
+        let way = ProxyDialer { dial: Dial::new(connections), proxies: proxies.map(Arc::new) };
         let connector = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_http1().wrap_connector(way);
         Pool(Client::builder(TokioExecutor::new()).pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_MAX).build(connector))
     }
@@ -107,13 +107,13 @@ struct ProxyError {
 
 /// Makes connections to a service, directly or through a proxy.
 #[derive(Clone)]
-struct Way {
+struct ProxyDialer {
     dial: Dial,
     /// `None`: nothing but the URL says where the service is.
     proxies: Option<Arc<Matcher>>,
 }
 
-impl Service<Uri> for Way {
+impl Service<Uri> for ProxyDialer {
     type Response = TokioIo<Line>;
     type Error = BoxError;
     type Future = Connecting;
@@ -208,7 +208,8 @@ mod tests {
             String::from_utf8(head).unwrap()
         });
         let proxies = |proxy: String| Some(Arc::new(Matcher::builder().all(proxy).build()));
-        let mut way = Way { dial: Dial::new(Connections::default()), proxies: proxies(format!("http://me:secret@{address}")) };
+        let mut way =
+            ProxyDialer { dial: Dial::new(Connections::default()), proxies: proxies(format!("http://me:secret@{address}")) };
         way.call(Uri::from_static("https://data.s3.amazonaws.com/")).await.unwrap();
         let head = asked.await.unwrap();
         assert!(head.starts_with("CONNECT data.s3.amazonaws.com:443 ") && head.contains("Proxy-Authorization: Basic "), "{head}");
@@ -216,7 +217,8 @@ mod tests {
         let refused = |error: BoxError| error.to_string();
         let error = way.call(Uri::from_static("https://data.s3.amazonaws.com/")).await.map(drop).map_err(refused).unwrap_err();
         assert!(error.contains(&address.to_string()) && !error.contains("secret"), "{error}");
-        let mut socks = Way { dial: Dial::new(Connections::default()), proxies: proxies("socks5://localhost:1".to_owned()) };
+        let mut socks =
+            ProxyDialer { dial: Dial::new(Connections::default()), proxies: proxies("socks5://localhost:1".to_owned()) };
         let error = socks.call(Uri::from_static("https://far.example/")).await.map(drop).map_err(refused).unwrap_err();
         assert!(error.contains("only http:// proxies"), "{error}");
     }

@@ -73,7 +73,7 @@ impl RemoteBucket {
         let put = self.send(target, |service| async move {
             match service.put(target, upload).await {
                 Err(Failure::Unmet(_)) if condition != Condition::Any => Ok(None),
-                // Another attempt would send the whole body again at once. Whoever writes waits longer, and sends less at a time.
+                // Another attempt would send the whole body again at once. The caller backs off and lowers its concurrency instead.
                 Err(Failure::Busy(error)) => Err(Failure::Final(error)),
                 other => other.map(Some),
             }

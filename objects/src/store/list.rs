@@ -62,8 +62,8 @@ impl Store {
 fn walk(directory: &Path, key: &str, request: &ListRequest<'_>, entries: &mut Vec<Listed>) -> Result<Walk, StoreError> {
     for found in sorted(directory, key, request)? {
         let step = match found {
-            Found::Object { key, path } => visit_object(&path, key, request, entries)?,
-            Found::Directory { key, path } => visit_directory(&path, key, request, entries)?,
+            WalkEntry::Object { key, path } => visit_object(&path, key, request, entries)?,
+            WalkEntry::Directory { key, path } => visit_directory(&path, key, request, entries)?,
         };
         if step == Walk::Full {
             return Ok(Walk::Full);
@@ -109,21 +109,21 @@ fn visit_object(path: &Path, key: String, request: &ListRequest<'_>, entries: &m
 }
 
 /// An entry that the walk finds in a directory. The key of a directory ends in a slash; so may an object's.
-enum Found {
+enum WalkEntry {
     Object { key: String, path: PathBuf },
     Directory { key: String, path: PathBuf },
 }
 
-impl Found {
+impl WalkEntry {
     fn key(&self) -> &str {
         match self {
-            Found::Object { key, .. } | Found::Directory { key, .. } => key,
+            WalkEntry::Object { key, .. } | WalkEntry::Directory { key, .. } => key,
         }
     }
 }
 
 /// The entries of a directory that may belong to the page, in the order of their keys.
-fn sorted(directory: &Path, key: &str, request: &ListRequest<'_>) -> Result<Vec<Found>, StoreError> {
+fn sorted(directory: &Path, key: &str, request: &ListRequest<'_>) -> Result<Vec<WalkEntry>, StoreError> {
     let listing = match fs::read_dir(directory) {
         Ok(listing) => listing,
         Err(error) if is_absent(&error) => return Ok(Vec::new()),
@@ -136,13 +136,13 @@ fn sorted(directory: &Path, key: &str, request: &ListRequest<'_>) -> Result<Vec<
             Some(Part::Object(part)) => {
                 let key = format!("{key}{part}");
                 if wants_object(&key, request) {
-                    found.push(Found::Object { key, path: entry.path() });
+                    found.push(WalkEntry::Object { key, path: entry.path() });
                 }
             }
             Some(Part::Directory(part)) => {
                 let key = format!("{key}{part}/");
                 if wants_directory(&key, request) {
-                    found.push(Found::Directory { key, path: entry.path() });
+                    found.push(WalkEntry::Directory { key, path: entry.path() });
                 }
             }
             None => {}

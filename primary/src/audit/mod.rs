@@ -1,22 +1,22 @@
 //! The audit log: each node writes down whom it has answered what, before the answer leaves (decision 0094).
 
-mod deeds;
+mod events;
 mod files;
 
 use crate::state::State;
-use deeds::Intent;
+use events::Intent;
 use farshore_meta::Paths;
 use farshore_types::topology::AuditSpec;
 use farshore_types::{Op, Outcome, SessionInfo};
 use farshore_wire::accept::Caller;
-use farshore_wire::audit::{Actor, AuditCursor, AuditPage, AuditRecord, Deed};
+use farshore_wire::audit::{Actor, AuditCursor, AuditEvent, AuditPage, AuditRecord};
 use farshore_wire::tls::Holder;
 use files::Files;
 use std::io;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-pub(crate) use deeds::of_call;
+pub(crate) use events::of_call;
 
 /// Most characters that a record has of one text of a caller's.
 const TEXT_MAX: usize = 256;
@@ -58,11 +58,11 @@ impl AuditLog {
     }
 
     /// Writes records. A disk that does not take them stops nothing, and `status` says so.
-    pub(crate) fn record<'a>(&self, now_us: u64, deeds: impl IntoIterator<Item = (&'a Actor, Deed)>) {
+    pub(crate) fn record<'a>(&self, now_us: u64, events: impl IntoIterator<Item = (&'a Actor, AuditEvent)>) {
         let mut files = locked(&self.files);
         let (time_us, mut lines, mut count) = (files.stamp(now_us), vec![], 0);
-        for (actor, deed) in deeds {
-            let record = AuditRecord { time_us, actor: actor.clone(), deed };
+        for (actor, event) in events {
+            let record = AuditRecord { time_us, actor: actor.clone(), event };
             serde_json::to_writer(&mut lines, &record).expect("a record has only texts and numbers");
             lines.push(b'\n');
             count += 1;
@@ -86,14 +86,14 @@ impl AuditLog {
     /// Records them with their outcomes, or with why there are none.
     pub(crate) fn end(&self, state: &State, now_us: u64, Intents(all): Intents, outcomes: Result<&[Outcome], &str>) {
         let mut paths = locked(&self.paths);
-        let deeds = state.read(|kv| {
+        let events = state.read(|kv| {
             let numbered = all.into_iter().enumerate().filter_map(|(at, intent)| Some((at, intent?)));
             let ended =
                 numbered.map(|(at, (actor, intent))| Ok((actor, intent.ended(kv, &mut paths, outcomes.map(|all| &all[at]))?)));
             ended.collect::<Result<(Vec<_>, Vec<_>), _>>()
         });
-        let (actors, deeds) = deeds.unwrap_or_default();
-        self.record(now_us, actors.iter().map(|actor| &**actor).zip(deeds));
+        let (actors, events) = events.unwrap_or_default();
+        self.record(now_us, actors.iter().map(|actor| &**actor).zip(events));
     }
 
     /// Removes what is too old, or too much. To be called every second or so.
@@ -108,7 +108,7 @@ impl AuditLog {
         let Some(unread) = locked(&self.files).locate(at, since_us) else {
             return Ok(AuditPage { next: at, ..AuditPage::default() });
         };
-        unread.read(|record| record.time_us >= since_us && below.is_none_or(|top| record.deed.is_below(top)))
+        unread.read(|record| record.time_us >= since_us && below.is_none_or(|top| record.event.is_below(top)))
     }
 
     /// What `status` is to say about this log.

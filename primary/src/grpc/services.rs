@@ -6,7 +6,7 @@ use crate::{access, audit};
 use farshore_types::LogTime;
 use farshore_wire::accept::Caller;
 use farshore_wire::admin::{AdminAnswer, AdminCall};
-use farshore_wire::audit::{Actor, Deed};
+use farshore_wire::audit::{Actor, AuditEvent};
 use farshore_wire::check_header;
 use farshore_wire::listen::{Listener, ServeError};
 use farshore_wire::tls::Identity;
@@ -245,9 +245,9 @@ impl admin_server::Admin for NodeService {
         let denied = access::objection(principal.map_err(|stopped| Status::unavailable(stopped.to_string()))?, &call);
         let answer = match (self.node.audit_log().and_then(|_| audit::of_call(&call)), denied) {
             // In a task of its own, so that a caller who hangs up does not prevent the record.
-            (Some(deed), denied) => {
+            (Some(event), denied) => {
                 let task =
-                    answer_audited(self.node.clone(), denied.map_or(Ok(call), Err), audit::actor(caller, &secret, None), deed);
+                    answer_audited(self.node.clone(), denied.map_or(Ok(call), Err), audit::actor(caller, &secret, None), event);
                 tokio::spawn(task).await.map_err(|error| Status::internal(error.to_string()))?
             }
             (None, Some(why)) => Err(why),
@@ -267,7 +267,7 @@ async fn answer_audited(
     node: Arc<Node>,
     call: Result<AdminCall, String>,
     actor: Actor,
-    deed: Deed,
+    event: AuditEvent,
 ) -> Result<AdminAnswer, String> {
     let answer = match call {
         Ok(call) => Ok(node.admin(call).await),
@@ -280,7 +280,7 @@ async fn answer_audited(
         Ok(_) => None,
     };
     if let Some(log) = node.audit_log() {
-        log.record(node.host.wall_us(), [(&actor, Deed { error, ..deed })]);
+        log.record(node.host.wall_us(), [(&actor, AuditEvent { error, ..event })]);
     }
     answer
 }

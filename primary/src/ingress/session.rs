@@ -15,7 +15,7 @@ use farshore_types::{
     Sequence, SessionId, SessionInfo, SessionRequest, SharedBody, TokenId, VolumeRecord,
 };
 use farshore_wire::accept::Caller;
-use farshore_wire::audit::{Actor, Deed};
+use farshore_wire::audit::{Actor, AuditEvent};
 use farshore_wire::v1::{
     self, ClientFrame, Hello, Refused, ServerFrame, client_frame::Frame as In, hello::Kind, refused::Kind as Why,
     server_frame::Frame as Out,
@@ -61,7 +61,10 @@ pub async fn serve(node: &Arc<Node>, caller: Caller, mut input: mpsc::Receiver<C
         (node.audit_log(), &actor, refusal.is_none_or(|refusal| refusal.kind() == Why::Denied))
     {
         let (detail, error) = (kind.as_str_name().to_lowercase(), refusal.map(|refusal| refusal.text.clone()));
-        log.record(node.host.wall_us(), [(&**actor, Deed { action: "connect".to_owned(), detail, error, ..Deed::default() })]);
+        log.record(
+            node.host.wall_us(),
+            [(&**actor, AuditEvent { action: "connect".to_owned(), detail, error, ..AuditEvent::default() })],
+        );
     }
     match admitted {
         Ok(client) => converse(node, &Admitted { actor, ..client }, &mut input).await,

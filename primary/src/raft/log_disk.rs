@@ -28,7 +28,7 @@ pub enum DiskLogError {
 
 /// Contents of a log's directory.
 #[derive(Debug, Default)]
-pub struct Found {
+pub struct LogContents {
     pub vote: Option<Vec<u8>>,
     pub voting_state: Option<Vec<u8>>,
     /// Whether there are segments.
@@ -76,8 +76,8 @@ impl DiskLog {
     }
 
     /// Returns what a directory holds, before its log is opened. Changes nothing.
-    pub fn look(directory: &Path, disk: &Arc<dyn Disk>) -> Result<Found, DiskLogError> {
-        let mut found = Found::default();
+    pub fn look(directory: &Path, disk: &Arc<dyn Disk>) -> Result<LogContents, DiskLogError> {
+        let mut found = LogContents::default();
         let mark = Path::new(SEGMENTS).join(FAILURE_MARK);
         for (name, value) in [
             (Path::new(VOTE), &mut found.vote),

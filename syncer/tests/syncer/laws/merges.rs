@@ -5,7 +5,7 @@ use super::{Broken, Step, World};
 use farshore_types::*;
 
 /// Enough extents to be merged.
-const PIECES: u64 = farshore_meta::CROWDED as u64 + 8;
+const EXTENTS: u64 = farshore_meta::CROWDED as u64 + 8;
 
 impl World {
     /// Merges some extents of a crowded file, or writes a new one.
@@ -16,16 +16,16 @@ impl World {
             Some(chunk) => vec![Op::AllocSlices { count: 1 }, Op::Merge(self.merge_of(chunk, region)?)],
             None => {
                 let (ino, make) = self.new_file();
-                let pieces = (0..PIECES).map(|n| Ok(NewSlice { position: 2 * n as u32, ..self.upload(region, n, 1)? }));
-                let slices = pieces.collect::<Result<Vec<NewSlice>, Broken>>()?;
-                vec![make, Op::AllocSlices { count: PIECES as u32 }, Op::CommitSlices { ino, slices, clear_set_id: false }]
+                let extents = (0..EXTENTS).map(|n| Ok(NewSlice { position: 2 * n as u32, ..self.upload(region, n, 1)? }));
+                let slices = extents.collect::<Result<Vec<NewSlice>, Broken>>()?;
+                vec![make, Op::AllocSlices { count: EXTENTS as u32 }, Op::CommitSlices { ino, slices, clear_set_id: false }]
             }
         };
         self.requests(bucket, ops);
         Ok(())
     }
 
-    /// Uploads the bytes of some neighbours in a chunk's list. The pieces lie in the order of the list and apart from each other.
+    /// Uploads the bytes of some neighbours in a chunk's list. The extents lie in the order of the list and apart from each other.
     fn merge_of(&mut self, of: CrowdedChunk, region: usize) -> Result<Merge, Broken> {
         let CrowdedChunk { ino, chunk, since, .. } = of;
         let list = self.c[self.primary].read(|kv| farshore_meta::query(kv, &Query::Slices { ino, chunk }).unwrap());

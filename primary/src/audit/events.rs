@@ -5,7 +5,7 @@ use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::name::text;
 use farshore_types::{Ino, MAX_NAME, NewNode, Op, Outcome, Query, QueryReply, Reply};
 use farshore_wire::admin::AdminCall;
-use farshore_wire::audit::Deed;
+use farshore_wire::audit::AuditEvent;
 use farshore_wire::handover::HandoverCall;
 
 /// A record has only the beginning of a longer path.
@@ -93,7 +93,12 @@ impl Intent {
         std::iter::once(&mut self.subject).chain(&mut self.to).try_for_each(|subject| subject.find(kv, paths))
     }
 
-    pub fn ended(mut self, kv: &dyn KvRead, paths: &mut Paths, outcome: Result<&Outcome, &str>) -> Result<Deed, StorageError> {
+    pub fn ended(
+        mut self,
+        kv: &dyn KvRead,
+        paths: &mut Paths,
+        outcome: Result<&Outcome, &str>,
+    ) -> Result<AuditEvent, StorageError> {
         self.find(kv, paths)?;
         match (outcome, self.to.as_ref().unwrap_or(&self.subject)) {
             (Ok(Ok(Reply::Attr(made))), Subject { ino, name: Some(name), .. }) => paths.note(made.ino, *ino, name),
@@ -107,12 +112,12 @@ impl Intent {
         }
         let error = outcome.map_or_else(|why| Some(why.to_owned()), |outcome| outcome.as_ref().err().map(ToString::to_string));
         let (path, to) = (Some(self.subject.text()), self.to.map(Subject::text));
-        Ok(Deed { action: self.action.to_owned(), path, to, detail: self.detail, error })
+        Ok(AuditEvent { action: self.action.to_owned(), path, to, detail: self.detail, error })
     }
 }
 
 /// `None` for a call that only asks, and for what clusters tell each other all the time.
-pub fn of_call(call: &AdminCall) -> Option<Deed> {
+pub fn of_call(call: &AdminCall) -> Option<AuditEvent> {
     use {AdminCall as A, HandoverCall as H};
     let (action, detail) = match call {
         A::Initialize { .. } => ("initialize", String::new()),
@@ -172,5 +177,5 @@ pub fn of_call(call: &AdminCall) -> Option<Deed> {
         | A::Topology
         | A::Audit { .. } => return None,
     };
-    Some(Deed { action: action.to_owned(), detail: super::short(&detail), ..Deed::default() })
+    Some(AuditEvent { action: action.to_owned(), detail: super::short(&detail), ..AuditEvent::default() })
 }
