@@ -15,9 +15,9 @@ use crate::merges::MergeLeases;
 use crate::observe::{Figures, Observations};
 use crate::peers::Peers;
 use crate::raft::log::RaftLog;
-use crate::raft::snapshot::Checkpoints;
+use crate::raft::snapshot::{CheckpointError, Checkpoints, SnapshotBody};
 use crate::raft::types::Response;
-use crate::raft::{Consensus, Observer, PeerCall, PeerError, PeerTransport, ProposeError, decode_call, encode_answer};
+use crate::raft::{Consensus, PeerCall, PeerError, PeerTransport, ProposeError, decode_call, encode_answer};
 use crate::shared_log::SharedLog;
 use crate::state::{State, Stopped};
 use crate::store::SharedStore;
@@ -179,11 +179,15 @@ impl Node {
         self.host.run(Box::new(move || {
             if let Err(error) = checkpoints.prove(|| Some(proving.upgrade()?.state.store().clone())) {
                 tracing::error!(%error, "a damaged checkpoint was not replaced");
-                if let Some(node) = proving.upgrade().filter(|_| error.is_of_state()) {
-                    node.registry.stopped(&error.to_string());
-                }
+                proving.upgrade().inspect(|node| error.stop_if_of_state(&node.registry));
             }
         }));
+    }
+
+    /// Writes and verifies a checkpoint of the stored state. Blocks. If the state cannot be read, the node stops.
+    pub fn take_checkpoint(&self) -> Result<SnapshotBody, CheckpointError> {
+        let taken = self.checkpoints.take(self.state.store()).inspect_err(|error| error.stop_if_of_state(&self.registry));
+        taken.map(|(_, body)| body)
     }
 
     /// Creates the cluster from these nodes. Does nothing if it exists already.

@@ -5,7 +5,6 @@
 //! the retention limit.
 
 use crate::feed::Feed;
-use crate::raft::Observer;
 use crate::raft::snapshot::{CheckpointError, SnapshotBody};
 use crate::reset::Announced;
 use farshore_meta::kv::{Space, Store};
@@ -80,9 +79,7 @@ impl Feed {
             if let Err(error) = feed.stream_rows(mirror, &request, &chunks) {
                 tracing::warn!(%error, "a snapshot for a mirror was not streamed to its end");
                 feed.mirror_snapshots.all().remove(&mirror);
-                if error.is_of_state() {
-                    feed.registry.stopped(&error.to_string());
-                }
+                error.stop_if_of_state(&feed.registry);
             }
             // This fails only if the node is stopping and no longer waits.
             let _ = done.send(());

@@ -93,7 +93,7 @@ async fn keep_blocks(
 
 struct Backup<'a> {
     world: &'a World,
-    node: &'a Node,
+    node: &'a Arc<Node>,
     spec: &'a BackupSpec,
     failovers: u32,
     /// The index of each bucket's oldest checkpoint, once it is known.
@@ -196,7 +196,7 @@ impl Backup<'_> {
         Some(Entries { after: (cursor, chain), canonical })
     }
 
-    /// What was read is of this history only if no failover has come in between.
+    /// Uploads an object, unless this node has stopped leading or a failover has changed the history.
     async fn put(&self, bucket: &dyn Bucket, name: &str, data: Bytes) -> Result<(), Failure> {
         if leads(self.node) != Some(self.failovers) {
             return Err("this node leads no more".into());
@@ -237,8 +237,8 @@ impl Backup<'_> {
         if let Some(recent) = taken.clone().filter(|(taken, _)| taken.index >= least && wall_us() < taken.time_us + every_us) {
             return Ok(recent);
         }
-        let (checkpoints, store) = (self.node.checkpoints.clone(), self.node.state.store().clone());
-        let (_, body) = tokio::task::spawn_blocking(move || checkpoints.take(&store)).await??;
+        let node = self.node.clone();
+        let body = tokio::task::spawn_blocking(move || node.take_checkpoint()).await??;
         let index = farshore_meta::read_dump_header(&mut body.open()?)?.index.0;
         let time_us = wall_us().max(self.node.state.header()?.time.0);
         Ok(taken.insert((Checkpoint { failovers: self.failovers, index, time_us }, body)).clone())

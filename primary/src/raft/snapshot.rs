@@ -8,6 +8,7 @@
 //! A peer or a mirror may take hours for a checkpoint. Whoever holds a clone of its [`SnapshotBody`] can read it to its end, also after
 //! newer ones have replaced it.
 
+use super::machine::Observer;
 use super::member::Member;
 use super::paced_file::{PacedFile, UncachedFile, remove_in_steps};
 use super::types::LeaderId;
@@ -108,9 +109,11 @@ impl CheckpointError {
         )
     }
 
-    /// Whether the state itself could not be read. Its node must then stop (law 5).
-    pub fn is_of_state(&self) -> bool {
-        matches!(self, CheckpointError::Storage(_) | CheckpointError::Dump(DumpError::Storage(_)))
+    /// Stops the node if the state itself could not be read (law 5).
+    pub(crate) fn stop_if_of_state(&self, node: &Arc<impl Observer>) {
+        if matches!(self, CheckpointError::Storage(_) | CheckpointError::Dump(DumpError::Storage(_))) {
+            node.stopped(&self.to_string());
+        }
     }
 }
 
