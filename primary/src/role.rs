@@ -26,10 +26,7 @@ pub fn tenure(kv: &dyn KvRead, own: ClusterId) -> Result<Tenure, StorageError> {
         if header.frozen.is_some() { Role::Frozen } else { Role::Primary }
     } else if local::is_retired(kv)? {
         Role::Retired
-    } else if is_own
-        && followed.reach(header.index, &header.lineage) < header.index
-        && local::decisions(kv)?.yielded != Some(epoch)
-    {
+    } else if followed.cuts_off(own, header.index, &header.lineage) && local::decisions(kv)?.yielded != Some(epoch) {
         Role::Fenced
     } else if local::home_volume(kv)?.is_some() {
         // A mirror knows its volume before it has applied the first entry.

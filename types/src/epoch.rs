@@ -119,6 +119,11 @@ impl Lineage {
     pub fn reach(&self, figure: LogIndex, of: &Lineage) -> LogIndex {
         self.fork_index(of).map_or(figure, |fork| figure.min(fork))
     }
+
+    /// Whether this lineage lacks entries that `cluster` has written as the primary of lineage `of`, where it has applied up to `applied`.
+    pub fn cuts_off(&self, cluster: ClusterId, applied: LogIndex, of: &Lineage) -> bool {
+        of.head().is_some() && of.head_id().cluster == cluster && self.reach(applied, of) < applied
+    }
 }
 
 #[cfg(test)]

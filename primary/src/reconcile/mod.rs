@@ -295,7 +295,7 @@ async fn keep_disk(node: &Arc<Node>, memory: &mut Memory) -> Result<(), ProposeE
 /// The bytes of this node's log that each mirror still needs, by its region. Only the primary's leader knows; others say 0.
 pub(crate) fn log_held(node: &Node, kv: &dyn KvRead) -> Result<Vec<(String, u64)>, StorageError> {
     let (Some(volume), header) = (farshore_meta::volume(kv)?, farshore_meta::header(kv)?) else { return Ok(vec![]) };
-    let feeds = node.consensus.is_leader() && header.lineage.head_id().cluster == node.config.cluster;
+    let feeds = node.consensus.is_leader() && crate::role(kv, node.config.cluster)?.is_primary();
     let mut held = vec![];
     for (region, cluster) in volume.regions.iter().filter_map(|region| Some((region, region.cluster?))) {
         let applied = node.observations.mirrors().get(&cluster).map(|seen| seen.applied);

@@ -91,10 +91,10 @@ impl Survey {
         current.find_map(|standing| standing.frozen).map(|freeze| self.name(freeze.to))
     }
 
-    /// Whether a cluster is fenced, or will be when it hears of the newest epoch.
+    /// Whether a cluster is fenced, or will be when it hears of the newest epoch. One that a failback has begun to rewind counts until its
+    /// own entries are gone.
     pub fn fences(&self, standing: &Standing) -> bool {
-        let has_tail = self.newest.reach(standing.applied, &standing.lineage) < standing.applied;
-        has_tail && standing.lineage.head_id().cluster == standing.cluster
+        self.newest.cuts_off(standing.cluster, standing.applied, &standing.lineage)
     }
 }
 
