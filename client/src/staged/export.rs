@@ -3,7 +3,7 @@
 use super::directory::{files_in, slice_in, slice_name};
 use super::{FileRecord, StagedFile, TOP, directories_in};
 use farshore_types::CHUNK_SIZE;
-use std::fs::{self, OpenOptions};
+use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::ops::Range;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
@@ -72,6 +72,8 @@ impl Export {
             fs::rename(&file, &whole)?;
             file = whole;
         }
+        // The staged data may be discarded after this, so the new names must survive a crash.
+        to.ancestors().take(2).try_for_each(|directory| File::open(directory)?.sync_all())?;
         self.files.push(Exported { file, ranges });
         Ok(())
     }
