@@ -4,7 +4,7 @@
 use std::fs::{self, File, Metadata, OpenOptions};
 use std::io;
 use std::os::fd::{AsFd, AsRawFd};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -14,6 +14,27 @@ const VARIABLE: &str = "FARSHORE_LOG_FILE";
 /// A log is full at this length.
 const BYTES_MAX: u64 = 64 << 20;
 const LOOK_EVERY: Duration = Duration::from_secs(30);
+/// The directory for root's logs on a machine without a world.
+const SYSTEM_DIR: &str = "/var/log/farshore";
+
+/// Makes the directory for this user's logs on a machine without a world. No other user can prepare a name in it.
+pub fn own_dir() -> io::Result<PathBuf> {
+    // SAFETY: geteuid has no preconditions.
+    let usual = usual_dir(unsafe { libc::geteuid() } == 0, |name| std::env::var_os(name).map(PathBuf::from));
+    let is_usable = |dir: &PathBuf| {
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(dir).is_ok() && tempfile::tempfile_in(dir).is_ok()
+    };
+    // A container may have neither a home nor a writable /var.
+    let fresh = || tempfile::Builder::new().prefix("farshore-logs-").permissions(fs::Permissions::from_mode(0o700)).tempdir();
+    usual.filter(is_usable).map_or_else(|| Ok(fresh()?.keep()), Ok)
+}
+
+/// Users' logs lie where the XDG Base Directory Specification says. Root's ignore the environment, which `sudo` may pass on from a user.
+fn usual_dir(is_root: bool, variable: impl Fn(&str) -> Option<PathBuf>) -> Option<PathBuf> {
+    let absolute = |name| variable(name).filter(|path| path.is_absolute());
+    let state = || absolute("XDG_STATE_HOME").or_else(|| Some(absolute("HOME")?.join(".local/state")));
+    if is_root { Some(SYSTEM_DIR.into()) } else { Some(state()?.join("farshore")) }
+}
 
 /// Opens the log of a process that is about to be started.
 pub fn open(path: &Path, process: &mut Command) -> io::Result<File> {
@@ -22,7 +43,7 @@ pub fn open(path: &Path, process: &mut Command) -> io::Result<File> {
 }
 
 fn append(path: &Path) -> io::Result<File> {
-    OpenOptions::new().create(true).append(true).mode(0o600).open(path)
+    OpenOptions::new().create(true).append(true).mode(0o600).custom_flags(libc::O_NOFOLLOW).open(path)
 }
 
 /// Keeps this process's log short from now on, if it has one.
@@ -84,6 +105,18 @@ fn next(path: &Path, present: &File, max: u64) -> io::Result<Option<File>> {
 mod tests {
     use super::*;
     use std::io::Write;
+
+    #[test]
+    fn a_log_lies_in_its_user_s_own_directory_and_is_never_a_link() {
+        let with = |is_root, state: &str| usual_dir(is_root, |name| Some(if name == "HOME" { "/ada" } else { state }.into()));
+        let expected = [SYSTEM_DIR, "/state/farshore", "/ada/.local/state/farshore"].map(|dir| Some(dir.into()));
+        assert_eq!([with(true, "/state"), with(false, "/state"), with(false, "relative")], expected);
+        assert_eq!(usual_dir(false, |_| None), None);
+        let dir = tempfile::tempdir().unwrap();
+        let (link, victim) = (dir.path().join("mount.log"), dir.path().join("victim"));
+        std::os::unix::fs::symlink(&victim, &link).unwrap();
+        assert_eq!((append(&link).unwrap_err().raw_os_error(), victim.exists()), (Some(libc::ELOOP), false));
+    }
 
     #[test]
     fn a_full_log_is_moved_aside_and_the_one_before_goes() {

@@ -18,6 +18,11 @@ pub fn duration(text: &str) -> Result<Duration, &'static str> {
     units::parse_duration(text).ok_or("write for example 30s, 5m or 2h")
 }
 
+/// Reads a length of time that is not 0.
+pub fn positive_duration(text: &str) -> Result<Duration, &'static str> {
+    duration(text).ok().filter(|time| !time.is_zero()).ok_or("write for example 30s, 12h or 30d")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

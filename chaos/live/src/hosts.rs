@@ -14,6 +14,8 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+/// Where root's mounts log on a machine without a world. The hosts share it with the test machine.
+pub const MOUNT_LOGS: &str = "/var/log/farshore";
 const UNIT: &str = include_str!("../../../packaging/farshore-node@.service");
 const SSH: &str = r#"HOST=$ROOT/${1#root@}; export HOST; cd "$HOST"
 exec nsenter --net="$HOST/net" sh -ec "$(printf %s "$2" | sed "s# /etc/# $HOST/etc/#g")""#;
@@ -122,11 +124,10 @@ fn before() -> PathBuf {
     std::env::var_os("FARSHORE_BEFORE").map_or_else(|| binary::farshore().to_owned(), PathBuf::from)
 }
 
-fn print_logs(directory: &Path) {
+/// The logs in a directory whose paths contain `part`.
+fn logs(directory: &Path, part: &str) -> Vec<PathBuf> {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
-    for path in entries.filter(|path| path.to_string_lossy().ends_with("log")) {
-        eprintln!("--- {} ---\n{}", path.display(), fs::read_to_string(&path).unwrap_or_default());
-    }
+    entries.filter(|path| path.to_str().is_some_and(|path| path.ends_with("log") && path.contains(part))).collect()
 }
 
 impl Drop for Hosts {
@@ -135,11 +136,13 @@ impl Drop for Hosts {
             fuse::abort(mounted.connection);
             fuse::detach(&mounted.point);
         }
-        for ((name, ..), _) in &self.hosts {
+        self.hosts.iter().for_each(|((name, ..), _)| self.kill(name));
+        let of_mounts = logs(MOUNT_LOGS.as_ref(), &self.root.path().file_name().unwrap_or_default().to_string_lossy());
+        for log in self.hosts.iter().flat_map(|((name, ..), _)| logs(&self.dir(name), "")).chain(of_mounts) {
             if std::thread::panicking() {
-                print_logs(&self.dir(name));
+                eprintln!("--- {} ---\n{}", log.display(), fs::read_to_string(&log).unwrap_or_default());
             }
-            self.kill(name);
+            let _ = fs::remove_file(log);
         }
     }
 }

@@ -1,11 +1,11 @@
 //! `farshore certificate init | node | client`: an authority and its certificates, for operators who have none.
 
 use crate::error::{CliError, Done, EXIT_DONE};
+use crate::moment::positive_duration;
 use crate::output::print;
 use crate::topology_file::WorldArgs;
 use crate::world::tls;
 use farshore_types::rfc3339;
-use farshore_types::topology::units;
 use farshore_wire::tls::{Holder, Identity};
 use farshore_wire::token::TokenFile;
 use std::path::PathBuf;
@@ -42,14 +42,10 @@ pub struct IssueArgs {
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
     /// How long it is valid
-    #[arg(long, default_value = "730d", value_name = "DURATION", value_parser = duration)]
+    #[arg(long, default_value = "730d", value_name = "DURATION", value_parser = positive_duration)]
     expires: Duration,
     #[command(flatten)]
     world: WorldArgs,
-}
-
-pub fn duration(text: &str) -> Result<Duration, &'static str> {
-    units::parse_duration(text).filter(|time| !time.is_zero()).ok_or("write for example 12h or 30d")
 }
 
 pub fn run(action: Action) -> Done {

@@ -15,7 +15,6 @@ use farshore_client::fuse::{self, MountOptions};
 use farshore_client::{DEFAULT_CALL_TIMEOUT, Durable, HARD, Volume};
 use farshore_objects::Credentials;
 use farshore_types::name::{printable, quoted};
-use farshore_types::topology::units;
 use farshore_types::{Access, Ino};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
@@ -188,9 +187,8 @@ async fn config(world: &World, name: &str, args: &Args) -> Result<farshore_clien
     config.staging_dir = Some(named.unwrap_or_else(|| staged::default_dir(world)));
     config.call_timeout = match &args.soft {
         None => HARD,
-        Some(text) => units::parse_duration(text)
-            .filter(|limit| !limit.is_zero())
-            .ok_or_else(|| CliError::usage(format!("--soft: {text:?} is not a duration"), "write for example 30s"))?,
+        Some(text) => crate::moment::positive_duration(text)
+            .map_err(|mend| CliError::usage(format!("--soft: {text:?} is not a duration"), mend))?,
     };
     config.bucket_wait = config.call_timeout.min(BUCKET_WAIT_MAX);
     config.background_jobs = !args.no_bgjob && token.background_jobs != Some(false);
@@ -259,8 +257,7 @@ fn real_path(path: &Path) -> PathBuf {
     absolute.ancestors().find_map(real).unwrap_or(absolute.clone())
 }
 
-/// Sends what is printed from now on to stderr. Who started this mount in the background reads stdout only until the mount is
-/// there.
+/// Sends what is printed from now on to stderr. The parent of a background mount reads stdout only until the mount is ready.
 fn leave_stdout() {
     // SAFETY: both descriptors stay open for the life of the process.
     unsafe { libc::dup2(libc::STDERR_FILENO, libc::STDOUT_FILENO) };
@@ -271,7 +268,7 @@ async fn background(world: &World, args: &Args) -> Done {
     let point = args.dir_to_mount_on.canonicalize().map_err(|error| io_error("mount on", &args.dir_to_mount_on, &error))?;
     let interrupted = shutdown::interrupted();
     let mut command = same_in_foreground(args)?;
-    let log_path = log_path(world, &point);
+    let log_path = log_path(world, &point).map_err(|error| io_failed("make a directory for the mount's log", &error))?;
     let log = log_file::open(&log_path, &mut command).map_err(|error| io_error("write", &log_path, &error))?;
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(log);
     let mut child = spawn_apart(&mut command).map_err(|error| io_failed("start the mount", &error))?;
@@ -336,10 +333,10 @@ fn same_in_foreground(args: &Args) -> Result<Command, CliError> {
     Ok(command)
 }
 
-/// The mount's log: in the world's directory if there is one, else in the system's directory for temporary files.
-fn log_path(world: &World, point: &Path) -> PathBuf {
+/// The mount's log: in the world's directory if there is one, else among this user's logs.
+fn log_path(world: &World, point: &Path) -> std::io::Result<PathBuf> {
     let name = log_name(point);
-    if world.dir.exists() { world.dir.log(&name) } else { std::env::temp_dir().join(format!("farshore-{name}.log")) }
+    Ok(if world.dir.exists() { world.dir.log(&name) } else { log_file::own_dir()?.join(format!("{name}.log")) })
 }
 
 /// The path in one word. Of a long path only the end is there, after a hash of the whole.

@@ -1,11 +1,11 @@
 //! `farshore plan`: what must change so that the running world is as declared, and what that takes.
 
-use crate::error::{CliError, Done, EXIT_DONE};
+use crate::error::{Done, EXIT_DONE};
 use crate::output::{bytes, print, print_json, seconds};
 use crate::topology_file::WorldArgs;
 use crate::world::running::Running;
 use crate::world::steps::Step;
-use farshore_types::topology::{Topology, units};
+use farshore_types::topology::Topology;
 use farshore_wire::view::{SessionView, VolumeView};
 use serde::Serialize;
 use std::num::NonZeroU32;
@@ -84,14 +84,12 @@ struct Plan {
 }
 
 pub async fn run(args: Args) -> Done {
-    let rate = units::parse_size(args.rate.trim_end_matches("/s")).filter(|rate| rate.0 > 0);
-    let rate =
-        rate.ok_or_else(|| CliError::usage(format!("--rate: {:?} is not a size", args.rate), "write for example 50MiB"))?;
+    let rate = super::worker::rate("--rate", &args.rate)?;
     let world = args.world.to_change().await?;
     let running = Running::look(&world).await?;
     let steps = running.steps(&world, &args.lost)?;
     let status = running.status().await?;
-    let cost = |step: &Step| Cost::of(step, &world.topology, status.volume.as_ref()?, (rate.0, args.requests));
+    let cost = |step: &Step| Cost::of(step, &world.topology, status.volume.as_ref()?, (rate, args.requests));
     let planned = steps.into_iter().map(|step| Planned { cost: cost(&step), step }).collect();
     let told = |session: &SessionView| Some(format!("{}:{}: {}", session.host, session.mount, session.trouble.as_ref()?));
     let plan = Plan {
@@ -103,7 +101,7 @@ pub async fn run(args: Args) -> Done {
     if args.json {
         print_json(&plan);
     } else {
-        print(&text(&plan, &world.volume(None)?.initial_primary, rate.0));
+        print(&text(&plan, &world.volume(None)?.initial_primary, rate));
     }
     Ok(EXIT_DONE)
 }

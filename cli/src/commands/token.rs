@@ -1,7 +1,7 @@
 //! `farshore token create | list | revoke`: who may do what in a volume.
 
-use super::certificate::duration;
 use crate::error::{CliError, Done, EXIT_DONE};
+use crate::moment::positive_duration;
 use crate::output::{Table, note, print, print_json, seconds};
 use crate::topology_file::{World, WorldArgs};
 use crate::world::running::call_primary;
@@ -78,7 +78,7 @@ pub struct CreateArgs {
     #[arg(long, value_name = "CIDR")]
     from: Vec<String>,
     /// How long it is valid, such as 30d [default: until it is revoked]
-    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", value_parser = positive_duration)]
     expires: Option<Duration>,
     /// Its clients neither copy blocks between regions nor merge small writes; only read-write tokens do either, and
     /// only those of the whole volume copy

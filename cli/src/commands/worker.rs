@@ -86,8 +86,13 @@ async fn drain(args: session::OneArgs) -> Done {
 
 /// Reads bytes a second, such as `50MiB` or `50MiB/s`.
 pub fn bandwidth(text: &str) -> Result<u64, CliError> {
+    rate("--bandwidth", text)
+}
+
+/// The same for any option.
+pub fn rate(option: &str, text: &str) -> Result<u64, CliError> {
     let size = units::parse_size(text.trim_end_matches("/s")).map(|size| size.0).filter(|size| *size > 0);
-    size.ok_or_else(|| CliError::usage(format!("--bandwidth: {text:?} is not a size"), "write for example 50MiB"))
+    size.ok_or_else(|| CliError::usage(format!("{option}: {text:?} is not a size"), "write for example 50MiB"))
 }
 
 pub async fn run(args: Args) -> Done {

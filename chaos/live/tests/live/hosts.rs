@@ -1,7 +1,7 @@
 //! A world on hosts of its own, by the README's words, with 80 ms each way between its regions.
 
 use farshore_bucket::BucketConfig;
-use farshore_live::hosts::{HostSpec, Hosts};
+use farshore_live::hosts::{HostSpec, Hosts, MOUNT_LOGS};
 use farshore_live::world::SOON;
 use farshore_live::{LineSpec, binary, fuse, process, topology, wait_for};
 use farshore_objects::Credentials;
@@ -86,7 +86,9 @@ fn the_readme_founds_a_world_on_hosts_which_outlives_a_cut_and_a_lost_host_and_g
     hosts.run("office", "farshore token create files --read-only --keys virginia=keys --keys europe=keys --out ../branch/token");
     wait_complete(&hosts, "europe");
     let options = "ro,_netdev,region=europe,token=token,cache-size=0";
-    hosts.run("branch", &format!("mkdir far && mount.farshore farshore://10.2.0.12:7411/files far -o {options}"));
+    let said = hosts.run("branch", &format!("mkdir far && mount.farshore farshore://10.2.0.12:7411/files far -o {options}"));
+    let (_, log) = said.trim().split_once("it logs to ").unwrap();
+    assert!(log.starts_with(MOUNT_LOGS) && fs::exists(log).unwrap(), "{said}");
     let far = fuse::Watchdog::over(fuse::mounted_on(&hosts.dir("branch").join("far")).unwrap().connection, 15 * SOON);
 
     hosts.set_cut(true);
