@@ -78,6 +78,30 @@ impl Identity {
 mod tests {
     use super::*;
 
+    #[tokio::test]
+    async fn a_foreign_chain_is_accepted_and_ends_with_its_intermediate_authority() {
+        const DAY: Duration = Duration::from_secs(86_400);
+        let authority = |name, lifetime| {
+            let mut params = dated(CertificateParams::default(), name, lifetime);
+            params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+            (params, KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap())
+        };
+        let ((root, root_key), (middle, middle_key)) = (authority("root", LIFETIME_MAX), authority("intermediate", 3 * DAY));
+        let root_pem = root.self_signed(&root_key).unwrap().pem();
+        let middle_pem = middle.signed_by(&middle_key, &Issuer::new(root, root_key)).unwrap().pem();
+        let (key, leaf) = (new_key().unwrap(), CertificateParams::new([Holder::Node.name("world")]).unwrap());
+        let certificate =
+            dated(leaf, "a", 90 * DAY).signed_by(&key, &Issuer::new(middle, middle_key)).unwrap().pem() + &middle_pem;
+        let material =
+            Material { world: "world".into(), authority: root_pem, certificate, key: key.serialize_pem(), token: String::new() };
+        let identity = Identity::fixed(material).unwrap();
+        assert_eq!((identity.expires() - crate::wall_us() / 1_000_000).div_ceil(DAY.as_secs()), 3);
+
+        let (loaded, (near, far)) = (identity.loaded(), tokio::io::duplex(1 << 16));
+        let connecting = tokio_rustls::TlsConnector::from(loaded.client.clone()).connect(loaded.node_name.clone(), near);
+        tokio::try_join!(connecting, tokio_rustls::TlsAcceptor::from(loaded.server.clone()).accept(far)).unwrap();
+    }
+
     #[test]
     fn keys_are_on_the_curve_that_is_fast() {
         let authority = Authority::create("world").unwrap();

@@ -96,10 +96,13 @@ impl Loaded {
         let verify = |at: UnixTime| verifier.verify_client_cert(&chain[0], &chain[1..], at);
         verify(UnixTime::now()).map_err(|error| format!("the authority does not vouch for the certificate now: {error}"))?;
         // The verifier names the end of a certificate when it refuses it, which saves a second parser of X.509.
-        let expires = match verify(UnixTime::since_unix_epoch(Duration::from_secs(END_OF_TIME))) {
-            Err(rustls::Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. })) => not_after.as_secs(),
-            _ => END_OF_TIME,
-        };
+        let mut expires = END_OF_TIME;
+        while let Err(rustls::Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. })) =
+            verify(UnixTime::since_unix_epoch(Duration::from_secs(expires)))
+            && not_after.as_secs() < expires
+        {
+            expires = not_after.as_secs();
+        }
         let world = &material.world;
         let holder = Holder::of(&chain[0], world).ok_or_else(|| {
             let names = [Holder::Node, Holder::Operator, Holder::Client].map(|holder| holder.name(world));
@@ -178,7 +181,7 @@ impl Identity {
         self.loaded().holder
     }
 
-    /// The last second in which the certificate is valid, since 1970.
+    /// The last second in which the certificate and those of its intermediate authorities are valid, since 1970.
     pub fn expires(&self) -> u64 {
         self.loaded().expires
     }
