@@ -1,10 +1,12 @@
 //! Accepts connections, and hands on only those whose other end has shown a certificate of this world.
 //!
 //! A stranger gets no further than the handshake. The handshakes under way have a bound, and at it the oldest one of the address that has
-//! most gives way. So idle connections of one machine keep no other out, and cost little memory and no thread.
+//! most gives way. So idle connections of one machine keep no other out, and cost little memory and no thread. After the handshake,
+//! `unauthenticated` bounds the connections of clients until they have shown a token.
 
 use crate::silence::Watched;
 use crate::tls::{Holder, Identity};
+use crate::unauthenticated::{Account, Budget};
 use futures::FutureExt;
 use futures::future::{AbortHandle, Abortable, BoxFuture};
 use futures::stream::{self, FuturesUnordered, Stream, StreamExt};
@@ -12,6 +14,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -22,13 +25,13 @@ use tonic::transport::server::Connected;
 
 /// Most handshakes under way.
 pub const HANDSHAKES_MAX: usize = 256;
-/// Interval of the looks whether a connection is silent. Some silent ones in a row end it, which frees what a dead peer holds. Whoever must
-/// know sooner has a deadline of its own.
+/// Interval of the checks for silence. Several silent intervals close a connection, which frees what a dead peer holds. Callers that must
+/// know sooner set their own deadline.
 const LOOK: Duration = Duration::from_secs(5);
 /// Pause after a connection could not be accepted, usually for lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// Who is at the other end of a connection. Every request has it among its extensions.
+/// Who is at the other end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Caller {
     pub holder: Holder,
@@ -40,7 +43,28 @@ impl Caller {
     pub const LOCAL: Caller = Caller { holder: Holder::Operator, address: IpAddr::V4(Ipv4Addr::LOCALHOST) };
 
     pub fn of<T>(request: &tonic::Request<T>) -> Result<Caller, tonic::Status> {
-        request.extensions().get().copied().ok_or_else(|| tonic::Status::permission_denied("the connection has no certificate"))
+        Ok(Connection::of(request)?.caller)
+    }
+}
+
+/// A connection, as each of its requests has it among its extensions.
+#[derive(Clone, Debug)]
+pub struct Connection {
+    caller: Caller,
+    /// `None` if the certificate alone gives rights.
+    account: Option<Arc<Account>>,
+}
+
+impl Connection {
+    pub(crate) fn of<T>(request: &tonic::Request<T>) -> Result<&Connection, tonic::Status> {
+        request.extensions().get().ok_or_else(|| tonic::Status::permission_denied("the connection has no certificate"))
+    }
+
+    /// Counts a call before its body is decoded. Returns whether it may begin.
+    pub(crate) fn begin_call(&self, has_valid_token: impl FnOnce(Caller) -> bool) -> bool {
+        let Some(account) = &self.account else { return true };
+        account.called(has_valid_token(self.caller));
+        !account.is_closed()
     }
 }
 
@@ -48,7 +72,17 @@ impl Caller {
 #[derive(Debug)]
 pub struct Accepted {
     stream: TlsStream<Watched>,
-    caller: Caller,
+    connection: Connection,
+}
+
+impl Accepted {
+    /// Fails if the connection has lost its place among the unauthenticated ones.
+    fn open_stream(&mut self, cx: &Context<'_>) -> io::Result<Pin<&mut TlsStream<Watched>>> {
+        match self.connection.account.as_ref().inspect(|account| account.watch(cx.waker())) {
+            Some(account) if account.is_closed() => Err(io::Error::other("connections without a valid token take too much")),
+            _ => Ok(Pin::new(&mut self.stream)),
+        }
+    }
 }
 
 /// The handshakes under way, by address, the oldest first. Each has a number.
@@ -57,6 +91,7 @@ struct Handshakes {
     running: FuturesUnordered<BoxFuture<'static, (IpAddr, u64, Option<Accepted>)>>,
     of: BTreeMap<IpAddr, VecDeque<(u64, AbortHandle)>>,
     begun: u64,
+    budget: Arc<Budget>,
 }
 
 impl Handshakes {
@@ -69,7 +104,7 @@ impl Handshakes {
         self.begun += 1;
         let (number, (abort, registration)) = (self.begun, AbortHandle::new_pair());
         self.of.entry(address).or_default().push_back((number, abort));
-        let shaking = Abortable::new(shake(stream, address, identity.clone()), registration);
+        let shaking = Abortable::new(shake(stream, address, identity.clone(), self.budget.clone()), registration);
         self.running.push(shaking.map(move |ended| (address, number, ended.ok().flatten())).boxed());
     }
 
@@ -83,7 +118,7 @@ impl Handshakes {
     }
 }
 
-async fn shake(stream: TcpStream, address: IpAddr, identity: Identity) -> Option<Accepted> {
+async fn shake(stream: TcpStream, address: IpAddr, identity: Identity, budget: Arc<Budget>) -> Option<Accepted> {
     // Without TCP_NODELAY, small frames would wait for the acknowledgement of earlier ones.
     stream.set_nodelay(true).ok()?;
     let loaded = identity.loaded();
@@ -91,7 +126,8 @@ async fn shake(stream: TcpStream, address: IpAddr, identity: Identity) -> Option
     // A stranger must not be able to fill the log.
     let stream = shaken.inspect_err(|error| tracing::debug!(%address, %error, "a handshake failed")).ok()?;
     let holder = loaded.holder_of(stream.get_ref().1.peer_certificates()?.first()?)?;
-    Some(Accepted { stream, caller: Caller { holder, address } })
+    let account = (holder == Holder::Client).then(|| Arc::new(budget.open(address)));
+    Some(Accepted { stream, connection: Connection { caller: Caller { holder, address }, account } })
 }
 
 /// The connections that arrive at a listener from holders of certificates. The stream has no end and no errors.
@@ -119,26 +155,31 @@ pub fn incoming(listener: TcpListener, identity: Identity) -> impl Stream<Item =
 }
 
 impl Connected for Accepted {
-    type ConnectInfo = Caller;
+    type ConnectInfo = Connection;
 
-    fn connect_info(&self) -> Caller {
-        self.caller
+    fn connect_info(&self) -> Connection {
+        self.connection.clone()
     }
 }
 
 impl AsyncRead for Accepted {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(cx, buffer)
+        let before = buffer.filled().len();
+        let read = self.open_stream(cx)?.poll_read(cx, buffer);
+        if let Some(account) = &self.connection.account {
+            account.received(buffer.filled().len() - before);
+        }
+        read
     }
 }
 
 impl AsyncWrite for Accepted {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, data: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(cx, data)
+        self.open_stream(cx)?.poll_write(cx, data)
     }
 
     fn poll_write_vectored(mut self: Pin<&mut Self>, cx: &mut Context<'_>, data: &[io::IoSlice<'_>]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write_vectored(cx, data)
+        self.open_stream(cx)?.poll_write_vectored(cx, data)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -146,10 +187,10 @@ impl AsyncWrite for Accepted {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(cx)
+        self.open_stream(cx)?.poll_flush(cx)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(cx)
+        self.open_stream(cx)?.poll_shutdown(cx)
     }
 }

@@ -83,7 +83,7 @@ impl AdminClient {
         let body = serde_json::to_vec(call).map_err(|error| malformed(error.to_string()))?;
         let header = v1::Header { token: self.dialer.identity().token(), ..header(&self.volume, self.group) };
         let request = v1::AdminRequest { header: Some(header), call: body.into() };
-        let reply = match tokio::time::timeout(self.deadline, client.call(request)).await {
+        let reply = match tokio::time::timeout(self.deadline, client.call(crate::dial::request(self.identity(), request))).await {
             Err(_) => return Err(unreachable(format!("no answer within {:?}", self.deadline))),
             Ok(Ok(reply)) => reply.into_inner(),
             Ok(Err(status)) if is_refusal(&status) => {

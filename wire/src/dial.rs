@@ -53,6 +53,18 @@ pub(crate) const UNTRUSTED: &str = "it is not trusted as a node of this world";
 /// 16 clusters of 7 nodes.
 const CHANNELS_MAX: usize = 128;
 
+/// The header of a call that has its token's secret.
+pub(crate) const TOKEN_HEADER: &str = "farshore-token-bin";
+
+/// A call of a session or an operator. Its header repeats the token of its first message, so that the node can tell a client from a
+/// stranger before it decodes anything.
+pub fn request<T>(identity: &Identity, message: T) -> tonic::Request<T> {
+    let (mut request, mut secret) = (tonic::Request::new(message), tonic::metadata::MetadataValue::from_bytes(&identity.token()));
+    secret.set_sensitive(true);
+    request.metadata_mut().insert_bin(TOKEN_HEADER, secret);
+    request
+}
+
 /// Why a connection was not made.
 #[derive(Debug, thiserror::Error)]
 pub enum DialError {

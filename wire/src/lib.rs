@@ -23,6 +23,7 @@ pub mod primary;
 mod silence;
 pub mod tls;
 pub mod token;
+mod unauthenticated;
 pub mod usage;
 pub mod view;
 

@@ -1,8 +1,8 @@
 //! The server side of a node: one port for clients, other nodes and operators. The client side is [`crate::dial`].
 
 use crate::MAX_MESSAGE_BYTES;
-use crate::accept::{self, Caller};
-use crate::dial::FAR_PONG;
+use crate::accept::{self, Caller, Connection};
+use crate::dial::{FAR_PONG, TOKEN_HEADER};
 use crate::tls::{Holder, Identity};
 use crate::v1::admin_server::{Admin, AdminServer};
 use crate::v1::changelog_server::{Changelog, ChangelogServer};
@@ -32,6 +32,12 @@ pub enum ServeError {
     Serve(tonic::transport::Error),
 }
 
+/// Tells a listener which tokens are valid, before a call's body is decoded.
+pub trait Tokens {
+    /// Whether this caller may use a token with this secret now.
+    fn is_valid(&self, caller: Caller, secret: &[u8]) -> bool;
+}
+
 /// An open port; nothing is served yet.
 #[derive(Debug)]
 pub struct Listener(TcpListener);
@@ -42,12 +48,14 @@ impl Listener {
     }
 
     /// Serves `node` until `shutdown` resolves.
-    pub async fn serve<N: Peer + Session + Changelog + Admin + Clone>(
+    pub async fn serve<N: Peer + Session + Changelog + Admin + Tokens + Clone>(
         self,
         identity: Identity,
         node: N,
         shutdown: impl Future<Output = ()> + Send,
     ) -> Result<(), ServeError> {
+        let tokens = node.clone();
+        let within_budget = move |request| within_budget(&tokens, request);
         Server::builder()
             .max_concurrent_streams(STREAMS_MAX)
             .http2_max_header_list_size(HEADER_BYTES_MAX)
@@ -62,17 +70,21 @@ impl Listener {
                     .max_encoding_message_size(MAX_MESSAGE_BYTES),
                 of_a_node,
             ))
-            .add_service(
+            .add_service(InterceptedService::new(
                 SessionServer::new(node.clone())
                     .max_decoding_message_size(MAX_MESSAGE_BYTES)
                     .max_encoding_message_size(MAX_MESSAGE_BYTES),
-            )
+                within_budget.clone(),
+            ))
             // Requests from mirrors and operators are small, so tonic's default limit of 4 MiB stays for them.
             .add_service(InterceptedService::new(
                 ChangelogServer::new(node.clone()).max_encoding_message_size(MAX_MESSAGE_BYTES),
                 of_a_node,
             ))
-            .add_service(AdminServer::new(node).max_encoding_message_size(MAX_MESSAGE_BYTES))
+            .add_service(InterceptedService::new(
+                AdminServer::new(node).max_encoding_message_size(MAX_MESSAGE_BYTES),
+                within_budget,
+            ))
             .serve_with_incoming_shutdown(accept::incoming(self.0, identity), shutdown)
             .await
             .map_err(ServeError::Serve)
@@ -87,12 +99,20 @@ fn of_a_node(request: Request<()>) -> Result<Request<()>, Status> {
     }
 }
 
+/// Refuses a call whose connection has spent too much without a valid token, before the body of the request is read.
+fn within_budget(tokens: &impl Tokens, request: Request<()>) -> Result<Request<()>, Status> {
+    let secret = request.metadata().get_bin(TOKEN_HEADER).and_then(|value| value.to_bytes().ok()).unwrap_or_default();
+    let may_begin = Connection::of(&request)?.begin_call(|caller| tokens.is_valid(caller, &secret));
+    if may_begin { Ok(request) } else { Err(Status::unavailable("connections without a valid token take too much")) }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::authority::{Authority, LIFETIME_MAX};
     use crate::dial::{self, DialError, Dialer};
     use crate::tls::Material;
+    use crate::unauthenticated::{BUDGET, CALL_COST};
     use crate::v1::{self, client_frame, server_frame};
     use futures::stream;
     use std::sync::{Arc, Mutex};
@@ -107,6 +127,12 @@ mod tests {
     /// Returns what it receives, or [`BIG`] bytes.
     #[derive(Clone)]
     struct Echo;
+
+    impl Tokens for Echo {
+        fn is_valid(&self, _: Caller, _: &[u8]) -> bool {
+            false
+        }
+    }
 
     fn once<T: Send + 'static>(message: T) -> Result<Response<BoxStream<T>>, Status> {
         Ok(Response::new(Box::pin(stream::iter([Ok(message)]))))
@@ -263,6 +289,36 @@ mod tests {
             assert!(answer.len() <= 7, "more than an alert: {answer:?}");
         }
         raft(&dialer(node()), &address).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn law_27_calls_that_never_show_a_token_are_cut_off() {
+        let (address, identity) = (echo(node()).await, Identity::sample(Holder::Client));
+        let mut calls = tokio::task::JoinSet::new();
+        for _ in 0..=BUDGET / CALL_COST / u64::from(STREAMS_MAX) {
+            let session = dial::session(&identity, &address, PING).await.unwrap();
+            for mut session in vec![session; STREAMS_MAX as usize] {
+                calls.spawn(async move { session.open(stream::pending()).await.map(drop) });
+            }
+        }
+        tokio::time::timeout(Duration::from_secs(60), calls.join_next()).await.unwrap().unwrap().unwrap().unwrap_err();
+        dialer(identity).admin(&address).unwrap().call(v1::AdminRequest::default()).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn law_27_messages_and_headers_beyond_their_bounds_are_refused() {
+        let (address, nodes) = (echo(node()).await, Dialer::of_node(node()));
+        let call = async |body: usize, header: usize| {
+            let mut request = Request::new(v1::RaftRequest { body: vec![0; body].into(), ..Default::default() });
+            request.metadata_mut().insert("padding", "x".repeat(header).parse().unwrap());
+            let mut peer =
+                nodes.peer(&address).unwrap().max_encoding_message_size(usize::MAX).max_decoding_message_size(usize::MAX);
+            peer.raft(request).await.map(drop).map_err(|status| status.message().to_owned())
+        };
+        let header_max = HEADER_BYTES_MAX as usize;
+        call(MAX_MESSAGE_BYTES - 100, header_max - 1000).await.unwrap();
+        assert!(call(MAX_MESSAGE_BYTES, 0).await.unwrap_err().contains("decoded message length too large"));
+        call(0, header_max).await.unwrap_err();
     }
 
     #[tokio::test]

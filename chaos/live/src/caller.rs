@@ -157,6 +157,27 @@ impl<'w> Caller<'w> {
         false
     }
 
+    /// Sends a worker's empty report. Returns why the node ends the session, if it does.
+    pub fn report(&mut self) -> Option<Why> {
+        self.send(Send::Completions(Default::default()));
+        self.refusal()
+    }
+
+    /// Asks a question. Returns why the node ends the session instead of answering, if it does.
+    pub fn refusal(&mut self) -> Option<Why> {
+        let queries = vec![v1::QueryRequest { id: u64::MAX, query: encode(&Query::GetAttr { ino: Ino::ROOT }) }];
+        let frame = v1::ClientFrame { frame: Some(Send::Queries(v1::Queries { queries })) };
+        // The session may have ended already. Then its refusal waits to be read.
+        let _ = self.stream.as_ref().expect("it is connected").out.try_send(frame);
+        loop {
+            match self.receive() {
+                Recv::Refused(refused) => return Some(refused.kind()),
+                Recv::Answers(_) => return None,
+                _ => {}
+            }
+        }
+    }
+
     pub fn query(&mut self, query: &Query) -> QueryReply {
         self.query_if_answered(query).expect("the node answers in time")
     }
@@ -263,7 +284,8 @@ async fn greet_on(
     };
     out.try_send(v1::ClientFrame { frame: Some(Send::Hello(hello)) }).expect("the queue is new and empty");
     let first = async {
-        let mut inbound = client.open(ReceiverStream::new(outgoing)).await.ok()?.into_inner();
+        let mut inbound =
+            client.open(farshore_wire::dial::request(identity, ReceiverStream::new(outgoing))).await.ok()?.into_inner();
         let first = inbound.message().await.ok()??;
         Some((inbound, first.frame?))
     };

@@ -96,7 +96,11 @@ pub(crate) async fn open(identity: &Identity, node: &str, patience: Duration, mu
     hello.header.get_or_insert_default().token = identity.token();
     out.try_send(frame(Send::Hello(hello))).expect("the queue is new and empty");
     let shake = async {
-        let mut inbound = client.open(ReceiverStream::new(outgoing)).await.map_err(|status| unreachable(&status))?.into_inner();
+        let mut inbound = client
+            .open(dial::request(identity, ReceiverStream::new(outgoing)))
+            .await
+            .map_err(|status| unreachable(&status))?
+            .into_inner();
         let first = inbound.message().await.map_err(|status| unreachable(&status))?;
         let now_us = first.as_ref().map_or(0, |message| message.now_us);
         match first.and_then(|message| message.frame) {

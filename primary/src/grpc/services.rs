@@ -8,7 +8,7 @@ use farshore_wire::accept::Caller;
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::audit::{Actor, AuditEvent};
 use farshore_wire::check_header;
-use farshore_wire::listen::{Listener, ServeError};
+use farshore_wire::listen::{Listener, ServeError, Tokens};
 use farshore_wire::tls::Identity;
 use farshore_wire::v1::{self, admin_server, changelog_server, peer_server, raft_request::Kind, session_server};
 use std::future::Future;
@@ -67,6 +67,13 @@ impl NodeService {
             return Err(Status::failed_precondition(format!("this is node {own}, the peer asks for node {target}")));
         }
         Ok(())
+    }
+}
+
+impl Tokens for NodeService {
+    fn is_valid(&self, caller: Caller, secret: &[u8]) -> bool {
+        let now = LogTime(self.node.host.wall_us());
+        matches!(self.node.state.read(|kv| access::authenticate(kv, caller, secret, now)), Ok(Ok(_)))
     }
 }
 

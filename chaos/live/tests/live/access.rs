@@ -5,9 +5,11 @@ use farshore_live::world::{MIRROR, PRIMARY, SOON};
 use farshore_live::{Caller, Mount, MountSpec, World, WorldOptions, fuse, process, wait_for};
 use farshore_objects::{BucketError, BucketUrl, Credentials};
 use farshore_types::{ErrorKind, Ino, NewNode, Op, Query, QueryReply};
+use farshore_wire::admin::AdminCall;
+use farshore_wire::dial::{self, Dialer};
 use farshore_wire::tls::{Identity, Material};
 use farshore_wire::token::TokenFile;
-use farshore_wire::v1::{hello::Kind, refused::Kind as Why};
+use farshore_wire::v1::{self, hello::Kind, refused::Kind as Why};
 use std::fs::{self, File};
 use std::io::Write;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
@@ -99,6 +101,9 @@ fn every_mode_subdirectory_and_address_is_checked_in_both_regions() {
     }
     no_trick_of_the_protocol_gets_further(&world, &addresses[0], ino("team"));
     only_operators_make_operators_calls(&world);
+    an_expiry_ends_open_sessions_in_both_regions(&world, &addresses);
+    certificates_are_brought_along_and_renewed(&world);
+    a_revoked_token_cannot_fill_a_node(&world, &addresses[0]);
     a_read_only_token_cannot_write_to_a_bucket(&world);
     another_user_gets_nothing(&world);
 }
@@ -115,6 +120,7 @@ fn no_trick_of_the_protocol_gets_further(world: &World, address: &str, team: Ino
     }
     assert_eq!(open(&own, Kind::Worker, [91; 16]).err(), Some(Why::Denied));
     assert_eq!(open(&own, Kind::Writer, [99; 16]).err(), Some(Why::SessionLost), "that session is the operator's");
+    assert_eq!(open(&own, Kind::Reader, [94; 16]).unwrap().report(), Some(Why::Denied));
     // Whoever asks for a directory hears of its new names.
     let mut spy = open(&own, Kind::Reader, [92; 16]).unwrap();
     assert!(!spy.finds(Ino::ROOT) && spy.finds(team));
@@ -147,6 +153,67 @@ fn only_operators_make_operators_calls(world: &World) {
     assert!(pause("boss").text().contains("was revoked"));
     create(world, "brief", "--read-only --expires 1ms");
     assert!(world.operate(PRIMARY, "ls demo:/ --token tokens/brief").stderr.contains("expired at"));
+}
+
+fn an_expiry_ends_open_sessions_in_both_regions(world: &World, addresses: &[String; 2]) {
+    // On a busy machine a short life may be over before the sessions are open.
+    let mut seconds = 1;
+    let mut readers = wait_for("two sessions of a token that soon expires", SOON, || {
+        seconds *= 2;
+        create(world, "soon", &format!("--read-only --expires {seconds}s"));
+        let identity = Identity::fixed(material(world, "soon")).unwrap();
+        addresses
+            .iter()
+            .map(|address| Caller::open_as(world, &identity, address, Kind::Reader, [95; 16]).ok())
+            .collect::<Option<Vec<_>>>()
+    });
+    for reader in &mut readers {
+        assert_eq!(wait_for("the session to end", SOON, || reader.refusal()), Why::Denied);
+    }
+}
+
+/// The world's directory has no key of the authority meanwhile, as a host has none.
+fn certificates_are_brought_along_and_renewed(world: &World) {
+    let (run, tls) = (|line: &str| world.operate(PRIMARY, line), world.dir().join("tls"));
+    for verb in ["client ada", "client root --operator", "node renewed --expires 100d"] {
+        run(&format!("certificate {verb} --out brought")).done();
+    }
+    fs::rename(tls.join("ca.key"), tls.join("away")).unwrap();
+    let create = "token create demo --operator --out tokens/ada";
+    assert!(run(create).stderr.contains("--certificate and --key"));
+    assert!(run(&format!("{create} --certificate brought/node.pem --key brought/node.key")).stderr.contains("not for client."));
+    run(&format!("{create} --certificate brought/client.pem --key brought/client.key")).done();
+    fs::rename(tls.join("away"), tls.join("ca.key")).unwrap();
+
+    let days = |node| {
+        Some(world.node(node)?["certificate_expires"].as_u64()?.checked_sub(farshore_wire::wall_us() / 1_000_000)? / 86_400)
+    };
+    let (mut open, pids) = (Caller::open(world, PRIMARY, [96; 16]), world.pids());
+    assert!(days("use-a") > Some(100));
+    for file in ["node.key", "node.pem"] {
+        fs::rename(world.scratch("brought").join(file), tls.join(file)).unwrap();
+    }
+    wait_for("the nodes to use their new files", SOON, || (["use-a", "euw-a"].map(days) == [Some(99); 2]).then_some(()));
+    assert!(open.finds(Ino::ROOT) && world.pids() == pids);
+    for token in ["tokens/ada", "brought/operator.token"] {
+        run(&format!("token list --token {token}")).done();
+    }
+}
+
+/// A node answers a question for its health also without a valid token, but only a small one. Other connections of the address go on.
+fn a_revoked_token_cannot_fill_a_node(world: &World, address: &str) {
+    let [valid, revoked] = ["team", "boss"].map(|name| Identity::fixed(material(world, name)).unwrap());
+    let mut reader = Caller::open_as(world, &valid, address, Kind::Reader, [97; 16]).unwrap();
+    let is_answered = |identity: &Identity, bytes: usize| {
+        let mut call = serde_json::to_vec(&AdminCall::Health).unwrap();
+        call.resize(bytes, b' ');
+        let header = Some(v1::Header { token: identity.token(), ..farshore_wire::header("demo", 0) });
+        let request = dial::request(identity, v1::AdminRequest { header, call: call.into() });
+        let asked = async { Dialer::of_operator(identity.clone(), SOON).admin(address).unwrap().call(request).await };
+        tokio::runtime::Runtime::new().unwrap().block_on(asked).is_ok()
+    };
+    assert!(is_answered(&valid, 4_000_000) && is_answered(&revoked, 1000) && !is_answered(&revoked, 4_000_000));
+    assert_eq!(reader.refusal(), None);
 }
 
 fn a_read_only_token_cannot_write_to_a_bucket(world: &World) {
@@ -201,8 +268,10 @@ fn mounts_keep_to_their_tokens_and_lose_them_at_a_revocation_also_over_a_leader_
 
     let open = File::open(writer.join("file")).unwrap();
     let mut unsynced = File::create(writer.join("unsynced")).unwrap();
+    world.operate(PRIMARY, &format!("token revoke demo {}", create(&world, "early", "--read-only"))).done();
     world.kill_node(&world.wait_leader(PRIMARY));
     write_durably(&writer.join("after"), b"the next leader knows the token").unwrap();
+    assert!(world.operate(PRIMARY, "ls demo:/ --token tokens/early").stderr.contains("was revoked"));
     unsynced.write_all(b"written in time").unwrap();
     for id in [&team, &far] {
         world.operate(PRIMARY, &format!("token revoke demo {id}")).done();
