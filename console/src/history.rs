@@ -175,7 +175,9 @@ mod tests {
         assert_eq!(golden[..32], farshore_mutate::unhex("3c00000000000000020000000000803f000000400000c07f000000000000003f"));
         assert!(Point::decode(&golden, 60).is_some() && Point::decode(&golden, 0).is_none());
         assert!(
-            farshore_mutate::mutations(&golden).take(10_000).all(|bytes| bytes == golden || Point::decode(&bytes, 60).is_none())
+            farshore_mutate::mutations(&golden)
+                .take(farshore_mutate::count())
+                .all(|bytes| bytes == golden || Point::decode(&bytes, 60).is_none())
         );
         let directory = tempfile::tempdir().unwrap();
         std::fs::write(directory.path().join("r.history"), "of another version").unwrap();

@@ -169,6 +169,25 @@ fn law_11_only_an_entry_ends_a_session_and_frees_its_rows() {
 }
 
 #[test]
+fn law_27_a_session_beyond_the_bound_is_refused_until_another_has_ended() {
+    let mut h = History::in_memory();
+    let info = farshore_meta::sessions(&*h.store.read().unwrap()).unwrap().remove(0).info;
+    let open = |number: u32| Control::OpenSession { session: SessionId(u128::from(number).to_be_bytes()), info: info.clone() };
+    // The history would compute the digest of all rows after each of these entries.
+    let (before, mut entry) = (h.header(), h.entry(SharedBody::Control(open(0))));
+    let mut kv = h.store.write().unwrap();
+    for (index, number) in (before.index.0 + 1..).zip(before.sessions..farshore_meta::MAX_SESSIONS) {
+        entry.body = SharedBody::Control(open(number));
+        let stamped = farshore_meta::Stamped { index: LogIndex(index), chain: before.chain, entry: &entry, known: h.known };
+        farshore_meta::apply_shared_with(&mut *kv, &stamped, &mut Notes).unwrap();
+    }
+    kv.commit().unwrap();
+    assert_eq!(h.control(open(0)), Err(ErrorKind::Busy));
+    h.control(Control::CloseSession { session: ALICE }).unwrap();
+    assert_eq!(h.control(open(0)), Ok(Reply::Done));
+}
+
+#[test]
 fn law_27_only_the_last_expired_sessions_are_remembered() {
     let mut h = History::in_memory();
     let info = farshore_meta::sessions(&*h.store.read().unwrap()).unwrap().remove(0).info;

@@ -18,11 +18,11 @@ fn mount(world: &World, name: &str, flags: &[&str]) -> Mount {
 }
 
 /// Each record's action, paths and error.
-fn deeds(lines: &str) -> Vec<String> {
-    let deed = |record: Value| {
+fn events(lines: &str) -> Vec<String> {
+    let event = |record: Value| {
         ["action", "path", "to", "error"].iter().filter_map(|key| record[key].as_str()).collect::<Vec<_>>().join(" ")
     };
-    lines.lines().map(|line| deed(serde_json::from_str(line).unwrap())).collect()
+    lines.lines().map(|line| event(serde_json::from_str(line).unwrap())).collect()
 }
 
 #[test]
@@ -51,8 +51,8 @@ fn the_audit_log_says_who_has_done_what_also_over_a_leader_change() {
         ["mkdir /team", "mkdir /team/a", "create /team/a/file", "write /team/a/file", "rename /team/a /team/b"].to_vec();
     expected.extend(["rmdir /team/b the directory is not empty", "unlink /team/b/file", "rmdir /team/b"]);
     // A request is recorded again if a leader was lost before its answer.
-    let mut found = deeds(&all);
-    found.retain(|deed| !deed.starts_with("setattr") && !deed.ends_with("unknown"));
+    let mut found = events(&all);
+    found.retain(|event| !event.starts_with("setattr") && !event.ends_with("unknown"));
     found.dedup();
     assert_eq!(found, expected);
     let last: Value = serde_json::from_str(all.lines().last().unwrap()).unwrap();
@@ -68,9 +68,11 @@ fn the_audit_log_says_who_has_done_what_also_over_a_leader_change() {
     assert!(world.operate(PRIMARY, "audit --token team.token").stderr.contains("for operators"));
     world.operate(PRIMARY, &format!("token revoke demo {id}")).done();
     assert!(!world.operate(PRIMARY, "ls demo:/ --token team.token").status.success());
-    let found = deeds(&audit("").done().text());
+    let found = events(&audit("").done().text());
     assert!(
-        ["token create", "token revoke", "connect token"].iter().all(|begins| found.iter().any(|deed| deed.starts_with(begins))),
+        ["token create", "token revoke", "connect token"]
+            .iter()
+            .all(|begins| found.iter().any(|event| event.starts_with(begins))),
         "{found:?}"
     );
     assert_eq!(audit("--since 2100-01-01T00:00:00Z").done().text(), "");
@@ -184,6 +186,37 @@ fn any_moment_comes_back_beside_the_volume_and_the_last_one_from_a_bucket_alone(
     new.done("restore demo --as new");
     assert_eq!(tree::differences(&tree::read(&new.mount("new").0).unwrap(), &last), [""; 0]);
     assert!(new.run("restore demo --as new").stderr.contains("is not empty"));
+}
+
+#[test]
+fn backups_and_tokens_go_on_after_a_failover() {
+    let backup = format!("[volume.demo.backup]\nevery = \"1h\"\nkeep = \"1d\"\nto = [\"{MIRROR}\"]\n");
+    let world = World::start_with(WorldOptions { nodes: 1, ..THREE }, &backup);
+    world.worker(MIRROR);
+    world.operate(PRIMARY, "token create demo --read-write --out app.token").done();
+    fs::write(world.scratch("source").join("empty"), "").unwrap();
+    let write = |region: &str| {
+        fs::write(world.scratch("source").join("file"), region).unwrap();
+        world.operate(region, &format!("cp source/file demo:/ --token app.token --region {region}")).done();
+        let (at, after) = now();
+        wait_for("the backup to have the change", SOON, || {
+            world.operate(region, "cp source/empty demo:/").done();
+            windows(&world).iter().any(|(from, until)| *from < after && *until > after).then_some(())
+        });
+        at
+    };
+    wait_for("the first checkpoint", SOON, || windows(&world).pop());
+    let earlier = write(PRIMARY);
+    world.wait_recoverable();
+    world.kill_node("use-a");
+    world.operate(MIRROR, "failover demo --to eu-west --at metadata --confirm-dead us-east").done();
+    wait_for("the new primary's first checkpoint", SOON, || windows(&world).get(1).map(drop));
+    let later = write(MIRROR);
+    for (at, region) in [(earlier, PRIMARY), (later, MIRROR)] {
+        let restored = Beside(&world, world.scratch("").join(region));
+        world.operate(MIRROR, &format!("restore demo --at {at} --as {region}")).done();
+        assert_eq!(restored.run(&format!("cat {region}:/file")).stdout, region.as_bytes());
+    }
 }
 
 fn a_new_world_on_the_bucket(world: &World) -> Beside<'_> {
