@@ -167,7 +167,8 @@ impl Scheduler {
         }
         let owed = counters.owed_total().bytes.0 + counters.damaged.bytes.0;
         let is_paused = farshore_syncer::pause(ledger)?.is_some();
-        let waits = !is_paused && (self.dispatcher.awaits_answers() || (owed > 0 && self.dispatcher.offering() == 0));
+        let lacks_workers = self.dispatcher.offering() == 0 && (owed > 0 || self.dispatcher.has_upkeep(ledger)?);
+        let waits = !is_paused && (self.dispatcher.awaits_answers() || lacks_workers);
         self.waits_since = waits.then(|| self.waits_since.unwrap_or(now));
         let (owed, owed_ever) = (owed.saturating_sub(running), counters.owed_ever.bytes.0);
         self.rate.note(Sample { at: now, copied, owed, owed_ever, is_paused });

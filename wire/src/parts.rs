@@ -53,7 +53,7 @@ impl Part {
             Part::Dispatcher => ("dispatcher", "its dispatcher has looked for no work"),
             Part::Tailer => ("tailer", "its tailer has had nothing from the primary's changelog"),
             Part::Digest => ("digest", "its digest has not been compared with the primary's"),
-            Part::Workers => ("workers", "no workers have copied anything for it"),
+            Part::Workers => ("workers", "no workers have copied, deleted or listed anything for it"),
             Part::Deleter => ("deleter", "its deleter has failed to delete objects"),
             Part::FullSync => ("fullsync", "its full sync has failed to list the bucket"),
             Part::Console => ("console", "its console has finished no poll"),

@@ -1,7 +1,9 @@
 //! What the leader and operators see of a dispatcher, and how operators steer it.
 
 use super::Dispatcher;
+use crate::ledger::deletions::deletable;
 use crate::reason::Reason;
+use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{BlockKey, LocalTime, SessionId, TaskId};
 use std::collections::BTreeMap;
 
@@ -19,6 +21,11 @@ impl Dispatcher {
     /// Whether any worker owes the answer to a task other than a listing.
     pub fn awaits_answers(&self) -> bool {
         self.lease_table.has_unanswered()
+    }
+
+    /// Whether a listing is wanted or a deletion is due. Both need a worker, although no block may be owed.
+    pub fn has_upkeep(&self, kv: &dyn KvRead) -> Result<bool, StorageError> {
+        Ok(self.listing.is_some() || (self.window.is_open(kv)? && !deletable(kv, self.window.horizon, 1)?.is_empty()))
     }
 
     /// The number of workers that offer slots.

@@ -258,10 +258,25 @@ fn a_bucket_that_takes_nothing_gets_one_task_at_a_time() {
     fixture.dispatcher.done(probe[0].1.task);
     assert_eq!(fixture.leases(9 * SECOND).len(), 4, "the bucket is back");
     fixture.shore.drop_slice(&blocks);
+    fixture.dispatcher.release(block_of(&probe[0].1));
     fixture.dispatcher.withdraw(worker(1));
     fixture.dispatcher.offer(worker(1), 4);
     assert_eq!(fixture.blocks(1000 * SECOND), []);
     assert_eq!(fixture.dispatcher.failing(), BTreeMap::new(), "what was dropped does not fail any more");
+}
+
+#[test]
+fn law_28_a_listing_and_a_deletion_that_is_due_are_work_although_nothing_is_owed() {
+    let mut fixture = Fixture::new();
+    let has_upkeep = |fixture: &Fixture| fixture.shore.read(|kv| fixture.dispatcher.has_upkeep(kv).unwrap());
+    let dropped = fixture.shore.add(HERE, 1);
+    let at = fixture.shore.drop_slice(&dropped);
+    assert!(!has_upkeep(&fixture), "a mirror may still need the block");
+    fixture.dispatcher.want_listing(Some((1, None)));
+    assert!(has_upkeep(&fixture));
+    fixture.dispatcher.want_listing(None);
+    fixture.allow_deletions(at);
+    assert!(has_upkeep(&fixture));
 }
 
 #[test]

@@ -99,3 +99,23 @@ fn law_28_workers_deletions_and_full_syncs_never_stop_in_silence() {
         await_quiet(&world, &mut page);
     }
 }
+
+#[test]
+fn law_28_a_deletion_and_a_full_sync_without_any_worker_do_not_wait_in_silence() {
+    let Some(mut page) = browser() else { return };
+    let world = World::start_with(ONE, "[clients]\nsession_lease = \"1s\"\n");
+    world.worker(MIRROR);
+    fs::write(world.scratch("source").join("file"), "data").unwrap();
+    world.operate(PRIMARY, "cp source/file demo:/").done();
+    world.wait_recoverable();
+    log_in(&mut page, &world, &[]);
+    world.stop_workers();
+    world.call(MIRROR, AdminCall::FullSyncStart { dry_run: false, region: None }).unwrap();
+    await_alarm(&world, &mut page, MIRROR, Part::Workers, Instant::now());
+    world.operate(PRIMARY, "rm demo:/file").done();
+    // The deletion is due only when both clusters have moved their floors, which law 28 does not bound.
+    go(&mut page, &format!("region={PRIMARY}"));
+    page.shows("#stuck", &[&format!("{PRIMARY}: {}", Part::Workers.symptom())]);
+    [PRIMARY, MIRROR].into_iter().for_each(|region| world.worker(region));
+    await_quiet(&world, &mut page);
+}
