@@ -168,6 +168,7 @@ impl Figures {
         if figures.diverged {
             (figures.data_synced, figures.recoverable) = (None, None);
         }
+        figures.recoverable_us = time_of(kv, figures.recoverable)?;
         if let Some(volume) = local::known_volume(kv)? {
             (figures.buckets, figures.clients) = self.observations.clients.summary(&volume, self.host.boot_us());
         }
@@ -283,6 +284,7 @@ impl Figures {
             view.regions.push(RegionLag {
                 region: region.name.clone(),
                 committed: near.committed,
+                recoverable_us: time_of(kv, figures.recoverable)?,
                 data_seconds_behind: data,
                 at_least: near.at_least,
                 age_seconds: heard.map(|(_, age)| seconds(age)),
@@ -387,7 +389,7 @@ impl Figures {
         if own.is_forked {
             let line =
                 RegionLag { age_seconds: Some(0.0), at_least: true, role: own.role.to_string(), ..region_of(&own.figures) };
-            return view.regions.push(RegionLag { data_synced: None, recoverable: None, ..line });
+            return view.regions.push(RegionLag { data_synced: None, recoverable: None, recoverable_us: None, ..line });
         }
         let committed = upstream.as_ref().map(|seen| seen.committed.max(own.index));
         let behind = upstream.as_ref().map(|seen| {
@@ -416,11 +418,17 @@ fn only_stopped(all: &parts::Parts) -> parts::Parts {
     parts::stopped(all).map(|(part, seconds)| (part.label().to_owned(), seconds.floor())).collect()
 }
 
+/// When an entry was proposed, in microseconds since 1970; `None` if its position is trimmed.
+fn time_of(kv: &dyn KvRead, index: Option<u64>) -> Result<Option<u64>, StorageError> {
+    Ok(index.map_or(Ok(None), |index| local::position(kv, LogIndex(index)))?.map(|position| position.time.0))
+}
+
 fn region_of(figures: &RegionFigures) -> RegionLag {
     RegionLag {
         region: figures.region.clone(),
         data_synced: figures.data_synced,
         recoverable: figures.recoverable,
+        recoverable_us: figures.recoverable_us,
         blocks_behind: Some(figures.blocks_behind),
         bytes_behind: Some(figures.bytes_behind),
         failing_blocks: Some(figures.blocks_failing),

@@ -31,6 +31,9 @@ pub struct RegionFigures {
     pub applied: u64,
     pub data_synced: Option<u64>,
     pub recoverable: Option<u64>,
+    /// As in [`RegionLag`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recoverable_us: Option<u64>,
     pub floor: u64,
     pub blocks_behind: u64,
     pub bytes_behind: u64,
@@ -81,6 +84,9 @@ pub struct RegionLag {
     pub mirror_applied: Option<u64>,
     pub data_synced: Option<u64>,
     pub recoverable: Option<u64>,
+    /// The time of the entry `recoverable`: microseconds since 1970 on the primary's clock. Absent if the log no longer has that entry.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recoverable_us: Option<u64>,
     pub entries_behind: Option<u64>,
     pub metadata_seconds_behind: Option<f64>,
     pub data_seconds_behind: Option<f64>,

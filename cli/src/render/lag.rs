@@ -3,6 +3,7 @@
 use super::verdicts;
 use crate::output::{Table, bytes, known, seconds};
 use farshore_console::observe::{DATA_ROLE, HEARD_SECONDS_MAX};
+use farshore_types::rfc3339;
 use farshore_wire::view::{LagView, RegionLag};
 
 pub fn lag(view: &LagView) -> String {
@@ -53,9 +54,10 @@ fn row(view: &LagView, line: &RegionLag) -> Vec<String> {
     let certain = !line.at_least && !view.stale && doubt(view, line).is_none();
     let doubt = if certain { "" } else { "?" };
     let alone = if has_metadata { "" } else { ", data alone" };
+    let when = line.recoverable_us.map(|us| format!(" {}", rfc3339(us))).unwrap_or_default();
     let recoverable = match line.recoverable {
         Some(index) if line.committed == Some(index) && certain => format!("{index} now{alone}"),
-        Some(index) => format!("{index}{doubt}{alone}"),
+        Some(index) => format!("{index}{doubt}{when}{alone}"),
         None if line.age_seconds.is_none() => "-".to_owned(),
         None => "none yet".to_owned(),
     };

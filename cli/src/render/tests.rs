@@ -32,6 +32,7 @@ fn lag_view() -> LagView {
         mirror_applied: Some(11365),
         data_synced: Some(22),
         recoverable: Some(22),
+        recoverable_us: Some(1_795_183_310_000_000),
         entries_behind: Some(12),
         metadata_seconds_behind: Some(0.1),
         data_seconds_behind: Some(41.2),
@@ -62,7 +63,7 @@ demo  epoch 7  primary us-east (leader use-b)  2026-11-20T14:02:31Z  asked us-ea
 
 REGION   ROLE     HEARD  META BEHIND  DATA BEHIND      OWED      RECOVERABLE TO
 us-east  primary  yes    -            0 blk / 0.0 s    0 B       11377 now
-eu-west  mirror   yes    12 / 0.1 s   3184 blk / 41 s  11.9 GiB  22
+eu-west  mirror   yes    12 / 0.1 s   3184 blk / 41 s  11.9 GiB  22 2026-11-20T14:01:50Z
 
 REGION   VERDICT  WHY
 us-east  ok       -
@@ -108,13 +109,13 @@ demo  epoch 7  primary us-east NOT HEARD  2026-11-20T14:02:31Z  asked eu-west: S
 
 REGION   ROLE     HEARD  META BEHIND   DATA BEHIND        OWED      RECOVERABLE TO
 us-east  unknown  never  -             -                  -         -
-eu-west  mirror   yes    >=12 / 0.1 s  >=3184 blk / 41 s  11.9 GiB  22?
+eu-west  mirror   yes    >=12 / 0.1 s  >=3184 blk / 41 s  11.9 GiB  22? 2026-11-20T14:01:50Z
 
 REGION   VERDICT  WHY
 us-east  UNKNOWN  was never heard; if it is lost, see runbooks/region-lost.md
                   no client tells how its bucket answers: mount the volume, or run `farshore worker`
 eu-west  LATE     its data is 41.2 s behind, more than 10 s
-                  the primary is not heard, so it is behind by at least what is shown
+                  the primary is not heard, so this region's lag is at least the figure shown
 
 If us-east were lost now, eu-west could go on: --at metadata loses at least 12 entries; --at data loses at least 11355 entries (to 22)
 ";

@@ -125,7 +125,7 @@ fn merge_line(
     };
     if region.name != base.view.primary && line.has_own_history() {
         (line.committed, line.entries_behind, line.recoverable) = (None, None, None);
-        (line.metadata_seconds_behind, line.data_seconds_behind) = (None, None);
+        (line.metadata_seconds_behind, line.data_seconds_behind, line.recoverable_us) = (None, None, None);
     }
     line.committed = line.committed.and(committed);
     if let (Some(committed), Some(applied)) = (line.committed, line.mirror_applied) {

@@ -105,7 +105,7 @@ fn judge_region(topology: &Topology, view: &LagView, line: &RegionLag) -> Region
             found.extend(handover(view, line, age));
             objectives(wanted.filter(|_| !line.has_own_history()), line, &mut found);
             if view.stale && line.region != view.primary {
-                let text = "the primary is not heard, so it is behind by at least what is shown";
+                let text = "the primary is not heard, so this region's lag is at least the figure shown";
                 found.push((Concern::Unmeasured, text.to_owned()));
             }
         }
@@ -135,7 +135,7 @@ fn view_of(concern: Concern, text: String) -> ConcernView {
     ConcernView { concern: name.to_owned(), level, text }
 }
 
-type Found = Vec<(Concern, String)>;
+type Concerns = Vec<(Concern, String)>;
 
 /// What an unfinished handover leaves in a region that was heard `age` seconds ago.
 fn handover(view: &LagView, line: &RegionLag, age: f64) -> Option<(Concern, String)> {
@@ -162,7 +162,7 @@ fn handover(view: &LagView, line: &RegionLag, age: f64) -> Option<(Concern, Stri
 }
 
 /// Leaves out a part that only waits for another stopped one, or for a primary that is not heard.
-fn stopped_parts(view: &LagView, line: &RegionLag) -> Found {
+fn stopped_parts(view: &LagView, line: &RegionLag) -> Concerns {
     let has_stopped = |part| stopped(&line.stopped).any(|(other, _)| other == part);
     let follows = |part| match part {
         Part::Reconciler => has_stopped(Part::Disk),
@@ -191,7 +191,7 @@ fn promotion(view: &LagView, line: &RegionLag, is_in_doubt: bool) -> Promotion {
     }
 }
 
-fn troubles(line: &RegionLag, found: &mut Found) {
+fn troubles(line: &RegionLag, found: &mut Concerns) {
     if let Some(count) = line.damaged_blocks.filter(|count| *count > 0) {
         found.push((Concern::Damaged, format!("has damaged blocks ({count}): see `farshore replication status`")));
     }
@@ -219,7 +219,7 @@ fn troubles(line: &RegionLag, found: &mut Found) {
 }
 
 /// During a pause the data may be late.
-fn objectives(wanted: Option<Objectives>, line: &RegionLag, found: &mut Found) {
+fn objectives(wanted: Option<Objectives>, line: &RegionLag, found: &mut Concerns) {
     let Some(wanted) = wanted else { return };
     let data = wanted.data.filter(|_| line.pause.is_none());
     let measured = [
@@ -233,7 +233,7 @@ fn objectives(wanted: Option<Objectives>, line: &RegionLag, found: &mut Found) {
                 found.push((concern, format!("its {what} is {seconds:.1} s behind, more than {target} s")));
             }
             Some(_) => {}
-            None => found.push((Concern::Unmeasured, format!("nobody knows how far its {what} is behind"))),
+            None => found.push((Concern::Unmeasured, format!("the lag of its {what} is unknown"))),
         }
     }
     if line.recoverable.is_none() && line.pause.is_none() && !line.diverged {
@@ -241,7 +241,7 @@ fn objectives(wanted: Option<Objectives>, line: &RegionLag, found: &mut Found) {
     }
 }
 
-fn bucket(line: &RegionLag, found: &mut Found) {
+fn bucket(line: &RegionLag, found: &mut Concerns) {
     let health = &line.bucket;
     let since = health.answered_seconds_ago.map_or(String::new(), |ago| format!("; last answer {ago:.0} s ago"));
     let by: Vec<String> = health.seen.iter().filter(|sight| sight.down > 0 || !sight.failed.is_empty()).map(seen_by).collect();
@@ -302,12 +302,13 @@ fn outlook(view: &LagView, line: &RegionLag, doubt: Option<&str>) -> String {
     let least = if view.stale || line.at_least || doubt.is_some() { "at least " } else { "" };
     let count = |figure: Option<u64>| figure.map_or("an unknown number of".to_owned(), |count| format!("{least}{count}"));
     let at_best = doubt.map(|why| format!(" at best, as {why}")).unwrap_or_default();
+    let when = line.recoverable_us.map(|us| format!(" (committed {})", rfc3339(us))).unwrap_or_default();
     let blocks = count(line.blocks_behind);
     if line.role == DATA_ROLE {
-        return format!("has data alone, recoverable to {recoverable}{at_best}; it lacks {blocks} blocks");
+        return format!("has data alone, recoverable to {recoverable}{when}{at_best}; it lacks {blocks} blocks");
     }
     let entries = count(line.committed.map(|committed| committed.saturating_sub(recoverable)));
-    format!("recoverable to {recoverable}{at_best}; as primary it would now lack {entries} entries and {blocks} blocks")
+    format!("recoverable to {recoverable}{when}{at_best}; as primary it would now lack {entries} entries and {blocks} blocks")
 }
 
 #[cfg(test)]

@@ -191,6 +191,7 @@ fn the_outlook_says_what_would_be_lost_and_when_that_is_only_the_least() {
         judged(change).0.remove(1).outlook
     };
     assert_eq!(outlook(|_| ()), "recoverable to 90; as primary it would now lack 10 entries and 3 blocks");
+    assert!(outlook(|eu| eu.recoverable_us = Some(0)).starts_with("recoverable to 90 (committed 1970-01-01T00:00:00Z); "));
     let least = "as primary it would now lack at least 10 entries and at least 3 blocks";
     assert_eq!(outlook(|eu| eu.at_least = true), format!("recoverable to 90; {least}"));
     let down = outlook(|eu| eu.bucket = bucket(BucketState::Down));
