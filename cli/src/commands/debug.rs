@@ -3,7 +3,7 @@
 //! It has only what this file names. None of that has a secret: the topology may not, and views and logs do not (law 31).
 
 use crate::error::{Done, EXIT_DONE, io_error};
-use crate::output::{json, print};
+use crate::output::{json, note, print};
 use crate::topology_file::WorldArgs;
 use crate::world::process;
 use farshore_console::events;
@@ -21,7 +21,7 @@ const BLOCKS_MAX: u32 = 100;
 
 #[derive(Debug, clap::Subcommand)]
 pub enum Action {
-    /// Write the topology, the state of all clusters, and this machine's events and logs into an archive
+    /// Write the topology, the state of all clusters, and the events and logs in the world's directory into an archive
     Bundle {
         /// The volume [default: the topology's only one]
         volume: Option<String>,
@@ -51,8 +51,13 @@ pub async fn run(Action::Bundle { volume, output, world }: Action) -> Done {
         ("sessions.json", json(&sessions, true)),
     ];
     let logs = std::fs::read_dir(world.dir.root().join("logs")).into_iter().flatten().flatten();
-    let logs = logs.filter(|log| log.file_type().is_ok_and(|kind| kind.is_file()));
-    let files = logs.map(|log| (Path::new("logs").join(log.file_name()), log.path()));
+    let logs: Vec<_> = logs.filter(|log| log.file_type().is_ok_and(|kind| kind.is_file())).collect();
+    if logs.is_empty() {
+        note(
+            "the bundle has no logs, since `farshore up` has started nothing here: add `journalctl -u 'farshore-*'`, and the mounts' logs",
+        );
+    }
+    let files = logs.iter().map(|log| (Path::new("logs").join(log.file_name()), log.path()));
     let files = files.chain([(events::FILE.into(), world.dir.console().join(events::FILE))]);
     let files =
         files.map(|(name, path)| (name, end_of(&path).unwrap_or_else(|error| format!("not read: {error}\n").into_bytes())));

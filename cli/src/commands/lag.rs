@@ -48,11 +48,19 @@ pub async fn run(args: Args) -> Done {
 }
 
 fn exit_code(view: &LagView, check: bool) -> u8 {
-    match (check, overall(view)) {
-        (false, _) if view.observer == "none" => EXIT_FAILED,
-        (false, _) | (true, Level::Well) => EXIT_DONE,
-        (true, Level::Late) => EXIT_LATE,
-        (true, Level::Unknown) => EXIT_UNKNOWN,
+    match check {
+        true => checked(overall(view)),
+        false if view.observer == "none" => EXIT_FAILED,
+        false => EXIT_DONE,
+    }
+}
+
+/// The exit code of `--check`.
+pub(super) fn checked(level: Level) -> u8 {
+    match level {
+        Level::Well => EXIT_DONE,
+        Level::Late => EXIT_LATE,
+        Level::Unknown => EXIT_UNKNOWN,
     }
 }
 

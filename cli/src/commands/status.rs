@@ -1,11 +1,11 @@
 //! `farshore status`.
 
-use crate::error::{Done, EXIT_DONE, EXIT_FAILED};
+use crate::error::{Done, EXIT_DONE, EXIT_FAILED, EXIT_LATE};
 use crate::output::{print, print_json};
 use crate::render;
 use crate::topology_file::WorldArgs;
 use crate::world::process;
-use farshore_console::observe::is_broken;
+use farshore_console::observe::{is_broken, overall};
 use farshore_wire::parts::{Part, stopped};
 use farshore_wire::view::NodeView;
 
@@ -15,6 +15,9 @@ pub struct Args {
     pub volume: Option<String>,
     #[command(flatten)]
     pub world: WorldArgs,
+    /// Exit with 0 when all is well, 3 when something is broken or late, 4 when something is not known
+    #[arg(long)]
+    pub check: bool,
     /// Print JSON
     #[arg(long)]
     pub json: bool,
@@ -23,7 +26,7 @@ pub struct Args {
 pub const HELP: &str = "\
 The exit code is 1 when something is broken: a node or a bucket does not answer, a bucket refuses requests, writes, reads or copies fail, \
 blocks are damaged, a part has stopped, a region has diverged, is frozen or fenced, the primary does not serve, or there are two. \
-A region that is only late does not count; `farshore lag --check` tells that.";
+A region that is only late or waits for workers does not count, nor does a console that has stopped. With --check they do.";
 
 /// Prints what is known also if something is broken.
 pub async fn run(args: Args) -> Done {
@@ -33,7 +36,8 @@ pub async fn run(args: Args) -> Done {
     for node in view.nodes.iter_mut().filter(|node| node.role == "down") {
         node.trouble = process::end_of(&world.dir, &node.name);
     }
-    view.notices.extend(super::console::silence(&world));
+    let silence = super::console::silence(&world);
+    view.notices.extend(silence.clone());
     if args.json {
         print_json(&view);
     } else {
@@ -43,5 +47,10 @@ pub async fn run(args: Args) -> Done {
     let has_stopped =
         |node: &NodeView| stopped(&node.parts).any(|(part, _)| matches!(part, Part::Disk | Part::Reconciler | Part::Dispatcher));
     let broken = view.nodes.iter().any(|node| node.role == "down" || has_stopped(node)) || is_broken(&view.verdicts);
-    Ok(if broken { EXIT_FAILED } else { EXIT_DONE })
+    if !args.check {
+        return Ok(if broken { EXIT_FAILED } else { EXIT_DONE });
+    }
+    let lag = observer.lag();
+    // While the primary is not heard, what is known to be broken may be the lesser part.
+    Ok(if (broken || silence.is_some()) && !lag.stale { EXIT_LATE } else { super::lag::checked(overall(&lag)) })
 }

@@ -121,7 +121,7 @@ fn with_the_primary_silent_figures_are_stale_and_never_zero() {
     let mirror = lag["regions"].as_array().unwrap().iter().find(|region| region["region"] == "eu-west").unwrap().clone();
     let seconds = &mirror["metadata_seconds_behind"];
     assert!(seconds.is_null() || (mirror["at_least"] == true && seconds.as_f64().unwrap() > 0.0), "{mirror}");
-    assert_eq!(world.cli(&["lag", "demo", "--check"]).status.code(), Some(4), "not known");
+    assert_eq!(["lag", "status"].map(|verb| world.cli(&[verb, "demo", "--check"]).status.code()), [Some(4); 2], "not known");
     world.resume("use-a");
     wait_for("the primary to be heard again", SOON, || (world.lag()["stale"] == false).then_some(()));
 }
