@@ -20,7 +20,7 @@ const ACTIONS = {
   },
   restart: { label: "Restart in turn", about: "The nodes restart one after the other. Each waits until the one before has caught up." },
   switchover: { label: "Switchover", about: "This region becomes the primary. Nothing is lost.", dryRun: true },
-  failback: { label: "Failback", about: "This region gives up what only it has, and follows the present primary.", dryRun: true },
+  failback: { label: "Failback", about: "This region gives up what only it has, catches up, and becomes the primary again.", dryRun: true },
   failover: {
     label: "Failover", about: "This region becomes the primary without the old one. What it lacks is lost. This cannot be undone.", dryRun: true,
     fields: [

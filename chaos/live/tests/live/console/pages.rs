@@ -39,6 +39,18 @@ fn act(browser: &mut Browser, label: &str, preview: &[&str], fields: &[(&str, &s
     browser.press("Escape");
 }
 
+/// Waits until each of these columns has a cell with this text.
+#[track_caller]
+fn assert_figures(browser: &mut Browser, columns: &[(&str, &str)]) {
+    for (heading, text) in columns {
+        let has = format!(
+            "[...document.querySelectorAll('thead th')].filter(it => it.textContent === {heading:?})
+               .some(it => [...it.closest('table').tBodies[0].rows].some(row => row.cells[it.cellIndex]?.textContent.includes({text:?})))"
+        );
+        browser.until(&format!("a figure under {heading}"), |browser| browser.evaluate(&has) == true);
+    }
+}
+
 fn with_objectives(options: WorldOptions) -> String {
     topology::made(options).replace("= { } }", "= { rpo_metadata = \"5s\", rpo_data = \"5s\" } }")
 }
@@ -47,7 +59,7 @@ fn with_objectives(options: WorldOptions) -> String {
 fn the_page_shows_a_world_that_is_well_paused_late_and_without_its_leader() {
     let Some(mut page) = browser() else { return };
     let world = World::start_from(|| with_objectives(WorldOptions { nodes: 3, ..ONE }));
-    let mount = world.mount(MountSpec { name: "a", ..MountSpec::default() });
+    let mount = world.mount(MountSpec { name: "a", flags: &["--soft", "10m"], ..MountSpec::default() });
     tree::write(&mount.join("<img src=x onerror=alert(1)>/inner"), 5, 200_000, 1);
     log_in(&mut page, &world, &[]);
     page.shows("#promote", &["Yes: eu-west would lose nothing."]);
@@ -72,7 +84,7 @@ fn the_page_shows_a_world_that_is_well_paused_late_and_without_its_leader() {
     tree::write(&mount.join("owed"), 30, 400_000, 2);
     page.shows("#stuck", &["paused by console until", "the line is repaired"]);
     page.shows("#promote", &["PAUSED", "With loss: eu-west would lack"]);
-    page.shows("#lost", &["live: ", "entries"]);
+    page.shows("#lost", &["live: ", "entries", "(committed 20"]);
 
     act(&mut page, "Limit", &[], &[("bandwidth", "128KiB/s"), ("reason", "backup runs")]);
     act(&mut page, "Resume", &[], &[]);
@@ -102,16 +114,26 @@ fn the_page_shows_a_world_that_is_well_paused_late_and_without_its_leader() {
     let peak = "document.querySelector('#chart-owed canvas').ariaLabel";
     page.until("the peak of the past", |page| page.evaluate(peak).as_str().is_some_and(|label| label.ends_with("MiB")));
 
+    page.activate("7 d");
+    page.shows("#growing [aria-current]", &["7 d"]);
+    page.until("the same in the week's graph", |page| page.evaluate(peak).as_str().is_some_and(|label| label.ends_with("MiB")));
+    page.activate("5 min");
+
     let leader = world.wait_leader(PRIMARY);
     world.kill_node(&leader);
     go(&mut page, "region=us-east");
     page.shows("main", &[&format!("{leader} does not answer"), &format!("{leader}: is down")]);
+    let codes = || ["lag", "status"].map(|verb| world.cli(&[verb, "--check"]).status.code());
+    wait_for("only `status --check` to count the node", SOON, || (codes() == [Some(0), Some(3)]).then_some(()));
     page.shows("#changed", &[&format!("{} leads its cluster", world.wait_leader(PRIMARY))]);
     page.activate("Clusters");
     page.shows("main", &["5 of 6 nodes answer.", "down", "mirror-leader", "MiB", env!("CARGO_PKG_VERSION")]);
+    assert_figures(&mut page, &[("CPU", "%"), ("Memory", "iB"), ("Disk free", "iB of "), ("Log", "B of "), ("Clock", " s")]);
     assert_accessible(&mut page, "clusters");
+    page.activate("Buckets");
+    assert_figures(&mut page, &[("Requests", "/s"), ("Errors", "%"), ("Throttled", "%"), ("Median", "< "), ("99 %", "< ")]);
     page.activate("Volume");
-    page.shows("#clients", &["mount-a", "writer", env!("CARGO_PKG_VERSION")]);
+    page.shows("#clients", &["mount-a", "writer", "soft=10m", env!("CARGO_PKG_VERSION")]);
     page.activate("<img src=x onerror=alert(1)>/");
     page.shows("#tree", &["/ <img src=x", "inner/", "KiB"]);
     assert_accessible(&mut page, "volume");

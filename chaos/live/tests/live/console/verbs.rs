@@ -185,4 +185,14 @@ fn law_31_events_reach_a_follower_and_a_webhook_and_a_bundle_has_no_secret() {
         secrets.split(|letter: char| !letter.is_ascii_alphanumeric()).filter(|word| word.len() >= 20).collect();
     assert!(secrets.len() > 10);
     assert_eq!(secrets.into_iter().chain(["canary-of"]).find(|secret| all.contains(secret)), None);
+
+    // The event of this restart comes too, and none before it is missing.
+    world.kill_node("console");
+    world.up();
+    wait_for("the webhook to hear from the next console", SOON, || {
+        let body = received.try_recv().ok()?;
+        ids.extend(body["events"].as_array().unwrap().iter().map(|event| event["id"].as_u64().unwrap()));
+        body["text"].as_str().unwrap().contains("it has seen nothing since").then_some(())
+    });
+    assert!(ids.windows(2).all(|pair| pair[1] <= pair[0] + 1), "{ids:?}");
 }
