@@ -187,3 +187,59 @@ tests:
       - { series: 'farshore_workers{volume="v",region="new",state="active"}', values: 1x40 }
     promql_expr_test:
       - { eval_time: 40m, expr: 'count_over_time(ALERTS{alertstate="firing"}[40m])', exp_samples: [] }
+  # The other causes of alerts that have several.
+  - interval: 1m
+    input_series:
+      - { series: 'farshore_volume_concern_info{volume="v",region="r",concern="paused"}', values: 1x8 }
+      - { series: 'farshore_volume_concern_info{volume="v",region="r",concern="fenced"}', values: _x3 1x5 }
+    promql_expr_test:
+      - { eval_time: 2m, expr: &firing 'group by (alertname) (ALERTS{alertstate="firing", alertname="FarshoreFencedOrTwoEpochs"})', exp_samples: [] }
+      - { eval_time: 3m, expr: *firing, exp_samples: [{ labels: '{alertname="FarshoreFencedOrTwoEpochs"}', value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'farshore_volume_concern_info{volume="v",region="r",concern="paused"}', values: 1x8 }
+      - { series: 'farshore_volume_concern_info{volume="v",region="r",concern="two_primaries"}', values: _x3 1x5 }
+    promql_expr_test:
+      - { eval_time: 2m, expr: &firing 'group by (alertname) (ALERTS{alertstate="firing", alertname="FarshoreFencedOrTwoEpochs"})', exp_samples: [] }
+      - { eval_time: 3m, expr: *firing, exp_samples: [{ labels: '{alertname="FarshoreFencedOrTwoEpochs"}', value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'farshore_volume_concern_info{volume="v",region="r",concern="paused"}', values: 1x8 }
+      - { series: 'farshore_volume_concern_info{volume="v",region="r",concern="diverged"}', values: _x3 1x5 }
+    promql_expr_test:
+      - { eval_time: 2m, expr: &firing 'group by (alertname) (ALERTS{alertstate="firing", alertname="FarshoreMirrorDiverged"})', exp_samples: [] }
+      - { eval_time: 3m, expr: *firing, exp_samples: [{ labels: '{alertname="FarshoreMirrorDiverged"}', value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'farshore_volume_verdict_info{volume="v",region="r"}', values: 1x8 }
+      - { series: 'farshore_volume_concern_info{volume="v",region="r",concern="paused"}', values: 1x8 }
+      - { series: 'farshore_volume_concern_info{volume="v",region="r",concern="unheard"}', values: _x3 1x5 }
+    promql_expr_test:
+      - { eval_time: 2m, expr: &firing 'group by (alertname) (ALERTS{alertstate="firing", alertname="FarshoreViewLost"})', exp_samples: [] }
+      - { eval_time: 3m, expr: *firing, exp_samples: [{ labels: '{alertname="FarshoreViewLost"}', value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'farshore_replication_damaged_blocks{volume="v",region="r"}', values: 0x5 2x20 }
+    promql_expr_test:
+      - { eval_time: 15m, expr: &firing 'group by (alertname) (ALERTS{alertstate="firing", alertname="FarshoreBlocksFailing"})', exp_samples: [] }
+      - { eval_time: 17m, expr: *firing, exp_samples: [{ labels: '{alertname="FarshoreBlocksFailing"}', value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'farshore_bucket_state_info{volume="v",region="r",state="ok"}', values: 1x2 stale }
+      - { series: 'farshore_bucket_state_info{volume="v",region="r",state="down"}', values: _x3 1x5 }
+    promql_expr_test:
+      - { eval_time: 4m, expr: &firing 'group by (alertname) (ALERTS{alertstate="firing", alertname="FarshoreBucketErrors"})', exp_samples: [] }
+      - { eval_time: 5m, expr: *firing, exp_samples: [{ labels: '{alertname="FarshoreBucketErrors"}', value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'farshore_client_absent_reads{volume="v",region="r"}', values: 0x2 1x5 }
+    promql_expr_test:
+      - { eval_time: 2m, expr: &firing 'group by (alertname) (ALERTS{alertstate="firing", alertname="FarshoreReadersSeeAbsent"})', exp_samples: [] }
+      - { eval_time: 3m, expr: *firing, exp_samples: [{ labels: '{alertname="FarshoreReadersSeeAbsent"}', value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'farshore_disk_size_bytes{node="a"}', values: 1000x140 }
+      - { series: 'farshore_disk_free_bytes{node="a"}', values: 900x70 897-3x70 }
+    promql_expr_test:
+      - { eval_time: 70m, expr: &firing 'group by (alertname) (ALERTS{alertstate="firing", alertname="FarshoreDiskLow"})', exp_samples: [] }
+      - { eval_time: 135m, expr: *firing, exp_samples: [{ labels: '{alertname="FarshoreDiskLow"}', value: 1 }] }

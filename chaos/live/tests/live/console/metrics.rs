@@ -3,6 +3,7 @@
 use super::{ONE, address, console_metrics, scrape};
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
 use farshore_live::{MountSpec, World, fuse, wait_for};
+use farshore_wire::admin::AdminCall;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -74,6 +75,8 @@ fn all_metrics_are_clean_and_the_rules_and_the_dashboard_name_only_series_that_e
     }
     let of_worker = scrape(&worker);
     copier.kill().and_then(|()| copier.wait()).unwrap();
+    // Without a worker this one keeps running.
+    world.call(PRIMARY, AdminCall::FullSyncStart { dry_run: false, region: None }).unwrap();
     fs::write(writer.join("owed"), [2; 100_000]).unwrap();
     wait_for("a read from the other bucket", SOON, || fs::read(reader.join("owed")).ok().filter(|bytes| bytes.len() == 100_000));
 
