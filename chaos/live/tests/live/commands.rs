@@ -125,6 +125,14 @@ fn a_mount_serves_without_a_reader_and_writes_its_data_when_its_terminal_closes(
     let (reader, output) = std::io::pipe().unwrap();
     drop(reader);
     let mut command = world.command(&["mount", "demo", point.to_str().unwrap()]);
+    // Under `nohup` the tests ignore SIGHUP, and the mount would inherit that.
+    let hear_hangups = || {
+        // SAFETY: the default action needs no handler.
+        unsafe { libc::signal(libc::SIGHUP, libc::SIG_DFL) };
+        Ok(())
+    };
+    // SAFETY: `signal` may be called between fork and exec.
+    unsafe { std::os::unix::process::CommandExt::pre_exec(&mut command, hear_hangups) };
     let mut mount = command.stdin(Stdio::null()).stdout(output.try_clone().unwrap()).stderr(output).spawn().unwrap();
     let mounted = wait_for("the mount", SOON, || fuse::mounted_on(&point));
     let _watchdog = fuse::Watchdog::over(mounted.connection, 2 * SOON);
