@@ -159,6 +159,7 @@ mod tests {
         let expected = [&[1, 1, 5][..], &[9; 32], &[2, 1, 1, 1]].concat();
         assert_eq!(&*mirrored.encode(), expected);
         assert_eq!(Proposal::decode(&expected).ok(), Some(mirrored));
+        farshore_mutate::each(&expected, |bytes| Proposal::decode(bytes).is_ok());
     }
 
     #[test]

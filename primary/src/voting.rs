@@ -216,6 +216,7 @@ mod tests {
         assert_eq!(until.encode(), [2, 2, b'a', b'b', 1, 0xAC, 2]);
         assert_eq!(VotingState::decode(&until.encode()).unwrap(), until);
         assert!(VotingState::decode(&[9]).is_err());
+        farshore_mutate::each(&until.encode(), |bytes| VotingState::decode(bytes).is_ok());
     }
 
     #[test]

@@ -35,7 +35,7 @@ fn golden<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: T, bytes: 
     assert!(decode::<T>(b"key", &other).is_err(), "an unknown format is not guessed at");
     let longer = [encoded.as_slice(), &[0]].concat();
     assert!(decode::<T>(b"key", &longer).is_err(), "bytes after the value are damage");
-    farshore_mutate::some(farshore_mutate::count() / 10, &encoded, |bytes| decode::<T>(b"key", bytes).is_ok());
+    farshore_mutate::each(&encoded, |bytes| decode::<T>(b"key", bytes).is_ok());
 }
 
 fn lineage() -> Lineage {

@@ -116,9 +116,10 @@ mod tests {
 
     #[test]
     fn law_26_batches_that_were_packed_are_read_for_ever() {
-        let packed: Vec<u8> =
-            (0..GOLDEN.len() / 2).map(|at| u8::from_str_radix(&GOLDEN[2 * at..2 * at + 2], 16).unwrap()).collect();
+        let packed = farshore_mutate::unhex(GOLDEN);
         let entries = [entry(1, 0), entry(2, 0), entry(3, 0)];
-        assert_eq!(v1::Batch { packed: packed.into(), ..batch(&entries) }.entries().unwrap(), entries);
+        let batch = v1::Batch { packed: packed.clone().into(), ..batch(&entries) };
+        assert_eq!(batch.entries().unwrap(), entries);
+        farshore_mutate::each(&packed, |packed| v1::Batch { packed: packed.to_vec().into(), ..batch.clone() }.entries().is_ok());
     }
 }

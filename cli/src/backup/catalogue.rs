@@ -188,5 +188,11 @@ mod tests {
         let mark = Checkpoint { failovers: 1, index: 2, time_us: 3 }.name("v", None);
         assert_eq!(mark, "v/backup/0000000001/state/00000000000000000002-00000000000000000003/complete");
         assert!(["", "0", "notes.txt", "0/log/1-2", "0/state/1-2/x"].iter().all(|name| Catalogue::default().add(name).is_none()));
+        for name in [segment, mark] {
+            let name = name.strip_prefix("v/backup/").unwrap().as_bytes();
+            farshore_mutate::some(farshore_mutate::count() / 2, name, |name| {
+                Catalogue::default().add(&String::from_utf8_lossy(name)).is_some()
+            });
+        }
     }
 }

@@ -3,7 +3,7 @@
 
 use crate::support::*;
 use farshore_meta::encode_entry;
-use farshore_meta::kv::{Memory, Space, Store};
+use farshore_meta::kv::{KvRead, Memory, Space, Store};
 use farshore_types::*;
 
 fn hex(bytes: &[u8]) -> String {
@@ -149,11 +149,13 @@ fn no_mutation_of_an_entry_stops_apply() {
     let (log, mut h) = (every_row().log, History::empty(Memory::new()));
     let golden: Vec<_> = include_str!("golden/entries.txt").lines().map(farshore_mutate::unhex).collect();
     for bytes in &golden {
-        farshore_mutate::some(farshore_mutate::count() / golden.len(), bytes, |bytes| farshore_meta::decode_entry(bytes).is_ok());
+        farshore_mutate::some(farshore_mutate::count().div_ceil(golden.len()), bytes, |bytes| {
+            farshore_meta::decode_entry(bytes).is_ok()
+        });
     }
     for entry in &log {
         let before = h.header();
-        farshore_mutate::some(farshore_mutate::count() / log.len(), &encode_entry(entry), |bytes| {
+        farshore_mutate::some(farshore_mutate::count().div_ceil(log.len()), &encode_entry(entry), |bytes| {
             let entry =
                 farshore_meta::decode_entry(bytes).and_then(|entry| farshore_meta::admissible(&before, &entry).map(|()| entry));
             let stamp =
@@ -167,27 +169,43 @@ fn no_mutation_of_an_entry_stops_apply() {
     }
 }
 
+/// Calls the readers of the row with this key.
+fn is_readable(kv: &dyn KvRead, key: &[u8]) -> bool {
+    let ask = |query| farshore_meta::query(kv, &query).is_ok();
+    // The number of its bytes comes first.
+    let ino = || Ino(key[2..][..key[1].into()].iter().fold(0, |ino, byte| ino << 8 | u64::from(*byte)));
+    match key[0] {
+        b'i' | b'c' => ask(Query::GetAttr { ino: ino() }) & (ask(Query::Slices { ino: ino(), chunk: 0 }) || key[0] == b'i'),
+        b'e' => ask(Query::ReadDir { ino: ino(), after: None, limit: 20 }),
+        b'l' => farshore_meta::path_of(kv, ino(), &mut 100).is_ok(),
+        b'm' => farshore_meta::crowded_chunks(kv, None, 1).is_ok(),
+        b'o' => farshore_meta::orphans(kv, None, 1).is_ok(),
+        b's' => farshore_meta::live_slices(kv, SliceId(0), None).is_ok_and(|mut all| all.all(|slice| slice.is_ok())),
+        b'S' | b'W' | b'I' | b'N' | b'R' => farshore_meta::session(kv, SessionId(key[1..17].try_into().unwrap())).is_ok(),
+        b'D' => farshore_meta::staged_reports(kv).is_ok(),
+        b'd' => farshore_meta::digest(kv).is_ok(),
+        b'v' => farshore_meta::volume(kv).is_ok(),
+        b'r' => farshore_meta::roster(kv).is_ok(),
+        b'u' => ask(Query::StatFs),
+        b'h' | b'L' => farshore_meta::header(kv).is_ok(),
+        other => panic!("no reader for rows of kind {}", char::from(other)),
+    }
+}
+
 #[test]
 fn no_mutation_of_a_row_or_a_before_image_panics_its_readers() {
     let h = every_row();
     let (rows, last) = (h.rows(Space::Shared), h.header().index);
     for (key, value) in &rows {
-        farshore_mutate::some(farshore_mutate::count() / rows.len(), value, |bytes| {
+        let of_its_kind = rows.iter().filter(|(other, _)| other[0] == key[0]).count();
+        farshore_mutate::some(farshore_mutate::count().div_ceil(of_its_kind), value, |bytes| {
             let mut kv = h.store.write().unwrap();
             kv.put(Space::Shared, key, bytes).unwrap();
-            let ask = |query| farshore_meta::query(&*kv, &query).is_ok();
-            match key[0] {
-                b'i' | b'c' => (1..12).all(|ino| ask(Query::Slices { ino: Ino(ino), chunk: 0 })),
-                b'e' | b'l' => (1..3).all(|ino| ask(Query::ReadDir { ino: Ino(ino), after: None, limit: 20 })),
-                b's' => farshore_meta::live_slices(&*kv, SliceId(0), None).is_ok_and(|mut all| all.all(|slice| slice.is_ok())),
-                b'S' | b'W' | b'I' | b'N' | b'R' => farshore_meta::sessions(&*kv).is_ok(),
-                b'D' => farshore_meta::staged_reports(&*kv).is_ok(),
-                _ => farshore_meta::header(&*kv).is_ok() && farshore_meta::roster(&*kv).is_ok() && ask(Query::StatFs),
-            }
+            is_readable(&*kv, key)
         });
     }
     let (key, value) = h.rows(Space::Undo).pop().unwrap();
-    farshore_mutate::some(farshore_mutate::count() / 10, &value, |bytes| {
+    farshore_mutate::each(&value, |bytes| {
         let mut kv = h.store.write().unwrap();
         kv.put(Space::Undo, &key, bytes).unwrap();
         farshore_meta::rewind(&mut *kv, LogIndex(last.0 - 1)).is_ok()

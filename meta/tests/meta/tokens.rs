@@ -167,6 +167,13 @@ fn law_26_the_rows_of_tokens_have_golden_bytes() {
         (b"t".to_vec(), b"\x10\x01t".to_vec()),
     ];
     assert_eq!(rows, expected);
+    for (key, value) in rows {
+        farshore_mutate::each(&value, |bytes| {
+            let mut kv = h.store.write().unwrap();
+            kv.put(Space::Shared, &key, bytes).unwrap();
+            token_of(&*kv, BOB).is_ok() && tokens(&*kv).is_ok() && farshore_meta::applied_topology(&*kv).is_ok()
+        });
+    }
 }
 
 #[test]

@@ -32,9 +32,9 @@ fn applied() -> RaftApplied {
     RaftApplied { log_id: Some(at(7)), membership: StoredMembership::new(Some(at(5)), membership()) }
 }
 
-/// The row that `set` writes, and its key.
+/// The row that `set` writes, and its key. Its value is a byte for the format, and then a `T`.
 #[track_caller]
-fn row(set: impl FnOnce(&mut dyn KvWrite) -> Result<(), StorageError>, key: &str, value: &str) {
+fn row<T: DeserializeOwned>(set: impl FnOnce(&mut dyn KvWrite) -> Result<(), StorageError>, key: &str, value: &str) {
     let store = Memory::new();
     let mut kv = store.write().unwrap();
     set(&mut *kv).unwrap();
@@ -42,22 +42,23 @@ fn row(set: impl FnOnce(&mut dyn KvWrite) -> Result<(), StorageError>, key: &str
     let kv = store.read().unwrap();
     let rows: Vec<_> = kv.scan(Space::Local, &[], None).unwrap().map(|row| row.unwrap()).collect();
     assert_eq!(rows.iter().map(|(key, value)| (hex(key), hex(value))).collect::<Vec<_>>(), [(key.to_owned(), value.to_owned())]);
+    farshore_mutate::each(&rows[0].1[1..], |bytes| postcard::from_bytes::<T>(bytes).is_ok());
 }
 
 #[test]
 fn law_26_the_node_s_own_rows_have_golden_bytes() {
-    row(|kv| local::set_applied(kv, &applied()), "5061", "0101030207010302050101010201056140683a3102056240683a32");
-    row(|kv| local::set_followed(kv, &Lineage::default()), "5066", "0100");
-    row(|kv| local::set_counters(kv, &Counters { starts: 300, heard: 5 }), "5063", "01ac0205");
+    row::<RaftApplied>(|kv| local::set_applied(kv, &applied()), "5061", "0101030207010302050101010201056140683a3102056240683a32");
+    row::<Lineage>(|kv| local::set_followed(kv, &Lineage::default()), "5066", "0100");
+    row::<Counters>(|kv| local::set_counters(kv, &Counters { starts: 300, heard: 5 }), "5063", "01ac0205");
     let position = Position { raft: RaftIndex(300), time: LogTime(4), chain: Chain([9; 32]) };
-    row(
+    row::<Position>(
         |kv| local::set_position(kv, LogIndex(2), position),
         "50690000000000000002",
         "01ac02040909090909090909090909090909090909090909090909090909090909090909",
     );
-    row(|kv| local::set_diverged(kv, LogIndex(300)), "5044", "01ac02");
-    row(|kv| local::set_removed(kv, NodeId(258), "use-a"), "50670000000000000102", "01057573652d61");
-    row(|kv| local::set_nodes_of(kv, ClusterId(1), &["h:1".to_owned()]), "506e01", "010103683a31");
+    row::<LogIndex>(|kv| local::set_diverged(kv, LogIndex(300)), "5044", "01ac02");
+    row::<String>(|kv| local::set_removed(kv, NodeId(258), "use-a"), "50670000000000000102", "01057573652d61");
+    row::<Vec<String>>(|kv| local::set_nodes_of(kv, ClusterId(1), &["h:1".to_owned()]), "506e01", "010103683a31");
 }
 
 #[track_caller]
@@ -65,7 +66,7 @@ fn golden<T: Serialize + DeserializeOwned + PartialEq + std::fmt::Debug>(value: 
     let written = postcard::to_stdvec(&value).unwrap();
     assert_eq!(hex(&written), bytes);
     assert_eq!(postcard::from_bytes::<T>(&written).unwrap(), value);
-    farshore_mutate::some(farshore_mutate::count() / 5, &written, |bytes| postcard::from_bytes::<T>(bytes).is_ok());
+    farshore_mutate::each(&written, |bytes| postcard::from_bytes::<T>(bytes).is_ok());
 }
 
 #[test]
@@ -101,6 +102,7 @@ fn law_26_a_directory_s_identity_has_a_golden_text() {
     let text = r#"{"volume":"v","cluster":1,"node":9,"name":"a"}"#;
     assert_eq!(serde_json::to_string(&identity).unwrap(), text);
     assert_eq!(serde_json::from_str::<Identity>(text).unwrap(), identity);
+    farshore_mutate::each(text.as_bytes(), |bytes| serde_json::from_slice::<Identity>(bytes).is_ok());
 }
 
 const EPOCH: EpochId = EpochId { number: 2, cluster: ClusterId(1) };
@@ -109,13 +111,13 @@ const BID: Ballot = Ballot { failovers: 4, cluster: ClusterId(5) };
 
 /// The row that an entry writes, and its key.
 #[track_caller]
-fn row_of(proposal: &Proposal, key: &str, value: &str) {
+fn row_of<T: DeserializeOwned>(proposal: &Proposal, key: &str, value: &str) {
     let set = |kv: &mut dyn KvWrite| {
         let own = ApplyContext { cluster: ClusterId(0), machine: MACHINE_VERSION };
         apply(kv, own, RaftIndex(1), &proposal.encode(), None).unwrap();
         Ok(())
     };
-    row(set, key, value);
+    row::<T>(set, key, value);
 }
 
 #[test]
@@ -126,7 +128,7 @@ fn law_26_the_entries_and_decisions_of_handovers_have_golden_bytes() {
     golden(Proposal::ForgetLosses, "10");
     golden(Proposal::Promise(BID), "110405");
     golden(Decisions { voided: Some(EPOCH), yielded: Some(EpochId { number: 7, ..EPOCH }), promised: BID }, "0102010107010405");
-    row_of(&Proposal::Promise(BID), "5068", "0100000405");
+    row_of::<Decisions>(&Proposal::Promise(BID), "5068", "0100000405");
 }
 
 #[test]
@@ -135,7 +137,7 @@ fn law_26_records_of_losses_have_golden_bytes() {
     golden([Create, Mkdir, Symlink, Link, Unlink, Rmdir, Rename, SetAttr, Truncate, Write], "00010203040506070809");
     let stored = |record, kind: &str, id: &str, value: &str| {
         let key = format!("506c{kind}00000003000000000000000201000000000000012c{id}");
-        row_of(&Proposal::Losses { end: END, records: vec![record] }, &key, value);
+        row_of::<LossRecord>(&Proposal::Losses { end: END, records: vec![record] }, &key, value);
     };
     let operation = LostOperation {
         epoch: EPOCH,

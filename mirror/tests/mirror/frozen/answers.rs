@@ -161,7 +161,9 @@ fn no_mutation_of_a_message_panics_its_decoder() {
         let lines = super::lines(file);
         for line in lines.values() {
             let golden = if file == "admin.txt" { line.clone().into_bytes() } else { farshore_mutate::unhex(line) };
-            farshore_mutate::some(farshore_mutate::count() / lines.len(), &golden, |bytes| accepts(bytes) || *bytes == *golden);
+            farshore_mutate::some(farshore_mutate::count().div_ceil(lines.len()), &golden, |bytes| {
+                accepts(bytes) || *bytes == *golden
+            });
         }
     }
     each("client.txt", |bytes| v1::ClientFrame::decode(bytes).is_ok());
