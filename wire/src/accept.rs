@@ -77,7 +77,7 @@ pub struct Accepted {
 
 impl Accepted {
     /// Fails if the connection has lost its place among the unauthenticated ones.
-    fn open_stream(&mut self, cx: &Context<'_>) -> io::Result<Pin<&mut TlsStream<Watched>>> {
+    fn stream_unless_closed(&mut self, cx: &Context<'_>) -> io::Result<Pin<&mut TlsStream<Watched>>> {
         match self.connection.account.as_ref().inspect(|account| account.watch(cx.waker())) {
             Some(account) if account.is_closed() => Err(io::Error::other("connections without a valid token take too much")),
             _ => Ok(Pin::new(&mut self.stream)),
@@ -165,7 +165,7 @@ impl Connected for Accepted {
 impl AsyncRead for Accepted {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
-        let read = self.open_stream(cx)?.poll_read(cx, buffer);
+        let read = self.stream_unless_closed(cx)?.poll_read(cx, buffer);
         if let Some(account) = &self.connection.account {
             account.received(buffer.filled().len() - before);
         }
@@ -175,11 +175,11 @@ impl AsyncRead for Accepted {
 
 impl AsyncWrite for Accepted {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, data: &[u8]) -> Poll<io::Result<usize>> {
-        self.open_stream(cx)?.poll_write(cx, data)
+        self.stream_unless_closed(cx)?.poll_write(cx, data)
     }
 
     fn poll_write_vectored(mut self: Pin<&mut Self>, cx: &mut Context<'_>, data: &[io::IoSlice<'_>]) -> Poll<io::Result<usize>> {
-        self.open_stream(cx)?.poll_write_vectored(cx, data)
+        self.stream_unless_closed(cx)?.poll_write_vectored(cx, data)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -187,10 +187,10 @@ impl AsyncWrite for Accepted {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.open_stream(cx)?.poll_flush(cx)
+        self.stream_unless_closed(cx)?.poll_flush(cx)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.open_stream(cx)?.poll_shutdown(cx)
+        self.stream_unless_closed(cx)?.poll_shutdown(cx)
     }
 }

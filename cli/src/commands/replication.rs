@@ -131,7 +131,7 @@ pub async fn run(action: Action) -> Done {
         Action::Status { limit, failing: true, args } => failing(&args, &args.observer()?, limit).await,
         Action::Pause { terms, args } => change(&args, &args.observer()?, "paused", pause(terms)?).await,
         Action::Limit { bandwidth, terms, args } => {
-            let bytes_per_second = (bandwidth != "none").then(|| super::worker::bandwidth(&bandwidth)).transpose()?;
+            let bytes_per_second = (bandwidth != "none").then(|| super::worker::rate("--bandwidth", &bandwidth)).transpose()?;
             let (seconds, reason) = terms.read()?;
             let call =
                 |region| AdminCall::ReplicationLimit { bytes_per_second, seconds, reason: reason.clone(), by: user(), region };

@@ -7,6 +7,7 @@ use farshore_client::fuse::{ControlError, MountControl};
 use farshore_client::{MountStats, Timed};
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
+use std::num::NonZeroU64;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -37,8 +38,7 @@ pub struct Repeat {
 
 fn interval(text: &str) -> Result<Duration, &'static str> {
     // A number alone means seconds, as in JuiceFS.
-    let length = text.parse().map(Duration::from_secs).or_else(|_| moment::duration(text))?;
-    if length.is_zero() { Err("it must be longer than 0") } else { Ok(length) }
+    text.parse().map(|seconds: NonZeroU64| Duration::from_secs(seconds.get())).or_else(|_| moment::positive_duration(text))
 }
 
 impl Repeat {

@@ -84,12 +84,7 @@ async fn drain(args: session::OneArgs) -> Done {
     Ok(if is_complete { EXIT_DONE } else { EXIT_FAILED })
 }
 
-/// Reads bytes a second, such as `50MiB` or `50MiB/s`.
-pub fn bandwidth(text: &str) -> Result<u64, CliError> {
-    rate("--bandwidth", text)
-}
-
-/// The same for any option.
+/// Reads an option's bytes a second, such as `50MiB` or `50MiB/s`.
 pub fn rate(option: &str, text: &str) -> Result<u64, CliError> {
     let size = units::parse_size(text.trim_end_matches("/s")).map(|size| size.0).filter(|size| *size > 0);
     size.ok_or_else(|| CliError::usage(format!("{option}: {text:?} is not a size"), "write for example 50MiB"))
@@ -104,7 +99,7 @@ pub async fn run(args: Args) -> Done {
     if args.slots == 0 || args.slots > SLOTS_MAX {
         return Err(CliError::usage(format!("--slots: {} is out of bounds", args.slots), format!("write 1 to {SLOTS_MAX}")));
     }
-    let bandwidth = args.bandwidth.as_deref().map(bandwidth).transpose()?;
+    let bandwidth = args.bandwidth.as_deref().map(|text| rate("--bandwidth", text)).transpose()?;
     let (world, name) =
         args.world.of_client(args.volume.as_deref().expect("clap requires it without a verb"), Duration::MAX).await?;
     if world.token_file()?.is_some_and(|file| file.background_jobs == Some(false)) {
