@@ -151,12 +151,16 @@ impl Service<Uri> for Connector {
     }
 }
 
-/// Makes a connection that ends when nothing moves on it.
-async fn far(identity: &Identity, address: &str, patience: Duration) -> Result<Channel, DialError> {
+/// Makes a connection that ends when nothing moves on it. Connecting may take as long as `patience`.
+// Boxed and never inlined, so that HTTP/2 is compiled here and not in each crate that connects.
+#[inline(never)]
+pub fn far<'a>(identity: &'a Identity, address: &'a str, patience: Duration) -> BoxFuture<'a, Result<Channel, DialError>> {
     let of = Use::Far { patience };
     let connector = Connector { address: address.to_owned(), identity: identity.clone(), of };
-    let connected = of.endpoint(address)?.connect_with_connector(connector).await;
-    connected.map_err(|error| DialError::Connect(innermost(&error)))
+    Box::pin(async move {
+        let connected = of.endpoint(address)?.connect_with_connector(connector).await;
+        connected.map_err(|error| DialError::Connect(innermost(&error)))
+    })
 }
 
 /// Connects a client's session to `address`, a `host:port`, which may take as long as `patience`. Each session has its own connection,
