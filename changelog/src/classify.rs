@@ -31,7 +31,7 @@ pub(crate) enum Ending {
     Damage,
 }
 
-/// What a scan found behind an offset.
+/// The result of a scan of the bytes behind an offset.
 struct Rest {
     /// One past the last byte that is not zero; the offset itself if there is none.
     end: u64,

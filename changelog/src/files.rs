@@ -51,7 +51,7 @@ impl Options {
 /// Holds the preallocated file that becomes the next segment.
 pub(crate) type Spare = Arc<Mutex<Option<Arc<dyn DiskFile>>>>;
 
-/// What another thread needs to make a spare segment. The thread keeps the slot locked while it makes a spare, and so does
+/// The disk, settings and slot that another thread needs to make a spare segment. The thread keeps the slot locked while it makes a spare, and so does
 /// the writer while it uses one, since both use the same file names.
 pub(crate) struct SpareKit {
     pub disk: Arc<dyn Disk>,

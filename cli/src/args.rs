@@ -153,7 +153,7 @@ fn help_template(cli: &clap::Command) -> String {
     )
 }
 
-/// What the command line asks for.
+/// The command that the command line asks for.
 pub enum Asked {
     Now(Box<Command>),
     /// A verb of a later version, by its name.

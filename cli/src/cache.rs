@@ -22,7 +22,7 @@ pub struct CacheArgs {
     /// Largest size of the cache on disk, in all its directories together; 0: cache in memory only [default: 10GiB]
     #[arg(long, value_name = "SIZE")]
     pub cache_size: Option<String>,
-    /// What the cache leaves free on each disk: a size, or a part such as 10% [default: 10%]
+    /// Space that the cache leaves free on each disk: a size, or a part such as 10% [default: 10%]
     #[arg(long, value_name = "SIZE", alias = "free-space-ratio")]
     pub free_space: Option<String>,
 }

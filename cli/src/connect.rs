@@ -32,7 +32,7 @@ pub struct ClientOptions {
     pub bucket2: GivenBucket,
 }
 
-/// What a command line says of a bucket. It counts before the topology.
+/// A bucket's URL and keys from the command line. They take precedence over the topology.
 #[derive(Clone, Debug, Default)]
 pub struct GivenBucket {
     pub url: Option<String>,

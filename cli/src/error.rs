@@ -18,7 +18,7 @@ pub const EXIT_UNKNOWN: u8 = 4;
 /// Shells show the end by a signal as this code and the signal's number.
 const EXIT_SIGNAL: u8 = 128;
 
-/// What went wrong, and how to mend it.
+/// A command's error, with advice on how to mend it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CliError {
     pub exit: u8,

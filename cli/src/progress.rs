@@ -14,7 +14,7 @@ const LINE_EVERY: Duration = Duration::from_secs(15);
 /// How often a bar is drawn while nothing happens, so that its rate falls.
 const DRAW_EVERY: Duration = Duration::from_millis(200);
 
-/// What is counted.
+/// The unit that a bar counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unit {
     Steps,
@@ -27,7 +27,7 @@ pub enum Unit {
 pub struct Progress {
     bar: ProgressBar,
     unit: Unit,
-    /// What turned out to be done already, before the total was known.
+    /// The amount of work that turned out to be done already, before the total was known.
     spared: AtomicU64,
     /// Ends the thread that writes the lines when it is dropped.
     _lines: Option<SyncSender<()>>,

@@ -137,7 +137,7 @@ impl World {
         World { identity: Arc::new(identity.into()), ..self }
     }
 
-    /// What this process shows to nodes.
+    /// Returns the identity that this process presents to nodes.
     pub fn identity(&self) -> Result<Identity, CliError> {
         if let Some(identity) = self.identity.get() {
             return Ok(identity.clone());

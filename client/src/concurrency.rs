@@ -1,7 +1,7 @@
 //! Bounds how many transfers of one kind run at once, by what the line gives ([`AdaptiveLimit`]).
 //!
 //! [`Slots`] serves a mount's own uploads, and its reads ahead. Workers have no slots: they ask for as many leases as their limit
-//! allows. What a program waits for is never bounded here.
+//! allows. This module never bounds a transfer that a program waits for.
 
 use farshore_objects::Transfer;
 use farshore_types::{AdaptiveLimit, TRANSFER_COST};

@@ -12,7 +12,7 @@ use std::time::Duration;
 pub const DEFAULT_BUFFER_SIZE: u64 = 300 << 20;
 /// Default bound of the disk cache, in bytes.
 pub const DEFAULT_CACHE_SIZE: u64 = 10 << 30;
-/// What the disk cache leaves free by default.
+/// The disk space that the disk cache leaves free by default.
 pub const DEFAULT_CACHE_FREE: FreeSpace = FreeSpace::Share(0.1);
 /// Default time limit of a call. The outcome of a call without an answer by then is unknown (law 10).
 pub const DEFAULT_CALL_TIMEOUT: Duration = Duration::from_secs(60);
@@ -109,7 +109,7 @@ pub struct ClientConfig {
     pub cache_dirs: Vec<PathBuf>,
     /// Bound of the disk cache in bytes; 0: no disk cache. Each directory has an equal part of it.
     pub cache_size: u64,
-    /// What the disk cache leaves free on the disk of each directory.
+    /// The space that the disk cache leaves free on the disk of each directory.
     pub cache_free: FreeSpace,
     /// Whether the disk cache gets whole blocks that this client writes. It always gets shorter ones.
     pub cache_writes: bool,

@@ -78,7 +78,7 @@ pub(crate) fn by_block(fragments: &[Fragment]) -> impl Iterator<Item = BlockRead
 #[error("metadata has an extent or checksums of slice {0} that do not match its length")]
 pub(crate) struct LayoutError(pub SliceId);
 
-/// What the first `length` bytes of a chunk need, sorted by block. `None` if the extents contradict themselves.
+/// The block fragments that hold the first `length` bytes of a chunk, sorted by block. `None` if the extents contradict themselves.
 pub fn chunk_fragments(views: &[ExtentView], length: u32, block_size: u32) -> Option<Vec<Fragment>> {
     let found = segments(views, 0, length, block_size).ok()?;
     let mut fragments: Vec<Fragment> = found.iter().filter_map(|segment| segment.fragment(segment.at)).collect();

@@ -93,7 +93,7 @@ async fn resolve_parent(volume: &Volume, path: &[u8]) -> Result<(Attr, Vec<u8>),
     Ok((parent, name.to_vec()))
 }
 
-/// What [`remove`] tells while it works.
+/// An event that [`remove`] reports while it works.
 #[derive(Debug)]
 pub enum Removal {
     /// A name was removed.
@@ -236,7 +236,7 @@ impl<T: FnMut(Removal)> Removing<'_, T> {
         self.levels.last_mut().expect("the removal is in a directory until it ends")
     }
 
-    /// Handles the error about the current directory, or about an entry of it. What others have removed is no error.
+    /// Handles the error about the current directory, or about an entry of it. An entry that another program has already removed is no error.
     fn failed(&mut self, name: Option<&[u8]>, error: FsError) -> Result<(), PathError> {
         if error.is(ErrorKind::NotFound) || error.is(ErrorKind::Stale) {
             return Ok(());

@@ -76,7 +76,7 @@ impl Breaker {
     }
 }
 
-/// What a bucket's identity object has said, and when.
+/// The time and the result of a read of a bucket's identity object.
 type Said = (Instant, Result<BucketIdentity, Arc<ConnectError>>);
 
 /// One region's bucket.
@@ -177,7 +177,7 @@ impl Site {
         Ok(result)
     }
 
-    /// What the identity object says (law 12). Asks the bucket, unless it has said lately what is `enough` and has not failed since.
+    /// Returns the content of the identity object (law 12). Asks the bucket, unless a recent answer is `enough` and the bucket has not failed since.
     /// Those who wait for an answer share it.
     pub async fn identity(&self, enough: impl Fn(&BucketIdentity) -> bool) -> Result<BucketIdentity, Arc<ConnectError>> {
         let (asked, is_failing) = (Instant::now(), self.is_failing());

@@ -1,4 +1,4 @@
-//! What a mount has done since it began, for `farshore stats` and `farshore profile`.
+//! A mount's statistics since its start, for `farshore stats` and `farshore profile`.
 
 use crate::Volume;
 use farshore_wire::usage;

@@ -220,7 +220,7 @@ impl Stores {
         &self.counters
     }
 
-    /// What a new session of this client reports to its cluster.
+    /// The health reports that a new session of this client sends to its cluster.
     pub fn reports(&self, watched: Watched) -> Reports {
         let regions = self.record().map(|record| record.regions.clone()).unwrap_or_default();
         Reports::new(&self.counters().health, &regions, self.counters().region(), watched)

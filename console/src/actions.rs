@@ -1,4 +1,4 @@
-//! What an operator can do on the page. Each action runs the command line, so it has the same checks and says the same.
+//! The operator's actions on the page. Each action runs the command line, so it has the same checks and says the same.
 //!
 //! A handover runs only after its dry run has succeeded a short while ago.
 

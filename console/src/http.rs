@@ -48,7 +48,7 @@ const ASSETS: [(&str, &str); 10] = assets! {
 /// Returns the process id of a local process by its name; `None` if it does not run.
 pub type PidOf = Arc<dyn Fn(&str) -> Option<u32> + Send + Sync>;
 
-/// What the console shows, and what it works with.
+/// The console's configuration: the volume that it shows, and the resources that it uses.
 pub struct ConsoleConfig {
     pub identity: Identity,
     pub login: Login,

@@ -25,7 +25,7 @@ const KEY_HEADER: &str = "x-farshore-key";
 const KEY_LIFE: Duration = Duration::from_secs(12 * 3600);
 const KEYS_MAX: usize = 64;
 
-/// Who may see the console.
+/// The credentials that admit a browser to the console.
 pub struct Login {
     /// The cookie as `NAME=VALUE`. A browser sends the cookies of a host to all its ports, so each console has a name of its own.
     pub cookie: String,

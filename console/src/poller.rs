@@ -34,7 +34,7 @@ pub fn last_poll_us(directory: &Path) -> Option<u64> {
     Some(modified.duration_since(std::time::UNIX_EPOCH).ok()?.as_micros() as u64)
 }
 
-/// What was known at one time, besides the lag.
+/// The console's observations at one time, besides the lag.
 #[derive(Clone, Default)]
 pub(crate) struct Snapshot {
     /// Microseconds since 1970; 0 before the first poll.

@@ -1,4 +1,4 @@
-//! What an applied entry changed, for the ledger, the invalidations and the leader's client registry.
+//! The changes that an applied entry made, for the ledger, the invalidations and the leader's client registry.
 
 use farshore_types::{BucketId, ClusterId, Ino, Lineage, LogIndex, LogTime, Outcome, SessionId, SliceId};
 

@@ -28,7 +28,7 @@ impl Paths {
         self.with(kv, &Names::new(), ino)
     }
 
-    /// One path of an inode in a state that changes between the calls. What is remembered is checked against the state; what has no name
+    /// One path of an inode in a state that changes between the calls. Remembered names are checked against the state; an inode with no name
     /// any more has the one that was seen last.
     pub fn latest(&mut self, kv: &dyn KvRead, ino: Ino) -> Result<Option<Vec<u8>>, StorageError> {
         up_to_root(ino, |ino| {

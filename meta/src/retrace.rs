@@ -200,7 +200,7 @@ impl Retrace {
 
 type Replies = BTreeMap<(SessionId, Sequence), Outcome>;
 
-/// What an operation does, and where: at a name in a directory, or with an empty name at an inode.
+/// An operation's verb and its target: a name in a directory, or an inode with an empty name.
 fn subject(op: &Op) -> Option<(Verb, Ino, &[u8])> {
     Some(match op {
         Op::Make { parent, name, node, .. } | Op::MakeAs { parent, name, node, .. } => match node {

@@ -59,7 +59,7 @@ struct RewindDiff {
     slices: BTreeMap<SliceId, SliceChange>,
 }
 
-/// What the rewind did to a slice.
+/// The rewind's effect on a slice.
 enum SliceChange {
     LivesAgain(SliceAdded),
     Removed(SliceAdded),

@@ -171,7 +171,7 @@ pub(crate) struct Extent {
     pub merged: Option<Merged>,
 }
 
-/// What only an extent has that replaced others.
+/// The extra fields of an extent that replaced others.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Merged {
     /// The entry that added it. Its key has that of the newest extent that it replaced.
@@ -305,7 +305,7 @@ pub(crate) struct StagedRow {
     pub data: StagedData,
 }
 
-/// What the volume holds.
+/// The volume's totals of bytes and inodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Usage {
     /// Bytes of all committed slices.

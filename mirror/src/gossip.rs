@@ -21,7 +21,7 @@ const IDLE_US: u64 = 60_000_000;
 /// The last question to a cluster.
 struct Asked {
     at: LocalTime,
-    /// What it told.
+    /// The rank of the newest lineage that this node knew when it asked.
     rank: Rank,
     /// The request's task holds a clone while it runs.
     open: Arc<()>,
@@ -87,7 +87,7 @@ fn round(node: &Arc<Node>, clusters: &Arc<Clusters>, asked: &mut BTreeMap<Cluste
     Ok(())
 }
 
-/// Tells a cluster the newest lineage, and notes its answer. What fails is tried again with the next question.
+/// Tells a cluster the newest lineage, and notes its answer. A failed exchange is tried again with the next question.
 async fn exchange(node: &Node, clusters: &Clusters, cluster: ClusterId) -> Option<()> {
     let (asked, heard) = (node.host.boot_us(), node.state.read(newest_lineage).ok());
     let standing = clusters.standing(node, cluster, HandoverCall::Standing { heard }).await?;

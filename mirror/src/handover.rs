@@ -164,7 +164,7 @@ async fn record(node: &Node, after: LogIndex) -> Result<(), ProposeError> {
     }
 }
 
-/// What a fenced primary cannot read, nobody ever will. So it waits a while for a member whose log may reach further back.
+/// Entries that a fenced primary cannot read are unreadable for good. So it waits a while for a member whose log may reach further back.
 async fn entries(node: &Node, wanted: (LogIndex, LogIndex)) -> Result<Vec<SharedEntry>, ProposeError> {
     for _ in 0..MEMBER_TRIES {
         let all_answer = node.consensus.other_members().iter().all(|member| member.answers == Some(true));

@@ -38,7 +38,7 @@ impl Pace {
         (us >= SPAN_MIN_US).then_some((first, last, us as f64 / 1e6))
     }
 
-    /// What is done in a second.
+    /// The mirror's progress per second, in entries or in bytes of a snapshot.
     pub fn per_second(&self) -> Option<f64> {
         self.ends().map(|(first, last, seconds)| last.done.saturating_sub(first.done) as f64 / seconds)
     }

@@ -80,7 +80,7 @@ pub async fn take(node: &Arc<Node>, upstream: &dyn Upstream, address: &str) -> R
                 return commit(node, announced).await;
             }
         }
-        // What this cluster's own disks take is no silence of the primary.
+        // Time spent on this cluster's own disks does not count as silence of the primary.
         heard = node.host.boot_us();
         node.alive(Part::Tailer);
     }

@@ -86,7 +86,7 @@ fn voters(node: &Node, clusters: &Clusters) -> (Vec<ClusterId>, usize) {
     (all, with_witness / 2 + 1)
 }
 
-/// What voters have promised; with a bid, the promises that it gets. Once there is a majority, no other voter is waited for.
+/// The ballots that voters have promised; with a bid, only the promises for that bid. Once there is a majority, no other voter is waited for.
 async fn promises(node: &Node, clusters: &Clusters, witness: &WitnessConfig, bid: Option<Ballot>) -> Vec<Ballot> {
     let (call, (voters, majority)) = (bid.map_or(STANDING, HandoverCall::Vote), voters(node, clusters));
     let mut open =
@@ -123,7 +123,7 @@ pub(crate) async fn campaign(node: &Node, clusters: &Clusters, known: u32) -> Re
     Ok(bid.failovers)
 }
 
-/// What the task remembers between rounds.
+/// The task's state between rounds.
 #[derive(Default)]
 struct Watch {
     /// When the next round is due, unless the cluster has another role or count of failovers before.

@@ -29,7 +29,7 @@ const MEASURE: Duration = Duration::from_secs(1);
 /// How long open streams may take to end after a shutdown request; then the process exits anyway.
 const CLOSE: Duration = Duration::from_secs(3);
 
-/// What to run.
+/// The configuration of the node to run.
 #[derive(Clone)]
 pub struct RunConfig {
     pub node: NodeConfig,

@@ -1,7 +1,7 @@
 //! The conformance suite that every bucket must pass. A failed check panics with the rule that the bucket breaks.
 //!
-//! Each check uses its own object names, so that all can run on one bucket; [`all`] runs them in turn. What a bucket does when its line is
-//! bad or its service busy is in [`faults`], and what it says when it is not served in [`refusals`].
+//! Each check uses its own object names, so that all can run on one bucket; [`all`] runs them in turn. [`faults`] checks a bucket when its line is
+//! bad or its service busy, and [`refusals`] checks its errors when the service refuses it.
 
 pub mod canned;
 pub mod faults;
@@ -183,7 +183,7 @@ async fn tag_of(bucket: &dyn Bucket, name: &str) -> Tag {
     bucket.head(name).await.expect("the object is there").tag.expect("each version has a tag")
 }
 
-/// A version is replaced once. Whoever knows only an older one changes nothing.
+/// A version is replaced once. A writer that knows only an older version changes nothing.
 pub async fn conditional_replacement(bucket: &dyn Bucket) {
     let [one, two, three] = [1, 2, 3].map(|seed| pattern(100, seed));
     create(bucket, "swapped", &one).await;

@@ -16,7 +16,7 @@ const ACCESS_NAMES: [&str; 3] = ["access_key", "aws_access_key_id", "AccessKeyId
 const SECRET_NAMES: [&str; 3] = ["secret_key", "aws_secret_access_key", "SecretAccessKey"];
 const TOKEN_NAMES: [&str; 3] = ["session_token", "aws_session_token", "SessionToken"];
 
-/// What a secret is.
+/// The kind of a secret.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeyKind {
     /// The secret of an access key. At Azure the pair is an account's name and its key.
@@ -92,7 +92,7 @@ impl Credentials {
         }
     }
 
-    /// What goes with keys that expire. Not to be printed.
+    /// The session token that goes with keys that expire. Callers must not print it.
     pub fn session_token(&self) -> Option<&str> {
         self.session_token.as_deref()
     }

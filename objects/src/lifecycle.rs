@@ -7,7 +7,7 @@ pub struct LifecycleRule {
     pub id: String,
     /// The rule touches the names below the bucket's URL that begin with this. If it is empty, the rule touches all of them.
     pub prefix: String,
-    /// What the rule does, such as "deletes objects after 30 days".
+    /// The rule's effect, such as "deletes objects after 30 days".
     pub effect: String,
 }
 

@@ -10,7 +10,7 @@ use tokio::net::{TcpSocket, TcpStream};
 
 /// Bytes that pass at once.
 const STEP: usize = 4 << 10;
-/// Buffers of the proxy's sockets. What lies there has been acknowledged and has not passed yet, so they are small.
+/// Buffers of the proxy's sockets. Bytes in them are acknowledged but have not crossed the line yet, so the buffers are small.
 const SOCKET_BYTES: u32 = 16 << 10;
 const BACKLOG: u32 = 64;
 

@@ -1,4 +1,4 @@
-//! What the requests of one task move, and how fast they may.
+//! Counts the bytes that the requests of one task move, and limits their rate.
 //!
 //! A task that wants to know runs its requests inside [`Transfer::run`]; they find their transfer by themselves. Requests to remote
 //! buckets count what they move while they run. A directory only counts its answers.

@@ -24,7 +24,7 @@ use std::time::Duration;
 /// Longest pause between two searches for work.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// What has happened for a region since this node started, whether it led or not.
+/// A region's totals of copies and fallback reads since this node started, whether it led or not.
 #[derive(Clone, Copy, Debug, Default)]
 struct Totals {
     copied_blocks: u64,
@@ -35,7 +35,7 @@ struct Totals {
 
 #[derive(Default)]
 pub(crate) struct Inner {
-    /// What the connected clients offer. A client says so only once, and a scheduler may open later.
+    /// The offers of the connected clients. A client sends its offer only once, and a scheduler may open later.
     offers: BTreeMap<SessionId, Offer>,
     schedulers: BTreeMap<RegionId, Scheduler>,
     totals: BTreeMap<RegionId, Totals>,

@@ -67,7 +67,7 @@ struct MirrorFeed {
     acknowledged: LogIndex,
 }
 
-/// What the primary's leader sends to mirrors: the changelog here, and snapshots in `snapshot_feed`.
+/// The feed from the primary's leader to mirrors: the changelog here, and snapshots in `snapshot_feed`.
 pub struct Feed {
     pub(crate) config: Arc<NodeConfig>,
     pub(crate) consensus: Arc<dyn Consensus>,

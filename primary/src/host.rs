@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-/// What a node takes from its machine.
+/// The clocks, randomness, threads and tasks that a node takes from its machine.
 pub trait Host: Send + Sync + 'static {
     /// Microseconds since 1970 on the wall clock. Used only to stamp files, never for decisions.
     fn wall_us(&self) -> u64;

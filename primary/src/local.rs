@@ -251,7 +251,7 @@ pub fn set_retired(kv: &mut dyn KvWrite) -> Result<(), StorageError> {
     save(kv, RETIRED, &())
 }
 
-/// What this cluster has decided about handovers. No rewind changes it.
+/// This cluster's decisions about handovers. No rewind changes them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Decisions {
     /// The last attempt at a switchover that it has voided (law 21).

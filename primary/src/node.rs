@@ -66,7 +66,7 @@ pub struct NodeParts {
     pub host: SharedHost,
 }
 
-/// What the parts of a node are made from. Each takes only what it needs.
+/// The shared dependencies of a node's parts. Each part takes only those that it needs.
 pub(crate) struct Foundation {
     pub config: Arc<NodeConfig>,
     pub consensus: Arc<dyn Consensus>,

@@ -178,7 +178,7 @@ impl Figures {
         Ok(OwnFigures { figures, index: header.index, role, epoch, is_forked })
     }
 
-    /// What a region's ledger says, and what this node knows of the copies into its bucket.
+    /// A region's figures, from its ledger and from this node's knowledge of the copies into its bucket.
     fn ledger_figures(&self, ledger: &dyn KvRead, region: RegionId) -> Result<RegionFigures, StorageError> {
         let header = farshore_meta::header(ledger)?;
         let marks = farshore_syncer::watermarks(ledger, header.index, &header.lineage)?;

@@ -1,4 +1,4 @@
-//! What a cluster's Raft log carries. The first byte is the format's version; postcard of [`Proposal`] follows.
+//! The payload of the entries in a cluster's Raft log. The first byte is the format's version; postcard of [`Proposal`] follows.
 //!
 //! The order of the variants is part of the persisted format: append, never reorder.
 

@@ -1,4 +1,4 @@
-//! What connected clients report when they renew their sessions: how buckets answer them, and what became of their reads and
+//! The reports that connected clients send when they renew their sessions: how buckets answer them, and the outcomes of their reads and
 //! writes. Nodes never talk to buckets, so this is all that a cluster knows about them.
 //!
 //! The leader keeps the last report of each client, at most [`CLIENTS_MAX`], until the client has not reported for [`REPORT_US`] or has
@@ -50,7 +50,7 @@ struct Report {
     region: u8,
     buckets: Vec<(u8, v1::BucketReport)>,
     troubles: ClientTroubles,
-    /// What is wrong on the client's machine; empty if nothing is.
+    /// The problem on the client's machine; empty if there is none.
     trouble: String,
     /// Requests to buckets, and the time in which they were made.
     operations: Vec<v1::OperationReport>,
@@ -163,14 +163,14 @@ impl ClientReports {
         self.inner().leave(session, connection, now);
     }
 
-    /// What is wrong on a client's machine, by its last report.
+    /// The problem on a client's machine, by its last report.
     pub fn trouble_of(&self, session: SessionId) -> Option<String> {
         let inner = self.inner();
         let report = inner.reports.get(&session)?;
         (!report.trouble.is_empty()).then(|| report.trouble.clone())
     }
 
-    /// What a client has read from buckets, by its last report.
+    /// The bytes per second that a client has read from buckets, by its last report.
     pub fn fetch_rate_of(&self, session: SessionId) -> Option<f64> {
         let inner = self.inner();
         let report = inner.reports.get(&session).filter(|report| report.span_ms > 0)?;
@@ -178,7 +178,7 @@ impl ClientReports {
         Some(bytes.fold(0.0, |sum, bytes| sum + bytes) * 1e3 / report.span_ms as f64)
     }
 
-    /// What all clients report now, with the names of the volume's regions.
+    /// The current reports of all clients, combined, with the names of the volume's regions.
     pub fn summary(&self, volume: &VolumeRecord, now: LocalTime) -> (Vec<BucketSight>, ClientTroubles) {
         let combined = self.inner().combined(now);
         let named = combined.buckets.iter().filter_map(|((bucket, from), sight)| {

@@ -1,5 +1,5 @@
 //! The scheduler of one region: the leader's memory around the pure dispatcher of `farshore-syncer`. It knows who copies into the
-//! region's bucket, and how fast that goes. What happens in one scheduler does not hold up the others.
+//! region's bucket, and how fast that goes. Events in one scheduler do not hold up the others.
 
 #[cfg(test)]
 mod tests;
@@ -16,7 +16,7 @@ use std::time::Duration;
 /// How long a worker keeps a task without progress.
 pub const LEASE: Duration = Duration::from_secs(30);
 
-/// What a connected worker offers, and the region that it is in.
+/// A connected worker's capacity, and the region that it is in.
 #[derive(Clone, Debug)]
 pub struct Offer {
     pub region: RegionId,
@@ -41,7 +41,7 @@ pub(crate) struct Scheduler {
     is_shared: bool,
     pub dispatcher: Dispatcher,
     tasks: BTreeMap<TaskId, Lease>,
-    /// What the copies have moved that are not in the ledger yet, in bytes.
+    /// The bytes moved by each copy that is not in the ledger yet.
     moved: BTreeMap<TaskId, u64>,
     rate: CopyRate,
     /// Whether the ledger is still entering the history, so that it does not know yet how much is owed.

@@ -16,7 +16,7 @@ pub const PURGED: &str = "purged";
 /// Longest stored reason, in bytes. The whole voting state must fit into a small file (law 27).
 const WHY_MAX: usize = 1024;
 
-/// What a node may do. The variants are persisted: append, never reorder.
+/// A node's right to vote, lead and follow. The variants are persisted: append, never reorder.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum VotingState {
     /// The node may do everything.
@@ -64,7 +64,7 @@ impl VotingState {
         postcard::from_bytes(bytes).map_err(|error| LogFailure(format!("the node's voting state cannot be read: {error}")))
     }
 
-    /// What `status` shows about it; `None` for a member.
+    /// The description of this state that `status` shows; `None` for a member.
     pub fn trouble(&self) -> Option<String> {
         match self {
             VotingState::Member => None,
@@ -115,7 +115,7 @@ pub struct PeerVote {
     pub leads: Option<LeaderView>,
 }
 
-/// What a leader adds to its answer. A leader that sends this also accepts that the asking node's log is shorter than before.
+/// The extra fields in a leader's answer. A leader that sends this also accepts that the asking node's log is shorter than before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaderView {
     pub last: Option<LogId>,
@@ -123,7 +123,7 @@ pub struct LeaderView {
     pub no_voter: bool,
 }
 
-/// What a node that lost its vote learns from one round of queries.
+/// The result of one round of queries by a node that lost its vote.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum VoteInquiry {
     /// The answers are not enough, for this reason.

@@ -104,7 +104,7 @@ pub fn page(
     }
 }
 
-/// What a page may still take.
+/// The remaining budget of a page.
 struct Room {
     reads: usize,
     blocks: usize,

@@ -121,7 +121,7 @@ impl Dispatcher {
         let was_full = std::mem::take(&mut self.was_full);
         let limit = self.copies.get_or_insert_with(|| AdaptiveLimit::new(COPIES_MAX));
         match self.workers.slots_if_alone() {
-            // What one worker has found is where several begin.
+            // The limit for several workers starts at the number of slots that a lone worker has found.
             Some(slots) => *limit = AdaptiveLimit::beginning_with(slots, COPIES_MAX),
             _ if was_full => limit.look(Duration::from_micros(now), moved, true),
             // The workers' own limits are lower. They may rise to this one.

@@ -10,12 +10,12 @@ const SAMPLE_US: LocalTime = 1_000_000;
 const RATE_US: LocalTime = 30_000_000;
 /// The shortest time of copying that says something about the rate.
 const BUSY_MIN_US: LocalTime = 5_000_000;
-/// What copies will have done after this time is no backlog.
+/// Owed bytes that copies will move within this time are not a backlog.
 const ON_ITS_WAY_SECONDS: f64 = 10.0;
 /// The window is cut into as many parts to tell blocks that come steadily from a burst.
 const PARTS: u64 = 6;
 
-/// What the ledger says at one time, in bytes.
+/// A ledger's counters at one time, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Sample {
     pub at: LocalTime,

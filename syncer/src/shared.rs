@@ -19,7 +19,7 @@ const PASSED_MAX: u64 = 256;
 /// The ledgers while one shared entry is applied.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RegionLedgers {
-    /// What the entry did if it was a [`farshore_types::Control::Ledger`].
+    /// The entry's outcome if it was a [`farshore_types::Control::Ledger`].
     pub outcome: Option<LocalOutcome>,
 }
 

@@ -56,7 +56,7 @@ impl fmt::Display for BlockKey {
     }
 }
 
-/// What a region's ledger says about a block.
+/// A block's state in a region's ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Presence {

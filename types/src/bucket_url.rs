@@ -109,11 +109,11 @@ impl Scheme {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BucketUrl {
     scheme: &'static Scheme,
-    /// What lies between the scheme and the options, without a slash at the end.
+    /// The text between the scheme and the options, without a slash at the end.
     place: String,
     /// The server that `place` begins with, such as `http://127.0.0.1:7301`.
     server: Option<String>,
-    /// What stands before the bucket's name: an account of Azure, or a service of OpenDAL.
+    /// The part before the bucket's name: an account of Azure, or a service of OpenDAL.
     namespace: String,
     bucket: String,
     prefix: String,

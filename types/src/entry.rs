@@ -115,7 +115,7 @@ pub enum Control {
     },
 }
 
-/// What a shared entry does.
+/// The payload of a shared entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SharedBody {
     /// 1..=256 requests of sessions, in order. Consecutive requests of one session are encoded as a run.

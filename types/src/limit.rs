@@ -13,7 +13,7 @@
 
 use std::time::Duration;
 
-/// What a transfer costs a line besides its bytes: headers, and waiting. Without it the rate of very small blocks would be all noise.
+/// A transfer's overhead on a line, counted in bytes: headers, and waiting. Without it the rate of very small blocks would be all noise.
 pub const TRANSFER_COST: u64 = 4 << 10;
 /// Transfers that run before anything was measured.
 const FIRST: u32 = 2;

@@ -1,4 +1,4 @@
-//! What a cluster records of a history before it leaves it (law 22). The loss manifest is made of the records of all clusters.
+//! The records that a cluster makes of a history before it leaves that history (law 22). The loss manifest is made of the records of all clusters.
 //!
 //! The order of variants and fields is part of the persisted format: append, never reorder.
 
@@ -13,7 +13,7 @@ pub struct ByteRange {
     pub length: u64,
 }
 
-/// What an operation did, in the words of POSIX.
+/// The kind of an operation, in the words of POSIX.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Verb {

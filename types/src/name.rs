@@ -120,7 +120,7 @@ impl Quoting {
 mod tests {
     use super::*;
 
-    /// What `ls --quoting-style=shell-escape` of coreutils 9.1 prints.
+    /// The expected strings are the output of `ls --quoting-style=shell-escape` of coreutils 9.1.
     #[test]
     fn names_are_quoted_as_ls_does() {
         let cases: [(&[u8], &str); 21] = [

@@ -12,7 +12,7 @@ pub const MAX_NAME: usize = 255;
 /// Longest target of a symbolic link in bytes, inclusive.
 pub const MAX_SYMLINK: usize = 4096;
 
-/// What [`Op::Make`] creates.
+/// The kind of node that [`Op::Make`] creates.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NewNode {
     File,

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 /// Longest directory or path in [`StagedData`] in bytes, inclusive.
 pub const MAX_STAGED_TEXT: usize = 4096;
 
-/// What a client holds.
+/// A summary of the uncommitted data that a client holds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StagedData {
     /// The staging directory on the client's host; empty if the data is only in the client's memory.

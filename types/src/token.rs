@@ -24,7 +24,7 @@ impl fmt::Display for TokenId {
     }
 }
 
-/// What a client may do to files.
+/// A client's level of access to files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Access {
@@ -87,7 +87,7 @@ pub struct Token {
     pub id: TokenId,
     /// BLAKE3 of the secret.
     pub hash: [u8; 32],
-    /// What it is for, in the operator's words.
+    /// The token's purpose, in the operator's words.
     pub name: String,
     pub grant: Grant,
     /// The path that `grant.root` had when the token was made. The token follows the directory if that is moved.

@@ -273,7 +273,7 @@ pub struct Health {
     /// The role of the node's cluster.
     #[serde(default)]
     pub role: Option<Role>,
-    /// What an operator should know about handovers and fencing, as sentences. Only a leader has any.
+    /// Notices for the operator about handovers and fencing, as sentences. Only a leader has any.
     #[serde(default)]
     pub notices: Vec<String>,
     /// The region whose cluster started `epoch`: the primary, as far as this node knows.
@@ -281,7 +281,7 @@ pub struct Health {
     pub primary: Option<String>,
     /// Whether the cluster follows another one.
     pub mirror: bool,
-    /// What is wrong with this node although it runs, as a sentence.
+    /// The problem that this node has although it runs, as a sentence.
     #[serde(default)]
     pub trouble: Option<String>,
     /// Digest of the shared state at `applied`.

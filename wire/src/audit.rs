@@ -3,10 +3,10 @@
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 
-/// Who has done something.
+/// The caller that an audit record attributes an action to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Actor {
-    /// What its certificate is for: `client`, `operator` or `node`.
+    /// The kind of holder that its certificate names: `client`, `operator` or `node`.
     pub holder: String,
     /// The id of the token that it has shown. If it was denied, that is only its claim.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -20,7 +20,7 @@ pub struct Actor {
     pub mount: String,
 }
 
-/// What was asked for, and how it ended.
+/// A requested action and its outcome.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditEvent {
     /// `connect`, the name of an operator's call, or `create`, `mkdir`, `symlink`, `mknod`, `link`, `unlink`, `rmdir`, `rename`, `setattr`,

@@ -74,7 +74,7 @@ pub enum DialError {
     Connect(String),
 }
 
-/// What a connection is used for.
+/// The purpose of a connection.
 #[derive(Clone, Copy, Debug)]
 enum Use {
     /// Carries a client's session, or one long stream between nodes: the changelog, or a snapshot. Sends keepalive pings even when idle: a

@@ -1,4 +1,4 @@
-//! What `farshore doctor` finds on one machine. A node sends it to the command that asked.
+//! The findings of `farshore doctor` on one machine. A node sends them to the command that asked.
 
 use serde::{Deserialize, Serialize};
 
@@ -20,13 +20,13 @@ pub enum Severity {
 /// The result of one check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
-    /// What was examined: `bucket REGION`, `node NAME` or `disk PATH`.
+    /// The examined resource: `bucket REGION`, `node NAME` or `disk PATH`.
     pub subject: String,
     /// Name of the check, such as `list` or `clock`.
     pub check: String,
     pub severity: Severity,
-    /// What was seen. May be empty if it is ok.
+    /// The check's observation. May be empty if the result is ok.
     pub found: String,
-    /// What to do; empty if it is ok.
+    /// The remedy; empty if the result is ok.
     pub mend: String,
 }

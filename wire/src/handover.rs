@@ -1,4 +1,4 @@
-//! What operators and clusters say to each other when a volume changes hands (laws 19 to 22; decisions 0088 to 0090).
+//! The messages between operators and clusters when a volume changes hands (laws 19 to 22; decisions 0088 to 0090).
 
 use farshore_types::loss::ByteRange;
 use farshore_types::{BlockKey, ClusterId, EpochId, Freeze, Ino, Lineage, LogIndex, LogTime, Rank, Role};
@@ -30,7 +30,7 @@ pub struct Ballot {
 }
 
 impl Ballot {
-    /// What a voter that has promised this has promised after it was asked for `bid`.
+    /// A voter's promise after it is asked for `bid`, if `self` was its promise before.
     pub fn after(self, bid: Ballot) -> Ballot {
         if bid.failovers > self.failovers { bid } else { self }
     }
@@ -52,7 +52,7 @@ pub enum HandoverCall {
     Freeze { epoch: EpochId, freeze: Freeze, dry_run: bool },
     /// Answers `NotYet` until the cluster has started its epoch.
     Promote(Failover),
-    /// What a failover to this cluster would lose `--at data`, and not `--at metadata`. Answers `Preview`.
+    /// Counts the operations that a failover to this cluster would lose `--at data`, and not `--at metadata`. Answers `Preview`.
     Preview,
     /// Lets a fenced cluster rewind and follow. Answers `NotYet` until it has recorded its tail.
     Rejoin,
@@ -101,7 +101,7 @@ pub struct Standing {
     /// Whether its digest differs from its primary's.
     pub diverged: bool,
     pub promised: Ballot,
-    /// What its bucket lacks now.
+    /// The blocks and bytes that its bucket lacks now.
     pub blocks_behind: u64,
     pub bytes_behind: u64,
     /// Bytes that its bucket was ever owed, and bytes that were copied into it or found there.
@@ -113,7 +113,7 @@ pub struct Standing {
     pub leader: Option<LeaderStanding>,
 }
 
-/// What only a leader knows.
+/// The part of a cluster's standing that only its leader knows.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct LeaderStanding {
     pub address: String,

@@ -28,7 +28,7 @@ pub struct BucketSight {
     pub answered_seconds_ago: Option<f64>,
 }
 
-/// What the sessions of a cluster say about their own reads and writes, in their last reports.
+/// The problems that a cluster's sessions have with their own reads and writes, by their last reports.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClientTroubles {
     /// Sessions that have reported lately. With none, the other figures say nothing.
@@ -159,7 +159,7 @@ pub struct RegionVerdict {
     pub concerns: Vec<ConcernView>,
     /// Why `recoverable` cannot be relied on now; `null` when it can.
     pub doubt: Option<String>,
-    /// What is recoverable there, and what would be lost if the region became primary now. For people.
+    /// The region's recoverable index, and the entries and blocks that it would lack if it became primary now. For people.
     #[serde(default)]
     pub outlook: String,
     #[serde(default)]

@@ -234,7 +234,7 @@ mod tests {
         let plain = tonic::transport::Endpoint::from_shared(format!("http://{address}")).unwrap().connect_lazy();
         v1::peer_client::PeerClient::new(plain).raft(v1::RaftRequest::default()).await.unwrap_err();
 
-        // Whoever has taken a node's port gets no token: not another world's node, nor a client of this one.
+        // An impostor on a node's port gets no token: not another world's node, nor a client of this one.
         let neighbour = Authority::create("prod").unwrap();
         let client = Material { authority: ours.certificate.clone() + &neighbour.certificate, ..issue(&ours, Holder::Client) };
         for impostor in [issue(&theirs, Holder::Node), issue(&neighbour, Holder::Node), issue(&ours, Holder::Client)] {

@@ -41,7 +41,7 @@ impl Part {
         self.terms().0
     }
 
-    /// What it means that the part has stopped; a region or a node is the subject of the sentence.
+    /// The symptom of this part having stopped; a region or a node is the subject of the sentence.
     pub fn symptom(self) -> &'static str {
         self.terms().1
     }

@@ -16,7 +16,7 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 /// Silent looks in a row that end a connection.
 const LOOKS: u32 = 8;
 
-/// What a connection has moved, in bytes.
+/// A connection's byte counters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Moved {
     received: u64,

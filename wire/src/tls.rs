@@ -1,7 +1,7 @@
 //! Mutual TLS 1.3, which every connection to a node speaks (decision 0091).
 //!
 //! A certificate says by a DNS name what its holder is in which world: `node.WORLD.farshore`, `operator.WORLD.farshore` or
-//! `client.WORLD.farshore`. Whoever connects verifies the first of these, whatever address it has dialled. An [`Identity`] reads its
+//! `client.WORLD.farshore`. The connecting side verifies the first of these, whatever address it has dialled. An [`Identity`] reads its
 //! source again each second, and new connections use what it has read last. Open connections go on.
 
 use rustls::client::{Resumption, verify_server_name};
@@ -19,7 +19,7 @@ const READ_EVERY: Duration = Duration::from_secs(1);
 /// A time at which every certificate has expired, in seconds since 1970: the year 10000.
 const END_OF_TIME: u64 = 253_402_300_800;
 
-/// What the holder of a certificate is.
+/// The kind of holder that a certificate names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Holder {
     /// It may do everything.
@@ -41,7 +41,7 @@ impl Holder {
         format!("{holder}.{world}.farshore")
     }
 
-    /// What a verified certificate makes its holder in this world.
+    /// The kind of holder that a verified certificate names in this world.
     fn of(certificate: &CertificateDer<'_>, world: &str) -> Option<Holder> {
         let parsed = ParsedCertificate::try_from(certificate).ok()?;
         let has = |name: String| ServerName::try_from(name).is_ok_and(|name| verify_server_name(&parsed, &name).is_ok());
@@ -122,7 +122,7 @@ impl Loaded {
         Ok(Loaded { material, holder, expires, client: Arc::new(client), server: Arc::new(server), node_name })
     }
 
-    /// What a peer is whose certificate was verified; `None` if it belongs to another world.
+    /// The kind of holder that a peer's verified certificate names; `None` if it belongs to another world.
     pub fn holder_of(&self, certificate: &CertificateDer<'_>) -> Option<Holder> {
         Holder::of(certificate, &self.material.world)
     }
@@ -133,7 +133,7 @@ fn certificates(pem: &str, what: &str) -> Result<Vec<CertificateDer<'static>>, S
     all.ok().filter(|all| !all.is_empty()).ok_or_else(|| format!("{what} is no certificate in PEM"))
 }
 
-/// What a process shows to nodes, and whom it trusts.
+/// The certificate that a process shows to nodes, with its key, and the authorities that the process trusts.
 #[derive(Clone)]
 pub struct Identity(Arc<Mutex<Arc<Loaded>>>);
 

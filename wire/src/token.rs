@@ -18,7 +18,7 @@ pub fn secret(id: TokenId, random: [u8; 32]) -> String {
     format!("{PREFIX}{id}_{}", blake3::Hash::from_bytes(random).to_hex())
 }
 
-/// What a cluster keeps of a secret.
+/// The hash that a cluster keeps in place of a secret.
 pub fn hash(secret: &[u8]) -> [u8; 32] {
     *blake3::hash(secret).as_bytes()
 }
@@ -53,7 +53,7 @@ pub struct TokenFile {
     /// Nodes that a client asks for the others, as `host:port`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub nodes: Vec<String>,
-    /// What the token allows, so that a client does not try more. The clusters do not believe it.
+    /// The access that the token allows, so that a client does not try more. The clusters do not believe it.
     pub access: Option<Access>,
     pub background_jobs: Option<bool>,
     #[serde(default, skip_serializing_if = "String::is_empty")]

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 
-/// What all unauthenticated connections may spend together, in bytes, inclusive.
+/// The total budget of all unauthenticated connections, in bytes, inclusive.
 pub(crate) const BUDGET: u64 = 64 << 20;
 /// The cost of being connected, for the buffers of TLS and HTTP/2.
 const CONNECTION_COST: u64 = 64 << 10;

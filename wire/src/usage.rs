@@ -1,4 +1,4 @@
-//! What processes use and do: processor, memory and disk, the calls of sessions, and requests to buckets.
+//! The resource usage and activity of processes: processor, memory and disk, the calls of sessions, and requests to buckets.
 
 use crate::v1;
 use serde::{Deserialize, Serialize};
@@ -24,7 +24,7 @@ pub fn memory_bytes() -> Option<u64> {
     Some(pages * u64::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) }).ok()?)
 }
 
-/// What a node uses of its machine.
+/// A node's usage of its machine's resources.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct NodeUsage {
     /// Processors that it has kept busy in the last second or so.
@@ -38,14 +38,14 @@ pub struct NodeUsage {
     pub log_limit_bytes: u64,
 }
 
-/// What a session has asked of the leader on its present connection.
+/// Counters of a session's requests to the leader on its present connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Activity {
     pub changes: u64,
     pub queries: u64,
     /// Bytes of the slices in its changes.
     pub written_bytes: u64,
-    /// What it has read from buckets in the time of its last report, which is up to 20 s.
+    /// Its rate of reads from buckets over the span of its last report, which is up to 20 s.
     pub fetched_bytes_per_second: Option<f64>,
 }
 

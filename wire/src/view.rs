@@ -8,7 +8,7 @@ use farshore_types::Role;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The role of a region that has only a bucket. What is recoverable there is data alone.
+/// The role of a region that has only a bucket. Only data is recoverable there.
 pub const DATA_ROLE: &str = "data";
 
 /// The word for a member of a cluster that has this role, as `status` shows it.
@@ -65,7 +65,7 @@ pub struct RegionFigures {
     pub failing: BTreeMap<String, u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pause: Option<PauseView>,
-    /// What this cluster's clients report about the buckets of all regions.
+    /// The reports of this cluster's clients about the buckets of all regions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub buckets: Vec<BucketSight>,
     #[serde(default, skip_serializing_if = "ClientTroubles::is_none")]
@@ -125,7 +125,7 @@ pub struct RegionLag {
     pub pause: Option<PauseView>,
     #[serde(default)]
     pub clients: ClientTroubles,
-    /// What the clients of this region's cluster report about all buckets. `bucket` combines what all clusters know.
+    /// The reports of the clients of this region's cluster about all buckets. `bucket` combines the reports from all clusters.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub buckets_seen: Vec<BucketSight>,
     /// How this region's bucket answers.
@@ -184,7 +184,7 @@ pub struct NodeView {
     pub pid: Option<u32>,
     pub address: String,
     pub applied: Option<u64>,
-    /// What is wrong with the node. If it runs: why it has no vote. If it is down: why it ended, if this machine knows.
+    /// The node's problem. If it runs: why it has no vote. If it is down: why it ended, if this machine knows.
     #[serde(default)]
     pub trouble: Option<String>,
     /// The last second in which its certificate is valid, since 1970.
@@ -216,7 +216,7 @@ pub struct BucketView {
     /// How it answers, as clients report it.
     #[serde(default)]
     pub health: BucketHealth,
-    /// What clients have lately asked of it.
+    /// The operations that clients have lately requested of it.
     #[serde(default)]
     pub operations: Vec<OperationSight>,
 }
@@ -250,7 +250,7 @@ pub struct SessionView {
     pub region: String,
     pub options: String,
     pub kind: String,
-    /// What is wrong on the client's machine, such as a cache directory on a disk that fails; `null` if nothing is.
+    /// The problem on the client's machine, such as a cache directory on a disk that fails; `null` if there is none.
     #[serde(default)]
     pub trouble: Option<String>,
     /// Version and process of the client's program; empty and 0 if it is away, or does not say.
@@ -298,7 +298,7 @@ pub struct StatusView {
     /// All connected sessions of each cluster.
     #[serde(default)]
     pub session_counts: Vec<SessionCount>,
-    /// What the clusters' leaders say about handovers and fencing, as sentences.
+    /// The notices of the clusters' leaders about handovers and fencing, as sentences.
     #[serde(default)]
     pub notices: Vec<String>,
     /// How each region stands.
@@ -350,7 +350,7 @@ pub struct Amount {
 /// The figures of a ledger that do not travel with each heartbeat.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct LedgerView {
-    /// What the bucket lacks, by class: `live`, `history` and `repair`.
+    /// The blocks and bytes that the bucket lacks, by class: `live`, `history` and `repair`.
     pub classes: BTreeMap<String, Amount>,
     /// Totals since the ledger began.
     pub owed_bytes_total: u64,

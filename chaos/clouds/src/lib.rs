@@ -17,7 +17,7 @@ use tempfile::TempDir;
 /// CI sets this variable, so that a machine without the imitated clouds fails the tests instead of skipping them.
 pub const REQUIRE: &str = "FARSHORE_REQUIRE_CLOUDS";
 
-/// What runs an imitation. Dropping it ends all connections at once.
+/// The server that runs an imitation. Dropping it ends all connections at once.
 trait Server: Send + Sync {
     fn rot(&self, key: &str);
     fn set_stopped(&self, is_stopped: bool);

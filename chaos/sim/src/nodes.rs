@@ -116,7 +116,7 @@ pub async fn start(common: &Arc<Common>, at: usize, full_sync_every_us: u64) -> 
     Ok(())
 }
 
-/// What a killed node loses.
+/// The data that a killed node loses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Loss {
     /// The unflushed part of its log.

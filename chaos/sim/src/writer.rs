@@ -216,7 +216,7 @@ async fn send(requests: Requests, connection: &Connection) -> Result<(), ()> {
     connection.send.send(frame(In::Requests(requests))).await.map_err(|_| ())
 }
 
-/// What a session does after an answer.
+/// A session's next step after an answer.
 enum Next {
     On,
     Again,

@@ -1,4 +1,4 @@
-//! What a bucket has of a volume's backup, by the names of its objects alone.
+//! The catalogue of a volume's backup in one bucket, built from the names of its objects alone.
 
 use farshore_objects::{Bucket, BucketError};
 use std::collections::BTreeSet;

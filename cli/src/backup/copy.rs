@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 /// Most files that are copied at once. Each has one block in memory.
 const AT_ONCE: usize = 16;
 
-/// What was copied.
+/// The counts of copied names and bytes.
 #[derive(Debug, Default)]
 pub struct Counts {
     /// Names of all kinds.

@@ -102,7 +102,7 @@ struct Backup<'a> {
     taken: tokio::sync::Mutex<Option<(Checkpoint, SnapshotBody)>>,
 }
 
-/// What the uploads of one bucket's log and checkpoints tell each other.
+/// The log indexes that the uploads of one bucket's log and checkpoints share.
 struct Marks {
     /// The index after which the log goes on.
     uploaded: AtomicU64,

@@ -97,7 +97,7 @@ async fn buckets(world: &World, record: Option<&WorldRecord>) -> Vec<Finding> {
     findings
 }
 
-/// What a node finds on its machine.
+/// Asks a node to examine its machine, and returns its findings.
 async fn ask(client: &AdminClient, place: NodePlace<'_>) -> Vec<Seen> {
     let (name, address) = (&place.node.name, place.node.address());
     let mut report = Report::about(format!("node {name}"));
@@ -133,7 +133,7 @@ pub fn examiner(world: &World, node: &str) -> Examiner {
     })
 }
 
-/// A line for each subject, then all that is not ok with its mend, the worst first. What several machines have found is said once.
+/// A line for each subject, then all that is not ok with its mend, the worst first. A finding of several machines appears once.
 fn text(seen: &[Seen]) -> String {
     let word = |severity| match severity {
         Severity::Ok => "ok",

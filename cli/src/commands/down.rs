@@ -39,7 +39,7 @@ pub struct Args {
     pub json: bool,
 }
 
-/// What `down` did.
+/// The result of `down`: the processes that it stopped, and the outcome for each mount.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Report {
     #[serde(flatten)]

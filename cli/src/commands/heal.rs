@@ -88,7 +88,7 @@ pub async fn run(args: Args) -> Done {
     Ok(if healed { EXIT_DONE } else { EXIT_FAILED })
 }
 
-/// What a full sync has found and is not in the bucket yet.
+/// Counts the missing or damaged blocks that a full sync has found and that are not repaired yet.
 fn unrepaired(report: &FullSyncView) -> u64 {
     (report.missing + report.damaged).saturating_sub(report.repaired)
 }
@@ -98,7 +98,7 @@ fn is_repairing(report: &FullSyncView, figures: &RegionFigures) -> bool {
     figures.copy_bytes_per_second.is_some_and(|rate| rate > 0) && figures.blocks_failing < unrepaired(report)
 }
 
-/// What was found, and what became of it.
+/// Describes the findings of a full sync, and the outcome of the repairs.
 fn summary(report: &FullSyncView, dry_run: bool) -> String {
     let mut text = render::full_sync(&report.region, report);
     let follow = unrepaired(report).saturating_sub(report.unrepairable);

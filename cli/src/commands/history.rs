@@ -45,7 +45,7 @@ pub struct Args {
     pub world: WorldArgs,
 }
 
-/// What all clients share.
+/// The state that all clients share.
 struct Load {
     began: Instant,
     until: Instant,

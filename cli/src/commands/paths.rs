@@ -190,7 +190,7 @@ fn lines(entries: &[(Vec<u8>, Attr)], long: bool, people: bool, end: u8) -> Vec<
     text
 }
 
-/// What stands before each name in a long listing.
+/// Returns the columns before each name in a long listing.
 fn columns(entries: &[(Vec<u8>, Attr)]) -> Vec<String> {
     let mut table = Table::new(&["MODE", "LINKS", "UID", "GID", "SIZE", "MODIFIED"]);
     for (_, attr) in entries {

@@ -31,7 +31,7 @@ pub struct Args {
 pub const HELP: &str = "\
 Changes nothing. `farshore apply` carries out the steps. No step ever moves a primary.";
 
-/// What a step takes, as an estimate.
+/// The estimated cost of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub struct Cost {
     pub blocks: u64,
@@ -40,7 +40,7 @@ pub struct Cost {
     pub requests: u64,
     /// For the bytes, or for the requests to the region's bucket: whichever take longer.
     pub seconds: f64,
-    /// What that bucket is expected to answer.
+    /// The request rate that the region's bucket is expected to sustain.
     pub requests_per_second: NonZeroU32,
 }
 

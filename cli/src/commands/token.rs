@@ -84,7 +84,7 @@ pub struct CreateArgs {
     /// only those of the whole volume copy
     #[arg(long)]
     no_background_jobs: bool,
-    /// What it is for [default: the name of its file]
+    /// The token's purpose [default: the name of its file]
     #[arg(long)]
     name: Option<String>,
     /// The file to write

@@ -45,7 +45,7 @@ pub struct Args {
     pub json: bool,
 }
 
-/// What `up` did.
+/// The result of `up`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Report {
     pub world: String,

@@ -185,7 +185,7 @@ fn whole(report: CacheReport) -> Result<CacheFigures, CliError> {
 fn show(action: CacheAction, report: &CacheReport, progress: &Progress) {
     report.errors.iter().for_each(|error| progress.print_error(&CliError::failed(error, "")));
     let CacheFigures { bytes, cached_bytes, total_bytes, .. } = report.figures;
-    // What need not be fetched would make the rate and the time left wrong.
+    // Cached bytes need no fetch, so counting them would make the rate and the time left wrong.
     let spared = if action == CacheAction::Fill { cached_bytes } else { 0 };
     progress.set_position(bytes - spared);
     if let Some(total) = total_bytes {

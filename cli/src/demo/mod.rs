@@ -18,7 +18,7 @@ pub struct Step {
     pub name: &'static str,
     pub passed: bool,
     pub seconds: f64,
-    /// What happened, in a sentence.
+    /// The step's outcome, in a sentence.
     pub told: String,
     /// The figures behind the sentence.
     pub figures: serde_json::Map<String, serde_json::Value>,

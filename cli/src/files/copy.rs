@@ -18,7 +18,7 @@ const WAITING_MAX: usize = 1 << 20;
 /// How long a copy runs before it counts what there is to copy, for the time left. Most copies are over by then.
 const COUNT_AFTER: Duration = Duration::from_secs(1);
 
-/// What a copy keeps of an entry.
+/// The attributes of an entry that a copy preserves.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct About {
     pub kind: NodeKind,
@@ -52,7 +52,7 @@ pub struct Entry<N> {
     pub about: About,
 }
 
-/// What stands for a hole where holes are not possible.
+/// The zeros that replace a hole where holes are not possible.
 const ZEROS: &[u8] = &[0; 64 << 10];
 
 /// Whether there are only zeros in a piece of a file.
@@ -136,7 +136,7 @@ pub trait Target {
     async fn make(&self, directory: &Self::Directory, name: &[u8], about: &About, link: Option<Vec<u8>>) -> Result<(), Failure>;
 }
 
-/// What to copy, and where to.
+/// An entry to copy, and its destination.
 pub struct Job<N, D> {
     pub node: N,
     pub about: About,

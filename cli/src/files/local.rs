@@ -36,7 +36,7 @@ impl LocalTree<'_> {
     }
 }
 
-/// What a copy keeps of the file at a path. Follows a symbolic link only with `follow`.
+/// Reads the attributes that a copy preserves from the file at a path. Follows a symbolic link only with `follow`.
 pub fn about(path: &Path, follow: bool) -> Result<About, Failure> {
     let metadata = if follow { fs::metadata(path) } else { fs::symlink_metadata(path) };
     metadata.map(|metadata| about_of(&metadata)).map_err(|error| Failure::on_machine("read", path, &error))
@@ -154,7 +154,7 @@ impl Source for LocalTree<'_> {
     }
 }
 
-/// What comes next in a file.
+/// The next part of a file: data or a hole.
 enum Segment {
     /// Empty at the end of the file.
     Data(Vec<u8>),

@@ -89,7 +89,7 @@ async fn walk(volume: &Volume, path: &Remote, follow_last: bool) -> Result<Attr,
     Ok(attr)
 }
 
-/// Removes a name, and with `recursive` what is below it. What cannot be removed is counted as left out.
+/// Removes a name, and with `recursive` the tree below it. An entry that cannot be removed counts as left out.
 pub async fn remove(volume: &Volume, path: &Remote, recursive: bool, tally: &Tally) -> Result<(), CliError> {
     let tell = |removal| match removal {
         Removal::Removed => {

@@ -1,4 +1,4 @@
-//! What a command did, and what it left out.
+//! The counts of the entries that a command handled, and of those that it left out.
 
 use super::Failure;
 use crate::error::{CliError, EXIT_DONE, EXIT_FAILED};

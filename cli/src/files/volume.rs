@@ -89,7 +89,7 @@ impl Source for VolumeTree<'_> {
                 Ok(piece) if piece.is_empty() => break Ok(()),
                 Ok(piece) => {
                     offset += piece.len() as u64;
-                    // What was never written takes no block in the volume, and reads as zeros.
+                    // A range that was never written takes no block in the volume, and reads as zeros.
                     let taken = if is_hole(&piece) { to.skip(piece.len() as u64).await } else { to.write(piece).await };
                     if let Err(failure) = taken {
                         break Err(failure);

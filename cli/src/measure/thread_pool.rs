@@ -40,7 +40,7 @@ pub struct ThreadPool<G> {
     progress: Progress,
 }
 
-/// What a thread gets for a phase.
+/// A thread's context for one phase.
 pub struct ThreadContext<'a, G> {
     pub fs: &'a G,
     pub thread: usize,

@@ -65,7 +65,7 @@ fn row(view: &LagView, line: &RegionLag) -> Vec<String> {
     vec![line.region.clone(), role, heard, meta, data, known(line.bytes_behind, bytes), recoverable]
 }
 
-/// What would be lost with the primary's region now. Only a region with metadata could go on.
+/// Says how many entries each mirror would lose if the primary's region were lost now. Only a region with metadata could go on.
 fn losses(view: &LagView) -> String {
     let mut text = String::new();
     for line in

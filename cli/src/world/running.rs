@@ -61,7 +61,7 @@ impl Running {
         Ok(())
     }
 
-    /// What must be done so that the world is as declared. The buckets of the regions in `lost` begin anew.
+    /// Returns the steps that bring the world to its declared state. The buckets of the regions in `lost` begin anew.
     pub fn steps(&self, declared: &World, lost: &[String]) -> Result<Vec<Step>, CliError> {
         lost.iter().try_for_each(|region| declared.region(region).map(drop))?;
         let names = declared.topology.clusters().map(|region| region.name.clone());
@@ -101,7 +101,7 @@ impl Running {
         }
     }
 
-    /// What the primary's leader says of the volume and its clients.
+    /// Asks the primary's leader for the status of the volume and its clients.
     pub async fn status(&self) -> Result<ClusterStatus, CliError> {
         match self.call(&AdminCall::Status).await? {
             AdminAnswer::Status(status) => Ok(status),

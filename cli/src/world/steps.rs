@@ -126,7 +126,7 @@ impl fmt::Display for Step {
     }
 }
 
-/// What runs.
+/// The present state of the running world.
 #[derive(Clone, Copy)]
 pub struct Present<'a> {
     pub topology: &'a Topology,
@@ -219,7 +219,7 @@ fn not_yet(what: &str) -> CliError {
     CliError { mend: mend.to_owned(), ..CliError::not_yet(&format!("changing {what}")) }
 }
 
-/// What the nodes read when they start, if it has changed.
+/// Names the changed settings among those that the nodes read when they start.
 fn changed_settings(running: &Topology, declared: &Topology) -> Vec<String> {
     let full_sync = |topology: &Topology| topology.volumes().iter().map(|volume| volume.full_sync_every).collect::<Vec<_>>();
     let audit = |topology: &Topology| topology.volumes().first().and_then(|volume| volume.audit);

@@ -195,7 +195,7 @@ fn with_no_world_up_lag_and_status_say_what_is_not_known() {
     assert_eq!(ls.status.code(), Some(2), "{}", stderr(&ls));
 }
 
-/// What a server on this port answers about a path, if there is one.
+/// Returns the HTTP response for a path, if a server answers on this port.
 fn page_at(port: u16, path: &str) -> Option<String> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
     stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).ok()?;

@@ -2,7 +2,7 @@
 //! The kernel names the caller, who must be the user who mounted, or root.
 //!
 //! A message is JSON in a buffer of [`MESSAGE_BYTES`], filled up with zeros. The call returns the length of the answer. The mount answers at
-//! once, without a question to a cluster. What a command has begun belongs to its descriptor: when the command ends, however it ends, the
+//! once, without a question to a cluster. The work that a command has begun belongs to its descriptor: when the command ends, however it ends, the
 //! kernel closes the descriptor, and the mount stops the work.
 
 use super::handles::lock;
@@ -130,7 +130,7 @@ impl MountControl {
         self.exchange(COMMAND, request)
     }
 
-    /// What the mount has done since it began.
+    /// Returns the mount's statistics since its start.
     pub fn stats(&self) -> Result<MountStats, ControlError> {
         self.exchange(STATS, &())
     }

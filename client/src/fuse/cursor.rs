@@ -46,7 +46,7 @@ impl PageRequest {
     }
 }
 
-/// What the cursor has at a position.
+/// The cursor's result for a position: an entry, a page to read first, or the end.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum At<'a> {
     /// The entry, and the position behind it.

@@ -23,7 +23,7 @@ use tokio::sync::watch;
 const DEFAULT_THREADS: [usize; 2] = [2, 8];
 /// Most threads that read requests, whatever the options say.
 const THREADS_MAX: usize = 64;
-/// What the kernel reads ahead of a program, in KiB: as much as its longest request has. By default a stream takes eight times as many requests.
+/// The kernel's readahead, in KiB: the size of its longest request. By default a stream takes eight times as many requests.
 const READAHEAD_KIB: u32 = 1024;
 /// Longest time that an unmount waits for the session's threads, before and after the connection is aborted.
 const END_WITHIN: Duration = Duration::from_secs(90);

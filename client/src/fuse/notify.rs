@@ -27,7 +27,7 @@ const ENTRIES_MAX: usize = 8192;
 /// Limit of queued requests to invalidate attributes. Beyond it further opens wait for room.
 const ATTRIBUTES_MAX: usize = 1024;
 
-/// What the thread does next.
+/// The thread's next step.
 #[derive(Debug, PartialEq, Eq)]
 enum Step {
     Entry(Ino, Vec<u8>),

@@ -1,4 +1,4 @@
-//! What this client knows about its buckets, and what it tells the clusters when it renews a session.
+//! The health of this client's buckets, and the reports that the client sends to the clusters when it renews a session.
 //!
 //! Every request counts ([`ObservedBucket`]). [`watch`] also asks buckets that nobody uses, so that an idle client notices that a
 //! bucket is down or emptied, and that it is back. Nodes never talk to buckets: they know only what clients report ([`Reports`]).
@@ -31,7 +31,7 @@ const LOST_MAX: usize = 256;
 /// Why a bucket without the volume's identity object cannot be used: it was emptied or replaced.
 const EMPTIED: &str = "emptied";
 
-/// What a request is for.
+/// The purpose of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
     /// To learn whether the bucket is the volume's.
@@ -147,7 +147,7 @@ struct Seen {
     /// The last blocks that were found lost, oldest first, and how many there ever were.
     lost: VecDeque<(BlockKey, Loss)>,
     lost_ever: u64,
-    /// What is wrong on the client's machine, for people; empty if nothing is.
+    /// A description of the problems on the client's machine, for people; empty if there are none.
     trouble: String,
     /// Regions whose buckets the client cannot open.
     lacking: Vec<String>,
@@ -161,7 +161,7 @@ impl Seen {
     }
 }
 
-/// What one client knows. All its sessions report it.
+/// One client's health observations. All its sessions report them.
 #[derive(Debug, Default)]
 pub(crate) struct Health {
     seen: Mutex<Seen>,

@@ -1,4 +1,4 @@
-//! What one session reports to its cluster with each renewal.
+//! The health reports that one session sends to its cluster with each renewal.
 
 use super::operations::Totals;
 use super::{DOWN_AFTER, Health, Loss, Seen, Tally, Watched};

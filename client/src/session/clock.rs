@@ -45,7 +45,7 @@ impl ClusterClock {
         state.now = state.now.max(difference(leader_us, boot_us));
     }
 
-    /// Takes the time of a change that the cluster has answered. What is done now comes after it.
+    /// Takes the time of a change that the cluster has answered. This client's next changes come after that time.
     pub fn saw(&self, changed: Timestamp) {
         if let Some(time) = changed.to_log_time() {
             let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);

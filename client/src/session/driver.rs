@@ -51,7 +51,7 @@ const CLOSES_WAIT: Duration = Duration::from_millis(100);
 /// Interval between checks whether this client or its node was silent for too long. The timers of a suspended machine stand still.
 const LOOK: Duration = Duration::from_millis(250);
 
-/// What a session tells the cluster about itself, and the nodes to try.
+/// The description of itself that a session sends to the cluster, and the nodes to try.
 #[derive(Clone, Debug)]
 pub(crate) struct SessionConfig {
     pub identity: Identity,
@@ -309,7 +309,7 @@ impl Driver {
             let close_at = self.close_at.unwrap_or_else(Instant::now);
             tokio::select! {
                 received = link.inbound.next() => match received {
-                    // It may have waited as long as this client has slept. What it says of operations still counts.
+                    // The message may have waited as long as this client has slept. Its replies to operations still count.
                     Some(Ok(message)) if self.shared.contact.is_lost() => {
                         if matches!(message.frame, Some(Recv::Replies(_)))
                             && let Some(end) = self.received(message)

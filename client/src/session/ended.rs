@@ -1,4 +1,4 @@
-//! What remains when a session or a connection ends: files stay open, operations that were certainly not applied are repeated,
+//! The handling of the end of a session or a connection: files stay open, operations that were certainly not applied are repeated,
 //! and caches are dropped.
 
 use super::OpError;

@@ -22,7 +22,7 @@ pub struct Exported {
     pub ranges: Vec<Range<u64>>,
 }
 
-/// What an export has done.
+/// The result of an export.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Export {
     pub files: Vec<Exported>,

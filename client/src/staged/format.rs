@@ -16,7 +16,7 @@ const COVERED_FROM: usize = 12;
 /// The [`FileRecord::version`] of data that a failover has stranded. No file ever has it.
 pub(crate) const STRANDED: LogIndex = LogIndex(u64::MAX);
 
-/// What a staging directory has of each kind.
+/// A kind of record in a staging directory, with its magic and format version.
 pub(crate) trait Record: Serialize + DeserializeOwned {
     const MAGIC: [u8; 4];
     const VERSION: u32;

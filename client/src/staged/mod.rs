@@ -75,7 +75,7 @@ pub(crate) fn bytes_below(directory: &Path) -> io::Result<u64> {
     Ok(bytes)
 }
 
-/// What a client has staged.
+/// A client's staged files, and their directory.
 #[derive(Debug, Default)]
 struct StagingState {
     /// Made when it is needed first.

@@ -7,7 +7,7 @@ use super::directory::StagedFile;
 use farshore_types::{Attr, SliceId};
 use std::collections::BTreeSet;
 
-/// What to do with the slices that are not committed.
+/// The action for the slices that are not committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Rest {
     /// There are none.

@@ -14,7 +14,7 @@ use std::ops::Deref;
 /// Memory for [`Volume::read_now`], which its caller uses again and again.
 #[derive(Debug, Default)]
 pub struct ReadBuffer {
-    /// What the last part of a read came from.
+    /// The bytes of a block that were last read from the disk cache.
     parts: Vec<u8>,
     /// A read that has several fragments.
     whole: Vec<u8>,
@@ -85,7 +85,7 @@ impl Volume {
         Some(answer)
     }
 
-    /// Reads each block once. What the fragments leave out is zeros.
+    /// Reads each block once. Bytes that no fragment covers are zeros.
     fn collect<'a>(
         &self,
         fragments: &[Fragment],

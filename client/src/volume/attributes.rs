@@ -26,7 +26,7 @@ pub(super) const DIRTY_ATTRIBUTES_MAX: Duration = Duration::from_secs(1);
 /// The reply to an operation, and the index of its log entry.
 type Answer = (Reply, LogIndex);
 
-/// What [`Volume::setattr`] changes; `None` leaves an attribute as it is.
+/// The attributes that [`Volume::setattr`] changes; `None` leaves an attribute as it is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SetAttr {
     pub mode: Option<u16>,

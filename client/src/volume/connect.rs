@@ -150,7 +150,7 @@ pub(super) fn write_options(config: &ClientConfig, buffer_size: u64) -> WriteOpt
     WriteOptions { buffer_size, silence_max: config.call_timeout, cache_whole: config.cache_writes }
 }
 
-/// What the session tells the cluster. The bucket that it writes to first is taken from the bucket's identity object,
+/// Builds the session's description for the cluster. The bucket that the session writes to first is taken from the bucket's identity object,
 /// not from the configuration (law 12). A writer waits for the bucket, at most for `wait`.
 async fn session_info(
     config: &ClientConfig,

@@ -105,7 +105,7 @@ impl Volume {
         FsError::new(FsErrorKind::Unreadable, format!("{path}: block {} cannot be read: {reason}", block.key))
     }
 
-    /// What a read needs of each block, sorted for [`by_block`].
+    /// The block fragments that a read needs, sorted for [`by_block`].
     async fn fragments(&self, inode: &OpenInode, offset: u64, length: usize) -> Result<Vec<Fragment>, FsError> {
         let mut fragments = Vec::new();
         let (mut at, end) = (offset, offset + length as u64);
@@ -145,7 +145,7 @@ impl Volume {
         }
     }
 
-    /// Fetches the bytes of a read of this length, each block once. What the fragments leave out is zeros.
+    /// Fetches the bytes of a read of this length, each block once. Bytes that no fragment covers are zeros.
     async fn fetch(&self, fragments: &[Fragment], length: usize, access: Access) -> Result<Bytes, (BlockRef, BlockError)> {
         if let [Fragment { block, inside, length: all, .. }] = fragments
             && *all as usize == length

@@ -42,7 +42,7 @@ pub(super) async fn run(open: Arc<OpenInodes>, uploads: Arc<Uploads>, session: A
                     any_done |= is_done;
                     next = flushes.try_join_next();
                 }
-                // What failed is tried again with the next tick.
+                // The next tick retries the flushes that failed.
                 if !any_done {
                     continue;
                 }
@@ -65,7 +65,7 @@ pub(super) async fn run(open: Arc<OpenInodes>, uploads: Arc<Uploads>, session: A
     }
 }
 
-/// What to commit of an inode.
+/// The changes to an inode that are due for a commit.
 enum Due {
     Data(FlushScope),
     /// Dirty attributes, and with them all data.

@@ -37,7 +37,7 @@ const AGAIN_MAX: Duration = Duration::from_secs(5);
 /// Mode of a conflict copy if the file's own is not known.
 const UNKNOWN_MODE: u16 = 0o600;
 
-/// What became of staged data.
+/// The outcome of the recovery of staged data.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Recovered {
     /// Files whose data was uploaded and committed, and its size.

@@ -34,7 +34,7 @@ const DESCRIBED_MAX: usize = 32;
 /// Room for the records that are staged with a file's data, in bytes.
 const RECORDS_ROOM: u64 = 1 << 20;
 
-/// What the cluster has been told last.
+/// The last report sent to the cluster.
 #[derive(Debug, Default)]
 struct Report {
     data: Option<StagedData>,
@@ -42,7 +42,7 @@ struct Report {
     is_doubtful: bool,
 }
 
-/// What a client holds, for people.
+/// A summary of the uncommitted data that a client holds, for people.
 struct Holding {
     /// How much it is, and where.
     sentence: String,
@@ -195,7 +195,7 @@ impl StallMonitor {
         Holding { sentence, files, is_staged }
     }
 
-    /// What is to be known of a file when its data is staged. `None` if the file has no name any more: nobody could open it
+    /// Builds the record that is stored with a file's staged data. `None` if the file has no name any more: nobody could open it
     /// after this client has ended.
     async fn describe(&self, inode: &OpenInode, is_cluster_there: &AtomicBool) -> Option<FileRecord> {
         let (ino, failovers) = (inode.ino, self.session.failovers());

@@ -29,7 +29,7 @@ struct Batch {
     has_warned: bool,
 }
 
-/// What is not both on disk and reported yet. The write buffer bounds the data.
+/// The stranded files that are not yet both on disk and reported. The write buffer bounds the data.
 #[derive(Default)]
 pub(super) struct Rescue {
     batches: Vec<Batch>,

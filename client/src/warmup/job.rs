@@ -1,4 +1,4 @@
-//! The work itself. Files are handled side by side, and so are the blocks of a file. What cannot be read is noted, and the work goes on.
+//! The work itself. Files are handled side by side, and so are the blocks of a file. The job records each file or directory that it cannot read, and goes on.
 
 use super::walk::{self, Missed, WalkEntry};
 use super::{CacheAction, CacheFigures, CacheReport, CacheStart, CacheTarget};

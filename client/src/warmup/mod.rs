@@ -17,7 +17,7 @@ const TARGETS_MAX: usize = 1 << 20;
 /// Most blocks that one command handles at once. Each may be in memory.
 const THREADS_MAX: u32 = 1024;
 
-/// What to do with the blocks of files.
+/// The action to take on the blocks of files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum CacheAction {
@@ -37,7 +37,7 @@ pub struct CacheTarget {
     pub path: String,
 }
 
-/// What to begin.
+/// The parameters of a new job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CacheStart {
     pub action: CacheAction,
@@ -58,7 +58,7 @@ pub struct CacheRequest {
     pub start: Option<CacheStart>,
 }
 
-/// What was done. Bytes are those of the files, so that holes count.
+/// A job's progress counters. Bytes are those of the files, so that holes count.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct CacheFigures {
@@ -78,7 +78,7 @@ pub struct CacheFigures {
 #[serde(default)]
 pub struct CacheReport {
     pub figures: CacheFigures,
-    /// What could not be read, since the report before. There may be more.
+    /// Errors about unreadable files and directories since the previous report. There may be more.
     pub errors: Vec<String>,
     /// Whether the work is over, and all errors are reported.
     pub ended: bool,

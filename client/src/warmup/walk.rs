@@ -20,7 +20,7 @@ pub(super) struct WalkEntry {
     pub size: u64,
 }
 
-/// What could not be read.
+/// A path that could not be read, and the error.
 #[derive(Debug)]
 pub(super) struct Missed {
     pub path: Vec<u8>,
@@ -38,7 +38,7 @@ struct Walk {
     next_page: Option<Option<Vec<u8>>>,
 }
 
-/// All files below the targets. What cannot be read is an error, after which the walk goes on.
+/// All files below the targets. A path that cannot be read yields an error, after which the walk goes on.
 pub(super) fn files(volume: &Arc<Volume>, targets: Vec<CacheTarget>) -> impl Stream<Item = Result<WalkEntry, Missed>> + use<> {
     let walk = Walk {
         volume: volume.clone(),

@@ -30,7 +30,7 @@ pub(super) struct Flow {
     copies: [f64; 2],
     /// Bytes of the copies that have ended.
     ended: u64,
-    /// What both halves had moved at the last look.
+    /// Bytes that each half had moved at the last look.
     seen: [u64; 2],
     work: u64,
 }
@@ -52,7 +52,7 @@ impl Flow {
         (0..2).for_each(|half| self.copies[half] += WEIGHT * (copies[half] - self.copies[half]));
         let slower = self.slower() as usize;
         self.work += moved[slower].saturating_sub(self.seen[slower]);
-        // What is moved again after a failure counts again, since the line has carried it.
+        // Bytes that are moved again after a failure count again, since the line has carried them.
         self.seen = moved;
         self.work
     }

@@ -20,7 +20,7 @@ const LISTINGS_MAX: usize = 4;
 /// Most tasks at a time. The worker ignores further leases, which then expire at the cluster.
 const TASKS_MAX: usize = 4096;
 
-/// What a lease is about. Two regions may lack the same block at the same time, and a region's bucket may be replaced while a copy to the
+/// The task that a lease covers. Two regions may lack the same block at the same time, and a region's bucket may be replaced while a copy to the
 /// old one runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Goal {

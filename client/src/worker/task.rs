@@ -127,7 +127,7 @@ impl Memory {
     }
 }
 
-/// What a task has done so far.
+/// A task's progress so far.
 #[derive(Debug)]
 pub(super) struct Progress {
     pub transfer: Arc<Transfer>,
@@ -157,7 +157,7 @@ impl Progress {
     }
 }
 
-/// What a task needs.
+/// The state and resources that a worker's tasks share.
 pub(super) struct Tasks {
     pub volume: String,
     /// As it was when the worker started. Only the regions change, and [`Stores`] knows them.

@@ -124,7 +124,7 @@ impl SliceIds {
             }
             let below = SliceId(range.lowest_in_use());
             let close = (range.end > 0).then(|| self.session.call(Op::CloseSlices { below }));
-            // What is not closed now is closed with the next range.
+            // If the close fails, these ids are closed with the next range.
             let (range_issued, _) = join(self.session.call(Op::AllocSlices { count: RANGE }), OptionFuture::from(close)).await;
             match range_issued {
                 Ok((Reply::Slices { first, count }, _)) => (range.next, range.end) = (first.0, first.0 + u64::from(count)),

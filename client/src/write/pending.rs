@@ -277,7 +277,7 @@ mod tests {
         proptest::collection::vec(prop_oneof![3 => write, 3 => tail, 1 => (0..6usize).prop_map(Step::Commit)], 1..60)
     }
 
-    /// What metadata and bucket would hold after the commits.
+    /// The extents and objects that metadata and bucket would hold after the commits.
     #[derive(Default)]
     struct Committed {
         views: BTreeMap<u32, Vec<ExtentView>>,

@@ -16,7 +16,7 @@ struct Trouble {
     kind: TroubleKind,
 }
 
-/// What a writer does about it.
+/// A writer's response to a bucket's trouble.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TroubleKind {
     /// It waits until the bucket answers, or takes the keys.

@@ -67,7 +67,7 @@ impl KnownTails {
     }
 }
 
-/// What an append takes in.
+/// The slices that an append takes in, and their bytes.
 #[derive(Debug)]
 pub(super) struct TakenIn {
     pub slices: Vec<SliceId>,
@@ -86,7 +86,7 @@ pub(super) struct LastSlice<'a> {
     pub replaced: usize,
 }
 
-/// The known ends of files. What other clients have done since is found out by the commit.
+/// The known ends of files. The commit detects changes that other clients have made since.
 pub(crate) struct Tails {
     blocks: Arc<Blocks>,
     session: Arc<Session>,
@@ -102,7 +102,7 @@ impl Tails {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What an append of `size` bytes to the end of a file, which is at `end`, takes in. `None`: nothing, or it cannot be read now.
+    /// The slices that an append of `size` bytes takes in at `end`, the end of the file. `None` if there are none, or they cannot be read now.
     pub(super) async fn take_in(&self, ino: Ino, end: u64, size: u32) -> Option<TakenIn> {
         if self.session.only_appends() {
             return None;
@@ -149,7 +149,7 @@ impl Tails {
                 let key = BlockKey { slice: id, index: 0, size: data.len() as u32 };
                 tail.slices.push((BlockRef { key, crc32c: crc32c::crc32c(data) }, Some(data.clone())));
             }
-            // What lies before it is not the newest any more, or not at the end.
+            // The earlier slices are no longer the newest, or no longer at the end.
             _ => tail.slices.clear(),
         }
         known.insert(ino, Tail { end: size, ..tail });

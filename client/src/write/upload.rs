@@ -85,7 +85,7 @@ enum UploadError {
     Void,
 }
 
-/// What an upload does after an error.
+/// An upload's response to an error.
 fn trouble(error: &BucketError) -> TroubleKind {
     use BucketError::{BadUrl, Conflict, Corrupt, Full, NotAvailableYet};
     match error {

@@ -33,7 +33,7 @@ async fn a_tree_of_others_is_removed_with_few_questions() {
     let (entries, more) = one.readdir(dir, None, 4096).await.unwrap();
     assert!(entries.len() == NAMES && !more);
     for entry in &entries {
-        // What the kernel asks before it removes a name.
+        // The kernel makes these two requests before it removes a name.
         let parent = one.getattr(dir).await.unwrap();
         assert_eq!(one.lookup(dir, &entry.name).await.unwrap().ino, entry.attr.ino);
         one.unlink(dir, &entry.name).await.unwrap();

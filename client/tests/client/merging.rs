@@ -62,7 +62,7 @@ async fn small_writes_are_merged_and_readers_with_the_file_open_find_the_new_sli
     assert_eq!(reader.getattr(early.ino()).await.unwrap().version, version, "the file is the same");
     let told: Vec<_> = std::iter::from_fn(|| told.try_next()).collect();
     assert!(told.iter().all(|what| *what == Invalidation::Slices(early.ino())), "the kernel keeps its pages: {told:?}");
-    // What no file names any more is deleted.
+    // Blocks that no file refers to any more are deleted.
     let bucket = world.bucket("us-east").await;
     let live: Vec<String> = extents(&world, handle.ino()).iter().map(|extent| format!("/{}_", extent.slice.id)).collect();
     for name in world.blocks("us-east").await {

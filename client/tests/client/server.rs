@@ -195,7 +195,7 @@ impl State {
             .count()
     }
 
-    /// What clients have reported about data that waits.
+    /// The clients' reports of staged data.
     pub fn staged(&self) -> Vec<farshore_meta::StagedReport> {
         self.read(|kv| farshore_meta::staged_reports(kv).unwrap())
     }

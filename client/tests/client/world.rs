@@ -100,7 +100,7 @@ impl World {
         Volume::connect(self.config(region)).await.unwrap()
     }
 
-    /// Puts the bucket of us-east, which `config` names, behind a line with this rate. What does not move for two seconds is silent.
+    /// Puts the bucket of us-east, which `config` names, behind a line with this rate. A connection that moves no bytes for two seconds is silent.
     pub async fn slow_line(&self, config: &mut ClientConfig, bytes_per_second: u64) -> SlowLine {
         let credentials = Credentials::new("access", "secret");
         let (directory, listen) = (self.path("us-east"), "127.0.0.1:0".parse().unwrap());

@@ -1,7 +1,7 @@
 //! Turns what the console sees into events. Pure.
 //!
-//! Each look yields facts, each about one subject. A subject gets an event when its fact is new, has another state, or is gone. What the
-//! console cannot see now is not gone.
+//! Each look yields facts, each about one subject. A subject gets an event when its fact is new, has another state, or is gone. A fact that the
+//! console cannot observe now does not count as gone.
 
 use super::{Event, Events};
 use crate::observe::{RegionProbe, RegionReplication};

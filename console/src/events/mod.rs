@@ -1,4 +1,4 @@
-//! What has changed, and when: the console finds events by comparing what it sees, and keeps the last of them as lines of JSON.
+//! The log of changes and their times: the console finds events by comparing its observations, and keeps the last of them as lines of JSON.
 
 mod facts;
 #[cfg(test)]
@@ -19,7 +19,7 @@ pub const FILE: &str = "events.jsonl";
 const EVENTS_MAX: usize = 10_000;
 /// Most characters of an event's text.
 const TEXT_MAX: usize = 500;
-/// What events are about.
+/// The kinds of events, by topic.
 pub const KINDS: [&str; 7] = ["epoch", "leader", "node", "region", "replication", "operator", "console"];
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,7 +37,7 @@ pub struct Event {
     pub text: String,
     /// The same in all events about one thing, such as the beginning and the end of an outage.
     pub subject: String,
-    /// What that thing is now; `null` if it is over.
+    /// The subject's present state; `null` if it is over.
     pub state: Option<String>,
 }
 

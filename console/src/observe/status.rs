@@ -67,7 +67,7 @@ pub fn merge_status(
     }
 }
 
-/// What clients ask of a region's bucket. A worker reports to every cluster, so the cluster that knows of the most requests counts.
+/// Returns the rates of clients' requests to a region's bucket. A worker reports to every cluster, so the cluster that knows of the most requests counts.
 fn operations(bucket: &str, probes: &[RegionProbe]) -> Vec<OperationSight> {
     let all = probes.iter().flat_map(|probe| &probe.status).flat_map(|status| &status.operations);
     let mut all: Vec<_> = all.filter(|sight| sight.bucket == bucket).cloned().collect();

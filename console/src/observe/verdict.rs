@@ -14,7 +14,7 @@ use std::time::Duration;
 /// A block whose copy fails is a concern once it has been owed for this long. Most succeed at the next attempt.
 const FAILING_SECONDS: f64 = 10.0;
 
-/// What may be wrong with a region, the gravest first.
+/// The possible problems of a region, the gravest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Concern {
     TwoPrimaries,
@@ -137,7 +137,7 @@ fn view_of(concern: Concern, text: String) -> ConcernView {
 
 type Concerns = Vec<(Concern, String)>;
 
-/// What an unfinished handover leaves in a region that was heard `age` seconds ago.
+/// Returns the concern that an unfinished handover leaves in a region that was heard `age` seconds ago.
 fn handover(view: &LagView, line: &RegionLag, age: f64) -> Option<(Concern, String)> {
     let primary = &view.primary;
     if line.role == Role::Fenced.label() {
@@ -264,7 +264,7 @@ fn seen_by(sight: &BucketSight) -> String {
     format!("{}, for {clients} clients in {}", reasons.join(", "), sight.from)
 }
 
-/// What a reason in the clients' reports means. The others are plain words.
+/// Explains a reason code from the clients' reports. The other reasons are plain words already.
 fn meaning(reason: &str) -> &str {
     match reason {
         "denied" => "it refuses their keys",
@@ -286,7 +286,7 @@ fn doubt(line: &RegionLag) -> Option<String> {
     }
 }
 
-/// What is recoverable in the region, and what would be lost if it became primary now. A region that has only a bucket cannot
+/// Describes the region's recoverable point, and the loss if it became primary now. A region that has only a bucket cannot
 /// become primary. Says where only the least is known.
 fn outlook(view: &LagView, line: &RegionLag, doubt: Option<&str>) -> String {
     if line.age_seconds.is_none() {

@@ -34,7 +34,7 @@ const NANOS: u32 = 1_000_000_000;
 /// An extent with its key.
 type Keyed = (Vec<u8>, Extent);
 
-/// What must hold for a commit.
+/// The precondition of a commit.
 #[derive(Clone, Copy)]
 pub(super) enum Precondition<'a> {
     Always,

@@ -1,4 +1,4 @@
-//! Ledgers of regions that have a bucket and no cluster. What such a region owes is shared state (law 15), so its ledger changes
+//! Ledgers of regions that have a bucket and no cluster. The blocks that such a region owes are shared state (law 15), so its ledger changes
 //! while an entry is applied. This crate stores the rows; [`SharedLedgers`] knows what they mean.
 
 use super::{Apply, Fail};

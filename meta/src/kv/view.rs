@@ -45,7 +45,7 @@ fn unbound_empty(range: Bounds<'_>) -> Bounds<'_> {
     }
 }
 
-/// What reads need of a transaction, whether it is a read or a write transaction.
+/// The access to the tables that reads need, from either a read or a write transaction.
 pub(super) trait View {
     fn view(&self) -> Result<(&Tables, &RoTxn<'_, AnyTls>), StorageError>;
 

@@ -1,4 +1,4 @@
-//! What planned and unplanned starts do to ids, sessions and the roster (laws 10, 14, 17, 21, 22).
+//! The effects of planned and unplanned starts on ids, sessions and the roster (laws 10, 14, 17, 21, 22).
 
 use crate::support::*;
 use farshore_meta::kv::{Memory, Store};

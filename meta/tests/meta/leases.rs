@@ -112,7 +112,7 @@ fn law_6_a_recalled_lease_is_taken_by_who_has_waited_whatever_the_entries_times_
     assert_eq!(bob(&mut h, rmdir(Ino::ROOT, "dir")), Err(ErrorKind::Leased), "the holder was not notified before");
     bob(&mut h, recall(Ino::ROOT, "dir")).unwrap();
     assert_eq!(bob(&mut h, rmdir(Ino::ROOT, "dir")), Err(ErrorKind::Leased), "nobody has waited for it");
-    // Between entries of this test lies a millisecond. Whoever sends this one has measured the holder's second.
+    // Between entries of this test lies a millisecond. The sender of this one has measured the holder's second.
     bob(&mut h, take(Ino::ROOT, "dir")).unwrap();
     made(bob(&mut h, make(dir, "new", NewNode::File)));
     // The former holder has no privilege any more.

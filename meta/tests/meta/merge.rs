@@ -80,7 +80,7 @@ impl File {
         self.h.slices(self.ino, 0)
     }
 
-    /// What a reader sees who knows these extents.
+    /// The bytes that a reader sees through these extents.
     fn shown(&self, views: &[ExtentView]) -> Vec<u8> {
         let mut shown = vec![0; 4 * SPAN as usize];
         for view in views {

@@ -1,4 +1,4 @@
-//! What a session may do by its token.
+//! The rights that a token gives a session.
 
 use crate::support::*;
 use farshore_meta::kv::{Memory, Space, Store};

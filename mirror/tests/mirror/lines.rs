@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-/// What has passed over a line.
+/// The beats, batches and snapshot chunks that have passed over a line.
 #[derive(Default)]
 struct Seen {
     beats: usize,

@@ -17,7 +17,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-/// What a token is asked for.
+/// The OAuth scope of a token request.
 const SCOPE: &str = "https://storage.azure.com/.default";
 
 /// The options of a client that sends each request once, through `transport`.

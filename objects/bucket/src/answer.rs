@@ -67,7 +67,7 @@ pub(crate) fn check_conditions(
     Ok(())
 }
 
-/// What a request to read an object gets.
+/// The response to a request to read an object.
 pub(crate) struct GetResponse {
     pub(crate) info: ObjectInfo,
     pub(crate) body: StreamingBlob,

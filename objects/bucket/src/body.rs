@@ -38,7 +38,7 @@ pub(crate) struct Claims {
 pub(crate) struct Received {
     /// `None` if all of the content is in memory.
     sink: Option<Sink>,
-    /// What follows the content of `sink`.
+    /// The bytes in memory that follow the content of `sink`.
     gathered: Vec<Bytes>,
     claims: Claims,
 }

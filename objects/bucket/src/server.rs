@@ -29,7 +29,7 @@ const GRACE: Duration = Duration::from_secs(5);
 /// Pause after a connection could not be accepted, usually for lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// What to serve.
+/// The configuration of a bucket server.
 #[derive(Clone, Debug)]
 pub struct BucketConfig {
     /// The directory of the objects; created if it is missing.

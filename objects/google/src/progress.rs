@@ -46,7 +46,7 @@ struct Sending {
 #[derive(Default)]
 struct Estimate {
     acknowledged: u64,
-    /// What the kernel held when the SDK had last taken a piece.
+    /// The kernel's send backlog when the SDK had last taken a piece.
     backlog: Backlog,
     /// Bytes of that backlog which are counted already. They make room for pieces, which must not count again.
     drained: u64,

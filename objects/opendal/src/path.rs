@@ -18,7 +18,7 @@ pub(crate) fn of_object(target: Target<'_>) -> Result<String, Failure> {
     path.ok_or_else(|| Failure::Final(target.other("OpenDAL takes no name with white space around it")))
 }
 
-/// What the paths of all keys with this prefix begin with.
+/// The common beginning of the paths of all keys with this prefix.
 pub(crate) fn of_prefix(prefix: &str) -> String {
     let mut path = of(prefix);
     if prefix.is_empty() || prefix.ends_with('/') {

@@ -1,4 +1,4 @@
-//! What a bucket does when its service is busy or its line breaks: a caller gets the right answer, or an error that says to try later.
+//! Checks a bucket's behaviour when its service is busy or its line breaks: a caller gets the right answer, or an error that says to try later.
 //!
 //! [`Proxy`] stands in front of the service and breaks the requests that a check chooses. It speaks HTTP/1.1 and HTTP/2, without TLS.
 
@@ -17,10 +17,10 @@ use tokio::net::{TcpListener, TcpStream};
 
 /// Bytes a second of the slow line.
 const RATE: u64 = 30 << 10;
-/// What may stand still. A transfer over the slow line takes twice as long.
+/// The longest time that a connection may be silent. A transfer over the slow line takes twice as long.
 const SILENCE: Duration = Duration::from_secs(1);
 
-/// What happens to a request.
+/// The fault that the proxy injects into a request.
 #[derive(Clone, Copy, Debug)]
 pub enum Fault {
     /// The service has too much to do.
@@ -50,7 +50,7 @@ impl Proxy {
         tokio::spawn(async move {
             while let Ok((client, _)) = listener.accept().await {
                 let next = next.clone();
-                // Whatever breaks here is a broken connection for the client, too.
+                // Any failure here is a broken connection for the client, too.
                 tokio::spawn(async move { drop(pass(client, server, &next).await) });
             }
         });

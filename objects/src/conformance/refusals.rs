@@ -1,4 +1,4 @@
-//! What a bucket says when its service refuses everything, or some of it. The caller opens a bucket with the wrong keys, name or region.
+//! Checks a bucket's errors when its service refuses all requests, or some of them. The caller opens a bucket with the wrong keys, name or region.
 
 use super::{create, pattern, put};
 use crate::{Bucket, BucketError};

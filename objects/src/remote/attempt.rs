@@ -11,12 +11,12 @@ use std::time::Duration;
 const RETRIES_MAX: usize = 3;
 /// The first backoff. Retries wait 50, 100 and 200 ms, each with random jitter of up to the same length.
 const RETRY_WAIT_MIN: Duration = Duration::from_millis(50);
-/// What a request is about.
+/// The bucket and the object that a request addresses.
 #[derive(Clone, Copy)]
 pub struct Target<'a> {
     /// The bucket's URL.
     pub bucket: &'a str,
-    /// What the keys of all objects of the bucket begin with.
+    /// The common prefix of the keys of all objects of the bucket.
     pub prefix: &'a str,
     pub object: &'a str,
 }

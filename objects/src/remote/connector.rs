@@ -38,7 +38,7 @@ const IDLE_MAX: Duration = Duration::from_secs(30);
 const TOS_LOWER_EFFORT: u32 = 0x04;
 /// Linux's priority for bulk traffic, which its queues serve last.
 const PRIORITY_BULK: u32 = 2;
-/// Bytes that the kernel takes from a background connection before it has sent them. Whatever it holds is sent even when the
+/// Bytes that the kernel takes from a background connection before it has sent them. The kernel sends these bytes even when the
 /// request is given up.
 const UNSENT_MAX: u32 = 128 << 10;
 

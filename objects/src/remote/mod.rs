@@ -1,4 +1,4 @@
-//! What all buckets behind a network share, whichever SDK speaks to their service.
+//! The code that all buckets behind a network share, whichever SDK speaks to their service.
 //!
 //! An SDK implements [`Service`]: single attempts with one set of keys, without timeouts and retries of its own. [`bucket`] makes a
 //! [`crate::Bucket`] of that, and so every kind keeps the same contract:

@@ -46,7 +46,7 @@ pub enum Condition<'a> {
     Same(&'a Tag),
 }
 
-/// What is to be written.
+/// The data of a write, with its checksums and its condition.
 #[derive(Clone, Copy)]
 pub struct Upload<'a> {
     pub data: &'a Bytes,

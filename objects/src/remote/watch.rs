@@ -1,7 +1,7 @@
 //! Ends requests whose connection is silent. Others may take as long as they need.
 //!
 //! [`Watch::during`] looks at the connection in regular steps. A step is silent if no byte arrived and the other end acknowledged
-//! none. What a socket took is no progress: a kernel takes megabytes for an endpoint that has died.
+//! none. Bytes that a socket has only accepted are no progress: a kernel takes megabytes for an endpoint that has died.
 
 use super::line::Gauge;
 use crate::transfer::Transfer;
@@ -19,7 +19,7 @@ tokio::task_local! {
     static USED: Arc<Mutex<Option<Used>>>;
 }
 
-/// What a connection has moved so far, in bytes.
+/// The bytes that a connection has moved so far.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Moved {
     pub received: u64,
@@ -87,7 +87,7 @@ impl Watch {
         let now = gauge.moved();
         let before = match &self.seen {
             Some((seen, moved)) if Arc::ptr_eq(seen, &gauge) => *moved,
-            // What the connection moved before this request is not the request's.
+            // Bytes that the connection moved before this request do not count for the request.
             _ => {
                 self.seen = Some((gauge, now));
                 return true;

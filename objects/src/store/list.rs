@@ -11,7 +11,7 @@ use super::{Store, StoreError, read};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
-/// What to list.
+/// The parameters of a listing.
 #[derive(Clone, Copy, Debug)]
 pub struct ListRequest<'a> {
     /// Only keys that start with this.

@@ -38,18 +38,18 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
 
-/// Number of locks that the keys are hashed to. Whoever writes or reads a key waits for the fsync of a writer with the same lock.
+/// Number of locks that the keys are hashed to. A writer or reader of a key waits for the fsync of a writer with the same lock.
 const KEY_LOCKS: usize = 4096;
 /// Most directories remembered as durable. At the limit the store forgets them all, which costs one more fsync for each.
 const DURABLE_DIRECTORIES_MAX: usize = 65_536;
-/// The file that marks a directory as a store and names its version. Whoever replaces or removes an object in a shared directory holds a
+/// The file that marks a directory as a store and names its version. A process that replaces or removes an object in a shared directory holds a
 /// lock on it meanwhile.
 const MARKER_NAME: &str = ".farshore-bucket";
 const MARKER: &[u8] = b"farshore bucket directory, version 1\n";
 const LOCK_NAME: &str = ".lock";
 const TEMPORARY_NAME: &str = ".tmp";
 
-/// Who else may use the directory at the same time.
+/// The other processes that may use the directory at the same time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sharing {
     /// Nobody.

@@ -20,7 +20,7 @@ const MARK: u8 = b'=';
 /// Stands for a directory whose name is empty.
 const EMPTY: &[u8] = b"%";
 
-/// What a file name in the store's directory means.
+/// The part of a key that a file name in the store's directory stands for.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Part {
     Object(String),

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
 
-/// What may stand still. A transfer at [`RATE`] takes four times as long.
+/// The longest time that a connection may be silent. A transfer at [`RATE`] takes four times as long.
 const SILENCE: Duration = Duration::from_secs(1);
 const RATE: u64 = 100 << 10;
 const BYTES: usize = 400 << 10;

@@ -135,7 +135,7 @@ fn worker_state(slots: u32, leases: u32) -> &'static str {
     }
 }
 
-/// What a ledger's own rows say.
+/// Builds a ledger's view from its own rows.
 fn ledger_view(ledger: &dyn KvRead, now_us: u64) -> Result<LedgerView, StorageError> {
     let (counters, now) = (farshore_syncer::counters(ledger)?, farshore_syncer::control_time(ledger)?);
     let owed = |class| counters.owed.get(&class).copied().unwrap_or_default();

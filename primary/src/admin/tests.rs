@@ -35,7 +35,7 @@ async fn calls_can_be_repeated_and_are_refused_with_a_reason() {
     assert_eq!(node.admin.answer(pause(60)).await, AdminAnswer::NotLeader { leader: None });
 }
 
-/// What the outputs of a node say about its cluster.
+/// The state of a node's cluster, as the node's outputs report it.
 #[derive(Debug, PartialEq, Eq)]
 struct Said {
     /// The volume's newest epoch and primary, in the node's health, in the lag and in the volume's view.

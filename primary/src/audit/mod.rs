@@ -111,7 +111,7 @@ impl AuditLog {
         unread.read(|record| record.time_us >= since_us && below.is_none_or(|top| record.event.is_below(top)))
     }
 
-    /// What `status` is to say about this log.
+    /// The notice for `status` if records are missing in this log.
     pub(crate) fn notice(&self, node: &str) -> Option<String> {
         let (count, why) = &*locked(&self.lost);
         (*count > 0).then(|| format!("{count} records are missing in the audit log of {node}: {why}"))

@@ -8,7 +8,7 @@ use farshore_wire::v1::completion::Result as Done;
 const US: RegionId = RegionId(0);
 const EU: RegionId = RegionId(1);
 
-/// What a worker in the region of the node offers for each bucket.
+/// The offer of a worker in the node's region, with `slots` for each bucket.
 fn offer(slots: u32) -> Offer {
     Offer { region: US, capacity: v1::Capacity { slots, regions: vec![] } }
 }

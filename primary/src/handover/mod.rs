@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 /// Why a voter refuses a lease.
 pub const OUTBID: &str = "it has voted for a failover";
 
-/// What a node knows about handovers besides its state.
+/// A node's in-memory knowledge of handovers, besides its replicated state.
 #[derive(Debug, Default)]
 pub struct Memory {
     pub gate: Gate,
@@ -36,7 +36,7 @@ pub struct Memory {
     pub leased_us: LocalTime,
     /// Whether a voter answered the last request for a lease with [`OUTBID`].
     pub outbid: bool,
-    /// What an operator should know of the witness, or of automatic failover.
+    /// A notice for the operator about the witness, or about automatic failover.
     pub witness_notice: Option<String>,
 }
 

@@ -1,4 +1,4 @@
-//! What `status` says about a cluster's part in handovers (law 28).
+//! The notices in `status` about a cluster's part in handovers (law 28).
 
 use super::Memory;
 use farshore_types::{ClusterId, LocalTime, Role, VolumeRecord};

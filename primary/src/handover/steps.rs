@@ -28,7 +28,7 @@ pub enum Step {
     },
 }
 
-/// What a leader has seen besides its state.
+/// A leader's observations besides its state.
 #[derive(Clone, Debug, Default)]
 pub struct Seen {
     /// For a new entry.
@@ -41,7 +41,7 @@ pub struct Seen {
     pub voided: Vec<EpochId>,
 }
 
-/// What the cluster `own` does by itself.
+/// The next step that the cluster `own` takes by itself, if one is due.
 pub fn due(kv: &dyn KvRead, own: ClusterId, seen: &Seen) -> Result<Option<Step>, StorageError> {
     let header = farshore_meta::header(kv)?;
     if let Some(after) = fork(kv)? {

@@ -51,7 +51,7 @@ impl AwayClients {
         self.clients.get(&session).map(|away| away.heard_us)
     }
 
-    /// What each of them holds open.
+    /// The inodes that each absent client holds open.
     pub fn opens(&self) -> impl Iterator<Item = (SessionId, &BTreeSet<Ino>)> {
         self.clients.iter().map(|(session, away)| (*session, &away.opens))
     }

@@ -90,7 +90,7 @@ impl Table {
     }
 }
 
-/// What all clients of a node may have cached.
+/// The inodes that each client of a node may have cached.
 #[derive(Debug, Default)]
 pub(super) struct CacheTracker {
     /// Answers since `turned_us`, and in the period before that.

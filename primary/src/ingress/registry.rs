@@ -1,6 +1,6 @@
 //! The leader's memory of its clients: who is connected, which inodes they hold open, and which invalidations wait for them.
 //!
-//! A new leader starts without this memory, and clients report their part when they reconnect. What a client holds open is kept
+//! A new leader starts without this memory, and clients report their part when they reconnect. A client's open inodes are kept
 //! when its connection ends, since it may come back ([`AwayClients`]). A slow client never delays the others: its invalidations
 //! wait in a bounded set, and past the bound it must drop all its caches.
 

@@ -267,7 +267,7 @@ async fn open_writer(
     }
 }
 
-/// What wakes the task of a client's stream.
+/// The event that wakes the task of a client's stream.
 enum Turn {
     Frame(Option<ClientFrame>),
     Touched,

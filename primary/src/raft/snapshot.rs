@@ -5,7 +5,7 @@
 //! starting node reads only their headers. [`Checkpoints::prove`] verifies the rest while the node serves, and the log is not
 //! purged before that.
 //!
-//! A peer or a mirror may take hours for a checkpoint. Whoever holds a clone of its [`SnapshotBody`] can read it to its end, also after
+//! A peer or a mirror may take hours for a checkpoint. The holder of a clone of its [`SnapshotBody`] can read it to its end, also after
 //! newer ones have replaced it.
 
 use super::machine::Observer;
@@ -117,7 +117,7 @@ impl CheckpointError {
     }
 }
 
-/// What is known about a stored checkpoint's bytes.
+/// The verification status of a stored checkpoint's bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Proof {
     /// An earlier process left it, and only its header was read.
@@ -215,7 +215,7 @@ impl Checkpoints {
         kept.first().filter(|_| enough).and_then(|kept| kept.meta.last_log_id).map(|id| id.index)
     }
 
-    /// openraft's indices of the checkpoints that somebody takes. Whoever does needs the log after them.
+    /// openraft's indices of the checkpoints that are being read. Each reader needs the log after its checkpoint.
     pub fn in_use(&self) -> Vec<u64> {
         let (kept, replaced) = (self.kept(), self.replaced());
         let used = kept.iter().chain(&*replaced).filter(|checkpoint| checkpoint.body.is_in_use());

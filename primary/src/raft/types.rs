@@ -55,7 +55,7 @@ pub type LogId = openraft::LogId<LeaderId>;
 pub type Membership = openraft::Membership<u64, Member>;
 /// A membership, and the log position of the entry that set it.
 pub type StoredMembership = openraft::StoredMembership<LeaderId, u64, Member>;
-/// What a Raft entry carries.
+/// The payload of a Raft entry.
 pub type EntryPayload = openraft::EntryPayload<Payload, u64, Member>;
 /// A Raft entry.
 pub type Entry = openraft::Entry<LeaderId, EntryPayload>;
@@ -150,7 +150,7 @@ pub enum Refusal {
     CannotRewind,
 }
 
-/// What a local entry did, or a shared one in the ledger of a region that has only a bucket; the fields are those of
+/// The outcome of a local entry, or of a shared one in the ledger of a region that has only a bucket; the fields are those of
 /// [`farshore_syncer::LocalOutcome`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LocalAnswer {

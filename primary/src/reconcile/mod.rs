@@ -32,7 +32,7 @@ const ROUND: Duration = Duration::from_millis(100);
 /// The caller that changes the members should finish the change. The leader finishes it after this long.
 const HALF_CHANGED_US: u64 = 2_000_000;
 
-/// What a node remembers between rounds.
+/// A node's state between rounds.
 #[derive(Default)]
 struct Memory {
     checkpoint_us: LocalTime,
@@ -40,13 +40,13 @@ struct Memory {
     lead: Option<Lead>,
 }
 
-/// What a leader remembers between rounds.
+/// A leader's state between rounds.
 struct Lead {
     tenure: Tenure,
     plan: plan::Memory,
     /// The same for each region that has only a bucket.
     regions: BTreeMap<RegionId, plan::Memory>,
-    /// What the clients were last sent.
+    /// The last `Nodes` message that the clients were sent.
     announced: Option<v1::Nodes>,
     half_changed: Option<LocalTime>,
 }
@@ -98,7 +98,7 @@ async fn round(node: &Arc<Node>, memory: &mut Memory) -> Result<(), ProposeError
         node.registry.stopped("the cluster has taken this node out");
     }
     if !node.consensus.is_leader() {
-        // The next leader hears of the mirrors itself. What this one knows of them gets old.
+        // The next leader hears of the mirrors itself. This node's statuses of them would go stale.
         node.observations.mirrors().clear();
         if memory.lead.take().is_some() {
             let refusal = not_leader(node.consensus.leader_address().await);

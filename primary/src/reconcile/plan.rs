@@ -53,7 +53,7 @@ pub enum Command {
     MarkUnlessHeld { mirror: ClusterId, entry: RaftIndex },
 }
 
-/// What the leader knows of its clients, whether they are connected or not.
+/// The leader's knowledge of its clients, whether they are connected or not.
 pub trait Clients: Sync {
     /// When this leader last heard a session; `None` if it never did.
     fn last_heard(&self, session: SessionId) -> Option<LocalTime>;
@@ -63,7 +63,7 @@ pub trait Clients: Sync {
     fn take_recalled(&self) -> BTreeSet<SessionId>;
 }
 
-/// What a leader knows besides the state.
+/// A leader's observations besides the state.
 pub struct Observed<'a> {
     /// On its boot clock, in microseconds.
     pub now: LocalTime,
@@ -88,7 +88,7 @@ impl Observed<'_> {
     }
 }
 
-/// What a leader remembers between rounds.
+/// The state that a leader's reconcilers keep between rounds.
 #[derive(Debug)]
 pub struct Memory {
     leads_since: LocalTime,
@@ -130,9 +130,9 @@ impl Memory {
 /// A reconciler returns the commands that are due. Those about a ledger find its rows in the local space.
 pub type Reconciler = fn(&dyn KvRead, &Observed<'_>, &mut Memory) -> Result<Vec<Command>, StorageError>;
 
-/// What every cluster's leader runs for its own region. They run in this order, and each sees the changes of the one before it.
+/// The reconcilers that every cluster's leader runs for its own region. They run in this order, and each sees the changes of the one before it.
 pub const REGION: [Reconciler; 6] = [tick, owe_history, commit_floor, allow_deletions, trim, full_sync];
-/// What the primary's leader runs after [`REGION`], in the same way.
+/// The reconcilers that the primary's leader runs after [`REGION`], in the same way.
 pub const PRIMARY: [Reconciler; 6] =
     [raise_version, mark_roster, expire_sessions, purge_orphans, let_go_of_buckets, sweep_ledgers];
 
@@ -319,7 +319,7 @@ pub fn purge_orphans(kv: &dyn KvRead, observed: &Observed<'_>, memory: &mut Memo
     let (mut free, mut waiting) = (vec![], vec![]);
     for ino in page {
         let of = holders.get(&ino).into_iter().flatten().map(heard);
-        // The session of a reader is not in the state. What it has open is kept for a lease.
+        // The session of a reader is not in the state. Its open inodes are kept until it has been silent for a lease.
         match of.filter(|(heard, session)| sessions.contains(session) || !observed.is_silent(*heard)).max() {
             None => free.push(ino),
             Some((heard, session)) if observed.is_silent(heard) => waiting.push((heard, session)),
@@ -334,7 +334,7 @@ pub fn purge_orphans(kv: &dyn KvRead, observed: &Observed<'_>, memory: &mut Memo
     } else if waiting.len() > HELD_MAX {
         ends.extend(waiting.into_iter().min());
     }
-    // What these sessions hold is free in the next round.
+    // The inodes that these sessions hold are free in the next round.
     memory.orphan_hint = !ends.is_empty();
     let mut commands: Vec<Command> = ends.into_iter().map(|(heard, session)| Command::Expire { session, heard }).collect();
     if !free.is_empty() {

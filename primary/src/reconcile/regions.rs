@@ -12,7 +12,7 @@ use farshore_types::ControlTime;
 pub const PAUSED_TICK_US: u64 = 60_000_000;
 pub const IDLE_TICK_US: u64 = 3_600_000_000;
 
-/// What the primary's leader runs for each region that has only a bucket, in the same way as [`super::plan::REGION`]. For such a
+/// The reconcilers that the primary's leader runs for each region that has only a bucket, in the same way as [`super::plan::REGION`]. For such a
 /// region no floor is proposed, since apply commits it, and its deletions follow the floors of the roster.
 pub const DATA_REGION: [Reconciler; 3] = [tick, owe_history, full_sync];
 
@@ -21,7 +21,7 @@ pub const DATA_REGION: [Reconciler; 3] = [tick, owe_history, full_sync];
 pub fn tick(ledger: &dyn KvRead, observed: &Observed<'_>, memory: &mut Memory) -> Result<Vec<Command>, StorageError> {
     let ends = [farshore_syncer::pause(ledger)?.map(|pause| pause.until), farshore_syncer::limit(ledger)?.map(|it| it.until)];
     if ends != memory.ends {
-        // A pause or a limit began, or ended early. What was measured before does not count for it.
+        // A pause or a limit began, or ended early. Time that was measured before does not count for it.
         memory.ends = ends;
         memory.ticked_us = observed.now;
     }

@@ -28,7 +28,7 @@ const LEASE_US: u64 = 60_000_000;
 /// Between two full syncs.
 const WEEK_US: u64 = 7 * 86_400_000_000;
 
-/// What a leader has heard: clients with their time, who holds what open, and whose directories others want.
+/// A leader's knowledge of clients: when it last heard each, the holders of open inodes, and the sessions whose directories others want.
 #[derive(Clone, Default)]
 pub(super) struct Heard {
     heard: BTreeMap<SessionId, LocalTime>,

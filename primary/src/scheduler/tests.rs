@@ -1,4 +1,4 @@
-//! What a worker's answers become.
+//! The ledger entries that a worker's answers become.
 
 use super::*;
 use farshore_types::{BucketId, SliceId};

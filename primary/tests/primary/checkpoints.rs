@@ -74,7 +74,7 @@ fn law_25_the_older_checkpoint_taken_once_more_is_not_another_one() {
     fs::write(&path, b"damaged").unwrap();
     let found = Checkpoints::in_directory(&directory).unwrap();
     assert!(found.all().len() == 1 && found.lost_one());
-    // What is stored may be behind what is applied.
+    // The stored state may be behind the last applied entry.
     set_last_applied(&store, 1);
     found.take(&store).unwrap();
     assert!(found.all().len() == 1 && found.lost_one());

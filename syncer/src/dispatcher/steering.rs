@@ -1,4 +1,4 @@
-//! What the leader and operators see of a dispatcher, and how operators steer it.
+//! A dispatcher's figures for the leader and operators, and the controls by which operators steer it.
 
 use super::Dispatcher;
 use crate::ledger::deletions::deletable;

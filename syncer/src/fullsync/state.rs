@@ -199,7 +199,7 @@ fn shortened(finding: &Finding) -> Finding {
     }
 }
 
-/// What a finding means in the current state; `None` if it no longer applies.
+/// Classifies a finding against the current state; `None` if it no longer applies.
 fn judge(
     ledger: &mut Ledger<'_, '_>,
     finding: &Finding,
@@ -220,11 +220,11 @@ fn judge(
     }))
 }
 
-/// What an object means that is no block of a live slice. Clients that are killed leave objects that they have not committed, and so do
+/// Classifies an object that is no block of a live slice. Clients that are killed leave objects that they have not committed, and so do
 /// uploads that are repeated under new ids. Once nobody can commit such an object any more, it is deleted like a dropped block's.
 ///
 /// It counts as dropped by the present entry. So it waits until no cluster can go back to a state in which its session was open (law 14).
-/// A mirror that is late judges by its own state: what was used up there, is so in every later one.
+/// A mirror that is late judges by its own state: a slice id that is used up there is used up in every later state.
 fn judge_unknown(
     ledger: &mut Ledger<'_, '_>,
     block: BlockKey,

@@ -157,7 +157,7 @@ pub enum Credentials {
     File(PathBuf),
     /// The variables `PREFIX_ACCESS_KEY` and `PREFIX_SECRET_KEY`.
     Env(String),
-    /// What the cloud's own tools use on the machine: variables, profiles, or the machine's role.
+    /// The credentials that the cloud's own tools use on the machine: variables, profiles, or the machine's role.
     Chain,
     /// A token file, which has keys by the URLs of buckets. Only [`Topology::of_volume`] has this.
     Token(PathBuf),

@@ -116,7 +116,7 @@ fn check_format(top: &Section) -> Result<(), TopologyError> {
     }
 }
 
-/// What a volume has unless it says otherwise.
+/// The settings that a volume has unless its own section overrides them.
 #[derive(Clone, Copy, Default)]
 struct Defaults {
     trash_days: u32,

@@ -45,7 +45,7 @@ pub fn features(tree: &str) -> BTreeMap<String, BTreeSet<String>> {
     all
 }
 
-/// What `tests` turns on beyond the features that the same packages have for `users`.
+/// Returns a complaint for each feature that `tests` turns on beyond those that the same packages have for `users`.
 pub fn more_features(users: &BTreeMap<String, BTreeSet<String>>, tests: &BTreeMap<String, BTreeSet<String>>) -> Vec<String> {
     let more = |package: &String, own: &BTreeSet<String>| -> Vec<String> {
         let found = tests.get(package).into_iter().flat_map(|all| all.difference(own));

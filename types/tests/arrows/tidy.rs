@@ -16,7 +16,7 @@ const SHORT_PAGES: [(&str, usize); 1] = [("docs/PERFORMANCE.md", 60)];
 const NOT_OURS: [&str; 3] = ["LICENSE", "Cargo.lock", "console/assets/vendor/uPlot.iife.min.js"];
 const DECISIONS: &str = "docs/decisions/";
 const RESULTS: &str = "bench/results/";
-/// What the scripts in `bench` write after DATE-COMMIT into the names of their results.
+/// The suffixes that the scripts in `bench` put after DATE-COMMIT in the names of their results.
 const RUNS: [&str; 3] = ["", "-data", "-lines"];
 
 /// Forbidden text, the correction, and the paths that the rule is for.

@@ -49,7 +49,7 @@ const AGED: [Work; 3] = [
 /// Copies from one region's bucket to the other's.
 const COPIES: [Work; 2] =
     [work("copy-4MiB", "blocks of 4 MiB, MB/s", Unit::Megabytes), work("copy-4KiB", "blocks of 4 KiB, MB/s", Unit::Megabytes)];
-/// Who does the work: Farshore, the peer that it is compared with, and others.
+/// The systems that are measured: Farshore, the peer that it is compared with, and others.
 const ON_FILES: [&str; 3] = ["farshore", "juicefs", "plain"];
 const ON_COPIES: [&str; 2] = ["worker", "rclone"];
 const ON_AGED: [&str; 2] = ["written", "fresh"];

@@ -14,7 +14,7 @@ pub static AZURITE: LazyLock<Option<Cloud>> = LazyLock::new(Cloud::azure);
 
 /// Bytes a second of the slow line.
 const RATE: usize = 64 << 10;
-/// What may stand still. A transfer over the slow line takes twice as long.
+/// The longest time that a connection may stand still. A transfer over the slow line takes twice as long.
 const SILENCE: Duration = Duration::from_secs(2);
 
 pub fn impatient() -> Connections {

@@ -1,4 +1,4 @@
-//! What a cluster's leader does by itself, as `farshore-mirror` does it: gossip, the tail, and the steps of a handover.
+//! The background work of a cluster's leader, as `farshore-mirror` does it: gossip, the tail, and the steps of a handover.
 
 use super::world::{CLUSTERS, World, id};
 use super::{Checked, Fault};

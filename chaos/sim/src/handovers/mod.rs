@@ -43,7 +43,7 @@ pub enum Fault {
     PageDropped,
 }
 
-/// What happened in a world.
+/// The trace and the events of one simulated world.
 #[derive(Debug, Default)]
 pub struct Report {
     pub trace: Vec<String>,

@@ -4,7 +4,7 @@
 //! it stands for: whoever changes a condition there changes it here. A cluster is one process whose commits are atomic and durable, which is
 //! what its Raft provides. The simulator runs the real nodes.
 //!
-//! The network has no state of its own. Whatever was once sent can arrive at any later step, any number of times, or never. That covers loss,
+//! The network has no state of its own. A message that was once sent can arrive at any later step, any number of times, or never. That covers loss,
 //! delay, duplication, reordering and every cut. A region that is lost or paused takes no step. Nothing here proves liveness.
 
 pub mod operator;

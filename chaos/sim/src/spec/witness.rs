@@ -70,7 +70,7 @@ pub enum Fact {
 
 pub const VIOLATIONS: &[Fact] = &[Fact::TwoWriters, Fact::LateAnswer];
 
-/// What a cluster asks the voters for.
+/// A cluster's request to the voters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Question {
     Lease,
@@ -122,9 +122,9 @@ struct Poll {
     failovers: u8,
     /// A bit for each voter that has agreed.
     agreed: u8,
-    /// What the cluster has read in the object, until it swaps.
+    /// The promise that the cluster has read in the object, until it swaps.
     read: Option<Promise>,
-    /// What is left of the lease, or of the wait, which begins with a majority.
+    /// The remaining time of the lease, or of the wait, which begins with a majority.
     left: u8,
 }
 
@@ -300,7 +300,7 @@ impl Witness {
         }
     }
 
-    /// What a voter that has promised `old` has promised after it agreed; `None` if it refuses.
+    /// Returns a voter's promise after it has agreed, given its earlier promise `old`; `None` if it refuses.
     fn agree(&self, old: Promise, question: Question, asked: Promise) -> Option<Promise> {
         match question {
             Question::Lease => old.ballot().allows(asked.0.into()).then_some(old),

@@ -50,7 +50,7 @@ struct Report {
     dry_run: bool,
     common_index: LogIndex,
     entries_undone: u64,
-    /// What the region's bucket lacked at the start, and what it was owed until it had caught up. A dry run does not know it.
+    /// The bytes that the region's bucket lacked at the start, plus those that became owed to it until it had caught up. A dry run does not know them.
     bytes_diverged: Option<u64>,
     bytes_moved: u64,
     manifest: Summary,

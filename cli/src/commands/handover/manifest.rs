@@ -141,7 +141,7 @@ async fn dismiss(args: &DismissArgs, losses: &Losses<'_>, clusters: &Clusters) -
     Ok(())
 }
 
-/// What to do next about the manifest.
+/// Returns the commands that the operator should run next for the manifest.
 pub fn advice(losses: &Losses<'_>, exported: Exported) -> String {
     let volume = &losses.survey.record.name;
     if exported == Exported::Doubtful {

@@ -81,10 +81,10 @@ pub async fn run(
     Ok(())
 }
 
-/// What the survey alone says.
+/// Builds the report from the survey alone.
 fn outline(survey: &Survey, target: &Standing, force: bool) -> Report {
     let reach = |standing: &Standing| {
-        // What a primary has heard is from its time as a mirror.
+        // A primary's `heard` index dates from its time as a mirror.
         let heard = standing.leader.as_ref().and_then(|leader| leader.heard).filter(|_| !standing.role.is_primary());
         survey.newest.reach(standing.applied.max(heard.unwrap_or_default()), &standing.lineage)
     };

@@ -1,4 +1,4 @@
-//! What the clusters have said at one moment. The lineage with the highest rank says who is the primary (law 8).
+//! The clusters' answers at one moment. The lineage with the highest rank says who is the primary (law 8).
 
 use crate::error::CliError;
 use farshore_types::{ClusterId, Lineage, VolumeRecord};

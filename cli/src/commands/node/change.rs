@@ -24,7 +24,7 @@ const SILENT_MAX: Duration = Duration::from_secs(60);
 /// How long a removed node of this machine may take to end by itself.
 const ENDS_WITHIN: Duration = Duration::from_secs(20);
 
-/// What was done.
+/// The result of a membership change.
 #[derive(Debug, Serialize)]
 pub struct Report {
     region: String,
@@ -32,7 +32,7 @@ pub struct Report {
     removed: Option<String>,
     /// The members afterwards.
     members: MembersView,
-    /// What became of the removed node's process.
+    /// A sentence that says whether the removed node's process has ended.
     #[serde(skip)]
     ended: Option<String>,
 }

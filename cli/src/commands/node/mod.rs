@@ -52,7 +52,7 @@ struct RunArgs {
     world: WorldArgs,
 }
 
-/// What the verbs that change a cluster have in common.
+/// The common arguments of the verbs that change a cluster.
 #[derive(Debug, clap::Args)]
 pub struct ChangeArgs {
     #[command(flatten)]

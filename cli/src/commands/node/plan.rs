@@ -10,7 +10,7 @@ pub struct MemberChange {
     pub remove: Option<u64>,
 }
 
-/// What to do now.
+/// The next step of a membership change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
     /// Ask the leader to add the node as a learner.

@@ -285,7 +285,7 @@ impl Directory {
         let device = fs::metadata(&self.path)?.dev();
         self.device.get_or_init(|| device);
         let opened = Arc::new(Opened { files: DiskCache::new(blocks, files, self.counters.clone()), space });
-        // What was open before is closed after the lock is free, because readers take it.
+        // The previous `Opened` is dropped after the lock is free, because readers take the lock.
         let _before = self.lock().replace(opened.clone());
         Ok(opened)
     }
@@ -321,7 +321,7 @@ impl Directory {
         }
     }
 
-    /// What is wrong with the directory, for people. Also updates its metric.
+    /// Describes the directory's problem, if any, for people. Also updates its metric.
     pub fn trouble(&self) -> Option<String> {
         let shown = self.path.display();
         let reason = |queue: &IoQueue| queue.health(|health, _| health.reason().map(str::to_owned));

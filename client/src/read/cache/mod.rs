@@ -104,7 +104,7 @@ impl BlockCache {
         }
     }
 
-    /// What is wrong with the directories, for people.
+    /// Describes the directories' problems, if any, for people.
     pub fn trouble(&self) -> Option<String> {
         let troubles: Vec<String> = self.directories.iter().filter_map(|directory| directory.trouble()).collect();
         (!troubles.is_empty()).then(|| troubles.join("; "))

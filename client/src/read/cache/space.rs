@@ -4,7 +4,7 @@
 //! There is no index. The directory itself says which blocks there are, and the access time of a block's file says when any client
 //! has used it. Only the sum of their sizes is kept, in [`Usage`].
 //!
-//! Room is made before a block is written. What goes are the least recently used blocks of a random sample. Writes that run at the
+//! Room is made before a block is written. Eviction removes the least recently used blocks of a random sample. Writes that run at the
 //! same time, [`WRITES_MAX`](super::directory::WRITES_MAX) for each client, may use the free space by as much as they write.
 
 use super::figures::Figures;
@@ -32,7 +32,7 @@ const SLACK_PART: u64 = 64;
 pub(super) struct Limits {
     /// Largest size of all blocks and of staged data, in bytes.
     pub size: u64,
-    /// What the disk keeps free.
+    /// The space that stays free on the disk.
     pub free: FreeSpace,
     /// Most blocks whose files stay open.
     pub open_files: usize,
@@ -52,7 +52,7 @@ pub(super) struct Space {
     limits: Limits,
     usage: Usage,
     staged: AtomicU64,
-    /// What could be written without an eviction when the limits were looked at last, in bytes.
+    /// The room for writes without an eviction at the last check of the limits, in bytes.
     room: AtomicU64,
     open: Arc<OpenFiles>,
     /// Locked by the thread that makes room.
@@ -73,7 +73,7 @@ impl Space {
         self.usage.is_there()
     }
 
-    /// Whether a block fits without an eviction, as far as is known without a look at the disk. What an eviction frees beyond need does not
+    /// Whether a block fits without an eviction, as far as is known without a look at the disk. The slack that an eviction frees does not
     /// count: a full cache has no room.
     pub fn has_room(&self, key: &BlockKey) -> bool {
         self.room.load(Ordering::Relaxed) >= occupied(key).saturating_add(self.limits.size / SLACK_PART)

@@ -33,7 +33,7 @@ const ABANDONED_AFTER: Duration = Duration::from_secs(3600);
 
 type Counts = [u64; FAN_OUT];
 
-/// What a block takes on the disk, in bytes.
+/// The space that a block takes on the disk, in bytes.
 pub(super) fn occupied(key: &BlockKey) -> u64 {
     file_bytes(key).next_multiple_of(PAGE)
 }

@@ -136,7 +136,7 @@ impl MetadataCache {
         is_current.then(|| attr.clone())
     }
 
-    /// If the program goes through the names of the directory in order, returns the one before `name`. What follows it should be
+    /// If the program goes through the names of the directory in order, returns the one before `name`. The names after that one should be
     /// listed, unless `name` was a moment ago.
     pub fn list_after(&self, dir: Ino, name: &[u8], moment: Moment) -> Option<Vec<u8>> {
         let mut state = self.state();

@@ -8,7 +8,7 @@
 //! The cache has no clock, never waits and sends no requests. Callers pass the time ([`Moment`]) and report what arrives.
 //!
 //! There is one rule of freshness: **an answer may be used until the client learns of a later change**. Each query to
-//! the cluster is sent at a [`Mark`], and the cache does not rely on an answer that crossed a change. What is *shown*
+//! the cluster is sent at a [`Mark`], and the cache does not rely on an answer that crossed a change. An answer that is *shown*
 //! to programs is also at most [`AGE_MAX`] old: the cache shows it only if a message from the cluster arrived within
 //! [`CONTACT_AGE_MAX`], and the kernel keeps it for [`KERNEL_TTL`]. After a silence of a session lease nothing may be used
 //! (law 11).

@@ -84,7 +84,7 @@ fn joined(mut ranges: Vec<ChunkRange>, gap: u32) -> Vec<ChunkRange> {
     apart
 }
 
-/// The ranges of the chunk that the merged extent gets. What lies between them is neither uploaded nor changed. Holes are bytes that
+/// The ranges of the chunk that the merged extent gets. The gaps between them are neither uploaded nor changed. Holes are bytes that
 /// read as zeros, except at the bottom of the list, where nothing shows through them.
 pub(super) fn ranges(views: &[ExtentView], run: &Range<usize>, block_size: u32) -> Result<Vec<ChunkRange>, LayoutError> {
     let covered = joined(views[run.clone()].iter().flat_map(|view| view.ranges.clone()).collect(), 0);

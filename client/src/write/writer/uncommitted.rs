@@ -1,4 +1,4 @@
-//! What a writer has that is not committed yet: for readers, for `stat`, and for the staging directory.
+//! Views of a writer's uncommitted changes: for readers, for `stat`, and for the staging directory.
 
 use super::Writer;
 use crate::write::pending::PendingSlice;

@@ -135,7 +135,7 @@ fn membership() -> Membership {
     Membership::new(vec![BTreeSet::from([1, 2])], nodes).unwrap()
 }
 
-/// What the leader, node 2, sends to node 1, whose log is empty.
+/// The Raft messages that the leader, node 2, sends to node 1, whose log is empty.
 pub fn raft() -> Named {
     let proposal =
         |entry: &SharedEntry| EntryPayload::Normal(Payload(Proposal::Shared(farshore_meta::encode_entry(entry)).encode()));
@@ -210,7 +210,7 @@ pub fn changelog() -> Named {
         nodes: vec!["h:1".into()],
         ..Default::default()
     };
-    // What LZ4 makes of entries may change with its version; wire/src/batch.rs shows that the old ones are read.
+    // LZ4's output for the same entries may change with its version; wire/src/batch.rs shows that old batches are read.
     let batch = v1::Batch { first: 1, chain: vec![0; 32].into(), packed: vec![1, 2].into(), unpacked_bytes: 3 };
     let snapshot = v1::SnapshotRequest { header: Some(header(VOLUME, GROUP)), cluster: 1, ..Default::default() };
     let feed = |frame| v1::ChangelogFrame { frame: Some(frame) }.encode_to_vec();

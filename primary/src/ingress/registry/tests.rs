@@ -37,7 +37,7 @@ fn law_29_who_hears_an_answer_has_heard_what_others_did_before() {
     assert_eq!(received(&mut frames), ["welcome", "[5] at 9", "replies", "answers", "[7] at 9"]);
 }
 
-/// What a client was sent.
+/// The frames that a client was sent, as text.
 fn received(frames: &mut mpsc::Receiver<ServerFrame>) -> Vec<String> {
     let mut received = vec![];
     while let Ok(ServerFrame { frame: Some(frame), .. }) = frames.try_recv() {

@@ -1,4 +1,4 @@
-//! What a backup holds back.
+//! The deletions that a backup holds back.
 
 use super::*;
 

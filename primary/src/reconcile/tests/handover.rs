@@ -1,4 +1,4 @@
-//! What a lost tail and a closed gate hold back.
+//! The deletions that a lost tail holds back, and the session expiries that a closed gate holds back.
 
 use super::*;
 use farshore_types::loss::{LossRecord, LostTail};

@@ -77,7 +77,7 @@ pub struct World {
     sessions: BTreeMap<BucketId, (SessionId, u64)>,
     names: u64,
     now: u64,
-    /// What is under way for the fourth region, if there is one.
+    /// The answers and deletions in flight for the fourth region, if there is one.
     fourth: Option<fourth::Errands>,
     merges: bool,
     forgets: bool,

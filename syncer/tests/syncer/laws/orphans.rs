@@ -53,7 +53,7 @@ impl World {
         }
         let at = self.r.below(self.uploaded.len());
         let Uploaded { bucket, slice } = self.uploaded.swap_remove(at);
-        // What was uploaded to a bucket that is gone is uploaded again.
+        // A client uploads a slice again if its bucket is gone, so this upload is not committed.
         let region = usize::from(bucket.region.0);
         if self.wiped.contains(&region) || bucket != self.c[region].bucket() {
             return Ok(());

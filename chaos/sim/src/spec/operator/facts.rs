@@ -1,4 +1,4 @@
-//! What must never happen in operator mode, and what must be possible. The winner is the cluster whose epoch has the highest rank; a write
+//! The states that operator mode must never reach, and those that it must be able to reach. The winner is the cluster whose epoch has the highest rank; a write
 //! is lost if the winner's history lacks it.
 
 use super::state::{OLD_BLOCK, Set, State, bit, last};
