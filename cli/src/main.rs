@@ -52,7 +52,10 @@ fn main() -> ExitCode {
 
 fn start(command: Command) -> Done {
     let service = is_service(&command);
-    // What a mount has left to do is done when it ends. Its cache may lie on a disk that hangs.
+    if service && matches!(command, Command::Node(_)) {
+        refuse_huge_pages();
+    }
+    // A mount has finished its work when its command returns, so the process does not wait for its threads. Its cache may lie on a disk that hangs.
     let waits = service && !matches!(command, Command::Mount(_));
     log_to_stderr(service);
     if service {
@@ -85,6 +88,13 @@ fn start(command: Command) -> Done {
 /// processor: on a machine with two processors, a single caller's creates took 0.64 ms with one thread and 0.76 ms with two.
 fn workers() -> usize {
     std::thread::available_parallelism().map_or(1, |processors| processors.get().div_ceil(2))
+}
+
+/// Keeps Linux from giving this process transparent huge pages, as Redis does. gRPC reserves the length that a message claims. With huge pages
+/// its first byte takes 2 MiB of memory, and callers without a valid token could take gigabytes (law 27).
+fn refuse_huge_pages() {
+    // SAFETY: the call takes only numbers. It fails only on a kernel that has no such pages.
+    unsafe { libc::prctl(libc::PR_SET_THP_DISABLE, 1_u64, 0_u64, 0_u64, 0_u64) };
 }
 
 fn is_service(command: &Command) -> bool {
