@@ -1,4 +1,4 @@
-//! Who may do what: tokens at mounts, commands and the bare protocol, in the primary's region and in the mirror's.
+//! Access control: tokens at mounts, commands and the bare protocol, in the primary's region and in the mirror's.
 
 use farshore_live::load::write_durably;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
@@ -106,6 +106,7 @@ fn every_mode_subdirectory_and_address_is_checked_in_both_regions() {
     a_revoked_token_cannot_fill_a_node(&world, &addresses[0]);
     a_read_only_token_cannot_write_to_a_bucket(&world);
     another_user_gets_nothing(&world);
+    assert!(!world.dir().join("nodes/use-a/audit").exists(), "without `audit`, nothing of all this is recorded");
 }
 
 fn no_trick_of_the_protocol_gets_further(world: &World, address: &str, team: Ino) {
@@ -121,7 +122,7 @@ fn no_trick_of_the_protocol_gets_further(world: &World, address: &str, team: Ino
     assert_eq!(open(&own, Kind::Worker, [91; 16]).err(), Some(Why::Denied));
     assert_eq!(open(&own, Kind::Writer, [99; 16]).err(), Some(Why::SessionLost), "that session is the operator's");
     assert_eq!(open(&own, Kind::Reader, [94; 16]).unwrap().report(), Some(Why::Denied));
-    // Whoever asks for a directory hears of its new names.
+    // A session that asks for a directory hears of its new names.
     let mut spy = open(&own, Kind::Reader, [92; 16]).unwrap();
     assert!(!spy.finds(Ino::ROOT) && spy.finds(team));
     for path in ["hidden", "team/seen"] {

@@ -1,4 +1,4 @@
-//! What a volume keeps of its past: the audit log, and backups with the way back from them.
+//! A volume's records of its past: the audit log, and backups with restores from them.
 
 use farshore_live::load::write_durably;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
@@ -75,6 +75,7 @@ fn the_audit_log_says_who_has_done_what_also_over_a_leader_change() {
             .all(|begins| found.iter().any(|event| event.starts_with(begins))),
         "{found:?}"
     );
+    assert!(world.dir().join("nodes/use-a/audit").exists());
     assert_eq!(audit("--since 2100-01-01T00:00:00Z").done().text(), "");
 }
 
