@@ -2,7 +2,9 @@
 
 use crate::leases::wait_for_leases;
 use crate::local::positions_lead_behind_their_names;
-use farshore_live::{Mount, MountSpec, World, WorldOptions, differential, fuse};
+use farshore_live::world::PRIMARY;
+use farshore_live::{Caller, Mount, MountSpec, World, WorldOptions, differential, fuse};
+use farshore_types::{NewNode, Op};
 use std::ffi::CString;
 use std::fs::{self, File, OpenOptions};
 use std::io::{Read, Seek, SeekFrom, Write};
@@ -16,6 +18,8 @@ use std::time::{Duration, UNIX_EPOCH};
 const SEED: u64 = 20_261_120;
 const OPERATIONS: usize = 2000;
 const ENTRIES: usize = 100_000;
+/// Entries that are created by one message.
+const AT_ONCE: usize = 500;
 
 fn small() -> World {
     World::start(WorldOptions { nodes: 1, block_size: "64KiB" })
@@ -33,7 +37,6 @@ fn answers_as_a_local_directory(flags: &[&str]) {
     if !fuse::require_fuse() {
         return;
     }
-    let _busy = farshore_live::busy();
     let world = small();
     let mount = world.mount(MountSpec { name: "a", flags, ..MountSpec::default() });
     let seed = std::env::var("FARSHORE_SEED").map_or(SEED, |seed| seed.parse().expect("FARSHORE_SEED is a number"));
@@ -237,16 +240,17 @@ fn a_directory_of_100_000_entries_is_listed_whole_and_once() {
     if !fuse::require_fuse() {
         return;
     }
-    let _busy = farshore_live::busy();
     let world = small();
     let mount = mount(&world, "a");
-    // The kernel creates names in one directory one at a time. Sessions without a mount create many in parallel.
-    let local = tempfile::tempdir().unwrap();
-    for at in 0..ENTRIES {
-        fs::write(local.path().join(format!("entry-{at:06}")), b"").unwrap();
+    let expected: Vec<_> = (0..ENTRIES).map(|at| format!("entry-{at:06}")).collect();
+    // The kernel creates names in one directory one at a time. A session without a mount creates many at once.
+    world.operate(PRIMARY, &format!("cp -r {} demo:/many", world.scratch("empty").display())).done();
+    let mut caller = Caller::open(&world, PRIMARY, [1; 16]);
+    let parent = caller.tree().iter().find(|entry| entry.name == b"many").unwrap().attr.ino;
+    let make = |name: &String| Op::Make { parent, name: name.clone().into(), node: NewNode::File, mode: 0o644, uid: 0, gid: 0 };
+    for (done, names) in (0..).step_by(AT_ONCE).zip(expected.chunks(AT_ONCE)) {
+        assert!(caller.ask(done, done + 1, &names.iter().map(make).collect::<Vec<_>>()).iter().all(Result::is_ok));
     }
-    let copied = world.cli(&["cp", "-r", local.path().to_str().unwrap(), "demo:/many"]);
-    assert!(copied.status.success(), "{}", copied.stderr);
     let directory = mount.join("many");
     let list = |directory: &Path| {
         let mut names: Vec<_> =
@@ -254,8 +258,7 @@ fn a_directory_of_100_000_entries_is_listed_whole_and_once() {
         names.sort();
         names
     };
-    let expected: Vec<_> = (0..ENTRIES).map(|at| format!("entry-{at:06}")).collect();
-    assert!(list(&directory) == expected, "the creator sees every entry once");
+    assert!(list(&directory) == expected, "a client that was there before sees every entry once");
     let other = self::mount(&world, "b");
     assert!(list(&other.join("many")) == expected, "and so does another client");
     positions_lead_behind_their_names(&other.join("many"), ENTRIES);
