@@ -1,65 +1,91 @@
-//! Lets as many scenarios compute at once as there are processors.
+//! Lets a scenario begin only while the processors have time to spare.
 //!
-//! Most scenarios mostly wait: for elections, leases, or a slow line. `./verify` runs more of them at once than there are
-//! processors. The others would slow each other down, so they take a processor first.
+//! Most scenarios mostly wait: for elections, leases, or a slow line. So `./verify` gives them more threads than there are processors. But a
+//! world takes processor time for as long as it lives, for heartbeats and writers. Scenarios that slow each other down live longer, and take
+//! more time in all than they would in turn.
 
-use std::sync::{Condvar, Mutex, PoisonError};
+use std::cell::OnceCell;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
 
-#[derive(Debug)]
-struct Processors {
-    used: Mutex<usize>,
-    freed: Condvar,
-}
+/// The span over which the processors are observed. It is longer than the start of a world.
+const OBSERVED: Duration = Duration::from_millis(700);
+/// The processors have time to spare if they were free for one part in so many.
+const SPARE_PARTS: u64 = 6;
 
-static PROCESSORS: Processors = Processors { used: Mutex::new(0), freed: Condvar::new() };
+/// One scenario observes at a time, so that it sees the load of the one before.
+static TURN: Mutex<()> = Mutex::new(());
+static RUNNING: AtomicUsize = AtomicUsize::new(0);
 
-/// A scenario's processor, free again when this is dropped.
-#[derive(Debug)]
-pub struct Busy(&'static Processors);
+/// Counts in [`RUNNING`] until the scenario's thread ends.
+struct Running;
 
-/// Waits for a processor. A scenario calls this once, before anything else.
-#[must_use = "the processor is free again when this is dropped"]
-pub fn busy() -> Busy {
-    PROCESSORS.take(std::thread::available_parallelism().map_or(1, usize::from))
-}
-
-impl Processors {
-    fn take(&'static self, all: usize) -> Busy {
-        let used = self.used.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut used = self.freed.wait_while(used, |used| *used >= all).unwrap_or_else(PoisonError::into_inner);
-        *used += 1;
-        Busy(self)
+impl Drop for Running {
+    fn drop(&mut self) {
+        RUNNING.fetch_sub(1, Ordering::SeqCst);
     }
 }
 
-impl Drop for Busy {
-    fn drop(&mut self) {
-        *self.0.used.lock().unwrap_or_else(PoisonError::into_inner) -= 1;
-        self.0.freed.notify_one();
+thread_local! {
+    static OWN: OnceCell<Running> = const { OnceCell::new() };
+}
+
+/// Waits until the calling thread's scenario may begin; returns at once if it has begun. Starting a world calls this. As many scenarios as there
+/// are processors always run, whatever else the machine does.
+pub fn wait_for_processors() {
+    let begin = || {
+        let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+        let processors = std::thread::available_parallelism().map_or(1, usize::from);
+        while RUNNING.load(Ordering::SeqCst) >= processors && !have_time_to_spare() {}
+        RUNNING.fetch_add(1, Ordering::SeqCst);
+        Running
+    };
+    OWN.with(|own| _ = own.get_or_init(begin));
+}
+
+fn have_time_to_spare() -> bool {
+    let read = || Ticks::of(&std::fs::read_to_string("/proc/stat").expect("/proc is mounted"));
+    let before = read();
+    std::thread::sleep(OBSERVED);
+    let after = read();
+    // The kernel's count of waiting for disks can fall.
+    after.free.saturating_sub(before.free) * SPARE_PARTS >= after.all.saturating_sub(before.all)
+}
+
+/// The time of all processors since the boot.
+#[derive(Debug, PartialEq, Eq)]
+struct Ticks {
+    /// Idle, waiting for a disk, or given to a process of low priority, such as the simulator in `./verify`.
+    free: u64,
+    all: u64,
+}
+
+impl Ticks {
+    /// Reads the first line of `/proc/stat` (proc_stat(5)): user, nice, system, idle, iowait, irq, softirq.
+    fn of(stat: &str) -> Ticks {
+        let ticks: Vec<u64> =
+            stat.split_whitespace().skip(1).take(7).map(|word| word.parse().expect("ticks are numbers")).collect();
+        Ticks { free: ticks[1] + ticks[3] + ticks[4], all: ticks.iter().sum() }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::sync::atomic::{AtomicUsize, Ordering};
 
     #[test]
-    fn no_more_compute_at_once_than_there_are_processors() {
-        static TWO: Processors = Processors { used: Mutex::new(0), freed: Condvar::new() };
-        static AT_ONCE: AtomicUsize = AtomicUsize::new(0);
-        std::thread::scope(|scope| {
-            for _ in 0..8 {
-                scope.spawn(|| {
-                    for _ in 0..100 {
-                        let _busy = TWO.take(2);
-                        assert!(AT_ONCE.fetch_add(1, Ordering::SeqCst) < 2);
-                        std::thread::yield_now();
-                        AT_ONCE.fetch_sub(1, Ordering::SeqCst);
-                    }
-                });
-            }
+    fn the_time_of_processes_with_low_priority_is_free() {
+        assert_eq!(Ticks::of("cpu  1 2 4 8 16 32 64 128 0 0\ncpu0 1 1 1"), Ticks { free: 26, all: 127 });
+    }
+
+    #[test]
+    fn a_scenario_counts_once_until_its_thread_ends() {
+        let scenario = std::thread::spawn(|| {
+            wait_for_processors();
+            wait_for_processors();
+            RUNNING.load(Ordering::SeqCst)
         });
-        assert_eq!(*TWO.used.lock().unwrap(), 0);
+        assert_eq!((scenario.join().unwrap(), RUNNING.load(Ordering::SeqCst)), (1, 0));
     }
 }

@@ -114,7 +114,7 @@ impl Browser {
         value
     }
 
-    /// What a reader sees in the elements that a selector finds.
+    /// Returns the visible text of the elements that a selector finds.
     pub fn text(&mut self, selector: &str) -> String {
         let text =
             self.evaluate(&format!("[...document.querySelectorAll({})].map(it => it.innerText).join('\\n')", json!(selector)));

@@ -156,7 +156,7 @@ async fn read_head(from: &mut BufReader<OwnedReadHalf>) -> io::Result<Vec<u8>> {
     Ok(head)
 }
 
-/// What the proxy needs to know of a request.
+/// The parts of a request's head that the proxy needs.
 #[derive(Debug, PartialEq, Eq)]
 struct Request {
     method: String,

@@ -10,11 +10,11 @@
 
 #![allow(clippy::expect_used, clippy::unwrap_used, clippy::panic, reason = "a harness fails by panicking: its callers are tests")]
 
+mod admission;
 pub mod binary;
 pub mod blocks;
 pub mod browser;
 mod bucket_proxy;
-mod busy;
 mod caller;
 pub mod differential;
 pub mod document;
@@ -37,7 +37,7 @@ pub mod trace;
 pub mod tree;
 pub mod world;
 
-pub use busy::{Busy, busy};
+pub use admission::wait_for_processors;
 pub use caller::{Caller, Crowd};
 pub use line::{Line, LineSpec, Meter};
 pub use loopdisk::{LoopDisk, require_loop_disks};

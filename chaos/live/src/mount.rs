@@ -79,7 +79,7 @@ impl Mount {
         self.child.as_ref().expect("a mount that was not ended has its process").id()
     }
 
-    /// Suspends the process that serves the mount, as when its machine sleeps. Whoever uses the mount waits until
+    /// Suspends the process that serves the mount, as when its machine sleeps. Programs that use the mount wait until
     /// [`Mount::resume`].
     pub fn pause(&self) {
         assert!(process::signal(self.pid(), libc::SIGSTOP), "the mount's process ended by itself");

@@ -1,4 +1,4 @@
-//! What happens to whole regions of a world: they are killed, paused and started again, and their clusters are asked directly.
+//! Operations on whole regions of a world: a test kills, pauses and restarts them, and asks their clusters directly.
 
 use crate::world::SOON;
 use crate::{Output, World, process, wait_for};

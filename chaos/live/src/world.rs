@@ -133,6 +133,7 @@ impl World {
         network: impl Fn(&str, &Path) -> Option<Network>,
     ) -> World {
         binary::farshore();
+        crate::wait_for_processors();
         let base = std::env::var_os("FARSHORE_WORLDS").map_or_else(std::env::temp_dir, PathBuf::from);
         let root = tempfile::Builder::new().prefix("farshore-live-").tempdir_in(base).expect("a temporary directory can be made");
         let file = root.path().join("topology.toml");

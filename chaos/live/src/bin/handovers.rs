@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 const SWITCHOVERS: usize = 6;
 const FAILOVERS: usize = 3;
-/// What both regions have before they part, and what the new primary gets afterwards, in files of one MiB.
+/// The number of files that both regions have before they part, and the number that the new primary gets afterwards. Each file has one MiB.
 const COMMON_FILES: u64 = 256;
 const DIVERGED_FILES: u64 = 64;
 const MIB: u64 = 1 << 20;

@@ -37,7 +37,7 @@ const FILES: u64 = 1_000_000;
 const SHORT: &str = "[log]\ncheckpoint_entries = 1000\nretention = \"1MiB\"\n";
 const SNAPSHOT_WITHIN: Duration = Duration::from_secs(3600);
 
-/// What moves data from the primary's region to the mirror's.
+/// The way in which data moves from the primary's region to the mirror's.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Mover {
     /// A worker beside the source.

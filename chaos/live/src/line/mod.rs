@@ -22,7 +22,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// What a line does in each direction. The default is a line without limits.
+/// A line's bandwidth and delay in each direction. The default is a line without limits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LineSpec {
     /// The rate that all connections share; `None`: no limit.
@@ -131,7 +131,7 @@ impl Line {
         self.change(|condition| condition.open[index] = false);
     }
 
-    /// Ends all cuts. What was under way arrives now.
+    /// Ends all cuts. The bytes that were in flight arrive now.
     pub fn mend(&self) {
         self.change(|condition| condition.open = [true; 2]);
     }

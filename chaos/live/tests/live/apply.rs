@@ -13,7 +13,7 @@ const SOON: Duration = Duration::from_secs(60);
 const SMALL: WorldOptions = WorldOptions { nodes: 3, block_size: "64KiB" };
 const SINGLE: WorldOptions = WorldOptions { nodes: 1, ..SMALL };
 
-/// What `plan` would do, without the restart of the console, which comes with every change.
+/// Returns the steps that `plan` lists, without the restart of the console, which comes with every change.
 fn planned(world: &World) -> Vec<String> {
     let plan = world.cli(&["plan", "--json"]).done().json();
     let steps = plan["steps"].as_array().unwrap().iter().map(|step| step["step"].as_str().unwrap().to_owned());

@@ -2,7 +2,7 @@
 
 use farshore_clouds::Cloud;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
-use farshore_live::{World, WorldOptions, binary, busy, fuse, process, topology, tree, wait_for};
+use farshore_live::{World, WorldOptions, binary, fuse, process, topology, tree, wait_for};
 use std::process::Command;
 
 /// `FARSHORE_FILES=20000` makes the tree larger.
@@ -11,7 +11,6 @@ fn a_tree_lies_in_three_clouds_of_which_one_is_lost_and_replaced_and_each_alone_
     let files: usize = std::env::var("FARSHORE_FILES").map_or(100, |files| files.parse().unwrap());
     let within = SOON * (2 + files as u32 / 1000);
     let (Some(azure), mut lost, google) = (Cloud::azure(), Cloud::google(), Cloud::google()) else { return };
-    let _busy = busy();
     let bucket =
         |cloud: &Cloud| format!("bucket = {{ url = {:?}, credentials = {{ file = {:?} }} }}", cloud.url(), cloud.keys_file());
     let world = World::start_from(|| {

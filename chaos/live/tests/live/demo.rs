@@ -44,7 +44,7 @@ pub fn processes_of(directory: &Path) -> Vec<String> {
 
 /// Runs the demonstration, and compares its result with what it leaves behind. Returns the result.
 fn demonstrate(mut command: Command) -> Value {
-    let _busy = farshore_live::busy();
+    farshore_live::wait_for_processors();
     // The demonstration creates its directory below this one. The path therefore identifies everything that belongs to it.
     let base = tempfile::Builder::new().prefix("farshore-live-demo-").tempdir().unwrap();
     command.env("TMPDIR", base.path()).env_remove("FARSHORE_DIR").env_remove("FARSHORE_TOPOLOGY");

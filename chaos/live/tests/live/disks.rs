@@ -142,7 +142,6 @@ fn law_24_a_replaced_disk_is_refilled_before_its_node_votes() {
 
 #[test]
 fn another_boot_starts_from_the_checkpoint_and_ends_equal_also_when_that_is_damaged() {
-    let _busy = farshore_live::busy();
     let world = World::start_with(WorldOptions { nodes: 3, ..WorldOptions::default() }, SHORT);
     let node = follower(&world);
     let checkpoints = directory(&world, node).join("checkpoints");
@@ -318,7 +317,6 @@ fn law_24_a_power_cut_under_the_real_binary_loses_nothing_acknowledged() {
 
 #[test]
 fn law_25_a_node_killed_while_it_takes_a_snapshot_comes_back_whole() {
-    let _busy = farshore_live::busy();
     let world = World::start_with(WorldOptions { nodes: 3, ..WorldOptions::default() }, SHORT);
     let node = follower(&world);
     let leader = world.wait_leader("us-east");

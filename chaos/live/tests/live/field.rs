@@ -60,7 +60,7 @@ fn writers_wait_for_a_bucket_that_refuses_their_keys_or_is_full_and_status_says_
     ];
     for (status, shown, logged, error) in cases {
         world.bucket_answers_to(PRIMARY, &["PUT"], Some(status));
-        // What this process has written waits. The programs that it starts must not: they close their copy of the file first, and
+        // This process's written data waits for the bucket. The programs that it starts must not wait: they close their copy of the file first, and
         // until they have done so nobody on the machine can list processes.
         let mut held = fs::File::create(hard.join(format!("held-{status}"))).unwrap();
         held.write_all(&data).unwrap();

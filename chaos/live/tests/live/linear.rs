@@ -149,7 +149,6 @@ fn with_a_double_apply(history: &[Operation]) -> Bent<'_> {
 
 #[test]
 fn law_10_histories_are_linearizable_while_leaders_are_killed_cut_off_and_stand_still() {
-    let _busy = farshore_live::busy();
     let (seed, seconds) = (from_env("FARSHORE_SEED").unwrap_or(1), from_env("FARSHORE_HISTORY_SECONDS").unwrap_or(SECONDS));
     let world = World::start_with_faults(WorldOptions::default());
     world.wait_leader(world::PRIMARY);

@@ -1,4 +1,4 @@
-//! What programs expect as they know it from a local file system: times that move with a write and then stay, removed directories
+//! The behaviour that programs expect from a local file system: times that move with a write and then stay, removed directories
 //! that still answer, and positions in a directory.
 
 use farshore_live::{Mount, MountSpec, Shell, World, WorldOptions, fuse, wait_for};
@@ -26,7 +26,7 @@ fn mount(world: &World, name: &str, flags: &[&str]) -> Mount {
     world.mount(MountSpec { name, flags, ..MountSpec::default() })
 }
 
-/// What `git` keeps in its index of a file, to see later whether the file has changed.
+/// The inode number, size, mtime and ctime of a file. `git` keeps them in its index, to see later whether the file has changed.
 type Stamp = (u64, u64, (i64, i64), (i64, i64));
 
 fn stamp(found: &fs::Metadata) -> Stamp {

@@ -25,7 +25,6 @@ fn sizes(world: &World, place: &str) {
 
 #[test]
 fn by_sessions_and_by_a_mount_every_operation_is_measured_and_nothing_is_left() {
-    let _busy = farshore_live::busy();
     let world = World::start(WorldOptions { nodes: 1, block_size: "64KiB" });
     rates(&world, "demo:/", &["--sessions", "2", "--iterations", "2"]);
     sizes(&world, "demo:/");

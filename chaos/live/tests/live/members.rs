@@ -44,7 +44,6 @@ fn all_nodes_of_a_cluster_are_replaced_under_load_and_nobody_notices() {
     if !fuse::require_fuse() {
         return;
     }
-    let _busy = farshore_live::busy();
     let world = World::start(WorldOptions::default());
     let mount = world.mount(MountSpec { name: "a", ..MountSpec::default() });
     let load = Load::start(mount.path(), WRITERS);
@@ -185,7 +184,6 @@ fn all_six_nodes_are_restarted_in_turn_under_load_and_no_call_fails() {
     if !fuse::require_fuse() {
         return;
     }
-    let _busy = farshore_live::busy();
     let world = World::start(WorldOptions::default());
     let mount = world.mount(MountSpec { name: "a", ..MountSpec::default() });
     let load = Load::start(mount.path(), WRITERS);

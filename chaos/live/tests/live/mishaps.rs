@@ -12,7 +12,7 @@ use std::time::Duration;
 
 const SOON: Duration = Duration::from_secs(60);
 const SMALL: WorldOptions = WorldOptions { nodes: 1, block_size: "64KiB" };
-/// What a mount logs while its bucket does not answer.
+/// The message that a mount logs while its bucket does not answer.
 const WAITS: &str = "waiting for the first bucket";
 
 /// Waits until the data of a mount is on its disk and listed.

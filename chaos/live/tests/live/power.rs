@@ -133,7 +133,6 @@ fn cuts() -> Option<u64> {
 
 #[test]
 fn law_24_a_power_cut_after_any_write_of_a_node_loses_nothing_that_was_acknowledged() {
-    let _busy = farshore_live::busy();
     let world = World::start_traced(WorldOptions { nodes: 1, block_size: "64KiB" }, SHORT, NODE);
     let (known, traces) = live(&world);
     let address = world.address(NODE).unwrap();

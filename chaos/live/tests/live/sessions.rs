@@ -44,7 +44,7 @@ fn law_11_a_mount_that_slept_goes_on_except_for_what_others_needed() {
     sleeper.pause();
     std::thread::sleep(SLEEP);
     run(&mut awake, "echo two >> held/log; echo x > free; rm free");
-    // What nobody holds is freed, and what the sleeper holds is not.
+    // The cluster frees the unlinked file that nobody holds open, and keeps the one that the sleeper holds.
     wait_for("the other's file to be freed", SOON, || (inodes(&mut awake) == count).then_some(()));
     sleeper.resume();
     assert_eq!(run(&mut asleep, "cat <&4"), "two");

@@ -54,7 +54,6 @@ fn assert_rounds(world: &World, source: &Path, rounds: usize, region: &str) {
 
 #[test]
 fn a_mirror_that_was_away_for_too_long_takes_a_snapshot_and_is_equal() {
-    let _busy = farshore_live::busy();
     let world = World::start_with(WorldOptions { nodes: 1, block_size: "64KiB" }, SHORT);
     let source = world.scratch("source");
     tree::write(&source, FILES, 20_000, 11);
@@ -75,7 +74,6 @@ fn a_mirror_that_was_away_for_too_long_takes_a_snapshot_and_is_equal() {
 
 #[test]
 fn a_follower_that_was_away_for_too_long_takes_a_snapshot_and_can_carry_the_cluster() {
-    let _busy = farshore_live::busy();
     let world = World::start_with(WorldOptions { nodes: 3, block_size: "64KiB" }, SHORT);
     let source = world.scratch("source");
     tree::write(&source, FILES, 20_000, 12);
@@ -113,7 +111,6 @@ fn make_lead(world: &World, wanted: &str) {
 
 #[test]
 fn law_25_a_leader_that_began_with_a_snapshot_serves_a_mirror_that_has_less() {
-    let _busy = farshore_live::busy();
     let world = World::start_with(WorldOptions { nodes: 3, block_size: "64KiB" }, KEPT);
     let source = world.scratch("source");
     tree::write(&source, FILES, 2_000, 13);

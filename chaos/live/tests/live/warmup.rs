@@ -125,7 +125,6 @@ fn two_mounts_keep_the_limits_of_the_cache_directory_that_they_share() {
     if !fuse::require_fuse() || !require_loop_disks() {
         return;
     }
-    let _busy = farshore_live::busy();
     let world = World::start(SMALL);
     let source = written(&world, 400);
     let all = size_of(&source);
@@ -165,7 +164,7 @@ fn two_mounts_keep_the_limits_of_the_cache_directory_that_they_share() {
     });
 }
 
-/// What `status` says is wrong on the machines of clients.
+/// Returns the problems that `status` reports on the machines of clients.
 fn troubles(world: &World) -> Vec<String> {
     let status = world.status();
     let sessions = status["sessions"].as_array().unwrap();

@@ -1,4 +1,4 @@
-//! What an operator sees and does: the console's pages in a real browser, the metrics, and the commands (law 28).
+//! The operator's interfaces: the console's pages in a real browser, the metrics, and the commands (law 28).
 
 mod metrics;
 mod pages;

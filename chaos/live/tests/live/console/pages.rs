@@ -104,7 +104,7 @@ fn the_page_shows_a_world_that_is_well_paused_late_and_without_its_leader() {
     page.resize(1920, 940);
     act(&mut page, "Limit", &[], &[("bandwidth", "none"), ("reason", "it has ended")]);
 
-    // Who comes late sees what has happened, also after a restart of the console.
+    // An operator who comes late sees the past events and graphs, also after a restart of the console.
     page.shows("#growing", &["No: nothing is owed."]);
     world.kill_node("console");
     page.shows("#state", &["STALE: the console does not answer"]);

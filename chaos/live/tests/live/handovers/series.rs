@@ -79,7 +79,7 @@ impl Writer {
     }
 }
 
-/// What programs hold on one mount during a handover. Each file gets half of the content before it, and half after it.
+/// The files that programs hold open on one mount during a handover. Each file gets half of the content before it, and half after it.
 struct OpenFiles {
     name: String,
     content: Vec<u8>,
