@@ -313,3 +313,27 @@ pub(crate) struct Usage {
     /// Inodes, including those that wait for a purge.
     pub inodes: u64,
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use farshore_types::{Outcome, Rank, SessionId};
+
+    fn mutate<T: Value>(hex: &str) {
+        let accepted = farshore_mutate::each(&farshore_mutate::unhex(hex), |bytes| decode::<T>(b"key", bytes).is_ok());
+        assert!(accepted < farshore_mutate::count(), "no mutation of {hex} was refused");
+    }
+
+    /// The golden tests of this crate reach the other kinds through queries.
+    #[test]
+    fn no_mutation_of_a_row_that_only_entries_read_panics_its_decoder() {
+        mutate::<Vec<Outcome>>("100100010a01a4030a140280200080ee89ab0d989bfd0a80ee89ab0d989bfd0a80ee89ab0d989bfd0a18");
+        mutate::<InoRange>("100bb702");
+        // Counts of issued slice ids, and of links.
+        mutate::<u32>("1009");
+        mutate::<Sequence>("1001");
+        mutate::<(SessionId, Sequence)>(&format!("10{}01", "61".repeat(16)));
+        mutate::<(Rank, LogIndex)>("1001020107");
+        mutate::<LogIndex>("1007");
+    }
+}

@@ -177,11 +177,9 @@ fn is_readable(kv: &dyn KvRead, key: &[u8]) -> bool {
     match key[0] {
         b'i' | b'c' => ask(Query::GetAttr { ino: ino() }) & (ask(Query::Slices { ino: ino(), chunk: 0 }) || key[0] == b'i'),
         b'e' => ask(Query::ReadDir { ino: ino(), after: None, limit: 20 }),
-        b'l' => farshore_meta::path_of(kv, ino(), &mut 100).is_ok(),
         b'm' => farshore_meta::crowded_chunks(kv, None, 1).is_ok(),
-        b'o' => farshore_meta::orphans(kv, None, 1).is_ok(),
         b's' => farshore_meta::live_slices(kv, SliceId(0), None).is_ok_and(|mut all| all.all(|slice| slice.is_ok())),
-        b'S' | b'W' | b'I' | b'N' | b'R' => farshore_meta::session(kv, SessionId(key[1..17].try_into().unwrap())).is_ok(),
+        b'S' | b'W' => farshore_meta::session(kv, SessionId(key[1..17].try_into().unwrap())).is_ok(),
         b'D' => farshore_meta::staged_reports(kv).is_ok(),
         b'd' => farshore_meta::digest(kv).is_ok(),
         b'v' => farshore_meta::volume(kv).is_ok(),
@@ -196,13 +194,16 @@ fn is_readable(kv: &dyn KvRead, key: &[u8]) -> bool {
 fn no_mutation_of_a_row_or_a_before_image_panics_its_readers() {
     let h = every_row();
     let (rows, last) = (h.rows(Space::Shared), h.header().index);
-    for (key, value) in &rows {
+    // No query reads the values of these kinds. `row.rs` tests their decoders.
+    for (key, value) in rows.iter().filter(|(key, _)| !b"INRlo".contains(&key[0])) {
         let of_its_kind = rows.iter().filter(|(other, _)| other[0] == key[0]).count();
-        farshore_mutate::some(farshore_mutate::count().div_ceil(of_its_kind), value, |bytes| {
+        let count = farshore_mutate::count().div_ceil(of_its_kind);
+        let accepted = farshore_mutate::some(count, value, |bytes| {
             let mut kv = h.store.write().unwrap();
             kv.put(Space::Shared, key, bytes).unwrap();
             is_readable(&*kv, key)
         });
+        assert!(accepted < count, "nothing has read the row {}", hex(key));
     }
     let (key, value) = h.rows(Space::Undo).pop().unwrap();
     farshore_mutate::each(&value, |bytes| {
