@@ -13,6 +13,8 @@ use std::time::Duration;
 const OBSERVED: Duration = Duration::from_millis(700);
 /// The processors have time to spare if they were free for one part in so many.
 const SPARE_PARTS: u64 = 6;
+/// Most scenarios at once for each processor. In a container, `/proc/stat` may show the spare time of processors that it cannot use.
+const RUNNING_MAX: usize = 4;
 
 /// One scenario observes at a time, so that it sees the load of the one before.
 static TURN: Mutex<()> = Mutex::new(());
@@ -37,7 +39,8 @@ pub fn wait_for_processors() {
     let begin = || {
         let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
-        while RUNNING.load(Ordering::SeqCst) >= processors && !have_time_to_spare() {}
+        let running = || RUNNING.load(Ordering::SeqCst);
+        while running() >= processors && !(have_time_to_spare() && running() < RUNNING_MAX * processors) {}
         RUNNING.fetch_add(1, Ordering::SeqCst);
         Running
     };
