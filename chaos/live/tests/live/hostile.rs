@@ -7,6 +7,7 @@ use farshore_wire::tls::Identity;
 use farshore_wire::token::TokenFile;
 use farshore_wire::{MAX_MESSAGE_BYTES, dial, v1};
 use futures::{StreamExt, stream};
+use std::cell::Cell;
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use tonic::codegen::{Bytes, Service, http};
@@ -76,7 +77,8 @@ fn message(length: usize, bytes: &[u8]) -> Bytes {
 }
 
 /// Opens a connection with `calls` sessions, each of which sends `bytes` and never ends. Returns when the node has ended them all.
-async fn attack(identity: &Identity, address: &str, calls: usize, bytes: &Bytes) {
+/// Counts in `begun` the sessions that the node began to read.
+async fn attack(identity: &Identity, address: &str, calls: usize, bytes: &Bytes, begun: &Cell<usize>) {
     let Ok(channel) = dial::far(identity, address, SOON).await else { return };
     let call = async |mut channel: tonic::transport::Channel| {
         let body = stream::iter([Ok::<_, std::io::Error>(bytes.clone())]).chain(stream::pending());
@@ -84,8 +86,9 @@ async fn attack(identity: &Identity, address: &str, calls: usize, bytes: &Bytes)
         request.headers_mut()?.extend(dial::request(identity, ()).metadata().clone().into_headers());
         let request = request.body(tonic::body::Body::new(axum::body::Body::from_stream(body))).unwrap();
         std::future::poll_fn(|cx| channel.poll_ready(cx)).await.ok()?;
-        let answer = axum::body::Body::new(channel.call(request).await.ok()?.into_body());
-        axum::body::to_bytes(answer, usize::MAX).await.ok()
+        let answer = channel.call(request).await.ok()?;
+        begun.update(|count| count + usize::from(!answer.headers().contains_key("grpc-status")));
+        axum::body::to_bytes(axum::body::Body::new(answer.into_body()), usize::MAX).await.ok()
     };
     futures::future::join_all(vec![channel; calls].into_iter().map(call)).await;
 }
@@ -114,16 +117,21 @@ fn law_27_the_holder_of_a_revoked_token_cannot_take_a_node_s_memory() {
         ("messages that swell when decoded", 64, 4, message(swelling.len(), &swelling)),
     ];
     let (before, runtime) = (mebibytes(pid, "VmRSS:"), tokio::runtime::Runtime::new().unwrap());
+    let begun = Cell::new(0);
     let rounds = std::env::var("FARSHORE_ROUNDS").map_or(1, |rounds| rounds.parse().unwrap());
     for &(name, connections, calls, ref bytes) in std::iter::repeat_n(&attacks, rounds).flatten() {
         // Sets the peak back to the present.
         std::fs::write(format!("/proc/{pid}/clear_refs"), "5").unwrap();
         // Those within the budget stay, so only half of them are waited for.
-        let all = stream::iter(0..connections).map(|_| attack(&identity, &address, calls, bytes)).buffer_unordered(connections);
+        let all =
+            stream::iter(0..connections).map(|_| attack(&identity, &address, calls, bytes, &begun)).buffer_unordered(connections);
         runtime.block_on(async { tokio::time::timeout(SOON, all.take(connections / 2).count()).await }).expect(name);
         let peak = mebibytes(pid, "VmHWM:");
         println!("{name}: from {before} to {peak} MiB");
         assert!(peak < before + GROWTH_MAX_MIB, "{name}: from {before} to {peak} MiB");
     }
+    assert!(begun.get() > 0, "no attack has reached a session");
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
+    assert!(status.contains("THP_enabled:\t0"), "on a machine with huge pages the attacks would succeed: {status}");
     world.operate(PRIMARY, "ls demo:/").done();
 }
