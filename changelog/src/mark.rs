@@ -36,7 +36,7 @@ pub struct FailureMark {
 }
 
 impl FailureMark {
-    pub(crate) fn place(&self) -> Void {
+    pub(crate) fn position(&self) -> Void {
         Void { ordinal: self.segment, offset: self.offset }
     }
 

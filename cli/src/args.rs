@@ -154,14 +154,14 @@ fn help_template(cli: &clap::Command) -> String {
 }
 
 /// The command that the command line asks for.
-pub enum Asked {
+pub enum Invocation {
     Now(Box<Command>),
     /// A verb of a later version, by its name.
     Later(String),
 }
 
 /// Reads the command line; prints help and usage errors (exit code 2) by itself.
-pub fn parse() -> Asked {
+pub fn parse() -> Invocation {
     let cli = Cli::command();
     let template = help_template(&cli);
     let mut cli = cli.help_template(template);
@@ -170,8 +170,8 @@ pub fn parse() -> Asked {
     }
     let matches = cli.get_matches();
     match matches.subcommand_name() {
-        Some(name) if later::is_later(name) => Asked::Later(name.to_owned()),
-        _ => Asked::Now(Box::new(Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()).command)),
+        Some(name) if later::is_later(name) => Invocation::Later(name.to_owned()),
+        _ => Invocation::Now(Box::new(Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()).command)),
     }
 }
 

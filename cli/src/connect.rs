@@ -96,7 +96,7 @@ impl GivenBucket {
 }
 
 fn region_at<'t>(topology: &'t Topology, url: &BucketUrl) -> Option<&'t RegionSpec> {
-    topology.regions().iter().find(|region| region.bucket.url.is_place_of(url))
+    topology.regions().iter().find(|region| region.bucket.url.has_location_of(url))
 }
 
 /// The configuration of a client that uses the primary's metadata and is near the bucket of `region`. Makes no network request.
@@ -145,7 +145,7 @@ struct KeysOfWorld {
 
 impl KeySource for KeysOfWorld {
     fn keys(&self, url: &BucketUrl) -> Option<Credentials> {
-        if let Some(given) = self.given.iter().find(|given| given.url.is_place_of(url)) {
+        if let Some(given) = self.given.iter().find(|given| given.url.has_location_of(url)) {
             return given.credentials.clone();
         }
         if let Some(keys) = self.token.as_ref().and_then(|file| secrets::of_token(file, url).ok()) {
@@ -263,7 +263,7 @@ fn named_bucket(world: &World, text: &str, keys: Option<&Credentials>) -> Result
     let buckets = || world.topology.regions().iter().map(|region| (region, &region.bucket));
     // Each option that is written here counts, and the others are those of the topology.
     let url_of = |bucket: &BucketSpec| bucket.url.clone().with_options(url.options().clone());
-    match (buckets().find(|(_, bucket)| bucket.url.is_place_of(&url) || bucket.declared.is_place_of(&url)), keys) {
+    match (buckets().find(|(_, bucket)| bucket.url.has_location_of(&url) || bucket.declared.has_location_of(&url)), keys) {
         (Some((region, bucket)), None) => Ok((url_of(bucket), Some(secrets::of_region(&world.dir, &world.topology, region)?))),
         (Some((_, bucket)), Some(keys)) => Ok((url_of(bucket), Some(keys.clone()))),
         (None, _) if url.kind() == BucketKind::Embedded => {

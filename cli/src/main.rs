@@ -25,7 +25,7 @@ mod shutdown;
 mod topology_file;
 mod world;
 
-use args::{Asked, Command};
+use args::{Command, Invocation};
 use error::{CliError, Done, EXIT_FAILED};
 use std::process::ExitCode;
 use tracing_subscriber::EnvFilter;
@@ -35,8 +35,8 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     let done = fstab::run_if_helper().and_then(|()| match args::parse() {
-        Asked::Later(verb) => Err(CliError::not_yet(&verb)),
-        Asked::Now(command) => world::process::await_pid_file().and_then(|()| start(*command)),
+        Invocation::Later(verb) => Err(CliError::not_yet(&verb)),
+        Invocation::Now(command) => world::process::await_pid_file().and_then(|()| start(*command)),
     });
     match done {
         Ok(code) => ExitCode::from(code),

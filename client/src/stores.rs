@@ -141,11 +141,11 @@ impl Stores {
         };
         let first_bucket = open_bucket(&first_url, first_credentials, config.connections).await?;
         // If `first_bucket` is the bucket of another region, messages and metrics use the name of that region.
-        let same = config.buckets.iter().find(|bucket| bucket.url.is_place_of(&first_url));
+        let same = config.buckets.iter().find(|bucket| bucket.url.has_location_of(&first_url));
         let region = same.map_or(config.region.as_str(), |bucket| bucket.region.as_str());
         let mut sites = vec![Site::new(region, first_bucket, &config.volume, counters.clone())];
         for RegionBucket { region, url, credentials } in &config.buckets {
-            if url.is_place_of(&first_url) {
+            if url.has_location_of(&first_url) {
                 continue;
             }
             let bucket = open_bucket(url, credentials.clone(), config.connections).await?;
@@ -300,7 +300,7 @@ impl Stores {
                 region.incarnation.0 > 0 || record.regions.iter().any(|old| old.name == region.name && !old.is_there());
             let url = site.bucket.url();
             let is_recorded =
-                matches!([url, &region.address].map(BucketUrl::parse), [Ok(one), Ok(other)] if one.is_place_of(&other));
+                matches!([url, &region.address].map(BucketUrl::parse), [Ok(one), Ok(other)] if one.has_location_of(&other));
             if !had_another || is_recorded {
                 continue;
             }

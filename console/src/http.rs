@@ -131,7 +131,7 @@ async fn metrics(State(console): Shared) -> Response {
 
 /// The parameters of all questions.
 #[derive(Deserialize)]
-struct Asked {
+struct QueryParams {
     #[serde(default)]
     region: String,
     /// How far back.
@@ -189,7 +189,7 @@ async fn overview(State(console): Shared, headers: HeaderMap) -> Answer {
 }
 
 /// A region's failing and oldest blocks, and its workers.
-async fn region(State(console): Shared, Query(asked): Query<Asked>) -> Answer {
+async fn region(State(console): Shared, Query(asked): Query<QueryParams>) -> Answer {
     let (region, observer) = (console.region(&asked.region)?, &console.poller.observer);
     let keeper = if region.nodes.is_empty() { console.observed_cluster()? } else { region };
     let _turn = console.asking.acquire().await;
@@ -198,14 +198,14 @@ async fn region(State(console): Shared, Query(asked): Query<Asked>) -> Answer {
     Ok(Json(json!({ "replication": view, "failing": failing.map_err(unavailable)? })))
 }
 
-async fn history(State(console): Shared, Query(asked): Query<Asked>) -> Answer {
+async fn history(State(console): Shared, Query(asked): Query<QueryParams>) -> Answer {
     let (region, history) = (console.region(&asked.region)?.name.clone(), History::new(&console.poller.directory));
     let read = tokio::task::spawn_blocking(move || history.read(&region, wall_us() / 1_000_000, asked.seconds.unwrap_or(3600)));
     Ok(Json(json!(read.await.map_err(unavailable)?.map_err(unavailable)?)))
 }
 
 /// The newest first.
-async fn events(State(console): Shared, Query(asked): Query<Asked>) -> Answer {
+async fn events(State(console): Shared, Query(asked): Query<QueryParams>) -> Answer {
     let since = wall_us().saturating_sub(asked.seconds.unwrap_or(3600).saturating_mul(1_000_000));
     let events = locked(&console.poller.events);
     Ok(Json(json!(events.after(0).rev().filter(|event| event.time_us >= since).take(EVENTS_MAX).collect::<Vec<_>>())))
@@ -220,7 +220,7 @@ async fn sessions(State(console): Shared) -> Answer {
     Ok(Json(clusters.collect()))
 }
 
-async fn tree(State(console): Shared, Query(asked): Query<Asked>) -> Answer {
+async fn tree(State(console): Shared, Query(asked): Query<QueryParams>) -> Answer {
     let byte = |pair: &[u8]| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok();
     let names: Option<Vec<Vec<u8>>> = asked.path.split('/').map(|name| name.as_bytes().chunks(2).map(byte).collect()).collect();
     let names = names.ok_or((StatusCode::BAD_REQUEST, "write each name of the path in hexadecimal digits".to_owned()))?;

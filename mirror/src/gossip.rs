@@ -19,7 +19,7 @@ const APART_US: u64 = 1_000_000;
 const IDLE_US: u64 = 60_000_000;
 
 /// The last question to a cluster.
-struct Asked {
+struct LastRequest {
     at: LocalTime,
     /// The rank of the newest lineage that this node knew when it asked.
     rank: Rank,
@@ -46,7 +46,7 @@ pub async fn run(node: Weak<Node>, clusters: Arc<Clusters>) {
     }
 }
 
-fn round(node: &Arc<Node>, clusters: &Arc<Clusters>, asked: &mut BTreeMap<ClusterId, Asked>) -> Result<(), Stopped> {
+fn round(node: &Arc<Node>, clusters: &Arc<Clusters>, asked: &mut BTreeMap<ClusterId, LastRequest>) -> Result<(), Stopped> {
     let leads = node.consensus.is_leader();
     // Until the node has applied an entry of its leader, its state may be an old one, from a checkpoint, with another roster.
     let progress = node.consensus.progress();
@@ -76,7 +76,7 @@ fn round(node: &Arc<Node>, clusters: &Arc<Clusters>, asked: &mut BTreeMap<Cluste
             .is_none_or(|last| last.rank != rank || (Arc::strong_count(&last.open) == 1 && now >= last.at + every))
         {
             let open = Arc::new(());
-            asked.insert(cluster, Asked { at: now, rank, open: open.clone() });
+            asked.insert(cluster, LastRequest { at: now, rank, open: open.clone() });
             let (own, clusters) = (node.clone(), clusters.clone());
             node.host.spawn(async move {
                 exchange(&own, &clusters, cluster).await;

@@ -4,7 +4,7 @@
 use crate::clusters::{Clusters, hears_primary, running};
 use crate::witness;
 use farshore_primary::handover::losses::Recorder;
-use farshore_primary::handover::steps::{self, Promotion, Seen, Step};
+use farshore_primary::handover::steps::{self, Promotion, Step, StepInputs};
 use farshore_primary::raft::types::Response;
 use farshore_primary::{Node, Proposal, ProposeError, newest_lineage};
 use farshore_types::loss::LossRecord;
@@ -64,7 +64,7 @@ async fn round(node: &Node, clusters: &Clusters, frozen: &mut Frozen) -> Result<
     *frozen = attempt.map(|attempt| frozen.filter(|(seen, _)| *seen == attempt).unwrap_or((attempt, since)));
     // A heartbeat alone may have waited in a socket while this node was paused.
     let has_answered = node.observations.handover().gate.is_confirmed(header.lineage.rank(), now);
-    let seen = Seen {
+    let seen = StepInputs {
         time: LogTime(node.host.wall_us()),
         hears_primary: has_answered && hears_primary(node),
         frozen_us: frozen.map_or(0, |(_, since)| now - since),

@@ -308,12 +308,12 @@ async fn take_beat(node: &Arc<Node>, stream: &mut Stream, address: &str, beat: v
 }
 
 /// Stores the addresses of the primary's nodes, so that the next leader of this cluster finds them.
-async fn learn_nodes(node: &Node, followed: &Lineage, told: &[String]) -> Result<(), Ended> {
+async fn learn_nodes(node: &Node, followed: &Lineage, addresses: &[String]) -> Result<(), Ended> {
     let Some(primary) = followed.head().map(|epoch| epoch.id.cluster) else { return Ok(()) };
-    if told.is_empty() || node.state.read(|kv| local::nodes_of(kv, primary))? == told {
+    if addresses.is_empty() || node.state.read(|kv| local::nodes_of(kv, primary))? == addresses {
         return Ok(());
     }
-    node.consensus.propose(&Proposal::Nodes { cluster: primary, addresses: told.to_vec() }).await?;
+    node.consensus.propose(&Proposal::Nodes { cluster: primary, addresses: addresses.to_vec() }).await?;
     Ok(())
 }
 

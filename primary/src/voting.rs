@@ -138,20 +138,20 @@ pub enum VoteInquiry {
 
 /// Evaluates one round of queries, with `None` for a node that did not answer. All other nodes must answer: a candidate stores
 /// its own vote before it asks for others, so the one that this node voted for still knows that vote.
-pub fn learn_vote(told: &[Option<PeerVote>]) -> VoteInquiry {
-    if told.iter().flatten().any(|told| told.leads.is_some_and(|lead| lead.no_voter)) {
+pub fn learn_vote(answers: &[Option<PeerVote>]) -> VoteInquiry {
+    if answers.iter().flatten().any(|answer| answer.leads.is_some_and(|lead| lead.no_voter)) {
         return VoteInquiry::NeverVoted;
     }
-    if told.iter().any(Option::is_none) {
+    if answers.iter().any(Option::is_none) {
         return VoteInquiry::Wait("another node of this cluster does not answer");
     }
-    if told.iter().flatten().all(|told| told.blank) {
+    if answers.iter().flatten().all(|answer| answer.blank) {
         return VoteInquiry::Nothing;
     }
-    if told.iter().flatten().any(|told| told.vote.is_none()) {
+    if answers.iter().flatten().any(|answer| answer.vote.is_none()) {
         return VoteInquiry::Wait("another node of this cluster has lost its vote as well");
     }
-    let votes = told.iter().flatten().filter_map(|told| told.vote);
+    let votes = answers.iter().flatten().filter_map(|answer| answer.vote);
     match votes.reduce(|one, other| if other > one { other } else { one }) {
         Some(vote) => VoteInquiry::Vote(vote),
         None => VoteInquiry::Wait("no other node of this cluster knows a vote"),
@@ -159,8 +159,8 @@ pub fn learn_vote(told: &[Option<PeerVote>]) -> VoteInquiry {
 }
 
 /// Returns up to which index a node with the vote `own` must be refilled: the end of the log of the leader that it may follow.
-pub fn refill_target(own: Option<Vote>, told: &[Option<PeerVote>]) -> Option<u64> {
-    let leading = told.iter().flatten().filter(|told| told.leads.is_some() && told.vote >= own);
+pub fn refill_target(own: Option<Vote>, answers: &[Option<PeerVote>]) -> Option<u64> {
+    let leading = answers.iter().flatten().filter(|answer| answer.leads.is_some() && answer.vote >= own);
     let newest = leading.reduce(|one, other| if other.vote > one.vote { other } else { one })?;
     newest.leads.map(|lead| lead.last.map_or(0, |last| last.index))
 }
@@ -195,9 +195,9 @@ mod tests {
         assert!(matches!(learn_vote(&[follower(3, 1), blank()]), VoteInquiry::Wait(_)), "it lost its vote as well");
         assert_eq!(learn_vote(&[blank(), blank()]), VoteInquiry::Nothing);
         assert_eq!(learn_vote(&[]), VoteInquiry::Nothing, "a cluster of one");
-        let mut told = leader(5, 2, 9);
-        told.as_mut().unwrap().leads.as_mut().unwrap().no_voter = true;
-        assert_eq!(learn_vote(&[None, told]), VoteInquiry::NeverVoted);
+        let mut answer = leader(5, 2, 9);
+        answer.as_mut().unwrap().leads.as_mut().unwrap().no_voter = true;
+        assert_eq!(learn_vote(&[None, answer]), VoteInquiry::NeverVoted);
     }
 
     #[test]

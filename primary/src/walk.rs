@@ -77,7 +77,7 @@ pub fn page(
         levels.push(Level::new(directory.ino, Some(name)));
     }
     let path = |levels: &[Level]| levels.iter().filter_map(|level| level.after.clone()).collect::<Vec<_>>();
-    let (mut files, mut room) = (vec![], Room { reads: PAGE_INODES, blocks: PAGE_BLOCKS, bytes: PATH_BYTES });
+    let (mut files, mut room) = (vec![], PageBudget { reads: PAGE_INODES, blocks: PAGE_BLOCKS, bytes: PATH_BYTES });
     loop {
         match (at.take(), within.take()) {
             (Some(attr), _) if attr.kind == NodeKind::Directory => levels.push(Level::new(attr.ino, None)),
@@ -105,13 +105,13 @@ pub fn page(
 }
 
 /// The remaining budget of a page.
-struct Room {
+struct PageBudget {
     reads: usize,
     blocks: usize,
     bytes: usize,
 }
 
-impl Room {
+impl PageBudget {
     /// Adds a file's blocks, from a chunk and a number of its blocks on. Returns where to go on if there is no room for all.
     fn take_blocks(
         &mut self,

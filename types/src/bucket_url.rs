@@ -200,7 +200,7 @@ impl BucketUrl {
     }
 
     /// Whether both URLs lead to the same objects, whatever their options are.
-    pub fn is_place_of(&self, other: &BucketUrl) -> bool {
+    pub fn has_location_of(&self, other: &BucketUrl) -> bool {
         let place = |url: &BucketUrl| (url.kind(), url.endpoint().map(str::to_owned), url.bucket.clone(), url.prefix.clone());
         place(self) == place(other) && self.namespace == other.namespace
     }
@@ -355,7 +355,7 @@ mod tests {
         assert_eq!(BucketUrl::parse("gs://data/x").unwrap().kind(), BucketKind::Gcs);
         let url = BucketUrl::parse("az://mine/data/x").unwrap();
         assert_eq!((url.kind(), url.namespace(), url.bucket(), url.prefix()), (BucketKind::Azure, "mine", "data", "x/"));
-        assert!(!url.is_place_of(&BucketUrl::parse("az://yours/data/x").unwrap()));
+        assert!(!url.has_location_of(&BucketUrl::parse("az://yours/data/x").unwrap()));
         assert_eq!(BucketUrl::parse("s3+http://[::1]:80/abc").unwrap().endpoint(), Some("http://[::1]:80"));
         assert_eq!(BucketUrl::parse("s3+https://host/abc").unwrap().endpoint(), Some("https://host"));
     }
@@ -369,8 +369,8 @@ mod tests {
         let plain = parse("s3://data?region=eu-west-1").with_option("kms_key", "alias/x").unwrap();
         assert_eq!(plain.below("prod/").unwrap(), url);
         assert!(plain.below("/prod").is_err() && plain.below("prod?region=x").is_err());
-        assert!(url.is_place_of(&parse("s3://data/prod")) && !url.is_place_of(&plain));
-        assert!(parse("s3://data?endpoint=https://h").is_place_of(&parse("s3+https://h/data")));
+        assert!(url.has_location_of(&parse("s3://data/prod")) && !url.has_location_of(&plain));
+        assert!(parse("s3://data?endpoint=https://h").has_location_of(&parse("s3+https://h/data")));
         assert!(url.is_cloud() && !parse("s3+https://h/data").is_cloud() && !parse("file:///data").is_cloud());
     }
 

@@ -11,7 +11,8 @@ pub fn boot_us() -> LocalTime {
     time.tv_sec as u64 * 1_000_000 + time.tv_nsec as u64 / 1000
 }
 
-/// Microseconds since 1970 on the wall clock. For stamps and display, never for decisions (law 6).
+/// Microseconds since 1970 on the wall clock. It can jump, so leases and delays are never counted on it (law 6). It serves stamps,
+/// display, and dates: a token's expiry, and the ages of backups.
 pub fn wall_us() -> u64 {
     std::time::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_micros() as u64)
 }

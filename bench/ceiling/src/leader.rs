@@ -17,14 +17,14 @@ use std::thread;
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
 
-type Waiting = oneshot::Sender<()>;
+type CommitWaiter = oneshot::Sender<()>;
 
 /// The synced position of each of the three files, and the callers that wait for one.
 #[derive(Default)]
 struct Positions {
     safe: [u64; 3],
     /// Batches in flight: the position of their end, and their callers.
-    waiting: VecDeque<(u64, Vec<Waiting>)>,
+    waiting: VecDeque<(u64, Vec<CommitWaiter>)>,
     failed: bool,
 }
 
@@ -65,7 +65,7 @@ impl Majority {
     }
 
     /// Adds a batch that ends at `end`, once fewer than `in_flight` batches are in flight. Returns `false` if a disk has failed.
-    fn enter(&self, end: u64, callers: Vec<Waiting>) -> bool {
+    fn enter(&self, end: u64, callers: Vec<CommitWaiter>) -> bool {
         let mut positions = self.positions();
         if !positions.failed {
             positions.waiting.push_back((end, callers));
@@ -104,7 +104,7 @@ pub fn run(callers: usize, length: Duration, in_flight: u64, own: LogFile, follo
             }
         });
     }
-    let (asking, asked) = mpsc::channel::<Waiting>(callers.max(1));
+    let (asking, asked) = mpsc::channel::<CommitWaiter>(callers.max(1));
     let intake = {
         let majority = majority.clone();
         thread::spawn(move || take_in(asked, in_flight, &to_log, followers, &majority))
@@ -124,7 +124,7 @@ pub fn run(callers: usize, length: Duration, in_flight: u64, own: LogFile, follo
 }
 
 /// Runs the callers, each with one request at a time.
-fn call(callers: usize, length: Duration, asking: mpsc::Sender<Waiting>) -> Result<SyncTimes> {
+fn call(callers: usize, length: Duration, asking: mpsc::Sender<CommitWaiter>) -> Result<SyncTimes> {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).build()?;
     let ended = Arc::new(AtomicBool::new(false));
     let tasks: Vec<_> = (0..callers)
@@ -156,7 +156,7 @@ fn call(callers: usize, length: Duration, asking: mpsc::Sender<Waiting>) -> Resu
 
 /// Makes batches until all callers have ended. Returns the number of batches.
 fn take_in(
-    mut asked: mpsc::Receiver<Waiting>,
+    mut asked: mpsc::Receiver<CommitWaiter>,
     in_flight: u64,
     to_log: &channel::SyncSender<Vec<u8>>,
     mut followers: Vec<TcpStream>,

@@ -54,14 +54,14 @@ pub struct FailoverFigures {
 
 /// The observations of the callers.
 #[derive(Default)]
-struct Seen {
+struct CallerProgress {
     stop: AtomicBool,
     creates: AtomicU64,
     /// The time of the present kill, and of the first answer to a create that began after it.
     kill: Mutex<Option<(Instant, Option<Instant>)>>,
 }
 
-impl Seen {
+impl CallerProgress {
     fn answered(&self, began: Instant) {
         self.creates.fetch_add(1, Ordering::Relaxed);
         let mut kill = self.kill.lock().unwrap_or_else(PoisonError::into_inner);
@@ -85,7 +85,7 @@ pub async fn run(args: Args) -> Result<FailoverFigures, BenchError> {
     let world = args.world.open().await?;
     let volume = world.connect().await?;
     let parents = directories(&volume, args.callers).await?;
-    let seen = Arc::new(Seen::default());
+    let seen = Arc::new(CallerProgress::default());
     let mut callers = JoinSet::new();
     for parent in parents {
         callers.spawn(create_until_stopped(volume.clone(), parent, seen.clone()));
@@ -113,7 +113,7 @@ pub async fn run(args: Args) -> Result<FailoverFigures, BenchError> {
     })
 }
 
-async fn kill_all(args: &Args, world: &World, seen: &Seen, times: &mut Vec<Duration>) -> Result<(), BenchError> {
+async fn kill_all(args: &Args, world: &World, seen: &CallerProgress, times: &mut Vec<Duration>) -> Result<(), BenchError> {
     let client = world.admin(DEADLINE);
     let nodes = world.primary_nodes();
     for number in 0..args.kills {
@@ -158,7 +158,7 @@ async fn leader_of_whole(client: &AdminClient, nodes: &[String]) -> Result<u32, 
     }
 }
 
-async fn create_until_stopped(volume: Arc<Volume>, parent: Ino, seen: Arc<Seen>) -> Result<(), BenchError> {
+async fn create_until_stopped(volume: Arc<Volume>, parent: Ino, seen: Arc<CallerProgress>) -> Result<(), BenchError> {
     let mut number = 0_u64;
     while !seen.stop.load(Ordering::Relaxed) {
         let began = Instant::now();
@@ -176,7 +176,7 @@ mod tests {
 
     #[test]
     fn only_a_create_that_began_after_the_kill_ends_the_pause() {
-        let seen = Seen::default();
+        let seen = CallerProgress::default();
         let before = Instant::now();
         seen.answered(before);
         assert_eq!(seen.first_answer(), None, "nothing was killed");

@@ -61,7 +61,7 @@ pub struct LagFigures {
 }
 
 /// When the mirror was first seen to have applied an index, in order of both.
-type Seen = Vec<(Instant, u64)>;
+type AppliedSamples = Vec<(Instant, u64)>;
 
 pub async fn run(args: Args) -> Result<LagFigures, BenchError> {
     let world = args.world.open().await?;
@@ -99,7 +99,7 @@ pub async fn run(args: Args) -> Result<LagFigures, BenchError> {
 }
 
 /// Creates files at the rate. Returns the time and index of each answer, and the number of ticks that were held back.
-async fn create_at(args: &Args, volume: &Arc<Volume>, parents: &[Ino]) -> Result<(Seen, usize), BenchError> {
+async fn create_at(args: &Args, volume: &Arc<Volume>, parents: &[Ino]) -> Result<(AppliedSamples, usize), BenchError> {
     let begun = Instant::now();
     let length = Duration::from_secs_f64(args.seconds);
     let (mut answers, mut held_back, mut started) = (Vec::new(), 0, 0_usize);
@@ -134,10 +134,10 @@ async fn poll_mirror(
     client: AdminClient,
     nodes: Vec<String>,
     wanted: watch::Receiver<Option<u64>>,
-) -> Result<(Seen, Times), BenchError> {
+) -> Result<(AppliedSamples, Times), BenchError> {
     let failed = |why: String| BenchError::new("ask the mirror's leader", why);
     let (leader, _) = client.call_leader(&nodes, &AdminCall::Lag).await.map_err(|error| failed(error.to_string()))?;
-    let (mut seen, mut polls, mut ended): (Seen, Times, Option<Instant>) = (Vec::new(), Times::default(), None);
+    let (mut seen, mut polls, mut ended): (AppliedSamples, Times, Option<Instant>) = (Vec::new(), Times::default(), None);
     loop {
         let asked = Instant::now();
         let health = client.health(&leader).await.map_err(|error| failed(error.to_string()))?;

@@ -48,8 +48,8 @@ impl LogFiles {
             lock(&files.catalogue).segments.clear();
             files.add_segment(None)?;
         } else {
-            let place = files.mark.load().map(|mark| mark.place());
-            let replay = replay(&found, options.group, place)?;
+            let marked_at = files.mark.load().map(|mark| mark.position());
+            let replay = replay(&found, options.group, marked_at)?;
             recovered.torn = replay.torn;
             let damage = replay.untrusted.as_ref().filter(|_| !replay.marked);
             recovered.damage = damage.map(|(damage, _)| damage.clone());

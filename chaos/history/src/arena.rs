@@ -116,7 +116,7 @@ fn question(name: Name, ino: Option<u64>, below: &mut dyn FnMut(u64) -> u64) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Seen;
+    use crate::InodeAttrs;
     use std::collections::BTreeMap;
 
     #[test]
@@ -133,7 +133,7 @@ mod tests {
             let (group, call) = arena.next(false, &mut below);
             *lengths.entry(group).or_default() += 1;
             *kinds.entry(call.to_string().split(' ').next().unwrap().to_owned()).or_default() += 1;
-            arena.learn(group, &Answer::Inode(Seen { ino: at, nlink: 1, mode: 0, uid: 0, size: 0 }));
+            arena.learn(group, &Answer::Inode(InodeAttrs { ino: at, nlink: 1, mode: 0, uid: 0, size: 0 }));
             assert!(arena.next(true, &mut below).1.is_query());
         }
         assert_eq!(kinds.len(), 10, "{kinds:?}");

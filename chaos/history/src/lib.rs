@@ -26,7 +26,7 @@ pub use arena::Arena;
 // Re-exported for users that read histories and need no other crate.
 pub use check::{Checked, Failure, check};
 pub use farshore_types::ErrorKind;
-pub use operation::{Answer, Answered, Call, NAMES, Name, Operation, Seen};
+pub use operation::{Answer, Answered, Call, InodeAttrs, NAMES, Name, Operation};
 pub use record::{Record, RecordId};
 pub use search::{MAX_CONFIGURATIONS, MAX_OPERATIONS};
 pub use translate::{BLOCK, Request, answer_of_op, answer_of_query};

@@ -32,12 +32,12 @@ pub fn read(from: impl BufRead) -> Result<Vec<Operation>, ReadError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Answer, Answered, Call, Name, Seen};
+    use crate::{Answer, Answered, Call, InodeAttrs, Name};
     use farshore_types::{ErrorKind, RenameMode};
 
     #[test]
     fn a_history_comes_back_as_it_was_written() {
-        let seen = Seen { ino: 1 << 50, nlink: 2, mode: 0o644, uid: 7, size: 1 << 40 };
+        let seen = InodeAttrs { ino: 1 << 50, nlink: 2, mode: 0o644, uid: 7, size: 1 << 40 };
         let answers = [
             None,
             Some(Answer::Done),

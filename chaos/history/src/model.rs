@@ -4,7 +4,7 @@
 //! inode without a name may be freed at any time, and a file whose creation was not answered may have any inode number
 //! until the number is seen.
 
-use crate::{Answer, Call, Name, Seen};
+use crate::{Answer, Call, InodeAttrs, Name};
 use farshore_types::{ErrorKind, RenameMode};
 use std::collections::BTreeMap;
 
@@ -108,10 +108,10 @@ impl State {
         self.names.values().filter(|named| **named == id).count() as u32
     }
 
-    fn seen(&self, ino: u64) -> Option<Seen> {
+    fn seen(&self, ino: u64) -> Option<InodeAttrs> {
         let id = FileId::Ino(ino);
         let File { mode, uid, size, freed } = *self.files.get(&id)?;
-        (!freed).then(|| Seen { ino, nlink: self.links(id), mode, uid, size })
+        (!freed).then(|| InodeAttrs { ino, nlink: self.links(id), mode, uid, size })
     }
 
     fn live(&mut self, ino: u64) -> Result<&mut File> {
@@ -157,7 +157,7 @@ impl State {
         }
     }
 
-    fn shows(&mut self, name: Name, seen: &Seen) -> bool {
+    fn shows(&mut self, name: Name, seen: &InodeAttrs) -> bool {
         match self.names.get(&name).copied() {
             Some(id) => self.is(id, seen.ino) && self.seen(seen.ino) == Some(*seen),
             None => false,
@@ -228,7 +228,7 @@ mod tests {
     const B: Name = Name(1);
 
     fn seen(ino: u64, nlink: u32, uid: u32) -> Answer {
-        Answer::Inode(Seen { ino, nlink, mode: MADE_MODE, uid, size: 0 })
+        Answer::Inode(InodeAttrs { ino, nlink, mode: MADE_MODE, uid, size: 0 })
     }
 
     fn one(state: &State, call: Call, answer: Option<Answer>) -> State {
@@ -281,7 +281,7 @@ mod tests {
         wrong(&found, Call::Lookup { name: A }, seen(78, 1, 1));
         let by_number = one(&made, Call::GetAttr { ino: 77 }, Some(seen(77, 1, 1)));
         assert_eq!(by_number, found);
-        let listed = Seen { ino: 77, nlink: 1, mode: MADE_MODE, uid: 1, size: 0 };
+        let listed = InodeAttrs { ino: 77, nlink: 1, mode: MADE_MODE, uid: 1, size: 0 };
         assert_eq!(one(&made, Call::List, Some(Answer::Names(vec![(A, listed)]))), found);
         wrong(&made, Call::List, Answer::Names(vec![]));
         let both = one(&made.after(8, &Call::Make { name: B, uid: 1 }, None)[0], Call::List, None);

@@ -101,7 +101,7 @@ impl fmt::Display for Call {
 
 /// The attributes of an inode in an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Seen {
+pub struct InodeAttrs {
     pub ino: u64,
     pub nlink: u32,
     pub mode: u16,
@@ -109,9 +109,9 @@ pub struct Seen {
     pub size: u64,
 }
 
-impl fmt::Display for Seen {
+impl fmt::Display for InodeAttrs {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Seen { ino, nlink, mode, uid, size } = self;
+        let InodeAttrs { ino, nlink, mode, uid, size } = self;
         write!(f, "#{ino} links {nlink} mode {mode:o} uid {uid} size {size}")
     }
 }
@@ -121,9 +121,9 @@ impl fmt::Display for Seen {
 #[serde(rename_all = "snake_case")]
 pub enum Answer {
     Done,
-    Inode(Seen),
+    Inode(InodeAttrs),
     /// The existing names, in order.
-    Names(Vec<(Name, Seen)>),
+    Names(Vec<(Name, InodeAttrs)>),
     Refused(ErrorKind),
     /// An answer that the model does not allow in any state.
     Unexpected(String),
@@ -131,7 +131,7 @@ pub enum Answer {
 
 impl Answer {
     /// All inodes in the answer.
-    pub fn inodes(&self) -> impl Iterator<Item = &Seen> {
+    pub fn inodes(&self) -> impl Iterator<Item = &InodeAttrs> {
         let (one, many) = match self {
             Answer::Inode(seen) => (Some(seen), &[][..]),
             Answer::Names(names) => (None, &names[..]),

@@ -2,7 +2,7 @@
 //! the group's number as a prefix.
 
 use crate::model::MADE_MODE;
-use crate::{Answer, Call, NAMES, Name, Seen};
+use crate::{Answer, Call, InodeAttrs, NAMES, Name};
 use farshore_types::{Attr, ErrorKind, Ino, MIN_BLOCK_SIZE, NewNode, NewSlice, NodeKind, Op, Outcome, Query, QueryReply, Reply};
 
 /// The length of a block that [`Call::Commit`] writes. Every volume accepts it as one block.
@@ -59,11 +59,11 @@ impl Call {
     }
 }
 
-fn seen(attr: &Attr) -> Result<Seen, Answer> {
+fn seen(attr: &Attr) -> Result<InodeAttrs, Answer> {
     if attr.kind != NodeKind::File {
         return Err(Answer::Unexpected(format!("{attr:?}")));
     }
-    Ok(Seen { ino: attr.ino.0, nlink: attr.nlink, mode: attr.mode, uid: attr.uid, size: attr.size })
+    Ok(InodeAttrs { ino: attr.ino.0, nlink: attr.nlink, mode: attr.mode, uid: attr.uid, size: attr.size })
 }
 
 fn refused(kind: ErrorKind) -> Answer {

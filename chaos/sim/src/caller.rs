@@ -8,7 +8,7 @@ use crate::common::Common;
 use crate::identity::{Identity, frame};
 use crate::model::BLOCK_SIZE;
 use crate::upstream::{Connection, connect};
-use farshore_history::{Answer, Call, RecordId, Request as Asked, answer_of_op, answer_of_query};
+use farshore_history::{Answer, Call, RecordId, Request as CallRequest, answer_of_op, answer_of_query};
 use farshore_types::{ClusterId, ErrorKind, Ino, NewSlice, Op, Outcome, Query, QueryReply, Reply, SliceId, blocks_of};
 use farshore_wire::v1::{
     self, Goodbye, Queries, QueryRequest, Renew, Request, Requests, ServerFrame, client_frame::Frame as In, hello::Kind,
@@ -176,9 +176,9 @@ impl Caller {
         while session.under_way() < WINDOW {
             let (group, call) = self.common.arena().next(self.asks_only, &mut |bound| dice.below(bound));
             match call.request(group) {
-                Asked::Query(query) => queries.push(session.ask(query, self.begin(group, call))),
-                Asked::Op(op) => requests.push(session.queue(op, Some(self.begin(group, call)))),
-                Asked::Commit(ino, size) => {
+                CallRequest::Query(query) => queries.push(session.ask(query, self.begin(group, call))),
+                CallRequest::Op(op) => requests.push(session.queue(op, Some(self.begin(group, call)))),
+                CallRequest::Commit(ino, size) => {
                     // Without a slice id the caller draws another operation.
                     let Some(slice) = session.slices.pop() else { continue };
                     let op = self.upload(ino, slice, size);

@@ -52,7 +52,7 @@ fn parse<'v>(volume: &'v VolumeRecord, asked: &str) -> Result<(&'v RegionRecord,
     let from = volume.region(from).ok_or_else(|| unknown(format!("--bucket: the volume has no region {from:?}")))?;
     let is_at = |region: &&RegionRecord| {
         let urls = BucketUrl::parse(to).ok().zip(BucketUrl::parse(&region.address).ok());
-        urls.is_some_and(|(asked, known)| asked.is_place_of(&known))
+        urls.is_some_and(|(asked, known)| asked.has_location_of(&known))
     };
     let found = volume.region(to).or_else(|| volume.present().find(is_at));
     let to = found.ok_or_else(|| unknown(format!("--bucket: {to:?} is no region of the volume, and no bucket of one")))?;

@@ -10,7 +10,7 @@ use crate::topology_file::{World, WorldArgs};
 use crate::world::record::WorldRecord;
 use farshore_primary::admin::Examiner;
 use farshore_types::name::printable;
-use farshore_types::topology::{NodePlace, RegionSpec};
+use farshore_types::topology::{NodeInRegion, RegionSpec};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::{AdminClient, unexpected};
 use farshore_wire::doctor::{Finding, Severity};
@@ -45,7 +45,7 @@ there. Exit code 1: something does not work, or would lose data.";
 
 /// A finding, and from where it was made: `here`, or a node's name.
 #[derive(Debug, Serialize)]
-struct Seen {
+struct SourcedFinding {
     from: String,
     #[serde(flatten)]
     finding: Finding,
@@ -59,7 +59,7 @@ pub async fn run(args: Args) -> Done {
         Some(record) if !record.has_hosts() => Some(record.running(&world.dir)?),
         _ => crate::world::hosts::has_hosts(&world)?.then(|| world.topology.clone()),
     };
-    let nodes: Vec<NodePlace<'_>> = running.iter().flat_map(|running| running.nodes()).collect();
+    let nodes: Vec<NodeInRegion<'_>> = running.iter().flat_map(|running| running.nodes()).collect();
     // A world that does not run yet has no certificates.
     let client = |deadline| (!nodes.is_empty()).then(|| world.admin(deadline)).transpose();
     let quick = client(ANSWER_MAX)?;
@@ -70,7 +70,8 @@ pub async fn run(args: Args) -> Done {
         print_json(&here);
         return Ok(EXIT_DONE);
     }
-    let mut seen: Vec<Seen> = here.into_iter().map(|finding| Seen { from: "here".to_owned(), finding }).collect();
+    let mut seen: Vec<SourcedFinding> =
+        here.into_iter().map(|finding| SourcedFinding { from: "here".to_owned(), finding }).collect();
     let answering =
         nodes.iter().zip(&reached).filter(|(_, found)| found.iter().all(|finding| finding.severity < Severity::Failed));
     if let Some(client) = client(EXAMINATION_MAX)? {
@@ -98,7 +99,7 @@ async fn buckets(world: &World, record: Option<&WorldRecord>) -> Vec<Finding> {
 }
 
 /// Asks a node to examine its machine, and returns its findings.
-async fn ask(client: &AdminClient, place: NodePlace<'_>) -> Vec<Seen> {
+async fn ask(client: &AdminClient, place: NodeInRegion<'_>) -> Vec<SourcedFinding> {
     let (name, address) = (&place.node.name, place.node.address());
     let mut report = Report::about(format!("node {name}"));
     match client.call(&address, &AdminCall::Examine).await {
@@ -112,7 +113,7 @@ async fn ask(client: &AdminClient, place: NodePlace<'_>) -> Vec<Seen> {
         finding.severity = Severity::Unknown;
         finding.mend = format!("a node needs no keys; run `farshore doctor` on a machine in {} that has them", place.region.name);
     }
-    report.findings.into_iter().map(|finding| Seen { from: name.clone(), finding }).collect()
+    report.findings.into_iter().map(|finding| SourcedFinding { from: name.clone(), finding }).collect()
 }
 
 /// How a node runs the checks, one run at a time.
@@ -134,7 +135,7 @@ pub fn examiner(world: &World, node: &str) -> Examiner {
 }
 
 /// A line for each subject, then all that is not ok with its mend, the worst first. A finding of several machines appears once.
-fn text(seen: &[Seen]) -> String {
+fn text(seen: &[SourcedFinding]) -> String {
     let word = |severity| match severity {
         Severity::Ok => "ok",
         Severity::Unknown => "unknown",
@@ -142,19 +143,19 @@ fn text(seen: &[Seen]) -> String {
         Severity::Failed => "FAILED",
         Severity::Danger => "DANGER",
     };
-    let (mut subjects, mut troubles) = (BTreeMap::<_, Vec<&Seen>>::new(), BTreeMap::<_, Vec<&Seen>>::new());
-    for one @ Seen { finding, .. } in seen {
+    let (mut subjects, mut troubles) = (BTreeMap::<_, Vec<&SourcedFinding>>::new(), BTreeMap::<_, Vec<&SourcedFinding>>::new());
+    for one @ SourcedFinding { finding, .. } in seen {
         subjects.entry(&finding.subject).or_default().push(one);
         if finding.severity > Severity::Ok {
             let kind = (std::cmp::Reverse(finding.severity), &finding.subject, &finding.check, &finding.mend);
             troubles.entry(kind).or_default().push(one);
         }
     }
-    let from = |all: &[&Seen]| distinct(all.iter().map(|one| one.from.clone()));
+    let from = |all: &[&SourcedFinding]| distinct(all.iter().map(|one| one.from.clone()));
     let mut table = Table::new(&["STATE", "SUBJECT", "FROM", "CHECKS"]);
     for (subject, all) in subjects {
         let worst = all.iter().map(|one| one.finding.severity).max().unwrap_or(Severity::Unknown);
-        let check = |Seen { finding, .. }: &&Seen| match finding.check.as_str() {
+        let check = |SourcedFinding { finding, .. }: &&SourcedFinding| match finding.check.as_str() {
             "space" | "flush" => format!("{} ({})", finding.check, finding.found),
             check => check.to_owned(),
         };

@@ -16,7 +16,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 /// Concurrent callers in a client's session.
 const CALLERS: u64 = 2;
@@ -64,7 +64,7 @@ pub async fn run(args: Args) -> Done {
     let began = Instant::now();
     // The start time in milliseconds exceeds every group number of an earlier run, because a run uses less than one group a
     // millisecond.
-    let first_group = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64);
+    let first_group = farshore_wire::wall_us() / 1000;
     let load = Arc::new(Load {
         began,
         until: began + Duration::from_secs(args.seconds),

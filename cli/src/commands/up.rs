@@ -13,7 +13,7 @@ use crate::world::record::{Change, WorldRecord};
 use crate::world::{WorldDir, begin, hosts, ports, secrets, tls};
 use farshore_types::Uuid;
 use farshore_types::name::quoted;
-use farshore_types::topology::{CONSOLE_PROCESS, NodePlace, RegionSpec, Topology, bucket_process};
+use farshore_types::topology::{CONSOLE_PROCESS, NodeInRegion, RegionSpec, Topology, bucket_process};
 use rand::Rng;
 use serde::Serialize;
 use std::net::SocketAddr;
@@ -229,7 +229,7 @@ type Children = Vec<(String, Child)>;
 pub async fn start_region(world: &World, region: &RegionSpec) -> Result<(), CliError> {
     if hosts::has_hosts(world)? {
         for node in &region.nodes {
-            hosts::await_node(world, NodePlace { region, node }).await?;
+            hosts::await_node(world, NodeInRegion { region, node }).await?;
         }
         return Ok(());
     }

@@ -10,7 +10,6 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 /// How the names of all drafts begin.
 pub const DRAFT: &str = ".farshore-cp-";
@@ -48,7 +47,7 @@ pub fn is_abandoned(name: &[u8], changed: Timestamp) -> bool {
     let here = words.next().and_then(|word| u64::from_str_radix(word, 16).ok()) == Some(machine());
     let process = words.next().and_then(|word| word.parse::<u32>().ok());
     let has_ended = here && process.is_some_and(|process| !Path::new(&format!("/proc/{process}")).exists());
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs() as i64;
+    let now = (farshore_wire::wall_us() / 1_000_000) as i64;
     has_ended || now.saturating_sub(changed.secs) >= ABANDONED_SECONDS
 }
 
@@ -86,7 +85,7 @@ mod tests {
 
     #[test]
     fn a_draft_is_abandoned_when_its_process_has_ended_or_after_a_day() {
-        let now = Timestamp { secs: SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() as i64, nanos: 0 };
+        let now = Timestamp { secs: (farshore_wire::wall_us() / 1_000_000) as i64, nanos: 0 };
         let mine = draft_name();
         assert!(!is_abandoned(mine.as_bytes(), now));
         let mut ended = std::process::Command::new("true").spawn().unwrap();

@@ -8,7 +8,7 @@ use super::running::{self, ask_for, call_primary};
 use super::{WorldDir, begin};
 use crate::error::CliError;
 use crate::topology_file::World;
-use farshore_types::topology::{NodePlace, Topology};
+use farshore_types::topology::{NodeInRegion, Topology};
 use farshore_types::{Uuid, VolumeRecord};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::{AdminClient, AdminError, unexpected};
@@ -146,7 +146,7 @@ pub async fn any_volume(client: &AdminClient, nodes: &[String]) -> Result<(Strin
 }
 
 /// Waits until a node answers that an operator has to start.
-pub async fn await_node(world: &World, place: NodePlace<'_>) -> Result<(), CliError> {
+pub async fn await_node(world: &World, place: NodeInRegion<'_>) -> Result<(), CliError> {
     let (client, name, address) = (world.admin(CALL_DEADLINE)?, &place.node.name, place.node.address());
     let answered = ask_for(START_MAX, || client.health(&address)).await;
     let mend = format!("start it on its host with `systemctl enable --now farshore-node@{name}`, then repeat the command");
@@ -161,7 +161,7 @@ pub fn settings(topology: &Topology) -> String {
 }
 
 /// Fails unless these nodes run with the declared settings.
-pub async fn check_restarted(world: &World, places: &[NodePlace<'_>]) -> Result<(), CliError> {
+pub async fn check_restarted(world: &World, places: &[NodeInRegion<'_>]) -> Result<(), CliError> {
     let nodes: Vec<String> = places.iter().map(|place| place.node.address()).collect();
     let (health, wanted) = (world.admin(CALL_DEADLINE)?.health_of_all(&nodes).await, settings(&world.topology));
     let behind = places.iter().zip(health).filter(|(_, health)| !health.as_ref().is_ok_and(|health| health.settings == wanted));

@@ -171,7 +171,7 @@ impl WorldRecord {
     /// Whether the bucket that is declared for a region has got its identity object.
     pub fn is_marked(&self, region: &RegionSpec) -> bool {
         let marked = self.marked.get(&region.name).and_then(|url| BucketUrl::parse(url).ok());
-        marked.is_some_and(|marked| marked.is_place_of(&region.bucket.url))
+        marked.is_some_and(|marked| marked.has_location_of(&region.bucket.url))
     }
 
     pub fn note_marked(&mut self, region: &RegionSpec) {

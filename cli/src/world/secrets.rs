@@ -51,7 +51,7 @@ pub fn of_bucket(dir: &WorldDir, topology: &Topology, owner: &str, bucket: &Buck
 /// The keys that a token file has for the bucket at this URL.
 pub fn of_token(file: &Path, url: &BucketUrl) -> Result<Credentials, CliError> {
     let buckets = TokenFile::read(file).map_err(super::tls::unusable_token)?.buckets;
-    let found = buckets.into_iter().find(|bucket| BucketUrl::parse(&bucket.url).is_ok_and(|named| named.is_place_of(url)));
+    let found = buckets.into_iter().find(|bucket| BucketUrl::parse(&bucket.url).is_ok_and(|named| named.has_location_of(url)));
     let mend = "make a new token, which has the keys of the present buckets, and put it into the same file";
     match found.ok_or_else(|| CliError::failed(format!("{} has no keys for {url}", file.display()), mend))?.keys {
         Some(text) => Credentials::parse(&text, file).map_err(|error| CliError::failed(error.to_string(), mend)),

@@ -175,7 +175,7 @@ fn check_voters(running: &Topology, declared: &Topology, steps: &[Step]) -> Resu
     let of_cluster = |step: &Step| matches!(step, Step::AddMirror { .. } | Step::AddCluster { .. } | Step::RemoveCluster { .. });
     let what = match (running.witness(), declared.witness()) {
         (None, None) => return Ok(()),
-        (Some(old), Some(new)) if !old.bucket.url.is_place_of(&new.bucket.url) => "the witness cannot move",
+        (Some(old), Some(new)) if !old.bucket.url.has_location_of(&new.bucket.url) => "the witness cannot move",
         _ if steps.iter().any(of_cluster) => "no cluster can be added or removed",
         _ => return Ok(()),
     };
@@ -248,7 +248,7 @@ fn are_alike(running: &Topology, declared: &Topology) -> bool {
 
 /// Whether the region's present bucket is at this URL, whatever its options.
 pub fn is_at(record: &RegionRecord, url: &BucketUrl) -> bool {
-    BucketUrl::parse(&record.address).is_ok_and(|present| present.is_place_of(url))
+    BucketUrl::parse(&record.address).is_ok_and(|present| present.has_location_of(url))
 }
 
 fn region_steps(present: Present<'_>, region: &RegionSpec) -> Result<Vec<Step>, CliError> {

@@ -37,14 +37,14 @@ enum Step {
 
 /// Queued invalidations. Each inode is queued only once. Pure.
 #[derive(Debug, Default)]
-struct Waiting {
+struct InvalidationBacklog {
     inodes: BTreeSet<Ino>,
     entries: VecDeque<(Ino, Vec<u8>)>,
     reset: bool,
     closed: bool,
 }
 
-impl Waiting {
+impl InvalidationBacklog {
     fn push(&mut self, invalidation: Invalidation) {
         match invalidation {
             // A reset covers all inodes. It does not cover names, which expire in the kernel by themselves.
@@ -80,7 +80,7 @@ impl Waiting {
 /// The queue of the thread `farshore-notify`.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<InvalidationBacklog>,
     arrived: Condvar,
 }
 
@@ -115,12 +115,12 @@ impl Queue {
 pub(super) fn start(queue: Arc<Queue>, notifier: Notifier, kernel: Arc<KernelCache>) -> io::Result<()> {
     let run = move || {
         while let Some(step) = queue.next() {
-            let told = match step {
+            let result = match step {
                 Step::Entry(parent, name) => notifier.inval_entry(INodeNo(parent.0), OsStr::from_bytes(&name)),
                 Step::Inode(ino) => notifier.inval_inode(INodeNo(ino.0), 0, 0),
                 Step::Reset => kernel.reset().into_iter().try_for_each(|ino| notifier.inval_inode(INodeNo(ino.0), 0, 0)),
             };
-            if let Err(error) = told
+            if let Err(error) = result
                 && is_gone(&error)
             {
                 return;
@@ -143,10 +143,10 @@ impl Attributes {
         let run = move || {
             while let Some((ino, done)) = asks.blocking_recv() {
                 // A negative offset invalidates only the attributes.
-                let told = notifier.inval_inode(INodeNo(ino.0), -1, 0);
+                let result = notifier.inval_inode(INodeNo(ino.0), -1, 0);
                 // An error means that the caller no longer waits.
                 let _ = done.send(());
-                if let Err(error) = told
+                if let Err(error) = result
                     && is_gone(&error)
                 {
                     return;
@@ -176,13 +176,13 @@ fn is_gone(error: &io::Error) -> bool {
 mod tests {
     use super::*;
 
-    fn drain(waiting: &mut Waiting) -> Vec<Step> {
+    fn drain(waiting: &mut InvalidationBacklog) -> Vec<Step> {
         std::iter::from_fn(|| waiting.pop()).collect()
     }
 
     #[test]
     fn the_same_inode_waits_once() {
-        let mut waiting = Waiting::default();
+        let mut waiting = InvalidationBacklog::default();
         waiting.push(Invalidation::Inode(Ino(4)));
         waiting.push(Invalidation::Entry { parent: Ino(1), name: b"a".to_vec() });
         waiting.push(Invalidation::Inode(Ino(4)));
@@ -192,7 +192,7 @@ mod tests {
 
     #[test]
     fn law_27_too_many_names_become_their_directory() {
-        let mut waiting = Waiting::default();
+        let mut waiting = InvalidationBacklog::default();
         for n in 0..ENTRIES_MAX + 10 {
             waiting.push(Invalidation::Entry { parent: Ino(9), name: n.to_string().into_bytes() });
         }
@@ -203,7 +203,7 @@ mod tests {
 
     #[test]
     fn law_27_too_many_inodes_become_a_reset() {
-        let mut waiting = Waiting::default();
+        let mut waiting = InvalidationBacklog::default();
         for ino in 0..2 * INODES_MAX as u64 {
             waiting.push(Invalidation::Inode(Ino(ino)));
         }
@@ -214,7 +214,7 @@ mod tests {
 
     #[test]
     fn a_reset_covers_the_inodes_that_wait() {
-        let mut waiting = Waiting::default();
+        let mut waiting = InvalidationBacklog::default();
         waiting.push(Invalidation::Inode(Ino(4)));
         waiting.push(Invalidation::Reset);
         waiting.push(Invalidation::Inode(Ino(5)));

@@ -5,7 +5,7 @@
 //!    further thread that has to wake up.
 //! 3. A task, which may wait for buckets and the cluster.
 //!
-//! A disk may hang, with the thread that waits for it. So [`Waiting`] keeps the reads of the second way, and those that have waited for long go on
+//! A disk may hang, with the thread that waits for it. So [`PendingReads`] keeps the reads of the second way, and those that have waited for long go on
 //! the third, where the cache gives the disk up.
 
 use super::caller::Caller;
@@ -43,18 +43,18 @@ pub(super) struct Read {
 }
 
 /// Reads that wait for a disk, each with the time of its begin. The thread that takes one out answers it.
-pub(super) struct Waiting<T> {
+pub(super) struct PendingReads<T> {
     next: AtomicU64,
     reads: Mutex<BTreeMap<u64, (Instant, T)>>,
 }
 
-impl<T> Default for Waiting<T> {
-    fn default() -> Waiting<T> {
-        Waiting { next: AtomicU64::new(0), reads: Mutex::default() }
+impl<T> Default for PendingReads<T> {
+    fn default() -> PendingReads<T> {
+        PendingReads { next: AtomicU64::new(0), reads: Mutex::default() }
     }
 }
 
-impl<T> Waiting<T> {
+impl<T> PendingReads<T> {
     /// Returns the number with which the read is taken out.
     fn add(&self, read: T, now: Instant) -> u64 {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
@@ -150,7 +150,7 @@ mod tests {
 
     #[test]
     fn law_27_a_read_that_waits_long_for_a_disk_is_answered_by_others_and_only_once() {
-        let (waiting, began) = (Waiting::default(), Instant::now());
+        let (waiting, began) = (PendingReads::default(), Instant::now());
         let numbers = ["hangs", "is answered", "hangs too", "is young"].map(|read| {
             let is_young = u32::from(read == "is young");
             waiting.add(read, began + is_young * DISK_WITHIN)

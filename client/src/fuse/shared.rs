@@ -15,7 +15,7 @@ use super::file::{OpenFile, Reopens};
 use super::handles::Table;
 use super::notify::Attributes;
 use super::profile::{Profile, Timing};
-use super::read::{Read, Waiting};
+use super::read::{PendingReads, Read};
 use super::removed::Removed;
 use crate::volume::KernelCache;
 use crate::{FsError, FsErrorKind, Volume};
@@ -42,7 +42,7 @@ pub(super) struct Shared {
     pub runtime: Handle,
     pub files: Table<OpenFile>,
     pub dirs: Table<tokio::sync::Mutex<Cursor>>,
-    pub disk_reads: Waiting<Read>,
+    pub disk_reads: PendingReads<Read>,
     pub controls: Controls,
     pub profile: Profile,
     pub kernel: Arc<KernelCache>,
@@ -132,7 +132,7 @@ impl Shared {
             files: Table::default(),
             reopens: Reopens::default(),
             dirs: Table::default(),
-            disk_reads: Waiting::default(),
+            disk_reads: PendingReads::default(),
             controls: Controls::default(),
             profile: Profile::default(),
             kernel: Arc::new(KernelCache::default()),

@@ -134,7 +134,7 @@ enum Loss {
 }
 
 #[derive(Debug, Default)]
-struct Seen {
+struct HealthStats {
     /// By the region of the bucket.
     buckets: BTreeMap<String, Tally>,
     /// The same by operation.
@@ -153,7 +153,7 @@ struct Seen {
     lacking: Vec<String>,
 }
 
-impl Seen {
+impl HealthStats {
     fn trouble(&self) -> String {
         let lacking = self.lacking.join(", ");
         let lacking = (!lacking.is_empty()).then(|| format!("no keys for the bucket of {lacking}: it copies nothing there"));
@@ -164,7 +164,7 @@ impl Seen {
 /// One client's health observations. All its sessions report them.
 #[derive(Debug, Default)]
 pub(crate) struct Health {
-    seen: Mutex<Seen>,
+    seen: Mutex<HealthStats>,
     /// Counts what the clusters should hear of at once.
     news: Sender<u64>,
     /// Another part of this client, whose sessions are with other clusters.
@@ -172,7 +172,7 @@ pub(crate) struct Health {
 }
 
 impl Health {
-    fn seen(&self) -> MutexGuard<'_, Seen> {
+    fn seen(&self) -> MutexGuard<'_, HealthStats> {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

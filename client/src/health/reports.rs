@@ -1,7 +1,7 @@
 //! The health reports that one session sends to its cluster with each renewal.
 
 use super::operations::Totals;
-use super::{DOWN_AFTER, Health, Loss, Seen, Tally, Watched};
+use super::{DOWN_AFTER, Health, HealthStats, Loss, Tally, Watched};
 use farshore_types::RegionRecord;
 use farshore_wire::v1;
 use std::collections::BTreeMap;
@@ -133,7 +133,7 @@ fn report(region: u32, tally: &Tally, reported: (u64, u64), now: Instant) -> Opt
 }
 
 /// The remembered blocks that were lost in this way, and were found so after the first `reported` ones.
-fn lost_since(seen: &Seen, reported: u64, how: Loss) -> Vec<v1::Block> {
+fn lost_since(seen: &HealthStats, reported: u64, how: Loss) -> Vec<v1::Block> {
     let new = (seen.lost_ever - reported).min(seen.lost.len() as u64) as usize;
     let blocks = seen.lost.iter().skip(seen.lost.len() - new).filter(|(_, loss)| *loss == how);
     blocks.map(|(block, _)| v1::Block { slice: block.slice.0, index: block.index, size: block.size }).collect()

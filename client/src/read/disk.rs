@@ -26,12 +26,12 @@ pub(super) const FAN_OUT: usize = 256;
 pub(super) const UNFINISHED: &str = ".new-";
 
 /// The number of the directory that has a block's file, below [`FAN_OUT`].
-pub(super) fn place(key: &BlockKey) -> usize {
+pub(super) fn fan_out_index(key: &BlockKey) -> usize {
     ((key.slice.0 ^ u64::from(key.index)) % FAN_OUT as u64) as usize
 }
 
 /// The name of the directory with this number.
-pub(super) fn place_name(number: usize) -> String {
+pub(super) fn fan_out_name(number: usize) -> String {
     format!("{number:02x}")
 }
 
@@ -91,7 +91,7 @@ impl DiskCache {
     }
 
     fn path(&self, key: &BlockKey) -> PathBuf {
-        self.root.join(place_name(place(key))).join(format!("{}_{}_{}", key.slice, key.index, key.size))
+        self.root.join(fan_out_name(fan_out_index(key))).join(format!("{}_{}_{}", key.slice, key.index, key.size))
     }
 }
 
@@ -147,7 +147,7 @@ mod tests {
     fn a_file_s_name_says_which_block_it_has_and_where_it_lies() {
         let key = BlockKey { slice: SliceId(0x1_0003), index: 1, size: 6 };
         let path = at(Path::new("/cache")).path(&key);
-        assert_eq!(path, Path::new("/cache").join(place_name(place(&key))).join("65539_1_6"));
+        assert_eq!(path, Path::new("/cache").join(fan_out_name(fan_out_index(&key))).join("65539_1_6"));
         assert_eq!(parse_name("65539_1_6"), Some(key));
         assert!(parse_name(".new-0123").is_none() && parse_name("1_2").is_none() && parse_name("1_2_3_4").is_none());
     }

@@ -40,7 +40,7 @@ use parts::Parts;
 use quick_cache::sync::DefaultLifecycle;
 use quick_cache::{DefaultHashBuilder, OptionsBuilder, Weighter};
 use remote::{Fetch, Remote};
-use room::Room;
+use room::MemoryBudget;
 use std::collections::HashMap;
 use std::ops::Range;
 use std::path::Path;
@@ -119,7 +119,7 @@ pub(crate) struct Blocks {
     looked_for: Arc<Semaphore>,
     /// Places for blocks that wait to be fetched ahead.
     queued: Semaphore,
-    room: Room,
+    room: MemoryBudget,
 }
 
 impl Blocks {
@@ -131,7 +131,7 @@ impl Blocks {
     ) -> Arc<Blocks> {
         let remote = Arc::new(Remote::new(stores, session, counters));
         let (parts, ahead) = (Parts::new(remote.clone()), Slots::new(AHEAD_MAX));
-        let (running, room, looked_for) = (Mutex::default(), Room::default(), Arc::new(Semaphore::new(LOOKED_FOR_MAX)));
+        let (running, room, looked_for) = (Mutex::default(), MemoryBudget::default(), Arc::new(Semaphore::new(LOOKED_FOR_MAX)));
         let queued = Semaphore::new(QUEUED_MAX);
         Arc::new(Blocks { remote, memory: memory(), parts, disk, running, ahead, looked_for, queued, room })
     }

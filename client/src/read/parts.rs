@@ -99,7 +99,7 @@ impl Parts {
             let data = match source {
                 Source::Memory(data) => data,
                 Source::Bucket(fetch) => match fetch.await? {
-                    Some((first, run)) => run.slice(place(block, first, part)),
+                    Some((first, run)) => run.slice(byte_range(block, first, part)),
                     None => return Ok(None),
                 },
             };
@@ -153,7 +153,7 @@ impl Parts {
 
     /// Fetches neighbouring parts with one request.
     fn start(self: &Arc<Self>, state: &mut State, block: &BlockRef, parts: Range<u32>) -> Fetch<Run> {
-        let bytes = place(block, 0, parts.start).start as u64..place(block, 0, parts.end - 1).end as u64;
+        let bytes = byte_range(block, 0, parts.start).start as u64..byte_range(block, 0, parts.end - 1).end as u64;
         let wanted = Wanted { bytes, first: !state.fetched.contains_key(block) };
         let (this, remote, block, first) = (self.clone(), self.remote.clone(), *block, parts.start);
         let fetch = async move { Ok(remote.parts(&block, &wanted).await?.map(|data| (first, data))) };
@@ -162,7 +162,7 @@ impl Parts {
             if let Ok(Some((first, run))) = result {
                 for part in numbers.clone() {
                     // Each part has its memory to itself, so that the cache can free it.
-                    this.memory.insert((block, part), Bytes::copy_from_slice(&run[place(&block, *first, part)]));
+                    this.memory.insert((block, part), Bytes::copy_from_slice(&run[byte_range(&block, *first, part)]));
                 }
             }
             let mut state = this.state();
@@ -177,7 +177,7 @@ impl Parts {
 }
 
 /// Where a part is in a run that begins with the part `first`.
-fn place(block: &BlockRef, first: u32, part: u32) -> Range<usize> {
+fn byte_range(block: &BlockRef, first: u32, part: u32) -> Range<usize> {
     let part_bytes = part_bytes(block.key.size.into()) as u32;
     let end = block.key.size.min((part + 1) * part_bytes);
     ((part - first) * part_bytes) as usize..(end - first * part_bytes) as usize
@@ -185,7 +185,7 @@ fn place(block: &BlockRef, first: u32, part: u32) -> Range<usize> {
 
 /// Where the bytes of a range are in a part that it touches.
 fn within(block: &BlockRef, part: u32, range: &Range<u32>) -> Range<usize> {
-    let of_part = place(block, 0, part);
+    let of_part = byte_range(block, 0, part);
     let (start, end) = (of_part.start.max(range.start as usize), of_part.end.min(range.end as usize));
     start - of_part.start..end - of_part.start
 }

@@ -12,7 +12,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 const BUCKET_BYTES: u32 = 256 << 20;
 
 #[derive(Debug)]
-pub(super) struct Room {
+pub(super) struct MemoryBudget {
     free: Arc<Semaphore>,
     bytes: u32,
 }
@@ -23,15 +23,15 @@ pub(super) struct Taken {
     _permit: OwnedSemaphorePermit,
 }
 
-impl Default for Room {
-    fn default() -> Room {
-        Room::new(BUCKET_BYTES)
+impl Default for MemoryBudget {
+    fn default() -> MemoryBudget {
+        MemoryBudget::new(BUCKET_BYTES)
     }
 }
 
-impl Room {
-    pub fn new(bytes: u32) -> Room {
-        Room { free: Arc::new(Semaphore::new(bytes as usize)), bytes }
+impl MemoryBudget {
+    pub fn new(bytes: u32) -> MemoryBudget {
+        MemoryBudget { free: Arc::new(Semaphore::new(bytes as usize)), bytes }
     }
 
     /// Waits for room. A block that is larger than all of it gets through alone.
@@ -66,7 +66,7 @@ mod tests {
 
     #[tokio::test]
     async fn law_27_room_is_taken_until_the_last_reader_is_done_and_given_in_turn() {
-        let room = Room::new(10);
+        let room = MemoryBudget::new(10);
         let first = room.take(6).await.hold(Bytes::from_static(b"sixsix"));
         let second_reader = first.clone();
         let mut large = Box::pin(room.take(1000));

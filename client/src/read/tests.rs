@@ -143,7 +143,7 @@ async fn law_27_many_readers_get_their_blocks_in_bounded_memory() {
     let inner = Arc::new(MemoryBucket::new("one"));
     let gate = Arc::new(Gate(inner.clone(), AtomicU64::new(0), tokio::sync::Semaphore::new(0)));
     let (mut blocks, _) = blocks(gate.clone(), Arc::new(MemoryBucket::new("two")));
-    Arc::get_mut(&mut blocks).unwrap().room = Room::new(3 * 7);
+    Arc::get_mut(&mut blocks).unwrap().room = MemoryBudget::new(3 * 7);
     let mut readers = vec![];
     for slice in 1..=10 {
         let (blocks, block) = (blocks.clone(), store(&inner, slice, b"content").await);

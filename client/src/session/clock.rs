@@ -7,7 +7,6 @@
 
 use farshore_types::{LogTime, Timestamp};
 use std::sync::{Mutex, PoisonError};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 /// How long a frame counts, in microseconds, and at most twice that. Two clocks drift apart by some milliseconds in this time.
 const PERIOD_US: u64 = 60_000_000;
@@ -57,9 +56,8 @@ impl ClusterClock {
     pub fn now(&self, boot_us: u64) -> LogTime {
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let estimate = state.now.max(state.before).map(|difference| boot_us.saturating_add_signed(difference));
-        // Nothing can be changed before the first frame, so this clock is never asked.
-        let own = || SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_micros() as u64);
-        state.last = estimate.unwrap_or_else(own).max(state.last + 1);
+        // Nothing can be changed before the first frame, so the wall clock is never asked.
+        state.last = estimate.unwrap_or_else(farshore_wire::wall_us).max(state.last + 1);
         LogTime(state.last)
     }
 }

@@ -152,13 +152,13 @@ impl Finder {
     }
 
     /// Takes the nodes that the cluster reports, since all nodes of the configuration may be gone by now.
-    pub fn learn(&mut self, told: &[String]) {
-        if told.is_empty() {
+    pub fn learn(&mut self, addresses: &[String]) {
+        if addresses.is_empty() {
             return;
         }
         let now = self.node();
         let configured = self.nodes.split_off(self.nodes.len() - self.configured);
-        self.nodes = told.iter().take(LEARNED_MAX).filter(|node| !configured.contains(node)).cloned().collect();
+        self.nodes = addresses.iter().take(LEARNED_MAX).filter(|node| !configured.contains(node)).cloned().collect();
         self.nodes.extend(configured);
         match self.nodes.iter().position(|known| *known == now) {
             Some(at) => self.at = at,

@@ -180,7 +180,7 @@ async fn commit_rest(inode: &OpenInode, session: &Session) -> Result<(), FsError
         return inode.writer.flush(FlushScope::All, inode).await;
     }
     let (sent, mark) = send(inode, session, SetAttr::default()).await;
-    if is_settled(&sent) {
+    if is_final(&sent) {
         inode.attributes_sent(mark);
     }
     sent.map(drop)
@@ -196,7 +196,7 @@ pub(super) async fn commit_in_background(inode: &OpenInode, session: &Session) -
     };
     let (reply, mark) = inode.writer.in_turn(rest).await;
     let sent = learn_sent(inode, reply);
-    if is_settled(&sent) {
+    if is_final(&sent) {
         inode.attributes_sent(mark);
     }
     match sent {
@@ -209,6 +209,6 @@ pub(super) async fn commit_in_background(inode: &OpenInode, session: &Session) -
 
 /// Whether a change need not be sent again. One that the cluster refused would be refused again. One without an answer
 /// is sent again with the next commit.
-fn is_settled(sent: &Result<Option<Attr>, FsError>) -> bool {
+fn is_final(sent: &Result<Option<Attr>, FsError>) -> bool {
     matches!(sent, Ok(_) | Err(FsError { kind: FsErrorKind::Refused(_), .. }))
 }

@@ -135,7 +135,7 @@ impl Creation {
     }
 
     /// The directory and the name.
-    pub fn place(&self) -> (Ino, Vec<u8>) {
+    pub fn parent_and_name(&self) -> (Ino, Vec<u8>) {
         (self.parent, self.name.clone())
     }
 

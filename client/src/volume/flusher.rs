@@ -48,7 +48,7 @@ pub(super) async fn run(open: Arc<OpenInodes>, uploads: Arc<Uploads>, session: A
                 }
             }
         }
-        for (inode, history) in open.take_settled() {
+        for (inode, history) in open.take_committed() {
             // An open of the same inode may wait for the cluster, and must not hold up the others.
             let (open, session) = (open.clone(), session.clone());
             tokio::spawn(async move { end_use(&open, &session, &inode, history).await });

@@ -208,7 +208,7 @@ impl StallMonitor {
             Some(Ok(QueryReply::Path(path))) => path,
             _ => None,
         };
-        let (parent, created) = match inode.creation().map(|creation| creation.place()) {
+        let (parent, created) = match inode.creation().map(|creation| creation.parent_and_name()) {
             Some((parent, name)) => (Some(parent), Some(name)),
             None => match self.ask(Query::Parent { ino }, is_cluster_there).await {
                 Some(Ok(QueryReply::Parent(parent))) => (Some(parent), None),

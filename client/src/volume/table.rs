@@ -260,7 +260,7 @@ impl OpenInodes {
     }
 
     /// Takes the lingering handles whose changes are committed.
-    pub fn take_settled(&self) -> Vec<(Arc<OpenInode>, u64)> {
+    pub fn take_committed(&self) -> Vec<(Arc<OpenInode>, u64)> {
         let mut lingering = self.lingering.lock().unwrap_or_else(PoisonError::into_inner);
         lingering.extract_if(.., |(inode, _)| inode.is_clean()).collect()
     }

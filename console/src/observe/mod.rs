@@ -65,14 +65,14 @@ impl RegionReplication {
 
 /// A cluster's last answer about the lag.
 #[derive(Debug)]
-struct Heard {
+struct LastLagView {
     at: Instant,
     view: LagView,
     /// It has called itself the primary after another cluster had told of a newer epoch.
     is_rival: bool,
 }
 
-impl Heard {
+impl LastLagView {
     /// The verdict takes an old primary for gone if the new one has answered later. Two that live are asked in turn, so a rival's answer
     /// counts as of now until its next one is overdue.
     fn age(&self, now: Instant) -> Duration {
@@ -86,7 +86,7 @@ pub struct Observer {
     topology: Topology,
     volume: String,
     client: AdminClient,
-    heard: Mutex<BTreeMap<String, Heard>>,
+    heard: Mutex<BTreeMap<String, LastLagView>>,
     /// By region: the address at which its leader has last answered a question.
     leaders: Mutex<BTreeMap<String, String>>,
     /// By region: the members that its cluster has last reported. The topology may be outdated, since nodes come and go.
@@ -132,7 +132,7 @@ impl Observer {
         let is_primary = view.primary == region.name;
         let (mut heard, rank) = (locked(&self.heard), |view: &LagView| (view.failovers, view.epoch));
         let is_rival = is_primary && heard.values().any(|other| rank(&other.view) > rank(&view));
-        heard.insert(region.name.clone(), Heard { at, view, is_rival });
+        heard.insert(region.name.clone(), LastLagView { at, view, is_rival });
         is_primary
     }
 

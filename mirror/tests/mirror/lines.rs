@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 /// The beats, batches and snapshot chunks that have passed over a line.
 #[derive(Default)]
-struct Seen {
+struct LineTraffic {
     beats: usize,
     /// Batches on their way now, and the most at one time.
     on_their_way: usize,
@@ -33,7 +33,7 @@ pub struct Line {
     to: Arc<Node>,
     /// From the primary to the mirror.
     delay: Duration,
-    seen: Arc<Mutex<Seen>>,
+    seen: Arc<Mutex<LineTraffic>>,
 }
 
 impl Line {
@@ -43,7 +43,11 @@ impl Line {
 
     /// Delivers frames in order, each after the line's delay, whatever else is on its way. `note` sees a frame when it leaves and when it
     /// has arrived, which is when the receiver has taken the one before it. The line breaks when `note` returns false.
-    fn carry<T: Send + 'static>(&self, mut from: mpsc::Receiver<T>, note: fn(&mut Seen, &T, bool) -> bool) -> mpsc::Receiver<T> {
+    fn carry<T: Send + 'static>(
+        &self,
+        mut from: mpsc::Receiver<T>,
+        note: fn(&mut LineTraffic, &T, bool) -> bool,
+    ) -> mpsc::Receiver<T> {
         let (delay, leaving, arrived) = (self.delay, self.seen.clone(), self.seen.clone());
         let (on_the_way, mut arriving) = mpsc::channel(1024);
         let (out, receiver) = mpsc::channel(1);
@@ -70,7 +74,7 @@ impl Line {
     }
 }
 
-fn note_frame(seen: &mut Seen, frame: &ChangelogFrame, arrived: bool) -> bool {
+fn note_frame(seen: &mut LineTraffic, frame: &ChangelogFrame, arrived: bool) -> bool {
     match (&frame.frame, arrived) {
         (Some(Frame::Batch(_)), false) => {
             seen.on_their_way += 1;
@@ -83,7 +87,7 @@ fn note_frame(seen: &mut Seen, frame: &ChangelogFrame, arrived: bool) -> bool {
     true
 }
 
-fn note_chunk(seen: &mut Seen, chunk: &SnapshotChunk, arrived: bool) -> bool {
+fn note_chunk(seen: &mut LineTraffic, chunk: &SnapshotChunk, arrived: bool) -> bool {
     if !arrived || chunk.data.is_empty() {
         return true;
     }

@@ -30,7 +30,7 @@ pub enum Step {
 
 /// A leader's observations besides its state.
 #[derive(Clone, Debug, Default)]
-pub struct Seen {
+pub struct StepInputs {
     /// For a new entry.
     pub time: LogTime,
     /// Whether this mirror hears its primary. A mirror that has lost contact accepts no switchover: an operator may have taken it for dead.
@@ -42,7 +42,7 @@ pub struct Seen {
 }
 
 /// The next step that the cluster `own` takes by itself, if one is due.
-pub fn due(kv: &dyn KvRead, own: ClusterId, seen: &Seen) -> Result<Option<Step>, StorageError> {
+pub fn due(kv: &dyn KvRead, own: ClusterId, seen: &StepInputs) -> Result<Option<Step>, StorageError> {
     let header = farshore_meta::header(kv)?;
     if let Some(after) = fork(kv)? {
         if !losses::is_recorded(kv, after)? {

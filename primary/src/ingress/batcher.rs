@@ -36,14 +36,14 @@ const SLOW_FLUSH_US: u64 = 1_500;
 
 /// Requests that were taken out of the queue and have no entry yet, at most [`BATCH`].
 #[derive(Default)]
-struct Waiting {
+struct PendingBatch {
     requests: Vec<Queued>,
     /// How many of `requests` are counted in `bytes`.
     counted: usize,
     bytes: usize,
 }
 
-impl Waiting {
+impl PendingBatch {
     fn room(&self) -> usize {
         BATCH - self.requests.len()
     }
@@ -91,14 +91,14 @@ struct InFlight {
 }
 
 impl InFlight {
-    fn sees(&mut self, waiting: &Waiting) {
+    fn sees(&mut self, waiting: &PendingBatch) {
         self.callers = self.callers.max(self.requests + waiting.requests.len());
     }
 
     /// Whether the waiting requests become an entry now. Callers that have just been answered soon send their next request. If an
     /// entry left with a few requests before they arrive, it would take a whole flush, and the others would wait for the flush
     /// after that.
-    fn admits(&self, waiting: &Waiting) -> bool {
+    fn admits(&self, waiting: &PendingBatch) -> bool {
         let enough = if self.disk_idle { (self.callers * 3).div_ceil(8) } else { self.callers.div_ceil(2) };
         match self.entries {
             0 => !waiting.requests.is_empty(),
@@ -177,7 +177,7 @@ fn all_flushed(node: &Weak<Node>) -> Option<u64> {
 pub async fn run(node: Weak<Node>, mut queue: mpsc::Receiver<Queued>, flushes: Arc<Notify>) {
     let (back, mut ended) = mpsc::channel(FULL_IN_FLIGHT);
     let mut in_flight = InFlight::default();
-    let mut waiting = Waiting::default();
+    let mut waiting = PendingBatch::default();
     let mut flush = std::pin::pin!(flushes.notified());
     loop {
         while waiting.room() > 0 {
@@ -350,7 +350,7 @@ fn is_there(kv: &dyn KvRead, ino: Ino) -> Result<bool, StorageError> {
 mod tests {
     use super::*;
 
-    fn asking(count: usize, bytes: usize) -> Waiting {
+    fn asking(count: usize, bytes: usize) -> PendingBatch {
         let request = |sequence| SessionRequest {
             session: SessionId([1; 16]),
             sequence: Sequence(sequence),
@@ -362,7 +362,7 @@ mod tests {
         let requests = (0..count as u64)
             .map(|sequence| Queued { request: request(sequence), bytes, open: false, tenure, grant: Grant::ALL, actor: None })
             .collect();
-        let mut waiting = Waiting { requests, ..Waiting::default() };
+        let mut waiting = PendingBatch { requests, ..PendingBatch::default() };
         waiting.count();
         waiting
     }
@@ -376,7 +376,8 @@ mod tests {
     #[test]
     fn an_entry_takes_what_fits_and_leaves_the_rest_counted() {
         let mut waiting = asking(5, BATCH_BYTES / 2);
-        let taken = |waiting: &mut Waiting| waiting.take().iter().map(|queued| queued.request.sequence.0).collect::<Vec<_>>();
+        let taken =
+            |waiting: &mut PendingBatch| waiting.take().iter().map(|queued| queued.request.sequence.0).collect::<Vec<_>>();
         assert_eq!(taken(&mut waiting), [0, 1]);
         assert!(waiting.fill_an_entry() && waiting.bytes == 3 * (BATCH_BYTES / 2));
         assert_eq!(taken(&mut waiting), [2, 3]);

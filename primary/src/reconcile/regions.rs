@@ -39,7 +39,7 @@ pub fn tick(ledger: &dyn KvRead, observed: &Observed<'_>, memory: &mut Memory) -
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::{Heard, LED, observed};
+    use super::super::tests::{FakeClients, LED, observed};
     use super::*;
     use farshore_meta::kv::{self, Store};
     use farshore_syncer::{LocalTxn, apply_local};
@@ -49,7 +49,7 @@ mod tests {
 
     #[test]
     fn law_6_control_time_of_an_idle_region_advances_hourly_and_at_the_end_of_a_pause() {
-        let (ledger, nobody, mut memory) = (kv::Memory::new(), Heard::default(), Memory::new(LED));
+        let (ledger, nobody, mut memory) = (kv::Memory::new(), FakeClients::default(), Memory::new(LED));
         let apply = |op: &LocalOp| {
             let mut kv = ledger.write().unwrap();
             apply_local(&mut LocalTxn::new(&mut *kv), op, LogIndex(0), &Default::default()).unwrap();

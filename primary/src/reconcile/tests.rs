@@ -30,13 +30,13 @@ const WEEK_US: u64 = 7 * 86_400_000_000;
 
 /// A leader's knowledge of clients: when it last heard each, the holders of open inodes, and the sessions whose directories others want.
 #[derive(Clone, Default)]
-pub(super) struct Heard {
+pub(super) struct FakeClients {
     heard: BTreeMap<SessionId, LocalTime>,
     open: BTreeMap<Ino, Vec<SessionId>>,
     recalled: BTreeSet<SessionId>,
 }
 
-impl Clients for Heard {
+impl Clients for FakeClients {
     fn last_heard(&self, session: SessionId) -> Option<LocalTime> {
         self.heard.get(&session).copied()
     }
@@ -50,15 +50,15 @@ impl Clients for Heard {
     }
 }
 
-fn heard(clients: impl IntoIterator<Item = (SessionId, LocalTime)>) -> Heard {
-    Heard { heard: clients.into_iter().collect(), ..Heard::default() }
+fn heard(clients: impl IntoIterator<Item = (SessionId, LocalTime)>) -> FakeClients {
+    FakeClients { heard: clients.into_iter().collect(), ..FakeClients::default() }
 }
 
 fn expire(session: SessionId, heard: LocalTime) -> Command {
     Command::Expire { session, heard }
 }
 
-pub(super) fn observed(now: LocalTime, clients: &Heard) -> Observed<'_> {
+pub(super) fn observed(now: LocalTime, clients: &FakeClients) -> Observed<'_> {
     let session_lease = Duration::from_micros(LEASE_US);
     Observed {
         now,
@@ -145,7 +145,7 @@ impl Primary {
 
     /// The commands that are due by the state alone.
     fn due_by_state(&self, reconciler: Reconciler) -> Vec<Command> {
-        self.due(reconciler, &observed(LED, &Heard::default()), &mut Memory::new(LED))
+        self.due(reconciler, &observed(LED, &FakeClients::default()), &mut Memory::new(LED))
     }
 
     /// Carries commands out as a leader does.
@@ -164,7 +164,7 @@ impl Primary {
 
 #[test]
 fn law_6_a_tick_is_as_long_as_the_leader_measured() {
-    let (primary, nobody, mut memory) = (Primary::new(), Heard::default(), Memory::new(LED));
+    let (primary, nobody, mut memory) = (Primary::new(), FakeClients::default(), Memory::new(LED));
     let mut due = |now| primary.due(plan::tick, &observed(now, &nobody), &mut memory);
     assert_eq!(due(LED + TICK_US - 1), []);
     assert_eq!(due(LED + TICK_US + 7), [Command::Ledger(LocalOp::Tick { delta: ControlTime(TICK_US + 7) })]);
@@ -243,7 +243,7 @@ fn law_20_what_every_floor_of_the_roster_has_passed_is_trimmed_in_large_parts() 
 
 #[test]
 fn law_18_full_syncs_are_scheduled_and_start_when_they_are_due() {
-    let (mut primary, nobody) = (Primary::new(), Heard::default());
+    let (mut primary, nobody) = (Primary::new(), FakeClients::default());
     let due = |primary: &Primary, full_sync| {
         primary.due(plan::full_sync, &Observed { full_sync, ..observed(LED, &nobody) }, &mut Memory::new(LED))
     };
@@ -272,7 +272,7 @@ fn a_full_sync_that_was_lost_with_its_leader_starts_again() {
 #[test]
 fn law_4_the_version_is_raised_to_what_every_node_of_the_roster_knows() {
     let mut primary = Primary::new();
-    let (nobody, version) = (Heard::default(), primary.header().version);
+    let (nobody, version) = (FakeClients::default(), primary.header().version);
     let due = |primary: &Primary, machine, mirrors| {
         let observed = Observed { machine, mirrors, ..observed(LED, &nobody) };
         primary.due(plan::raise_version, &observed, &mut Memory::new(LED))
@@ -291,7 +291,7 @@ fn law_4_the_version_is_raised_to_what_every_node_of_the_roster_knows() {
 fn law_25_the_roster_says_which_mirror_needs_a_snapshot() {
     let mut primary = Primary::new();
     primary.control(Control::RosterAdd { cluster: EU });
-    let nobody = Heard::default();
+    let nobody = FakeClients::default();
     let due = |primary: &Primary, purged, mirrors| {
         let observed = Observed { purged, mirrors, ..observed(LED, &nobody) };
         primary.due(plan::mark_roster, &observed, &mut Memory::new(LED))
@@ -315,14 +315,14 @@ fn law_11_a_silent_session_ends_when_others_want_its_directories_or_after_a_day(
     primary.open(ALICE);
     primary.open(BOB);
     let mut memory = Memory::new(LED);
-    let mut due = |now, clients: &Heard| primary.due(plan::expire_sessions, &observed(now, clients), &mut memory);
-    let wanted = Heard { recalled: BTreeSet::from([ALICE, BOB]), ..Heard::default() };
-    let connected = Heard { recalled: wanted.recalled.clone(), ..heard([(ALICE, LED + 5), (BOB, LED - LEASE_US)]) };
+    let mut due = |now, clients: &FakeClients| primary.due(plan::expire_sessions, &observed(now, clients), &mut memory);
+    let wanted = FakeClients { recalled: BTreeSet::from([ALICE, BOB]), ..FakeClients::default() };
+    let connected = FakeClients { recalled: wanted.recalled.clone(), ..heard([(ALICE, LED + 5), (BOB, LED - LEASE_US)]) };
     assert_eq!(due(LED, &connected), []);
     assert_eq!(due(LED + LEASE_US, &connected), [], "the lease begins anew with the leader");
     assert_eq!(due(LED + LEASE_US + 5, &wanted), [expire(BOB, LED)], "what was heard of Alice counts after her connection");
     assert_eq!(due(LED + LEASE_US + 6, &wanted), [expire(BOB, LED), expire(ALICE, LED + 5)]);
-    let nobody = Heard::default();
+    let nobody = FakeClients::default();
     assert_eq!(due(LED + SILENT_MAX_US, &nobody), [], "nobody needs what they hold");
     assert_eq!(due(LED + SILENT_MAX_US + 1, &nobody), [expire(BOB, LED)]);
 }
@@ -330,7 +330,7 @@ fn law_11_a_silent_session_ends_when_others_want_its_directories_or_after_a_day(
 #[test]
 fn law_11_a_new_session_is_not_silent_before_it_could_speak() {
     let (mut primary, mut memory, now) = (Primary::new(), Memory::new(LED), LED + 9 * LEASE_US);
-    let wanted = Heard { recalled: BTreeSet::from([ALICE]), ..Heard::default() };
+    let wanted = FakeClients { recalled: BTreeSet::from([ALICE]), ..FakeClients::default() };
     primary.open(ALICE);
     for (at, expected) in [(now, vec![]), (now + LEASE_US, vec![]), (now + LEASE_US + 1, vec![expire(ALICE, now)])] {
         assert_eq!(primary.due(plan::expire_sessions, &observed(at, &wanted), &mut memory), expected);
@@ -380,13 +380,13 @@ fn unlinked_inodes_are_freed_once_nobody_can_hold_them_open() {
     let (primary, inos) = with_unlinked(1);
     let mut memory = Memory::new(LED);
     let alice = heard([(ALICE, LED)]);
-    let due = |now, clients: &Heard, memory: &mut Memory| primary.due(plan::purge_orphans, &observed(now, clients), memory);
+    let due = |now, clients: &FakeClients, memory: &mut Memory| primary.due(plan::purge_orphans, &observed(now, clients), memory);
     assert_eq!(due(SETTLED - 1, &alice, &mut memory), [], "clients have yet to say what they hold open");
     assert_eq!(due(SETTLED, &alice, &mut memory), [purge(&inos)]);
     assert_eq!(due(SETTLED + PURGE_LOOK_US, &alice, &mut memory), [], "it has looked a moment ago");
     memory.orphan_hint = true;
     assert_eq!(due(SETTLED + PURGE_LOOK_US, &alice, &mut memory), [purge(&inos)]);
-    let holding = |session| Heard { open: BTreeMap::from([(inos[0], vec![session])]), ..heard([(ALICE, LED), (BOB, LED)]) };
+    let holding = |session| FakeClients { open: BTreeMap::from([(inos[0], vec![session])]), ..heard([(ALICE, LED), (BOB, LED)]) };
     let lease_ends = LED + LEASE_US;
     assert_eq!(due(lease_ends, &holding(BOB), &mut memory), [], "a reader has it open, whose session is not in the state");
     assert_eq!(due(lease_ends + 9 * PURGE_LOOK_US, &holding(BOB), &mut memory), [purge(&inos)], "he was silent for too long");
@@ -396,9 +396,9 @@ fn unlinked_inodes_are_freed_once_nobody_can_hold_them_open() {
 #[test]
 fn law_11_a_session_that_this_leader_never_heard_ends_when_something_waits_to_be_freed() {
     let (primary, inos) = with_unlinked(1);
-    let (mut memory, nobody) = (Memory::new(LED), Heard::default());
+    let (mut memory, nobody) = (Memory::new(LED), FakeClients::default());
     assert_eq!(primary.due(plan::expire_sessions, &observed(LED, &nobody), &mut memory), []);
-    let mut due = |now, clients: &Heard| primary.due(plan::purge_orphans, &observed(now, clients), &mut memory);
+    let mut due = |now, clients: &FakeClients| primary.due(plan::purge_orphans, &observed(now, clients), &mut memory);
     assert_eq!(due(LED + LEASE_US, &nobody), [], "Alice may come back with the inode open");
     let later = LED + LEASE_US + 2 * PURGE_LOOK_US;
     assert_eq!(due(later, &nobody), [expire(ALICE, LED)]);
@@ -410,7 +410,7 @@ fn law_27_a_silent_session_keeps_a_bounded_number_of_unlinked_inodes() {
     let (primary, inos) = with_unlinked(HELD_MAX + 2);
     let due = |held: usize| {
         let open = inos[..held].iter().map(|ino| (*ino, vec![ALICE])).collect();
-        let clients = Heard { open, ..heard([(ALICE, LED)]) };
+        let clients = FakeClients { open, ..heard([(ALICE, LED)]) };
         primary.due(plan::purge_orphans, &observed(LED + LEASE_US + 1, &clients), &mut Memory::new(LED))
     };
     assert_eq!(due(HELD_MAX), [purge(&inos[HELD_MAX..])], "and nothing that others have unlinked waits for her");
@@ -421,7 +421,7 @@ fn law_27_a_silent_session_keeps_a_bounded_number_of_unlinked_inodes() {
 fn a_full_search_of_open_inodes_does_not_keep_the_others_from_being_freed() {
     let (primary, inos) = with_unlinked(PURGE + 1);
     let open = inos[..PURGE].iter().map(|ino| (*ino, vec![ALICE])).collect();
-    let (clients, mut memory) = (Heard { open, ..heard([(ALICE, SETTLED)]) }, Memory::new(LED));
+    let (clients, mut memory) = (FakeClients { open, ..heard([(ALICE, SETTLED)]) }, Memory::new(LED));
     let mut due = |now| primary.due(plan::purge_orphans, &observed(now, &clients), &mut memory);
     assert_eq!(due(SETTLED), []);
     assert_eq!(due(SETTLED + PURGE_LOOK_US + 1), [purge(&inos[PURGE..])]);
@@ -432,7 +432,7 @@ fn law_14_deletions_follow_the_floors_by_a_lease_of_control_time() {
     let mut primary = Primary::new();
     let floor = primary.header().index;
     primary.carry_out(vec![Command::Ledger(LocalOp::CommitFloor { floor })]);
-    let (mut memory, nobody) = (Memory::new(LED), Heard::default());
+    let (mut memory, nobody) = (Memory::new(LED), FakeClients::default());
     let mut allowed = vec![];
     for delta in [1, 1, LEASE_US - 1, 1] {
         primary.apply([Proposal::Local(LocalOp::Tick { delta: ControlTime(delta) })]);

@@ -2,7 +2,7 @@
 
 use crate::cluster::{Cluster, EU, FREEZE, US, history, primary, refusal, reset};
 use farshore_primary::handover::losses::{self, Recorder};
-use farshore_primary::handover::steps::{self, DRAIN_US, FITS_US, Seen, Start, Step};
+use farshore_primary::handover::steps::{self, DRAIN_US, FITS_US, Start, Step, StepInputs};
 use farshore_primary::raft::types::Refusal;
 use farshore_primary::{Proposal, handover, local, newest_lineage, role};
 use farshore_syncer::LocalOp;
@@ -50,7 +50,7 @@ impl Cluster {
         self.read(|kv| steps::start(kv, self.id, how, LogTime(0))).unwrap()
     }
 
-    fn due(&self, seen: &Seen) -> Option<Step> {
+    fn due(&self, seen: &StepInputs) -> Option<Step> {
         self.read(|kv| steps::due(kv, self.id, seen))
     }
 
@@ -91,14 +91,14 @@ fn failed_over() -> (Cluster, Cluster) {
 #[test]
 fn law_21_a_void_attempt_is_not_started_and_only_it_thaws_the_primary() {
     let (mut us, mut eu) = frozen();
-    let (void, late) = (Proposal::Void { attempt: FIRST }, Seen { frozen_us: DRAIN_US, ..Seen::default() });
-    assert_eq!(eu.due(&Seen::default()), None);
+    let (void, late) = (Proposal::Void { attempt: FIRST }, StepInputs { frozen_us: DRAIN_US, ..StepInputs::default() });
+    assert_eq!(eu.due(&StepInputs::default()), None);
     assert_eq!(eu.due(&late), Some(Step::Propose(void.clone())));
     us.refuses(&void, Refusal::WrongEpoch);
     eu.accepts(&void);
     eu.refuses(&eu.start_entry(Start::Planned), Refusal::StaleStart);
     assert_eq!(us.due(&late), None, "no timeout thaws it");
-    let Some(Step::Start(thaw)) = us.due(&Seen { voided: vec![FIRST], ..late }) else { panic!("the primary goes on") };
+    let Some(Step::Start(thaw)) = us.due(&StepInputs { voided: vec![FIRST], ..late }) else { panic!("the primary goes on") };
     us.accepts(&thaw);
     assert_eq!((us.role(), eu.role()), (Role::Primary, Role::Mirror));
 }
@@ -106,7 +106,9 @@ fn law_21_a_void_attempt_is_not_started_and_only_it_thaws_the_primary() {
 #[test]
 fn law_21_a_started_attempt_is_not_voided() {
     let (mut us, mut eu) = frozen();
-    let Some(Step::Start(start)) = eu.due(&Seen { hears_primary: true, ..Seen::default() }) else { panic!("it has all") };
+    let Some(Step::Start(start)) = eu.due(&StepInputs { hears_primary: true, ..StepInputs::default() }) else {
+        panic!("it has all")
+    };
     eu.accepts(&start);
     eu.refuses(&Proposal::Void { attempt: FIRST }, Refusal::WrongEpoch);
     eu.refuses(&start, Refusal::StaleStart);
@@ -139,9 +141,9 @@ fn law_22_a_fenced_cluster_rewinds_only_when_its_whole_tail_is_recorded() {
     us.refuses(&rejoin, Refusal::Fork);
     us.record(COMMON.next());
     us.refuses(&rejoin, Refusal::Fork);
-    assert_eq!(us.due(&Seen::default()), Some(Step::Record { after: COMMON }));
+    assert_eq!(us.due(&StepInputs::default()), Some(Step::Record { after: COMMON }));
     us.record(COMMON);
-    assert_eq!(us.due(&Seen::default()), None, "it waits for the operator");
+    assert_eq!(us.due(&StepInputs::default()), None, "it waits for the operator");
     us.refuses(&Proposal::Rejoin { chain: Chain::default() }, Refusal::Fork);
     us.accepts(&rejoin);
     assert_eq!((us.role(), us.position().0), (Role::Mirror, COMMON));
@@ -216,9 +218,9 @@ fn law_22_lost_files_hold_deletions_until_they_are_dismissed() {
     us.catch_up(&eu);
     let (floor, .., lineage) = us.position();
     us.accepts(&Proposal::Local(farshore_syncer::LocalOp::CommitFloor { floor }));
-    assert_eq!(us.due(&Seen::default()), None, "a failover could still lose the dismissal");
+    assert_eq!(us.due(&StepInputs::default()), None, "a failover could still lose the dismissal");
     us.accepts(&Proposal::Local(farshore_syncer::LocalOp::KnownFloors(vec![(EU, floor, lineage)])));
-    assert_eq!(us.due(&Seen::default()), Some(Step::Propose(Proposal::ForgetLosses)));
+    assert_eq!(us.due(&StepInputs::default()), Some(Step::Propose(Proposal::ForgetLosses)));
     us.accepts(&Proposal::ForgetLosses);
     assert_eq!(held(&us), (LogIndex(u64::MAX), 0));
 }

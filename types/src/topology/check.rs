@@ -85,7 +85,7 @@ impl Check<'_> {
             let mend = "have a mirror, or first write fencing = \"operator\" and remove the witness";
             return Err(self.error(Kind::BadValue, key, "needs at least two regions with nodes", mend));
         }
-        if let Some(region) = self.topology.regions.iter().find(|region| region.bucket.url.is_place_of(&witness.bucket.url)) {
+        if let Some(region) = self.topology.regions.iter().find(|region| region.bucket.url.has_location_of(&witness.bucket.url)) {
             let rule = format!("is the bucket of `region.{}.bucket.url` as well", region.name);
             return Err(self.error(Kind::Duplicate, format!("{key}.url"), rule, "give the witness a bucket in a third place"));
         }
@@ -208,7 +208,8 @@ impl Check<'_> {
         let key = |region: &RegionSpec| format!("region.{}.bucket.url", region.name);
         for (at, region) in self.topology.regions.iter().enumerate() {
             let urls = |region: &RegionSpec| [region.bucket.declared.clone(), region.bucket.url.clone()];
-            let shares = |other: &&RegionSpec| urls(other).iter().any(|url| urls(region).iter().any(|own| own.is_place_of(url)));
+            let shares =
+                |other: &&RegionSpec| urls(other).iter().any(|url| urls(region).iter().any(|own| own.has_location_of(url)));
             if let Some(holder) = self.topology.regions[..at].iter().find(shares) {
                 let (rule, mend) =
                     (format!("is the bucket of `{}` as well", key(holder)), "give each region a bucket of its own");

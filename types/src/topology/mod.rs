@@ -225,7 +225,7 @@ impl VolumeSpec {
 
 /// A node and its region.
 #[derive(Clone, Copy, Debug)]
-pub struct NodePlace<'a> {
+pub struct NodeInRegion<'a> {
     pub region: &'a RegionSpec,
     pub node: &'a NodeSpec,
 }
@@ -283,13 +283,13 @@ impl Topology {
     }
 
     /// All nodes of all regions, in the order of the file.
-    pub fn nodes(&self) -> impl Iterator<Item = NodePlace<'_>> {
-        self.regions.iter().flat_map(|region| region.nodes.iter().map(move |node| NodePlace { region, node }))
+    pub fn nodes(&self) -> impl Iterator<Item = NodeInRegion<'_>> {
+        self.regions.iter().flat_map(|region| region.nodes.iter().map(move |node| NodeInRegion { region, node }))
     }
 
     /// The node of this name and its region. The topology has no node numbers: each is drawn when the node's directory is
     /// created.
-    pub fn node(&self, name: &str) -> Option<NodePlace<'_>> {
+    pub fn node(&self, name: &str) -> Option<NodeInRegion<'_>> {
         self.nodes().find(|place| place.node.name == name)
     }
 

@@ -2,7 +2,7 @@
 //!
 //! docs/ARCHITECTURE.md has the same table. A new crate needs a row in both.
 
-use crate::graph::{self, Room};
+use crate::graph::{self, WorkspaceCrate};
 use crate::{none_of, root};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -121,7 +121,7 @@ const DATA: [&str; 7] =
 /// The SDKs that a program can be built without. Only their own crates and the program may reach them.
 const OPTIONAL: [&str; 3] = ["google-cloud-storage", "azure_storage_blob", "opendal"];
 
-fn violations(rooms: &[Room], locked: &BTreeMap<String, BTreeSet<String>>) -> Vec<String> {
+fn violations(rooms: &[WorkspaceCrate], locked: &BTreeMap<String, BTreeSet<String>>) -> Vec<String> {
     let mut found = vec![];
     for room in rooms {
         let Some((_, allowed)) = TABLE.iter().find(|(name, _)| *name == room.name) else {
@@ -152,7 +152,7 @@ fn violations(rooms: &[Room], locked: &BTreeMap<String, BTreeSet<String>>) -> Ve
     found
 }
 
-fn here() -> (Vec<Room>, BTreeMap<String, BTreeSet<String>>) {
+fn here() -> (Vec<WorkspaceCrate>, BTreeMap<String, BTreeSet<String>>) {
     let lock = std::fs::read_to_string(root().join("Cargo.lock")).expect("Cargo.lock is part of the repository");
     (graph::rooms(&graph::metadata_here(&root())), graph::locked(&lock))
 }
@@ -238,7 +238,8 @@ fn a_control_room_that_moves_data_is_found_however_far_away() {
 
 #[test]
 fn the_way_through_the_registry_is_followed() {
-    let rooms = vec![Room { name: "farshore-meta".into(), manifest: "meta/Cargo.toml".into(), uses: ["nice".into()].into() }];
+    let rooms =
+        vec![WorkspaceCrate { name: "farshore-meta".into(), manifest: "meta/Cargo.toml".into(), uses: ["nice".into()].into() }];
     let lock = "[[package]]\nname = \"nice\"\nversion = \"1\"\ndependencies = [\"deep 2.0\"]\n\
                 [[package]]\nname = \"deep\"\nversion = \"2.0\"\ndependencies = [\"aws-sdk-s3\"]\n";
     let found = violations(&rooms, &graph::locked(lock));
@@ -248,7 +249,7 @@ fn the_way_through_the_registry_is_followed() {
 
 #[test]
 fn a_crate_without_a_row_is_found() {
-    let rooms = vec![Room { name: "farshore-attic".into(), manifest: "attic/Cargo.toml".into(), uses: [].into() }];
+    let rooms = vec![WorkspaceCrate { name: "farshore-attic".into(), manifest: "attic/Cargo.toml".into(), uses: [].into() }];
     let found = violations(&rooms, &BTreeMap::new());
     assert!(found.len() == 1 && found[0].starts_with("attic/Cargo.toml: `farshore-attic` has no row"), "{found:?}");
 }
@@ -258,5 +259,5 @@ fn dependencies_of_tests_are_no_arrows() {
     let metadata = r#"{ "workspace_root": "/r", "packages": [{ "name": "a", "manifest_path": "/r/a/Cargo.toml", "dependencies": [
         { "name": "b", "kind": null }, { "name": "c", "kind": "dev" }, { "name": "d", "kind": "build" }] }] }"#;
     let uses = ["b".to_owned(), "d".to_owned()].into();
-    assert_eq!(graph::rooms(metadata), [Room { name: "a".into(), manifest: "a/Cargo.toml".into(), uses }]);
+    assert_eq!(graph::rooms(metadata), [WorkspaceCrate { name: "a".into(), manifest: "a/Cargo.toml".into(), uses }]);
 }

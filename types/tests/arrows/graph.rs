@@ -8,7 +8,7 @@ use std::process::Command;
 
 /// A crate of the workspace.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Room {
+pub struct WorkspaceCrate {
     pub name: String,
     /// The path of its manifest, relative to the repository's root.
     pub manifest: String,
@@ -17,7 +17,7 @@ pub struct Room {
 }
 
 /// The crates in the output of `cargo metadata --format-version 1 --no-deps`.
-pub fn rooms(metadata: &str) -> Vec<Room> {
+pub fn rooms(metadata: &str) -> Vec<WorkspaceCrate> {
     let metadata: serde_json::Value = serde_json::from_str(metadata).expect("cargo metadata prints JSON");
     let top = metadata["workspace_root"].as_str().expect("cargo metadata names the workspace's root");
     let packages = metadata["packages"].as_array().expect("cargo metadata lists packages");
@@ -28,7 +28,7 @@ pub fn rooms(metadata: &str) -> Vec<Room> {
         let uses = uses.map(|uses| uses["name"].as_str().expect("a dependency has a name").to_owned()).collect();
         let manifest = text("manifest_path");
         let manifest = manifest.strip_prefix(top).unwrap_or(&manifest).trim_start_matches('/').to_owned();
-        Room { name: text("name"), manifest, uses }
+        WorkspaceCrate { name: text("name"), manifest, uses }
     };
     packages.iter().map(room).collect()
 }
@@ -87,7 +87,12 @@ pub fn locked(lock: &str) -> BTreeMap<String, BTreeSet<String>> {
 }
 
 /// The shortest path of dependencies from a crate to one of `targets`; `None` if a product build links none of them.
-pub fn path_to(room: &str, targets: &[&str], rooms: &[Room], locked: &BTreeMap<String, BTreeSet<String>>) -> Option<Vec<String>> {
+pub fn path_to(
+    room: &str,
+    targets: &[&str],
+    rooms: &[WorkspaceCrate],
+    locked: &BTreeMap<String, BTreeSet<String>>,
+) -> Option<Vec<String>> {
     let mut seen = BTreeSet::from([room.to_owned()]);
     let mut paths = std::collections::VecDeque::from([vec![room.to_owned()]]);
     while let Some(path) = paths.pop_front() {

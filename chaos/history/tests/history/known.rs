@@ -1,6 +1,6 @@
 //! Histories with a known result.
 
-use farshore_history::{Answer, Answered, Call, Checked, Failure, MAX_OPERATIONS, Name, Operation, Seen, check};
+use farshore_history::{Answer, Answered, Call, Checked, Failure, InodeAttrs, MAX_OPERATIONS, Name, Operation, check};
 use farshore_types::{ErrorKind, RenameMode};
 
 const A: Name = Name(0);
@@ -15,7 +15,7 @@ fn op(called: u64, call: Call, answered: Option<(u64, Answer)>) -> Operation {
 }
 
 fn file(uid: u32) -> Answer {
-    Answer::Inode(Seen { ino: 10, nlink: 1, mode: 0o644, uid, size: 0 })
+    Answer::Inode(InodeAttrs { ino: 10, nlink: 1, mode: 0o644, uid, size: 0 })
 }
 
 fn make(uid: u32) -> Call {
@@ -134,7 +134,7 @@ fn an_unanswered_operation_takes_effect_once_at_any_later_time_or_never() {
 #[test]
 fn a_rename_moves_both_names_at_once() {
     let listed = |names: &[Name]| {
-        let seen = Seen { ino: 10, nlink: 1, mode: 0o644, uid: 1, size: 0 };
+        let seen = InodeAttrs { ino: 10, nlink: 1, mode: 0o644, uid: 1, size: 0 };
         Answer::Names(names.iter().map(|name| (*name, seen)).collect())
     };
     let rename = Call::Rename { from: A, to: B, mode: RenameMode::NoReplace };
@@ -197,7 +197,7 @@ fn an_unanswered_change_counts_only_if_an_answer_shows_it() {
 fn the_order_of_the_log_is_tried_first() {
     // Twenty calls at once, all answered, and a last reader: without the indexes there are as many orders as subsets.
     let calls = 20;
-    let at = |uid: u32| (1000 - u64::from(uid), Answer::Inode(Seen { ino: 10, nlink: 1, mode: 0o644, uid, size: 0 }));
+    let at = |uid: u32| (1000 - u64::from(uid), Answer::Inode(InodeAttrs { ino: 10, nlink: 1, mode: 0o644, uid, size: 0 }));
     let mut history = vec![op(1, make(1), Some((2, file(1))))];
     for uid in 3..3 + calls {
         history.push(op(u64::from(uid), set(uid), Some(at(uid))));

@@ -1,7 +1,7 @@
 //! A reference that produces random histories. It has a file system of its own, and each operation takes effect at one
 //! instant between its call and its return. Planted faults make it answer wrongly, as a broken cluster would.
 
-use farshore_history::{Answer, Arena, Call, Name, Operation, Record, RecordId, Seen};
+use farshore_history::{Answer, Arena, Call, InodeAttrs, Name, Operation, Record, RecordId};
 use farshore_types::{ErrorKind, RenameMode};
 use std::collections::BTreeMap;
 
@@ -55,10 +55,10 @@ impl Files {
         Ok(Answer::Inode(self.seen(ino)?))
     }
 
-    fn seen(&self, ino: u64) -> Result<Seen, ErrorKind> {
+    fn seen(&self, ino: u64) -> Result<InodeAttrs, ErrorKind> {
         let (mode, uid, size) = *self.inodes.get(&ino).ok_or(ErrorKind::Stale)?;
         let nlink = self.names.values().filter(|named| **named == ino).count() as u32;
-        Ok(Seen { ino, nlink, mode, uid, size })
+        Ok(InodeAttrs { ino, nlink, mode, uid, size })
     }
 
     fn find(&self, group: u64, name: Name) -> Result<u64, ErrorKind> {

@@ -3,7 +3,7 @@
 
 use crate::play::{Fault, Play, Random, play};
 use farshore_history::model::State;
-use farshore_history::{Answer, Answered, Call, Failure, Name, Operation, Seen, check};
+use farshore_history::{Answer, Answered, Call, Failure, InodeAttrs, Name, Operation, check};
 use farshore_types::{ErrorKind, RenameMode};
 use proptest::prelude::*;
 
@@ -79,22 +79,22 @@ fn small() -> impl Strategy<Value = Vec<Operation>> {
         3 => Just(Call::GetAttr { ino: 10 }),
     ];
     let nlink = prop_oneof![1 => Just(0u32), 9 => Just(1)];
-    let of_names = (nlink, 1u32..3).prop_map(|(nlink, uid)| Seen { ino: 10, nlink, mode: 0o644, uid, size: 0 });
+    let of_names = (nlink, 1u32..3).prop_map(|(nlink, uid)| InodeAttrs { ino: 10, nlink, mode: 0o644, uid, size: 0 });
     let uid = prop_oneof![5 => Just(1u32), 1 => Just(2)];
-    let of_attributes = (uid, 0u64..3).prop_map(|(uid, size)| Seen { ino: 10, nlink: 1, mode: 0o644, uid, size });
+    let of_attributes = (uid, 0u64..3).prop_map(|(uid, size)| InodeAttrs { ino: 10, nlink: 1, mode: 0o644, uid, size });
     prop_oneof![timed(names, of_names, 3), timed(attributes, of_attributes, 0)]
 }
 
 /// Histories with arbitrary answers, correct or wrong. `refused` of ten answers are refusals.
 fn timed(
     call: impl Strategy<Value = Call>,
-    seen: impl Strategy<Value = Seen>,
+    seen: impl Strategy<Value = InodeAttrs>,
     refused: usize,
 ) -> impl Strategy<Value = Vec<Operation>> {
     let answer = (seen, 0..10usize);
     let one = (call, answer, 1u64..12, 1u64..12, any::<u8>());
     proptest::collection::vec(one, 1..6).prop_map(move |drawn| {
-        let file = Answer::Inode(Seen { ino: 10, nlink: 1, mode: 0o644, uid: 1, size: 0 });
+        let file = Answer::Inode(InodeAttrs { ino: 10, nlink: 1, mode: 0o644, uid: 1, size: 0 });
         let answered = Some(Answered { at: 180, answer: file, index: None });
         let first = Call::Make { name: Name(0), uid: 1 };
         let mut history = vec![Operation { client: 9, group: 0, called: 99, call: first, answered }];

@@ -4,7 +4,7 @@ use super::world::{CLUSTERS, World, id};
 use super::{Checked, Fault};
 use farshore_meta::kv::{KvRead, Space, StorageError};
 use farshore_primary::handover::losses::{self, Recorder};
-use farshore_primary::handover::steps::{self, Promotion, Seen, Step};
+use farshore_primary::handover::steps::{self, Promotion, Step, StepInputs};
 use farshore_primary::{Proposal, handover, newest_lineage};
 use farshore_syncer::LocalOp;
 use farshore_types::loss::LossRecord;
@@ -147,7 +147,7 @@ impl World {
         Ok(None)
     }
 
-    fn seen(&self, at: usize) -> Seen {
+    fn seen(&self, at: usize) -> StepInputs {
         // A freeze is the last entry of its epoch.
         let head = self.clusters[at].head();
         let frozen_us = self.now.0 - head.time.0;
@@ -155,7 +155,7 @@ impl World {
         if self.fault == Some(Fault::ThawByTimeout) && frozen_us > steps::DRAIN_US {
             voided.push(head.rank.epoch);
         }
-        Seen { time: self.now, hears_primary: self.upstream(at).is_some(), frozen_us, voided }
+        StepInputs { time: self.now, hears_primary: self.upstream(at).is_some(), frozen_us, voided }
     }
 
     /// Records a few entries, so that crashes fall into the middle of a tail. Gives up if the state has moved.

@@ -113,7 +113,7 @@ impl<'a> Buckets<'a> {
         for region in self.record.present() {
             let addresses = region.former.iter().map(|former| &former.address).chain([&region.address]);
             for url in addresses.filter_map(|address| BucketUrl::parse(address).ok()) {
-                if found.iter().any(|known| known.url.is_place_of(&url)) {
+                if found.iter().any(|known| known.url.has_location_of(&url)) {
                     continue;
                 }
                 match config.as_ref().and_then(|config| config.keys.keys(&url)) {

@@ -9,7 +9,7 @@ use crate::progress::{Progress, Unit};
 use crate::topology_file::World;
 use crate::world::{hosts, process};
 use farshore_console::observe::addresses;
-use farshore_types::topology::{NodePlace, RegionSpec, nearest};
+use farshore_types::topology::{NodeInRegion, RegionSpec, nearest};
 use farshore_wire::admin::{AdminAnswer, AdminCall, MembersView, NewMember};
 use farshore_wire::admin_client::{AdminClient, AdminError, unexpected};
 use serde::Serialize;
@@ -76,7 +76,7 @@ pub async fn replace(old: &str, new: &str, args: &ChangeArgs) -> Result<Report, 
 }
 
 /// The node as the topology declares it. If it does not, the error says what to add.
-fn declared<'w>(world: &'w World, name: &str) -> Result<NodePlace<'w>, CliError> {
+fn declared<'w>(world: &'w World, name: &str) -> Result<NodeInRegion<'w>, CliError> {
     world.topology.node(name).ok_or_else(|| {
         let what = format!("{} declares no node {name:?}", world.topology.origin.display());
         let region = world.topology.clusters().next().map_or("REGION", |region| region.name.as_str());
@@ -91,7 +91,7 @@ fn declared<'w>(world: &'w World, name: &str) -> Result<NodePlace<'w>, CliError>
 }
 
 /// Asks the new node for its id. If this machine has the world, the node is started first.
-async fn arrival(world: &World, place: NodePlace<'_>, client: &AdminClient) -> Result<NewMember, CliError> {
+async fn arrival(world: &World, place: NodeInRegion<'_>, client: &AdminClient) -> Result<NewMember, CliError> {
     let (name, address) = (&place.node.name, place.node.address());
     if hosts::has_hosts(world)? {
         hosts::await_node(world, place).await?;

@@ -8,7 +8,7 @@ use crate::output::{print, print_json};
 use crate::topology_file::World;
 use crate::world::{hosts, process};
 use farshore_console::observe::addresses;
-use farshore_types::topology::NodePlace;
+use farshore_types::topology::NodeInRegion;
 use farshore_wire::admin::{AdminAnswer, AdminCall, MembersView};
 use serde::Serialize;
 use std::time::Duration;
@@ -64,7 +64,7 @@ pub async fn run(args: &RestartArgs) -> Done {
 }
 
 /// Restarts one node, once all others of its cluster are well, and waits until it has caught up.
-pub async fn restart(world: &World, place: NodePlace<'_>) -> Result<(), CliError> {
+pub async fn restart(world: &World, place: NodeInRegion<'_>) -> Result<(), CliError> {
     // The start of a node that does not run costs no quorum.
     if process::alive(&world.dir, &place.node.name).is_some() {
         whole(world, place, Moment::Before).await?;
@@ -90,7 +90,7 @@ fn missing(view: &MembersView, node: &str, when: Moment) -> Vec<String> {
 
 /// Waits until the voters of the node's cluster answer and have caught up. Otherwise stopping one node could cost the cluster its
 /// quorum.
-async fn whole(world: &World, place: NodePlace<'_>, when: Moment) -> Result<(), CliError> {
+async fn whole(world: &World, place: NodeInRegion<'_>, when: Moment) -> Result<(), CliError> {
     let client = world.admin(CALL_DEADLINE)?;
     let addresses = addresses(place.region);
     let end = Instant::now() + CAUGHT_UP_WITHIN;

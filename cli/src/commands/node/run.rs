@@ -12,7 +12,7 @@ use farshore_node::{Companion, MirrorConfig, RunConfig};
 use farshore_primary::boot::IDENTITY;
 use farshore_primary::{MACHINE_VERSION, NodeConfig};
 use farshore_types::NodeId;
-use farshore_types::topology::{NodePlace, nearest};
+use farshore_types::topology::{NodeInRegion, nearest};
 use farshore_wire::admin::Health;
 use std::sync::Arc;
 use std::time::Duration;
@@ -55,7 +55,7 @@ pub async fn run(name: &str, world: &WorldArgs) -> Done {
 
 /// Asks the other nodes for the id that a node without a directory had in its cluster. With this id, the node recovers what it
 /// lost (law 24). Returns 0 if the node has a directory, or if no other node knows the id; the node then draws a new one.
-async fn former(world: &World, place: NodePlace<'_>) -> Result<NodeId, CliError> {
+async fn former(world: &World, place: NodeInRegion<'_>) -> Result<NodeId, CliError> {
     let name = &place.node.name;
     let others: Vec<String> =
         place.region.nodes.iter().filter(|other| other.name != *name).map(|other| other.address()).collect();
@@ -81,7 +81,7 @@ async fn former(world: &World, place: NodePlace<'_>) -> Result<NodeId, CliError>
 }
 
 /// The configuration of one node, from the topology.
-fn config_of(world: &World, place: NodePlace<'_>, id: NodeId) -> Result<RunConfig, CliError> {
+fn config_of(world: &World, place: NodeInRegion<'_>, id: NodeId) -> Result<RunConfig, CliError> {
     let volume = world.volume(None)?;
     let (region, node) = (place.region, place.node);
     // The file on a host may have a mirror that was not added yet.

@@ -111,22 +111,22 @@ impl BlockCache {
     }
 
     /// Where a block belongs, among the directories that `may` have it.
-    fn place(&self, key: &BlockKey, may: impl Fn(&Directory) -> bool) -> Option<&Arc<Directory>> {
+    fn directory_for(&self, key: &BlockKey, may: impl Fn(&Directory) -> bool) -> Option<&Arc<Directory>> {
         let usable = self.directories.iter().filter(|directory| may(directory));
         usable.max_by_key(|directory| score(directory.hash, key))
     }
 
     /// The directories in which a block may be: where it belongs, and where it was put while that one took no blocks.
-    fn places(&self, key: &BlockKey) -> impl Iterator<Item = &Arc<Directory>> {
-        let first = self.place(key, Directory::may_read);
-        let second = self.place(key, Directory::may_write);
+    fn directories_for(&self, key: &BlockKey) -> impl Iterator<Item = &Arc<Directory>> {
+        let first = self.directory_for(key, Directory::may_read);
+        let second = self.directory_for(key, Directory::may_write);
         let is_other = |second: &&Arc<Directory>| first.is_some_and(|first| !Arc::ptr_eq(first, second));
         first.into_iter().chain(second.filter(is_other))
     }
 
     /// Reads a range of a block. Returns `None` if the block is not cached, does not match metadata, or its disk fails.
     pub async fn read(&self, block: BlockRef, range: Range<u32>) -> Option<Bytes> {
-        for directory in self.places(&block.key) {
+        for directory in self.directories_for(&block.key) {
             if let Some(data) = directory.read(block, range.clone()).await {
                 return Some(data);
             }
@@ -137,12 +137,12 @@ impl BlockCache {
     /// Reads a range into `buffer`. Returns where it is in the buffer. With [`Pages::InMemory`] this needs no wait, and succeeds only if the
     /// block was read lately and the kernel has these pages in memory. Otherwise the disk may hang.
     pub fn read_into(&self, block: &BlockRef, range: &Range<u32>, buffer: &mut Vec<u8>, pages: Pages) -> Option<Range<usize>> {
-        self.place(&block.key, Directory::may_read)?.read_into(block, range, buffer, pages)
+        self.directory_for(&block.key, Directory::may_read)?.read_into(block, range, buffer, pages)
     }
 
     /// Has the kernel read a block into its memory. Returns whether the block is cached.
     pub async fn read_ahead(&self, block: BlockRef) -> bool {
-        for directory in self.places(&block.key) {
+        for directory in self.directories_for(&block.key) {
             if directory.read_ahead(block).await {
                 return true;
             }
@@ -152,7 +152,7 @@ impl BlockCache {
 
     /// Whether a block is cached. It may be damaged.
     pub async fn has(&self, key: BlockKey) -> bool {
-        for directory in self.places(&key) {
+        for directory in self.directories_for(&key) {
             if directory.has(key).await {
                 return true;
             }
@@ -162,7 +162,7 @@ impl BlockCache {
 
     /// Whether a block fits without the eviction of another one, as far as is known without a look at the disk.
     pub fn has_room(&self, key: &BlockKey) -> bool {
-        self.place(key, Directory::may_write).is_some_and(|directory| directory.has_room(key))
+        self.directory_for(key, Directory::may_write).is_some_and(|directory| directory.has_room(key))
     }
 
     /// Evicts blocks from the disk that `path` is on, until they have freed `bytes` or none is left. Returns the bytes that they took.
@@ -178,7 +178,7 @@ impl BlockCache {
 
     /// Caches a block, in the background. Skips it if too many writes run, or if the disk fails.
     pub fn store_later(&self, block: BlockRef, data: Bytes) {
-        if let Some(directory) = self.place(&block.key, Directory::may_write) {
+        if let Some(directory) = self.directory_for(&block.key, Directory::may_write) {
             directory.store_later(block, data);
         }
     }
@@ -187,7 +187,7 @@ impl BlockCache {
     pub async fn store(&self, block: BlockRef, data: &Bytes) -> Result<(), String> {
         // A directory that fails so often is left alone, and the next one has its turn.
         for _ in 0..=self.directories.len() * FAILURES_MAX as usize {
-            let Some(directory) = self.place(&block.key, Directory::may_write) else { break };
+            let Some(directory) = self.directory_for(&block.key, Directory::may_write) else { break };
             match directory.store(block, data.clone()).await {
                 Ok(true) => return Ok(()),
                 Ok(false) => return Err(format!("the limits of {} leave no room for a block", directory.path.display())),

@@ -11,7 +11,7 @@ use super::figures::Figures;
 use super::usage::{Usage, files, occupied, volumes};
 use crate::config::FreeSpace;
 use crate::read::cache_file;
-use crate::read::disk::{FAN_OUT, OpenFiles, parse_name, place};
+use crate::read::disk::{FAN_OUT, OpenFiles, fan_out_index, parse_name};
 use crate::staged;
 use farshore_types::BlockKey;
 use rand::Rng;
@@ -42,7 +42,7 @@ pub(super) struct Limits {
 struct Candidate {
     used: SystemTime,
     key: BlockKey,
-    place: usize,
+    directory_index: usize,
     path: PathBuf,
 }
 
@@ -85,7 +85,7 @@ impl Space {
         if bytes > self.limits.size {
             return Ok(false);
         }
-        self.usage.change(|counts| counts[place(key)] += bytes)?;
+        self.usage.change(|counts| counts[fan_out_index(key)] += bytes)?;
         let has_room = self.make_room(bytes);
         if !matches!(has_room, Ok(true)) {
             self.release(key)?;
@@ -95,12 +95,12 @@ impl Space {
 
     /// Takes back the room of a block that was removed, or not written.
     pub fn release(&self, key: &BlockKey) -> io::Result<()> {
-        self.subtract(&[(place(key), occupied(key))])
+        self.subtract(&[(fan_out_index(key), occupied(key))])
     }
 
     fn subtract(&self, freed: &[(usize, u64)]) -> io::Result<()> {
         let subtract = |counts: &mut [u64; FAN_OUT]| {
-            freed.iter().for_each(|(place, bytes)| counts[*place] = counts[*place].saturating_sub(*bytes));
+            freed.iter().for_each(|(index, bytes)| counts[*index] = counts[*index].saturating_sub(*bytes));
         };
         self.usage.change(subtract).map(drop)
     }
@@ -159,7 +159,7 @@ impl Space {
         sample.sort_by_key(|candidate| candidate.used);
         let most = sample.len().div_ceil(SAMPLE_PART);
         let (mut freed, mut total, mut failure) = (vec![], 0, None);
-        for Candidate { key, place, path, .. } in sample.into_iter().take(most) {
+        for Candidate { key, directory_index, path, .. } in sample.into_iter().take(most) {
             if total >= wanted {
                 break;
             }
@@ -167,7 +167,7 @@ impl Space {
                 Ok(()) => {
                     // If another volume has a block of this name open, it is opened once more.
                     self.open.close(&key);
-                    freed.push((place, occupied(&key)));
+                    freed.push((directory_index, occupied(&key)));
                     total += occupied(&key);
                 }
                 // Another client has removed it, and counts it.
@@ -188,9 +188,9 @@ impl Space {
         let volumes = volumes(&self.root)?;
         let first = rand::rng().random_range(0..FAN_OUT);
         let mut sample = vec![];
-        for place in (first..FAN_OUT).chain(0..first) {
-            for (path, name) in files(&volumes, place)? {
-                let candidate = |key| Candidate { used: last_use(&path), key, place, path: path.clone() };
+        for directory_index in (first..FAN_OUT).chain(0..first) {
+            for (path, name) in files(&volumes, directory_index)? {
+                let candidate = |key| Candidate { used: last_use(&path), key, directory_index, path: path.clone() };
                 sample.extend(parse_name(&name).map(candidate));
             }
             if sample.len() >= SAMPLE_MIN {

@@ -7,7 +7,7 @@
 //! File: magic `FSCU`, version u32, crc32c u32 of all that follows, then [`FAN_OUT`] numbers u64 (all little endian).
 
 use crate::read::cache_file::file_bytes;
-use crate::read::disk::{FAN_OUT, UNFINISHED, parse_name, place_name};
+use crate::read::disk::{FAN_OUT, UNFINISHED, fan_out_name, parse_name};
 use crate::staged::directories_in;
 use farshore_types::BlockKey;
 use std::fs::{self, File, OpenOptions};
@@ -140,7 +140,7 @@ pub(super) fn volumes(root: &Path) -> io::Result<Vec<PathBuf>> {
 pub(super) fn files(volumes: &[PathBuf], number: usize) -> io::Result<Vec<(PathBuf, String)>> {
     let mut found = vec![];
     for volume in volumes {
-        let entries = match fs::read_dir(volume.join(place_name(number))) {
+        let entries = match fs::read_dir(volume.join(fan_out_name(number))) {
             Err(error) if error.kind() == ErrorKind::NotFound => continue,
             entries => entries?,
         };

@@ -54,9 +54,9 @@ async fn as_many_uploads_run_at_once_as_the_line_is_worth() {
 }
 
 /// The slice ids of the blocks that a bucket was asked to take, in order.
-type Asked = Arc<Mutex<Vec<u64>>>;
+type PutLog = Arc<Mutex<Vec<u64>>>;
 
-fn note(asked: &Asked, name: &str) -> Vec<u64> {
+fn note(asked: &PutLog, name: &str) -> Vec<u64> {
     let slice = name.rsplit('/').next().and_then(|name| name.split('_').next()?.parse().ok());
     let mut asked = asked.lock().unwrap();
     asked.push(slice.unwrap());
@@ -65,7 +65,7 @@ fn note(asked: &Asked, name: &str) -> Vec<u64> {
 
 #[tokio::test]
 async fn a_block_that_a_bucket_did_not_take_is_tried_again_before_others_ask() {
-    let asked = Asked::default();
+    let asked = PutLog::default();
     let bucket = FakeBucket::new({
         let asked = asked.clone();
         move |name| {
@@ -83,7 +83,7 @@ async fn a_block_that_a_bucket_did_not_take_is_tried_again_before_others_ask() {
 
 #[tokio::test]
 async fn a_block_that_nobody_needs_any_more_is_not_sent() {
-    let (asked, go_on) = (Asked::default(), Arc::new(Notify::new()));
+    let (asked, go_on) = (PutLog::default(), Arc::new(Notify::new()));
     let bucket = FakeBucket::new({
         let (asked, go_on) = (asked.clone(), go_on.clone());
         move |name| {

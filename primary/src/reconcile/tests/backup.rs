@@ -4,7 +4,7 @@ use super::*;
 
 #[test]
 fn law_14_deletions_stop_where_the_oldest_backup_begins() {
-    let (mut primary, mut memory, nobody) = (Primary::new(), Memory::new(LED), Heard::default());
+    let (mut primary, mut memory, nobody) = (Primary::new(), Memory::new(LED), FakeClients::default());
     let (kept, epoch) = (primary.header().index, primary.header().lineage.head_id());
     for from in [Some(kept), None] {
         primary.control(Control::KeepBlocks { from });
