@@ -145,6 +145,42 @@ pub(crate) async fn run(node: Weak<Node>, clusters: Arc<Clusters>) {
     }
 }
 
+/// The facts that decide whether this cluster is a candidate.
+#[derive(Clone, Copy, Debug)]
+struct Candidacy {
+    role: Role,
+    /// The cluster is the primary, and its gate is closed.
+    is_closed: bool,
+    /// The cluster is a mirror, and hears no primary.
+    is_unheard: bool,
+    /// A promotion is under way already.
+    is_promoted: bool,
+}
+
+/// A cluster's step if the voters say that no primary renews its leases.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum IfVacant {
+    /// The cluster does not even ask them.
+    Nothing,
+    /// The cluster only says that it would take over.
+    Tell,
+    TakeOver,
+}
+
+fn if_vacant(own: Candidacy, automatic: AutomaticFailover) -> IfVacant {
+    // A primary is a candidate too: its switchover's target may be lost. One that was outbid still gives itself leases, so it takes
+    // over only if a majority without it is idle. Otherwise it could outbid a winner that is still waiting out the old leases.
+    let is_candidate = own.is_closed || own.role == Role::Frozen || own.is_unheard;
+    if !is_candidate || own.is_promoted {
+        return IfVacant::Nothing;
+    }
+    match automatic {
+        AutomaticFailover::Off => IfVacant::Nothing,
+        AutomaticFailover::DryRun => IfVacant::Tell,
+        AutomaticFailover::On => IfVacant::TakeOver,
+    }
+}
+
 async fn round(node: &Node, clusters: &Clusters, witness: &WitnessConfig, watch: &mut Watch) -> Result<(), Stopped> {
     let (now, here) = (node.host.boot_us(), node.state.read(|kv| standing(kv, node.config.cluster))?);
     let rank = here.newest.rank();
@@ -154,16 +190,11 @@ async fn round(node: &Node, clusters: &Clusters, witness: &WitnessConfig, watch:
     let mut notice = if here.role == Role::Primary { renew(node, clusters, witness, rank.failovers).await? } else { None };
     let is_closed = here.role == Role::Primary && node.observations.handover().gate.closed(node.host.boot_us(), rank).is_some();
     watch.due = Some((now + if is_closed { RETRY_US } else { RENEW_US }, here.role, rank.failovers));
-    // A primary is a candidate too: its switchover's target may be lost. One that was outbid still gives itself leases, so it takes
-    // over only if a majority without it is idle. Otherwise it could outbid a winner that is still waiting out the old leases.
-    let is_candidate = is_closed || here.role == Role::Frozen || (here.role == Role::Mirror && !hears_primary(node));
+    let is_unheard = here.role == Role::Mirror && !hears_primary(node);
     let is_promoted = node.observations.handover().promotion.is_some();
-    if is_candidate
-        && !is_promoted
-        && witness.automatic != AutomaticFailover::Off
-        && is_vacant(node, clusters, witness, &here, watch).await
-    {
-        if witness.automatic == AutomaticFailover::On {
+    let plan = if_vacant(Candidacy { role: here.role, is_closed, is_unheard, is_promoted }, witness.automatic);
+    if plan != IfVacant::Nothing && is_vacant(node, clusters, witness, &here, watch).await {
+        if plan == IfVacant::TakeOver {
             tracing::warn!("no primary has renewed its leases: this cluster takes over");
             node.observations.handover().promotion.get_or_insert(Failover { at: At::Metadata, above: rank });
         } else {
@@ -225,4 +256,32 @@ async fn is_vacant(node: &Node, clusters: &Clusters, witness: &WitnessConfig, he
         record.map(|record| watch.counter.filter(|(seen, _)| *seen == record.counter).unwrap_or((record.counter, now)));
     let is_witness_idle = watch.counter.is_some_and(|(_, since)| asked >= since + LEASE_US);
     steps::is_vacant(here, &standings, is_witness_idle, voters(node, clusters).1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{AutomaticFailover, Candidacy, IfVacant, Role, if_vacant};
+
+    #[test]
+    fn only_a_candidate_without_a_promotion_takes_over_and_only_if_the_topology_allows_it() {
+        let calm = |role| Candidacy { role, is_closed: false, is_unheard: false, is_promoted: false };
+        for (own, is_candidate) in [
+            (calm(Role::Primary), false),
+            (Candidacy { is_closed: true, ..calm(Role::Primary) }, true),
+            (calm(Role::Mirror), false),
+            (Candidacy { is_unheard: true, ..calm(Role::Mirror) }, true),
+            (calm(Role::Frozen), true),
+            (calm(Role::Fenced), false),
+            (calm(Role::Unassigned), false),
+        ] {
+            for (automatic, plan) in [
+                (AutomaticFailover::Off, IfVacant::Nothing),
+                (AutomaticFailover::DryRun, IfVacant::Tell),
+                (AutomaticFailover::On, IfVacant::TakeOver),
+            ] {
+                assert_eq!(if_vacant(own, automatic), if is_candidate { plan } else { IfVacant::Nothing }, "{own:?}");
+                assert_eq!(if_vacant(Candidacy { is_promoted: true, ..own }, automatic), IfVacant::Nothing, "{own:?}");
+            }
+        }
+    }
 }

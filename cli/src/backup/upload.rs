@@ -110,6 +110,11 @@ struct Marks {
     needed: AtomicU64,
 }
 
+/// Whether a bucket whose newest checkpoint is `newest` gets another. `needed` is that of [`Marks`], and `applied` the state's index.
+fn is_upload_due(newest: Option<Checkpoint>, needed: u64, applied: u64, every_us: u64, now_us: u64) -> bool {
+    needed > 0 || newest.is_none_or(|newest| newest.index < applied && newest.time_us + every_us <= now_us)
+}
+
 impl Backup<'_> {
     fn volume(&self) -> &str {
         &self.node.config.volume
@@ -216,7 +221,7 @@ impl Backup<'_> {
         let (every_us, mut pruned_us) = (self.spec.every.as_micros() as u64, wall_us());
         loop {
             let (least, applied) = (marks.needed.load(Relaxed), self.node.state.header()?.index.0);
-            if least > 0 || newest.is_none_or(|newest| newest.index < applied && newest.time_us + every_us <= wall_us()) {
+            if is_upload_due(newest, least, applied, every_us, wall_us()) {
                 let least = least.max(newest.map_or(0, |newest| newest.index + 1));
                 if let Some(uploaded) = self.upload_checkpoint(bucket, least, marks).await? {
                     let _ = marks.needed.fetch_update(Relaxed, Relaxed, |needed| (needed <= uploaded.index).then_some(0));
@@ -277,5 +282,25 @@ impl Backup<'_> {
         self.lowest()[target] = Some(lowest);
         let of_all = self.lowest().iter().copied().min().flatten().map(LogIndex);
         keep_blocks(self.node, |before| before.max(of_all)).await.map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_checkpoint_is_uploaded_at_first_after_a_gap_and_in_time_after_a_change() {
+        let last = Some(Checkpoint { failovers: 0, index: 7, time_us: 100 });
+        let cases = [
+            (None, 0, 7, 0, true),
+            (last, 7, 7, 100, true),
+            (last, 0, 8, 109, false),
+            (last, 0, 8, 110, true),
+            (last, 0, 7, 999, false),
+        ];
+        for (newest, needed, applied, now_us, is_due) in cases {
+            assert_eq!(is_upload_due(newest, needed, applied, 10, now_us), is_due, "{newest:?} {needed} {applied} {now_us}");
+        }
     }
 }
