@@ -104,6 +104,7 @@ impl Reports {
             trouble: seen.trouble(),
             operations,
             span_ms: span.as_millis() as u64,
+            wants_answer: false,
         };
         self.reported.failed_writes = seen.failed_writes;
         self.reported.absent_reads = seen.absent_reads;

@@ -27,8 +27,8 @@ impl Driver {
                 self.config.stores.hear(self.rank, &nodes.volume, &mut self.config.reports);
                 None
             }
-            // Leases go to workers, which have their own streams. A second welcome has nothing new.
-            Recv::Welcome(_) | Recv::Leases(_) | Recv::Revoked(_) | Recv::Drain(_) => None,
+            // Leases go to workers, which have their own streams. A second welcome has nothing new, nor has a renewal's answer.
+            Recv::Welcome(_) | Recv::Renewed(_) | Recv::Leases(_) | Recv::Revoked(_) | Recv::Drain(_) => None,
         }
     }
 

@@ -12,9 +12,11 @@ const STEP: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct Contact {
-    /// When the last message from the cluster arrived, in milliseconds.
+    /// When the last message from the cluster arrived, in milliseconds. Answers to renewals do not count.
     heard_ms: AtomicU64,
-    /// When the client last sent a message on a working connection.
+    /// When the last answer to a renewal arrived. A node answers without proving that it still leads, so this says only that the line works.
+    renewed_ms: AtomicU64,
+    /// When the client last handed a message to a connection. A connection takes messages for a while after its line was cut.
     sent_ms: AtomicU64,
     /// The session lease; without a bound before the first welcome.
     lease_ms: AtomicU64,
@@ -22,7 +24,8 @@ pub(super) struct Contact {
 
 impl Contact {
     pub fn new() -> Contact {
-        Contact { heard_ms: AtomicU64::new(0), sent_ms: AtomicU64::new(0), lease_ms: AtomicU64::new(u64::MAX) }
+        let never = || AtomicU64::new(0);
+        Contact { heard_ms: never(), renewed_ms: never(), sent_ms: never(), lease_ms: AtomicU64::new(u64::MAX) }
     }
 
     /// Records a new connection, with the lease that the cluster gives.
@@ -36,6 +39,10 @@ impl Contact {
         self.heard_ms.store(now_ms(), Ordering::Release);
     }
 
+    pub fn renewed(&self) {
+        self.renewed_ms.store(now_ms(), Ordering::Release);
+    }
+
     pub fn sent(&self) {
         self.sent_ms.store(now_ms(), Ordering::Release);
     }
@@ -45,10 +52,19 @@ impl Contact {
         Duration::from_millis(now_ms().saturating_sub(self.heard_ms.load(Ordering::Acquire)))
     }
 
-    /// Whether this client was silent for longer than a lease. Since then the cluster may have ended the session, and deleted
-    /// blocks that the client has cached lists of (laws 11, 14).
+    /// Whether this client has sent nothing for longer than a lease. Its connection may have ended long ago.
     pub fn is_lost(&self) -> bool {
-        now_ms().saturating_sub(self.sent_ms.load(Ordering::Acquire)) > self.lease_ms.load(Ordering::Acquire)
+        self.is_over_a_lease_ago(&self.sent_ms)
+    }
+
+    /// Whether this client has sent nothing, or heard nothing, for longer than a lease. Since then the cluster may have ended the session,
+    /// and deleted blocks that the client has cached lists of (laws 11, 14).
+    pub fn is_cut_off(&self) -> bool {
+        self.is_lost() || (self.is_over_a_lease_ago(&self.heard_ms) && self.is_over_a_lease_ago(&self.renewed_ms))
+    }
+
+    fn is_over_a_lease_ago(&self, at_ms: &AtomicU64) -> bool {
+        now_ms().saturating_sub(at_ms.load(Ordering::Acquire)) > self.lease_ms.load(Ordering::Acquire)
     }
 }
 

@@ -5,7 +5,8 @@
 //!
 //! After a silence of a lease, for example because the machine was suspended, the driver drops the caches and connects again
 //! before it sends anything (law 11). So it learns whether the session still exists, and no request is in doubt because it was
-//! sent to a connection that had long ended.
+//! sent to a connection that had long ended. If only the node is silent for a lease, the driver drops the caches and keeps the
+//! connection, whose line may just be slow.
 //!
 //! Outgoing frames wait in a bounded outbox of the driver. So the driver goes on reading when the peer does not read.
 //! Otherwise the two could deadlock.
@@ -104,7 +105,7 @@ pub(crate) struct Driver {
     pub(super) session: SessionId,
     /// Whether the cluster has welcomed this session before.
     pub(super) opened: bool,
-    /// Whether the caches were dropped after a silence, and the client has not connected since.
+    /// Whether the caches were dropped after a silence, and nothing has arrived since.
     pub(super) expired: bool,
     pub(super) epoch: EpochId,
     /// The highest rank that this client has seen, in any history. A cluster with a lower one refuses it (law 9).
@@ -299,7 +300,8 @@ impl Driver {
         let shared = self.shared.clone();
         let mut scout: Option<BoxFuture<'static, PrimaryLeader>> = None;
         loop {
-            if self.expire_caches() {
+            self.expire_caches();
+            if self.shared.contact.is_lost() {
                 return End::Broken("this client was silent for longer than a lease".to_owned());
             }
             let room = self.outbox.len() < OUTBOX_MAX;
@@ -318,8 +320,7 @@ impl Driver {
                         }
                     }
                     Some(Ok(message)) => {
-                        self.shared.contact.heard();
-                        self.shared.clock.heard(message.now_us, boot_us());
+                        self.note_contact(&message);
                         if let Some(end) = self.received(message) { return end }
                     }
                     Some(Err(status)) => return End::Broken(status.to_string()),
@@ -347,7 +348,10 @@ impl Driver {
                     let region = Some(self.first_region());
                     self.outbox.push_back(frame(Send::Prioritise(v1::Prioritise { blocks: blocks.collect(), region })));
                 }
-                _ = renew.tick(), if room => self.outbox.push_back(frame(Send::Renew(self.config.reports.renewal()))),
+                _ = renew.tick(), if room => {
+                    let renewal = v1::Renew { wants_answer: true, ..self.config.reports.renewal() };
+                    self.outbox.push_back(frame(Send::Renew(renewal)));
+                }
                 () = self.config.reports.changed() => renew.reset_immediately(),
                 _ = tokio::time::sleep_until(resend_at), if self.resend_at.is_some() => self.resend_all(),
                 () = shared.closed.notified(), if self.close_at.is_none() => self.close_at = Some(Instant::now() + CLOSES_WAIT),

@@ -6,7 +6,8 @@ use super::driver::Driver;
 use super::link;
 use super::window::Abandoned;
 use farshore_types::{EpochId, Op};
-use farshore_wire::v1::client_frame::Frame as Send;
+use farshore_wire::boot_us;
+use farshore_wire::v1::{self, client_frame::Frame as Send, server_frame::Frame as Recv};
 use std::sync::atomic::Ordering;
 
 impl Driver {
@@ -46,13 +47,23 @@ impl Driver {
         self.lose_session(reason);
     }
 
-    /// Drops the caches once this client was silent for longer than a lease. Returns whether it was.
-    pub(super) fn expire_caches(&mut self) -> bool {
-        let is_lost = self.shared.contact.is_lost();
-        if is_lost && !std::mem::replace(&mut self.expired, true) {
+    /// Drops the caches once this client is cut off.
+    pub(super) fn expire_caches(&mut self) {
+        if self.shared.contact.is_cut_off() && !std::mem::replace(&mut self.expired, true) {
             self.observer.reset();
         }
-        is_lost
+    }
+
+    /// Records that a message has arrived. After a silence of a lease the caches are dropped first: the message may be as old as the
+    /// silence, and the invalidations behind it have yet to arrive.
+    pub(super) fn note_contact(&mut self, message: &v1::ServerFrame) {
+        self.expire_caches();
+        self.expired = false;
+        match message.frame {
+            Some(Recv::Renewed(_)) => self.shared.contact.renewed(),
+            _ => self.shared.contact.heard(),
+        }
+        self.shared.clock.heard(message.now_us, boot_us());
     }
 
     /// Removes the frames that did not leave before the connection ended.

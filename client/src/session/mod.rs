@@ -385,9 +385,9 @@ impl Session {
         self.shared.contact.silent_for()
     }
 
-    /// Whether this client was silent for longer than a session lease. It answers nothing from its caches then (law 11).
+    /// Whether this client or the cluster was silent for longer than a session lease. The client answers nothing from its caches then (law 11).
     pub(crate) fn is_cut_off(&self) -> bool {
-        self.shared.contact.is_lost()
+        self.shared.contact.is_cut_off()
     }
 
     /// Asks the driver to end the session, and does not wait.

@@ -120,6 +120,26 @@ async fn law_11_after_a_silence_of_a_lease_nothing_comes_from_the_caches() {
     assert_eq!(one.session().generation(), 1, "the session is still there");
 }
 
+#[tokio::test]
+async fn law_11_a_client_that_sends_and_hears_nothing_for_a_lease_drops_its_caches() {
+    let world = World::start().await;
+    let faults = &world.cluster.state.faults;
+    faults.lease_ms.store(1000, Ordering::Relaxed);
+    let (one, two) = (world.client("us-east").await, world.client("us-east").await);
+    write_all(&two, "a", b"old").await;
+    let handle = open(&one, "a").await;
+    assert_eq!(&one.read(&handle, 0, 10).await.unwrap()[..], b"old");
+    faults.silent_invalidations.store(true, Ordering::Relaxed);
+    faults.loses_renewals.store(true, Ordering::Relaxed);
+    let writer = open(&two, "a").await;
+    two.write(&writer, 0, Bytes::from_static(b"new")).await.unwrap();
+    two.release(writer).await.unwrap();
+    let events = one.subscribe();
+    tokio::time::sleep(std::time::Duration::from_millis(1100)).await;
+    assert_eq!(&one.read(&handle, 0, 10).await.unwrap()[..], b"new");
+    assert_eq!(events.try_next(), Some(Invalidation::Reset), "nor does the kernel answer from its caches");
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn law_10_ids_of_an_older_epoch_are_replaced_and_the_bytes_sent_again() {
     let world = World::start().await;

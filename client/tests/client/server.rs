@@ -41,6 +41,8 @@ pub struct Faults {
     /// Start a new epoch right before this many commits of slices.
     pub older_epoch: AtomicU32,
     pub silent_invalidations: AtomicBool,
+    /// Do not answer renewals, as if the line were cut.
+    pub loses_renewals: AtomicBool,
     /// Send welcomes without a version of the state machine.
     pub names_no_version: AtomicBool,
     /// Do not process the requests of this session.
@@ -365,6 +367,9 @@ async fn answer(state: &State, session: SessionId, frame: In, out: &Sender) -> b
             return false;
         }
         In::Progress(progress) => state.progress.lock().unwrap().extend(progress.tasks),
+        In::Renew(renew) if renew.wants_answer && !state.faults.loses_renewals.load(Ordering::Relaxed) => {
+            return out.send(state.message(Out::Renewed(v1::Renewed {}))).await.is_ok();
+        }
         In::Renew(_) | In::Hello(_) => {}
     }
     true

@@ -319,6 +319,9 @@ async fn handle(node: &Arc<Node>, client: &Admitted, frame: In) -> Result<(), Re
             if client.kind != Kind::Worker {
                 admission::check_gate(node, client.tenure)?;
             }
+            if renew.wants_answer {
+                node.registry.send(client.session, Out::Renewed(v1::Renewed {}));
+            }
             let lost = node.observations.clients.take((client.session, client.connection), renew, node.host.boot_us());
             let lost = rights::own_blocks(node, &client.principal.grant, lost)?;
             if !lost.is_empty() {

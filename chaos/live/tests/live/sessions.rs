@@ -65,19 +65,21 @@ fn law_11_a_mount_that_slept_goes_on_except_for_what_others_needed() {
     assert_eq!(run(&mut awake, "tail -n 1 held/log; cat held/mine"), "four\nmine");
     drop(asleep);
     sleeper.unmount();
-    lose_the_network(&world, &mut awake);
+    // The connection outlives the shorter cut.
+    lose_the_network(&world, &mut awake, SLEEP);
+    lose_the_network(&world, &mut awake, CUT);
     drop(awake);
     other.unmount();
 }
 
 /// Cuts off a mount whose metadata is on the other side of the line. `near` is a shell in another mount.
-fn lose_the_network(world: &World, near: &mut Shell) {
+fn lose_the_network(world: &World, near: &mut Shell, cut: Duration) {
     let mount = world.mount(MountSpec { name: "far", region: Some(MIRROR), flags: &["--flip"], ..MountSpec::default() });
     let mut far = Shell::start(mount.path());
     run(&mut far, "echo one > log; exec 3>> log; exec 4< log; cat <&4");
     run(&mut far, "exec 5> gone; exec 6< gone; rm gone; echo kept >&5");
     world.line().cut();
-    std::thread::sleep(CUT);
+    std::thread::sleep(cut);
     run(near, "echo two >> log");
     world.line().mend();
     assert_eq!(run(&mut far, "cat <&4"), "two");

@@ -79,7 +79,7 @@ pub(crate) struct Moment {
     pub now: Instant,
     /// Time since the last message from the cluster.
     pub silent_for: Duration,
-    /// Whether this client was silent for longer than a session lease. Nothing in the cache counts then (law 11).
+    /// Whether this client or the cluster was silent for longer than a session lease. Nothing in the cache counts then (law 11).
     pub cut_off: bool,
     /// The highest index in any answer.
     pub index: LogIndex,

@@ -65,6 +65,7 @@ pub fn client() -> Named {
         ("requests", Frame::Requests(v1::Requests { acknowledged: 0, requests: vec![request] })),
         ("queries", Frame::Queries(v1::Queries { queries: vec![query] })),
         ("renew", Frame::Renew(v1::Renew::default())),
+        ("renew_that_wants_an_answer", Frame::Renew(v1::Renew { wants_answer: true, ..Default::default() })),
         ("capacity", Frame::Capacity(v1::Capacity { slots: 3, regions: vec![] })),
         ("completions", Frame::Completions(v1::Completions { completions: vec![completion] })),
         (
@@ -119,6 +120,7 @@ pub fn server() -> Named {
         ("leases", Frame::Leases(v1::Leases { leases: vec![lease] })),
         ("refused", Frame::Refused(refused)),
         ("revoked", Frame::Revoked(v1::Revoked { tasks: vec![vec![1; 16].into()] })),
+        ("renewed", Frame::Renewed(v1::Renewed {})),
         ("nodes", Frame::Nodes(v1::Nodes { addresses: vec!["h:1".into()], machine: 0, volume: Default::default() })),
         ("nodes_of_a_version", Frame::Nodes(v1::Nodes { addresses: vec!["h:1".into()], machine: 7, volume: Default::default() })),
         ("welcome_of_a_version", Frame::Welcome(v1::Welcome { machine: 7, ..Default::default() })),
