@@ -1,5 +1,6 @@
 //! Nodes that answer operators' calls without a cluster, for tests of what commands do with the answers.
 
+use farshore_types::Role;
 use farshore_types::topology::Topology;
 use farshore_wire::admin::{AdminAnswer, AdminCall, Health};
 use farshore_wire::tls::{Holder, Identity};
@@ -47,8 +48,8 @@ pub async fn start(topology: &Topology, says: impl Fn(&str) -> (u64, &'static st
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         moved.insert(place.node.listen, listener.local_addr().unwrap());
         let (region, (epoch, primary)) = (place.region.name.clone(), says(&place.region.name));
-        let (mirror, primary) = (region != primary, Some(primary.to_owned()));
-        let health = Health { region, epoch, primary, mirror, is_leader: true, ..Health::default() };
+        let role = if region == primary { Role::Primary } else { Role::Mirror };
+        let health = Health { region, epoch, primary: Some(primary.to_owned()), role, is_leader: true, ..Health::default() };
         let node = AdminServer::new(Node { health, calls: calls.clone() });
         tokio::spawn(
             Server::builder()

@@ -35,7 +35,8 @@ use farshore_wire::admin::{AdminAnswer, AdminCall, CallView, ClusterStatus, Heal
 use farshore_wire::audit::AuditEvent;
 use farshore_wire::doctor::Finding;
 use farshore_wire::handover::HandoverCall;
-use farshore_wire::view::{NodeView, StagedView, VolumeView, member_role};
+use farshore_wire::roles::NodeRole;
+use farshore_wire::view::{NodeView, StagedView, VolumeView};
 use futures::future::BoxFuture;
 use regions::region_named;
 use std::collections::VecDeque;
@@ -282,10 +283,9 @@ impl Admin {
             applied: header.index.0,
             epoch: epoch.map_or(0, |epoch| epoch.id.number),
             failovers: epoch.map_or(0, |epoch| epoch.failovers),
-            role: Some(role),
+            role,
             notices: self.notices(volume.as_ref())?,
             primary: epoch.and_then(|epoch| region_of(epoch.id.cluster)).map(|region| region.name.clone()),
-            mirror: role == Role::Mirror,
             trouble: self.healing.trouble(),
             digest: Some(digest.to_string()),
             members: self.consensus.members(),
@@ -340,7 +340,7 @@ impl Admin {
             status.nodes.push(NodeView {
                 name,
                 region: self.config.region.clone(),
-                role: member_role(role, voter, leader == Some(NodeId(id))).to_owned(),
+                role: NodeRole::of_member(role, voter, leader == Some(NodeId(id))),
                 address,
                 applied,
                 trouble: self.healing.trouble().filter(|_| id == self.config.id.0),

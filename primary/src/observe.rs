@@ -16,8 +16,9 @@ use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{ClusterId, ControlTime, EpochId, Lineage, LocalTime, LogIndex, RegionId, RegionRecord, Role, rfc3339};
 use farshore_wire::health::PauseView;
 use farshore_wire::parts;
+use farshore_wire::roles::RegionRole;
 use farshore_wire::usage::NodeUsage;
-use farshore_wire::view::{CatchUpView, DATA_ROLE, LagView, RegionFigures, RegionLag};
+use farshore_wire::view::{CatchUpView, LagView, RegionFigures, RegionLag};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -288,7 +289,7 @@ impl Figures {
                 data_seconds_behind: data,
                 at_least: near.at_least,
                 age_seconds: heard.map(|(_, age)| seconds(age)),
-                role: DATA_ROLE.to_owned(),
+                role: RegionRole::Data,
                 // Only the primary's leader knows which copies fail.
                 failing_blocks: Some(figures.blocks_failing).filter(|_| is_primary),
                 ..region_of(&figures)
@@ -324,7 +325,7 @@ impl Figures {
             metadata_seconds_behind: Some(0.0),
             data_seconds_behind: Some(self.data_seconds(&own.figures, self.host.wall_us())),
             age_seconds: Some(0.0),
-            role: own.role.to_string(),
+            role: own.role.into(),
             ..region_of(&own.figures)
         }
     }
@@ -340,12 +341,7 @@ impl Figures {
         let seen = self.observations.mirrors().get(&cluster).cloned();
         let Some(seen) = seen else {
             let region = name.to_owned();
-            return Ok(RegionLag {
-                region,
-                committed: Some(committed.0),
-                role: Role::Mirror.to_string(),
-                ..RegionLag::default()
-            });
+            return Ok(RegionLag { region, committed: Some(committed.0), role: Role::Mirror.into(), ..RegionLag::default() });
         };
         let age = self.host.boot_us().saturating_sub(seen.heard_us);
         let silent = age > SILENT_US;
@@ -361,7 +357,7 @@ impl Figures {
             data_seconds_behind: Some(data),
             at_least: silent,
             age_seconds: Some(seconds(age)),
-            role: Role::Mirror.to_string(),
+            role: Role::Mirror.into(),
             catch_up: seen.catch_up.filter(|_| !silent),
             ..region_of(&seen.figures)
         })
@@ -382,13 +378,12 @@ impl Figures {
                 data_seconds_behind: Some(self.data_seconds(&seen.figures, seen.now_us)),
                 at_least: silent,
                 age_seconds: age.map(seconds),
-                role: Role::Primary.to_string(),
+                role: Role::Primary.into(),
                 ..region_of(&seen.figures)
             });
         }
         if own.is_forked {
-            let line =
-                RegionLag { age_seconds: Some(0.0), at_least: true, role: own.role.to_string(), ..region_of(&own.figures) };
+            let line = RegionLag { age_seconds: Some(0.0), at_least: true, role: own.role.into(), ..region_of(&own.figures) };
             return view.regions.push(RegionLag { data_synced: None, recoverable: None, recoverable_us: None, ..line });
         }
         let committed = upstream.as_ref().map(|seen| seen.committed.max(own.index));
@@ -406,7 +401,7 @@ impl Figures {
             data_seconds_behind: data,
             at_least: silent,
             age_seconds: Some(0.0),
-            role: own.role.to_string(),
+            role: own.role.into(),
             catch_up: self.observations.catch_up().clone(),
             ..region_of(&own.figures)
         });

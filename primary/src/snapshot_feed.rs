@@ -7,7 +7,7 @@
 use crate::feed::Feed;
 use crate::raft::snapshot::{CheckpointError, SnapshotBody};
 use crate::reset::Announced;
-use farshore_meta::kv::{Space, Store};
+use farshore_meta::kv::Space;
 use farshore_types::{ClusterId, LogIndex};
 use farshore_wire::check_header;
 use farshore_wire::dial::STREAM_MESSAGE_BYTES;
@@ -140,7 +140,7 @@ impl Feed {
         let _preparing = self.mirror_snapshots.preparing.lock().unwrap_or_else(PoisonError::into_inner);
         let purged = self.consensus.progress().purged.map(|id| id.index);
         let known = self.mirror_snapshots.all().get(&mirror).cloned();
-        let lineage = farshore_meta::header(&*self.state.store().read()?)?.lineage;
+        let lineage = self.state.header()?.lineage;
         let is_kept = |of: &Announced| lineage.reach(of.index, &of.lineage) == of.index;
         if let Some(known) = known.filter(|known| purged <= known.last && is_kept(&known.announced)) {
             return Ok(known);
@@ -159,7 +159,7 @@ impl Feed {
             bytes += if space == Space::Shared { row_bytes(key, value) } else { 0 };
             Ok(())
         })?;
-        let lineage = farshore_meta::header(&*self.state.store().read()?)?.lineage;
+        let lineage = self.state.header()?.lineage;
         let announced =
             Announced { snapshot: self.host.random(), index: header.index, chain: header.chain, digest: header.digest, lineage };
         Ok(MirrorSnapshot { body, last: meta.last_log_id.map(|id| id.index), announced, bytes })

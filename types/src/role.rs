@@ -4,10 +4,11 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 
 /// The role of a cluster in its volume. Each cluster derives it from its own state and reports it to others (laws 8, 19, 21).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
     /// The cluster has no volume yet.
+    #[default]
     Unassigned,
     /// The cluster applies the changes of clients. It started the newest epoch of its history.
     Primary,
@@ -27,22 +28,17 @@ impl Role {
     pub fn is_primary(self) -> bool {
         matches!(self, Role::Primary | Role::Frozen)
     }
+}
 
-    /// The role's name in output and in JSON.
-    pub fn label(self) -> &'static str {
-        match self {
+impl fmt::Display for Role {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
             Role::Unassigned => "unassigned",
             Role::Primary => "primary",
             Role::Frozen => "frozen",
             Role::Fenced => "fenced",
             Role::Mirror => "mirror",
             Role::Retired => "retired",
-        }
-    }
-}
-
-impl fmt::Display for Role {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.label())
+        })
     }
 }

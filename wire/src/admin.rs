@@ -271,16 +271,13 @@ pub struct Health {
     #[serde(default)]
     pub failovers: u32,
     /// The role of the node's cluster.
-    #[serde(default)]
-    pub role: Option<Role>,
+    pub role: Role,
     /// Notices for the operator about handovers and fencing, as sentences. Only a leader has any.
     #[serde(default)]
     pub notices: Vec<String>,
     /// The region whose cluster started `epoch`: the primary, as far as this node knows.
     #[serde(default)]
     pub primary: Option<String>,
-    /// Whether the cluster follows another one.
-    pub mirror: bool,
     /// The problem that this node has although it runs, as a sentence.
     #[serde(default)]
     pub trouble: Option<String>,

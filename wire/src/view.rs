@@ -3,25 +3,11 @@
 
 use crate::health::{BucketHealth, BucketSight, ClientTroubles, LimitView, PauseView, RegionVerdict};
 use crate::parts::Parts;
+use crate::roles::{NodeRole, RegionRole};
 use crate::usage::{Activity, NodeUsage, OperationSight, SessionCount};
 use farshore_types::Role;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-
-/// The role of a region that has only a bucket. Only data is recoverable there.
-pub const DATA_ROLE: &str = "data";
-
-/// The word for a member of a cluster that has this role, as `status` shows it.
-pub fn member_role(cluster: Role, votes: bool, leads: bool) -> &'static str {
-    match (cluster, leads) {
-        _ if !votes => "learner",
-        (Role::Fenced, _) => "fenced",
-        (Role::Mirror | Role::Retired, true) => "mirror-leader",
-        (Role::Mirror | Role::Retired, false) => "mirror-follower",
-        (Role::Primary | Role::Frozen | Role::Unassigned, true) => "leader",
-        (Role::Primary | Role::Frozen | Role::Unassigned, false) => "follower",
-    }
-}
 
 /// Figures of one region as its own cluster computes them.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -96,10 +82,7 @@ pub struct RegionLag {
     pub at_least: bool,
     /// Seconds since these figures were observed; `null` when never.
     pub age_seconds: Option<f64>,
-    /// The role of the region's cluster: `unassigned`, `primary`, `frozen` (a primary that takes no writes until the next epoch),
-    /// `fenced` (a primary that was replaced), `mirror` or `retired`. `data`: the region has only a bucket, so `recoverable` speaks of data
-    /// alone. `unknown` if no cluster names the region.
-    pub role: String,
+    pub role: RegionRole,
     /// Why the region does not serve although its role is `primary`. Only its own leader knows that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub closed: Option<String>,
@@ -136,7 +119,7 @@ pub struct RegionLag {
 impl RegionLag {
     /// Whether the region's indexes count entries that it has written itself. They say nothing about another primary's history.
     pub fn has_own_history(&self) -> bool {
-        self.role == Role::Primary.label() || self.role == Role::Fenced.label()
+        self.role == Role::Primary || self.role == Role::Fenced
     }
 }
 
@@ -178,9 +161,7 @@ pub struct LagView {
 pub struct NodeView {
     pub name: String,
     pub region: String,
-    /// One of leader, follower, mirror-leader, mirror-follower, fenced, down, learner (does not vote yet) and no-member (its cluster does
-    /// not list it).
-    pub role: String,
+    pub role: NodeRole,
     pub pid: Option<u32>,
     pub address: String,
     pub applied: Option<u64>,

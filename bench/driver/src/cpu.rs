@@ -29,7 +29,7 @@ impl Watch {
         let client = world.admin(DEADLINE);
         for health in client.health_of_all(&world.all_nodes()).await.into_iter().flatten() {
             let role = if health.is_leader { "leader" } else { "follower" };
-            let role = if health.mirror { format!("mirror_{role}") } else { role.to_owned() };
+            let role = if health.role == farshore_types::Role::Mirror { format!("mirror_{role}") } else { role.to_owned() };
             processes.iter_mut().filter(|(_, pid)| *pid == health.pid).for_each(|(kind, _)| kind.clone_from(&role));
         }
         Watch::of(processes)

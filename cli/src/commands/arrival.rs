@@ -308,7 +308,7 @@ impl Waiter<'_> {
         if view.failovers != failovers {
             return Err(hopeless("there was a failover, which may have lost it"));
         }
-        if line.diverged || [Role::Fenced, Role::Retired].iter().any(|role| line.role == role.label()) {
+        if line.diverged || [Role::Fenced, Role::Retired].iter().any(|role| line.role == *role) {
             return Err(hopeless(&format!("{name} does not follow the primary")));
         }
         Ok((view, line))

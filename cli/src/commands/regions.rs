@@ -255,7 +255,7 @@ async fn list(args: List) -> Done {
     let world = args.world.running()?;
     let lag = world.observer(args.volume.as_deref())?.poll_lag().await;
     let (mut table, mut all) = (Table::new(&["REGION", "ROLE", "NODES", "BUCKET", "ENTRIES BEHIND", "BLOCKS BEHIND"]), vec![]);
-    for line in lag.regions.iter().filter(|line| line.role != farshore_types::Role::Primary.label()) {
+    for line in lag.regions.iter().filter(|line| line.role != farshore_types::Role::Primary) {
         let Some(region) = world.topology.clusters().find(|region| region.name == line.region) else { continue };
         let (nodes, bucket) = (addresses(region), region.bucket.declared.to_string());
         all.push(serde_json::json!({
@@ -263,7 +263,7 @@ async fn list(args: List) -> Done {
             "entries_behind": line.entries_behind, "blocks_behind": line.blocks_behind,
         }));
         let [entries, blocks] = [line.entries_behind, line.blocks_behind].map(|count| known(count, |count| count.to_string()));
-        table.row(vec![line.region.clone(), line.role.clone(), nodes.join(","), bucket, entries, blocks]);
+        table.row(vec![line.region.clone(), line.role.to_string(), nodes.join(","), bucket, entries, blocks]);
     }
     if args.json {
         print_json(&all);

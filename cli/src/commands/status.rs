@@ -7,6 +7,7 @@ use crate::topology_file::WorldArgs;
 use crate::world::process;
 use farshore_console::observe::{is_broken, overall};
 use farshore_wire::parts::{Part, stopped};
+use farshore_wire::roles::NodeRole;
 use farshore_wire::view::NodeView;
 
 #[derive(Debug, clap::Args)]
@@ -33,7 +34,7 @@ pub async fn run(args: Args) -> Done {
     let world = args.world.running()?;
     let observer = world.observer(args.volume.as_deref())?;
     let mut view = observer.status(|name| process::alive(&world.dir, name).map(|file| file.pid)).await;
-    for node in view.nodes.iter_mut().filter(|node| node.role == "down") {
+    for node in view.nodes.iter_mut().filter(|node| node.role == NodeRole::Down) {
         node.trouble = process::end_of(&world.dir, &node.name);
     }
     let silence = super::console::silence(&world);
@@ -46,7 +47,7 @@ pub async fn run(args: Args) -> Done {
     // A mirror's own parts may only wait for its primary, which the verdicts tell apart.
     let has_stopped =
         |node: &NodeView| stopped(&node.parts).any(|(part, _)| matches!(part, Part::Disk | Part::Reconciler | Part::Dispatcher));
-    let broken = view.nodes.iter().any(|node| node.role == "down" || has_stopped(node)) || is_broken(&view.verdicts);
+    let broken = view.nodes.iter().any(|node| node.role == NodeRole::Down || has_stopped(node)) || is_broken(&view.verdicts);
     if !args.check {
         return Ok(if broken { EXIT_FAILED } else { EXIT_DONE });
     }

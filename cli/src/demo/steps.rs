@@ -4,6 +4,7 @@ use super::processes::DemoWorld;
 use super::tree::{Tree, copy};
 use super::{Step, handover};
 use crate::progress::Unit;
+use farshore_wire::roles::NodeRole;
 use farshore_wire::view::{RegionLag, StatusView};
 use serde_json::json;
 use std::fmt;
@@ -70,7 +71,7 @@ fn start(world: &mut DemoWorld, step: &mut Step) -> Result<String, Failed> {
     let mut status = StatusView::default();
     wait_for(world, "every node answers", |world| {
         status = world.status()?;
-        Ok(!status.nodes.is_empty() && status.nodes.iter().all(|node| node.role != "down"))
+        Ok(!status.nodes.is_empty() && status.nodes.iter().all(|node| node.role != NodeRole::Down))
     })?;
     note(step, "nodes", status.nodes.len());
     note(step, "buckets", status.buckets.len());
@@ -179,7 +180,7 @@ fn copy_blocks(world: &mut DemoWorld, step: &mut Step) -> Result<String, Failed>
 fn kill_leader(world: &mut DemoWorld, step: &mut Step) -> Result<String, Failed> {
     let leader = |world: &DemoWorld| -> Result<Option<(String, u32)>, Failed> {
         let nodes = world.status()?.nodes;
-        let found = nodes.into_iter().find(|node| node.region == HOME && node.role == "leader");
+        let found = nodes.into_iter().find(|node| node.region == HOME && node.role == NodeRole::Leader);
         Ok(found.and_then(|node| node.pid.map(|pid| (node.name, pid))))
     };
     let mut found = None;

@@ -2,8 +2,9 @@
 
 use super::verdicts;
 use crate::output::{Table, bytes, known, seconds};
-use farshore_console::observe::{DATA_ROLE, HEARD_SECONDS_MAX};
+use farshore_console::observe::HEARD_SECONDS_MAX;
 use farshore_types::rfc3339;
+use farshore_wire::roles::RegionRole;
 use farshore_wire::view::{LagView, RegionLag};
 
 pub fn lag(view: &LagView) -> String {
@@ -35,7 +36,7 @@ fn doubt<'a>(view: &'a LagView, line: &RegionLag) -> Option<&'a str> {
 }
 
 fn row(view: &LagView, line: &RegionLag) -> Vec<String> {
-    let has_metadata = line.role != DATA_ROLE;
+    let has_metadata = line.role != RegionRole::Data;
     let primary = line.region == view.primary;
     let least = if line.at_least { ">=" } else { "" };
     let meta = match (primary || !has_metadata, line.entries_behind, line.metadata_seconds_behind) {
@@ -61,15 +62,14 @@ fn row(view: &LagView, line: &RegionLag) -> Vec<String> {
         None if line.age_seconds.is_none() => "-".to_owned(),
         None => "none yet".to_owned(),
     };
-    let role = if line.role.is_empty() { "-".to_owned() } else { line.role.clone() };
-    vec![line.region.clone(), role, heard, meta, data, known(line.bytes_behind, bytes), recoverable]
+    vec![line.region.clone(), line.role.to_string(), heard, meta, data, known(line.bytes_behind, bytes), recoverable]
 }
 
 /// Says how many entries each mirror would lose if the primary's region were lost now. Only a region with metadata could go on.
 fn losses(view: &LagView) -> String {
     let mut text = String::new();
     for line in
-        view.regions.iter().filter(|line| line.region != view.primary && line.role != DATA_ROLE && !line.has_own_history())
+        view.regions.iter().filter(|line| line.region != view.primary && line.role != RegionRole::Data && !line.has_own_history())
     {
         let (Some(committed), Some(applied)) = (line.committed, line.mirror_applied) else { continue };
         let least = if view.stale || line.at_least { "at least " } else { "" };

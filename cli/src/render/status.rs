@@ -14,7 +14,15 @@ pub fn status(view: &StatusView) -> String {
         let ends = known(node.certificate_expires, |at| {
             rfc3339(at.saturating_mul(1_000_000)).chars().take("YYYY-MM-DD".len()).collect()
         });
-        nodes.row(vec![node.name.clone(), node.region.clone(), node.role.clone(), applied, pid, node.address.clone(), ends]);
+        nodes.row(vec![
+            node.name.clone(),
+            node.region.clone(),
+            node.role.label().to_owned(),
+            applied,
+            pid,
+            node.address.clone(),
+            ends,
+        ]);
     }
     let mut buckets = Table::new(&["BUCKET", "STATE", "ANSWERED", "PID", "URL"]);
     for bucket in &view.buckets {

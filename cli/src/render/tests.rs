@@ -2,8 +2,10 @@
 
 use super::*;
 use farshore_console::observe::{RegionReplication, ReplicationStatus, judge};
+use farshore_types::Role;
 use farshore_types::topology::Topology;
 use farshore_wire::health::*;
+use farshore_wire::roles::{NodeRole, RegionRole};
 use farshore_wire::view::*;
 
 /// The text of a view, after the verdict on it.
@@ -15,7 +17,7 @@ fn lag_text(view: &LagView) -> String {
 fn lag_view() -> LagView {
     let primary = RegionLag {
         region: "us-east".into(),
-        role: "primary".into(),
+        role: Role::Primary.into(),
         committed: Some(11377),
         data_synced: Some(11377),
         recoverable: Some(11377),
@@ -28,7 +30,7 @@ fn lag_view() -> LagView {
     };
     let mirror = RegionLag {
         region: "eu-west".into(),
-        role: "mirror".into(),
+        role: Role::Mirror.into(),
         mirror_applied: Some(11365),
         data_synced: Some(22),
         recoverable: Some(22),
@@ -78,7 +80,8 @@ If us-east were lost now, eu-west could go on: --at metadata loses 12 entries; -
 #[test]
 fn a_region_that_has_only_a_bucket_is_recoverable_in_its_data_alone() {
     let mut view = lag_view();
-    let data = RegionLag { region: "gcp-us".into(), role: "data".into(), mirror_applied: Some(11377), ..view.regions[0].clone() };
+    let data =
+        RegionLag { region: "gcp-us".into(), role: RegionRole::Data, mirror_applied: Some(11377), ..view.regions[0].clone() };
     view.regions = vec![view.regions[0].clone(), data];
     let text = lag(&view);
     let expected = "gcp-us   data     yes    -            0 blk / 0.0 s  0 B   11377 now, data alone\n";
@@ -101,7 +104,7 @@ fn law_28_lag_stale_and_unknown_shows_no_zero() {
     let mut view = lag_view();
     view.stale = true;
     view.observer = "eu-west".into();
-    view.regions[0] = RegionLag { region: "us-east".into(), role: "unknown".into(), ..RegionLag::default() };
+    view.regions[0] = RegionLag { region: "us-east".into(), role: RegionRole::Unknown, ..RegionLag::default() };
     view.regions[1].at_least = true;
     view.regions[1].failing_blocks = None;
     let expected = "\
@@ -124,14 +127,14 @@ If us-east were lost now, eu-west could go on: --at metadata loses at least 12 e
 
 #[test]
 fn status_table() {
-    let node = |name: &str, role: &str, pid| NodeView {
+    let node = |name: &str, role, pid| NodeView {
         name: name.into(),
         region: "us-east".into(),
-        role: role.into(),
+        role,
         pid,
         address: "127.0.0.1:7411".into(),
         applied: pid.map(|_| 9),
-        trouble: (role == "down").then(|| "no space left on the disk".to_owned()),
+        trouble: (role == NodeRole::Down).then(|| "no space left on the disk".to_owned()),
         digest: None,
         machine: pid.map(|_| 8),
         certificate_expires: pid.map(|_| 1_800_000_000),
@@ -139,7 +142,7 @@ fn status_table() {
     };
     let mut view = StatusView {
         session_counts: vec![],
-        nodes: vec![node("use-a", "leader", Some(12)), node("use-b", "down", None)],
+        nodes: vec![node("use-a", NodeRole::Leader, Some(12)), node("use-b", NodeRole::Down, None)],
         buckets: vec![BucketView {
             region: "us-east".into(),
             url: "s3+http://127.0.0.1:7421/us-east".into(),

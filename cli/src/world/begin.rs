@@ -12,7 +12,7 @@ use bytes::Bytes;
 use farshore_console::observe::{self, addresses};
 use farshore_objects::{Bucket, BucketError};
 use farshore_types::topology::{BucketSpec, RegionSpec, Topology, VolumeSpec};
-use farshore_types::{BucketIdentity, BucketKind, ClusterId, Uuid, VolumeRecord};
+use farshore_types::{BucketIdentity, BucketKind, ClusterId, Role, Uuid, VolumeRecord};
 use farshore_wire::admin::{AdminAnswer, AdminCall, Health, NewMember};
 use farshore_wire::admin_client::{AdminClient, AdminError};
 use std::sync::Arc;
@@ -237,7 +237,7 @@ pub async fn follow(client: &AdminClient, topology: &Topology, region: &str, rec
     let (cluster, mirrors) = (mirror.cluster.expect("a mirror has nodes").0, addresses(mirror));
     retry(&format!("telling {region} to follow volume {}", record.name), || async {
         let health = leader_health(client, &mirrors).await?;
-        if health.mirror || health.formatted {
+        if health.role == Role::Mirror || health.formatted {
             return Ok(());
         }
         client.call_leader(&mirrors, &AdminCall::Follow { volume: record.clone() }).await.map(|_| ())

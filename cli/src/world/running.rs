@@ -48,7 +48,7 @@ impl Running {
             topology.clusters().filter(|region| record.is_changing() && declared.topology.region(&region.name).is_some())
         {
             if let Ok((_, AdminAnswer::Lag(lag))) = client.call_leader(&addresses(region), &AdminCall::Lag).await {
-                let lines = lag.regions.into_iter().filter(|line| line.role == Role::Retired.label());
+                let lines = lag.regions.into_iter().filter(|line| line.role == Role::Retired);
                 retired.extend(lines.map(|line| line.region));
             }
         }
@@ -93,7 +93,7 @@ impl Running {
     /// Refuses while a switchover is not decided (law 21).
     pub async fn check_not_frozen(&self) -> Result<(), CliError> {
         match self.call(&AdminCall::Health).await? {
-            AdminAnswer::Health(health) if health.role == Some(Role::Frozen) => {
+            AdminAnswer::Health(health) if health.role == Role::Frozen => {
                 let what = format!("{} is frozen, and nothing changes until its switchover is decided", health.region);
                 Err(CliError::failed(what, "see `farshore status` and runbooks/planned-move.md, then repeat the command"))
             }

@@ -8,6 +8,7 @@ use crate::observe::{RegionProbe, RegionReplication};
 use farshore_types::rfc3339;
 use farshore_wire::health::Level;
 use farshore_wire::parts::stopped;
+use farshore_wire::roles::NodeRole;
 use farshore_wire::view::{LagView, ReplicationView, StatusView};
 use std::collections::BTreeMap;
 
@@ -34,12 +35,12 @@ fn fact(kind: &str, region: &str, name: &str, level: Level, state: impl Into<Str
 fn of_nodes(status: &StatusView, facts: &mut Vec<Event>) {
     for node in &status.nodes {
         let (name, region) = (&node.name, &node.region);
-        if node.role.ends_with("leader") {
+        if node.role.leads() {
             facts.push(fact("leader", region, "", Level::Well, name, format!("{name} leads its cluster")));
             // The region's verdict has a leader's parts.
             continue;
         }
-        if node.role == "down" {
+        if node.role == NodeRole::Down {
             facts.push(fact("node", region, name, Level::Late, "", format!("{name} does not answer")));
         }
         for (part, _) in stopped(&node.parts) {

@@ -18,7 +18,7 @@ const FIGURE_SECONDS_MAX: f64 = 60.0;
 type Figure = fn(&RegionLag) -> Option<f64>;
 const LINE_FAMILIES: [(&str, &str, Figure); 9] = [
     ("farshore_volume_fenced", "1 while the region's cluster takes no writes, because another one may.", |line| {
-        Some(f64::from(u8::from(line.role == Role::Fenced.label() || line.role == Role::Frozen.label())))
+        Some(f64::from(u8::from(line.role == Role::Fenced || line.role == Role::Frozen)))
     }),
     ("farshore_log_committed_index", "LogIndex committed at the primary.", |line| index(line.committed)),
     ("farshore_mirror_applied_index", "LogIndex applied by the mirror.", |line| index(line.mirror_applied)),
@@ -28,7 +28,7 @@ const LINE_FAMILIES: [(&str, &str, Figure); 9] = [
     }),
     ("farshore_replication_entries_behind", "Entries not applied by the mirror.", |line| index(line.entries_behind)),
     ("farshore_stream_connected", "1 while the mirror hears the primary's changelog.", |line| {
-        (line.role == Role::Mirror.label()).then_some(f64::from(u8::from(!line.at_least)))
+        (line.role == Role::Mirror).then_some(f64::from(u8::from(!line.at_least)))
     }),
     ("farshore_replication_written_off_blocks", "Blocks of files that are declared lost for the region.", |line| {
         index(line.written_off_blocks)
@@ -204,7 +204,7 @@ fn targets(text: &mut Text, topology: &Topology, primary: &str) {
 fn nodes(text: &mut Text, volume: &str, status: &StatusView) {
     let (mut roles, mut offsets) = (vec![], vec![]);
     for node in &status.nodes {
-        roles.push((vec![("volume", volume), ("node", &node.name), ("region", &node.region), ("role", &node.role)], 1.0));
+        roles.push((vec![("volume", volume), ("node", &node.name), ("region", &node.region), ("role", node.role.label())], 1.0));
         offsets.extend(node.clock_offset_seconds.map(|offset| (vec![("peer", &node.name)], offset)));
     }
     text.family("farshore_node_role_info", "The role of each node.", &roles);
@@ -246,7 +246,7 @@ mod tests {
     fn law_28_unknown_figures_are_absent_series() {
         let known = RegionLag {
             region: "us-east".into(),
-            role: "fenced".into(),
+            role: Role::Fenced.into(),
             committed: Some(7),
             written_off_blocks: Some(0),
             age_seconds: Some(0.5),

@@ -1,9 +1,10 @@
 //! Merges the regions' answers into one lag view. Pure.
 
-use super::{CALL_DEADLINE, DATA_ROLE, bucket_health, judge};
+use super::{CALL_DEADLINE, bucket_health, judge};
 use farshore_types::topology::{RegionSpec, Topology};
 use farshore_types::{Rank, Role, rfc3339};
 use farshore_wire::primary;
+use farshore_wire::roles::RegionRole;
 use farshore_wire::view::{LagView, RegionLag};
 use std::time::Duration;
 
@@ -67,7 +68,7 @@ fn merge(topology: &Topology, volume: &str, answers: &[LagAnswer], now_us: u64) 
     let stale = base.view.stale || !base.by_primary() || !base.fresh();
     // An old primary's entries may be no part of the present history.
     let of_epoch = answers.iter().filter(|answer| answer.weight(topology).0 == base.weight(topology).0);
-    let lines = of_epoch.flat_map(|answer| &answer.view.regions).filter(|line| line.role != Role::Fenced.label());
+    let lines = of_epoch.flat_map(|answer| &answer.view.regions).filter(|line| line.role != Role::Fenced);
     let committed = lines.filter_map(|line| line.committed).max();
     let is_of_the_past = |region: &RegionSpec| {
         answers.iter().any(|it| it.region == region.name && it.weight(topology).0 < base.weight(topology).0)
@@ -109,15 +110,13 @@ fn merge_line(
     let age = |line: &RegionLag| line.age_seconds.unwrap_or(f64::INFINITY);
     let mut line = match (by_base, by_itself) {
         // A mirror that has not heard of this epoch counts the entries of another history.
-        (Some(base), Some(itself)) if is_of_the_past && itself.role == Role::Mirror.label() && age(&itself) < age(&base) => {
-            RegionLag {
-                role: itself.role,
-                age_seconds: itself.age_seconds,
-                diverged: itself.diverged,
-                at_least: true,
-                ..empty_line(region)
-            }
-        }
+        (Some(base), Some(itself)) if is_of_the_past && itself.role == Role::Mirror && age(&itself) < age(&base) => RegionLag {
+            role: itself.role,
+            age_seconds: itself.age_seconds,
+            diverged: itself.diverged,
+            at_least: true,
+            ..empty_line(region)
+        },
         (Some(base), Some(itself)) if age(&itself) < age(&base) => itself,
         (Some(base), _) => base,
         (None, Some(itself)) => itself,
@@ -149,6 +148,6 @@ fn aged(line: &RegionLag, by: Duration) -> RegionLag {
 }
 
 fn empty_line(region: &RegionSpec) -> RegionLag {
-    let role = if region.nodes.is_empty() { DATA_ROLE } else { "unknown" };
-    RegionLag { region: region.name.clone(), role: role.into(), ..RegionLag::default() }
+    let role = if region.nodes.is_empty() { RegionRole::Data } else { RegionRole::Unknown };
+    RegionLag { region: region.name.clone(), role, ..RegionLag::default() }
 }

@@ -11,7 +11,6 @@ mod tests;
 mod verdict;
 
 pub use buckets::bucket_health;
-pub use farshore_wire::view::DATA_ROLE;
 pub use lag::{HEARD_SECONDS_MAX, LagAnswer, merge_lag};
 pub use status::{Member, RegionProbe, merge_status};
 pub use verdict::{is_broken, judge, overall};

@@ -1,11 +1,11 @@
 //! Merges the answers of nodes and leaders into one status view. Pure.
 
-use farshore_types::Role;
 use farshore_types::topology::{RegionSpec, Topology, bucket_process};
 use farshore_wire::admin::{ClusterStatus, Health};
 use farshore_wire::primary;
+use farshore_wire::roles::NodeRole;
 use farshore_wire::usage::OperationSight;
-use farshore_wire::view::{BucketView, LagView, NodeView, SessionView, StatusView, member_role};
+use farshore_wire::view::{BucketView, LagView, NodeView, SessionView, StatusView};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A node that a cluster lists.
@@ -107,7 +107,7 @@ fn nodes_of(region: &RegionSpec, probe: Option<&RegionProbe>) -> Vec<NodeView> {
     let view = |(name, address): (String, String)| {
         let health = probe.and_then(|probe| probe.health.get(&address)).filter(|health| health.name == name);
         NodeView {
-            role: role(health).to_owned(),
+            role: role(health),
             pid: health.map(|health| health.pid),
             applied: health.map(|health| health.applied),
             digest: health.and_then(|health| health.digest.clone()),
@@ -126,16 +126,15 @@ fn nodes_of(region: &RegionSpec, probe: Option<&RegionProbe>) -> Vec<NodeView> {
     nodes.into_iter().map(view).collect()
 }
 
-/// A node's role. It is `no-member` if its cluster does not list the node.
-fn role(health: Option<&Health>) -> &'static str {
-    let Some(health) = health else { return "down" };
+/// The role of a node that has given this answer, or none.
+fn role(health: Option<&Health>) -> NodeRole {
+    let Some(health) = health else { return NodeRole::Down };
     let own = health.members.iter().find(|member| member.id == health.node);
-    // An older node reports neither the members nor the role.
+    // A node that has a vote and no entry yet knows no members.
     if own.is_none() && (!health.members.is_empty() || !health.initialized) {
-        return "no-member";
+        return NodeRole::NoMember;
     }
-    let cluster = health.role.unwrap_or(if health.mirror { Role::Mirror } else { Role::Primary });
-    member_role(cluster, own.is_none_or(|own| own.voter), health.is_leader)
+    NodeRole::of_member(health.role, own.is_none_or(|own| own.voter), health.is_leader)
 }
 
 /// The answer from the newest epoch, by the primary itself if it answers. Only an answer that knows the volume counts.

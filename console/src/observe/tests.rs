@@ -1,6 +1,8 @@
 use super::*;
+use farshore_types::Role;
 use farshore_wire::admin::{ClusterStatus, Health, MemberView};
 use farshore_wire::health::{BucketSight, Level};
+use farshore_wire::roles::{NodeRole, RegionRole};
 use farshore_wire::view::{RegionLag, SessionView, VolumeView};
 
 fn topology() -> Topology {
@@ -103,8 +105,8 @@ fn silent_nodes_are_down_and_the_primary_tells_of_the_volume() {
     let topology = topology();
     let health = |name: &str, is_leader, mirror| {
         let address = topology.node(name).unwrap().node.address();
-        let initialized = true;
-        (address, Health { name: name.into(), is_leader, mirror, initialized, pid: 7, applied: 5, ..Health::default() })
+        let (initialized, role) = (true, if mirror { Role::Mirror } else { Role::Primary });
+        (address, Health { name: name.into(), is_leader, role, initialized, pid: 7, applied: 5, ..Health::default() })
     };
     let status = |primary: &str, used_bytes, sessions: &[&str]| ClusterStatus {
         volume: Some(VolumeView { name: "demo".into(), epoch: 1, primary: primary.into(), used_bytes, ..VolumeView::default() }),
@@ -129,7 +131,7 @@ fn silent_nodes_are_down_and_the_primary_tells_of_the_volume() {
     connected.trouble = Some("its disk fails".into());
     let lag = merge_lag(&topology, "demo", &[answer("us-east", false, 0.1, 0)], 0);
     let merged = merge_status(&topology, &probes, &lag, |name| (name == "bucket-eu-west").then_some(9), 0);
-    let roles: Vec<&str> = merged.nodes.iter().map(|node| node.role.as_str()).collect();
+    let roles: Vec<&str> = merged.nodes.iter().map(|node| node.role.label()).collect();
     assert_eq!(roles, ["down", "leader", "down", "mirror-leader", "mirror-follower", "down"]);
     assert_eq!((merged.nodes[0].pid, merged.nodes[0].applied), (None, None));
     assert_eq!((merged.buckets[0].pid, merged.buckets[1].pid), (None, Some(9)));
@@ -145,10 +147,10 @@ fn a_region_that_has_only_a_bucket_has_a_line_by_the_word_of_a_cluster() {
     let topology = with_data_region();
     let mut primary = answer("us-east", false, 0.5, 0);
     let silent = merge_lag(&topology, "demo", &[primary.clone()], 0);
-    let last = |view: &LagView| (view.regions[2].region.clone(), view.regions[2].role.clone(), view.regions[2].recoverable);
+    let last = |view: &LagView| (view.regions[2].region.clone(), view.regions[2].role.to_string(), view.regions[2].recoverable);
     assert_eq!(last(&silent), ("gcp-us".into(), "data".into(), None));
     assert_eq!((silent.verdicts[2].verdict.as_str(), overall(&silent)), ("UNKNOWN", Level::Unknown));
-    primary.view.regions.push(RegionLag { role: "data".into(), ..line("gcp-us", None, 0.1) });
+    primary.view.regions.push(RegionLag { role: RegionRole::Data, ..line("gcp-us", None, 0.1) });
     let merged = merge_lag(&topology, "demo", &[primary], 0);
     assert_eq!(last(&merged), ("gcp-us".into(), "data".into(), Some(80)));
     let status = merge_status(&topology, &[], &merged, |name| (name == "bucket-gcp-us").then_some(9), 0);
@@ -170,7 +172,7 @@ async fn a_world_that_is_down_is_shown_as_down() {
     assert!(observer.poll_lag().await.stale);
     let heard = observer.heard_seconds();
     assert!(heard.len() == 2 && heard.iter().all(|(_, age)| age.is_none()), "one for each cluster: {heard:?}");
-    assert!(observer.status(|_| None).await.nodes.iter().all(|node| node.role == "down"));
+    assert!(observer.status(|_| None).await.nodes.iter().all(|node| node.role == NodeRole::Down));
     let replication = observer.replication(5).await;
     let json = serde_json::to_value(&replication).unwrap();
     assert_eq!(json["regions"][0]["state"], "unknown");
@@ -198,7 +200,7 @@ fn nodes_that_come_and_go_are_shown_beside_the_declared_ones() {
     let roles = |probe: RegionProbe| -> Vec<(String, String)> {
         let merged = merge_status(&topology(), &[probe], &LagView::default(), |_| None, 0);
         let here = merged.nodes.into_iter().filter(|node| node.region == "us-east");
-        here.map(|node| (node.name, node.role)).collect()
+        here.map(|node| (node.name, node.role.label().to_owned())).collect()
     };
     let expected = |roles: &[(&str, &str)]| roles.iter().map(|(name, role)| ((*name).into(), (*role).into())).collect::<Vec<_>>();
     // `use-c` was replaced by `use-d`, and has ended.
@@ -209,7 +211,8 @@ fn nodes_that_come_and_go_are_shown_beside_the_declared_ones() {
 #[test]
 fn law_8_a_failover_outranks_an_old_primary_that_has_gone_further() {
     let (mut old, mut new) = (answer("us-east", false, 0.0, 0), answer("eu-west", false, 0.0, 0));
-    let own = |region: &str, index| vec![RegionLag { role: "primary".into(), committed: Some(index), ..line(region, None, 0.0) }];
+    let own =
+        |region: &str, index| vec![RegionLag { role: Role::Primary.into(), committed: Some(index), ..line(region, None, 0.0) }];
     (old.view.epoch, old.view.regions) = (5, own("us-east", 900));
     new.view = LagView { epoch: 2, failovers: 1, primary: "eu-west".into(), regions: own("eu-west", 100), ..new.view };
     let merged = merge_lag(&topology(), "demo", &[new, old], 0);
@@ -220,7 +223,7 @@ fn law_8_a_failover_outranks_an_old_primary_that_has_gone_further() {
 #[test]
 fn law_8_a_mirror_that_has_not_heard_of_a_failover_has_no_index_in_the_new_history() {
     let (mut primary, mut mirror) = (answer("us-east", false, 9.0, 0), answer("eu-west", false, 0.0, 0));
-    (primary.view.epoch, primary.view.failovers, mirror.view.regions[1].role) = (2, 1, "mirror".into());
+    (primary.view.epoch, primary.view.failovers, mirror.view.regions[1].role) = (2, 1, Role::Mirror.into());
     let line = &merge_lag(&topology(), "demo", &[primary, mirror], 0).regions[1];
     assert_eq!((line.mirror_applied, line.recoverable, line.age_seconds), (None, None, Some(0.0)));
 }
@@ -229,7 +232,7 @@ fn law_8_a_mirror_that_has_not_heard_of_a_failover_has_no_index_in_the_new_histo
 fn law_8_two_primaries_that_answer_in_turn_are_a_split_and_one_that_has_not_answered_since_is_not() {
     let observer = Observer::new(Identity::sample(farshore_wire::tls::Holder::Operator), topology(), "demo");
     let hear = |region: &str, epoch| {
-        let regions = vec![RegionLag { role: "primary".into(), ..line(region, None, 0.0) }];
+        let regions = vec![RegionLag { role: Role::Primary.into(), ..line(region, None, 0.0) }];
         let view = LagView { epoch, failovers: epoch as u32, primary: region.into(), regions, ..view(region, false, 0.0) };
         observer.hear(observer.topology().region(region).unwrap(), Ok(AdminAnswer::Lag(view)), Instant::now());
         observer.lag().verdicts[0].verdict.clone()
@@ -240,12 +243,12 @@ fn law_8_two_primaries_that_answer_in_turn_are_a_split_and_one_that_has_not_answ
 
 #[test]
 fn status_shows_a_fenced_cluster_and_what_its_leader_says() {
-    let (role, notices) = (Some(farshore_types::Role::Fenced), vec!["us-east is fenced".to_owned()]);
+    let (role, notices) = (Role::Fenced, vec!["us-east is fenced".to_owned()]);
     let leader = Health { name: "use-a".into(), initialized: true, is_leader: true, role, notices, ..Health::default() };
     let health = [("127.0.0.1:7411".to_owned(), leader)].into();
     let probe = RegionProbe { region: "us-east".into(), health, ..RegionProbe::default() };
     let merged = merge_status(&topology(), &[probe], &LagView::default(), |_| None, 0);
-    assert_eq!(merged.nodes[0].role, "fenced");
+    assert_eq!(merged.nodes[0].role, NodeRole::Fenced);
     assert_eq!(merged.notices, ["us-east is fenced"]);
 }
 

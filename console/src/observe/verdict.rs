@@ -3,11 +3,12 @@
 //!
 //! A region is `ok` only if everything that counts is known and well. Unknown is not ok (law 28).
 
-use super::{DATA_ROLE, HEARD_SECONDS_MAX};
+use super::HEARD_SECONDS_MAX;
 use farshore_types::topology::{Objectives, Topology};
 use farshore_types::{Role, rfc3339};
 use farshore_wire::health::{BucketSight, BucketState, ConcernView, Level, Promotion, RegionVerdict};
 use farshore_wire::parts::{Part, stopped};
+use farshore_wire::roles::RegionRole;
 use farshore_wire::view::{LagView, RegionLag};
 use std::time::Duration;
 
@@ -140,16 +141,16 @@ type Concerns = Vec<(Concern, String)>;
 /// Returns the concern that an unfinished handover leaves in a region that was heard `age` seconds ago.
 fn handover(view: &LagView, line: &RegionLag, age: f64) -> Option<(Concern, String)> {
     let primary = &view.primary;
-    if line.role == Role::Fenced.label() {
+    if line.role == Role::Fenced {
         return Some((Concern::Fenced, format!("was replaced by {primary}, and serves nobody: see runbooks/come-back.md")));
     }
-    if line.role == Role::Frozen.label() {
+    if line.role == Role::Frozen {
         return Some((
             Concern::Frozen,
             "takes no writes until its switchover is decided: see runbooks/planned-move.md".to_owned(),
         ));
     }
-    if line.role == Role::Primary.label() && line.region != *primary {
+    if line.role == Role::Primary && line.region != *primary {
         // An observer keeps the last answer of a primary that has died.
         let is_past = view.regions.iter().any(|other| other.region == *primary && other.age_seconds.is_some_and(|its| its < age));
         return Some(if is_past {
@@ -178,13 +179,13 @@ fn stopped_parts(view: &LagView, line: &RegionLag) -> Concerns {
 }
 
 fn promotion(view: &LagView, line: &RegionLag, is_in_doubt: bool) -> Promotion {
-    if line.region == view.primary || line.role == DATA_ROLE || line.diverged {
+    if line.region == view.primary || line.role == RegionRole::Data || line.diverged {
         return Promotion::Impossible;
     }
     let is_complete = line.recoverable.is_some() && line.recoverable == line.committed;
     match line.mirror_applied {
         _ if line.age_seconds.is_none_or(|age| age > HEARD_SECONDS_MAX) => Promotion::Unknown,
-        _ if line.role != Role::Mirror.label() => Promotion::Impossible,
+        _ if line.role != Role::Mirror => Promotion::Impossible,
         None | Some(0) => Promotion::Impossible,
         Some(_) if is_complete && !(view.stale || line.at_least || is_in_doubt) => Promotion::Lossless,
         Some(_) => Promotion::Lossy,
@@ -304,7 +305,7 @@ fn outlook(view: &LagView, line: &RegionLag, doubt: Option<&str>) -> String {
     let at_best = doubt.map(|why| format!(" at best, as {why}")).unwrap_or_default();
     let when = line.recoverable_us.map(|us| format!(" (committed {})", rfc3339(us))).unwrap_or_default();
     let blocks = count(line.blocks_behind);
-    if line.role == DATA_ROLE {
+    if line.role == RegionRole::Data {
         return format!("has data alone, recoverable to {recoverable}{when}{at_best}; it lacks {blocks} blocks");
     }
     let entries = count(line.committed.map(|committed| committed.saturating_sub(recoverable)));

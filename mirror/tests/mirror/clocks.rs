@@ -73,7 +73,7 @@ async fn law_28_a_clock_that_was_ahead_does_not_hide_what_a_mirror_lacks() {
     };
     us.observations.mirrors().insert(ClusterId(1), seen);
     let lag = us.lag().await.unwrap();
-    let mirror = lag.regions.iter().find(|line| line.role == "mirror").unwrap();
+    let mirror = lag.regions.iter().find(|line| line.role == farshore_types::Role::Mirror).unwrap();
     assert!(mirror.metadata_seconds_behind.unwrap() >= 30.0, "{mirror:?}");
     us.shutdown().await;
 }

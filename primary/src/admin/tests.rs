@@ -57,7 +57,7 @@ async fn said(node: &Node) -> Said {
     let gauge = shown.lines().find(|line| line.starts_with("farshore_volume_fenced{")).unwrap();
     Said {
         primary: [(health.epoch, health.primary.unwrap()), (lag.epoch, lag.primary.clone()), (volume.epoch, volume.primary)],
-        role: own.role.clone(),
+        role: own.role.to_string(),
         fenced: gauge.ends_with(" 1"),
     }
 }

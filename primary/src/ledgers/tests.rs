@@ -72,7 +72,10 @@ async fn law_15_the_primary_copies_into_a_bucket_without_a_cluster_and_every_clu
     for node in [&primary, &mirror] {
         offer(node);
         let line = line(node).await;
-        assert_eq!((line.role.as_str(), line.blocks_behind, line.metadata_seconds_behind), ("data", Some(1), None));
+        assert_eq!(
+            (line.role, line.blocks_behind, line.metadata_seconds_behind),
+            (farshore_wire::roles::RegionRole::Data, Some(1), None)
+        );
     }
     assert_eq!(leased(&primary), [US, AP]);
     assert_eq!(leased(&mirror), []);

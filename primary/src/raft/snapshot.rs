@@ -98,6 +98,8 @@ pub enum CheckpointError {
     Dump(#[from] DumpError),
     #[error("the checkpoint's Raft position cannot be decoded: {0}")]
     Position(postcard::Error),
+    #[error(transparent)]
+    Stopped(#[from] crate::Stopped),
 }
 
 impl CheckpointError {

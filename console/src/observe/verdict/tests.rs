@@ -1,6 +1,7 @@
 use super::super::tests::with_data_region;
 use super::*;
 use farshore_wire::health::{BucketHealth, PauseView};
+use farshore_wire::roles::RegionRole;
 
 /// A region that is well: idle, with everything copied.
 fn well(region: &str) -> RegionLag {
@@ -125,7 +126,7 @@ fn each_state_of_the_regions_has_its_verdict() {
 /// The verdict on `gcp-us`, which has only a bucket, after a change of its line.
 fn judged_data(change: impl Fn(&mut RegionLag)) -> RegionVerdict {
     let topology = with_data_region();
-    let mut line = RegionLag { role: DATA_ROLE.into(), metadata_seconds_behind: None, ..well("gcp-us") };
+    let mut line = RegionLag { role: RegionRole::Data, metadata_seconds_behind: None, ..well("gcp-us") };
     change(&mut line);
     let view = LagView { volume: "demo".into(), primary: "us-east".into(), regions: vec![line], ..LagView::default() };
     judge(&topology, &view).remove(0)
@@ -235,12 +236,12 @@ fn without_the_primary_nothing_is_well() {
 fn law_28_an_unfinished_handover_is_not_well_and_says_where_to_look() {
     type Change = fn(&mut RegionLag, &mut RegionLag);
     let table: [(Change, &str, Level); 6] = [
-        (|us, _| us.role = "frozen".into(), "planned-move", Level::Late),
+        (|us, _| us.role = Role::Frozen.into(), "planned-move", Level::Late),
         (|us, _| us.closed = Some("it has no leases".into()), "it has no leases", Level::Late),
         (|us, _| us.age_seconds = Some(40.0), "region-lost", Level::Unknown),
-        (|_, eu| eu.role = "fenced".into(), "come-back", Level::Late),
-        (|_, eu| eu.role = "primary".into(), "two-primaries", Level::Late),
-        (|_, eu| (eu.role, eu.age_seconds) = ("primary".into(), Some(5.0)), "has not answered", Level::Unknown),
+        (|_, eu| eu.role = Role::Fenced.into(), "come-back", Level::Late),
+        (|_, eu| eu.role = Role::Primary.into(), "two-primaries", Level::Late),
+        (|_, eu| (eu.role, eu.age_seconds) = (Role::Primary.into(), Some(5.0)), "has not answered", Level::Unknown),
     ];
     for (change, says, expected) in table {
         let (verdicts, level) = judged(change);
