@@ -36,7 +36,7 @@ impl SharedLog {
         SharedEntry { epoch: header.lineage.head_id(), time: LogTime(time), body }
     }
 
-    /// Hands an entry of the present epoch to consensus. Clients check the versions of their operations themselves.
+    /// Hands an entry of the present epoch to consensus. The versions of clients' operations are checked when they arrive.
     pub async fn submit(&self, body: SharedBody) -> Result<Pending, ProposeError> {
         if let SharedBody::Control(control) = &body {
             self.state.check_version(control.since())?;

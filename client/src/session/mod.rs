@@ -248,6 +248,7 @@ impl Session {
     }
 
     async fn call_with(&self, op: Op, open: bool, at: Option<LogTime>) -> OpAnswer {
+        self.check_version(op.since())?;
         let (answer, waiting) = oneshot::channel();
         let waiter = OpWaiter { answer, open, at, of_session: None, of_history: self.history() };
         self.ask(&self.ops, OpRequest { op, waiter }, waiting).await
@@ -261,6 +262,7 @@ impl Session {
         (open, at): (bool, Option<LogTime>),
         generation: u64,
     ) -> Result<oneshot::Receiver<OpAnswer>, OpError> {
+        self.check_version(op.since())?;
         let (answer, waiting) = oneshot::channel();
         let waiter = OpWaiter { answer, open, at, of_session: Some(generation), of_history: self.history() };
         let send = self.ops.send(OpRequest { op, waiter });
@@ -275,10 +277,7 @@ impl Session {
 
     /// As [`Session::query`], with the index of the state that answered.
     pub async fn query_at(&self, query: Query) -> QueryAnswer {
-        // An older node could not decode the query, and would end the connection (law 4).
-        if query.since() > FIRST_VERSION && !self.knows(query.since()) {
-            return Err(OpError::Refused(ErrorKind::Unsupported));
-        }
+        self.check_version(query.since())?;
         let (answer, waiting) = oneshot::channel();
         self.ask(&self.queries, QueryRequest { query, answer }, waiting).await
     }
@@ -328,6 +327,11 @@ impl Session {
     /// Whether the volume has reached the version `since` of the state machine, which introduced an operation or a query.
     pub(crate) fn knows(&self, since: u32) -> bool {
         self.shared.machine.load(Ordering::Acquire) >= since
+    }
+
+    /// Refuses what came with a version that the volume has not reached. An older node could not decode it (law 4).
+    fn check_version(&self, since: u32) -> Result<(), OpError> {
+        if since <= FIRST_VERSION || self.knows(since) { Ok(()) } else { Err(OpError::Refused(ErrorKind::Unsupported)) }
     }
 
     /// Number of the current session, counted from 1.

@@ -105,6 +105,7 @@ impl Admin {
 
     /// Proposes an entry that counts only in this epoch, so that a late call does nothing.
     async fn propose_in(&self, epoch: EpochId, control: Control) -> Result<AdminAnswer, Failure> {
+        self.state.check_version(control.since())?;
         let entry = SharedEntry { epoch, time: LogTime(self.host.wall_us()), body: SharedBody::Control(control) };
         accepted(self.consensus.propose(&Proposal::Shared(farshore_meta::encode_entry(&entry))).await?)
     }

@@ -366,6 +366,7 @@ async fn queue_requests(node: &Arc<Node>, client: &Admitted, requests: v1::Reque
     let (changes, mut written) = (requests.requests.len() as u64, 0);
     for request in requests.requests {
         let (op, grant): (Op, _) = (decode_part(&request.op)?, client.principal.grant);
+        node.state.check_version(op.since()).map_err(|error| refused(Why::Unsupported, error.to_string()))?;
         written += written_bytes(&op);
         let queued = Queued {
             bytes: request.op.len(),
