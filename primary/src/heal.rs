@@ -13,6 +13,7 @@ use crate::node::Foundation;
 use crate::raft::log::{LogFailure, RaftLog};
 use crate::raft::types::LogId;
 use crate::raft::{Consensus, Observer, PeerCall, PeerError, PeerTransport};
+use crate::state::State;
 use crate::voting::{LeaderView, PeerVote, VoteInquiry, VoteQuery, VotingState, learn_vote, refill_target, vote_of};
 use farshore_types::NodeId;
 use farshore_wire::admin::NewMember;
@@ -25,13 +26,14 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// Timeout of one peer's answer. The next round asks the peer again.
 const ANSWER: Duration = Duration::from_secs(1);
 
-/// Heals one node. Uses its log and its peers, not its state.
+/// Heals one node. Uses its log and its peers. Its state only stops the node when the log fails.
 pub struct Healing {
     own: NodeId,
     /// Addresses of the peers in the topology, for a node that knows no members yet.
     topology: Vec<String>,
     consensus: Arc<dyn Consensus>,
     log: Arc<dyn RaftLog>,
+    state: State,
     transport: Arc<dyn PeerTransport>,
     voting_state: Mutex<VotingState>,
     /// Whether a leader knows that this node heals, and so accepts a shorter log.
@@ -45,6 +47,7 @@ impl Healing {
             topology: of.config.peers.clone(),
             consensus: of.consensus.clone(),
             log: of.log.clone(),
+            state: of.state.clone(),
             transport: of.transport.clone(),
             voting_state: Mutex::new(voting_state),
             announced: AtomicBool::new(false),
@@ -154,11 +157,10 @@ impl Healing {
 
     /// Answers a peer that lost its vote, or entries.
     pub async fn tell(&self, question: VoteQuery) -> Result<PeerVote, PeerError> {
-        let failed = |failure: LogFailure| PeerError(failure.to_string());
         // Uses the stored vote, because `progress` may lag behind. A vote is stored before it is sent.
-        let kept = vote_of(&*self.log).map_err(failed)?;
+        let kept = self.state.or_stop(vote_of(&*self.log))?;
         let progress = self.consensus.progress();
-        let blank = self.is_blank().map_err(failed)?;
+        let blank = self.state.or_stop(self.is_blank())?;
         let lost = matches!(self.voting_state(), VotingState::Lost { .. });
         let leads = progress.leads && kept.is_some_and(|kept| kept.leader_id == progress.vote.leader_id);
         let mut told = PeerVote { blank, vote: if lost { None } else { kept.or(Some(progress.vote)) }, leads: None };
@@ -169,7 +171,7 @@ impl Healing {
             }
             let is_voter = self.consensus.members().iter().any(|member| member.voter && member.id == question.node);
             let no_voter = !is_voter && self.consensus.confirm_lead().await.is_ok();
-            told.leads = Some(LeaderView { last: self.last_log_id().map_err(failed)?, no_voter });
+            told.leads = Some(LeaderView { last: self.state.or_stop(self.last_log_id())?, no_voter });
         }
         Ok(told)
     }
@@ -189,10 +191,9 @@ impl Healing {
 
     /// Joins a cluster that another node founds. Returns false if this node has entries or a vote already.
     pub fn be_founded(&self) -> Result<bool, PeerError> {
-        let failed = |failure: LogFailure| PeerError(failure.to_string());
-        let blank = self.is_blank().map_err(failed)?;
+        let blank = self.state.or_stop(self.is_blank())?;
         if blank {
-            self.enter(VotingState::Member).map_err(failed)?;
+            self.state.or_stop(self.enter(VotingState::Member))?;
         }
         Ok(blank)
     }
