@@ -27,6 +27,37 @@ struct LastRequest {
     open: Arc<()>,
 }
 
+impl LastRequest {
+    /// Whether the cluster is asked again: at once if this node has news, else when the last question has ended and `every_us` is over.
+    fn is_due_again(&self, rank: Rank, every_us: u64, now: LocalTime) -> bool {
+        self.rank != rank || (Arc::strong_count(&self.open) == 1 && now >= self.at + every_us)
+    }
+}
+
+/// This node's contact with another cluster.
+#[derive(Clone, Copy, Default)]
+struct Contact {
+    /// Whether this node serves no clients until other clusters have answered.
+    is_closed: bool,
+    /// Whether the other cluster has not answered since this node was away.
+    is_unheard: bool,
+    /// Whether the changelog flows to the other cluster, and from the primary to this one.
+    is_fed: bool,
+    hears_primary: bool,
+}
+
+/// Microseconds between two questions to a cluster, from a node whose own cluster has this role.
+fn interval_us(role: Role, contact: Contact) -> u64 {
+    match role {
+        Role::Frozen => URGENT_US,
+        Role::Primary if contact.is_closed => URGENT_US,
+        _ if contact.is_unheard => APART_US,
+        Role::Primary if contact.is_fed => IDLE_US,
+        Role::Mirror if contact.hears_primary => IDLE_US,
+        _ => APART_US,
+    }
+}
+
 /// The other clusters on the roster.
 pub fn roster(node: &Node) -> Result<BTreeSet<ClusterId>, Stopped> {
     let (members, newest) = node.state.read(|kv| Ok((farshore_meta::roster(kv)?, newest_lineage(kv)?)))?;
@@ -60,21 +91,12 @@ fn round(node: &Arc<Node>, clusters: &Arc<Clusters>, asked: &mut BTreeMap<Cluste
         gate.awake(now, &others);
         (gate.unheard().clone(), gate.closed(now, rank).is_some() && clusters.config.witness.is_none())
     };
+    let hears_primary = role == Role::Mirror && hears_primary(node);
     for cluster in others.into_iter().filter(|cluster| role != Role::Retired && (leads || unheard.contains(cluster))) {
         let is_fed =
             node.observations.mirrors().get(&cluster).is_some_and(|seen| seen.connected && now < seen.heard_us + SILENT_US);
-        let every = match role {
-            Role::Frozen => URGENT_US,
-            Role::Primary if is_closed => URGENT_US,
-            _ if unheard.contains(&cluster) => APART_US,
-            Role::Primary if is_fed => IDLE_US,
-            Role::Mirror if hears_primary(node) => IDLE_US,
-            _ => APART_US,
-        };
-        if asked
-            .get(&cluster)
-            .is_none_or(|last| last.rank != rank || (Arc::strong_count(&last.open) == 1 && now >= last.at + every))
-        {
+        let every = interval_us(role, Contact { is_closed, is_unheard: unheard.contains(&cluster), is_fed, hears_primary });
+        if asked.get(&cluster).is_none_or(|last| last.is_due_again(rank, every, now)) {
             let open = Arc::new(());
             asked.insert(cluster, LastRequest { at: now, rank, open: open.clone() });
             let (own, clusters) = (node.clone(), clusters.clone());
@@ -101,4 +123,36 @@ async fn exchange(node: &Node, clusters: &Clusters, cluster: ClusterId) -> Optio
         node.consensus.submit(&Proposal::Nodes { cluster, addresses: standing.nodes }).await.ok().map(drop)?;
     }
     Some(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn law_19_a_cluster_is_asked_rarely_only_while_the_changelog_flows() {
+        let flows = Contact { is_fed: true, hears_primary: true, ..Contact::default() };
+        let cases = [
+            (Role::Primary, flows, IDLE_US),
+            (Role::Mirror, flows, IDLE_US),
+            (Role::Frozen, flows, URGENT_US),
+            (Role::Fenced, flows, APART_US),
+            (Role::Primary, Contact { is_closed: true, is_unheard: true, ..flows }, URGENT_US),
+            (Role::Primary, Contact { is_unheard: true, ..flows }, APART_US),
+            (Role::Primary, Contact { is_fed: false, ..flows }, APART_US),
+            (Role::Mirror, Contact { hears_primary: false, ..flows }, APART_US),
+        ];
+        for (case, (role, contact, expected)) in cases.into_iter().enumerate() {
+            assert_eq!(interval_us(role, contact), expected, "case {case}");
+        }
+    }
+
+    #[test]
+    fn only_news_overtakes_a_question_that_is_open() {
+        let (rank, newer) = (Rank::default(), Rank { failovers: 1, ..Rank::default() });
+        let last = LastRequest { at: 100, rank, open: Arc::new(()) };
+        assert!(!last.is_due_again(rank, 10, 109) && last.is_due_again(rank, 10, 110));
+        let _running = last.open.clone();
+        assert!(!last.is_due_again(rank, 10, 999) && last.is_due_again(newer, 10, 100));
+    }
 }

@@ -27,6 +27,13 @@ const MEMBER_PAUSE: Duration = Duration::from_secs(1);
 /// The attempt at a switchover that the leader sees, and since when the primary is frozen for it.
 type Frozen = Option<(EpochId, LocalTime)>;
 
+/// Updates [`Frozen`] with the attempt that the state has now. Writers have been waiting since the primary committed the freeze, which was as long
+/// before this cluster first saw it as the cluster was behind.
+fn frozen_since(before: Frozen, attempt: Option<EpochId>, behind_us: u64, now: LocalTime) -> Frozen {
+    let attempt = attempt?;
+    before.filter(|(known, _)| *known == attempt).or(Some((attempt, now.saturating_sub(behind_us.min(steps::FITS_US)))))
+}
+
 pub async fn run(node: Weak<Node>, clusters: Arc<Clusters>) {
     let mut frozen: Frozen = None;
     while let Some(node) = running(&node) {
@@ -59,9 +66,8 @@ async fn round(node: &Node, clusters: &Clusters, frozen: &mut Frozen) -> Result<
     }
     let (header, now) = (node.state.header()?, node.host.boot_us());
     let attempt = header.frozen.map(|_| header.lineage.head_id());
-    // Writers have been waiting since the primary committed the freeze, which is as long ago as this mirror is behind.
-    let since = now.saturating_sub(node.observations.upstream().as_ref().map_or(0, |seen| seen.behind_us.min(steps::FITS_US)));
-    *frozen = attempt.map(|attempt| frozen.filter(|(seen, _)| *seen == attempt).unwrap_or((attempt, since)));
+    let behind_us = node.observations.upstream().as_ref().map_or(0, |upstream| upstream.behind_us);
+    *frozen = frozen_since(*frozen, attempt, behind_us, now);
     // A heartbeat alone may have waited in a socket while this node was paused.
     let has_answered = node.observations.handover().gate.is_confirmed(header.lineage.rank(), now);
     let seen = StepInputs {
@@ -175,4 +181,19 @@ async fn entries(node: &Node, wanted: (LogIndex, LogIndex)) -> Result<Vec<Shared
         node.host.sleep(MEMBER_PAUSE).await;
     }
     Ok(vec![])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_freeze_is_timed_from_the_primary_s_commit() {
+        let [first, second] = [1, 2].map(|number| EpochId { number, ..EpochId::default() });
+        let frozen = frozen_since(None, Some(first), 30, 100);
+        assert_eq!(frozen, Some((first, 70)));
+        assert_eq!(frozen_since(frozen, Some(first), 0, 200), frozen);
+        assert_eq!(frozen_since(frozen, Some(second), u64::MAX, steps::FITS_US + 5), Some((second, 5)));
+        assert_eq!(frozen_since(frozen, None, 0, 200), None);
+    }
 }

@@ -29,8 +29,6 @@ use std::time::Duration;
 
 /// Pause between two rounds.
 const ROUND: Duration = Duration::from_millis(100);
-/// The caller that changes the members should finish the change. The leader finishes it after this long.
-const HALF_CHANGED_US: u64 = 2_000_000;
 
 /// A node's state between rounds.
 #[derive(Default)]
@@ -48,7 +46,6 @@ struct Lead {
     regions: BTreeMap<RegionId, plan::Memory>,
     /// The last `Nodes` message that the clients were sent.
     announced: Option<v1::Nodes>,
-    half_changed: Option<LocalTime>,
 }
 
 impl Clients for ClientRegistry {
@@ -117,7 +114,7 @@ async fn round(node: &Arc<Node>, memory: &mut Memory) -> Result<(), ProposeError
     if memory.lead.take_if(|lead| lead.tenure != tenure).is_some() {
         node.observations.begin(tenure);
     }
-    let begins = || Lead { tenure, plan: plan::Memory::new(now), regions: BTreeMap::new(), announced: None, half_changed: None };
+    let begins = || Lead { tenure, plan: plan::Memory::new(now), regions: BTreeMap::new(), announced: None };
     lead(node, memory.lead.get_or_insert_with(begins), now).await
 }
 
@@ -225,12 +222,7 @@ async fn propose_control(node: &Arc<Node>, control: Control) -> Result<(), Propo
 
 /// Finishes a change of the voters if its caller has not done so in time.
 async fn finish_change(node: &Node, lead: &mut Lead, now: LocalTime) {
-    if !node.consensus.is_in_joint_config() {
-        lead.half_changed = None;
-        return;
-    }
-    let since = *lead.half_changed.get_or_insert(now);
-    if now.saturating_sub(since) > HALF_CHANGED_US
+    if lead.plan.must_finish_membership_change(node.consensus.is_in_joint_config(), now)
         && let Err(error) = node.consensus.finish_membership_change().await
     {
         tracing::debug!(%error, "a change of the members is not finished yet");

@@ -32,6 +32,8 @@ pub const PURGE_LOOK_US: u64 = 5_000_000;
 pub const TRIM: u64 = 4096;
 /// If the volume has backups, entries are not trimmed for so long, because an upload finds them by their positions.
 const BACKUP_LAG_US: u64 = 120_000_000;
+/// The caller that changes the members should finish the change. The leader finishes it after this long in a joint configuration.
+pub const JOINT_CONFIG_MAX_US: u64 = 2_000_000;
 
 /// A command that is due.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -103,6 +105,8 @@ pub struct Memory {
     pub(super) ends: [Option<ControlTime>; 2],
     /// Whether something was unlinked or closed since the last search for unlinked inodes.
     pub orphan_hint: bool,
+    /// Since when this leader has seen the cluster in a joint configuration.
+    joint_since: Option<LocalTime>,
 }
 
 impl Memory {
@@ -110,6 +114,12 @@ impl Memory {
     pub fn reopen(&mut self, now: LocalTime) {
         self.leads_since = now;
         self.heard.clear();
+    }
+
+    /// Whether the leader finishes a change of the voters itself. This needs no volume, so it is not among the reconcilers.
+    pub fn must_finish_membership_change(&mut self, is_joint: bool, now: LocalTime) -> bool {
+        self.joint_since = is_joint.then(|| self.joint_since.unwrap_or(now));
+        self.joint_since.is_some_and(|since| now.saturating_sub(since) > JOINT_CONFIG_MAX_US)
     }
 
     /// The memory of a node that leads from `now` on.
@@ -123,6 +133,7 @@ impl Memory {
             heard: BTreeMap::new(),
             ends: [None; 2],
             orphan_hint: false,
+            joint_since: None,
         }
     }
 }

@@ -490,3 +490,13 @@ fn law_25_the_log_that_a_mirror_or_peer_goes_on_with_stays_within_the_limit() {
     // Entry 2 has place 2 in this log, which openraft counts as 1. A mirror that has entry 1 does not need openraft's entry 0.
     assert_eq!((readers(Some(LogIndex(1))), readers(Some(primary.header().index)), readers(None)), (vec![0], vec![], vec![]));
 }
+
+#[test]
+fn the_leader_finishes_a_change_of_members_that_its_caller_has_left() {
+    let (mut memory, late) = (Memory::new(0), plan::JOINT_CONFIG_MAX_US + 1);
+    let rounds =
+        [(true, 10, false), (true, 9 + late, false), (true, 10 + late, true), (false, 2 * late, false), (true, 9 * late, false)];
+    for (is_joint, now, is_due) in rounds {
+        assert_eq!(memory.must_finish_membership_change(is_joint, now), is_due, "at {now}");
+    }
+}
