@@ -21,17 +21,14 @@ pub fn extend(chain: &Chain, index: LogIndex, canonical: &[u8]) -> Chain {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn hex(chain: &Chain) -> String {
-        chain.0.iter().map(|byte| format!("{byte:02x}")).collect()
-    }
+    use farshore_mutate::hex;
 
     #[test]
     fn law_26_golden_chain() {
         let first = extend(&Chain::default(), LogIndex(1), b"first");
         let second = extend(&first, LogIndex(2), b"second");
-        assert_eq!(hex(&first), "943354f909b2ce1dd58682573a8ddcd87b6c3807bfeacfc0535f1684f576577c");
-        assert_eq!(hex(&second), "d250a604fb9fa6125539cca6268e81e6972c0d17e07d9fbd426f9394390676a9");
+        assert_eq!(hex(&first.0), "943354f909b2ce1dd58682573a8ddcd87b6c3807bfeacfc0535f1684f576577c");
+        assert_eq!(hex(&second.0), "d250a604fb9fa6125539cca6268e81e6972c0d17e07d9fbd426f9394390676a9");
     }
 
     #[test]

@@ -6,6 +6,7 @@ use crate::world::running::ask_for;
 use crate::world::{WorldDir, hosts, tls};
 use farshore_console::observe::CALL_DEADLINE;
 use farshore_types::topology::Topology;
+use farshore_types::topology::is_address;
 use farshore_wire::admin_client::AdminClient;
 use farshore_wire::tls::Identity;
 use farshore_wire::token::TokenFile;
@@ -16,8 +17,6 @@ pub const SCHEME: &str = "farshore://";
 /// The nodes and the volume's name in a word of the command line. A bare name has no nodes.
 fn parse(word: &str) -> Result<(Vec<String>, &str), CliError> {
     let Some(rest) = word.strip_prefix(SCHEME) else { return Ok((vec![], word)) };
-    let is_address =
-        |node: &str| node.rsplit_once(':').is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok());
     match rest.split_once('/') {
         Some((nodes, volume)) if nodes.split(',').all(is_address) && !volume.is_empty() && !volume.contains('/') => {
             Ok((nodes.split(',').map(str::to_owned).collect(), volume))

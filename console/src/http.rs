@@ -221,8 +221,7 @@ async fn sessions(State(console): Shared) -> Answer {
 }
 
 async fn tree(State(console): Shared, Query(asked): Query<QueryParams>) -> Answer {
-    let byte = |pair: &[u8]| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok();
-    let names: Option<Vec<Vec<u8>>> = asked.path.split('/').map(|name| name.as_bytes().chunks(2).map(byte).collect()).collect();
+    let names: Option<Vec<Vec<u8>>> = asked.path.split('/').map(|name| hex::decode(name).ok()).collect();
     let names = names.ok_or((StatusCode::BAD_REQUEST, "write each name of the path in hexadecimal digits".to_owned()))?;
     let _turn = console.asking.acquire().await;
     let call = AdminCall::Tree { path: names.join(&b'/') };
@@ -231,8 +230,7 @@ async fn tree(State(console): Shared, Query(asked): Query<QueryParams>) -> Answe
         return Err(unavailable("the node is of another version"));
     };
     let entries = tree.entries.iter().map(|entry| {
-        let hex: String = entry.name.iter().map(|byte| format!("{byte:02x}")).collect();
-        let (name, directory) = (text(&entry.name), entry.is_directory.then_some(hex));
+        let (name, directory) = (text(&entry.name), entry.is_directory.then(|| hex::encode(&entry.name)));
         json!({ "name": name, "directory": directory, "bytes": entry.bytes, "files": entry.files, "at_least": entry.at_least })
     });
     let names: Vec<String> = names.iter().filter(|name| !name.is_empty()).map(|name| text(name)).collect();

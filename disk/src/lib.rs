@@ -29,6 +29,11 @@ pub fn write_durably_with(
         return Err(error);
     }
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    sync_directory(directory)
+}
+
+/// Makes durable the names that were created, renamed or removed in a directory.
+pub fn sync_directory(directory: &Path) -> io::Result<()> {
     File::open(directory)?.sync_all()
 }
 

@@ -13,7 +13,6 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
 use tokio::sync::{OnceCell, Semaphore};
 
 /// Most attempts of a conditional write. It starts over if the existing object is deleted before its checksum is read.
@@ -90,7 +89,7 @@ impl LocalBucket {
         self.run(name, move |store, key| {
             let mut writer = store.write()?;
             writer.append(&data)?;
-            let (published, info) = store.publish(key, writer, None, headers, now_unix_ms(), &condition)?;
+            let (published, info) = store.publish(key, writer, None, headers, crate::store::now_unix_ms(), &condition)?;
             Ok((published == Published::Stored).then(|| Tag(info.tag())))
         })
         .await
@@ -219,9 +218,4 @@ fn meta(name: &str, info: &ObjectInfo) -> ObjectMeta {
         modified_unix_seconds: Some(info.modified_unix_ms / 1000),
         tag: Some(Tag(info.tag())),
     }
-}
-
-/// The wall clock. It only stamps objects and decides nothing (law 6).
-fn now_unix_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
 }

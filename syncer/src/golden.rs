@@ -13,18 +13,12 @@ use crate::limit::Limit;
 use crate::local::{Completion, LocalOp, Pause};
 use crate::reason::Reason;
 use crate::rows::{decode, encode};
+use farshore_mutate::hex;
 use farshore_types::*;
 use serde::{Serialize, de::DeserializeOwned};
-use std::fmt::{Debug, Write};
+use std::fmt::Debug;
 
 const BLOCK: BlockKey = BlockKey { slice: SliceId(0x0102), index: 3, size: 4096 };
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        write!(text, "{byte:02x}").expect("a string takes everything");
-        text
-    })
-}
 
 fn golden<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: T, bytes: &str) {
     let encoded = encode(&value);

@@ -2,6 +2,7 @@
 
 use crate::{Ino, LogIndex};
 use serde::{Deserialize, Serialize};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// The set-group-ID bit. A program runs as its group; what is made in a directory inherits the directory's group.
 pub const SET_GID: u16 = 0o2000;
@@ -17,6 +18,13 @@ impl Timestamp {
     /// Converts an entry's time.
     pub fn from_log_time(time: crate::LogTime) -> Self {
         Timestamp { secs: (time.0 / 1_000_000) as i64, nanos: (time.0 % 1_000_000) as u32 * 1000 }
+    }
+
+    /// `None` for a time that the machine cannot express.
+    pub fn to_system_time(self) -> Option<SystemTime> {
+        let seconds = Duration::from_secs(self.secs.unsigned_abs());
+        let whole = if self.secs < 0 { UNIX_EPOCH.checked_sub(seconds) } else { UNIX_EPOCH.checked_add(seconds) };
+        whole?.checked_add(Duration::from_nanos(u64::from(self.nanos)))
     }
 
     /// The inverse of [`Timestamp::from_log_time`]; `None` before 1970 and for fractions of a microsecond.

@@ -185,7 +185,7 @@ impl BucketUrl {
             return Err(OptionError::Value { takes: "a tier whose objects can be read at once: Hot, Cool or Cold" });
         }
         self.options.set(name, value)?;
-        if self.options.ca.is_some() && self.endpoint().is_some_and(|endpoint| endpoint.starts_with("http://")) {
+        if self.options.ca.is_some() && self.is_plain_http() {
             return Err(OptionError::Value { takes: "a value only for https, because http has no certificates" });
         }
         Ok(self)
@@ -211,6 +211,11 @@ impl BucketUrl {
 
     pub fn kind(&self) -> BucketKind {
         self.scheme.kind
+    }
+
+    /// Whether the URL names an endpoint that is called without TLS.
+    pub fn is_plain_http(&self) -> bool {
+        self.endpoint().is_some_and(|endpoint| endpoint.starts_with("http://"))
     }
 
     /// The service's address; `None` for the cloud's default.

@@ -103,15 +103,7 @@ macro_rules! random_id {
         impl $name {
             /// Reads 32 hexadecimal digits; `None` for anything else.
             pub fn parse(text: &str) -> Option<Self> {
-                let bytes = text.as_bytes();
-                if bytes.len() != 32 || !text.is_ascii() {
-                    return None;
-                }
-                let mut id = [0u8; 16];
-                for (at, byte) in id.iter_mut().enumerate() {
-                    *byte = u8::from_str_radix(&text[at * 2..at * 2 + 2], 16).ok()?;
-                }
-                Some(Self(id))
+                hex::FromHex::from_hex(text).ok().map(Self)
             }
         }
     };

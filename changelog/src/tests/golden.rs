@@ -4,10 +4,7 @@ use super::*;
 use crate::batch::{BatchBuilder, Kind, Record, Records};
 use crate::format::{BATCH_HEADER, BatchHeader, SECTOR, SegmentHeader, Void, put, sealed};
 use crate::{FailureMark, SmallFile};
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
+use farshore_mutate::hex;
 
 #[test]
 fn law_26_golden_segment_header() {

@@ -24,7 +24,7 @@ pub fn some(count: usize, golden: &[u8], mut accepts: impl FnMut(&mut [u8]) -> b
     assert!(accepts(&mut golden.to_vec()), "the reader refuses the bytes that are not mutated");
     let mut feed = |mut bytes: Vec<u8>| {
         catch_unwind(AssertUnwindSafe(|| accepts(&mut bytes))).unwrap_or_else(|panic| {
-            eprintln!("the input was {}", bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>());
+            eprintln!("the input was {}", hex(&bytes));
             resume_unwind(panic)
         })
     };
@@ -69,7 +69,12 @@ fn change(bytes: &mut Vec<u8>, below: &mut impl FnMut(usize) -> usize) {
 
 /// The bytes of a golden text in hexadecimal.
 pub fn unhex(text: &str) -> Vec<u8> {
-    (0..text.len() / 2).map(|at| u8::from_str_radix(&text[2 * at..][..2], 16).expect("the text is hexadecimal")).collect()
+    hex::decode(text).expect("the text is hexadecimal")
+}
+
+/// Bytes as a golden text.
+pub fn hex(bytes: &[u8]) -> String {
+    hex::encode(bytes)
 }
 
 #[cfg(test)]

@@ -15,7 +15,6 @@ use std::ffi::{OsStr, OsString};
 use std::io::IsTerminal;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Mode of a file that is read from stdin.
 const STDIN_MODE: u16 = 0o644;
@@ -142,8 +141,7 @@ async fn upload(args: &CpArgs, from: &[OsString], to: &OsStr, tally: &Tally) -> 
 }
 
 async fn copy_stdin(to: &VolumeTree<'_>, directory: &InodePath, name: &[u8], tally: &Tally) -> Result<(), CliError> {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let mtime = Timestamp { secs: now.as_secs() as i64, nanos: now.subsec_nanos() };
+    let mtime = Timestamp::from_log_time(farshore_types::LogTime(farshore_wire::wall_us()));
     let about = About { kind: NodeKind::File, mode: STDIN_MODE, size: 0, rdev: 0, mtime };
     to.clear(directory).await;
     let mut counted = Counted { sink: to.begin(directory, name, &about, false).await?, bytes: 0, tally };

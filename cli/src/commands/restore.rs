@@ -129,7 +129,8 @@ async fn restore(args: &Args) -> Done {
     let from = found.iter().max_by_key(reach).expect("there is at least one");
     let moment = replay::moment(&*from.bucket, &from.catalogue, &args.volume, at_us).await?;
     let (top, time) = (directory(&moment, &args.path)?, rfc3339(moment.header.time.0));
-    let record = moment.store.read().and_then(|kv| farshore_meta::volume(&*kv)).ok().flatten();
+    let record = moment.store.read().and_then(|kv| farshore_meta::volume(&*kv));
+    let record = record.map_err(|error| CliError::failed(format!("the backup's state cannot be read: {error}"), ""))?;
     let record = record.ok_or_else(|| CliError::failed("the backup has no record of its volume", ""))?;
     if args.at.is_some() && !moment.is_exact {
         note(&format!("the backup ends with the change of {time}; if there were later ones, it lacks them"));

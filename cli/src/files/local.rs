@@ -16,7 +16,6 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{DirBuilderExt, FileTypeExt, MetadataExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::fs::File;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncSeekExt, AsyncWriteExt};
 
@@ -70,13 +69,6 @@ fn encode_device(device: libc::dev_t) -> u32 {
 
 fn decode_device(device: u32) -> libc::dev_t {
     libc::makedev((device & 0xfff00) >> 8, (device & 0xff) | ((device >> 12) & 0xfff00))
-}
-
-/// `None` for a time that the machine cannot express.
-fn system_time(time: Timestamp) -> Option<SystemTime> {
-    let seconds = Duration::from_secs(time.secs.unsigned_abs());
-    let whole = if time.secs < 0 { UNIX_EPOCH.checked_sub(seconds) } else { UNIX_EPOCH.checked_add(seconds) };
-    whole?.checked_add(Duration::from_nanos(u64::from(time.nanos)))
 }
 
 /// The name under which a copy of a path appears in a directory. `None` for paths such as `.`, whose content is copied.
@@ -257,7 +249,7 @@ impl Target for LocalTree<'_> {
     }
 
     async fn set_attributes(&self, directory: &PathBuf, about: &About) -> Result<(), Failure> {
-        let time = system_time(about.mtime).map_or(Ok(()), |time| fs::File::open(directory)?.set_modified(time));
+        let time = about.mtime.to_system_time().map_or(Ok(()), |time| fs::File::open(directory)?.set_modified(time));
         let done = time.and_then(|()| fs::set_permissions(directory, Permissions::from_mode(u32::from(about.mode))));
         done.map_err(|error| Failure::on_machine("set mode and time of", directory, &error))
     }
@@ -284,7 +276,7 @@ impl Target for LocalTree<'_> {
             }
             let file = file.into_std().await;
             file.set_permissions(Permissions::from_mode(u32::from(about.mode)))?;
-            system_time(about.mtime).map_or(Ok(()), |time| file.set_modified(time))?;
+            about.mtime.to_system_time().map_or(Ok(()), |time| file.set_modified(time))?;
             fs::rename(&draft, &place)
         };
         let finished = finished.await;
@@ -381,6 +373,7 @@ pub fn standard(stream: impl std::os::fd::AsFd) -> Result<File, CliError> {
 mod tests {
     use super::*;
     use std::os::unix::fs::FileExt;
+    use std::time::{Duration, UNIX_EPOCH};
 
     #[test]
     fn a_path_has_a_name_unless_its_content_is_meant() {
@@ -432,7 +425,7 @@ mod tests {
         for device in [0, libc::makedev(8, 1), libc::makedev(259, 70_000), libc::makedev(4095, 0xfffff)] {
             assert_eq!(decode_device(encode_device(device)), device);
         }
-        let before = system_time(Timestamp { secs: -2, nanos: 500_000_000 }).unwrap();
+        let before = Timestamp { secs: -2, nanos: 500_000_000 }.to_system_time().unwrap();
         assert_eq!(UNIX_EPOCH.duration_since(before).unwrap(), Duration::from_millis(1500));
     }
 }

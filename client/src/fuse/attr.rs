@@ -2,7 +2,7 @@
 
 use farshore_types::{Attr, Ino, NodeKind, TimeChange, Timestamp};
 use fuser::{FileAttr, FileType, Generation, INodeNo, TimeOrNow};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Always the same: inode numbers are never issued twice in the life of a volume (law 7).
 pub(super) const GENERATION: Generation = Generation(0);
@@ -87,13 +87,7 @@ pub(super) fn ino(number: INodeNo) -> Ino {
 
 /// Converts a time for the kernel. A time that `SystemTime` cannot express becomes 1970: a strange date is better than no answer.
 fn system_time(time: Timestamp) -> SystemTime {
-    let nanos = Duration::from_nanos(u64::from(time.nanos));
-    let whole = if time.secs >= 0 {
-        UNIX_EPOCH.checked_add(Duration::from_secs(time.secs.unsigned_abs()))
-    } else {
-        UNIX_EPOCH.checked_sub(Duration::from_secs(time.secs.unsigned_abs()))
-    };
-    whole.and_then(|whole| whole.checked_add(nanos)).unwrap_or(UNIX_EPOCH)
+    time.to_system_time().unwrap_or(UNIX_EPOCH)
 }
 
 /// Converts a time from a request. fuser 0.18 (`system_time_from_time`) turns negative seconds and their nanoseconds
@@ -113,6 +107,7 @@ fn timestamp_from_request(time: SystemTime) -> Timestamp {
 mod tests {
     use super::*;
     use farshore_types::LogIndex;
+    use std::time::Duration;
 
     fn attr() -> Attr {
         Attr {

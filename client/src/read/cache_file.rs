@@ -199,7 +199,7 @@ mod tests {
         let key = BlockKey { slice: SliceId(0x0102_0304), index: 5, size: 2 };
         let mut file = tempfile::NamedTempFile::new().unwrap();
         write(file.as_file_mut(), &BlockRef { key, crc32c: crc32c::crc32c(b"ab") }, b"ab").unwrap();
-        let hex: String = std::fs::read(file.path()).unwrap().iter().map(|byte| format!("{byte:02x}")).collect();
+        let hex = farshore_mutate::hex(&std::fs::read(file.path()).unwrap());
         let golden = "6162 46534243 02000000 0403020100000000 05000000 02000000 3629a2e2 3629a2e2";
         assert_eq!(hex, golden.replace(' ', ""));
         farshore_mutate::each(&farshore_mutate::unhex(&hex), |bytes| {

@@ -57,9 +57,7 @@ impl Directory {
         let lock = File::create_new(aside.join(LOCK))?;
         lock.try_lock()?;
         fs::rename(&aside, &path)?;
-        for directory in path.ancestors().take(NEW_LEVELS) {
-            File::open(directory)?.sync_all()?;
-        }
+        path.ancestors().take(NEW_LEVELS).try_for_each(farshore_disk::sync_directory)?;
         Ok(Directory { path, id, _lock: lock })
     }
 

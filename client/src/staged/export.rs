@@ -3,7 +3,7 @@
 use super::directory::{files_in, slice_in, slice_name};
 use super::{FileRecord, StagedFile, TOP, directories_in};
 use farshore_types::CHUNK_SIZE;
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, OpenOptions};
 use std::io;
 use std::ops::Range;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
@@ -73,7 +73,7 @@ impl Export {
             file = whole;
         }
         // The staged data may be discarded after this, so the new names must survive a crash.
-        to.ancestors().take(2).try_for_each(|directory| File::open(directory)?.sync_all())?;
+        to.ancestors().take(2).try_for_each(farshore_disk::sync_directory)?;
         self.files.push(Exported { file, ranges });
         Ok(())
     }

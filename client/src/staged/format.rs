@@ -108,10 +108,7 @@ pub(crate) fn decode<R: Record>(file: &Bytes) -> io::Result<(R, Bytes)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn hex(bytes: &[u8]) -> String {
-        bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-    }
+    use farshore_mutate::hex;
 
     fn slice() -> SliceRecord {
         SliceRecord { ino: Ino(300), serial: 7, chunk: 1, position: 5, clear_set_id: true }

@@ -166,7 +166,7 @@ fn law_26_the_stream_has_golden_bytes() {
     let mut kv = store.write().unwrap();
     kv.put(Space::Local, b"key", b"value").unwrap();
     write_dump(&*kv, &header.spaces, &header, &mut out).unwrap();
-    let hex: String = out.iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex = farshore_mutate::hex(&out);
     assert_eq!(hex, GOLDEN);
     assert_eq!(read_dump(&mut out.as_slice(), &mut |_, _, _| Ok(())).unwrap(), header);
     assert_eq!(

@@ -4,11 +4,8 @@
 use crate::support::*;
 use farshore_meta::encode_entry;
 use farshore_meta::kv::{KvRead, Memory, Space, Store};
+use farshore_mutate::hex;
 use farshore_types::*;
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
 
 fn text(rows: &[(Vec<u8>, Vec<u8>)]) -> String {
     rows.iter().map(|(key, value)| format!("{} {} {}\n", char::from(*key.first().unwrap()), hex(&key[1..]), hex(value))).collect()
@@ -175,7 +172,12 @@ fn is_readable(kv: &dyn KvRead, key: &[u8]) -> bool {
     // The number of its bytes comes first.
     let ino = || Ino(key[2..][..key[1].into()].iter().fold(0, |ino, byte| ino << 8 | u64::from(*byte)));
     match key[0] {
-        b'i' | b'c' => ask(Query::GetAttr { ino: ino() }) & (ask(Query::Slices { ino: ino(), chunk: 0 }) || key[0] == b'i'),
+        b'i' => {
+            // An inode's row may hold an extent. A directory has none, and refuses.
+            ask(Query::Slices { ino: ino(), chunk: 0 });
+            ask(Query::GetAttr { ino: ino() })
+        }
+        b'c' => ask(Query::Slices { ino: ino(), chunk: 0 }),
         b'e' => ask(Query::ReadDir { ino: ino(), after: None, limit: 20 }),
         b'm' => farshore_meta::crowded_chunks(kv, None, 1).is_ok(),
         b's' => farshore_meta::live_slices(kv, SliceId(0), None).is_ok_and(|mut all| all.all(|slice| slice.is_ok())),

@@ -28,7 +28,7 @@ impl Identity {
     /// `http` is the bucket's own client.
     pub fn of(url: &BucketUrl, credentials: &Credentials, http: &Http) -> Result<Identity, String> {
         let is_bearer = credentials.is_chain() || matches!(credentials.kind(), KeyKind::Token | KeyKind::Entra { .. });
-        if is_bearer && url.endpoint().is_some_and(|endpoint| endpoint.starts_with("http://")) {
+        if is_bearer && url.is_plain_http() {
             return Err("tokens of Entra ID are sent only over https: use that, or give an account's key or a `sas`".to_owned());
         }
         let options = |http| transport::options(Arc::new(Unsigned(http)));

@@ -7,7 +7,7 @@ use s3s::{Body, S3Error, S3Result, s3_error};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
 
 /// Objects up to this size are read completely and verified before the first byte is sent. The stream of a larger object fails at
 /// its end if the checksum does not match.
@@ -23,11 +23,6 @@ pub(crate) fn etag(info: &ObjectInfo) -> ETag {
 
 pub(crate) fn modified(info: &ObjectInfo) -> Timestamp {
     (UNIX_EPOCH + Duration::from_millis(info.modified_unix_ms)).into()
-}
-
-/// The wall clock. It only stamps objects and decides nothing (law 6).
-pub(crate) fn now_unix_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
 }
 
 /// The headers to keep with an object: those named in `plain`, and the user's metadata.

@@ -132,15 +132,11 @@ fn keys_wanted(asked: Option<i32>) -> S3Result<i32> {
 
 /// A continuation token is the last key in hexadecimal, because a key may contain characters that XML cannot.
 fn token_of(key: &str) -> String {
-    farshore_objects::store::hex(key.as_bytes())
+    hex::encode(key)
 }
 
 fn token_key(token: &str) -> S3Result<String> {
-    let bytes = token.as_bytes().chunks(2).map(|pair| {
-        let pair = std::str::from_utf8(pair).ok().filter(|pair| pair.len() == 2)?;
-        u8::from_str_radix(pair, 16).ok()
-    });
-    let key = bytes.collect::<Option<Vec<u8>>>().and_then(|bytes| String::from_utf8(bytes).ok());
+    let key = hex::decode(token).ok().and_then(|bytes| String::from_utf8(bytes).ok());
     key.ok_or_else(|| s3_error!(InvalidArgument, "the continuation token is not one of this server's"))
 }
 

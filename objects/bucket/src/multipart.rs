@@ -3,7 +3,7 @@
 //! Uploads are kept in memory and their parts in temporary files. A restart drops both, which S3 allows: clients get
 //! `NoSuchUpload` and start over. When too many uploads are open, the least recently used one is dropped.
 
-use farshore_objects::store::{Md5Tag, Parked, Store, StoreError, Writer, hex};
+use farshore_objects::store::{Md5Tag, Parked, Store, StoreError, Writer};
 use s3s::crypto::{Checksum as _, Md5};
 use s3s::dto::{CompletedPart, Part, PartNumber};
 use s3s::{S3Result, s3_error};
@@ -85,7 +85,7 @@ impl Uploads {
         let parts = table.upload(id, key)?.parts.iter().map(|(number, part)| Part {
             part_number: Some(*number),
             size: Some(part.data.size() as i64),
-            e_tag: Some(s3s::dto::ETag::Strong(hex(&part.md5))),
+            e_tag: Some(s3s::dto::ETag::Strong(hex::encode(part.md5))),
             ..Default::default()
         });
         Ok(parts.collect())
@@ -103,8 +103,10 @@ impl Uploads {
                 return Err(s3_error!(InvalidPartOrder, "part {number} comes behind part {previous}"));
             }
             previous = number;
-            let stored =
-                upload.parts.get(&number).filter(|stored| part.e_tag.as_ref().is_none_or(|tag| tag.value() == hex(&stored.md5)));
+            let stored = upload
+                .parts
+                .get(&number)
+                .filter(|stored| part.e_tag.as_ref().is_none_or(|tag| tag.value() == hex::encode(stored.md5)));
             let Some(stored) = stored else {
                 return Err(s3_error!(InvalidPart, "part {number} was not received with that ETag"));
             };

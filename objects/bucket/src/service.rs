@@ -1,11 +1,11 @@
 //! The S3 operations that this server supports. All others answer `NotImplemented`, by the trait's defaults.
 
-use crate::answer::{self, GetResponse, check_conditions, etag, header, kept, metadata, modified, now_unix_ms};
+use crate::answer::{self, GetResponse, check_conditions, etag, header, kept, metadata, modified};
 use crate::body::{self, Claims};
 use crate::error::{answering, blocking, to_s3_error};
 use crate::listing;
 use crate::multipart::Uploads;
-use farshore_objects::store::{Condition, Md5Tag, ObjectInfo, Published, Store, Writer, hex};
+use farshore_objects::store::{Condition, Md5Tag, ObjectInfo, Published, Store, Writer, now_unix_ms};
 use futures::StreamExt;
 use s3s::dto::*;
 use s3s::{S3, S3Request, S3Response, S3Result, s3_error};
@@ -331,7 +331,7 @@ impl S3 for Service {
         let (writer, tag) = answering(move || received.finish(&store)).await?;
         let md5 = tag.expect("the claims want an MD5").md5;
         self.uploads.add(&input.upload_id, &input.key, input.part_number, writer, md5)?;
-        Ok(S3Response::new(UploadPartOutput { e_tag: Some(ETag::Strong(hex(&md5))), ..Default::default() }))
+        Ok(S3Response::new(UploadPartOutput { e_tag: Some(ETag::Strong(hex::encode(md5))), ..Default::default() }))
     }
 
     async fn list_parts(&self, req: S3Request<ListPartsInput>) -> S3Result<S3Response<ListPartsOutput>> {

@@ -52,7 +52,7 @@ pub(crate) struct Pool<B>(Client<HttpsConnector<ProxyDialer>, B>);
 impl<B: Body<Data: Send, Error: Into<BoxError>> + Send + Unpin + 'static> Pool<B> {
     /// The connections to a bucket's service. Only `https` needs certificates.
     pub fn to(url: &BucketUrl, connections: Connections) -> io::Result<Pool<B>> {
-        let tls = if url.endpoint().is_some_and(|endpoint| endpoint.starts_with("http://")) {
+        let tls = if url.is_plain_http() {
             with_ring()?.with_root_certificates(RootCertStore::empty()).with_no_client_auth()
         } else {
             trusting(url.options().ca.as_deref())?

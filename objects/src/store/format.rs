@@ -75,8 +75,8 @@ impl ObjectInfo {
     /// Names this version of the object, which S3 clients see as its ETag. Other content has another name.
     pub fn tag(&self) -> String {
         match self.md5 {
-            Some(Md5Tag { md5, parts: 0 }) => hex(&md5),
-            Some(Md5Tag { md5, parts }) => format!("{}-{parts}", hex(&md5)),
+            Some(Md5Tag { md5, parts: 0 }) => hex::encode(md5),
+            Some(Md5Tag { md5, parts }) => format!("{}-{parts}", hex::encode(md5)),
             // Farshore's own objects have none, nor those that were written past a server. The dashes tell clients that this is no MD5. The
             // time tells apart contents that share a checksum.
             None => format!("crc32c-{:08x}-{:x}", self.crc32c, self.modified_unix_ms),
@@ -148,11 +148,6 @@ impl ObjectInfo {
     }
 }
 
-/// Bytes as lower-case digits.
-pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 fn field<const N: usize>(footer: &[u8; FOOTER_BYTES], offset: usize) -> [u8; N] {
     *footer[offset..].first_chunk().expect("all fields lie inside the footer")
 }
@@ -190,7 +185,7 @@ mod tests {
 
     #[test]
     fn golden_bytes() {
-        let hex: String = example().encode_tail().unwrap().iter().map(|b| format!("{b:02x}")).collect();
+        let hex = hex::encode(example().encode_tail().unwrap());
         let headers = "0c00636f6e74656e742d747970650300782f79";
         let magic_version_flags = "46415253484f424a01000100";
         let lengths_and_crc = "1300000005000000000000004cbb719a";

@@ -23,7 +23,7 @@ mod temporary;
 mod write;
 
 pub use error::StoreError;
-pub use format::{FormatError, Md5Tag, ObjectInfo, hex};
+pub use format::{FormatError, Md5Tag, ObjectInfo};
 pub use list::{ListRequest, Listed, Page};
 pub use path::{KEY_BYTES_MAX, PART_BYTES_MAX};
 pub use read::Reader;
@@ -88,7 +88,7 @@ impl Store {
         fs::create_dir_all(&temporary).map_err(StoreError::io("create", &temporary))?;
         temporary::remove_abandoned(&temporary)?;
         for directory in [Some(root.as_path()), root.parent()].into_iter().flatten() {
-            flush_directory(directory).map_err(StoreError::io("flush", directory))?;
+            farshore_disk::sync_directory(directory).map_err(StoreError::io("flush", directory))?;
         }
         Ok(Store {
             durable_directories: Mutex::default(),
@@ -143,7 +143,7 @@ impl Store {
     fn flush_alone(&self, directory: &Path) -> Result<(), StoreError> {
         let mut existing = directory;
         let flushed = loop {
-            match flush_directory(existing) {
+            match farshore_disk::sync_directory(existing) {
                 Err(error) if error.kind() == ErrorKind::NotFound && existing != self.root => {
                     existing = existing.parent().expect("it lies below the root");
                 }
@@ -157,8 +157,9 @@ impl Store {
     }
 }
 
-fn flush_directory(directory: &Path) -> std::io::Result<()> {
-    File::open(directory)?.sync_all()
+/// The wall clock. It only stamps objects and decides nothing (law 6).
+pub fn now_unix_ms() -> u64 {
+    std::time::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as u64)
 }
 
 /// Checks that `root` is a store, or marks it as one. Refuses a directory that holds other files.

@@ -397,7 +397,7 @@ fn write_file(
     }
     // Renames the file only when it is verified, since it may replace another one of the same position.
     fs::rename(&aside, &path)?;
-    File::open(directory)?.sync_all()?;
+    farshore_disk::sync_directory(directory)?;
     Ok(path)
 }
 

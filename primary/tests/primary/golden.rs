@@ -2,6 +2,7 @@
 //! the vote, and a checkpoint's position.
 
 use farshore_meta::kv::{KvWrite, Memory, Space, StorageError, Store};
+use farshore_mutate::hex;
 use farshore_primary::boot::Identity;
 use farshore_primary::local::{self, Counters, Decisions, Position, RaftApplied};
 use farshore_primary::raft::Member;
@@ -14,10 +15,6 @@ use farshore_wire::handover::Ballot;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
 
 fn at(index: u64) -> LogId {
     LogId { leader_id: LeaderId { term: 3, node_id: 2 }, index }

@@ -361,6 +361,11 @@ pub struct Listener {
     pub address: SocketAddr,
 }
 
+/// Whether the text is `HOST:PORT`, with a port that can be dialled.
+pub fn is_address(text: &str) -> bool {
+    text.rsplit_once(':').is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port > 0))
+}
+
 /// The name of the process that serves a region's embedded bucket.
 pub fn bucket_process(region: &str) -> String {
     format!("bucket-{region}")

@@ -273,7 +273,7 @@ fn node(region: &Section, at: usize, item: &Value) -> Result<NodeSpec, TopologyE
     section.check_name("name", name)?;
     let advertise = section.text("advertise")?;
     if let Some(text) = advertise
-        && !text.rsplit_once(':').is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port > 0))
+        && !super::is_address(text)
     {
         let rule = format!("is not an address{}", echo(text));
         return Err(section.error(Kind::BadValue, "advertise", rule, "write HOST:PORT, as others dial it"));

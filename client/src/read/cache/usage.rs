@@ -192,7 +192,7 @@ mod tests {
         let mut counts = [0; FAN_OUT];
         counts[1] = 0x0102;
         let bytes = encode(&counts);
-        let hex: String = bytes[..32].iter().map(|byte| format!("{byte:02x}")).collect();
+        let hex = farshore_mutate::hex(&bytes[..32]);
         assert_eq!((hex.as_str(), bytes.len()), ("4653435501000000a3e402a20000000000000000020100000000000000000000", 2060));
         assert_eq!(decode(&bytes), Some(counts));
         assert_eq!(farshore_mutate::each(&bytes, |bytes| (&*bytes).try_into().ok().and_then(decode).is_some()), 0);

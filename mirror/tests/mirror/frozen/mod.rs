@@ -7,6 +7,7 @@
 mod answers;
 mod messages;
 
+use farshore_mutate::hex;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
@@ -23,17 +24,12 @@ fn lines(file: &str) -> BTreeMap<String, String> {
 /// The frozen bytes of a message.
 pub fn frozen(file: &str, name: &str) -> Vec<u8> {
     let hex = lines(file).remove(name).unwrap_or_else(|| panic!("{file} has no line {name}"));
-    assert!(hex.len().is_multiple_of(2), "{file}: {name} is whole bytes");
-    (0..hex.len() / 2).map(|at| u8::from_str_radix(&hex[2 * at..2 * at + 2], 16).unwrap()).collect()
+    farshore_mutate::unhex(&hex)
 }
 
 /// The frozen JSON of a call or an answer.
 pub fn frozen_json(name: &str) -> String {
     lines("admin.txt").remove(name).unwrap_or_else(|| panic!("admin.txt has no line {name}"))
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Every message that today's build writes, as lines of its file.
