@@ -166,7 +166,7 @@ fn cut_blocks(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use farshore_types::{ExtentPlace, Slice};
+    use farshore_types::{ExtentOrder, Slice};
     use proptest::prelude::*;
 
     const BLOCK: u32 = 16;
@@ -177,7 +177,7 @@ mod tests {
         let size = ranges.iter().map(|range| range.length).sum::<u32>() + more;
         let count = if id == 0 { 0 } else { size.div_ceil(BLOCK) };
         let slice = Slice { id: SliceId(id), size, checksums: (0..count).map(|n| id as u32 * 100 + n).collect() };
-        ExtentView { place: ExtentPlace::INLINE, ranges, slice, origin: None }
+        ExtentView { order: ExtentOrder::INLINE, ranges, slice, origin: None }
     }
 
     fn range(position: u32, length: u32) -> ChunkRange {

@@ -32,7 +32,7 @@
 //! | `B` region ledger key | row of the ledger of a region that has only a bucket; `farshore-syncer` gives `key` and value |
 
 use crate::packed::{self, MAX_ID};
-use farshore_types::{ClusterId, ExtentPlace, Ino, MAX_NAME, RegionId, Sequence, SessionId, SliceId, TokenId, Uuid};
+use farshore_types::{ClusterId, ExtentOrder, Ino, MAX_NAME, RegionId, Sequence, SessionId, SliceId, TokenId, Uuid};
 use std::ops::Deref;
 
 pub(crate) const HEADER: &[u8] = b"h";
@@ -150,8 +150,8 @@ pub(crate) fn chunk(ino: Ino, chunk: u32) -> Key {
     extents(ino).with_id(chunk.into())
 }
 
-pub(crate) fn extent(ino: Ino, at: u32, place: ExtentPlace) -> Key {
-    chunk(ino, at).with_id(place.index.0).with_id(place.sub.into())
+pub(crate) fn extent(ino: Ino, at: u32, order: ExtentOrder) -> Key {
+    chunk(ino, at).with_id(order.index.0).with_id(order.sub.into())
 }
 
 pub(crate) fn crowded_in(ino: Ino) -> Key {

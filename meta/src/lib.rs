@@ -45,7 +45,7 @@ pub use query::{
     session, session_ids, sessions, staged_reports,
 };
 pub use region_rows::{RegionView, region_view};
-pub use retrace::Retrace;
+pub use retrace::ReverseReplay;
 pub use rewind::{RewindError, rewind};
 pub use slice_index::{SliceRecord, live_slices, slice_record};
 pub use undo::{MAX_TRIM, lowest_reachable, trim_undo};

@@ -10,7 +10,7 @@ use crate::kv::{KvRead, Space, StorageError};
 use crate::row::{Dentry, Extent, StagedRow, StoredSlice, Usage, Window, decode, extent_key, key_id};
 use crate::txn::SharedRead;
 use farshore_types::{
-    Attr, DirEntry, ErrorKind, ExtentPlace, ExtentView, Ino, LogTime, MAX_NAME, Query, QueryReply, Sequence, SessionId,
+    Attr, DirEntry, ErrorKind, ExtentOrder, ExtentView, Ino, LogTime, MAX_NAME, Query, QueryReply, Sequence, SessionId,
     SessionInfo, Slice, SliceId, StagedData, Uuid,
 };
 
@@ -119,7 +119,7 @@ fn slices(kv: &dyn KvRead, ino: Ino, chunk: u32) -> Result<QueryReply, Fail> {
     let all = key::chunk(ino, chunk);
     let mut views = Vec::new();
     if let Some(InlineExtent { length, slice, .. }) = inline {
-        views.push(view(ExtentPlace::INLINE, Extent::new(0, length, Some(slice))));
+        views.push(view(ExtentOrder::INLINE, Extent::new(0, length, Some(slice))));
     }
     for row in SharedRead::rows(&kv, &all, &all.end())? {
         let (key, value) = row?;
@@ -134,13 +134,13 @@ pub fn next_chunk(kv: &dyn KvRead, ino: Ino, chunk: u32) -> Result<Option<u32>, 
     rows.next().map(|row| Ok(extent_key(row?.0)?.0)).transpose()
 }
 
-fn view(place: ExtentPlace, extent: Extent) -> ExtentView {
+fn view(order: ExtentOrder, extent: Extent) -> ExtentView {
     let (ranges, size) = (extent.ranges(), extent.size());
     let (id, origin, checksums) = match extent.slice {
         Some(StoredSlice { id, origin, checksums, .. }) => (id, origin, checksums),
         None => (SliceId::HOLE, None, Vec::new()),
     };
-    ExtentView { place, ranges, slice: Slice { id, size, checksums }, origin }
+    ExtentView { order, ranges, slice: Slice { id, size, checksums }, origin }
 }
 
 /// Builds one path of an inode. It searches each directory for the name, and reads at most `names_left` names, which it counts

@@ -19,7 +19,7 @@ use farshore_types::{
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A walk back through a history.
-pub struct Retrace {
+pub struct ReverseReplay {
     end: (Rank, LogIndex),
     /// The entry that comes next.
     next: LogIndex,
@@ -36,10 +36,10 @@ pub struct Retrace {
     files: BTreeSet<Ino>,
 }
 
-impl Retrace {
+impl ReverseReplay {
     /// Begins at the last entry of the state with this header.
-    pub fn new(header: &crate::Header) -> Retrace {
-        Retrace {
+    pub fn new(header: &crate::Header) -> ReverseReplay {
+        ReverseReplay {
             end: (header.lineage.rank(), header.index),
             next: header.index,
             absorbed: header.index,
@@ -51,7 +51,7 @@ impl Retrace {
         }
     }
 
-    /// The index of the entry that [`Retrace::pass`] needs.
+    /// The index of the entry that [`ReverseReplay::pass`] needs.
     pub fn index(&self) -> LogIndex {
         self.next
     }

@@ -5,7 +5,7 @@
 use crate::kv::{Space, StorageError};
 use crate::packed::{self, BASE, Unpack, put_number, put_time};
 use farshore_types::{
-    BucketId, ChunkRange, ExtentPlace, Incarnation, Ino, LogIndex, LogTime, NodeKind, RegionId, Sequence, SliceId, StagedData,
+    BucketId, ChunkRange, ExtentOrder, Incarnation, Ino, LogIndex, LogTime, NodeKind, RegionId, Sequence, SliceId, StagedData,
     Timestamp,
 };
 use serde::de::DeserializeOwned;
@@ -78,13 +78,13 @@ pub(crate) fn key_id(key: &[u8], at: usize) -> Result<u64, StorageError> {
 }
 
 /// The chunk in the key of an extent, and the extent's place there.
-pub(crate) fn extent_key(key: &[u8]) -> Result<(u32, ExtentPlace), StorageError> {
+pub(crate) fn extent_key(key: &[u8]) -> Result<(u32, ExtentOrder), StorageError> {
     let mut ids = Unpack(key.get(1..).unwrap_or_default());
     let [_ino, chunk, index, sub] = [ids.id(), ids.id(), ids.id(), ids.id()];
     let chunk = chunk.and_then(|chunk| u32::try_from(chunk).ok());
     let sub = sub.and_then(|sub| u16::try_from(sub).ok());
-    let place = index.zip(sub).map(|(index, sub)| ExtentPlace { index: LogIndex(index), sub });
-    chunk.zip(place).ok_or_else(|| StorageError::damaged(Space::Shared, key, "the key of an extent has no chunk or no place"))
+    let order = index.zip(sub).map(|(index, sub)| ExtentOrder { index: LogIndex(index), sub });
+    chunk.zip(order).ok_or_else(|| StorageError::damaged(Space::Shared, key, "the key of an extent has no chunk or no order"))
 }
 
 /// A committed slice. It is stored only with its one extent.
@@ -198,7 +198,7 @@ impl Extent {
     }
 
     /// The entry that added the extent with this key.
-    pub fn added(&self, key: ExtentPlace) -> LogIndex {
+    pub fn added(&self, key: ExtentOrder) -> LogIndex {
         self.merged.as_ref().map_or(key.index, |merged| merged.added)
     }
 }

@@ -10,7 +10,7 @@ use crate::kv::{KvRead, Space, StorageError};
 use crate::packed::{self, Unpack, put_number, put_signed};
 use crate::row::{Extent, StoredSlice, Value, decode, key_id};
 use crate::txn::SharedRead;
-use farshore_types::{BucketId, COUNTER_BITS, ExtentPlace, Ino, LogIndex, LogTime, SliceId};
+use farshore_types::{BucketId, COUNTER_BITS, ExtentOrder, Ino, LogIndex, LogTime, SliceId};
 
 /// The lowest bits of an id: the slice's position in its index row.
 const AT_BITS: u32 = 5;
@@ -47,7 +47,7 @@ pub(crate) struct SliceLocation {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ExtentKey {
     pub chunk: u32,
-    pub place: ExtentPlace,
+    pub order: ExtentOrder,
 }
 
 /// The live slices of one index row, in order of their positions.
@@ -103,10 +103,10 @@ impl Value for SliceIndexRow {
                 Some(before) => put_signed(to, ino.0.wrapping_sub(before.0) as i64),
             }
             before = Some(*ino);
-            if let Some(ExtentKey { chunk, place }) = row {
+            if let Some(ExtentKey { chunk, order }) = row {
                 put_number(to, *chunk);
-                put_number(to, place.index.0);
-                put_number(to, place.sub);
+                put_number(to, order.index.0);
+                put_number(to, order.sub);
             }
         }
     }
@@ -125,7 +125,7 @@ impl Value for SliceIndexRow {
                 0 => None,
                 _ => {
                     let (chunk, index, sub) = (from.number()?, LogIndex(from.number()?), from.number()?);
-                    Some(ExtentKey { chunk, place: ExtentPlace { index, sub } })
+                    Some(ExtentKey { chunk, order: ExtentOrder { index, sub } })
                 }
             };
             slices.push((at, SliceLocation { ino, row }));
@@ -157,10 +157,10 @@ fn at_location(shared: &impl SharedRead, id: SliceId, location: SliceLocation) -
                 _ => Err(lost(&key)),
             }
         }
-        Some(ExtentKey { chunk, place }) => {
-            let key = key::extent(location.ino, chunk, place);
+        Some(ExtentKey { chunk, order }) => {
+            let key = key::extent(location.ino, chunk, order);
             let extent = shared.row::<Extent>(&key)?.ok_or_else(|| lost(&key))?;
-            let (position, size, added) = (extent.position, extent.size(), extent.added(place));
+            let (position, size, added) = (extent.position, extent.size(), extent.added(order));
             match extent.slice {
                 Some(slice) if slice.id == id => Ok((record(slice, size, added, chunk), position)),
                 _ => Err(lost(&key)),
@@ -209,7 +209,7 @@ mod tests {
     use crate::row::encode;
 
     fn extent(chunk: u32, index: u64, sub: u16) -> ExtentKey {
-        ExtentKey { chunk, place: ExtentPlace { index: LogIndex(index), sub } }
+        ExtentKey { chunk, order: ExtentOrder { index: LogIndex(index), sub } }
     }
 
     #[test]

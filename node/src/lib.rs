@@ -43,11 +43,11 @@ pub struct RunConfig {
     /// `None`: the node runs no checks for `farshore doctor`.
     pub examiner: Option<Examiner>,
     pub audit: Option<AuditSpec>,
-    pub companion: Option<Companion>,
+    pub companion: Option<BackgroundTask>,
 }
 
 /// A task that runs as long as the node, for work on buckets, which no crate here can reach.
-pub type Companion = Arc<dyn Fn(Arc<Node>) -> BoxFuture<'static, ()> + Send + Sync>;
+pub type BackgroundTask = Arc<dyn Fn(Arc<Node>) -> BoxFuture<'static, ()> + Send + Sync>;
 
 /// The node did not start, or stopped by itself.
 #[derive(Debug, thiserror::Error)]

@@ -9,8 +9,8 @@ use crate::ledgers;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_syncer::{DamageKind, LocalOp};
 use farshore_types::{BlockKey, LocalTime, RegionId, SessionId, SliceId, VolumeRecord};
-use farshore_wire::health::{BucketSight, ClientTroubles, REPORT_EVERY};
-use farshore_wire::usage::{DURATION_CLASSES, OPERATIONS, OperationSight};
+use farshore_wire::health::{BucketObservation, ClientTroubles, REPORT_EVERY};
+use farshore_wire::usage::{DURATION_CLASSES, OPERATIONS, OperationStats};
 use farshore_wire::v1;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -60,10 +60,10 @@ struct Report {
 /// The reports of all clients. `buckets` is by the regions of the bucket and of its clients.
 #[derive(Default)]
 struct Combined {
-    buckets: BTreeMap<(u8, u8), BucketSight>,
+    buckets: BTreeMap<(u8, u8), BucketObservation>,
     troubles: ClientTroubles,
     /// By the same two regions, and the operation.
-    operations: BTreeMap<(u8, u8, &'static str), OperationSight>,
+    operations: BTreeMap<(u8, u8, &'static str), OperationStats>,
 }
 
 impl Inner {
@@ -137,7 +137,7 @@ impl Inner {
     }
 }
 
-fn add(sight: &mut BucketSight, told: &v1::BucketReport) {
+fn add(sight: &mut BucketObservation, told: &v1::BucketReport) {
     sight.clients += 1;
     sight.down += u64::from(told.down);
     sight.answered += told.answered;
@@ -179,20 +179,20 @@ impl ClientReports {
     }
 
     /// The current reports of all clients, combined, with the names of the volume's regions.
-    pub fn summary(&self, volume: &VolumeRecord, now: LocalTime) -> (Vec<BucketSight>, ClientTroubles) {
+    pub fn summary(&self, volume: &VolumeRecord, now: LocalTime) -> (Vec<BucketObservation>, ClientTroubles) {
         let combined = self.inner().combined(now);
         let named = combined.buckets.iter().filter_map(|((bucket, from), sight)| {
-            Some(BucketSight { bucket: name(volume, *bucket)?, from: name(volume, *from)?, ..sight.clone() })
+            Some(BucketObservation { bucket: name(volume, *bucket)?, from: name(volume, *from)?, ..sight.clone() })
         });
         (named.collect(), combined.troubles.clone())
     }
 
     /// The same for their requests to buckets.
-    pub fn operations(&self, volume: &VolumeRecord, now: LocalTime) -> Vec<OperationSight> {
+    pub fn operations(&self, volume: &VolumeRecord, now: LocalTime) -> Vec<OperationStats> {
         let combined = self.inner().combined(now);
         let named = combined.operations.iter().filter_map(|((bucket, from, operation), sight)| {
             let (bucket, from) = (name(volume, *bucket)?, name(volume, *from)?);
-            Some(OperationSight { bucket, from, operation: (*operation).to_owned(), ..sight.clone() })
+            Some(OperationStats { bucket, from, operation: (*operation).to_owned(), ..sight.clone() })
         });
         named.collect()
     }

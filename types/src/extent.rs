@@ -3,18 +3,18 @@
 use crate::{BucketId, Ino, LogIndex, Slice, SliceId};
 use serde::{Deserialize, Serialize};
 
-/// Where an extent stands in its chunk's list. Where extents overlap, the one with the higher place is visible.
+/// Orders the extents of a chunk. Where they overlap, the one with the higher order is visible.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct ExtentPlace {
+pub struct ExtentOrder {
     /// The entry that added the extent, or the newest one that it replaced.
     pub index: LogIndex,
     /// Numbers the extents of one entry.
     pub sub: u16,
 }
 
-impl ExtentPlace {
-    /// The place of a file's inline extent, below all others.
-    pub const INLINE: ExtentPlace = ExtentPlace { index: LogIndex(0), sub: 0 };
+impl ExtentOrder {
+    /// The order of a file's inline extent, below all others.
+    pub const INLINE: ExtentOrder = ExtentOrder { index: LogIndex(0), sub: 0 };
 }
 
 /// Some bytes of a chunk.
@@ -36,7 +36,7 @@ impl ChunkRange {
 /// One extent of a chunk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExtentView {
-    pub place: ExtentPlace,
+    pub order: ExtentOrder,
     /// The bytes of the chunk that it covers, in order. They are those of the slice, one after the other. Only a merged extent has
     /// more than one range.
     pub ranges: Vec<ChunkRange>,
@@ -69,8 +69,8 @@ pub struct Merge {
     /// The mark of the chunk when its list was read ([`CrowdedChunk::since`]).
     pub since: LogIndex,
     /// Places of the first and the last extent to replace, both inclusive. The new one takes the last place.
-    pub first: ExtentPlace,
-    pub last: ExtentPlace,
+    pub first: ExtentOrder,
+    pub last: ExtentOrder,
     /// The new slice.
     pub id: SliceId,
     /// The bytes of the chunk that it has, in order and apart from each other.

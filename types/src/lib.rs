@@ -34,7 +34,7 @@ pub use bucket_url::{BucketKind, BucketUrl, BucketUrlError, SCHEMES, Scheme};
 pub use entry::{Control, LocalTime, SessionInfo, SessionRequest, SharedBody, SharedEntry};
 pub use epoch::{Chain, Epoch, EpochId, Freeze, Lineage, Rank};
 pub use error::ErrorKind;
-pub use extent::{CROWDED, ChunkRange, CrowdedChunk, ExtentPlace, ExtentView, Merge};
+pub use extent::{CROWDED, ChunkRange, CrowdedChunk, ExtentOrder, ExtentView, Merge};
 pub use ids::*;
 pub use limit::{AdaptiveLimit, TRANSFER_COST};
 pub use op::{DirEntry, MAX_NAME, MAX_SYMLINK, NewNode, NewSlice, Op, Outcome, Query, QueryReply, RenameMode, Reply, TimeChange};

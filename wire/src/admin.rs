@@ -5,7 +5,7 @@ use crate::doctor::Finding;
 use crate::handover::{HandoverCall, LackingBlock, LackingCursor, Preview, Standing};
 use crate::inventory::{FilePage, TreeView, WalkCursor};
 use crate::parts::Parts;
-use crate::usage::{NodeUsage, OperationSight, SessionCount};
+use crate::usage::{NodeUsage, OperationStats, SessionCount};
 use crate::view::{FullSyncView, NodeView, OwedBlock, RegionFigures, ReplicationView, SessionView, StagedView, VolumeView};
 use farshore_types::loss::LossRecord;
 use farshore_types::{
@@ -336,7 +336,7 @@ pub struct ClusterStatus {
     pub session_counts: Vec<SessionCount>,
     /// The requests to buckets in the last reports of this cluster's clients.
     #[serde(default)]
-    pub operations: Vec<OperationSight>,
+    pub operations: Vec<OperationStats>,
     /// The last calls that changed something, oldest first.
     #[serde(default)]
     pub calls: Vec<CallView>,

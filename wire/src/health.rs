@@ -10,7 +10,7 @@ pub const REPORT_EVERY: Duration = Duration::from_secs(20);
 
 /// How a region's bucket answers the clients of one region, as they report it to one cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct BucketSight {
+pub struct BucketObservation {
     /// The region whose bucket it is.
     pub bucket: String,
     /// The region that the clients are in.
@@ -80,7 +80,7 @@ pub struct BucketHealth {
     /// Seconds since it answered any client; `null` when never.
     pub answered_seconds_ago: Option<f64>,
     /// One line for each region of clients.
-    pub seen: Vec<BucketSight>,
+    pub seen: Vec<BucketObservation>,
 }
 
 /// A pause of copying into a region's bucket. It ends by itself.

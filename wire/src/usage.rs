@@ -62,7 +62,7 @@ pub struct SessionCount {
 
 /// One operation on one bucket, by the last reports of the clients of one region. All figures are rates a second.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct OperationSight {
+pub struct OperationStats {
     /// The regions of the bucket, and of the clients.
     pub bucket: String,
     pub from: String,
@@ -76,7 +76,7 @@ pub struct OperationSight {
     pub durations: Vec<f64>,
 }
 
-impl OperationSight {
+impl OperationStats {
     /// Adds what a client has counted in `span_ms`, which is above 0.
     pub fn add(&mut self, report: &v1::OperationReport, span_ms: u64) {
         let rate = |count: u64| count as f64 * 1e3 / span_ms as f64;
@@ -104,7 +104,7 @@ mod tests {
     fn reports_of_different_spans_add_up_as_rates() {
         assert_eq!([0, 1, 2, 3, 4, 1 << 30].map(|ms| duration_class(Duration::from_millis(ms))), [0, 1, 2, 2, 3, 17]);
         let report = v1::OperationReport { durations: vec![10, 0, 30], failed: 4, bytes: 100, ..Default::default() };
-        let mut sight = OperationSight::default();
+        let mut sight = OperationStats::default();
         sight.add(&report, 20_000);
         sight.add(&report, 1000);
         assert_eq!((sight.requests, sight.failed, sight.bytes, sight.durations[2]), (42.0, 4.2, 105.0, 31.5));

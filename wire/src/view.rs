@@ -1,10 +1,10 @@
 //! The JSON views that `--json`, the console and scripts show. An unknown figure is `null`, never 0 (law 28). Keys are stable;
 //! new ones may be added.
 
-use crate::health::{BucketHealth, BucketSight, ClientTroubles, LimitView, PauseView, RegionVerdict};
+use crate::health::{BucketHealth, BucketObservation, ClientTroubles, LimitView, PauseView, RegionVerdict};
 use crate::parts::Parts;
 use crate::roles::{NodeRole, RegionRole};
-use crate::usage::{Activity, NodeUsage, OperationSight, SessionCount};
+use crate::usage::{Activity, NodeUsage, OperationStats, SessionCount};
 use farshore_types::Role;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -53,7 +53,7 @@ pub struct RegionFigures {
     pub pause: Option<PauseView>,
     /// The reports of this cluster's clients about the buckets of all regions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub buckets: Vec<BucketSight>,
+    pub buckets: Vec<BucketObservation>,
     #[serde(default, skip_serializing_if = "ClientTroubles::is_none")]
     pub clients: ClientTroubles,
     /// The parts of the leader, and of this region's copying, that have stopped.
@@ -110,7 +110,7 @@ pub struct RegionLag {
     pub clients: ClientTroubles,
     /// The reports of the clients of this region's cluster about all buckets. `bucket` combines the reports from all clusters.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub buckets_seen: Vec<BucketSight>,
+    pub buckets_seen: Vec<BucketObservation>,
     /// How this region's bucket answers.
     #[serde(default)]
     pub bucket: BucketHealth,
@@ -199,7 +199,7 @@ pub struct BucketView {
     pub health: BucketHealth,
     /// The operations that clients have lately requested of it.
     #[serde(default)]
-    pub operations: Vec<OperationSight>,
+    pub operations: Vec<OperationStats>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

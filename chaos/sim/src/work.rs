@@ -225,7 +225,7 @@ impl Work {
         let length = views.iter().flat_map(|view| &view.ranges).map(|range| range.end()).max()?;
         let NewSlice { id, checksums, .. } = self.slice(dice, 0, length)?;
         let ranges = vec![ChunkRange { position: 0, length }];
-        let (first, last) = (views.first()?.place, views.last()?.place);
+        let (first, last) = (views.first()?.order, views.last()?.order);
         let merge = Merge { ino, chunk: of.chunk, since: of.since, first, last, id, ranges, checksums };
         Some(PlannedOp { op: Op::Merge(merge), effect: Effect::Merge { name: name.to_owned() } })
     }

@@ -257,7 +257,7 @@ fn extend<T>(slice: &mut PendingSlice<T>, position: u32, data: &[u8], block_size
 mod tests {
     use super::*;
     use crate::layout::segments;
-    use farshore_types::{ChunkRange, ExtentPlace, ExtentView, Slice, SliceId};
+    use farshore_types::{ChunkRange, ExtentOrder, ExtentView, Slice, SliceId};
     use proptest::prelude::*;
     use std::collections::BTreeMap;
 
@@ -300,7 +300,7 @@ mod tests {
                 let checksums = blocks.iter().map(|b| crc32c::crc32c(b)).collect();
                 let id = SliceId(slice.serial);
                 let view = ExtentView {
-                    place: ExtentPlace::INLINE,
+                    order: ExtentOrder::INLINE,
                     ranges: vec![ChunkRange { position: slice.position, length: slice.length }],
                     slice: Slice { id, size: slice.length, checksums },
                     origin: None,

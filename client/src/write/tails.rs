@@ -192,7 +192,7 @@ fn short_end(views: &[ExtentView], mut end: u32) -> Vec<BlockRef> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use farshore_types::{ChunkRange, ExtentPlace, Slice};
+    use farshore_types::{ChunkRange, ExtentOrder, Slice};
 
     /// Appends so many pieces. Returns the lengths at the end, and the bytes that were uploaded.
     fn append(lengths: impl Iterator<Item = u32>) -> (Vec<u32>, u64, usize) {
@@ -270,7 +270,7 @@ mod tests {
     fn only_short_slices_without_anything_above_them_are_the_end() {
         let view = |id: u64, position, length| {
             let slice = Slice { id: SliceId(id), size: length, checksums: if id == 0 { vec![] } else { vec![id as u32] } };
-            ExtentView { place: ExtentPlace::INLINE, ranges: vec![ChunkRange { position, length }], slice, origin: None }
+            ExtentView { order: ExtentOrder::INLINE, ranges: vec![ChunkRange { position, length }], slice, origin: None }
         };
         let ids = |views: &[ExtentView], end| short_end(views, end).iter().map(|slice| slice.key.slice.0).collect::<Vec<_>>();
         let views = [view(1, 0, SHORT), view(2, SHORT, 5), view(3, SHORT + 5, 2)];

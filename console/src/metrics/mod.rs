@@ -240,7 +240,7 @@ fn escape(value: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use farshore_wire::health::{BucketHealth, BucketSight, BucketState, PauseView};
+    use farshore_wire::health::{BucketHealth, BucketObservation, BucketState, PauseView};
 
     #[test]
     fn law_28_unknown_figures_are_absent_series() {
@@ -293,7 +293,11 @@ mod tests {
     #[test]
     fn what_is_wrong_has_a_series_with_its_reason() {
         let pause = PauseView { by: "root".into(), reason: "link".into(), since_us: 1_000_000, until_us: 9_000_000 };
-        let seen = BucketSight { from: "eu-west".into(), failed: [("denied".to_owned(), 4)].into(), ..BucketSight::default() };
+        let seen = BucketObservation {
+            from: "eu-west".into(),
+            failed: [("denied".to_owned(), 4)].into(),
+            ..BucketObservation::default()
+        };
         let bucket = BucketHealth { state: BucketState::Down, answered_seconds_ago: None, seen: vec![seen] };
         let line = RegionLag {
             region: "us-east".into(),

@@ -1,7 +1,7 @@
 //! Combines what the clients of all clusters report about a region's bucket. Pure.
 
 use super::HEARD_SECONDS_MAX;
-use farshore_wire::health::{BucketHealth, BucketSight, BucketState};
+use farshore_wire::health::{BucketHealth, BucketObservation, BucketState};
 use farshore_wire::view::RegionLag;
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ const FAILED_ONE_IN: u64 = 20;
 /// How the bucket of `region` answers, by what the lines of all regions say. The reports of a cluster that is not heard any more
 /// count only for the time of the last answer.
 pub fn bucket_health(region: &str, lines: &[RegionLag]) -> BucketHealth {
-    let mut seen: BTreeMap<String, BucketSight> = BTreeMap::new();
+    let mut seen: BTreeMap<String, BucketObservation> = BTreeMap::new();
     let mut answered: Option<f64> = None;
     for line in lines {
         let Some(age) = line.age_seconds else { continue };
@@ -22,16 +22,16 @@ pub fn bucket_health(region: &str, lines: &[RegionLag]) -> BucketHealth {
             // A worker reports to every cluster, so reports are not added up. The cluster that has most of the clients counts.
             let known = seen.get(&told.from).map_or(0, |known| known.clients);
             if age <= HEARD_SECONDS_MAX && told.clients > known {
-                seen.insert(told.from.clone(), BucketSight { answered_seconds_ago: ago, ..told.clone() });
+                seen.insert(told.from.clone(), BucketObservation { answered_seconds_ago: ago, ..told.clone() });
             }
         }
     }
-    let seen: Vec<BucketSight> = seen.into_values().collect();
+    let seen: Vec<BucketObservation> = seen.into_values().collect();
     BucketHealth { state: state(&seen), answered_seconds_ago: answered, seen }
 }
 
-fn state(seen: &[BucketSight]) -> BucketState {
-    let sum = |figure: fn(&BucketSight) -> u64| seen.iter().map(figure).sum::<u64>();
+fn state(seen: &[BucketObservation]) -> BucketState {
+    let sum = |figure: fn(&BucketObservation) -> u64| seen.iter().map(figure).sum::<u64>();
     let (clients, down) = (sum(|sight| sight.clients), sum(|sight| sight.down));
     let failed = sum(|sight| sight.failed.values().sum());
     let fails = failed >= FAILED_MIN && failed * FAILED_ONE_IN > sum(|sight| sight.answered) + failed;
@@ -47,18 +47,26 @@ fn state(seen: &[BucketSight]) -> BucketState {
 mod tests {
     use super::*;
 
-    fn sight(from: &str, clients: u64, down: u64, answered: u64, failed: u64) -> BucketSight {
+    fn sight(from: &str, clients: u64, down: u64, answered: u64, failed: u64) -> BucketObservation {
         let failed = if failed > 0 { BTreeMap::from([("throttled".to_owned(), failed)]) } else { BTreeMap::new() };
-        BucketSight { bucket: "us".into(), from: from.into(), clients, down, answered, failed, answered_seconds_ago: Some(1.0) }
+        BucketObservation {
+            bucket: "us".into(),
+            from: from.into(),
+            clients,
+            down,
+            answered,
+            failed,
+            answered_seconds_ago: Some(1.0),
+        }
     }
 
-    fn line(age: f64, buckets_seen: Vec<BucketSight>) -> RegionLag {
+    fn line(age: f64, buckets_seen: Vec<BucketObservation>) -> RegionLag {
         RegionLag { age_seconds: Some(age), buckets_seen, ..RegionLag::default() }
     }
 
     #[test]
     fn a_bucket_is_what_its_clients_find_it_to_be() {
-        let judged = |sights: Vec<BucketSight>| bucket_health("us", &[line(0.0, sights)]).state;
+        let judged = |sights: Vec<BucketObservation>| bucket_health("us", &[line(0.0, sights)]).state;
         assert_eq!(judged(vec![]), BucketState::Unknown);
         assert_eq!(judged(vec![sight("us", 0, 0, 0, 0)]), BucketState::Unknown, "with nobody to ask it is never ok");
         assert_eq!(judged(vec![sight("us", 2, 0, 9, 0)]), BucketState::Well);

@@ -4,7 +4,7 @@ use farshore_types::topology::{RegionSpec, Topology, bucket_process};
 use farshore_wire::admin::{ClusterStatus, Health};
 use farshore_wire::primary;
 use farshore_wire::roles::NodeRole;
-use farshore_wire::usage::OperationSight;
+use farshore_wire::usage::OperationStats;
 use farshore_wire::view::{BucketView, LagView, NodeView, SessionView, StatusView};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -68,10 +68,10 @@ pub fn merge_status(
 }
 
 /// Returns the rates of clients' requests to a region's bucket. A worker reports to every cluster, so the cluster that knows of the most requests counts.
-fn operations(bucket: &str, probes: &[RegionProbe]) -> Vec<OperationSight> {
+fn operations(bucket: &str, probes: &[RegionProbe]) -> Vec<OperationStats> {
     let all = probes.iter().flat_map(|probe| &probe.status).flat_map(|status| &status.operations);
     let mut all: Vec<_> = all.filter(|sight| sight.bucket == bucket).cloned().collect();
-    let key = |sight: &OperationSight| (sight.operation.clone(), sight.from.clone());
+    let key = |sight: &OperationStats| (sight.operation.clone(), sight.from.clone());
     all.sort_by(|one, other| key(one).cmp(&key(other)).then(other.requests.total_cmp(&one.requests)));
     all.dedup_by_key(|sight| key(sight));
     all

@@ -1,7 +1,7 @@
 use super::*;
 use farshore_types::Role;
 use farshore_wire::admin::{ClusterStatus, Health, MemberView};
-use farshore_wire::health::{BucketSight, Level};
+use farshore_wire::health::{BucketObservation, Level};
 use farshore_wire::roles::{NodeRole, RegionRole};
 use farshore_wire::view::{RegionLag, SessionView, VolumeView};
 
@@ -34,8 +34,8 @@ fn line(region: &str, applied: Option<u64>, age: f64) -> RegionLag {
 }
 
 /// A bucket that answers.
-fn well(bucket: &str) -> BucketSight {
-    BucketSight { bucket: bucket.into(), from: "us-east".into(), clients: 2, answered: 9, ..BucketSight::default() }
+fn well(bucket: &str) -> BucketObservation {
+    BucketObservation { bucket: bucket.into(), from: "us-east".into(), clients: 2, answered: 9, ..BucketObservation::default() }
 }
 
 fn view(observer: &str, stale: bool, age: f64) -> LagView {

@@ -6,7 +6,7 @@
 use super::HEARD_SECONDS_MAX;
 use farshore_types::topology::{Objectives, Topology};
 use farshore_types::{Role, rfc3339};
-use farshore_wire::health::{BucketSight, BucketState, ConcernView, Level, Promotion, RegionVerdict};
+use farshore_wire::health::{BucketObservation, BucketState, ConcernView, Level, Promotion, RegionVerdict};
 use farshore_wire::parts::{Part, stopped};
 use farshore_wire::roles::RegionRole;
 use farshore_wire::view::{LagView, RegionLag};
@@ -259,7 +259,7 @@ fn bucket(line: &RegionLag, found: &mut Concerns) {
 }
 
 /// `unreachable, for 2 of 3 clients in eu-west`.
-fn seen_by(sight: &BucketSight) -> String {
+fn seen_by(sight: &BucketObservation) -> String {
     let reasons: Vec<&str> = sight.failed.keys().map(|reason| meaning(reason)).collect();
     let clients = if sight.down > 0 { format!("{} of {}", sight.down, sight.clients) } else { "some of the".to_owned() };
     format!("{}, for {clients} clients in {}", reasons.join(", "), sight.from)

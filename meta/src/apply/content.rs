@@ -16,7 +16,7 @@ use crate::row::{Extent, StoredSlice, Window, decode, encode, extent_key};
 use crate::slice_index::{self, ExtentKey, SliceIndexRow, SliceLocation, SliceRecord};
 use crate::txn::SharedRead;
 use farshore_types::{
-    Access, BucketId, CHUNK_SIZE, ErrorKind, ExtentPlace, Ino, LogIndex, MAX_FILE_SIZE, NewSlice, Reply, SET_GID, SessionId,
+    Access, BucketId, CHUNK_SIZE, ErrorKind, ExtentOrder, Ino, LogIndex, MAX_FILE_SIZE, NewSlice, Reply, SET_GID, SessionId,
     SessionInfo, SliceId, TimeChange, Timestamp,
 };
 use std::collections::btree_map::{BTreeMap, Entry};
@@ -113,7 +113,7 @@ impl Apply<'_> {
                 let extent = Extent::new(slice.position, slice.size, Some(stored));
                 let row = self.put_extent(ino, slice.chunk, &extent)?;
                 if let Some(list) = lists.get_mut(&slice.chunk) {
-                    list.push((key::extent(ino, row.chunk, row.place).to_vec(), extent));
+                    list.push((key::extent(ino, row.chunk, row.order).to_vec(), extent));
                 }
                 Some(row)
             };
@@ -220,11 +220,11 @@ impl Apply<'_> {
     }
 
     fn put_extent(&mut self, ino: Ino, chunk: u32, extent: &Extent) -> Result<ExtentKey, StorageError> {
-        let place = ExtentPlace { index: self.index, sub: self.sub };
-        self.txn.put_new(&key::extent(ino, chunk, place), encode(extent))?;
+        let order = ExtentOrder { index: self.index, sub: self.sub };
+        self.txn.put_new(&key::extent(ino, chunk, order), encode(extent))?;
         self.sub = self.sub.checked_add(1).expect("bounded by the requests of an entry and the slices of a commit");
         self.relist(ino, chunk, false);
-        Ok(ExtentKey { chunk, place })
+        Ok(ExtentKey { chunk, order })
     }
 
     pub(super) fn extents(&self, from: &[u8], to: &[u8]) -> Result<Vec<Keyed>, StorageError> {
@@ -267,10 +267,10 @@ impl Apply<'_> {
     }
 
     pub(super) fn drop_extent(&mut self, ino: Ino, key: &[u8], extent: Extent) -> Result<(), StorageError> {
-        let (chunk, place) = extent_key(key)?;
+        let (chunk, order) = extent_key(key)?;
         self.relist(ino, chunk, false);
         self.txn.delete(key)?;
-        let (size, added) = (extent.size(), extent.added(place));
+        let (size, added) = (extent.size(), extent.added(order));
         extent.slice.map_or(Ok(()), |slice| self.drop_slice(slice, size, added))
     }
 

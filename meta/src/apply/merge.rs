@@ -15,7 +15,7 @@ use crate::kv::StorageError;
 use crate::row::{Extent, Merged, StoredSlice, Window, decode, encode};
 use crate::slice_index::{ExtentKey, SliceLocation};
 use crate::txn::SharedRead;
-use farshore_types::{CHUNK_SIZE, ErrorKind, ExtentPlace, Ino, Merge, NewSlice, Reply, SessionId, SliceId};
+use farshore_types::{CHUNK_SIZE, ErrorKind, ExtentOrder, Ino, Merge, NewSlice, Reply, SessionId, SliceId};
 use std::slice::from_ref;
 
 /// Most slices that an append replaces, inclusive.
@@ -87,7 +87,7 @@ impl Apply<'_> {
         }
         let origin = self.origin(session)?;
         self.consume_slice(session, window, slice.id)?;
-        if chunk == 0 && first == ExtentPlace::INLINE {
+        if chunk == 0 && first == ExtentOrder::INLINE {
             self.drop_inline(&mut inline, |_| true)?;
         }
         for (key, extent) in replaced {
@@ -99,7 +99,7 @@ impl Apply<'_> {
         let extent = Extent { position: slice.position, length, slice: Some(stored), merged: Some(merged) };
         self.txn.put(&key::extent(ino, chunk, last), encode(&extent))?;
         self.relist(ino, chunk, true);
-        self.add_slice(&slice, origin, SliceLocation { ino, row: Some(ExtentKey { chunk, place: last }) })?;
+        self.add_slice(&slice, origin, SliceLocation { ino, row: Some(ExtentKey { chunk, order: last }) })?;
         inode.body = Body::File { size, inline };
         self.put_inode(ino, &inode)?;
         self.touch(Touched::Slices(ino));

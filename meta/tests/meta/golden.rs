@@ -102,13 +102,13 @@ fn law_1_entries_have_golden_bytes() {
     let parent = EpochId { number: 1, cluster: US };
     let start = Epoch { id: epoch, parent, start: LogIndex(77), chain: Chain([5; 32]), planned: true, failovers: 3 };
     let range = |position, length| ChunkRange { position, length };
-    let place = |index, sub| ExtentPlace { index: LogIndex(index), sub };
+    let order = |index, sub| ExtentOrder { index: LogIndex(index), sub };
     let merged = Merge {
         ino: Ino(2),
         chunk: 1,
         since: LogIndex(301),
-        first: place(299, 0),
-        last: place(300, 7),
+        first: order(299, 0),
+        last: order(300, 7),
         id: SliceId(302),
         ranges: vec![range(5, 9), range(300, 1)],
         checksums: vec![7],

@@ -189,7 +189,7 @@ impl File {
         assert_eq!(of_views.collect::<BTreeMap<_, _>>(), sizes, "a live slice has one extent");
         let used_bytes = sizes.values().map(|size| u64::from(*size)).sum();
         assert_eq!(self.h.query(Query::StatFs), Ok(QueryReply::StatFs { used_bytes, used_inodes: 2, block_size: BLOCK }));
-        let rows = views.iter().filter(|view| view.place != ExtentPlace::INLINE).count();
+        let rows = views.iter().filter(|view| view.order != ExtentOrder::INLINE).count();
         assert_eq!(self.crowded().is_some(), rows >= CROWDED, "{rows} rows");
     }
 }
@@ -273,7 +273,7 @@ fn only_sound_merges_are_taken() {
     let (mut file, good) = crowded(40);
     let range = |position, length| ChunkRange { position, length };
     let (first, last) = (good.first, good.last);
-    let beyond = ExtentPlace { index: LogIndex(u64::MAX), sub: 0 };
+    let beyond = ExtentOrder { index: LogIndex(u64::MAX), sub: 0 };
     for wrong in [
         Merge { ranges: vec![], ..good.clone() },
         Merge { ranges: vec![range(0, 40), range(40, 1)], ..good.clone() },
@@ -305,7 +305,7 @@ fn law_27_a_merge_replaces_a_bounded_number_of_extents() {
         let NewSlice { id, checksums, .. } = file.slice(0, vec![0]);
         let (since, range) = (file.crowded().unwrap().since, ChunkRange { position: 0, length: 1 });
         // The first one is in the inode.
-        let (first, last) = (views[1].place, views[count].place);
+        let (first, last) = (views[1].order, views[count].order);
         file.h.op(Op::Merge(Merge { ino: file.ino, chunk: 0, since, first, last, id, ranges: vec![range], checksums }))
     };
     assert_eq!(merge(&mut file, MAX_MERGED + 1), Err(ErrorKind::InvalidArgument));
@@ -336,5 +336,5 @@ fn an_append_takes_in_only_the_newest_slices_and_only_if_nobody_else_wrote() {
     assert_eq!((file.views().len(), file.h.attr(file.ino).size), (2, 10));
     let ids: Vec<SliceId> = file.views().iter().map(|view| view.slice.id).collect();
     append(&mut file, 0, 11, &ids).unwrap();
-    assert_eq!((file.views().len(), file.views()[0].place), (1, ExtentPlace::INLINE), "it is the file's only extent again");
+    assert_eq!((file.views().len(), file.views()[0].order), (1, ExtentOrder::INLINE), "it is the file's only extent again");
 }

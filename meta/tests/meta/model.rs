@@ -165,7 +165,7 @@ impl Model {
     /// The merged slice is visible where no extent above it is. `views` has the chunk's list before.
     fn merge(&mut self, merge: &Merge, views: &[ExtentView]) -> Verdict {
         let above: Vec<ChunkRange> =
-            views.iter().filter(|view| view.place > merge.last).flat_map(|view| view.ranges.clone()).collect();
+            views.iter().filter(|view| view.order > merge.last).flat_map(|view| view.ranges.clone()).collect();
         let is_hidden = |at: u32| above.iter().any(|range| (range.position..range.end()).contains(&at));
         let (length, bytes) = self.file(merge.ino)?;
         let positions = merge.ranges.iter().flat_map(|range| range.position..range.end());

@@ -1,14 +1,14 @@
 //! The records of a history's tail name what it did, and nothing else (law 22).
 
 use crate::support::*;
-use farshore_meta::Retrace;
+use farshore_meta::ReverseReplay;
 use farshore_meta::kv::{Memory, Store};
 use farshore_types::loss::{ByteRange, LossRecord, LostChunk, LostOperation, Verb};
 use farshore_types::*;
 
 /// The operations of the entries above `after`, oldest first, and the chunks of their files.
 fn tail(h: &History<Memory>, after: LogIndex) -> (Vec<LostOperation>, Vec<LostChunk>) {
-    let mut retrace = Retrace::new(&h.header());
+    let mut retrace = ReverseReplay::new(&h.header());
     let kv = h.store.read().unwrap();
     let (mut operations, mut chunks) = (vec![], vec![]);
     for record in h.log[after.0 as usize..].iter().rev().flat_map(|entry| retrace.pass(&*kv, entry).unwrap().unwrap()) {

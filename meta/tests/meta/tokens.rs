@@ -45,7 +45,7 @@ fn bob(h: &mut History<Memory>, op: Op) -> Outcome {
 /// Every operation on a tree, with whether an appending token may do it. `own` is inside in any case, and `id` is Bob's.
 fn operations(Tree { dir, file, slice: old }: Tree, own: Tree, id: SliceId) -> Vec<(Op, bool)> {
     let set = |mode, mtime| Op::SetAttr { ino: file, mode, uid: None, gid: None, atime: None, mtime };
-    let (ranges, place) = (vec![ChunkRange { position: 0, length: 100 }], ExtentPlace::INLINE);
+    let (ranges, place) = (vec![ChunkRange { position: 0, length: 100 }], ExtentOrder::INLINE);
     let merge = Merge { ino: file, chunk: 0, since: LogIndex(0), first: place, last: place, id, ranges, checksums: vec![0] };
     vec![
         (make(dir, "new", NewNode::File), true),

@@ -66,12 +66,12 @@ fn shown(extents: &[ExtentView], block: BlockKey, block_size: u32) -> Vec<Range<
 #[cfg(test)]
 mod tests {
     use super::*;
-    use farshore_types::{ChunkRange, ExtentPlace, Slice, SliceId};
+    use farshore_types::{ChunkRange, ExtentOrder, Slice, SliceId};
 
     fn extent(id: u64, ranges: &[(u32, u32)]) -> ExtentView {
         let ranges = ranges.iter().map(|&(position, length)| ChunkRange { position, length }).collect();
         ExtentView {
-            place: ExtentPlace::INLINE,
+            order: ExtentOrder::INLINE,
             ranges,
             slice: Slice { id: SliceId(id), size: 0, checksums: vec![] },
             origin: None,

@@ -5,7 +5,7 @@
 
 use crate::local::{load, save};
 use crate::proposal::Proposal;
-use farshore_meta::Retrace;
+use farshore_meta::ReverseReplay;
 use farshore_meta::kv::{KvRead, KvWrite, Space, StorageError};
 use farshore_types::loss::{LossRecord, LostTail};
 use farshore_types::{LogIndex, Rank, SharedEntry};
@@ -106,7 +106,7 @@ pub(crate) fn forget(kv: &mut dyn KvWrite) -> Result<(), StorageError> {
 /// Makes the records of one tail. The caller brings the entries that it wants, and then lets it finish.
 pub struct Recorder {
     tail: LostTail,
-    retrace: Retrace,
+    retrace: ReverseReplay,
     /// Whether an entry or its before-images were not to be had.
     is_cut: bool,
 }
@@ -115,7 +115,7 @@ impl Recorder {
     /// For the entries above `after`. `heard` is the last index that the primary of the last one was heard to commit.
     pub fn new(kv: &dyn KvRead, after: LogIndex, heard: Option<LogIndex>) -> Result<Recorder, StorageError> {
         let header = farshore_meta::header(kv)?;
-        let (retrace, through) = (Retrace::new(&header), header.index);
+        let (retrace, through) = (ReverseReplay::new(&header), header.index);
         let heard = heard.unwrap_or_default().max(through);
         let tail = LostTail {
             lineage: header.lineage,

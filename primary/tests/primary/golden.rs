@@ -154,7 +154,7 @@ fn law_26_records_of_losses_have_golden_bytes() {
     let value = format!("010002010304{session}0601680109010701022f6100010809");
     stored(LossRecord::Operation(operation), "6f", &format!("{session}0000000000000006"), &value);
     let extent = ExtentView {
-        place: ExtentPlace { index: LogIndex(3), sub: 4 },
+        order: ExtentOrder { index: LogIndex(3), sub: 4 },
         ranges: vec![ChunkRange { position: 5, length: 6 }],
         slice: Slice { id: SliceId(7), size: 8, checksums: vec![9] },
         origin: Some(BucketId { region: RegionId(2), incarnation: Incarnation(3) }),

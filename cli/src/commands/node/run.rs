@@ -8,7 +8,7 @@ use crate::world::record::WorldRecord;
 use crate::world::{hosts, process, tls};
 use farshore_console::observe::addresses;
 use farshore_node::witness::WitnessConfig;
-use farshore_node::{Companion, MirrorConfig, RunConfig};
+use farshore_node::{BackgroundTask, MirrorConfig, RunConfig};
 use farshore_primary::boot::IDENTITY;
 use farshore_primary::{MACHINE_VERSION, NodeConfig};
 use farshore_types::NodeId;
@@ -111,7 +111,7 @@ fn config_of(world: &World, place: NodeInRegion<'_>, id: NodeId) -> Result<RunCo
     let examiner = Some(crate::commands::doctor::examiner(world, &node.name));
     let (tls, settings) = (world.identity()?, hosts::settings(&world.topology));
     let (directory, audit, world) = (world.dir.node(&node.name), volume.audit, world.clone());
-    let backups: Companion = Arc::new(move |node| Box::pin(crate::backup::upload::run(world.clone(), node)));
+    let backups: BackgroundTask = Arc::new(move |node| Box::pin(crate::backup::upload::run(world.clone(), node)));
     Ok(RunConfig {
         node: config,
         listen: node.listen,

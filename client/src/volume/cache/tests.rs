@@ -4,7 +4,7 @@ use super::changes::INVALIDATIONS_MAX;
 use super::directories::{NAMES_MAX, OTHERS_MAX};
 use super::*;
 use Event::*;
-use farshore_types::{CROWDED, DirEntry, ExtentPlace, Slice, SliceId, Timestamp};
+use farshore_types::{CROWDED, DirEntry, ExtentOrder, Slice, SliceId, Timestamp};
 
 const DIR: Ino = Ino(7);
 const FILE: Ino = Ino(8);
@@ -25,7 +25,7 @@ fn dir() -> Attr {
 /// The slices of a crowded chunk, which others may merge at any time.
 fn crowded() -> Arc<[ExtentView]> {
     let slice = Slice { id: SliceId(1), size: 1, checksums: vec![0] };
-    vec![ExtentView { place: ExtentPlace::INLINE, ranges: vec![], slice, origin: None }; CROWDED].into()
+    vec![ExtentView { order: ExtentOrder::INLINE, ranges: vec![], slice, origin: None }; CROWDED].into()
 }
 
 fn entry(parent: Ino) -> Invalidation {

@@ -97,7 +97,7 @@ impl Volume {
         let ranges = plan::ranges(&views, &run, self.record.block_size);
         let ranges = ranges.map_err(|error| FsError::io(format!("{}: {error}", context())))?;
         let Some(last) = views.get(run.end.saturating_sub(1)) else { return Ok(false) };
-        let (first, last) = (views[run.start].place, last.place);
+        let (first, last) = (views[run.start].order, last.order);
         let mut stream = SliceStream::new(uploads);
         for block in blocks(&ranges, self.record.block_size) {
             stream.push(self.shown(&views[..run.end], &block).await.map_err(|error| FsError::io(error.to_string()))?).await?;

@@ -105,7 +105,7 @@ pub(super) fn ranges(views: &[ExtentView], run: &Range<usize>, block_size: u32) 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use farshore_types::{CHUNK_SIZE, CROWDED, ExtentPlace, LogIndex, Slice};
+    use farshore_types::{CHUNK_SIZE, CROWDED, ExtentOrder, LogIndex, Slice};
 
     /// The cluster's bound.
     const RANGES_MAX: u64 = 8192;
@@ -114,7 +114,7 @@ mod tests {
     fn view(ranges: Vec<ChunkRange>) -> ExtentView {
         let size = ranges.iter().map(|range| range.length).sum();
         let slice = Slice { id: SliceId(1), size, checksums: vec![0; size.div_ceil(4 << 20) as usize] };
-        ExtentView { place: ExtentPlace { index: LogIndex(1), sub: 0 }, ranges, slice, origin: None }
+        ExtentView { order: ExtentOrder { index: LogIndex(1), sub: 0 }, ranges, slice, origin: None }
     }
 
     fn one(position: u32, length: u32) -> ExtentView {

@@ -21,7 +21,7 @@ fn well(region: &str) -> RegionLag {
 
 fn bucket(state: BucketState) -> BucketHealth {
     let failed = [("unreachable".to_owned(), 5)].into();
-    let seen = BucketSight { from: "us-east".into(), clients: 2, down: 2, failed, ..BucketSight::default() };
+    let seen = BucketObservation { from: "us-east".into(), clients: 2, down: 2, failed, ..BucketObservation::default() };
     BucketHealth { state, answered_seconds_ago: Some(40.0), seen: vec![seen] }
 }
 

@@ -316,7 +316,7 @@ pub fn merge(of: &CrowdedChunk, views: &[ExtentView], gap: u32, id: SliceId) -> 
     let CrowdedChunk { ino, chunk, since, .. } = *of;
     let ranges = covered(views, gap);
     let checksums = slice(id, 0, 0, ranges.iter().map(|range| range.length).sum()).checksums;
-    Merge { ino, chunk, since, first: views[0].place, last: views[views.len() - 1].place, id, ranges, checksums }
+    Merge { ino, chunk, since, first: views[0].order, last: views[views.len() - 1].order, id, ranges, checksums }
 }
 
 pub fn staged_data() -> StagedData {

@@ -35,7 +35,7 @@ impl World {
         let ranges: Vec<ChunkRange> = extents[first..=last].iter().flat_map(|extent| extent.ranges.clone()).collect();
         let size = ranges.iter().map(|range| range.length).sum();
         let NewSlice { id, checksums, .. } = self.upload(region, 0, size)?;
-        let (first, last) = (extents[first].place, extents[last].place);
+        let (first, last) = (extents[first].order, extents[last].order);
         Ok(Merge { ino, chunk, since, first, last, id, ranges, checksums })
     }
 }
