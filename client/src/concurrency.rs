@@ -1,4 +1,4 @@
-//! Bounds how many transfers of one kind run at once, by what the line gives ([`AdaptiveLimit`]).
+//! Limits concurrent transfers of one kind to what the network link sustains ([`AdaptiveLimit`]).
 //!
 //! [`Slots`] serves a mount's own uploads, and its reads ahead. Workers have no slots: they ask for as many leases as their limit
 //! allows. This module never bounds a transfer that a program waits for.
@@ -10,10 +10,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Interval at which a waiting transfer looks whether the limit may rise.
-const LOOK: Duration = Duration::from_secs(1);
+/// Interval at which a waiting transfer checks whether the limit may rise.
+const ADAPT_EVERY: Duration = Duration::from_secs(1);
 
-/// Places for transfers.
+/// A semaphore for transfers, whose size follows an [`AdaptiveLimit`].
 #[derive(Debug)]
 pub(crate) struct Slots {
     began: Instant,
@@ -24,7 +24,7 @@ pub(crate) struct Slots {
 #[derive(Debug)]
 struct State {
     limit: AdaptiveLimit,
-    /// Permits in existence, free or not. A lower limit takes them away as they become free.
+    /// Permits in existence, free or not. After the limit falls, permits are removed as they become free.
     permits: u32,
     running: Vec<Arc<Transfer>>,
     /// Work of the transfers that have ended.
@@ -43,7 +43,7 @@ impl Slots {
         Slots::within(AdaptiveLimit::new(max))
     }
 
-    /// Slots for a line that is worth so many transfers at once.
+    /// Slots whose limit starts at its maximum, `limit`.
     #[cfg(test)]
     pub fn measured(limit: u32) -> Arc<Slots> {
         Slots::within(AdaptiveLimit::beginning_with(limit, limit))
@@ -55,7 +55,7 @@ impl Slots {
         Arc::new(Slots { began: Instant::now(), free: Arc::new(Semaphore::new(permits as usize)), state })
     }
 
-    /// Changes the state, then lets as many run as the limit says.
+    /// Changes the state, then adjusts the number of permits to the limit.
     fn update(&self, change: impl FnOnce(&mut State, Duration)) {
         let mut state: MutexGuard<'_, State> = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         change(&mut state, self.began.elapsed());
@@ -72,7 +72,7 @@ impl Slots {
         self.free.available_permits() == 0
     }
 
-    fn look(&self) {
+    fn adapt(&self) {
         let is_full = self.is_full();
         self.update(|state, now| {
             let work = state.work();
@@ -92,27 +92,27 @@ impl Slots {
 
     /// Takes a slot if one is free.
     pub fn try_take(self: &Arc<Self>) -> Option<Slot> {
-        self.look();
+        self.adapt();
         let permit = self.free.clone().try_acquire_owned().ok()?;
         Some(self.slot(permit))
     }
 
-    /// Waits for a slot. They are given in turn.
+    /// Waits for a slot. Waiters are served in arrival order.
     pub async fn take(self: &Arc<Self>) -> Slot {
-        let mut turn = std::pin::pin!(self.free.clone().acquire_owned());
+        let mut acquire = std::pin::pin!(self.free.clone().acquire_owned());
         loop {
             // A slot that is free for a moment does not end a measurement; a pause does.
             if self.is_full() || self.is_idle() {
-                self.look();
+                self.adapt();
             }
-            if let Ok(permit) = tokio::time::timeout(LOOK, &mut turn).await {
+            if let Ok(permit) = tokio::time::timeout(ADAPT_EVERY, &mut acquire).await {
                 return self.slot(permit.expect("the semaphore is never closed"));
             }
         }
     }
 }
 
-/// A place for one transfer, free again when this is dropped.
+/// The permit for one transfer. Dropping it frees the slot.
 #[derive(Debug)]
 pub(crate) struct Slot {
     slots: Arc<Slots>,
@@ -126,8 +126,8 @@ impl Slot {
         self.transfer.acknowledged()
     }
 
-    /// Runs the transfer of `bytes` at its pace, and learns from its end. `is_break` says whether an error is one of the line. After an error
-    /// the slot can be used for another attempt.
+    /// Runs a transfer of `bytes` after the pacing delay, and adapts the limit to the result. `is_break` says whether the network
+    /// caused an error. After an error the slot can be used for another attempt.
     pub async fn run<T, E>(
         &self,
         bytes: u64,
@@ -159,7 +159,7 @@ impl Drop for Slot {
         let permit = self.permit.take();
         self.slots.update(|state, _| {
             state.running.retain(|transfer| !Arc::ptr_eq(transfer, &self.transfer));
-            // A permit that is given back goes straight to the next in turn, whatever the limit is.
+            // The semaphore would hand a released permit straight to the next waiter, even above the limit.
             if let Some(permit) = permit.filter(|_| state.permits > state.limit.get()) {
                 permit.forget();
                 state.permits -= 1;
@@ -195,10 +195,10 @@ mod tests {
         assert!(slots.try_take().is_none(), "the limit is one, and one runs");
         drop(two);
         for expected in 2..=4 {
-            let mut held = vec![];
-            held.extend(std::iter::from_fn(|| slots.try_take()));
-            assert_eq!(held.len(), expected - 1);
-            let last = held.pop().expect("one is always free");
+            let mut taken = vec![];
+            taken.extend(std::iter::from_fn(|| slots.try_take()));
+            assert_eq!(taken.len(), expected - 1);
+            let last = taken.pop().expect("one is always free");
             last.run(9, |()| true, async { Ok::<(), ()>(()) }).await.expect("it succeeds");
         }
     }

@@ -38,7 +38,7 @@ pub struct RegionBucket {
     pub credentials: Option<Credentials>,
 }
 
-/// Finds the keys of buckets that a volume gets while a client runs. They are on the client's machine: no cluster has them (law 31).
+/// Finds the keys of buckets that a volume gets while a client runs. Keys live on the client's machine, never in a cluster (law 31).
 pub trait KeySource: fmt::Debug + Send + Sync {
     /// The keys for the bucket at `url`, which may be one that was replaced; `None` if this machine has none.
     fn keys(&self, url: &BucketUrl) -> Option<Credentials>;
@@ -86,7 +86,7 @@ pub enum FreeSpace {
 /// Configuration of a client.
 #[derive(Clone, Debug)]
 pub struct ClientConfig {
-    /// The certificate and the token that it shows to nodes.
+    /// The certificate and the token that the client presents to nodes.
     pub identity: Identity,
     /// The volume's name; also the prefix of its objects in each bucket.
     pub volume: String,
@@ -111,7 +111,7 @@ pub struct ClientConfig {
     pub cache_size: u64,
     /// The space that the disk cache leaves free on the disk of each directory.
     pub cache_free: FreeSpace,
-    /// Whether the disk cache gets whole blocks that this client writes. It always gets shorter ones.
+    /// Whether the disk cache stores full-size blocks that this client writes. Shorter blocks are always cached.
     pub cache_writes: bool,
     /// Bound of data written and not yet committed, in bytes.
     pub buffer_size: u64,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Tells the recorder what each series of a client means.
+/// Registers the description of each client metric.
 pub fn describe_metrics() {
     describe_counter!("farshore_read_fallback_blocks_total", Unit::Count, "Blocks read from another region's bucket.");
     describe_counter!("farshore_read_absent_blocks_total", Unit::Count, "Reads that failed because no bucket has the block.");
@@ -84,7 +84,7 @@ fn value(counter: &AtomicU64) -> u64 {
 
 impl Counters {
     pub(crate) fn new(region: &str) -> Counters {
-        // A rule sees the first increase of a counter only if the counter was there before.
+        // An alert rule detects the first increase of a counter only if the series already exists.
         counter!("farshore_read_absent_blocks_total", "region" => region.to_owned()).increment(0);
         counter!("farshore_readonly_rejections_total", "region" => region.to_owned()).increment(0);
         Counters { region: region.to_owned(), ..Counters::default() }

@@ -26,13 +26,13 @@ pub enum Invalidation {
 
 #[derive(Debug, Default)]
 struct Queue {
-    waiting: Mutex<VecDeque<Invalidation>>,
+    queued: Mutex<VecDeque<Invalidation>>,
     arrived: Notify,
 }
 
 impl Queue {
     fn lock(&self) -> MutexGuard<'_, VecDeque<Invalidation>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queued.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -75,15 +75,15 @@ impl Subscribers {
     pub fn publish(&self, items: &[Invalidation]) {
         self.lock().retain(|queue| {
             let Some(queue) = queue.upgrade() else { return false };
-            let mut waiting = queue.lock();
-            if items.contains(&Invalidation::Reset) || waiting.len() + items.len() > QUEUE_MAX {
-                waiting.clear();
-                waiting.push_back(Invalidation::Reset);
+            let mut queued = queue.lock();
+            if items.contains(&Invalidation::Reset) || queued.len() + items.len() > QUEUE_MAX {
+                queued.clear();
+                queued.push_back(Invalidation::Reset);
             } else {
-                waiting.extend(items.iter().cloned());
+                queued.extend(items.iter().cloned());
             }
-            assert!(waiting.len() <= QUEUE_MAX, "a subscriber's queue is bounded");
-            drop(waiting);
+            assert!(queued.len() <= QUEUE_MAX, "a subscriber's queue is bounded");
+            drop(queued);
             queue.arrived.notify_one();
             true
         });

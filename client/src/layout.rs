@@ -1,7 +1,7 @@
 //! Finds the blocks that a read of a chunk needs. Pure.
 //!
-//! Later extents of a list overwrite earlier ones. Bytes that no extent covers read as zeros. Where a file was written in small pieces, a
-//! read needs many fragments of few blocks; [`by_block`] groups them, so that each block is read once.
+//! Later extents of a list overwrite earlier ones. Bytes that no extent covers read as zeros. Where a file was built from small
+//! writes, a read needs many fragments of few blocks; [`by_block`] groups them, so that each block is read once.
 
 use farshore_types::{BlockKey, ChunkRange, ExtentView, SliceId};
 use std::ops::Range;
@@ -36,9 +36,9 @@ impl Segment {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Fragment {
     pub block: BlockRef,
-    /// Their offset inside the block.
+    /// Offset inside the block.
     pub inside: u32,
-    /// Their offset in the answer to the read.
+    /// Offset in the answer to the read.
     pub at: u32,
     /// In bytes, at least 1.
     pub length: u32,
@@ -54,7 +54,7 @@ pub(crate) struct BlockRead<'a> {
 }
 
 impl BlockRead<'_> {
-    /// Copies the fragments to their places in `out`. `data` is what the block has in `range`.
+    /// Copies the fragments to their offsets in `out`. `data` holds the block's bytes in `range`.
     pub fn copy(&self, data: &[u8], out: &mut [u8]) {
         for Fragment { inside, at, length, .. } in self.fragments {
             let (from, at, length) = ((inside - self.range.start) as usize, *at as usize, *length as usize);
@@ -63,8 +63,8 @@ impl BlockRead<'_> {
     }
 }
 
-/// Groups the fragments of a read, which must be sorted, by their blocks. A slice has its bytes in the order of the file, so what covers the
-/// fragments of a block is no longer than the read.
+/// Groups the fragments of a read, which must be sorted, by their blocks. A slice stores its bytes in file order, so the range
+/// that covers a block's fragments is no longer than the read.
 pub(crate) fn by_block(fragments: &[Fragment]) -> impl Iterator<Item = BlockRead<'_>> {
     assert!(fragments.is_sorted(), "fragments of one block are neighbours");
     fragments.chunk_by(|one, next| one.block == next.block).map(|fragments| {
@@ -132,7 +132,7 @@ fn take(
     Ok(rest)
 }
 
-/// Splits `low..high` of the chunk at the block boundaries of the slice, which has these bytes from `in_slice` on.
+/// Splits `low..high` of the chunk at the slice's block boundaries. The range starts at offset `in_slice` of the slice.
 fn cut_blocks(
     view: &ExtentView,
     (low, high): (u32, u32),

@@ -15,8 +15,7 @@ const LINKS_MAX: u32 = 40;
 const PAGE: u32 = 1000;
 /// Names that a recursive removal removes at once.
 const REMOVALS_AT_ONCE: usize = 64;
-/// Most nested directories that a recursive removal is in. It moves a deeper one up first, so that its memory has a bound for a
-/// tree of any depth.
+/// Depth limit of a recursive removal. The removal first moves a deeper directory up, so memory stays bounded for any tree.
 const DEPTH_MAX: usize = 64;
 /// How often a directory is listed again because others have put names into it.
 const PASSES_MAX: u32 = 8;
@@ -46,10 +45,10 @@ fn parts(path: &[u8]) -> impl DoubleEndedIterator<Item = Vec<u8>> + '_ {
 
 /// Resolves `path` to an inode. Follows a symbolic link at its end only with `follow`.
 pub async fn resolve(volume: &Volume, path: &[u8], follow: bool) -> Result<Attr, PathError> {
-    let mut waiting: VecDeque<Vec<u8>> = parts(path).collect();
+    let mut remaining: VecDeque<Vec<u8>> = parts(path).collect();
     let mut here = volume.getattr(Ino::ROOT).await.map_err(at(path))?;
     let mut links = 0;
-    while let Some(name) = waiting.pop_front() {
+    while let Some(name) = remaining.pop_front() {
         if here.kind != NodeKind::Directory {
             return Err(refused(path, ErrorKind::NotDirectory));
         }
@@ -59,7 +58,7 @@ pub async fn resolve(volume: &Volume, path: &[u8], follow: bool) -> Result<Attr,
             continue;
         }
         let found = volume.lookup(here.ino, &name).await.map_err(at(path))?;
-        if found.kind != NodeKind::Symlink || (waiting.is_empty() && !follow) {
+        if found.kind != NodeKind::Symlink || (remaining.is_empty() && !follow) {
             here = found;
             continue;
         }
@@ -72,7 +71,7 @@ pub async fn resolve(volume: &Volume, path: &[u8], follow: bool) -> Result<Attr,
             here = volume.getattr(Ino::ROOT).await.map_err(at(path))?;
         }
         for part in parts(&target).rev() {
-            waiting.push_front(part);
+            remaining.push_front(part);
         }
     }
     Ok(here)
@@ -98,19 +97,19 @@ async fn resolve_parent(volume: &Volume, path: &[u8]) -> Result<(Attr, Vec<u8>),
 pub enum Removal {
     /// A name was removed.
     Removed,
-    /// This one could not be. The work on the others goes on.
+    /// A name could not be removed. The removal continues with the other names.
     Left(PathError),
 }
 
-/// Removes a name. With `recursive`, also removes a directory and everything below it, at any depth. An error is about `path`
-/// itself, or about everything, so that the work could not go on.
-pub async fn remove(volume: &Volume, path: &[u8], recursive: bool, tell: impl FnMut(Removal)) -> Result<(), PathError> {
+/// Removes a name. With `recursive`, also removes a directory and everything below it, at any depth. Fails only if the error
+/// concerns `path` itself or the whole volume; other errors go to `report`.
+pub async fn remove(volume: &Volume, path: &[u8], recursive: bool, report: impl FnMut(Removal)) -> Result<(), PathError> {
     let (parent, name) = resolve_parent(volume, path).await?;
     let attr = volume.lookup(parent.ino, &name).await.map_err(at(path))?;
-    let mut removing = Removing { volume, path, levels: vec![], tell };
+    let mut removing = Removing { volume, path, levels: vec![], report };
     if attr.kind != NodeKind::Directory {
         volume.unlink(parent.ino, &name).await.map_err(at(path))?;
-        (removing.tell)(Removal::Removed);
+        (removing.report)(Removal::Removed);
         return Ok(());
     }
     if !recursive {
@@ -130,14 +129,14 @@ struct Level {
     /// The last name that was listed, and whether more follow.
     after: Option<Vec<u8>>,
     more: bool,
-    /// Whether something in it could not be removed.
-    keeps: bool,
+    /// Whether an entry of this directory could not be removed.
+    has_leftovers: bool,
     passes: u32,
 }
 
 impl Level {
     fn new(parent: Ino, name: Vec<u8>, ino: Ino) -> Level {
-        Level { parent, name, ino, directories: vec![], after: None, more: true, keeps: false, passes: 1 }
+        Level { parent, name, ino, directories: vec![], after: None, more: true, has_leftovers: false, passes: 1 }
     }
 }
 
@@ -146,7 +145,7 @@ struct Removing<'a, T> {
     /// The path of the first level.
     path: &'a [u8],
     levels: Vec<Level>,
-    tell: T,
+    report: T,
 }
 
 impl<T: FnMut(Removal)> Removing<'_, T> {
@@ -170,7 +169,7 @@ impl<T: FnMut(Removal)> Removing<'_, T> {
             self.levels.push(Level::new(here, name, ino));
             return Ok(());
         }
-        // No other name is like it, because inode numbers are used once (law 7).
+        // The name is unique, because inode numbers are never reused (law 7).
         let moved = format!(".farshore-rm-{ino}").into_bytes();
         match self.volume.rename(here, &name, top, &moved, RenameMode::Replace).await {
             Ok(()) => self.levels[0].directories.push((moved, ino)),
@@ -203,7 +202,7 @@ impl<T: FnMut(Removal)> Removing<'_, T> {
         let mut removals = stream::iter(removals).buffer_unordered(REMOVALS_AT_ONCE);
         while let Some((name, done)) = removals.next().await {
             match done {
-                Ok(()) => (self.tell)(Removal::Removed),
+                Ok(()) => (self.report)(Removal::Removed),
                 Err(error) => self.failed(Some(&name), error)?,
             }
         }
@@ -213,10 +212,10 @@ impl<T: FnMut(Removal)> Removing<'_, T> {
     /// Removes the current directory, which is empty unless something could not be removed or others have put names into it.
     async fn leave(&mut self) -> Result<(), PathError> {
         let level = self.here();
-        if !level.keeps {
+        if !level.has_leftovers {
             let (parent, name, passes) = (level.parent, level.name.clone(), level.passes);
             match self.volume.rmdir(parent, &name).await {
-                Ok(()) => (self.tell)(Removal::Removed),
+                Ok(()) => (self.report)(Removal::Removed),
                 Err(error) if error.is(ErrorKind::NotEmpty) && passes < PASSES_MAX => {
                     let level = self.here();
                     (level.after, level.more, level.passes) = (None, true, passes + 1);
@@ -225,9 +224,9 @@ impl<T: FnMut(Removal)> Removing<'_, T> {
                 Err(error) => self.failed(None, error)?,
             }
         }
-        let keeps = self.levels.pop().is_some_and(|level| level.keeps);
+        let has_leftovers = self.levels.pop().is_some_and(|level| level.has_leftovers);
         if let Some(above) = self.levels.last_mut() {
-            above.keeps |= keeps;
+            above.has_leftovers |= has_leftovers;
         }
         Ok(())
     }
@@ -236,7 +235,8 @@ impl<T: FnMut(Removal)> Removing<'_, T> {
         self.levels.last_mut().expect("the removal is in a directory until it ends")
     }
 
-    /// Handles the error about the current directory, or about an entry of it. An entry that another program has already removed is no error.
+    /// Handles the error about the current directory, or about an entry of it. An entry that another program has already removed
+    /// is no error.
     fn failed(&mut self, name: Option<&[u8]>, error: FsError) -> Result<(), PathError> {
         if error.is(ErrorKind::NotFound) || error.is(ErrorKind::Stale) {
             return Ok(());
@@ -248,8 +248,8 @@ impl<T: FnMut(Removal)> Removing<'_, T> {
         if general {
             return Err(error);
         }
-        self.here().keeps = true;
-        (self.tell)(Removal::Left(error));
+        self.here().has_leftovers = true;
+        (self.report)(Removal::Left(error));
         Ok(())
     }
 }

@@ -1,13 +1,13 @@
 //! One region's bucket: its identity, whether it answers, and the blocks in it.
 //!
-//! After a request could not reach a bucket, or another bucket was faster than one that was silent, a circuit breaker opens until the bucket has
-//! answered another request. Readers then ask the other buckets first, since a bucket that hangs lets each request wait for long. If no
-//! other has the block, one reader in [`BREAKER_OPEN`] waits for it, and the others share a short probe before they fail.
-//! Meanwhile [`health::watch`](crate::health::watch) asks the bucket whether it is back.
+//! After a request could not reach a bucket, or another bucket was faster than one that was silent, a circuit breaker opens until
+//! the bucket has answered another request. Readers then ask the other buckets first, since a bucket that hangs lets each request
+//! wait for long. If no other bucket has the block, one reader per [`BREAKER_OPEN`] waits for this bucket, and the other readers
+//! share a short probe before they fail. Meanwhile [`health::watch`](crate::health::watch) asks the bucket whether it is back.
 //!
 //! The client identifies a bucket only by its identity object (law 12).
 //!
-//! Uploads take slots, as many as the line to the bucket is worth. Reads do not, because programs wait for them.
+//! Uploads need a slot, and the number of slots adapts to the link to the bucket. Reads need none, because programs wait for them.
 
 use crate::concurrency::{Slot, Slots};
 use crate::counters::Counters;
@@ -29,8 +29,8 @@ const PROBE_WITHIN: Duration = Duration::from_secs(1);
 /// The pause after a failed probe, as a multiple of the time that it took. Reads fail at once during the pause, so a bucket that hangs
 /// does not cost each of them [`PROBE_WITHIN`].
 const PROBE_PAUSE_FACTOR: u32 = 2;
-/// How long a bucket is believed to be the one that its identity object has named.
-const IDENTITY_BELIEVED: Duration = Duration::from_secs(30);
+/// How long the client caches a bucket's identity object.
+const IDENTITY_TTL: Duration = Duration::from_secs(30);
 /// Most uploads to one bucket at once, on a line that is fast and far.
 const UPLOADS_MAX: u32 = 64;
 
@@ -77,7 +77,7 @@ impl Breaker {
 }
 
 /// The time and the result of a read of a bucket's identity object.
-type Said = (Instant, Result<BucketIdentity, Arc<ConnectError>>);
+type IdentityCheck = (Instant, Result<BucketIdentity, Arc<ConnectError>>);
 
 /// One region's bucket.
 #[derive(Debug)]
@@ -90,7 +90,7 @@ pub(crate) struct Site {
     breaker: Breaker,
     /// When readers may probe the bucket again. Locked during their probe.
     next_probe: tokio::sync::Mutex<Option<Instant>>,
-    identity: tokio::sync::Mutex<Option<Said>>,
+    identity: tokio::sync::Mutex<Option<IdentityCheck>>,
     uploads: Arc<Slots>,
     counters: Arc<Counters>,
 }
@@ -103,7 +103,7 @@ pub(crate) enum SiteError {
     Skipped,
     /// The length or checksum differs from metadata (law 16).
     Damaged(String),
-    /// The same request may succeed later although nobody does anything.
+    /// A transient failure: the same request may succeed later.
     Unanswered(String),
     Failed(String),
 }
@@ -116,7 +116,8 @@ impl Site {
         Site { region, bucket, uncounted, volume, breaker, next_probe: Default::default(), identity, uploads, counters }
     }
 
-    /// The name under which this client counts the requests to a region's bucket after another one has replaced it. No region has such a name.
+    /// The name under which this client counts the requests to a region's bucket after another one has replaced it. No region has
+    /// such a name.
     pub fn former_name(region: &str, incarnation: Incarnation) -> String {
         format!("{region}#{}", incarnation.0)
     }
@@ -126,13 +127,13 @@ impl Site {
         Site::new(name, self.uncounted.clone(), &self.volume, self.counters.clone())
     }
 
-    /// The same bucket, on a line that was measured and is worth so many uploads at once.
+    /// The same bucket, with `slots` upload slots from the start.
     #[cfg(test)]
     pub fn with_upload_slots(self, slots: u32) -> Site {
         Site { uploads: Slots::measured(slots), ..self }
     }
 
-    /// The last request failed with this error, so long ago that a reader may ask the bucket again.
+    /// Pretends that the last request failed with `error`, so long ago that a reader may ask the bucket again.
     #[cfg(test)]
     pub fn was_silent_long_ago(&self, error: BucketError) {
         self.breaker.record::<()>(Instant::now() - 2 * BREAKER_OPEN, &Err(error));
@@ -177,23 +178,23 @@ impl Site {
         Ok(result)
     }
 
-    /// Returns the content of the identity object (law 12). Asks the bucket, unless a recent answer is `enough` and the bucket has not failed since.
-    /// Those who wait for an answer share it.
+    /// Returns the content of the identity object (law 12). Asks the bucket, unless a recent answer is `enough` and the bucket
+    /// has not failed since. Concurrent callers share one request.
     pub async fn identity(&self, enough: impl Fn(&BucketIdentity) -> bool) -> Result<BucketIdentity, Arc<ConnectError>> {
         let (asked, is_failing) = (Instant::now(), self.is_failing());
-        let mut said = self.identity.lock().await;
-        if let Some((at, identity)) = &*said {
-            let is_known = !is_failing && asked.duration_since(*at) < IDENTITY_BELIEVED && identity.as_ref().is_ok_and(enough);
+        let mut last_check = self.identity.lock().await;
+        if let Some((at, identity)) = &*last_check {
+            let is_known = !is_failing && asked.duration_since(*at) < IDENTITY_TTL && identity.as_ref().is_ok_and(enough);
             if *at >= asked || is_known {
                 return identity.clone();
             }
         }
         let identity = read_identity(self.bucket.as_ref(), &self.volume).await.map_err(Arc::new);
-        *said = Some((Instant::now(), identity.clone()));
+        *last_check = Some((Instant::now(), identity.clone()));
         identity
     }
 
-    /// Whether the last request to the bucket failed, or its trouble lasts.
+    /// Whether the last request to the bucket failed, or the bucket still counts as failing.
     pub fn is_failing(&self) -> bool {
         self.counters.health.is_failing(&self.region)
     }
@@ -209,12 +210,12 @@ impl Site {
         self.breaker.is_open()
     }
 
-    /// A reader asks the others first.
+    /// Counts a read that tries the other buckets first.
     pub fn skipped(&self) {
         self.counters.breaker_skip();
     }
 
-    /// Records that another bucket was faster, while this one was silent. Returns whether that is new.
+    /// Records that another bucket was faster, while this one was silent. Returns whether this call opened the circuit breaker.
     pub fn fell_silent(&self) -> bool {
         self.breaker.open(Instant::now())
     }
@@ -236,12 +237,12 @@ impl Site {
         !self.is_silent()
     }
 
-    /// Whether a bucket that does not answer will probably do so soon: it has, until lately.
+    /// Whether a silent bucket will probably answer soon, because its silence is still short.
     pub fn is_soon_back(&self) -> bool {
         !self.counters.health.is_long_silent(&self.region)
     }
 
-    /// Waits until one more upload to this bucket may run. Slots are given in turn.
+    /// Waits until one more upload to this bucket may run. Waiters are served in arrival order.
     pub async fn upload_slot(&self) -> Slot {
         self.uploads.take().await
     }

@@ -14,7 +14,7 @@ pub struct Timed {
     pub nanoseconds: u64,
 }
 
-/// Adds up calls of any thread.
+/// Sums calls from all threads.
 #[derive(Debug, Default)]
 pub(crate) struct Timer {
     count: AtomicU64,
@@ -33,7 +33,7 @@ impl Timer {
     }
 }
 
-/// Totals, except for memory and buffer. The copies that the mount makes as a worker are not in those of the buckets.
+/// Totals, except for memory and buffer. The bucket totals exclude the copies that the mount makes as a worker.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct MountStats {
     pub cpu_seconds: f64,
@@ -53,7 +53,7 @@ pub struct MountStats {
 }
 
 impl MountStats {
-    /// All that does not concern the kernel.
+    /// Collects all statistics except those of the kernel's requests.
     pub(crate) fn of(volume: &Volume) -> MountStats {
         let counters = volume.counters();
         MountStats {

@@ -1,11 +1,11 @@
 //! The volume's buckets that this client knows, in the order in which it uses them. The first bucket is written and read first.
 //!
-//! The configuration names the buckets that the volume had when the client started. Later ones come with the volume's record
-//! ([`Stores::follow`]): their addresses are in it, and their keys on this machine (law 31). A bucket that was replaced is read, as long as the
-//! record has it.
+//! The configuration names the buckets that the volume had when the client started. Later buckets come with the volume's record
+//! ([`Stores::follow`]): their addresses are in it, and their keys on this machine (law 31). A bucket that was replaced is read,
+//! as long as the record has it.
 //!
-//! The record also says whose bucket the clients of a region write to first. One that writes has to register that with its session before
-//! (`volume/home.rs`). All others follow at once.
+//! The record also says whose bucket the clients of a region write to first. A writer must register the new bucket with its
+//! session before it switches (`volume/home.rs`). Other clients switch at once.
 
 use crate::backoff;
 use crate::config::{ClientConfig, KeySource, RegionBucket};
@@ -24,29 +24,29 @@ use tokio::sync::Notify;
 /// First and longest delay before the first bucket is asked for its identity again.
 const IDENTITY_FIRST: Duration = Duration::from_millis(50);
 const IDENTITY_MAX: Duration = Duration::from_secs(1);
-/// How long a bucket whose address may be outdated has to tell its identity.
+/// How long a bucket whose address may be outdated may take to return its identity.
 const OUTDATED_WITHIN: Duration = Duration::from_secs(5);
 
 /// The buckets at one moment, the first one first.
 pub(crate) type Sites = Arc<[Arc<Site>]>;
 
 #[derive(Debug)]
-struct Known {
+struct BucketSet {
     sites: Sites,
     /// How often the first bucket has changed.
-    turn: u64,
+    bucket_serial: u64,
     /// The volume's newest record that this client has seen.
     record: Option<Arc<VolumeRecord>>,
-    /// The epoch of the cluster that sent it. A failover may undo revisions, so the rank counts first.
+    /// The rank of the cluster that sent the record. A failover may undo revisions, so the rank counts first.
     rank: Rank,
 }
 
 /// Whose bucket is to be the first one.
 #[derive(Debug)]
 enum Home {
-    /// That to which the volume's record sends the clients of this region.
+    /// The bucket that the volume's record assigns to the clients of this region.
     Of(String),
-    /// That of this region, because the user has named it.
+    /// This region's bucket, which the user has chosen explicitly.
     Only(String),
 }
 
@@ -70,9 +70,9 @@ struct Opener {
 /// All buckets that this client knows.
 #[derive(Debug)]
 pub(crate) struct Stores {
-    known: RwLock<Known>,
+    known: RwLock<BucketSet>,
     home: Home,
-    /// Whether a session knows the first bucket, so that only [`Stores::put_first`] changes it.
+    /// Whether a session has registered the first bucket, so that only [`Stores::put_first`] changes it.
     is_registered: AtomicBool,
     /// Signals a new record.
     pub changed: Notify,
@@ -98,7 +98,7 @@ impl Stores {
         )
     }
 
-    /// The same for a client that has seen this record.
+    /// These stores, after they have received `record`.
     #[cfg(test)]
     pub fn knowing(self, record: VolumeRecord) -> Stores {
         self.known.write().unwrap_or_else(PoisonError::into_inner).follow(record);
@@ -119,7 +119,7 @@ impl Stores {
             failed: BTreeSet::new(),
         };
         Stores {
-            known: Known { sites, turn: 0, record: None, rank: Rank::default() }.into(),
+            known: BucketSet { sites, bucket_serial: 0, record: None, rank: Rank::default() }.into(),
             home,
             is_registered: AtomicBool::new(false),
             changed: Notify::new(),
@@ -154,7 +154,7 @@ impl Stores {
         Ok(Stores::with(sites, counters, config))
     }
 
-    fn known(&self) -> RwLockReadGuard<'_, Known> {
+    fn known(&self) -> RwLockReadGuard<'_, BucketSet> {
         self.known.read().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -163,9 +163,9 @@ impl Stores {
     }
 
     /// The first bucket, and how often it has changed.
-    pub fn first_in_turn(&self) -> (Arc<Site>, u64) {
+    pub fn first_with_serial(&self) -> (Arc<Site>, u64) {
         let known = self.known();
-        (known.sites[0].clone(), known.turn)
+        (known.sites[0].clone(), known.bucket_serial)
     }
 
     /// From now on only [`Stores::put_first`] changes the first bucket, because a session has registered it.
@@ -179,7 +179,8 @@ impl Stores {
         let record = known.record.as_ref()?;
         let region = match &self.home {
             Home::Of(region) => {
-                // Without the keys for that one, the client stays where it is, or else takes any bucket that is written to.
+                // Without keys for the assigned bucket, the client keeps its current bucket if that is active, or else takes any
+                // active one.
                 let open = known.sites.iter().filter_map(|site| record.region(&site.region));
                 let wanted = record.first_bucket_of(region).map(|wanted| wanted.id);
                 open.filter(|open| open.state == RegionState::Active).min_by_key(|open| Some(open.id) != wanted)
@@ -190,20 +191,20 @@ impl Stores {
         Some((known.sites[site].clone(), BucketId { region: region.id, incarnation: region.incarnation }))
     }
 
-    /// Makes a bucket the first one; `turn` is the number of this change.
-    pub fn put_first(&self, first: &Arc<Site>, turn: u64) {
+    /// Makes a bucket the first one; `bucket_serial` is the number of this change.
+    pub fn put_first(&self, first: &Arc<Site>, bucket_serial: u64) {
         let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
         let recorded: BTreeSet<String> =
             known.record.iter().flat_map(|record| recorded(record)).map(|bucket| bucket.name).collect();
         let others = known.sites.iter().filter(|site| site.region != first.region && recorded.contains(&site.region)).cloned();
         known.sites = [first.clone()].into_iter().chain(others).collect();
-        known.turn = turn;
+        known.bucket_serial = bucket_serial;
     }
 
-    /// Takes the first bucket from `main`, over the connections of these stores. Without its keys uploads fail until they are there.
+    /// Switches to the first bucket of `main`, over separate connections. Uploads fail until this machine has that bucket's keys.
     pub async fn follow_first(&self, main: &Stores) {
-        let (first, turn) = main.first_in_turn();
-        if self.known().turn == turn {
+        let (first, bucket_serial) = main.first_with_serial();
+        if self.known().bucket_serial == bucket_serial {
             return;
         }
         let rank = main.known().rank;
@@ -211,7 +212,7 @@ impl Stores {
             self.follow_at(rank, VolumeRecord::clone(&record)).await;
         }
         if let Some(site) = self.of_region(&first.region).filter(|site| site.bucket.url() == first.bucket.url()) {
-            self.put_first(&site, turn);
+            self.put_first(&site, bucket_serial);
         }
     }
 
@@ -226,8 +227,8 @@ impl Stores {
         Reports::new(&self.counters().health, &regions, self.counters().region(), watched)
     }
 
-    /// Takes up the record that a node has sent to a session, if it sent one.
-    pub fn hear(self: &Arc<Self>, rank: Rank, record: &[u8], reports: &mut Reports) {
+    /// Applies the volume's record from a node's message, if the message has one.
+    pub fn on_volume_record(self: &Arc<Self>, rank: Rank, record: &[u8], reports: &mut Reports) {
         let Ok(record) = farshore_wire::decode::<VolumeRecord>(record) else { return };
         reports.follow(&record.regions);
         let stores = self.clone();
@@ -277,8 +278,8 @@ impl Stores {
         self.follow_at(Rank::default(), record).await;
     }
 
-    /// Takes up the buckets that have joined the volume since the last record, and leaves those that are gone. An older record, as that of a
-    /// mirror may be, changes nothing.
+    /// Opens the buckets that have joined the volume since the last record, and drops those that are gone. Ignores an older
+    /// record, which a mirror may send.
     pub async fn follow_at(&self, rank: Rank, record: VolumeRecord) {
         if self.record().is_none() {
             self.leave_outdated(&record).await;
@@ -341,7 +342,7 @@ impl Stores {
         if !self.is_registered.load(Ordering::Acquire)
             && let Some((first, _)) = self.next_first()
         {
-            self.put_first(&first, self.first_in_turn().1 + 1);
+            self.put_first(&first, self.first_with_serial().1 + 1);
         }
     }
 
@@ -371,7 +372,7 @@ pub(crate) fn for_reading(sites: &Sites) -> impl Iterator<Item = (usize, &Arc<Si
     well.into_iter().chain(silent)
 }
 
-impl Known {
+impl BucketSet {
     /// Returns whether the record has changed anything.
     fn take_if_newer(&mut self, rank: Rank, record: VolumeRecord) -> bool {
         let is_news =
@@ -383,7 +384,7 @@ impl Known {
         is_news
     }
 
-    /// Keeps the buckets that the record has. The first one also stays without that: writers still use it.
+    /// Keeps the buckets that the record has. The first bucket always stays, because writers still use it.
     fn follow(&mut self, record: VolumeRecord) {
         let before = self.record.replace(Arc::new(record.clone()));
         let recorded: BTreeSet<String> = recorded(&record).into_iter().map(|bucket| bucket.name).collect();

@@ -128,12 +128,12 @@ mod tests {
 
     #[test]
     fn every_field_reaches_the_kernel() {
-        let told = file_attr(&attr());
-        assert_eq!((told.ino, told.size, told.blocks), (INodeNo(7), 1025, 3));
-        assert_eq!((told.perm, told.nlink, told.uid, told.gid), (0o4755, 3, 1, 2));
-        assert_eq!(told.kind, FileType::RegularFile);
-        assert_eq!(told.atime, UNIX_EPOCH + Duration::new(5, 6));
-        assert_eq!(told.mtime, UNIX_EPOCH - Duration::new(1, 200_000_000));
+        let converted = file_attr(&attr());
+        assert_eq!((converted.ino, converted.size, converted.blocks), (INodeNo(7), 1025, 3));
+        assert_eq!((converted.perm, converted.nlink, converted.uid, converted.gid), (0o4755, 3, 1, 2));
+        assert_eq!(converted.kind, FileType::RegularFile);
+        assert_eq!(converted.atime, UNIX_EPOCH + Duration::new(5, 6));
+        assert_eq!(converted.mtime, UNIX_EPOCH - Duration::new(1, 200_000_000));
         let kinds = [
             (NodeKind::Directory, FileType::Directory),
             (NodeKind::Symlink, FileType::Symlink),

@@ -1,8 +1,7 @@
 //! The thread that made a request, and whether it still wants to wait for the answer.
 //!
-//! The kernel tells a file system when a caller is interrupted, but fuser does not pass that on. So this module looks for signals
-//! that wait for the caller, in `/proc`. A thread that is blocked in a request can neither handle a signal nor be killed before
-//! it gets an answer.
+//! The kernel notifies a file system when a caller is interrupted, but fuser does not pass that on. So this module polls `/proc` for the
+//! caller's pending signals. A thread that is blocked in a request can neither handle a signal nor be killed before it gets an answer.
 //!
 //! Only `/proc/ID/status` is read, and not on a thread that serves requests: the kernel lets readers of `/proc/ID/stat` wait while a
 //! thread of that process is blocked in a request, so that the mount would wait for itself.
@@ -12,20 +11,20 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Most requests are answered before the first look.
-const FIRST_LOOK: Duration = Duration::from_millis(100);
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// Delay before the first check for signals. Most requests are answered sooner.
+const FIRST_CHECK: Duration = Duration::from_millis(100);
+const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// A request without an answer after this time is late.
 pub(super) const LATE_AFTER: Duration = Duration::from_secs(10);
-/// How long a process that ends waits for the data of files that it left open. The kernel drops all signals for it, so nobody could
-/// end it earlier. The mount commits the data later.
+/// How long an exiting process waits for the commit of files that it left open. The kernel drops all signals for such a process, so nobody
+/// could interrupt the wait. The mount commits the data later.
 const EXIT_WITHIN: Duration = Duration::from_secs(2);
 
 /// Signals that do not end a program without a handler: they are ignored, or stop and continue it.
 const NOTICES: [libc::c_int; 8] =
     [libc::SIGCHLD, libc::SIGURG, libc::SIGWINCH, libc::SIGCONT, libc::SIGSTOP, libc::SIGTSTP, libc::SIGTTIN, libc::SIGTTOU];
-/// Signals that ask for an end also if a program has a handler for them. All others are part of its work then, such as those of its
-/// timers: `git` shows its progress with SIGALRM, and must not be told that a slow call has failed.
+/// Signals that interrupt a request even if the program handles them. Other handled signals, such as timers, are part of its normal work:
+/// `git` shows its progress with SIGALRM, and a slow call must not fail because of that.
 const END_SIGNALS: [libc::c_int; 4] = [libc::SIGHUP, libc::SIGINT, libc::SIGQUIT, libc::SIGTERM];
 
 /// Most threads that are remembered as writers of one open file. With more, no process is a bystander.
@@ -72,16 +71,16 @@ impl Caller {
         status.lines().find_map(|line| line.strip_prefix("Tgid:"))?.trim().parse().ok()
     }
 
-    /// Returns when a signal asks the thread to end, or it ends. Calls `late` when the request is late, and keeps what it returns.
+    /// Returns when a signal asks the thread to end, or its process exits. Calls `late` after [`LATE_AFTER`], and keeps the returned guard.
     pub async fn gives_up<T>(self, late: impl FnOnce() -> T) {
         if self.0 == 0 {
             return std::future::pending().await;
         }
-        let (began, mut wait) = (Instant::now(), FIRST_LOOK);
+        let (began, mut wait) = (Instant::now(), FIRST_CHECK);
         let (mut late, mut _is_late) = (Some(late), None);
         loop {
             tokio::time::sleep(wait).await;
-            wait = LOOK_EVERY;
+            wait = CHECK_EVERY;
             if began.elapsed() >= LATE_AFTER
                 && let Some(late) = late.take()
             {
@@ -106,7 +105,7 @@ fn wants_to_go(status: &str, waited: Duration) -> bool {
     if ends { waited >= EXIT_WITHIN } else { is_asked_to_end(status) }
 }
 
-/// Whether a signal waits that ends the thread, or asks it to end. The kernel turns most of those that end a process into SIGKILL.
+/// Whether a pending signal kills the thread, or asks it to end. The kernel turns most fatal signals into SIGKILL.
 fn is_asked_to_end(status: &str) -> bool {
     let mask = |name: &str| {
         let line = status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));

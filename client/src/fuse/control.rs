@@ -31,7 +31,7 @@ const PATH_BYTES_MAX: usize = 1000;
 const COMMAND: u32 = libc::_IOWR::<[u8; MESSAGE_BYTES]>(b'F' as u32, 0xca) as u32;
 /// Asks for [`MountStats`].
 const STATS: u32 = COMMAND + 1;
-/// A report has so many errors, and the one that has ended the work. JSON makes a text twice as long at most, because names are quoted
+/// A report has up to `REPORTED_MAX` errors, plus the failure that ended the job. JSON at most doubles a text, because names are quoted
 /// already. The figures take less than 1 KiB.
 const _: () = assert!((REPORTED_MAX + 1) * 2 * ERROR_BYTES_MAX + (1 << 10) < MESSAGE_BYTES && MESSAGE_BYTES < 1 << 14);
 
@@ -39,12 +39,12 @@ pub(super) fn is_ours(command: u32) -> bool {
     command == COMMAND || command == STATS
 }
 
-/// The commands at work, by the handles of their directories.
+/// The running commands, by the handles of their directories.
 #[derive(Default)]
 pub(super) struct Controls(Mutex<HashMap<u64, CacheWork>>);
 
 impl Controls {
-    /// Ends what was begun with this handle.
+    /// Ends the command that uses this handle.
     pub fn end(&self, handle: FileHandle) {
         lock(&self.0).remove(&handle.0);
     }
@@ -95,7 +95,7 @@ pub enum ControlError {
     Failed { path: PathBuf, source: io::Error },
 }
 
-/// A mount, as its owner's commands reach it. Dropping it ends the work that was begun through it. All calls block.
+/// A command's connection to a mount. Dropping it stops the foreground job that it started. All calls block.
 #[derive(Debug)]
 pub struct MountControl {
     directory: File,
@@ -104,7 +104,7 @@ pub struct MountControl {
 }
 
 impl MountControl {
-    /// The mount that has a path.
+    /// Connects to the mount that contains `path`.
     pub fn of(path: &Path) -> Result<MountControl, ControlError> {
         let failed = |source| ControlError::Path { path: path.to_owned(), source };
         let real = path.canonicalize().map_err(failed)?;
@@ -117,7 +117,7 @@ impl MountControl {
         Ok(MountControl { directory, path: path.to_owned(), device: metadata.dev() })
     }
 
-    /// A path as the mount needs it; `None` if it is in another mount.
+    /// Converts a path into a target of a cache job; `None` if the path is in another mount.
     pub fn target(&self, path: &Path) -> Result<Option<CacheTarget>, ControlError> {
         let metadata: Metadata = path.metadata().map_err(|source| ControlError::Path { path: path.to_owned(), source })?;
         let mut shown = text(path.as_os_str().as_bytes());

@@ -3,8 +3,8 @@
 //! Positions count from 0: `.`, `..`, then the entries in byte order of names. The kernel continues from any position that it was
 //! given before: mostly the next one, a few entries back when a reply did not fit the caller's buffer, or any other after seekdir.
 //!
-//! A position always leads behind the name with which it was given, whatever has changed in the directory since. So the cursor
-//! remembers the names that it has listed, and the whole entries of only the last [`ENTRIES_MAX`]. A jump costs one short query.
+//! A position always resumes after the name that it was returned with, whatever has changed in the directory since. So the cursor remembers
+//! the names that it has listed, but full entries only for the last [`ENTRIES_MAX`]. A seek costs one short query.
 
 use farshore_types::DirEntry;
 use std::collections::VecDeque;
@@ -64,7 +64,7 @@ pub(super) struct Cursor {
     second: u64,
     /// Whether no entry follows the last one in memory.
     is_end: bool,
-    /// In the order of positions: each `every`th.
+    /// The remembered names, sorted by position. Only one position in `every` has its name here.
     marks: Vec<ListedName>,
     every: u64,
     /// The highest position that was given.
@@ -119,7 +119,7 @@ impl Cursor {
 
     /// Adds the entries of a page that was read. `more`: whether entries follow the last one.
     pub fn take(&mut self, wanted: &PageRequest, entries: Vec<DirEntry>, more: bool) {
-        // Positions that lead behind other names stay so: these entries then get new ones.
+        // A position that was returned with another name keeps that meaning, so these entries then get new positions.
         let second = if self.leads_to(wanted.first + 1, &entries) { wanted.first + 1 } else { self.top + 1 };
         if self.entries.is_empty() || wanted.first != self.end() || second != wanted.first + 1 {
             self.entries.clear();
@@ -137,8 +137,8 @@ impl Cursor {
         }
     }
 
-    /// Whether the positions from `next` on lead behind the names of these entries, or were never given. Where names were
-    /// forgotten, nobody knows.
+    /// Whether the positions from `next` on were returned with the names of these entries, or never returned. Assumes so once the cursor
+    /// has forgotten names.
     fn leads_to(&self, next: u64, entries: &[DirEntry]) -> bool {
         let from = self.marks.partition_point(|mark| mark.next < next);
         self.every > 1 || self.marks[from..].iter().zip(entries).all(|(mark, entry)| *mark.name == *entry.name)

@@ -15,7 +15,7 @@ use tokio::sync::Mutex;
 
 /// A reply that takes entries until it is full.
 pub(super) trait Listing: Answer {
-    /// Adds an entry; `next` is the position after it. Returns `true` if the reply had no room for the entry.
+    /// Adds an entry; `next` is the position after it. Returns `true` if the entry did not fit.
     fn add(&mut self, shared: &Shared, entry: &DirEntry, next: u64) -> bool;
     fn send(self);
 }

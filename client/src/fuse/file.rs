@@ -24,7 +24,7 @@ use std::time::Duration;
 /// The user whose writes do not clear set-id bits.
 const ROOT: u32 = 0;
 
-/// How long a program waits that closes a file into which only other living ones have written.
+/// How long close(2) waits for the commit if only other living processes have written to the file.
 const BYSTANDER_WAITS: Duration = Duration::from_millis(100);
 
 /// A file that is open through this mount.
@@ -48,7 +48,7 @@ impl OpenFile {
 const REOPENS_MAX: usize = 4096;
 
 /// Refused opens of removed files that are still open here. The request does not say whether it came by an outdated name, or through
-/// `/proc/PID/fd`. After ESTALE the kernel resolves the path anew, and only the latter leads to the same inode again.
+/// `/proc/PID/fd`. After ESTALE the kernel resolves the path again, and only a `/proc` path leads to the same inode a second time.
 #[derive(Debug, Default)]
 pub(super) struct Reopens(Mutex<VecDeque<(Caller, Ino)>>);
 
@@ -134,7 +134,7 @@ impl Shared {
         };
         let shared = self.clone();
         let done = |reply: ReplyOpen, (number, flags)| reply.opened(number, flags);
-        self.answer_or(request, reply, work, done, move |(number, _)| shared.drop_unheard(number));
+        self.answer_or(request, reply, work, done, move |(number, _)| shared.release_abandoned(number));
     }
 
     pub(super) fn create(
@@ -165,10 +165,10 @@ impl Shared {
             shared.kernel.attributes_sent(&attr);
             reply.created(&KERNEL_TTL, &file_attr(&attr), GENERATION, number, FopenFlags::empty());
         };
-        self.answer_or(request, reply, work, done, |(shared, number, _)| shared.drop_unheard(number));
+        self.answer_or(request, reply, work, done, |(shared, number, _)| shared.release_abandoned(number));
     }
 
-    /// Answers at once if the write buffer has room. Other threads would need a copy of the data.
+    /// Answers on this thread if the data fits into the write buffer, which saves a copy of the data.
     pub(super) fn write(
         self: &Arc<Self>,
         request: &Request,
@@ -205,7 +205,7 @@ impl Shared {
             }
             shared.volume.write(&file.handle, offset, data).await.map_err(errno)
         };
-        // A program that is told of an interrupt may write the same again, so a write that still waits must not happen.
+        // A program that gets EINTR may repeat the write, so an interrupted write that still waits must not happen.
         self.admit(reply, move |shared, reply| async move {
             match shared.wait_for(caller, work).await {
                 Ok(Ok(length)) => reply.written(written(length)),
@@ -246,9 +246,9 @@ impl Shared {
         self.answer(request, reply, work, |reply, ()| reply.ok());
     }
 
-    /// Commits what was written when a descriptor is closed. A program that another one starts closes the descriptors that it
-    /// inherited, and until it has done so the kernel lets everybody wait who lists processes. So it does not wait for long for
-    /// what the other one, which lives, has written. If that is refused, the writer hears of it at its next call.
+    /// Commits written data when a descriptor is closed. A child process closes inherited descriptors during exec, and meanwhile the kernel
+    /// blocks every program that lists processes. So a process waits only [`BYSTANDER_WAITS`] for data that other living processes have
+    /// written. If that commit fails, the writer gets the error at its next call.
     pub(super) fn flush(self: &Arc<Self>, request: &Request, handle: FileHandle, reply: ReplyEmpty) {
         let shared = self.clone();
         let caller = Caller::of(request);
@@ -259,7 +259,7 @@ impl Shared {
             }
             let volume = shared.volume.clone();
             let flush = shared.runtime.spawn(async move { volume.flush_for_writer(&file.handle).await });
-            // The task goes on without anybody who waits for it.
+            // The flush goes on after the timeout.
             let _ = tokio::time::timeout(BYSTANDER_WAITS, flush).await;
             Ok(())
         };
@@ -292,8 +292,8 @@ impl Shared {
         }
     }
 
-    /// Releases a file whose opener has given up before it was open. The kernel does not know it.
-    fn drop_unheard(self: &Arc<Self>, handle: FileHandle) {
+    /// Releases a file whose caller gave up before the open completed. The kernel never got the handle.
+    fn release_abandoned(self: &Arc<Self>, handle: FileHandle) {
         if let Some(file) = self.files.remove(handle.0) {
             self.kernel.close(file.handle.ino());
             let shared = self.clone();

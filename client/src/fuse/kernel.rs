@@ -191,8 +191,8 @@ pub(super) fn write_back(point: &Path) -> io::Result<()> {
     if unsafe { libc::syncfs(directory.as_raw_fd()) } == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
-/// Sets how many KiB the kernel reads ahead of a program in files of this mount that are opened from now on. Its requests are as long. Only root
-/// may do this, and the mount itself cannot ask for more than the kernel's default.
+/// Sets the kernel's readahead, in KiB, for files of this mount that are opened from now on. Readahead requests get this long. Only root
+/// may set it, and the FUSE handshake cannot raise it above the kernel's default.
 pub(super) fn set_readahead(device_minor: u64, kib: u32) -> io::Result<()> {
     std::fs::write(format!("/sys/class/bdi/0:{device_minor}/read_ahead_kb"), kib.to_string())
 }
@@ -214,8 +214,8 @@ pub fn unmount_dir(dir: &Path, force: bool) -> Result<(), UnmountError> {
         return Err(UnmountError::NotOurs { dir: dir.to_owned(), kind: line.kind });
     }
     match unmount(dir, &point, force) {
-        // A mount whose process died has no data left to write. Only a busy one is looked at, because a mount whose cluster is
-        // silent does not answer.
+        // A mount whose process died has no data left to write. Only a busy mount is checked for that, because the check hangs on a mount
+        // whose cluster does not answer.
         Err(UnmountError::Busy { .. }) if !force && is_dead(&point) => unmount(dir, &point, true),
         done => done,
     }

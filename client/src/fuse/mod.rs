@@ -7,9 +7,9 @@
 //! - `subscribe` delivers only invalidations for changes by other clients.
 //!
 //! Rules:
-//! - A thread that reads requests never waits for the network or a disk. It answers reads of what is in memory, and writes for which
-//!   the write buffer has room. For all else it copies borrowed data and spawns the work on tokio with the owned reply ([`read`] has
-//!   one exception). At most [`shared::IN_FLIGHT_MAX`] requests run at a time (law 27).
+//! - A thread that reads requests never waits for the network or a disk. It answers reads of what is in memory, and writes that fit into
+//!   the write buffer. For all else it copies borrowed data and spawns the work on tokio with the owned reply ([`read`] has one
+//!   exception). At most [`shared::IN_FLIGHT_MAX`] requests run at a time (law 27).
 //! - Threads that answer no requests send invalidations to the kernel (law 29); see [`notify`].
 //! - The kernel checks permissions (`default_permissions`) and handles file locks, which are local to the mount. It
 //!   also clears set-id bits on write, chown and truncate: it sends the cleared mode itself, since
@@ -21,10 +21,10 @@
 //! |---|---|
 //! | `mount`, `kernel` | mounting, unmounting, the end |
 //! | `adapter`, `shared` | dispatch of requests; limits, spawning |
-//! | `caller` | who waits for an answer, and gives up when it is interrupted or killed |
+//! | `caller` | the calling thread: detects that it was interrupted or killed |
 //! | `attr` | conversion of attributes |
 //! | `namespace`, `removed` | names: lookup, make, remove, rename, link; inodes that have lost their names |
-//! | `file`, `handles`, `read` | open files; the ways that reads take |
+//! | `file`, `handles`, `read` | open files; the read paths |
 //! | `dir`, `cursor` | open directories |
 //! | `notify` | invalidations |
 //! | `profile` | how many requests of each kind there were, and how long they took |

@@ -227,7 +227,7 @@ impl Mounted {
         self.forwarding.abort();
     }
 
-    /// Commits what gets through. The volume's shutdown stages the rest.
+    /// Commits as much as possible. The volume's shutdown stages the rest.
     async fn commit(&self) {
         if let Err(error) = self.shared.volume.commit_all().await {
             tracing::warn!("not everything could be committed before the unmount: {error}");

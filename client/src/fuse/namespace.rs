@@ -94,8 +94,8 @@ impl Shared {
 
     /// Keeps an inode that another client has removed, with the attributes that the kernel was sent last.
     ///
-    /// When the kernel asks for them, it has no name of the inode any more: [`notify`](super::notify) drops names before attributes. A
-    /// change may still come by such a name, so it does not begin here.
+    /// When the kernel asks for the attributes, it has no name of the inode any more: [`notify`](super::notify) drops names before
+    /// attributes. A setattr may still arrive through such a stale name, so only getattr calls this.
     fn removed_by_others(&self, ino: Ino) -> Option<Attr> {
         let attr = Attr { nlink: 0, ..self.kernel.last_attributes(ino)? };
         self.removed.keep(attr.clone());

@@ -24,7 +24,7 @@ use tokio::sync::{mpsc, oneshot};
 const INODES_MAX: usize = 8192;
 /// Limit of queued names. Beyond it the directory of a name is invalidated instead.
 const ENTRIES_MAX: usize = 8192;
-/// Limit of queued requests to invalidate attributes. Beyond it further opens wait for room.
+/// Limit of queued requests to invalidate attributes. Beyond it further opens wait.
 const ATTRIBUTES_MAX: usize = 1024;
 
 /// The thread's next step.
@@ -80,33 +80,33 @@ impl InvalidationBacklog {
 /// The queue of the thread `farshore-notify`.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
-    waiting: Mutex<InvalidationBacklog>,
+    backlog: Mutex<InvalidationBacklog>,
     arrived: Condvar,
 }
 
 impl Queue {
     /// Never blocks.
     pub fn push(&self, invalidation: Invalidation) {
-        lock(&self.waiting).push(invalidation);
+        lock(&self.backlog).push(invalidation);
         self.arrived.notify_one();
     }
 
     /// Ends the thread. Queued invalidations are discarded.
     pub fn close(&self) {
-        lock(&self.waiting).closed = true;
+        lock(&self.backlog).closed = true;
         self.arrived.notify_one();
     }
 
     fn next(&self) -> Option<Step> {
-        let mut waiting = lock(&self.waiting);
+        let mut backlog = lock(&self.backlog);
         loop {
-            if waiting.closed {
+            if backlog.closed {
                 return None;
             }
-            if let Some(step) = waiting.pop() {
+            if let Some(step) = backlog.pop() {
                 return Some(step);
             }
-            waiting = self.arrived.wait(waiting).unwrap_or_else(PoisonError::into_inner);
+            backlog = self.arrived.wait(backlog).unwrap_or_else(PoisonError::into_inner);
         }
     }
 }
@@ -176,49 +176,49 @@ fn is_gone(error: &io::Error) -> bool {
 mod tests {
     use super::*;
 
-    fn drain(waiting: &mut InvalidationBacklog) -> Vec<Step> {
-        std::iter::from_fn(|| waiting.pop()).collect()
+    fn drain(backlog: &mut InvalidationBacklog) -> Vec<Step> {
+        std::iter::from_fn(|| backlog.pop()).collect()
     }
 
     #[test]
     fn the_same_inode_waits_once() {
-        let mut waiting = InvalidationBacklog::default();
-        waiting.push(Invalidation::Inode(Ino(4)));
-        waiting.push(Invalidation::Entry { parent: Ino(1), name: b"a".to_vec() });
-        waiting.push(Invalidation::Inode(Ino(4)));
-        waiting.push(Invalidation::Slices(Ino(5)));
-        assert_eq!(drain(&mut waiting), [Step::Entry(Ino(1), b"a".to_vec()), Step::Inode(Ino(4))], "pages stay after a merge");
+        let mut backlog = InvalidationBacklog::default();
+        backlog.push(Invalidation::Inode(Ino(4)));
+        backlog.push(Invalidation::Entry { parent: Ino(1), name: b"a".to_vec() });
+        backlog.push(Invalidation::Inode(Ino(4)));
+        backlog.push(Invalidation::Slices(Ino(5)));
+        assert_eq!(drain(&mut backlog), [Step::Entry(Ino(1), b"a".to_vec()), Step::Inode(Ino(4))], "pages stay after a merge");
     }
 
     #[test]
     fn law_27_too_many_names_become_their_directory() {
-        let mut waiting = InvalidationBacklog::default();
+        let mut backlog = InvalidationBacklog::default();
         for n in 0..ENTRIES_MAX + 10 {
-            waiting.push(Invalidation::Entry { parent: Ino(9), name: n.to_string().into_bytes() });
+            backlog.push(Invalidation::Entry { parent: Ino(9), name: n.to_string().into_bytes() });
         }
-        let steps = drain(&mut waiting);
+        let steps = drain(&mut backlog);
         assert_eq!(steps.len(), ENTRIES_MAX + 1);
         assert_eq!(steps.last(), Some(&Step::Inode(Ino(9))));
     }
 
     #[test]
     fn law_27_too_many_inodes_become_a_reset() {
-        let mut waiting = InvalidationBacklog::default();
+        let mut backlog = InvalidationBacklog::default();
         for ino in 0..2 * INODES_MAX as u64 {
-            waiting.push(Invalidation::Inode(Ino(ino)));
+            backlog.push(Invalidation::Inode(Ino(ino)));
         }
-        assert_eq!(drain(&mut waiting), [Step::Reset]);
-        waiting.push(Invalidation::Inode(Ino(1)));
-        assert_eq!(drain(&mut waiting), [Step::Inode(Ino(1))], "after the reset it goes on as before");
+        assert_eq!(drain(&mut backlog), [Step::Reset]);
+        backlog.push(Invalidation::Inode(Ino(1)));
+        assert_eq!(drain(&mut backlog), [Step::Inode(Ino(1))], "after the reset it goes on as before");
     }
 
     #[test]
     fn a_reset_covers_the_inodes_that_wait() {
-        let mut waiting = InvalidationBacklog::default();
-        waiting.push(Invalidation::Inode(Ino(4)));
-        waiting.push(Invalidation::Reset);
-        waiting.push(Invalidation::Inode(Ino(5)));
-        assert_eq!(drain(&mut waiting), [Step::Reset]);
+        let mut backlog = InvalidationBacklog::default();
+        backlog.push(Invalidation::Inode(Ino(4)));
+        backlog.push(Invalidation::Reset);
+        backlog.push(Invalidation::Inode(Ino(5)));
+        assert_eq!(drain(&mut backlog), [Step::Reset]);
     }
 
     #[test]

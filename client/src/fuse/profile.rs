@@ -17,7 +17,7 @@ macro_rules! operations {
 operations!(Lookup Getattr Setattr Readlink Mknod Mkdir Unlink Rmdir Symlink Rename Link Open Create Read Write Flush Release Fsync Opendir Readdir Fsyncdir Statfs Fallocate);
 
 thread_local! {
-    /// Of the request whose handler runs on this thread.
+    /// The timing of the request whose handler runs on this thread.
     static CURRENT: Cell<Option<Timing>> = const { Cell::new(None) };
 }
 

@@ -1,12 +1,11 @@
-//! Reads of open files. The first way that has the data answers:
+//! Reads of open files. A read tries three paths in order:
 //!
 //! 1. The thread that has taken the request, if all that it needs is in memory.
-//! 2. One other thread, which may wait for the disks of the cache. The disk costs a read less than each
-//!    further thread that has to wake up.
+//! 2. One other thread, which may wait for the disks of the cache. The disk access costs less than waking further threads would.
 //! 3. A task, which may wait for buckets and the cluster.
 //!
-//! A disk may hang, with the thread that waits for it. So [`PendingReads`] keeps the reads of the second way, and those that have waited for long go on
-//! the third, where the cache gives the disk up.
+//! A hung disk blocks the thread that reads from it. So [`PendingReads`] tracks the reads on the second path, and [`watch`] moves overdue
+//! ones to the third, where the cache times out on the disk.
 
 use super::caller::Caller;
 use super::file::OpenFile;
@@ -22,13 +21,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
-/// Longest read of the second way, in bytes: as long as the kernel's. Each of its threads keeps a buffer for such a read.
+/// Longest read on the second path, in bytes: the kernel's longest request. Each thread of that path keeps a buffer for such a read.
 const FROM_DISK_MAX: u32 = 1 << 20;
-/// How long a read may wait for a disk on the second way. It leaves that way within twice this time.
+/// How long a read may wait for a disk on the second path. The read moves to the third path within twice this time.
 const DISK_WITHIN: Duration = Duration::from_secs(1);
 
 thread_local! {
-    /// Of a thread that answers reads. It grows to the largest read that the thread has answered.
+    /// The buffer of a thread that answers reads. It grows to the largest read that the thread has answered.
     static BUFFER: RefCell<ReadBuffer> = RefCell::default();
 }
 
@@ -42,7 +41,7 @@ pub(super) struct Read {
     timing: Option<Timing>,
 }
 
-/// Reads that wait for a disk, each with the time of its begin. The thread that takes one out answers it.
+/// Reads that wait for a disk, with their start times. The thread that removes a read must answer it.
 pub(super) struct PendingReads<T> {
     next: AtomicU64,
     reads: Mutex<BTreeMap<u64, (Instant, T)>>,
@@ -98,7 +97,7 @@ impl Shared {
         }
     }
 
-    /// The second way.
+    /// The second path: reads from the disk cache on a blocking thread.
     fn read_from_disk(self: &Arc<Self>, read: Read) {
         let (shared, file, offset, size) = (self.clone(), read.file.clone(), read.offset, read.size);
         let number = self.disk_reads.add(read, Instant::now());
@@ -114,7 +113,7 @@ impl Shared {
         });
     }
 
-    /// The third way.
+    /// The third path: reads in a task, which may wait for buckets and the cluster.
     fn read_anywhere(self: &Arc<Self>, read: Read) {
         let Read { caller, file, offset, size, reply, timing } = read;
         self.admit(reply, move |shared, reply| async move {
@@ -133,7 +132,7 @@ impl Shared {
     }
 }
 
-/// Moves reads from the second way to the third that wait for a disk too long. Ends soon after the mount.
+/// Moves reads that have waited too long for a disk from the second path to the third. Ends soon after the mount.
 pub(super) async fn watch(shared: Weak<Shared>) {
     loop {
         tokio::time::sleep(DISK_WITHIN).await;
@@ -150,16 +149,16 @@ mod tests {
 
     #[test]
     fn law_27_a_read_that_waits_long_for_a_disk_is_answered_by_others_and_only_once() {
-        let (waiting, began) = (PendingReads::default(), Instant::now());
+        let (pending, began) = (PendingReads::default(), Instant::now());
         let numbers = ["hangs", "is answered", "hangs too", "is young"].map(|read| {
             let is_young = u32::from(read == "is young");
-            waiting.add(read, began + is_young * DISK_WITHIN)
+            pending.add(read, began + is_young * DISK_WITHIN)
         });
-        assert_eq!(waiting.take(numbers[1]), Some("is answered"));
-        assert_eq!(waiting.take_older(began + DISK_WITHIN), ["hangs", "hangs too"]);
-        assert_eq!(waiting.take(numbers[0]), None, "the disk's answer comes too late");
-        assert!(waiting.take_older(began + DISK_WITHIN).is_empty());
-        assert_eq!(waiting.take(numbers[3]), Some("is young"));
-        assert!(waiting.take_older(began + 9 * DISK_WITHIN).is_empty());
+        assert_eq!(pending.take(numbers[1]), Some("is answered"));
+        assert_eq!(pending.take_older(began + DISK_WITHIN), ["hangs", "hangs too"]);
+        assert_eq!(pending.take(numbers[0]), None, "the disk's answer comes too late");
+        assert!(pending.take_older(began + DISK_WITHIN).is_empty());
+        assert_eq!(pending.take(numbers[3]), Some("is young"));
+        assert!(pending.take_older(began + 9 * DISK_WITHIN).is_empty());
     }
 }

@@ -1,11 +1,11 @@
 //! Inodes without a name that the kernel still uses: a working directory that was removed, a pipe, a file that was opened with `O_PATH`.
 //!
-//! The cluster keeps an unlinked inode only for those who hold it open for reading or writing, and is not told of other uses. So the
-//! mount keeps the attributes with which an inode lost its last name, until the kernel forgets the inode. If another client has removed it,
-//! they are those that the kernel knew last.
+//! The cluster keeps an unlinked inode only while a client has it open for reading or writing, and does not know of other uses. So the
+//! mount keeps the attributes that an inode had when it lost its last name, until the kernel forgets the inode. If another client has
+//! removed the inode, the mount keeps the attributes that it last sent to the kernel.
 //!
-//! Nothing else can be asked of it: a removed directory is empty, and nothing is created in it. The kernel itself knows that if this mount
-//! has removed the directory, and otherwise the cluster does.
+//! Attributes are enough: a removed directory is empty, and nothing can be created in it. The kernel enforces that if this mount has
+//! removed the directory, and otherwise the cluster does.
 
 use super::handles::lock;
 use crate::SetAttr;
@@ -20,7 +20,7 @@ const REMOVED_MAX: usize = 1 << 14;
 pub(super) struct Removed(Mutex<BTreeMap<Ino, Attr>>);
 
 impl Removed {
-    /// Keeps an inode. Must be called before the kernel hears that it was removed, since the kernel may forget it right after that.
+    /// Keeps an inode. Must be called before the removal is answered, since the kernel may forget the inode right after that.
     pub fn keep(&self, attr: Attr) {
         let mut removed = lock(&self.0);
         removed.insert(attr.ino, attr);

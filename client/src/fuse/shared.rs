@@ -1,6 +1,6 @@
 //! The state that the requests of one mount share, and the limits under which they run (law 27).
 //!
-//! At most [`IN_FLIGHT_MAX`] requests run and [`WAITING_MAX`] more wait. Further ones fail with ENOMEM. The kernel
+//! At most [`IN_FLIGHT_MAX`] requests run and [`QUEUED_MAX`] more wait. Further ones fail with ENOMEM. The kernel
 //! sends one request for each blocked thread and a bounded number of background requests, so the queue is short in
 //! practice.
 //!
@@ -34,7 +34,7 @@ use tokio::sync::{Semaphore, watch};
 /// Requests that run at a time.
 pub(super) const IN_FLIGHT_MAX: usize = 1024;
 /// Requests that wait until they may run. Further ones fail with ENOMEM.
-const WAITING_MAX: usize = 65_536;
+const QUEUED_MAX: usize = 65_536;
 
 /// The state that all requests of one mount share.
 pub(super) struct Shared {
@@ -52,7 +52,7 @@ pub(super) struct Shared {
     pub attributes: OnceLock<Attributes>,
     closing: watch::Sender<bool>,
     permits: Semaphore,
-    waiting: AtomicUsize,
+    admitted: AtomicUsize,
     /// Requests that have waited for [`LATE_AFTER`].
     late: AtomicUsize,
 }
@@ -108,7 +108,7 @@ answers!(
 pub(super) fn errno(error: FsError) -> Errno {
     let number = error.errno();
     if error.kind == FsErrorKind::Unreadable {
-        // Logged where it was found, once for many attempts.
+        // The read path has logged this error already, with a rate limit.
         return Errno::EIO;
     }
     if matches!(number, libc::EIO | libc::ESHUTDOWN) {
@@ -118,8 +118,8 @@ pub(super) fn errno(error: FsError) -> Errno {
     Errno::from_i32(number)
 }
 
-/// Converts the error of an operation on names. A directory that another client has removed has none, as on a local disk. ESTALE
-/// would let `rm -r` fail.
+/// Converts the error of an operation on names. A directory that another client has removed gives ENOENT, as on a local disk. ESTALE would
+/// make `rm -r` fail.
 pub(super) fn errno_of_names(error: FsError) -> Errno {
     if error.is(ErrorKind::Stale) { Errno::ENOENT } else { errno(error) }
 }
@@ -140,7 +140,7 @@ impl Shared {
             attributes: OnceLock::new(),
             closing: watch::Sender::new(false),
             permits: Semaphore::new(IN_FLIGHT_MAX),
-            waiting: AtomicUsize::new(0),
+            admitted: AtomicUsize::new(0),
             late: AtomicUsize::new(0),
         })
     }
@@ -164,14 +164,14 @@ impl Shared {
         self.answer_or(request, reply, work, done, drop);
     }
 
-    /// As [`Shared::answer`]. `unheard` gets the result of work that was done after its caller had given up.
+    /// As [`Shared::answer`]. `abandoned` gets the result of work that was done after its caller had given up.
     pub fn answer_or<R, T>(
         self: &Arc<Self>,
         request: &Request,
         reply: R,
         work: impl Future<Output = Result<T, Errno>> + Send + 'static,
         done: impl FnOnce(R, T) + Send + 'static,
-        unheard: impl FnOnce(T) + Send + 'static,
+        abandoned: impl FnOnce(T) + Send + 'static,
     ) where
         R: Answer,
         T: Send + 'static,
@@ -185,7 +185,7 @@ impl Shared {
                 Err(errno) => {
                     reply.fail(errno);
                     if let Ok(value) = work.await {
-                        unheard(value);
+                        abandoned(value);
                     }
                 }
             }
@@ -197,15 +197,15 @@ impl Shared {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        if self.waiting.fetch_add(1, Ordering::Relaxed) >= WAITING_MAX + IN_FLIGHT_MAX {
-            self.waiting.fetch_sub(1, Ordering::Relaxed);
+        if self.admitted.fetch_add(1, Ordering::Relaxed) >= QUEUED_MAX + IN_FLIGHT_MAX {
+            self.admitted.fetch_sub(1, Ordering::Relaxed);
             return reply.fail(Errno::ENOMEM);
         }
         let (shared, timing) = (self.clone(), Timing::keep());
         self.runtime.spawn(async move {
             run(shared.clone(), reply).await;
             drop(timing);
-            shared.waiting.fetch_sub(1, Ordering::Relaxed);
+            shared.admitted.fetch_sub(1, Ordering::Relaxed);
         });
     }
 

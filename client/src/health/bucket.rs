@@ -109,7 +109,7 @@ impl Bucket for ObservedBucket {
     }
 
     async fn lifecycle_rules(&self) -> Result<Option<Vec<LifecycleRule>>, BucketError> {
-        // Keys that may not read the rules say nothing about the bucket's health.
+        // Not counted: keys may lack the right to read the rules, which says nothing about the bucket's health.
         self.bucket.lifecycle_rules().await
     }
 

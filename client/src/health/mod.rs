@@ -18,14 +18,14 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::watch::Sender;
 
-/// A bucket counts as down when every request or every write has failed for this long, and an upload as waiting. A single failure
-/// is everyday.
+/// A bucket counts as down when every request or every write has failed for this long. An upload counts as waiting after the same time. A
+/// single failure is normal.
 const DOWN_AFTER: Duration = Duration::from_secs(2);
-/// A refused write says something about the bucket for this long. A client with something to write tries again sooner.
+/// How long a refused write counts against the bucket. A client with data to write retries sooner.
 const REFUSED_FOR: Duration = Duration::from_secs(10);
-/// How long the trouble of a bucket is short. Readers wait for a bucket that only then fails, if no other has their data.
-pub(crate) const SHORT_TROUBLE: Duration = Duration::from_secs(30);
-/// Lost blocks that are remembered for the sessions' next renewals. Of more, the oldest are forgotten.
+/// Longest outage of a bucket that readers wait out, if no other bucket has their data.
+pub(crate) const SHORT_OUTAGE: Duration = Duration::from_secs(30);
+/// Most lost blocks that are kept for the sessions' next renewals. At the limit the oldest is dropped.
 const LOST_MAX: usize = 256;
 
 /// Why a bucket without the volume's identity object cannot be used: it was emptied or replaced.
@@ -54,7 +54,7 @@ struct Refused {
 struct Tally {
     answered: u64,
     failed: u64,
-    /// Why the last request failed that did.
+    /// The reason of the most recent failure.
     reason: &'static str,
     last_asked: Option<Instant>,
     last_answered: Option<Instant>,
@@ -62,10 +62,10 @@ struct Tally {
     failing_since: Option<Instant>,
     refused: Option<Refused>,
     emptied: bool,
-    /// Whether the clusters were last told that the bucket is down.
+    /// Whether the last state reported to the clusters was "down".
     reported_down: Option<bool>,
-    /// Requests that had failed when the bucket last came back. They say nothing about it any more.
-    over: u64,
+    /// The value of `failed` when the bucket last recovered. Reports leave these failures out.
+    failed_at_recovery: u64,
 }
 
 impl Tally {
@@ -98,18 +98,18 @@ impl Tally {
         }
         let reported = self.reported_down.replace(down);
         if reported == Some(true) && !down {
-            self.over = self.failed;
+            self.failed_at_recovery = self.failed;
         }
         reported != Some(down)
     }
 
-    /// Whether it has answered nothing for long, or ever.
+    /// Whether the bucket has never answered, or has failed for [`SHORT_OUTAGE`].
     fn is_long_silent(&self, now: Instant) -> bool {
-        self.last_answered.is_none() || self.failing_since.is_some_and(|since| now.duration_since(since) >= SHORT_TROUBLE)
+        self.last_answered.is_none() || self.failing_since.is_some_and(|since| now.duration_since(since) >= SHORT_OUTAGE)
     }
 
-    /// A small request that began then has ended after a long silence. If the last request failed, the bucket has failed since then, or
-    /// since its last answer if that came later. Returns whether it is down, and the clusters do not know it.
+    /// Records that a probe which started at `began` has ended after a long silence. If the last request failed, backdates the outage to
+    /// `began`, or to the bucket's last answer if that came later. Returns whether the bucket is down and not yet reported as down.
     fn silent_since(&mut self, began: Instant, now: Instant) -> bool {
         let silent = self.last_answered.map_or(began, |at| at.max(began));
         let Some(since) = &mut self.failing_since else { return false };
@@ -148,138 +148,138 @@ struct HealthStats {
     lost: VecDeque<(BlockKey, Loss)>,
     lost_ever: u64,
     /// A description of the problems on the client's machine, for people; empty if there are none.
-    trouble: String,
+    problem: String,
     /// Regions whose buckets the client cannot open.
     lacking: Vec<String>,
 }
 
 impl HealthStats {
-    fn trouble(&self) -> String {
+    fn problems(&self) -> String {
         let lacking = self.lacking.join(", ");
         let lacking = (!lacking.is_empty()).then(|| format!("no keys for the bucket of {lacking}: it copies nothing there"));
-        lacking.into_iter().chain(Some(self.trouble.clone()).filter(|text| !text.is_empty())).collect::<Vec<_>>().join("; ")
+        lacking.into_iter().chain(Some(self.problem.clone()).filter(|text| !text.is_empty())).collect::<Vec<_>>().join("; ")
     }
 }
 
 /// One client's health observations. All its sessions report them.
 #[derive(Debug, Default)]
 pub(crate) struct Health {
-    seen: Mutex<HealthStats>,
-    /// Counts what the clusters should hear of at once.
+    stats: Mutex<HealthStats>,
+    /// Counts the changes that sessions should report without waiting for their next renewal.
     news: Sender<u64>,
     /// Another part of this client, whose sessions are with other clusters.
     other: OnceLock<Arc<Health>>,
 }
 
 impl Health {
-    fn seen(&self) -> MutexGuard<'_, HealthStats> {
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
+    fn stats(&self) -> MutexGuard<'_, HealthStats> {
+        self.stats.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// From now on the sessions of `other` report lost blocks as well. Each cluster looks after its own region's bucket only, and a
-    /// mount has a session with one of them.
-    pub fn tell_losses_to(&self, other: &Arc<Health>) {
+    /// Makes the sessions of `other` report this client's lost blocks too. Each cluster repairs only its own region's bucket, and a mount
+    /// has a session with only one cluster.
+    pub fn forward_losses_to(&self, other: &Arc<Health>) {
         assert!(self.other.set(other.clone()).is_ok(), "a mount has one worker");
     }
 
-    fn tell_soon(&self) {
+    fn report_soon(&self) {
         self.news.send_modify(|news| *news += 1);
     }
 
     /// Counts a request to the bucket of `region`.
     pub fn request(&self, region: &str, purpose: Purpose, failure: Option<&'static str>) {
-        let mut seen = self.seen();
-        if !seen.buckets.contains_key(region) {
-            seen.buckets.insert(region.to_owned(), Tally::default());
+        let mut stats = self.stats();
+        if !stats.buckets.contains_key(region) {
+            stats.buckets.insert(region.to_owned(), Tally::default());
         }
-        let tally = seen.buckets.get_mut(region).expect("it was inserted above");
+        let tally = stats.buckets.get_mut(region).expect("it was inserted above");
         let changed = tally.count(Instant::now(), purpose, failure);
-        drop(seen);
+        drop(stats);
         if changed {
-            self.tell_soon();
+            self.report_soon();
         }
     }
 
-    /// A question to the bucket of `region` has ended that began then. If it failed, the time of its silence counts.
+    /// Records the end of a slow probe that started at `began`. If the probe failed, its duration counts as part of the outage.
     fn asked_since(&self, region: &str, began: Instant) {
-        let changed = self.seen().buckets.get_mut(region).is_some_and(|tally| tally.silent_since(began, Instant::now()));
+        let changed = self.stats().buckets.get_mut(region).is_some_and(|tally| tally.silent_since(began, Instant::now()));
         if changed {
-            self.tell_soon();
+            self.report_soon();
         }
     }
 
-    /// Whether the last request to the bucket of `region` failed, or the clusters take it for down.
+    /// Whether the last request to the bucket of `region` failed, or the bucket is emptied or reported as down.
     pub fn is_failing(&self, region: &str) -> bool {
         let fails = |tally: &Tally| tally.failing_since.is_some() || tally.emptied || tally.reported_down == Some(true);
-        self.seen().buckets.get(region).is_some_and(fails)
+        self.stats().buckets.get(region).is_some_and(fails)
     }
 
-    /// Whether the bucket of `region` has answered nothing for [`SHORT_TROUBLE`], or has never answered this client.
+    /// Whether the bucket of `region` has answered nothing for [`SHORT_OUTAGE`], or has never answered this client.
     pub fn is_long_silent(&self, region: &str) -> bool {
-        self.seen().buckets.get(region).is_some_and(|tally| tally.is_long_silent(Instant::now()))
+        self.stats().buckets.get(region).is_some_and(|tally| tally.is_long_silent(Instant::now()))
     }
 
     /// Counts an upload that has failed and is repeated, until the guard is dropped.
     pub fn write_waits(self: &Arc<Self>) -> WaitingWrite {
-        let mut seen = self.seen();
-        seen.writes_ever += 1;
-        let number = seen.writes_ever;
-        seen.waiting_writes.insert(number, Instant::now());
+        let mut stats = self.stats();
+        stats.writes_ever += 1;
+        let number = stats.writes_ever;
+        stats.waiting_writes.insert(number, Instant::now());
         WaitingWrite { number, health: self.clone() }
     }
 
     /// Time since the first failure of the oldest upload that is still repeated.
     pub fn write_failing_for(&self) -> Option<Duration> {
-        self.seen().waiting_writes.values().next().map(Instant::elapsed)
+        self.stats().waiting_writes.values().next().map(Instant::elapsed)
     }
 
     /// Counts an upload of written data that was given up.
     pub fn write_failed(&self) {
-        self.seen().failed_writes += 1;
-        self.tell_soon();
+        self.stats().failed_writes += 1;
+        self.report_soon();
     }
 
-    /// Says what is wrong on the client's machine; empty if nothing is.
-    pub fn trouble(&self, text: String) {
-        self.seen().trouble = text;
-        self.tell_soon();
+    /// Sets the description of the problems on the client's machine; empty if there are none.
+    pub fn set_problem(&self, text: String) {
+        self.stats().problem = text;
+        self.report_soon();
     }
 
-    /// Says which regions' buckets the client cannot open.
+    /// Sets the regions whose buckets the client cannot open.
     pub fn lacks(&self, regions: Vec<String>) {
-        let changed = regions != std::mem::replace(&mut self.seen().lacking, regions.clone());
+        let changed = regions != std::mem::replace(&mut self.stats().lacking, regions.clone());
         if changed {
-            self.tell_soon();
+            self.report_soon();
         }
     }
 
     /// Counts a read that failed because no bucket has the block.
     pub fn read_failed(&self, block: BlockKey) {
-        self.seen().absent_reads += 1;
+        self.stats().absent_reads += 1;
         self.absent(block);
     }
 
-    /// Notes a block that no bucket has.
+    /// Records a block that no bucket has.
     pub fn absent(&self, block: BlockKey) {
         self.lost((block, Loss::Absent));
     }
 
-    /// Notes a block that is damaged in a bucket. Each cluster that hears of it looks at its own bucket.
+    /// Records a block that is damaged in a bucket. Each cluster that gets the report checks its own bucket.
     pub fn damaged(&self, block: BlockKey) {
         self.lost((block, Loss::Damaged));
     }
 
     fn lost(&self, lost: (BlockKey, Loss)) {
-        let mut seen = self.seen();
+        let mut stats = self.stats();
         // A block that is found lost again is reported again, because the last report may not have arrived.
-        seen.lost.retain(|known| *known != lost);
-        seen.lost.push_back(lost);
-        seen.lost_ever += 1;
-        if seen.lost.len() > LOST_MAX {
-            seen.lost.pop_front();
+        stats.lost.retain(|known| *known != lost);
+        stats.lost.push_back(lost);
+        stats.lost_ever += 1;
+        if stats.lost.len() > LOST_MAX {
+            stats.lost.pop_front();
         }
-        drop(seen);
-        self.tell_soon();
+        drop(stats);
+        self.report_soon();
         if let Some(other) = self.other.get() {
             other.lost(lost);
         }
@@ -295,7 +295,7 @@ pub(crate) struct WaitingWrite {
 
 impl Drop for WaitingWrite {
     fn drop(&mut self) {
-        self.health.seen().waiting_writes.remove(&self.number);
+        self.health.stats().waiting_writes.remove(&self.number);
     }
 }
 
@@ -316,7 +316,7 @@ mod tests {
         assert!(tally.count(at(12), Purpose::Read, Some("unreachable")) && tally.is_down(at(12)));
         assert!(!tally.count(at(20), Purpose::Read, Some("unreachable")), "the clusters know it already");
         assert!(tally.count(at(21), Purpose::Read, None) && !tally.is_down(at(30)));
-        assert_eq!((tally.answered, tally.failed, tally.over, tally.reason), (3, 5, 5, "unreachable"));
+        assert_eq!((tally.answered, tally.failed, tally.failed_at_recovery, tally.reason), (3, 5, 5, "unreachable"));
     }
 
     #[test]
@@ -342,9 +342,9 @@ mod tests {
         tally.count(now, Purpose::Read, Some("unreachable"));
         assert!(tally.is_long_silent(now), "nobody knows whether it ever answers");
         tally.count(now, Purpose::Read, None);
-        assert!(!tally.is_long_silent(now + 2 * SHORT_TROUBLE), "nobody has asked it since");
-        tally.count(now + SHORT_TROUBLE, Purpose::Read, Some("unreachable"));
-        assert!(!tally.is_long_silent(now + SHORT_TROUBLE) && tally.is_long_silent(now + 2 * SHORT_TROUBLE));
+        assert!(!tally.is_long_silent(now + 2 * SHORT_OUTAGE), "nobody has asked it since");
+        tally.count(now + SHORT_OUTAGE, Purpose::Read, Some("unreachable"));
+        assert!(!tally.is_long_silent(now + SHORT_OUTAGE) && tally.is_long_silent(now + 2 * SHORT_OUTAGE));
     }
 
     #[test]

@@ -33,8 +33,8 @@ impl Totals {
 impl Health {
     /// Counts a request to the bucket of `region`, with its time and the bytes that it has moved.
     pub fn operation(&self, region: &str, operation: &'static str, (took, bytes): (Duration, u64), failure: Option<&str>) {
-        let mut seen = self.seen();
-        let totals = seen.operations.entry(region.to_owned()).or_default().entry(operation).or_default();
+        let mut stats = self.stats();
+        let totals = stats.operations.entry(region.to_owned()).or_default().entry(operation).or_default();
         totals.durations[duration_class(took)] += 1;
         totals.bytes += bytes;
         match failure {
@@ -46,6 +46,6 @@ impl Health {
 
     /// The bytes that one operation has moved, in all buckets.
     pub fn bytes_of(&self, operation: &str) -> u64 {
-        self.seen().operations.values().filter_map(|all| all.get(operation)).map(|totals| totals.bytes).sum()
+        self.stats().operations.values().filter_map(|all| all.get(operation)).map(|totals| totals.bytes).sum()
     }
 }

@@ -11,12 +11,12 @@ use std::time::{Duration, Instant};
 
 /// Longest pause between two rounds. Each is drawn from half to all of it, so that clients do not ask at the same time.
 const ROUND: Duration = Duration::from_secs(5);
-/// A bucket that answers is asked once in so many rounds; one that fails, in each.
-const WELL_EVERY: u64 = 3;
-/// How long a bucket may take to answer. Never so long over a network, where a request ends when its connection is silent. A directory on a
-/// disk that hangs has no connection.
+/// A healthy bucket is probed once in this many rounds. A failing bucket is probed in every round.
+const HEALTHY_EVERY: u64 = 3;
+/// Time limit of a probe. It matters only for a directory on a hung disk: a request over a network ends sooner, when its connection is
+/// silent.
 const ANSWER_MAX: Duration = Duration::from_secs(30);
-/// A question that has waited for so long in vain says more than a single failure. It is longer than connecting may take.
+/// A probe that fails after this long counts as an outage, not as a single failure. This is longer than connecting may take.
 const SILENCE_MIN: Duration = Duration::from_secs(8);
 
 /// Which buckets are asked.
@@ -36,7 +36,7 @@ async fn run(stores: Weak<Stores>, identity: String, watched: Watched) {
     for round in 0u64.. {
         let Some(stores) = stores.upgrade() else { return };
         let health = &stores.counters().health;
-        let all = watched == Watched::All && round.is_multiple_of(WELL_EVERY);
+        let all = watched == Watched::All && round.is_multiple_of(HEALTHY_EVERY);
         stores.open_lacking().await;
         let sites = stores.in_order();
         let due = sites.iter().filter(|site| all || health.is_failing(&site.region));
@@ -46,12 +46,12 @@ async fn run(stores: Weak<Stores>, identity: String, watched: Watched) {
     }
 }
 
-/// The bucket counts the request, unless it takes too long.
+/// Probes one bucket. `ObservedBucket` counts the request, unless it times out here.
 async fn ask(site: &Site, identity: &str, health: &Health) {
     let (began, transfer) = (Instant::now(), Transfer::new(None));
     let asked = transfer.run(site.probe(identity));
     if tokio::time::timeout(ANSWER_MAX, asked).await.is_err() {
-        // It waited for a limit of this client, and says nothing about the bucket.
+        // The probe waited for a limit of this client, so the timeout says nothing about the bucket.
         if transfer.is_held() {
             return;
         }

@@ -14,7 +14,7 @@ const NEWS_EVERY: Duration = Duration::from_secs(1);
 /// A bucket that was not asked for this long is not reported.
 const KNOWN_MAX: Duration = Duration::from_secs(30);
 
-/// The totals that the cluster has been told.
+/// The totals that were already reported to the cluster.
 #[derive(Clone, Debug, Default)]
 struct ReportedTotals {
     /// Answered and failed requests, by the region of the bucket.
@@ -29,7 +29,7 @@ struct ReportedTotals {
 pub(crate) struct Reports {
     health: Arc<Health>,
     /// Where the client is: the region's name and number.
-    place: String,
+    region_name: String,
     region: u32,
     /// All regions, by number and name.
     regions: Vec<(u32, String)>,
@@ -40,35 +40,36 @@ pub(crate) struct Reports {
 }
 
 impl Reports {
-    /// Reports of a client in `region`. Requests before now are not reported. A client that does not watch all buckets reports
-    /// only failures: its idle knowledge is old, and its other part has newer.
+    /// Starts the reports of a client in `region`, without earlier requests. A client that does not watch all buckets reports only
+    /// failures, because another part of the client watches them all and has newer results.
     pub fn new(health: &Arc<Health>, regions: &[RegionRecord], region: &str, watched: Watched) -> Reports {
-        let seen = health.seen();
+        let stats = health.stats();
         let requests = regions.iter().filter_map(|region| {
-            let tally = seen.buckets.get(&region.name)?;
+            let tally = stats.buckets.get(&region.name)?;
             Some((u32::from(region.id.0), (tally.answered, tally.failed)))
         });
         let reported = ReportedTotals {
             requests: requests.collect(),
-            operations: seen.operations.clone(),
-            failed_writes: seen.failed_writes,
-            absent_reads: seen.absent_reads,
+            operations: stats.operations.clone(),
+            failed_writes: stats.failed_writes,
+            absent_reads: stats.absent_reads,
             // Lost blocks are reported all the same, because earlier sessions may not have done it.
             lost_ever: 0,
         };
-        drop(seen);
+        drop(stats);
         let renewed = tokio::time::Instant::now();
-        let (place, news) = (region.to_owned(), health.news.subscribe());
-        let mut reports = Reports { health: health.clone(), place, region: 0, regions: vec![], watched, reported, news, renewed };
+        let (region_name, news) = (region.to_owned(), health.news.subscribe());
+        let mut reports =
+            Reports { health: health.clone(), region_name, region: 0, regions: vec![], watched, reported, news, renewed };
         reports.follow(regions);
         reports
     }
 
-    /// The volume has these regions now.
+    /// Updates the list of the volume's regions.
     pub fn follow(&mut self, regions: &[RegionRecord]) {
         let there = regions.iter().filter(|region| region.is_there());
         self.regions = there.map(|region| (u32::from(region.id.0), region.name.clone())).collect();
-        self.region = self.regions.iter().find(|(_, name)| *name == self.place).map_or(0, |(id, _)| *id);
+        self.region = self.regions.iter().find(|(_, name)| *name == self.region_name).map_or(0, |(id, _)| *id);
     }
 
     /// Number of the region that the client is in.
@@ -81,14 +82,14 @@ impl Reports {
         let span = std::mem::replace(&mut self.renewed, tokio::time::Instant::now()).elapsed();
         self.news.mark_unchanged();
         let now = Instant::now();
-        let seen = self.health.seen();
+        let stats = self.health.stats();
         let (mut buckets, mut operations) = (vec![], vec![]);
         for (id, name) in &self.regions {
-            for (operation, totals) in seen.operations.get(name).into_iter().flatten() {
+            for (operation, totals) in stats.operations.get(name).into_iter().flatten() {
                 let reported = self.reported.operations.entry(name.clone()).or_default().insert(operation, *totals);
                 operations.extend(totals.since(&reported.unwrap_or_default(), *id, operation));
             }
-            let Some(tally) = seen.buckets.get(name) else { continue };
+            let Some(tally) = stats.buckets.get(name) else { continue };
             let reported = self.reported.requests.insert(*id, (tally.answered, tally.failed)).unwrap_or_default();
             let report = report(*id, tally, reported, now);
             buckets.extend(report.filter(|report| self.watched == Watched::All || report.failed > 0 || report.down));
@@ -96,23 +97,24 @@ impl Reports {
         let renew = v1::Renew {
             buckets,
             region: self.region,
-            waiting_writes: seen.waiting_writes.values().filter(|since| now.duration_since(**since) >= DOWN_AFTER).count() as u64,
-            failed_writes: seen.failed_writes - self.reported.failed_writes,
-            absent_reads: seen.absent_reads - self.reported.absent_reads,
-            absent: lost_since(&seen, self.reported.lost_ever, Loss::Absent),
-            damaged: lost_since(&seen, self.reported.lost_ever, Loss::Damaged),
-            trouble: seen.trouble(),
+            waiting_writes: stats.waiting_writes.values().filter(|since| now.duration_since(**since) >= DOWN_AFTER).count()
+                as u64,
+            failed_writes: stats.failed_writes - self.reported.failed_writes,
+            absent_reads: stats.absent_reads - self.reported.absent_reads,
+            absent: lost_since(&stats, self.reported.lost_ever, Loss::Absent),
+            damaged: lost_since(&stats, self.reported.lost_ever, Loss::Damaged),
+            trouble: stats.problems(),
             operations,
             span_ms: span.as_millis() as u64,
             wants_answer: false,
         };
-        self.reported.failed_writes = seen.failed_writes;
-        self.reported.absent_reads = seen.absent_reads;
-        self.reported.lost_ever = seen.lost_ever;
+        self.reported.failed_writes = stats.failed_writes;
+        self.reported.absent_reads = stats.absent_reads;
+        self.reported.lost_ever = stats.lost_ever;
         renew
     }
 
-    /// Waits for something that the cluster should hear of before the next regular renewal.
+    /// Waits for a change that should be reported before the next regular renewal.
     pub async fn changed(&mut self) {
         tokio::time::sleep_until(self.renewed + NEWS_EVERY).await;
         self.news.changed().await.expect("`health` holds the sender");
@@ -121,7 +123,7 @@ impl Reports {
 
 fn report(region: u32, tally: &Tally, reported: (u64, u64), now: Instant) -> Option<v1::BucketReport> {
     tally.last_asked.filter(|asked| now.duration_since(*asked) <= KNOWN_MAX)?;
-    let (answered, failed) = (tally.answered - reported.0, tally.failed - reported.1.max(tally.over));
+    let (answered, failed) = (tally.answered - reported.0, tally.failed - reported.1.max(tally.failed_at_recovery));
     let down = tally.is_down(now);
     Some(v1::BucketReport {
         region,
@@ -133,10 +135,10 @@ fn report(region: u32, tally: &Tally, reported: (u64, u64), now: Instant) -> Opt
     })
 }
 
-/// The remembered blocks that were lost in this way, and were found so after the first `reported` ones.
-fn lost_since(seen: &HealthStats, reported: u64, how: Loss) -> Vec<v1::Block> {
-    let new = (seen.lost_ever - reported).min(seen.lost.len() as u64) as usize;
-    let blocks = seen.lost.iter().skip(seen.lost.len() - new).filter(|(_, loss)| *loss == how);
+/// The remembered blocks with this kind of loss, except the first `reported` losses ever found.
+fn lost_since(stats: &HealthStats, reported: u64, how: Loss) -> Vec<v1::Block> {
+    let new = (stats.lost_ever - reported).min(stats.lost.len() as u64) as usize;
+    let blocks = stats.lost.iter().skip(stats.lost.len() - new).filter(|(_, loss)| *loss == how);
     blocks.map(|(block, _)| v1::Block { slice: block.slice.0, index: block.index, size: block.size }).collect()
 }
 
@@ -160,16 +162,16 @@ mod tests {
         health.request("two", Purpose::Read, None);
         health.request("two", Purpose::Read, Some("denied"));
         let waits = health.write_waits();
-        health.seen().waiting_writes.insert(0, Instant::now() - DOWN_AFTER);
+        health.stats().waiting_writes.insert(0, Instant::now() - DOWN_AFTER);
         health.write_failed();
         let first = reports.renewal();
         let [two] = first.buckets.as_slice() else { panic!("{first:?}") };
         assert_eq!((first.region, two.region, two.answered, two.failed), (5, 5, 1, 1));
         assert_eq!((two.reason.as_str(), two.down, first.waiting_writes, first.failed_writes), ("denied", false, 1, 1));
-        assert_eq!(health.seen().waiting_writes.len(), 2, "the other has only begun to wait");
+        assert_eq!(health.stats().waiting_writes.len(), 2, "the other has only begun to wait");
         drop(waits);
-        health.seen().waiting_writes.remove(&0).unwrap();
-        health.trouble("the disk fails".to_owned());
+        health.stats().waiting_writes.remove(&0).unwrap();
+        health.set_problem("the disk fails".to_owned());
         let second = reports.renewal();
         assert_eq!((first.trouble.as_str(), second.trouble.as_str()), ("", "the disk fails"));
         let [two] = second.buckets.as_slice() else { panic!("a bucket is reported also without new requests: {second:?}") };
@@ -195,7 +197,7 @@ mod tests {
     #[tokio::test]
     async fn a_workers_sessions_report_the_blocks_that_its_mount_finds_lost() {
         let (mount, worker) = (Arc::new(Health::default()), Arc::new(Health::default()));
-        mount.tell_losses_to(&worker);
+        mount.forward_losses_to(&worker);
         let mut of_worker = Reports::new(&worker, &regions(), "one", Watched::All);
         mount.damaged(BlockKey { slice: SliceId(9), index: 2, size: 5 });
         mount.read_failed(BlockKey { slice: SliceId(9), index: 3, size: 5 });

@@ -1,19 +1,20 @@
-//! Tells sequential readers from random ones, and decides how far to read ahead of the former. Pure.
+//! Detects sequential readers, and decides how far to read ahead of them. Pure.
 //!
-//! A read that starts about where the last one ended doubles the window, up to [`WINDOW_BLOCKS_MAX`]. Any other read closes it. How near is near
-//! depends on the length of the read: the kernel reads ahead in long requests, and short ones come from programs that may jump about.
+//! A read that starts near the end of the last one doubles the window, up to [`WINDOW_BLOCKS_MAX`]. Any other read closes the window. The
+//! allowed distance depends on the read's length: the kernel reads ahead in long requests, while short ones come from programs that may
+//! seek.
 
 /// Largest window, in blocks.
 const WINDOW_BLOCKS_MAX: u64 = 8;
 /// Largest window in bytes, unless a single block is larger.
 const WINDOW_BYTES_MAX: u64 = 32 << 20;
-/// Blocks that are still on their way widen the window by up to so many bytes, because a far line holds more than it.
+/// Blocks in flight widen the window by up to this many bytes, because a link with high latency needs a larger window.
 const IN_FLIGHT_BYTES_MAX: u64 = 64 << 20;
-/// A shorter read goes on only exactly where the last one ended.
+/// A shorter read is sequential only if it starts exactly where the last one ended.
 const SHORT: u64 = 64 << 10;
 /// A read of this length is one of several that the kernel has sent at once, and they arrive in any order.
 const LONG: u64 = 128 << 10;
-/// How far from the end of the last read a long one may go on, and one that is neither long nor short.
+/// Largest distance from the end of the last read at which a long read, and a medium one, is still sequential.
 const NEAR_LONG: u64 = 4 << 20;
 const NEAR: u64 = 1 << 20;
 
@@ -35,7 +36,7 @@ pub(crate) struct Readahead {
 }
 
 impl Readahead {
-    /// How the file is read, if this is the next read.
+    /// Classifies the next read, without recording it.
     pub fn access(&self, offset: u64, length: u64) -> Access {
         let near = match length {
             ..SHORT => 0,
@@ -62,7 +63,7 @@ impl Readahead {
         }
         let from = self.expected.max(self.ahead);
         let to = self.expected + self.window;
-        // Readahead fetches whole blocks, so it waits until the window has room for one.
+        // Readahead fetches whole blocks, so it waits until another block fits into the window.
         if self.window == 0 || to < from + block_size.min(self.window) {
             return from..from;
         }

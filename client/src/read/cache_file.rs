@@ -10,8 +10,8 @@
 //! | 4 | CRC-32C of the block |
 //! | 4 each | CRC-32C of each of its parts ([`farshore_objects::parts`]) |
 //!
-//! An open compares the footer with metadata: the checksums of the parts must make that of the block (laws 16, 26). After that every read
-//! verifies the parts that it touches, and no others.
+//! An open compares the footer with metadata: the checksums of the parts must combine to the block's checksum (laws 16, 26). After that
+//! every read verifies only the parts that it touches.
 
 use crate::layout::BlockRef;
 use farshore_objects::parts::{PartSums, part_bytes};
@@ -55,11 +55,11 @@ pub(super) fn write(file: &mut File, block: &BlockRef, data: &[u8]) -> io::Resul
     file.write_all(&footer(&block.key, block.crc32c, &parts))
 }
 
-/// Removes the file of a block. Its room is free at once, also if clients have the file open: they verify what they read.
+/// Unlinks and truncates a block's file, which frees its space even if clients have it open. That is safe, since they verify reads.
 pub(super) fn remove(path: &Path) -> io::Result<()> {
     let file = OpenOptions::new().write(true).open(path);
     std::fs::remove_file(path)?;
-    // If this fails, the room is free when the last client has closed the file.
+    // If this fails, the space is freed when the last client closes the file.
     let _ = file.and_then(|file| file.set_len(0));
     Ok(())
 }
@@ -130,7 +130,7 @@ impl CacheFile {
         let now = SystemTime::now();
         let last = self.file.metadata().and_then(|metadata| metadata.accessed());
         if last.is_ok_and(|last| now.duration_since(last).is_ok_and(|ago| ago >= USED_EVERY)) {
-            // A disk that is read-only keeps the time.
+            // This fails on a read-only disk, which does no harm.
             let _ = self.file.set_times(FileTimes::new().set_accessed(now));
         }
     }
@@ -155,7 +155,7 @@ fn is_removed(file: &File) -> bool {
     file.metadata().is_ok_and(|metadata| metadata.nlink() == 0)
 }
 
-/// The error of a read. A file that was removed is empty ([`remove`]), and only seems damaged.
+/// Returns `NotFound` in place of `error` if the file was removed: [`remove`] truncates it, so it only seems damaged.
 fn unless_removed(file: &File, error: io::Error) -> io::Error {
     if is_removed(file) { ErrorKind::NotFound.into() } else { error }
 }

@@ -4,7 +4,7 @@
 //! Each block has one file ([`cache_file`](super::cache_file)), which is written under a temporary name and renamed. The cache calls no
 //! fsync, since a block that is lost in a crash can be fetched again.
 //!
-//! This module writes and removes files. `reading` reads them. All calls block, except that `reading` has one for pages in memory.
+//! This module writes and removes files, and `reading` reads them. All calls block, except reads that use only the page cache.
 
 mod reading;
 
@@ -22,7 +22,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Directories that the blocks of a volume are spread over.
 pub(super) const FAN_OUT: usize = 256;
-/// How the names of files begin that are not complete yet.
+/// Name prefix of files that are still being written.
 pub(super) const UNFINISHED: &str = ".new-";
 
 /// The number of the directory that has a block's file, below [`FAN_OUT`].
@@ -45,7 +45,7 @@ pub(crate) struct DiskCache {
 }
 
 impl DiskCache {
-    /// The blocks below `root`, which exists. `open` has those files that are open.
+    /// Uses the blocks below `root`, which must exist. `open` caches their open files.
     pub fn new(root: PathBuf, open: Arc<OpenFiles>, counters: Arc<Counters>) -> DiskCache {
         DiskCache { root, temporary: AtomicU64::new(rand::random()), open, counters }
     }
@@ -61,7 +61,7 @@ impl DiskCache {
     pub fn store(&self, block: &BlockRef, data: &[u8]) -> io::Result<()> {
         let path = self.path(&block.key);
         let directory = path.parent().expect("a block's path has a directory");
-        // Makes no directory above: when the disk is gone, its mount point lies on another one, which must not be filled.
+        // Creates no parent directories: after an unmount they would lie on the disk of the mount point, which must not be filled.
         match fs::create_dir(directory) {
             Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(error),
             _ => {}

@@ -6,10 +6,11 @@
 //!
 //! Concurrent readers of a missing block, or of a part, cost one remote GET: they all wait for the same task.
 //!
-//! Reading ahead waits for a slot, and is given up if its reader has left. A read that a program waits for takes none. Blocks that
-//! come from buckets take room in memory (`room`).
+//! Readahead waits for a slot, and is dropped if its reader has left. A read that a program waits for needs no slot. Blocks that come from
+//! buckets count against a memory budget (`budget`).
 
 mod ahead;
+mod budget;
 mod cache;
 mod cache_file;
 mod disk;
@@ -17,7 +18,6 @@ mod parts;
 mod remote;
 mod reported;
 mod retry;
-mod room;
 #[cfg(test)]
 pub(crate) mod tests;
 mod warm;
@@ -34,13 +34,13 @@ use crate::counters::Counters;
 use crate::layout::BlockRef;
 use crate::session::Session;
 use crate::stores::Stores;
+use budget::MemoryBudget;
 use bytes::Bytes;
 use futures::FutureExt;
 use parts::Parts;
 use quick_cache::sync::DefaultLifecycle;
 use quick_cache::{DefaultHashBuilder, OptionsBuilder, Weighter};
 use remote::{Fetch, Remote};
-use room::MemoryBudget;
 use std::collections::HashMap;
 use std::ops::Range;
 use std::path::Path;
@@ -51,14 +51,14 @@ use tokio::sync::Semaphore;
 const MEMORY_BYTES: u64 = 128 << 20;
 /// Estimated number of blocks in memory, which sizes the cache's tables.
 const MEMORY_BLOCKS: usize = 256;
-/// Share of the memory for blocks that were read. The rest keeps those that were read ahead until their reader comes.
+/// Share of the memory for blocks that were read. The rest keeps readahead blocks until their reader needs them.
 const MEMORY_FOR_USED: f64 = 0.25;
-/// Most concurrent fetches for readahead, on a line that is worth it.
+/// Most concurrent fetches for readahead. The adaptive limit gets this high only if throughput gains from it.
 const AHEAD_MAX: u32 = 24;
 /// Most blocks that wait for one of those fetches. Further ones are not read ahead.
 const QUEUED_MAX: usize = 256;
-/// Most blocks at a time that are looked for in the disk cache to be read ahead. Further ones are not read ahead.
-const LOOKED_FOR_MAX: usize = 64;
+/// Most concurrent disk cache lookups for readahead. Further blocks are not read ahead.
+const DISK_LOOKUPS_MAX: usize = 64;
 
 /// Why a block cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -66,7 +66,7 @@ pub(crate) enum BlockError {
     /// Every bucket answered, and none has the block.
     #[error("no bucket has it")]
     Absent,
-    /// A bucket that may have the block does not answer now, and did until lately. It is worth being asked again.
+    /// A bucket that may have the block has stopped answering only recently, so a retry may succeed.
     #[error("{0}")]
     Unanswered(String),
     /// At least one bucket has not answered for long, or returned an error or a damaged block.
@@ -75,7 +75,7 @@ pub(crate) enum BlockError {
 }
 
 impl BlockError {
-    /// Whether a bucket or the line to it may have failed. A line that has is worth fewer requests at once.
+    /// Whether a bucket or its network link may have failed. Such an error lowers the concurrency limit.
     fn is_break(&self) -> bool {
         *self != BlockError::Absent
     }
@@ -90,14 +90,14 @@ impl<K> Weighter<K, Bytes> for ByLength {
     }
 }
 
-type Memory = quick_cache::sync::Cache<BlockRef, Bytes, ByLength>;
+type BlockMemory = quick_cache::sync::Cache<BlockRef, Bytes, ByLength>;
 
-/// The blocks in memory. One shard, because blocks are large: several would evict blocks while others have room.
-fn memory() -> Memory {
+/// Builds the memory cache. It has one shard, because blocks are large: one shard would evict while others have free space.
+fn memory() -> BlockMemory {
     let mut options = OptionsBuilder::new();
     options.shards(1).hot_allocation(MEMORY_FOR_USED).estimated_items_capacity(MEMORY_BLOCKS).weight_capacity(MEMORY_BYTES);
     let options = options.build().expect("both capacities are set");
-    Memory::with_options(options, ByLength, DefaultHashBuilder::default(), DefaultLifecycle::default())
+    BlockMemory::with_options(options, ByLength, DefaultHashBuilder::default(), DefaultLifecycle::default())
 }
 
 /// Bytes that were found in a cache.
@@ -110,16 +110,16 @@ pub(crate) enum CacheHit {
 /// Reads blocks through the caches.
 pub(crate) struct Blocks {
     remote: Arc<Remote>,
-    memory: Memory,
+    memory: BlockMemory,
     parts: Arc<Parts>,
     disk: Option<Arc<BlockCache>>,
     running: Mutex<HashMap<BlockRef, Fetch<Bytes>>>,
     ahead: Arc<Slots>,
-    /// Places for blocks that are looked for in the disk cache.
-    looked_for: Arc<Semaphore>,
-    /// Places for blocks that wait to be fetched ahead.
+    /// Permits for readahead's lookups in the disk cache.
+    disk_lookups: Arc<Semaphore>,
+    /// Permits for blocks that wait for a readahead slot.
     queued: Semaphore,
-    room: MemoryBudget,
+    budget: MemoryBudget,
 }
 
 impl Blocks {
@@ -131,9 +131,10 @@ impl Blocks {
     ) -> Arc<Blocks> {
         let remote = Arc::new(Remote::new(stores, session, counters));
         let (parts, ahead) = (Parts::new(remote.clone()), Slots::new(AHEAD_MAX));
-        let (running, room, looked_for) = (Mutex::default(), MemoryBudget::default(), Arc::new(Semaphore::new(LOOKED_FOR_MAX)));
+        let (running, budget, disk_lookups) =
+            (Mutex::default(), MemoryBudget::default(), Arc::new(Semaphore::new(DISK_LOOKUPS_MAX)));
         let queued = Semaphore::new(QUEUED_MAX);
-        Arc::new(Blocks { remote, memory: memory(), parts, disk, running, ahead, looked_for, queued, room })
+        Arc::new(Blocks { remote, memory: memory(), parts, disk, running, ahead, disk_lookups, queued, budget })
     }
 
     /// Reads bytes of a block.
@@ -151,7 +152,7 @@ impl Blocks {
             && Parts::suit(&block, &range)
             && let Some(data) = self.parts.read(&block, &range).await?
         {
-            if self.parts.want_whole(&block, self.disk.as_ref().is_some_and(|disk| disk.has_room(&block.key))) {
+            if self.parts.want_whole(&block, self.disk.as_ref().is_some_and(|disk| disk.has_space(&block.key))) {
                 self.fetch_ahead(block);
             }
             return Ok(data);
@@ -164,32 +165,31 @@ impl Blocks {
         self.read(block, 0..block.key.size, Access::Sequential).await
     }
 
-    /// Reads bytes of a block that are in memory or in the disk cache. Waits for nothing else than a disk, and only if `pages` allows it. May use
-    /// `buffer`.
+    /// Reads bytes of a block from memory or the disk cache. Waits only for a disk, and only if `pages` allows it. May use `buffer`.
     pub fn read_cached(&self, block: &BlockRef, range: &Range<u32>, buffer: &mut Vec<u8>, pages: Pages) -> Option<CacheHit> {
         let whole = self.memory.get(block).map(|data| data.slice(range.start as usize..range.end as usize));
-        if let Some(data) = whole.or_else(|| self.parts.held(block, range)) {
+        if let Some(data) = whole.or_else(|| self.parts.cached(block, range)) {
             return Some(CacheHit::InMemory(data));
         }
         self.disk.as_ref()?.read_into(block, range, buffer, pages).map(CacheHit::InBuffer)
     }
 
-    /// Reads a block into memory before a reader asks for it: from the disk cache, or from a bucket when the line has room. Never waits.
-    /// `begin` then returns what is kept while the block is on its way, or `None` if it is not wanted any more.
+    /// Reads a block into memory before a reader asks for it: from the disk cache, or from a bucket once a slot is free. Never waits. With
+    /// the slot, calls `begin`, which returns a guard to keep during the fetch, or `None` if the block is no longer wanted.
     pub fn read_ahead(self: &Arc<Self>, block: BlockRef, begin: impl FnOnce() -> Option<Arc<()>> + Send + 'static) {
         if self.memory.get(&block).is_some() {
             return;
         }
-        let Ok(place) = self.looked_for.clone().try_acquire_owned() else { return };
+        let Ok(permit) = self.disk_lookups.clone().try_acquire_owned() else { return };
         let this = self.clone();
         tokio::spawn(async move {
-            // Only the disk knows what it has.
+            // The disk cache has no index, so only a disk access shows whether it has the block.
             if let Some(disk) = &this.disk
                 && disk.read_ahead(block).await
             {
                 return;
             }
-            drop(place);
+            drop(permit);
             let Ok(_queued) = this.queued.try_acquire() else { return };
             let slot = this.ahead.take().await;
             if let Some(_in_flight) = begin() {
@@ -199,7 +199,7 @@ impl Blocks {
         });
     }
 
-    /// Fetches a whole block for a later read. Does nothing if as many such fetches run as the line is worth.
+    /// Fetches a whole block for a later read. Does nothing if no readahead slot is free.
     fn fetch_ahead(self: &Arc<Self>, block: BlockRef) {
         if let Some(slot) = self.ahead.try_take() {
             // The fetch runs by itself. A later read of the block reports its error.
@@ -214,8 +214,7 @@ impl Blocks {
         }
     }
 
-    /// Removes cached blocks from the disk that `path` is on, to make room for data that cannot be fetched again. Returns the removed
-    /// bytes.
+    /// Evicts cached blocks from the disk that `path` is on, to free space for data that cannot be fetched again. Returns the freed bytes.
     pub async fn free_disk(&self, path: &Path, bytes: u64) -> u64 {
         match &self.disk {
             Some(disk) => disk.free(path, bytes).await,
@@ -241,7 +240,7 @@ impl Blocks {
     }
 
     async fn fetch(&self, block: &BlockRef, slot: Option<Slot>) -> Result<Bytes, BlockError> {
-        let room = self.room.take(block.key.size).await;
+        let permit = self.budget.take(block.key.size).await;
         let remote = self.remote.block(block);
         let data = match slot {
             Some(slot) => slot.run(u64::from(block.key.size), BlockError::is_break, remote).await?,
@@ -252,6 +251,6 @@ impl Blocks {
         }
         self.memory.insert(*block, data.clone());
         self.parts.fetched_whole(block);
-        Ok(room.hold(data))
+        Ok(permit.hold(data))
     }
 }

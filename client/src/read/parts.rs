@@ -18,8 +18,8 @@ const MEMORY_BYTES: u64 = 32 << 20;
 const MEMORY_PARTS: usize = 1024;
 /// Most blocks whose fetched parts are counted. At the limit all counts are forgotten.
 const COUNTED_MAX: usize = 1 << 16;
-/// So many parts make a block worth being fetched whole, as long as the disk cache has room.
-const PARTS_WITH_ROOM: u64 = 4;
+/// Fetched parts after which the whole block is fetched, if the disk cache has free space.
+const PARTS_BEFORE_WHOLE: u64 = 4;
 
 /// A part, by its block and its number there.
 type Part = (BlockRef, u32);
@@ -55,10 +55,10 @@ pub(super) struct Parts {
     state: Mutex<State>,
 }
 
-/// Whether a block of `size` bytes is worth being fetched whole after `fetched` bytes of its parts. Without room in the disk cache it
-/// replaces other blocks, so its reader must have needed half of it. Then all that is fetched is at most three times what was needed.
-fn is_worth_whole(fetched: u64, size: u64, has_room: bool) -> bool {
-    let enough = if has_room { PARTS_WITH_ROOM * part_bytes(size) } else { size / 2 };
+/// Whether to fetch a whole block of `size` bytes after `fetched` bytes of its parts. In a full disk cache the block evicts others, so its
+/// reader must have needed half of it. The client then fetches at most three times what was needed.
+fn is_worth_whole(fetched: u64, size: u64, has_space: bool) -> bool {
+    let enough = if has_space { PARTS_BEFORE_WHOLE * part_bytes(size) } else { size / 2 };
     fetched >= enough.min(size / 2)
 }
 
@@ -78,14 +78,14 @@ impl Parts {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether parts are the way to read this range, not the whole block: it is less than half of a block with several parts.
+    /// Whether to read this range by parts: the block has several parts, and the range is less than half of the block.
     pub fn suit(block: &BlockRef, range: &Range<u32>) -> bool {
         let size = block.key.size;
         u64::from(size) > part_bytes(size.into()) && range.end - range.start < size / 2
     }
 
     /// The range, if it lies in a part that is in memory.
-    pub fn held(&self, block: &BlockRef, range: &Range<u32>) -> Option<Bytes> {
+    pub fn cached(&self, block: &BlockRef, range: &Range<u32>) -> Option<Bytes> {
         let parts = touched(block, range);
         let data = (parts.len() == 1).then(|| self.memory.get(&(*block, parts.start)))??;
         Some(data.slice(within(block, parts.start, range)))
@@ -113,12 +113,12 @@ impl Parts {
     }
 
     /// Whether the block is worth being fetched whole now.
-    pub fn want_whole(&self, block: &BlockRef, has_room: bool) -> bool {
+    pub fn want_whole(&self, block: &BlockRef, has_space: bool) -> bool {
         let fetched = self.state().fetched.get(block).copied().unwrap_or(0);
-        is_worth_whole(fetched, block.key.size.into(), has_room)
+        is_worth_whole(fetched, block.key.size.into(), has_space)
     }
 
-    /// Begins to count anew, since the whole block was fetched.
+    /// Resets the block's count of fetched bytes, since the whole block was fetched.
     pub fn fetched_whole(&self, block: &BlockRef) {
         self.state().fetched.remove(block);
     }
@@ -128,7 +128,7 @@ impl Parts {
         touched(block, &(0..block.key.size)).for_each(|part| drop(self.memory.remove(&(*block, part))));
     }
 
-    /// Finds each of the parts, and starts to fetch those that nobody has or fetches.
+    /// Finds a source for each part. Starts fetches for parts that are neither in memory nor in flight.
     fn sources(self: &Arc<Self>, block: &BlockRef, parts: Range<u32>) -> Vec<Source> {
         let mut state = self.state();
         let mut sources: Vec<Source> = Vec::with_capacity(parts.len());
@@ -136,8 +136,8 @@ impl Parts {
             let next = parts.start + sources.len() as u32;
             let find = |part: u32| {
                 // A fetch puts its parts into memory before it leaves `running`, for which it needs the lock.
-                let held = self.memory.get(&(*block, part)).map(Source::Memory);
-                held.or_else(|| state.running.get(&(*block, part)).cloned().map(Source::Bucket))
+                let cached = self.memory.get(&(*block, part)).map(Source::Memory);
+                cached.or_else(|| state.running.get(&(*block, part)).cloned().map(Source::Bucket))
             };
             match find(next) {
                 Some(source) => sources.push(source),

@@ -21,10 +21,10 @@ use std::time::{Duration, Instant};
 /// How long a bucket may be silent before the next one is asked too.
 const SILENT_AFTER: Duration = Duration::from_secs(1);
 
-/// A fetch that runs as a task of its own. All who need its result wait for it, and it goes on if nobody does.
+/// A fetch that runs as its own task. Any number of readers can await it, and it goes on without them.
 pub(super) type Fetch<T> = Shared<BoxFuture<'static, Result<T, BlockError>>>;
 
-/// Starts a fetch. Calls `ended` with its result, also after a panic, so that nothing counts as being fetched for ever.
+/// Starts a fetch. Calls `ended` with the result, also after a panic, so that no block stays marked as in flight.
 pub(super) fn start<T: Clone + Send + Sync + 'static>(
     fetch: impl Future<Output = Result<T, BlockError>> + Send + 'static,
     ended: impl FnOnce(&Result<T, BlockError>) + Send + 'static,
@@ -45,7 +45,7 @@ pub(super) fn start<T: Clone + Send + Sync + 'static>(
 pub(super) struct Wanted {
     /// Their bytes. The range begins and ends where parts do.
     pub bytes: Range<u64>,
-    /// Whether they are the first ones of their block. Only then the block counts as one that was read from another region.
+    /// Whether these are the first parts fetched of their block. Only the first fetch counts the block as read from another region.
     pub first: bool,
 }
 
@@ -113,7 +113,7 @@ impl Remote {
             };
             match answer {
                 Ok(data) => {
-                    silent.iter().take_while(|of| **of != position).for_each(|of| leave_alone(&known[*of], block));
+                    silent.iter().take_while(|of| **of != position).for_each(|of| demote(&known[*of], block));
                     if position > 0 {
                         let bytes = data.as_ref().map_or(0, |data| data.len() as u64);
                         let is_new = data.is_some() && parts.is_none_or(|wanted| wanted.first);
@@ -123,14 +123,14 @@ impl Remote {
                 }
                 Err(error) => {
                     silent.retain(|of| *of != position);
-                    self.note(&mut missed, (position, &known[position]), block, error);
+                    self.record_miss(&mut missed, (position, &known[position]), block, error);
                 }
             }
         }
     }
 
-    /// Notes why a bucket has not given a block.
-    fn note(&self, missed: &mut Missed, (position, site): (usize, &Arc<Site>), block: &BlockRef, error: SiteError) {
+    /// Records why a bucket did not return a block.
+    fn record_miss(&self, missed: &mut Missed, (position, site): (usize, &Arc<Site>), block: &BlockRef, error: SiteError) {
         let why = match error {
             SiteError::Absent => {
                 missed.first_lacks_it |= position == 0;
@@ -157,7 +157,7 @@ impl Remote {
         missed.failures.push(format!("{}: {why}", site.region));
     }
 
-    /// Counts what was read from another region than the first. The cluster copies a block first that the region's bucket lacks.
+    /// Counts a read from another region than the first. If the first bucket lacks the block, asks the cluster to copy it with priority.
     fn read_elsewhere(&self, block: &BlockRef, region: &str, bytes: u64, is_new: bool, is_lacking: bool) {
         if !is_new {
             return Counters::crossed(region, self.counters.region(), "fallback", bytes);
@@ -169,8 +169,8 @@ impl Remote {
     }
 }
 
-/// Has readers ask a bucket last that was silent while another one answered, until it answers too.
-fn leave_alone(site: &Arc<Site>, block: &BlockRef) {
+/// Moves a bucket that was silent while another one answered to the end of the read order, until it answers again.
+fn demote(site: &Arc<Site>, block: &BlockRef) {
     let (site, key) = (site.clone(), block.key);
     if site.fell_silent() {
         tokio::spawn(async move { site.probe_block(&key).await });
@@ -214,8 +214,8 @@ async fn ask(
     (position, answer)
 }
 
-/// Returns when nothing was heard for [`SILENT_AFTER`]. After the first sign of an answer it never returns: a slow line is no reason to
-/// ask others (law 27).
+/// Returns when the transfer has made no progress for [`SILENT_AFTER`]. Never returns once an answer has begun: a slow link is no reason to
+/// ask other buckets (law 27).
 async fn silence(transfer: &Transfer) {
     let before = transfer.progress();
     loop {

@@ -1,20 +1,20 @@
-//! Blocks that the log has named lately. Programs may read a lost block again and again.
+//! Rate-limits log messages about blocks, because programs may read a lost block again and again.
 
 use farshore_types::BlockKey;
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// How long a block is not named again.
+/// Shortest interval between two messages about one block.
 const QUIET: Duration = Duration::from_secs(60);
-/// Most blocks that are named in this time.
+/// Most blocks that are logged in this interval.
 const BLOCKS_MAX: usize = 1024;
 
 #[derive(Debug, Default)]
 pub(crate) struct Reported(Mutex<VecDeque<(BlockKey, Instant)>>);
 
 impl Reported {
-    /// Whether the log should name the block now. The caller does it then.
+    /// Whether the caller should log the block now. If so, records the block as logged.
     pub fn is_due(&self, block: BlockKey, now: Instant) -> bool {
         let mut named = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         while named.front().is_some_and(|(_, at)| now.saturating_duration_since(*at) >= QUIET) {

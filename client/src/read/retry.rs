@@ -1,8 +1,8 @@
-//! Lets a reader wait out a short trouble of the only bucket that may have its block.
+//! Lets a reader wait out a short outage of the only bucket that may have its block.
 
 use super::BlockError;
 use crate::backoff;
-use crate::health::SHORT_TROUBLE;
+use crate::health::SHORT_OUTAGE;
 use std::time::{Duration, Instant};
 
 /// First and longest delay before a read asks buckets again that do not answer.
@@ -17,7 +17,7 @@ pub(crate) struct Retry {
 
 impl Retry {
     pub fn new(call_timeout: Duration) -> Retry {
-        Retry { deadline: Instant::now() + SHORT_TROUBLE.min(call_timeout), failures: 0 }
+        Retry { deadline: Instant::now() + SHORT_OUTAGE.min(call_timeout), failures: 0 }
     }
 
     /// Waits before the next attempt. Returns false at once if waiting does not help with this error, or the time is over.

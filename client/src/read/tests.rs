@@ -143,7 +143,7 @@ async fn law_27_many_readers_get_their_blocks_in_bounded_memory() {
     let inner = Arc::new(MemoryBucket::new("one"));
     let gate = Arc::new(Gate(inner.clone(), AtomicU64::new(0), tokio::sync::Semaphore::new(0)));
     let (mut blocks, _) = blocks(gate.clone(), Arc::new(MemoryBucket::new("two")));
-    Arc::get_mut(&mut blocks).unwrap().room = MemoryBudget::new(3 * 7);
+    Arc::get_mut(&mut blocks).unwrap().budget = MemoryBudget::new(3 * 7);
     let mut readers = vec![];
     for slice in 1..=10 {
         let (blocks, block) = (blocks.clone(), store(&inner, slice, b"content").await);
@@ -174,8 +174,8 @@ async fn law_16_damage_in_a_bucket_is_never_given_to_a_reader() {
     one.rot(&object_name("demo", &block.key), Bytes::from_static(b"c0ntent"));
     assert_eq!(blocks.get(block).await.as_deref(), Ok(&b"content"[..]));
     assert_eq!((counters.damaged_bucket_blocks(), counters.fallback_blocks()), (1, 1));
-    let told = crate::health::Reports::new(&counters.health, &[], "one", crate::health::Watched::All).renewal();
-    assert_eq!(told.damaged.iter().map(|block| block.slice).collect::<Vec<_>>(), [1], "the clusters hear of it");
+    let renewal = crate::health::Reports::new(&counters.health, &[], "one", crate::health::Watched::All).renewal();
+    assert_eq!(renewal.damaged.iter().map(|block| block.slice).collect::<Vec<_>>(), [1], "the clusters hear of it");
     // The buckets return the object without an error, but metadata has another checksum.
     let lying = BlockRef { crc32c: block.crc32c ^ 1, ..block };
     assert!(matches!(blocks.get(lying).await, Err(BlockError::Failed(_))));
@@ -200,8 +200,8 @@ async fn law_16_a_random_reader_gets_verified_parts_and_damage_only_counts_where
     assert!(read == data[499_000..501_000]);
     assert_eq!((counters.damaged_bucket_blocks(), counters.fallback_blocks()), (1, 0), "one block is damaged, and not new");
     let mut buffer = Vec::new();
-    let held = blocks.read_cached(&block, &(499_500..499_600), &mut buffer, Pages::All);
-    assert!(matches!(held, Some(CacheHit::InMemory(held)) if held == data[499_500..499_600]), "the part stays in memory");
+    let cached = blocks.read_cached(&block, &(499_500..499_600), &mut buffer, Pages::All);
+    assert!(matches!(cached, Some(CacheHit::InMemory(cached)) if cached == data[499_500..499_600]), "the part stays in memory");
     assert!(blocks.read_cached(&block, &(600_000..600_001), &mut buffer, Pages::All).is_none(), "the others were not read");
 }
 

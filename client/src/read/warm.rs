@@ -1,4 +1,4 @@
-//! The cache on disk, as commands fill it, ask about it and empty it.
+//! Operations on the disk cache for commands: fill, check and evict.
 
 use super::{BlockError, Blocks, Retry};
 use crate::concurrency::Slots;

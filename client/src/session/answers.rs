@@ -24,10 +24,10 @@ impl Driver {
             Recv::Nodes(nodes) => {
                 self.finder.learn(&nodes.addresses);
                 self.shared.learn_machine(nodes.machine);
-                self.config.stores.hear(self.rank, &nodes.volume, &mut self.config.reports);
+                self.config.stores.on_volume_record(self.rank, &nodes.volume, &mut self.config.reports);
                 None
             }
-            // Leases go to workers, which have their own streams. A second welcome has nothing new, nor has a renewal's answer.
+            // Leases go to workers, which have their own streams. A second welcome and a renewal's answer carry nothing new.
             Recv::Welcome(_) | Recv::Renewed(_) | Recv::Leases(_) | Recv::Revoked(_) | Recv::Drain(_) => None,
         }
     }
@@ -45,9 +45,9 @@ impl Driver {
         {
             return end;
         }
-        self.saw(reply.log_index);
+        self.observe_index(reply.log_index);
         if let Ok(Reply::Attr(attr)) = &outcome {
-            self.shared.clock.saw(attr.ctime);
+            self.shared.clock.observe(attr.ctime);
         }
         self.resends = 0;
         let waiter = self.window.answer(reply.sequence)?;
@@ -56,8 +56,8 @@ impl Driver {
             _ => None,
         };
         let index = LogIndex(reply.log_index);
-        let unheard = waiter.answer.send(outcome.map(|reply| Done { reply, index, opened }).map_err(OpError::Refused));
-        if let Err(Ok(Done { reply: Reply::Attr(attr), opened: Some(history), .. })) = unheard {
+        let delivery = waiter.answer.send(outcome.map(|reply| Done { reply, index, opened }).map_err(OpError::Refused));
+        if let Err(Ok(Done { reply: Reply::Attr(attr), opened: Some(history), .. })) = delivery {
             self.shared.end_open(attr.ino, history);
         }
         None
@@ -73,9 +73,9 @@ impl Driver {
         {
             return end;
         }
-        self.saw(answer.log_index);
+        self.observe_index(answer.log_index);
         if let Ok(QueryReply::Attr(attr)) = &result {
-            self.shared.clock.saw(attr.ctime);
+            self.shared.clock.observe(attr.ctime);
         }
         if let Some(waiter) = self.asked.remove(&answer.id) {
             let _ = waiter.answer.send(result.map(|reply| (reply, LogIndex(answer.log_index))).map_err(OpError::Refused));
@@ -98,7 +98,7 @@ impl Driver {
     }
 
     fn invalidate(&mut self, message: v1::Invalidations) {
-        self.saw(message.log_index);
+        self.observe_index(message.log_index);
         if message.reset {
             return self.observer.reset();
         }
@@ -107,7 +107,7 @@ impl Driver {
         let entries =
             message.entries.into_iter().map(|entry| Invalidation::Entry { parent: own(entry.parent), name: entry.name.to_vec() });
         let slices = message.slices.into_iter().map(|ino| Invalidation::Slices(own(ino)));
-        // The kernel must not ask for a removed inode by a name that it still has.
+        // Entries come first, so that the kernel does not reach a removed inode through a cached name.
         self.observer.invalidated(entries.chain(inodes).chain(slices).collect());
     }
 }

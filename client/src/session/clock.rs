@@ -1,14 +1,15 @@
-//! The cluster's clock, as this client knows it. Changes that the client sends later, such as written data, have its time, whatever
-//! this machine's own wall clock says.
+//! Estimates the cluster's clock. Changes that the client sends later, such as written data, get their timestamps from this
+//! estimate and not from the local wall clock.
 //!
-//! Every frame carries the leader's time at which it left. The leader's clock shows that time or a later one when the frame arrives.
+//! Every frame carries its send time on the leader's clock. The leader's clock shows that time or a later one when the frame arrives.
 //! So the estimate is behind the leader's clock by the shortest delay of the last frames. It is never ahead of that clock, and
 //! never behind an answer that has arrived.
 
 use farshore_types::{LogTime, Timestamp};
 use std::sync::{Mutex, PoisonError};
 
-/// How long a frame counts, in microseconds, and at most twice that. Two clocks drift apart by some milliseconds in this time.
+/// Length of a sampling period, in microseconds. A frame's sample counts for one to two periods. Two clocks drift apart by some
+/// milliseconds in this time.
 const PERIOD_US: u64 = 60_000_000;
 
 /// The leader's clock less the boot clock, in microseconds.
@@ -20,11 +21,11 @@ struct State {
     now: Option<Difference>,
     before: Option<Difference>,
     began_us: u64,
-    /// The latest time that was given or seen.
+    /// The latest timestamp that this clock has issued or observed.
     last: u64,
 }
 
-/// Takes the time on the boot clock as an argument.
+/// The estimate of the leader's clock. Callers pass the current boot clock time.
 #[derive(Debug, Default)]
 pub(super) struct ClusterClock(Mutex<State>);
 
@@ -35,8 +36,8 @@ impl ClusterClock {
         (state.now, state.before, state.began_us) = (difference(leader_us, boot_us), None, boot_us);
     }
 
-    /// Takes the time in a frame that has just arrived.
-    pub fn heard(&self, leader_us: u64, boot_us: u64) {
+    /// Records the timestamp of a frame that has just arrived.
+    pub fn on_frame(&self, leader_us: u64, boot_us: u64) {
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if boot_us.saturating_sub(state.began_us) >= PERIOD_US {
             (state.before, state.now, state.began_us) = (state.now, None, boot_us);
@@ -44,15 +45,15 @@ impl ClusterClock {
         state.now = state.now.max(difference(leader_us, boot_us));
     }
 
-    /// Takes the time of a change that the cluster has answered. This client's next changes come after that time.
-    pub fn saw(&self, changed: Timestamp) {
+    /// Records the time of a change that the cluster has answered. This client's next changes come after that time.
+    pub fn observe(&self, changed: Timestamp) {
         if let Some(time) = changed.to_log_time() {
             let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
             state.last = state.last.max(time.0);
         }
     }
 
-    /// The time of a change that is made now. Each is later than all before it.
+    /// The time of a change that is made now. Results increase strictly.
     pub fn now(&self, boot_us: u64) -> LogTime {
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let estimate = state.now.max(state.before).map(|difference| boot_us.saturating_add_signed(difference));
@@ -80,11 +81,11 @@ mod tests {
         let clock = ClusterClock::default();
         clock.begin(LEADER, 300);
         assert_eq!(clock.now(500).0, LEADER + 200);
-        clock.heard(LEADER + 1000, 1020);
-        clock.heard(LEADER + 2000, 9000);
+        clock.on_frame(LEADER + 1000, 1020);
+        clock.on_frame(LEADER + 2000, 9000);
         assert_eq!(clock.now(10_000).0, LEADER + 9980, "the second frame took 20 µs");
         assert_eq!(clock.now(10_000).0, LEADER + 9981, "no two changes have the same time");
-        clock.heard(0, 10_000);
+        clock.on_frame(0, 10_000);
         assert_eq!(clock.now(20_000).0, LEADER + 19_980, "a frame without a time says nothing");
     }
 
@@ -95,7 +96,7 @@ mod tests {
         for period in 1..=3 {
             // This machine's clock is fast by a millisecond a period.
             let boot = period * PERIOD_US;
-            clock.heard(LEADER + boot - period * 1000, boot);
+            clock.on_frame(LEADER + boot - period * 1000, boot);
         }
         assert_eq!(clock.now(3 * PERIOD_US).0, LEADER + 3 * PERIOD_US - 2000);
     }
@@ -107,8 +108,8 @@ mod tests {
         let before = clock.now(SECOND);
         clock.begin(LEADER - 9 * SECOND, SECOND);
         assert_eq!(clock.now(SECOND).0, before.0 + 1);
-        clock.saw(Timestamp::from_log_time(LogTime(LEADER + 5 * SECOND)));
-        clock.saw(Timestamp { secs: -1, nanos: 1 });
+        clock.observe(Timestamp::from_log_time(LogTime(LEADER + 5 * SECOND)));
+        clock.observe(Timestamp { secs: -1, nanos: 1 });
         assert_eq!(clock.now(SECOND).0, LEADER + 5 * SECOND + 1);
     }
 }

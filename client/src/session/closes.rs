@@ -1,4 +1,4 @@
-//! Tells the cluster which inodes the client has closed, and notices a close that has crossed an open.
+//! Reports closed inodes to the cluster, and detects a close that races with an open.
 
 use super::QueryRequest;
 use super::driver::Driver;
@@ -6,7 +6,7 @@ use farshore_types::{Ino, Query};
 use tokio::sync::oneshot;
 
 impl Driver {
-    pub(super) fn note_close(&mut self, ino: Ino) {
+    pub(super) fn record_close(&mut self, ino: Ino) {
         let answered = self.window.acknowledged();
         while self.closes.front().is_some_and(|(last, _)| *last <= answered) {
             self.closes.pop_front();
@@ -22,7 +22,7 @@ impl Driver {
         (!crossed).then(|| self.shared.count_open(ino))
     }
 
-    pub(super) fn tell_closes(&mut self) {
+    pub(super) fn send_closes(&mut self) {
         self.close_at = None;
         let closing = std::mem::take(&mut *self.shared.closing());
         // Skips inodes that are open again. If one is opened after this check, the driver sends its `Open` after the close.

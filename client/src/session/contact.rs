@@ -1,7 +1,7 @@
-//! How long the cluster and this client have not heard each other.
+//! Tracks the time since the last message in each direction between this client and the cluster.
 //!
-//! Times are those of CLOCK_BOOTTIME, which counts suspended time: after a machine was suspended, nothing counts as heard just
-//! now (law 6).
+//! Times are those of CLOCK_BOOTTIME, which counts suspended time: after a suspension, no earlier message counts as recent
+//! (law 6).
 
 use std::future::Future;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,8 +13,9 @@ const STEP: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(super) struct Contact {
     /// When the last message from the cluster arrived, in milliseconds. Answers to renewals do not count.
-    heard_ms: AtomicU64,
-    /// When the last answer to a renewal arrived. A node answers without proving that it still leads, so this says only that the line works.
+    received_ms: AtomicU64,
+    /// When the last answer to a renewal arrived. A node answers without proving that it still leads, so this says only that the
+    /// line works.
     renewed_ms: AtomicU64,
     /// When the client last handed a message to a connection. A connection takes messages for a while after its line was cut.
     sent_ms: AtomicU64,
@@ -25,18 +26,18 @@ pub(super) struct Contact {
 impl Contact {
     pub fn new() -> Contact {
         let never = || AtomicU64::new(0);
-        Contact { heard_ms: never(), renewed_ms: never(), sent_ms: never(), lease_ms: AtomicU64::new(u64::MAX) }
+        Contact { received_ms: never(), renewed_ms: never(), sent_ms: never(), lease_ms: AtomicU64::new(u64::MAX) }
     }
 
     /// Records a new connection, with the lease that the cluster gives.
     pub fn begin(&self, lease: Duration) {
         self.lease_ms.store(lease.as_millis() as u64, Ordering::Release);
         self.sent();
-        self.heard();
+        self.received();
     }
 
-    pub fn heard(&self) {
-        self.heard_ms.store(now_ms(), Ordering::Release);
+    pub fn received(&self) {
+        self.received_ms.store(now_ms(), Ordering::Release);
     }
 
     pub fn renewed(&self) {
@@ -49,7 +50,7 @@ impl Contact {
 
     /// Time since the last message from the cluster.
     pub fn silent_for(&self) -> Duration {
-        Duration::from_millis(now_ms().saturating_sub(self.heard_ms.load(Ordering::Acquire)))
+        Duration::from_millis(now_ms().saturating_sub(self.received_ms.load(Ordering::Acquire)))
     }
 
     /// Whether this client has sent nothing for longer than a lease. Its connection may have ended long ago.
@@ -57,10 +58,10 @@ impl Contact {
         self.is_over_a_lease_ago(&self.sent_ms)
     }
 
-    /// Whether this client has sent nothing, or heard nothing, for longer than a lease. Since then the cluster may have ended the session,
-    /// and deleted blocks that the client has cached lists of (laws 11, 14).
+    /// Whether this client has sent nothing, or received nothing, for longer than a lease. Since then the cluster may have ended
+    /// the session, and deleted blocks that the client has cached lists of (laws 11, 14).
     pub fn is_cut_off(&self) -> bool {
-        self.is_lost() || (self.is_over_a_lease_ago(&self.heard_ms) && self.is_over_a_lease_ago(&self.renewed_ms))
+        self.is_lost() || (self.is_over_a_lease_ago(&self.received_ms) && self.is_over_a_lease_ago(&self.renewed_ms))
     }
 
     fn is_over_a_lease_ago(&self, at_ms: &AtomicU64) -> bool {
@@ -68,8 +69,8 @@ impl Contact {
     }
 }
 
-/// Waits for `work`, at most for `limit`. Time for which this process was suspended does not count: after it, the cluster has yet
-/// to get the chance to answer.
+/// Waits for `work`, at most for `limit`. Time for which this process was suspended does not count: the cluster needs a chance to
+/// answer after the process resumes.
 pub(crate) async fn while_awake<T>(limit: Duration, work: impl Future<Output = T>) -> Option<T> {
     let mut work = std::pin::pin!(work);
     let mut left = limit;

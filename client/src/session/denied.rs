@@ -11,7 +11,7 @@ use std::time::Duration;
 const DENIED_PAUSE: Duration = Duration::from_secs(1);
 
 impl Driver {
-    /// Takes the rights of a welcome.
+    /// Adopts the access rights that a welcome grants.
     pub(super) fn granted(&mut self, grant: Grant) {
         (self.grant, self.is_denied) = (grant, false);
         self.shared.only_appends.store(grant.access == Access::Append, Ordering::Release);

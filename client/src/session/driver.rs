@@ -11,9 +11,9 @@
 //! Outgoing frames wait in a bounded outbox of the driver. So the driver goes on reading when the peer does not read.
 //! Otherwise the two could deadlock.
 
+use super::discovery::PrimaryLeader;
 use super::link::{self, Finder, Link, LinkError, frame};
 use super::mirror::{Mirror, retirement};
-use super::scout::PrimaryLeader;
 use super::window::Window;
 use super::{Observer, OpError, OpRequest, OpWaiter, QueryAnswer, QueryRequest, Shared};
 use crate::backoff;
@@ -50,9 +50,9 @@ const SHORT_LIVED_MAX: u32 = 2;
 /// How long the driver collects closes, to send them together.
 const CLOSES_WAIT: Duration = Duration::from_millis(100);
 /// Interval between checks whether this client or its node was silent for too long. The timers of a suspended machine stand still.
-const LOOK: Duration = Duration::from_millis(250);
+const SILENCE_CHECK_EVERY: Duration = Duration::from_millis(250);
 
-/// The description of itself that a session sends to the cluster, and the nodes to try.
+/// What a session sends in its hello, and the nodes to try.
 #[derive(Clone, Debug)]
 pub(crate) struct SessionConfig {
     pub identity: Identity,
@@ -84,7 +84,7 @@ pub(super) enum End {
     Moved(Option<String>),
     /// Connect again with a new session.
     SessionLost(String),
-    /// The same, and the cluster has another history.
+    /// Connect again with a new session, because the cluster has another history.
     Stale(String),
     /// The node is silent, and another one leads a newer epoch.
     Outranked(PrimaryLeader),
@@ -96,9 +96,9 @@ pub(crate) struct Driver {
     pub(super) shared: Arc<Shared>,
     pub(super) ops: mpsc::Receiver<OpRequest>,
     pub(super) queries: mpsc::Receiver<QueryRequest>,
-    notes: mpsc::Receiver<BlockKey>,
+    fallbacks: mpsc::Receiver<BlockKey>,
     closed: watch::Receiver<bool>,
-    /// The rights of the last welcome. Inode numbers are translated by them where they leave and enter the driver.
+    /// The rights of the last welcome. The driver translates outgoing and incoming inode numbers with this grant.
     pub(super) grant: Grant,
     pub(super) is_denied: bool,
     pub(super) finder: Finder,
@@ -110,7 +110,7 @@ pub(crate) struct Driver {
     pub(super) epoch: EpochId,
     /// The highest rank that this client has seen, in any history. A cluster with a lower one refuses it (law 9).
     pub(super) rank: Rank,
-    /// The node that has the session's hello; empty between attempts.
+    /// The node that the session is sending its hello to; empty between attempts.
     pub(super) tried: watch::Sender<String>,
     pub(super) window: Window<OpWaiter>,
     /// Closes that were sent, each with the last sequence before it. A close is removed once all sequences up to that
@@ -133,7 +133,7 @@ impl Driver {
         shared: Arc<Shared>,
         ops: mpsc::Receiver<OpRequest>,
         queries: mpsc::Receiver<QueryRequest>,
-        notes: mpsc::Receiver<BlockKey>,
+        fallbacks: mpsc::Receiver<BlockKey>,
         closed: watch::Receiver<bool>,
     ) -> Driver {
         let finder = Finder::new(config.nodes.clone());
@@ -145,7 +145,7 @@ impl Driver {
             shared,
             ops,
             queries,
-            notes,
+            fallbacks,
             closed,
             grant: Grant::ALL,
             is_denied: false,
@@ -168,19 +168,19 @@ impl Driver {
     /// Runs until the session is closed.
     pub async fn run(mut self) {
         let mut closed = self.closed.clone();
-        // The scout interrupts a search once for each epoch, so that a slow hello gets through in the end.
-        let (mut short_lived, mut was_led) = (0, false);
+        // Discovery interrupts a search once for each epoch, so that a slow hello gets through in the end.
+        let (mut short_lived, mut was_redirected) = (0, false);
         loop {
-            let scout = self.scout(std::mem::take(&mut was_led));
+            let discovery = self.discover(std::mem::take(&mut was_redirected));
             let link = tokio::select! {
                 _ = closed.wait_for(|closed| *closed) => return,
                 () = retirement(self.config.identity.clone(), self.config.volume.clone(), self.config.mirror.clone()) => {
                     self.leave_mirror("the mirror was removed");
                     continue;
                 }
-                found = scout => {
-                    self.turn_to(found);
-                    was_led = true;
+                found = discovery => {
+                    self.switch_to(found);
+                    was_redirected = true;
                     continue;
                 }
                 link = self.connect() => link,
@@ -202,7 +202,7 @@ impl Driver {
                 End::Moved(leader) => wait = self.finder.failed(leader.as_deref()),
                 End::SessionLost(reason) => self.lose_session(&reason),
                 End::Stale(reason) => self.leave_history(&reason),
-                End::Outranked(found) => self.turn_to(found),
+                End::Outranked(found) => self.switch_to(found),
             }
             // Avoids a tight loop with a node that accepts the session and drops it at once.
             short_lived = if connected.elapsed() < SHORT_LIVED { short_lived + 1 } else { 0 };
@@ -222,7 +222,7 @@ impl Driver {
             self.expire_caches();
             let node = self.finder.node();
             self.tried.send_replace(node.clone());
-            let opened = link::open(&self.config.identity, &node, self.finder.patience(), self.hello()).await;
+            let opened = link::open(&self.config.identity, &node, self.finder.connect_timeout(), self.hello()).await;
             self.tried.send_replace(String::new());
             match opened {
                 Err(LinkError::Refused(why)) if why.kind() == v1::refused::Kind::Fenced && self.config.mirror.is_some() => {
@@ -285,7 +285,8 @@ impl Driver {
         hello
     }
 
-    /// Number of the region whose bucket this client asks first. That of a reader is not registered, and is usually its region's.
+    /// Number of the region whose bucket this client asks first. A reader registers no bucket, and usually asks that of its own
+    /// region first.
     fn first_region(&self) -> u32 {
         self.shared.bucket().map_or_else(|| self.config.reports.region(), |bucket| u32::from(bucket.region.0))
     }
@@ -293,20 +294,20 @@ impl Driver {
     async fn serve(&mut self, mut link: Link) -> End {
         self.welcome(&link);
         let mut renew = link.renewals();
-        let mut look = tokio::time::interval(LOOK);
-        look.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let (mut ops, mut queries, mut notes) = (Vec::new(), Vec::new(), Vec::new());
+        let mut check = tokio::time::interval(SILENCE_CHECK_EVERY);
+        check.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let (mut ops, mut queries, mut fallbacks) = (Vec::new(), Vec::new(), Vec::new());
         let mut closed = self.closed.clone();
         let shared = self.shared.clone();
-        let mut scout: Option<BoxFuture<'static, PrimaryLeader>> = None;
+        let mut discovery: Option<BoxFuture<'static, PrimaryLeader>> = None;
         loop {
             self.expire_caches();
             if self.shared.contact.is_lost() {
                 return End::Broken("this client was silent for longer than a lease".to_owned());
             }
-            let room = self.outbox.len() < OUTBOX_MAX;
-            let op_room = if room { self.window.room().min(BATCH_MAX) } else { 0 };
-            let query_room = if room { QUERIES_MAX.saturating_sub(self.asked.len()).min(BATCH_MAX) } else { 0 };
+            let has_space = self.outbox.len() < OUTBOX_MAX;
+            let op_limit = if has_space { self.window.free_slots().min(BATCH_MAX) } else { 0 };
+            let query_limit = if has_space { QUERIES_MAX.saturating_sub(self.asked.len()).min(BATCH_MAX) } else { 0 };
             let resend_at = self.resend_at.unwrap_or_else(Instant::now);
             let close_at = self.close_at.unwrap_or_else(Instant::now);
             tokio::select! {
@@ -320,7 +321,7 @@ impl Driver {
                         }
                     }
                     Some(Ok(message)) => {
-                        self.note_contact(&message);
+                        self.record_contact(&message);
                         if let Some(end) = self.received(message) { return end }
                     }
                     Some(Err(status)) => return End::Broken(status.to_string()),
@@ -334,30 +335,30 @@ impl Driver {
                     }
                     Err(_) => return End::Broken("the stream takes no more frames".to_owned()),
                 },
-                taken = self.ops.recv_many(&mut ops, op_room), if op_room > 0 => {
+                taken = self.ops.recv_many(&mut ops, op_limit), if op_limit > 0 => {
                     if taken == 0 { return End::Closed }
                     self.send_new(ops.drain(..));
                 }
-                taken = self.queries.recv_many(&mut queries, query_room), if query_room > 0 => {
+                taken = self.queries.recv_many(&mut queries, query_limit), if query_limit > 0 => {
                     if taken == 0 { return End::Closed }
                     self.ask_new(queries.drain(..));
                 }
-                taken = self.notes.recv_many(&mut notes, BATCH_MAX), if room => {
+                taken = self.fallbacks.recv_many(&mut fallbacks, BATCH_MAX), if has_space => {
                     if taken == 0 { return End::Closed }
-                    let blocks = notes.drain(..).map(|b: BlockKey| v1::Block { slice: b.slice.0, index: b.index, size: b.size });
+                    let blocks = fallbacks.drain(..).map(|b: BlockKey| v1::Block { slice: b.slice.0, index: b.index, size: b.size });
                     let region = Some(self.first_region());
                     self.outbox.push_back(frame(Send::Prioritise(v1::Prioritise { blocks: blocks.collect(), region })));
                 }
-                _ = renew.tick(), if room => {
+                _ = renew.tick(), if has_space => {
                     let renewal = v1::Renew { wants_answer: true, ..self.config.reports.renewal() };
                     self.outbox.push_back(frame(Send::Renew(renewal)));
                 }
                 () = self.config.reports.changed() => renew.reset_immediately(),
                 _ = tokio::time::sleep_until(resend_at), if self.resend_at.is_some() => self.resend_all(),
                 () = shared.closed.notified(), if self.close_at.is_none() => self.close_at = Some(Instant::now() + CLOSES_WAIT),
-                _ = tokio::time::sleep_until(close_at), if self.close_at.is_some() && room => self.tell_closes(),
-                _ = look.tick() => scout = self.is_unheard().then(|| scout.take().unwrap_or_else(|| self.scout(true))),
-                Some(found) = OptionFuture::from(scout.as_mut()) => return End::Outranked(found),
+                _ = tokio::time::sleep_until(close_at), if self.close_at.is_some() && has_space => self.send_closes(),
+                _ = check.tick() => discovery = self.is_node_silent().then(|| discovery.take().unwrap_or_else(|| self.discover(true))),
+                Some(found) = OptionFuture::from(discovery.as_mut()) => return End::Outranked(found),
                 _ = closed.wait_for(|closed| *closed) => break,
             }
         }
@@ -365,9 +366,10 @@ impl Driver {
         End::Closed
     }
 
-    /// Whether callers wait for a node that says nothing.
-    fn is_unheard(&self) -> bool {
-        (self.window.acknowledged() < self.window.last() || !self.asked.is_empty()) && self.shared.contact.silent_for() >= LOOK
+    /// Whether requests are outstanding while the node is silent.
+    fn is_node_silent(&self) -> bool {
+        (self.window.acknowledged() < self.window.last() || !self.asked.is_empty())
+            && self.shared.contact.silent_for() >= SILENCE_CHECK_EVERY
     }
 
     /// Starts a connection: drops the caches, since invalidations may have been lost in between (law 29), and resends
@@ -378,9 +380,9 @@ impl Driver {
         let rank = link::rank(welcome);
         (self.epoch, self.rank) = (rank.epoch, self.rank.max(rank));
         self.shared.failovers.store(rank.failovers, Ordering::Release);
-        self.saw(welcome.log_index);
+        self.observe_index(welcome.log_index);
         self.shared.learn_machine(welcome.machine);
-        self.config.stores.hear(rank, &welcome.volume, &mut self.config.reports);
+        self.config.stores.on_volume_record(rank, &welcome.volume, &mut self.config.reports);
         let first = !self.opened;
         self.opened = true;
         self.shared.connections.fetch_add(1, Ordering::AcqRel);
@@ -394,7 +396,7 @@ impl Driver {
         self.resend_all();
     }
 
-    pub(super) fn saw(&self, index: u64) {
+    pub(super) fn observe_index(&self, index: u64) {
         self.shared.highest_index.fetch_max(index, Ordering::AcqRel);
     }
 
@@ -459,7 +461,7 @@ impl Driver {
         let mut ids = Vec::new();
         for request in requests {
             if let Query::Close { ino } = request.query {
-                self.note_close(ino);
+                self.record_close(ino);
             }
             let id = self.next_query;
             self.next_query += 1;

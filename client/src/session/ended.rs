@@ -1,4 +1,4 @@
-//! The handling of the end of a session or a connection: files stay open, operations that were certainly not applied are repeated,
+//! Handles the end of a session or a connection: files stay open, operations that were certainly not applied are repeated,
 //! and caches are dropped.
 
 use super::OpError;
@@ -11,8 +11,8 @@ use farshore_wire::v1::{self, client_frame::Frame as Send, server_frame::Frame a
 use std::sync::atomic::Ordering;
 
 impl Driver {
-    /// Prepares a new session, and drops all caches. Files stay open: the new session begins with the list of them. It also
-    /// repeats the operations that the cluster has certainly not applied. The others fail (law 10).
+    /// Prepares a new session, and drops all caches. Files stay open: the new session sends the list of open inodes. That session
+    /// also repeats the operations that the cluster has certainly not applied. The others fail (law 10).
     pub(super) fn lose_session(&mut self, reason: &str) {
         tracing::warn!(volume = self.config.volume, reason, "the session ended; a new one is opened");
         let abandoned = self.window.abandon();
@@ -56,14 +56,14 @@ impl Driver {
 
     /// Records that a message has arrived. After a silence of a lease the caches are dropped first: the message may be as old as the
     /// silence, and the invalidations behind it have yet to arrive.
-    pub(super) fn note_contact(&mut self, message: &v1::ServerFrame) {
+    pub(super) fn record_contact(&mut self, message: &v1::ServerFrame) {
         self.expire_caches();
         self.expired = false;
         match message.frame {
             Some(Recv::Renewed(_)) => self.shared.contact.renewed(),
-            _ => self.shared.contact.heard(),
+            _ => self.shared.contact.received(),
         }
-        self.shared.clock.heard(message.now_us, boot_us());
+        self.shared.clock.on_frame(message.now_us, boot_us());
     }
 
     /// Removes the frames that did not leave before the connection ended.
@@ -79,7 +79,7 @@ impl Driver {
 /// Whether the next session may send an operation of an ended one. `unapplied`: the cluster has certainly not applied it.
 fn may_repeat(op: &Op, unapplied: bool) -> bool {
     match op {
-        // These are about the session's own ids and leases. Their callers begin anew, and upload written data again.
+        // These operations concern the ended session's ids and leases. Their callers start over, and upload written data again.
         Op::AllocSlices { .. }
         | Op::CloseSlices { .. }
         | Op::UseBucket { .. }
@@ -89,7 +89,7 @@ fn may_repeat(op: &Op, unapplied: bool) -> bool {
         | Op::AllocInos { .. }
         | Op::ReleaseLeases { .. }
         | Op::MakeAs { ino: Some(_), .. } => false,
-        // A second recall has the effect of one.
+        // A recall is idempotent.
         Op::Recall { .. } => true,
         _ => unapplied,
     }

@@ -16,7 +16,7 @@ use tonic::Streaming;
 
 /// Most frames that wait for the transport. Further ones stay in the driver's outbox.
 const OUTGOING_MAX: usize = 16;
-/// How long a node may take to accept a connection. One that does not is usually gone. If no node answers at all, the line may be slow
+/// How long a node may take to accept a connection. A slower node is usually down. If no node answers at all, the line may be slow
 /// and full, and each attempt takes twice as long as the last round's, up to `CONNECT_MAX`.
 const CONNECT_FIRST: Duration = Duration::from_secs(2);
 pub(super) const CONNECT_MAX: Duration = Duration::from_secs(10);
@@ -61,7 +61,7 @@ impl Link {
     }
 }
 
-/// A renewal also brings what the client reports. So a long lease does not make renewals rare.
+/// The interval between renewals. Renewals also carry health reports, so even a long lease is renewed every [`REPORT_EVERY`].
 fn renewed_every(lease: Duration) -> Duration {
     (lease / 3).min(REPORT_EVERY)
 }
@@ -88,10 +88,15 @@ pub(crate) fn frame(frame: Send) -> v1::ClientFrame {
     v1::ClientFrame { frame: Some(frame) }
 }
 
-/// Dials `node`, which may take as long as `patience`, sends `hello` and waits for the welcome.
-pub(crate) async fn open(identity: &Identity, node: &str, patience: Duration, mut hello: v1::Hello) -> Result<Link, LinkError> {
+/// Dials `node`, which may take as long as `connect_timeout`, sends `hello` and waits for the welcome.
+pub(crate) async fn open(
+    identity: &Identity,
+    node: &str,
+    connect_timeout: Duration,
+    mut hello: v1::Hello,
+) -> Result<Link, LinkError> {
     let unreachable = |error: &dyn std::fmt::Display| LinkError::Unreachable(error.to_string());
-    let mut client = dial::session(identity, node, patience).await.map_err(|error| unreachable(&error))?;
+    let mut client = dial::session(identity, node, connect_timeout).await.map_err(|error| unreachable(&error))?;
     let (out, outgoing) = mpsc::channel(OUTGOING_MAX);
     hello.header.get_or_insert_default().token = identity.token();
     out.try_send(frame(Send::Hello(hello))).expect("the queue is new and empty");
@@ -141,17 +146,17 @@ pub(crate) struct Finder {
     hints: u32,
     failures: u32,
     /// Attempts in a row to which no node has answered anything.
-    unheard: u32,
+    unanswered: u32,
 }
 
 impl Finder {
     pub fn new(nodes: Vec<String>) -> Finder {
         assert!(!nodes.is_empty(), "a session is only started with nodes to try");
         let configured = nodes.len();
-        Finder { nodes, configured, at: 0, hint: None, hints: 0, failures: 0, unheard: 0 }
+        Finder { nodes, configured, at: 0, hint: None, hints: 0, failures: 0, unanswered: 0 }
     }
 
-    /// Takes the nodes that the cluster reports, since all nodes of the configuration may be gone by now.
+    /// Adds the nodes that the cluster reports, since all nodes of the configuration may be gone by now.
     pub fn learn(&mut self, addresses: &[String]) {
         if addresses.is_empty() {
             return;
@@ -166,7 +171,7 @@ impl Finder {
         }
     }
 
-    /// Makes this the node to try now.
+    /// Makes `node` the next node to try.
     pub fn point_to(&mut self, node: String) {
         (self.hint, self.hints, self.failures) = (Some(node), 0, 0);
     }
@@ -177,14 +182,14 @@ impl Finder {
     }
 
     /// How long it may take to connect to [`Finder::node`].
-    pub fn patience(&self) -> Duration {
-        let rounds = self.unheard / self.nodes.len() as u32;
+    pub fn connect_timeout(&self) -> Duration {
+        let rounds = self.unanswered / self.nodes.len() as u32;
         CONNECT_FIRST.saturating_mul(1 << rounds.min(8)).min(CONNECT_MAX)
     }
 
     /// Records that the node served. It will be tried first next time.
     pub fn served(&mut self) {
-        (self.hints, self.failures, self.unheard) = (0, 0, 0);
+        (self.hints, self.failures, self.unanswered) = (0, 0, 0);
         let node = self.node();
         if let Some(at) = self.nodes.iter().position(|known| *known == node) {
             self.at = at;
@@ -220,11 +225,11 @@ impl Finder {
     pub fn not_opened(&mut self, error: &LinkError) -> Duration {
         match error {
             LinkError::Refused(refused) => {
-                self.unheard = 0;
+                self.unanswered = 0;
                 self.failed(Some(&refused.leader))
             }
             LinkError::Unreachable(_) => {
-                self.unheard = self.unheard.saturating_add(1);
+                self.unanswered = self.unanswered.saturating_add(1);
                 self.failed(None)
             }
         }
@@ -260,28 +265,28 @@ pub(crate) fn rank(welcome: &v1::Welcome) -> Rank {
     Rank { failovers: welcome.failovers, epoch }
 }
 
-/// Gets a node's welcome, through a reader's session that ends at once. A cluster below the rank `least` refuses.
-pub(super) async fn visit(
+/// Gets a node's welcome, through a reader's session that ends at once. A cluster below the rank `min_rank` refuses.
+pub(super) async fn probe(
     identity: &Identity,
     node: &str,
-    patience: Duration,
+    connect_timeout: Duration,
     (volume, group): (&str, u64),
-    least: Rank,
+    min_rank: Rank,
 ) -> Result<v1::Welcome, LinkError> {
     let info = SessionInfo { host: String::new(), mount: String::new(), options: String::new(), bucket: None };
     let greeting = hello(volume, group, new_session_id(), v1::hello::Kind::Reader, encode(&info));
-    let link = open(identity, node, patience, v1::Hello { rank: encode(&least), ..greeting }).await?;
+    let link = open(identity, node, connect_timeout, v1::Hello { rank: encode(&min_rank), ..greeting }).await?;
     let _ = link.out.send(frame(Send::Goodbye(v1::Goodbye {}))).await;
     Ok(link.welcome)
 }
 
-/// Gets the volume's record from any of `nodes` that serves, or from `spare` ones if their cluster is fenced.
+/// Gets the volume's record from any of `nodes` that serves, or from the `spare` nodes if the cluster of `nodes` is fenced.
 pub(super) async fn fetch_record(
     identity: &Identity,
     volume: &str,
     nodes: &[String],
     mut spare: &[String],
-    least: Rank,
+    min_rank: Rank,
     limit: Duration,
 ) -> Result<(VolumeRecord, v1::Welcome), ConnectError> {
     if nodes.is_empty() {
@@ -292,7 +297,7 @@ pub(super) async fn fetch_record(
     let search = async {
         loop {
             let node = finder.node();
-            match visit(identity, &node, finder.patience(), (volume, 0), least).await {
+            match probe(identity, &node, finder.connect_timeout(), (volume, 0), min_rank).await {
                 Err(LinkError::Refused(refused)) if refused.kind() == v1::refused::Kind::Fenced && !spare.is_empty() => {
                     finder = Finder::new(std::mem::take(&mut spare).to_vec());
                 }
@@ -367,12 +372,12 @@ mod tests {
         for _ in 0..20 {
             finder.not_opened(&silence);
             finder.not_opened(&refusal);
-            assert_eq!(finder.patience(), CONNECT_FIRST, "one node answers, and elections take a while");
+            assert_eq!(finder.connect_timeout(), CONNECT_FIRST, "one node answers, and elections take a while");
         }
-        let patience: Vec<_> = (0..8).map(|_| (finder.patience(), finder.not_opened(&silence)).0).collect();
-        assert!(patience.is_sorted() && patience[7] == CONNECT_MAX, "{patience:?}");
+        let connect_timeout: Vec<_> = (0..8).map(|_| (finder.connect_timeout(), finder.not_opened(&silence)).0).collect();
+        assert!(connect_timeout.is_sorted() && connect_timeout[7] == CONNECT_MAX, "{connect_timeout:?}");
         finder.served();
-        assert_eq!(finder.patience(), CONNECT_FIRST);
+        assert_eq!(finder.connect_timeout(), CONNECT_FIRST);
     }
 
     #[test]

@@ -7,18 +7,18 @@
 //!
 //! One task (`driver`) drives the stream. Callers send it requests through bounded queues and wait for the answer until
 //! their deadline. `answers` handles the answers, `window` keeps the sequences, `link` finds the leader and connects,
-//! `scout` looks for the primary in all clusters, `contact` measures silence, and `clock` knows the cluster's time.
+//! `discovery` searches for the primary in all clusters, `contact` measures silence, and `clock` knows the cluster's time.
 
 mod answers;
 mod clock;
 mod closes;
 mod contact;
 mod denied;
+mod discovery;
 mod driver;
 mod ended;
 pub(crate) mod link;
 mod mirror;
-mod scout;
 mod window;
 
 pub(crate) use contact::while_awake;
@@ -44,8 +44,9 @@ use tokio::sync::{Notify, mpsc, oneshot, watch};
 /// Length limit of the queue of operations, and of that of queries. When it is full, callers wait.
 const QUEUE_MAX: usize = 1024;
 /// Length limit of the queue of reports, which get no answer. When it is full, reports are dropped, since they are only hints.
-const NOTES_MAX: usize = 4096;
-/// How long one cluster may take to give the volume's record before the next one is asked too. The first one's is usually the newest.
+const FALLBACKS_MAX: usize = 4096;
+/// How long one cluster may take to give the volume's record before the next one is asked too. The first cluster's record is
+/// usually the newest.
 const HEAD_START: Duration = Duration::from_secs(1);
 
 /// Why an operation or a query failed.
@@ -132,7 +133,7 @@ pub(crate) struct Shared {
     connections: AtomicU64,
     /// The highest index seen in any answer (law 9).
     highest_index: AtomicU64,
-    /// The highest version of the volume's state machine that this client has heard of.
+    /// The highest version of the volume's state machine that this client knows of.
     machine: AtomicU32,
     /// The bucket that a new session registers (law 12); `None` for a reader.
     bucket: Mutex<Option<BucketId>>,
@@ -194,7 +195,7 @@ impl Shared {
 pub struct Session {
     ops: mpsc::Sender<OpRequest>,
     queries: mpsc::Sender<QueryRequest>,
-    notes: mpsc::Sender<BlockKey>,
+    fallbacks: mpsc::Sender<BlockKey>,
     closed: watch::Sender<bool>,
     shared: Arc<Shared>,
     call_timeout: Duration,
@@ -207,7 +208,7 @@ impl Session {
     pub(crate) fn start(config: SessionConfig, observer: Arc<dyn Observer>, call_timeout: Duration) -> Session {
         let (ops, ops_rx) = mpsc::channel(QUEUE_MAX);
         let (queries, queries_rx) = mpsc::channel(QUEUE_MAX);
-        let (notes, notes_rx) = mpsc::channel(NOTES_MAX);
+        let (fallbacks, fallbacks_rx) = mpsc::channel(FALLBACKS_MAX);
         let (closed, closed_rx) = watch::channel(false);
         let shared = Arc::new(Shared {
             generation: AtomicU64::new(1),
@@ -224,9 +225,9 @@ impl Session {
             bucket: config.info.bucket.into(),
             only_appends: AtomicBool::new(false),
         });
-        let driver = driver::Driver::new(config, observer, shared.clone(), ops_rx, queries_rx, notes_rx, closed_rx);
+        let driver = driver::Driver::new(config, observer, shared.clone(), ops_rx, queries_rx, fallbacks_rx, closed_rx);
         tokio::spawn(driver.run());
-        Session { ops, queries, notes, closed, shared, call_timeout, calls: Default::default() }
+        Session { ops, queries, fallbacks, closed, shared, call_timeout, calls: Default::default() }
     }
 
     /// Executes an operation exactly once, and waits for its answer.
@@ -249,13 +250,13 @@ impl Session {
 
     async fn call_with(&self, op: Op, open: bool, at: Option<LogTime>) -> OpAnswer {
         self.check_version(op.since())?;
-        let (answer, waiting) = oneshot::channel();
+        let (answer, receiver) = oneshot::channel();
         let waiter = OpWaiter { answer, open, at, of_session: None, of_history: self.history() };
-        self.ask(&self.ops, OpRequest { op, waiter }, waiting).await
+        self.ask(&self.ops, OpRequest { op, waiter }, receiver).await
     }
 
     /// As [`Session::call_to`] and [`Session::call_at`], but only the session `generation` may send the operation. Returns as soon
-    /// as the operation has its place in the session's queue. The receiver gets the answer.
+    /// as the operation is in the session's queue. The receiver gets the answer.
     pub(crate) async fn begin(
         &self,
         op: Op,
@@ -263,11 +264,11 @@ impl Session {
         generation: u64,
     ) -> Result<oneshot::Receiver<OpAnswer>, OpError> {
         self.check_version(op.since())?;
-        let (answer, waiting) = oneshot::channel();
+        let (answer, receiver) = oneshot::channel();
         let waiter = OpWaiter { answer, open, at, of_session: Some(generation), of_history: self.history() };
         let send = self.ops.send(OpRequest { op, waiter });
         within(self.call_timeout, async { send.await.map_err(|_| OpError::Closed) }).await?;
-        Ok(waiting)
+        Ok(receiver)
     }
 
     /// Sends a query, again after every lost connection, and waits for the answer.
@@ -278,19 +279,19 @@ impl Session {
     /// As [`Session::query`], with the index of the state that answered.
     pub async fn query_at(&self, query: Query) -> QueryAnswer {
         self.check_version(query.since())?;
-        let (answer, waiting) = oneshot::channel();
-        self.ask(&self.queries, QueryRequest { query, answer }, waiting).await
+        let (answer, receiver) = oneshot::channel();
+        self.ask(&self.queries, QueryRequest { query, answer }, receiver).await
     }
 
     async fn ask<R, T>(
         &self,
         queue: &mpsc::Sender<R>,
         request: R,
-        waiting: oneshot::Receiver<Result<T, OpError>>,
+        receiver: oneshot::Receiver<Result<T, OpError>>,
     ) -> Result<T, OpError> {
         let ask = async {
             queue.send(request).await.map_err(|_| OpError::Closed)?;
-            waiting.await.map_err(|_| OpError::Closed)?
+            receiver.await.map_err(|_| OpError::Closed)?
         };
         let began = std::time::Instant::now();
         let answer = within(self.call_timeout, ask).await;
@@ -301,7 +302,7 @@ impl Session {
     /// Reports that a reader had to fetch a block from another region. Drops the report if too many wait, since it is
     /// only a hint.
     pub(crate) fn report_fallback(&self, block: BlockKey) {
-        let _ = self.notes.try_send(block);
+        let _ = self.fallbacks.try_send(block);
     }
 
     /// The bucket to which this client uploads; `None` for a reader.
@@ -309,12 +310,12 @@ impl Session {
         self.shared.bucket()
     }
 
-    /// Whether the token forbids to replace what a file has, even by the same bytes.
+    /// Whether the token forbids overwriting file content, even with the same bytes.
     pub(crate) fn only_appends(&self) -> bool {
         self.shared.only_appends.load(Ordering::Acquire)
     }
 
-    /// Later sessions of this client register this bucket. The present one has to be told by an operation.
+    /// Sets the bucket that later sessions register. The current session must register it with [`Op::UseBucket`].
     pub(crate) fn set_bucket(&self, bucket: BucketId) {
         *self.shared.bucket.lock().unwrap_or_else(PoisonError::into_inner) = Some(bucket);
     }
@@ -329,7 +330,7 @@ impl Session {
         self.shared.machine.load(Ordering::Acquire) >= since
     }
 
-    /// Refuses what came with a version that the volume has not reached. An older node could not decode it (law 4).
+    /// Refuses a request that needs a version which the volume has not reached. An older node could not decode the request (law 4).
     fn check_version(&self, since: u32) -> Result<(), OpError> {
         if since <= FIRST_VERSION || self.knows(since) { Ok(()) } else { Err(OpError::Refused(ErrorKind::Unsupported)) }
     }
@@ -379,7 +380,7 @@ impl Session {
         self.shared.close_soon(ino);
     }
 
-    /// The time of a change that is made now, on the cluster's clock. Each is later than all before it.
+    /// The time of a change that is made now, on the cluster's clock. Results increase strictly.
     pub(crate) fn now(&self) -> LogTime {
         self.shared.clock.now(boot_us())
     }
@@ -389,7 +390,8 @@ impl Session {
         self.shared.contact.silent_for()
     }
 
-    /// Whether this client or the cluster was silent for longer than a session lease. The client answers nothing from its caches then (law 11).
+    /// Whether this client or the cluster was silent for longer than a session lease. The client answers nothing from its caches
+    /// then (law 11).
     pub(crate) fn is_cut_off(&self) -> bool {
         self.shared.contact.is_cut_off()
     }
@@ -412,7 +414,7 @@ async fn within<T>(limit: Duration, ask: impl Future<Output = Result<T, OpError>
 }
 
 /// Gets the volume's record from the cluster, with a separate reader's session. A writer needs the record before it can
-/// open its own session. A cluster that hangs does not keep the others from being asked.
+/// open its own session. A hanging cluster does not block the requests to the other clusters.
 pub(crate) async fn fetch_record(config: &ClientConfig, limit: Duration) -> Result<(VolumeRecord, v1::Welcome), ConnectError> {
     let spare = &config.other_nodes();
     let mut searches = Vec::new();

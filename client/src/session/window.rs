@@ -1,12 +1,12 @@
 //! The operations without an answer, by sequence. Pure.
 //!
-//! Invariants (law 10): sequences are dense from 1 in the order in which operations were taken; everything up to
-//! `acknowledged` is answered; never more than [`WINDOW_MAX`] sequences lie above it, which is also what the shared
-//! state keeps replies for.
+//! Invariants (law 10): sequences are dense from 1 in the order in which operations were taken; everything up to `acknowledged`
+//! is answered; never more than [`WINDOW_MAX`] sequences lie above it. The replicated state keeps replies for the same number of
+//! sequences.
 //!
-//! When the session ends, the window knows of some operations that the cluster has certainly not applied: those that were
-//! never sent, and those that arrived after the end. The cluster applies sequences in order, so nothing behind one that
-//! was not applied can have been.
+//! When the session ends, the window knows of some operations that the cluster has certainly not applied: those that were never
+//! sent, and those that arrived after the end. The cluster applies sequences in order, so it has applied no sequence after an
+//! unapplied one.
 
 use farshore_types::Op;
 use std::collections::BTreeMap;
@@ -36,7 +36,7 @@ pub(super) struct Abandoned<W> {
 pub(super) struct Window<W> {
     next: u64,
     unanswered: BTreeMap<u64, Unanswered<W>>,
-    /// The cluster has certainly not applied this sequence, and so none behind it.
+    /// The cluster has certainly not applied this sequence, nor any later one.
     unapplied: Option<u64>,
 }
 
@@ -51,13 +51,13 @@ impl<W> Window<W> {
     }
 
     /// How many operations may be taken now.
-    pub fn room(&self) -> usize {
+    pub fn free_slots(&self) -> usize {
         (WINDOW_MAX - (self.next - 1 - self.acknowledged())) as usize
     }
 
-    /// Adds an operation and returns its sequence. The window must have room.
+    /// Adds an operation and returns its sequence. The window must have a free slot.
     pub fn take(&mut self, op: Op, waiter: W) -> u64 {
-        assert!(self.room() > 0, "the caller looks at the room first");
+        assert!(self.free_slots() > 0, "the caller looks at the room first");
         let sequence = self.next;
         self.next += 1;
         self.unanswered.insert(sequence, Unanswered { op, waiter, sent: 0 });
@@ -125,7 +125,7 @@ mod tests {
     #[test]
     fn law_10_sequences_are_dense_and_acknowledged_only_below_the_lowest_open_one() {
         let mut window = Window::new();
-        assert_eq!((window.acknowledged(), window.room()), (0, 1024));
+        assert_eq!((window.acknowledged(), window.free_slots()), (0, 1024));
         assert_eq!((1..=3).map(|n| window.take(op(n), n)).collect::<Vec<_>>(), [1, 2, 3]);
         assert_eq!(window.answer(2), Some(2));
         assert_eq!(window.acknowledged(), 0, "1 is open still");
@@ -169,12 +169,12 @@ mod tests {
         for n in 0..WINDOW_MAX {
             window.take(op(n), ());
         }
-        assert_eq!(window.room(), 0);
+        assert_eq!(window.free_slots(), 0);
         for n in 2..=WINDOW_MAX {
             window.answer(n);
         }
-        assert_eq!(window.room(), 0, "replies above an open sequence are kept by the cluster still");
+        assert_eq!(window.free_slots(), 0, "replies above an open sequence are kept by the cluster still");
         window.answer(1);
-        assert_eq!(window.room(), WINDOW_MAX as usize);
+        assert_eq!(window.free_slots(), WINDOW_MAX as usize);
     }
 }

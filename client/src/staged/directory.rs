@@ -51,7 +51,7 @@ impl Directory {
         fs::create_dir_all(root)?;
         // Others see the directory only once it is locked.
         let (aside, path) = (root.join(format!(".{id}")), root.join(id.to_string()));
-        // An attempt that failed, perhaps because the disk was full.
+        // Removes what a failed attempt has left, for example on a full disk.
         let _ = fs::remove_dir_all(&aside);
         DirBuilder::new().mode(DIRECTORY_MODE).create(&aside)?;
         let lock = File::create_new(aside.join(LOCK))?;
@@ -83,7 +83,7 @@ impl Directory {
         slice_in(&self.path, ino, serial)
     }
 
-    /// Removes slices. Without further ones, removes the file's record too.
+    /// Removes slices. With `is_last`, removes the file's record too.
     pub fn remove(&self, ino: Ino, serials: &[u64], is_last: bool) -> io::Result<()> {
         let names = serials.iter().map(|serial| slice_name(ino, *serial)).chain(is_last.then(|| file_name(ino)));
         for name in names {
@@ -95,7 +95,7 @@ impl Directory {
         Ok(())
     }
 
-    /// Puts a damaged slice out of the way. A person may still want to look at it.
+    /// Renames a damaged slice to `*.damaged`, so that an operator can still inspect it.
     pub fn set_aside(&self, ino: Ino, serial: u64) -> io::Result<()> {
         let name = slice_name(ino, serial);
         fs::rename(self.path.join(&name), self.path.join(format!("{name}.damaged")))
@@ -140,7 +140,7 @@ pub(crate) fn files_in(directory: &Path) -> io::Result<Vec<StagedFile>> {
         let entry = entry?;
         if let Some((ino, serial)) = entry.file_name().to_str().and_then(parse_slice) {
             let bytes = match entry.metadata() {
-                // The owner has just committed it.
+                // The owner has just committed and removed the slice.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 metadata => metadata?.len(),
             };

@@ -35,18 +35,18 @@ pub(crate) struct FileRecord {
     pub ino: Ino,
     /// The version of the file that the slices were written to.
     pub version: LogIndex,
-    /// One of its paths, for people; `None` if the cluster did not say.
+    /// One of the file's paths, for messages; `None` if the cluster did not say.
     pub path: Option<String>,
     pub mode: u16,
     pub uid: u32,
     pub gid: u32,
-    /// By the slices' serials.
+    /// Commits that may have been sent, by slice serial.
     pub sent: BTreeMap<u64, Sent>,
-    /// A directory that names it; `None` if the cluster did not say.
+    /// A directory that contains the file; `None` if the cluster did not say.
     pub parent: Option<Ino>,
-    /// The name of a new file that the cluster may not know yet. It cannot say the path of such a file.
+    /// The name of a new file that the cluster may not know yet. The cluster cannot resolve the path of such a file.
     pub created: Option<Vec<u8>>,
-    /// When the client last wrote to it, on the cluster's clock.
+    /// When the client last wrote to the file, on the cluster's clock.
     pub modified: LogTime,
     /// How many failovers the volume had. After another one, `version` may name another state of the file.
     pub failovers: u32,

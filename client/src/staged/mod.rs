@@ -1,4 +1,4 @@
-//! Data that could not be committed for a while, kept on the client's disk until it is.
+//! Keeps data on the client's disk while its commit is stalled.
 //!
 //! Staging protects written data against a crash or a stop of the client. It acknowledges nothing: `close` and `fsync` still
 //! wait for the commit, and the data stays in the write buffer. So a client that lives on never reads its staging directory.
@@ -6,8 +6,8 @@
 //!
 //! A staged slice has no id, since an id belongs to a session (law 17). It is removed only after the answer to its commit.
 //!
-//! `format` has the files, `directory` what lies where and who owns it, and `plan` decides what becomes of data that a client
-//! has left. [`Staging`] is the staging of a living client.
+//! `format` encodes the files, `directory` handles their layout and ownership, and `plan` decides what becomes of data that a
+//! client has left. [`Staging`] is the staging area of a running client.
 
 mod directory;
 mod export;
@@ -78,7 +78,7 @@ pub(crate) fn bytes_below(directory: &Path) -> io::Result<u64> {
 /// A client's staged files, and their directory.
 #[derive(Debug, Default)]
 struct StagingState {
-    /// Made when it is needed first.
+    /// Created on first use.
     directory: Option<Arc<Directory>>,
     files: BTreeMap<Ino, StagedFile>,
 }
@@ -92,7 +92,7 @@ pub(crate) struct Staging {
     used: AtomicBool,
     state: tokio::sync::Mutex<StagingState>,
     /// For each file, the number of stranded writers whose data has no other copy on disk yet.
-    held: Mutex<BTreeMap<Ino, usize>>,
+    stranded_writers: Mutex<BTreeMap<Ino, usize>>,
 }
 
 /// Runs blocking work on a directory.
@@ -111,11 +111,11 @@ impl Staging {
             id: Uuid(rand::random()),
             used: AtomicBool::new(false),
             state: Default::default(),
-            held: Mutex::default(),
+            stranded_writers: Mutex::default(),
         }
     }
 
-    /// An empty staging beside this one.
+    /// A new, empty staging area under the same root.
     pub fn another(&self) -> Staging {
         Staging::new(self.root.clone())
     }
@@ -125,21 +125,21 @@ impl Staging {
         Some(self.root.as_ref()?.join(self.id.to_string()))
     }
 
-    /// Whether anything may be staged. If not, commits need not tell of themselves.
+    /// Whether anything may be staged. If not, commits skip the staging bookkeeping.
     pub fn is_used(&self) -> bool {
         self.used.load(Ordering::SeqCst)
     }
 
     /// Writes the slices of a file that are not staged yet. They are flushed when this returns. `slices` lists those that are
-    /// not committed. If some of the file are staged already, only the time and the failovers of `file` count.
+    /// not committed. If the file already has staged slices, only the time and the failovers of `file` count.
     pub async fn stage(&self, file: FileRecord, slices: impl FnOnce() -> Vec<Uncommitted>) -> io::Result<()> {
         let Some(root) = &self.root else { return Ok(()) };
-        // Set before the slices are listed. So whoever commits one of them asks for its removal, and waits for the lock.
+        // Set before the slices are listed. A flush that commits one of them then calls `remove`, which waits for the lock.
         self.used.store(true, Ordering::SeqCst);
         let mut state = self.state.lock().await;
         let StagingState { directory, files } = &mut *state;
         let (ino, modified, failovers) = (file.ino, file.modified, file.failovers);
-        if self.is_held(ino) {
+        if self.has_stranded_writers(ino) {
             return Err(io::Error::new(
                 io::ErrorKind::ResourceBusy,
                 format!("it has data of inode {ino} from before a failover"),
@@ -162,12 +162,12 @@ impl Staging {
         written
     }
 
-    /// Records that slices are about to be committed, so that the next client finds them if this one does not live to hear
-    /// the answer.
+    /// Records that slices are about to be committed, so that the next client finds the commit if this client dies before the
+    /// answer.
     pub async fn sending(&self, ino: Ino, slices: Vec<(u64, Sent)>) {
         let mut state = self.state.lock().await;
         let StagingState { directory: Some(directory), files } = &mut *state else { return };
-        let Some(file) = files.get_mut(&ino).filter(|_| !self.is_held(ino)) else { return };
+        let Some(file) = files.get_mut(&ino).filter(|_| !self.has_stranded_writers(ino)) else { return };
         let mut is_new = false;
         for (serial, sent) in slices.into_iter().filter(|(serial, _)| file.slices.contains_key(serial)) {
             is_new |= file.record.sent.insert(serial, sent) != Some(sent);
@@ -182,7 +182,7 @@ impl Staging {
     pub async fn remove(&self, ino: Ino, serials: Vec<u64>, version: Option<LogIndex>) {
         let mut state = self.state.lock().await;
         let StagingState { directory: Some(directory), files } = &mut *state else { return };
-        let Some(file) = files.get_mut(&ino).filter(|_| !self.is_held(ino)) else { return };
+        let Some(file) = files.get_mut(&ino).filter(|_| !self.has_stranded_writers(ino)) else { return };
         let staged: Vec<u64> = serials.into_iter().filter(|serial| file.slices.remove(serial).is_some()).collect();
         if staged.is_empty() {
             return;
@@ -208,27 +208,27 @@ impl Staging {
         }
     }
 
-    /// Keeps what is staged of a file as it is, until [`Staging::release`]. Its writer is stranded, and a new one uses the same serials.
+    /// Freezes a file's staged data until [`Staging::release`]. The file's writer is stranded, and a new writer would reuse its serials.
     pub fn hold(&self, ino: Ino) {
-        *self.held().entry(ino).or_default() += 1;
+        *self.stranded_writers().entry(ino).or_default() += 1;
     }
 
-    /// Ends one hold, because another directory has the data now. The last one removes the data here. Must not run beside
-    /// [`Staging::stage`].
+    /// Ends one hold, because another directory has the data now. Ending the last hold removes the data here. Must not run
+    /// concurrently with [`Staging::stage`].
     pub async fn release(&self, ino: Ino) {
-        self.held().retain(|of, holds| {
+        self.stranded_writers().retain(|of, holds| {
             *holds -= usize::from(*of == ino);
             *holds > 0
         });
         self.discard(ino).await;
     }
 
-    fn held(&self) -> MutexGuard<'_, BTreeMap<Ino, usize>> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
+    fn stranded_writers(&self) -> MutexGuard<'_, BTreeMap<Ino, usize>> {
+        self.stranded_writers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn is_held(&self, ino: Ino) -> bool {
-        self.held().contains_key(&ino)
+    fn has_stranded_writers(&self, ino: Ino) -> bool {
+        self.stranded_writers().contains_key(&ino)
     }
 
     /// Bytes that are staged now.
@@ -236,7 +236,7 @@ impl Staging {
         self.state.lock().await.files.values().map(StagedFile::bytes).sum()
     }
 
-    /// Leaves what is staged to the next client. For the end of this one.
+    /// Leaves the staged data to the next client. Called at shutdown.
     pub async fn leave(&self) {
         *self.state.lock().await = StagingState::default();
     }

@@ -1,7 +1,7 @@
 //! Decides what becomes of the staged slices of a file, given what metadata says now. Pure.
 //!
-//! The version tells whether anybody has changed the file since. The client itself may have, by a commit whose answer it did
-//! not live to hear. It has recorded the ids of the slices before it sent the commit.
+//! The version tells whether anybody has changed the file since. The client itself may have, by a commit whose answer it never
+//! received. The client recorded the ids of the slices before it sent the commit.
 
 use super::directory::StagedFile;
 use farshore_types::{Attr, SliceId};
@@ -10,16 +10,16 @@ use std::collections::BTreeSet;
 /// The action for the slices that are not committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Rest {
-    /// There are none.
+    /// All slices are committed.
     Nothing,
-    /// The file is as it was when they were written: upload and commit them.
+    /// The file is unchanged since the slices were written: upload and commit them.
     Upload,
     /// The file was changed or removed: make a conflict copy.
     Copy,
 }
 
 /// The serials of slices that are committed already, and what to do with the others. `now` has the file's present
-/// attributes, if it still has a name, and `found` the ids of slices that it has.
+/// attributes, if it still has a name, and `found` has the ids of the file's committed slices.
 pub(crate) fn plan(file: &StagedFile, now: Option<&Attr>, found: &BTreeSet<SliceId>) -> (Vec<u64>, Rest) {
     let is_committed = |serial: &u64| file.record.sent.get(serial).is_some_and(|sent| found.contains(&sent.id));
     let committed: Vec<u64> = file.slices.keys().copied().filter(is_committed).collect();

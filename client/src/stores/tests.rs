@@ -53,8 +53,8 @@ async fn law_12_merges_never_take_a_replaced_bucket_for_the_first_one() {
     for (stores, expected) in [(of_merges, ("file:///three", 1)), (uninformed, ("memory://one", 0))] {
         stores.keep_first();
         stores.follow_first(&main).await;
-        let (first, turn) = stores.first_in_turn();
-        assert_eq!((first.bucket.url(), turn), expected, "only ids of its own turn are uploaded to a bucket");
+        let (first, bucket_serial) = stores.first_with_serial();
+        assert_eq!((first.bucket.url(), bucket_serial), expected, "only ids of its own turn are uploaded to a bucket");
     }
 }
 

@@ -1,6 +1,6 @@
-//! Reads that need no other thread: all that they need is in memory, here or in the kernel's page cache, or else on the disks of the cache.
+//! Serves reads synchronously, from this process's memory, the kernel's page cache or the disk cache.
 //!
-//! Such a read is answered by the thread that asks. All others, and all errors, are left to [`Volume::read`].
+//! The calling thread answers such a read. [`Volume::read`] handles all other reads, and all errors.
 
 use super::Volume;
 use super::content::READ_MAX;
@@ -11,7 +11,7 @@ use bytes::Bytes;
 use farshore_types::CHUNK_SIZE;
 use std::ops::Deref;
 
-/// Memory for [`Volume::read_now`], which its caller uses again and again.
+/// A reusable buffer for [`Volume::read_now`].
 #[derive(Debug, Default)]
 pub struct ReadBuffer {
     /// The bytes of a block that were last read from the disk cache.
@@ -44,7 +44,7 @@ impl Volume {
         self.read_cached(handle, offset, len, buffer, Pages::InMemory)
     }
 
-    /// The same. With [`Pages::All`] it waits for the disks of the cache, and for as long as a disk hangs.
+    /// As [`Volume::read_now`]. With [`Pages::All`] it blocks on the cache's disks, without a time limit.
     pub(crate) fn read_cached<'a>(
         &self,
         handle: &FileHandle,
@@ -60,7 +60,7 @@ impl Volume {
         let end = offset.checked_add(len.min(READ_MAX).into())?;
         // Uncommitted data comes first, as in `Volume::read`.
         let (is_dirty, dirty_end) = inode.writer.touches(offset, end);
-        let moment = self.moment();
+        let moment = self.cache_time();
         let committed = self.cache().content_attributes(inode.ino, moment)?.size;
         if is_dirty || end.min(dirty_end) > committed {
             return None;

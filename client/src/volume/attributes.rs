@@ -106,9 +106,9 @@ impl Volume {
                 }
             }
         }
-        let (sent, mark) = send(&inode, &self.session, change).await;
+        let (sent, serial) = send(&inode, &self.session, change).await;
         let Some(attr) = sent? else { return self.getattr(ino).await };
-        inode.attributes_sent(mark);
+        inode.attributes_sent(serial);
         Ok(self.with_local(attr))
     }
 
@@ -123,18 +123,18 @@ impl Volume {
     }
 }
 
-/// Commits written data, and sends right after it the dirty attributes and `change`. Returns the new attributes, unless there was
-/// nothing to send, and the mark of the dirty ones.
+/// Commits written data, then sends the dirty attributes and `change`. Returns the new attributes (`None` if there was nothing to
+/// send) and the serial of the dirty attributes.
 async fn send(inode: &OpenInode, session: &Session, change: SetAttr) -> (Result<Option<Attr>, FsError>, u64) {
-    let mark = AtomicU64::new(0);
-    // Looks at the dirty attributes only now: a write that goes with this commit may have replaced the time that was set.
+    let serial = AtomicU64::new(0);
+    // Reads the dirty attributes only now: a write that goes with this commit may have replaced the time that was set.
     let then = || {
         let dirty = inode.dirty_attributes();
-        mark.store(dirty.map_or(0, |dirty| dirty.mark), Ordering::Relaxed);
+        serial.store(dirty.map_or(0, |dirty| dirty.serial), Ordering::Relaxed);
         call(inode, session, dirty, change)
     };
     let reply = inode.writer.flush_with(inode, then).await;
-    (learn_sent(inode, reply), mark.into_inner())
+    (learn_sent(inode, reply), serial.into_inner())
 }
 
 /// Sends the dirty attributes with the time at which they were set, or together with a `change` that is made now.
@@ -179,9 +179,9 @@ async fn commit_rest(inode: &OpenInode, session: &Session) -> Result<(), FsError
     if inode.dirty_attributes().is_none() {
         return inode.writer.flush(FlushScope::All, inode).await;
     }
-    let (sent, mark) = send(inode, session, SetAttr::default()).await;
+    let (sent, serial) = send(inode, session, SetAttr::default()).await;
     if is_final(&sent) {
-        inode.attributes_sent(mark);
+        inode.attributes_sent(serial);
     }
     sent.map(drop)
 }
@@ -192,12 +192,12 @@ pub(super) async fn commit_in_background(inode: &OpenInode, session: &Session) -
     let flushed = inode.writer.flush_in_background(FlushScope::All, inode).await;
     let rest = async {
         let dirty = inode.dirty_attributes();
-        (call(inode, session, dirty, SetAttr::default()).await, dirty.map_or(0, |dirty| dirty.mark))
+        (call(inode, session, dirty, SetAttr::default()).await, dirty.map_or(0, |dirty| dirty.serial))
     };
-    let (reply, mark) = inode.writer.in_turn(rest).await;
+    let (reply, serial) = inode.writer.with_flush_lock(rest).await;
     let sent = learn_sent(inode, reply);
     if is_final(&sent) {
-        inode.attributes_sent(mark);
+        inode.attributes_sent(serial);
     }
     match sent {
         Ok(_) => return flushed,
@@ -207,8 +207,8 @@ pub(super) async fn commit_in_background(inode: &OpenInode, session: &Session) -
     false
 }
 
-/// Whether a change need not be sent again. One that the cluster refused would be refused again. One without an answer
-/// is sent again with the next commit.
+/// Whether a change need not be sent again. A refused change would be refused again. An unanswered change is sent again with the
+/// next commit.
 fn is_final(sent: &Result<Option<Attr>, FsError>) -> bool {
     matches!(sent, Ok(_) | Err(FsError { kind: FsErrorKind::Refused(_), .. }))
 }

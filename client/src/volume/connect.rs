@@ -40,7 +40,7 @@ impl Background {
         self.tasks.lock().unwrap_or_else(PoisonError::into_inner).push(task);
     }
 
-    /// Stops them, and waits until they have.
+    /// Stops the tasks, and waits until they have ended.
     pub async fn stop(&self) {
         self.stop.send_replace(true);
         let tasks = std::mem::take(&mut *self.tasks.lock().unwrap_or_else(PoisonError::into_inner));
@@ -55,8 +55,8 @@ pub(super) async fn connect(config: ClientConfig) -> Result<Arc<Volume>, Connect
     let counters = Arc::new(Counters::new(&config.region));
     let stores = Arc::new(Stores::open(&config, &counters).await?);
     let nodes = config.session_nodes();
-    let patience = config.call_timeout.min(DEFAULT_CALL_TIMEOUT);
-    let (record, welcome) = session::fetch_record(&config, patience).await?;
+    let timeout = config.call_timeout.min(DEFAULT_CALL_TIMEOUT);
+    let (record, welcome) = session::fetch_record(&config, timeout).await?;
     let rank = session::link::rank(&welcome);
     stores.follow_at(rank, record.clone()).await;
     let info = session_info(&config, &stores, &record, config.bucket_wait.saturating_sub(began.elapsed())).await?;
@@ -92,7 +92,7 @@ pub(super) async fn connect(config: ClientConfig) -> Result<Arc<Volume>, Connect
     let staged = config.staging_dir.as_ref().filter(|_| !config.is_read_only()).map(|dir| staged::root(dir, record.uuid));
     let left = left_by_others(&config, &record);
     let staging = Staging::new(staged.clone());
-    let ids = Arc::new(SliceIds::new(session.clone(), stores.first_in_turn().1));
+    let ids = Arc::new(SliceIds::new(session.clone(), stores.first_with_serial().1));
     let uploads = Uploads::new(
         stores.clone(),
         blocks.clone(),
@@ -138,7 +138,7 @@ pub(super) async fn connect(config: ClientConfig) -> Result<Arc<Volume>, Connect
     Ok(volume)
 }
 
-/// The cluster that a reader has chosen. The one that has `answered` is another one if that is fenced.
+/// The cluster that a reader has chosen. It differs from the cluster that has `answered` if the chosen cluster is fenced.
 fn chosen_cluster(config: &ClientConfig, record: &VolumeRecord, answered: ClusterId) -> Option<Mirror> {
     let MetadataChoice::Mirror { region } = &config.metadata else { return None };
     let cluster = record.region(region).and_then(|region| region.cluster).unwrap_or(answered);
@@ -150,8 +150,8 @@ pub(super) fn write_options(config: &ClientConfig, buffer_size: u64) -> WriteOpt
     WriteOptions { buffer_size, silence_max: config.call_timeout, cache_whole: config.cache_writes }
 }
 
-/// Builds the session's description for the cluster. The bucket that the session writes to first is taken from the bucket's identity object,
-/// not from the configuration (law 12). A writer waits for the bucket, at most for `wait`.
+/// Builds the session's description for the cluster. The bucket that the session writes to first is taken from the bucket's
+/// identity object, not from the configuration (law 12). A writer waits for the bucket, at most for `wait`.
 async fn session_info(
     config: &ClientConfig,
     stores: &Stores,
@@ -202,7 +202,7 @@ fn start_background(
         let options = WorkerOptions { slots: MOUNT_SLOTS, bandwidth: None, inflight_bytes: MOUNT_INFLIGHT_BYTES };
         let config = config.clone();
         let of_worker = Arc::new(Counters::new(&config.region));
-        counters.health.tell_losses_to(&of_worker.health);
+        counters.health.forward_losses_to(&of_worker.health);
         tasks.push(tokio::spawn(async move {
             if let Err(error) = Worker::run_counted(of_worker, config, options, stopped).await {
                 tracing::warn!("the worker could not start, so this client copies no blocks: {error}");

@@ -65,7 +65,8 @@ impl Volume {
         Ok(whole.freeze())
     }
 
-    /// `length` committed bytes from `offset` on, all inside the file. Waits for a bucket that has just ceased to answer, if no other has them.
+    /// `length` committed bytes from `offset` on, all inside the file. Waits for a bucket that has just gone silent, if no other
+    /// bucket has the bytes.
     async fn committed(&self, inode: &OpenInode, offset: u64, length: usize, access: Access) -> Result<Bytes, FsError> {
         let mut retry = Retry::new(self.config.call_timeout);
         let mut fragments = self.fragments(inode, offset, length).await?;
@@ -77,7 +78,7 @@ impl Volume {
             };
             if failures == 0 {
                 // The slice list may be old, for example after a pause, and its blocks deleted. Asks the leader for the current list, once
-                // (law 14). The buckets that have answered may be all that had the old blocks.
+                // (law 14). This applies even if a bucket is silent, which may never have had the old blocks.
                 self.cache().discard(inode.ino);
                 self.attr_of(inode).await?;
             }
@@ -130,10 +131,10 @@ impl Volume {
 
     pub(super) async fn slices_of(&self, inode: &OpenInode, chunk: u32) -> Result<Arc<[ExtentView]>, FsError> {
         let ino = inode.ino;
-        if let Some(slices) = self.cache().slices(ino, chunk, self.moment()) {
+        if let Some(slices) = self.cache().slices(ino, chunk, self.cache_time()) {
             return Ok(slices);
         }
-        let since = self.cache().mark();
+        let since = self.cache().seq();
         let context = || format!("slices of chunk {chunk} of {ino}");
         match self.ask(Query::Slices { ino, chunk }, context).await? {
             QueryReply::Slices(slices) => {
@@ -171,8 +172,8 @@ impl Volume {
     pub(super) fn read_ahead(&self, handle: &FileHandle, offset: u64, end: u64, size: u64) {
         let block_size = u64::from(self.record.block_size);
         let range = {
-            let mut habit = handle.ahead().lock().unwrap_or_else(PoisonError::into_inner);
-            habit.advance(offset, end, block_size, handle.in_flight())
+            let mut readahead = handle.ahead().lock().unwrap_or_else(PoisonError::into_inner);
+            readahead.advance(offset, end, block_size, handle.in_flight())
         };
         let to = range.end.min(size);
         if range.start >= to {
@@ -188,12 +189,12 @@ impl Volume {
                 let sources = segments(views, from, to, block_size).into_iter().flatten().filter_map(|segment| segment.source);
                 sources.filter(|(block, _)| asked.insert(*block)).for_each(|(block, _)| blocks.read_ahead(block, begin.clone()));
             };
-            if let Some(views) = self.cache().slices(ino, chunk, self.moment()) {
+            if let Some(views) = self.cache().slices(ino, chunk, self.cache_time()) {
                 read(&views);
                 continue;
             }
             // The reader does not wait for the slice list of the next chunk.
-            let (session, caches, since) = (self.session.clone(), self.caches.clone(), self.cache().mark());
+            let (session, caches, since) = (self.session.clone(), self.caches.clone(), self.cache().seq());
             let in_use = Arc::downgrade(handle.inode());
             tokio::spawn(async move {
                 if let Ok(QueryReply::Slices(views)) = session.query(Query::Slices { ino, chunk }).await

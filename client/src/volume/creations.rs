@@ -10,7 +10,7 @@
 //! A creation can still fail, for example because the volume is full or the session has ended. The file's close and
 //! fsync then return the error.
 
-use super::moment;
+use super::cache_time;
 use super::namespace::names_of;
 use super::observer::CacheObserver;
 use super::table::OpenInode;
@@ -163,7 +163,7 @@ impl Creations {
         if name.len() > MAX_NAME {
             return None;
         }
-        self.caches.metadata.may_create_locally(parent, name, gid, moment(&self.session))
+        self.caches.metadata.may_create_locally(parent, name, gid, cache_time(&self.session))
     }
 
     /// Creates a file that the cluster does not know of yet, and opens its inode with `enter`. Returns `None` if the
@@ -230,7 +230,7 @@ impl Creations {
     }
 
     async fn send(self: &Arc<Self>, last: Bound<Ino>) -> Result<(), OpError> {
-        let _turn = self.sending.lock().await;
+        let _guard = self.sending.lock().await;
         let up_to: Vec<_> = self.pending().range((Bound::Unbounded, last)).map(|(_, creation)| creation.clone()).collect();
         for creation in up_to.into_iter().filter(|creation| creation.is_unsent()) {
             if creation.generation != self.session.generation() {
@@ -247,7 +247,7 @@ impl Creations {
     async fn await_answer(self: Arc<Self>, creation: Arc<Creation>, answer: oneshot::Receiver<Result<Done, OpError>>) {
         let done = match answer.await.unwrap_or(Err(OpError::Closed)) {
             Ok(Done { reply: Reply::Attr(attr), index, opened }) => {
-                self.caches.metadata.end_local_create(creation.parent, &attr, index, moment(&self.session));
+                self.caches.metadata.end_local_create(creation.parent, &attr, index, cache_time(&self.session));
                 self.opened(&creation, opened).await;
                 Ok(())
             }
@@ -339,7 +339,7 @@ impl Creations {
                 () = async { drop(stop.wait_for(|stop| *stop).await) } => break,
                 () = self.waits.notified(), if due.is_none() => due = Some(Instant::now() + UNSENT_MAX),
                 () = tokio::time::sleep_until(at), if due.is_some() => {
-                    // If the session has no room now, tries again later.
+                    // If the session's queue is full, tries again later.
                     due = self.release_leases().await.is_err().then(|| Instant::now() + UNSENT_MAX);
                 }
                 () = self.caches.metadata.recalled.notified() => {
@@ -360,7 +360,7 @@ impl Creations {
     /// once it is in this list. Does not wait for the answers, so that the next recall is handled at once.
     async fn release_leases(self: &Arc<Self>) -> Result<(), OpError> {
         let generation = self.session.generation();
-        let dirs = self.caches.metadata.take_recalled(moment(&self.session));
+        let dirs = self.caches.metadata.take_recalled(cache_time(&self.session));
         let mut sent = 0;
         let done = async {
             self.send_all().await?;

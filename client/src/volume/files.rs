@@ -77,7 +77,7 @@ impl FileHandle {
         Arc::strong_count(&self.0.in_flight) as u64 - 1
     }
 
-    /// Returns a function that counts one more of them, if the file is still open then, and read towards `offset`.
+    /// Returns a function that registers one more prefetch, if the file is still open and its reader still approaches `offset`.
     pub(super) fn fetches_towards(&self, offset: u64) -> impl Fn() -> Option<Arc<()>> + Clone + use<> {
         let handle = Arc::downgrade(&self.0);
         move || {
@@ -124,9 +124,9 @@ impl Volume {
 
     async fn open_inode(&self, inode: &OpenInode) -> Result<(u64, Attr), FsError> {
         let ino = inode.ino;
-        let _turn = inode.opening.lock().await;
+        let _guard = inode.opening.lock().await;
         let history = self.session.count_open(ino);
-        let since = self.cache().mark();
+        let since = self.cache().seq();
         let attr = self.ask_attr_at(Query::Open { ino }, || format!("open {ino}")).await;
         let refusal = match &attr {
             Ok((attr, _)) if attr.kind == NodeKind::Directory => Some(ErrorKind::IsDirectory),
@@ -139,7 +139,7 @@ impl Volume {
         };
         match attr {
             Ok(answer) => {
-                self.cache().answered(&answer, since, self.moment());
+                self.cache().answered(&answer, since, self.cache_time());
                 Ok((history, answer.0))
             }
             Err(error) => {
@@ -171,37 +171,37 @@ impl Volume {
         let Some(history) = opened else { return self.open(attr.ino, flags).await };
         let inode = self.open.enter(attr.ino);
         inode.made_as.get_or_init(|| (parent, name.to_vec()));
-        self.cache().created(&attr, index, self.moment());
+        self.cache().created(&attr, index, self.cache_time());
         Ok((FileHandle::new(inode, flags, history), attr))
     }
 
     /// Writes all of `data`; returns its length. The data is buffered until flush, fsync or release, or for a few seconds.
     pub async fn write(&self, handle: &FileHandle, offset: u64, data: Bytes) -> Result<usize, FsError> {
-        self.takes(handle, offset, data.len())?;
+        self.check_write(handle, offset, data.len())?;
         let inode = handle.inode();
-        let mut place = WriteOffset::At(offset);
+        let mut at = WriteOffset::At(offset);
         if handle.flags().append {
             self.attr_of(inode).await?;
-            place = WriteOffset::End;
+            at = WriteOffset::End;
         }
-        inode.writer.write(place, data, !handle.flags().keep_set_id, inode.as_ref()).await
+        inode.writer.write(at, data, !handle.flags().keep_set_id, inode.as_ref()).await
     }
 
-    /// As [`Volume::write`], but writes nothing and returns `None` if that would have to wait, or fail. Must be called in a runtime, because
-    /// it may start uploads.
+    /// As [`Volume::write`], but writes nothing and returns `None` if that would have to wait, or fail. Must be called in a
+    /// runtime, because it may start uploads.
     pub fn write_now(&self, handle: &FileHandle, offset: u64, data: &[u8]) -> Option<usize> {
-        self.takes(handle, offset, data.len()).ok()?;
+        self.check_write(handle, offset, data.len()).ok()?;
         let inode = handle.inode();
-        let mut place = WriteOffset::At(offset);
+        let mut at = WriteOffset::At(offset);
         if handle.flags().append {
-            self.cache().content_attributes(inode.ino, self.moment())?;
-            place = WriteOffset::End;
+            self.cache().content_attributes(inode.ino, self.cache_time())?;
+            at = WriteOffset::End;
         }
-        inode.writer.write_now(place, data, !handle.flags().keep_set_id, inode.as_ref()).then_some(data.len())
+        inode.writer.write_now(at, data, !handle.flags().keep_set_id, inode.as_ref()).then_some(data.len())
     }
 
     /// Fails if so many bytes cannot be written through this handle.
-    fn takes(&self, handle: &FileHandle, offset: u64, length: usize) -> Result<(), FsError> {
+    fn check_write(&self, handle: &FileHandle, offset: u64, length: usize) -> Result<(), FsError> {
         let context = || format!("write to {}", handle.ino());
         self.writable(context)?;
         self.valid(handle)?;
@@ -278,8 +278,8 @@ impl Volume {
         self.end_handle(handle, false).await
     }
 
-    /// As [`Volume::release`], where nobody hears the result. The kernel ends a handle some time after close(2), and another handle may
-    /// have written by then. An error is kept for that one's next write or flush.
+    /// As [`Volume::release`], for a caller that cannot report the result. The kernel ends a handle some time after close(2), and
+    /// another handle may have written by then. An error is kept for that handle's next write or flush.
     pub async fn release_unheard(&self, handle: FileHandle) -> Result<(), FsError> {
         let keeps_errors = handle.inode().has_other_writer(handle.0.flags.write);
         self.end_handle(handle, keeps_errors).await
@@ -326,11 +326,11 @@ impl Volume {
     /// Adds this client's uncommitted changes to committed attributes.
     pub(super) fn with_local(&self, mut attr: Attr) -> Attr {
         if attr.kind == NodeKind::Directory {
-            self.cache().add_times_to_come(&mut attr);
+            self.cache().add_pending_times(&mut attr);
         }
         let Some(inode) = self.open.get(attr.ino) else { return attr };
         let (end, (modified, is_dirty), dirty) = (inode.writer.dirty_end(), inode.writer.modified(), inode.dirty_attributes());
-        // A commit may have taken data out of the buffer after the cluster had answered. The cache knows it then.
+        // A commit may have taken data out of the buffer after the cluster had answered. The cache then has the newer attributes.
         if let Some(committed) = self.cache().last_known(attr.ino).filter(|known| known.version > attr.version) {
             attr = committed;
         }
@@ -357,13 +357,13 @@ impl Volume {
 
     /// Attributes on which reads and appends may rely. Asks the cluster if other clients may have changed the inode.
     pub(super) async fn attr_of(&self, inode: &OpenInode) -> Result<Attr, FsError> {
-        if let Some(attr) = self.cache().content_attributes(inode.ino, self.moment()) {
+        if let Some(attr) = self.cache().content_attributes(inode.ino, self.cache_time()) {
             return Ok(attr);
         }
-        let since = self.cache().mark();
+        let since = self.cache().seq();
         let query = Query::GetAttr { ino: inode.ino };
         let answer = self.ask_attr_at(query, || format!("attributes of {}", inode.ino)).await?;
-        self.cache().answered(&answer, since, self.moment());
+        self.cache().answered(&answer, since, self.cache_time());
         Ok(answer.0)
     }
 

@@ -19,7 +19,7 @@ use tokio::time::MissedTickBehavior;
 /// Written data waits at most about this long for its commit.
 const DIRTY_MAX: Duration = Duration::from_secs(5);
 /// Interval between checks for old changes.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// Inodes flushed at once.
 const PARALLEL_MAX: usize = 256;
 
@@ -27,7 +27,7 @@ const PARALLEL_MAX: usize = 256;
 pub(super) async fn run(open: Arc<OpenInodes>, uploads: Arc<Uploads>, session: Arc<Session>, mut stop: watch::Receiver<bool>) {
     let mut flushes: JoinSet<(Ino, bool)> = JoinSet::new();
     let mut flushing = HashSet::new();
-    let mut tick = tokio::time::interval(LOOK_EVERY);
+    let mut tick = tokio::time::interval(CHECK_EVERY);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
@@ -93,10 +93,10 @@ async fn flush(inode: Arc<OpenInode>, due: Due, session: Arc<Session>) -> (Ino, 
 
 /// Ends a handle's use of its inode. The end of the last one also tells the cluster.
 pub(super) async fn end_use(open: &OpenInodes, session: &Session, inode: &OpenInode, history: u64) {
-    let turn = inode.opening.lock().await;
+    let guard = inode.opening.lock().await;
     let creation = inode.creation();
     session.closed(inode.ino, history);
-    drop(turn);
+    drop(guard);
     if open.leave(inode)
         && let Some(creation) = creation
     {
@@ -105,7 +105,7 @@ pub(super) async fn end_use(open: &OpenInodes, session: &Session, inode: &OpenIn
 }
 
 impl Volume {
-    /// Commits everything. Gives up when nothing moves any more; what is not committed stays buffered.
+    /// Commits everything. Gives up when progress stops; uncommitted data stays buffered.
     pub async fn commit_all(&self) -> Result<(), FsError> {
         let dirty = self.open.dirty();
         let all = async {
@@ -116,7 +116,7 @@ impl Volume {
         self.while_moving(all).await.unwrap_or_else(given_up)
     }
 
-    /// Runs a part of the mount's end. Returns `None` if written data does not move any more.
+    /// Runs one step of the shutdown. Returns `None` if written data stops making progress.
     pub(crate) async fn while_moving<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         self.stall_monitor.while_moving(work).await
     }

@@ -1,7 +1,7 @@
-//! Keeps the first bucket of a client that writes the one that the volume's record names for it: after the bucket of its region was replaced,
-//! or an operator has sent the region's clients to another one.
+//! Switches a writer's first bucket to the one that the volume's record assigns. The assignment changes when the region's bucket
+//! is replaced, or an operator sends the region's clients to another bucket.
 //!
-//! Programs go on writing meanwhile. Blocks on their way to the bucket of before are uploaded again, under ids that belong to the new one
+//! Programs go on writing meanwhile. Blocks in flight to the old bucket are uploaded again, under ids that belong to the new bucket
 //! (law 12).
 
 use crate::error::ConnectError;
@@ -14,41 +14,41 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 /// Interval between attempts while the new bucket cannot be used.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+const RETRY_EVERY: Duration = Duration::from_secs(5);
 
 /// Runs until `stop` is true.
 pub(super) async fn run(stores: Arc<Stores>, ids: Arc<SliceIds>, mut stop: watch::Receiver<bool>) {
-    let mut is_told = false;
+    let mut has_warned = false;
     loop {
         tokio::select! {
             _ = stop.wait_for(|stop| *stop) => return,
             () = stores.changed.notified() => {}
-            () = tokio::time::sleep(LOOK_EVERY) => {}
+            () = tokio::time::sleep(RETRY_EVERY) => {}
         }
-        let gone = tokio::select! {
+        let switched = tokio::select! {
             _ = stop.wait_for(|stop| *stop) => return,
-            gone = go_home(&stores, &ids) => gone,
+            switched = switch_first_bucket(&stores, &ids) => switched,
         };
-        if let Err(why) = &gone
-            && !is_told
+        if let Err(why) = &switched
+            && !has_warned
         {
             tracing::warn!("new blocks cannot go to the bucket that they should go to first: {why}");
         }
-        is_told = gone.is_err();
+        has_warned = switched.is_err();
     }
 }
 
-async fn go_home(stores: &Stores, ids: &SliceIds) -> Result<(), Arc<ConnectError>> {
+async fn switch_first_bucket(stores: &Stores, ids: &SliceIds) -> Result<(), Arc<ConnectError>> {
     if let Some((site, bucket)) = stores.next_first()
         && let Some(record) = stores.record()
     {
         let checked = |identity: &BucketIdentity| check_identity(site.bucket.url(), identity, &record);
         let identity = site.identity(|identity| checked(identity).is_ok()).await?;
         checked(&identity)?;
-        ids.use_bucket(bucket, |turn| stores.put_first(&site, turn)).await;
+        ids.use_bucket(bucket, |bucket_serial| stores.put_first(&site, bucket_serial)).await;
         tracing::info!(region = site.region, "new blocks go to the bucket of another region or incarnation first");
     }
-    // Also a client that writes nothing now lets go of the bucket of before.
+    // Registers the new bucket now, so that an idle client also releases the old one.
     if let Err(error) = ids.register().await {
         tracing::debug!("the session has not registered its first bucket yet: {error}");
     }

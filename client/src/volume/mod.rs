@@ -3,12 +3,12 @@
 //! Owns the session, the buckets, the open inodes and their writers. A read-only volume refuses changes at once,
 //! without asking the cluster.
 //!
-//! `namespace` has the operations on names, `attributes` those on attributes, `files` and `content` those on content. `at_once` has the
-//! reads that need no wait. `blocks` says which blocks a file has.
-//! `cache` decides what the client may answer without the cluster. `table` has the open inodes, and `creations` the
-//! files that the cluster does not know of yet. `flusher` commits in the background, `stall_monitor` looks after data that does not
-//! get through, and `stranded` after data from before a failover.
-//! `recover` uploads what an earlier client could not, and `home` changes the first bucket. `merging` keeps files fast that are written in small pieces.
+//! `namespace` has the operations on names, `attributes` those on attributes, `files` and `content` those on content. `at_once`
+//! has the reads that need no wait. `blocks` says which blocks a file has. `cache` decides what the client may answer without the
+//! cluster. `table` has the open inodes, and `creations` the files that the cluster does not know of yet. `flusher` commits in
+//! the background, `stall_monitor` stages data whose commit has stalled, and `stranded` stages data from before a failover.
+//! `recover` uploads what an earlier client could not, and `home` changes the first bucket. `merging` merges the extents of small
+//! writes.
 
 mod at_once;
 mod attributes;
@@ -43,7 +43,7 @@ use crate::invalidation::InvalidationStream;
 use crate::read::{Blocks, Reported};
 use crate::session::Session;
 use crate::write::Uploads;
-use cache::{MetadataCache, Moment};
+use cache::{CacheTime, MetadataCache};
 use creations::Creations;
 use farshore_types::{ErrorKind, VolumeRecord};
 use observer::CacheObserver;
@@ -113,8 +113,8 @@ impl Volume {
         &self.caches.metadata
     }
 
-    fn moment(&self) -> Moment {
-        moment(&self.session)
+    fn cache_time(&self) -> CacheTime {
+        cache_time(&self.session)
     }
 
     fn writable(&self, context: impl FnOnce() -> String) -> Result<(), FsError> {
@@ -127,9 +127,9 @@ impl Volume {
 }
 
 /// The current time and the state of the session, for the metadata cache.
-fn moment(session: &Session) -> Moment {
+fn cache_time(session: &Session) -> CacheTime {
     let (silent_for, cut_off) = (session.silent_for(), session.is_cut_off());
-    Moment { now: Instant::now(), silent_for, cut_off, index: session.highest_index() }
+    CacheTime { now: Instant::now(), silent_for, cut_off, index: session.highest_index() }
 }
 
 impl Drop for Volume {

@@ -50,7 +50,7 @@ impl fmt::Display for Named<'_> {
 impl Volume {
     pub async fn lookup(&self, parent: Ino, name: &[u8]) -> Result<Attr, FsError> {
         let context = || format!("look up {} in {parent}", Named(name));
-        if self.cache().lacks_name(parent, name, self.moment()) {
+        if self.cache().lacks_name(parent, name, self.cache_time()) {
             return Err(FsError::refused(ErrorKind::NotFound, context()));
         }
         let attr = match self.find_listed(parent, name).await {
@@ -63,23 +63,23 @@ impl Volume {
 
     /// Finds a name among those that were listed a moment ago. If a program looks up one name after the other, lists the next ones.
     async fn find_listed(&self, parent: Ino, name: &[u8]) -> Option<Attr> {
-        let moment = self.moment();
+        let moment = self.cache_time();
         if let Some(attr) = self.cache().listed(parent, name, moment) {
             return Some(attr);
         }
         let after = self.cache().list_after(parent, name, moment)?;
-        // An error is for the lookup itself to meet.
+        // Ignores an error, because the caller then sends a lookup of its own.
         self.list(parent, Some(after), LIST_AHEAD).await.ok()?;
-        self.cache().listed(parent, name, self.moment())
+        self.cache().listed(parent, name, self.cache_time())
     }
 
     pub async fn getattr(&self, ino: Ino) -> Result<Attr, FsError> {
-        if let Some(attr) = self.cache().attributes(ino, self.moment()) {
+        if let Some(attr) = self.cache().attributes(ino, self.cache_time()) {
             return Ok(self.with_local(attr));
         }
-        let since = self.cache().mark();
+        let since = self.cache().seq();
         let attr = self.ask_attr(Query::GetAttr { ino }, || format!("attributes of {ino}")).await?;
-        self.cache().directory_answered(&attr, since, self.moment());
+        self.cache().directory_answered(&attr, since, self.cache_time());
         Ok(self.with_local(attr))
     }
 
@@ -125,7 +125,7 @@ impl Volume {
         let op = op(lease);
         let since = self.cache().begin(&op);
         let done = self.call(&op, open).await.map_err(|error| FsError::of_op(error, context()));
-        self.cache().end(&op, since, outcome(done.as_ref().map(|done| &done.reply)), self.moment());
+        self.cache().end(&op, since, outcome(done.as_ref().map(|done| &done.reply)), self.cache_time());
         let Done { reply, index, opened } = done?;
         match reply {
             Reply::Attr(attr) => Ok(Created { attr, index, opened }),
@@ -199,11 +199,11 @@ impl Volume {
 
     /// Lists entries as the cluster has them, and keeps them for lookups.
     async fn list(&self, ino: Ino, after: Option<Vec<u8>>, limit: u32) -> Result<(Vec<DirEntry>, bool), FsError> {
-        let (context, since) = (|| format!("list the directory {ino}"), self.cache().mark());
+        let (context, since) = (|| format!("list the directory {ino}"), self.cache().seq());
         let answer = self.session.query_at(Query::ReadDir { ino, after, limit }).await;
         match answer.map_err(|error| FsError::of_op(error, context()))? {
             (QueryReply::Entries { entries, more }, as_of) => {
-                self.cache().entries_answered(ino, &entries, (since, as_of), self.moment());
+                self.cache().entries_answered(ino, &entries, (since, as_of), self.cache_time());
                 Ok((entries, more))
             }
             (other, _) => Err(unexpected(&other, context())),
@@ -260,7 +260,7 @@ impl Volume {
             Ok(()) => self.call(op, false).await.map(|done| done.reply).map_err(|error| FsError::of_op(error, context())),
             Err(error) => Err(error),
         };
-        self.cache().end(op, since, outcome(done.as_ref()), self.moment());
+        self.cache().end(op, since, outcome(done.as_ref()), self.cache_time());
         if matches!(op, Op::Unlink { .. } | Op::Rename { .. }) && done.is_ok() {
             self.stall_monitor.name_removed();
         }

@@ -9,7 +9,7 @@ use std::sync::{Arc, Weak};
 pub(crate) struct CacheObserver {
     pub(super) metadata: Arc<MetadataCache>,
     subscribers: Subscribers,
-    /// Weak, because the open inodes hold the session, whose driver holds this.
+    /// Weak, because the open inodes hold the session, whose driver holds this observer.
     open: Weak<OpenInodes>,
 }
 

@@ -1,10 +1,11 @@
 //! Uploads staged data that earlier clients have left, or makes conflict copies of it.
 //!
 //! Every step can be repeated after a crash. Data is committed only to the version of the file that it was written to, which the
-//! cluster checks. Staged slices are removed after the answer to their commit. If the client does not live to hear it, the next
-//! one finds the commit by the ids that were recorded before.
+//! cluster checks. Staged slices are removed after the answer to their commit. If the client dies before that answer, the next
+//! client finds the commit by the ids that were recorded before.
 //!
-//! Data from before a failover is committed to no file. It stays, and is reported. Only a person's upload makes conflict copies of it.
+//! Data from before a failover is committed to no file. It stays, and is reported. Only `farshore staged upload` makes conflict
+//! copies of it.
 
 use super::Volume;
 use super::content::READ_MAX;
@@ -26,8 +27,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// Interval between looks for data of clients that have ended.
-const LOOK_EVERY: Duration = Duration::from_secs(60);
+/// Interval between scans for data of clients that have ended.
+const SCAN_EVERY: Duration = Duration::from_secs(60);
 /// Most slices, and roughly the most blocks, of one commit.
 const COMMIT_MAX: usize = 128;
 const COMMIT_BLOCKS_MAX: usize = 8192;
@@ -47,7 +48,7 @@ pub struct Recovered {
     pub conflicts: Vec<String>,
 }
 
-/// Looks after the data of ended clients until `stop` is true or the volume is gone.
+/// Recovers the staged data of ended clients until `stop` is true or the volume is gone.
 pub(super) async fn run(volume: Weak<Volume>, root: PathBuf, mut stop: watch::Receiver<bool>) {
     loop {
         let Some(volume) = volume.upgrade() else { return };
@@ -62,7 +63,7 @@ pub(super) async fn run(volume: Weak<Volume>, root: PathBuf, mut stop: watch::Re
         drop(volume);
         tokio::select! {
             _ = stop.wait_for(|stop| *stop) => return,
-            _ = tokio::time::sleep(LOOK_EVERY) => {}
+            _ = tokio::time::sleep(SCAN_EVERY) => {}
         }
     }
 }
@@ -90,15 +91,15 @@ impl Volume {
         self.recover(&staged::root(directory, self.record.uuid), true).await
     }
 
-    /// `is_asked`: a person wants it.
-    async fn recover(&self, root: &Path, is_asked: bool) -> Result<Recovered, FsError> {
+    /// Recovers all abandoned directories below `root`. With `is_manual` (an operator's request), includes data from before a failover.
+    async fn recover(&self, root: &Path, is_manual: bool) -> Result<Recovered, FsError> {
         let root = root.to_owned();
         let taken = tokio::task::spawn_blocking(move || Directory::take_abandoned(&root)).await;
         let taken = taken.unwrap_or_else(|error| Err(io::Error::other(error))).map_err(local)?;
         let mut all = Recovered::default();
         for directory in taken {
             let directory = Arc::new(directory);
-            if is_asked || !self.leave_stranded(&directory).await? {
+            if is_manual || !self.leave_stranded(&directory).await? {
                 self.recover_directory(&directory, &mut all).await?;
             }
         }
@@ -133,7 +134,7 @@ impl Volume {
         if on(directory, |directory| directory.has_data()).await.map_err(local)? {
             return Ok(());
         }
-        // A report of conflict copies stays until a person has seen it. Each copy has added itself.
+        // A report of conflict copies stays until an operator has seen it. `conflict_copy` has already reported each copy.
         if conflicts.is_empty() {
             self.report(directory.id, None).await?;
         }
@@ -175,7 +176,7 @@ impl Volume {
                 }
                 // The session ended, or somebody changed the file.
                 Rest::Upload => tokio::time::sleep(backoff::delay(AGAIN_FIRST, AGAIN_MAX, failures)).await,
-                Rest::Copy if now.is_some() && self.shows_staged(directory, &mut file).await? => {
+                Rest::Copy if now.is_some() && self.contains_staged(directory, &mut file).await? => {
                     let all = file.slices.keys().copied().collect();
                     remove(directory, &mut file, all).await?;
                     return Ok(None);
@@ -186,20 +187,21 @@ impl Volume {
         unreachable!("the loop ends by a return")
     }
 
-    /// Whether the file shows the staged bytes already. Then their commit took effect, and its slices were merged with others since.
-    async fn shows_staged(&self, directory: &Arc<Directory>, file: &mut StagedFile) -> Result<bool, FsError> {
+    /// Whether the file already contains the staged bytes. Then their commit took effect, and the slices were merged with others since.
+    async fn contains_staged(&self, directory: &Arc<Directory>, file: &mut StagedFile) -> Result<bool, FsError> {
         let flags = OpenFlags { read: true, ..OpenFlags::default() };
         let Ok((handle, _)) = self.open(file.record.ino, flags).await else { return Ok(false) };
-        let mut is_shown = true;
+        let mut is_equal = true;
         for serial in file.slices.keys().copied().collect::<Vec<_>>() {
             let Some((record, data)) = read(directory, file, serial).await? else { continue };
             let start = u64::from(record.chunk) * farshore_types::CHUNK_SIZE + u64::from(record.position);
-            for (offset, piece) in (start..).step_by(READ_MAX as usize).zip(data.chunks(READ_MAX as usize)) {
-                is_shown = is_shown && self.read(&handle, offset, piece.len() as u32).await.is_ok_and(|shown| shown == piece);
+            for (offset, expected) in (start..).step_by(READ_MAX as usize).zip(data.chunks(READ_MAX as usize)) {
+                is_equal =
+                    is_equal && self.read(&handle, offset, expected.len() as u32).await.is_ok_and(|actual| actual == expected);
             }
         }
         self.release(handle).await?;
-        Ok(is_shown)
+        Ok(is_equal)
     }
 
     /// Ids of the slices in those chunks of the file to which a commit may have been sent.
@@ -218,7 +220,7 @@ impl Volume {
     }
 
     /// Uploads slices under new ids and commits them, if the file still has the version that they were written to. Returns
-    /// `false` if that must be looked at anew.
+    /// `false` if the caller must plan again.
     async fn commit_staged(&self, directory: &Arc<Directory>, file: &mut StagedFile) -> Result<bool, FsError> {
         let ino = file.record.ino;
         while !file.slices.is_empty() {
@@ -276,7 +278,7 @@ impl Volume {
         now: Option<Attr>,
     ) -> Result<String, FsError> {
         let ino = file.record.ino;
-        let (parent, name) = self.place_of(&file.record).await?;
+        let (parent, name) = self.conflict_location(&file.record).await?;
         let above = self.path_for_log(parent).await;
         let (above, original) = (above.trim_end_matches('/'), name);
         let name = conflict_name(&original, directory.id, ino);
@@ -315,7 +317,7 @@ impl Volume {
 
     /// The directory for a conflict copy, and the name of the file as text: where the file is, or was. If that directory is gone, the
     /// next one above it.
-    async fn place_of(&self, file: &FileRecord) -> Result<(Ino, String), FsError> {
+    async fn conflict_location(&self, file: &FileRecord) -> Result<(Ino, String), FsError> {
         let path = self.path_of(file.ino).await?.or_else(|| file.path.clone());
         let (above, name) = path.as_deref().and_then(|path| path.rsplit_once('/')).unwrap_or_default();
         let name = match &file.created {

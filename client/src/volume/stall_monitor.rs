@@ -1,14 +1,15 @@
-//! Sees to it that written data which does not move is not lost.
+//! Protects written data whose upload or commit has stalled.
 //!
-//! Data has stalled if it has waited for its commit for [`ClientConfig::stalled_after`](crate::ClientConfig::stalled_after), and in that
-//! time nothing was uploaded or committed, or one failed upload has not got through. A slow bucket does not stall: it takes a part of a
-//! block now and then. Programs that write go on waiting. Meanwhile the monitor stages the data ([`crate::staged`]), tells the log and the
-//! metrics, and reports to the cluster what this client holds. The log also says when the data moves again.
+//! Data has stalled if it has waited for its commit for [`ClientConfig::stalled_after`](crate::ClientConfig::stalled_after), and
+//! in that time nothing was uploaded or committed, or one failed upload has not got through. A slow bucket does not stall: it
+//! accepts part of a block now and then. Programs that write go on waiting. Meanwhile the monitor stages the data
+//! ([`crate::staged`]), updates the log and the metrics, and reports the uncommitted data to the cluster. The log also says when
+//! the data moves again.
 //!
 //! A client that stops commits what it can, and stages the rest. If that takes long, it stages everything meanwhile, since whoever
 //! stops it may kill it soon.
 
-use super::stranded::Rescue;
+use super::stranded::StrandedQueue;
 use super::table::{OpenInode, OpenInodes};
 use crate::error::FsError;
 use crate::session::Session;
@@ -23,28 +24,28 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// Interval between looks at whether data moves.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// Interval between such looks while the client stops.
-const LOOK_AT_STOP: Duration = Duration::from_millis(50);
+/// Interval between checks for a stall.
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+/// Interval between those checks while the client stops.
+const CHECK_AT_STOP: Duration = Duration::from_millis(50);
 /// How long the cluster may take to answer a question about a staged file, or to take a report.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 /// Files about which the cluster is asked at once.
 const DESCRIBED_MAX: usize = 32;
-/// Room for the records that are staged with a file's data, in bytes.
-const RECORDS_ROOM: u64 = 1 << 20;
+/// Disk space for the records that are staged with a file's data, in bytes.
+const RECORDS_BYTES: u64 = 1 << 20;
 
 /// The last report sent to the cluster.
 #[derive(Debug, Default)]
 struct Report {
     data: Option<StagedData>,
-    /// The cluster may have something else, since an answer is missing.
+    /// Whether the cluster may have a different report, because an answer is missing.
     is_doubtful: bool,
 }
 
 /// A summary of the uncommitted data that a client holds, for people.
-struct Holding {
-    /// How much it is, and where.
+struct DirtySummary {
+    /// Says how much data there is, and where it is kept.
     sentence: String,
     /// Files that still have a name. Without one, nobody could open a file after this client has ended.
     files: u64,
@@ -57,20 +58,20 @@ pub(super) struct StallMonitor {
     uploads: Arc<Uploads>,
     session: Arc<Session>,
     stalled_after: Duration,
-    /// Whether this client has removed a name since the last look, perhaps the last one of a file with staged data.
+    /// Whether this client has removed a name since the last check, perhaps the last name of a file with staged data.
     removed: AtomicBool,
     /// When the client began to stop.
     stopping: OnceLock<Instant>,
-    /// Locked by whoever stages. True once the client has left the staged data to the next one.
+    /// Locked during staging. True once this client has left the staged data to the next client.
     has_left: tokio::sync::Mutex<bool>,
     report: tokio::sync::Mutex<Report>,
-    rescue: tokio::sync::Mutex<Rescue>,
+    stranded: tokio::sync::Mutex<StrandedQueue>,
 }
 
 impl StallMonitor {
     pub fn new(open: Arc<OpenInodes>, uploads: Arc<Uploads>, session: Arc<Session>, stalled_after: Duration) -> StallMonitor {
-        let (removed, stopping, has_left, report, rescue) = Default::default();
-        StallMonitor { open, uploads, session, stalled_after, removed, stopping, has_left, report, rescue }
+        let (removed, stopping, has_left, report, stranded) = Default::default();
+        StallMonitor { open, uploads, session, stalled_after, removed, stopping, has_left, report, stranded }
     }
 
     /// Records that this client has removed or replaced a name.
@@ -81,40 +82,40 @@ impl StallMonitor {
     /// Runs until `stop` is true.
     pub async fn run(self: Arc<Self>, mut stop: watch::Receiver<bool>) {
         let (mut began, mut warned) = (None, None);
-        let mut kept: Option<Instant> = None;
+        let mut staged_at: Option<Instant> = None;
         loop {
             tokio::select! {
                 _ = stop.wait_for(|stop| *stop) => return,
-                _ = tokio::time::sleep(LOOK_EVERY) => {}
+                _ = tokio::time::sleep(CHECK_EVERY) => {}
             }
             let has_left = self.has_left.lock().await;
             if *has_left {
                 return;
             }
-            self.keep_stranded().await;
-            // A file that was removed is not to come back with the next client.
+            self.stage_stranded().await;
+            // Stages again at once, so that the next client does not restore a removed file.
             if self.removed.swap(false, Ordering::AcqRel) && self.uploads.staging.is_used() {
-                kept = None;
+                staged_at = None;
             }
             let still_for = self.stalled_for(self.uploads.failing_for());
             metrics::gauge!("farshore_stalled_seconds").set(still_for.unwrap_or_default().as_secs_f64());
             metrics::gauge!("farshore_writeback_unuploaded_bytes").set(self.uploads.buffered() as f64);
-            let is_due = kept.is_none_or(|at| at.elapsed() >= self.stalled_after);
+            let is_due = staged_at.is_none_or(|at| at.elapsed() >= self.stalled_after);
             match still_for {
                 Some(still_for) if is_due => {
-                    let Holding { sentence, is_staged, .. } = self.keep().await;
+                    let DirtySummary { sentence, is_staged, .. } = self.stage_all().await;
                     if warned.replace(is_staged) != Some(is_staged) {
                         let (seconds, reason) = (still_for.as_secs(), self.reason());
                         tracing::warn!("written data has stalled for {seconds} s, and writers wait: {reason}; {sentence}");
                     }
                     began.get_or_insert(Instant::now() - still_for);
-                    kept = Some(Instant::now());
+                    staged_at = Some(Instant::now());
                 }
                 None if self.stops_slowly() => {
                     if is_due {
-                        let Holding { sentence, .. } = self.keep().await;
+                        let DirtySummary { sentence, .. } = self.stage_all().await;
                         tracing::info!("the last uploads take long: {sentence}");
-                        kept = Some(Instant::now());
+                        staged_at = Some(Instant::now());
                     }
                 }
                 Some(_) => {}
@@ -122,7 +123,7 @@ impl StallMonitor {
                     if let Some(began) = began.take() {
                         tracing::info!("written data moves again, after {} s", began.elapsed().as_secs());
                     }
-                    (kept, warned) = (None, None);
+                    (staged_at, warned) = (None, None);
                     self.clear().await;
                 }
             }
@@ -130,8 +131,8 @@ impl StallMonitor {
     }
 
     /// Returns whether no stranded data waits in memory.
-    async fn keep_stranded(&self) -> bool {
-        self.rescue.lock().await.run(&self.open, &self.uploads, &self.session).await
+    async fn stage_stranded(&self) -> bool {
+        self.stranded.lock().await.run(&self.open, &self.uploads, &self.session).await
     }
 
     /// How long data has stalled, if an upload has been failing for `failing_for`; `None` if it has not.
@@ -154,7 +155,7 @@ impl StallMonitor {
     }
 
     /// Stages everything that is not committed, and reports it.
-    async fn keep(&self) -> Holding {
+    async fn stage_all(&self) -> DirtySummary {
         let (mut files, mut bytes, mut failure) = (0, 0, None::<io::Error>);
         let is_cluster_there = AtomicBool::new(true);
         let dirty: Vec<_> = self.open.dirty().into_iter().filter(|inode| !inode.writer.is_clean()).collect();
@@ -168,7 +169,7 @@ impl StallMonitor {
                 };
                 files += 1;
                 bytes += inode.writer.uncommitted_bytes();
-                // A file that is held says nothing about the disk.
+                // `ResourceBusy` concerns one file with a stranded writer, not the disk, so other files are still staged.
                 if failure.as_ref().is_none_or(|error| error.kind() == io::ErrorKind::ResourceBusy) {
                     failure = stage(&self.uploads.staging, &self.uploads, inode, record).await.err().or(failure);
                 }
@@ -176,7 +177,7 @@ impl StallMonitor {
         }
         let directory = self.uploads.staging.path();
         let is_staged = directory.is_some() && failure.is_none();
-        let place = match (&directory, &failure) {
+        let location = match (&directory, &failure) {
             (None, _) => "only in memory, since the client has no directory for them".to_owned(),
             (Some(directory), None) => format!("kept in {}", directory.display()),
             (Some(directory), Some(error)) => {
@@ -186,13 +187,13 @@ impl StallMonitor {
         let staged = self.uploads.staging.bytes().await;
         metrics::gauge!("farshore_staged_bytes").set(staged as f64);
         let directory = directory.filter(|_| staged > 0).map(|path| path.display().to_string()).unwrap_or_default();
-        self.tell((files > 0).then(|| StagedData { directory, files, bytes, conflicts: vec![] })).await;
+        self.send_report((files > 0).then(|| StagedData { directory, files, bytes, conflicts: vec![] })).await;
         let sentence = if files == 0 {
             "what waits has no name any more".to_owned()
         } else {
-            format!("{bytes} bytes of {files} files are {place}")
+            format!("{bytes} bytes of {files} files are {location}")
         };
-        Holding { sentence, files, is_staged }
+        DirtySummary { sentence, files, is_staged }
     }
 
     /// Builds the record that is stored with a file's staged data. `None` if the file has no name any more: nobody could open it
@@ -232,8 +233,8 @@ impl StallMonitor {
         answer
     }
 
-    /// Tells the cluster what this client holds; `None`: nothing. Gives up soon: the next look repeats it.
-    async fn tell(&self, data: Option<StagedData>) {
+    /// Reports this client's uncommitted data to the cluster; `None`: there is none. Gives up soon, because the next check retries.
+    async fn send_report(&self, data: Option<StagedData>) {
         let mut report = self.report.lock().await;
         let op = Op::ReportStaged { staging: self.uploads.staging.id, data: data.clone() };
         if (!report.is_doubtful && report.data == data) || !self.session.knows(op.since()) {
@@ -254,18 +255,18 @@ impl StallMonitor {
             metrics::gauge!("farshore_staged_bytes").set(self.uploads.staging.bytes().await as f64);
         }
         if self.uploads.staging.bytes().await == 0 {
-            self.tell(None).await;
+            self.send_report(None).await;
         }
     }
 
-    /// Runs a part of the client's stop to its end. Returns `None` if nothing moves any more.
+    /// Runs one step of the shutdown to completion. Returns `None` if written data stops making progress.
     pub async fn while_moving<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         let since = *self.stopping.get_or_init(Instant::now);
         // One failing upload does not end the stop while others move.
         let moves = || self.stalled_for(None).is_none() && self.uploads.progress.still_since(since) < self.stalled_after;
         let stalls = async {
             while moves() {
-                tokio::time::sleep(LOOK_AT_STOP).await;
+                tokio::time::sleep(CHECK_AT_STOP).await;
             }
         };
         tokio::select! {
@@ -275,14 +276,14 @@ impl StallMonitor {
         }
     }
 
-    /// Stages what a client that stops could not commit. Returns the error that tells of it; `None` if there is nothing.
+    /// Stages the data that is still uncommitted at shutdown. Returns an error that describes this data; `None` if there is none.
     pub async fn leave(&self) -> Option<FsError> {
         let mut has_left = self.has_left.lock().await;
         *has_left = true;
-        self.keep_stranded().await;
+        self.stage_stranded().await;
         let stalled = self.leave_stalled().await;
         // A failover may have stranded more meanwhile.
-        if self.keep_stranded().await {
+        if self.stage_stranded().await {
             return stalled;
         }
         Some(FsError::io("the disk refuses data from before a failover: only what `farshore staged export` finds is kept"))
@@ -293,7 +294,7 @@ impl StallMonitor {
             self.clear().await;
             return None;
         }
-        let Holding { sentence, files, is_staged } = self.keep().await;
+        let DirtySummary { sentence, files, is_staged } = self.stage_all().await;
         if files == 0 {
             self.clear().await;
             return None;
@@ -307,13 +308,13 @@ impl StallMonitor {
     }
 }
 
-/// Stages what is not committed of a file. If the disk is full, cached blocks make room: they can be fetched again.
+/// Stages what is not committed of a file. If the disk is full, evicts cached blocks, which can be fetched again.
 pub(super) async fn stage(staging: &Staging, uploads: &Uploads, inode: &OpenInode, record: FileRecord) -> io::Result<()> {
     let full = match staging.stage(record.clone(), || inode.writer.uncommitted()).await {
         Err(error) if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => error,
         done => return done,
     };
-    if uploads.free_cache(inode.writer.uncommitted_bytes() + RECORDS_ROOM).await == 0 {
+    if uploads.free_cache(inode.writer.uncommitted_bytes() + RECORDS_BYTES).await == 0 {
         return Err(full);
     }
     staging.stage(record, || inode.writer.uncommitted()).await

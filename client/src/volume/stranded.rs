@@ -1,7 +1,7 @@
 //! Keeps written data that a failover has stranded: it was written to a state of its file that the present history may lack (law 9).
 //!
 //! The data goes to a staging directory of its own, because programs may open and write the same files again. It leaves the write buffer
-//! once it is on disk. No client uploads it unasked.
+//! once it is on disk. Only `farshore staged upload` uploads it.
 
 use super::stall_monitor::stage;
 use super::table::{OpenInode, OpenInodes};
@@ -20,23 +20,23 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 /// An inode with stranded data, and its last known attributes.
 pub(super) type Stranded = (Arc<OpenInode>, Attr);
 
-/// Files on their way into one directory.
+/// Files that are being staged into one directory.
 struct Batch {
     staging: Staging,
     files: Vec<Stranded>,
     report: StagedData,
-    /// Whether the log says that the disk has refused them.
+    /// Whether a disk error for this batch was logged.
     has_warned: bool,
 }
 
 /// The stranded files that are not yet both on disk and reported. The write buffer bounds the data.
 #[derive(Default)]
-pub(super) struct Rescue {
+pub(super) struct StrandedQueue {
     batches: Vec<Batch>,
 }
 
-impl Rescue {
-    /// Stages and reports stranded data. The next call repeats what fails. Returns whether none waits in memory any more.
+impl StrandedQueue {
+    /// Stages and reports stranded data. The next call retries any failed step. Returns whether no stranded data is left only in memory.
     pub async fn run(&mut self, open: &OpenInodes, uploads: &Uploads, session: &Session) -> bool {
         for file in open.take_stranded() {
             self.add(file, uploads);
@@ -47,7 +47,7 @@ impl Rescue {
             {
                 tracing::error!("data that was written before a failover stays in memory, since the disk refuses it: {error}");
             }
-            if !batch.files.is_empty() || !batch.tell(session).await {
+            if !batch.files.is_empty() || !batch.send_report(session).await {
                 self.batches.push(batch);
             }
         }
@@ -55,7 +55,7 @@ impl Rescue {
     }
 
     fn add(&mut self, file: Stranded, uploads: &Uploads) {
-        // A directory has each inode once.
+        // A staging directory can hold only one writer's data for each inode.
         let takes = |batch: &Batch| batch.report.files == 0 && batch.files.iter().all(|(inode, _)| inode.ino != file.0.ino);
         match self.batches.iter().position(takes) {
             Some(at) => self.batches[at].files.push(file),
@@ -90,8 +90,8 @@ impl Batch {
         Ok(())
     }
 
-    /// Returns whether the cluster has answered, or need not.
-    async fn tell(&self, session: &Session) -> bool {
+    /// Reports the batch to the cluster. Returns whether the cluster has answered, or no report is needed.
+    async fn send_report(&self, session: &Session) -> bool {
         let what = format!("{} bytes of {} files were not committed before a failover", self.report.bytes, self.report.files);
         let Some(path) = self.staging.path() else {
             tracing::warn!("{what}, and this client has no directory to keep them in");

@@ -33,7 +33,7 @@ pub(super) struct Unsent {
     /// The time of the last change, on the cluster's clock.
     pub at: LogTime,
     /// Number of changes that were ever added, for [`OpenInode::attributes_sent`].
-    pub mark: u64,
+    pub serial: u64,
 }
 
 /// An open inode.
@@ -80,7 +80,7 @@ impl OpenInode {
         self.writable.load(Ordering::Acquire) > 0
     }
 
-    /// Whether a handle can write, besides one that can if `writes`.
+    /// Whether a handle other than the caller's can write. `writes` says whether the caller's handle can.
     pub fn has_other_writer(&self, writes: bool) -> bool {
         self.writable.load(Ordering::Acquire) > writes.into()
     }
@@ -123,8 +123,8 @@ impl OpenInode {
         if change.mtime.is_some() {
             dirty.mtime_set = at;
         }
-        let Unsent { change: before, mark, .. } = dirty.unsent;
-        dirty.unsent = Unsent { change: before.then(change), at, mark: mark + 1 };
+        let Unsent { change: before, serial, .. } = dirty.unsent;
+        dirty.unsent = Unsent { change: before.then(change), at, serial: serial + 1 };
         dirty.since.get_or_insert_with(Instant::now);
     }
 
@@ -143,15 +143,15 @@ impl OpenInode {
         self.dirty().since.map(|since| since.elapsed())
     }
 
-    /// Whether the cluster has everything that was changed through this client, and that it will ever get.
+    /// Whether nothing is left to commit. The dirty attributes of a stranded inode do not count, since they are never sent.
     pub fn is_clean(&self) -> bool {
         self.writer.is_clean() && (self.dirty_attributes().is_none() || self.writer.is_stranded())
     }
 
-    /// Forgets the changes after they were sent or discarded, unless another one was added after `mark`.
-    pub fn attributes_sent(&self, mark: u64) {
+    /// Forgets the changes after they were sent or discarded, unless another one was added after `serial`.
+    pub fn attributes_sent(&self, serial: u64) {
         let mut dirty = self.dirty();
-        if dirty.unsent.mark == mark {
+        if dirty.unsent.serial == serial {
             (dirty.unsent.change, dirty.since) = Default::default();
         }
     }
@@ -248,7 +248,7 @@ impl OpenInodes {
         });
     }
 
-    /// Takes the inodes with stranded data, also those whose writers have found that out by a refusal.
+    /// Takes the inodes with stranded data, including those whose writers were stranded by a refused commit.
     pub fn take_stranded(&self) -> Vec<Stranded> {
         self.strand(|inode| inode.writer.is_stranded());
         std::mem::take(&mut *self.stranded.lock().unwrap_or_else(PoisonError::into_inner))

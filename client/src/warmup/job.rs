@@ -1,4 +1,5 @@
-//! The work itself. Files are handled side by side, and so are the blocks of a file. The job records each file or directory that it cannot read, and goes on.
+//! Runs a cache job. The job handles files concurrently, and also the blocks of each file. It records each file or directory that it cannot
+//! read, and goes on.
 
 use super::walk::{self, Missed, WalkEntry};
 use super::{CacheAction, CacheFigures, CacheReport, CacheStart, CacheTarget};
@@ -17,13 +18,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{Semaphore, watch};
 
-/// How long the work runs before it counts what there is to do, for the time left. Most is over by then.
+/// Delay before the job adds up the size of all files, to estimate the time left. Most jobs end sooner.
 const COUNT_AFTER: Duration = Duration::from_secs(1);
 /// Chunks of a file whose blocks are asked for ahead of the work.
 const CHUNKS_AHEAD: usize = 4;
-/// Errors that wait to be reported, and errors in the log of work in the background. Further ones are only counted.
+/// Most errors that wait to be reported, or that a background job logs. Further ones are only counted.
 const ERRORS_MAX: usize = 1024;
-/// Errors in one report, and the length of each in bytes. A message to a mount has room for them.
+/// Most errors in one report, and the longest error in bytes. Such a report fits into a control message.
 pub(crate) const REPORTED_MAX: usize = 5;
 pub(crate) const ERROR_BYTES_MAX: usize = 1000;
 
@@ -40,8 +41,8 @@ pub(super) struct Job {
     start: CacheStart,
     state: Mutex<State>,
     stop: watch::Sender<bool>,
-    /// Places for blocks in memory.
-    places: Semaphore,
+    /// Permits for blocks in memory.
+    permits: Semaphore,
     slots: Arc<Slots>,
 }
 
@@ -78,11 +79,11 @@ impl FileProgress {
 impl Job {
     /// Begins the work on the present runtime.
     pub fn begin(volume: Arc<Volume>, start: CacheStart, targets: Vec<CacheTarget>) -> Arc<Job> {
-        let places = Semaphore::new(start.threads as usize);
+        let permits = Semaphore::new(start.threads as usize);
         let figures = CacheFigures { limit_bytes: volume.config().cache_size, ..CacheFigures::default() };
         let state = Mutex::new(State { figures, ..State::default() });
         let (stop, slots) = (watch::Sender::new(false), Slots::new(start.threads));
-        let job = Arc::new(Job { volume, start, state, stop, places, slots });
+        let job = Arc::new(Job { volume, start, state, stop, permits, slots });
         let running = job.clone();
         tokio::spawn(async move { running.run(targets).await });
         job
@@ -108,7 +109,7 @@ impl Job {
     }
 
     async fn stopped(&self) {
-        // An error is impossible, because this has the sender.
+        // The wait cannot fail, because the job owns the sender.
         let _ = self.stop.subscribe().wait_for(|stop| *stop).await;
     }
 
@@ -151,7 +152,7 @@ impl Job {
                 state.figures.failed += 1;
                 let text = cut(format!("{}: {error}", quoted(path)));
                 if self.start.background {
-                    // Nobody asks for them.
+                    // No command collects the errors of a background job.
                     if state.figures.failed <= ERRORS_MAX as u64 {
                         tracing::warn!("{text}");
                     }
@@ -171,7 +172,7 @@ impl Job {
     }
 
     async fn file(&self, file: WalkEntry) {
-        // An open that was begun is always ended, also when the work stops.
+        // The open is never cancelled, so that its handle is released even if the job stops.
         let flags = OpenFlags { read: true, ..OpenFlags::default() };
         let done = match self.volume.open(file.ino, flags).await {
             Ok((handle, _)) => {
@@ -214,13 +215,13 @@ impl Job {
         blocks.try_for_each_concurrent(self.start.threads as usize, |(block, bytes)| self.block(block, bytes, progress)).await
     }
 
-    /// Handles a block that has so many of the file's bytes.
+    /// Handles a block, or a hole, that covers `bytes` of the file.
     async fn block(&self, block: Option<BlockRef>, bytes: u64, progress: &FileProgress) -> Result<(), Unfinished> {
         let (blocks, timeout) = (self.volume.blocks(), self.volume.config().call_timeout);
         let was_cached = match (block, self.start.action) {
             (None, action) => action != CacheAction::Evict,
             (Some(block), action) => {
-                let _place = self.places.acquire().await.expect("the semaphore is never closed");
+                let _permit = self.permits.acquire().await.expect("the semaphore is never closed");
                 match action {
                     CacheAction::Check => blocks.is_on_disk(block).await,
                     CacheAction::Evict => blocks.forget(block).await,

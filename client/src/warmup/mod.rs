@@ -1,4 +1,4 @@
-//! Fills the cache on disk before anybody reads, says what is in it, and empties it, for files and whole trees.
+//! Fills, checks or empties the disk cache, for files and whole trees.
 //!
 //! A command sends [`CacheRequest`]s and shows the [`CacheReport`]s: to a mount ([`crate::fuse::MountControl`]), or to a [`CacheWork`] in its own
 //! process. Command and mount may be of different versions, so messages are JSON, and new fields have defaults.
@@ -21,11 +21,11 @@ const THREADS_MAX: u32 = 1024;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum CacheAction {
-    /// Fetch those that are not in the cache.
+    /// Fetch the blocks that are not in the cache.
     Fill,
-    /// Only count those that are.
+    /// Only count the blocks that are in the cache.
     Check,
-    /// Remove them from the cache.
+    /// Remove the blocks from the cache.
     Evict,
 }
 
@@ -43,7 +43,7 @@ pub struct CacheStart {
     pub action: CacheAction,
     /// Blocks handled at once.
     pub threads: u32,
-    /// Whether the work goes on when nobody asks for it any more.
+    /// Whether the job goes on after its command has ended.
     #[serde(default)]
     pub background: bool,
 }
@@ -51,7 +51,7 @@ pub struct CacheStart {
 /// A request without any field only asks for a report.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CacheRequest {
-    /// Adds one to what the work is about, before it begins.
+    /// Adds a file or directory to the job, before the job starts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<CacheTarget>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -66,11 +66,11 @@ pub struct CacheFigures {
     /// Files and directories that could not be read.
     pub failed: u64,
     pub bytes: u64,
-    /// Those of them that were in the cache.
+    /// The part of `bytes` that was in the cache.
     pub cached_bytes: u64,
     /// Bytes of all files; `None` until they are counted.
     pub total_bytes: Option<u64>,
-    /// Largest size of the cache. Of more, not everything stays in it.
+    /// Size limit of the cache. A larger set of files does not stay cached in full.
     pub limit_bytes: u64,
 }
 
@@ -92,7 +92,7 @@ impl CacheReport {
     }
 }
 
-/// The work for one command. It ends when this is dropped, unless it was begun for the background.
+/// The job of one command. Dropping this value stops the job, unless it runs in the background.
 #[derive(Default)]
 pub struct CacheWork {
     targets: Vec<CacheTarget>,

@@ -10,7 +10,7 @@ use std::sync::Arc;
 /// Entries of a directory in one request.
 const PAGE: u32 = 1000;
 /// Most directories that wait in a walk (law 27). Further ones are left out, with an error.
-const WAITING_MAX: usize = 1 << 20;
+const PENDING_MAX: usize = 1 << 20;
 
 /// A file or a directory, and the path at which it was found.
 #[derive(Clone, Debug, Default)]
@@ -30,7 +30,7 @@ pub(super) struct Missed {
 struct Walk {
     volume: Arc<Volume>,
     targets: std::vec::IntoIter<CacheTarget>,
-    waiting: Vec<WalkEntry>,
+    pending: Vec<WalkEntry>,
     /// The directory that is being read, and the entries of its present page.
     here: WalkEntry,
     page: std::vec::IntoIter<DirEntry>,
@@ -43,7 +43,7 @@ pub(super) fn files(volume: &Arc<Volume>, targets: Vec<CacheTarget>) -> impl Str
     let walk = Walk {
         volume: volume.clone(),
         targets: targets.into_iter(),
-        waiting: vec![],
+        pending: vec![],
         here: WalkEntry::default(),
         page: vec![].into_iter(),
         next_page: None,
@@ -62,7 +62,7 @@ impl Walk {
                     Ok(()) => continue,
                     Err(error) => return Some(Err(Missed { path: self.here.path.clone(), error })),
                 }
-            } else if let Some(directory) = self.waiting.pop() {
+            } else if let Some(directory) = self.pending.pop() {
                 (self.here, self.next_page) = (directory, Some(None));
                 continue;
             } else {
@@ -77,11 +77,11 @@ impl Walk {
             let found = WalkEntry { ino, path, size };
             match kind {
                 NodeKind::File => return Some(Ok(found)),
-                NodeKind::Directory if self.waiting.len() >= WAITING_MAX => {
-                    let error = FsError::io(format!("more than {WAITING_MAX} directories at once"));
+                NodeKind::Directory if self.pending.len() >= PENDING_MAX => {
+                    let error = FsError::io(format!("more than {PENDING_MAX} directories at once"));
                     return Some(Err(Missed { path: found.path, error }));
                 }
-                NodeKind::Directory => self.waiting.push(found),
+                NodeKind::Directory => self.pending.push(found),
                 _ => {}
             }
         }

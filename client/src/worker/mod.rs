@@ -4,14 +4,14 @@
 //! primary also those of regions that have only a bucket (law 15). It computes checksums over the bytes that it has transferred itself
 //! (law 16). A copy succeeds if any source has the block.
 //!
-//! It asks for as many leases for each bucket as it starts at once, which follows from what the line there gives. A task keeps its lease
-//! while it makes progress, however slow, and while it waits for a bound of the worker's own. The worker drops a task that stood
-//! still for a whole lease, on this machine's clock (law 6), and reports nothing, since another worker may have it by then.
+//! For each bucket the worker asks for as many leases as it can start at once, which depends on the throughput of the link. A task keeps
+//! its lease while it makes progress, however slow, and while it waits for one of the worker's own limits. The worker drops a task that has
+//! stalled for a whole lease, on this machine's clock (law 6), and reports nothing, since another worker may have the task by then.
 //!
-//! `session` keeps the stream, `running` the tasks, and `target` the limit of each bucket. `task` does the work, and `flow` adds up what
+//! `session` keeps the stream, `running` the tasks, and `target` the limit of each bucket. `task` does the work, and `meter` adds up what
 //! copies move.
 
-mod flow;
+mod meter;
 mod running;
 mod session;
 mod target;
@@ -43,7 +43,7 @@ pub const DEFAULT_SLOTS: u32 = 128;
 /// The bounds of a worker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WorkerOptions {
-    /// Most tasks that run at once on one bucket, for each cluster. Only a line that is worth it gets as many.
+    /// Most concurrent tasks on one bucket, for each cluster. The adaptive limit gets this high only if throughput gains from it.
     pub slots: u32,
     /// Bytes a second that are read from buckets, and as many that are written; `None`: no bound.
     pub bandwidth: Option<u64>,
@@ -76,7 +76,7 @@ impl Worker {
         Worker::run_counted(counters, config, options, shutdown).await
     }
 
-    /// The same with counters of the caller.
+    /// Like [`Worker::run`], with the caller's counters.
     pub(crate) async fn run_counted(
         counters: Arc<Counters>,
         mut config: ClientConfig,
@@ -104,7 +104,7 @@ impl Worker {
             }
         };
         stores.follow_at(crate::session::link::rank(&welcome), record.clone()).await;
-        let memory = task::Memory::new(options.inflight_bytes, record.block_size);
+        let memory = task::CopyBudget::new(options.inflight_bytes, record.block_size);
         let bandwidth = options.bandwidth.map(|bytes| Arc::new(Bandwidth::new(bytes)));
         let tasks = Arc::new(task::Tasks::new(&config.volume, record, stores, memory, bandwidth));
         let info =

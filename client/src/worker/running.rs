@@ -1,7 +1,7 @@
 //! The tasks that a worker executes for one cluster.
 //!
-//! They outlive a stream. The next leader does not know the old leases and leases the same blocks again; a copy that runs already
-//! then goes on under the new lease. So a lost connection to a node costs no bytes on the line between the buckets.
+//! Tasks outlive a stream. The next leader does not know the old leases and leases the same blocks again; a running copy then goes on under
+//! the new lease. So a lost connection to a node wastes no transfer between buckets.
 
 use super::target::{Running, Target};
 use super::task::{Progress, Tasks};
@@ -42,7 +42,7 @@ pub(super) type Ended = (Goal, Done);
 /// All tasks of one cluster.
 pub(super) struct RunningTasks {
     tasks: Arc<Tasks>,
-    /// By the region of the bucket to work on: those that had a task.
+    /// The buckets that have had a task, by region.
     targets: BTreeMap<u32, Target>,
     /// Most tasks that run at once on one bucket.
     slots: u32,
@@ -52,7 +52,7 @@ pub(super) struct RunningTasks {
 }
 
 impl RunningTasks {
-    /// Also returns where results and pages of listings come out.
+    /// Also returns the receivers of results and of listing pages.
     pub fn new(tasks: Arc<Tasks>, slots: u32) -> (RunningTasks, mpsc::Receiver<Ended>, mpsc::Receiver<v1::Listing>) {
         let (results, ended) = mpsc::channel(RESULTS_MAX);
         let (listings, listed) = mpsc::channel(LISTINGS_MAX);
@@ -60,16 +60,17 @@ impl RunningTasks {
         (RunningTasks { tasks, targets: BTreeMap::new(), slots, started, results, listings }, ended, listed)
     }
 
-    /// How many leases the worker can start at once for each bucket, with those that it has.
+    /// How many leases the worker can run at once for each bucket, including its present ones.
     pub fn capacity(&self) -> v1::Capacity {
         if self.tasks.is_drained.load(Ordering::Relaxed) {
             return v1::Capacity::default();
         }
-        let room = self.tasks.memory.blocks();
-        let mut regions: BTreeMap<u32, u32> = self.targets.iter().map(|(&region, target)| (region, target.slots(room))).collect();
+        let free_blocks = self.tasks.memory.blocks();
+        let mut regions: BTreeMap<u32, u32> =
+            self.targets.iter().map(|(&region, target)| (region, target.slots(free_blocks))).collect();
         regions.extend(self.tasks.lacking().into_iter().map(|region| (region, 0)));
         let regions = regions.into_iter().map(|(region, slots)| v1::RegionCapacity { region, slots });
-        v1::Capacity { slots: Target::new(self.slots).slots(room), regions: regions.collect() }
+        v1::Capacity { slots: Target::new(self.slots).slots(free_blocks), regions: regions.collect() }
     }
 
     /// Has the worker take no more tasks, from any cluster.
@@ -88,8 +89,8 @@ impl RunningTasks {
         self.targets.values().flat_map(|target| target.running.values())
     }
 
-    /// How many results are worth a frame of their own: those of a quarter of the tasks. The others go on meanwhile, so that a line is
-    /// busy while the next leases are on their way.
+    /// How many results to batch into one frame: a quarter of the running tasks. The other tasks keep the link busy until the next leases
+    /// arrive.
     pub fn results_due(&self) -> usize {
         let unreported = self.running().filter(|running| running.result.is_none()).count();
         unreported.div_ceil(4).clamp(1, RESULTS_MAX)
@@ -97,7 +98,7 @@ impl RunningTasks {
 
     /// Starts leased tasks, or goes on with them. A listing begins anew, since the leader takes its pages for one lease only.
     pub fn take(&mut self, leases: Vec<v1::Lease>) {
-        let mut room = TASKS_MAX.saturating_sub(self.running().count());
+        let mut free_slots = TASKS_MAX.saturating_sub(self.running().count());
         for lease in leases {
             let goal = Goal::of(&lease);
             let target = self.targets.entry(goal.region).or_insert_with(|| Target::new(self.slots));
@@ -109,8 +110,8 @@ impl RunningTasks {
             if let Some(running) = target.running.get_mut(&goal) {
                 running.lease = Some(lease.task);
                 running.moved.1 = Instant::now();
-            } else if room > 0 {
-                room -= 1;
+            } else if free_slots > 0 {
+                free_slots -= 1;
                 let wait = target.pace(self.started.elapsed());
                 let task = start(&self.tasks, goal, lease, wait, self.results.clone(), self.listings.clone());
                 target.begin(goal, task);
@@ -118,7 +119,7 @@ impl RunningTasks {
         }
     }
 
-    /// Notes results.
+    /// Records results.
     pub fn end(&mut self, results: impl Iterator<Item = Ended>) {
         let now = self.started.elapsed();
         let is_source_down = !self.tasks.stores.in_order().iter().all(|site| site.is_soon_back());
@@ -135,7 +136,7 @@ impl RunningTasks {
         ended.map(|running| v1::Completion { task: running.lease.unwrap_or_default(), result: running.result }).collect()
     }
 
-    /// A listing has sent its last page.
+    /// Drops a listing that has sent its last page.
     pub fn listed(&mut self, lease: &Bytes) {
         self.drop_if(|running| running.lease.as_ref() == Some(lease));
     }
@@ -145,7 +146,7 @@ impl RunningTasks {
         self.drop_if(|running| running.lease.as_ref().is_some_and(|lease| leases.contains(lease)));
     }
 
-    /// The stream has ended, and the leases with it. A listing begins anew, since its pages belong to one leader.
+    /// Forgets all leases, because their stream has ended. Only copies go on: a listing's pages belong to one leader.
     pub fn unlease(&mut self) {
         self.drop_if(|running| running.progress.size() == 0);
         for running in self.targets.values_mut().flat_map(|target| target.running.values_mut()) {
@@ -166,14 +167,14 @@ impl RunningTasks {
         }
     }
 
-    /// Looks at all tasks, about every second: drops those that stood still for a lease, and says which others moved. A task without
-    /// a lease is dropped after the same time, since another worker has its block by then.
-    pub fn look(&mut self) -> v1::Progress {
+    /// Runs about every second. Drops tasks that have stalled for a whole lease, and returns the progress of those that advanced. Drops a
+    /// task without a lease after the same time, since another worker has its block by then.
+    pub fn tick(&mut self) -> v1::Progress {
         let (mut moved, now) = (v1::Progress::default(), self.started.elapsed());
         for target in self.targets.values_mut() {
-            // First, because it finds the slower half of the copies, whose bytes are reported.
-            target.look(now);
-            target.note_moved(&mut moved.tasks);
+            // The tick comes first, because it finds the slower phase of the copies, whose bytes are reported.
+            target.tick(now);
+            target.collect_progress(&mut moved.tasks);
         }
         self.drop_if(|running| running.moved.1.elapsed() >= running.patience);
         moved

@@ -18,8 +18,8 @@ use tokio_stream::StreamExt;
 
 /// How long the first result of a frame waits for others at most.
 const COMPLETIONS_WAIT: Duration = Duration::from_millis(50);
-/// Interval at which the worker looks at its tasks, and reports which of them moved.
-const LOOK: Duration = Duration::from_secs(1);
+/// Interval at which the worker checks its tasks and reports their progress.
+const TICK: Duration = Duration::from_secs(1);
 /// Shortest delay between the end of a stream and the next attempt.
 const RETRY: Duration = Duration::from_millis(200);
 
@@ -33,7 +33,7 @@ pub(super) struct WorkerSession {
     pub tasks: Arc<Tasks>,
 }
 
-/// The tasks, and where their results come out. They outlive the streams.
+/// The tasks and the receivers of their results. Both outlive a stream.
 struct Work {
     running: RunningTasks,
     ended: mpsc::Receiver<Ended>,
@@ -42,8 +42,8 @@ struct Work {
 }
 
 impl WorkerSession {
-    /// Keeps a stream with the cluster's leader until `shutdown` turns true, or the worker has drained. That of a mount stays, because it
-    /// also tells the cluster how the buckets answer.
+    /// Keeps a stream with the cluster's leader until `shutdown` turns true, or the worker has drained. A mount's worker keeps its stream
+    /// after a drain, because the stream also reports the health of the buckets.
     pub async fn run(self, mut shutdown: watch::Receiver<bool>) {
         let mut finder = Finder::new(self.nodes.clone());
         let group = self.tasks.record.group.0;
@@ -60,7 +60,7 @@ impl WorkerSession {
             hello.region = Some(self.tasks.stores.reports(Watched::All).region());
             let opened = tokio::select! {
                 _ = shutdown.wait_for(|stop| *stop) => return,
-                opened = link::open(&self.identity, &node, finder.patience(), hello) => opened,
+                opened = link::open(&self.identity, &node, finder.connect_timeout(), hello) => opened,
             };
             let wait = match opened {
                 Ok(link) => {
@@ -97,10 +97,10 @@ async fn serve(
     let Work { running, ended, listed, ends_when_drained } = work;
     let mut reports = stores.reports(Watched::All);
     let rank = link::rank(&link.welcome);
-    stores.hear(rank, &link.welcome.volume, &mut reports);
+    stores.on_volume_record(rank, &link.welcome.volume, &mut reports);
     let mut renew = link.renewals();
-    let mut look = tokio::time::interval(LOOK);
-    look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticker = tokio::time::interval(TICK);
+    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut offered, mut batch) = (v1::Capacity::default(), Batch::default());
     let mut outgoing: Option<v1::ClientFrame> = None;
     let end = loop {
@@ -126,7 +126,7 @@ async fn serve(
                     Some(Recv::Revoked(revoked)) => running.revoke(&revoked.tasks),
                     Some(Recv::Nodes(nodes)) => {
                         finder.learn(&nodes.addresses);
-                        stores.hear(rank, &nodes.volume, &mut reports);
+                        stores.on_volume_record(rank, &nodes.volume, &mut reports);
                     }
                     Some(Recv::Refused(refused)) => break Some(Some(refused.leader)),
                     _ => {}
@@ -145,8 +145,8 @@ async fn serve(
                 }
                 outgoing = Some(frame(Send::Listing(listing)));
             }
-            _ = look.tick(), if idle => {
-                let progress = running.look();
+            _ = ticker.tick(), if idle => {
+                let progress = running.tick();
                 if !progress.tasks.is_empty() {
                     outgoing = Some(frame(Send::Progress(progress)));
                 }
@@ -166,13 +166,13 @@ async fn serve(
 #[derive(Default)]
 struct Batch {
     results: Vec<Ended>,
-    /// When they leave at the latest. Counts from the first result.
+    /// The deadline for sending the batch. Counts from the first result.
     until: Option<Instant>,
 }
 
 impl Batch {
-    /// Waits until there are `due` results, or until the first one has waited for [`COMPLETIONS_WAIT`]. If the caller cancels this and calls
-    /// it again, it goes on.
+    /// Waits until there are `due` results, or until the first one has waited for [`COMPLETIONS_WAIT`]. Safe to cancel: the next call keeps
+    /// the results and the deadline.
     async fn gather(&mut self, ended: &mut mpsc::Receiver<Ended>, due: usize) {
         if self.results.is_empty() {
             ended.recv_many(&mut self.results, RESULTS_MAX).await;
@@ -180,8 +180,8 @@ impl Batch {
         }
         let until = self.until.unwrap_or_else(Instant::now);
         while self.results.len() < due {
-            let room = RESULTS_MAX - self.results.len();
-            match tokio::time::timeout_at(until, ended.recv_many(&mut self.results, room)).await {
+            let free_slots = RESULTS_MAX - self.results.len();
+            match tokio::time::timeout_at(until, ended.recv_many(&mut self.results, free_slots)).await {
                 Ok(count) if count > 0 => {}
                 _ => return,
             }

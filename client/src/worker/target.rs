@@ -1,8 +1,8 @@
 //! The tasks on one region's bucket, and how many of them may run at once.
 //!
-//! Each bucket has a limit of its own, because each is on another line. So a bucket that does not answer takes no slots from the others.
+//! Each bucket has its own limit, because each has its own network link. So a bucket that does not answer takes no slots from others.
 
-use super::flow::Flow;
+use super::meter::CopyMeter;
 use super::running::Goal;
 use super::task::{Progress, Reason};
 use bytes::Bytes;
@@ -14,7 +14,7 @@ use std::time::Duration;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
-/// A worker whose tasks come in batches rarely runs all that it asked for. From this part on the limit holds it back.
+/// The limit counts as reached once 1/`FULL` of it is used, because tasks come in batches and rarely fill all slots.
 const FULL: usize = 3;
 
 pub(super) struct Running {
@@ -24,7 +24,7 @@ pub(super) struct Running {
     pub patience: Duration,
     pub began: Instant,
     pub progress: Arc<Progress>,
-    /// The task's progress when it was last seen to move, and when that was.
+    /// The task's progress at the last tick that found it advancing, and the time of that tick.
     pub moved: (u64, Instant),
     pub task: AbortHandle,
     /// The result, until it is reported. A task that ended without a lease waits for the next one.
@@ -34,21 +34,21 @@ pub(super) struct Running {
 pub(super) struct Target {
     pub running: HashMap<Goal, Running>,
     limit: AdaptiveLimit,
-    flow: Flow,
-    /// Most tasks that ran at once since the last look.
+    meter: CopyMeter,
+    /// Most tasks that ran at once since the last tick.
     peak: usize,
 }
 
 impl Target {
     /// At most `slots` tasks ever run at once.
     pub fn new(slots: u32) -> Target {
-        Target { running: HashMap::new(), limit: AdaptiveLimit::new(slots), flow: Flow::default(), peak: 0 }
+        Target { running: HashMap::new(), limit: AdaptiveLimit::new(slots), meter: CopyMeter::default(), peak: 0 }
     }
 
-    /// How many leases the worker can start at once, with those that it has. `room`: how many more blocks fit into memory.
-    pub fn slots(&self, room: usize) -> u32 {
-        let room = self.running.len() + room;
-        self.limit.get().min(u32::try_from(room).unwrap_or(u32::MAX)).max(1)
+    /// How many leases the worker can run at once, including its present ones. `free_blocks`: how many more blocks fit into memory.
+    pub fn slots(&self, free_blocks: usize) -> u32 {
+        let fitting = self.running.len() + free_blocks;
+        self.limit.get().min(u32::try_from(fitting).unwrap_or(u32::MAX)).max(1)
     }
 
     /// How long the next task waits before it begins. `now` counts from the start of the worker.
@@ -62,7 +62,7 @@ impl Target {
         self.peak = self.peak.max(self.running.len());
     }
 
-    /// Notes a result. `now` counts from the start of the worker. `is_source_down` says whether some bucket has been silent for long.
+    /// Records a result. `now` counts from the start of the worker. `is_source_down` says whether some bucket has been silent for long.
     pub fn end(&mut self, now: Duration, goal: Goal, result: Done, is_source_down: bool) {
         let is_full = self.is_full();
         let Some(running) = self.running.get_mut(&goal) else { return };
@@ -70,14 +70,14 @@ impl Target {
             Done::Failed(failure) if Reason::is_of_bucket(&failure.reason, is_source_down) => self.limit.broke(now),
             Done::Failed(_) => {}
             _ => {
-                self.flow.ended(running.progress.size());
+                self.meter.ended(running.progress.size());
                 self.limit.succeeded(now, running.began.elapsed(), is_full);
             }
         }
         running.result = Some(result);
     }
 
-    /// Takes the tasks that have both a result and a lease to report it for, as the caller asks for them.
+    /// Removes the tasks that have both a result and a lease to report it for. Tasks that the caller does not iterate over stay.
     pub fn take_ended(&mut self) -> impl Iterator<Item = Running> {
         let ended = self.running.extract_if(|_, running| running.result.is_some() && running.lease.is_some());
         ended.map(|(_, running)| running)
@@ -87,9 +87,9 @@ impl Target {
         self.peak.max(self.running.len()) * FULL >= self.limit.get() as usize
     }
 
-    /// Adds the leased tasks to `moved` that have moved since the last look.
-    pub fn note_moved(&mut self, moved: &mut Vec<v1::TaskProgress>) {
-        let slower = self.flow.slower() as usize;
+    /// Adds to `moved` each leased task that has advanced since the last tick, or waits for one of the worker's own limits.
+    pub fn collect_progress(&mut self, moved: &mut Vec<v1::TaskProgress>) {
+        let slower = self.meter.slower() as usize;
         for running in self.running.values_mut() {
             let Some(task) = running.lease.clone() else { continue };
             let now = running.progress.transfer.progress();
@@ -101,10 +101,10 @@ impl Target {
     }
 
     /// Adapts the limit to what the tasks have moved.
-    pub fn look(&mut self, now: Duration) {
+    pub fn tick(&mut self, now: Duration) {
         let is_full = self.is_full();
         let unfinished = self.running.values().filter(|running| running.result.is_none());
-        let work = self.flow.look(unfinished.map(|running| running.progress.position()));
+        let work = self.meter.tick(unfinished.map(|running| running.progress.position()));
         self.limit.look(now, work, is_full);
         tracing::trace!(limit = self.limit.get(), running = self.running.len(), work, "tasks on a bucket");
         self.peak = self.running.len();

@@ -1,6 +1,6 @@
 //! Executes one task in the buckets, and builds its result.
 
-use super::flow::{Half, Position};
+use super::meter::{CopyPhase, Position};
 use crate::counters::Counters;
 use crate::error::ConnectError;
 use crate::site::{Site, object_name, read_identity};
@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 /// Most objects in one page of a listing.
 const LIST_PAGE: usize = 1000;
-/// How long the worker asks for no tasks on a region's bucket after it has found that it knows another one.
+/// How long the worker asks for no tasks in a region after it has found that it has the wrong bucket for that region.
 const LACKING_REST: Duration = Duration::from_secs(30);
 
 /// Why a task failed. The worker reports no other reasons.
@@ -49,8 +49,8 @@ impl Reason {
         }
     }
 
-    /// Whether a task failed because of a bucket, so that the next one probably would too. The others failed because of their block, or
-    /// because only a bucket has it that has been down for long.
+    /// Whether a task failed because of a bucket, so that the next task would probably fail too. False if the cause is the block itself, or
+    /// an unreachable source while some bucket has been down for long.
     pub fn is_of_bucket(name: &str, is_source_down: bool) -> bool {
         let of_block = [Reason::SourceMissing, Reason::ChecksumMismatch, Reason::Other];
         let of_source = is_source_down.then_some(Reason::SourceUnreachable);
@@ -103,21 +103,21 @@ impl Failed {
     }
 }
 
-/// Room for blocks in memory.
-pub(super) struct Memory {
+/// The memory budget for blocks that are being copied.
+pub(super) struct CopyBudget {
     free: Semaphore,
     bytes: u32,
     block_size: u32,
 }
 
-impl Memory {
-    /// There is always room for one block.
-    pub fn new(bytes: u64, block_size: u32) -> Memory {
+impl CopyBudget {
+    /// The budget is at least one block.
+    pub fn new(bytes: u64, block_size: u32) -> CopyBudget {
         let bytes = bytes.clamp(u64::from(block_size), u64::from(u32::MAX >> 1)) as u32;
-        Memory { free: Semaphore::new(bytes as usize), bytes, block_size }
+        CopyBudget { free: Semaphore::new(bytes as usize), bytes, block_size }
     }
 
-    /// How many more blocks there is room for, whatever their size.
+    /// How many more blocks of full size fit into the budget.
     pub fn blocks(&self) -> usize {
         self.free.available_permits() / self.block_size as usize
     }
@@ -150,9 +150,9 @@ impl Progress {
 
     pub fn position(&self) -> Position {
         if self.writes.load(Ordering::Relaxed) {
-            Position { half: Half::Write, bytes: [self.size, self.transfer.acknowledged().min(self.size)] }
+            Position { phase: CopyPhase::Write, bytes: [self.size, self.transfer.acknowledged().min(self.size)] }
         } else {
-            Position { half: Half::Read, bytes: [self.transfer.received().min(self.size), 0] }
+            Position { phase: CopyPhase::Read, bytes: [self.transfer.received().min(self.size), 0] }
         }
     }
 }
@@ -160,14 +160,14 @@ impl Progress {
 /// The state and resources that a worker's tasks share.
 pub(super) struct Tasks {
     pub volume: String,
-    /// As it was when the worker started. Only the regions change, and [`Stores`] knows them.
+    /// The volume's record when the worker started. Only the regions change, and [`Stores`] has the current ones.
     pub record: VolumeRecord,
     pub stores: Arc<Stores>,
-    pub memory: Memory,
+    pub memory: CopyBudget,
     pub bandwidth: Option<Arc<Bandwidth>>,
     /// Whether an operator has told the worker to take no more tasks.
     pub is_drained: AtomicBool,
-    /// The regions of which the worker knows another bucket than the present one, and until when it asks for no tasks there.
+    /// The regions for which the worker has the wrong bucket, and until when it asks for no tasks there.
     wrong: Mutex<BTreeMap<u32, Instant>>,
 }
 
@@ -176,7 +176,7 @@ impl Tasks {
         volume: &str,
         record: VolumeRecord,
         stores: Arc<Stores>,
-        memory: Memory,
+        memory: CopyBudget,
         bandwidth: Option<Arc<Bandwidth>>,
     ) -> Tasks {
         Tasks {
@@ -194,8 +194,7 @@ impl Tasks {
         self.wrong.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The regions on whose buckets this worker can do nothing now: it has no keys for them, or a task has lately shown that it knows
-    /// another one.
+    /// The regions in which this worker can do nothing now: it has no keys for the bucket, or a recent task found the wrong bucket.
     pub fn lacking(&self) -> Vec<u32> {
         let now = Instant::now();
         let wrong = self.wrong().iter().filter(|(_, until)| now < **until).map(|(region, _)| *region).collect::<Vec<_>>();
@@ -276,11 +275,11 @@ impl Tasks {
     async fn copy(&self, lease: &v1::Lease, progress: &Progress) -> Result<v1::completion::Result, Failed> {
         use v1::completion::Result as Done;
         let key = key_of(lease)?;
-        // A bucket that does not answer takes neither memory nor the line from the others.
+        // Checks the target first, so that a bucket that does not answer takes neither memory nor bandwidth from the others.
         let target = self.target(lease).await?;
         let name = object_name(&self.volume, &key);
-        // The worker asks for no more leases than there is room for. Its sessions with other clusters may have taken it meanwhile.
-        let _room = progress.transfer.hold(self.memory.take(key.size)).await;
+        // The worker asks for no more leases than fit into memory, but its sessions with other clusters share the budget, so this may wait.
+        let _permit = progress.transfer.hold(self.memory.take(key.size)).await;
         let evidence = match lease.expected_crc32c {
             Some(expected) => intact(&target, &name, &key, expected).await?,
             None if lease.head_first => self.evidence(&target, &name, &key).await?,
@@ -296,7 +295,7 @@ impl Tasks {
         let (data, crc32c, from_region) = match fetched {
             Ok(fetched) => fetched,
             // The target does not have the block. For the ledger this matters more than why the block cannot be copied (law 20).
-            // Of a repair it knows that already.
+            // For a repair, the ledger knows that already.
             Err(failed) if lease.head_first && lease.expected_crc32c.is_none() => {
                 tracing::warn!(block = %name, why = %failed.1, "a block is not in its bucket and cannot be copied now");
                 return Ok(Done::Absent(true));
@@ -331,8 +330,8 @@ impl Tasks {
         Ok(Some(crc32c::crc32c(&data)))
     }
 
-    /// Reads the block from the first source that has it, and asks those last that do not answer, and at the end the buckets that were replaced.
-    /// If none has it, returns the last failure other than a 404, or else a 404.
+    /// Reads the block from the first source that has it. Tries healthy sources first, then failing ones, then replaced buckets. If none
+    /// has the block, returns the last failure other than a 404, or else a 404.
     async fn fetch(&self, lease: &v1::Lease, to: &Site, name: &str, key: &BlockKey) -> Result<(Bytes, u32, u32), Failed> {
         let mut worst: Option<Failed> = None;
         let mut sources = lease.source_regions.clone();
@@ -407,7 +406,7 @@ impl Tasks {
             if !objects.is_empty() {
                 let listing = v1::Listing { task: lease.task.clone(), objects, last: false, failed: String::new() };
                 let gone = |_| Failed(Reason::Other, "the session ended".to_owned());
-                // The cluster takes its time for what it finds.
+                // The cluster may be slow to take pages. That wait does not count as a stall.
                 progress.transfer.hold(out.send(listing)).await.map_err(gone)?;
             }
             if !listed.more || after.is_none() {

@@ -1,7 +1,7 @@
 //! The worker's tasks over buckets in memory.
 
 use super::running::RunningTasks;
-use super::task::{Memory, Progress, Tasks};
+use super::task::{CopyBudget, Progress, Tasks};
 use crate::counters::Counters;
 use crate::fake_bucket::FakeBucket;
 use crate::site::{Site, object_name};
@@ -22,7 +22,7 @@ fn tasks(buckets: [Arc<dyn Bucket>; 3]) -> Arc<Tasks> {
     let (record, counters) = (record(), Arc::new(Counters::new("one")));
     let sites = record.regions.iter().zip(buckets);
     let sites = sites.map(|(region, bucket)| Site::new(&region.name, bucket, "demo", counters.clone())).collect();
-    let memory = Memory::new(64 << 20, record.block_size);
+    let memory = CopyBudget::new(64 << 20, record.block_size);
     let stores = Stores::new(sites, &counters).knowing(record.clone());
     Arc::new(Tasks::new("demo", record, Arc::new(stores), memory, None))
 }

@@ -1,8 +1,8 @@
 //! Slice ids, taken from the cluster in ranges. An id belongs to the session that it was issued to (law 17), so a new
 //! session begins with a new range.
 //!
-//! It also belongs to the bucket that is the first one, since the session registers where its blocks are (law 12). Before the first id for another
-//! bucket is issued, the session registers that one, and the ids of before are void.
+//! An id also belongs to the current first bucket, since the session registers where its blocks are (law 12). Before the first id
+//! for another bucket is issued, the session registers that bucket, and all earlier ids become void.
 //!
 //! Some ids are never committed, for example when a file is removed before its data is. The cluster keeps them in ranges of the
 //! session, whose number is limited. So whenever this client takes a new range, it closes all ids below those that are in use.
@@ -19,13 +19,13 @@ const RANGE: u32 = 256;
 /// Attempts to get an id while sessions end, before the caller gets an error.
 const ATTEMPTS_MAX: u32 = 4;
 
-/// An id, and the generation of the only session that may use it. The id stays open as long as this exists.
+/// An id, and the generation of the only session that may use it. The id stays open as long as this value exists.
 #[derive(Clone, Debug)]
 pub(crate) struct Issued {
     pub id: SliceId,
     pub generation: u64,
     /// How often the first bucket had changed when the id was issued.
-    pub turn: u64,
+    pub bucket_serial: u64,
     pub(super) _in_use: Arc<()>,
 }
 
@@ -35,7 +35,7 @@ struct Range {
     /// Exclusive.
     end: u64,
     generation: u64,
-    /// Whether the session knows to which bucket it uploads now.
+    /// Whether the session has registered the current first bucket.
     is_registered: bool,
     /// Ids that may still be committed, in order, and some that are not in use any more.
     issued: Vec<(u64, Weak<()>)>,
@@ -49,20 +49,20 @@ impl Range {
     }
 }
 
-/// The ids of one session. Each session has one of these, because a new range closes the ids below those that are in use here.
+/// The ids of one session. A session must have only one `SliceIds`, because a new range closes the ids below those that are in use here.
 #[derive(Debug)]
 pub(crate) struct SliceIds {
     session: Arc<Session>,
     range: Mutex<Range>,
-    turn: AtomicU64,
+    bucket_serial: AtomicU64,
 }
 
 impl SliceIds {
-    /// `turn`: how often the first bucket has changed before.
-    pub fn new(session: Arc<Session>, turn: u64) -> SliceIds {
+    /// `bucket_serial`: how often the first bucket has changed before.
+    pub fn new(session: Arc<Session>, bucket_serial: u64) -> SliceIds {
         // The first session has registered its bucket when it opened.
         let range = Range { generation: session.generation(), is_registered: true, ..Range::default() };
-        SliceIds { session, range: range.into(), turn: AtomicU64::new(turn) }
+        SliceIds { session, range: range.into(), bucket_serial: AtomicU64::new(bucket_serial) }
     }
 
     pub fn session(&self) -> &Arc<Session> {
@@ -71,20 +71,20 @@ impl SliceIds {
 
     /// Whether the present session may still commit the id.
     pub fn is_current(&self, issued: &Issued) -> bool {
-        (issued.generation, issued.turn) == (self.session.generation(), self.turn.load(Ordering::Acquire))
+        (issued.generation, issued.bucket_serial) == (self.session.generation(), self.bucket_serial.load(Ordering::Acquire))
     }
 
     /// Begins to issue ids for another bucket. `switch` gets the number of this change, and makes the bucket the first one.
     pub async fn use_bucket(&self, bucket: BucketId, switch: impl FnOnce(u64)) {
         let mut range = self.range.lock().await;
-        let turn = self.turn.load(Ordering::Acquire) + 1;
-        switch(turn);
+        let bucket_serial = self.bucket_serial.load(Ordering::Acquire) + 1;
+        switch(bucket_serial);
         self.session.set_bucket(bucket);
-        self.turn.store(turn, Ordering::Release);
+        self.bucket_serial.store(bucket_serial, Ordering::Release);
         *range = Range::default();
     }
 
-    /// Lets the session know the present bucket, also if no id is needed.
+    /// Registers the current first bucket with the session, even if no id is needed.
     pub async fn register(&self) -> Result<(), OpError> {
         self.registered(&mut *self.range.lock().await).await.map(drop)
     }
@@ -109,7 +109,7 @@ impl SliceIds {
             let generation = match self.registered(&mut range).await {
                 Ok(generation) => generation,
                 Err(OpError::SessionLost) => continue,
-                // The region leaves, or its bucket was replaced. The volume's next record says where to go.
+                // The region leaves, or its bucket was replaced. The volume's next record names the new bucket.
                 Err(OpError::Refused(kind)) => {
                     tracing::debug!("the first bucket takes no new blocks: {kind}");
                     return Err(OpError::Unknown);
@@ -120,7 +120,12 @@ impl SliceIds {
                 let (id, in_use) = (range.next, Arc::new(()));
                 range.next += 1;
                 range.issued.push((id, Arc::downgrade(&in_use)));
-                return Ok(Issued { id: SliceId(id), generation, turn: self.turn.load(Ordering::Acquire), _in_use: in_use });
+                return Ok(Issued {
+                    id: SliceId(id),
+                    generation,
+                    bucket_serial: self.bucket_serial.load(Ordering::Acquire),
+                    _in_use: in_use,
+                });
             }
             let below = SliceId(range.lowest_in_use());
             let close = (range.end > 0).then(|| self.session.call(Op::CloseSlices { below }));

@@ -4,8 +4,8 @@
 //! - `writer` fills and flushes that buffer. All handles of an inode share it.
 //! - `upload` stores frozen blocks in the first bucket, in the background, with ids from `ids`. The volume's flusher
 //!   commits old data, and all data when the buffer is full.
-//! - `tails` knows how files end, so that short appends make few slices.
-//! - `progress` knows whether uploads and commits get through, and `pressure` whether writers wait for room.
+//! - `tails` caches the last slices of files, so that short appends make few slices.
+//! - `progress` tracks whether uploads and commits advance, and `pressure` whether writers wait for buffer space.
 //!
 //! Data stays in the buffer until its commit is answered, however long that takes. If the session or the epoch of its ids
 //! ends first, the client uploads the same bytes again under new ids (law 10).

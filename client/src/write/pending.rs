@@ -230,8 +230,8 @@ fn extend<T>(slice: &mut PendingSlice<T>, position: u32, data: &[u8], block_size
         let (index, inside) = (at / block_size, at % block_size);
         if index == slice.blocks.len() {
             // After a full block most slices get another one. Growing step by step would copy most of its bytes.
-            let room = if index > 0 { block_size } else { 0 };
-            slice.blocks.push(Block::Growing(BytesMut::with_capacity(room)));
+            let capacity = if index > 0 { block_size } else { 0 };
+            slice.blocks.push(Block::Growing(BytesMut::with_capacity(capacity)));
         }
         let Block::Growing(block) = &mut slice.blocks[index] else { unreachable!("`accepts` keeps writes out of frozen blocks") };
         let count = data.len().min(block_size - inside);

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::Notify;
 
-/// Wakes the flusher, and says whether writers wait for room.
+/// Wakes the flusher, and says whether writers wait for buffer space.
 #[derive(Debug, Default)]
 pub(crate) struct Pressure {
     pub work: Notify,
@@ -11,12 +11,12 @@ pub(crate) struct Pressure {
 }
 
 impl Pressure {
-    /// Whether writers have waited for room since the last call.
+    /// Whether writers have waited for buffer space since the last call.
     pub fn take_full(&self) -> bool {
         self.full.swap(false, Ordering::AcqRel)
     }
 
-    /// Asks for commits, because a writer waits for room.
+    /// Asks for commits, because a writer waits for buffer space.
     pub fn ask(&self) {
         self.full.store(true, Ordering::Release);
         self.work.notify_one();

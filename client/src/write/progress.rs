@@ -1,5 +1,5 @@
-//! Whether written data moves: when the bucket last took a part of a block or the cluster last answered a commit, and why the next
-//! upload fails.
+//! Tracks the progress of written data: when the bucket last accepted part of a block or the cluster last answered a commit, and
+//! why the last upload failed.
 
 use crate::error::FsError;
 use farshore_types::ErrorKind;
@@ -11,17 +11,17 @@ use tokio::time::Instant;
 
 /// Why a bucket takes no blocks.
 #[derive(Clone, Debug)]
-struct Trouble {
+struct UploadFailure {
     reason: String,
-    kind: TroubleKind,
+    kind: UploadFailureKind,
 }
 
-/// A writer's response to a bucket's trouble.
+/// How a writer responds to a failed upload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum TroubleKind {
-    /// It waits until the bucket answers, or takes the keys.
+pub(crate) enum UploadFailureKind {
+    /// The writer waits until the bucket answers, or accepts the keys.
     Wait,
-    /// The same, for a bucket without room.
+    /// The writer waits until the full bucket has space again.
     Full,
     /// Waiting does not help, because the request itself is wrong.
     Wrong,
@@ -32,21 +32,21 @@ pub(crate) struct Progress {
     began: Instant,
     /// When something moved last, in milliseconds since `began`.
     moved_ms: AtomicU64,
-    trouble: Mutex<Option<Trouble>>,
+    last_failure: Mutex<Option<UploadFailure>>,
 }
 
 impl Progress {
     pub fn new() -> Progress {
-        Progress { began: Instant::now(), moved_ms: AtomicU64::new(0), trouble: Mutex::default() }
+        Progress { began: Instant::now(), moved_ms: AtomicU64::new(0), last_failure: Mutex::default() }
     }
 
-    fn trouble(&self) -> MutexGuard<'_, Option<Trouble>> {
-        self.trouble.lock().unwrap_or_else(PoisonError::into_inner)
+    fn last_failure(&self) -> MutexGuard<'_, Option<UploadFailure>> {
+        self.last_failure.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Records that the bucket took a block.
     pub fn uploaded(&self) {
-        *self.trouble() = None;
+        *self.last_failure() = None;
         self.moved();
     }
 
@@ -56,8 +56,8 @@ impl Progress {
     }
 
     /// Records that the bucket did not take a block.
-    pub fn failed(&self, reason: String, kind: TroubleKind) {
-        *self.trouble() = Some(Trouble { reason, kind });
+    pub fn failed(&self, reason: String, kind: UploadFailureKind) {
+        *self.last_failure() = Some(UploadFailure { reason, kind });
     }
 
     /// Time since anything moved.
@@ -65,7 +65,7 @@ impl Progress {
         self.began.elapsed().saturating_sub(Duration::from_millis(self.moved_ms.load(Ordering::Acquire)))
     }
 
-    /// For how long somebody who waits since `began` has seen nothing move.
+    /// Time without progress, counted from `began` at the earliest.
     pub fn still_since(&self, began: Instant) -> Duration {
         self.still_for().min(began.elapsed())
     }
@@ -86,17 +86,20 @@ impl Progress {
 
     /// Why the bucket takes no blocks; `None` if it took the last one.
     pub fn reason(&self) -> Option<String> {
-        self.trouble().as_ref().map(|trouble| trouble.reason.clone())
+        self.last_failure().as_ref().map(|failure| failure.reason.clone())
     }
 
-    /// The same, if waiting does not help.
+    /// As [`Progress::reason`], but only if waiting does not help.
     pub fn refusal(&self) -> Option<String> {
-        self.trouble().as_ref().filter(|trouble| trouble.kind == TroubleKind::Wrong).map(|trouble| trouble.reason.clone())
+        self.last_failure()
+            .as_ref()
+            .filter(|failure| failure.kind == UploadFailureKind::Wrong)
+            .map(|failure| failure.reason.clone())
     }
 
     /// The error for a caller that has waited for as long as it may.
     pub fn given_up(&self, context: String) -> FsError {
-        let is_full = self.trouble().as_ref().is_some_and(|trouble| trouble.kind == TroubleKind::Full);
+        let is_full = self.last_failure().as_ref().is_some_and(|failure| failure.kind == UploadFailureKind::Full);
         FsError::refused(if is_full { ErrorKind::NoSpace } else { ErrorKind::Io }, context)
     }
 }
@@ -108,9 +111,9 @@ mod tests {
     #[test]
     fn a_bucket_that_takes_a_block_is_well_again_and_an_answered_commit_says_nothing_about_it() {
         let progress = Progress::new();
-        progress.failed("the URL is wrong".to_owned(), TroubleKind::Wrong);
+        progress.failed("the URL is wrong".to_owned(), UploadFailureKind::Wrong);
         assert_eq!(progress.refusal().as_deref(), Some("the URL is wrong"));
-        progress.failed("no answer".to_owned(), TroubleKind::Wait);
+        progress.failed("no answer".to_owned(), UploadFailureKind::Wait);
         progress.moved();
         assert_eq!((progress.reason().as_deref(), progress.refusal()), (Some("no answer"), None));
         progress.uploaded();
@@ -137,9 +140,9 @@ mod tests {
     #[test]
     fn who_waits_no_longer_learns_that_the_bucket_is_full() {
         let progress = Progress::new();
-        progress.failed("no room".to_owned(), TroubleKind::Full);
+        progress.failed("no room".to_owned(), UploadFailureKind::Full);
         assert_eq!((progress.refusal(), progress.given_up("write".to_owned()).errno()), (None, libc::ENOSPC));
-        progress.failed("no answer".to_owned(), TroubleKind::Wait);
+        progress.failed("no answer".to_owned(), UploadFailureKind::Wait);
         assert_eq!(progress.given_up("write".to_owned()).errno(), libc::EIO);
     }
 }

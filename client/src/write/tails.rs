@@ -1,16 +1,18 @@
 //! The ends of the files that this client appends to, so that a file which grows by a few bytes at a time has few slices.
 //!
-//! A program that flushes its log after each line would make a slice, and so an object, of each line. Instead an append takes in short
-//! slices before it: the client uploads their bytes again together with the new ones, and one commit replaces them.
+//! A program that flushes its log after each line would make a slice, and so an object, of each line. Instead the client
+//! coalesces an append with the short slices before it: it uploads their bytes again together with the new ones, and one
+//! commit replaces them.
 //!
 //! **A slice stays only if it is longer than all that follows it, with the append.** So
 //! - a byte that is uploaded again lies in a slice at least twice as long afterwards. For lines of 100 bytes that is at most 10 times
 //!   until it is in a slice of [`SHORT`], or 1 KB an append, less than the headers of its requests;
 //! - the lengths of the slices that stay at least double, so at most 16 of them are short.
 //!
-//! Taking in the whole short end each time would send 32 KiB for each line. It would also leave no slice for long enough to be copied
-//! to other regions, whose `data_synced` lies at no index at which a block was missing (law 13). With this rule half of the appends
-//! leave the slices before them alone, a quarter leave all but one, and so on: every region catches up as far as its line allows.
+//! Coalescing the whole short tail each time would send 32 KiB for each line. It would also leave no slice for long enough to be
+//! copied to other regions, whose `data_synced` can only advance to an index at which no block is missing (law 13). With this
+//! rule half of the appends leave the slices before them alone, a quarter leave all but one, and so on: every region catches up
+//! as far as its line allows.
 
 use crate::layout::BlockRef;
 use crate::read::Blocks;
@@ -21,12 +23,12 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// Slices of this length and longer ones stay. A shorter one has one block on every volume.
+/// Slices of at least this length are never coalesced. A shorter slice is a single block on every volume.
 const SHORT: u32 = MIN_BLOCK_SIZE;
 /// Most files whose end is known, and most of their bytes in memory. At a limit all are forgotten, and asked for again (law 27).
 const FILES_MAX: usize = 4096;
 const BYTES_MAX: usize = 16 << 20;
-/// How long an append may wait for the bytes before it. After that it leaves the slices alone.
+/// How long an append may wait for the bytes before it. After that it is committed without coalescing.
 const READ_WITHIN: Duration = Duration::from_secs(1);
 
 /// The short slices at the end of a file. They are the newest of their chunk, in order.
@@ -67,9 +69,9 @@ impl KnownTails {
     }
 }
 
-/// The slices that an append takes in, and their bytes.
+/// The slices that are coalesced with an append, and their bytes.
 #[derive(Debug)]
-pub(super) struct TakenIn {
+pub(super) struct CoalescedSlices {
     pub slices: Vec<SliceId>,
     pub bytes: Vec<Bytes>,
 }
@@ -78,11 +80,11 @@ pub(super) struct TakenIn {
 pub(super) struct LastSlice<'a> {
     pub id: SliceId,
     pub blocks: &'a [Bytes],
-    /// Where its new bytes begin in the file; `None` if the commit had other slices before it.
+    /// Where the slice's new bytes begin in the file; `None` if the commit had other slices before it.
     pub begins: Option<u64>,
-    /// Where it ends in the file.
+    /// Where the slice ends in the file.
     pub ends: u64,
-    /// How many slices it has replaced.
+    /// How many slices this slice has replaced.
     pub replaced: usize,
 }
 
@@ -102,8 +104,9 @@ impl Tails {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The slices that an append of `size` bytes takes in at `end`, the end of the file. `None` if there are none, or they cannot be read now.
-    pub(super) async fn take_in(&self, ino: Ino, end: u64, size: u32) -> Option<TakenIn> {
+    /// The slices to coalesce with an append of `size` bytes at `end`, the end of the file. `None` if there are none, or they
+    /// cannot be read now.
+    pub(super) async fn coalesce(&self, ino: Ino, end: u64, size: u32) -> Option<CoalescedSlices> {
         if self.session.only_appends() {
             return None;
         }
@@ -113,18 +116,18 @@ impl Tails {
             None => self.ask(ino, end).await?,
         };
         let lengths: Vec<u32> = tail.slices.iter().map(|(slice, _)| slice.key.size).collect();
-        let taken = &tail.slices[tail.slices.len() - taken_in(&lengths, size)..];
-        if taken.is_empty() {
+        let coalesced = &tail.slices[tail.slices.len() - coalesce_count(&lengths, size)..];
+        if coalesced.is_empty() {
             return None;
         }
-        let read = taken.iter().map(|(slice, data)| async {
+        let read = coalesced.iter().map(|(slice, data)| async {
             match data {
                 Some(data) => Ok(data.clone()),
                 None => self.blocks.get(*slice).await,
             }
         });
         let bytes = tokio::time::timeout(READ_WITHIN, futures::future::try_join_all(read)).await.ok()?.ok()?;
-        Some(TakenIn { slices: taken.iter().map(|(slice, _)| slice.key.slice).collect(), bytes })
+        Some(CoalescedSlices { slices: coalesced.iter().map(|(slice, _)| slice.key.slice).collect(), bytes })
     }
 
     /// Asks the cluster for the slices at the end of a file.
@@ -155,14 +158,14 @@ impl Tails {
         known.insert(ino, Tail { end: size, ..tail });
     }
 
-    /// Forgets what other clients have changed.
+    /// Drops a file's cached tail, which other clients may have changed.
     pub(super) fn forget(&self, ino: Ino) {
         self.known().remove(ino);
     }
 }
 
-/// How many of the last slices an append takes in: up to the first one that is not longer than all that follows it.
-fn taken_in(lengths: &[u32], size: u32) -> usize {
+/// How many of the last slices to coalesce with an append: back to the earliest slice that is not longer than all that follows it.
+fn coalesce_count(lengths: &[u32], size: u32) -> usize {
     let (mut following, mut count) = (size, 0);
     for (before, length) in lengths.iter().rev().enumerate() {
         if *length <= following {
@@ -194,11 +197,11 @@ mod tests {
     use super::*;
     use farshore_types::{ChunkRange, ExtentOrder, Slice};
 
-    /// Appends so many pieces. Returns the lengths at the end, and the bytes that were uploaded.
+    /// Simulates appends of these lengths. Returns the lengths at the end, and the bytes that were uploaded.
     fn append(lengths: impl Iterator<Item = u32>) -> (Vec<u32>, u64, usize) {
         let (mut tail, mut uploaded, mut longest) = (Vec::new(), 0, 0);
         for length in lengths {
-            let kept = tail.len() - taken_in(&tail, length);
+            let kept = tail.len() - coalesce_count(&tail, length);
             let whole = length + tail.drain(kept..).sum::<u32>();
             uploaded += u64::from(whole);
             match whole < SHORT {
@@ -241,7 +244,7 @@ mod tests {
         let mut tail = Vec::new();
         let mut alone = 0;
         for _ in 0..512 {
-            let count = taken_in(&tail, 100);
+            let count = coalesce_count(&tail, 100);
             alone += usize::from(count == 0);
             let whole = 100 + tail.drain(tail.len() - count..).sum::<u32>();
             tail.push(whole);

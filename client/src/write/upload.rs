@@ -1,15 +1,15 @@
 //! Uploads frozen blocks to the first bucket, and limits the size of the write buffer.
 //!
-//! An upload goes on until the bucket takes the block, with pauses between the attempts. It ends earlier only if nobody
-//! needs it any more, or if the request itself is wrong. A bucket that refuses the keys or is full is waited for as well: a
-//! person may mend that while the client runs. A caller that waits for an upload can give up at any time, and the upload goes on.
+//! An upload goes on until the bucket takes the block, with pauses between the attempts. It ends earlier only if nobody needs it
+//! any more, or if the request itself is wrong. An upload also waits for a bucket that refuses the keys or is full: an operator
+//! may fix that while the client runs. A caller that waits for an upload can give up at any time, and the upload goes on.
 //!
 //! Two bounds apply (law 27). The bucket's slots say how many uploads run at once. The blocks that wait or run lie in the write buffer,
-//! whose size is `ClientConfig::buffer_size`. Only the recovery of staged data has none there: it uploads one slice at a time.
+//! whose size is `ClientConfig::buffer_size`. Only the recovery of staged data bypasses the buffer: it uploads one slice at a time.
 
 use super::ids::{Issued, SliceIds};
 use super::pressure::Pressure;
-use super::progress::{Progress, TroubleKind};
+use super::progress::{Progress, UploadFailureKind};
 use crate::backoff;
 use crate::concurrency::Slot;
 use crate::error::FsError;
@@ -32,22 +32,22 @@ use tokio::time::Instant;
 /// First and longest delay between attempts to PUT a block.
 const RETRY_FIRST: Duration = Duration::from_millis(100);
 const RETRY_MAX: Duration = Duration::from_secs(5);
-/// Attempts before a block gives its slot to the next one. An upload keeps its slot during the delays, so that not every block that
-/// waits asks a dead bucket. It does not keep it for ever, since the bucket may refuse only this block.
+/// Attempts before a block gives its slot to the next one. An upload keeps its slot during the delays, so that the queued blocks
+/// do not all hit a dead bucket. The upload yields the slot eventually, since the bucket may refuse only this block.
 const ATTEMPTS_IN_SLOT: u32 = 4;
-/// Interval at which a writer that waits for room asks for a flush.
+/// Interval at which a writer that waits for buffer space asks for a flush.
 const NUDGE: Duration = Duration::from_millis(500);
-/// Interval between looks at how much of a block the bucket has acknowledged.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// Interval between checks of how much of a block the bucket has acknowledged.
+const CHECK_EVERY: Duration = Duration::from_millis(500);
 
 /// How a client writes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct WriteOptions {
     /// Bound of the bytes that are buffered at once.
     pub buffer_size: u64,
-    /// How long a caller waits for room or for an upload while nothing moves.
+    /// How long a caller waits for buffer space or for an upload while nothing moves.
     pub silence_max: Duration,
-    /// Whether the disk cache gets whole blocks as well. It always gets shorter ones: those of small files, which are often read soon.
+    /// Whether the disk cache stores full-size blocks too. Shorter blocks are always cached, since small files are often read soon.
     pub cache_whole: bool,
 }
 
@@ -85,17 +85,17 @@ enum UploadError {
     Void,
 }
 
-/// An upload's response to an error.
-fn trouble(error: &BucketError) -> TroubleKind {
+/// Classifies a bucket's error.
+fn failure_kind(error: &BucketError) -> UploadFailureKind {
     use BucketError::{BadUrl, Conflict, Corrupt, Full, NotAvailableYet};
     match error {
-        Full { .. } => TroubleKind::Full,
-        Conflict { .. } | Corrupt { .. } | NotAvailableYet { .. } | BadUrl(_) => TroubleKind::Wrong,
-        _ => TroubleKind::Wait,
+        Full { .. } => UploadFailureKind::Full,
+        Conflict { .. } | Corrupt { .. } | NotAvailableYet { .. } | BadUrl(_) => UploadFailureKind::Wrong,
+        _ => UploadFailureKind::Wait,
     }
 }
 
-/// The longest delay between attempts. A caller that waits for `silence_max` sees several, so it does not fail after the bucket is back.
+/// The longest delay between attempts. Several attempts fit into `silence_max`, so a waiting caller does not fail after the bucket is back.
 fn retry_max(silence_max: Duration) -> Duration {
     (silence_max / 4).clamp(RETRY_FIRST, RETRY_MAX)
 }
@@ -106,7 +106,7 @@ pub(super) struct SliceUpload {
     issued: OnceCell<Issued>,
     blocks: Mutex<Vec<State>>,
     /// An object with this slice id has other content, so the id must not be used again.
-    taken: AtomicBool,
+    has_conflict: AtomicBool,
 }
 
 impl SliceUpload {
@@ -131,8 +131,8 @@ pub(crate) struct Uploads {
     pub(super) session: Arc<Session>,
     ids: Arc<SliceIds>,
     pub(super) block_size: u32,
-    room: Arc<Semaphore>,
-    room_bytes: u32,
+    budget: Arc<Semaphore>,
+    buffer_bytes: u32,
     options: WriteOptions,
     pub pressure: Pressure,
     pub progress: Progress,
@@ -148,15 +148,15 @@ impl Uploads {
         options: WriteOptions,
         staging: Staging,
     ) -> Arc<Uploads> {
-        let room_bytes = options.buffer_size.clamp(1, u64::from(u32::MAX >> 1)) as u32;
+        let buffer_bytes = options.buffer_size.clamp(1, u64::from(u32::MAX >> 1)) as u32;
         Arc::new(Uploads {
             stores,
             cache,
             session: ids.session().clone(),
             ids,
             block_size,
-            room: Arc::new(Semaphore::new(room_bytes as usize)),
-            room_bytes,
+            budget: Arc::new(Semaphore::new(buffer_bytes as usize)),
+            buffer_bytes,
             options,
             pressure: Pressure::default(),
             progress: Progress::new(),
@@ -171,12 +171,12 @@ impl Uploads {
 
     /// Largest size of one reservation, in bytes.
     pub fn reservation_max(&self) -> u32 {
-        self.room_bytes
+        self.buffer_bytes
     }
 
     /// Bytes that are buffered now.
     pub fn buffered(&self) -> u64 {
-        u64::from(self.room_bytes) - self.room.available_permits() as u64
+        u64::from(self.buffer_bytes) - self.budget.available_permits() as u64
     }
 
     /// How long a caller waits while nothing moves.
@@ -189,23 +189,23 @@ impl Uploads {
         self.stores.counters().health.write_failing_for()
     }
 
-    /// Reserves room in the write buffer, if there is enough.
+    /// Reserves space in the write buffer, if there is enough.
     pub fn try_reserve(&self, bytes: u32) -> Option<OwnedSemaphorePermit> {
-        self.room.clone().try_acquire_many_owned(bytes).ok()
+        self.budget.clone().try_acquire_many_owned(bytes).ok()
     }
 
-    /// Reserves room in the write buffer. If it is full, waits until commits free enough.
+    /// Reserves space in the write buffer. If it is full, waits until commits free enough.
     pub async fn reserve(&self, bytes: u32) -> Result<OwnedSemaphorePermit, FsError> {
-        assert!(bytes <= self.room_bytes, "the caller cuts writes to what can ever fit");
+        assert!(bytes <= self.buffer_bytes, "the caller cuts writes to what can ever fit");
         if let Some(permit) = self.try_reserve(bytes) {
             return Ok(permit);
         }
-        let permit = self.wait_for_commits(self.room.clone().acquire_many_owned(bytes)).await?;
+        let permit = self.wait_for_commits(self.budget.clone().acquire_many_owned(bytes)).await?;
         permit.map_err(|_| FsError::io("the write buffer was closed"))
     }
 
-    /// Waits for something that only commits bring about, and asks the flusher for them. Fails if they cannot come, or if nothing
-    /// moves any more.
+    /// Waits for `what`, which depends on commits, and asks the flusher to commit. Fails if the bucket refuses blocks for good,
+    /// or progress stops.
     pub async fn wait_for_commits<T>(&self, what: impl Future<Output = T>) -> Result<T, FsError> {
         let (began, mut what) = (Instant::now(), std::pin::pin!(what));
         loop {
@@ -218,8 +218,8 @@ impl Uploads {
             }
             if self.progress.still_since(began) >= self.silence_max() {
                 let reason = self.progress.reason().unwrap_or_default();
-                let told = format!("the write buffer of {} bytes stayed full: {reason}", self.room_bytes);
-                return Err(self.progress.given_up(told));
+                let message = format!("the write buffer of {} bytes stayed full: {reason}", self.buffer_bytes);
+                return Err(self.progress.given_up(message));
             }
         }
     }
@@ -241,23 +241,23 @@ impl Uploads {
     async fn put(self: Arc<Self>, of: Weak<SliceUpload>, index: u32, data: Bytes) -> Result<u32, UploadError> {
         let unwanted = || UploadError::Stopped("nobody needs it any more".to_owned());
         let crc32c = crc32c::crc32c(&data);
-        let (mut failures, mut waits, mut taken) = (0, None, 0);
+        let (mut failures, mut waits, mut acked_max) = (0, None, 0);
         loop {
             let slot = self.stores.first().upload_slot().await;
             for _ in 0..ATTEMPTS_IN_SLOT {
                 let upload = of.upgrade().ok_or_else(unwanted)?;
-                match self.put_once(&slot, &upload, index, (&data, crc32c), &mut taken).await {
+                match self.put_once(&slot, &upload, index, (&data, crc32c), &mut acked_max).await {
                     Err(UploadError::Void) => return Err(UploadError::Void),
-                    Err(UploadError::Bucket(error)) if trouble(&error) != TroubleKind::Wrong => {
-                        self.progress.failed(error.to_string(), trouble(&error));
+                    Err(UploadError::Bucket(error)) if failure_kind(&error) != UploadFailureKind::Wrong => {
+                        self.progress.failed(error.to_string(), failure_kind(&error));
                     }
                     Err(UploadError::Ids(OpError::SessionLost | OpError::Unknown)) => {}
                     Err(error) => {
                         if let UploadError::Bucket(BucketError::Conflict { .. }) = &error {
                             tracing::error!("an object of this name has other content: {error}");
-                            upload.taken.store(true, Ordering::Release);
+                            upload.has_conflict.store(true, Ordering::Release);
                         } else {
-                            self.progress.failed(error.to_string(), TroubleKind::Wrong);
+                            self.progress.failed(error.to_string(), UploadFailureKind::Wrong);
                         }
                         return Err(error);
                     }
@@ -274,22 +274,22 @@ impl Uploads {
         }
     }
 
-    /// One attempt to PUT a block. `taken` has the most bytes that the bucket has acknowledged in one of the attempts.
+    /// One attempt to PUT a block. `acked_max` has the most bytes that the bucket has acknowledged in one of the attempts.
     async fn put_once(
         &self,
         slot: &Slot,
         upload: &SliceUpload,
         index: u32,
         (data, crc32c): (&Bytes, u32),
-        taken: &mut u64,
+        acked_max: &mut u64,
     ) -> Result<(), UploadError> {
         let issued = upload.issued.get_or_try_init(|| self.ids.next()).await.map_err(UploadError::Ids)?;
-        let (first, turn) = self.stores.first_in_turn();
-        if issued.turn != turn || !self.ids.is_current(issued) {
+        let (first, bucket_serial) = self.stores.first_with_serial();
+        if issued.bucket_serial != bucket_serial || !self.ids.is_current(issued) {
             return Err(UploadError::Void);
         }
         let key = BlockKey { slice: issued.id, index, size: data.len() as u32 };
-        self.watched(slot, taken, first.put(slot, &key, data.clone(), crc32c)).await?;
+        self.watched(slot, acked_max, first.put(slot, &key, data.clone(), crc32c)).await?;
         if self.options.cache_whole || key.size < self.block_size {
             self.cache.remember(BlockRef { key, crc32c }, data);
         }
@@ -298,15 +298,15 @@ impl Uploads {
 
     /// Runs an attempt, and records progress whenever the bucket has acknowledged more than in the attempts before. So a bucket that
     /// takes a block and refuses it each time makes no progress.
-    async fn watched<T>(&self, slot: &Slot, taken: &mut u64, attempt: impl Future<Output = T>) -> T {
+    async fn watched<T>(&self, slot: &Slot, acked_max: &mut u64, attempt: impl Future<Output = T>) -> T {
         let (before, mut attempt) = (slot.acknowledged(), std::pin::pin!(attempt));
         loop {
-            if let Ok(done) = tokio::time::timeout(LOOK_EVERY, &mut attempt).await {
+            if let Ok(done) = tokio::time::timeout(CHECK_EVERY, &mut attempt).await {
                 return done;
             }
             let acknowledged = slot.acknowledged() - before;
-            if acknowledged > *taken {
-                *taken = acknowledged;
+            if acknowledged > *acked_max {
+                *acked_max = acknowledged;
                 self.progress.moved();
             }
         }
@@ -380,7 +380,7 @@ impl Uploads {
 
     /// Whether a commit may use the slice id, once there is one.
     pub(super) fn is_usable(&self, upload: &SliceUpload) -> bool {
-        !upload.taken.load(Ordering::Acquire) && !self.is_void(upload)
+        !upload.has_conflict.load(Ordering::Acquire) && !self.is_void(upload)
     }
 
     /// Lets these uploads, which have connections of their own, go to the same bucket as those of `main`.
@@ -406,7 +406,7 @@ impl Uploads {
         }
     }
 
-    /// Deletes a block whose commit the cluster has refused: nobody else knows its id. It stays if the bucket does not answer.
+    /// Deletes a block whose commit the cluster has refused: nobody else knows its id. The block stays if the bucket does not answer.
     pub async fn withdraw(&self, block: &BlockKey) {
         if let Err(error) = self.stores.first().delete(block).await {
             tracing::debug!(%block, "an object that no file names stays in the bucket: {error}");

@@ -32,7 +32,7 @@ const COMMIT_BLOCKS_MAX: usize = 8192;
 /// Most uncommitted slices of one inode. At the limit a write waits for commits.
 const PENDING_MAX: usize = 1024;
 /// Largest part of a write that is buffered at a time, in bytes.
-const PIECE_BYTES: u32 = 1 << 20;
+const PART_BYTES_MAX: u32 = 1 << 20;
 /// First and longest delay before the same bytes are uploaded again under new ids.
 const RECOMMIT_FIRST: Duration = Duration::from_millis(5);
 const RECOMMIT_MAX: Duration = Duration::from_secs(5);
@@ -66,11 +66,11 @@ pub(crate) enum WriteOffset {
 
 struct Buffer {
     pending: Pending<Arc<SliceUpload>>,
-    room: Option<OwnedSemaphorePermit>,
+    permit: Option<OwnedSemaphorePermit>,
     /// Error about discarded data, until a caller has received it.
     lost: Option<FsError>,
     /// Error about data that could not be committed yet, until a caller has received it.
-    trouble: Option<FsError>,
+    failure: Option<FsError>,
     since: Option<Instant>,
     /// The time of the last change of content through this client, on the cluster's clock. The next commit gives it to the file.
     modified: LogTime,
@@ -110,77 +110,71 @@ enum Attempt {
 impl Writer {
     pub fn new(ino: Ino, uploads: Arc<Uploads>, tails: Arc<Tails>) -> Writer {
         let pending = Pending::new(uploads.block_size);
-        let (room, lost, trouble, since, modified, clear_set_id) = Default::default();
-        let buffer = Buffer { pending, room, lost, trouble, since, modified, clear_set_id, is_stranded: false };
+        let (permit, lost, failure, since, modified, clear_set_id) = Default::default();
+        let buffer = Buffer { pending, permit, lost, failure, since, modified, clear_set_id, is_stranded: false };
         let (flushing, forgotten) = Default::default();
         Writer { ino, failovers: uploads.session.failovers(), uploads, tails, buffer: Mutex::new(buffer), flushing, forgotten }
     }
 
-    /// Buffers all of `data`; waits for room. Fails with the error of an earlier write if no caller has received it yet. A
+    /// Buffers all of `data`; waits for space. Fails with the error of an earlier write if no caller has received it yet. A
     /// caller who gives up while this waits has written nothing, and interrupts no commit.
-    pub async fn write(
-        &self,
-        place: WriteOffset,
-        data: Bytes,
-        clear_set_id: bool,
-        inode: &dyn Committed,
-    ) -> Result<usize, FsError> {
-        let piece_max = PIECE_BYTES.min(self.uploads.reservation_max()) as usize;
-        let mut place = place;
-        for piece in data.chunks(piece_max) {
-            let room = self.uploads.reserve(piece.len() as u32).await?;
+    pub async fn write(&self, at: WriteOffset, data: Bytes, clear_set_id: bool, inode: &dyn Committed) -> Result<usize, FsError> {
+        let part_max = PART_BYTES_MAX.min(self.uploads.reservation_max()) as usize;
+        let mut at = at;
+        for part in data.chunks(part_max) {
+            let permit = self.uploads.reserve(part.len() as u32).await?;
             if self.lock().pending.slices().count() >= PENDING_MAX {
                 self.uploads.wait_for_commits(self.below_limit()).await?;
             }
             let mut buffer = self.lock();
             self.check_in(&buffer)?;
-            if let Some(error) = buffer.lost.take().or_else(|| buffer.trouble.take()) {
+            if let Some(error) = buffer.lost.take().or_else(|| buffer.failure.take()) {
                 return Err(error);
             }
-            place = WriteOffset::At(self.add(&mut buffer, room, (place, piece), clear_set_id, inode));
+            at = WriteOffset::At(self.add(&mut buffer, permit, (at, part), clear_set_id, inode));
         }
         Ok(data.len())
     }
 
     /// Buffers all of `data`, unless that would have to wait, or fail: then writes nothing and returns `false`. Must be called in a
     /// runtime, because it may start uploads.
-    pub fn write_now(&self, place: WriteOffset, data: &[u8], clear_set_id: bool, inode: &dyn Committed) -> bool {
-        if data.is_empty() || data.len() > PIECE_BYTES as usize {
+    pub fn write_now(&self, at: WriteOffset, data: &[u8], clear_set_id: bool, inode: &dyn Committed) -> bool {
+        if data.is_empty() || data.len() > PART_BYTES_MAX as usize {
             return false;
         }
-        let Some(room) = self.uploads.try_reserve(data.len() as u32) else { return false };
+        let Some(permit) = self.uploads.try_reserve(data.len() as u32) else { return false };
         let mut buffer = self.lock();
-        let has_failed = buffer.is_stranded || buffer.lost.is_some() || buffer.trouble.is_some();
+        let has_failed = buffer.is_stranded || buffer.lost.is_some() || buffer.failure.is_some();
         if has_failed || buffer.pending.slices().count() >= PENDING_MAX {
             return false;
         }
-        self.add(&mut buffer, room, (place, data), clear_set_id, inode);
+        self.add(&mut buffer, permit, (at, data), clear_set_id, inode);
         true
     }
 
-    /// Adds a piece to the buffer, in which it has room. Returns the offset at which it ends.
+    /// Adds `part` to the buffer, with the permit for its space. Returns the file offset at which `part` ends.
     fn add(
         &self,
         buffer: &mut Buffer,
-        room: OwnedSemaphorePermit,
-        (place, piece): (WriteOffset, &[u8]),
+        permit: OwnedSemaphorePermit,
+        (at, part): (WriteOffset, &[u8]),
         clear_set_id: bool,
         inode: &dyn Committed,
     ) -> u64 {
-        let offset = match place {
+        let offset = match at {
             WriteOffset::At(offset) => offset,
             WriteOffset::End => inode.size().max(buffer.pending.end()),
         };
         buffer.clear_set_id |= clear_set_id;
         buffer.modified = self.uploads.session.now();
         buffer.since.get_or_insert_with(Instant::now);
-        match &mut buffer.room {
-            Some(held) => held.merge(room),
-            none => *none = Some(room),
+        match &mut buffer.permit {
+            Some(total) => total.merge(permit),
+            none => *none = Some(permit),
         }
-        let full = buffer.pending.write(offset, piece, Arc::default);
+        let full = buffer.pending.write(offset, part, Arc::default);
         self.start(buffer, full);
-        offset + piece.len() as u64
+        offset + part.len() as u64
     }
 
     async fn below_limit(&self) {
@@ -208,8 +202,8 @@ impl Writer {
     /// Uploads and commits. While the bucket or the cluster does not answer, waits, and the data stays buffered. Data that
     /// the cluster refuses is discarded, and the error returned.
     pub async fn flush(&self, scope: FlushScope, inode: &dyn Committed) -> Result<(), FsError> {
-        let _turn = self.flushing.lock().await;
-        self.flush_in_turn(scope, inode).await
+        let _guard = self.flushing.lock().await;
+        self.flush_locked(scope, inode).await
     }
 
     /// Flushes, then runs `then` before any other flush: for truncation, which must not overtake writes.
@@ -218,8 +212,8 @@ impl Writer {
         inode: &dyn Committed,
         then: impl Future<Output = Result<T, FsError>>,
     ) -> Result<T, FsError> {
-        let _turn = self.flushing.lock().await;
-        self.flush_in_turn(FlushScope::All, inode).await?;
+        let _guard = self.flushing.lock().await;
+        self.flush_locked(FlushScope::All, inode).await?;
         // A truncation changes the content as well.
         self.lock().modified = self.uploads.session.now();
         then.await
@@ -231,7 +225,7 @@ impl Writer {
     where
         F: Future<Output = Result<T, FsError>>,
     {
-        let _turn = self.flushing.lock().await;
+        let _guard = self.flushing.lock().await;
         let target = self.lock().pending.slices().last().map_or(0, |slice| slice.serial);
         let outcome = loop {
             if self.append(target, inode).await? {
@@ -275,22 +269,22 @@ impl Writer {
     /// As [`Writer::flush`], but without a caller: keeps an error for the next write, until a flush succeeds. Returns whether all went
     /// well.
     pub async fn flush_in_background(&self, scope: FlushScope, inode: &dyn Committed) -> bool {
-        let _turn = self.flushing.lock().await;
+        let _guard = self.flushing.lock().await;
         let done = self.commit_pending(scope, inode).await;
         let mut buffer = self.lock();
         let Err(error) = done else {
-            buffer.trouble = None;
+            buffer.failure = None;
             return true;
         };
-        if buffer.lost.is_none() && buffer.trouble.replace(error.clone()).is_none() {
+        if buffer.lost.is_none() && buffer.failure.replace(error.clone()).is_none() {
             tracing::warn!(ino = %self.ino, "written data could not be committed yet: {error}");
         }
         false
     }
 
     /// Runs `then` while no flush runs. Does not flush.
-    pub async fn in_turn<T>(&self, then: impl Future<Output = T>) -> T {
-        let _turn = self.flushing.lock().await;
+    pub async fn with_flush_lock<T>(&self, then: impl Future<Output = T>) -> T {
+        let _guard = self.flushing.lock().await;
         then.await
     }
 
@@ -299,7 +293,7 @@ impl Writer {
         self.lock().lost.get_or_insert(error);
     }
 
-    async fn flush_in_turn(&self, scope: FlushScope, inode: &dyn Committed) -> Result<(), FsError> {
+    async fn flush_locked(&self, scope: FlushScope, inode: &dyn Committed) -> Result<(), FsError> {
         let done = self.commit_pending(scope, inode).await;
         let reported = self.report();
         done.and(reported)
@@ -308,7 +302,7 @@ impl Writer {
     /// Returns the error about discarded data, once. Forgets errors about data that could not be committed yet.
     fn report(&self) -> Result<(), FsError> {
         let mut buffer = self.lock();
-        buffer.trouble = None;
+        buffer.failure = None;
         self.check_in(&buffer)?;
         buffer.lost.take().map_or(Ok(()), Err)
     }
@@ -421,7 +415,7 @@ impl Writer {
         let attempt = match committed {
             Ok((Reply::Attr(attr), index)) => {
                 let version = attr.version;
-                self.note_end(batch, attr.size);
+                self.record_tail(batch, attr.size);
                 inode.committed(attr, index);
                 self.forget_first(batch.len());
                 self.uploads.progress.moved();
@@ -456,7 +450,7 @@ impl Writer {
         Ok((attempt?, behind))
     }
 
-    /// Removes the staged copies of slices that have left the buffer. `version` is the file's after their commit.
+    /// Removes the staged copies of slices that have left the buffer. `version` is the file's new version.
     async fn unstage(&self, serials: &[u64], version: Option<LogIndex>) {
         if self.uploads.staging.is_used() {
             self.uploads.staging.remove(self.ino, serials.to_vec(), version).await;
@@ -478,7 +472,7 @@ impl Writer {
         self.buffer.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Removes the oldest slices from the buffer and frees their room.
+    /// Removes the oldest slices from the buffer and frees their space.
     fn forget_first(&self, count: usize) {
         forget_first(&mut self.lock(), count);
         self.forgotten.notify_waiters();
@@ -489,12 +483,12 @@ fn forget_first(buffer: &mut Buffer, count: usize) {
     buffer.pending.remove_first(count);
     let left: u64 = buffer.pending.slices().map(|slice| u64::from(slice.length())).sum();
     if buffer.pending.is_empty() {
-        (buffer.room, buffer.since, buffer.clear_set_id) = (None, None, false);
+        (buffer.permit, buffer.since, buffer.clear_set_id) = (None, None, false);
         return;
     }
     buffer.since = Some(Instant::now());
-    if let Some(room) = &mut buffer.room {
-        let excess = (room.num_permits() as u64).saturating_sub(left);
-        drop(room.split(excess as usize));
+    if let Some(permit) = &mut buffer.permit {
+        let excess = (permit.num_permits() as u64).saturating_sub(left);
+        drop(permit.split(excess as usize));
     }
 }

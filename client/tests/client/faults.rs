@@ -300,9 +300,9 @@ async fn a_soft_client_is_told_of_an_upload_that_does_not_get_through_and_its_da
     world.break_bucket("us-east");
     volume.write(&handle, 0, Bytes::from(data.clone())).await.unwrap();
     assert!(volume.read(&handle, 0, BLOCK * 2).await.unwrap() == data);
-    let told = volume.release(handle).await.unwrap_err();
-    assert_eq!(told.errno(), 5, "EIO");
-    assert!(told.to_string().contains("nothing moved for 3 s: "), "{told}");
+    let error = volume.release(handle).await.unwrap_err();
+    assert_eq!(error.errno(), 5, "EIO");
+    assert!(error.to_string().contains("nothing moved for 3 s: "), "{error}");
     world.mend_bucket("us-east");
     until("the data to be committed", || volume.buffered_bytes() == 0).await;
     assert!(read_all(&world.client("us-east").await, "a").await == data);
@@ -384,8 +384,8 @@ async fn an_append_behind_a_late_answer_goes_to_the_end_that_the_file_has_now() 
         one.flush(&of_one).await.unwrap();
     };
     let meanwhile = async {
-        let told = tokio::time::timeout(PATIENCE, two_hears.next()).await.unwrap();
-        assert_eq!(told, Invalidation::Inode(ino), "the commit is done");
+        let invalidation = tokio::time::timeout(PATIENCE, two_hears.next()).await.unwrap();
+        assert_eq!(invalidation, Invalidation::Inode(ino), "the commit is done");
         two.write(&of_two, 0, Bytes::from_static(b"22")).await.unwrap();
         two.flush(&of_two).await.unwrap();
         assert_eq!(tokio::time::timeout(PATIENCE, one_hears.next()).await.unwrap(), Invalidation::Inode(ino));

@@ -170,8 +170,8 @@ async fn law_27_the_write_buffer_stays_below_its_bound() {
     let volume = farshore_client::Volume::connect(config).await.unwrap();
     let data = pattern(5, 9 << 20);
     let handle = create(&volume, "big").await;
-    for (n, piece) in data.chunks(300_000).enumerate() {
-        volume.write(&handle, n as u64 * 300_000, Bytes::copy_from_slice(piece)).await.unwrap();
+    for (n, part) in data.chunks(300_000).enumerate() {
+        volume.write(&handle, n as u64 * 300_000, Bytes::copy_from_slice(part)).await.unwrap();
         assert!(volume.buffered_bytes() <= 1 << 20);
     }
     volume.release(handle).await.unwrap();
@@ -190,8 +190,8 @@ async fn law_29_others_changes_reach_open_files_and_subscribers_and_own_ones_do_
     let writer = open(&one, "a").await;
     one.write(&writer, 0, Bytes::from_static(b"newer")).await.unwrap();
     one.release(writer).await.unwrap();
-    let told = tokio::time::timeout(PATIENCE, of_two.next()).await.unwrap();
-    assert_eq!(told, Invalidation::Inode(handle.ino()));
+    let invalidation = tokio::time::timeout(PATIENCE, of_two.next()).await.unwrap();
+    assert_eq!(invalidation, Invalidation::Inode(handle.ino()));
     assert_eq!(&two.read(&handle, 0, 10).await.unwrap()[..], b"newer");
     assert_eq!(of_one.try_next(), None);
     // Opening a file asks the leader, even if no invalidation arrived (law 29).

@@ -64,9 +64,9 @@ async fn what_is_listed_ahead_is_not_older_than_the_last_answer() {
     let (one, two) = (world.client("us-east").await, world.client("us-east").await);
     let dir = filled(&two).await;
     one.readdir(dir, None, 4096).await.unwrap();
-    let told = one.subscribe();
+    let invalidations = one.subscribe();
     two.rename(dir, &name(1), dir, &name(2), RenameMode::Replace).await.unwrap();
-    tokio::time::timeout(PATIENCE, told.next()).await.unwrap();
+    tokio::time::timeout(PATIENCE, invalidations.next()).await.unwrap();
     assert!(one.lookup(dir, &name(1)).await.unwrap_err().is(ErrorKind::NotFound));
     assert_eq!(one.lookup(dir, &name(2)).await.unwrap(), two.lookup(dir, &name(2)).await.unwrap());
     // Own changes count at once, also those of another name of the same file.

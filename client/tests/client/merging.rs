@@ -1,4 +1,4 @@
-//! Files written in small pieces: clients merge them in the background, and nobody sees more of it than speed.
+//! Files built from small writes: clients merge their extents in the background, which changes only the speed of reads.
 
 use crate::world::*;
 use bytes::Bytes;
@@ -31,7 +31,7 @@ fn is_crowded(world: &World) -> bool {
     }
 }
 
-/// Writes small pieces all over the file, each with a commit of its own.
+/// Makes small writes all over the file, each with a commit of its own.
 async fn scribble(volume: &Volume, handle: &FileHandle, content: &mut [u8], seed: u64, count: u64) {
     let mut random = StdRng::seed_from_u64(seed);
     for n in 0..count {
@@ -56,12 +56,15 @@ async fn small_writes_are_merged_and_readers_with_the_file_open_find_the_new_sli
     let early = open(&reader, "a").await;
     assert!(reader.read(&early, 0, SIZE as u32).await.unwrap() == content);
     let version = reader.getattr(early.ino()).await.unwrap().version;
-    let told = reader.subscribe();
+    let invalidations = reader.subscribe();
     let merger = merger(&world).await;
     until("the merge", || !is_crowded(&world)).await;
     assert_eq!(reader.getattr(early.ino()).await.unwrap().version, version, "the file is the same");
-    let told: Vec<_> = std::iter::from_fn(|| told.try_next()).collect();
-    assert!(told.iter().all(|what| *what == Invalidation::Slices(early.ino())), "the kernel keeps its pages: {told:?}");
+    let invalidations: Vec<_> = std::iter::from_fn(|| invalidations.try_next()).collect();
+    assert!(
+        invalidations.iter().all(|what| *what == Invalidation::Slices(early.ino())),
+        "the kernel keeps its pages: {invalidations:?}"
+    );
     // Blocks that no file refers to any more are deleted.
     let bucket = world.bucket("us-east").await;
     let live: Vec<String> = extents(&world, handle.ino()).iter().map(|extent| format!("/{}_", extent.slice.id)).collect();

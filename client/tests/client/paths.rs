@@ -16,11 +16,11 @@ async fn names(volume: &Volume) -> Vec<Vec<u8>> {
 /// Removes a tree. Returns the number of removed names.
 async fn removed(volume: &Volume, path: &[u8]) -> u64 {
     let mut count = 0;
-    let tell = |removal| match removal {
+    let report = |removal| match removal {
         Removal::Removed => count += 1,
         Removal::Left(error) => panic!("{error}"),
     };
-    paths::remove(volume, path, true, tell).await.unwrap();
+    paths::remove(volume, path, true, report).await.unwrap();
     count
 }
 
@@ -82,13 +82,13 @@ async fn names_that_others_add_meanwhile_are_removed_as_well() {
     let top = directory(&volume, Ino::ROOT, b"top").await;
     volume.make(top, b"z", NewNode::File, 0o644, 0, 0).await.unwrap();
     let mut late = Some(other);
-    let tell = |_| {
+    let report = |_| {
         if let Some(other) = late.take() {
             // The listing has passed this name.
             let added = other.make(top, b"a", NewNode::File, 0o644, 0, 0);
             tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(added)).unwrap();
         }
     };
-    paths::remove(&volume, b"/top", true, tell).await.unwrap();
+    paths::remove(&volume, b"/top", true, report).await.unwrap();
     assert!(names(&volume).await.is_empty());
 }

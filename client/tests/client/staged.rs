@@ -110,8 +110,8 @@ async fn what_an_orderly_stop_leaves_is_uploaded_by_the_next_client() {
     world.break_bucket("us-east");
     volume.write(&handle, 0, Bytes::copy_from_slice(&data)).await.unwrap();
     let written = volume.getattr(handle.ino()).await.unwrap();
-    let told = volume.shutdown().await.unwrap_err().to_string();
-    assert!(told.contains("kept in") && told.contains("farshore staged upload"), "{told}");
+    let message = volume.shutdown().await.unwrap_err().to_string();
+    assert!(message.contains("kept in") && message.contains("farshore staged upload"), "{message}");
     drop((handle, volume));
     assert_eq!(list_staged(&world.cache_dir()).unwrap()[0].path.as_deref(), Some("/a"));
     assert_eq!(world.cluster.state.staged().len(), 1, "it is listed although the session has ended");

@@ -80,9 +80,9 @@ async fn names_of_own_directories_are_known_until_others_touch_them() {
     assert_eq!(queries(&world), before, "nothing was asked");
     assert_eq!(two.getattr(dir).await.unwrap(), parent, "and that is what the cluster says");
     assert_eq!(one.lookup(dir, b"mine").await.unwrap().ino, mine.ino());
-    let told = one.subscribe();
+    let invalidations = one.subscribe();
     let theirs = two.create(dir, b"theirs", 0o644, (0, 0), READ_WRITE).await.unwrap().1;
-    tokio::time::timeout(PATIENCE, told.next()).await.unwrap();
+    tokio::time::timeout(PATIENCE, invalidations.next()).await.unwrap();
     assert_eq!(one.lookup(dir, b"theirs").await.unwrap().ino, theirs.ino);
     assert_eq!(one.getattr(dir).await.unwrap(), two.getattr(dir).await.unwrap());
     // Without an invalidation the cluster refuses the name, and the client forgets what it has cached of the directory.

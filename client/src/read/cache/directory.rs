@@ -1,8 +1,8 @@
 //! One cache directory, as one client uses it. Its disk may fail, fill up, turn read-only, hang or disappear.
 //!
-//! A disk that fails is left alone: for reads, or only for writes if it still reads. While it is not read, nothing in it is open, so that it
-//! can be unmounted and repaired. Every second the client looks at the directory, enforces its limits, and tries a disk again that it has
-//! left alone for a while.
+//! The client leaves a failing disk alone: entirely, or only for writes if reads still work. In the first case it closes all files there,
+//! so that the disk can be unmounted and repaired. Every second the client checks the directory, enforces its limits, and probes a disk
+//! that it has left alone for long enough.
 
 use super::figures::Figures;
 use super::io_queue::IoQueue;
@@ -27,11 +27,11 @@ use std::time::Duration;
 /// Most concurrent reads and writes. A block that a program has read or written is not cached if no write is free.
 const READS_MAX: usize = 64;
 pub(super) const WRITES_MAX: usize = 8;
-/// How long a disk may answer no read, and no write. Readers wait meanwhile.
+/// Longest time without any completed read, and without any completed write, before a request times out. Readers wait meanwhile.
 const READ_SILENCE_MAX: Duration = Duration::from_secs(3);
 const WRITE_SILENCE_MAX: Duration = Duration::from_secs(30);
 
-/// Only the client's user may read what is in other people's files.
+/// Only the client's user has access, because the blocks contain other users' data.
 const DIRECTORY_MODE: u32 = 0o700;
 
 /// The directory while its disk works.
@@ -42,8 +42,7 @@ struct Opened {
 }
 
 impl Opened {
-    /// Takes the answer to a request for a block. Removes a block that cannot be read, so that it is fetched again. Fails if the disk is to
-    /// blame.
+    /// Handles the result of reading a block. Removes an unreadable block, so that it is fetched again. Fails only for a disk error.
     fn found<T>(&self, key: &BlockKey, answer: io::Result<T>) -> io::Result<Option<T>> {
         let error = match answer {
             Ok(found) => return Ok(Some(found)),
@@ -54,12 +53,12 @@ impl Opened {
         };
         tracing::warn!(block = %key, "a block is damaged in the disk cache; fetching it again: {error}");
         self.files.counters.damaged_in_cache();
-        // A disk that is read-only keeps it.
+        // The removal fails on a read-only disk.
         let _ = self.remove(key);
         if matches!(error.kind(), ErrorKind::InvalidData | ErrorKind::UnexpectedEof) { Ok(None) } else { Err(error) }
     }
 
-    /// Returns `false` if the limits leave no room.
+    /// Returns `false` if the block does not fit within the limits.
     fn store(&self, block: &BlockRef, data: &[u8]) -> io::Result<bool> {
         if self.files.has(&block.key)? {
             return Ok(true);
@@ -87,7 +86,7 @@ impl Opened {
 #[derive(Debug)]
 pub(super) struct Directory {
     pub path: PathBuf,
-    /// Tells the directory apart from others when a block gets its place.
+    /// The hash of the path, for rendezvous hashing.
     pub hash: u64,
     volume: Uuid,
     limits: Limits,
@@ -96,8 +95,8 @@ pub(super) struct Directory {
     device: OnceLock<u64>,
     reads: IoQueue,
     writes: IoQueue,
-    looks: IoQueue,
-    lacks_room: AtomicBool,
+    checks: IoQueue,
+    is_full: AtomicBool,
     figures: Arc<Figures>,
     counters: Arc<Counters>,
 }
@@ -113,8 +112,8 @@ impl Directory {
             device: OnceLock::new(),
             reads: IoQueue::new(READS_MAX, READ_SILENCE_MAX),
             writes: IoQueue::new(WRITES_MAX, WRITE_SILENCE_MAX),
-            looks: IoQueue::new(1, WRITE_SILENCE_MAX),
-            lacks_room: AtomicBool::new(false),
+            checks: IoQueue::new(1, WRITE_SILENCE_MAX),
+            is_full: AtomicBool::new(false),
             figures: Arc::new(Figures::new(path, counters.clone())),
             counters,
         }
@@ -129,11 +128,11 @@ impl Directory {
     }
 
     pub fn may_read(&self) -> bool {
-        self.reads.is_well() && self.lock().is_some()
+        self.reads.is_healthy() && self.lock().is_some()
     }
 
     pub fn may_write(&self) -> bool {
-        self.writes.is_well() && self.may_read()
+        self.writes.is_healthy() && self.may_read()
     }
 
     /// Reads a range of a block.
@@ -173,12 +172,12 @@ impl Directory {
         self.reads.run(move || opened.files.has(&key)).await.unwrap_or(false)
     }
 
-    /// Whether a block fits without an eviction, as far as is known without a look at the disk.
-    pub fn has_room(&self, key: &BlockKey) -> bool {
-        self.opened().is_some_and(|opened| opened.space.has_room(key))
+    /// Whether a block fits without an eviction, according to the last check of the limits.
+    pub fn has_space(&self, key: &BlockKey) -> bool {
+        self.opened().is_some_and(|opened| opened.space.has_space(key))
     }
 
-    /// Evicts blocks that take at least `bytes`, or all there are, if `path` is on the same disk. Returns what they took.
+    /// If `path` is on the same disk, evicts blocks until `bytes` are freed or no block is left. Returns the freed bytes.
     pub async fn free(&self, path: PathBuf, bytes: u64) -> io::Result<u64> {
         let (Some(opened), device) = (self.opened(), self.device.get().copied()) else { return Ok(0) };
         self.writes.run(move || if device_of(&path) == device { opened.space.free(bytes) } else { Ok(0) }).await
@@ -191,8 +190,8 @@ impl Directory {
             opened.files.close_idle();
             Ok(())
         };
-        // A look at the directory finds out whether the disk works.
-        let _ = self.looks.run(close).await;
+        // The next check of the directory detects a failed disk.
+        let _ = self.checks.run(close).await;
     }
 
     pub async fn remove(&self, key: BlockKey) -> io::Result<bool> {
@@ -202,16 +201,16 @@ impl Directory {
 
     /// Caches a block, in the background. Skips it if too many writes run.
     pub fn store_later(self: &Arc<Self>, block: BlockRef, data: Bytes) {
-        let Some(place) = self.writes.try_place() else { return };
+        let Some(permit) = self.writes.try_acquire() else { return };
         let this = self.clone();
         tokio::spawn(async move {
             let Some(opened) = this.opened() else { return };
-            let stored = this.writes.run_in(std::future::ready(place), move || opened.store(&block, &data)).await;
+            let stored = this.writes.run_in(std::future::ready(permit), move || opened.store(&block, &data)).await;
             this.count(&block.key, &stored);
         });
     }
 
-    /// Caches a block. Returns `false` if the limits leave no room for it.
+    /// Caches a block. Returns `false` if the block does not fit within the limits.
     pub async fn store(&self, block: BlockRef, data: Bytes) -> io::Result<bool> {
         let opened = self.opened().ok_or_else(|| io::Error::other("it is left alone"))?;
         let stored = self.writes.run(move || opened.store(&block, &data)).await;
@@ -230,26 +229,26 @@ impl Directory {
     }
 
     /// Enforces the limits, and finds out whether the disk works (again).
-    pub async fn look(self: &Arc<Self>) {
+    pub async fn check(self: &Arc<Self>) {
         let is_due = |queue: &IoQueue| queue.health(|health, now| health.is_due(now));
-        let is_read = self.reads.is_well();
+        let is_read = self.reads.is_healthy();
         if !is_read && !is_due(&self.reads) {
             return self.close();
         }
         let is_probe = !is_read || is_due(&self.writes);
         let this = self.clone();
-        let looked = self.looks.run(move || this.look_now(is_probe)).await;
-        let failure = looked.as_ref().err().map(io::Error::to_string);
+        let checked = self.checks.run(move || this.check_now(is_probe)).await;
+        let failure = checked.as_ref().err().map(io::Error::to_string);
         for queue in [&self.reads, &self.writes] {
             queue.health(|health, now| match &failure {
                 _ if is_probe => health.tried(failure.clone(), now),
                 Some(_) => health.record(failure.clone(), now),
-                // It proves nothing about requests for blocks.
+                // A successful check does not prove that reads and writes of blocks work.
                 None => {}
             });
         }
-        self.lacks_room.store(matches!(looked, Ok(false)), Ordering::Relaxed);
-        if !self.reads.is_well() {
+        self.is_full.store(matches!(checked, Ok(false)), Ordering::Relaxed);
+        if !self.reads.is_healthy() {
             self.close();
         }
     }
@@ -258,13 +257,13 @@ impl Directory {
     fn close(&self) {
         let opened = self.lock().take();
         if opened.is_some() {
-            // A disk that hangs may take its time.
+            // Closing a file blocks if the disk hangs.
             tokio::task::spawn_blocking(move || drop(opened));
         }
     }
 
-    /// Returns whether the limits can be held.
-    fn look_now(&self, is_probe: bool) -> io::Result<bool> {
+    /// Returns whether the limits can be met.
+    fn check_now(&self, is_probe: bool) -> io::Result<bool> {
         let opened = match self.opened().filter(|opened| opened.space.is_there()) {
             Some(opened) => opened,
             None => self.open()?,
@@ -272,10 +271,10 @@ impl Directory {
         if is_probe {
             probe(&self.path)?;
         }
-        opened.space.look()
+        opened.space.enforce_limits()
     }
 
-    /// Opens the directory, also again. Blocks.
+    /// Opens or reopens the directory. This call blocks.
     fn open(&self) -> io::Result<Arc<Opened>> {
         self.check_device()?;
         let blocks = self.path.join(self.volume.to_string());
@@ -302,7 +301,7 @@ impl Directory {
     /// Opens the directory for the first time.
     pub async fn begin(self: &Arc<Self>) -> io::Result<()> {
         let this = self.clone();
-        let opened = self.looks.run(move || this.open().map(drop)).await;
+        let opened = self.checks.run(move || this.open().map(drop)).await;
         if let Err(error) = &opened {
             let reason = Some(error.to_string());
             self.reads.health(|health, now| health.tried(reason, now));
@@ -322,20 +321,20 @@ impl Directory {
     }
 
     /// Describes the directory's problem, if any, for people. Also updates its metric.
-    pub fn trouble(&self) -> Option<String> {
+    pub fn problem(&self) -> Option<String> {
         let shown = self.path.display();
         let reason = |queue: &IoQueue| queue.health(|health, _| health.reason().map(str::to_owned));
-        let trouble = if let Some(reason) = reason(&self.reads) {
+        let problem = if let Some(reason) = reason(&self.reads) {
             Some(format!("the cache directory {shown} is left alone: {reason}"))
         } else if let Some(reason) = reason(&self.writes) {
             Some(format!("the cache directory {shown} takes no more blocks: {reason}"))
-        } else if self.lacks_room.load(Ordering::Relaxed) {
+        } else if self.is_full.load(Ordering::Relaxed) {
             Some(format!("the cache directory {shown} has no room: its disk has less free space than the cache is to leave"))
         } else {
             None
         };
-        self.figures.usable.set(if trouble.is_none() { 1.0 } else { 0.0 });
-        trouble
+        self.figures.usable.set(if problem.is_none() { 1.0 } else { 0.0 });
+        problem
     }
 }
 

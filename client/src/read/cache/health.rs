@@ -1,4 +1,4 @@
-//! Whether a disk is worth asking. Pure.
+//! A circuit breaker for a disk. Pure.
 //!
 //! After [`FAILURES_MAX`] failures in a row a disk is left alone for [`ALONE_FOR`]. Then one attempt shows whether it works again.
 
@@ -16,7 +16,7 @@ pub(super) struct Health {
 }
 
 impl Health {
-    pub fn is_well(&self) -> bool {
+    pub fn is_healthy(&self) -> bool {
         self.alone.is_none()
     }
 
@@ -25,7 +25,7 @@ impl Health {
         self.alone.as_ref().map(|(reason, _)| reason.as_str())
     }
 
-    /// Takes the outcome of a request. An answer to a request that was made before the disk was left alone proves nothing.
+    /// Records the outcome of a request. A late success does not bring back a disk that is left alone.
     pub fn record(&mut self, failure: Option<String>, now: Instant) {
         match failure {
             None => self.failures = 0,
@@ -43,7 +43,7 @@ impl Health {
         self.alone.as_ref().is_some_and(|(_, until)| now >= *until)
     }
 
-    /// Takes the outcome of the attempt.
+    /// Records the outcome of the attempt.
     pub fn tried(&mut self, failure: Option<String>, now: Instant) {
         self.failures = 0;
         self.alone = failure.map(|reason| (reason, now + ALONE_FOR));
@@ -63,15 +63,15 @@ mod tests {
         }
         health.record(None, now);
         health.record(failed(), now);
-        assert!(health.is_well(), "they were not in a row");
+        assert!(health.is_healthy(), "they were not in a row");
         (0..FAILURES_MAX).for_each(|_| health.record(failed(), now));
-        assert_eq!((health.is_well(), health.reason()), (false, Some("Input/output error")));
+        assert_eq!((health.is_healthy(), health.reason()), (false, Some("Input/output error")));
         health.record(None, now);
-        assert!(!health.is_well() && !health.is_due(now), "a late answer changes nothing");
+        assert!(!health.is_healthy() && !health.is_due(now), "a late answer changes nothing");
         assert!(health.is_due(now + ALONE_FOR));
         health.tried(failed(), now + ALONE_FOR);
         assert!(!health.is_due(now + ALONE_FOR) && health.is_due(now + 2 * ALONE_FOR));
         health.tried(None, now + 2 * ALONE_FOR);
-        assert!(health.is_well() && health.reason().is_none());
+        assert!(health.is_healthy() && health.reason().is_none());
     }
 }

@@ -1,7 +1,7 @@
 //! Blocking requests of one kind to one disk, which may hang.
 //!
-//! A request is given up when the disk has answered no request of its kind for a while. A slow disk is not given up (law 27). The thread of a
-//! request that hangs stays until the disk answers, so there are few places.
+//! A request times out when the disk has answered no request of its kind for a while, so a disk that is only slow stays in use (law 27). A
+//! hung request keeps its thread until the disk answers, so a few permits bound the number of threads.
 
 use super::health::Health;
 use std::io;
@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
-/// A request waits for so many silences at most, also while others are answered: a disk may hang at one place only.
+/// Most periods of `silence_max` that a request waits while others are answered: a disk may hang on one sector only.
 const SILENCES_MAX: u32 = 5;
 
 #[derive(Debug)]
@@ -22,15 +22,15 @@ struct State {
 
 #[derive(Debug)]
 pub(super) struct IoQueue {
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     silence_max: Duration,
     state: Mutex<State>,
 }
 
 impl IoQueue {
-    pub fn new(places: usize, silence_max: Duration) -> IoQueue {
+    pub fn new(permits: usize, silence_max: Duration) -> IoQueue {
         let state = Mutex::new(State { health: Health::default(), answered: Instant::now() });
-        IoQueue { places: Arc::new(Semaphore::new(places)), silence_max, state }
+        IoQueue { permits: Arc::new(Semaphore::new(permits)), silence_max, state }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -41,19 +41,19 @@ impl IoQueue {
         ask(&mut self.state().health, std::time::Instant::now())
     }
 
-    pub fn is_well(&self) -> bool {
-        self.state().health.is_well()
+    pub fn is_healthy(&self) -> bool {
+        self.state().health.is_healthy()
     }
 
-    /// A place for one request, if one is free.
-    pub fn try_place(&self) -> Option<OwnedSemaphorePermit> {
-        self.places.clone().try_acquire_owned().ok()
+    /// A permit for one request, if one is free.
+    pub fn try_acquire(&self) -> Option<OwnedSemaphorePermit> {
+        self.permits.clone().try_acquire_owned().ok()
     }
 
-    /// Runs a request on the calling thread, if there is a place for it. The caller must not mind if the disk hangs. Records only success:
-    /// whoever repeats a failed request finds out why.
+    /// Runs a request on the calling thread, if a permit is free. Blocks for as long as the disk hangs. Records only success: the caller
+    /// repeats a failed request with [`IoQueue::run`], which records the error.
     pub fn run_here<T>(&self, work: impl FnOnce() -> Option<T>) -> Option<T> {
-        let _place = self.try_place()?;
+        let _permit = self.try_acquire()?;
         let done = work()?;
         let mut state = self.state();
         state.answered = Instant::now();
@@ -61,23 +61,23 @@ impl IoQueue {
         Some(done)
     }
 
-    /// Runs a request when there is a place for it, and records whether the disk has failed.
+    /// Waits for a permit, runs a request, and records whether the disk has failed.
     pub async fn run<T: Send + 'static>(&self, work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
-        let places = self.places.clone();
-        let place = async move { places.acquire_owned().await.expect("the semaphore is never closed") };
-        self.run_in(place, work).await
+        let permits = self.permits.clone();
+        let permit = async move { permits.acquire_owned().await.expect("the semaphore is never closed") };
+        self.run_in(permit, work).await
     }
 
-    /// The same for a request that gets its place from `place`.
+    /// Like [`IoQueue::run`], but gets the permit from `permit`.
     pub async fn run_in<T: Send + 'static>(
         &self,
-        place: impl Future<Output = OwnedSemaphorePermit>,
+        permit: impl Future<Output = OwnedSemaphorePermit>,
         work: impl FnOnce() -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
         let request = async {
-            let place = place.await;
+            let permit = permit.await;
             let work = move || {
-                let _place = place;
+                let _permit = permit;
                 work()
             };
             tokio::task::spawn_blocking(work).await.unwrap_or_else(|error| Err(io::Error::other(error)))
@@ -122,11 +122,11 @@ mod tests {
             Ok(())
         });
         assert_eq!(hanging.await.unwrap_err().kind(), io::ErrorKind::TimedOut);
-        assert!(queue.try_place().is_none());
+        assert!(queue.try_acquire().is_none());
         for _ in 1..super::super::health::FAILURES_MAX {
             queue.run(|| Ok(())).await.unwrap_err();
         }
-        assert!(!queue.is_well());
+        assert!(!queue.is_healthy());
         assert!(queue.run_here(|| Some(())).is_none(), "there is no place");
         drop(answer);
         // The thread may take longer than that to end.

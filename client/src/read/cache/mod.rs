@@ -1,10 +1,10 @@
 //! The cache on disk: blocks in one or more directories, which may be on disks of their own.
 //!
-//! - A block has its place in one of the directories that work, by rendezvous hashing. So a new directory takes over its share of the blocks, and
-//!   the others keep their places. When a disk fails, only its own blocks find another place.
-//! - A read never fails or hangs because of the cache: what a disk does not give is fetched from a bucket. `directory`, `io_queue` and `health`
-//!   see to that.
-//! - The limits of size and free space hold for each directory, whoever else uses it. `space` and `usage` see to that.
+//! - Rendezvous hashing assigns each block to one of the working directories. So a new directory takes over only its share of the blocks,
+//!   and when a disk fails, only its own blocks are reassigned.
+//! - A read never fails or hangs because of the cache: if a disk does not return a block, the client fetches the block from a bucket
+//!   (`directory`, `io_queue`, `health`).
+//! - The limits of size and free space hold for each directory, also if several clients share it (`space`, `usage`).
 
 mod directory;
 mod figures;
@@ -35,9 +35,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
-/// Interval between looks at a directory.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// How long the file of a block stays open that nobody reads.
+/// Interval between checks of a directory.
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+/// How long a block's file stays open without a read.
 const IDLE: Duration = Duration::from_secs(10);
 
 /// The disk cache of one client.
@@ -74,40 +74,40 @@ impl BlockCache {
         }
     }
 
-    /// Looks after the directories until `stop` is true.
+    /// Monitors the directories until `stop` is true.
     pub async fn run(self: Arc<Self>, mut stop: watch::Receiver<bool>) {
-        let looking = join_all(self.directories.iter().map(|directory| self.look_after(directory)));
+        let monitors = join_all(self.directories.iter().map(|directory| self.monitor(directory)));
         tokio::select! {
             _ = stop.wait_for(|stop| *stop) => {}
-            _ = looking => unreachable!("it never ends"),
+            _ = monitors => unreachable!("it never ends"),
         }
     }
 
-    async fn look_after(&self, directory: &Arc<Directory>) {
-        let (mut told, mut closed) = (None, Instant::now());
+    async fn monitor(&self, directory: &Arc<Directory>) {
+        let (mut reported, mut closed) = (None, Instant::now());
         loop {
-            directory.look().await;
+            directory.check().await;
             if closed.elapsed() >= IDLE {
                 directory.close_idle_files().await;
                 closed = Instant::now();
             }
-            let trouble = directory.trouble();
-            if trouble != told {
-                match &trouble {
-                    Some(trouble) => tracing::warn!("{trouble}"),
+            let problem = directory.problem();
+            if problem != reported {
+                match &problem {
+                    Some(problem) => tracing::warn!("{problem}"),
                     None => tracing::info!("the cache directory {} is used again", directory.path.display()),
                 }
-                self.counters.health.trouble(self.trouble().unwrap_or_default());
-                told = trouble;
+                self.counters.health.set_problem(self.problem().unwrap_or_default());
+                reported = problem;
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(CHECK_EVERY).await;
         }
     }
 
     /// Describes the directories' problems, if any, for people.
-    pub fn trouble(&self) -> Option<String> {
-        let troubles: Vec<String> = self.directories.iter().filter_map(|directory| directory.trouble()).collect();
-        (!troubles.is_empty()).then(|| troubles.join("; "))
+    pub fn problem(&self) -> Option<String> {
+        let problems: Vec<String> = self.directories.iter().filter_map(|directory| directory.problem()).collect();
+        (!problems.is_empty()).then(|| problems.join("; "))
     }
 
     /// Where a block belongs, among the directories that `may` have it.
@@ -116,7 +116,7 @@ impl BlockCache {
         usable.max_by_key(|directory| score(directory.hash, key))
     }
 
-    /// The directories in which a block may be: where it belongs, and where it was put while that one took no blocks.
+    /// The directories that may have a block: its own, and the one that stands in while its own takes no writes.
     fn directories_for(&self, key: &BlockKey) -> impl Iterator<Item = &Arc<Directory>> {
         let first = self.directory_for(key, Directory::may_read);
         let second = self.directory_for(key, Directory::may_write);
@@ -160,12 +160,12 @@ impl BlockCache {
         false
     }
 
-    /// Whether a block fits without the eviction of another one, as far as is known without a look at the disk.
-    pub fn has_room(&self, key: &BlockKey) -> bool {
-        self.directory_for(key, Directory::may_write).is_some_and(|directory| directory.has_room(key))
+    /// Whether a block fits without an eviction, according to the last check of the limits.
+    pub fn has_space(&self, key: &BlockKey) -> bool {
+        self.directory_for(key, Directory::may_write).is_some_and(|directory| directory.has_space(key))
     }
 
-    /// Evicts blocks from the disk that `path` is on, until they have freed `bytes` or none is left. Returns the bytes that they took.
+    /// Evicts blocks from the disk that `path` is on, until `bytes` are freed or no block is left. Returns the freed bytes.
     pub async fn free(&self, path: &Path, bytes: u64) -> u64 {
         let mut freed = 0;
         for directory in &self.directories {
@@ -185,7 +185,7 @@ impl BlockCache {
 
     /// Caches a block, and waits until it is there. The error says why no directory takes it.
     pub async fn store(&self, block: BlockRef, data: &Bytes) -> Result<(), String> {
-        // A directory that fails so often is left alone, and the next one has its turn.
+        // After `FAILURES_MAX` failures a directory takes no more writes, and the block goes to the next directory.
         for _ in 0..=self.directories.len() * FAILURES_MAX as usize {
             let Some(directory) = self.directory_for(&block.key, Directory::may_write) else { break };
             match directory.store(block, data.clone()).await {
@@ -194,7 +194,7 @@ impl BlockCache {
                 Err(_) => {}
             }
         }
-        Err(self.trouble().unwrap_or_else(|| "no cache directory takes the block".to_owned()))
+        Err(self.problem().unwrap_or_else(|| "no cache directory takes the block".to_owned()))
     }
 
     /// Removes a block from all directories. Returns whether it was there.

@@ -4,8 +4,8 @@
 //! There is no index. The directory itself says which blocks there are, and the access time of a block's file says when any client
 //! has used it. Only the sum of their sizes is kept, in [`Usage`].
 //!
-//! Room is made before a block is written. Eviction removes the least recently used blocks of a random sample. Writes that run at the
-//! same time, [`WRITES_MAX`](super::directory::WRITES_MAX) for each client, may use the free space by as much as they write.
+//! Eviction runs before a block is written, and removes the least recently used blocks of a random sample. Concurrent writes, up to
+//! [`WRITES_MAX`](super::directory::WRITES_MAX) for each client, may exceed the free space limit by as much as they write.
 
 use super::figures::Figures;
 use super::usage::{Usage, files, occupied, volumes};
@@ -22,10 +22,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Blocks in a sample, if there are as many, and the part of it that may go.
+/// Least number of blocks in a sample, if the cache has that many. One in `SAMPLE_PART` of them may be evicted.
 const SAMPLE_MIN: usize = 64;
 const SAMPLE_PART: usize = 8;
-/// The part of the size limit that is freed beyond what is needed, so that not every new block has to make room.
+/// An eviction frees an extra 1/`SLACK_PART` of the size limit, so that not every new block needs an eviction.
 const SLACK_PART: u64 = 64;
 
 #[derive(Clone, Copy, Debug)]
@@ -52,10 +52,10 @@ pub(super) struct Space {
     limits: Limits,
     usage: Usage,
     staged: AtomicU64,
-    /// The room for writes without an eviction at the last check of the limits, in bytes.
-    room: AtomicU64,
+    /// Bytes that could be written without an eviction, at the last check of the limits.
+    free_bytes: AtomicU64,
     open: Arc<OpenFiles>,
-    /// Locked by the thread that makes room.
+    /// Locked by the thread that evicts.
     evicting: Mutex<()>,
     figures: Arc<Figures>,
 }
@@ -64,8 +64,8 @@ impl Space {
     /// `open` has the files that this client has open in the directory.
     pub fn open(root: &Path, limits: Limits, open: Arc<OpenFiles>, figures: Arc<Figures>) -> io::Result<Space> {
         let (root, usage) = (root.to_owned(), Usage::open(root)?);
-        let (staged, room, evicting) = Default::default();
-        Ok(Space { root, limits, usage, staged, room, open, evicting, figures })
+        let (staged, free_bytes, evicting) = Default::default();
+        Ok(Space { root, limits, usage, staged, free_bytes, open, evicting, figures })
     }
 
     /// Whether the path still leads to the directory that was opened.
@@ -73,27 +73,27 @@ impl Space {
         self.usage.is_there()
     }
 
-    /// Whether a block fits without an eviction, as far as is known without a look at the disk. The slack that an eviction frees does not
-    /// count: a full cache has no room.
-    pub fn has_room(&self, key: &BlockKey) -> bool {
-        self.room.load(Ordering::Relaxed) >= occupied(key).saturating_add(self.limits.size / SLACK_PART)
+    /// Whether a block fits without an eviction, according to the last check of the limits. The slack that an eviction frees does not
+    /// count, so a full cache stays full.
+    pub fn has_space(&self, key: &BlockKey) -> bool {
+        self.free_bytes.load(Ordering::Relaxed) >= occupied(key).saturating_add(self.limits.size / SLACK_PART)
     }
 
-    /// Makes room for a block that is about to be written. Returns `false` if the limits leave none.
+    /// Reserves space for a block that is about to be written, evicting if needed. Returns `false` if the block cannot fit.
     pub fn reserve(&self, key: &BlockKey) -> io::Result<bool> {
         let bytes = occupied(key);
         if bytes > self.limits.size {
             return Ok(false);
         }
         self.usage.change(|counts| counts[fan_out_index(key)] += bytes)?;
-        let has_room = self.make_room(bytes);
-        if !matches!(has_room, Ok(true)) {
+        let has_space = self.evict_for(bytes);
+        if !matches!(has_space, Ok(true)) {
             self.release(key)?;
         }
-        has_room
+        has_space
     }
 
-    /// Takes back the room of a block that was removed, or not written.
+    /// Releases the space of a block that was removed, or not written.
     pub fn release(&self, key: &BlockKey) -> io::Result<()> {
         self.subtract(&[(fan_out_index(key), occupied(key))])
     }
@@ -105,7 +105,7 @@ impl Space {
         self.usage.change(subtract).map(drop)
     }
 
-    /// Evicts blocks that take at least `bytes`, or all there are. Returns what they took.
+    /// Evicts blocks until `bytes` are freed or no block is left. Returns the freed bytes.
     pub fn free(&self, bytes: u64) -> io::Result<u64> {
         let _one_at_a_time = self.evicting.lock().unwrap_or_else(PoisonError::into_inner);
         let mut freed = 0;
@@ -118,14 +118,14 @@ impl Space {
     }
 
     /// Enforces the limits, whoever has written what. Returns `false` if the disk has too little free space even without any block.
-    pub fn look(&self) -> io::Result<bool> {
+    pub fn enforce_limits(&self) -> io::Result<bool> {
         self.staged.store(staged::bytes_below(&self.root)?, Ordering::Relaxed);
         self.figures.used.set(self.usage.recount()? as f64);
-        self.make_room(0)
+        self.evict_for(0)
     }
 
     /// Evicts until the limits hold, also after `coming` more bytes were written to the disk. Returns `false` if that is impossible.
-    fn make_room(&self, coming: u64) -> io::Result<bool> {
+    fn evict_for(&self, coming: u64) -> io::Result<bool> {
         if self.excess(coming)? == 0 {
             return Ok(true);
         }
@@ -145,11 +145,11 @@ impl Space {
     fn excess(&self, coming: u64) -> io::Result<u64> {
         let used = self.usage.change(|_| {})?.saturating_add(self.staged.load(Ordering::Relaxed));
         let (lacking, left) = balance(&self.root, self.limits.free, coming)?;
-        self.room.store(left.min(self.limits.size.saturating_sub(used)), Ordering::Relaxed);
+        self.free_bytes.store(left.min(self.limits.size.saturating_sub(used)), Ordering::Relaxed);
         Ok(used.saturating_sub(self.limits.size).max(lacking))
     }
 
-    /// Removes the least recently used blocks of a sample, until `wanted` bytes are free. Returns what they took; `None` if there is no
+    /// Removes the least recently used blocks of a sample, until `wanted` bytes are free. Returns the freed bytes; `None` if there is no
     /// block.
     fn evict(&self, wanted: u64) -> io::Result<Option<u64>> {
         let mut sample = self.sample()?;
@@ -165,7 +165,7 @@ impl Space {
             }
             match cache_file::remove(&path) {
                 Ok(()) => {
-                    // If another volume has a block of this name open, it is opened once more.
+                    // This may close another volume's block of the same name, which the next read reopens.
                     self.open.close(&key);
                     freed.push((directory_index, occupied(&key)));
                     total += occupied(&key);
@@ -205,7 +205,7 @@ fn last_use(path: &Path) -> SystemTime {
     fs::metadata(path).and_then(|metadata| metadata.accessed()).unwrap_or(UNIX_EPOCH)
 }
 
-/// Bytes that must go from the disk so that it keeps `free` after `coming` more were written, and bytes that it can take after those.
+/// Returns the disk's shortfall and its surplus of free space against `free`, in bytes, after `coming` more are written.
 fn balance(root: &Path, free: FreeSpace, coming: u64) -> io::Result<(u64, u64)> {
     let disk = farshore_disk::usage(root)?;
     let (kept, inodes) = match free {

@@ -39,7 +39,7 @@ async fn open_one(path: &Path, volume: u8, size: u64) -> Arc<BlockCache> {
 /// A cache for tests of others, which knows that it has room.
 pub async fn with_room(path: &Path) -> Arc<BlockCache> {
     let cache = open_one(path, 1, 1 << 30).await;
-    cache.directories[0].look().await;
+    cache.directories[0].check().await;
     cache
 }
 
@@ -72,7 +72,7 @@ async fn law_27_the_size_limit_holds_for_all_clients_and_volumes_in_a_directory(
     let third = open_one(dir.path(), 2, room_for(40)).await;
     assert_eq!(load(&third, 99).await.as_deref(), Some(&DATA[..]), "clients of one volume share its blocks");
     let smaller = open_one(dir.path(), 1, room_for(10)).await;
-    smaller.directories[0].look().await;
+    smaller.directories[0].check().await;
     assert!(files(dir.path()).len() <= 10, "a smaller limit is honoured at once");
     assert!(store(&open_one(dir.path(), 1, 100).await, 5).await.is_err(), "a block is larger than the limit");
 }
@@ -105,7 +105,7 @@ async fn staged_data_counts_and_is_never_evicted() {
     let staging = crate::staged::root(dir.path(), Uuid([1; 16])).join(Uuid([3; 16]).to_string());
     fs::create_dir_all(&staging).unwrap();
     fs::write(staging.join("5-1.slice"), vec![1; room_for(30) as usize]).unwrap();
-    cache.directories[0].look().await;
+    cache.directories[0].check().await;
     assert!((1..=10).contains(&files(dir.path()).len()));
     assert!(staging.join("5-1.slice").exists());
 }
@@ -129,11 +129,11 @@ async fn data_that_cannot_be_fetched_again_gets_room_on_its_own_disk() {
 async fn a_full_cache_has_no_room_whatever_it_has_just_evicted() {
     let dir = tempfile::tempdir().unwrap();
     let cache = open_one(dir.path(), 1, room_for(40)).await;
-    cache.directories[0].look().await;
-    assert!(cache.has_room(&block(0).key));
+    cache.directories[0].check().await;
+    assert!(cache.has_space(&block(0).key));
     for slice in 0..100 {
         store(&cache, slice).await.unwrap();
-        assert!(slice < 39 || !cache.has_room(&block(0).key), "{slice}");
+        assert!(slice < 39 || !cache.has_space(&block(0).key), "{slice}");
     }
 }
 
@@ -148,7 +148,7 @@ async fn law_16_a_damaged_block_is_dropped_and_counted() {
     fs::write(&file, bytes).unwrap();
     assert_eq!(load(&cache, 1).await, None);
     assert!(!file.exists());
-    assert_eq!((cache.counters.damaged_cache_blocks(), cache.trouble()), (1, None), "the disk is well");
+    assert_eq!((cache.counters.damaged_cache_blocks(), cache.problem()), (1, None), "the disk is well");
     store(&cache, 1).await.unwrap();
     assert!(load(&cache, 1).await.is_some());
 }
@@ -159,18 +159,19 @@ async fn law_28_a_disk_without_enough_free_space_takes_no_blocks_and_that_is_sai
     store(&open_one(dir.path(), 1, room_for(40)).await, 1).await.unwrap();
     let cache = open(&[dir.path().to_owned()], 1, room_for(40), FreeSpace::Bytes(u64::MAX)).await;
     assert!(store(&cache, 2).await.unwrap_err().contains("leave no room"));
-    cache.directories[0].look().await;
+    cache.directories[0].check().await;
     assert_eq!(files(dir.path()), Vec::<PathBuf>::new());
-    assert!(cache.trouble().unwrap().contains("has no room"));
+    assert!(cache.problem().unwrap().contains("has no room"));
 }
 
 #[test]
 fn a_new_directory_takes_over_its_share_and_moves_no_other_block() {
     let paths: Vec<PathBuf> = (1..=5).map(|number| format!("/disk{number}/cache").into()).collect();
-    let place = |paths: &[PathBuf], slice| paths.iter().max_by_key(|path| score(name_hash(path), &block(slice).key)).cloned();
+    let directory_of =
+        |paths: &[PathBuf], slice| paths.iter().max_by_key(|path| score(name_hash(path), &block(slice).key)).cloned();
     let mut moved = 0;
     for slice in 0..10_000 {
-        let (before, after) = (place(&paths[..4], slice), place(&paths, slice));
+        let (before, after) = (directory_of(&paths[..4], slice), directory_of(&paths, slice));
         if before != after {
             moved += 1;
             assert_eq!(after.as_ref(), paths.last());
@@ -197,19 +198,19 @@ async fn law_28_a_disk_that_fails_is_left_alone_and_used_again_when_it_is_back()
         found += usize::from(load(&cache, slice).await.is_some());
     }
     assert_eq!(found, 50 - on_first, "the others are read as before");
-    let trouble = cache.trouble().unwrap();
-    assert!(trouble.contains("/a is left alone: Not a directory"), "{trouble}");
+    let problem = cache.problem().unwrap();
+    assert!(problem.contains("/a is left alone: Not a directory"), "{problem}");
     for slice in 50..100 {
         store(&cache, slice).await.unwrap();
     }
     fs::remove_file(&blocks).unwrap();
     fs::rename(&away, &blocks).unwrap();
     let failed = cache.directories.iter().find(|directory| directory.path == paths[0]).unwrap();
-    failed.look().await;
+    failed.check().await;
     assert!(!failed.may_read(), "it is not tried at once");
     failed.end_pause();
-    failed.look().await;
-    assert_eq!(cache.trouble(), None);
+    failed.check().await;
+    assert_eq!(cache.problem(), None);
     for slice in 0..50 {
         assert!(load(&cache, slice).await.is_some());
     }
@@ -224,7 +225,7 @@ async fn a_directory_that_was_emptied_is_used_again() {
         if entry.is_dir() { fs::remove_dir_all(entry).unwrap() } else { fs::remove_file(entry).unwrap() }
     }
     assert_eq!(load(&cache, 1).await, None);
-    cache.directories[0].look().await;
+    cache.directories[0].check().await;
     store(&cache, 1).await.unwrap();
     assert!(load(&cache, 1).await.is_some());
 }
@@ -236,7 +237,7 @@ async fn a_client_starts_if_any_of_its_directories_works() {
     let broken = dir.path().join("file/cache");
     let cache = open(&[broken.clone(), dir.path().join("good")], 1, 1 << 20, FreeSpace::Bytes(0)).await;
     store(&cache, 1).await.unwrap();
-    assert!(cache.trouble().unwrap().contains("file/cache is left alone"));
+    assert!(cache.problem().unwrap().contains("file/cache is left alone"));
     let mut config = ClientConfig::new(
         farshore_wire::tls::Identity::sample(farshore_wire::tls::Holder::Operator),
         "demo",

@@ -1,7 +1,7 @@
-//! How much the blocks in a cache directory take, for all clients that share it.
+//! The disk space that the blocks in a cache directory use, for all clients that share it.
 //!
-//! The file `usage` has one number for each subdirectory's number. Clients change it under a lock, which they hold for microseconds.
-//! A client that is killed may leave a number wrong. So each client counts some subdirectories anew with every look, and all within a
+//! The file `usage` has one byte count for each subdirectory number. Clients change it under a lock, which they hold for microseconds. A
+//! client that is killed may leave a count wrong. So each client recounts a few subdirectories at every check, and all of them in about a
 //! minute.
 //!
 //! File: magic `FSCU`, version u32, crc32c u32 of all that follows, then [`FAN_OUT`] numbers u64 (all little endian).
@@ -24,7 +24,7 @@ const VERSION: u32 = 1;
 /// The checksum covers everything from here.
 const COVERED_FROM: usize = 12;
 const BYTES: usize = COVERED_FROM + 8 * FAN_OUT;
-/// Subdirectories that one look counts anew.
+/// Subdirectories that one check recounts.
 const RECOUNTED: usize = 4;
 /// File systems give files whole pages.
 const PAGE: u64 = 4096;
@@ -51,7 +51,7 @@ impl Usage {
         Ok(Usage { root: root.to_owned(), file: Mutex::new(file), next: AtomicUsize::new(0) })
     }
 
-    /// Whether the directory has such a file.
+    /// Whether the directory has a usage file.
     pub fn is_in(root: &Path) -> bool {
         root.join(NAME).exists()
     }
@@ -173,7 +173,7 @@ fn count(volumes: &[PathBuf], number: usize) -> io::Result<u64> {
 
 /// The present length of a file that is being written. Removes one whose writer has died.
 fn unfinished(path: &Path) -> u64 {
-    // It may have got its name meanwhile.
+    // The writer may have renamed the file meanwhile.
     let Ok(metadata) = fs::metadata(path) else { return 0 };
     let age = metadata.modified().ok().and_then(|modified| modified.elapsed().ok());
     if age.is_some_and(|age| age >= ABANDONED_AFTER) && fs::remove_file(path).is_ok() {
@@ -204,18 +204,18 @@ mod tests {
     #[test]
     fn clients_that_share_a_directory_share_its_usage_and_what_is_wrong_is_counted_anew() {
         let dir = tempfile::tempdir().unwrap();
-        let place = dir.path().join(Uuid([7; 16]).to_string()).join("05");
-        fs::create_dir_all(&place).unwrap();
+        let subdirectory = dir.path().join(Uuid([7; 16]).to_string()).join("05");
+        fs::create_dir_all(&subdirectory).unwrap();
         let key = BlockKey { slice: SliceId(5), index: 0, size: 5000 };
-        fs::write(place.join("5_0_5000"), b"").unwrap();
-        fs::write(place.join("notes.txt"), b"stays").unwrap();
+        fs::write(subdirectory.join("5_0_5000"), b"").unwrap();
+        fs::write(subdirectory.join("notes.txt"), b"stays").unwrap();
         let (one, two) = (Usage::open(dir.path()).unwrap(), Usage::open(dir.path()).unwrap());
         assert_eq!(one.change(|_| {}).unwrap(), occupied(&key), "a new file counts what is there");
         assert_eq!(one.change(|counts| counts[9] += 100).unwrap(), occupied(&key) + 100);
         assert_eq!(two.change(|counts| counts[9] += 10).unwrap(), occupied(&key) + 110);
         let rounds = FAN_OUT / RECOUNTED;
         assert_eq!((0..rounds).map(|_| two.recount().unwrap()).last(), Some(occupied(&key)), "nothing is in the ninth");
-        assert!(place.join("notes.txt").exists());
+        assert!(subdirectory.join("notes.txt").exists());
     }
 
     #[test]

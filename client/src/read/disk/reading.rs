@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Most files that stay open. That is more than the cache has by default, if its blocks are full.
 const FILES_MAX: u64 = 4096;
-/// They take at most this share of the files that the process may open. Connections need the others.
+/// Cached blocks use at most one in this many of the process's file descriptors. Connections need the others.
 const FILES_SHARE: u64 = 4;
 
 /// Most files that stay open in all cache directories together.
@@ -29,7 +29,7 @@ pub(crate) fn open_files_max() -> usize {
 #[derive(Debug)]
 struct OpenFile {
     file: CacheFile,
-    /// Whether it was read since [`OpenFiles::close_idle`] looked last.
+    /// Whether the file was read since the last [`OpenFiles::close_idle`].
     used: AtomicBool,
 }
 
@@ -64,10 +64,10 @@ impl OpenFiles {
         self.0.remove(key);
     }
 
-    /// Closes the files that were not read since the last call, and records the use of the others. Also closes those that somebody has
-    /// removed, because they still take room.
+    /// Closes the files that were not read since the last call, and records the use of the others. Also closes unlinked files, which take
+    /// disk space while they are open.
     pub fn close_idle(&self) {
-        // Looks at files and closes them without a lock, because a disk may take its time.
+        // Holds no lock while it checks and closes files, because the disk may be slow.
         for (key, open) in self.0.iter() {
             if open.used.swap(false, Ordering::Relaxed) && !open.file.is_removed() {
                 open.file.record_use();

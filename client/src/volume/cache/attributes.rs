@@ -1,6 +1,6 @@
 //! Attributes of one inode, as the cluster has answered them, and how long they may be used.
 
-use super::changes::Mark;
+use super::changes::ChangeSeq;
 use farshore_types::{Attr, LogIndex};
 use std::time::Instant;
 
@@ -20,11 +20,11 @@ pub(super) enum Validity {
 #[derive(Debug, Default)]
 pub(super) struct Attributes {
     attr: Option<Attr>,
-    /// Index of the state that they come from, as far as it is known. They may be newer.
+    /// A lower bound for the index of the state that the attributes come from.
     as_of: LogIndex,
     validity: Validity,
     /// The last change. Answers to earlier queries are too old.
-    changed: Mark,
+    changed: ChangeSeq,
 }
 
 impl Attributes {
@@ -36,12 +36,12 @@ impl Attributes {
         self.as_of
     }
 
-    /// Whether reads and appends may rely on them.
+    /// Whether reads and appends may rely on the attributes.
     pub fn is_current(&self) -> bool {
         self.validity == Validity::UntilInvalidated
     }
 
-    /// Whether they may be shown to programs.
+    /// Whether the attributes may be shown to programs.
     pub fn is_valid_at(&self, now: Instant) -> bool {
         match self.validity {
             Validity::Expired => false,
@@ -50,7 +50,7 @@ impl Attributes {
         }
     }
 
-    pub fn is_unchanged_since(&self, since: Mark) -> bool {
+    pub fn is_unchanged_since(&self, since: ChangeSeq) -> bool {
         self.changed <= since
     }
 
@@ -58,18 +58,18 @@ impl Attributes {
         (self.attr, self.as_of, self.validity) = (Some(attr), as_of, validity);
     }
 
-    /// Takes the attributes after a change by this client. Keeps the validity: an invalidation for a newer change by
+    /// Stores the attributes after a change by this client. Keeps the validity: an invalidation for a newer change by
     /// another client may have arrived before this answer.
     pub fn update(&mut self, attr: Attr, as_of: LogIndex) {
         self.set(attr, as_of, self.validity);
     }
 
     /// Records a change. Answers to earlier queries are too old.
-    pub fn changed(&mut self, at: Mark) {
+    pub fn changed(&mut self, at: ChangeSeq) {
         self.changed = at;
     }
 
-    pub fn expire(&mut self, at: Mark) {
+    pub fn expire(&mut self, at: ChangeSeq) {
         self.changed(at);
         self.validity = Validity::Expired;
     }
@@ -81,7 +81,7 @@ impl Attributes {
         }
     }
 
-    pub fn discard(&mut self, at: Mark) {
+    pub fn discard(&mut self, at: ChangeSeq) {
         self.expire(at);
         self.attr = None;
     }

@@ -1,6 +1,6 @@
 //! The order in which the cache learns of changes, and this client's own changes whose answers do not say what they changed.
 //!
-//! Every query to the cluster is sent at a [`Mark`]. Its answer is valid for what has not changed since.
+//! Every query to the cluster records the current [`ChangeSeq`]. The answer is valid for everything that has not changed since.
 
 use farshore_types::{Ino, LogIndex};
 use std::collections::{HashMap, VecDeque};
@@ -10,17 +10,17 @@ pub(super) const INVALIDATIONS_MAX: usize = 1024;
 /// Most own changes that are remembered.
 const OWN_MAX: usize = 8192;
 
-/// A point in the order of changes.
+/// A sequence number in the order in which the cache learns of changes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Mark(u64);
+pub(crate) struct ChangeSeq(u64);
 
 #[derive(Debug, Default)]
 pub(super) struct Changes {
-    last: Mark,
+    last: ChangeSeq,
     /// The last changes by other clients, the newest at the end.
-    invalidated: VecDeque<(Mark, Ino)>,
-    /// `invalidated` has all changes by other clients after this mark.
-    complete_since: Mark,
+    invalidated: VecDeque<(ChangeSeq, Ino)>,
+    /// `invalidated` has all changes by other clients after this sequence number.
+    complete_since: ChangeSeq,
     /// Number of this client's operations without an answer that change inodes which no answer names, such as the target of a
     /// rename. An operation whose outcome is unknown counts for ever, since it may take effect at any time.
     own_under_way: usize,
@@ -29,17 +29,17 @@ pub(super) struct Changes {
 }
 
 impl Changes {
-    pub fn mark(&self) -> Mark {
+    pub fn seq(&self) -> ChangeSeq {
         self.last
     }
 
-    /// Returns the mark for a new change.
-    pub fn next(&mut self) -> Mark {
+    /// Returns the sequence number for a new change.
+    pub fn next(&mut self) -> ChangeSeq {
         self.last.0 += 1;
         self.last
     }
 
-    pub fn invalidated(&mut self, ino: Ino) -> Mark {
+    pub fn invalidated(&mut self, ino: Ino) -> ChangeSeq {
         let at = self.next();
         self.invalidated.push_back((at, ino));
         if self.invalidated.len() > INVALIDATIONS_MAX
@@ -51,14 +51,14 @@ impl Changes {
     }
 
     /// Records that invalidations may have been lost.
-    pub fn reset(&mut self) -> Mark {
+    pub fn reset(&mut self) -> ChangeSeq {
         self.invalidated.clear();
         self.complete_since = self.next();
         self.last
     }
 
-    /// Whether certainly no other client has changed the inode since the mark.
-    pub fn is_untouched_since(&self, ino: Ino, since: Mark) -> bool {
+    /// Whether it is certain that no other client has changed the inode after `since`.
+    pub fn is_untouched_since(&self, ino: Ino, since: ChangeSeq) -> bool {
         let mut later = self.invalidated.iter().rev().take_while(|(at, _)| *at > since);
         since >= self.complete_since && !later.any(|(_, touched)| *touched == ino)
     }
@@ -80,9 +80,9 @@ impl Changes {
     }
 }
 
-/// Something that this client changes.
+/// An inode or a name that this client changes.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Own {
+pub(super) enum ChangeTarget {
     Inode(Ino),
     Name(Ino, Vec<u8>),
 }
@@ -91,13 +91,13 @@ pub(super) enum Own {
 /// of which nothing was cached then.
 #[derive(Debug, Default)]
 pub(super) struct OwnChanges {
-    last: HashMap<Own, Mark>,
-    /// `last` has all changes after this mark.
-    complete_since: Mark,
+    last: HashMap<ChangeTarget, ChangeSeq>,
+    /// `last` has all changes after this sequence number.
+    complete_since: ChangeSeq,
 }
 
 impl OwnChanges {
-    pub fn changed(&mut self, what: Own, at: Mark) {
+    pub fn changed(&mut self, what: ChangeTarget, at: ChangeSeq) {
         if self.last.len() >= OWN_MAX {
             self.last.clear();
             self.complete_since = at;
@@ -105,8 +105,8 @@ impl OwnChanges {
         self.last.insert(what, at);
     }
 
-    /// Whether this client has certainly not changed it since the mark.
-    pub fn is_unchanged_since(&self, what: &Own, since: Mark) -> bool {
+    /// Whether this client has certainly not changed `what` after `since`.
+    pub fn is_unchanged_since(&self, what: &ChangeTarget, since: ChangeSeq) -> bool {
         since >= self.complete_since && self.last.get(what).is_none_or(|at| *at <= since)
     }
 }
@@ -118,15 +118,18 @@ mod tests {
     #[test]
     fn law_27_own_changes_are_bounded_and_what_was_forgotten_counts_as_changed() {
         let (mut changes, mut own) = (Changes::default(), OwnChanges::default());
-        let before = changes.mark();
-        own.changed(Own::Inode(Ino(1)), changes.next());
-        let between = changes.mark();
-        assert!(!own.is_unchanged_since(&Own::Inode(Ino(1)), before) && own.is_unchanged_since(&Own::Inode(Ino(1)), between));
-        assert!(own.is_unchanged_since(&Own::Name(Ino(1), b"a".to_vec()), before));
+        let before = changes.seq();
+        own.changed(ChangeTarget::Inode(Ino(1)), changes.next());
+        let between = changes.seq();
+        assert!(
+            !own.is_unchanged_since(&ChangeTarget::Inode(Ino(1)), before)
+                && own.is_unchanged_since(&ChangeTarget::Inode(Ino(1)), between)
+        );
+        assert!(own.is_unchanged_since(&ChangeTarget::Name(Ino(1), b"a".to_vec()), before));
         for ino in 0..OWN_MAX as u64 {
-            own.changed(Own::Inode(Ino(100 + ino)), changes.next());
+            own.changed(ChangeTarget::Inode(Ino(100 + ino)), changes.next());
         }
-        assert!(own.last.len() <= OWN_MAX && !own.is_unchanged_since(&Own::Inode(Ino(1)), between));
-        assert!(own.is_unchanged_since(&Own::Inode(Ino(1)), changes.mark()));
+        assert!(own.last.len() <= OWN_MAX && !own.is_unchanged_since(&ChangeTarget::Inode(Ino(1)), between));
+        assert!(own.is_unchanged_since(&ChangeTarget::Inode(Ino(1)), changes.seq()));
     }
 }

@@ -9,7 +9,7 @@
 
 use super::AGE_MAX;
 use super::attributes::{Attributes, Validity};
-use super::changes::Mark;
+use super::changes::ChangeSeq;
 use farshore_types::{Attr, Ino};
 use std::collections::{HashMap, HashSet};
 use std::time::Instant;
@@ -47,7 +47,7 @@ pub(super) struct Directories {
 
 impl Directories {
     /// Adds a directory that this client has created and no other client has touched since. It is empty.
-    pub fn add(&mut self, dir: &Attr, at: Mark) {
+    pub fn add(&mut self, dir: &Attr, at: ChangeSeq) {
         self.forget(dir.ino);
         let mut attributes = Attributes::default();
         attributes.changed(at);
@@ -88,7 +88,7 @@ impl Directories {
     }
 
     /// Records that this client creates or removes a file in the directory, which will then have the file's times.
-    pub fn begin_change(&mut self, dir: Ino, at: Mark) {
+    pub fn begin_change(&mut self, dir: Ino, at: ChangeSeq) {
         if let Some(directory) = self.known.get_mut(&dir) {
             directory.changing += 1;
             directory.attributes.changed(at);
@@ -96,7 +96,7 @@ impl Directories {
     }
 
     /// Records that the cluster has created or removed the file, and takes its times.
-    pub fn end_change(&mut self, dir: Ino, file: &Attr, at: Mark, now: Instant) {
+    pub fn end_change(&mut self, dir: Ino, file: &Attr, at: ChangeSeq, now: Instant) {
         if let Some(directory) = self.known.get_mut(&dir) {
             directory.changing = directory.changing.saturating_sub(1);
             directory.attributes.changed(at);
@@ -120,7 +120,7 @@ impl Directories {
 
     /// Sets the times that the cluster will report after it has created all pending files, if they are later than those
     /// in `attr`.
-    pub fn times_to_come(&self, attr: &mut Attr) {
+    pub fn add_pending_times(&self, attr: &mut Attr) {
         let directory = self.known.get(&attr.ino).filter(|directory| directory.changing > 0);
         if let Some(known) = directory.and_then(|directory| directory.attributes.get())
             && known.mtime > attr.mtime
@@ -130,15 +130,15 @@ impl Directories {
     }
 
     /// Drops the attributes, because this client changes them and no answer will contain the result.
-    pub fn drop_attributes(&mut self, dir: Ino, at: Mark) {
+    pub fn drop_attributes(&mut self, dir: Ino, at: ChangeSeq) {
         if let Some(directory) = self.known.get_mut(&dir) {
             directory.attributes.discard(at);
         }
     }
 
-    /// Takes the cluster's answer to a query that was sent at `since`. For a directory that is not known, the caller has checked
+    /// Stores the cluster's answer to a query that was sent at `since`. For a directory that is not known, the caller has checked
     /// that nothing has changed since.
-    pub fn answered(&mut self, attr: &Attr, since: Mark, now: Instant) {
+    pub fn answered(&mut self, attr: &Attr, since: ChangeSeq, now: Instant) {
         if self.others >= OTHERS_MAX {
             self.known.retain(|_, directory| directory.names.is_some());
             self.others = 0;

@@ -2,7 +2,7 @@
 
 use super::CONTACT_AGE_MAX;
 use super::attributes::{Attributes, Validity};
-use super::changes::Mark;
+use super::changes::ChangeSeq;
 use farshore_types::{Attr, ExtentView, LogIndex};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ impl CachedInode {
     }
 
     /// Takes the cluster's answer to a query that was sent at `since`.
-    pub fn answered(&mut self, attr: &Attr, as_of: LogIndex, since: Mark, at: Mark, now: Instant) {
+    pub fn answered(&mut self, attr: &Attr, as_of: LogIndex, since: ChangeSeq, at: ChangeSeq, now: Instant) {
         let before = self.version().unwrap_or_default();
         if attr.version < before {
             return;
@@ -58,7 +58,7 @@ impl CachedInode {
 
     /// Takes the cluster's answer to the creation of a file that this client had created locally. The answer to a
     /// commit in the same log entry may have arrived first. It has the same version and is newer, so it stays.
-    pub fn created_at_cluster(&mut self, attr: &Attr, as_of: LogIndex, at: Mark) {
+    pub fn created_at_cluster(&mut self, attr: &Attr, as_of: LogIndex, at: ChangeSeq) {
         if self.version().is_none_or(|before| before < attr.version) {
             self.attributes.update(attr.clone(), as_of);
             self.attributes.changed(at);
@@ -66,7 +66,7 @@ impl CachedInode {
     }
 
     /// Takes the attributes after a commit by this client.
-    pub fn committed(&mut self, attr: &Attr, as_of: LogIndex, at: Mark) {
+    pub fn committed(&mut self, attr: &Attr, as_of: LogIndex, at: ChangeSeq) {
         if self.version().is_none_or(|before| before <= attr.version) {
             self.attributes.update(attr.clone(), as_of);
         }
@@ -75,13 +75,13 @@ impl CachedInode {
     }
 
     /// Another client has merged extents of the file, which keeps its version and has other slices now.
-    pub fn merged(&mut self, at: Mark) {
+    pub fn merged(&mut self, at: ChangeSeq) {
         self.attributes.changed(at);
         self.slices.clear();
     }
 
     /// Another client has changed the inode.
-    pub fn invalidated(&mut self, at: Mark) {
+    pub fn invalidated(&mut self, at: ChangeSeq) {
         self.attributes.expire(at);
         self.slices.clear();
     }
@@ -91,7 +91,7 @@ impl CachedInode {
     }
 
     /// Takes the cluster's answer to a query that was sent at `since`. Returns whether it belongs to the current version.
-    pub fn slices_answered(&mut self, chunk: u32, slices: Arc<[ExtentView]>, since: Mark) -> bool {
+    pub fn slices_answered(&mut self, chunk: u32, slices: Arc<[ExtentView]>, since: ChangeSeq) -> bool {
         let is_current = self.attributes.is_current() && self.attributes.is_unchanged_since(since);
         if is_current {
             if self.slices.len() >= CHUNKS_MAX {
@@ -103,8 +103,8 @@ impl CachedInode {
     }
 
     /// Invalidates everything, since it may come from another history. The length stays, for an append that has already
-    /// asked for it and waits for room.
-    pub fn discard(&mut self, at: Mark) {
+    /// asked for it and waits for buffer space.
+    pub fn discard(&mut self, at: ChangeSeq) {
         self.attributes.expire(at);
         self.attributes.forget_version();
         self.slices.clear();

@@ -16,8 +16,8 @@ pub(crate) const KERNEL_TTL: Duration = AGE_MAX.saturating_sub(CONTACT_AGE_MAX);
 /// Most inodes whose page version is remembered. At the limit closed files are forgotten, and the kernel drops their
 /// pages at their next open.
 const PAGES_MAX: usize = 1 << 16;
-/// Most inodes whose last attributes are remembered. Without them an open refreshes the kernel's needlessly, and an inode that another client
-/// removes while it is used here cannot be shown any more.
+/// Most inodes whose last attributes are remembered. Without an entry, an open refreshes the kernel's attributes needlessly, and
+/// an inode that another client removes while it is used here cannot be shown any more.
 const ATTRIBUTES_MAX: usize = 1 << 16;
 
 #[derive(Debug)]
@@ -31,7 +31,7 @@ struct Pages {
 pub(crate) struct KernelCache {
     /// The version of each file from which the kernel's pages may come.
     pages: Mutex<BTreeMap<Ino, Pages>>,
-    /// The attributes that the kernel was sent last. Other inodes may replace them.
+    /// The attributes that the kernel was sent last. Entries may be evicted.
     attributes: Cache<Ino, Attr>,
 }
 

@@ -1,17 +1,17 @@
 //! Entries that this client has listed a moment ago. Programs often look up the names of a directory one after the other, for example
 //! to remove a tree or to compare it with an index. Most of these lookups need no query of their own.
 //!
-//! Only names that exist are found here: whether a name is missing is for the cluster to say.
+//! Only names that exist are found here: only the cluster can say that a name is missing.
 
-use super::changes::{Mark, Own};
-use super::{AGE_MAX, MetadataCache, Moment};
+use super::changes::{ChangeSeq, ChangeTarget};
+use super::{AGE_MAX, CacheTime, MetadataCache};
 use farshore_types::{Attr, DirEntry, Ino, LogIndex};
 use std::collections::HashMap;
 use std::time::Instant;
 
 /// Most entries of one directory. At the limit the next page replaces them.
 const LISTING_MAX: usize = 4096;
-/// Most entries, and most directories, of all. At the limit everything is forgotten (law 27).
+/// Limits for the total number of entries and of directories. At the limit everything is forgotten (law 27).
 pub(super) const ENTRIES_MAX: usize = 1 << 14;
 const DIRECTORIES_MAX: usize = 1024;
 /// After so many lookups in the order of names, the next names are listed.
@@ -22,17 +22,17 @@ pub(super) const IN_ORDER: u32 = 3;
 pub(super) struct Listing {
     entries: Vec<DirEntry>,
     /// When the first query was sent, and the lowest index of the answers.
-    pub since: Mark,
+    pub since: ChangeSeq,
     pub as_of: LogIndex,
     until: Instant,
 }
 
 impl Listing {
-    pub fn new(entries: &[DirEntry], (since, as_of): (Mark, LogIndex), now: Instant) -> Listing {
+    pub fn new(entries: &[DirEntry], (since, as_of): (ChangeSeq, LogIndex), now: Instant) -> Listing {
         Listing { entries: entries.to_vec(), since, as_of, until: now + AGE_MAX }
     }
 
-    /// Puts the entries of an earlier listing before these, if they come before.
+    /// Prepends the entries of an earlier listing, if it is still valid, not full, and its names sort first.
     fn follow(self, before: Listing, now: Instant) -> Listing {
         let is_behind = before.entries.last().map(|entry| &entry.name) < self.entries.first().map(|entry| &entry.name);
         if now > before.until || !is_behind || before.entries.len() >= LISTING_MAX {
@@ -95,8 +95,9 @@ impl Listed {
         directory.last = name.to_vec();
     }
 
-    /// If a program goes through the directory in the order of names, returns the last one before `name`: what follows it should
-    /// be listed. The order counts anew from then on, so that a program which skips many names is not slowed down.
+    /// If a program goes through the directory in the order of names, returns the last name looked up before `name`, after which
+    /// the caller should list. Restarts the count of ordered lookups, so that a program which skips many names is not slowed
+    /// down.
     pub fn list_after(&mut self, dir: Ino, name: &[u8]) -> Option<Vec<u8>> {
         let directory = self.directories.get_mut(&dir)?;
         if directory.in_order < IN_ORDER || name <= directory.last.as_slice() {
@@ -119,7 +120,7 @@ impl Listed {
 
 impl MetadataCache {
     /// Takes entries of a directory, from the state at the index `as_of`.
-    pub fn entries_answered(&self, dir: Ino, entries: &[DirEntry], (since, as_of): (Mark, LogIndex), moment: Moment) {
+    pub fn entries_answered(&self, dir: Ino, entries: &[DirEntry], (since, as_of): (ChangeSeq, LogIndex), moment: CacheTime) {
         let mut state = self.state();
         if state.changes.is_untouched_since(dir, since) {
             state.listed.add(dir, Listing::new(entries, (since, as_of), moment.now), moment.now);
@@ -127,18 +128,18 @@ impl MetadataCache {
     }
 
     /// The attributes of a name that this client has listed a moment ago.
-    pub fn listed(&self, dir: Ino, name: &[u8], moment: Moment) -> Option<Attr> {
+    pub fn listed(&self, dir: Ino, name: &[u8], moment: CacheTime) -> Option<Attr> {
         let state = self.state();
-        let (listing, attr) = state.listed.find(dir, name, moment.now).filter(|_| moment.hears_cluster())?;
+        let (listing, attr) = state.listed.find(dir, name, moment.now).filter(|_| moment.has_recent_contact())?;
         let is_current = state.changes.includes_own_operations(listing.as_of)
             && state.is_unchanged_since(attr.ino, listing.since)
-            && state.own.is_unchanged_since(&Own::Name(dir, name.to_vec()), listing.since);
+            && state.own.is_unchanged_since(&ChangeTarget::Name(dir, name.to_vec()), listing.since);
         is_current.then(|| attr.clone())
     }
 
-    /// If the program goes through the names of the directory in order, returns the one before `name`. The names after that one should be
-    /// listed, unless `name` was a moment ago.
-    pub fn list_after(&self, dir: Ino, name: &[u8], moment: Moment) -> Option<Vec<u8>> {
+    /// If the program goes through the names of the directory in order, returns the name after which the caller should list.
+    /// Returns `None` if a recent listing has `name`.
+    pub fn list_after(&self, dir: Ino, name: &[u8], moment: CacheTime) -> Option<Vec<u8>> {
         let mut state = self.state();
         if state.listed.find(dir, name, moment.now).is_some() { None } else { state.listed.list_after(dir, name) }
     }
@@ -159,7 +160,7 @@ mod tests {
     fn listing(names: std::ops::Range<usize>, now: Instant) -> Listing {
         let entry = |at| DirEntry { name: name(at), attr: Attr::zero(Ino(100 + at as u64), NodeKind::File) };
         let entries: Vec<DirEntry> = names.map(entry).collect();
-        Listing::new(&entries, (Mark::default(), LogIndex(1)), now)
+        Listing::new(&entries, (ChangeSeq::default(), LogIndex(1)), now)
     }
 
     fn name(at: usize) -> Vec<u8> {

@@ -1,6 +1,6 @@
-//! The slices of files that were open here. Each list belongs to one version of its file, so a later open can use it if the cluster answers with
-//! the same version: equal versions mean equal content. After a warm-up, the first read of a file asks the cluster nothing more than the open
-//! did.
+//! The slices of files that were open here. Each list belongs to one version of its file, so a later open can use it if the
+//! cluster answers with the same version: equal versions mean equal content. After a warm-up, the first read of a file asks the
+//! cluster nothing more than the open did.
 //!
 //! The lists of crowded chunks are not kept: a merge replaces them, and the version stays.
 

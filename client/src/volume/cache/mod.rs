@@ -5,10 +5,10 @@
 //! that the cluster sends a client invalidations for changes by other clients to what it has cached, in order with its
 //! answers, and none for its own changes (law 29).
 //!
-//! The cache has no clock, never waits and sends no requests. Callers pass the time ([`Moment`]) and report what arrives.
+//! The cache has no clock, never waits and sends no requests. Callers pass the time ([`CacheTime`]) and report what arrives.
 //!
 //! There is one rule of freshness: **an answer may be used until the client learns of a later change**. Each query to
-//! the cluster is sent at a [`Mark`], and the cache does not rely on an answer that crossed a change. An answer that is *shown*
+//! the cluster records a [`ChangeSeq`], and the cache does not rely on an answer that crossed a change. An answer that is *shown*
 //! to programs is also at most [`AGE_MAX`] old: the cache shows it only if a message from the cluster arrived within
 //! [`CONTACT_AGE_MAX`], and the kernel keeps it for [`KERNEL_TTL`]. After a silence of a session lease nothing may be used
 //! (law 11).
@@ -50,12 +50,12 @@ mod lists;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use changes::Mark;
+pub(crate) use changes::ChangeSeq;
 pub(crate) use kernel::{KERNEL_TTL, KernelCache};
 
 use super::namespace::names_of;
 use crate::invalidation::Invalidation;
-use changes::{Changes, Own, OwnChanges};
+use changes::{ChangeTarget, Changes, OwnChanges};
 use directories::Directories;
 use farshore_types::{Attr, ExtentView, Ino, LogIndex, NewNode, NodeKind, Op, RenameMode, Reply};
 use inode::CachedInode;
@@ -75,7 +75,7 @@ const CONTACT_AGE_MAX: Duration = Duration::from_millis(100);
 
 /// The time of a call to the cache, and what the session had received by then.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Moment {
+pub(crate) struct CacheTime {
     pub now: Instant,
     /// Time since the last message from the cluster.
     pub silent_for: Duration,
@@ -85,8 +85,8 @@ pub(crate) struct Moment {
     pub index: LogIndex,
 }
 
-impl Moment {
-    fn hears_cluster(&self) -> bool {
+impl CacheTime {
+    fn has_recent_contact(&self) -> bool {
         !self.cut_off && self.silent_for < CONTACT_AGE_MAX
     }
 }
@@ -126,19 +126,20 @@ impl MetadataCache {
     }
 
     /// Attributes to show to a program.
-    pub fn attributes(&self, ino: Ino, moment: Moment) -> Option<Attr> {
+    pub fn attributes(&self, ino: Ino, moment: CacheTime) -> Option<Attr> {
         let state = self.state();
         let cached = match state.inodes.get(&ino) {
             Some(inode) => &inode.attributes,
             None => state.directories.attributes(ino)?,
         };
-        let may_show =
-            moment.hears_cluster() && cached.is_valid_at(moment.now) && state.changes.includes_own_operations(cached.as_of());
+        let may_show = moment.has_recent_contact()
+            && cached.is_valid_at(moment.now)
+            && state.changes.includes_own_operations(cached.as_of());
         cached.get().filter(|_| may_show).cloned()
     }
 
     /// Attributes on which reads and appends of an open inode may rely.
-    pub fn content_attributes(&self, ino: Ino, moment: Moment) -> Option<Attr> {
+    pub fn content_attributes(&self, ino: Ino, moment: CacheTime) -> Option<Attr> {
         let state = self.state();
         let cached = &state.inodes.get(&ino)?.attributes;
         cached.get().filter(|_| cached.is_current() && !moment.cut_off).cloned()
@@ -154,36 +155,36 @@ impl MetadataCache {
         self.state().inodes.get(&ino)?.attributes.get().cloned()
     }
 
-    pub fn slices(&self, ino: Ino, chunk: u32, moment: Moment) -> Option<Arc<[ExtentView]>> {
+    pub fn slices(&self, ino: Ino, chunk: u32, moment: CacheTime) -> Option<Arc<[ExtentView]>> {
         let state = self.state();
         let inode = state.inodes.get(&ino).filter(|_| !moment.cut_off)?;
         inode.slices(chunk).or_else(|| self.lists.get(ino, chunk, inode.current_version()?))
     }
 
     /// Whether the directory certainly has no such name.
-    pub fn lacks_name(&self, dir: Ino, name: &[u8], moment: Moment) -> bool {
-        moment.hears_cluster() && self.state().directories.lacks(dir, name)
+    pub fn lacks_name(&self, dir: Ino, name: &[u8], moment: CacheTime) -> bool {
+        moment.has_recent_contact() && self.state().directories.lacks(dir, name)
     }
 
     /// Whether this client may create a file of this name before the cluster knows of it. Returns the file's group, for
     /// a program of the group `gid`.
-    pub fn may_create_locally(&self, dir: Ino, name: &[u8], gid: u32, moment: Moment) -> Option<u32> {
+    pub fn may_create_locally(&self, dir: Ino, name: &[u8], gid: u32, moment: CacheTime) -> Option<u32> {
         let mut state = self.state();
-        let is_free = moment.hears_cluster() && state.directories.lacks(dir, name);
+        let is_free = moment.has_recent_contact() && state.directories.lacks(dir, name);
         if is_free { state.leases.group_in(dir, gid, moment.now) } else { None }
     }
 
     /// Gives a directory the times that the cluster will report after it has created all pending files there.
-    pub fn add_times_to_come(&self, dir: &mut Attr) {
-        self.state().directories.times_to_come(dir);
+    pub fn add_pending_times(&self, dir: &mut Attr) {
+        self.state().directories.add_pending_times(dir);
     }
 }
 
 /// Answers of the cluster.
 impl MetadataCache {
-    /// The mark for a new query. The caller hands it back with the answer.
-    pub fn mark(&self) -> Mark {
-        self.state().changes.mark()
+    /// The sequence number for a new query. The caller hands it back with the answer.
+    pub fn seq(&self) -> ChangeSeq {
+        self.state().changes.seq()
     }
 
     /// Starts to cache the state of an inode, which is now open.
@@ -197,7 +198,7 @@ impl MetadataCache {
     }
 
     /// Takes the attributes of an open inode, from the state at the index `as_of`.
-    pub fn answered(&self, (attr, as_of): &(Attr, LogIndex), since: Mark, moment: Moment) {
+    pub fn answered(&self, (attr, as_of): &(Attr, LogIndex), since: ChangeSeq, moment: CacheTime) {
         let mut state = self.state();
         let at = state.changes.next();
         if let Some(inode) = state.inodes.get_mut(&attr.ino) {
@@ -206,7 +207,7 @@ impl MetadataCache {
     }
 
     /// Takes the attributes of an inode. Caches only those of directories.
-    pub fn directory_answered(&self, attr: &Attr, since: Mark, moment: Moment) {
+    pub fn directory_answered(&self, attr: &Attr, since: ChangeSeq, moment: CacheTime) {
         let mut state = self.state();
         let is_known = state.directories.attributes(attr.ino).is_some();
         if attr.kind == NodeKind::Directory && (is_known || state.is_unchanged_since(attr.ino, since)) {
@@ -214,7 +215,7 @@ impl MetadataCache {
         }
     }
 
-    pub fn slices_answered(&self, ino: Ino, chunk: u32, slices: Arc<[ExtentView]>, since: Mark) {
+    pub fn slices_answered(&self, ino: Ino, chunk: u32, slices: Arc<[ExtentView]>, since: ChangeSeq) {
         if let Some(inode) = self.state().inodes.get_mut(&ino)
             && inode.slices_answered(chunk, slices.clone(), since)
             && let Some(version) = inode.current_version()
@@ -274,7 +275,7 @@ impl MetadataCache {
     }
 
     /// Takes the leases to release. The client must create nothing more under them.
-    pub fn take_recalled(&self, moment: Moment) -> Vec<Ino> {
+    pub fn take_recalled(&self, moment: CacheTime) -> Vec<Ino> {
         self.state().leases.take_recalled(moment.now)
     }
 
@@ -287,16 +288,16 @@ impl MetadataCache {
 /// Changes by this client.
 impl MetadataCache {
     /// Records that an operation on names, or on attributes of an inode that is not open, is about to be sent. Returns
-    /// the mark for [`MetadataCache::end`].
-    pub fn begin(&self, op: &Op) -> Mark {
+    /// the `since` for [`MetadataCache::end`].
+    pub fn begin(&self, op: &Op) -> ChangeSeq {
         let mut state = self.state();
-        let since = state.changes.mark();
+        let since = state.changes.seq();
         state.begin(op);
         since
     }
 
     /// Records the result of the operation. Without this call, the operation counts as one without an answer.
-    pub fn end(&self, op: &Op, since: Mark, outcome: Outcome<'_>, moment: Moment) {
+    pub fn end(&self, op: &Op, since: ChangeSeq, outcome: Outcome<'_>, moment: CacheTime) {
         if self.state().end(op, since, outcome, moment) {
             self.recalled.notify_one();
         }
@@ -309,8 +310,8 @@ impl MetadataCache {
         state.changed_inode(attr, as_of, at);
     }
 
-    /// Takes the attributes of a file that the cluster has created, and that is open since.
-    pub fn created(&self, attr: &Attr, as_of: LogIndex, moment: Moment) {
+    /// Takes the attributes of a file that the cluster has created, and that is now open.
+    pub fn created(&self, attr: &Attr, as_of: LogIndex, moment: CacheTime) {
         if let Some(inode) = self.state().inodes.get_mut(&attr.ino) {
             inode.created(attr, as_of, moment.now);
         }
@@ -329,25 +330,25 @@ impl MetadataCache {
         is_free
     }
 
-    /// Takes the attributes of such a file, which is open since.
+    /// Stores the attributes of a locally created file, which is now open.
     pub fn created_locally(&self, file: &Attr) {
         if let Some(inode) = self.state().inodes.get_mut(&file.ino) {
             inode.created_locally(file);
         }
     }
 
-    /// Takes the cluster's answer to the creation of such a file.
-    pub fn end_local_create(&self, dir: Ino, file: &Attr, as_of: LogIndex, moment: Moment) {
+    /// Takes the cluster's answer to the creation of a locally created file.
+    pub fn end_local_create(&self, dir: Ino, file: &Attr, as_of: LogIndex, moment: CacheTime) {
         let mut state = self.state();
         let at = state.changes.next();
         state.directories.end_change(dir, file, at, moment.now);
-        state.own.changed(Own::Inode(dir), at);
+        state.own.changed(ChangeTarget::Inode(dir), at);
         if let Some(inode) = state.inodes.get_mut(&file.ino) {
             inode.created_at_cluster(file, as_of, at);
         }
     }
 
-    /// Records that the cluster has not created such a file, or that the outcome is unknown.
+    /// Records that the cluster has not created a locally created file, or that the outcome is unknown.
     pub fn fail_local_create(&self, dir: Ino, file: Ino) {
         self.state().directories.forget(dir);
         self.discard(file);
@@ -371,14 +372,14 @@ fn changed_by(op: &Op) -> Vec<Ino> {
 }
 
 impl State {
-    /// Whether certainly nobody has changed the inode since the mark.
-    fn is_unchanged_since(&self, ino: Ino, since: Mark) -> bool {
-        self.changes.is_untouched_since(ino, since) && self.own.is_unchanged_since(&Own::Inode(ino), since)
+    /// Whether it is certain that no client has changed the inode after `since`.
+    fn is_unchanged_since(&self, ino: Ino, since: ChangeSeq) -> bool {
+        self.changes.is_untouched_since(ino, since) && self.own.is_unchanged_since(&ChangeTarget::Inode(ino), since)
     }
 
     /// Takes the attributes of an inode that this client has changed.
-    fn changed_inode(&mut self, attr: &Attr, as_of: LogIndex, at: Mark) {
-        self.own.changed(Own::Inode(attr.ino), at);
+    fn changed_inode(&mut self, attr: &Attr, as_of: LogIndex, at: ChangeSeq) {
+        self.own.changed(ChangeTarget::Inode(attr.ino), at);
         if let Some(inode) = self.inodes.get_mut(&attr.ino) {
             inode.committed(attr, as_of, at);
         }
@@ -417,11 +418,11 @@ impl State {
     }
 
     /// Returns whether there are leases to release.
-    fn end(&mut self, op: &Op, since: Mark, outcome: Outcome<'_>, moment: Moment) -> bool {
+    fn end(&mut self, op: &Op, since: ChangeSeq, outcome: Outcome<'_>, moment: CacheTime) -> bool {
         let at = self.changes.next();
         for (dir, name) in names_of(op) {
-            self.own.changed(Own::Name(dir, name.to_vec()), at);
-            self.own.changed(Own::Inode(dir), at);
+            self.own.changed(ChangeTarget::Name(dir, name.to_vec()), at);
+            self.own.changed(ChangeTarget::Inode(dir), at);
         }
         match op {
             Op::Make { parent, name, node, .. } => return self.end_make((*parent, name, node), false, since, outcome, moment),
@@ -462,9 +463,9 @@ impl State {
         &mut self,
         (parent, name, node): (Ino, &[u8], &NewNode),
         lease: bool,
-        since: Mark,
+        since: ChangeSeq,
         outcome: Outcome<'_>,
-        moment: Moment,
+        moment: CacheTime,
     ) -> bool {
         let at = self.changes.next();
         let Outcome::Done(Reply::Attr(made)) = outcome else {

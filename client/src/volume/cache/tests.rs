@@ -46,17 +46,17 @@ fn rename(parent: Ino) -> Op {
 }
 
 /// A moment right after a message from the cluster.
-fn heard(index: u64) -> Moment {
-    Moment { now: Instant::now(), silent_for: Duration::ZERO, cut_off: false, index: LogIndex(index) }
+fn fresh(index: u64) -> CacheTime {
+    CacheTime { now: Instant::now(), silent_for: Duration::ZERO, cut_off: false, index: LogIndex(index) }
 }
 
-fn begin_mkdir(cache: &MetadataCache) -> Mark {
+fn begin_mkdir(cache: &MetadataCache) -> ChangeSeq {
     cache.begin(&make(Ino::ROOT, b"dir", NewNode::Directory))
 }
 
-fn end_mkdir(cache: &MetadataCache, since: Mark) {
+fn end_mkdir(cache: &MetadataCache, since: ChangeSeq) {
     let done = Reply::Attr(dir());
-    cache.end(&make(Ino::ROOT, b"dir", NewNode::Directory), since, Outcome::Done(&done), heard(1));
+    cache.end(&make(Ino::ROOT, b"dir", NewNode::Directory), since, Outcome::Done(&done), fresh(1));
 }
 
 /// A cache that knows a directory which this client made.
@@ -67,11 +67,11 @@ fn with_dir() -> MetadataCache {
 }
 
 fn lacks(cache: &MetadataCache, name: &[u8]) -> bool {
-    cache.lacks_name(DIR, name, heard(1))
+    cache.lacks_name(DIR, name, fresh(1))
 }
 
 fn dir_attr(cache: &MetadataCache) -> Option<Attr> {
-    cache.attributes(DIR, heard(1))
+    cache.attributes(DIR, fresh(1))
 }
 
 /// An event that a test reports to the cache.
@@ -118,11 +118,11 @@ enum Event {
 fn usable(events: &[Event]) -> (String, String) {
     let cache = with_dir();
     cache.begin_use(FILE);
-    let (mut moment, mut since) = (heard(1), cache.mark());
+    let (mut moment, mut since) = (fresh(1), cache.seq());
     for event in events {
-        let at = |index| Moment { index: LogIndex(index), ..moment };
+        let at = |index| CacheTime { index: LogIndex(index), ..moment };
         match *event {
-            Asked => since = cache.mark(),
+            Asked => since = cache.seq(),
             Answered(version, index) => cache.answered(&(attr_of(FILE, 1, version), LogIndex(index)), since, moment),
             SlicesAnswered => cache.slices_answered(FILE, 0, crowded(), since),
             Created(version, index) => cache.created(&attr_of(FILE, 1, version), LogIndex(index), moment),
@@ -244,15 +244,15 @@ fn what_is_cached_of_an_inode_in_use_counts_until_a_later_change_is_heard_of() {
 fn the_slices_of_a_file_serve_a_later_open_of_the_same_version() {
     let cache = MetadataCache::default();
     let answered = |version, index| {
-        cache.answered(&(attr_of(FILE, 1, version), LogIndex(index)), cache.mark(), heard(index));
+        cache.answered(&(attr_of(FILE, 1, version), LogIndex(index)), cache.seq(), fresh(index));
     };
     let reopen = |version, index| {
         cache.end_use(FILE);
         cache.begin_use(FILE);
         answered(version, index);
     };
-    let ask = || cache.slices_answered(FILE, 0, Arc::new([]), cache.mark());
-    let has = || cache.slices(FILE, 0, heard(99)).is_some();
+    let ask = || cache.slices_answered(FILE, 0, Arc::new([]), cache.seq());
+    let has = || cache.slices(FILE, 0, fresh(99)).is_some();
     cache.begin_use(FILE);
     answered(3, 10);
     ask();
@@ -268,7 +268,7 @@ fn the_slices_of_a_file_serve_a_later_open_of_the_same_version() {
     cache.invalidated(&Invalidation::Reset);
     reopen(4, 14);
     assert!(!has(), "the version may be of another history");
-    cache.slices_answered(FILE, 0, crowded(), cache.mark());
+    cache.slices_answered(FILE, 0, crowded(), cache.seq());
     assert!(has());
     reopen(4, 15);
     assert!(!has(), "they may be merged by now");
@@ -353,9 +353,9 @@ fn a_file_that_was_made_gives_its_times_to_the_directory_and_all_else_makes_them
     let cache = with_dir();
     let create = make(DIR, b"a", NewNode::File);
     let created = |ino, time, version| {
-        cache.end(&create, cache.mark(), Outcome::Done(&Reply::Attr(attr_of(Ino(ino), time, version))), heard(version));
+        cache.end(&create, cache.seq(), Outcome::Done(&Reply::Attr(attr_of(Ino(ino), time, version))), fresh(version));
     };
-    let mark = cache.mark();
+    let seq = cache.seq();
     cache.begin(&create);
     created(9, 5, 3);
     let (attr, time) = (dir_attr(&cache).unwrap(), Timestamp { secs: 5, nanos: 0 });
@@ -363,10 +363,10 @@ fn a_file_that_was_made_gives_its_times_to_the_directory_and_all_else_makes_them
     cache.begin(&create);
     created(10, 4, 2);
     assert_eq!(dir_attr(&cache).unwrap().version, LogIndex(3), "answers may overtake each other");
-    cache.directory_answered(&dir(), mark, heard(1));
+    cache.directory_answered(&dir(), seq, fresh(1));
     assert_eq!(dir_attr(&cache).unwrap().version, LogIndex(3), "asked before the file was made");
     cache.begin(&unlink(DIR));
-    cache.end(&unlink(DIR), cache.mark(), Outcome::Done(&Reply::Removed(attr_of(Ino(9), 6, 4))), heard(4));
+    cache.end(&unlink(DIR), cache.seq(), Outcome::Done(&Reply::Removed(attr_of(Ino(9), 6, 4))), fresh(4));
     assert_eq!(
         dir_attr(&cache).map(|attr| (attr.mtime.secs, attr.version)),
         Some((6, LogIndex(4))),
@@ -374,15 +374,15 @@ fn a_file_that_was_made_gives_its_times_to_the_directory_and_all_else_makes_them
     );
     let rename_one = || {
         cache.begin(&rename(DIR));
-        cache.end(&rename(DIR), cache.mark(), Outcome::Done(&Reply::Done), heard(0));
+        cache.end(&rename(DIR), cache.seq(), Outcome::Done(&Reply::Done), fresh(0));
     };
     rename_one();
     assert_eq!(dir_attr(&cache), None);
-    cache.directory_answered(&dir(), cache.mark(), heard(1));
+    cache.directory_answered(&dir(), cache.seq(), fresh(1));
     assert_eq!(dir_attr(&cache), Some(dir()));
     rename_one();
     cache.begin(&create);
-    cache.directory_answered(&dir(), cache.mark(), heard(1));
+    cache.directory_answered(&dir(), cache.seq(), fresh(1));
     assert_eq!(dir_attr(&cache), None, "a file is under way that the answer may or may not have seen");
 }
 
@@ -392,11 +392,11 @@ fn a_directory_has_the_times_of_files_that_the_cluster_does_not_know_of() {
     assert!(cache.begin_local_create(DIR, b"a", &attr_of(FILE, 5, 0)));
     assert!(!cache.begin_local_create(DIR, b"a", &attr_of(FILE, 6, 0)), "it may exist");
     let times_of = |mut attr: Attr| {
-        cache.add_times_to_come(&mut attr);
+        cache.add_pending_times(&mut attr);
         attr.mtime.secs
     };
     assert_eq!((times_of(attr_of(DIR, 4, 4)), times_of(attr_of(DIR, 6, 4))), (5, 6));
-    cache.end_local_create(DIR, &attr_of(FILE, 5, 5), LogIndex(5), heard(5));
+    cache.end_local_create(DIR, &attr_of(FILE, 5, 5), LogIndex(5), fresh(5));
     assert_eq!(times_of(attr_of(DIR, 4, 4)), 4, "the cluster knows all");
     assert!(cache.begin_local_create(DIR, b"b", &attr_of(FILE, 5, 0)));
     cache.fail_local_create(DIR, FILE);
@@ -409,10 +409,10 @@ fn the_answer_to_a_creation_does_not_undo_a_commit_of_the_same_entry() {
     cache.begin_use(FILE);
     cache.created_locally(&attr_of(FILE, 1, 0));
     cache.committed(&Attr { size: 5, ..attr_of(FILE, 1, 9) }, LogIndex(9));
-    cache.end_local_create(DIR, &Attr { size: 0, ..attr_of(FILE, 1, 9) }, LogIndex(9), heard(9));
+    cache.end_local_create(DIR, &Attr { size: 0, ..attr_of(FILE, 1, 9) }, LogIndex(9), fresh(9));
     assert_eq!(cache.length(FILE), 5);
-    let since = cache.mark();
-    cache.answered(&(Attr { size: 4, ..attr_of(FILE, 1, 8) }, LogIndex(8)), since, heard(9));
+    let since = cache.seq();
+    cache.answered(&(Attr { size: 4, ..attr_of(FILE, 1, 8) }, LogIndex(8)), since, fresh(9));
     assert_eq!(cache.length(FILE), 5, "answers may overtake each other");
 }
 
@@ -425,7 +425,7 @@ fn law_27_names_are_bounded() {
     assert!(cache.state().directories.counts().0 <= NAMES_MAX);
     assert!(!lacks(&cache, b"x"));
     for ino in 0..3 * OTHERS_MAX as u64 {
-        cache.directory_answered(&Attr { ino: Ino(100 + ino), ..dir() }, cache.mark(), heard(1));
+        cache.directory_answered(&Attr { ino: Ino(100 + ino), ..dir() }, cache.seq(), fresh(1));
         assert!(cache.state().directories.counts().1 <= OTHERS_MAX + 1);
     }
 }
@@ -436,48 +436,48 @@ fn a_directory_that_was_removed_here_is_forgotten() {
     assert!(dir_attr(&cache).is_some());
     cache.begin(&rmdir);
     let done = Reply::Removed(Attr { nlink: 0, ..attr_of(DIR, 2, 2) });
-    cache.end(&rmdir, cache.mark(), Outcome::Done(&done), heard(2));
+    cache.end(&rmdir, cache.seq(), Outcome::Done(&done), fresh(2));
     assert_eq!(dir_attr(&cache), None);
 }
 
 #[test]
 fn a_directory_of_others_is_shown_for_a_moment_after_it_was_asked_for_or_changed_here() {
     let (cache, other) = (MetadataCache::default(), Attr { ino: Ino(20), ..dir() });
-    let later = |index, passed| Moment { now: Instant::now() + passed, ..heard(index) };
+    let later = |index, passed| CacheTime { now: Instant::now() + passed, ..fresh(index) };
     let shown = |moment| cache.attributes(Ino(20), moment).map(|attr| attr.mtime.secs);
-    let before = cache.mark();
-    cache.directory_answered(&other, before, heard(1));
-    assert_eq!((shown(heard(1)), shown(later(1, 2 * AGE_MAX))), (Some(1), None));
-    assert!(!cache.lacks_name(Ino(20), b"a", heard(1)), "its names are not known");
+    let before = cache.seq();
+    cache.directory_answered(&other, before, fresh(1));
+    assert_eq!((shown(fresh(1)), shown(later(1, 2 * AGE_MAX))), (Some(1), None));
+    assert!(!cache.lacks_name(Ino(20), b"a", fresh(1)), "its names are not known");
     cache.begin(&unlink(Ino(20)));
     let done = Reply::Removed(attr_of(Ino(9), 6, 4));
     cache.end(&unlink(Ino(20)), before, Outcome::Done(&done), later(4, 2 * AGE_MAX));
     assert_eq!(shown(later(4, 2 * AGE_MAX)), Some(6));
     cache.invalidated(&entry(Ino(20)));
-    assert_eq!(shown(heard(4)), None);
-    cache.directory_answered(&other, before, heard(4));
-    assert_eq!(shown(heard(4)), None, "asked before the others' change");
-    let before = cache.mark();
+    assert_eq!(shown(fresh(4)), None);
+    cache.directory_answered(&other, before, fresh(4));
+    assert_eq!(shown(fresh(4)), None, "asked before the others' change");
+    let before = cache.seq();
     cache.begin(&unlink(Ino(20)));
-    cache.end(&unlink(Ino(20)), before, Outcome::Done(&done), heard(5));
-    cache.directory_answered(&other, before, heard(5));
-    assert_eq!(shown(heard(5)), None, "and before the own one");
+    cache.end(&unlink(Ino(20)), before, Outcome::Done(&done), fresh(5));
+    cache.directory_answered(&other, before, fresh(5));
+    assert_eq!(shown(fresh(5)), None, "and before the own one");
 }
 
 #[test]
 fn a_name_that_was_listed_is_found_until_somebody_changes_it() {
     let named = |name: &str, ino| DirEntry { name: name.as_bytes().to_vec(), attr: attr_of(Ino(ino), 1, 1) };
     let entries = [named("gone", 30), named("kept", 31), named("second", 30)];
-    let of_dir = |cache: &MetadataCache, name: &str| cache.listed(DIR, name.as_bytes(), heard(9)).map(|attr| attr.ino.0);
+    let of_dir = |cache: &MetadataCache, name: &str| cache.listed(DIR, name.as_bytes(), fresh(9)).map(|attr| attr.ino.0);
     let found = |change: &dyn Fn(&MetadataCache)| {
         let cache = MetadataCache::default();
-        cache.entries_answered(DIR, &entries, (cache.mark(), LogIndex(5)), heard(5));
+        cache.entries_answered(DIR, &entries, (cache.seq(), LogIndex(5)), fresh(5));
         change(&cache);
         ["gone", "kept", "second", "none"].map(|name| of_dir(&cache, name).is_some())
     };
     let end = |cache: &MetadataCache, op: &Op, reply: Reply, index| {
         cache.begin(op);
-        cache.end(op, cache.mark(), Outcome::Done(&reply), heard(index));
+        cache.end(op, cache.seq(), Outcome::Done(&reply), fresh(index));
     };
     assert_eq!(found(&|_| {}), [true, true, true, false]);
     assert_eq!(found(&|cache| end(cache, &unlink(DIR), Reply::Removed(attr_of(Ino(30), 2, 6)), 6)), [false, true, false, false]);
@@ -487,11 +487,11 @@ fn a_name_that_was_listed_is_found_until_somebody_changes_it() {
     assert_eq!(found(&|cache| end(cache, &rename(Ino(99)), Reply::Done, 6)), [false; 4], "it may have moved any of them");
     assert_eq!(found(&|cache| cache.invalidated(&Invalidation::Reset)), [false; 4]);
     let cache = MetadataCache::default();
-    let before = cache.mark();
+    let before = cache.seq();
     cache.invalidated(&entry(DIR));
-    cache.entries_answered(DIR, &entries, (before, LogIndex(5)), heard(5));
+    cache.entries_answered(DIR, &entries, (before, LogIndex(5)), fresh(5));
     assert_eq!(of_dir(&cache, "kept"), None, "asked before the others' change");
-    cache.entries_answered(DIR, &entries, (cache.mark(), LogIndex(5)), heard(5));
-    let silent = Moment { silent_for: CONTACT_AGE_MAX, ..heard(9) };
+    cache.entries_answered(DIR, &entries, (cache.seq(), LogIndex(5)), fresh(5));
+    let silent = CacheTime { silent_for: CONTACT_AGE_MAX, ..fresh(9) };
     assert_eq!((of_dir(&cache, "kept"), cache.listed(DIR, b"kept", silent)), (Some(31), None));
 }

@@ -1,8 +1,9 @@
-//! Merges the extents of crowded chunks in the background, so that files which were written in small pieces are read fast.
+//! Merges the extents of crowded chunks in the background, so that files built from small writes are read fast.
 //!
-//! The cluster leases a chunk to this client until it asks for the next one. The merged bytes are those of the list that the client has
-//! read; the cluster refuses them if they would bring back what was cut since. Writers are not disturbed: what they write meanwhile
-//! lies above the merged extent. Uploads have connections of their own, whose packets give way to all others.
+//! The cluster leases a chunk to this client until the client asks for the next one. The merged bytes are those of the list that
+//! the client has read; the cluster refuses them if they would restore data that was truncated since. Writers are not disturbed: what
+//! they write meanwhile lies above the merged extent. Uploads have connections of their own, whose packets give way to all
+//! others.
 
 mod plan;
 
@@ -25,8 +26,9 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 /// Pause after the cluster has named no chunk, or a merge has failed.
-const LOOK_EVERY: Duration = Duration::from_secs(10);
-/// Blocks read at once, which are small where they are many. With fewer than a writer uploads at once, merging falls behind it.
+const POLL_EVERY: Duration = Duration::from_secs(10);
+/// Most blocks read at once; a merge of many blocks reads small ones. A limit below a writer's upload concurrency would let
+/// merging fall behind.
 const PARALLEL_MAX: usize = 64;
 
 /// Merges until `stop` is true or the volume is gone.
@@ -46,7 +48,7 @@ pub(super) async fn run(volume: Weak<Volume>, mut stop: watch::Receiver<bool>) {
         }
         tokio::select! {
             _ = stop.wait_for(|stop| *stop) => return,
-            _ = tokio::time::sleep(LOOK_EVERY) => {}
+            _ = tokio::time::sleep(POLL_EVERY) => {}
         }
     }
 }
@@ -100,7 +102,7 @@ impl Volume {
         let (first, last) = (views[run.start].order, last.order);
         let mut stream = SliceStream::new(uploads);
         for block in blocks(&ranges, self.record.block_size) {
-            stream.push(self.shown(&views[..run.end], &block).await.map_err(|error| FsError::io(error.to_string()))?).await?;
+            stream.push(self.visible(&views[..run.end], &block).await.map_err(|error| FsError::io(error.to_string()))?).await?;
         }
         let Some((issued, checksums)) = stream.finish() else { return Ok(false) };
         let merge = Merge { ino, chunk, since, first, last, id: issued.id, ranges, checksums };
@@ -123,9 +125,9 @@ impl Volume {
     }
 
     /// The bytes in these ranges of a chunk that a reader with this list sees.
-    async fn shown(&self, views: &[ExtentView], ranges: &[ChunkRange]) -> Result<Bytes, BlockError> {
-        let mut shown = BytesMut::zeroed(ranges.iter().map(|range| range.length as usize).sum());
-        // Hundreds of ranges may show of one block, which is read once for all of them.
+    async fn visible(&self, views: &[ExtentView], ranges: &[ChunkRange]) -> Result<Bytes, BlockError> {
+        let mut visible = BytesMut::zeroed(ranges.iter().map(|range| range.length as usize).sum());
+        // Hundreds of ranges may come from one block, which is read once for all of them.
         let (mut by_block, mut start) = (BTreeMap::<BlockRef, Vec<CopyRange>>::new(), 0);
         for range in ranges {
             let found = segments(views, range.position, range.end(), self.record.block_size);
@@ -147,27 +149,27 @@ impl Volume {
         let mut blocks = futures::stream::iter(by_block).map(read).buffer_unordered(PARALLEL_MAX);
         while let Some((data, ranges)) = blocks.try_next().await? {
             for CopyRange { at, length, inside } in ranges {
-                shown[at..at + length].copy_from_slice(&data[inside..inside + length]);
+                visible[at..at + length].copy_from_slice(&data[inside..inside + length]);
             }
         }
-        Ok(shown.freeze())
+        Ok(visible.freeze())
     }
 }
 
 /// Cuts the ranges of a slice at the borders of its blocks.
 fn blocks(ranges: &[ChunkRange], block_size: u32) -> Vec<Vec<ChunkRange>> {
-    let (mut blocks, mut room) = (Vec::<Vec<ChunkRange>>::new(), 0);
+    let (mut blocks, mut free) = (Vec::<Vec<ChunkRange>>::new(), 0);
     for range in ranges {
         let mut rest = *range;
         while rest.length > 0 {
-            if room == 0 {
+            if free == 0 {
                 blocks.push(Vec::new());
-                room = block_size;
+                free = block_size;
             }
-            let length = rest.length.min(room);
+            let length = rest.length.min(free);
             blocks.last_mut().expect("one was added").push(ChunkRange { length, ..rest });
             rest = ChunkRange { position: rest.position + length, length: rest.length - length };
-            room -= length;
+            free -= length;
         }
     }
     blocks

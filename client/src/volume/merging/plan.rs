@@ -1,25 +1,26 @@
 //! Chooses the extents of a crowded chunk that are merged, and the bytes that the merged one gets. Pure.
 //!
 //! A merge takes neighbours in the list, of which the longest has at most a quarter of the bytes. So a byte lies in a slice at least
-//! four times as long after each merge: one of a log, whose slices have 64 KiB or more, is uploaded again five times at most.
+//! four times as long after each merge: a byte of a log, whose slices have 64 KiB or more, is uploaded again five times at most.
 //!
-//! Writes over earlier content leave that content alone, and only the new bytes are gathered. But a reader then fetches both. So once a
-//! quarter of what he fetches is hidden, everything is merged, the earlier content too. The test below has the sums: small writes all
-//! over a chunk of 64 MiB are uploaded again eight times on average, and a reader never fetches more than 1.3 times what he reads.
+//! Writes over earlier content leave that content alone, and only the new bytes are gathered. But a reader then fetches both. So
+//! once a quarter of the fetched bytes is hidden, everything is merged, the earlier content too. The test below has the sums:
+//! small writes all over a chunk of 64 MiB are uploaded again eight times on average, and a reader never fetches more than 1.3
+//! times what it reads.
 
 use crate::layout::{LayoutError, segments};
 use farshore_types::{ChunkRange, ExtentView, SliceId};
 use std::ops::Range;
 
-/// The longest extent has at most one part in so many of what is merged.
+/// The longest extent has at most `1 / GROWTH` of the merged bytes.
 const GROWTH: u64 = 4;
-/// Everything is merged once one byte in so many is hidden.
+/// Everything is merged once the hidden bytes reach `1 / HIDDEN` of the visible bytes.
 const HIDDEN: u64 = 4;
 /// Most extents of one merge. The cluster takes no more.
 const EXTENTS_MAX: usize = 1024;
 /// Bytes between two ranges that are uploaded again rather than kept apart.
 const GAP: u32 = 8 << 10;
-/// Width of the parts in which a chunk is looked at.
+/// Width of the windows in which [`ranges`] scans a chunk, in bytes.
 const STEP: u32 = 1 << 20;
 
 fn size(view: &ExtentView) -> u64 {
@@ -36,21 +37,21 @@ pub(super) fn neighbours(views: &[ExtentView]) -> Range<usize> {
     }
     let all = 0..views.len();
     let data = || views.iter().filter(|view| view.slice.id != SliceId::HOLE);
-    let shown: u64 =
+    let visible: u64 =
         joined(data().flat_map(|view| view.ranges.clone()).collect(), 0).iter().map(|range| u64::from(range.length)).sum();
-    let hidden = data().map(size).sum::<u64>() - shown;
-    let run = if hidden * HIDDEN >= shown { all.clone() } else { longest_run(views) };
+    let hidden = data().map(size).sum::<u64>() - visible;
+    let run = if hidden * HIDDEN >= visible { all.clone() } else { longest_run(views) };
     if run.len() < 2 { all } else { run }
 }
 
-/// Where those [`EXTENTS_MAX`] neighbours of a longer list begin that have the fewest bytes.
+/// The start of the run of [`EXTENTS_MAX`] adjacent extents with the fewest bytes. The list must be at least that long.
 fn lightest(views: &[ExtentView]) -> usize {
     let mut sums = vec![0];
     views.iter().for_each(|view| sums.push(sums[sums.len() - 1] + size(view)));
     (0..=views.len() - EXTENTS_MAX).min_by_key(|start| sums[start + EXTENTS_MAX] - sums[*start]).unwrap_or(0)
 }
 
-/// The most neighbours of which none has more than its part.
+/// The longest run of adjacent extents in which no extent has more than `1 / GROWTH` of the bytes.
 fn longest_run(views: &[ExtentView]) -> Range<usize> {
     let all = 0..views.len();
     let (mut found, mut left) = (0..0, vec![all]);
@@ -91,15 +92,15 @@ pub(super) fn ranges(views: &[ExtentView], run: &Range<usize>, block_size: u32) 
     if run.start > 0 {
         return Ok(joined(covered, GAP));
     }
-    let mut shown = Vec::new();
+    let mut visible = Vec::new();
     for range in covered {
         for from in (range.position..range.end()).step_by(STEP as usize) {
             let found = segments(&views[run.clone()], from, range.end().min(from + STEP), block_size)?;
             let data = found.iter().filter(|segment| segment.source.is_some());
-            shown.extend(data.map(|segment| ChunkRange { position: segment.at, length: segment.length }));
+            visible.extend(data.map(|segment| ChunkRange { position: segment.at, length: segment.length }));
         }
     }
-    Ok(joined(shown, GAP))
+    Ok(joined(visible, GAP))
 }
 
 #[cfg(test)]
@@ -127,8 +128,8 @@ mod tests {
         view
     }
 
-    /// Writes pieces to a chunk, which is merged whenever it is crowded. Returns how often a byte was uploaded again on average, and
-    /// how much a reader fetches at most, in percent of what he reads.
+    /// Writes ranges to a chunk, which is merged whenever it is crowded. Returns how often a byte was uploaded again on average, and
+    /// how much a reader fetches at most, in percent of what it reads.
     fn life(mut views: Vec<ExtentView>, writes: impl Iterator<Item = ChunkRange>) -> (u64, u64) {
         let (mut written, mut merged, mut worst) = (0, 0, 0);
         for (n, range) in writes.enumerate() {
@@ -145,11 +146,11 @@ mod tests {
             if n % 64 != 0 {
                 continue;
             }
-            let shown: u64 = joined(views.iter().flat_map(|view| view.ranges.clone()).collect(), 0)
+            let visible: u64 = joined(views.iter().flat_map(|view| view.ranges.clone()).collect(), 0)
                 .iter()
                 .map(|of| u64::from(of.length))
                 .sum();
-            worst = worst.max(views.iter().map(size).sum::<u64>() * 100 / shown);
+            worst = worst.max(views.iter().map(size).sum::<u64>() * 100 / visible);
         }
         (merged / written, worst)
     }

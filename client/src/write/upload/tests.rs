@@ -25,7 +25,7 @@ fn uploads(bucket: FakeBucket, slots: u32) -> Arc<Uploads> {
 /// A slice that has its id already, since there is no cluster to give one.
 fn slice(id: u64) -> Arc<SliceUpload> {
     Arc::new(SliceUpload {
-        issued: Issued { id: SliceId(id), generation: 1, turn: 0, _in_use: Arc::default() }.into(),
+        issued: Issued { id: SliceId(id), generation: 1, bucket_serial: 0, _in_use: Arc::default() }.into(),
         ..SliceUpload::default()
     })
 }
@@ -56,7 +56,7 @@ async fn as_many_uploads_run_at_once_as_the_line_is_worth() {
 /// The slice ids of the blocks that a bucket was asked to take, in order.
 type PutLog = Arc<Mutex<Vec<u64>>>;
 
-fn note(asked: &PutLog, name: &str) -> Vec<u64> {
+fn record_put(asked: &PutLog, name: &str) -> Vec<u64> {
     let slice = name.rsplit('/').next().and_then(|name| name.split('_').next()?.parse().ok());
     let mut asked = asked.lock().unwrap();
     asked.push(slice.unwrap());
@@ -69,7 +69,7 @@ async fn a_block_that_a_bucket_did_not_take_is_tried_again_before_others_ask() {
     let bucket = FakeBucket::new({
         let asked = asked.clone();
         move |name| {
-            let before = note(&asked, &name);
+            let before = record_put(&asked, &name);
             let is_first = before.iter().filter(|slice| Some(*slice) == before.last()).count() == 1;
             std::future::ready(if is_first { Err(unreachable(&name)) } else { Ok(PutOutcome::Created) })
         }
@@ -87,7 +87,7 @@ async fn a_block_that_nobody_needs_any_more_is_not_sent() {
     let bucket = FakeBucket::new({
         let (asked, go_on) = (asked.clone(), go_on.clone());
         move |name| {
-            let (is_first, go_on) = (note(&asked, &name).len() == 1, go_on.clone());
+            let (is_first, go_on) = (record_put(&asked, &name).len() == 1, go_on.clone());
             async move {
                 if is_first {
                     go_on.notified().await;
@@ -114,7 +114,10 @@ fn a_bucket_that_refuses_the_keys_or_is_full_is_waited_for() {
     let denied = BucketError::Denied { bucket: bucket.clone(), object: object.clone(), detail: detail.clone() };
     let full = BucketError::Full { bucket: bucket.clone(), object: object.clone(), detail };
     let conflict = BucketError::Conflict { bucket, object, existing_size: 1, existing_crc32c: 1, size: 2, crc32c: 2 };
-    assert_eq!([denied, full, conflict].map(|error| trouble(&error)), [TroubleKind::Wait, TroubleKind::Full, TroubleKind::Wrong]);
+    assert_eq!(
+        [denied, full, conflict].map(|error| failure_kind(&error)),
+        [UploadFailureKind::Wait, UploadFailureKind::Full, UploadFailureKind::Wrong]
+    );
 }
 
 #[test]

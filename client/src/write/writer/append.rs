@@ -23,19 +23,19 @@ fn offset(chunk: u32, position: u32) -> u64 {
 }
 
 impl Writer {
-    /// If all that is to be committed is one short append, commits it together with short slices before it. Returns `false` if it
-    /// is not, or if the cluster refuses it: then it must be committed as other data is.
+    /// If all that is to be committed is one short append, commits it together with short slices before it. Returns `false`
+    /// otherwise, or if the cluster refuses the append: the caller must then commit the data normally.
     pub(super) async fn append(&self, target: u64, inode: &dyn Committed) -> Result<bool, FsError> {
         self.check()?;
         let Some((serial, end, length)) = self.short_append(target, inode) else { return Ok(false) };
-        let Some(taken) = self.tails.take_in(self.ino, end, length).await else { return Ok(false) };
+        let Some(coalesced) = self.tails.coalesce(self.ino, end, length).await else { return Ok(false) };
         let Some(append) = self.seal_append(serial) else { return Ok(false) };
-        let before: usize = taken.bytes.iter().map(Bytes::len).sum();
+        let before: usize = coalesced.bytes.iter().map(Bytes::len).sum();
         let mut joined = BytesMut::with_capacity(before + append.data.len());
-        taken.bytes.iter().chain([&append.data]).for_each(|bytes| joined.extend_from_slice(bytes));
+        coalesced.bytes.iter().chain([&append.data]).for_each(|bytes| joined.extend_from_slice(bytes));
         let (joined, block_size) = (joined.freeze(), self.uploads.block_size as usize);
         let blocks = (0..joined.len()).step_by(block_size).map(|at| joined.slice(at..joined.len().min(at + block_size)));
-        self.commit_append(append, (taken.slices, before as u32), blocks.collect(), inode).await
+        self.commit_append(append, (coalesced.slices, before as u32), blocks.collect(), inode).await
     }
 
     /// The only pending slice, if it continues the file and its upload has not begun: its serial, the end of the file, and its length.
@@ -104,14 +104,14 @@ impl Writer {
                 }
                 Ok(false)
             }
-            // If it took effect, the same bytes are committed once more over it.
+            // If the append took effect, the normal commit overwrites it with the same bytes.
             Ok(_) | Err(OpError::SessionLost) => Ok(false),
             Err(error) => Err(FsError::of_op(error, format!("commit an append to inode {}", self.ino))),
         }
     }
 
     /// Records how the file ends after a commit. `size` is its length.
-    pub(super) fn note_end(&self, batch: &[Sending], size: u64) {
+    pub(super) fn record_tail(&self, batch: &[Sending], size: u64) {
         let Some((last, id)) = batch.last().and_then(|last| Some((last, last.upload.id()?))) else { return };
         let start = offset(last.chunk, last.position);
         let (begins, ends) = ((batch.len() == 1).then_some(start), start + u64::from(last.size));

@@ -1,4 +1,4 @@
-//! A writer whose data a failover has stranded takes and commits nothing more (law 9). It keeps the data until that is on disk.
+//! A writer that a failover has stranded accepts no writes and commits nothing (law 9). It keeps its data until the data is staged.
 
 use super::{Buffer, Writer};
 use crate::error::FsError;
@@ -41,7 +41,7 @@ impl Writer {
 
     /// Frees the buffer.
     pub async fn forget_stranded(&self) {
-        let _turn = self.flushing.lock().await;
+        let _guard = self.flushing.lock().await;
         let count = self.lock().pending.slices().count();
         self.forget_first(count);
     }

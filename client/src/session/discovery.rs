@@ -1,7 +1,7 @@
-//! Looks for the primary in all clusters at once, while the session's own node does not answer.
+//! Searches for the primary in all clusters at once, while the session's own node does not answer.
 //!
-//! The session says hello to one node at a time, and each node of a lost region may hang. The scout asks with readers' sessions of its
-//! own, which end at once. So it never opens the session a second time, and no refusal that it gets concerns the session.
+//! The session says hello to one node at a time, and each node of a lost region may hang. Discovery probes nodes with separate,
+//! short-lived reader sessions. So it never opens the main session twice, and no refusal of a probe affects that session.
 
 use super::driver::Driver;
 use super::link::{self, CONNECT_MAX, Finder, LinkError};
@@ -17,14 +17,14 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// Most searches and silences end before this time, and need no scout.
+/// Most searches and silences end before this time, and need no discovery.
 const BEGIN_AFTER: Duration = Duration::from_millis(250);
-/// First and longest pause between two questions to one node. The longest one adds to the time of a failover.
+/// First and longest pause between two probes of one node. The longest pause adds to the time of a failover.
 const PAUSE_FIRST: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// A follower is asked once in this many rounds, while the leader that it has named answers.
 const FOLLOWER_ROUNDS: u32 = 10;
-/// A leader's answer counts for this long: a pause and the next question.
+/// A leader's answer counts for this long: a pause and the next probe.
 const LEADS_FOR: Duration = PAUSE_MAX.saturating_mul(2);
 
 /// A node that leads a primary.
@@ -33,22 +33,22 @@ pub(super) struct PrimaryLeader {
     welcome: v1::Welcome,
 }
 
-struct Scout {
+struct PrimaryDiscovery {
     identity: Identity,
     volume: String,
     group: u64,
     nodes: BTreeSet<String>,
-    /// The newest rank that the client has seen. Nodes believe a hello that such an epoch exists.
-    seen: Rank,
-    /// The lowest rank that counts. No epoch need have it, so it is never sent.
-    least: Rank,
-    /// The node to which the session talks itself.
+    /// The newest rank that the client has seen. Nodes take the rank in a hello as proof that its epoch exists.
+    newest_rank: Rank,
+    /// The lowest acceptable rank. It is never sent, because an epoch of this rank need not exist.
+    min_rank: Rank,
+    /// The node that the main session is connecting to.
     tried: watch::Receiver<String>,
     /// When each node has last answered as the leader of its cluster.
     leaders: Mutex<BTreeMap<String, Instant>>,
 }
 
-impl Scout {
+impl PrimaryDiscovery {
     async fn run(self) -> PrimaryLeader {
         tokio::time::sleep(BEGIN_AFTER).await;
         let mut searches = Vec::new();
@@ -82,7 +82,7 @@ impl Scout {
     }
 
     /// Records whether the node leads its cluster. Returns the leader that a follower names, or an empty text.
-    fn note(&self, node: &str, answer: Result<&v1::Welcome, &LinkError>) -> String {
+    fn record_answer(&self, node: &str, answer: Result<&v1::Welcome, &LinkError>) -> String {
         let mut leaders = self.leaders.lock().unwrap_or_else(PoisonError::into_inner);
         leaders.remove(node);
         match answer {
@@ -96,27 +96,27 @@ impl Scout {
     }
 
     async fn ask(&self, mut node: String, leader: &mut String) -> Option<PrimaryLeader> {
-        let mut answer = link::visit(&self.identity, &node, CONNECT_MAX, (&self.volume, self.group), self.seen).await;
-        *leader = self.note(&node, answer.as_ref());
+        let mut answer = link::probe(&self.identity, &node, CONNECT_MAX, (&self.volume, self.group), self.newest_rank).await;
+        *leader = self.record_answer(&node, answer.as_ref());
         // The leader may have joined its cluster after the list was made.
         if let Err(LinkError::Refused(refused)) = &answer
             && !refused.leader.is_empty()
             && !self.nodes.contains(&refused.leader)
         {
             node.clone_from(&refused.leader);
-            answer = link::visit(&self.identity, &node, CONNECT_MAX, (&self.volume, self.group), self.seen).await;
+            answer = link::probe(&self.identity, &node, CONNECT_MAX, (&self.volume, self.group), self.newest_rank).await;
         }
         let welcome = answer.ok()?;
-        (!welcome.mirror && link::rank(&welcome) >= self.least).then_some(PrimaryLeader { node, welcome })
+        (!welcome.mirror && link::rank(&welcome) >= self.min_rank).then_some(PrimaryLeader { node, welcome })
     }
 }
 
 impl Driver {
-    /// Ends when the session should go to another node. With `only_newer`, the present epoch's primary does not count.
-    pub(super) fn scout(&self, only_newer: bool) -> BoxFuture<'static, PrimaryLeader> {
+    /// Resolves when the session should move to another node. With `only_newer`, the present epoch's primary does not count.
+    pub(super) fn discover(&self, only_newer: bool) -> BoxFuture<'static, PrimaryLeader> {
         let Rank { failovers, epoch } = self.rank;
         let next = EpochId { cluster: ClusterId(epoch.cluster.0.saturating_add(1)), ..epoch };
-        let least = match &self.config.mirror {
+        let min_rank = match &self.config.mirror {
             None if only_newer => Rank { failovers, epoch: next },
             None => self.rank,
             // A primary that a failover has replaced may never answer again to say that it is fenced.
@@ -127,8 +127,8 @@ impl Driver {
         nodes.extend(self.config.mirror.iter().flat_map(|mirror| mirror.others.clone()));
         if let Some(record) = self.config.stores.record() {
             nodes.extend(record.present().flat_map(|region| region.nodes.clone()));
-            // The session itself hears of a newer epoch of the present cluster.
-            if least > self.rank
+            // The main session learns of a newer epoch of the present cluster.
+            if min_rank > self.rank
                 && let Some(present) = record.present().find(|region| region.cluster == Some(epoch.cluster))
             {
                 nodes.retain(|node| !present.nodes.contains(node));
@@ -138,13 +138,13 @@ impl Driver {
             return std::future::pending().boxed();
         }
         let (volume, group, tried) = (self.config.volume.clone(), self.config.group, self.tried.subscribe());
-        Scout {
+        PrimaryDiscovery {
             identity: self.config.identity.clone(),
             volume,
             group,
             nodes,
-            seen: self.rank,
-            least,
+            newest_rank: self.rank,
+            min_rank,
             tried,
             leaders: Mutex::default(),
         }
@@ -152,8 +152,8 @@ impl Driver {
         .boxed()
     }
 
-    /// Sends the next hello to the node that the scout has found. No older epoch admits this client afterwards.
-    pub(super) fn turn_to(&mut self, PrimaryLeader { node, welcome }: PrimaryLeader) {
+    /// Sends the next hello to the node that discovery has found. No older epoch admits this client afterwards.
+    pub(super) fn switch_to(&mut self, PrimaryLeader { node, welcome }: PrimaryLeader) {
         tracing::debug!(volume = self.config.volume, node, "the primary was found at another node");
         self.rank = self.rank.max(link::rank(&welcome));
         if self.config.mirror.as_ref().is_some_and(|own| u32::from(own.cluster.0) != welcome.cluster) {

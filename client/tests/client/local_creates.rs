@@ -1,4 +1,4 @@
-//! Files that a client creates in directories on which it has a lease ("held" files). The cluster learns of them later.
+//! Files that a client creates in directories on which it has a lease. The cluster learns of them later.
 //! Programs notice only that there are fewer requests, and that close may return the error of a failed creation.
 
 use crate::world::{PATIENCE, READ_WRITE, World, until};
@@ -28,7 +28,7 @@ async fn holding() -> (World, Arc<Volume>, Ino) {
 }
 
 /// Creates a file that the cluster does not know of yet.
-async fn held(world: &World, volume: &Volume, dir: Ino, name: &str) -> FileHandle {
+async fn create_locally(world: &World, volume: &Volume, dir: Ino, name: &str) -> FileHandle {
     // The client creates a file locally only right after a message from the cluster.
     volume.statfs().await.unwrap();
     let (file, attr) = volume.create(dir, name.as_bytes(), 0o640, (5, 6), READ_WRITE).await.unwrap();
@@ -62,12 +62,12 @@ async fn a_file_in_a_held_directory_is_made_written_and_closed_in_one_step() {
     let world = World::start().await;
     let (one, two) = (holder(&world).await, world.client("us-east").await);
     let dir = directory(&one, Ino::ROOT, "dir").await;
-    let first = held(&world, &one, dir, "first").await;
+    let first = create_locally(&world, &one, dir, "first").await;
     one.write(&first, 0, Bytes::from_static(b"data")).await.unwrap();
     one.release(first).await.unwrap();
     let before = batches(&world);
     for name in ["a", "b", "c"] {
-        let file = held(&world, &one, dir, name).await;
+        let file = create_locally(&world, &one, dir, name).await;
         one.write(&file, 0, Bytes::from(name.to_owned())).await.unwrap();
         let mtime = Some(TimeChange::At(Timestamp { secs: 77, nanos: 0 }));
         one.setattr(file.ino(), SetAttr { mode: Some(0o604), mtime, ..SetAttr::default() }).await.unwrap();
@@ -78,7 +78,7 @@ async fn a_file_in_a_held_directory_is_made_written_and_closed_in_one_step() {
         assert_eq!(read(&two, seen.ino).await, name.as_bytes());
     }
     assert_eq!(batches(&world), before + 3, "one for each");
-    let empty = held(&world, &one, dir, "empty").await;
+    let empty = create_locally(&world, &one, dir, "empty").await;
     one.release(empty).await.unwrap();
     assert_eq!(at_cluster(&world, dir, "empty").map(|attr| attr.size), Some(0));
     assert_eq!(one.getattr(dir).await.unwrap(), two.getattr(dir).await.unwrap());
@@ -92,7 +92,7 @@ async fn what_was_committed_with_a_creation_is_not_undone_by_its_answer() {
     let one = one.clone();
     let work = async move {
         for n in 0..20 {
-            let file = held(&world, &one, dir, &n.to_string()).await;
+            let file = create_locally(&world, &one, dir, &n.to_string()).await;
             one.write(&file, 0, Bytes::from_static(b"data")).await.unwrap();
             one.setattr(file.ino(), SetAttr { mode: Some(0o604), ..SetAttr::default() }).await.unwrap();
             one.fsync(&file).await.unwrap();
@@ -105,7 +105,7 @@ async fn what_was_committed_with_a_creation_is_not_undone_by_its_answer() {
             one.release(again).await.unwrap();
             one.release(file.clone()).await.unwrap();
             assert_eq!(read(&one, file.ino()).await, b"datamore");
-            let cut = held(&world, &one, dir, &format!("cut-{n}")).await;
+            let cut = create_locally(&world, &one, dir, &format!("cut-{n}")).await;
             assert_eq!(one.truncate(cut.ino(), 7).await.unwrap().size, 7);
             one.fsync(&cut).await.unwrap();
             assert_eq!(one.getattr(cut.ino()).await.unwrap().size, 7);
@@ -117,7 +117,7 @@ async fn what_was_committed_with_a_creation_is_not_undone_by_its_answer() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_held_file_comes_to_the_cluster_by_itself() {
     let (world, one, dir) = holding().await;
-    let files = [held(&world, &one, dir, "a").await, held(&world, &one, dir, "b").await];
+    let files = [create_locally(&world, &one, dir, "a").await, create_locally(&world, &one, dir, "b").await];
     until("both files", || at_cluster(&world, dir, "a").is_some() && at_cluster(&world, dir, "b").is_some()).await;
     for file in files {
         one.write(&file, 0, Bytes::from_static(b"late")).await.unwrap();
@@ -127,15 +127,15 @@ async fn a_held_file_comes_to_the_cluster_by_itself() {
     }
     // The fsync of a directory waits only for files that were created in it.
     let other = directory(&one, Ino::ROOT, "other").await;
-    held(&world, &one, other, "elsewhere").await;
-    let here = held(&world, &one, dir, "here").await;
+    create_locally(&world, &one, other, "elsewhere").await;
+    let here = create_locally(&world, &one, dir, "here").await;
     one.fsync_names(dir).await.unwrap();
     assert!(at_cluster(&world, dir, "here").is_some());
     one.release(here).await.unwrap();
     // A client sends everything before it shuts down.
-    let file = held(&world, &one, dir, "last").await;
+    let file = create_locally(&world, &one, dir, "last").await;
     one.write(&file, 0, Bytes::from_static(b"end")).await.unwrap();
-    let empty = held(&world, &one, dir, "empty").await;
+    let empty = create_locally(&world, &one, dir, "empty").await;
     one.shutdown().await.unwrap();
     assert_eq!(at_cluster(&world, dir, "last").map(|attr| attr.size), Some(3));
     assert!(at_cluster(&world, dir, "empty").is_some());
@@ -145,35 +145,35 @@ async fn a_held_file_comes_to_the_cluster_by_itself() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn its_client_sees_a_held_file_as_any_other() {
     let (world, one, dir) = holding().await;
-    let ino = held(&world, &one, dir, "a").await.ino();
+    let ino = create_locally(&world, &one, dir, "a").await.ino();
     assert_eq!(one.lookup(dir, b"a").await.unwrap().ino, ino);
-    held(&world, &one, dir, "b").await;
+    create_locally(&world, &one, dir, "b").await;
     let (entries, more) = one.readdir(dir, None, 10).await.unwrap();
     assert_eq!((entries.iter().map(|entry| entry.name.as_slice()).collect::<Vec<_>>(), more), (vec![&b"a"[..], b"b"], false));
-    let file = held(&world, &one, dir, "c").await;
+    let file = create_locally(&world, &one, dir, "c").await;
     let attr = one.getattr(file.ino()).await.unwrap();
     assert_eq!((attr.ino, attr.mode, attr.size), (file.ino(), 0o640, 0));
     one.write(&file, 0, Bytes::from_static(b"abc")).await.unwrap();
     assert_eq!(one.getattr(file.ino()).await.unwrap().size, 3);
     assert_eq!(one.read(&file, 1, 10).await.unwrap(), Bytes::from_static(b"bc"));
     assert_eq!(at_cluster(&world, dir, "c"), None, "known here");
-    // Opens a held file again. Truncates, links, renames, unlinks and replaces others.
+    // Opens a locally created file again. Truncates, links, renames, unlinks and replaces others.
     let (again, _) = one.open(file.ino(), READ_WRITE).await.unwrap();
     one.release(again).await.unwrap();
-    let file = held(&world, &one, dir, "d").await;
+    let file = create_locally(&world, &one, dir, "d").await;
     one.write(&file, 0, Bytes::from_static(b"abc")).await.unwrap();
     assert_eq!(one.truncate(file.ino(), 2).await.unwrap().size, 2);
-    let file = held(&world, &one, dir, "e").await;
+    let file = create_locally(&world, &one, dir, "e").await;
     assert_eq!(one.link(file.ino(), Ino::ROOT, b"second").await.unwrap().nlink, 2);
-    let file = held(&world, &one, dir, "f").await;
+    let file = create_locally(&world, &one, dir, "f").await;
     one.rename(dir, b"f", Ino::ROOT, b"moved", RenameMode::Replace).await.unwrap();
     assert_eq!(one.lookup(Ino::ROOT, b"moved").await.unwrap().ino, file.ino());
-    let file = held(&world, &one, dir, "g").await;
+    let file = create_locally(&world, &one, dir, "g").await;
     one.unlink(dir, b"g").await.unwrap();
     one.write(&file, 0, Bytes::from_static(b"unlinked")).await.unwrap();
     one.fsync(&file).await.unwrap();
     assert_eq!(one.read(&file, 0, 100).await.unwrap(), Bytes::from_static(b"unlinked"));
-    let replaced = held(&world, &one, dir, "replaced").await;
+    let replaced = create_locally(&world, &one, dir, "replaced").await;
     one.rename(Ino::ROOT, b"moved", dir, b"replaced", RenameMode::Replace).await.unwrap();
     one.write(&replaced, 0, Bytes::from_static(b"kept")).await.unwrap();
     one.fsync(&replaced).await.unwrap();
@@ -182,7 +182,7 @@ async fn its_client_sees_a_held_file_as_any_other() {
     for ino in [file.ino(), replaced.ino()] {
         assert!(!asked.contains(&Query::Open { ino }), "{ino} was opened too late");
     }
-    held(&world, &one, dir, "h").await;
+    create_locally(&world, &one, dir, "h").await;
     assert!(one.rmdir(Ino::ROOT, b"dir").await.unwrap_err().is(ErrorKind::NotEmpty));
     let taken = one.create(dir, b"h", 0o600, (0, 0), READ_WRITE).await;
     assert!(taken.unwrap_err().is(ErrorKind::Exists));
@@ -196,7 +196,7 @@ async fn what_others_want_in_a_held_directory_comes_after_what_was_made_there() 
     for (n, verb) in ["make", "create", "unlink", "rmdir", "rename", "link", "replace"].into_iter().enumerate() {
         let name = format!("dir-{n}");
         let dir = directory(&one, Ino::ROOT, &name).await;
-        let file = held(&world, &one, dir, "taken").await;
+        let file = create_locally(&world, &one, dir, "taken").await;
         let refused = match verb {
             "make" => two.make(dir, b"taken", NewNode::Directory, 0o755, 0, 0).await.map(drop),
             "create" => two.create(dir, b"taken", 0o600, (0, 0), READ_WRITE).await.map(drop),
@@ -232,7 +232,7 @@ async fn what_others_want_in_a_held_directory_comes_after_what_was_made_there() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_holder_that_is_cut_off_loses_the_directory_after_a_second_and_says_so_at_the_close() {
     let (world, one, dir) = holding().await;
-    let (first, other) = (held(&world, &one, dir, "first").await, held(&world, &one, dir, "other").await);
+    let (first, other) = (create_locally(&world, &one, dir, "first").await, create_locally(&world, &one, dir, "other").await);
     let session = world.cluster.state.only_session();
     *world.cluster.state.faults.deaf_to.lock().unwrap() = Some(session);
     one.write(&first, 0, Bytes::from_static(b"lost")).await.unwrap();
@@ -246,9 +246,9 @@ async fn a_holder_that_is_cut_off_loses_the_directory_after_a_second_and_says_so
     let theirs = theirs.unwrap().1.ino;
     // The name belongs to the other client's file, even if this client still uses it for its own.
     assert!(one.unlink(dir, b"first").await.unwrap_err().is(ErrorKind::Exists));
-    let told = one.release(first).await.unwrap_err();
-    assert!(told.is(ErrorKind::Exists), "{told}");
-    assert!(told.to_string().contains("make first in"), "{told}");
+    let error = one.release(first).await.unwrap_err();
+    assert!(error.is(ErrorKind::Exists), "{error}");
+    assert!(error.to_string().contains("make first in"), "{error}");
     one.release(other).await.unwrap();
     assert_eq!(read(&two, theirs).await, b"");
     let kept = two.lookup(dir, b"other").await.unwrap();
@@ -259,7 +259,7 @@ async fn a_holder_that_is_cut_off_loses_the_directory_after_a_second_and_says_so
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn law_10_a_held_file_is_made_once_whatever_becomes_of_the_connection() {
     let (world, one, dir) = holding().await;
-    let file = held(&world, &one, dir, "a").await;
+    let file = create_locally(&world, &one, dir, "a").await;
     one.write(&file, 0, Bytes::from_static(b"data")).await.unwrap();
     world.cluster.state.faults.drop_after_apply.store(2, Relaxed);
     one.release(file.clone()).await.unwrap();
@@ -269,9 +269,9 @@ async fn law_10_a_held_file_is_made_once_whatever_becomes_of_the_connection() {
     let (file, _) = one.create(dir, b"b", 0o600, (0, 0), READ_WRITE).await.unwrap();
     assert!(at_cluster(&world, dir, "b").is_some(), "no lease of an earlier connection is relied on");
     one.release(file).await.unwrap();
-    // A held file while the connection is lost, with an inode number from before.
+    // A locally created file while the connection is lost, with an inode number from before.
     let dir = directory(&one, Ino::ROOT, "other").await;
-    let file = held(&world, &one, dir, "c").await;
+    let file = create_locally(&world, &one, dir, "c").await;
     world.cluster.state.cut_all();
     one.write(&file, 0, Bytes::from_static(b"data")).await.unwrap();
     one.release(file).await.unwrap();
@@ -281,17 +281,17 @@ async fn law_10_a_held_file_is_made_once_whatever_becomes_of_the_connection() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn law_9_a_held_file_ends_with_its_session() {
     let (world, one, dir) = holding().await;
-    let file = held(&world, &one, dir, "a").await;
+    let file = create_locally(&world, &one, dir, "a").await;
     one.write(&file, 0, Bytes::from_static(b"data")).await.unwrap();
     world.cluster.state.expire_all();
-    let told = one.release(file).await.unwrap_err();
-    assert!(told.to_string().contains("make a in"), "{told}");
+    let error = one.release(file).await.unwrap_err();
+    assert!(error.to_string().contains("make a in"), "{error}");
     assert_eq!(at_cluster(&world, dir, "a"), None);
     // Everything works in the next session.
     let (file, _) = one.create(dir, b"a", 0o600, (0, 0), READ_WRITE).await.unwrap();
     one.release(file).await.unwrap();
     let dir = directory(&one, Ino::ROOT, "next").await;
-    let file = held(&world, &one, dir, "b").await;
+    let file = create_locally(&world, &one, dir, "b").await;
     one.release(file).await.unwrap();
     assert!(at_cluster(&world, dir, "b").is_some());
 }
@@ -299,7 +299,7 @@ async fn law_9_a_held_file_ends_with_its_session() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn numbers_of_an_older_epoch_are_refused_at_the_close() {
     let (world, one, dir) = holding().await;
-    let file = held(&world, &one, dir, "a").await;
+    let file = create_locally(&world, &one, dir, "a").await;
     crate::server::start_epoch(&world.cluster.state, 1);
     assert!(one.release(file).await.unwrap_err().is(ErrorKind::Stale));
     assert_eq!(at_cluster(&world, dir, "a"), None);
@@ -322,7 +322,7 @@ async fn a_node_that_holds_nothing_open_is_asked_to() {
     world.cluster.state.faults.opens_nothing.store(true, Relaxed);
     let one = holder(&world).await;
     let dir = directory(&one, Ino::ROOT, "dir").await;
-    let file = held(&world, &one, dir, "a").await;
+    let file = create_locally(&world, &one, dir, "a").await;
     one.fsync(&file).await.unwrap();
     let asked = world.cluster.state.faults.queries.load(Relaxed);
     one.release(file).await.unwrap();
@@ -386,7 +386,7 @@ async fn who_wants_one_directory_gets_all_that_their_holder_does_not_use() {
     }
     tokio::time::sleep(Duration::from_millis(1100)).await;
     let used = dirs.pop().unwrap();
-    let file = held(&world, &one, used, "a").await;
+    let file = create_locally(&world, &one, used, "a").await;
     let mut asked = vec![];
     for dir in dirs {
         let before = batches(&world);
@@ -394,7 +394,7 @@ async fn who_wants_one_directory_gets_all_that_their_holder_does_not_use() {
         asked.push(batches(&world) - before);
     }
     assert!(asked[0] > 1 && asked[1..] == [1, 1, 1], "{asked:?}");
-    let other = held(&world, &one, used, "b").await;
+    let other = create_locally(&world, &one, used, "b").await;
     one.release(file).await.unwrap();
     one.release(other).await.unwrap();
 }
@@ -409,7 +409,7 @@ async fn many_leases_that_are_recalled_at_once_hold_nobody_up() {
         dirs.push(directory(&one, Ino::ROOT, &n.to_string()).await);
     }
     let last = *dirs.last().unwrap();
-    let file = held(&world, &one, last, "mine").await;
+    let file = create_locally(&world, &one, last, "mine").await;
     let touch = |dir: Ino| {
         let two = two.clone();
         async move { two.setattr(dir, SetAttr { mode: Some(0o700), ..SetAttr::default() }).await.map(drop) }
