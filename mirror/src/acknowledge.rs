@@ -1,4 +1,4 @@
-//! Tells the primary how far this cluster is. Only what is committed in its own Raft is reported (law 14).
+//! Reports this cluster's progress to the primary. A report covers only what this cluster's own Raft has committed (law 14).
 
 use farshore_primary::{Node, Stopped};
 use farshore_types::LogIndex;
@@ -6,18 +6,18 @@ use farshore_wire::encode;
 use farshore_wire::v1::{self, TailFrame, tail_frame::Frame as Out};
 use tokio::sync::mpsc;
 
-/// Time between two reports when there is news, and when there is none, in microseconds. Each is almost a kilobyte, on a line that may
-/// have little room; the primary counts a mirror as silent after 2 s.
+/// Time between two reports when the report has changed, and when it has not, in microseconds. A report is almost a kilobyte, and the
+/// link may be slow; the primary counts a mirror as silent after 2 s.
 const NEWS_US: u64 = 200_000;
 const IDLE_US: u64 = 1_000_000;
-/// Most frames in the outgoing queue: the stream's first frame, and a report that waits for the line.
+/// Most frames in the outgoing queue: the stream's first frame, and a report that waits to be sent.
 const FRAMES: usize = 2;
 
 /// The reports on one stream.
 pub struct Acknowledgements {
     out: mpsc::Sender<TailFrame>,
     last: v1::Acknowledge,
-    looked_us: u64,
+    checked_us: u64,
     sent_us: u64,
 }
 
@@ -26,16 +26,16 @@ impl Acknowledgements {
     pub fn begin(first: Out) -> (Acknowledgements, mpsc::Receiver<TailFrame>) {
         let (out, frames) = mpsc::channel(FRAMES);
         out.try_send(TailFrame { frame: Some(first) }).expect("the queue is new and empty");
-        (Acknowledgements { out, last: v1::Acknowledge::default(), looked_us: 0, sent_us: 0 }, frames)
+        (Acknowledgements { out, last: v1::Acknowledge::default(), checked_us: 0, sent_us: 0 }, frames)
     }
 
-    /// Sends a report if one is due. Never waits: while the line is busy, a later report says more.
+    /// Sends a report if one is due. Never waits: if the queue is full, the report is dropped and a later one supersedes it.
     pub fn send_due(&mut self, node: &Node) -> Result<(), Stopped> {
         let now = node.host.boot_us();
-        if now - self.looked_us < NEWS_US {
+        if now - self.checked_us < NEWS_US {
             return Ok(());
         }
-        self.looked_us = now;
+        self.checked_us = now;
         let report = report(node)?;
         if report == self.last && now - self.sent_us < IDLE_US {
             return Ok(());

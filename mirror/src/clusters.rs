@@ -24,7 +24,7 @@ pub fn running(node: &Weak<Node>) -> Option<Arc<Node>> {
 
 /// Whether this node gets heartbeats from a primary.
 pub fn hears_primary(node: &Node) -> bool {
-    node.observations.upstream().as_ref().is_some_and(|seen| node.host.boot_us().saturating_sub(seen.heard_us) < SILENT_US)
+    node.observations.upstream().as_ref().is_some_and(|status| node.host.boot_us().saturating_sub(status.heard_us) < SILENT_US)
 }
 
 impl Clusters {
@@ -43,7 +43,7 @@ impl Clusters {
         all
     }
 
-    /// Asks all nodes of a cluster at once. Returns the first answer of which `take` makes something.
+    /// Asks all nodes of a cluster at once. Returns the first answer for which `take` returns `Some`.
     pub async fn ask<T>(
         &self,
         node: &Node,
@@ -70,12 +70,12 @@ impl Clusters {
         node.host.timeout(ANSWER, asking).await.flatten()
     }
 
-    /// The standing with which a cluster's leader answers a call. The node hears of a newer epoch from followers too.
+    /// Makes a call, and returns the standing that the cluster's leader answers. Also records a newer epoch that a follower reports.
     pub async fn standing(&self, node: &Node, cluster: ClusterId, step: HandoverCall) -> Option<Standing> {
         let take = |answer| {
             let AdminAnswer::Standing(standing) = answer else { return None };
             if node.state.read(|kv| farshore_primary::handover::is_news(kv, node.config.cluster, &standing.newest)).ok()? {
-                node.observations.handover().gate.hear(&standing.newest);
+                node.observations.handover().gate.record_lineage(&standing.newest);
             }
             (standing.cluster == cluster && standing.leader.is_some()).then_some(*standing)
         };

@@ -1,7 +1,8 @@
 //! Clusters tell each other the newest lineage that they know (law 19). So an old primary is fenced as soon as it reaches any cluster
-//! that knows better, a mirror finds the new primary, and a frozen primary reads its target's decision.
+//! that knows a newer epoch, a mirror finds the new primary, and a frozen primary reads its target's decision.
 //!
-//! While the changelog flows it says all that. A leader asks those with whom it does not flow, and any node asks after it was away.
+//! A changelog stream carries the same information. So a leader mainly polls the clusters with which it has no stream, and any node polls
+//! after it was down or paused.
 
 use crate::clusters::{Clusters, hears_primary, running};
 use farshore_primary::{Node, Proposal, SILENT_US, Stopped, local, newest_lineage};
@@ -28,7 +29,8 @@ struct LastRequest {
 }
 
 impl LastRequest {
-    /// Whether the cluster is asked again: at once if this node has news, else when the last question has ended and `every_us` is over.
+    /// Whether to ask the cluster again: at once if the known rank has changed, else once the last request has ended and `every_us` has
+    /// passed.
     fn is_due_again(&self, rank: Rank, every_us: u64, now: LocalTime) -> bool {
         self.rank != rank || (Arc::strong_count(&self.open) == 1 && now >= self.at + every_us)
     }
@@ -94,7 +96,7 @@ fn round(node: &Arc<Node>, clusters: &Arc<Clusters>, asked: &mut BTreeMap<Cluste
     let hears_primary = role == Role::Mirror && hears_primary(node);
     for cluster in others.into_iter().filter(|cluster| role != Role::Retired && (leads || unheard.contains(cluster))) {
         let is_fed =
-            node.observations.mirrors().get(&cluster).is_some_and(|seen| seen.connected && now < seen.heard_us + SILENT_US);
+            node.observations.mirrors().get(&cluster).is_some_and(|status| status.connected && now < status.heard_us + SILENT_US);
         let every = interval_us(role, Contact { is_closed, is_unheard: unheard.contains(&cluster), is_fed, hears_primary });
         if asked.get(&cluster).is_none_or(|last| last.is_due_again(rank, every, now)) {
             let open = Arc::new(());
@@ -109,7 +111,7 @@ fn round(node: &Arc<Node>, clusters: &Arc<Clusters>, asked: &mut BTreeMap<Cluste
     Ok(())
 }
 
-/// Tells a cluster the newest lineage, and notes its answer. A failed exchange is tried again with the next question.
+/// Sends a cluster the newest lineage, and records its answer. The next request retries a failed exchange.
 async fn exchange(node: &Node, clusters: &Clusters, cluster: ClusterId) -> Option<()> {
     let (asked, heard) = (node.host.boot_us(), node.state.read(newest_lineage).ok());
     let standing = clusters.standing(node, cluster, HandoverCall::Standing { heard }).await?;

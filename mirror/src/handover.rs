@@ -17,18 +17,19 @@ use std::time::Duration;
 const FROZEN_ROUND: Duration = Duration::from_millis(10);
 const ROUND: Duration = Duration::from_millis(100);
 const FOLLOWER_ROUND: Duration = Duration::from_millis(300);
-/// Most steps of one failover. It takes two, and again two whenever an entry of the old primary, or a floor, was still on its way.
+/// Most steps of one failover. A failover takes two steps, and two more whenever an entry of the old primary, or a floor, was still in
+/// flight.
 const STEPS_MAX: usize = 1000;
 
-/// How often a leader whose own log lacks a tail asks again while a member is down, and the pause before that.
+/// How often a leader retries reading a tail that its own log lacks while a member is down, and the pause between tries.
 const MEMBER_TRIES: usize = 60;
 const MEMBER_PAUSE: Duration = Duration::from_secs(1);
 
 /// The attempt at a switchover that the leader sees, and since when the primary is frozen for it.
 type Frozen = Option<(EpochId, LocalTime)>;
 
-/// Updates [`Frozen`] with the attempt that the state has now. Writers have been waiting since the primary committed the freeze, which was as long
-/// before this cluster first saw it as the cluster was behind.
+/// Updates [`Frozen`] with the attempt that the state has now. Writers have been waiting since the primary committed the freeze, so the
+/// start is dated back by this cluster's lag.
 fn frozen_since(before: Frozen, attempt: Option<EpochId>, behind_us: u64, now: LocalTime) -> Frozen {
     let attempt = attempt?;
     before.filter(|(known, _)| *known == attempt).or(Some((attempt, now.saturating_sub(behind_us.min(steps::FITS_US)))))
@@ -70,14 +71,14 @@ async fn round(node: &Node, clusters: &Clusters, frozen: &mut Frozen) -> Result<
     *frozen = frozen_since(*frozen, attempt, behind_us, now);
     // A heartbeat alone may have waited in a socket while this node was paused.
     let has_answered = node.observations.handover().gate.is_confirmed(header.lineage.rank(), now);
-    let seen = StepInputs {
+    let inputs = StepInputs {
         time: LogTime(node.host.wall_us()),
         hears_primary: has_answered && hears_primary(node),
         frozen_us: frozen.map_or(0, |(_, since)| now - since),
         voided: node.observations.handover().voided.values().copied().collect(),
     };
-    match node.state.read(|kv| steps::due(kv, node.config.cluster, &seen))? {
-        Some(step) => carry_out(node, step).await.map(drop),
+    match node.state.read(|kv| steps::due(kv, node.config.cluster, &inputs))? {
+        Some(step) => execute(node, step).await.map(drop),
         None => Ok(()),
     }
 }
@@ -95,7 +96,7 @@ async fn commit_news(node: &Node) -> Result<(), ProposeError> {
 
 /// Carries out a failover. Returns why it was refused, if it was.
 async fn promote(node: &Node, clusters: &Clusters, order: Failover) -> Result<Option<String>, ProposeError> {
-    // A campaign for an order that is void would take the leases of a primary that works.
+    // A campaign for an outdated order would take the leases away from a working primary.
     if node.state.read(newest_lineage)?.rank() > order.above {
         return Ok(None);
     }
@@ -111,7 +112,7 @@ async fn promote(node: &Node, clusters: &Clusters, order: Failover) -> Result<Op
             Promotion::Done => return Ok(None),
             Promotion::Refused(why) => return Ok(Some(why)),
             Promotion::Next(step) => {
-                if carry_out(node, step).await? {
+                if execute(node, step).await? {
                     let mut memory = node.observations.handover();
                     memory.gate.started();
                     memory.outbid = false;
@@ -123,7 +124,7 @@ async fn promote(node: &Node, clusters: &Clusters, order: Failover) -> Result<Op
 }
 
 /// Returns whether the step has started an epoch.
-async fn carry_out(node: &Node, step: Step) -> Result<bool, ProposeError> {
+async fn execute(node: &Node, step: Step) -> Result<bool, ProposeError> {
     match step {
         Step::Propose(proposal) => {
             tracing::info!(?proposal, "a step of a handover");
@@ -142,11 +143,15 @@ async fn carry_out(node: &Node, step: Step) -> Result<bool, ProposeError> {
 
 /// Commits this cluster's part of the loss manifest.
 async fn record(node: &Node, after: LogIndex) -> Result<(), ProposeError> {
-    // An earlier leader's rewind must not come in the middle of this.
+    // Waits for the entries of earlier leaders, so that none of their rewinds is applied during the recording.
     node.consensus.confirm_lead().await?;
     let (header, vote) = (node.state.header()?, node.consensus.progress().vote);
-    let heard =
-        node.observations.upstream().as_ref().filter(|seen| seen.epoch == header.lineage.head_id()).map(|seen| seen.committed);
+    let heard = node
+        .observations
+        .upstream()
+        .as_ref()
+        .filter(|status| status.epoch == header.lineage.head_id())
+        .map(|status| status.committed);
     let mut recorder = node.state.read(|kv| Recorder::new(kv, after, heard))?;
     loop {
         let wanted = recorder.wants();
@@ -170,7 +175,8 @@ async fn record(node: &Node, after: LogIndex) -> Result<(), ProposeError> {
     }
 }
 
-/// Entries that a fenced primary cannot read are unreadable for good. So it waits a while for a member whose log may reach further back.
+/// Reads entries of the tail. A fenced primary records unreadable entries as such for good, so it first waits a while for a member that
+/// is down, whose log may reach further back.
 async fn entries(node: &Node, wanted: (LogIndex, LogIndex)) -> Result<Vec<SharedEntry>, ProposeError> {
     for _ in 0..MEMBER_TRIES {
         let all_answer = node.consensus.other_members().iter().all(|member| member.answers == Some(true));

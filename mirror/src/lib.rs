@@ -1,5 +1,5 @@
-//! A cluster among the others. A mirror follows a primary's changelog and proposes its entries to its own cluster's Raft, where apply
-//! judges each of them. Every cluster hears of new epochs, and takes its steps when the volume changes hands.
+//! A node's tasks that talk to other clusters. A mirror follows a primary's changelog and proposes its entries to its own cluster's Raft,
+//! where apply judges each of them. Every cluster learns of new epochs, and takes its steps in a switchover or failover.
 
 mod acknowledge;
 mod clusters;

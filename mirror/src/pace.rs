@@ -1,13 +1,13 @@
-//! How fast the mirror comes closer to its primary, for views. Decides nothing.
+//! Measures how fast the mirror catches up with its primary. Only views use the result.
 
 use std::collections::VecDeque;
 
-/// The time over which the pace is measured, the shortest that says something, and the time between two marks, in microseconds.
+/// The measuring window, the shortest window that gives a result, and the time between two samples, in microseconds.
 const SPAN_US: u64 = 30_000_000;
 const SPAN_MIN_US: u64 = 3_000_000;
 const STEP_US: u64 = 1_000_000;
 
-/// How far the mirror was at a time, and how far it had to come: entries, or bytes of a snapshot.
+/// The mirror's progress and its goal at one time: entries, or bytes of a snapshot.
 #[derive(Clone, Copy, Debug)]
 struct ProgressSample {
     us: u64,
@@ -15,12 +15,12 @@ struct ProgressSample {
     goal: u64,
 }
 
-/// The marks of the last [`SPAN_US`], oldest first.
+/// The samples of the last [`SPAN_US`], oldest first.
 #[derive(Debug, Default)]
 pub struct Pace(VecDeque<ProgressSample>);
 
 impl Pace {
-    /// Records how far the mirror is at `us`. Ignores marks that come too often.
+    /// Records how far the mirror is at `us`. Ignores samples that come too often.
     pub fn mark(&mut self, us: u64, done: u64, goal: u64) {
         if self.0.back().is_some_and(|last| us < last.us + STEP_US) {
             return;
@@ -31,7 +31,7 @@ impl Pace {
         }
     }
 
-    /// The first and the last mark, and the seconds between them.
+    /// The first and the last sample, and the seconds between them.
     fn ends(&self) -> Option<(ProgressSample, ProgressSample, f64)> {
         let (first, last) = (*self.0.front()?, *self.0.back()?);
         let us = last.us - first.us;
@@ -43,7 +43,7 @@ impl Pace {
         self.ends().map(|(first, last, seconds)| last.done.saturating_sub(first.done) as f64 / seconds)
     }
 
-    /// The time until the goal is reached, which may move on meanwhile. `None` if the mirror does not come closer.
+    /// The time until the mirror reaches the goal, which may advance meanwhile. `None` if the gap is not shrinking.
     pub fn seconds_left(&self) -> Option<f64> {
         let (first, last, seconds) = self.ends()?;
         let left = |mark: ProgressSample| mark.goal.saturating_sub(mark.done) as f64;

@@ -2,8 +2,8 @@
 //! needs. The snapshot's rows travel through the mirror's own Raft log, so that every node has all of them before they take
 //! effect (law 19).
 //!
-//! On a slow line that takes hours. The rows that have arrived stay when the stream breaks, and when another node begins to lead: the
-//! next attempt asks for those after the last one.
+//! On a slow link the transfer takes hours. Rows that have arrived survive a broken stream and a change of leader: the next attempt asks
+//! only for the remaining rows.
 
 use crate::acknowledge::Acknowledgements;
 use crate::pace::Pace;
@@ -18,8 +18,8 @@ use farshore_wire::{BatchError, header};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The longest wait for a chunk before the mirror reports and looks again.
-const LOOK: Duration = Duration::from_millis(500);
+/// The longest wait for a chunk before the mirror sends a due report and checks for a stall.
+const POLL: Duration = Duration::from_millis(500);
 /// Time between two lines about the progress in the node's log, in microseconds.
 const LOG_US: u64 = 30_000_000;
 
@@ -46,7 +46,7 @@ pub enum SnapshotError {
 
 /// Fetches a snapshot from `address` and makes it the shared state of this cluster.
 pub async fn take(node: &Arc<Node>, upstream: &dyn Upstream, address: &str) -> Result<(), SnapshotError> {
-    // Until then this node may not have applied all rows that an earlier leader proposed.
+    // Until its leadership is confirmed, this node may not have applied all rows that an earlier leader proposed.
     node.consensus.confirm_lead().await?;
     let (known, after) = node.state.read(staged)?;
     let request = SnapshotRequest {
@@ -62,7 +62,7 @@ pub async fn take(node: &Arc<Node>, upstream: &dyn Upstream, address: &str) -> R
     let mut heard = node.host.boot_us();
     loop {
         acknowledgements.send_due(node)?;
-        let chunk = match node.host.timeout(LOOK, chunks.recv()).await {
+        let chunk = match node.host.timeout(POLL, chunks.recv()).await {
             Some(chunk) => chunk.ok_or(SnapshotError::Cut)?,
             None if node.host.boot_us() - heard > STREAM_STALLED.as_micros() as u64 => return Err(SnapshotError::Stalled),
             None => continue,
@@ -86,7 +86,7 @@ pub async fn take(node: &Arc<Node>, upstream: &dyn Upstream, address: &str) -> R
     }
 }
 
-/// Prepares this cluster for the announced snapshot, unless it has rows of it already: `known`.
+/// Prepares this cluster for the announced snapshot, unless that snapshot is `known`, whose rows are partly staged already.
 async fn begin(node: &Node, chunk: &SnapshotChunk, known: [u8; 16]) -> Result<Announced, SnapshotError> {
     let announced: Announced = postcard::from_bytes(&chunk.meta).map_err(|_| SnapshotError::Malformed)?;
     let bytes = chunk.total_bytes;

@@ -26,8 +26,8 @@ use tokio::sync::mpsc;
 
 /// The most proposals in flight. At the limit the tail waits for the oldest.
 const IN_FLIGHT: usize = 512;
-/// The longest wait for a frame before the tail looks at its proposals and acknowledges.
-const LOOK: Duration = Duration::from_millis(100);
+/// The longest wait for a frame before the tail checks its proposals and acknowledges.
+const POLL: Duration = Duration::from_millis(100);
 /// A mirror is far behind when it lacks an entry of this age, in milliseconds. Views then say how it catches up.
 const FAR_BEHIND_MS: u64 = 10_000;
 /// The pause between attempts to find the primary: the first one, and the upper bound.
@@ -77,7 +77,7 @@ pub async fn run(node: Weak<Node>, clusters: Arc<Clusters>) {
             let mut known = primary;
             while let Some(now) = source(&node).filter(|now| known.is_none() || *now == known) {
                 known = now;
-                node.host.sleep(LOOK).await;
+                node.host.sleep(POLL).await;
             }
         };
         tokio::select! {
@@ -96,7 +96,7 @@ struct Search {
     pause: Duration,
 }
 
-/// Follows one node for as long as that goes, and pauses afterwards.
+/// Follows one node of the primary until the stream ends, and then pauses.
 async fn attempt(node: &Arc<Node>, clusters: &Clusters, primary: Option<ClusterId>, search: &mut Search) {
     node.begin(Part::Tailer).await;
     let asked =
@@ -136,7 +136,7 @@ async fn attempt(node: &Arc<Node>, clusters: &Clusters, primary: Option<ClusterI
 }
 
 /// `None` unless this node has to follow now; else the primary's cluster, if it is known. A mirror with entries that the primary lacks
-/// first records them and rewinds. If it cannot rewind so far, it goes on, to take a snapshot.
+/// first records them and rewinds. A mirror that cannot rewind so far connects anyway, to take a snapshot.
 fn source(node: &Node) -> Option<Option<ClusterId>> {
     if !node.consensus.is_leader() || node.observations.handover().promotion.is_some() {
         return None;
@@ -190,10 +190,10 @@ async fn follow(node: &Arc<Node>, upstream: &dyn Upstream, address: &str) -> Res
     let mut heard = node.host.boot_us();
     loop {
         node.begin(Part::Tailer).await;
-        match node.host.timeout(LOOK, input.recv()).await {
+        match node.host.timeout(POLL, input.recv()).await {
             Some(Some(frame)) => {
                 take_frame(node, &mut stream, address, frame).await?;
-                // Only now: what this cluster's own disks take is no silence of the primary.
+                // Set after the frame is handled: time spent on this cluster's own disks does not count as silence of the primary.
                 heard = node.host.boot_us();
                 node.alive(Part::Tailer);
             }
@@ -280,7 +280,7 @@ async fn take_beat(node: &Arc<Node>, stream: &mut Stream, address: &str, beat: v
         node.consensus.propose(&Proposal::Follow { lineage: lineage.clone() }).await?;
         stream.followed = lineage;
     }
-    // This cluster knows a newer history, or this is another one than the stream began with. Digests of two histories are not compared.
+    // Ends the stream if this cluster knows a newer history, or has forked from the primary's. Digests of two histories are not compared.
     let (newest, fork) = node.state.read(|kv| Ok((farshore_primary::newest_lineage(kv)?, handover::fork(kv)?)))?;
     if newest != stream.followed || fork.is_some() {
         return Err(Ended::Closed);
@@ -355,7 +355,7 @@ fn compare_digest(node: &Node, beat: &v1::Beat) -> Result<(), Ended> {
     })?;
     let is_equal = ours.zip(theirs).map(|(ours, theirs)| ours == theirs);
     is_equal.inspect(|is_equal| node.compared_digest(index, *is_equal));
-    // On a full line the next heartbeat may take long, which is not this part's fault.
+    // On a saturated link the next heartbeat may take long, which is not this part's fault.
     node.observations.heartbeats.rest(Part::Digest);
     if is_equal == Some(false) { Err(Ended::Diverged(index)) } else { Ok(()) }
 }

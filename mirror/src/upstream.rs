@@ -19,8 +19,8 @@ use tonic::{Response, Status, Streaming};
 
 /// The most frames in a stream's queue. When it is full, the primary waits.
 const FRAMES: usize = 8;
-/// The longest wait for a connection and its stream to open. On a full line each packet may wait for seconds, and a node that is gone is
-/// noticed sooner.
+/// The longest wait for a connection and its stream to open. On a saturated link each packet may wait for seconds. A dead node is
+/// detected before this timeout.
 const OPEN: Duration = Duration::from_secs(60);
 
 /// A node of the primary did not open a stream.
@@ -50,7 +50,8 @@ pub struct GrpcUpstream {
     identity: Identity,
     volume: String,
     state: State,
-    /// The connections whose last call was answered, by address. After a silence TCP would repeat lost packets ever more rarely.
+    /// The connections whose last call was answered, by address. Other connections are dropped, because TCP's retransmission backoff
+    /// would delay their next call.
     idle: Mutex<BTreeMap<String, AdminClient>>,
 }
 
@@ -83,7 +84,7 @@ impl Upstream for GrpcUpstream {
     fn ask<'a>(&'a self, address: &'a str, call: &'a AdminCall) -> AnswerFuture<'a> {
         let idle = || self.idle.lock().unwrap_or_else(PoisonError::into_inner);
         let client = idle().remove(address).unwrap_or_else(|| AdminClient::new(self.identity.clone(), &self.volume, OPEN));
-        // A cluster that is left of an earlier volume with this name must fence nobody (law 19).
+        // Sends the group id, so that a leftover cluster of an earlier volume with this name fences nobody (law 19).
         let client = client.of_group(self.state.read(local::known_volume).ok().flatten().map_or(0, |volume| volume.group.0));
         Box::pin(async move {
             let answer = match client.call(address, call).await {

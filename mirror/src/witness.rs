@@ -17,24 +17,24 @@ use serde::{Deserialize, Serialize};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// Clocks may differ in speed by an eighth.
+/// How long a candidate waits for old leases to expire. Allows for clock rates that differ by an eighth.
 const RUN_OUT: Duration = Duration::from_micros(LEASE_US + LEASE_US / 8);
-/// Microseconds between two renewals, or two looks of a mirror. Google allows one write of an object in a second.
+/// Microseconds between two renewals, or two checks by a mirror. Google allows one write of an object in a second.
 const RENEW_US: u64 = 2_000_000;
 const _: () = assert!(RENEW_US + (ANSWER.as_micros() as u64) < LEASE_US, "a voter that hangs ends no lease");
-/// The same while the primary has no lease.
+/// Replaces [`RENEW_US`] while the primary has no lease.
 const RETRY_US: u64 = 500_000;
 const ROUND: Duration = Duration::from_millis(100);
-/// How often a swap is tried that somebody else's comes before.
+/// Most attempts at a compare-and-swap that loses to other writers.
 const SWAPS_MAX: usize = 4;
 /// Format of the witness object.
 const FORMAT: u32 = 1;
 
 /// The witness object. The program provides it, since this crate does not depend on buckets. Errors are sentences for an operator.
 pub trait Witness: std::fmt::Debug + Send + Sync {
-    /// Its bytes; `None` if it does not exist.
+    /// Returns the object's bytes; `None` if it does not exist.
     fn read(&self) -> BoxFuture<'_, Result<Option<Vec<u8>>, String>>;
-    /// Replaces it atomically if it is still `old`. Returns whether it did.
+    /// Replaces the object atomically if its bytes are still `old`. Returns whether it was replaced.
     fn swap(&self, old: Option<Vec<u8>>, new: Vec<u8>) -> BoxFuture<'_, Result<bool, String>>;
 }
 
@@ -49,7 +49,7 @@ pub struct WitnessConfig {
 struct Record {
     farshore_witness: u32,
     promised: Ballot,
-    /// Each swap raises it, so a mirror sees that the primary lives.
+    /// Each swap increments this counter, so a mirror can see that the primary is alive.
     counter: u64,
 }
 
@@ -108,7 +108,7 @@ pub(crate) async fn campaign(node: &Node, clusters: &Clusters, known: u32) -> Re
     let Some(witness) = &clusters.config.witness else { return Ok(known.saturating_add(1)) };
     let majority = voters(node, clusters).1;
     let too_few = |count| Err(format!("it needs the votes of {majority} of the clusters and the witness, and gets {count}"));
-    // A bid that cannot win would still cost the primary the leases of those who hear it.
+    // A bid that cannot win would still cost the primary the leases of the voters that receive the bid.
     let before = promises(node, clusters, witness, None).await;
     if before.len() < majority {
         return too_few(before.len());
@@ -126,7 +126,7 @@ pub(crate) async fn campaign(node: &Node, clusters: &Clusters, known: u32) -> Re
 /// The task's state between rounds.
 #[derive(Default)]
 struct Watch {
-    /// When the next round is due, unless the cluster has another role or count of failovers before.
+    /// When the next round is due, unless the cluster's role or count of failovers changes first.
     due: Option<(LocalTime, Role, u32)>,
     /// The witness's counter, and since when this node has seen it.
     counter: Option<(u64, LocalTime)>,
@@ -160,23 +160,23 @@ struct Candidacy {
 /// A cluster's step if the voters say that no primary renews its leases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum IfVacant {
-    /// The cluster does not even ask them.
+    /// The cluster does not ask the voters.
     Nothing,
     /// The cluster only says that it would take over.
-    Tell,
+    Notify,
     TakeOver,
 }
 
 fn if_vacant(own: Candidacy, automatic: AutomaticFailover) -> IfVacant {
-    // A primary is a candidate too: its switchover's target may be lost. One that was outbid still gives itself leases, so it takes
-    // over only if a majority without it is idle. Otherwise it could outbid a winner that is still waiting out the old leases.
+    // A primary is a candidate too: its switchover's target may be lost. An outbid primary still gives itself leases, so it takes over
+    // only if a majority without it is idle. Otherwise it could outbid a winner that is still waiting out the old leases.
     let is_candidate = own.is_closed || own.role == Role::Frozen || own.is_unheard;
     if !is_candidate || own.is_promoted {
         return IfVacant::Nothing;
     }
     match automatic {
         AutomaticFailover::Off => IfVacant::Nothing,
-        AutomaticFailover::DryRun => IfVacant::Tell,
+        AutomaticFailover::DryRun => IfVacant::Notify,
         AutomaticFailover::On => IfVacant::TakeOver,
     }
 }
@@ -208,7 +208,7 @@ async fn round(node: &Node, clusters: &Clusters, witness: &WitnessConfig, watch:
     Ok(())
 }
 
-/// Asks all voters for a lease, and opens the gate as soon as a majority has given one. Returns a notice if any has not.
+/// Asks all voters for a lease, and opens the gate as soon as a majority has given one. Returns a notice if any voter gave none.
 async fn renew(node: &Node, clusters: &Clusters, witness: &WitnessConfig, failovers: u32) -> Result<Option<String>, Stopped> {
     let (asked, (voters, majority)) = (node.host.boot_us(), voters(node, clusters));
     let volume = node.state.read(farshore_meta::volume)?;
@@ -276,7 +276,7 @@ mod tests {
         ] {
             for (automatic, plan) in [
                 (AutomaticFailover::Off, IfVacant::Nothing),
-                (AutomaticFailover::DryRun, IfVacant::Tell),
+                (AutomaticFailover::DryRun, IfVacant::Notify),
                 (AutomaticFailover::On, IfVacant::TakeOver),
             ] {
                 assert_eq!(if_vacant(own, automatic), if is_candidate { plan } else { IfVacant::Nothing }, "{own:?}");

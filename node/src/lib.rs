@@ -23,7 +23,7 @@ use std::time::{Duration, Instant};
 
 /// Interval at which the process checks whether its node has failed.
 const WATCH: Duration = Duration::from_millis(100);
-/// Interval at which it updates its metrics.
+/// Interval at which the process updates its metrics.
 const MEASURE: Duration = Duration::from_secs(1);
 
 /// How long open streams may take to end after a shutdown request; then the process exits anyway.
@@ -34,7 +34,7 @@ const CLOSE: Duration = Duration::from_secs(3);
 pub struct RunConfig {
     pub node: NodeConfig,
     pub listen: SocketAddr,
-    /// Its certificate must be that of a node.
+    /// Must hold a node certificate.
     pub tls: TlsIdentity,
     /// A digest of the settings, by which operators see whether the node has read the present ones.
     pub settings: String,
@@ -46,7 +46,7 @@ pub struct RunConfig {
     pub companion: Option<BackgroundTask>,
 }
 
-/// A task that runs as long as the node, for work on buckets, which no crate here can reach.
+/// A task that runs as long as the node, for work on buckets: this crate and its dependencies have no bucket access.
 pub type BackgroundTask = Arc<dyn Fn(Arc<Node>) -> BoxFuture<'static, ()> + Send + Sync>;
 
 /// The node did not start, or stopped by itself.
@@ -131,7 +131,7 @@ async fn serve(config: RunConfig, shutdown: BoxFuture<'static, ()>) -> Result<()
         let (mut expires, mut measured) = (0, None);
         loop {
             if measured.is_none_or(|at: Instant| at.elapsed() >= MEASURE) {
-                node.tell_metrics(&directory);
+                node.update_metrics(&directory);
                 measured = Some(Instant::now());
             }
             if std::mem::replace(&mut expires, tls.expires()) != expires {

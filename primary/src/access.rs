@@ -10,7 +10,7 @@ use farshore_wire::token;
 /// A caller whose rights are known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Principal {
-    /// `None`: its certificate gives the rights.
+    /// `None` if the caller's certificate grants the rights.
     pub token: Option<TokenId>,
     pub grant: Grant,
 }
@@ -38,7 +38,7 @@ pub fn authenticate(
     }))
 }
 
-/// Why a token that was valid is not any more; `None` if it is.
+/// Why a token is no longer valid; `None` if it still is.
 pub fn lapse(kv: &dyn KvRead, id: TokenId, now: LogTime) -> Result<Option<String>, StorageError> {
     Ok(valid(id, farshore_meta::token(kv, id)?, now).err())
 }
@@ -55,10 +55,10 @@ fn valid(id: TokenId, known: Option<Token>, now: LogTime) -> Result<Token, Strin
 /// Why a caller may not make an operator's call; `None` if it may.
 pub fn objection(principal: Result<Principal, String>, call: &AdminCall) -> Option<String> {
     match (principal, call) {
-        // Clients find the leader by it, and a node that is behind may not have their token yet.
+        // Clients use this call to find the leader, and a node that is behind may not have their token yet.
         (_, AdminCall::Health) => None,
         (Err(why), _) => Some(why),
-        // Every welcome has the same record.
+        // Every client gets this record in its welcome anyway.
         (Ok(_), AdminCall::Volume) => None,
         (Ok(principal), _) if principal.grant.is_operator => None,
         (Ok(_), _) => Some("this is for operators: use an operator's token file, or a token made with --operator".to_owned()),

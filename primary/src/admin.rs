@@ -77,7 +77,7 @@ impl From<MemberError> for Failure {
     fn from(error: MemberError) -> Self {
         match error {
             MemberError::NotLeader { leader } => Failure::NotLeader(leader),
-            error @ (MemberError::Behind { .. } | MemberError::NotSeen { .. } | MemberError::Unsettled(_)) => {
+            error @ (MemberError::Behind { .. } | MemberError::NotSeen { .. } | MemberError::Indeterminate(_)) => {
                 Failure::NotYet(error.to_string())
             }
             error => Failure::Message(error.to_string()),
@@ -111,7 +111,7 @@ pub struct Admin {
 impl Admin {
     /// Answers one call.
     pub async fn answer(&self, call: AdminCall) -> AdminAnswer {
-        // Their commands repeat these calls by themselves, also at the next leader.
+        // The command line retries these calls by itself, also at the next leader.
         let is_repeated = matches!(
             call,
             AdminCall::Handover { .. }
@@ -121,7 +121,7 @@ impl Admin {
                 | AdminCall::TopologyApplied { .. }
         );
         let event = crate::audit::of_call(&call);
-        match self.carry_out(call).await {
+        match self.execute(call).await {
             Ok(answer) => {
                 event.filter(|_| answer != AdminAnswer::Count { count: 0 }).into_iter().for_each(|event| self.remember(event));
                 answer
@@ -141,7 +141,7 @@ impl Admin {
         calls.push_back(CallView { time_us: self.host.wall_us(), action, detail });
     }
 
-    async fn carry_out(&self, call: AdminCall) -> Result<AdminAnswer, Failure> {
+    async fn execute(&self, call: AdminCall) -> Result<AdminAnswer, Failure> {
         match call {
             AdminCall::Health => Ok(AdminAnswer::Health(self.health().await?)),
             AdminCall::Initialize { members } => {
@@ -294,7 +294,7 @@ impl Admin {
             wall_us: self.host.wall_us(),
             parts: self.observations.heartbeats.of_node(&*self.log, self.host.boot_us()),
             usage: self.observations.usage().as_ref().map(|(_, usage)| usage.clone()),
-            // The listener knows the rest.
+            // The gRPC service fills in the remaining fields.
             ..Health::default()
         })
     }

@@ -1,5 +1,5 @@
-//! Lower bounds for the ages of entries, on this node's boot clock. The time in an entry is of a leader's wall clock. If that was
-//! ahead for a moment, the time is in the future, and would hide for as long how old the entry is.
+//! Lower bounds for the ages of entries, on this node's boot clock. An entry's timestamp comes from a leader's wall clock. If that clock
+//! was ahead, the timestamp lies in the future and makes the entry look younger than it is.
 
 use farshore_types::{LocalTime, LogIndex};
 use std::collections::VecDeque;
@@ -17,9 +17,9 @@ pub struct EntryAges {
 }
 
 impl EntryAges {
-    /// Notes the last applied entry. Each computation of figures does so, which is twice a second while a mirror is fed.
-    pub fn note(&mut self, last: LogIndex, now: LocalTime) {
-        // After a rewind, these indices are of other entries.
+    /// Records the last applied entry. Called whenever figures are computed, which is twice a second while a mirror is fed.
+    pub fn record(&mut self, last: LogIndex, now: LocalTime) {
+        // After a rewind, the higher indices name other entries.
         while self.samples.back().is_some_and(|(index, _)| *index > last) {
             self.samples.pop_back();
         }
@@ -49,14 +49,14 @@ mod tests {
     fn an_entry_is_as_old_as_the_first_sample_that_has_it() {
         let mut ages = EntryAges::default();
         assert_eq!(ages.at_least(LogIndex(1), 9 * SECOND), 0, "nothing is known");
-        ages.note(LogIndex(5), 10 * SECOND);
-        ages.note(LogIndex(7), 10 * SECOND + 1);
+        ages.record(LogIndex(5), 10 * SECOND);
+        ages.record(LogIndex(7), 10 * SECOND + 1);
         let at_40 = |ages: &EntryAges, index| ages.at_least(LogIndex(index), 40 * SECOND) / SECOND;
         assert_eq!([3, 5, 6].map(|index| at_40(&ages, index)), [30, 30, 0]);
-        ages.note(LogIndex(7), 12 * SECOND);
-        ages.note(LogIndex(7), 39 * SECOND);
+        ages.record(LogIndex(7), 12 * SECOND);
+        ages.record(LogIndex(7), 39 * SECOND);
         assert_eq!([5, 6, 7, 8].map(|index| at_40(&ages, index)), [30, 28, 28, 0]);
-        ages.note(LogIndex(6), 35 * SECOND);
+        ages.record(LogIndex(6), 35 * SECOND);
         assert_eq!([5, 6, 7].map(|index| at_40(&ages, index)), [30, 5, 0], "a rewind took the last entries back");
     }
 
@@ -64,7 +64,7 @@ mod tests {
     fn law_27_samples_are_bounded_and_an_older_entry_is_as_old_as_the_first() {
         let mut ages = EntryAges::default();
         let last = 2 * SAMPLES_MAX as u64;
-        (1..=last).for_each(|at| ages.note(LogIndex(at), at * SECOND));
+        (1..=last).for_each(|at| ages.record(LogIndex(at), at * SECOND));
         assert_eq!(ages.samples.len(), SAMPLES_MAX);
         assert_eq!(ages.at_least(LogIndex(1), last * SECOND), (SAMPLES_MAX as u64 - 1) * SECOND);
     }

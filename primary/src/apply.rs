@@ -77,11 +77,11 @@ pub fn apply(
             Ok(Effect::refused(why, header.index))
         }
         Proposal::Follow { lineage } => {
-            hear(kv, &lineage)?;
+            follow_lineage(kv, &lineage)?;
             Ok(Effect::accepted())
         }
         Proposal::Home { volume } => {
-            note_volume(kv, own, &volume)?;
+            init_home_region(kv, own, &volume)?;
             Ok(Effect::accepted())
         }
         Proposal::Local(op) => {
@@ -180,8 +180,8 @@ fn apply_entry(
     let mut ledgers = RegionLedgers::default();
     let mut applied = farshore_meta::apply_shared_with(kv, &stamped, &mut ledgers)?;
     local::set_position(kv, index, Position { raft: at, time: entry.time, chain })?;
-    local::note_digest(kv, index)?;
-    note_control(kv, own, entry)?;
+    local::store_digest(kv, index)?;
+    apply_control_locally(kv, own, entry)?;
     syncer::apply_changes(&mut LocalTxn::new(kv), &applied.changes, index)?;
     let ledger = ledgers.outcome.map(|outcome| Box::new(local_answer(outcome)));
     let response = Response::Shared { index, outcomes: std::mem::take(&mut applied.outcomes), ledger };
@@ -189,11 +189,13 @@ fn apply_entry(
 }
 
 /// Updates this cluster's local rows after a control entry.
-fn note_control(kv: &mut dyn KvWrite, own: ApplyContext, entry: &SharedEntry) -> Result<(), StorageError> {
+fn apply_control_locally(kv: &mut dyn KvWrite, own: ApplyContext, entry: &SharedEntry) -> Result<(), StorageError> {
     match &entry.body {
-        SharedBody::Control(Control::Start { .. }) => farshore_meta::header(kv).and_then(|header| hear(kv, &header.lineage)),
-        SharedBody::Control(Control::Format(volume)) => note_volume(kv, own, volume),
-        // An operator took this cluster for destroyed.
+        SharedBody::Control(Control::Start { .. }) => {
+            farshore_meta::header(kv).and_then(|header| follow_lineage(kv, &header.lineage))
+        }
+        SharedBody::Control(Control::Format(volume)) => init_home_region(kv, own, volume),
+        // An operator has removed this cluster as destroyed.
         SharedBody::Control(Control::Region(_)) if farshore_meta::volume(kv)?.is_some_and(|it| it.is_retired(own.cluster)) => {
             local::set_retired(kv)
         }
@@ -202,7 +204,7 @@ fn note_control(kv: &mut dyn KvWrite, own: ApplyContext, entry: &SharedEntry) ->
 }
 
 /// Starts the ledger of this cluster's own region as soon as the cluster knows the volume (law 15).
-fn note_volume(kv: &mut dyn KvWrite, own: ApplyContext, volume: &VolumeRecord) -> Result<(), StorageError> {
+fn init_home_region(kv: &mut dyn KvWrite, own: ApplyContext, volume: &VolumeRecord) -> Result<(), StorageError> {
     let Some(region) = volume.region_of(own.cluster) else { return Ok(()) };
     let (cluster, block_size) = (Some(own.cluster), volume.block_size);
     let home = Home { cluster, region: region.id, incarnation: region.incarnation, block_size };
@@ -211,7 +213,7 @@ fn note_volume(kv: &mut dyn KvWrite, own: ApplyContext, volume: &VolumeRecord) -
 }
 
 /// Follows a lineage, unless a newer one is followed already. Counts epoch numbers in local rows, which no rewind changes (law 7).
-fn hear(kv: &mut dyn KvWrite, lineage: &Lineage) -> Result<(), StorageError> {
+fn follow_lineage(kv: &mut dyn KvWrite, lineage: &Lineage) -> Result<(), StorageError> {
     if lineage.rank() > local::followed(kv)?.rank() {
         local::set_followed(kv, lineage)?;
     }
@@ -231,7 +233,7 @@ fn apply_rewind(kv: &mut dyn KvWrite, to: LogIndex, lineage: &Lineage) -> Result
         Err(farshore_meta::RewindError::Storage(error)) => return Err(error.into()),
         Err(_) => return Ok(Effect::refused(Refusal::CannotRewind, before.index)),
     };
-    hear(kv, lineage)?;
+    follow_lineage(kv, lineage)?;
     local::forget_positions(kv, to.next(), before.index.next(), usize::MAX)?;
     let after = farshore_meta::header(kv)?;
     syncer::apply_changes(&mut LocalTxn::new(kv), &changes, to)?;
@@ -257,14 +259,14 @@ fn apply_reset(
     let Some(announced) = reset::commit(kv, snapshot)? else {
         return Ok(Effect::refused(Refusal::Fork, before.index));
     };
-    hear(kv, &announced.lineage)?;
+    follow_lineage(kv, &announced.lineage)?;
     local::forget_digests(kv)?;
     local::forget_positions(kv, LogIndex(0), before.index.next(), usize::MAX)?;
     let home = syncer::home(kv)?;
     if let Some(volume) = farshore_meta::volume(kv)? {
-        note_volume(kv, own, &volume)?;
+        init_home_region(kv, own, &volume)?;
     }
-    // If the region's bucket was replaced in the entries that the snapshot skips, the ledger is about another one (law 12).
+    // If the region's bucket was replaced in the entries that the snapshot skips, the ledger describes the old bucket (law 12).
     let is_same_bucket = home == syncer::home(kv)?;
     let old = old.filter(|_| before.index > LogIndex(0) && is_same_bucket);
     syncer::after_reset(&mut LocalTxn::new(kv), old, announced.index)?;

@@ -1,6 +1,6 @@
 //! Opens a node's directory: checks which node owns it and which of its files can be trusted, and rebuilds the state if needed.
 //!
-//! LMDB runs without fsync. So its file is trusted only in the same boot of the same machine, and only if the log holds the
+//! LMDB runs without fsync, so the node trusts the state's file only in the same boot of the same machine, and only if the log holds the
 //! state's last applied entry. Otherwise the node starts from a checkpoint and replays the log (law 24).
 
 use crate::local;
@@ -67,7 +67,7 @@ pub struct Identity {
 
 impl Identity {
     /// Whether both name the same node, apart from its id.
-    fn is_same_place(&self, other: &Identity) -> bool {
+    fn is_same_node(&self, other: &Identity) -> bool {
         (&self.volume, self.cluster, &self.name) == (&other.volume, other.cluster, &other.name)
     }
 }
@@ -110,7 +110,7 @@ pub fn open(directory: &Path, identity: &Identity, drawn: bool, alone: bool) -> 
     if trusted && state.exists() {
         create_dir(&state)?;
         let store = Lmdb::open(&state)?;
-        if stands_in_log(&store, &log)? {
+        if matches_log(&store, &log)? {
             let applied = local::applied(&*store.read()?)?.log_id.map(|id| id.index);
             checkpoints.prove_above(applied).map_err(|error| io_of(directory, error))?;
             return Ok(OnDisk { node, store, log: Arc::new(log), checkpoints: Arc::new(checkpoints) });
@@ -155,8 +155,8 @@ impl LogDirectory {
 
     /// Opens the log. The flag says whether everything in it could be trusted.
     fn open(&self) -> Result<(DiskLog, bool), BootError> {
-        let found = DiskLog::look(&self.path, &self.disk)?;
-        let given_up = self.give_up_what_is_lost(&found)?;
+        let found = DiskLog::inspect(&self.path, &self.disk)?;
+        let given_up = self.reset_if_lost(&found)?;
         let (log, recovered) = DiskLog::open(&self.path, self.group, self.disk.clone())?;
         if let Some(torn) = &recovered.torn {
             tracing::info!(?torn, "the log ended in an incomplete batch, which was never acknowledged");
@@ -168,7 +168,7 @@ impl LogDirectory {
         // Entries after the last successful flush cannot be trusted, even if they can be read.
         let failure = recovered.failure.as_ref().map(|failure| format!("an earlier flush had failed: {}", failure.cause));
         let Some(why) = damage.or(failure) else { return Ok((log, !given_up)) };
-        self.must_have_peers(&why)?;
+        self.require_peers(&why)?;
         tracing::error!(%why, "the rest of the log is discarded and fetched from the other nodes");
         if !matches!(VotingState::load(&log)?, VotingState::Lost { .. }) {
             VotingState::healing(why).store(&log)?;
@@ -177,16 +177,16 @@ impl LogDirectory {
         Ok((log, false))
     }
 
-    fn must_have_peers(&self, why: &str) -> Result<(), BootError> {
+    fn require_peers(&self, why: &str) -> Result<(), BootError> {
         if self.alone { Err(BootError::Damaged(why.to_owned())) } else { Ok(()) }
     }
 
     /// Starts an empty log if small files are damaged or all segments are gone. Returns whether anything was lost; a new
     /// directory has lost nothing.
-    fn give_up_what_is_lost(&self, found: &LogContents) -> Result<bool, BootError> {
+    fn reset_if_lost(&self, found: &LogContents) -> Result<bool, BootError> {
         if let Some(path) = found.damaged.first() {
             let why = format!("both copies in {} were damaged", path.display());
-            self.must_have_peers(&why)?;
+            self.require_peers(&why)?;
             let vote_is_kept = found.vote.is_some() && found.voting_state.is_some();
             let voting_state = if vote_is_kept { VotingState::healing(why) } else { VotingState::lost(why) };
             self.give_up(&self.of(found, voting_state))?;
@@ -203,7 +203,7 @@ impl LogDirectory {
             return Ok(false);
         }
         let why = format!("the log in {} was gone", self.path.display());
-        self.must_have_peers(&why)?;
+        self.require_peers(&why)?;
         let voting_state = if found.vote.is_some() { VotingState::healing(why) } else { VotingState::lost(why) };
         self.give_up(&voting_state)?;
         Ok(true)
@@ -226,8 +226,8 @@ impl LogDirectory {
 
     /// Replaces the log by an empty one, and keeps the vote.
     fn begin_anew(&self, why: &str) -> Result<DiskLog, BootError> {
-        self.must_have_peers(why)?;
-        let found = DiskLog::look(&self.path, &self.disk)?;
+        self.require_peers(why)?;
+        let found = DiskLog::inspect(&self.path, &self.disk)?;
         let voting_state = if found.vote.is_some() { VotingState::healing(why) } else { VotingState::lost(why) };
         self.give_up(&self.of(&found, voting_state))?;
         Ok(DiskLog::open(&self.path, self.group, self.disk.clone())?.0)
@@ -258,7 +258,7 @@ fn claim(directory: &Path, identity: &Identity) -> Result<NodeId, BootError> {
         Ok(bytes) => {
             let theirs: Identity =
                 serde_json::from_slice(&bytes).map_err(|error| BootError::Identity { path: path.clone(), error })?;
-            if !theirs.is_same_place(identity) {
+            if !theirs.is_same_node(identity) {
                 return Err(BootError::OtherNode { path, theirs: theirs.to_string(), ours: identity.to_string() });
             }
             Ok(theirs.node)
@@ -293,7 +293,7 @@ fn mount_of(directory: &Path) -> io::Result<u64> {
 }
 
 /// Whether the log holds the state's last applied entry at its index.
-fn stands_in_log(store: &Lmdb, log: &DiskLog) -> Result<bool, BootError> {
+fn matches_log(store: &Lmdb, log: &DiskLog) -> Result<bool, BootError> {
     let applied = local::applied(&*store.read()?)?;
     let Some(at) = applied.log_id else { return Ok(log.last().0 == 0 || first_of(log)?.is_some_and(|first| first <= 1)) };
     let index = stored(at.index);

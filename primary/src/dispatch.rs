@@ -7,9 +7,9 @@ mod tests;
 use crate::host::SharedHost;
 use crate::ingress::ClientRegistry;
 use crate::ledgers::{self, Ledgers};
-use crate::node::{Foundation, Node};
+use crate::node::{Node, NodeDeps};
 use crate::raft::types::LocalAnswer;
-use crate::scheduler::{LEASE, Offer, Scheduler, WorkerTally, task_id};
+use crate::scheduler::{LEASE, Scheduler, WorkerOffer, WorkerTally, task_id};
 use crate::state::{State, Stopped};
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_syncer::{Class, DeletionWindow, Lease, LocalOp, Reason, TaskKind};
@@ -22,7 +22,7 @@ use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
 /// Longest pause between two searches for work.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL: Duration = Duration::from_millis(100);
 
 /// A region's totals of copies and fallback reads since this node started, whether it led or not.
 #[derive(Clone, Copy, Debug, Default)]
@@ -36,7 +36,7 @@ struct Totals {
 #[derive(Default)]
 pub(crate) struct Inner {
     /// The offers of the connected clients. A client sends its offer only once, and a scheduler may open later.
-    offers: BTreeMap<SessionId, Offer>,
+    offers: BTreeMap<SessionId, WorkerOffer>,
     schedulers: BTreeMap<RegionId, Scheduler>,
     totals: BTreeMap<RegionId, Totals>,
 }
@@ -51,8 +51,8 @@ pub struct Dispatch {
 }
 
 impl Dispatch {
-    pub(crate) fn new(of: &Foundation, ledgers: Arc<Ledgers>) -> Self {
-        let (state, host, registry) = (of.state.clone(), of.host.clone(), of.registry.clone());
+    pub(crate) fn new(deps: &NodeDeps, ledgers: Arc<Ledgers>) -> Self {
+        let (state, host, registry) = (deps.state.clone(), deps.host.clone(), deps.registry.clone());
         Dispatch { memory: Mutex::default(), ledgers, state, host, registry }
     }
 
@@ -66,7 +66,7 @@ impl Dispatch {
     }
 
     /// Records what a client offers.
-    pub fn offer(&self, worker: SessionId, offer: Offer) {
+    pub fn offer(&self, worker: SessionId, offer: WorkerOffer) {
         let mut inner = self.inner();
         inner.schedulers.values_mut().for_each(|scheduler| scheduler.offer(worker, &offer));
         inner.offers.insert(worker, offer);
@@ -97,14 +97,14 @@ impl Dispatch {
         blocks.iter().for_each(|block| scheduler.dispatcher.prioritise(key_of(block)));
     }
 
-    /// Notes that blocks from the index `lowest` on became owed in a region.
+    /// Records that blocks from the index `lowest` on became owed in a region.
     pub fn owed_again(&self, region: RegionId, lowest: LogIndex) {
         if let Some(scheduler) = self.inner().schedulers.get_mut(&region) {
             scheduler.dispatcher.owed_again(lowest);
         }
     }
 
-    /// Notes that the state went back: blocks that the schedulers have passed already may be owed again.
+    /// Restarts the schedulers' scans after a rewind: blocks that the schedulers have passed already may be owed again.
     pub fn rewound(&self) {
         self.inner().schedulers.values_mut().for_each(|scheduler| scheduler.dispatcher.owed_again(LogIndex(0)));
     }
@@ -190,7 +190,7 @@ pub async fn run(node: Weak<Node>) {
         let (host, registry) = (strong.host.clone(), strong.registry.clone());
         drop(strong);
         // New work wakes this loop. The timeout finds tasks whose backoff or lease has ended.
-        host.timeout(LOOK, registry.work.notified()).await;
+        host.timeout(POLL, registry.work.notified()).await;
     }
 }
 
@@ -272,7 +272,7 @@ impl Dispatch {
         self.registry.work.notify_one();
     }
 
-    /// Records how long these copied blocks were owed. Those of the history were old to begin with.
+    /// Records how long these copied blocks were owed. Skips blocks of the history, which were old from the start.
     fn record_ages(&self, kv: &dyn KvRead, region: RegionId, blocks: &[BlockKey]) -> Result<(), StorageError> {
         let (volume, now) = (farshore_meta::volume(kv)?, self.host.wall_us());
         let Some(record) = volume.as_ref().and_then(|volume| volume.region_by_id(region)) else { return Ok(()) };

@@ -2,13 +2,13 @@
 
 use crate::host::OsHost;
 use crate::ingress::ClientRegistry;
-use crate::node::{Foundation, Node, NodeConfig};
+use crate::node::{Node, NodeConfig, NodeDeps};
 use crate::proposal::Proposal;
 use crate::raft::log::RaftLog;
 use crate::raft::snapshot::{Checkpoints, SnapshotBody};
 use crate::raft::types::{LeaderId, Response, Vote};
 use crate::raft::{
-    Consensus, Member, MemoryLog, PeerCall, PeerError, PeerFuture, PeerTransport, Pending, Progress, ProposeError, Step,
+    Consensus, Member, MembershipStep, MemoryLog, PeerCall, PeerError, PeerFuture, PeerTransport, Pending, Progress, ProposeError,
 };
 use crate::state::State;
 use crate::store::SharedStore;
@@ -45,7 +45,7 @@ pub struct FakeConsensus {
     pub leads: AtomicBool,
     pub members: Mutex<Vec<MemberView>>,
     /// The changes of the members that were carried out.
-    pub steps: Mutex<Vec<Step>>,
+    pub steps: Mutex<Vec<MembershipStep>>,
 }
 
 /// A member that votes.
@@ -109,7 +109,7 @@ pub fn node_on(cluster: u8, log: Arc<dyn RaftLog>) -> (Node, Arc<FakeConsensus>)
     });
     let host = Arc::new(OsHost);
     let registry = Arc::new(ClientRegistry::new(host.clone()));
-    let of = Foundation {
+    let of = NodeDeps {
         config: Arc::new(config(cluster)),
         consensus: consensus.clone(),
         state: State::new(store, cluster, registry.clone()),
@@ -210,7 +210,7 @@ impl Consensus for FakeConsensus {
         Ok(())
     }
 
-    async fn change_members(&self, steps: &[Step]) -> Result<(), ProposeError> {
+    async fn change_members(&self, steps: &[MembershipStep]) -> Result<(), ProposeError> {
         self.steps.lock().unwrap().extend(steps);
         Ok(())
     }

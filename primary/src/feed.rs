@@ -9,7 +9,7 @@ use crate::dispatch;
 use crate::host::SharedHost;
 use crate::ingress::ClientRegistry;
 use crate::local;
-use crate::node::{Foundation, NodeConfig};
+use crate::node::{NodeConfig, NodeDeps};
 use crate::observe::{Figures, MirrorStatus, Observations};
 use crate::peers::Peers;
 use crate::proposal::Proposal;
@@ -35,7 +35,7 @@ use tokio::sync::mpsc;
 
 /// Most entries in one batch.
 const BATCH: u64 = 512;
-/// Pause between heartbeats. Each has about a kilobyte, on a line that may have little room.
+/// Pause between heartbeats. A heartbeat is about a kilobyte, and the link may be slow.
 const BEAT: Duration = Duration::from_millis(500);
 /// A batch with at least so many bytes of entries is full.
 const FULL_BYTES: usize = 64 << 10;
@@ -43,7 +43,7 @@ const FULL_BYTES: usize = 64 << 10;
 /// each frame, and each entry that arrives alone, costs every node of the mirror extra work.
 ///
 /// The pause doubles while entries keep coming, and starts again when the stream is idle. A lone change is not delayed, and a
-/// stream of changes costs a third to a half less (docs/PERFORMANCE.md).
+/// stream of changes costs a third to a half less.
 const GATHER: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(20));
 
 fn refused(kind: Why, text: impl Into<String>) -> TailRefused {
@@ -83,15 +83,15 @@ pub struct Feed {
 }
 
 impl Feed {
-    pub(crate) fn new(of: &Foundation, peers: Arc<Peers>, figures: Arc<Figures>, observations: Arc<Observations>) -> Feed {
+    pub(crate) fn new(deps: &NodeDeps, peers: Arc<Peers>, figures: Arc<Figures>, observations: Arc<Observations>) -> Feed {
         Feed {
-            config: of.config.clone(),
-            consensus: of.consensus.clone(),
-            state: of.state.clone(),
-            host: of.host.clone(),
-            registry: of.registry.clone(),
-            log: of.log.clone(),
-            checkpoints: of.checkpoints.clone(),
+            config: deps.config.clone(),
+            consensus: deps.consensus.clone(),
+            state: deps.state.clone(),
+            host: deps.host.clone(),
+            registry: deps.registry.clone(),
+            log: deps.log.clone(),
+            checkpoints: deps.checkpoints.clone(),
             peers,
             observations,
             figures,
@@ -105,8 +105,8 @@ impl Feed {
             Some(TailFrame { frame: Some(In::Start(start)) }) => match self.tail_start(start).await {
                 Ok(mut tail) => {
                     let result = self.feed(&mut tail, &mut input, &output).await;
-                    if let Some(seen) = self.observations.mirrors().get_mut(&tail.cluster) {
-                        seen.connected = false;
+                    if let Some(status) = self.observations.mirrors().get_mut(&tail.cluster) {
+                        status.connected = false;
                     }
                     result.err()
                 }
@@ -153,11 +153,11 @@ impl Feed {
         input: &mut mpsc::Receiver<TailFrame>,
         output: &mpsc::Sender<ChangelogFrame>,
     ) -> Result<(), TailRefused> {
-        let mut beaten: Option<(u64, EpochId)> = None;
+        let mut last_beat: Option<(u64, EpochId)> = None;
         let mut pause = GATHER.0;
         loop {
             while let Ok(frame) = input.try_recv() {
-                self.hear(tail, frame)?;
+                self.on_frame(tail, frame)?;
             }
             if !self.consensus.is_leader() || self.registry.stop_reason().is_some() {
                 return Err(refused(Why::NotLeader, "this node does not lead any more"));
@@ -168,8 +168,8 @@ impl Feed {
             }
             // Sends the heartbeat first, because the mirror must know the lineage before it judges an entry of a new epoch.
             let (now, head) = (self.host.boot_us(), tenure.rank.epoch);
-            if beaten.is_none_or(|(last, told)| now - last >= BEAT.as_micros() as u64 || told != head) {
-                beaten = Some((now, head));
+            if last_beat.is_none_or(|(last, announced)| now - last >= BEAT.as_micros() as u64 || announced != head) {
+                last_beat = Some((now, head));
                 let beat = self.beat(tail)?;
                 if !self.send(tail, input, output, ChangelogFrame { frame: Some(Out::Beat(beat)) }).await? {
                     return Ok(());
@@ -202,7 +202,7 @@ impl Feed {
                     }
                 };
                 match self.host.timeout(BEAT, next).await {
-                    Some(Some(Some(frame))) => self.hear(tail, frame)?,
+                    Some(Some(Some(frame))) => self.on_frame(tail, frame)?,
                     Some(Some(None)) => return Ok(()),
                     Some(None) | None => {}
                 }
@@ -210,7 +210,8 @@ impl Feed {
         }
     }
 
-    /// Sends a frame when the line has room for it, and hears the mirror until then. Returns whether the mirror is still there.
+    /// Sends a frame once the queue has capacity, and handles the mirror's acknowledgements while it waits. Returns whether the mirror is
+    /// still there.
     async fn send(
         &self,
         tail: &mut MirrorFeed,
@@ -221,9 +222,9 @@ impl Feed {
         loop {
             tokio::select! {
                 biased;
-                room = output.reserve() => return Ok(room.map(|room| room.send(frame)).is_ok()),
+                permit = output.reserve() => return Ok(permit.map(|permit| permit.send(frame)).is_ok()),
                 heard = input.recv() => match heard {
-                    Some(heard) => self.hear(tail, heard)?,
+                    Some(heard) => self.on_frame(tail, heard)?,
                     None => return Ok(false),
                 },
             }
@@ -266,21 +267,21 @@ impl Feed {
         })
     }
 
-    fn hear(&self, tail: &mut MirrorFeed, frame: TailFrame) -> Result<(), TailRefused> {
+    fn on_frame(&self, tail: &mut MirrorFeed, frame: TailFrame) -> Result<(), TailRefused> {
         let Some(In::Acknowledge(acknowledge)) = frame.frame else {
             return Err(refused(Why::Invalid, "a mirror sends acknowledgements"));
         };
         tail.acknowledged = LogIndex(acknowledge.applied);
-        self.hear_mirror(tail.cluster, &acknowledge)
+        self.record_ack(tail.cluster, &acknowledge)
     }
 
     /// Records a mirror's report, and stores its floor.
-    pub(crate) fn hear_mirror(&self, cluster: ClusterId, acknowledge: &Acknowledge) -> Result<(), TailRefused> {
-        let seen = self.mirror_status(acknowledge)?;
-        let floor = (seen.floor, seen.lineage.clone());
-        let applied = self.state.header()?.lineage.reach(seen.applied, &seen.lineage);
-        self.observations.mirrors().insert(cluster, seen);
-        // Only now, because the log that the mirror needs is kept by either of the two.
+    pub(crate) fn record_ack(&self, cluster: ClusterId, acknowledge: &Acknowledge) -> Result<(), TailRefused> {
+        let status = self.mirror_status(acknowledge)?;
+        let floor = (status.floor, status.lineage.clone());
+        let applied = self.state.header()?.lineage.reach(status.applied, &status.lineage);
+        self.observations.mirrors().insert(cluster, status);
+        // Releases the snapshot only after the status is stored, because one of the two must retain the log that the mirror needs.
         self.mirror_snapshots.applied(cluster, applied);
         let known = self.state.read(|kv| farshore_syncer::binding_floor(kv, cluster, &floor.1))?;
         if floor.0 > known {

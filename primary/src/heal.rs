@@ -9,7 +9,7 @@
 
 use crate::host::SharedHost;
 use crate::ingress::ClientRegistry;
-use crate::node::Foundation;
+use crate::node::NodeDeps;
 use crate::raft::log::{LogFailure, RaftLog};
 use crate::raft::types::LogId;
 use crate::raft::{Consensus, Observer, PeerCall, PeerError, PeerTransport};
@@ -26,7 +26,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// Timeout of one peer's answer. The next round asks the peer again.
 const ANSWER: Duration = Duration::from_secs(1);
 
-/// Heals one node. Uses its log and its peers. Its state only stops the node when the log fails.
+/// Heals one node. Uses the node's log and its peers. `state` serves only to stop the node when the log fails.
 pub struct Healing {
     own: NodeId,
     /// Addresses of the peers in the topology, for a node that knows no members yet.
@@ -41,14 +41,14 @@ pub struct Healing {
 }
 
 impl Healing {
-    pub(crate) fn new(of: &Foundation, voting_state: VotingState) -> Self {
+    pub(crate) fn new(deps: &NodeDeps, voting_state: VotingState) -> Self {
         Healing {
-            own: of.config.id,
-            topology: of.config.peers.clone(),
-            consensus: of.consensus.clone(),
-            log: of.log.clone(),
-            state: of.state.clone(),
-            transport: of.transport.clone(),
+            own: deps.config.id,
+            topology: deps.config.peers.clone(),
+            consensus: deps.consensus.clone(),
+            log: deps.log.clone(),
+            state: deps.state.clone(),
+            transport: deps.transport.clone(),
             voting_state: Mutex::new(voting_state),
             announced: AtomicBool::new(false),
         }
@@ -77,8 +77,8 @@ impl Healing {
             VotingState::Member => Ok(()),
             VotingState::Lost { why } => self.regain_vote(why).await,
             VotingState::Healing { why, until } if until.is_none() || !self.announced.load(Ordering::SeqCst) => {
-                let told = self.ask(&self.others()).await;
-                let Some(found) = refill_target(vote_of(&*self.log)?, &told) else { return Ok(()) };
+                let votes = self.ask(&self.others()).await;
+                let Some(found) = refill_target(vote_of(&*self.log)?, &votes) else { return Ok(()) };
                 self.enter(VotingState::Healing { why, until: Some(until.unwrap_or(found)) })?;
                 self.announced.store(true, Ordering::SeqCst);
                 Ok(())
@@ -95,12 +95,12 @@ impl Healing {
     }
 
     async fn regain_vote(&self, why: String) -> Result<(), LogFailure> {
-        let told = self.ask(&self.others()).await;
+        let votes = self.ask(&self.others()).await;
         if !matches!(self.voting_state(), VotingState::Lost { .. }) {
             // A peer has founded the cluster meanwhile, with this node as a member.
             return Ok(());
         }
-        match learn_vote(&told) {
+        match learn_vote(&votes) {
             VoteInquiry::Wait(what) => tracing::debug!(what, "the vote cannot be learned yet"),
             VoteInquiry::Nothing => {}
             VoteInquiry::NeverVoted => self.enter(VotingState::Member)?,
@@ -142,9 +142,9 @@ impl Healing {
     /// Stores the state before it takes effect: a node that restarts in between must not vote.
     fn enter(&self, voting_state: VotingState) -> Result<(), LogFailure> {
         voting_state.store(&*self.log)?;
-        let whole = voting_state == VotingState::Member;
+        let is_member = voting_state == VotingState::Member;
         *self.lock() = voting_state;
-        if whole {
+        if is_member {
             self.consensus.elect();
         }
         Ok(())
@@ -156,24 +156,24 @@ impl Healing {
     }
 
     /// Answers a peer that lost its vote, or entries.
-    pub async fn tell(&self, question: VoteQuery) -> Result<PeerVote, PeerError> {
+    pub async fn answer_vote_query(&self, question: VoteQuery) -> Result<PeerVote, PeerError> {
         // Uses the stored vote, because `progress` may lag behind. A vote is stored before it is sent.
         let kept = self.state.or_stop(vote_of(&*self.log))?;
         let progress = self.consensus.progress();
         let blank = self.state.or_stop(self.is_blank())?;
         let lost = matches!(self.voting_state(), VotingState::Lost { .. });
         let leads = progress.leads && kept.is_some_and(|kept| kept.leader_id == progress.vote.leader_id);
-        let mut told = PeerVote { blank, vote: if lost { None } else { kept.or(Some(progress.vote)) }, leads: None };
+        let mut reply = PeerVote { blank, vote: if lost { None } else { kept.or(Some(progress.vote)) }, leads: None };
         if leads && !lost {
             // Must come before the end of the log is read, so that all entries already sent to that node lie below that end.
             if !self.consensus.allow_shorter_log(question.node).await {
-                return Ok(told);
+                return Ok(reply);
             }
             let is_voter = self.consensus.members().iter().any(|member| member.voter && member.id == question.node);
             let no_voter = !is_voter && self.consensus.confirm_lead().await.is_ok();
-            told.leads = Some(LeaderView { last: self.state.or_stop(self.last_log_id())?, no_voter });
+            reply.leads = Some(LeaderView { last: self.state.or_stop(self.last_log_id())?, no_voter });
         }
-        Ok(told)
+        Ok(reply)
     }
 
     fn last_log_id(&self) -> Result<Option<LogId>, LogFailure> {
@@ -190,7 +190,7 @@ impl Healing {
     }
 
     /// Joins a cluster that another node founds. Returns false if this node has entries or a vote already.
-    pub fn be_founded(&self) -> Result<bool, PeerError> {
+    pub fn join_new_cluster(&self) -> Result<bool, PeerError> {
         let blank = self.state.or_stop(self.is_blank())?;
         if blank {
             self.state.or_stop(self.enter(VotingState::Member))?;
@@ -203,10 +203,10 @@ impl Healing {
     pub async fn found(&self, members: &[NewMember]) -> Result<(), String> {
         let others = members.iter().filter(|member| member.id != self.own.0);
         let others: Vec<(u64, String)> = others.map(|member| (member.id, member.address.clone())).collect();
-        for (told, (_, address)) in self.ask(&others).await.iter().zip(&others) {
-            match told {
+        for (reply, (_, address)) in self.ask(&others).await.iter().zip(&others) {
+            match reply {
                 None => return Err(format!("the node at {address} does not answer: founding a cluster needs all its nodes")),
-                Some(told) if !told.blank => {
+                Some(reply) if !reply.blank => {
                     return Err(format!("the node at {address} belongs to a cluster already: this node joins it by itself"));
                 }
                 Some(_) => {}
@@ -219,7 +219,7 @@ impl Healing {
                 return Err(format!("the node at {address} did not join the new cluster"));
             }
         }
-        self.be_founded().map_err(|error| error.0)?;
+        self.join_new_cluster().map_err(|error| error.0)?;
         Ok(())
     }
 }

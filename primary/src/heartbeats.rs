@@ -1,4 +1,4 @@
-//! Knows how long each part of a node has had work and got nothing done (law 28).
+//! Tracks how long each part of a node has had work without making progress (law 28).
 
 use crate::node::Node;
 use crate::raft::log::RaftLog;
@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// How often a part that a test has stopped looks whether it may go on.
-const HELD: Duration = Duration::from_millis(200);
+/// How often a part that a test has stopped checks whether it may continue.
+const STOPPED_POLL: Duration = Duration::from_millis(200);
 
 /// For each part that is needed: since when progress is expected of it; `None` while it has no work.
 #[derive(Default)]
@@ -25,7 +25,7 @@ impl Heartbeats {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The part has work. If it had some before, its time goes on.
+    /// Records that the part has work. A timer that is already running continues.
     pub fn expect(&self, part: Part, now: LocalTime) {
         self.all().entry(part).or_default().get_or_insert(now);
     }
@@ -48,15 +48,15 @@ impl Heartbeats {
 }
 
 impl Node {
-    /// A part that always has work begins a round. This is where a test can stop it.
+    /// Begins a round of a part that always has work. A test can stop the part here.
     pub async fn begin(&self, part: Part) {
         self.observations.heartbeats.expect(part, self.host.boot_us());
         while part.is_stopped_by_test() {
-            self.host.sleep(HELD).await;
+            self.host.sleep(STOPPED_POLL).await;
         }
     }
 
-    /// Such a part has got something done.
+    /// Records progress of a part that always has work.
     pub fn alive(&self, part: Part) {
         self.observations.heartbeats.all().insert(part, Some(self.host.boot_us()));
     }

@@ -43,13 +43,13 @@ impl dyn Host {
     }
 }
 
-/// Runs pieces of work in order. Ends when it is dropped.
+/// Runs jobs in order. Ends when it is dropped.
 pub trait Worker: Send + Sync {
-    /// Queues a piece of work. Callers wait for it before they queue the next, which bounds the queue (law 27).
+    /// Queues a job. Callers wait for the job before they queue the next, which bounds the queue (law 27).
     fn run(&self, work: Work);
 }
 
-/// A piece of work.
+/// A blocking job.
 pub type Work = Box<dyn FnOnce() + Send>;
 
 /// A shared [`Host`].

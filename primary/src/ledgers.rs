@@ -5,7 +5,7 @@
 mod tests;
 
 use crate::local;
-use crate::node::Foundation;
+use crate::node::NodeDeps;
 use crate::proposal::Proposal;
 use crate::raft::types::{LocalAnswer, Response};
 use crate::raft::{Consensus, ProposeError};
@@ -24,21 +24,21 @@ pub(crate) struct Ledgers {
     shared_log: Arc<SharedLog>,
 }
 
-/// Reads a region's ledger: `look` sees its rows as the local space. `None` if this cluster's state does not have that ledger.
+/// Reads a region's ledger: `reader` sees its rows as the local space. `None` if this cluster's state does not have that ledger.
 pub(crate) fn read<T>(
     kv: &dyn KvRead,
     region: RegionId,
-    look: impl FnOnce(&dyn KvRead) -> Result<T, StorageError>,
+    reader: impl FnOnce(&dyn KvRead) -> Result<T, StorageError>,
 ) -> Result<Option<T>, StorageError> {
     if farshore_syncer::home(kv)?.is_some_and(|home| home.region == region) {
-        return look(kv).map(Some);
+        return reader(kv).map(Some);
     }
-    farshore_meta::region_view(kv, region)?.map(|ledger| look(&ledger)).transpose()
+    farshore_meta::region_view(kv, region)?.map(|ledger| reader(&ledger)).transpose()
 }
 
 impl Ledgers {
-    pub(crate) fn new(of: &Foundation, shared_log: Arc<SharedLog>) -> Ledgers {
-        Ledgers { cluster: of.config.cluster, consensus: of.consensus.clone(), state: of.state.clone(), shared_log }
+    pub(crate) fn new(deps: &NodeDeps, shared_log: Arc<SharedLog>) -> Ledgers {
+        Ledgers { cluster: deps.config.cluster, consensus: deps.consensus.clone(), state: deps.state.clone(), shared_log }
     }
 
     /// The regions whose ledgers this cluster keeps, its own first. Empty before it knows its volume.
@@ -58,7 +58,7 @@ impl Ledgers {
         Ok(kept)
     }
 
-    /// Puts a bucket into the volume's record that a worker has found in place of the recorded one (law 15).
+    /// Updates the volume's record after a worker has found a newer bucket than the recorded one (law 15).
     pub async fn adopt(&self, replacement: Control) {
         tracing::warn!(?replacement, "a bucket is newer than the volume's record, and is owed all blocks");
         if let Err(error) = self.shared_log.propose(SharedBody::Control(replacement)).await {

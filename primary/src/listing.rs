@@ -4,7 +4,7 @@
 use crate::dispatch::Dispatch;
 use crate::host::SharedHost;
 use crate::ledgers::{self, Ledgers};
-use crate::node::Foundation;
+use crate::node::NodeDeps;
 use crate::raft::ProposeError;
 use crate::scheduler::{Scheduler, task_id};
 use crate::state::{State, Stopped};
@@ -85,8 +85,8 @@ pub struct FullSync {
 }
 
 impl FullSync {
-    pub(crate) fn new(of: &Foundation, ledgers: Arc<Ledgers>, dispatch: Arc<Dispatch>) -> FullSync {
-        FullSync { ledgers, state: of.state.clone(), host: of.host.clone(), dispatch }
+    pub(crate) fn new(deps: &NodeDeps, ledgers: Arc<Ledgers>, dispatch: Arc<Dispatch>) -> FullSync {
+        FullSync { ledgers, state: deps.state.clone(), host: deps.host.clone(), dispatch }
     }
 
     /// Does one round of a region's active run: keeps its listing leased, checks directories without objects, and ends the run.
@@ -95,7 +95,7 @@ impl FullSync {
         self.sweep(region).await
     }
 
-    /// The run whose comparison is in this node's memory. That of a dry run is 0.
+    /// The run whose comparison is in this node's memory. A dry run has the number 0.
     pub(crate) fn active_run(&self, region: RegionId) -> Option<u64> {
         self.dispatch.inner().open_scheduler(region)?.listings.active.as_ref().map(|active| active.run)
     }
@@ -104,9 +104,9 @@ impl FullSync {
     fn read<T: Default>(
         &self,
         region: RegionId,
-        look: impl FnOnce(&dyn KvRead) -> Result<T, StorageError>,
+        reader: impl FnOnce(&dyn KvRead) -> Result<T, StorageError>,
     ) -> Result<T, Stopped> {
-        self.state.read(|kv| Ok(ledgers::read(kv, region, look)?.unwrap_or_default()))
+        self.state.read(|kv| Ok(ledgers::read(kv, region, reader)?.unwrap_or_default()))
     }
 
     fn block_size(&self, region: RegionId) -> Result<u32, ProposeError> {
@@ -129,8 +129,8 @@ impl FullSync {
         let mut inner = self.dispatch.inner();
         let Some(Scheduler { dispatcher, listings, .. }) = inner.open_scheduler(region) else { return };
         let Some(active) = &mut listings.active else { return };
-        let held = active.task.is_some_and(|task| dispatcher.holder(task).is_some());
-        if active.ended || held {
+        let leased = active.task.is_some_and(|task| dispatcher.holder(task).is_some());
+        if active.ended || leased {
             return;
         }
         active.task = None;
@@ -169,7 +169,7 @@ impl FullSync {
         let mut inner = self.dispatch.inner();
         let Some(Scheduler { dispatcher, listings, .. }) = inner.open_scheduler(region) else { return Ok(vec![]) };
         let Some(active) = listings.active.as_mut() else { return Ok(vec![]) };
-        if dispatcher.holder(task).is_none() || active.task.is_some_and(|held| held != task) {
+        if dispatcher.holder(task).is_none() || active.task.is_some_and(|leased| leased != task) {
             return Ok(vec![]);
         }
         active.task = Some(task);
@@ -197,7 +197,7 @@ impl FullSync {
             dispatcher.done(task);
             dispatcher.want_listing(None);
         }
-        Ok(active.note(findings))
+        Ok(active.record_findings(findings))
     }
 
     /// After the listing's end, checks directories without any object, then writes the report.
@@ -213,7 +213,7 @@ impl FullSync {
         let Some(Scheduler { dispatcher, listings, .. }) = inner.open_scheduler(region) else { return Ok(vec![]) };
         let Some(active) = listings.active.as_mut().filter(|active| active.ended) else { return Ok(vec![]) };
         if let Some(findings) = active.comparer.sweep(ledger, SWEEP)? {
-            return Ok(active.note(findings));
+            return Ok(active.record_findings(findings));
         }
         let (run, listed, partial) = (active.run, active.comparer.listed(), active.comparer.is_partial());
         let active = listings.active.take().expect("it was there above");
@@ -317,7 +317,7 @@ fn fill(report: &Report, (wall_us, now): (u64, ControlTime), view: &mut FullSync
 
 impl Active {
     /// Turns findings into entries, or into lines of a dry run's report.
-    fn note(&mut self, findings: Vec<Finding>) -> Vec<LocalOp> {
+    fn record_findings(&mut self, findings: Vec<Finding>) -> Vec<LocalOp> {
         if let Some(report) = &mut self.dry {
             for finding in &findings {
                 let (kind, line) = describe(finding);

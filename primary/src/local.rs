@@ -49,7 +49,7 @@ pub struct RaftApplied {
 pub struct Counters {
     /// Slots of its stripe that this cluster has used or skipped.
     pub starts: u16,
-    /// The highest epoch number that it has heard of.
+    /// The highest epoch number that this cluster has heard of.
     pub heard: u64,
 }
 
@@ -206,7 +206,7 @@ fn digest_key(index: u64) -> [u8; 10] {
 }
 
 /// Stores the digest at `index` if that is a multiple of `DIGEST_EVERY`, and deletes the oldest one.
-pub fn note_digest(kv: &mut dyn KvWrite, index: LogIndex) -> Result<(), StorageError> {
+pub fn store_digest(kv: &mut dyn KvWrite, index: LogIndex) -> Result<(), StorageError> {
     if !index.0.is_multiple_of(DIGEST_EVERY) {
         return Ok(());
     }
@@ -242,7 +242,7 @@ pub fn set_diverged(kv: &mut dyn KvWrite, index: LogIndex) -> Result<(), Storage
     save(kv, DIVERGED, &index)
 }
 
-/// Whether this cluster has committed that it is out of the volume (law 14).
+/// Whether this cluster has committed that it has left the volume (law 14).
 pub fn is_retired(kv: &dyn KvRead) -> Result<bool, StorageError> {
     Ok(load::<()>(kv, RETIRED)?.is_some())
 }
@@ -254,9 +254,9 @@ pub fn set_retired(kv: &mut dyn KvWrite) -> Result<(), StorageError> {
 /// This cluster's decisions about handovers. No rewind changes them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Decisions {
-    /// The last attempt at a switchover that it has voided (law 21).
+    /// The last attempt at a switchover that this cluster has voided (law 21).
     pub voided: Option<EpochId>,
-    /// Its own epoch whose tail it has given up without being able to rewind. A snapshot replaces that tail.
+    /// This cluster's own epoch whose tail it has given up without being able to rewind. A snapshot replaces that tail.
     pub yielded: Option<EpochId>,
     pub promised: Ballot,
 }
@@ -276,6 +276,6 @@ pub fn first_start(kv: &dyn KvRead) -> Result<Option<u64>, StorageError> {
     load(kv, FIRST_START)
 }
 
-pub(crate) fn note_start(kv: &mut dyn KvWrite, number: u64) -> Result<(), StorageError> {
+pub(crate) fn store_first_start(kv: &mut dyn KvWrite, number: u64) -> Result<(), StorageError> {
     if first_start(kv)?.is_none() { save(kv, FIRST_START, &number) } else { Ok(()) }
 }

@@ -7,9 +7,9 @@
 use crate::host::SharedHost;
 use crate::ingress::{ClientRegistry, not_leader};
 use crate::local;
-use crate::node::Foundation;
+use crate::node::NodeDeps;
 use crate::peers::Peers;
-use crate::raft::{Consensus, Member, ProposeError, Step};
+use crate::raft::{Consensus, Member, MembershipStep, ProposeError};
 use crate::state::{State, Stopped};
 use farshore_types::NodeId;
 use farshore_wire::admin::{CAUGHT_UP, MemberView, MembersView, NewMember};
@@ -49,7 +49,7 @@ pub enum MemberError {
     #[error("{voters} nodes would vote afterwards, of which only {there} answer: start the others first")]
     NoQuorum { voters: usize, there: usize },
     #[error("the change is under way or its outcome is unknown: {0}")]
-    Unsettled(String),
+    Indeterminate(String),
     #[error(transparent)]
     Stopped(#[from] Stopped),
 }
@@ -58,8 +58,8 @@ impl From<ProposeError> for MemberError {
     fn from(error: ProposeError) -> Self {
         match error {
             ProposeError::NotLeader { leader } => MemberError::NotLeader { leader },
-            error @ ProposeError::Unsupported(_) => MemberError::Unsettled(error.to_string()),
-            ProposeError::Unknown(why) => MemberError::Unsettled(why),
+            error @ ProposeError::Unsupported(_) => MemberError::Indeterminate(error.to_string()),
+            ProposeError::Unknown(why) => MemberError::Indeterminate(why),
         }
     }
 }
@@ -75,9 +75,9 @@ pub struct Members {
 }
 
 impl Members {
-    pub(crate) fn new(of: &Foundation, peers: Arc<Peers>) -> Members {
-        let (consensus, state) = (of.consensus.clone(), of.state.clone());
-        Members { own: of.config.id, consensus, state, host: of.host.clone(), registry: of.registry.clone(), peers }
+    pub(crate) fn new(deps: &NodeDeps, peers: Arc<Peers>) -> Members {
+        let (consensus, state) = (deps.consensus.clone(), deps.state.clone());
+        Members { own: deps.config.id, consensus, state, host: deps.host.clone(), registry: deps.registry.clone(), peers }
     }
 
     /// The members as the leader knows them.
@@ -128,28 +128,28 @@ impl Members {
         if let Some(id) = add.filter(|id| !voters.contains(id)) {
             check_caught_up(by_id.get(&id).ok_or(MemberError::Unknown(id))?)?;
             voters.insert(id);
-            steps.push(Step::Promote(id));
+            steps.push(MembershipStep::Promote(id));
         }
         if let Some(id) = remove {
             match by_id.get(&id) {
                 None if self.state.read(|kv| local::removed(kv, NodeId(id)))?.is_some() => {}
                 None => return Err(MemberError::Unknown(id)),
-                Some(member) if !voters.remove(&id) => steps.push(Step::RemoveLearner(member.id)),
+                Some(member) if !voters.remove(&id) => steps.push(MembershipStep::RemoveLearner(member.id)),
                 Some(member) if voters.is_empty() => return Err(MemberError::Last(member.name.clone())),
-                Some(_) => steps.push(Step::RemoveVoter(id)),
+                Some(_) => steps.push(MembershipStep::RemoveVoter(id)),
             }
         }
         if steps.is_empty() {
             return Ok(());
         }
         let stay: Vec<&MemberView> = voters.iter().filter_map(|id| by_id.get(id).copied()).collect();
-        let there = self.count_there(&stay).await;
+        let there = self.count_answering(&stay).await;
         if there <= stay.len() / 2 {
             return Err(MemberError::NoQuorum { voters: stay.len(), there });
         }
         if remove == Some(self.own.0) {
             // This node first hands over the leadership, so that no call waits for an election. The next leader removes it.
-            self.transfer_leadership().await.map_err(MemberError::Unsettled)?;
+            self.transfer_leadership().await.map_err(MemberError::Indeterminate)?;
             return Err(MemberError::NotLeader { leader: self.consensus.leader_address().await });
         }
         tracing::info!(?add, ?remove, "the members change");
@@ -158,7 +158,7 @@ impl Members {
 
     /// Counts the members that answer now. Earlier answers do not count: if a node has died since, the changed cluster might
     /// never have a quorum.
-    async fn count_there(&self, members: &[&MemberView]) -> usize {
+    async fn count_answering(&self, members: &[&MemberView]) -> usize {
         let asked = members
             .iter()
             .map(|member| async { member.id == self.own.0 || self.peers.standing_at(member.id, &member.address).await.is_ok() });
@@ -224,7 +224,7 @@ mod tests {
         assert_eq!(*consensus.steps.lock().unwrap(), []);
         *consensus.members.lock().unwrap() = vec![voter(OWN), voter(2)];
         node.members.change(None, Some(2)).await.unwrap();
-        assert_eq!(*consensus.steps.lock().unwrap(), [Step::RemoveVoter(2)]);
+        assert_eq!(*consensus.steps.lock().unwrap(), [MembershipStep::RemoveVoter(2)]);
     }
 
     #[test]

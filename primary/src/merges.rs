@@ -8,8 +8,8 @@ use farshore_types::{Access, BucketId, CrowdedChunk, Grant, Ino, SessionId};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 
-/// Most marks that are read for one question. The next question goes on behind them.
-const LOOK: usize = 256;
+/// Most crowded chunks that one query scans. The next query continues after them.
+const SCAN_MAX: usize = 256;
 
 type ChunkKey = (Ino, u32);
 
@@ -20,7 +20,7 @@ pub(crate) struct MergeLeases(Mutex<Inner>);
 #[derive(Debug, Default)]
 struct Inner {
     leased: BTreeMap<SessionId, ChunkKey>,
-    /// The search goes on behind this chunk, so that one that cannot be merged does not hold up the others.
+    /// The search continues after this chunk, so that a chunk that cannot be merged does not hold up the others.
     after: Option<ChunkKey>,
 }
 
@@ -29,8 +29,8 @@ impl MergeLeases {
         self.0.lock().expect("no one panics while holding the leases")
     }
 
-    /// Leases the next crowded chunk to a client that writes to `bucket`, below `root`. Its lease before ends, and so do those of clients that do not
-    /// live. A chunk is merged where it was written, since its blocks are there.
+    /// Leases the next crowded chunk to a client that writes to `bucket`, below `root`. Ends the client's previous lease, and the leases
+    /// of dead clients. A chunk is merged where it was written, since its blocks are there.
     fn next(
         &self,
         kv: &dyn KvRead,
@@ -41,9 +41,9 @@ impl MergeLeases {
         let mut inner = self.inner();
         inner.leased.remove(&session);
         inner.leased.retain(|session, _| lives(*session));
-        let mut page = crowded_chunks(kv, inner.after, LOOK)?;
-        if inner.after.is_some() && page.len() < LOOK {
-            page.extend(crowded_chunks(kv, None, LOOK - page.len())?);
+        let mut page = crowded_chunks(kv, inner.after, SCAN_MAX)?;
+        if inner.after.is_some() && page.len() < SCAN_MAX {
+            page.extend(crowded_chunks(kv, None, SCAN_MAX - page.len())?);
         }
         let is_free = |chunk: &&CrowdedChunk| {
             let is_near = chunk.bucket.is_none_or(|written| written.region == bucket.region);

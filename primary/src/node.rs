@@ -67,7 +67,7 @@ pub struct NodeParts {
 }
 
 /// The shared dependencies of a node's parts. Each part takes only those that it needs.
-pub(crate) struct Foundation {
+pub(crate) struct NodeDeps {
     pub config: Arc<NodeConfig>,
     pub consensus: Arc<dyn Consensus>,
     pub state: State,
@@ -104,8 +104,8 @@ pub struct Node {
 
 impl Node {
     /// Makes the parts of a node, and starts their tasks. `flushed` signals each flush of the log.
-    pub(crate) fn run(of: Foundation, voting_state: VotingState, flushed: Arc<Notify>) -> Arc<Node> {
-        let (node, queues) = Node::of(of, voting_state);
+    pub(crate) fn run(deps: NodeDeps, voting_state: VotingState, flushed: Arc<Notify>) -> Arc<Node> {
+        let (node, queues) = Node::of(deps, voting_state);
         let node = Arc::new(node);
         crate::ingress::spawn(&node, queues, flushed);
         crate::reconcile::spawn(&node);
@@ -115,22 +115,22 @@ impl Node {
     }
 
     /// Makes the parts of a node. Nothing runs yet.
-    pub(crate) fn of(of: Foundation, voting_state: VotingState) -> (Node, Queues) {
-        let peers = Arc::new(Peers::new(&of));
-        let healing = Arc::new(Healing::new(&of, voting_state));
-        let shared_log = Arc::new(SharedLog::new(&of));
+    pub(crate) fn of(deps: NodeDeps, voting_state: VotingState) -> (Node, Queues) {
+        let peers = Arc::new(Peers::new(&deps));
+        let healing = Arc::new(Healing::new(&deps, voting_state));
+        let shared_log = Arc::new(SharedLog::new(&deps));
         let observations = Arc::new(Observations::default());
-        let ledgers = Arc::new(Ledgers::new(&of, shared_log.clone()));
-        let dispatch = Arc::new(Dispatch::new(&of, ledgers.clone()));
-        let full_sync = Arc::new(FullSync::new(&of, ledgers.clone(), dispatch.clone()));
-        let figures = Arc::new(Figures::new(&of, dispatch.clone(), observations.clone()));
-        let members = Arc::new(Members::new(&of, peers.clone()));
-        let feed = Arc::new(Feed::new(&of, peers.clone(), figures.clone(), observations.clone()));
+        let ledgers = Arc::new(Ledgers::new(&deps, shared_log.clone()));
+        let dispatch = Arc::new(Dispatch::new(&deps, ledgers.clone()));
+        let full_sync = Arc::new(FullSync::new(&deps, ledgers.clone(), dispatch.clone()));
+        let figures = Arc::new(Figures::new(&deps, dispatch.clone(), observations.clone()));
+        let members = Arc::new(Members::new(&deps, peers.clone()));
+        let feed = Arc::new(Feed::new(&deps, peers.clone(), figures.clone(), observations.clone()));
         let admin = Admin {
-            config: of.config.clone(),
-            consensus: of.consensus.clone(),
-            state: of.state.clone(),
-            registry: of.registry.clone(),
+            config: deps.config.clone(),
+            consensus: deps.consensus.clone(),
+            state: deps.state.clone(),
+            registry: deps.registry.clone(),
             shared_log: shared_log.clone(),
             healing: healing.clone(),
             members: members.clone(),
@@ -140,13 +140,13 @@ impl Node {
             dispatch: dispatch.clone(),
             full_sync: full_sync.clone(),
             observations: observations.clone(),
-            host: of.host.clone(),
+            host: deps.host.clone(),
             examiner: Default::default(),
             audit: Default::default(),
-            log: of.log.clone(),
+            log: deps.log.clone(),
             calls: Default::default(),
         };
-        let Foundation { config, consensus, state, log, checkpoints, host, registry, .. } = of;
+        let NodeDeps { config, consensus, state, log, checkpoints, host, registry, .. } = deps;
         let (ingress, queues) = Ingress::new();
         let node = Node {
             config,
@@ -249,7 +249,7 @@ impl Node {
         self.figures.own()
     }
 
-    /// The lag of every region as this cluster sees it.
+    /// Returns every region's lag, as observed by this cluster.
     pub async fn lag(&self) -> Result<LagView, Stopped> {
         self.figures.lag().await
     }
@@ -267,8 +267,8 @@ impl Node {
         }
         match call {
             PeerCall::Standing | PeerCall::Entries => self.peers.answer(call, body),
-            PeerCall::Heal => encode_answer(self.healing.tell(decode_call(body)?).await),
-            PeerCall::Found => encode_answer(self.healing.be_founded()),
+            PeerCall::Heal => encode_answer(self.healing.answer_vote_query(decode_call(body)?).await),
+            PeerCall::Found => encode_answer(self.healing.join_new_cluster()),
             _ => self.consensus.answer(call, body).await,
         }
     }

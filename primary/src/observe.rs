@@ -7,7 +7,7 @@ use crate::heartbeats::Heartbeats;
 use crate::host::SharedHost;
 use crate::ledgers;
 use crate::local;
-use crate::node::{Foundation, NodeConfig};
+use crate::node::{NodeConfig, NodeDeps};
 use crate::raft::Consensus;
 use crate::raft::log::RaftLog;
 use crate::reports::ClientReports;
@@ -62,7 +62,7 @@ pub struct Observations {
     upstream: Mutex<Option<UpstreamStatus>>,
     catch_up: Mutex<Option<CatchUpView>>,
     ages: Mutex<EntryAges>,
-    handover: Mutex<crate::handover::Memory>,
+    handover: Mutex<crate::handover::HandoverState>,
     backup_troubles: Mutex<BTreeMap<String, String>>,
     usage: Mutex<Option<Measured>>,
     pub clients: ClientReports,
@@ -86,7 +86,7 @@ impl Observations {
         self.catch_up.lock().expect("no one panics while holding the observations")
     }
 
-    pub fn handover(&self) -> MutexGuard<'_, crate::handover::Memory> {
+    pub fn handover(&self) -> MutexGuard<'_, crate::handover::HandoverState> {
         self.handover.lock().expect("no one panics while holding the observations")
     }
 
@@ -101,7 +101,7 @@ impl Observations {
 
     /// Forgets what was observed in an epoch before this one, or in another role.
     pub(crate) fn begin(&self, tenure: crate::role::Tenure) {
-        self.mirrors().retain(|_, seen| seen.connected && tenure.role.is_primary());
+        self.mirrors().retain(|_, status| status.connected && tenure.role.is_primary());
         self.upstream().take_if(|_| tenure.role.is_primary());
         *self.ages() = EntryAges::default();
     }
@@ -138,9 +138,17 @@ pub struct Figures {
 }
 
 impl Figures {
-    pub(crate) fn new(of: &Foundation, dispatch: Arc<Dispatch>, observations: Arc<Observations>) -> Figures {
-        let (config, consensus) = (of.config.clone(), of.consensus.clone());
-        Figures { config, consensus, state: of.state.clone(), log: of.log.clone(), host: of.host.clone(), dispatch, observations }
+    pub(crate) fn new(deps: &NodeDeps, dispatch: Arc<Dispatch>, observations: Arc<Observations>) -> Figures {
+        let (config, consensus) = (deps.config.clone(), deps.consensus.clone());
+        Figures {
+            config,
+            consensus,
+            state: deps.state.clone(),
+            log: deps.log.clone(),
+            host: deps.host.clone(),
+            dispatch,
+            observations,
+        }
     }
 
     /// The figures of this cluster's own region.
@@ -159,7 +167,7 @@ impl Figures {
 
     fn own_figures(&self, kv: &dyn KvRead) -> Result<OwnFigures, StorageError> {
         let header = farshore_meta::header(kv)?;
-        self.observations.ages().note(header.index, self.host.boot_us());
+        self.observations.ages().record(header.index, self.host.boot_us());
         let mut figures = match farshore_syncer::home(kv)? {
             Some(home) => self.ledger_figures(kv, home.region)?,
             None => RegionFigures { applied: header.index.0, history_pending: true, ..RegionFigures::default() },
@@ -220,7 +228,7 @@ impl Figures {
         Ok(figures)
     }
 
-    /// The lag of every region as this cluster sees it.
+    /// Returns every region's lag, as observed by this cluster.
     pub async fn lag(&self) -> Result<LagView, Stopped> {
         let leader = match self.consensus.leader().await {
             Some(leader) => self.consensus.members().into_iter().find(|member| member.id == leader.0).map(|member| member.name),
@@ -271,12 +279,12 @@ impl Figures {
     fn add_data_regions(&self, kv: &dyn KvRead, own: &OwnFigures, view: &mut LagView) -> Result<(), StorageError> {
         let Some(volume) = farshore_meta::volume(kv)?.filter(|_| !own.figures.diverged) else { return Ok(()) };
         let is_primary = own.role.is_primary();
-        // The wall clock of the primary, and how old the last news of it are.
+        // The wall clock of the primary, and the age of its last heartbeat.
         let heard = if is_primary {
             Some((self.host.wall_us(), 0))
         } else {
-            let age = |seen: &UpstreamStatus| self.host.boot_us().saturating_sub(seen.heard_us);
-            self.observations.upstream().as_ref().map(|seen| (seen.now_us + age(seen), age(seen)))
+            let age = |status: &UpstreamStatus| self.host.boot_us().saturating_sub(status.heard_us);
+            self.observations.upstream().as_ref().map(|status| (status.now_us + age(status), age(status)))
         };
         let near = view.regions.iter().find(|line| line.region == own.figures.region).cloned().unwrap_or_default();
         for region in volume.data_regions() {
@@ -298,8 +306,8 @@ impl Figures {
         Ok(())
     }
 
-    /// Microseconds since an entry of this time was proposed: by the wall clock, which says `now_us`, but never less than this
-    /// node has had the entry. So no wall clock that was ahead hides what is behind.
+    /// Microseconds since an entry of this time was proposed: by the wall clock `now_us`, but at least as long as this node has had the
+    /// entry. So a wall clock that was ahead cannot hide lag.
     fn entry_age(&self, index: LogIndex, time_us: u64, now_us: u64) -> u64 {
         now_us.saturating_sub(time_us).max(self.observations.ages().at_least(index, self.host.boot_us()))
     }
@@ -338,60 +346,61 @@ impl Figures {
         name: &str,
         committed: LogIndex,
     ) -> Result<RegionLag, StorageError> {
-        let seen = self.observations.mirrors().get(&cluster).cloned();
-        let Some(seen) = seen else {
+        let status = self.observations.mirrors().get(&cluster).cloned();
+        let Some(status) = status else {
             let region = name.to_owned();
             return Ok(RegionLag { region, committed: Some(committed.0), role: Role::Mirror.into(), ..RegionLag::default() });
         };
-        let age = self.host.boot_us().saturating_sub(seen.heard_us);
+        let age = self.host.boot_us().saturating_sub(status.heard_us);
         let silent = age > SILENT_US;
         let now = self.host.wall_us();
-        let behind = self.behind_us(kv, seen.applied, committed)?;
+        let behind = self.behind_us(kv, status.applied, committed)?;
         let behind = if silent { behind.max(age) } else { behind };
-        let data = self.data_seconds(&seen.figures, now).max(seconds(behind));
+        let data = self.data_seconds(&status.figures, now).max(seconds(behind));
         Ok(RegionLag {
             committed: Some(committed.0),
-            mirror_applied: Some(seen.applied.0),
-            entries_behind: Some(committed.0.saturating_sub(seen.applied.0)),
+            mirror_applied: Some(status.applied.0),
+            entries_behind: Some(committed.0.saturating_sub(status.applied.0)),
             metadata_seconds_behind: Some(seconds(behind)),
             data_seconds_behind: Some(data),
             at_least: silent,
             age_seconds: Some(seconds(age)),
             role: Role::Mirror.into(),
-            catch_up: seen.catch_up.filter(|_| !silent),
-            ..region_of(&seen.figures)
+            catch_up: status.catch_up.filter(|_| !silent),
+            ..region_of(&status.figures)
         })
     }
 
     /// Adds all lines that a cluster has in its view of the lag while it is not the primary.
     fn mirror_view(&self, own: &OwnFigures, view: &mut LagView) {
-        let upstream = self.observations.upstream().clone().filter(|seen| own.epoch.is_none_or(|epoch| epoch.id == seen.epoch));
+        let upstream =
+            self.observations.upstream().clone().filter(|status| own.epoch.is_none_or(|epoch| epoch.id == status.epoch));
         let now = self.host.boot_us();
-        let age = upstream.as_ref().map(|seen| now.saturating_sub(seen.heard_us));
+        let age = upstream.as_ref().map(|status| now.saturating_sub(status.heard_us));
         let silent = age.is_none_or(|age| age > SILENT_US);
         view.stale = silent;
-        if let Some(seen) = &upstream {
+        if let Some(status) = &upstream {
             view.regions.push(RegionLag {
-                committed: Some(seen.committed.0),
+                committed: Some(status.committed.0),
                 entries_behind: Some(0),
                 metadata_seconds_behind: Some(0.0),
-                data_seconds_behind: Some(self.data_seconds(&seen.figures, seen.now_us)),
+                data_seconds_behind: Some(self.data_seconds(&status.figures, status.now_us)),
                 at_least: silent,
                 age_seconds: age.map(seconds),
                 role: Role::Primary.into(),
-                ..region_of(&seen.figures)
+                ..region_of(&status.figures)
             });
         }
         if own.is_forked {
             let line = RegionLag { age_seconds: Some(0.0), at_least: true, role: own.role.into(), ..region_of(&own.figures) };
             return view.regions.push(RegionLag { data_synced: None, recoverable: None, recoverable_us: None, ..line });
         }
-        let committed = upstream.as_ref().map(|seen| seen.committed.max(own.index));
-        let behind = upstream.as_ref().map(|seen| {
-            let base = if own.index >= seen.committed { 0 } else { seen.behind_us };
+        let committed = upstream.as_ref().map(|status| status.committed.max(own.index));
+        let behind = upstream.as_ref().map(|status| {
+            let base = if own.index >= status.committed { 0 } else { status.behind_us };
             if silent { base + age.unwrap_or(0) } else { base }
         });
-        let primary_now = upstream.as_ref().map(|seen| seen.now_us + age.unwrap_or(0));
+        let primary_now = upstream.as_ref().map(|status| status.now_us + age.unwrap_or(0));
         let data = primary_now.map(|now| self.data_seconds(&own.figures, now).max(behind.map_or(0.0, seconds)));
         view.regions.push(RegionLag {
             committed: committed.map(|index| index.0),
@@ -408,7 +417,7 @@ impl Figures {
     }
 }
 
-/// In whole seconds, so that a mirror has no news with each look.
+/// Returns the stopped parts. Times are whole seconds, so that a mirror's report does not change at every check.
 fn only_stopped(all: &parts::Parts) -> parts::Parts {
     parts::stopped(all).map(|(part, seconds)| (part.label().to_owned(), seconds.floor())).collect()
 }

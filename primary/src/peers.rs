@@ -5,7 +5,7 @@
 //! away.
 
 use crate::local;
-use crate::node::Foundation;
+use crate::node::NodeDeps;
 use crate::raft::log::RaftLog;
 use crate::raft::{Consensus, PeerCall, PeerError, PeerTransport, stored};
 use crate::state::{State, Stopped};
@@ -24,7 +24,7 @@ const ASK_EVERY_US: u64 = 1_000_000;
 /// After so long without a leader, a node asks whether it is still a member.
 const ORPHANED_US: u64 = 3_000_000;
 /// How long a member's answer is valid.
-const SAID_US: u64 = 10_000_000;
+const VERSION_VALID_US: u64 = 10_000_000;
 /// Largest answer with entries, in bytes (law 27).
 const ENTRIES_BYTES: usize = 1 << 20;
 /// Name of the small durable value that marks a removed node.
@@ -43,7 +43,7 @@ pub struct Peers {
     heard_us: AtomicU64,
     asked_us: AtomicU64,
     /// The version that each member knows, and when it answered.
-    said: Mutex<BTreeMap<u64, (u32, LocalTime)>>,
+    versions: Mutex<BTreeMap<u64, (u32, LocalTime)>>,
     stopping: AtomicBool,
     removed: AtomicBool,
 }
@@ -55,17 +55,17 @@ impl From<Stopped> for PeerError {
 }
 
 impl Peers {
-    pub(crate) fn new(of: &Foundation) -> Self {
+    pub(crate) fn new(deps: &NodeDeps) -> Self {
         Peers {
-            own: of.config.id,
-            machine: of.config.machine,
-            consensus: of.consensus.clone(),
-            state: of.state.clone(),
-            log: of.log.clone(),
-            transport: of.transport.clone(),
-            heard_us: AtomicU64::new(of.host.boot_us()),
+            own: deps.config.id,
+            machine: deps.config.machine,
+            consensus: deps.consensus.clone(),
+            state: deps.state.clone(),
+            log: deps.log.clone(),
+            transport: deps.transport.clone(),
+            heard_us: AtomicU64::new(deps.host.boot_us()),
             asked_us: AtomicU64::new(0),
-            said: Mutex::default(),
+            versions: Mutex::default(),
             stopping: AtomicBool::new(false),
             removed: AtomicBool::new(false),
         }
@@ -141,7 +141,7 @@ impl Peers {
 
     /// Sends a round of queries if one is due. A leader asks for the standing of all members, and a node without a leader asks
     /// whether it is still a member.
-    pub async fn ask_around(&self, now: LocalTime) {
+    pub async fn poll_members(&self, now: LocalTime) {
         let leads = self.consensus.is_leader();
         if leads {
             self.heard(now);
@@ -156,17 +156,17 @@ impl Peers {
         let asked = others.iter().map(|other| async { (other.id, self.standing_at(other.id, &other.address).await) });
         for (id, standing) in futures::future::join_all(asked).await {
             let Ok(standing) = standing else { continue };
-            let mut said = self.said.lock().unwrap_or_else(PoisonError::into_inner);
-            said.insert(id, (standing.machine, now));
-            drop(said);
+            let mut versions = self.versions.lock().unwrap_or_else(PoisonError::into_inner);
+            versions.insert(id, (standing.machine, now));
+            drop(versions);
             if standing.member() == Belongs::Removed && !leads {
-                return self.note_removed();
+                return self.record_removed();
             }
         }
     }
 
     /// Records that this node was removed, so that it stops now and refuses every later start.
-    fn note_removed(&self) {
+    fn record_removed(&self) {
         if let Err(error) = self.log.store_small(REMOVED, b"1") {
             tracing::warn!(%error, "could not record that this node was removed; it will ask again");
         }
@@ -176,8 +176,9 @@ impl Peers {
     /// The highest version of the state machine that every member knows; `None` while a member has not answered lately.
     pub fn machine_of_all(&self, now: LocalTime) -> Option<u32> {
         let mut others = self.consensus.other_members();
-        let said = self.said.lock().unwrap_or_else(PoisonError::into_inner);
-        let heard = |id: u64| said.get(&id).filter(|(_, at)| now.saturating_sub(*at) < SAID_US).map(|(machine, _)| *machine);
+        let versions = self.versions.lock().unwrap_or_else(PoisonError::into_inner);
+        let heard =
+            |id: u64| versions.get(&id).filter(|(_, at)| now.saturating_sub(*at) < VERSION_VALID_US).map(|(machine, _)| *machine);
         let all: Option<Vec<u32>> = others.drain(..).map(|other| heard(other.id)).collect();
         all.map(|all| all.into_iter().chain([self.machine]).min().unwrap_or(self.machine))
     }

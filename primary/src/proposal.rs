@@ -48,7 +48,7 @@ pub enum Proposal {
     Trim { below: LogIndex },
     /// Addresses of another cluster's nodes, so that this cluster still finds it after its nodes were replaced.
     Nodes { cluster: ClusterId, addresses: Vec<String> },
-    /// This mirror is out of the volume. Blocks are deleted without regard to it from now on, so it never starts an epoch (law 14).
+    /// This mirror has left the volume. Deletions ignore its floor from now on, so the mirror never starts an epoch (law 14).
     Retire,
     /// This cluster will not start the epoch after `attempt` as planned, so that epoch's primary may go on (law 21).
     Void { attempt: EpochId },

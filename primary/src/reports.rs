@@ -21,11 +21,11 @@ const CLIENTS_MAX: usize = 16_384;
 const BUCKETS_MAX: usize = 64;
 const LOST_MAX: usize = 256;
 /// Longest text about a client's machine, in bytes. The rest is cut off.
-const TROUBLE_MAX: usize = 1024;
+const PROBLEM_MAX: usize = 1024;
 /// A report counts for this long: until the next two are late.
 const REPORT_US: LocalTime = 2 * REPORT_EVERY.as_micros() as LocalTime + 5_000_000;
-/// The last report of a client whose connection has ended counts for this long. Most of them come back sooner, and a bucket is not
-/// unknown meanwhile.
+/// The last report of a client whose connection has ended counts for this long. Most clients reconnect sooner, so a bucket's health stays
+/// known meanwhile.
 const GONE_US: LocalTime = 5_000_000;
 /// The combined reports are this old at most.
 const COMBINED_US: LocalTime = 1_000_000;
@@ -45,7 +45,7 @@ struct Inner {
 struct Report {
     /// The number of the client's connection.
     connection: u64,
-    /// When it ceases to count.
+    /// When the report expires.
     until: LocalTime,
     region: u8,
     buckets: Vec<(u8, v1::BucketReport)>,
@@ -87,7 +87,7 @@ impl Inner {
             absent_reads: renew.absent_reads,
         };
         let mut trouble = renew.trouble;
-        trouble.truncate(trouble.floor_char_boundary(TROUBLE_MAX));
+        trouble.truncate(trouble.floor_char_boundary(PROBLEM_MAX));
         let (mut operations, span_ms) = (renew.operations, renew.span_ms);
         operations.retain(|report| span_ms > 0 && OPERATIONS.contains(&report.operation.as_str()));
         operations.truncate(BUCKETS_MAX * OPERATIONS.len());
@@ -99,7 +99,7 @@ impl Inner {
         self.reports.insert(session, Report { connection, until, region, buckets, troubles, trouble, operations, span_ms });
     }
 
-    /// Notes that a connection has ended. The client may have another by now, whose report stays.
+    /// Shortens the life of an ended connection's report. A report from a newer connection of the client is unaffected.
     fn leave(&mut self, session: SessionId, connection: u64, now: LocalTime) {
         if let Some(report) = self.reports.get_mut(&session).filter(|report| report.connection == connection) {
             report.until = report.until.min(now + GONE_US);
@@ -115,13 +115,13 @@ impl Inner {
         self.reports.retain(|_, report| now <= report.until);
         let mut combined = Combined::default();
         for report in self.reports.values() {
-            for (bucket, told) in &report.buckets {
-                add(combined.buckets.entry((*bucket, report.region)).or_default(), told);
+            for (bucket, reported) in &report.buckets {
+                add(combined.buckets.entry((*bucket, report.region)).or_default(), reported);
             }
-            for told in &report.operations {
-                let operation = OPERATIONS.into_iter().find(|known| *known == told.operation);
-                if let Some((bucket, operation)) = u8::try_from(told.region).ok().zip(operation) {
-                    combined.operations.entry((bucket, report.region, operation)).or_default().add(told, report.span_ms);
+            for reported in &report.operations {
+                let operation = OPERATIONS.into_iter().find(|known| *known == reported.operation);
+                if let Some((bucket, operation)) = u8::try_from(reported.region).ok().zip(operation) {
+                    combined.operations.entry((bucket, report.region, operation)).or_default().add(reported, report.span_ms);
                 }
             }
             combined.troubles.sessions += report.troubles.sessions;
@@ -129,20 +129,20 @@ impl Inner {
             combined.troubles.failed_writes += report.troubles.failed_writes;
             combined.troubles.absent_reads += report.troubles.absent_reads;
         }
-        for (place, last) in &self.answered {
-            let sight = combined.buckets.entry(*place).or_default();
-            sight.answered_seconds_ago = Some(now.saturating_sub(*last) as f64 / 1e6);
+        for (regions, last) in &self.answered {
+            let total = combined.buckets.entry(*regions).or_default();
+            total.answered_seconds_ago = Some(now.saturating_sub(*last) as f64 / 1e6);
         }
         self.combined.insert((now, Arc::new(combined))).1.clone()
     }
 }
 
-fn add(sight: &mut BucketObservation, told: &v1::BucketReport) {
-    sight.clients += 1;
-    sight.down += u64::from(told.down);
-    sight.answered += told.answered;
-    if told.failed > 0 || told.down {
-        *sight.failed.entry(told.reason.clone()).or_default() += told.failed;
+fn add(total: &mut BucketObservation, reported: &v1::BucketReport) {
+    total.clients += 1;
+    total.down += u64::from(reported.down);
+    total.answered += reported.answered;
+    if reported.failed > 0 || reported.down {
+        *total.failed.entry(reported.reason.clone()).or_default() += reported.failed;
     }
 }
 
@@ -158,13 +158,13 @@ impl ClientReports {
         lost
     }
 
-    /// Notes that a client's connection has ended.
+    /// Records that a client's connection has ended.
     pub fn leave(&self, session: SessionId, connection: u64, now: LocalTime) {
         self.inner().leave(session, connection, now);
     }
 
     /// The problem on a client's machine, by its last report.
-    pub fn trouble_of(&self, session: SessionId) -> Option<String> {
+    pub fn problem_of(&self, session: SessionId) -> Option<String> {
         let inner = self.inner();
         let report = inner.reports.get(&session)?;
         (!report.trouble.is_empty()).then(|| report.trouble.clone())
@@ -174,25 +174,25 @@ impl ClientReports {
     pub fn fetch_rate_of(&self, session: SessionId) -> Option<f64> {
         let inner = self.inner();
         let report = inner.reports.get(&session).filter(|report| report.span_ms > 0)?;
-        let bytes = report.operations.iter().filter(|told| told.operation == "get").map(|told| told.bytes as f64);
+        let bytes = report.operations.iter().filter(|reported| reported.operation == "get").map(|reported| reported.bytes as f64);
         Some(bytes.fold(0.0, |sum, bytes| sum + bytes) * 1e3 / report.span_ms as f64)
     }
 
     /// The current reports of all clients, combined, with the names of the volume's regions.
     pub fn summary(&self, volume: &VolumeRecord, now: LocalTime) -> (Vec<BucketObservation>, ClientTroubles) {
         let combined = self.inner().combined(now);
-        let named = combined.buckets.iter().filter_map(|((bucket, from), sight)| {
-            Some(BucketObservation { bucket: name(volume, *bucket)?, from: name(volume, *from)?, ..sight.clone() })
+        let named = combined.buckets.iter().filter_map(|((bucket, from), total)| {
+            Some(BucketObservation { bucket: name(volume, *bucket)?, from: name(volume, *from)?, ..total.clone() })
         });
         (named.collect(), combined.troubles.clone())
     }
 
-    /// The same for their requests to buckets.
+    /// The combined statistics of all clients' requests to buckets, with the names of the regions.
     pub fn operations(&self, volume: &VolumeRecord, now: LocalTime) -> Vec<OperationStats> {
         let combined = self.inner().combined(now);
-        let named = combined.operations.iter().filter_map(|((bucket, from, operation), sight)| {
+        let named = combined.operations.iter().filter_map(|((bucket, from, operation), total)| {
             let (bucket, from) = (name(volume, *bucket)?, name(volume, *from)?);
-            Some(OperationStats { bucket, from, operation: (*operation).to_owned(), ..sight.clone() })
+            Some(OperationStats { bucket, from, operation: (*operation).to_owned(), ..total.clone() })
         });
         named.collect()
     }
@@ -212,9 +212,9 @@ fn take_lost(renew: &mut v1::Renew) -> Vec<(BlockKey, DamageKind)> {
 }
 
 impl Dispatch {
-    /// Lists blocks that clients found absent or rotten as damage, so that they count in the verdict and are repaired as soon as
-    /// a bucket has a good copy (law 15). Clients do not say which bucket it was, so every ledger that this cluster keeps lists
-    /// them. The repair looks at each bucket first, which may be well.
+    /// Lists blocks that clients found absent or rotten as damage, so that they count in the verdict and are repaired as soon as a bucket
+    /// has a good copy (law 15). Clients do not say which bucket it was, so every ledger that this cluster keeps lists them. The repair
+    /// first checks each bucket, whose copy may be intact.
     pub(crate) async fn list_lost(self: Arc<Self>, blocks: Vec<(BlockKey, DamageKind)>) {
         // The read fails only while the node is stopping.
         for region in self.state.read(|kv| self.ledgers.regions(kv)).unwrap_or_default() {
@@ -330,8 +330,8 @@ mod tests {
         assert_eq!(inner.reports[&session(1)].buckets.len(), BUCKETS_MAX);
         inner.take((session(1), 1), renew(999, well()), 2 * SECOND);
         assert_eq!(inner.reports[&session(1)].until, SECOND + REPORT_US, "a region that cannot exist is ignored");
-        let long = v1::Renew { trouble: "\u{e9}".repeat(TROUBLE_MAX), ..renew(0, well()) };
+        let long = v1::Renew { trouble: "\u{e9}".repeat(PROBLEM_MAX), ..renew(0, well()) };
         inner.take((session(1), 1), long, 2 * SECOND);
-        assert_eq!(inner.reports[&session(1)].trouble.len(), TROUBLE_MAX);
+        assert_eq!(inner.reports[&session(1)].trouble.len(), PROBLEM_MAX);
     }
 }

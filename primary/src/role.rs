@@ -10,11 +10,11 @@ pub fn role(kv: &dyn KvRead, own: ClusterId) -> Result<Role, StorageError> {
     Ok(tenure(kv, own)?.role)
 }
 
-/// A role in an epoch. Clients are admitted for one tenure, and a leader's memory is of one.
+/// A role in an epoch. Clients are admitted for one tenure, and a leader's memory is valid for one tenure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tenure {
     pub role: Role,
-    /// That of the last applied entry.
+    /// The rank of the last applied entry's epoch.
     pub rank: Rank,
 }
 
@@ -37,8 +37,8 @@ pub fn tenure(kv: &dyn KvRead, own: ClusterId) -> Result<Tenure, StorageError> {
     Ok(Tenure { role, rank: header.lineage.rank() })
 }
 
-/// Returns the lineage with the highest rank that the cluster knows. It may not have applied the start of its last epoch, whose cluster
-/// is the volume's primary.
+/// Returns the lineage with the highest rank that the cluster knows. The lineage's last epoch names the volume's primary, though this
+/// cluster may not have applied that epoch's start.
 pub fn newest_lineage(kv: &dyn KvRead) -> Result<Lineage, StorageError> {
     Ok(std::cmp::max_by_key(farshore_meta::header(kv)?.lineage, local::followed(kv)?, Lineage::rank))
 }

@@ -18,7 +18,7 @@ pub const LEASE: Duration = Duration::from_secs(30);
 
 /// A connected worker's capacity, and the region that it is in.
 #[derive(Clone, Debug)]
-pub struct Offer {
+pub struct WorkerOffer {
     pub region: RegionId,
     pub capacity: v1::Capacity,
 }
@@ -35,7 +35,7 @@ pub struct WorkerTally {
 /// A leader's memory of the tasks for one region's bucket.
 pub(crate) struct Scheduler {
     region: RegionId,
-    /// Whose workers copy into the bucket, besides the region's own; empty: those of every region.
+    /// The other regions whose workers copy into the bucket; empty means all regions.
     workers_from: Vec<RegionId>,
     /// Whether the ledger is shared state.
     is_shared: bool,
@@ -69,7 +69,7 @@ impl Scheduler {
         }
     }
 
-    /// Takes up who copies into the bucket now. Returns whether that has changed, so that all offers count anew.
+    /// Updates the regions whose workers copy into the bucket. Returns whether they changed; the caller must then repeat all offers.
     pub fn follow(&mut self, region: &RegionRecord) -> bool {
         let has_changed = self.workers_from != region.workers_from;
         self.workers_from.clone_from(&region.workers_from);
@@ -77,7 +77,7 @@ impl Scheduler {
     }
 
     /// Records how many tasks a worker takes for this bucket: none if it is in a region that does not copy into it.
-    pub fn offer(&mut self, worker: SessionId, offer: &Offer) {
+    pub fn offer(&mut self, worker: SessionId, offer: &WorkerOffer) {
         let of_bucket = self.workers_from.is_empty() || offer.region == self.region || self.workers_from.contains(&offer.region);
         let slots = if of_bucket { offer.capacity.slots_for(self.region) } else { 0 };
         self.workers.entry(worker).or_default().slots = slots;
@@ -99,7 +99,7 @@ impl Scheduler {
         used.map(move |(worker, tally)| (*worker, *tally, self.dispatcher.leased_to(*worker)))
     }
 
-    /// How long each part of the copying has got nothing done.
+    /// How long each part of the copying has made no progress.
     pub fn parts(&self, now: LocalTime) -> Parts {
         let waits = [
             (Part::Workers, self.waits_since),
@@ -196,7 +196,7 @@ impl Scheduler {
             if let (TaskKind::Copy { block, .. }, Done::Copied(_)) = (&lease.kind, done) {
                 self.moved.insert(lease.task, u64::from(block.size));
             }
-            answered.note(&mut self.dispatcher, &lease, done, now);
+            answered.add(&mut self.dispatcher, &lease, done, now);
         }
         if let Some(tally) = self.workers.get_mut(&worker) {
             tally.done += answered.copied.len() as u64;
@@ -209,7 +209,7 @@ impl Scheduler {
         answered.ops()
     }
 
-    /// Notes that the ledger has or refused a worker's results: these blocks are leased again if they are still owed.
+    /// Records that the ledger has applied or refused a worker's results. The blocks are leased again if they are still owed.
     pub fn applied(&mut self, worker: SessionId, blocks: &[BlockKey], rejected: usize) {
         blocks.iter().for_each(|block| self.dispatcher.release(*block));
         if let Some(tally) = self.workers.get_mut(&worker) {
@@ -234,7 +234,7 @@ struct CompletionBatch {
 }
 
 impl CompletionBatch {
-    fn note(&mut self, dispatcher: &mut Dispatcher, lease: &Lease, done: &Done, now: LocalTime) {
+    fn add(&mut self, dispatcher: &mut Dispatcher, lease: &Lease, done: &Done, now: LocalTime) {
         let incarnation = lease.bucket.incarnation;
         match (&lease.kind, done) {
             (_, Done::Failed(failure)) => self.failing.extend(dispatcher.failed(lease.task, reason_of(&failure.reason), now)),

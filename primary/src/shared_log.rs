@@ -2,7 +2,7 @@
 
 use crate::handover::steps::{self, Start};
 use crate::host::SharedHost;
-use crate::node::Foundation;
+use crate::node::NodeDeps;
 use crate::proposal::Proposal;
 use crate::raft::types::Response;
 use crate::raft::{Consensus, Pending, ProposeError};
@@ -23,9 +23,9 @@ pub struct SharedLog {
 }
 
 impl SharedLog {
-    pub(crate) fn new(of: &Foundation) -> SharedLog {
-        let (own, last_time) = (of.config.cluster, AtomicU64::new(0));
-        SharedLog { own, consensus: of.consensus.clone(), state: of.state.clone(), host: of.host.clone(), last_time }
+    pub(crate) fn new(deps: &NodeDeps) -> SharedLog {
+        let (own, last_time) = (deps.config.cluster, AtomicU64::new(0));
+        SharedLog { own, consensus: deps.consensus.clone(), state: deps.state.clone(), host: deps.host.clone(), last_time }
     }
 
     /// An entry of the present epoch, with a time that never goes back.

@@ -17,12 +17,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::mpsc::{self, error::TrySendError};
 
-/// About how many bytes of rows the first chunk has, and the largest one. Each has twice as many as the last, so that a line that
-/// breaks soon brings something too.
+/// About how many bytes of rows the first chunk has, and the largest one. Each chunk is twice as large as the last, so that even a
+/// short-lived connection delivers some rows.
 const CHUNK_BYTES: (usize, usize) = (4 << 10, STREAM_MESSAGE_BYTES);
 /// Pause before the next attempt while the receiver's queue is full.
 const FULL: Duration = Duration::from_millis(2);
-/// The mirror hears at least so often that the primary is there, also while a checkpoint is being written.
+/// Longest interval between keep-alives to the mirror, also while a checkpoint is being written.
 const ALIVE: Duration = Duration::from_secs(1);
 
 /// Rows of one chunk, encoded with postcard.
@@ -30,7 +30,7 @@ pub type Rows = Vec<(Vec<u8>, Vec<u8>)>;
 
 /// A checkpoint that a mirror takes.
 struct MirrorSnapshot {
-    /// As long as this is here, the checkpoint's file stays.
+    /// Keeps the checkpoint's file from being removed.
     body: SnapshotBody,
     /// openraft's index of the checkpoint. The mirror needs the log after it.
     last: Option<u64>,
@@ -59,7 +59,8 @@ impl MirrorSnapshots {
 }
 
 impl Feed {
-    /// Streams a checkpoint's shared rows to a mirror, and hears its acknowledgements meanwhile. The first chunk announces the snapshot.
+    /// Streams a checkpoint's shared rows to a mirror, and handles its acknowledgements meanwhile. The first chunk announces the
+    /// snapshot.
     ///
     /// Long reads use the checkpoint's file, never a read transaction (law 27). If something fails, the stream ends early, and the mirror
     /// asks again.
@@ -93,14 +94,14 @@ impl Feed {
             };
             match heard {
                 Some(Some(TailFrame { frame: Some(In::Acknowledge(acknowledge)) })) => {
-                    if let Err(refused) = self.hear_mirror(mirror, &acknowledge) {
+                    if let Err(refused) = self.record_ack(mirror, &acknowledge) {
                         return tracing::warn!(text = %refused.text, "a mirror's report is not understood");
                     }
                 }
                 Some(_) => return,
                 None => {}
             }
-            // If the queue is full, the mirror hears from the chunks in it.
+            // If the queue is full, the queued chunks serve as keep-alives.
             let _ = output.try_send(SnapshotChunk::default());
         }
     }
@@ -194,7 +195,7 @@ impl RowStream<'_> {
         }
         self.bytes += key.len() + value.len();
         self.rows.push((key.to_vec(), value.to_vec()));
-        // The last chunk leaves when the dump has been read to its end, and proved.
+        // The last chunk is sent only after the whole dump has been read and verified.
         if self.bytes >= self.full && self.done_bytes < self.total_bytes {
             self.flush();
             self.full = (self.full * 2).min(CHUNK_BYTES.1);

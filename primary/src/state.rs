@@ -1,4 +1,4 @@
-//! The only way in which the parts of a node read its state. A failed read stops the node (law 5), and so does one of the log (law 24).
+//! The only way in which the parts of a node read its state. A failed read of the state (law 5) or of the log (law 24) stops the node.
 //! Otherwise a part of the node could fail silently, or a client could get a storage error as an answer.
 
 use crate::raft::{Observer, ProposeError};
@@ -29,9 +29,9 @@ impl State {
         State { store, own, observer }
     }
 
-    /// Reads one consistent version of this node's state. Entries applied meanwhile are not in it, so `look` must be short.
-    pub fn read<T>(&self, look: impl FnOnce(&dyn KvRead) -> Result<T, StorageError>) -> Result<T, Stopped> {
-        self.or_stop(self.store.read().and_then(|kv| look(&*kv)))
+    /// Reads one consistent version of this node's state. Entries applied meanwhile are not in it, so `reader` must be short.
+    pub fn read<T>(&self, reader: impl FnOnce(&dyn KvRead) -> Result<T, StorageError>) -> Result<T, Stopped> {
+        self.or_stop(self.store.read().and_then(|kv| reader(&*kv)))
     }
 
     /// Stops the node if its store has lost something that was committed.

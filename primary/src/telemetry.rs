@@ -108,7 +108,7 @@ impl Node {
 
     /// Measures what the process uses, and updates all gauges. To be called about every second, by a task that none of the parts can hold
     /// up. `directory` is the node's.
-    pub fn tell_metrics(&self, directory: &Path) {
+    pub fn update_metrics(&self, directory: &Path) {
         let (usage, labels) = (self.measure(directory), self.labels());
         gauge!("farshore_log_retained_bytes", &labels).set(usage.log_bytes as f64);
         gauge!("farshore_log_retention_limit_bytes", &labels).set(usage.log_limit_bytes as f64);
@@ -123,10 +123,10 @@ impl Node {
             let labels = [&labels[..], &[("component", part.label().to_owned())]].concat();
             gauge!("farshore_component_heartbeat_timestamp_seconds", &labels).set(alive);
         }
-        for (holder, bytes) in self.state.read(|kv| crate::reconcile::log_held(self, kv)).unwrap_or_default() {
+        for (holder, bytes) in self.state.read(|kv| crate::reconcile::log_needed_by_mirrors(self, kv)).unwrap_or_default() {
             gauge!("farshore_log_retained_bytes", &[&labels[..], &[("holder", holder)]].concat()).set(bytes as f64);
         }
-        self.tell_role(&labels);
+        self.update_role_metrics(&labels);
     }
 
     fn measure(&self, directory: &Path) -> NodeUsage {
@@ -144,7 +144,7 @@ impl Node {
         usage
     }
 
-    fn tell_role(&self, labels: &[(&'static str, String); 2]) {
+    fn update_role_metrics(&self, labels: &[(&'static str, String); 2]) {
         let own = self.config.cluster;
         let read = self.state.read(|kv| {
             Ok((farshore_meta::header(kv)?.index, crate::newest_lineage(kv)?.head().map(|epoch| epoch.id), crate::role(kv, own)?))

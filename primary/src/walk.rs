@@ -77,22 +77,22 @@ pub fn page(
         levels.push(Level::new(directory.ino, Some(name)));
     }
     let path = |levels: &[Level]| levels.iter().filter_map(|level| level.after.clone()).collect::<Vec<_>>();
-    let (mut files, mut room) = (vec![], PageBudget { reads: PAGE_INODES, blocks: PAGE_BLOCKS, bytes: PATH_BYTES });
+    let (mut files, mut budget) = (vec![], PageBudget { reads: PAGE_INODES, blocks: PAGE_BLOCKS, bytes: PATH_BYTES });
     loop {
         match (at.take(), within.take()) {
             (Some(attr), _) if attr.kind == NodeKind::Directory => levels.push(Level::new(attr.ino, None)),
             (Some(attr), Some(from)) if attr.kind == NodeKind::File => {
                 let mut blocks = vec![];
                 if let Some(block_size) = block_size {
-                    within = room.take_blocks(kv, attr.ino, from, block_size, &mut blocks)?;
+                    within = budget.take_blocks(kv, attr.ino, from, block_size, &mut blocks)?;
                 }
                 let names = path(&levels);
-                room.bytes = room.bytes.saturating_sub(names.iter().map(Vec::len).sum());
+                budget.bytes = budget.bytes.saturating_sub(names.iter().map(Vec::len).sum());
                 files.push((names, attr, blocks));
             }
             _ => {}
         }
-        if within.is_some() || room.reads == 0 || room.blocks == 0 || room.bytes == 0 {
+        if within.is_some() || budget.reads == 0 || budget.blocks == 0 || budget.bytes == 0 {
             return Ok((files, Some(WalkCursor { names: path(&levels), within })));
         }
         while at.is_none() {
@@ -100,7 +100,7 @@ pub fn page(
             at = level.next(kv)?;
             levels.pop_if(|_| at.is_none());
         }
-        (within, room.reads) = (Some((0, 0)), room.reads - 1);
+        (within, budget.reads) = (Some((0, 0)), budget.reads - 1);
     }
 }
 
@@ -112,7 +112,7 @@ struct PageBudget {
 }
 
 impl PageBudget {
-    /// Adds a file's blocks, from a chunk and a number of its blocks on. Returns where to go on if there is no room for all.
+    /// Adds a file's blocks, from a chunk and a number of its blocks on. Returns where to go on if the budget does not cover all.
     fn take_blocks(
         &mut self,
         kv: &dyn KvRead,

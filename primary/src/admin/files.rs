@@ -1,4 +1,4 @@
-//! Answers the calls about files: their blocks, where those are, and the sizes of trees.
+//! Answers the calls about files: their blocks, the presence of blocks in buckets, and the sizes of trees.
 
 use super::regions::region_named;
 use super::{Admin, Failure};
@@ -23,7 +23,7 @@ impl Admin {
         self.state.read(|kv| walk::resolve(kv, path))?.ok_or_else(missing)
     }
 
-    /// Refuses in a cluster whose state says nothing about the primary's history.
+    /// Refuses the call if this cluster's state is not a part of the primary's history.
     fn check_history(&self) -> Result<(), Failure> {
         let is_apart = |kv: &dyn KvRead| Ok(local::diverged(kv)?.is_some() || crate::handover::fork(kv)?.is_some());
         if self.state.read(is_apart)? || matches!(self.state.role()?, Role::Fenced | Role::Retired) {

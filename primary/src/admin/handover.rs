@@ -1,4 +1,4 @@
-//! Answers the calls by which a volume changes hands, of operators and of other clusters.
+//! Answers the calls about switchover and failover, from operators and from other clusters.
 
 use super::sessions::recorded;
 use super::{Admin, Failure, accepted};
@@ -13,7 +13,7 @@ use farshore_wire::admin::{AdminAnswer, ClusterStatus, SESSIONS_SHOWN};
 use farshore_wire::handover::{Failover, HandoverCall, LeaderStanding, Preview, Standing};
 use std::time::Duration;
 
-/// A preview counts for so many microseconds, and then says "at least".
+/// Time limit of a preview, in microseconds. After it the counts are lower bounds.
 const PREVIEW_US: u64 = 1_000_000;
 /// A node that has not proven its leadership in this time answers as a follower.
 const PROOF: Duration = Duration::from_secs(1);
@@ -72,12 +72,13 @@ impl Admin {
         Ok(self.state.read(|kv| handover::standing(kv, self.config.cluster))?)
     }
 
-    /// Any node answers this. One that hears of a newer epoch closes its gate at once, and a leader commits the fence before it answers.
+    /// Reports this cluster's standing; any node may answer. A node that learns of a newer epoch closes its gate at once, and a leader
+    /// commits the fence before it answers.
     pub(super) async fn tell_standing(&self, heard: Option<Lineage>) -> Result<AdminAnswer, Failure> {
         if let Some(lineage) = heard
             && self.state.read(|kv| handover::is_news(kv, self.config.cluster, &lineage))?
         {
-            self.observations.handover().gate.hear(&lineage);
+            self.observations.handover().gate.record_lineage(&lineage);
             // If this fails, the caller sees it in the answer.
             self.host.timeout(PROOF, self.consensus.propose(&Proposal::Follow { lineage })).await;
         }
@@ -88,8 +89,8 @@ impl Admin {
         let leader = leads.then(|| LeaderStanding {
             outbid,
             address: self.consensus.address_of(self.config.id).unwrap_or_default(),
-            heard: upstream.as_ref().filter(|seen| seen.epoch == here.newest.head_id()).map(|seen| seen.committed),
-            silent_seconds: upstream.map(|seen| now.saturating_sub(seen.heard_us) as f64 / 1e6),
+            heard: upstream.as_ref().filter(|status| status.epoch == here.newest.head_id()).map(|status| status.committed),
+            silent_seconds: upstream.map(|status| now.saturating_sub(status.heard_us) as f64 / 1e6),
             leasing: now < self.observations.handover().leased_us + LEASE_US,
         });
         Ok(AdminAnswer::Standing(Box::new(Standing { nodes: self.consensus.member_addresses(), leader, ..here })))
@@ -124,21 +125,21 @@ impl Admin {
         }
         let target = self.observations.mirrors().get(&freeze.to).cloned();
         let is_heard =
-            |seen: &crate::MirrorStatus| seen.connected && self.host.boot_us().saturating_sub(seen.heard_us) < SILENT_US;
-        let Some(target) = target.filter(|seen| is_heard(seen) && seen.lineage == here.lineage) else {
+            |status: &crate::MirrorStatus| status.connected && self.host.boot_us().saturating_sub(status.heard_us) < SILENT_US;
+        let Some(target) = target.filter(|status| is_heard(status) && status.lineage == here.lineage) else {
             return Err(Failure::NotYet("it does not follow the primary now".to_owned()));
         };
         let behind_us = |index| self.state.read(|kv| self.figures.behind_us(kv, index, here.applied));
         // Not `data_synced`, which stands still while one file is rewritten faster than it is copied.
         let synced = target.figures.oldest_owed_index.map_or(target.applied, |owed| LogIndex(owed.saturating_sub(1)));
-        match steps::misfit(&target.figures, (behind_us(target.applied)?, behind_us(synced)?), freeze.allow_behind) {
+        match steps::freeze_obstacle(&target.figures, (behind_us(target.applied)?, behind_us(synced)?), freeze.allow_behind) {
             Some(why) => Err(Failure::NotYet(why)),
             None if dry_run => Ok(AdminAnswer::Done),
             None => self.propose_in(epoch, Control::Freeze(freeze)).await,
         }
     }
 
-    /// Leaves the work to the node's own task, since it may take longer than a call.
+    /// Hands the failover to the node's background task, because it may take longer than a call.
     fn promote(&self, order: Failover) -> Result<AdminAnswer, Failure> {
         let failovers = order.above.failovers.saturating_add(1);
         let state = self.state.read(|kv| steps::promotion(kv, self.config.cluster, order, failovers, LogTime(0)))?;

@@ -34,7 +34,7 @@ impl Admin {
         accepted(self.shared_log.propose(SharedBody::Control(Control::Region(change))).await?)
     }
 
-    /// Commits that this mirror is out. Only after that may the primary take it off the roster (law 14).
+    /// Commits that this mirror has left the volume. Only then may the primary take the mirror off the roster (law 14).
     pub(super) async fn retire(&self, cluster: ClusterId) -> Result<AdminAnswer, Failure> {
         let (own, role) = (self.config.cluster, self.state.role()?);
         if own != cluster || role.is_primary() {
@@ -55,7 +55,7 @@ impl Admin {
         accepted(self.shared_log.propose(SharedBody::Control(replace)).await?)
     }
 
-    /// Takes the next steps to remove a region: nobody writes to its bucket any more, and every block that it has is elsewhere.
+    /// Takes the next step to remove a region. The region goes once nobody writes to its bucket and all its blocks are in other buckets.
     pub(super) async fn remove_region(&self, name: &str) -> Result<AdminAnswer, Failure> {
         let Some(region) = self.volume()?.region(name).cloned() else { return Ok(AdminAnswer::Done) };
         if region.state == RegionState::Active {
@@ -74,7 +74,7 @@ impl Admin {
             let mend = "`farshore heal` repairs them, or names their files";
             return Err(Failure::NotYet(format!("{name} may have the only good copies of {damaged} damaged blocks; {mend}")));
         }
-        // Read anew: each writer that has left has moved it.
+        // Reads `since` again, because each writer that left has advanced it.
         let Some(RegionState::Leaving { since }) = self.volume()?.region_by_id(region.id).map(|region| region.state) else {
             return Ok(AdminAnswer::Done);
         };
@@ -87,7 +87,7 @@ impl Admin {
         self.change_region(RegionChange::Remove { region: region.id, horizon }).await
     }
 
-    /// Ends the silent sessions that write to a region's bucket. Returns one of the others.
+    /// Ends the silent sessions that write to a region's bucket. Returns a writer that is still active, if there is one.
     async fn writers_of(&self, region: RegionId) -> Result<Option<String>, Failure> {
         let lease_us = self.config.session_lease.as_micros() as u64;
         let sessions = self.state.read(farshore_meta::sessions)?;

@@ -1,5 +1,4 @@
-//! Answers the calls about the copies into a region's bucket. Each names the region whose ledger it is about, or means the
-//! cluster's own.
+//! Answers the calls about the copies into a region's bucket. A call names a region, or defaults to the cluster's own.
 
 use super::regions::not_formatted;
 use super::{Admin, Failure};
@@ -47,7 +46,7 @@ impl Admin {
         let mut workers = if limit > 0 { self.workers(region.id) } else { vec![] };
         let mut full_sync = self.full_sync.view(&region)?;
         full_sync.findings.retain(|_| limit > 0);
-        // Those that hold the most leases are of most interest.
+        // The workers with the most leases come first.
         workers.sort_by_key(|worker| std::cmp::Reverse(worker.leases));
         workers.truncate(WORKERS_MAX);
         let state = match (figures.paused, figures.history_pending) {
@@ -78,7 +77,7 @@ impl Admin {
         Ok(AdminAnswer::Blocks { blocks, more })
     }
 
-    /// Adds what the leader remembers. A ledger has only some of the failures, and a shared one has none.
+    /// Adds the failures in the leader's memory. A local ledger stores only some failures, and a shared ledger stores none.
     fn add_failures(&self, region: RegionId, blocks: &mut [OwedBlock]) {
         let mut inner = self.dispatch.inner();
         let Some(scheduler) = inner.open_scheduler(region) else { return };
@@ -157,7 +156,7 @@ fn ledger_view(ledger: &dyn KvRead, now_us: u64) -> Result<LedgerView, StorageEr
     })
 }
 
-/// The region whose floor is the lowest, if it is below this cluster's own. All deletions wait for it (law 14).
+/// The region whose floor is the lowest, if it is below this cluster's own. All deletions wait for that region (law 14).
 fn slowest_floor(kv: &dyn KvRead, own: ClusterId) -> Result<Option<String>, StorageError> {
     let lineage = farshore_meta::header(kv)?.lineage;
     let mut lowest = (farshore_syncer::floor(kv, &lineage)?, None);
@@ -176,7 +175,7 @@ fn owed_blocks(kv: &dyn KvRead, limit: usize) -> Result<(Vec<OwedBlock>, bool), 
     Ok((views(kv, rows, limit)?, more))
 }
 
-/// The same for the owed blocks that are among `failed`, or among the oldest and have a failure in their row.
+/// Like [`owed_blocks`], but only for owed blocks that are among `failed`, or among the oldest and have a failure in their row.
 fn failing_blocks(kv: &dyn KvRead, failed: &[BlockKey], limit: usize) -> Result<(Vec<OwedBlock>, bool), StorageError> {
     let counters = farshore_syncer::counters(kv)?;
     let oldest = if counters.failing.values().any(|count| *count > 0) { OLDEST_SEARCHED } else { 0 };
@@ -191,7 +190,7 @@ fn failing_blocks(kv: &dyn KvRead, failed: &[BlockKey], limit: usize) -> Result<
     Ok((views(kv, rows, limit)?, more))
 }
 
-/// At most `limit` blocks with their files: these owed ones, then damaged ones.
+/// At most `limit` blocks with their files: first the owed blocks in `rows`, then damaged blocks.
 fn views(kv: &dyn KvRead, rows: Vec<(LogIndex, BlockKey, OwedRow)>, limit: usize) -> Result<Vec<OwedBlock>, StorageError> {
     let (mut owed, mut files) = (vec![], Files::default());
     let mut view = |block: BlockKey| -> Result<OwedBlock, StorageError> {
@@ -225,7 +224,7 @@ impl Default for Files {
 }
 
 impl Files {
-    /// The inode of the file that uses a slice, and one path of it.
+    /// Returns the inode of the file that uses a slice, and one of the file's paths.
     fn of(&mut self, kv: &dyn KvRead, slice: SliceId) -> Result<(Option<u64>, Option<String>), StorageError> {
         let Some(record) = farshore_meta::slice_record(kv, slice)? else { return Ok((None, None)) };
         if self.last.as_ref().is_none_or(|(ino, _)| *ino != record.ino) {

@@ -1,4 +1,4 @@
-//! Answers the calls about clients: who is there, and who is to go.
+//! Answers the calls that list, evict and drain clients.
 
 use super::{Admin, Failure, accepted};
 use crate::ingress::{Client, refused};
@@ -11,9 +11,9 @@ use farshore_wire::v1::{self, hello::Kind, refused::Kind as Why, server_frame::F
 use farshore_wire::view::SessionView;
 use std::collections::BTreeMap;
 
-/// Most sessions in a list of all. Those that are away come first.
+/// Most sessions in a listing. Disconnected sessions come first.
 const LISTED_MAX: usize = 10_000;
-/// The most of each text that a client chooses.
+/// Most bytes shown of each text that a client supplies.
 const TEXT_BYTES: usize = 400;
 
 fn word(kind: Kind) -> &'static str {
@@ -44,7 +44,7 @@ impl Admin {
     pub(super) fn connected(&self, id: SessionId, client: &Client) -> SessionView {
         let (reports, (version, pid)) = (&self.observations.clients, client.program.clone());
         SessionView {
-            trouble: reports.trouble_of(id),
+            trouble: reports.problem_of(id),
             version,
             pid,
             seen_seconds_ago: Some(self.seconds_since(client.heard_us)),
@@ -77,7 +77,7 @@ impl Admin {
         Ok(())
     }
 
-    /// A mirror has the writers' sessions too, and leaves them to the primary.
+    /// Lists the sessions. A mirror's state also has the writers' sessions, but only the primary lists them.
     pub(super) fn sessions(&self) -> Result<AdminAnswer, Failure> {
         let (mut sessions, volume) = (vec![], self.volume()?);
         let writers = if self.state.role()?.is_primary() { self.state.read(farshore_meta::sessions)? } else { vec![] };
@@ -90,7 +90,7 @@ impl Admin {
         Ok(AdminAnswer::Sessions { sessions })
     }
 
-    /// The entry comes first, because a client that connects again before it would go on with its session.
+    /// Expires the session before it ends the connection. Otherwise the client could reconnect and resume the session.
     pub(super) async fn evict(&self, session: SessionId) -> Result<AdminAnswer, Failure> {
         let in_state =
             self.state.role()? == Role::Primary && self.state.read(|kv| farshore_meta::session(kv, session))?.is_some();

@@ -11,13 +11,13 @@ use futures::future::try_join_all;
 
 /// Longest pause or limit, in seconds. Both always end by themselves.
 pub(super) const PAUSE_MAX_SECONDS: u64 = 7 * 86_400;
-/// Their length if the call names none, in seconds.
+/// Default length of a pause or limit, in seconds.
 const PAUSE_SECONDS: u64 = 3600;
 /// Entries of one write-off that are under way at once.
 const AT_ONCE: usize = 256;
 
 impl Admin {
-    /// The control time of a region's ledger after so many seconds. `what` lasts so long.
+    /// The control time of a region's ledger `seconds` from now. `what` names the pause or limit in the error.
     fn end_of(&self, what: &str, region: RegionId, seconds: Option<u64>) -> Result<ControlTime, Failure> {
         let seconds = seconds.unwrap_or(PAUSE_SECONDS);
         if seconds == 0 || seconds > PAUSE_MAX_SECONDS {
@@ -74,7 +74,7 @@ impl Admin {
         Ok(AdminAnswer::Count { count })
     }
 
-    /// Only blocks that have failed can be written off, so that no slip gives up what is on its way.
+    /// Only blocks that have failed can be written off, so that an operator's mistake cannot give up a block that is still being copied.
     pub(super) async fn write_off(
         &self,
         region: Option<String>,
@@ -112,7 +112,7 @@ impl Admin {
         }
     }
 
-    /// The blocks among these that a write-off, or its undoing, is about.
+    /// Returns those of `blocks` that can be written off, or with `undo`, those that are written off.
     fn meant(
         &self,
         ledger: &dyn KvRead,

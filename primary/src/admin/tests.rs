@@ -52,7 +52,7 @@ async fn said(node: &Node) -> Said {
     let (lag, volume) = (node.lag().await.unwrap(), status.volume.unwrap());
     let own = lag.regions.iter().find(|line| line.region == node.config.region).unwrap();
     let recorder = PrometheusBuilder::new().build_recorder();
-    metrics::with_local_recorder(&recorder, || node.tell_metrics(&std::env::temp_dir()));
+    metrics::with_local_recorder(&recorder, || node.update_metrics(&std::env::temp_dir()));
     let shown = recorder.handle().render();
     let gauge = shown.lines().find(|line| line.starts_with("farshore_volume_fenced{")).unwrap();
     Said {

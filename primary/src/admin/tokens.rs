@@ -27,7 +27,7 @@ impl Admin {
             Role::Primary | Role::Frozen => Some(0.0),
             _ => {
                 let upstream = self.observations.upstream().clone();
-                upstream.map(|seen| (self.host.boot_us().saturating_sub(seen.heard_us) + seen.behind_us) as f64 / 1e6)
+                upstream.map(|status| (self.host.boot_us().saturating_sub(status.heard_us) + status.behind_us) as f64 / 1e6)
             }
         };
         Ok(AdminAnswer::Tokens { tokens, age_seconds })

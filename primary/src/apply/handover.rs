@@ -1,5 +1,5 @@
-//! Applies the entries by which this cluster takes the volume or gives it up. A leader proposes them by what it saw earlier, so each
-//! condition on which safety rests is checked again here (laws 19 to 22).
+//! Applies the entries by which this cluster takes the volume or gives it up. A leader proposes these entries from an earlier state, so
+//! apply checks every safety condition again (laws 19 to 22).
 
 use super::{ApplyContext, ApplyError, Effect, apply_rewind};
 use crate::handover::{fork, losses};
@@ -32,7 +32,7 @@ pub fn start(
         applied.changes.rewound = rewinds.then_some(epoch.start);
         let counters = local::Counters { starts: slot.0 / SLOT_STRIPES + 1, ..local::counters(kv)? };
         local::set_counters(kv, &counters)?;
-        local::note_start(kv, epoch.id.number)?;
+        local::store_first_start(kv, epoch.id.number)?;
     }
     Ok(effect)
 }
@@ -87,7 +87,8 @@ pub fn rejoin(kv: &mut dyn KvWrite, chain: Chain) -> Result<Effect, ApplyError> 
     apply_rewind(kv, to, &header.lineage)
 }
 
-/// Whether the announced snapshot may replace the state: it is of the newest history, and replaces nothing that is not recorded.
+/// Whether the announced snapshot may replace the state: the snapshot belongs to the newest history, and all entries that it discards are
+/// recorded as losses.
 pub fn may_reset(kv: &dyn KvRead, own: ApplyContext) -> Result<bool, StorageError> {
     let Some(snapshot) = reset::announced(kv)? else { return Ok(true) };
     let header = farshore_meta::header(kv)?;

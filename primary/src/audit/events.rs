@@ -88,7 +88,8 @@ impl Intent {
         Some(Intent { action, subject, to, detail })
     }
 
-    /// Looks for the paths that are not known yet. Before the operation they are still there, and after it those that others were making.
+    /// Resolves the paths that are still unknown. Called before the operation, which may remove them, and after it, for paths that
+    /// concurrent operations created.
     pub fn find(&mut self, kv: &dyn KvRead, paths: &mut Paths) -> Result<(), StorageError> {
         std::iter::once(&mut self.subject).chain(&mut self.to).try_for_each(|subject| subject.find(kv, paths))
     }
@@ -116,7 +117,7 @@ impl Intent {
     }
 }
 
-/// `None` for a call that only asks, and for what clusters tell each other all the time.
+/// `None` for a read-only call, and for routine calls between clusters.
 pub fn of_call(call: &AdminCall) -> Option<AuditEvent> {
     use {AdminCall as A, HandoverCall as H};
     let (action, detail) = match call {

@@ -21,7 +21,7 @@ pub struct Files {
     lengths: BTreeMap<u64, u64>,
     /// The last file, if this process has begun it and no write to it has failed.
     open: Option<File>,
-    /// No record is later, so that a clock that is set back does not disturb their order.
+    /// The latest timestamp so far. Timestamps never fall below it, so records stay in order when the clock is set back.
     newest_us: u64,
 }
 
@@ -55,8 +55,8 @@ impl Files {
     /// Adds whole lines, which have the time of the last [`Files::stamp`].
     pub fn append(&mut self, lines: &[u8]) -> io::Result<()> {
         let (last, length) = self.lengths.last_key_value().map_or((0, 0), |(name, length)| (*name, *length));
-        let has_room = length < self.spec.limit.0 / SHARES && self.newest_us < last + self.keep_us() / SHARES;
-        let (name, mut file) = match self.open.take().filter(|_| has_room) {
+        let has_space = length < self.spec.limit.0 / SHARES && self.newest_us < last + self.keep_us() / SHARES;
+        let (name, mut file) = match self.open.take().filter(|_| has_space) {
             Some(file) => (last, file),
             None => {
                 let name = self.newest_us.max(last + 1);
@@ -84,7 +84,7 @@ impl Files {
         Ok(())
     }
 
-    /// Where a reader goes on who is at `at`, and wants no record from before `since_us`. `None`: it has read everything.
+    /// The next part to read for a reader at `at` that wants no record from before `since_us`; `None` if nothing is left.
     pub fn locate(&self, at: AuditCursor, since_us: u64) -> Option<Unread> {
         let first = self.lengths.range(..since_us).next_back().map_or(0, |(name, _)| *name).max(at.file);
         let begins = |name: u64| if name == at.file { at.offset } else { 0 };
@@ -132,8 +132,8 @@ mod tests {
 
     fn seconds(files: &Files, at: &mut AuditCursor, since: u64) -> Vec<u64> {
         let mut found = vec![];
-        while let Some(place) = files.locate(*at, since * SECOND) {
-            let page = place.read(|record| record.time_us >= since * SECOND).unwrap();
+        while let Some(unread) = files.locate(*at, since * SECOND) {
+            let page = unread.read(|record| record.time_us >= since * SECOND).unwrap();
             found.extend(page.records.iter().map(|record| record.time_us / SECOND));
             *at = page.next;
         }

@@ -1,4 +1,4 @@
-//! The audit log: each node writes down whom it has answered what, before the answer leaves (decision 0094).
+//! The audit log: each node records the caller, the request and the outcome before it sends the answer (decision 0094).
 
 mod events;
 mod files;
@@ -18,7 +18,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 pub(crate) use events::of_call;
 
-/// Most characters that a record has of one text of a caller's.
+/// Most characters recorded of each text that a caller supplies.
 const TEXT_MAX: usize = 256;
 
 pub struct AuditLog {
@@ -57,7 +57,7 @@ impl AuditLog {
         Ok(AuditLog { files: Mutex::new(Files::open(directory, spec)?), paths: Mutex::default(), lost: Mutex::default() })
     }
 
-    /// Writes records. A disk that does not take them stops nothing, and `status` says so.
+    /// Writes records. A failed write does not stop the node; `status` reports the lost records.
     pub(crate) fn record<'a>(&self, now_us: u64, events: impl IntoIterator<Item = (&'a Actor, AuditEvent)>) {
         let mut files = locked(&self.files);
         let (time_us, mut lines, mut count) = (files.stamp(now_us), vec![], 0);
@@ -74,7 +74,7 @@ impl AuditLog {
         }
     }
 
-    /// Notes the paths of operations that are about to be proposed.
+    /// Resolves the paths of operations that are about to be proposed.
     pub(crate) fn begin<'a>(&self, state: &State, ops: impl Iterator<Item = (Option<&'a Arc<Actor>>, &'a Op)>) -> Intents {
         let mut all: Vec<_> = ops.map(|(actor, op)| Some((actor?.clone(), Intent::of(op)?))).collect();
         let mut paths = locked(&self.paths);
@@ -83,7 +83,7 @@ impl AuditLog {
         Intents(all)
     }
 
-    /// Records them with their outcomes, or with why there are none.
+    /// Records the operations with their outcomes, or with the reason why they have none.
     pub(crate) fn end(&self, state: &State, now_us: u64, Intents(all): Intents, outcomes: Result<&[Outcome], &str>) {
         let mut paths = locked(&self.paths);
         let events = state.read(|kv| {
@@ -96,7 +96,7 @@ impl AuditLog {
         self.record(now_us, actors.iter().map(|actor| &**actor).zip(events));
     }
 
-    /// Removes what is too old, or too much. To be called every second or so.
+    /// Removes the files beyond the age or size limit. To be called every second or so.
     pub fn prune(&self, now_us: u64) {
         if let Err(error) = locked(&self.files).prune(now_us) {
             tracing::debug!(%error, "an old file of the audit log was not removed");

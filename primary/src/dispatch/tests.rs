@@ -9,8 +9,8 @@ const US: RegionId = RegionId(0);
 const EU: RegionId = RegionId(1);
 
 /// The offer of a worker in the node's region, with `slots` for each bucket.
-fn offer(slots: u32) -> Offer {
-    Offer { region: US, capacity: v1::Capacity { slots, regions: vec![] } }
+fn offer(slots: u32) -> WorkerOffer {
+    WorkerOffer { region: US, capacity: v1::Capacity { slots, regions: vec![] } }
 }
 
 #[tokio::test]
@@ -56,7 +56,7 @@ async fn only_workers_of_the_named_regions_copy_into_a_bucket() {
     fake::write(&node, volume, EU, 3).await;
     let workers = [(US, 0), (EU, 1), (fake::AP, 1)].map(|(region, leased)| (SessionId([region.0 + 1; 16]), region, leased));
     for (worker, region, _) in workers {
-        node.dispatch.offer(worker, Offer { region, ..offer(1) });
+        node.dispatch.offer(worker, WorkerOffer { region, ..offer(1) });
     }
     node.state.read(|kv| node.dispatch.next_leases(kv)).unwrap();
     let leased = node.dispatch.workers(fake::AP).into_iter().map(|(worker, _, leases)| (worker, leases));

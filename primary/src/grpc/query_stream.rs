@@ -11,9 +11,9 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 
 /// Most queries that may wait for one peer's answer; further ones are refused (law 27).
-const WAITING: usize = 64;
+const QUEUE_MAX: usize = 64;
 /// Backoff before a broken stream is opened again: the peer may run an older build without this call.
-const REST: Duration = Duration::from_secs(1);
+const BACKOFF: Duration = Duration::from_secs(1);
 
 type Answer = Result<Vec<u8>, PeerError>;
 
@@ -55,11 +55,11 @@ impl QueryStream {
                 *state = State::Broken(Instant::now());
                 return None;
             }
-            State::Broken(since) if since.elapsed() < REST => return None,
+            State::Broken(since) if since.elapsed() < BACKOFF => return None,
             State::Broken(_) | State::Closed => {}
         }
-        let (queue, asked) = mpsc::channel(WAITING);
-        let (bodies, stream) = mpsc::channel(WAITING);
+        let (queue, asked) = mpsc::channel(QUEUE_MAX);
+        let (bodies, stream) = mpsc::channel(QUEUE_MAX);
         tokio::spawn(run(open(ReceiverStream::new(stream)), bodies, asked));
         *state = State::Open(queue.clone());
         Some(queue)
@@ -73,18 +73,18 @@ async fn run(
     mut asked: mpsc::Receiver<PendingQuery>,
 ) {
     let Ok(mut answers) = opening.await else { return };
-    let mut waiting: VecDeque<oneshot::Sender<Answer>> = VecDeque::new();
+    let mut unanswered: VecDeque<oneshot::Sender<Answer>> = VecDeque::new();
     loop {
         tokio::select! {
-            question = asked.recv(), if waiting.len() < WAITING => {
+            question = asked.recv(), if unanswered.len() < QUEUE_MAX => {
                 let Some((body, done)) = question else { return };
-                waiting.push_back(done);
+                unanswered.push_back(done);
                 if bodies.send(body).await.is_err() {
                     return;
                 }
             }
             answer = answers.next() => {
-                let (Some(Ok(answer)), Some(done)) = (answer, waiting.pop_front()) else { return };
+                let (Some(Ok(answer)), Some(done)) = (answer, unanswered.pop_front()) else { return };
                 // The caller may have stopped waiting, because the answers of other peers were enough.
                 let _ = done.send(Ok(answer));
             }
@@ -116,7 +116,7 @@ mod tests {
             opened.fetch_add(1, Ordering::Relaxed);
             echo(questions)
         };
-        let answers = futures::future::join_all((0..WAITING as u8).map(|number| query_stream.ask(vec![number], open))).await;
+        let answers = futures::future::join_all((0..QUEUE_MAX as u8).map(|number| query_stream.ask(vec![number], open))).await;
         for (number, answer) in answers.into_iter().enumerate() {
             assert_eq!(answer.unwrap(), [number as u8]);
         }
@@ -133,7 +133,7 @@ mod tests {
         for _ in 0..3 {
             assert!(query_stream.ask(vec![1], echo).await.is_err(), "it rests");
         }
-        tokio::time::sleep(REST).await;
+        tokio::time::sleep(BACKOFF).await;
         assert_eq!(query_stream.ask(vec![1], echo).await.unwrap(), [1]);
     }
 
@@ -144,10 +144,10 @@ mod tests {
             Ok::<Answers, _>(Box::pin(questions.filter_map(|_| std::future::pending())))
         };
         let mut refused = 0;
-        for number in 0..4 * WAITING {
+        for number in 0..4 * QUEUE_MAX {
             let answer = tokio::time::timeout(Duration::from_millis(1), query_stream.ask(vec![number as u8], silent)).await;
             refused += usize::from(answer.is_ok_and(|answer| answer.is_err()));
         }
-        assert!(refused >= WAITING, "{refused}");
+        assert!(refused >= QUEUE_MAX, "{refused}");
     }
 }

@@ -77,7 +77,7 @@ impl Tokens for NodeService {
     }
 }
 
-/// Feeds a gRPC stream into a channel of `frames` places until either side is gone. A stream whose reader is gone ends at once, also
+/// Feeds a gRPC stream into a channel with capacity `frames` until either side is gone. A stream whose reader is gone ends at once, also
 /// if nothing arrives any more.
 pub fn pump<T: Send + 'static>(mut stream: Streaming<T>, frames: usize) -> mpsc::Receiver<T> {
     let (sender, receiver) = mpsc::channel(frames);
@@ -281,7 +281,7 @@ async fn answer_audited(
         Err(why) => Err(why),
     };
     let error = match &answer {
-        // A follower has only sent the caller on.
+        // A follower has only redirected the caller, so nothing is recorded.
         Ok(AdminAnswer::NotLeader { .. }) => return answer,
         Err(message) | Ok(AdminAnswer::Failed { message } | AdminAnswer::NotYet { message }) => Some(message.clone()),
         Ok(_) => None,

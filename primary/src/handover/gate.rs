@@ -1,14 +1,14 @@
-//! Whether a node whose state says "primary" may believe it (law 19).
+//! Decides whether a node whose state says "primary" may serve as the primary (law 19).
 //!
-//! The volume may have changed hands while the node was down or paused. So it first asks the other clusters, and
-//! serves once all have answered or [`ASK_US`] has passed. Under `fencing = "witness"` it serves only while it has leases instead.
+//! Another cluster may have become the primary while the node was down or paused. So the node first asks the other clusters, and serves
+//! once all have answered or [`ASK_US`] has passed. Under `fencing = "witness"` it serves only while it has leases instead.
 
 use farshore_types::{ClusterId, Lineage, LocalTime, Rank};
 use std::collections::BTreeSet;
 
 /// A node that was away for longer than this asks again, in microseconds.
 const AWAY_US: u64 = 5_000_000;
-/// How long it waits for the answers.
+/// How long the node waits for the answers.
 const ASK_US: u64 = 5_000_000;
 /// How long a voter's lease lasts, from before the primary asked for it.
 pub const LEASE_US: u64 = 8_000_000;
@@ -18,13 +18,13 @@ pub const LEASE_US: u64 = 8_000_000;
 pub struct Gate {
     /// When the node last ran in a cluster with a leader. `None` for a node that is not connected to other clusters.
     awake_us: Option<LocalTime>,
-    /// When it began to ask; `None` before its cluster first had a leader.
+    /// When the node began to ask; `None` before its cluster first had a leader.
     returned_us: Option<LocalTime>,
     /// The clusters whose leaders have not answered since then.
     unheard: BTreeSet<ClusterId>,
     /// The newest lineage that the node has heard of. Its cluster may not have committed it yet.
     heard: Lineage,
-    /// Under a witness: for epochs with how many failovers a majority has given leases, and until when.
+    /// Under a witness: the count of failovers for which a majority has granted leases, and when the leases expire.
     lease: Option<(u32, LocalTime)>,
 }
 
@@ -40,7 +40,7 @@ impl Gate {
         }
     }
 
-    /// Notes that the node runs, and that its cluster has a leader.
+    /// Records that the node runs, and that its cluster has a leader.
     pub fn awake(&mut self, now: LocalTime, others: &BTreeSet<ClusterId>) {
         if self.returned_us.is_none() || self.was_away(now) {
             (self.returned_us, self.unheard) = (Some(now), others.clone());
@@ -53,19 +53,19 @@ impl Gate {
         self.awake_us.is_some_and(|awake| now.saturating_sub(awake) > AWAY_US)
     }
 
-    /// Notes that a cluster's leader has answered a question of the time `asked`.
+    /// Records that a cluster's leader has answered a request that was sent at `asked`.
     pub fn answered(&mut self, cluster: ClusterId, asked: LocalTime) {
         if Some(asked) >= self.returned_us {
             self.unheard.remove(&cluster);
         }
     }
 
-    /// Notes that this node has started an epoch, which is the newest one as far as anybody can know.
+    /// Records that this node has started an epoch, which is the newest one as far as anybody can know.
     pub fn started(&mut self) {
         self.unheard.clear();
     }
 
-    /// Whether the epoch's cluster has answered since this node was last away, and nobody has told of a newer epoch.
+    /// Whether the epoch's cluster has answered since this node was last away, and nobody has reported a newer epoch.
     pub fn is_confirmed(&self, rank: Rank, now: LocalTime) -> bool {
         !self.was_away(now) && !self.unheard.contains(&rank.epoch.cluster) && self.news(rank).is_none()
     }
@@ -74,7 +74,7 @@ impl Gate {
         &self.unheard
     }
 
-    pub fn hear(&mut self, lineage: &Lineage) {
+    pub fn record_lineage(&mut self, lineage: &Lineage) {
         if lineage.rank() > self.heard.rank() {
             self.heard = lineage.clone();
         }
@@ -85,7 +85,7 @@ impl Gate {
         (self.heard.rank() > committed).then_some(&self.heard)
     }
 
-    /// Notes that a majority has given the leases that were asked for at `asked`.
+    /// Records that a majority has given the leases that were asked for at `asked`.
     pub fn leased(&mut self, failovers: u32, asked: LocalTime) {
         self.lease = self.lease.max(Some((failovers, asked + LEASE_US)));
     }
@@ -130,7 +130,7 @@ mod tests {
         assert!(!is_open(&gate, back + ASK_US - 1), "an answer from before the pause says nothing");
         assert!(is_open(&gate, back + ASK_US));
         assert_eq!(gate.unheard(), &others);
-        gate.hear(&Lineage(vec![Epoch { failovers: 1, ..Epoch::default() }]));
+        gate.record_lineage(&Lineage(vec![Epoch { failovers: 1, ..Epoch::default() }]));
         assert!(!is_open(&gate, back + ASK_US));
     }
 

@@ -8,7 +8,7 @@ use farshore_types::{BlockKey, CHUNK_SIZE, ExtentView, LogIndex, Query, QueryRep
 use farshore_wire::handover::{LackingBlock, LackingCursor};
 use std::ops::Range;
 
-/// Most blocks that one page looks at.
+/// Most blocks that one page examines.
 const PAGE: usize = 512;
 
 /// A page of owed blocks, then of damaged ones, then of those that are written off, and where the next one begins.
@@ -38,7 +38,7 @@ pub fn page(kv: &dyn KvRead, from: Option<LackingCursor>) -> Result<(Vec<Lacking
             offset: u64::from(chunk) * CHUNK_SIZE + u64::from(range.start),
             length: range.len() as u64,
         };
-        let ranges: Vec<_> = shown(&extents, block, block_size).into_iter().map(in_file).collect();
+        let ranges: Vec<_> = visible(&extents, block, block_size).into_iter().map(in_file).collect();
         if !ranges.is_empty() {
             found.push(LackingBlock { block, added, ino, path: paths.of(kv, ino)?, ranges });
         }
@@ -47,20 +47,20 @@ pub fn page(kv: &dyn KvRead, from: Option<LackingCursor>) -> Result<(Vec<Lacking
 }
 
 /// The bytes of a chunk that come from a block, and that no later extent hides.
-fn shown(extents: &[ExtentView], block: BlockKey, block_size: u32) -> Vec<Range<u32>> {
+fn visible(extents: &[ExtentView], block: BlockKey, block_size: u32) -> Vec<Range<u32>> {
     let mut extents = extents.iter().skip_while(|extent| extent.slice.id != block.slice);
-    let (first, mut in_slice, mut shown) = (block.index * block_size, 0, vec![]);
+    let (first, mut in_slice, mut visible) = (block.index * block_size, 0, vec![]);
     for range in extents.next().iter().flat_map(|extent| &extent.ranges) {
         let in_chunk = |byte: u32| range.position + byte.saturating_sub(in_slice).min(range.length);
-        shown.push(in_chunk(first)..in_chunk(first + block.size));
+        visible.push(in_chunk(first)..in_chunk(first + block.size));
         in_slice += range.length;
     }
-    shown.retain(|range| !range.is_empty());
+    visible.retain(|range| !range.is_empty());
     for later in extents.flat_map(|extent| &extent.ranges) {
         let around = |range: Range<u32>| [range.start..range.end.min(later.position), range.start.max(later.end())..range.end];
-        shown = shown.into_iter().flat_map(around).filter(|range| !range.is_empty()).collect();
+        visible = visible.into_iter().flat_map(around).filter(|range| !range.is_empty()).collect();
     }
-    shown
+    visible
 }
 
 #[cfg(test)]
@@ -81,7 +81,7 @@ mod tests {
     #[test]
     fn a_block_shows_where_its_extent_puts_it_and_no_later_one_does() {
         let extents = [extent(1, &[(0, 1000)]), extent(2, &[(10, 150), (500, 150)]), extent(3, &[(120, 10)])];
-        assert_eq!(shown(&extents, BlockKey { slice: SliceId(2), index: 1, size: 100 }, 100), [110..120, 130..160, 500..550]);
-        assert_eq!(shown(&extents, BlockKey { slice: SliceId(1), index: 5, size: 100 }, 100), []);
+        assert_eq!(visible(&extents, BlockKey { slice: SliceId(2), index: 1, size: 100 }, 100), [110..120, 130..160, 500..550]);
+        assert_eq!(visible(&extents, BlockKey { slice: SliceId(1), index: 5, size: 100 }, 100), []);
     }
 }

@@ -1,7 +1,7 @@
 //! This cluster's part of the loss manifest: local rows about each tail that it leaves (law 22).
 //!
-//! The leader reads a tail from the log and proposes its records, the [`LostTail`] last. Apply rewinds only what has that record. A key is
-//! `Pl`, the kind of record, the rank and last index of the tail, and what tells records of one tail apart.
+//! The leader reads a tail from the log and proposes its records, the [`LostTail`] last. Apply rewinds a tail only if that record exists.
+//! A key is `Pl`, the kind of record, the rank and last index of the tail, and what tells records of one tail apart.
 
 use crate::local::{load, save};
 use crate::proposal::Proposal;
@@ -103,16 +103,16 @@ pub(crate) fn forget(kv: &mut dyn KvWrite) -> Result<(), StorageError> {
     dismissed_keys(kv, FORGOTTEN_MAX)?.iter().try_for_each(|key| kv.delete(Space::Local, key))
 }
 
-/// Makes the records of one tail. The caller brings the entries that it wants, and then lets it finish.
+/// Builds the records of one tail. The caller passes it the entries that [`Recorder::wants`] names, and then calls [`Recorder::finish`].
 pub struct Recorder {
     tail: LostTail,
     retrace: ReverseReplay,
-    /// Whether an entry or its before-images were not to be had.
+    /// Whether an entry or its before-images could not be read.
     is_cut: bool,
 }
 
 impl Recorder {
-    /// For the entries above `after`. `heard` is the last index that the primary of the last one was heard to commit.
+    /// Starts recording the entries above `after`. `heard` is the highest index that the last entry's primary reported as committed.
     pub fn new(kv: &dyn KvRead, after: LogIndex, heard: Option<LogIndex>) -> Result<Recorder, StorageError> {
         let header = farshore_meta::header(kv)?;
         let (retrace, through) = (ReverseReplay::new(&header), header.index);
@@ -129,14 +129,14 @@ impl Recorder {
         Ok(Recorder { tail, retrace, is_cut: false })
     }
 
-    /// The entries that it needs next: those above the first index, up to the second (inclusive). `None` at the end.
+    /// The entries that the recorder needs next: those above the first index, up to the second (inclusive). `None` at the end.
     pub fn wants(&self) -> Option<(LogIndex, LogIndex)> {
         let last = self.retrace.index();
         (!self.is_cut && last > self.tail.after)
             .then(|| (self.tail.after.max(LogIndex(last.0.saturating_sub(ENTRIES_MAX))), last))
     }
 
-    /// Takes the entries that it wants, in ascending order, or only the last of them. With none, the rest counts as unread.
+    /// Takes the wanted entries, or a suffix of them, in ascending order. If `entries` is empty, the rest of the tail counts as unread.
     pub fn read(&mut self, kv: &dyn KvRead, entries: &[SharedEntry]) -> Result<Vec<LossRecord>, StorageError> {
         let mut records = vec![];
         self.is_cut = entries.is_empty();

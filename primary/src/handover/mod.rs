@@ -1,5 +1,5 @@
-//! A volume changes hands (laws 19 to 22). [`steps`] decides what a cluster does next, [`losses`] keeps what it leaves behind, and
-//! [`Gate`] says whether a node may serve as the primary. All are values in, effects out: `farshore-mirror` runs them.
+//! Switchover and failover (laws 19 to 22). [`steps`] decides what a cluster does next, [`losses`] records the entries that the cluster
+//! discards, and [`Gate`] says whether a node may serve as the primary. These modules only decide; `farshore-mirror` runs the effects.
 
 mod gate;
 pub(crate) mod lacking;
@@ -20,11 +20,11 @@ pub const OUTBID: &str = "it has voted for a failover";
 
 /// A node's in-memory knowledge of handovers, besides its replicated state.
 #[derive(Debug, Default)]
-pub struct Memory {
+pub struct HandoverState {
     pub gate: Gate,
     /// The failover to this cluster that is under way. The cluster follows nobody meanwhile.
     pub promotion: Option<Failover>,
-    /// Why the last one ended without a start, until the operator has heard it.
+    /// Why the last failover was refused. Kept until the operator's call has returned the reason.
     pub refusal: Option<(Failover, String)>,
     /// The attempts that other clusters have voided last.
     pub voided: BTreeMap<ClusterId, EpochId>,
@@ -46,7 +46,8 @@ pub fn fork(kv: &dyn KvRead) -> Result<Option<LogIndex>, StorageError> {
     Ok(crate::newest_lineage(kv)?.fork_index(&header.lineage).filter(|fork| *fork < header.index))
 }
 
-/// Whether the cluster `own` has to follow a lineage that it hears of. A bare number fences nobody, nor does a removed cluster (law 19).
+/// Whether the cluster `own` has to follow a lineage that another cluster reports. A higher rank alone is not enough: the lineage must be
+/// related, and its primary must not be retired (law 19).
 pub fn is_news(kv: &dyn KvRead, own: ClusterId, heard: &Lineage) -> Result<bool, StorageError> {
     let (newest, primary) = (crate::newest_lineage(kv)?, heard.head_id().cluster);
     Ok(heard.rank() > newest.rank()
@@ -55,7 +56,7 @@ pub fn is_news(kv: &dyn KvRead, own: ClusterId, heard: &Lineage) -> Result<bool,
         && local::known_volume(kv)?.is_some_and(|volume| !volume.is_retired(primary)))
 }
 
-/// Where the cluster `own` stands, as far as its state says it: without nodes and leader.
+/// The standing of the cluster `own` according to its state. `nodes` and `leader` stay empty.
 pub fn standing(kv: &dyn KvRead, own: ClusterId) -> Result<Standing, StorageError> {
     let (header, decisions) = (farshore_meta::header(kv)?, local::decisions(kv)?);
     let (marks, counters) = (farshore_syncer::watermarks(kv, header.index, &header.lineage)?, farshore_syncer::counters(kv)?);

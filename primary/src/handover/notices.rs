@@ -1,11 +1,11 @@
 //! The notices in `status` about a cluster's part in handovers (law 28).
 
-use super::Memory;
+use super::HandoverState;
 use farshore_types::{ClusterId, LocalTime, Role, VolumeRecord};
 use farshore_wire::handover::Standing;
 
-/// The sentences of a cluster's leader.
-pub fn of(here: &Standing, volume: &VolumeRecord, memory: &Memory, now: LocalTime) -> Vec<String> {
+/// Returns the notices that a cluster's leader reports.
+pub fn of(here: &Standing, volume: &VolumeRecord, memory: &HandoverState, now: LocalTime) -> Vec<String> {
     let name =
         |cluster: ClusterId| volume.region_of(cluster).map_or_else(|| format!("cluster {cluster}"), |region| region.name.clone());
     let (own, rank, volume) = (name(here.cluster), here.newest.rank(), &volume.name);

@@ -9,12 +9,12 @@ use farshore_types::{ClusterId, Control, Epoch, EpochId, LogIndex, LogTime, Role
 use farshore_wire::handover::{At, Failover, Standing};
 use farshore_wire::view::RegionFigures;
 
-/// A primary freezes only if its target should have the rest in so many microseconds.
+/// A primary freezes only if its target is expected to catch up within so many microseconds.
 pub const FITS_US: u64 = 1_200_000;
-/// The target voids the attempt if it has not got the rest after so long. The entries of the handover take the remainder of 2 s.
+/// The target voids the attempt if it has not caught up after so long. The entries of the handover take the remainder of 2 s.
 pub const DRAIN_US: u64 = 1_400_000;
 const _: () = assert!(FITS_US < DRAIN_US);
-/// So many bytes are taken to fit while the rate of copies is not known.
+/// Bytes that are assumed to be copied within [`FITS_US`] while the copy rate is unknown.
 const FITS_BYTES: u64 = 1 << 20;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,7 +31,7 @@ pub enum Step {
 /// A leader's observations besides its state.
 #[derive(Clone, Debug, Default)]
 pub struct StepInputs {
-    /// For a new entry.
+    /// The timestamp for a new entry.
     pub time: LogTime,
     /// Whether this mirror hears its primary. A mirror that has lost contact accepts no switchover: an operator may have taken it for dead.
     pub hears_primary: bool,
@@ -42,7 +42,7 @@ pub struct StepInputs {
 }
 
 /// The next step that the cluster `own` takes by itself, if one is due.
-pub fn due(kv: &dyn KvRead, own: ClusterId, seen: &StepInputs) -> Result<Option<Step>, StorageError> {
+pub fn due(kv: &dyn KvRead, own: ClusterId, inputs: &StepInputs) -> Result<Option<Step>, StorageError> {
     let header = farshore_meta::header(kv)?;
     if let Some(after) = fork(kv)? {
         if !losses::is_recorded(kv, after)? {
@@ -56,19 +56,19 @@ pub fn due(kv: &dyn KvRead, own: ClusterId, seen: &StepInputs) -> Result<Option<
         return Ok(losses::has_dismissed(kv)?.then_some(Step::Propose(Proposal::ForgetLosses)));
     };
     let (here, attempt) = (standing(kv, own)?, header.lineage.head_id());
-    let planned = || start(kv, own, Start::Planned, seen.time).map(|start| start.map(Step::Start));
-    if here.role == Role::Frozen && seen.voided.contains(&attempt) {
+    let planned = || start(kv, own, Start::Planned, inputs.time).map(|start| start.map(Step::Start));
+    if here.role == Role::Frozen && inputs.voided.contains(&attempt) {
         return planned();
     }
     if freeze.to != own || here.newest.head_id() != attempt || here.voided == Some(attempt) {
         return Ok(None);
     }
     let is_drained = freeze.allow_behind || here.recoverable == Some(header.index);
-    let start = if is_drained && seen.hears_primary && here.obstacle().is_none() { planned()? } else { None };
-    Ok(start.or((seen.frozen_us >= DRAIN_US).then_some(Step::Propose(Proposal::Void { attempt }))))
+    let start = if is_drained && inputs.hears_primary && here.obstacle().is_none() { planned()? } else { None };
+    Ok(start.or((inputs.frozen_us >= DRAIN_US).then_some(Step::Propose(Proposal::Void { attempt }))))
 }
 
-/// How far a failover is.
+/// The progress of a failover.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Promotion {
     Done,
@@ -77,7 +77,7 @@ pub enum Promotion {
     Refused(String),
 }
 
-/// The next step of a failover to the cluster `own`. `failovers` is that of the new epoch: more than those of `order.above`.
+/// The next step of a failover to the cluster `own`. `failovers` is the new epoch's count, which exceeds that of `order.above`.
 pub fn promotion(
     kv: &dyn KvRead,
     own: ClusterId,
@@ -121,7 +121,7 @@ pub fn is_vacant(here: &Standing, voters: &[Standing], is_witness_idle: bool, ma
 #[derive(Clone, Copy, Debug)]
 pub enum Start {
     Planned,
-    /// It continues the entry `after`, and its number is higher than `above`.
+    /// The epoch continues the entry `after`, and its number is higher than `above`.
     Unplanned {
         after: LogIndex,
         failovers: u32,
@@ -149,7 +149,7 @@ pub fn start(kv: &dyn KvRead, own: ClusterId, how: Start, time: LogTime) -> Resu
 
 /// Why a primary does not freeze now for a target with these figures; `None` if it does. `behind_us` are the ages of the oldest entry
 /// that the target lacks, and of the oldest one whose blocks it lacks.
-pub fn misfit(target: &RegionFigures, behind_us: (u64, u64), allow_behind: bool) -> Option<String> {
+pub fn freeze_obstacle(target: &RegionFigures, behind_us: (u64, u64), allow_behind: bool) -> Option<String> {
     let seconds = |us: u64| us as f64 / 1e6;
     let RegionFigures { blocks_behind: blocks, bytes_behind: bytes, .. } = *target;
     let fitting = target.copy_bytes_per_second.map_or(FITS_BYTES, |rate| (rate as f64 * seconds(FITS_US)) as u64);

@@ -9,10 +9,10 @@ use farshore_types::{Rank, Role};
 use farshore_wire::v1::{Refused, hello::Kind, refused::Kind as Why};
 use std::time::Duration;
 
-/// Pause between two looks of a writer that waits for this cluster's epoch.
-const LOOK: Duration = Duration::from_millis(10);
-/// A client is believed to have seen at most so many failovers that this cluster has missed. The next failover here counts on from the
-/// client's word, which must not use the counter up.
+/// Polling interval while a writer waits for this cluster's epoch.
+const POLL: Duration = Duration::from_millis(10);
+/// Most failovers by which a client's claim may exceed this cluster's count. The next failover here counts on from that claim, so a false
+/// claim must not exhaust the counter.
 const FAILOVERS_BELIEVED: u32 = 1024;
 
 /// Returns the tenure in which a client is served. `seen` is the newest epoch that the client knows.
@@ -45,7 +45,7 @@ pub async fn admit(node: &Node, kind: Kind, seen: Rank) -> Result<Tenure, Refuse
     Err(Refused { leader, ..refused(why, text) })
 }
 
-/// Holds a writer while this cluster is about to decide a switchover, which saves it a search across regions.
+/// Delays a writer while this cluster is about to decide a switchover, which saves the writer a search across regions.
 async fn await_start(node: &Node) -> Result<(), Refused> {
     let end = node.host.boot_us() + DRAIN_US;
     loop {
@@ -54,7 +54,7 @@ async fn await_start(node: &Node) -> Result<(), Refused> {
         if !decides || decisions.voided == Some(header.lineage.head_id()) || node.host.boot_us() > end {
             return Ok(());
         }
-        node.host.sleep(LOOK).await;
+        node.host.sleep(POLL).await;
     }
 }
 

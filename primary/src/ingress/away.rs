@@ -1,31 +1,31 @@
-//! Clients whose connection has ended. A session outlives the silence of its client (law 11), and so does what it holds open: the
-//! client may come back and go on. The leader forgets a client when it is back, when its session ends, or at a bound (law 27). Of
-//! a session that it has forgotten, the leader does not know what it holds open.
+//! Clients whose connection has ended. A session and its open inodes outlive the connection (law 11), because the client may reconnect.
+//! The leader forgets a client when it is back, when its session ends, or at a bound (law 27). The leader does not know the open inodes
+//! of a forgotten session.
 
 use super::client::Client;
 use farshore_types::{Ino, SessionId};
 use farshore_wire::v1::hello::Kind;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Most clients that are remembered, and most inodes that they hold open together. Beyond it the one that has been silent for the
-/// longest is forgotten.
+/// Most clients that are remembered, and most inodes that they hold open together. Beyond either bound the leader forgets the client that
+/// has been silent longest.
 pub(super) const CLIENTS_MAX: usize = 4096;
 const OPENS_MAX: usize = 1 << 20;
 
-struct Away {
+struct DisconnectedClient {
     heard_us: u64,
     opens: BTreeSet<Ino>,
 }
 
 /// The clients of one leader that have no connection.
 #[derive(Default)]
-pub(super) struct AwayClients {
-    clients: BTreeMap<SessionId, Away>,
+pub(super) struct DisconnectedClients {
+    clients: BTreeMap<SessionId, DisconnectedClient>,
     /// Number of all their open inodes.
     open: usize,
 }
 
-impl AwayClients {
+impl DisconnectedClients {
     /// Remembers a client whose connection has ended.
     pub fn add(&mut self, session: SessionId, Client { kind, heard_us, opens, .. }: Client) {
         self.remove(session);
@@ -34,7 +34,7 @@ impl AwayClients {
             return;
         }
         self.open += opens.len();
-        self.clients.insert(session, Away { heard_us, opens });
+        self.clients.insert(session, DisconnectedClient { heard_us, opens });
         while self.clients.len() > CLIENTS_MAX || self.open > OPENS_MAX {
             let longest = self.clients.iter().min_by_key(|(_, away)| away.heard_us).map(|(session, _)| *session);
             self.remove(longest.expect("somebody exceeds the bound"));

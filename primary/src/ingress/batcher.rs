@@ -44,7 +44,7 @@ struct PendingBatch {
 }
 
 impl PendingBatch {
-    fn room(&self) -> usize {
+    fn free_slots(&self) -> usize {
         BATCH - self.requests.len()
     }
 
@@ -85,39 +85,39 @@ struct InFlight {
     /// Most requests that waited or were in flight at one time. Each new entry lowers this figure by a sixteenth.
     callers: usize,
     /// When the last entry was proposed, in microseconds on the boot clock.
-    set_out: u64,
+    proposed_us: u64,
     /// Whether a slow flush has ended since then and the log has nothing to flush.
     disk_idle: bool,
 }
 
 impl InFlight {
-    fn sees(&mut self, waiting: &PendingBatch) {
-        self.callers = self.callers.max(self.requests + waiting.requests.len());
+    fn count_callers(&mut self, backlog: &PendingBatch) {
+        self.callers = self.callers.max(self.requests + backlog.requests.len());
     }
 
     /// Whether the waiting requests become an entry now. Callers that have just been answered soon send their next request. If an
     /// entry left with a few requests before they arrive, it would take a whole flush, and the others would wait for the flush
     /// after that.
-    fn admits(&self, waiting: &PendingBatch) -> bool {
+    fn admits(&self, backlog: &PendingBatch) -> bool {
         let enough = if self.disk_idle { (self.callers * 3).div_ceil(8) } else { self.callers.div_ceil(2) };
         match self.entries {
-            0 => !waiting.requests.is_empty(),
-            entries if entries < IN_FLIGHT => waiting.requests.len() >= enough || waiting.fill_an_entry(),
-            entries => entries < FULL_IN_FLIGHT && waiting.fill_an_entry(),
+            0 => !backlog.requests.is_empty(),
+            entries if entries < IN_FLIGHT => backlog.requests.len() >= enough || backlog.fill_an_entry(),
+            entries => entries < FULL_IN_FLIGHT && backlog.fill_an_entry(),
         }
     }
 
-    fn sets_out(&mut self, now: u64, requests: usize) {
+    fn proposed(&mut self, now: u64, requests: usize) {
         self.entries += 1;
         self.requests += requests;
         self.callers -= self.callers.div_ceil(16);
-        self.set_out = now;
+        self.proposed_us = now;
         self.disk_idle = false;
     }
 
-    /// Notes that the log has flushed all its entries.
+    /// Records that the log has flushed all its entries.
     fn flushed(&mut self, now: u64) {
-        self.disk_idle = now.saturating_sub(self.set_out) >= SLOW_FLUSH_US;
+        self.disk_idle = now.saturating_sub(self.proposed_us) >= SLOW_FLUSH_US;
     }
 
     fn ends(&mut self, requests: usize) {
@@ -134,7 +134,7 @@ struct InFlightSlot {
 
 impl Drop for InFlightSlot {
     fn drop(&mut self) {
-        // The channel has room for all entries, so this fails only when the node is gone.
+        // The channel has capacity for all entries, so this fails only when the node is gone.
         let _ = self.back.try_send(self.requests);
     }
 }
@@ -149,7 +149,7 @@ pub struct Queued {
     pub(super) grant: Grant,
     /// `None` without an audit log.
     pub(super) actor: Option<Arc<Actor>>,
-    /// In which the client was admitted.
+    /// The tenure in which the client was admitted.
     pub(super) tenure: Tenure,
 }
 
@@ -177,17 +177,17 @@ fn all_flushed(node: &Weak<Node>) -> Option<u64> {
 pub async fn run(node: Weak<Node>, mut queue: mpsc::Receiver<Queued>, flushes: Arc<Notify>) {
     let (back, mut ended) = mpsc::channel(FULL_IN_FLIGHT);
     let mut in_flight = InFlight::default();
-    let mut waiting = PendingBatch::default();
+    let mut backlog = PendingBatch::default();
     let mut flush = std::pin::pin!(flushes.notified());
     loop {
-        while waiting.room() > 0 {
+        while backlog.free_slots() > 0 {
             let Ok(next) = queue.try_recv() else { break };
-            waiting.requests.push(next);
+            backlog.requests.push(next);
         }
-        waiting.count();
-        in_flight.sees(&waiting);
-        if !in_flight.admits(&waiting) {
-            let room = waiting.room();
+        backlog.count();
+        in_flight.count_callers(&backlog);
+        if !in_flight.admits(&backlog) {
+            let free_slots = backlog.free_slots();
             tokio::select! {
                 biased;
                 Some(requests) = ended.recv() => in_flight.ends(requests),
@@ -197,18 +197,18 @@ pub async fn run(node: Weak<Node>, mut queue: mpsc::Receiver<Queued>, flushes: A
                         in_flight.flushed(now);
                     }
                 }
-                taken = queue.recv_many(&mut waiting.requests, room), if room > 0 => if taken == 0 { return },
+                taken = queue.recv_many(&mut backlog.requests, free_slots), if free_slots > 0 => if taken == 0 { return },
             }
             continue;
         }
         let Some(node) = node.upgrade() else { return };
-        let mut taken = waiting.take();
+        let mut taken = backlog.take();
         // Grouped by session, the entry is shorter. Each session's requests keep their order.
         taken.sort_by_key(|queued| queued.request.session);
         let ops = taken.iter().map(|queued| (queued.actor.as_ref(), &queued.request.op));
         let intents = node.audit_log().map(|log| log.begin(&node.state, ops));
         let (waiters, batch) = batch_of(taken);
-        in_flight.sets_out(node.host.boot_us(), waiters.len());
+        in_flight.proposed(node.host.boot_us(), waiters.len());
         let slot = InFlightSlot { requests: waiters.len(), back: back.clone() };
         for (session, ino) in waiters.iter().filter_map(|waiter| Some((waiter.session, waiter.number?))) {
             node.registry.open(session, ino);
@@ -232,7 +232,7 @@ pub async fn run(node: Weak<Node>, mut queue: mpsc::Receiver<Queued>, flushes: A
     }
 }
 
-/// The outcomes of an entry's requests, or what is to be said of them all.
+/// The outcomes of an entry's requests, or the reason why the entry has none.
 fn outcomes_of(result: &Result<Response, ProposeError>) -> Result<&[Outcome], &'static str> {
     match result {
         Ok(Response::Shared { outcomes, .. }) => Ok(outcomes),
@@ -285,13 +285,13 @@ fn reply(node: &Arc<Node>, waiters: &[Waiter], index: LogIndex, outcomes: &[Outc
         }
         let attr = |outcome: &Outcome| if let Ok(Reply::Attr(attr)) = outcome { Some(attr.ino) } else { None };
         // Other requests of this entry may have changed the created inodes, so their changes are looked for from this entry on.
-        node.registry.note_cached(session, outcomes.iter().filter_map(attr), LogIndex(index.0 - 1));
+        node.registry.record_cached(session, outcomes.iter().filter_map(attr), LogIndex(index.0 - 1));
         for (waiter, outcome) in waiters.iter().zip(outcomes) {
-            // A repeated request gets the first one's outcome, whatever it says itself.
+            // Checks the rights to the parent again: a retry gets the original request's outcome, even if the retry names another parent.
             if let (Some(parent), Some(directory)) = (waiter.parent, attr(outcome))
                 && rights::reaches(node, &waiter.grant, parent).unwrap_or(false)
             {
-                node.registry.note_made_directory(session, directory, parent);
+                node.registry.record_mkdir(session, directory, parent);
             }
         }
         let replies = waiters.iter().zip(outcomes).map(|(waiter, outcome)| v1::Reply {
@@ -362,33 +362,33 @@ mod tests {
         let requests = (0..count as u64)
             .map(|sequence| Queued { request: request(sequence), bytes, open: false, tenure, grant: Grant::ALL, actor: None })
             .collect();
-        let mut waiting = PendingBatch { requests, ..PendingBatch::default() };
-        waiting.count();
-        waiting
+        let mut backlog = PendingBatch { requests, ..PendingBatch::default() };
+        backlog.count();
+        backlog
     }
 
     const SET_OUT: u64 = 7;
 
     fn in_flight(entries: usize, callers: usize) -> InFlight {
-        InFlight { entries, requests: 1, callers, set_out: SET_OUT, disk_idle: false }
+        InFlight { entries, requests: 1, callers, proposed_us: SET_OUT, disk_idle: false }
     }
 
     #[test]
     fn an_entry_takes_what_fits_and_leaves_the_rest_counted() {
-        let mut waiting = asking(5, BATCH_BYTES / 2);
+        let mut backlog = asking(5, BATCH_BYTES / 2);
         let taken =
-            |waiting: &mut PendingBatch| waiting.take().iter().map(|queued| queued.request.sequence.0).collect::<Vec<_>>();
-        assert_eq!(taken(&mut waiting), [0, 1]);
-        assert!(waiting.fill_an_entry() && waiting.bytes == 3 * (BATCH_BYTES / 2));
-        assert_eq!(taken(&mut waiting), [2, 3]);
-        assert!(!waiting.fill_an_entry(), "one is left, of half an entry");
-        assert_eq!((taken(&mut waiting), waiting.bytes, waiting.counted), (vec![4], 0, 0));
+            |backlog: &mut PendingBatch| backlog.take().iter().map(|queued| queued.request.sequence.0).collect::<Vec<_>>();
+        assert_eq!(taken(&mut backlog), [0, 1]);
+        assert!(backlog.fill_an_entry() && backlog.bytes == 3 * (BATCH_BYTES / 2));
+        assert_eq!(taken(&mut backlog), [2, 3]);
+        assert!(!backlog.fill_an_entry(), "one is left, of half an entry");
+        assert_eq!((taken(&mut backlog), backlog.bytes, backlog.counted), (vec![4], 0, 0));
         assert_eq!(taken(&mut asking(2, BATCH_BYTES + 1)), [0], "one that is too long has an entry to itself");
     }
 
     #[test]
     fn a_second_entry_waits_for_half_of_the_callers() {
-        let admits = |entries, callers, waiting| in_flight(entries, callers).admits(&asking(waiting, 1));
+        let admits = |entries, callers, backlog| in_flight(entries, callers).admits(&asking(backlog, 1));
         assert!(admits(0, 99, 1) && !admits(0, 0, 0), "nobody waits while nothing is under way");
         assert!(admits(1, 2, 1), "two lone callers do not wait for each other");
         assert!(!admits(1, 64, 31) && admits(1, 64, 32));
@@ -401,10 +401,10 @@ mod tests {
 
     #[test]
     fn after_a_slow_flush_the_last_of_the_callers_are_not_waited_for() {
-        let admits = |entries, waiting, took| {
+        let admits = |entries, backlog, took| {
             let mut in_flight = in_flight(entries, 64);
             in_flight.flushed(SET_OUT + took);
-            in_flight.admits(&asking(waiting, 1))
+            in_flight.admits(&asking(backlog, 1))
         };
         assert!(!admits(1, 23, SLOW_FLUSH_US) && admits(1, 24, SLOW_FLUSH_US));
         assert!(!admits(1, 31, SLOW_FLUSH_US - 1), "the disk is soon done with one more");
@@ -412,7 +412,7 @@ mod tests {
         assert!(!admits(1, 0, SLOW_FLUSH_US), "nobody waits");
         let mut next = in_flight(1, 64);
         next.flushed(SET_OUT + SLOW_FLUSH_US);
-        next.sets_out(SET_OUT, 1);
+        next.proposed(SET_OUT, 1);
         next.ends(1);
         assert!(!next.admits(&asking(29, 1)) && next.admits(&asking(30, 1)), "the next one has a flush before it again");
     }
@@ -420,14 +420,14 @@ mod tests {
     #[test]
     fn callers_who_left_are_forgotten() {
         let mut in_flight = InFlight::default();
-        in_flight.sees(&asking(256, 1));
+        in_flight.count_callers(&asking(256, 1));
         assert_eq!(in_flight.callers, 256);
         for _ in 0..64 {
-            in_flight.sees(&asking(2, 1));
-            in_flight.sets_out(0, 2);
+            in_flight.count_callers(&asking(2, 1));
+            in_flight.proposed(0, 2);
             in_flight.ends(2);
         }
-        in_flight.sees(&asking(2, 1));
+        in_flight.count_callers(&asking(2, 1));
         assert_eq!(in_flight.callers, 2);
     }
 

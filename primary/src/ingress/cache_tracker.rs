@@ -93,10 +93,10 @@ impl Table {
 /// The inodes that each client of a node may have cached.
 #[derive(Debug, Default)]
 pub(super) struct CacheTracker {
-    /// Answers since `turned_us`, and in the period before that.
+    /// Answers since `rotated_us`, and in the period before that.
     now: Table,
     before: Table,
-    turned_us: u64,
+    rotated_us: u64,
     /// Inodes that clients hold open, and directories that they created.
     lasting: Table,
     /// Recent changes: the index, the session that made the change, and the inode.
@@ -108,20 +108,20 @@ pub(super) struct CacheTracker {
 impl CacheTracker {
     /// Records that a client gets an answer about these inodes, read at `index`. Returns those that others changed after `index`
     /// and whose invalidation the client did not get, because it was not tracked yet.
-    pub fn note_cached(
+    pub fn record_cached(
         &mut self,
         session: SessionId,
         inos: impl IntoIterator<Item = Ino>,
         index: LogIndex,
         now_us: u64,
     ) -> Vec<Ino> {
-        self.turn(now_us);
-        let hears_all = self.hears_all(session);
+        self.rotate(now_us);
+        let gets_all = self.gets_all(session);
         let behind = self.recent.iter().rev().take_while(|(at, ..)| *at > index).filter(|(_, by, _)| *by != Some(session));
         let changed: HashSet<Ino> = behind.map(|(.., ino)| *ino).collect();
         let mut missed = Vec::new();
         for ino in inos {
-            let known = hears_all || self.tables().iter().any(|table| table.has_pair(ino, session));
+            let known = gets_all || self.tables().iter().any(|table| table.has_pair(ino, session));
             self.now.add(ino, session);
             if !known && (index < self.recent_behind || changed.contains(&ino)) {
                 missed.push(ino);
@@ -131,7 +131,7 @@ impl CacheTracker {
     }
 
     /// Whether the client gets all invalidations, because a table was full.
-    pub fn hears_all(&self, session: SessionId) -> bool {
+    pub fn gets_all(&self, session: SessionId) -> bool {
         self.tables().iter().any(|table| table.everything.contains(&session))
     }
 
@@ -165,7 +165,7 @@ impl CacheTracker {
 
     /// Records that the entry at `index` changed the inode. The session `by` made the change and has cached it.
     pub fn changed(&mut self, index: LogIndex, by: Option<SessionId>, ino: Ino, now_us: u64) {
-        self.turn(now_us);
+        self.rotate(now_us);
         if let Some(by) = by {
             self.now.add(ino, by);
         }
@@ -195,12 +195,12 @@ impl CacheTracker {
         [&self.now, &self.before, &self.lasting]
     }
 
-    fn turn(&mut self, now_us: u64) {
+    fn rotate(&mut self, now_us: u64) {
         let kept = if self.now.pairs >= WATCHED_MAX { KEPT_FULL_US } else { KEPT_US };
-        if now_us.saturating_sub(self.turned_us) >= kept {
+        if now_us.saturating_sub(self.rotated_us) >= kept {
             std::mem::swap(&mut self.now, &mut self.before);
             self.now.clear();
-            self.turned_us = now_us;
+            self.rotated_us = now_us;
         }
     }
 }
@@ -224,14 +224,14 @@ mod tests {
     #[test]
     fn who_was_told_is_forgotten_after_one_to_two_times() {
         let mut cache_tracker = CacheTracker::default();
-        cache_tracker.note_cached(ALICE, [DIR], ALL, KEPT_US);
-        cache_tracker.note_cached(BOB, [DIR, Ino(8)], ALL, 2 * KEPT_US - 1);
+        cache_tracker.record_cached(ALICE, [DIR], ALL, KEPT_US);
+        cache_tracker.record_cached(BOB, [DIR, Ino(8)], ALL, 2 * KEPT_US - 1);
         cache_tracker.changed(LogIndex(1), Some(CAROL), DIR, 2 * KEPT_US);
         assert_eq!(watchers(&cache_tracker, DIR), [ALICE, BOB, CAROL].into());
         assert_eq!(watchers(&cache_tracker, Ino(8)), [BOB].into());
-        cache_tracker.note_cached(BOB, [DIR], ALL, 3 * KEPT_US);
+        cache_tracker.record_cached(BOB, [DIR], ALL, 3 * KEPT_US);
         assert_eq!(watchers(&cache_tracker, DIR), [BOB, CAROL].into(), "Alice was told long ago");
-        cache_tracker.note_cached(BOB, [], ALL, 5 * KEPT_US);
+        cache_tracker.record_cached(BOB, [], ALL, 5 * KEPT_US);
         assert_eq!(watchers(&cache_tracker, DIR), [BOB].into());
     }
 
@@ -242,19 +242,19 @@ mod tests {
             cache_tracker.pin(session, DIR);
             cache_tracker.pin(session, DIR);
         }
-        cache_tracker.note_cached(CAROL, [], ALL, 9 * KEPT_US);
+        cache_tracker.record_cached(CAROL, [], ALL, 9 * KEPT_US);
         cache_tracker.unpin(BOB, DIR);
         cache_tracker.unpin(BOB, DIR);
         assert_eq!(watchers(&cache_tracker, DIR), [ALICE, BOB, CAROL].into(), "a client may use for a while what it was told");
-        cache_tracker.note_cached(CAROL, [], ALL, 19 * KEPT_US);
-        cache_tracker.note_cached(CAROL, [], ALL, 29 * KEPT_US);
+        cache_tracker.record_cached(CAROL, [], ALL, 19 * KEPT_US);
+        cache_tracker.record_cached(CAROL, [], ALL, 29 * KEPT_US);
         assert_eq!(watchers(&cache_tracker, DIR), [ALICE, CAROL].into());
         cache_tracker.left(ALICE, &[DIR, Ino(8)]);
         assert_eq!((watchers(&cache_tracker, DIR), cache_tracker.lasting.pairs), ([CAROL].into(), 1));
         cache_tracker.unpin(ALICE, DIR);
         cache_tracker.unpin(CAROL, DIR);
-        cache_tracker.note_cached(CAROL, [], ALL, 39 * KEPT_US);
-        cache_tracker.note_cached(CAROL, [], ALL, 49 * KEPT_US);
+        cache_tracker.record_cached(CAROL, [], ALL, 39 * KEPT_US);
+        cache_tracker.record_cached(CAROL, [], ALL, 49 * KEPT_US);
         assert_eq!((watchers(&cache_tracker, DIR), cache_tracker.lasting.pairs), ([].into(), 0));
         assert!(cache_tracker.lasting.of.is_empty());
     }
@@ -262,14 +262,14 @@ mod tests {
     #[test]
     fn law_27_who_knows_too_much_hears_everything() {
         let mut cache_tracker = CacheTracker::default();
-        cache_tracker.note_cached(BOB, [DIR], ALL, 0);
-        cache_tracker.note_cached(ALICE, (1..=WATCHED_MAX as u64).map(|n| Ino(100 + n)), ALL, 0);
+        cache_tracker.record_cached(BOB, [DIR], ALL, 0);
+        cache_tracker.record_cached(ALICE, (1..=WATCHED_MAX as u64).map(|n| Ino(100 + n)), ALL, 0);
         assert_eq!(watchers(&cache_tracker, Ino(9)), [ALICE].into());
-        cache_tracker.note_cached(BOB, [DIR], ALL, 0);
+        cache_tracker.record_cached(BOB, [DIR], ALL, 0);
         assert_eq!(watchers(&cache_tracker, Ino(9)), [ALICE].into(), "he knows no more than before");
         (1..=WATCHED_MAX as u64 + 1).for_each(|n| cache_tracker.pin(CAROL, Ino(n)));
-        cache_tracker.note_cached(BOB, [], ALL, KEPT_US);
-        cache_tracker.note_cached(BOB, [], ALL, 2 * KEPT_US);
+        cache_tracker.record_cached(BOB, [], ALL, KEPT_US);
+        cache_tracker.record_cached(BOB, [], ALL, 2 * KEPT_US);
         assert_eq!(watchers(&cache_tracker, Ino(0)), [CAROL].into());
         cache_tracker.left(CAROL, &(1..=WATCHED_MAX as u64).map(Ino).collect::<Vec<_>>());
         assert_eq!((watchers(&cache_tracker, Ino(0)), cache_tracker.lasting.pairs), ([].into(), 0));
@@ -278,8 +278,8 @@ mod tests {
     #[test]
     fn what_fills_the_table_is_forgotten_sooner_and_burdens_nobody_else() {
         let mut cache_tracker = CacheTracker::default();
-        cache_tracker.note_cached(ALICE, (1..=WATCHED_MAX as u64).map(|n| Ino(100 + n)), ALL, KEPT_US);
-        cache_tracker.note_cached(BOB, [DIR], ALL, KEPT_US + KEPT_FULL_US);
+        cache_tracker.record_cached(ALICE, (1..=WATCHED_MAX as u64).map(|n| Ino(100 + n)), ALL, KEPT_US);
+        cache_tracker.record_cached(BOB, [DIR], ALL, KEPT_US + KEPT_FULL_US);
         assert_eq!(watchers(&cache_tracker, Ino(9)), [].into());
         assert_eq!((watchers(&cache_tracker, DIR), watchers(&cache_tracker, Ino(101))), ([BOB].into(), [ALICE].into()));
     }
@@ -290,14 +290,14 @@ mod tests {
         cache_tracker.changed(LogIndex(4), Some(BOB), DIR, 0);
         cache_tracker.changed(LogIndex(5), Some(ALICE), Ino(8), 0);
         cache_tracker.changed(LogIndex(6), None, Ino(9), 0);
-        assert_eq!(cache_tracker.note_cached(CAROL, [DIR, Ino(9)], LogIndex(4), 0), [Ino(9)]);
-        assert_eq!(cache_tracker.note_cached(ALICE, [DIR, Ino(8), Ino(9)], LogIndex(3), 0), [DIR, Ino(9)]);
-        assert_eq!(cache_tracker.note_cached(ALICE, [DIR, Ino(9)], LogIndex(3), 0), [], "she has heard of it since");
+        assert_eq!(cache_tracker.record_cached(CAROL, [DIR, Ino(9)], LogIndex(4), 0), [Ino(9)]);
+        assert_eq!(cache_tracker.record_cached(ALICE, [DIR, Ino(8), Ino(9)], LogIndex(3), 0), [DIR, Ino(9)]);
+        assert_eq!(cache_tracker.record_cached(ALICE, [DIR, Ino(9)], LogIndex(3), 0), [], "she has heard of it since");
         for n in 0..=RECENT_MAX as u64 {
             cache_tracker.changed(LogIndex(7 + n), Some(BOB), Ino(1000 + n), 0);
         }
-        assert_eq!(cache_tracker.note_cached(ALICE, [Ino(10)], LogIndex(6), 0), [Ino(10)], "too long ago to remember");
+        assert_eq!(cache_tracker.record_cached(ALICE, [Ino(10)], LogIndex(6), 0), [Ino(10)], "too long ago to remember");
         cache_tracker.skips_to(LogIndex(6));
-        assert_eq!(cache_tracker.note_cached(ALICE, [Ino(11)], LogIndex(6), 0), []);
+        assert_eq!(cache_tracker.record_cached(ALICE, [Ino(11)], LogIndex(6), 0), []);
     }
 }

@@ -29,7 +29,7 @@ pub struct Client {
     pub program: (String, u32),
     pub activity: Activity,
     pub(super) out: mpsc::Sender<ServerFrame>,
-    /// Its clock dates the frames: clients date changes with it that they send later.
+    /// The node's clock, which timestamps each frame. Clients use these timestamps to date changes that they send later.
     pub(super) host: SharedHost,
     pub wake: Arc<Notify>,
     pub heard_us: u64,
@@ -40,7 +40,7 @@ pub struct Client {
     pub(super) made: BTreeSet<Ino>,
     pub(super) pending: PendingInvalidations,
     pub(super) closed: bool,
-    /// Whether it sees only a subdirectory.
+    /// Whether the client sees only a subdirectory.
     pub(super) is_confined: bool,
     /// Tells two connections of one session apart.
     pub(super) connection: u64,
@@ -52,7 +52,8 @@ impl Client {
     /// Sends the pending invalidations, then the frame: a client that gets an answer must have got the invalidations of all
     /// earlier changes. Nothing may precede a welcome.
     pub(super) fn send(&mut self, frame: Frame) {
-        // It would take an index of a new epoch for one of the epoch in which it was welcomed (law 9).
+        // A closed client gets nothing: it would mistake an index of a new epoch for an index of the epoch in which it was welcomed (law
+        // 9).
         if self.closed {
             return;
         }

@@ -1,5 +1,5 @@
-//! Answers queries. All that wait share one proof of leadership (ReadIndex) and one read transaction. A mirror needs no proof,
-//! since it promises only a prefix of the primary's history.
+//! Answers queries. All queued queries share one proof of leadership (ReadIndex) and one read transaction. A mirror needs no proof, since
+//! it promises only a prefix of the primary's history.
 
 use super::admission;
 use super::refuse::not_leader;
@@ -25,7 +25,7 @@ pub struct QueuedQuery {
     /// Whether this opens an inode that the session did not hold open before.
     pub first: bool,
     pub(super) grant: Grant,
-    /// In which the client was admitted.
+    /// The tenure in which the client was admitted.
     pub(super) tenure: Tenure,
 }
 
@@ -76,7 +76,7 @@ fn register_opens(node: &Node, batch: &mut [QueuedQuery]) {
 }
 
 /// The inodes whose attributes are in a reply.
-fn brought(reply: &QueryReply) -> impl Iterator<Item = Ino> {
+fn inodes_in(reply: &QueryReply) -> impl Iterator<Item = Ino> {
     let (attr, entries) = match reply {
         QueryReply::Attr(attr) => (Some(attr.ino), &[][..]),
         QueryReply::Entries { entries, .. } => (None, entries.as_slice()),
@@ -94,7 +94,7 @@ struct AnswerBatch {
 
 fn answer_all(node: &Arc<Node>, batch: Vec<QueuedQuery>) -> Result<(), Stopped> {
     // Registers the inodes before the state is read, so that the client gets the invalidations of all later changes.
-    node.registry.note_reading(batch.iter().filter_map(|asked| Some((asked.session, asked.query.subject()?))));
+    node.registry.record_reading(batch.iter().filter_map(|asked| Some((asked.session, asked.query.subject()?))));
     let (index, by_session) = node.state.read(|kv| {
         let index = farshore_meta::header(kv)?.index;
         let mut by_session: BTreeMap<SessionId, AnswerBatch> = BTreeMap::new();
@@ -109,12 +109,12 @@ fn answer_all(node: &Arc<Node>, batch: Vec<QueuedQuery>) -> Result<(), Stopped> 
             let answer = v1::Answer { id: asked.id, log_index: index.0, result: farshore_wire::encode(&result) };
             let of_session = by_session.entry(asked.session).or_default();
             of_session.answers.push(answer);
-            of_session.inos.extend(result.iter().flat_map(brought));
+            of_session.inos.extend(result.iter().flat_map(inodes_in));
         }
         Ok((index, by_session))
     })?;
     for (session, AnswerBatch { answers, inos }) in by_session {
-        node.registry.note_cached(session, inos, index);
+        node.registry.record_cached(session, inos, index);
         node.registry.send(session, Frame::Answers(v1::Answers { answers }));
     }
     Ok(())

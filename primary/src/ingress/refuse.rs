@@ -1,4 +1,4 @@
-//! Refusals of clients. Each says what happened and what to do.
+//! Builds the refusals that clients get. A refusal says what happened and what to do.
 
 use crate::state::Stopped;
 use farshore_wire::v1::{Refused, refused::Kind};

@@ -1,13 +1,13 @@
 //! The leader's memory of its clients: who is connected, which inodes they hold open, and which invalidations wait for them.
 //!
 //! A new leader starts without this memory, and clients report their part when they reconnect. A client's open inodes are kept
-//! when its connection ends, since it may come back ([`AwayClients`]). A slow client never delays the others: its invalidations
+//! when its connection ends, since it may come back ([`DisconnectedClients`]). A slow client never delays the others: its invalidations
 //! wait in a bounded set, and past the bound it must drop all its caches.
 
 #[cfg(test)]
 mod tests;
 
-use super::away::AwayClients;
+use super::away::DisconnectedClients;
 use super::cache_tracker::CacheTracker;
 use super::client::{Client, PendingInvalidations};
 use crate::host::SharedHost;
@@ -19,13 +19,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::sync::{Notify, mpsc};
 
-/// Most sessions remembered between two rounds because others want their directories. Further ones are recalled again.
+/// Most sessions with recalled directory leases that are remembered between two rounds. Further sessions are recalled again.
 const RECALLED_MAX: usize = 1024;
 
 #[derive(Default)]
 struct Inner {
     clients: BTreeMap<SessionId, Client>,
-    away: AwayClients,
+    away: DisconnectedClients,
     cache_tracker: CacheTracker,
     /// Whether something was unlinked or closed since the last search for unlinked inodes.
     orphan_hint: bool,
@@ -49,15 +49,15 @@ impl Inner {
     /// Records that the client has closed the inode. Returns whether it was open.
     fn close_inode(&mut self, session: SessionId, ino: Ino) -> bool {
         let Some(client) = self.clients.get_mut(&session) else { return false };
-        let held = client.opens.remove(&ino);
-        if held && !client.made.contains(&ino) {
+        let was_open = client.opens.remove(&ino);
+        if was_open && !client.made.contains(&ino) {
             self.cache_tracker.unpin(session, ino);
         }
-        held
+        was_open
     }
 
     /// Queues invalidations for the clients that may have cached what an entry changed.
-    fn tell(&mut self, applied: &Applied, now_us: u64) {
+    fn queue_invalidations(&mut self, applied: &Applied, now_us: u64) {
         let Inner { clients, cache_tracker, .. } = self;
         // A follower has no clients. A client that connects later reads a state that includes this entry.
         if clients.is_empty() {
@@ -76,8 +76,9 @@ impl Inner {
             // A client never receives its own invalidation (law 29).
             for session in watchers.iter().filter(|session| Some(**session) != *by) {
                 if let Some(client) = clients.get_mut(session) {
-                    // It would hear of names outside its subdirectory.
-                    client.pending.reset |= client.is_confined && cache_tracker.hears_all(*session);
+                    // A confined client that gets all invalidations would learn names outside its subdirectory, so it gets a reset
+                    // instead.
+                    client.pending.reset |= client.is_confined && cache_tracker.gets_all(*session);
                     client.touched(touched.clone(), applied.index);
                 }
             }
@@ -98,8 +99,8 @@ impl Inner {
         }
     }
 
-    /// Unpins a directory that has lost its last name for the clients that created it. Nothing can be created in it any more, so
-    /// these clients know all that it will ever hold.
+    /// Unpins a directory that has lost its last name for the clients that created it. No entry can be created in such a directory, so
+    /// these clients need no further invalidations for it.
     fn unpin_unlinked(&mut self, ino: Ino) {
         for session in self.cache_tracker.pinned_by(ino) {
             if let Some(client) = self.clients.get_mut(&session)
@@ -250,7 +251,7 @@ impl ClientRegistry {
     pub fn refuse_all(&self, refused: &v1::Refused) {
         let sessions: Vec<SessionId> = self.inner().clients.keys().copied().collect();
         sessions.into_iter().for_each(|session| self.refuse(session, refused.clone()));
-        self.inner().away = AwayClients::default();
+        self.inner().away = DisconnectedClients::default();
     }
 
     /// Records that the session holds the inode open. Returns whether it did not before.
@@ -279,29 +280,29 @@ impl ClientRegistry {
 
     /// Records that the session will cache these inodes from a read that has not started. It gets invalidations for all changes
     /// from now on.
-    pub fn note_reading(&self, asked: impl IntoIterator<Item = (SessionId, Ino)>) {
+    pub fn record_reading(&self, asked: impl IntoIterator<Item = (SessionId, Ino)>) {
         let now = self.host.boot_us();
         let mut inner = self.inner();
         for (session, ino) in asked {
-            inner.cache_tracker.note_cached(session, [ino], LogIndex(u64::MAX), now);
+            inner.cache_tracker.record_cached(session, [ino], LogIndex(u64::MAX), now);
         }
     }
 
     /// Records that the session will cache these inodes as they were at `index`. Queues invalidations for those that have changed
     /// since.
-    pub fn note_cached(&self, session: SessionId, inos: impl IntoIterator<Item = Ino>, index: LogIndex) {
+    pub fn record_cached(&self, session: SessionId, inos: impl IntoIterator<Item = Ino>, index: LogIndex) {
         let now = self.host.boot_us();
         let mut guard = self.inner();
         let inner = &mut *guard;
-        let missed = inner.cache_tracker.note_cached(session, inos, index, now);
+        let missed = inner.cache_tracker.record_cached(session, inos, index, now);
         if let Some(client) = inner.clients.get_mut(&session) {
             missed.into_iter().for_each(|ino| client.touched(Touched::Inode(ino), index));
         }
     }
 
-    /// Records that the session has created `directory` in `parent`. Its client caches all names in the new directory, and its
-    /// place.
-    pub fn note_made_directory(&self, session: SessionId, directory: Ino, parent: Ino) {
+    /// Records that the session has created `directory` in `parent`. The client caches all names in the new directory, and the
+    /// directory's entry in `parent`.
+    pub fn record_mkdir(&self, session: SessionId, directory: Ino, parent: Ino) {
         let mut inner = self.inner();
         if inner.cache_tracker.tracks_everything(session) {
             return;
@@ -389,7 +390,7 @@ impl Observer for ClientRegistry {
         let reset = changes.rewound.is_some() || changes.events.iter().any(|event| matches!(event, Event::Lineage(_)));
         if reset {
             // Forgets the open files of absent clients, which may have used another cluster since.
-            inner.away = AwayClients::default();
+            inner.away = DisconnectedClients::default();
             inner.cache_tracker.skips_to(applied.index);
             for client in inner.clients.values_mut() {
                 client.pending.index = applied.index;
@@ -399,7 +400,7 @@ impl Observer for ClientRegistry {
                 client.wake.notify_one();
             }
         }
-        inner.tell(applied, self.host.boot_us());
+        inner.queue_invalidations(applied, self.host.boot_us());
         drop(inner);
         self.changed.notify_waiters();
         // Changed names, which are far more frequent than changed blocks, are no work for the dispatcher.

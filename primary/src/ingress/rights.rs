@@ -13,8 +13,8 @@ pub fn authenticate(node: &Node, caller: Caller, hello: &Hello, seen: Rank) -> R
     let principal = match node.state.read(|kv| access::authenticate(kv, caller, secret, now))? {
         Ok(principal) => principal,
         Err(why) => {
-            // A client fails its calls when it is denied. It must not do so on the word of a cluster that would not serve it anyway,
-            // and may not have its token yet.
+            // A client fails its calls when it is denied. So only a cluster that would serve the client denies it: any other cluster may
+            // not have the token yet.
             let tenure = node.state.tenure()?;
             let is_open = node.closed(tenure.rank).is_none();
             let serves =
@@ -44,19 +44,21 @@ pub fn check_valid(node: &Node, principal: &Principal) -> Result<(), Refused> {
     node.state.read(|kv| access::lapse(kv, token, now))?.map_or(Ok(()), |why| Err(refused(Why::Denied, why)))
 }
 
-/// Whether a client may reach an inode. Of any other one it must get no invalidations, which have names, nor keep it from being purged.
+/// Whether a client may reach an inode. A client must get no invalidations for other inodes, because invalidations carry names, and must
+/// not keep such inodes from being purged.
 pub fn reaches(node: &Node, grant: &Grant, ino: Ino) -> Result<bool, Refused> {
     Ok(!grant.is_confined() || node.state.read(|kv| farshore_meta::is_within(kv, ino, grant.root))?)
 }
 
-/// Whether a client may hold open what an operation makes. It may name the inode's number itself, and that may be another file's.
+/// Whether a client may hold open the inode that an operation creates. The client may choose the inode number, and could name another
+/// file's.
 pub fn may_open(node: &Node, grant: &Grant, op: &Op) -> Result<bool, Refused> {
     let (Op::MakeAs { ino: Some(ino), .. }, true) = (op, grant.is_confined()) else { return Ok(true) };
     let is_new = node.state.read(|kv| farshore_meta::query(kv, &Query::GetAttr { ino: *ino }))?.is_err();
     Ok(is_new || reaches(node, grant, *ino)?)
 }
 
-/// The lost blocks, of those that a client reports, that it can have tried to read.
+/// Filters the lost blocks that a client reports: drops the blocks of files that the client cannot reach.
 pub fn own_blocks<T>(node: &Node, grant: &Grant, reported: Vec<(BlockKey, T)>) -> Result<Vec<(BlockKey, T)>, Refused> {
     if !grant.is_confined() {
         return Ok(reported);

@@ -9,7 +9,7 @@ use crate::node::Node;
 use crate::raft::ProposeError;
 use crate::raft::types::Response;
 use crate::role::Tenure;
-use crate::scheduler::Offer;
+use crate::scheduler::WorkerOffer;
 use farshore_types::{
     Control, ErrorKind, Grant, Ino, LogIndex, LogTime, Op, Query, QueryReply, Rank, RegionId, RegionRecord, RegionState, Role,
     Sequence, SessionId, SessionInfo, SessionRequest, SharedBody, TokenId, VolumeRecord,
@@ -30,7 +30,7 @@ const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a mirror waits to reach the index that a client has seen elsewhere.
 const CATCH_UP: Duration = Duration::from_secs(5);
 const CATCH_UP_POLL: Duration = Duration::from_millis(20);
-/// Most bytes of an encoded operation, and of what a client says about itself, inclusive. No valid one has half as many.
+/// Most bytes of an encoded operation, and of what a client says about itself, inclusive. Valid values are less than half as long.
 const PART_BYTES_MAX: usize = 1 << 20;
 
 /// Most characters that are kept of a client's version.
@@ -67,7 +67,7 @@ pub async fn serve(node: &Arc<Node>, caller: Caller, mut input: mpsc::Receiver<C
         );
     }
     match admitted {
-        Ok(client) => converse(node, &Admitted { actor, ..client }, &mut input).await,
+        Ok(client) => serve_stream(node, &Admitted { actor, ..client }, &mut input).await,
         Err(refusal) => refuse(&output, refusal).await,
     }
 }
@@ -86,7 +86,7 @@ fn invalid(error: CodecError) -> Refused {
     refused(Why::Invalid, error.to_string())
 }
 
-/// Decodes something of a client's that will be in an entry.
+/// Decodes a client's value that will go into an entry, and bounds its size.
 fn decode_part<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T, Refused> {
     if bytes.len() > PART_BYTES_MAX {
         return Err(refused(Why::Invalid, format!("{} bytes are too many for one request", bytes.len())));
@@ -116,8 +116,8 @@ async fn admit(node: &Arc<Node>, caller: Caller, hello: Hello, output: &mpsc::Se
     // mirror cannot catch up, and a writer must go on to ask other nodes.
     let tenure = admission::admit(node, kind, seen).await?;
     check_history(node, &hello).await?;
-    // A writer's region may have left while the writer was away. It learns that from the welcome, and it registers a bucket before it takes
-    // slice ids in any session but its first (law 12).
+    // A writer's region may have left while the writer was away. The writer learns that from the welcome, and registers a bucket before
+    // it takes slice ids in any session but its first (law 12).
     if hello.epoch_number > 0 && !hello.resumes {
         info.bucket
             .take_if(|bucket| volume.region_by_id(bucket.region).is_some_and(|region| region.state != RegionState::Active));
@@ -150,7 +150,7 @@ async fn admit(node: &Arc<Node>, caller: Caller, hello: Hello, output: &mpsc::Se
         epoch_cluster: u32::from(epoch.cluster.0),
         log_index: header.index.0,
         lease_ms: node.config.session_lease.as_millis() as u32,
-        // Read anew: the client was not told of a change before it was registered.
+        // Reads the record again, because a change before the client's registration was not announced to it.
         volume: encode(&volume_of(node)?),
         cluster: u32::from(node.config.cluster.0),
         highest_sequence: highest_sequence.0,
@@ -268,17 +268,17 @@ async fn open_writer(
 }
 
 /// The event that wakes the task of a client's stream.
-enum Turn {
+enum StreamEvent {
     Frame(Option<ClientFrame>),
     Touched,
 }
 
-async fn converse(node: &Arc<Node>, client: &Admitted, input: &mut mpsc::Receiver<ClientFrame>) {
+async fn serve_stream(node: &Arc<Node>, client: &Admitted, input: &mut mpsc::Receiver<ClientFrame>) {
     loop {
-        let turn = tokio::select! {
+        let event = tokio::select! {
             biased;
-            frame = input.recv() => Turn::Frame(frame),
-            _ = client.wake.notified() => Turn::Touched,
+            frame = input.recv() => StreamEvent::Frame(frame),
+            _ = client.wake.notified() => StreamEvent::Touched,
         };
         if !node.registry.is_current(client.session, client.connection) {
             break;
@@ -287,16 +287,16 @@ async fn converse(node: &Arc<Node>, client: &Admitted, input: &mut mpsc::Receive
             node.registry.refuse(client.session, refusal);
             break;
         }
-        match turn {
-            Turn::Frame(Some(ClientFrame { frame: Some(frame) })) => {
+        match event {
+            StreamEvent::Frame(Some(ClientFrame { frame: Some(frame) })) => {
                 node.registry.heard(client.session);
                 if let Err(refusal) = handle(node, client, frame).await {
                     node.registry.refuse(client.session, refusal);
                     break;
                 }
             }
-            Turn::Frame(_) => break,
-            Turn::Touched => {
+            StreamEvent::Frame(_) => break,
+            StreamEvent::Touched => {
                 node.registry.send_invalidations(client.session);
             }
         }
@@ -334,7 +334,7 @@ async fn handle(node: &Arc<Node>, client: &Admitted, frame: In) -> Result<(), Re
             Ok(())
         }
         In::Capacity(capacity) => {
-            node.dispatch.offer(client.session, Offer { region: client.region, capacity });
+            node.dispatch.offer(client.session, WorkerOffer { region: client.region, capacity });
             node.registry.work.notify_one();
             Ok(())
         }
@@ -421,7 +421,7 @@ async fn queue_queries(node: &Arc<Node>, client: &Admitted, queries: v1::Queries
     Ok(())
 }
 
-/// Ends the session of a client that says goodbye at once. Law 11 is for clients that vanish.
+/// Closes the session at once when its client says goodbye. Law 11 is for clients that vanish.
 async fn goodbye(node: &Arc<Node>, client: &Admitted) -> Result<(), Refused> {
     if client.kind == Kind::Writer {
         let body = SharedBody::Control(Control::CloseSession { session: client.session });

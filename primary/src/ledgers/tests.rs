@@ -4,7 +4,7 @@ use super::*;
 use crate::fake::{self, AP};
 use crate::node::Node;
 use crate::reset::Announced;
-use crate::scheduler::Offer;
+use crate::scheduler::WorkerOffer;
 use farshore_meta::kv::Space;
 use farshore_syncer::{Class, Lease, TaskKind};
 use farshore_types::SessionId;
@@ -22,7 +22,7 @@ fn name() -> Option<String> {
 
 /// A worker offers a slot for each bucket.
 fn offer(node: &Node) {
-    node.dispatch.offer(WORKER, Offer { region: US, capacity: v1::Capacity { slots: 1, regions: vec![] } });
+    node.dispatch.offer(WORKER, WorkerOffer { region: US, capacity: v1::Capacity { slots: 1, regions: vec![] } });
 }
 
 fn leases(node: &Node) -> Vec<Lease> {

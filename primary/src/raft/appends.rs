@@ -21,9 +21,9 @@ const STALLED: u32 = 5;
 pub type Appended<'s, R> = BoxStream<'s, Result<StreamAppendResult<Types<R>>, RPCError<Types<R>>>>;
 
 /// Range of a request's entries: from (exclusive) and to (inclusive).
-type Reach = (Option<LogId>, Option<LogId>);
+type EntryRange = (Option<LogId>, Option<LogId>);
 
-fn reach_of<R: AsyncRuntime>(request: &AppendEntriesRequest<Types<R>>) -> Reach {
+fn range_of<R: AsyncRuntime>(request: &AppendEntriesRequest<Types<R>>) -> EntryRange {
     (request.prev_log_id, request.entries.last().map(|last| last.log_id).or(request.prev_log_id))
 }
 
@@ -45,18 +45,18 @@ where
     // follower without a pause.
     let Some(first) = input.next().await else { return Ok(Box::pin(futures::stream::empty())) };
     let input = futures::stream::iter([first]).chain(input);
-    let (sent, waiting) = mpsc::channel::<Reach>(UNDER_WAY);
+    let (sent, unanswered) = mpsc::channel::<EntryRange>(UNDER_WAY);
     let mut end = None;
     let input = input.filter(move |request| {
         let needed = !request.entries.is_empty() || end != Some(request.prev_log_id);
-        end = Some(reach_of(request).1);
+        end = Some(range_of(request).1);
         std::future::ready(needed)
     });
     let bodies = input.then(move |request| {
         let sent = sent.clone();
         async move {
             // This fails if the answers were dropped. The stream then ends, and this request does not matter.
-            let _ = sent.send(reach_of(&request)).await;
+            let _ = sent.send(range_of(&request)).await;
             postcard::to_stdvec(&request).expect("Raft's messages always serialise into memory")
         }
     });
@@ -64,22 +64,25 @@ where
     let bodies: Bodies = Box::pin(bodies);
     let opened = R::timeout(ttl * STALLED, streams.open(target, address, bodies)).await;
     let answers = opened.map_err(|_| silent())?.map_err(unreachable::<R>)?;
-    let appended = futures::stream::unfold(Some((waiting, answers)), move |state| async move {
-        let (mut waiting, mut answers) = state?;
-        let reach = waiting.recv().await?;
+    let appended = futures::stream::unfold(Some((unanswered, answers)), move |state| async move {
+        let (mut unanswered, mut answers) = state?;
+        let range = unanswered.recv().await?;
         let answer = match R::timeout(ttl * STALLED, answers.next()).await {
             Err(_) => Err(silent()),
             Ok(None) => Err(unreachable::<R>(PeerError("the follower ended the stream".to_owned()))),
             Ok(Some(Err(error))) => Err(unreachable::<R>(error)),
-            Ok(Some(Ok(body))) => result_of::<R>(&body, reach),
+            Ok(Some(Ok(body))) => result_of::<R>(&body, range),
         };
         let goes_on = matches!(answer, Ok(Ok(_)));
-        Some((answer, goes_on.then_some((waiting, answers))))
+        Some((answer, goes_on.then_some((unanswered, answers))))
     });
     Ok(Box::pin(appended))
 }
 
-fn result_of<R: AsyncRuntime>(body: &[u8], (before, last): Reach) -> Result<StreamAppendResult<Types<R>>, RPCError<Types<R>>> {
+fn result_of<R: AsyncRuntime>(
+    body: &[u8],
+    (before, last): EntryRange,
+) -> Result<StreamAppendResult<Types<R>>, RPCError<Types<R>>> {
     let undecodable = |error| unreachable::<R>(PeerError(format!("the answer cannot be decoded: {error}")));
     let response: AppendEntriesResponse<Types<R>> = postcard::from_bytes(body).map_err(undecodable)?;
     Ok(response.into_stream_result(before, last))

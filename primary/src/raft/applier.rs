@@ -62,7 +62,7 @@ impl From<StorageError> for Failure {
 
 /// Records which members this entry removes. A removed node can never be a member again, and every node knows that from this
 /// entry on.
-fn note_removed(kv: &mut dyn KvWrite, before: &StoredMembership, after: &Membership) -> Result<(), StorageError> {
+fn record_removed(kv: &mut dyn KvWrite, before: &StoredMembership, after: &Membership) -> Result<(), StorageError> {
     for (id, member) in before.nodes().filter(|(id, _)| after.get_node(id).is_none()) {
         local::set_removed(kv, NodeId(*id), &member.name)?;
     }
@@ -190,7 +190,7 @@ impl Applier {
             let response = match &entry.payload {
                 EntryPayload::Blank => Response::Nothing,
                 EntryPayload::Membership(membership) => {
-                    note_removed(&mut *kv, &position.membership, membership)?;
+                    record_removed(&mut *kv, &position.membership, membership)?;
                     position.membership = StoredMembership::new(Some(entry.log_id), membership.clone());
                     Response::Nothing
                 }
@@ -206,11 +206,11 @@ impl Applier {
         }
         local::set_applied(&mut *kv, &position)?;
         kv.commit()?;
-        self.tell(&applied, local_changed);
+        self.notify(&applied, local_changed);
         Ok(responses)
     }
 
-    fn tell(&self, applied: &[Applied], local_changed: bool) {
+    fn notify(&self, applied: &[Applied], local_changed: bool) {
         for applied in applied {
             self.observer.applied(applied);
         }

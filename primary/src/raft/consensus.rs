@@ -1,6 +1,6 @@
 //! Consensus by openraft. The other parts of a node use it as [`Consensus`], without openraft's own calls and errors.
 
-use super::interface::{Consensus, Pending, Progress, ProposeError, Step};
+use super::interface::{Consensus, MembershipStep, Pending, Progress, ProposeError};
 use super::log::{LogFailure, RaftLog};
 use super::read_index::QuorumCheck;
 use super::snapshot::{Checkpoints, Meta};
@@ -24,7 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tonic::async_trait;
 
-/// More than the log adds to a proposal in its entry.
+/// Upper bound of the bytes that a log entry adds to a proposal.
 const ENVELOPE_BYTES: usize = 1024;
 /// Most entries in one replication message (law 27).
 const APPEND_ENTRIES: u64 = 256;
@@ -138,7 +138,7 @@ impl<R: AsyncRuntime> Consensus for OpenRaft<R> {
     async fn submit(&self, proposal: &Proposal) -> Result<Pending, ProposeError> {
         self.state.check_version(proposal.since())?;
         let payload = proposal.encode();
-        // The log would refuse it too, and Raft would take that for a broken disk.
+        // The log would also refuse so large an entry, and Raft would treat that as a broken disk.
         if payload.len() > farshore_changelog::MAX_ENTRY_BYTES - ENVELOPE_BYTES {
             return Err(ProposeError::Unknown(format!("an entry of {} bytes is too large for the log", payload.len())));
         }
@@ -212,11 +212,11 @@ impl<R: AsyncRuntime> Consensus for OpenRaft<R> {
         changed(self.raft.add_learner(id, member, false).await)
     }
 
-    async fn change_members(&self, steps: &[Step]) -> Result<(), ProposeError> {
-        let of = |step: &Step| match *step {
-            Step::Promote(id) => ChangeMembers::AddVoterIds(BTreeSet::from([id])),
-            Step::RemoveVoter(id) => ChangeMembers::RemoveVoters(BTreeSet::from([id])),
-            Step::RemoveLearner(id) => ChangeMembers::RemoveNodes(BTreeSet::from([id])),
+    async fn change_members(&self, steps: &[MembershipStep]) -> Result<(), ProposeError> {
+        let of = |step: &MembershipStep| match *step {
+            MembershipStep::Promote(id) => ChangeMembers::AddVoterIds(BTreeSet::from([id])),
+            MembershipStep::RemoveVoter(id) => ChangeMembers::RemoveVoters(BTreeSet::from([id])),
+            MembershipStep::RemoveLearner(id) => ChangeMembers::RemoveNodes(BTreeSet::from([id])),
         };
         let batch = ChangeMembers::Batch(steps.iter().map(of).collect());
         changed(self.raft.change_membership(batch, false).await)

@@ -1,5 +1,5 @@
-//! Consensus as the other parts of a node see it: without openraft and the type of its runtime. A test can put another
-//! one in its place.
+//! Consensus as the other parts of a node see it: without openraft and the type of its runtime. A test can substitute another
+//! implementation.
 
 use super::snapshot::Checkpoints;
 use super::types::{LogId, Response, Vote};
@@ -50,7 +50,7 @@ pub struct Progress {
 
 /// One step of a change of the members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum MembershipStep {
     /// Makes a learner a voter.
     Promote(u64),
     /// Removes a voter from the cluster.
@@ -124,7 +124,7 @@ pub trait Consensus: Send + Sync {
     async fn add_learner(&self, id: u64, member: Member) -> Result<(), ProposeError>;
 
     /// Carries out all steps in one joint change.
-    async fn change_members(&self, steps: &[Step]) -> Result<(), ProposeError>;
+    async fn change_members(&self, steps: &[MembershipStep]) -> Result<(), ProposeError>;
 
     /// Asks a voter to take over the leadership; it may decline.
     async fn transfer_leader(&self, to: u64) -> Result<(), String>;

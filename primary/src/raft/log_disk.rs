@@ -76,7 +76,7 @@ impl DiskLog {
     }
 
     /// Returns what a directory holds, before its log is opened. Changes nothing.
-    pub fn look(directory: &Path, disk: &Arc<dyn Disk>) -> Result<LogContents, DiskLogError> {
+    pub fn inspect(directory: &Path, disk: &Arc<dyn Disk>) -> Result<LogContents, DiskLogError> {
         let mut found = LogContents::default();
         let mark = Path::new(SEGMENTS).join(FAILURE_MARK);
         for (name, value) in [
@@ -138,9 +138,9 @@ impl DiskLog {
 
     /// Submits a change of the log and waits until it is durable.
     fn wait(&self, submit: impl FnOnce(&Log, farshore_changelog::Done)) -> Result<(), LogFailure> {
-        let (done, waiting) = mpsc::channel();
+        let (done, completion) = mpsc::channel();
         submit(&self.log, Box::new(move |result| drop(done.send(result))));
-        waiting.recv().map_err(|_| failed("the log's writer is gone"))?.map_err(failed)
+        completion.recv().map_err(|_| failed("the log's writer is gone"))?.map_err(failed)
     }
 
     fn with_small<T>(&self, name: &str, act: impl FnOnce(&mut SmallFile) -> Result<T, SmallFileError>) -> Result<T, LogFailure> {

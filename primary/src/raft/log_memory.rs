@@ -11,7 +11,7 @@ struct Inner {
     last: u64,
     flushed: u64,
     small: BTreeMap<String, Vec<u8>>,
-    waiting: VecDeque<(u64, Flushed)>,
+    callbacks: VecDeque<(u64, Flushed)>,
     delayed: bool,
     failure: Option<LogFailure>,
 }
@@ -35,7 +35,7 @@ impl MemoryLog {
         let done: Vec<Flushed> = {
             let mut inner = self.inner();
             inner.flushed = inner.last;
-            inner.waiting.drain(..).map(|(_, done)| done).collect()
+            inner.callbacks.drain(..).map(|(_, done)| done).collect()
         };
         let any = !done.is_empty();
         done.into_iter().for_each(|done| done(Ok(())));
@@ -51,7 +51,7 @@ impl MemoryLog {
             let flushed = inner.flushed;
             inner.records.retain(|&index, _| index <= flushed);
             inner.last = flushed;
-            inner.waiting.drain(..).map(|(_, done)| done).collect()
+            inner.callbacks.drain(..).map(|(_, done)| done).collect()
         };
         done.into_iter().for_each(|done| done(Err(failure.clone())));
     }
@@ -59,7 +59,7 @@ impl MemoryLog {
     /// Drops everything that was not flushed, as a kill does.
     pub fn crash(&self) {
         let mut inner = self.inner();
-        inner.waiting.clear();
+        inner.callbacks.clear();
         let flushed = inner.flushed;
         inner.records.retain(|&index, _| index <= flushed);
         inner.last = flushed;
@@ -74,7 +74,7 @@ impl MemoryLog {
             last: inner.flushed,
             flushed: inner.flushed,
             small: inner.small.clone(),
-            waiting: VecDeque::new(),
+            callbacks: VecDeque::new(),
             delayed: inner.delayed,
             failure: None,
         })))
@@ -90,7 +90,7 @@ impl RaftLog for MemoryLog {
         }
         let last = inner.last;
         if inner.delayed {
-            inner.waiting.push_back((last, done));
+            inner.callbacks.push_back((last, done));
         } else {
             inner.flushed = last;
             drop(inner);

@@ -29,7 +29,7 @@ const GATHER: Duration = Duration::from_millis(50);
 /// If at least so many further entries are committed, a follower does not wait: they are enough for a transaction.
 const GATHERED: u64 = 64;
 /// Longest wait between two checks of the log's flushed index.
-const FLUSH_LOOK: Duration = Duration::from_millis(100);
+const FLUSH_POLL: Duration = Duration::from_millis(100);
 
 /// Receives every applied shared entry, in order, after its transaction has committed.
 pub trait Observer: Send + Sync + 'static {
@@ -84,7 +84,7 @@ impl<R: AsyncRuntime> Machine<R> {
             let mut notified = std::pin::pin!(self.flushed.notified());
             notified.as_mut().enable();
             if self.log.flushed() < index {
-                drop(R::timeout(FLUSH_LOOK, notified).await);
+                drop(R::timeout(FLUSH_POLL, notified).await);
             }
         }
     }

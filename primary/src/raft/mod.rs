@@ -20,7 +20,7 @@ pub mod types;
 pub use appends::UNDER_WAY as APPENDS_UNDER_WAY;
 pub use applier::Committed;
 pub use consensus::{ConsensusParts, OpenRaft, StartError, decode_call, encode_answer};
-pub use interface::{Consensus, Pending, Progress, ProposeError, Step};
+pub use interface::{Consensus, MembershipStep, Pending, Progress, ProposeError};
 pub use log_disk::{DiskLog, DiskLogError, LogContents};
 pub use log_memory::MemoryLog;
 pub use log_store::{LogStore, stored};

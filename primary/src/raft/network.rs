@@ -189,7 +189,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Connection<R> {
         let meta: (VoteOf<Types<R>>, SnapshotMeta<LeaderId, u64, Member>) = (vote, snapshot.meta);
         let meta = postcard::to_stdvec(&meta).expect("Raft's messages always serialise into memory");
         let unreachable = |error: PeerError| StreamingError::Unreachable(Unreachable::new(&error));
-        // openraft's time limit does not count: a snapshot takes as long as the line needs. It ends with this node's leadership.
+        // openraft's time limit does not count: a snapshot takes as long as the link needs. It ends with this node's leadership.
         let sending = self.transport.snapshot(self.target, &self.address, meta, snapshot.snapshot);
         let answer = match select(Box::pin(cancel), sending).await {
             Either::Left((closed, _)) => return Err(closed.into()),

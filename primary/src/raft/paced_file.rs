@@ -1,5 +1,5 @@
-//! Large files beside the log. They are written and removed in small steps, because flushes of the log, which commits wait for, share
-//! the disk with them, and they leave the page cache at once, which the state's own pages need.
+//! Large files beside the log. They are written and removed in small steps, so that they do not delay the log's flushes, which commits
+//! wait for. Their pages are dropped from the page cache at once, to leave it to the state.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};

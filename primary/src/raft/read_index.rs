@@ -33,7 +33,7 @@ use std::time::Duration;
 /// How long the other voters may take to answer before openraft's own proof is used.
 const ASK: Duration = Duration::from_millis(100);
 /// After a query without a majority's answer, only openraft's own proof is used for this long.
-const REST_US: u64 = 1_000_000;
+const BACKOFF_US: u64 = 1_000_000;
 /// How long the voters that are asked first may take before the others are asked too.
 const FIRST: Duration = Duration::from_millis(10);
 /// How long only the fastest voters are asked before all are asked again.
@@ -49,7 +49,7 @@ pub struct ConfirmAsk {
 #[derive(Default)]
 pub struct QuorumCheck {
     /// No voter is asked before this time, in microseconds on the boot clock.
-    rests_until: AtomicU64,
+    backoff_until: AtomicU64,
     nearest: Mutex<Nearest>,
 }
 
@@ -79,14 +79,14 @@ impl<R: AsyncRuntime> OpenRaft<R> {
     /// Whether this node leads by a vote above which a majority knows none. If not, openraft's own proof decides.
     pub(super) async fn is_confirmed_by_quorum(&self) -> bool {
         let now = self.host.boot_us();
-        if now < self.quorum_check.rests_until.load(Ordering::Relaxed) {
+        if now < self.quorum_check.backoff_until.load(Ordering::Relaxed) {
             return false;
         }
         let Some((leader, membership)) = self.own_lead() else { return false };
         let confirmed = self.knows_no_higher_vote(now, leader, &membership).await;
         if !confirmed {
             // A voter that does not answer would delay every batch of reads.
-            self.quorum_check.rests_until.store(now + REST_US, Ordering::Relaxed);
+            self.quorum_check.backoff_until.store(now + BACKOFF_US, Ordering::Relaxed);
         }
         confirmed
     }

@@ -5,8 +5,8 @@
 //! starting node reads only their headers. [`Checkpoints::prove`] verifies the rest while the node serves, and the log is not
 //! purged before that.
 //!
-//! A peer or a mirror may take hours for a checkpoint. The holder of a clone of its [`SnapshotBody`] can read it to its end, also after
-//! newer ones have replaced it.
+//! A peer or a mirror may take hours to read a checkpoint. The holder of a clone of its [`SnapshotBody`] can read it to its end, also
+//! after newer ones have replaced it.
 
 use super::machine::Observer;
 use super::member::Member;
@@ -122,11 +122,11 @@ impl CheckpointError {
 /// The verification status of a stored checkpoint's bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Proof {
-    /// An earlier process left it, and only its header was read.
+    /// An earlier process left the checkpoint, and only its header was read.
     Unread,
     /// All its bytes were verified.
     Whole,
-    /// It is damaged, and is removed when another one has replaced it.
+    /// The checkpoint is damaged, and is removed when another one has replaced it.
     Damaged,
 }
 
@@ -141,7 +141,7 @@ struct StoredCheckpoint {
 pub struct Checkpoints {
     directory: Option<PathBuf>,
     memory: Mutex<Vec<StoredCheckpoint>>,
-    /// Replaced checkpoints that were in use when a newer one was written. The next one that is written removes them.
+    /// Replaced checkpoints that were in use when a newer one was written. A later write removes them once they are unused.
     replaced: Mutex<Vec<StoredCheckpoint>>,
     /// Whether a checkpoint was found damaged and must be replaced soon.
     lost: AtomicBool,
@@ -205,7 +205,7 @@ impl Checkpoints {
         all.into_iter().map(|kept| (kept.meta, kept.body)).collect()
     }
 
-    /// Whether a checkpoint was found damaged and no other has taken its place since.
+    /// Whether a checkpoint was found damaged and has not been replaced since.
     pub fn lost_one(&self) -> bool {
         self.lost.load(Ordering::Relaxed)
     }
@@ -233,21 +233,21 @@ impl Checkpoints {
             // After an error the other checkpoints are still verified.
             first_error = first_error.and(self.prove_one(&body, &store));
         }
-        // The loop was itself a user of those that it has replaced.
+        // The loop held clones of the checkpoints that it replaced, so they can be removed only now.
         first_error.and(self.remove_unused())
     }
 
     fn prove_one<S: Store>(&self, body: &SnapshotBody, store: impl Fn() -> Option<S>) -> Result<(), CheckpointError> {
         let error = match verify_slowly(body) {
             Ok(()) => {
-                self.note(body, Proof::Whole);
+                self.set_proof(body, Proof::Whole);
                 return Ok(());
             }
             Err(error) if error.is_damage() => error,
             Err(error) => return Err(error),
         };
         // A checkpoint that was replaced meanwhile is truncated step by step, and only looks damaged.
-        if !self.note(body, Proof::Damaged) {
+        if !self.set_proof(body, Proof::Damaged) {
             return Ok(());
         }
         tracing::error!(checkpoint = %body, %error, "a checkpoint is damaged; another one takes its place");
@@ -262,7 +262,7 @@ impl Checkpoints {
         let above: Vec<StoredCheckpoint> = self.kept().iter().filter(above).cloned().collect();
         for StoredCheckpoint { body, .. } in above {
             match verify(&body) {
-                Ok(_) => drop(self.note(&body, Proof::Whole)),
+                Ok(_) => drop(self.set_proof(&body, Proof::Whole)),
                 Err(error) if error.is_damage() => self.discard(&body, &error)?,
                 Err(error) => return Err(error),
             }
@@ -282,7 +282,7 @@ impl Checkpoints {
     }
 
     /// Records the result for an unread checkpoint. Returns whether the checkpoint is still kept.
-    fn note(&self, body: &SnapshotBody, proof: Proof) -> bool {
+    fn set_proof(&self, body: &SnapshotBody, proof: Proof) -> bool {
         let mut kept = self.kept();
         let unread = kept.iter_mut().find(|kept| kept.body.is(body) && kept.proof == Proof::Unread);
         unread.map(|kept| kept.proof = proof).is_some()
@@ -342,11 +342,12 @@ impl Checkpoints {
         Ok(body)
     }
 
-    /// Adds a checkpoint to the list, and moves those that it replaces to the other one.
+    /// Adds a checkpoint to the list, and moves the checkpoints that it replaces to `replaced`.
     fn keep(&self, meta: &Meta, body: SnapshotBody) -> SnapshotBody {
         let mut kept = self.kept();
         let same = kept.iter().position(|other| other.meta.last_log_id == meta.last_log_id).map(|at| kept.remove(at));
-        // The stored state may be older than the applied one, so this may be the other checkpoint once more, not another one.
+        // The stored state may be older than the applied one, so this checkpoint may duplicate the intact one instead of replacing the
+        // lost one.
         if same.as_ref().is_none_or(|same| same.proof == Proof::Damaged) {
             self.lost.store(false, Ordering::Relaxed);
         }

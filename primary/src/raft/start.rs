@@ -1,9 +1,9 @@
-//! Starts a node on openraft. Only here a node knows the runtime of its consensus.
+//! Starts a node on openraft. Only this module knows the runtime of its consensus.
 
 use super::{Committed, ConsensusParts, LogStore, Machine, MachineLog, OpenRaft, StartError};
 use crate::apply::ApplyContext;
 use crate::ingress::ClientRegistry;
-use crate::node::{Foundation, Node, NodeParts};
+use crate::node::{Node, NodeDeps, NodeParts};
 use crate::state::State;
 use crate::voting::VotingState;
 use openraft::AsyncRuntime;
@@ -18,12 +18,12 @@ impl Node {
         let registry = Arc::new(ClientRegistry::new(host.clone()));
         let flushed = Arc::new(Notify::new());
         let committed = Committed::default();
-        let seen = MachineLog { log: log.clone(), flushed: flushed.clone(), committed: committed.clone() };
+        let machine_log = MachineLog { log: log.clone(), flushed: flushed.clone(), committed: committed.clone() };
         let own = ApplyContext { cluster: config.cluster, machine: config.machine };
         let state = State::new(store.clone(), config.cluster, registry.clone());
         let parts = ConsensusParts::<R> {
             log_store: LogStore::new(log.clone(), flushed.clone(), committed),
-            machine: Machine::new(own, store, seen, checkpoints.clone(), registry.clone(), host.clone()),
+            machine: Machine::new(own, store, machine_log, checkpoints.clone(), registry.clone(), host.clone()),
             state: state.clone(),
             log: log.clone(),
             transport: transport.clone(),
@@ -31,7 +31,7 @@ impl Node {
         };
         let consensus = Arc::new(OpenRaft::start(&config, voting_state == VotingState::Member, parts).await?);
         let config = Arc::new(config);
-        let of = Foundation { config, consensus, state, log, checkpoints, transport, host, registry };
-        Ok(Node::run(of, voting_state, flushed))
+        let deps = NodeDeps { config, consensus, state, log, checkpoints, transport, host, registry };
+        Ok(Node::run(deps, voting_state, flushed))
     }
 }

@@ -14,7 +14,7 @@ pub const CHECKPOINT_PAUSE_US: u64 = 5_000_000;
 
 /// A task that is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Upkeep {
+pub enum LogTask {
     Checkpoint,
     /// Purges the log up to this openraft index, inclusive.
     PurgeLog(u64),
@@ -24,7 +24,7 @@ pub enum Upkeep {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Disk {
     pub cluster: ClusterId,
-    /// On the boot clock, in microseconds.
+    /// The current time on the boot clock, in microseconds.
     pub now: LocalTime,
     pub applied: u64,
     pub purged: u64,
@@ -44,8 +44,8 @@ pub struct Disk {
     pub in_use: Option<u64>,
 }
 
-/// Returns the lowest of `readers`, the indices after which mirrors and peers will read the log, but ignores those after which it has
-/// more than `retention` bytes: they must take a new snapshot. `bytes_after` counts these bytes.
+/// Returns the lowest of `readers`, the indices after which mirrors and peers will read the log, but ignores a reader that is more than
+/// `retention` bytes behind: that reader must take a new snapshot. `bytes_after` counts these bytes.
 pub fn lowest_in_use(readers: Vec<u64>, bytes_after: impl Fn(u64) -> u64, retention: u64) -> Option<u64> {
     readers.into_iter().filter(|index| bytes_after(*index) <= retention).min()
 }
@@ -61,21 +61,21 @@ pub fn read_by_mirrors(
 }
 
 /// Returns the tasks that are due. `checkpoint_us` remembers when a checkpoint was last requested.
-pub fn upkeep(kv: &dyn KvRead, disk: &Disk, checkpoint_us: &mut LocalTime) -> Result<Vec<Upkeep>, StorageError> {
+pub fn due_tasks(kv: &dyn KvRead, disk: &Disk, checkpoint_us: &mut LocalTime) -> Result<Vec<LogTask>, StorageError> {
     let mut due = vec![];
     let wanted = disk.applied.saturating_sub(disk.checkpoint) >= disk.checkpoint_entries
         || disk.bytes_since_checkpoint >= CHECKPOINT_BYTES
         || (disk.lost_checkpoint && disk.applied > disk.checkpoint);
     if wanted && disk.now.saturating_sub(*checkpoint_us) >= CHECKPOINT_PAUSE_US {
         *checkpoint_us = disk.now;
-        due.push(Upkeep::Checkpoint);
+        due.push(LogTask::Checkpoint);
     }
     let Some(purgeable) = disk.purgeable else { return Ok(due) };
     let needed = if disk.log_bytes > disk.log_retention { None } else { needed_by_mirrors(kv, disk.cluster)? };
     let upto = [needed, disk.in_use].into_iter().flatten().fold(purgeable, u64::min);
     // Delays a purge that would free little.
     if disk.purged + disk.checkpoint_entries / 2 < upto {
-        due.push(Upkeep::PurgeLog(upto));
+        due.push(LogTask::PurgeLog(upto));
     }
     Ok(due)
 }
@@ -93,8 +93,8 @@ pub fn needed_after(kv: &dyn KvRead, applied: LogIndex) -> Result<Option<u64>, S
 /// Returns the last openraft index that no mirror on the roster needs any more, or `None` if no mirror lacks any entry.
 fn needed_by_mirrors(kv: &dyn KvRead, own: ClusterId) -> Result<Option<u64>, StorageError> {
     let header = farshore_meta::header(kv)?;
-    // A mirror reads the entries above its own floor when it is promoted at that index (law 22). That begins with the first entry of
-    // another cluster's epoch, whatever the role is meanwhile.
+    // A mirror reads the entries above its own floor when it is promoted at that index (law 22). So the log is kept as soon as the last
+    // entry is of another cluster's epoch, whatever this cluster's role is.
     let has_foreign_entries = header.lineage.head_id().cluster != own;
     let mut lowest = has_foreign_entries.then(|| farshore_syncer::floor(kv, &header.lineage)).transpose()?;
     for mirror in dispatch::roster(kv)?.into_iter().filter(|cluster| *cluster != own) {

@@ -16,7 +16,7 @@ use crate::raft::ProposeError;
 use crate::raft::{Observer, stored};
 use crate::role::Tenure;
 use crate::telemetry;
-use disk::{Disk, Upkeep};
+use disk::{Disk, LogTask};
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{ClusterId, Control, ControlTime, Ino, LocalTime, RegionId, RegionRecord, Role, SessionId, SharedBody};
 use farshore_wire::encode;
@@ -32,18 +32,18 @@ const ROUND: Duration = Duration::from_millis(100);
 
 /// A node's state between rounds.
 #[derive(Default)]
-struct Memory {
+struct LoopState {
     checkpoint_us: LocalTime,
     /// `None` while the node does not lead.
-    lead: Option<Lead>,
+    lead: Option<LeaderState>,
 }
 
 /// A leader's state between rounds.
-struct Lead {
+struct LeaderState {
     tenure: Tenure,
-    plan: plan::Memory,
-    /// The same for each region that has only a bucket.
-    regions: BTreeMap<RegionId, plan::Memory>,
+    plan: plan::PlanState,
+    /// The plan's state for each region that has only a bucket.
+    regions: BTreeMap<RegionId, plan::PlanState>,
     /// The last `Nodes` message that the clients were sent.
     announced: Option<v1::Nodes>,
 }
@@ -69,7 +69,7 @@ pub fn spawn(node: &Arc<Node>) {
 }
 
 async fn run(node: Weak<Node>) {
-    let mut memory = Memory::default();
+    let mut memory = LoopState::default();
     loop {
         let Some(node) = node.upgrade() else { return };
         if node.registry.stop_reason().is_some() {
@@ -86,11 +86,11 @@ async fn run(node: Weak<Node>) {
     }
 }
 
-async fn round(node: &Arc<Node>, memory: &mut Memory) -> Result<(), ProposeError> {
+async fn round(node: &Arc<Node>, memory: &mut LoopState) -> Result<(), ProposeError> {
     node.state.check()?;
-    keep_disk(node, memory).await?;
+    maintain_log(node, memory).await?;
     let now = node.host.boot_us();
-    node.peers.ask_around(now).await;
+    node.peers.poll_members(now).await;
     if node.peers.is_removed() {
         node.registry.stopped("the cluster has taken this node out");
     }
@@ -114,49 +114,49 @@ async fn round(node: &Arc<Node>, memory: &mut Memory) -> Result<(), ProposeError
     if memory.lead.take_if(|lead| lead.tenure != tenure).is_some() {
         node.observations.begin(tenure);
     }
-    let begins = || Lead { tenure, plan: plan::Memory::new(now), regions: BTreeMap::new(), announced: None };
+    let begins = || LeaderState { tenure, plan: plan::PlanState::new(now), regions: BTreeMap::new(), announced: None };
     lead(node, memory.lead.get_or_insert_with(begins), now).await
 }
 
 /// A leader's part of the round.
-async fn lead(node: &Arc<Node>, lead: &mut Lead, now: LocalTime) -> Result<(), ProposeError> {
+async fn lead(node: &Arc<Node>, lead: &mut LeaderState, now: LocalTime) -> Result<(), ProposeError> {
     finish_change(node, lead, now).await;
-    tell_members(node, lead)?;
+    announce_to_clients(node, lead)?;
     if matches!(lead.tenure.role, Role::Retired | Role::Fenced) {
         node.registry.refuse_all(&not_leader(None));
     }
     let kept = node.state.read(|kv| node.ledgers.regions(kv))?;
     let Some((own, others)) = kept.split_first() else { return Ok(()) };
-    carry_out_all(node, own, &plan::REGION, &mut lead.plan, now).await?;
+    run_reconcilers(node, own, &plan::REGION, &mut lead.plan, now).await?;
     if node.registry.take_rewound() {
         node.dispatch.rewound();
     }
     for region in others {
-        let memory = lead.regions.entry(region.id).or_insert_with(|| plan::Memory::new(now));
-        carry_out_all(node, region, &regions::DATA_REGION, memory, now).await?;
+        let memory = lead.regions.entry(region.id).or_insert_with(|| plan::PlanState::new(now));
+        run_reconcilers(node, region, &regions::DATA_REGION, memory, now).await?;
     }
     for region in &kept {
         node.full_sync.drive(region.id).await?;
     }
     if lead.tenure.role == Role::Primary && node.state.tenure()? == lead.tenure {
         if node.closed(lead.tenure.rank).is_some() {
-            // Clients cannot speak to a node that is closed.
+            // Clients cannot reach a node whose gate is closed, so their leases start again.
             lead.plan.reopen(node.host.boot_us());
             return Ok(());
         }
         lead.plan.orphan_hint |= node.registry.take_orphan_hint();
-        // The commands before these may have waited for a quorum. That is no silence of the clients.
-        carry_out_all(node, own, &plan::PRIMARY, &mut lead.plan, node.host.boot_us()).await?;
+        // Reads the clock again, because the earlier commands may have waited for a quorum.
+        run_reconcilers(node, own, &plan::PRIMARY, &mut lead.plan, node.host.boot_us()).await?;
     }
     Ok(())
 }
 
 /// Runs the reconcilers in order on a region's ledger, and carries out the commands of each before the next.
-async fn carry_out_all(
+async fn run_reconcilers(
     node: &Arc<Node>,
     region: &RegionRecord,
     reconcilers: &[Reconciler],
-    memory: &mut plan::Memory,
+    memory: &mut plan::PlanState,
     now: LocalTime,
 ) -> Result<(), ProposeError> {
     let mut observed = Observed {
@@ -177,13 +177,13 @@ async fn carry_out_all(
             ledgers::read(kv, region.id, |ledger| reconciler(ledger, &observed, memory))
         })?;
         for command in commands.unwrap_or_default() {
-            carry_out(node, region, command).await?;
+            execute(node, region, command).await?;
         }
     }
     Ok(())
 }
 
-async fn carry_out(node: &Arc<Node>, region: &RegionRecord, command: Command) -> Result<(), ProposeError> {
+async fn execute(node: &Arc<Node>, region: &RegionRecord, command: Command) -> Result<(), ProposeError> {
     match command {
         Command::Propose(proposal) => drop(node.consensus.propose(&proposal).await?),
         Command::Ledger(op) => {
@@ -200,7 +200,7 @@ async fn carry_out(node: &Arc<Node>, region: &RegionRecord, command: Command) ->
         }
         Command::AllowDeletions(window) => node.dispatch.allow_deletions(window),
         Command::StartFullSync { begin } => node.full_sync.begin_run(region, begin).await?,
-        Command::MarkUnlessHeld { mirror, entry } => {
+        Command::MarkUnlessPeerHas { mirror, entry } => {
             if node.peers.entries(entry, entry).await.is_empty() {
                 propose_control(node, Control::RosterNeedsSnapshot { cluster: mirror, needs: true }).await?;
             }
@@ -221,7 +221,7 @@ async fn propose_control(node: &Arc<Node>, control: Control) -> Result<(), Propo
 }
 
 /// Finishes a change of the voters if its caller has not done so in time.
-async fn finish_change(node: &Node, lead: &mut Lead, now: LocalTime) {
+async fn finish_change(node: &Node, lead: &mut LeaderState, now: LocalTime) {
     if lead.plan.must_finish_membership_change(node.consensus.is_in_joint_config(), now)
         && let Err(error) = node.consensus.finish_membership_change().await
     {
@@ -229,10 +229,9 @@ async fn finish_change(node: &Node, lead: &mut Lead, now: LocalTime) {
     }
 }
 
-/// Sends new addresses, a new version and a changed record of the volume to the connected clients. With the addresses they still find
-/// the cluster after all earlier nodes were replaced. With the version they use the features that came with it, and with the record the
-/// buckets of new regions.
-fn tell_members(node: &Node, lead: &mut Lead) -> Result<(), ProposeError> {
+/// Sends new addresses, a new version and a changed record of the volume to the connected clients. Clients need the addresses to find the
+/// cluster after all earlier nodes were replaced, the version to use new features, and the record to use the buckets of new regions.
+fn announce_to_clients(node: &Node, lead: &mut LeaderState) -> Result<(), ProposeError> {
     let volume = node.state.read(local::known_volume)?.map(|volume| encode(&volume));
     let addresses = node.consensus.member_addresses();
     let now = v1::Nodes { addresses, machine: node.state.header()?.version, volume: volume.unwrap_or_default() };
@@ -248,8 +247,8 @@ fn tell_members(node: &Node, lead: &mut Lead) -> Result<(), ProposeError> {
     Ok(())
 }
 
-/// Takes a checkpoint and purges the log if that is due. Every node does this, leader or not.
-async fn keep_disk(node: &Arc<Node>, memory: &mut Memory) -> Result<(), ProposeError> {
+/// Takes a checkpoint and purges the log when due. Runs on leaders and followers alike.
+async fn maintain_log(node: &Arc<Node>, memory: &mut LoopState) -> Result<(), ProposeError> {
     let progress = node.consensus.progress();
     let Some(applied) = progress.applied.map(|id| id.index) else { return Ok(()) };
     let checkpoint = node.checkpoints.newest().and_then(|(meta, _)| meta.last_log_id).map_or(0, |id| id.index);
@@ -273,28 +272,28 @@ async fn keep_disk(node: &Arc<Node>, memory: &mut Memory) -> Result<(), ProposeE
         readers.extend(node.checkpoints.in_use());
         let bytes_after = |index| node.log.bytes_above(stored(index));
         let in_use = disk::lowest_in_use(readers, bytes_after, observed.log_retention);
-        disk::upkeep(kv, &Disk { in_use, ..observed }, &mut memory.checkpoint_us)
+        disk::due_tasks(kv, &Disk { in_use, ..observed }, &mut memory.checkpoint_us)
     })?;
-    for upkeep in due {
-        match upkeep {
-            Upkeep::Checkpoint => node.consensus.checkpoint().await?,
-            Upkeep::PurgeLog(upto) => node.consensus.purge_log(upto).await?,
+    for task in due {
+        match task {
+            LogTask::Checkpoint => node.consensus.checkpoint().await?,
+            LogTask::PurgeLog(upto) => node.consensus.purge_log(upto).await?,
         }
     }
     Ok(())
 }
 
 /// The bytes of this node's log that each mirror still needs, by its region. Only the primary's leader knows; others say 0.
-pub(crate) fn log_held(node: &Node, kv: &dyn KvRead) -> Result<Vec<(String, u64)>, StorageError> {
+pub(crate) fn log_needed_by_mirrors(node: &Node, kv: &dyn KvRead) -> Result<Vec<(String, u64)>, StorageError> {
     let (Some(volume), header) = (farshore_meta::volume(kv)?, farshore_meta::header(kv)?) else { return Ok(vec![]) };
     let feeds = node.consensus.is_leader() && crate::role(kv, node.config.cluster)?.is_primary();
-    let mut held = vec![];
+    let mut needed = vec![];
     for (region, cluster) in volume.regions.iter().filter_map(|region| Some((region, region.cluster?))) {
         let applied = node.observations.mirrors().get(&cluster).map(|seen| seen.applied);
         let applied = applied.map_or_else(|| farshore_syncer::known_floor(kv, cluster, &header.lineage), Ok)?;
         let after = disk::needed_after(kv, applied)?.filter(|_| feeds && region.is_there());
         let bytes = after.map_or(0, |index| node.log.bytes_above(stored(index)));
-        held.extend((cluster != node.config.cluster).then(|| (region.name.clone(), bytes)));
+        needed.extend((cluster != node.config.cluster).then(|| (region.name.clone(), bytes)));
     }
-    Ok(held)
+    Ok(needed)
 }

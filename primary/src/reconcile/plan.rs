@@ -16,18 +16,18 @@ use std::time::Duration;
 
 /// Control time advances about this often (law 6).
 pub const TICK_US: u64 = 5_000_000;
-/// Most silent sessions that the cluster keeps. Beyond it those that have been silent for the longest end.
+/// Most silent sessions that the cluster keeps. Beyond this bound the sessions that have been silent longest expire.
 pub const SILENT_MAX: usize = 1024;
 /// A session ends after a silence of a day, even if nobody needs what it holds.
 pub const SILENT_MAX_US: u64 = 86_400_000_000;
-/// Most unlinked inodes that one entry frees, and that one search looks at.
+/// Most unlinked inodes that one entry frees, and that one search examines.
 pub const PURGE: usize = 256;
-/// Most unlinked inodes in one search that may wait for silent sessions.
-pub const HELD_MAX: usize = PURGE / 2;
+/// Most unlinked inodes in one search that silent sessions may pin.
+pub const PINNED_MAX: usize = PURGE / 2;
 /// A new leader waits this long before it frees unlinked inodes, so that clients can report what they hold open.
 pub const PURGE_GRACE_US: u64 = 10_000_000;
 /// The leader searches for unlinked inodes this often, even without a hint.
-pub const PURGE_LOOK_US: u64 = 5_000_000;
+pub const PURGE_SCAN_US: u64 = 5_000_000;
 /// Entries that one trim forgets. A trim that would free fewer waits.
 pub const TRIM: u64 = 4096;
 /// If the volume has backups, entries are not trimmed for so long, because an upload finds them by their positions.
@@ -52,7 +52,7 @@ pub enum Command {
     StartFullSync { begin: LogIndex },
     /// This node's log lacks the next entry that a mirror needs. The mirror needs a snapshot unless another member's log holds
     /// the entry.
-    MarkUnlessHeld { mirror: ClusterId, entry: RaftIndex },
+    MarkUnlessPeerHas { mirror: ClusterId, entry: RaftIndex },
 }
 
 /// The leader's knowledge of its clients, whether they are connected or not.
@@ -61,13 +61,13 @@ pub trait Clients: Sync {
     fn last_heard(&self, session: SessionId) -> Option<LocalTime>;
     /// The sessions that hold each of these inodes open.
     fn holders(&self, inos: &[Ino]) -> BTreeMap<Ino, Vec<SessionId>>;
-    /// The sessions that others have asked for a directory since the last call.
+    /// The sessions whose directory leases were recalled since the last call.
     fn take_recalled(&self) -> BTreeSet<SessionId>;
 }
 
 /// A leader's observations besides the state.
 pub struct Observed<'a> {
-    /// On its boot clock, in microseconds.
+    /// The current time on the leader's boot clock, in microseconds.
     pub now: LocalTime,
     pub cluster: ClusterId,
     pub session_lease: Duration,
@@ -76,7 +76,7 @@ pub struct Observed<'a> {
     pub mirrors: BTreeMap<ClusterId, MirrorStatus>,
     /// The last purged entry of this node's log.
     pub purged: Option<RaftIndex>,
-    /// The run of a full sync of the region's bucket whose comparison is in this node's memory. That of a dry run is 0.
+    /// The run of a full sync of the region's bucket whose comparison is in this node's memory. A dry run has the number 0.
     pub full_sync: Option<u64>,
     /// Configured time between two full syncs.
     pub full_sync_every: ControlTime,
@@ -92,7 +92,7 @@ impl Observed<'_> {
 
 /// The state that a leader's reconcilers keep between rounds.
 #[derive(Debug)]
-pub struct Memory {
+pub struct PlanState {
     leads_since: LocalTime,
     pub(super) ticked_us: LocalTime,
     purged_us: LocalTime,
@@ -109,7 +109,7 @@ pub struct Memory {
     joint_since: Option<LocalTime>,
 }
 
-impl Memory {
+impl PlanState {
     /// Restarts the leases of all sessions, as a new leader does.
     pub fn reopen(&mut self, now: LocalTime) {
         self.leads_since = now;
@@ -123,8 +123,8 @@ impl Memory {
     }
 
     /// The memory of a node that leads from `now` on.
-    pub fn new(now: LocalTime) -> Memory {
-        Memory {
+    pub fn new(now: LocalTime) -> PlanState {
+        PlanState {
             leads_since: now,
             ticked_us: now,
             purged_us: 0,
@@ -138,17 +138,17 @@ impl Memory {
     }
 }
 
-/// A reconciler returns the commands that are due. Those about a ledger find its rows in the local space.
-pub type Reconciler = fn(&dyn KvRead, &Observed<'_>, &mut Memory) -> Result<Vec<Command>, StorageError>;
+/// A reconciler returns the commands that are due. A reconciler of a ledger finds the ledger's rows in the local space.
+pub type Reconciler = fn(&dyn KvRead, &Observed<'_>, &mut PlanState) -> Result<Vec<Command>, StorageError>;
 
 /// The reconcilers that every cluster's leader runs for its own region. They run in this order, and each sees the changes of the one before it.
 pub const REGION: [Reconciler; 6] = [tick, owe_history, commit_floor, allow_deletions, trim, full_sync];
 /// The reconcilers that the primary's leader runs after [`REGION`], in the same way.
 pub const PRIMARY: [Reconciler; 6] =
-    [raise_version, mark_roster, expire_sessions, purge_orphans, let_go_of_buckets, sweep_ledgers];
+    [raise_version, mark_roster, expire_sessions, purge_orphans, forget_former_buckets, sweep_ledgers];
 
 /// Advances control time, by no more than this leader measured on its own clock (law 6).
-pub fn tick(_: &dyn KvRead, observed: &Observed<'_>, memory: &mut Memory) -> Result<Vec<Command>, StorageError> {
+pub fn tick(_: &dyn KvRead, observed: &Observed<'_>, memory: &mut PlanState) -> Result<Vec<Command>, StorageError> {
     let passed = observed.now.saturating_sub(memory.ticked_us);
     if passed < TICK_US {
         return Ok(vec![]);
@@ -158,14 +158,14 @@ pub fn tick(_: &dyn KvRead, observed: &Observed<'_>, memory: &mut Memory) -> Res
 }
 
 /// Adds the blocks of the history to the ledger page by page, with a cursor in the state (law 13).
-pub fn owe_history(kv: &dyn KvRead, _: &Observed<'_>, _: &mut Memory) -> Result<Vec<Command>, StorageError> {
+pub fn owe_history(kv: &dyn KvRead, _: &Observed<'_>, _: &mut PlanState) -> Result<Vec<Command>, StorageError> {
     let history = farshore_syncer::history(kv)?;
     let page = LocalOp::OweHistory { cursor: history.cursor, limit: HISTORY_PAGE_MAX };
     Ok(if history.pending { vec![Command::Ledger(page)] } else { vec![] })
 }
 
 /// Commits a higher floor. The cluster reports a floor only after that (law 14).
-pub fn commit_floor(kv: &dyn KvRead, _: &Observed<'_>, _: &mut Memory) -> Result<Vec<Command>, StorageError> {
+pub fn commit_floor(kv: &dyn KvRead, _: &Observed<'_>, _: &mut PlanState) -> Result<Vec<Command>, StorageError> {
     if local::diverged(kv)?.is_some() {
         return Ok(vec![]);
     }
@@ -177,7 +177,7 @@ pub fn commit_floor(kv: &dyn KvRead, _: &Observed<'_>, _: &mut Memory) -> Result
 }
 
 /// Updates the deletion window, which follows the floors of the roster by a session lease of control time (law 14).
-pub fn allow_deletions(kv: &dyn KvRead, observed: &Observed<'_>, memory: &mut Memory) -> Result<Vec<Command>, StorageError> {
+pub fn allow_deletions(kv: &dyn KvRead, observed: &Observed<'_>, memory: &mut PlanState) -> Result<Vec<Command>, StorageError> {
     let lineage = farshore_meta::header(kv)?.lineage;
     let horizon = farshore_syncer::deletion_horizon(kv, &lineage, &dispatch::roster(kv)?)?;
     let horizon = horizon.min(crate::handover::losses::deletion_limit(kv)?);
@@ -188,7 +188,7 @@ pub fn allow_deletions(kv: &dyn KvRead, observed: &Observed<'_>, memory: &mut Me
 }
 
 /// Forgets before-images and log positions below the lowest floor of the roster (law 20).
-pub fn trim(kv: &dyn KvRead, _: &Observed<'_>, _: &mut Memory) -> Result<Vec<Command>, StorageError> {
+pub fn trim(kv: &dyn KvRead, _: &Observed<'_>, _: &mut PlanState) -> Result<Vec<Command>, StorageError> {
     let lineage = farshore_meta::header(kv)?.lineage;
     let lowest = farshore_syncer::lowest_floor(kv, &lineage, &dispatch::roster(kv)?)?;
     let below = local::first_position(kv)?.map(|first| LogIndex(first.0 + TRIM)).filter(|below| *below <= lowest);
@@ -203,7 +203,7 @@ pub fn trim(kv: &dyn KvRead, _: &Observed<'_>, _: &mut Memory) -> Result<Vec<Com
 
 /// Schedules full syncs, and starts a run that is due (law 18). A run whose comparison was lost with an earlier leader ends as partial
 /// and starts again.
-pub fn full_sync(kv: &dyn KvRead, observed: &Observed<'_>, _: &mut Memory) -> Result<Vec<Command>, StorageError> {
+pub fn full_sync(kv: &dyn KvRead, observed: &Observed<'_>, _: &mut PlanState) -> Result<Vec<Command>, StorageError> {
     let (state, interval) = (fullsync::fullsync(kv)?, observed.full_sync_every);
     if state.interval != interval || state.next.is_none() {
         return Ok(vec![Command::Ledger(LocalOp::FullSyncSchedule { interval })]);
@@ -219,7 +219,7 @@ pub fn full_sync(kv: &dyn KvRead, observed: &Observed<'_>, _: &mut Memory) -> Re
 }
 
 /// Raises the version of the state machine once every node of every cluster on the roster has announced it (law 4).
-pub fn raise_version(kv: &dyn KvRead, observed: &Observed<'_>, _: &mut Memory) -> Result<Vec<Command>, StorageError> {
+pub fn raise_version(kv: &dyn KvRead, observed: &Observed<'_>, _: &mut PlanState) -> Result<Vec<Command>, StorageError> {
     let Some(own) = observed.machine else { return Ok(vec![]) };
     let mirrors = dispatch::roster(kv)?.into_iter().filter(|cluster| *cluster != observed.cluster);
     let announced = mirrors.map(|mirror| observed.mirrors.get(&mirror).map_or(0, |seen| seen.machine));
@@ -229,7 +229,7 @@ pub fn raise_version(kv: &dyn KvRead, observed: &Observed<'_>, _: &mut Memory) -
 }
 
 /// Marks the mirrors that must take a snapshot, because no node here has their next entry in its log any more (law 25).
-pub fn mark_roster(kv: &dyn KvRead, observed: &Observed<'_>, _: &mut Memory) -> Result<Vec<Command>, StorageError> {
+pub fn mark_roster(kv: &dyn KvRead, observed: &Observed<'_>, _: &mut PlanState) -> Result<Vec<Command>, StorageError> {
     let header = farshore_meta::header(kv)?;
     let mut commands = vec![];
     for member in farshore_meta::roster(kv)?.into_iter().filter(|member| member.cluster != observed.cluster) {
@@ -245,7 +245,7 @@ pub fn mark_roster(kv: &dyn KvRead, observed: &Observed<'_>, _: &mut Memory) -> 
             Some(Some(_)) if marked => true,
             // If this leader started from a snapshot, other members' logs may reach further back.
             Some(Some(next)) => {
-                commands.push(Command::MarkUnlessHeld { mirror, entry: next.raft });
+                commands.push(Command::MarkUnlessPeerHas { mirror, entry: next.raft });
                 continue;
             }
         };
@@ -256,9 +256,9 @@ pub fn mark_roster(kv: &dyn KvRead, observed: &Observed<'_>, _: &mut Memory) -> 
     Ok(commands)
 }
 
-/// Lets go of buckets that were replaced, once all blocks of that time are in the present bucket of their region and in that of every
+/// Forgets a replaced bucket once all blocks from before the replacement are in the present bucket of their region and in that of every
 /// cluster on the roster, and none is damaged in the primary's.
-pub fn let_go_of_buckets(kv: &dyn KvRead, _: &Observed<'_>, _: &mut Memory) -> Result<Vec<Command>, StorageError> {
+pub fn forget_former_buckets(kv: &dyn KvRead, _: &Observed<'_>, _: &mut PlanState) -> Result<Vec<Command>, StorageError> {
     let Some(volume) = farshore_meta::volume(kv)? else { return Ok(vec![]) };
     let mut commands = vec![];
     for region in volume.present().filter(|region| !region.former.is_empty()) {
@@ -277,16 +277,16 @@ pub fn let_go_of_buckets(kv: &dyn KvRead, _: &Observed<'_>, _: &mut Memory) -> R
     Ok(commands)
 }
 
-/// Removes ledgers that nobody keeps any more, some rows at a time.
-pub fn sweep_ledgers(kv: &dyn KvRead, _: &Observed<'_>, _: &mut Memory) -> Result<Vec<Command>, StorageError> {
+/// Deletes stale ledgers, a batch of rows at a time.
+pub fn sweep_ledgers(kv: &dyn KvRead, _: &Observed<'_>, _: &mut PlanState) -> Result<Vec<Command>, StorageError> {
     let volume = farshore_meta::volume(kv)?;
     let gone = volume.iter().flat_map(|volume| &volume.regions).filter(|region| region.has_stale_ledger());
     Ok(gone.map(|region| Command::Control(Control::Region(RegionChange::Sweep { region: region.id }))).collect())
 }
 
-/// Ends silent sessions: those whose directories others want, those beyond [`SILENT_MAX`], and those of a day ago. All others
+/// Ends silent sessions: those whose directory leases were recalled, those beyond [`SILENT_MAX`], and those silent for a day. All others
 /// stay, since their clients may come back. Only an entry ends a session (law 11).
-pub fn expire_sessions(kv: &dyn KvRead, observed: &Observed<'_>, memory: &mut Memory) -> Result<Vec<Command>, StorageError> {
+pub fn expire_sessions(kv: &dyn KvRead, observed: &Observed<'_>, memory: &mut PlanState) -> Result<Vec<Command>, StorageError> {
     let sessions: BTreeSet<SessionId> = farshore_meta::session_ids(kv)?.into_iter().collect();
     memory.heard.retain(|session, _| sessions.contains(session));
     for session in sessions {
@@ -308,32 +308,32 @@ pub fn expire_sessions(kv: &dyn KvRead, observed: &Observed<'_>, memory: &mut Me
 
 /// Frees unlinked inodes that no client holds open. A new leader first gives clients time to report what they hold open.
 ///
-/// A silent session keeps what it holds, up to [`HELD_MAX`] inodes. Of a session that this leader has never heard nobody knows
-/// what it holds. So it ends after a lease, as soon as anything waits to be freed.
-pub fn purge_orphans(kv: &dyn KvRead, observed: &Observed<'_>, memory: &mut Memory) -> Result<Vec<Command>, StorageError> {
+/// A silent session keeps its open inodes, up to [`PINNED_MAX`]. The open inodes of a session that this leader has never heard are
+/// unknown, so such a session expires after a lease, as soon as any inode waits to be freed.
+pub fn purge_orphans(kv: &dyn KvRead, observed: &Observed<'_>, memory: &mut PlanState) -> Result<Vec<Command>, StorageError> {
     let hint = std::mem::take(&mut memory.orphan_hint);
-    let due = observed.now.saturating_sub(memory.purged_us) > PURGE_LOOK_US;
-    let settled = observed.now.saturating_sub(memory.leads_since) > PURGE_GRACE_US;
-    if !settled || !(hint || due) {
+    let due = observed.now.saturating_sub(memory.purged_us) > PURGE_SCAN_US;
+    let is_past_grace = observed.now.saturating_sub(memory.leads_since) > PURGE_GRACE_US;
+    if !is_past_grace || !(hint || due) {
         return Ok(vec![]);
     }
     memory.purged_us = observed.now;
     let page = farshore_meta::orphans(kv, memory.searched, PURGE)?;
     memory.searched = page.last().copied().filter(|_| page.len() == PURGE);
     let sessions: BTreeSet<SessionId> = farshore_meta::session_ids(kv)?.into_iter().collect();
-    // Asks who holds what after reading the state, because an open is registered before its own read.
+    // Looks up the holders after reading the state, because an open is registered before its own read.
     let holders = observed.clients.holders(&page);
     let heard = |session: &SessionId| {
         let last = observed.clients.last_heard(*session).max(memory.heard.get(session).copied());
         (last.unwrap_or(observed.now), *session)
     };
-    let (mut free, mut waiting) = (vec![], vec![]);
+    let (mut free, mut pinned) = (vec![], vec![]);
     for ino in page {
         let of = holders.get(&ino).into_iter().flatten().map(heard);
         // The session of a reader is not in the state. Its open inodes are kept until it has been silent for a lease.
         match of.filter(|(heard, session)| sessions.contains(session) || !observed.is_silent(*heard)).max() {
             None => free.push(ino),
-            Some((heard, session)) if observed.is_silent(heard) => waiting.push((heard, session)),
+            Some((heard, session)) if observed.is_silent(heard) => pinned.push((heard, session)),
             Some(_) => {}
         }
     }
@@ -342,8 +342,8 @@ pub fn purge_orphans(kv: &dyn KvRead, observed: &Observed<'_>, memory: &mut Memo
     if !free.is_empty() && unheard.peek().is_some() {
         free.clear();
         ends.extend(unheard.filter(|(heard, _)| observed.is_silent(*heard)));
-    } else if waiting.len() > HELD_MAX {
-        ends.extend(waiting.into_iter().min());
+    } else if pinned.len() > PINNED_MAX {
+        ends.extend(pinned.into_iter().min());
     }
     // The inodes that these sessions hold are free in the next round.
     memory.orphan_hint = !ends.is_empty();

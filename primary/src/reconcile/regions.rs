@@ -2,7 +2,7 @@
 //! which every cluster stores (law 15). So nothing is proposed for such a region while it is idle, except that its clock advances
 //! now and then.
 
-use super::plan::{Command, Memory, Observed, Reconciler, full_sync, owe_history};
+use super::plan::{Command, Observed, PlanState, Reconciler, full_sync, owe_history};
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_syncer::{LocalOp, fullsync::fullsync};
 use farshore_types::ControlTime;
@@ -18,7 +18,7 @@ pub const DATA_REGION: [Reconciler; 3] = [tick, owe_history, full_sync];
 
 /// Advances control time at the end of a pause or a limit, when a full sync is due, and now and then before. It advances by no more than
 /// this leader measured on its own clock (law 6).
-pub fn tick(ledger: &dyn KvRead, observed: &Observed<'_>, memory: &mut Memory) -> Result<Vec<Command>, StorageError> {
+pub fn tick(ledger: &dyn KvRead, observed: &Observed<'_>, memory: &mut PlanState) -> Result<Vec<Command>, StorageError> {
     let ends = [farshore_syncer::pause(ledger)?.map(|pause| pause.until), farshore_syncer::limit(ledger)?.map(|it| it.until)];
     if ends != memory.ends {
         // A pause or a limit began, or ended early. Time that was measured before does not count for it.
@@ -26,9 +26,9 @@ pub fn tick(ledger: &dyn KvRead, observed: &Observed<'_>, memory: &mut Memory) -
         memory.ticked_us = observed.now;
     }
     let passed = observed.now.saturating_sub(memory.ticked_us);
-    let told = farshore_syncer::control_time(ledger)?;
-    let now = ControlTime(told.0.saturating_add(passed));
-    let ends_now = ends.into_iter().chain([fullsync(ledger)?.next]).flatten().any(|end| told < end && end <= now);
+    let stored = farshore_syncer::control_time(ledger)?;
+    let now = ControlTime(stored.0.saturating_add(passed));
+    let ends_now = ends.into_iter().chain([fullsync(ledger)?.next]).flatten().any(|end| stored < end && end <= now);
     let every = if ends != [None; 2] { PAUSED_TICK_US } else { IDLE_TICK_US };
     if !ends_now && passed < every {
         return Ok(vec![]);
@@ -49,7 +49,7 @@ mod tests {
 
     #[test]
     fn law_6_control_time_of_an_idle_region_advances_hourly_and_at_the_end_of_a_pause() {
-        let (ledger, nobody, mut memory) = (kv::Memory::new(), FakeClients::default(), Memory::new(LED));
+        let (ledger, nobody, mut memory) = (kv::Memory::new(), FakeClients::default(), PlanState::new(LED));
         let apply = |op: &LocalOp| {
             let mut kv = ledger.write().unwrap();
             apply_local(&mut LocalTxn::new(&mut *kv), op, LogIndex(0), &Default::default()).unwrap();

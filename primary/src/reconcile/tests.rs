@@ -1,11 +1,11 @@
 //! Tests which commands are due, on states that entries have made, without a cluster.
 
 mod backup;
+mod disk;
 mod handover;
 
-use super::disk::{CHECKPOINT_BYTES, CHECKPOINT_PAUSE_US, Disk, Upkeep, lowest_in_use, read_by_mirrors, upkeep};
 use super::plan::{
-    self, Clients, Command, HELD_MAX, Memory, Observed, PURGE, PURGE_GRACE_US, PURGE_LOOK_US, Reconciler, SILENT_MAX,
+    self, Clients, Command, Observed, PINNED_MAX, PURGE, PURGE_GRACE_US, PURGE_SCAN_US, PlanState, Reconciler, SILENT_MAX,
     SILENT_MAX_US, TICK_US, TRIM,
 };
 use crate::{ApplyContext, MACHINE_VERSION, MirrorStatus, Proposal, apply, local};
@@ -139,17 +139,17 @@ impl Primary {
         self.shared(self.header().lineage.head_id(), vec![SharedBody::Batch(vec![request])]);
     }
 
-    fn due(&self, reconciler: Reconciler, observed: &Observed<'_>, memory: &mut Memory) -> Vec<Command> {
+    fn due(&self, reconciler: Reconciler, observed: &Observed<'_>, memory: &mut PlanState) -> Vec<Command> {
         reconciler(&*self.store.read().unwrap(), observed, memory).unwrap()
     }
 
     /// The commands that are due by the state alone.
     fn due_by_state(&self, reconciler: Reconciler) -> Vec<Command> {
-        self.due(reconciler, &observed(LED, &FakeClients::default()), &mut Memory::new(LED))
+        self.due(reconciler, &observed(LED, &FakeClients::default()), &mut PlanState::new(LED))
     }
 
     /// Carries commands out as a leader does.
-    fn carry_out(&mut self, commands: Vec<Command>) {
+    fn execute(&mut self, commands: Vec<Command>) {
         assert!(!commands.is_empty(), "something is due");
         for command in commands {
             match command {
@@ -164,7 +164,7 @@ impl Primary {
 
 #[test]
 fn law_6_a_tick_is_as_long_as_the_leader_measured() {
-    let (primary, nobody, mut memory) = (Primary::new(), FakeClients::default(), Memory::new(LED));
+    let (primary, nobody, mut memory) = (Primary::new(), FakeClients::default(), PlanState::new(LED));
     let mut due = |now| primary.due(plan::tick, &observed(now, &nobody), &mut memory);
     assert_eq!(due(LED + TICK_US - 1), []);
     assert_eq!(due(LED + TICK_US + 7), [Command::Ledger(LocalOp::Tick { delta: ControlTime(TICK_US + 7) })]);
@@ -184,7 +184,7 @@ fn law_13_the_history_of_a_new_bucket_is_owed_before_a_floor_is_promised() {
     let page = primary.due_by_state(plan::owe_history);
     assert_eq!(page, [Command::Ledger(LocalOp::OweHistory { cursor: None, limit: HISTORY_PAGE_MAX })]);
     assert_eq!(primary.due_by_state(plan::commit_floor), []);
-    primary.carry_out(page);
+    primary.execute(page);
     assert_eq!(primary.due_by_state(plan::owe_history), []);
     let floor = primary.header().index;
     assert_eq!(primary.due_by_state(plan::commit_floor), [Command::Ledger(LocalOp::CommitFloor { floor })]);
@@ -198,23 +198,23 @@ fn law_14_a_replaced_bucket_is_let_go_once_all_its_blocks_are_elsewhere() {
         let (incarnation, bucket, address) = (Incarnation(number), Uuid([8; 16]), format!("file:///{number}"));
         primary.control(Control::ReplaceBucket { region: RegionId(0), incarnation, bucket, address });
     }
-    assert_eq!(primary.due_by_state(plan::let_go_of_buckets), [], "the new bucket is empty");
-    primary.carry_out(primary.due_by_state(plan::owe_history));
-    primary.carry_out(primary.due_by_state(plan::commit_floor));
-    assert_eq!(primary.due_by_state(plan::let_go_of_buckets), [], "the mirror may come back to a state of before");
+    assert_eq!(primary.due_by_state(plan::forget_former_buckets), [], "the new bucket is empty");
+    primary.execute(primary.due_by_state(plan::owe_history));
+    primary.execute(primary.due_by_state(plan::commit_floor));
+    assert_eq!(primary.due_by_state(plan::forget_former_buckets), [], "the mirror may come back to a state of before");
     let horizon = primary.header().index;
     primary.apply([Proposal::Local(LocalOp::KnownFloors(vec![(EU, horizon, primary.header().lineage)]))]);
     let let_go = RegionChange::LetGo { region: RegionId(0), horizon };
-    assert_eq!(primary.due_by_state(plan::let_go_of_buckets), [Command::Control(Control::Region(let_go))]);
-    primary.carry_out(primary.due_by_state(plan::let_go_of_buckets));
-    assert_eq!(primary.due_by_state(plan::let_go_of_buckets), []);
+    assert_eq!(primary.due_by_state(plan::forget_former_buckets), [Command::Control(Control::Region(let_go))]);
+    primary.execute(primary.due_by_state(plan::forget_former_buckets));
+    assert_eq!(primary.due_by_state(plan::forget_former_buckets), []);
 }
 
 #[test]
 fn law_14_a_floor_is_committed_once_and_by_no_cluster_that_diverged() {
     let mut primary = Primary::new();
     let floor = primary.due_by_state(plan::commit_floor);
-    primary.carry_out(floor);
+    primary.execute(floor);
     assert_eq!(primary.due_by_state(plan::commit_floor), []);
     primary.open(ALICE);
     assert_eq!(primary.due_by_state(plan::commit_floor).len(), 1);
@@ -228,7 +228,7 @@ fn law_20_what_every_floor_of_the_roster_has_passed_is_trimmed_in_large_parts() 
     let ticks = vec![SharedBody::Control(Control::Tick(ControlTime(1))); TRIM as usize];
     primary.shared(primary.header().lineage.head_id(), ticks);
     assert_eq!(primary.due_by_state(plan::trim), [], "no floor is committed yet");
-    primary.carry_out(primary.due_by_state(plan::commit_floor));
+    primary.execute(primary.due_by_state(plan::commit_floor));
     let below = LogIndex(1 + TRIM);
     let trim = [Command::Propose(Proposal::Trim { below })];
     assert_eq!(primary.due_by_state(plan::trim), trim);
@@ -237,7 +237,7 @@ fn law_20_what_every_floor_of_the_roster_has_passed_is_trimmed_in_large_parts() 
     let lineage = primary.header().lineage;
     primary.apply([Proposal::Local(LocalOp::KnownFloors(vec![(EU, below, lineage)]))]);
     assert_eq!(primary.due_by_state(plan::trim), trim);
-    primary.carry_out(trim.into());
+    primary.execute(trim.into());
     assert_eq!(primary.due_by_state(plan::trim), []);
 }
 
@@ -245,11 +245,11 @@ fn law_20_what_every_floor_of_the_roster_has_passed_is_trimmed_in_large_parts() 
 fn law_18_full_syncs_are_scheduled_and_start_when_they_are_due() {
     let (mut primary, nobody) = (Primary::new(), FakeClients::default());
     let due = |primary: &Primary, full_sync| {
-        primary.due(plan::full_sync, &Observed { full_sync, ..observed(LED, &nobody) }, &mut Memory::new(LED))
+        primary.due(plan::full_sync, &Observed { full_sync, ..observed(LED, &nobody) }, &mut PlanState::new(LED))
     };
     let scheduled = [Command::Ledger(LocalOp::FullSyncSchedule { interval: ControlTime(WEEK_US) })];
     assert_eq!(due(&primary, None), scheduled);
-    primary.carry_out(scheduled.into());
+    primary.execute(scheduled.into());
     assert_eq!(due(&primary, None), [], "the first run is a week away");
     primary.apply([Proposal::Local(LocalOp::Tick { delta: ControlTime(WEEK_US) })]);
     let begin = primary.header().index;
@@ -275,7 +275,7 @@ fn law_4_the_version_is_raised_to_what_every_node_of_the_roster_knows() {
     let (nobody, version) = (FakeClients::default(), primary.header().version);
     let due = |primary: &Primary, machine, mirrors| {
         let observed = Observed { machine, mirrors, ..observed(LED, &nobody) };
-        primary.due(plan::raise_version, &observed, &mut Memory::new(LED))
+        primary.due(plan::raise_version, &observed, &mut PlanState::new(LED))
     };
     let raised = [Command::Control(Control::Version(version + 1))];
     assert_eq!(due(&primary, None, BTreeMap::new()), [], "a member has not said what it knows");
@@ -294,17 +294,17 @@ fn law_25_the_roster_says_which_mirror_needs_a_snapshot() {
     let nobody = FakeClients::default();
     let due = |primary: &Primary, purged, mirrors| {
         let observed = Observed { purged, mirrors, ..observed(LED, &nobody) };
-        primary.due(plan::mark_roster, &observed, &mut Memory::new(LED))
+        primary.due(plan::mark_roster, &observed, &mut PlanState::new(LED))
     };
     let needs = |needs| [Command::Control(Control::RosterNeedsSnapshot { cluster: EU, needs })];
     let entry = local::position(&*primary.store.read().unwrap(), LogIndex(1)).unwrap().unwrap().raft;
     assert_eq!(due(&primary, None, BTreeMap::new()), []);
-    let lacking = [Command::MarkUnlessHeld { mirror: EU, entry }];
+    let lacking = [Command::MarkUnlessPeerHas { mirror: EU, entry }];
     assert_eq!(due(&primary, Some(entry), BTreeMap::new()), lacking, "other members may hold the entry");
     assert_eq!(due(&primary, Some(entry), mirror(LogIndex(1), 0)), [], "the mirror has the entry");
     primary.apply([Proposal::Trim { below: LogIndex(2) }]);
     assert_eq!(due(&primary, None, BTreeMap::new()), needs(true), "nobody knows where the entry was");
-    primary.carry_out(needs(true).into());
+    primary.execute(needs(true).into());
     assert_eq!(due(&primary, None, BTreeMap::new()), []);
     assert_eq!(due(&primary, None, mirror(primary.header().index, 0)), needs(false));
 }
@@ -314,7 +314,7 @@ fn law_11_a_silent_session_ends_when_others_want_its_directories_or_after_a_day(
     let mut primary = Primary::new();
     primary.open(ALICE);
     primary.open(BOB);
-    let mut memory = Memory::new(LED);
+    let mut memory = PlanState::new(LED);
     let mut due = |now, clients: &FakeClients| primary.due(plan::expire_sessions, &observed(now, clients), &mut memory);
     let wanted = FakeClients { recalled: BTreeSet::from([ALICE, BOB]), ..FakeClients::default() };
     let connected = FakeClients { recalled: wanted.recalled.clone(), ..heard([(ALICE, LED + 5), (BOB, LED - LEASE_US)]) };
@@ -329,7 +329,7 @@ fn law_11_a_silent_session_ends_when_others_want_its_directories_or_after_a_day(
 
 #[test]
 fn law_11_a_new_session_is_not_silent_before_it_could_speak() {
-    let (mut primary, mut memory, now) = (Primary::new(), Memory::new(LED), LED + 9 * LEASE_US);
+    let (mut primary, mut memory, now) = (Primary::new(), PlanState::new(LED), LED + 9 * LEASE_US);
     let wanted = FakeClients { recalled: BTreeSet::from([ALICE]), ..FakeClients::default() };
     primary.open(ALICE);
     for (at, expected) in [(now, vec![]), (now + LEASE_US, vec![]), (now + LEASE_US + 1, vec![expire(ALICE, now)])] {
@@ -347,7 +347,7 @@ fn law_27_of_too_many_silent_sessions_those_that_are_silent_for_the_longest_end(
     // One of them is not silent. The higher its number, the longer ago each was heard.
     let at = |n: usize| LED + LEASE_US - n as u64;
     let clients = heard((0..SILENT_MAX + 3).map(|n| (session(n), if n == 5 { LED + 2 * LEASE_US } else { at(n) })));
-    let mut memory = Memory::new(LED);
+    let mut memory = PlanState::new(LED);
     assert_eq!(primary.due(plan::expire_sessions, &observed(LED, &clients), &mut memory), []);
     let ended = primary.due(plan::expire_sessions, &observed(LED + 2 * LEASE_US + 1, &clients), &mut memory);
     assert_eq!(ended, [SILENT_MAX + 2, SILENT_MAX + 1].map(|n| expire(session(n), at(n))));
@@ -378,61 +378,62 @@ const SETTLED: LocalTime = LED + PURGE_GRACE_US + 1;
 #[test]
 fn unlinked_inodes_are_freed_once_nobody_can_hold_them_open() {
     let (primary, inos) = with_unlinked(1);
-    let mut memory = Memory::new(LED);
+    let mut memory = PlanState::new(LED);
     let alice = heard([(ALICE, LED)]);
-    let due = |now, clients: &FakeClients, memory: &mut Memory| primary.due(plan::purge_orphans, &observed(now, clients), memory);
+    let due =
+        |now, clients: &FakeClients, memory: &mut PlanState| primary.due(plan::purge_orphans, &observed(now, clients), memory);
     assert_eq!(due(SETTLED - 1, &alice, &mut memory), [], "clients have yet to say what they hold open");
     assert_eq!(due(SETTLED, &alice, &mut memory), [purge(&inos)]);
-    assert_eq!(due(SETTLED + PURGE_LOOK_US, &alice, &mut memory), [], "it has looked a moment ago");
+    assert_eq!(due(SETTLED + PURGE_SCAN_US, &alice, &mut memory), [], "it has looked a moment ago");
     memory.orphan_hint = true;
-    assert_eq!(due(SETTLED + PURGE_LOOK_US, &alice, &mut memory), [purge(&inos)]);
+    assert_eq!(due(SETTLED + PURGE_SCAN_US, &alice, &mut memory), [purge(&inos)]);
     let holding = |session| FakeClients { open: BTreeMap::from([(inos[0], vec![session])]), ..heard([(ALICE, LED), (BOB, LED)]) };
     let lease_ends = LED + LEASE_US;
     assert_eq!(due(lease_ends, &holding(BOB), &mut memory), [], "a reader has it open, whose session is not in the state");
-    assert_eq!(due(lease_ends + 9 * PURGE_LOOK_US, &holding(BOB), &mut memory), [purge(&inos)], "he was silent for too long");
-    assert_eq!(due(lease_ends + 18 * PURGE_LOOK_US, &holding(ALICE), &mut memory), [], "her session is still there");
+    assert_eq!(due(lease_ends + 9 * PURGE_SCAN_US, &holding(BOB), &mut memory), [purge(&inos)], "he was silent for too long");
+    assert_eq!(due(lease_ends + 18 * PURGE_SCAN_US, &holding(ALICE), &mut memory), [], "her session is still there");
 }
 
 #[test]
 fn law_11_a_session_that_this_leader_never_heard_ends_when_something_waits_to_be_freed() {
     let (primary, inos) = with_unlinked(1);
-    let (mut memory, nobody) = (Memory::new(LED), FakeClients::default());
+    let (mut memory, nobody) = (PlanState::new(LED), FakeClients::default());
     assert_eq!(primary.due(plan::expire_sessions, &observed(LED, &nobody), &mut memory), []);
     let mut due = |now, clients: &FakeClients| primary.due(plan::purge_orphans, &observed(now, clients), &mut memory);
     assert_eq!(due(LED + LEASE_US, &nobody), [], "Alice may come back with the inode open");
-    let later = LED + LEASE_US + 2 * PURGE_LOOK_US;
+    let later = LED + LEASE_US + 2 * PURGE_SCAN_US;
     assert_eq!(due(later, &nobody), [expire(ALICE, LED)]);
     assert_eq!(due(later + 1, &heard([(ALICE, later)])), [purge(&inos)], "she came back without it");
 }
 
 #[test]
 fn law_27_a_silent_session_keeps_a_bounded_number_of_unlinked_inodes() {
-    let (primary, inos) = with_unlinked(HELD_MAX + 2);
+    let (primary, inos) = with_unlinked(PINNED_MAX + 2);
     let due = |held: usize| {
         let open = inos[..held].iter().map(|ino| (*ino, vec![ALICE])).collect();
         let clients = FakeClients { open, ..heard([(ALICE, LED)]) };
-        primary.due(plan::purge_orphans, &observed(LED + LEASE_US + 1, &clients), &mut Memory::new(LED))
+        primary.due(plan::purge_orphans, &observed(LED + LEASE_US + 1, &clients), &mut PlanState::new(LED))
     };
-    assert_eq!(due(HELD_MAX), [purge(&inos[HELD_MAX..])], "and nothing that others have unlinked waits for her");
-    assert_eq!(due(HELD_MAX + 1), [expire(ALICE, LED), purge(&inos[HELD_MAX + 1..])]);
+    assert_eq!(due(PINNED_MAX), [purge(&inos[PINNED_MAX..])], "and nothing that others have unlinked waits for her");
+    assert_eq!(due(PINNED_MAX + 1), [expire(ALICE, LED), purge(&inos[PINNED_MAX + 1..])]);
 }
 
 #[test]
 fn a_full_search_of_open_inodes_does_not_keep_the_others_from_being_freed() {
     let (primary, inos) = with_unlinked(PURGE + 1);
     let open = inos[..PURGE].iter().map(|ino| (*ino, vec![ALICE])).collect();
-    let (clients, mut memory) = (FakeClients { open, ..heard([(ALICE, SETTLED)]) }, Memory::new(LED));
+    let (clients, mut memory) = (FakeClients { open, ..heard([(ALICE, SETTLED)]) }, PlanState::new(LED));
     let mut due = |now| primary.due(plan::purge_orphans, &observed(now, &clients), &mut memory);
     assert_eq!(due(SETTLED), []);
-    assert_eq!(due(SETTLED + PURGE_LOOK_US + 1), [purge(&inos[PURGE..])]);
+    assert_eq!(due(SETTLED + PURGE_SCAN_US + 1), [purge(&inos[PURGE..])]);
 }
 
 #[test]
 fn law_14_deletions_follow_the_floors_by_a_lease_of_control_time() {
     let mut primary = Primary::new();
     let floor = primary.header().index;
-    primary.carry_out(vec![Command::Ledger(LocalOp::CommitFloor { floor })]);
-    let (mut memory, nobody) = (Memory::new(LED), FakeClients::default());
+    primary.execute(vec![Command::Ledger(LocalOp::CommitFloor { floor })]);
+    let (mut memory, nobody) = (PlanState::new(LED), FakeClients::default());
     let mut allowed = vec![];
     for delta in [1, 1, LEASE_US - 1, 1] {
         primary.apply([Proposal::Local(LocalOp::Tick { delta: ControlTime(delta) })]);
@@ -444,56 +445,8 @@ fn law_14_deletions_follow_the_floors_by_a_lease_of_control_time() {
 }
 
 #[test]
-fn law_25_a_checkpoint_is_due_after_entries_or_bytes_or_a_loss() {
-    let primary = Primary::new();
-    let disk = Disk { now: LED, applied: 99, checkpoint_entries: 100, ..Disk::default() };
-    let due = |disk: &Disk, asked: &mut LocalTime| upkeep(&*primary.store.read().unwrap(), disk, asked).unwrap();
-    assert_eq!(due(&disk, &mut 0), []);
-    for wanted in [
-        Disk { applied: 100, ..disk },
-        Disk { bytes_since_checkpoint: CHECKPOINT_BYTES, ..disk },
-        Disk { lost_checkpoint: true, ..disk },
-    ] {
-        let mut asked = LED - CHECKPOINT_PAUSE_US;
-        assert_eq!(due(&wanted, &mut asked), [Upkeep::Checkpoint], "{wanted:?}");
-        assert_eq!(due(&wanted, &mut asked), [], "one at a time");
-    }
-}
-
-#[test]
-fn law_25_the_log_is_purged_behind_two_checkpoints_and_behind_the_mirrors() {
-    let mut primary = Primary::new();
-    let due = |primary: &Primary, disk| upkeep(&*primary.store.read().unwrap(), &disk, &mut 0).unwrap();
-    let disk = Disk { checkpoint_entries: 100, purgeable: Some(90), log_bytes: 7, log_retention: 7, ..Disk::default() };
-    assert_eq!(due(&primary, Disk { purgeable: None, ..disk }), []);
-    assert_eq!(due(&primary, disk), [Upkeep::PurgeLog(90)]);
-    assert_eq!(due(&primary, Disk { purged: 40, ..disk }), [], "a purge that frees little waits");
-    primary.control(Control::RosterAdd { cluster: EU });
-    assert_eq!(due(&primary, disk), [], "the mirror needs the log from its beginning");
-    assert_eq!(due(&primary, Disk { log_bytes: 8, ..disk }), [Upkeep::PurgeLog(90)], "no longer than the log may be");
-}
-
-#[test]
-fn law_25_the_log_that_a_mirror_or_peer_goes_on_with_stays_within_the_limit() {
-    let mut primary = Primary::new();
-    primary.control(Control::RosterAdd { cluster: EU });
-    let due = |disk| upkeep(&*primary.store.read().unwrap(), &disk, &mut 0).unwrap();
-    let full = Disk { checkpoint_entries: 10, purgeable: Some(90), log_bytes: 8, log_retention: 7, ..Disk::default() };
-    assert_eq!(due(Disk { in_use: Some(60), ..full }), [Upkeep::PurgeLog(60)], "a snapshot at 60 is on its way to a mirror");
-    assert_eq!(due(Disk { in_use: Some(95), ..full }), [Upkeep::PurgeLog(90)]);
-    let bytes_after = |index| 10 - index;
-    assert_eq!(lowest_in_use(vec![9, 4, 6], bytes_after, 6), Some(4));
-    assert_eq!(lowest_in_use(vec![9, 4, 6], bytes_after, 5), Some(6), "who is at 4 must take a new snapshot");
-    assert_eq!(lowest_in_use(vec![4], bytes_after, 5), None);
-    let kv = primary.store.read().unwrap();
-    let readers = |applied: Option<LogIndex>| read_by_mirrors(&*kv, US, |_| applied).unwrap();
-    // Entry 2 has place 2 in this log, which openraft counts as 1. A mirror that has entry 1 does not need openraft's entry 0.
-    assert_eq!((readers(Some(LogIndex(1))), readers(Some(primary.header().index)), readers(None)), (vec![0], vec![], vec![]));
-}
-
-#[test]
 fn the_leader_finishes_a_change_of_members_that_its_caller_has_left() {
-    let (mut memory, late) = (Memory::new(0), plan::JOINT_CONFIG_MAX_US + 1);
+    let (mut memory, late) = (PlanState::new(0), plan::JOINT_CONFIG_MAX_US + 1);
     let rounds =
         [(true, 10, false), (true, 9 + late, false), (true, 10 + late, true), (false, 2 * late, false), (true, 9 * late, false)];
     for (is_joint, now, is_due) in rounds {

@@ -12,8 +12,8 @@ fn law_12_a_frame_from_before_and_after_a_buckets_replacement_is_two_entries() {
     };
     let ((old, before), (new, after)) = (lease(1, 0), lease(2, 1));
     let (mut dispatcher, mut batch) = (Dispatcher::new(1), CompletionBatch::default());
-    batch.note(&mut dispatcher, &before, &Done::Deleted(true), 0);
-    batch.note(&mut dispatcher, &after, &Done::Deleted(true), 0);
+    batch.add(&mut dispatcher, &before, &Done::Deleted(true), 0);
+    batch.add(&mut dispatcher, &after, &Done::Deleted(true), 0);
     let deleted = |block, incarnation| LocalOp::Deleted { blocks: vec![block], incarnation: Incarnation(incarnation) };
     assert_eq!(batch.ops(), [deleted(old, 0), deleted(new, 1)]);
 }

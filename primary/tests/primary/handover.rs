@@ -235,9 +235,9 @@ fn law_21_a_primary_freezes_only_if_the_rest_fits_into_the_stall() {
         workers: 1,
         ..RegionFigures::default()
     };
-    assert_eq!(steps::misfit(&near(), (FITS_US, FITS_US), false), None);
+    assert_eq!(steps::freeze_obstacle(&near(), (FITS_US, FITS_US), false), None);
     let idle = RegionFigures { data_synced: Some(1), paused: true, ..RegionFigures::default() };
-    assert_eq!(steps::misfit(&idle, (0, 0), false), None, "nothing needs a copy");
+    assert_eq!(steps::freeze_obstacle(&idle, (0, 0), false), None, "nothing needs a copy");
     for (target, behind_us, why, may_be_skipped) in [
         (RegionFigures { diverged: true, ..near() }, (0, 0), "differs", false),
         (near(), (FITS_US + 1, 0), "s behind", false),
@@ -249,8 +249,8 @@ fn law_21_a_primary_freezes_only_if_the_rest_fits_into_the_stall() {
         (RegionFigures { blocks_damaged: 1, ..near() }, (0, 0), "damaged", true),
         (RegionFigures { data_synced: None, ..near() }, (0, 0), "being filled", true),
     ] {
-        assert!(steps::misfit(&target, behind_us, false).is_some_and(|said| said.contains(why)), "{why}");
-        assert_eq!(steps::misfit(&target, behind_us, true).is_none(), may_be_skipped, "{why}");
+        assert!(steps::freeze_obstacle(&target, behind_us, false).is_some_and(|said| said.contains(why)), "{why}");
+        assert_eq!(steps::freeze_obstacle(&target, behind_us, true).is_none(), may_be_skipped, "{why}");
     }
 }
 

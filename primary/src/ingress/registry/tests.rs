@@ -24,7 +24,7 @@ fn touched_by(by: SessionId, ino: u64) -> Applied {
 fn law_29_who_hears_an_answer_has_heard_what_others_did_before() {
     let registry = ClientRegistry::new(Arc::new(OsHost));
     let mut frames = connect(&registry, ALICE, 0);
-    registry.note_reading((5..=7).map(|ino| (ALICE, Ino(ino))));
+    registry.record_reading((5..=7).map(|ino| (ALICE, Ino(ino))));
     registry.applied(&touched_by(BOB, 5));
     registry.applied(&touched_by(BOB, 8));
     registry.send(ALICE, Frame::Welcome(v1::Welcome::default()));
@@ -58,7 +58,7 @@ fn law_29_what_a_client_holds_open_or_made_or_is_asked_for_it_hears_of() {
     let (out, mut frames) = mpsc::channel(8);
     let info = SessionInfo { host: "h".into(), mount: "/m".into(), options: String::new(), bucket: None };
     registry.connect(ALICE, Kind::Writer, info, "us-east".to_owned(), (&[3], 0), out);
-    registry.note_made_directory(ALICE, Ino(6), Ino(5));
+    registry.record_mkdir(ALICE, Ino(6), Ino(5));
     registry.open(ALICE, Ino(6));
     registry.close(ALICE, Ino(6));
     registry.open(ALICE, Ino(7));
@@ -82,8 +82,8 @@ fn law_29_what_a_client_holds_open_or_made_or_is_asked_for_it_hears_of() {
 fn law_27_what_a_client_made_is_kept_until_it_has_no_name() {
     let registry = ClientRegistry::new(Arc::new(OsHost));
     let mut frames = connect(&registry, ALICE, 0);
-    registry.note_made_directory(ALICE, Ino(6), Ino(5));
-    registry.note_made_directory(ALICE, Ino(7), Ino(5));
+    registry.record_mkdir(ALICE, Ino(6), Ino(5));
+    registry.record_mkdir(ALICE, Ino(7), Ino(5));
     registry.open(ALICE, Ino(7));
     for ino in [6, 7, 8] {
         let removed = touched_by(BOB, ino).changes;
@@ -104,10 +104,10 @@ fn law_29_what_changed_between_a_read_and_its_answer_is_told_before_it() {
     let mut frames = connect(&registry, ALICE, 0);
     registry.applied(&touched_by(ALICE, 4));
     registry.applied(&touched_by(BOB, 5));
-    registry.note_cached(ALICE, [Ino(4), Ino(5), Ino(6)], LogIndex(8));
+    registry.record_cached(ALICE, [Ino(4), Ino(5), Ino(6)], LogIndex(8));
     registry.send(ALICE, Frame::Answers(v1::Answers::default()));
     assert_eq!(received(&mut frames), ["[5] at 8", "answers"]);
-    registry.note_cached(ALICE, [Ino(5)], LogIndex(8));
+    registry.record_cached(ALICE, [Ino(5)], LogIndex(8));
     registry.send(ALICE, Frame::Answers(v1::Answers::default()));
     assert_eq!(received(&mut frames), ["answers"], "it has heard of that");
 }

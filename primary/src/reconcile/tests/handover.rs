@@ -11,13 +11,13 @@ fn law_22_deletions_stop_where_a_tail_with_lost_files_began() {
         let epoch = lineage.head_id();
         primary.open(ALICE);
         let floor = primary.header().index;
-        primary.carry_out(vec![Command::Ledger(LocalOp::CommitFloor { floor })]);
+        primary.execute(vec![Command::Ledger(LocalOp::CommitFloor { floor })]);
         lineage.0.push(Epoch { id: EpochId { number: 2, cluster: EU }, parent: epoch, start: after, ..Epoch::default() });
         let through = LogIndex(after.0 + 5);
         let end = (lineage.rank(), through);
         let tail = LostTail { lineage, after, through, read_after: after, heard: through, files, roster: vec![] };
         primary.apply([Proposal::Losses { end, records: vec![LossRecord::Tail(tail)] }]);
-        let (mut memory, nobody, mut allowed) = (Memory::new(LED), FakeClients::default(), vec![]);
+        let (mut memory, nobody, mut allowed) = (PlanState::new(LED), FakeClients::default(), vec![]);
         for delta in [1, 1, LEASE_US] {
             primary.apply([Proposal::Local(LocalOp::Tick { delta: ControlTime(delta) })]);
             allowed.extend(primary.due(plan::allow_deletions, &observed(LED, &nobody), &mut memory));
@@ -29,10 +29,10 @@ fn law_22_deletions_stop_where_a_tail_with_lost_files_began() {
 
 #[test]
 fn law_11_the_time_in_which_a_primary_was_closed_is_no_silence_of_its_clients() {
-    let (mut primary, mut memory, opened) = (Primary::new(), Memory::new(LED), LED + 2 * LEASE_US);
+    let (mut primary, mut memory, opened) = (Primary::new(), PlanState::new(LED), LED + 2 * LEASE_US);
     primary.open(ALICE);
     let wanted = FakeClients { recalled: BTreeSet::from([ALICE]), ..heard([(ALICE, LED)]) };
-    let due = |now, memory: &mut Memory| primary.due(plan::expire_sessions, &observed(now, &wanted), memory);
+    let due = |now, memory: &mut PlanState| primary.due(plan::expire_sessions, &observed(now, &wanted), memory);
     assert_eq!(due(LED, &mut memory), []);
     assert_eq!(due(opened, &mut memory), [expire(ALICE, LED)], "if it had been open");
     memory.reopen(opened);

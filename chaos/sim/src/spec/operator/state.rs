@@ -153,7 +153,7 @@ impl State {
         self.with(entry.epoch.region, |it| it.history = entry.before | bit(id))
     }
 
-    /// `apply::hear`, of a lineage that outranks the followed one.
+    /// `apply::follow_lineage`, of a lineage that outranks the followed one.
     pub fn follow(&self, region: Region, start: Id) -> State {
         self.with(region, |it| (it.followed, it.heard) = (start, it.heard.max(self.entry(start).epoch.number)))
     }

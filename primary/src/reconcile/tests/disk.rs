@@ -1,0 +1,52 @@
+//! When checkpoints and purges of the log are due.
+
+use super::*;
+use crate::reconcile::disk::{CHECKPOINT_BYTES, CHECKPOINT_PAUSE_US, Disk, LogTask, due_tasks, lowest_in_use, read_by_mirrors};
+
+#[test]
+fn law_25_a_checkpoint_is_due_after_entries_or_bytes_or_a_loss() {
+    let primary = Primary::new();
+    let disk = Disk { now: LED, applied: 99, checkpoint_entries: 100, ..Disk::default() };
+    let due = |disk: &Disk, asked: &mut LocalTime| due_tasks(&*primary.store.read().unwrap(), disk, asked).unwrap();
+    assert_eq!(due(&disk, &mut 0), []);
+    for wanted in [
+        Disk { applied: 100, ..disk },
+        Disk { bytes_since_checkpoint: CHECKPOINT_BYTES, ..disk },
+        Disk { lost_checkpoint: true, ..disk },
+    ] {
+        let mut asked = LED - CHECKPOINT_PAUSE_US;
+        assert_eq!(due(&wanted, &mut asked), [LogTask::Checkpoint], "{wanted:?}");
+        assert_eq!(due(&wanted, &mut asked), [], "one at a time");
+    }
+}
+
+#[test]
+fn law_25_the_log_is_purged_behind_two_checkpoints_and_behind_the_mirrors() {
+    let mut primary = Primary::new();
+    let due = |primary: &Primary, disk| due_tasks(&*primary.store.read().unwrap(), &disk, &mut 0).unwrap();
+    let disk = Disk { checkpoint_entries: 100, purgeable: Some(90), log_bytes: 7, log_retention: 7, ..Disk::default() };
+    assert_eq!(due(&primary, Disk { purgeable: None, ..disk }), []);
+    assert_eq!(due(&primary, disk), [LogTask::PurgeLog(90)]);
+    assert_eq!(due(&primary, Disk { purged: 40, ..disk }), [], "a purge that frees little waits");
+    primary.control(Control::RosterAdd { cluster: EU });
+    assert_eq!(due(&primary, disk), [], "the mirror needs the log from its beginning");
+    assert_eq!(due(&primary, Disk { log_bytes: 8, ..disk }), [LogTask::PurgeLog(90)], "no longer than the log may be");
+}
+
+#[test]
+fn law_25_the_log_that_a_mirror_or_peer_goes_on_with_stays_within_the_limit() {
+    let mut primary = Primary::new();
+    primary.control(Control::RosterAdd { cluster: EU });
+    let due = |disk| due_tasks(&*primary.store.read().unwrap(), &disk, &mut 0).unwrap();
+    let full = Disk { checkpoint_entries: 10, purgeable: Some(90), log_bytes: 8, log_retention: 7, ..Disk::default() };
+    assert_eq!(due(Disk { in_use: Some(60), ..full }), [LogTask::PurgeLog(60)], "a snapshot at 60 is on its way to a mirror");
+    assert_eq!(due(Disk { in_use: Some(95), ..full }), [LogTask::PurgeLog(90)]);
+    let bytes_after = |index| 10 - index;
+    assert_eq!(lowest_in_use(vec![9, 4, 6], bytes_after, 6), Some(4));
+    assert_eq!(lowest_in_use(vec![9, 4, 6], bytes_after, 5), Some(6), "who is at 4 must take a new snapshot");
+    assert_eq!(lowest_in_use(vec![4], bytes_after, 5), None);
+    let kv = primary.store.read().unwrap();
+    let readers = |applied: Option<LogIndex>| read_by_mirrors(&*kv, US, |_| applied).unwrap();
+    // Entry 2 has index 2 in this log, which openraft counts as 1. A mirror that has entry 1 does not need openraft's entry 0.
+    assert_eq!((readers(Some(LogIndex(1))), readers(Some(primary.header().index)), readers(None)), (vec![0], vec![], vec![]));
+}
