@@ -61,7 +61,7 @@ fn default_dir(world: &World) -> PathBuf {
     if world.dir.exists() { world.dir.cache() } else { PathBuf::from(SYSTEM_DIR) }
 }
 
-/// Whether this user may write to a directory. If it is not there, makes it for this user alone, because it will hold what files hold.
+/// Whether this user may write to a directory. Creates a missing one for this user alone, because the cache holds file contents.
 fn is_writable(directory: &Path) -> bool {
     let probe = directory.join(format!(".probe-{}", std::process::id()));
     let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(directory);
@@ -72,7 +72,7 @@ fn is_writable(directory: &Path) -> bool {
     written.is_ok()
 }
 
-/// Reads a size with its unit. JuiceFS counts in MiB and others in bytes, so a bare number is none, except 0.
+/// Reads a size with its unit. JuiceFS counts in MiB and others in bytes, so a bare number other than 0 is refused.
 fn size(text: &str) -> Option<u64> {
     let is_bare = text.trim().bytes().all(|byte| byte.is_ascii_digit());
     units::parse_size(text).map(|size| size.0).filter(|size| *size == 0 || !is_bare)
@@ -100,7 +100,7 @@ fn directories(list: &OsStr) -> Result<Vec<PathBuf>, CliError> {
             let what = format!("--cache-dir: {:?} names no directory", part.display().to_string());
             return Err(CliError::usage(what, "write for example /disk1/cache:/disk2/cache"));
         }
-        // A block's place follows from the path, wherever the command runs.
+        // The path determines where a block is cached, so it must not depend on the current directory.
         found.extend(matching.into_iter().map(|path| std::path::absolute(&path).unwrap_or(path)));
     }
     Ok(found)

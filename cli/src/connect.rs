@@ -39,12 +39,12 @@ pub struct GivenBucket {
     pub keys: Option<Credentials>,
 }
 
-/// The configuration of a client with the options `wish`. Asks the clusters which region is primary now.
-pub async fn config(world: &World, volume: &VolumeSpec, wish: &ClientOptions) -> Result<ClientConfig, CliError> {
-    wish.check(world)?;
-    let reader = wish.region.as_deref().filter(|_| wish.read_only);
+/// The configuration of a client with these options. Asks the clusters which region is primary now.
+pub async fn config(world: &World, volume: &VolumeSpec, options: &ClientOptions) -> Result<ClientConfig, CliError> {
+    options.check(world)?;
+    let reader = options.region.as_deref().filter(|_| options.read_only);
     let found = discover(world, volume, DEFAULT_CALL_TIMEOUT, reader).await?;
-    let mut config = configure(world, volume, wish, &found.primary)?;
+    let mut config = configure(world, volume, options, &found.primary)?;
     responsive_first(&mut config.clusters, &found);
     // A mirror serves its readers also before it has reached the newest epoch.
     if config.metadata == MetadataChoice::Primary {
@@ -53,7 +53,7 @@ pub async fn config(world: &World, volume: &VolumeSpec, wish: &ClientOptions) ->
     Ok(config)
 }
 
-/// A client tries the nodes in order, and each one that hangs costs it a timeout.
+/// Puts the primary and the responsive nodes first. A client tries the nodes in order, and each node that hangs costs a timeout.
 fn responsive_first(clusters: &mut [ClusterEndpoints], found: &Discovery) {
     clusters.sort_by_key(|cluster| cluster.region != found.primary);
     for cluster in clusters {
@@ -63,13 +63,14 @@ fn responsive_first(clusters: &mut [ClusterEndpoints], found: &Discovery) {
 
 /// `--bucket` alone names the bucket that is used first. Together with `--bucket2` it names the primary's, as in JuiceFS, and `--region` or
 /// `--flip` say which of the two is first.
-fn configure(world: &World, volume: &VolumeSpec, wish: &ClientOptions, primary: &str) -> Result<ClientConfig, CliError> {
-    let place = place(world, volume, wish, primary)?;
+fn configure(world: &World, volume: &VolumeSpec, options: &ClientOptions, primary: &str) -> Result<ClientConfig, CliError> {
+    let placement = choose_placement(world, volume, options, primary)?;
     let mut given = vec![];
-    let second = || if place.region == primary { only_other(world, primary, "--bucket2") } else { Ok(place.region.clone()) };
-    given.extend(wish.bucket2.resolve(world, second)?);
-    let is_first = wish.bucket.url.is_some() && wish.bucket2.url.is_none();
-    let first = wish.bucket.resolve(world, || Ok(if is_first { place.region.clone() } else { primary.to_owned() }))?;
+    let second =
+        || if placement.region == primary { only_other(world, primary, "--bucket2") } else { Ok(placement.region.clone()) };
+    given.extend(options.bucket2.resolve(world, second)?);
+    let is_first = options.bucket.url.is_some() && options.bucket2.url.is_none();
+    let first = options.bucket.resolve(world, || Ok(if is_first { placement.region.clone() } else { primary.to_owned() }))?;
     let first_bucket = first.clone().filter(|_| is_first).map(|bucket| (bucket.url, bucket.credentials));
     // A first bucket at an address that the topology does not know may be that of any region.
     given.extend(first.filter(|bucket| !is_first || region_at(&world.topology, &bucket.url).is_some()));
@@ -78,12 +79,12 @@ fn configure(world: &World, volume: &VolumeSpec, wish: &ClientOptions, primary: 
     {
         return Err(CliError::usage(format!("--bucket and --bucket2 are both about {}", one.region), "leave one of them out"));
     }
-    let config = with_buckets(world, volume, &place.region, given, first_bucket)?;
-    Ok(ClientConfig { metadata: place.metadata, read_only: wish.read_only, ..config })
+    let config = with_buckets(world, volume, &placement.region, given, first_bucket)?;
+    Ok(ClientConfig { metadata: placement.metadata, read_only: options.read_only, ..config })
 }
 
 impl GivenBucket {
-    /// The bucket that is meant; `None` if nothing is given. It is that of the region `usual`, unless its URL is declared for another.
+    /// Returns the given bucket, or `None`. It belongs to the region `usual`, unless the topology declares its URL for another region.
     fn resolve(&self, world: &World, usual: impl Fn() -> Result<String, CliError>) -> Result<Option<RegionBucket>, CliError> {
         let (url, credentials) = match (&self.url, &self.keys) {
             (None, None) => return Ok(None),
@@ -104,7 +105,7 @@ pub fn beside(world: &World, volume: &VolumeSpec, region: &str) -> Result<Client
     with_buckets(world, volume, region, vec![], None)
 }
 
-/// A client needs the keys of its first bucket. It does without those of the others, and tells its cluster so.
+/// Fails without keys for the client's first bucket. Skips other buckets without keys, which the client reports to its cluster.
 fn with_buckets(
     world: &World,
     volume: &VolumeSpec,
@@ -164,10 +165,10 @@ pub async fn primary(world: &World, volume: &VolumeSpec, patience: Duration) -> 
     Ok(discover(world, volume, patience, None).await?.primary)
 }
 
-/// The same for a client that only reads in the region `reader`, if that is given: a mirror's word is enough for it.
+/// Finds the primary. For a client that only reads in the region `reader`, a mirror's answer is enough.
 async fn discover(world: &World, volume: &VolumeSpec, patience: Duration, reader: Option<&str>) -> Result<Discovery, CliError> {
     let client = AdminClient::new(world.identity()?, volume.name.clone(), CALL_DEADLINE);
-    let nodes: Vec<String> = world.topology.nodes().map(|place| place.node.address()).collect();
+    let nodes: Vec<String> = world.topology.nodes().map(|member| member.node.address()).collect();
     let end = Instant::now().checked_add(patience);
     loop {
         match client.discover(&nodes, reader).await {
@@ -217,8 +218,8 @@ struct Placement {
     metadata: MetadataChoice,
 }
 
-fn place(world: &World, volume: &VolumeSpec, wish: &ClientOptions, primary: &str) -> Result<Placement, CliError> {
-    let region = match (&wish.region, wish.flip) {
+fn choose_placement(world: &World, volume: &VolumeSpec, options: &ClientOptions, primary: &str) -> Result<Placement, CliError> {
+    let region = match (&options.region, options.flip) {
         (Some(region), true) if region == primary => {
             return Err(CliError::usage(
                 format!("--flip: {region} is the primary itself"),
@@ -232,10 +233,10 @@ fn place(world: &World, volume: &VolumeSpec, wish: &ClientOptions, primary: &str
     // A region that has only a bucket has no metadata of its own, so its clients use the primary's, and may write.
     let has_cluster = !world.region(&region)?.nodes.is_empty();
     // A reader that names the primary's region stays there after a switchover.
-    let stays = wish.read_only && wish.region.is_some();
-    let reads_mirror = has_cluster && !wish.flip && (region != primary || stays);
+    let stays = options.read_only && options.region.is_some();
+    let reads_mirror = has_cluster && !options.flip && (region != primary || stays);
     let metadata = if reads_mirror { MetadataChoice::Mirror { region: region.clone() } } else { MetadataChoice::Primary };
-    if reads_mirror && !wish.read_only {
+    if reads_mirror && !options.read_only {
         let mend = format!("read there with --read-only, or write from there with --flip (the primary is {primary})");
         return Err(CliError::usage(format!("{region} is a mirror of {}, which is read-only", volume.name), mend));
     }
@@ -261,7 +262,7 @@ fn named_bucket(world: &World, text: &str, keys: Option<&Credentials>) -> Result
     let url = BucketUrl::parse(text)
         .map_err(|error| CliError::usage(format!("{} is no bucket: {}", error.url, error.rule), error.fix))?;
     let buckets = || world.topology.regions().iter().map(|region| (region, &region.bucket));
-    // Each option that is written here counts, and the others are those of the topology.
+    // Options in the given URL override those in the topology.
     let url_of = |bucket: &BucketSpec| bucket.url.clone().with_options(url.options().clone());
     match (buckets().find(|(_, bucket)| bucket.url.has_location_of(&url) || bucket.declared.has_location_of(&url)), keys) {
         (Some((region, bucket)), None) => Ok((url_of(bucket), Some(secrets::of_region(&world.dir, &world.topology, region)?))),
@@ -296,7 +297,7 @@ mod tests {
         world
     }
 
-    fn wish(region: Option<&str>, read_only: bool, flip: bool) -> ClientOptions {
+    fn options(region: Option<&str>, read_only: bool, flip: bool) -> ClientOptions {
         ClientOptions { region: region.map(str::to_owned), read_only, flip, ..ClientOptions::default() }
     }
 
@@ -305,23 +306,24 @@ mod tests {
         let temp = tempfile::tempdir().unwrap();
         let world = world(temp.path());
         let volume = world.volume(None).unwrap();
-        let placed = |wish: ClientOptions| {
-            wish.check(&world)?;
-            place(&world, volume, &wish, "us-east").map(|place| (place.region, place.metadata, wish.read_only))
+        let placed = |options: ClientOptions| {
+            options.check(&world)?;
+            choose_placement(&world, volume, &options, "us-east")
+                .map(|placement| (placement.region, placement.metadata, options.read_only))
         };
         let mirror = MetadataChoice::Mirror { region: "eu-west".into() };
-        assert_eq!(placed(wish(None, false, false)).unwrap(), ("us-east".into(), MetadataChoice::Primary, false));
-        assert_eq!(placed(wish(None, false, true)).unwrap(), ("eu-west".into(), MetadataChoice::Primary, false));
-        assert_eq!(placed(wish(Some("eu-west"), false, true)).unwrap(), ("eu-west".into(), MetadataChoice::Primary, false));
-        assert_eq!(placed(wish(Some("eu-west"), true, false)).unwrap(), ("eu-west".into(), mirror, true));
+        assert_eq!(placed(options(None, false, false)).unwrap(), ("us-east".into(), MetadataChoice::Primary, false));
+        assert_eq!(placed(options(None, false, true)).unwrap(), ("eu-west".into(), MetadataChoice::Primary, false));
+        assert_eq!(placed(options(Some("eu-west"), false, true)).unwrap(), ("eu-west".into(), MetadataChoice::Primary, false));
+        assert_eq!(placed(options(Some("eu-west"), true, false)).unwrap(), ("eu-west".into(), mirror, true));
         let stays = MetadataChoice::Mirror { region: "us-east".into() };
-        assert_eq!(placed(wish(Some("us-east"), true, false)).unwrap(), ("us-east".into(), stays, true));
-        assert_eq!(placed(wish(None, true, false)).unwrap(), ("us-east".into(), MetadataChoice::Primary, true));
+        assert_eq!(placed(options(Some("us-east"), true, false)).unwrap(), ("us-east".into(), stays, true));
+        assert_eq!(placed(options(None, true, false)).unwrap(), ("us-east".into(), MetadataChoice::Primary, true));
         for bad in [
-            wish(Some("eu-west"), false, false),
-            wish(Some("us-east"), false, true),
-            wish(None, true, true),
-            wish(Some("x"), false, false),
+            options(Some("eu-west"), false, false),
+            options(Some("us-east"), false, true),
+            options(None, true, true),
+            options(Some("x"), false, false),
         ] {
             let error = placed(bad).unwrap_err();
             assert_eq!(error.exit, 2);
@@ -335,11 +337,13 @@ mod tests {
         let mut world = world(temp.path());
         world.topology = Topology::parse(&format!("{DEFAULT_TOPOLOGY}{DATA_REGION}"), "t").unwrap();
         let volume = world.volume(None).unwrap();
-        for wish in [wish(Some("gcp-us"), false, false), wish(Some("gcp-us"), false, true), wish(Some("gcp-us"), true, false)] {
-            let placed = place(&world, volume, &wish, "us-east").unwrap();
-            assert_eq!(placed, Placement { region: "gcp-us".into(), metadata: MetadataChoice::Primary }, "{wish:?}");
+        for options in
+            [options(Some("gcp-us"), false, false), options(Some("gcp-us"), false, true), options(Some("gcp-us"), true, false)]
+        {
+            let placed = choose_placement(&world, volume, &options, "us-east").unwrap();
+            assert_eq!(placed, Placement { region: "gcp-us".into(), metadata: MetadataChoice::Primary }, "{options:?}");
         }
-        let refused = place(&world, volume, &wish(None, false, true), "us-east").unwrap_err();
+        let refused = choose_placement(&world, volume, &options(None, false, true), "us-east").unwrap_err();
         assert!(refused.mend.contains("eu-west, gcp-us"), "{refused}");
         let config = beside(&world, volume, "gcp-us").unwrap();
         assert_eq!((config.buckets.len(), config.clusters.len()), (3, 2), "nobody is asked for metadata there");
@@ -378,8 +382,8 @@ mod tests {
         let given =
             |url: Option<&str>, key| GivenBucket { url: url.map(str::to_owned), keys: Some(Credentials::new(key, "secret")) };
         let configured = |flip, bucket, bucket2| {
-            let wish = ClientOptions { flip, bucket, bucket2, ..ClientOptions::default() };
-            let config = configure(&world, world.volume(None).unwrap(), &wish, "us-east").unwrap();
+            let options = ClientOptions { flip, bucket, bucket2, ..ClientOptions::default() };
+            let config = configure(&world, world.volume(None).unwrap(), &options, "us-east").unwrap();
             assert!(config.first_bucket.is_none());
             let own = config.buckets.iter().find(|bucket| bucket.region == config.region).unwrap();
             format!("{} {}", own.url, own.credentials.as_ref().unwrap().access_key().unwrap())
@@ -413,12 +417,12 @@ mod tests {
         let volume = world.volume(None).unwrap();
         assert_eq!(volume.initial_primary, "us-east", "the file names who began");
         let configured =
-            async |wish: ClientOptions| config(&world, volume, &wish).await.map(|config| (config.region, config.metadata));
+            async |options: ClientOptions| config(&world, volume, &options).await.map(|config| (config.region, config.metadata));
         let mirror = MetadataChoice::Mirror { region: "us-east".into() };
-        assert_eq!(configured(wish(None, false, false)).await.unwrap(), ("eu-west".into(), MetadataChoice::Primary));
-        assert_eq!(configured(wish(None, false, true)).await.unwrap(), ("us-east".into(), MetadataChoice::Primary));
-        assert_eq!(configured(wish(Some("us-east"), true, false)).await.unwrap(), ("us-east".into(), mirror));
-        let refused = configured(wish(Some("us-east"), false, false)).await.unwrap_err();
+        assert_eq!(configured(options(None, false, false)).await.unwrap(), ("eu-west".into(), MetadataChoice::Primary));
+        assert_eq!(configured(options(None, false, true)).await.unwrap(), ("us-east".into(), MetadataChoice::Primary));
+        assert_eq!(configured(options(Some("us-east"), true, false)).await.unwrap(), ("us-east".into(), mirror));
+        let refused = configured(options(Some("us-east"), false, false)).await.unwrap_err();
         assert!(refused.exit == 2 && refused.mend.contains("the primary is eu-west"), "{refused}");
     }
 
@@ -444,7 +448,7 @@ mod tests {
         world.topology = closed.unwrap();
         drop(held);
         let error = primary(&world, world.volume(None).unwrap(), Duration::ZERO).await.unwrap_err();
-        let nodes = world.topology.nodes().map(|place| place.node.address()).collect::<Vec<_>>().join(", ");
+        let nodes = world.topology.nodes().map(|member| member.node.address()).collect::<Vec<_>>().join(", ");
         assert!(error.exit == 1 && error.what.contains(&nodes), "{error}");
         assert!(error.mend.contains("farshore up"), "{error}");
     }

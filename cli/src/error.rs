@@ -11,11 +11,11 @@ use std::os::unix::ffi::OsStrExt;
 pub const EXIT_DONE: u8 = 0;
 pub const EXIT_FAILED: u8 = 1;
 pub const EXIT_USAGE: u8 = 2;
-/// A region is late. Only with `--check`.
+/// A region is late (`--check`), or `wait` has timed out.
 pub const EXIT_LATE: u8 = 3;
-/// The state of a region is unknown. Only with `--check`.
+/// The state of a region is unknown (`--check`, `info` and `locate`).
 pub const EXIT_UNKNOWN: u8 = 4;
-/// Shells show the end by a signal as this code and the signal's number.
+/// Shells report death by a signal as this code plus the signal's number.
 const EXIT_SIGNAL: u8 = 128;
 
 /// A command's error, with advice on how to mend it.

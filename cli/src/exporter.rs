@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 /// Upper bounds, in seconds, of the buckets of every duration.
 const BOUNDS: [f64; 12] = [0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 5.0];
 
-/// The same for the time until a block is copied, which may be hours.
+/// The bounds for the time until a block is copied, which may be hours.
 const COPIED_BOUNDS: [f64; 12] = [0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 15.0, 60.0, 300.0, 900.0, 3600.0, 14_400.0];
 
 /// The option of mounts and workers.
@@ -21,7 +21,7 @@ pub struct MetricsArgs {
     pub listen: Option<SocketAddr>,
 }
 
-/// An address to listen on. It speaks plain HTTP, so it must be on loopback.
+/// Parses the listen address. The exporter speaks plain HTTP, so the address must be on loopback.
 fn loopback(text: &str) -> Result<SocketAddr, String> {
     match text.parse::<SocketAddr>() {
         Ok(address) if address.ip().is_loopback() && address.port() > 0 => Ok(address),
@@ -39,7 +39,7 @@ impl MetricsArgs {
     }
 
     /// Appends the address to a session's options, where operators see it.
-    pub fn note(&self, options: &str) -> String {
+    pub fn append_to(&self, options: &str) -> String {
         let own = self.listen.map(|listen| format!("metrics={listen}"));
         [Some(options.to_owned()), own].into_iter().flatten().filter(|word| !word.is_empty()).collect::<Vec<_>>().join(",")
     }
@@ -68,7 +68,7 @@ pub async fn serve(listen: SocketAddr, mend: &str) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Tells the recorder what each series means. Only those that the process records are shown.
+/// Registers the help text of each series. Only series that the process records are shown.
 fn describe() {
     metrics::describe_gauge!("farshore_build_info", "Version of this process.");
     farshore_primary::telemetry::describe_metrics();
@@ -83,7 +83,10 @@ mod tests {
     fn metrics_are_served_on_loopback_only_and_operators_see_where() {
         assert!(loopback("10.0.0.1:7600").is_err() && loopback("127.0.0.1:0").is_err() && loopback("7600").is_err());
         let args = MetricsArgs { listen: Some(loopback("127.0.0.1:7600").unwrap()) };
-        assert_eq!(args.note("flip"), "flip,metrics=127.0.0.1:7600");
-        assert_eq!((args.note("").as_str(), MetricsArgs::default().note("flip").as_str()), ("metrics=127.0.0.1:7600", "flip"));
+        assert_eq!(args.append_to("flip"), "flip,metrics=127.0.0.1:7600");
+        assert_eq!(
+            (args.append_to("").as_str(), MetricsArgs::default().append_to("flip").as_str()),
+            ("metrics=127.0.0.1:7600", "flip")
+        );
     }
 }

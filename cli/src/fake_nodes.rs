@@ -15,7 +15,7 @@ use tonic::{Request, Response, Status};
 /// The calls that nodes got, each with the node's region. Questions about their health are not among them.
 pub type Calls = Arc<Mutex<Vec<(String, AdminCall)>>>;
 
-/// A node that tells its health, and says of every other call that it is done.
+/// A node that reports its health, and answers every other call with `Done`.
 struct Node {
     health: Health,
     calls: Calls,
@@ -44,10 +44,10 @@ pub fn operator() -> Identity {
 /// region's nodes report.
 pub async fn start(topology: &Topology, says: impl Fn(&str) -> (u64, &'static str)) -> (Topology, Calls) {
     let (mut moved, calls) = (BTreeMap::new(), Calls::default());
-    for place in topology.nodes() {
+    for member in topology.nodes() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        moved.insert(place.node.listen, listener.local_addr().unwrap());
-        let (region, (epoch, primary)) = (place.region.name.clone(), says(&place.region.name));
+        moved.insert(member.node.listen, listener.local_addr().unwrap());
+        let (region, (epoch, primary)) = (member.region.name.clone(), says(&member.region.name));
         let role = if region == primary { Role::Primary } else { Role::Mirror };
         let health = Health { region, epoch, primary: Some(primary.to_owned()), role, is_leader: true, ..Health::default() };
         let node = AdminServer::new(Node { health, calls: calls.clone() });

@@ -49,7 +49,8 @@ fn arguments(words: &[String]) -> Result<Vec<String>, CliError> {
     Ok(arguments)
 }
 
-/// The options of this process's `mount` command, as `/etc/fstab` has them. `more` are options that it may have found by itself.
+/// The options of this process's `mount` command, as `/etc/fstab` has them. `more` are defaults that the command has discovered; a given
+/// option overrides them.
 pub fn options(more: &[(&str, &Path)]) -> Result<String, CliError> {
     let cli = Cli::command();
     let matches = cli.clone().get_matches();

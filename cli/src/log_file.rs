@@ -9,11 +9,11 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-/// Names a process its log, which Farshore has made. Any other file that gets its output is its owner's to keep short.
+/// Passes a process the path of the log that Farshore has made for it. Output that goes to any other file is not rotated.
 const VARIABLE: &str = "FARSHORE_LOG_FILE";
 /// A log is full at this length.
 const BYTES_MAX: u64 = 64 << 20;
-const LOOK_EVERY: Duration = Duration::from_secs(30);
+const POLL_EVERY: Duration = Duration::from_secs(30);
 /// The directory for root's logs on a machine without a world.
 const SYSTEM_DIR: &str = "/var/log/farshore";
 
@@ -55,8 +55,8 @@ pub fn keep_short() {
     }
     let watch = move || {
         loop {
-            std::thread::sleep(LOOK_EVERY);
-            // If there is no room for a new file, the old one goes on.
+            std::thread::sleep(POLL_EVERY);
+            // If the new file cannot be created, logging continues in the old one.
             let _ = turn_over(&path);
         }
     };

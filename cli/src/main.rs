@@ -62,7 +62,8 @@ fn start(command: Command) -> Done {
         log_file::keep_short();
     }
     open_files::raise_limit();
-    // A core dump would have keys and tokens (law 31). A limit on its size does not count where dumps go to a program, and this does.
+    // A core dump would have keys and tokens (law 31). A size limit has no effect on dumps that are piped to a program, but this filter
+    // does.
     if std::env::var_os("FARSHORE_CORE_DUMPS").is_none() {
         let _ = std::fs::write("/proc/self/coredump_filter", "0");
     }

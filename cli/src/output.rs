@@ -21,12 +21,12 @@ fn lines(text: &str) -> Cow<'_, str> {
     text.split('\n').map(printable).collect::<Vec<_>>().join("\n").into()
 }
 
-/// Writes lines to stdout if it takes them. For what goes on serving without a reader.
-pub fn tell(text: &str) {
+/// Writes lines to stdout and ignores errors. For commands that keep serving after their reader has gone.
+pub fn try_print(text: &str) {
     let _ = write(lines(text).as_bytes());
 }
 
-/// Writes a line to stderr if it takes it, where `eprintln!` would panic.
+/// Writes a line to stderr and ignores errors, where `eprintln!` would panic.
 pub fn note(line: &str) {
     let _ = writeln!(std::io::stderr(), "{line}");
 }

@@ -90,12 +90,12 @@ impl Progress {
         }
     }
 
-    /// Says what is being done now.
-    pub fn say(&self, message: &str) {
+    /// Shows what is being done now.
+    pub fn set_message(&self, message: &str) {
         self.bar.set_message(printable(message));
     }
 
-    pub fn said(&self) -> String {
+    pub fn message(&self) -> String {
         self.bar.message()
     }
 

@@ -26,8 +26,8 @@ fn parse(word: &str) -> Result<(Vec<String>, &str), CliError> {
 }
 
 impl WorldArgs {
-    /// The world of a client of `volume`, which is a name or a URL, and the volume's name. With a client's token the clusters say which
-    /// regions there are, for which they have `patience`. Otherwise it is [`WorldArgs::running`].
+    /// The world of a client of `volume`, which is a name or a URL, and the volume's name. With a client's token, asks the clusters for the
+    /// regions, for at most `patience`. Otherwise uses [`WorldArgs::running`].
     pub async fn of_client(&self, volume: &str, patience: Duration) -> Result<(World, String), CliError> {
         let (given, name) = parse(volume)?;
         let file = self.token.as_deref().map(|path| TokenFile::read(path).map(|file| (path, file))).transpose();

@@ -1,14 +1,14 @@
 //! Signals that ask a process to end: Ctrl-C, SIGTERM, and the end of its terminal.
 //!
-//! The first one asks, and the process ends in order. From then on a signal has its default action, which kills at once, so that
-//! nobody has to wait for an end that hangs.
+//! The first signal starts an orderly shutdown. A second signal has its default action and kills at once, so that nobody has to wait for a
+//! shutdown that hangs.
 
 use crate::error::CliError;
 use futures::future::select_all;
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// From when on a second signal kills. `timeout` and some shells deliver the first one twice.
+/// The delay before a second signal kills. `timeout` and some shells deliver the first signal twice.
 const KILLS_AFTER: Duration = Duration::from_millis(300);
 
 /// Resolves at the first signal. Signals count from this call on, even if the future is polled later.
@@ -22,24 +22,24 @@ pub fn requested() -> impl Future<Output = ()> + Send + 'static {
 /// For a command that can be broken off: resolves at the first signal, to the error with which the command ends. Once the future
 /// is dropped, signals kill.
 pub fn interrupted() -> impl Future<Output = CliError> + Send + 'static {
-    let (asked, mut deaf) = (asked(), Deaf(true));
+    let (asked, mut guard) = (asked(), SignalGuard(true));
     async move {
         let number = asked.await;
-        deaf.heard();
+        guard.disarm();
         CliError::ended_by(number, "interrupted", "")
     }
 }
 
-/// Whether nobody would hear a signal after this is dropped. The runtime's handlers stay for the life of the process.
-struct Deaf(bool);
+/// While armed, restores the signals' default actions on drop. The runtime's handlers stay installed, and would swallow the signals.
+struct SignalGuard(bool);
 
-impl Deaf {
-    fn heard(&mut self) {
+impl SignalGuard {
+    fn disarm(&mut self) {
         self.0 = false;
     }
 }
 
-impl Drop for Deaf {
+impl Drop for SignalGuard {
     fn drop(&mut self) {
         if self.0 {
             asking().for_each(by_default);
@@ -47,7 +47,7 @@ impl Drop for Deaf {
     }
 }
 
-/// The signals that ask. `nohup` has a program ignore the end of its terminal.
+/// The signals that request a shutdown. SIGHUP is left out if it is ignored, as under `nohup`.
 fn asking() -> impl Iterator<Item = libc::c_int> {
     [libc::SIGINT, libc::SIGTERM, libc::SIGHUP].into_iter().filter(|number| *number != libc::SIGHUP || !is_ignored(*number))
 }
@@ -67,7 +67,7 @@ fn asked() -> impl Future<Output = libc::c_int> + Send + 'static {
             return std::future::pending().await;
         }
         let (number, ..) = select_all(waits).await;
-        // A thread, because the runtime's may all be busy with the end.
+        // Uses its own thread, because the runtime's threads may all be busy with the shutdown.
         std::thread::spawn(|| {
             std::thread::sleep(KILLS_AFTER);
             asking().for_each(by_default);

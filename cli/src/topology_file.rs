@@ -63,7 +63,8 @@ impl WorldArgs {
         Ok(World::new(topology, dir, self.token.clone()))
     }
 
-    /// The same for a command that changes a running world. If that has several hosts, its clusters say how it stands.
+    /// The declared topology for a command that changes a running world. With several hosts, first reads the world's state from its
+    /// clusters.
     pub async fn to_change(&self) -> Result<World, CliError> {
         let mut world = self.declared()?;
         if hosts::adopt(&mut world).await? {

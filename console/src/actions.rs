@@ -1,4 +1,4 @@
-//! The operator's actions on the page. Each action runs the command line, so it has the same checks and says the same.
+//! The operator's actions on the page. Each action runs the command line, so it has the same checks and the same output.
 //!
 //! A handover runs only after its dry run has succeeded a short while ago.
 
@@ -15,7 +15,7 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 /// Jobs that are remembered, and those that may run at once.
 const JOBS_MAX: usize = 32;
 const RUNNING_MAX: usize = 8;
-/// A job keeps the first so many bytes of its output.
+/// Most bytes of output that a job keeps. The rest is dropped.
 const OUTPUT_MAX: usize = 256 << 10;
 /// How long a dry run allows its handover.
 const DRY_RUN_LIFE: Duration = Duration::from_secs(300);
@@ -105,7 +105,7 @@ struct Job {
 
 pub(crate) struct Jobs {
     pub program: PathBuf,
-    /// Follow the words of every command, and name the world.
+    /// Arguments that are appended to every command, and name the world.
     pub arguments: Vec<OsString>,
     pub volume: String,
     jobs: Mutex<VecDeque<Job>>,

@@ -19,7 +19,7 @@ pub struct BoundedListener {
     free: Arc<Semaphore>,
 }
 
-/// The reading half of a connection, which counts as long as this lives.
+/// The reading half of a connection. The connection counts against the bound until this half is dropped.
 pub struct Counted {
     half: OwnedReadHalf,
     _permit: OwnedSemaphorePermit,

@@ -1,6 +1,6 @@
 //! Keeps the figures of each region on disk: an hour at a point a second, and a week at a point a minute.
 //!
-//! Each region has a file of a fixed size with two rings. A point's place follows from its time, so nothing is ever searched or removed.
+//! Each region has a file of a fixed size with two rings. A point's offset follows from its time, so nothing is ever searched or removed.
 //! Nothing is flushed either: a point that a crash has torn fails its checksum, and reads as a gap (law 26).
 //!
 //! ```text
@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 
 const HEADER: &[u8; 8] = b"FSHHIST\x01";
 const POINT_BYTES: usize = 36;
-/// The figures of a point. Of the first [`PEAKS`] a minute keeps the highest, so that no spike is lost, and of the rates the mean.
+/// The figures of a point. A minute keeps the maximum of the first [`PEAKS`] figures, so that no spike is lost, and the mean of the rates.
 pub const SERIES: [&str; 5] = ["metadata_seconds", "data_seconds", "owed_bytes", "in_bytes_per_second", "out_bytes_per_second"];
 const PEAKS: usize = 3;
 
@@ -71,7 +71,7 @@ impl Point {
     fn add(mut self, figures: &[f32; SERIES.len()]) -> Point {
         self.samples = self.samples.saturating_add(1);
         for (at, (kept, new)) in self.figures.iter_mut().zip(figures).enumerate() {
-            // `max` takes the other one where one is unknown.
+            // `max` ignores a NaN, which is an unknown figure.
             let is_peak = at < PEAKS || kept.is_nan() || new.is_nan();
             *kept = if is_peak { kept.max(*new) } else { *kept + (new - *kept) / self.samples as f32 };
         }
@@ -97,7 +97,7 @@ impl History {
         History(directory.to_owned())
     }
 
-    /// Begins a file anew that is damaged, or of another version: the past is not worth a console that does not start.
+    /// Opens a region's file. Resets a file that is damaged or of another version, because a running console matters more than its history.
     fn open(&self, region: &str) -> io::Result<File> {
         let path = self.0.join(format!("{region}.history"));
         let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(0o600).open(path)?;

@@ -1,5 +1,5 @@
-//! The HTTP server. Most requests get what the poller has found last. Lists that can be long are asked for on request: blocks with their
-//! files, workers, sessions and directories.
+//! The HTTP server. Most requests get what the poller has found last. Lists that can be long are fetched from the clusters for each
+//! request: blocks with their files, workers, sessions and directories.
 
 use crate::actions::{Action, Jobs};
 use crate::history::History;
@@ -129,7 +129,7 @@ async fn metrics(State(console): Shared) -> Response {
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response()
 }
 
-/// The parameters of all questions.
+/// The query parameters of all endpoints.
 #[derive(Deserialize)]
 struct QueryParams {
     #[serde(default)]
@@ -150,7 +150,7 @@ impl Console {
         self.poller.observer.topology().region(name).ok_or((StatusCode::NOT_FOUND, "name a region with ?region=".to_owned()))
     }
 
-    /// The primary; while that is not heard, the cluster whose figures are shown.
+    /// The cluster whose figures are shown: the primary, or a mirror while the primary does not answer.
     fn observed_cluster(&self) -> Result<&RegionSpec, (StatusCode, String)> {
         self.region(&self.poller.observer.lag().observer).map_err(|_| unavailable("no cluster answers"))
     }
@@ -170,7 +170,7 @@ async fn replication(State(console): Shared) -> Answer {
 /// All that the pages need each second.
 async fn overview(State(console): Shared, headers: HeaderMap) -> Answer {
     let snapshot = console.poller.snapshot();
-    let (status, troubles) = (&snapshot.status, snapshot.troubles.values().flatten());
+    let (status, problems) = (&snapshot.status, snapshot.problems.values().flatten());
     Ok(Json(json!({
         "now_us": wall_us(),
         "polled_seconds_ago": (snapshot.polled_us > 0).then(|| snapshot.age_seconds()),
@@ -183,7 +183,7 @@ async fn overview(State(console): Shared, headers: HeaderMap) -> Answer {
         "buckets": status.buckets,
         "volume": status.volumes.first(),
         "staged": status.staged,
-        "notices": troubles.chain(&status.notices).collect::<Vec<_>>(),
+        "notices": problems.chain(&status.notices).collect::<Vec<_>>(),
         "last_event": locked(&console.poller.events).last_id(),
     })))
 }

@@ -3,7 +3,7 @@
 //! A link that works once sets a cookie. `/metrics` has figures alone, like those of nodes, and needs none. Every request must name a
 //! loopback host, because a foreign page can make its own name point here.
 //!
-//! The cookie lets a browser look. To act it needs a key, which only an operator's link gives. The key is no cookie, because a browser sends
+//! The cookie gives read access. Actions need a key, which only an operator's link gives. The key is no cookie, because a browser sends
 //! those to every port of the host, and with requests that foreign pages cause. The page keeps it, and sends it in a header.
 
 use crate::observe::locked;
@@ -68,7 +68,7 @@ fn answer(authenticator: &Authenticator, path: &str, headers: &HeaderMap) -> Opt
     if !text(header::HOST).next().is_some_and(is_loopback) {
         return Some((StatusCode::MISDIRECTED_REQUEST, "ask for localhost or a loopback address\n").into_response());
     }
-    // Hashes are compared, so that the time does not tell how much of a guess is right.
+    // Hashes are compared, so that the timing does not reveal how much of a guess is right.
     let is_ours = |cookie: &str| hash(cookie.trim().as_bytes()) == hash(login.cookie.as_bytes());
     let is_known = text(header::COOKIE).flat_map(|cookies| cookies.split(';')).any(is_ours);
     let redeemed = path.strip_prefix(LINK_PATH).filter(|code| (login.redeem)(code));

@@ -1,7 +1,7 @@
 //! Asks each cluster about every second, and records what is known each second. A cluster that hangs holds up neither the others nor
 //! the record, and a disk that hangs holds up only the record.
 
-use crate::events::{self, Event, EventFile, Events, KINDS, Recorder, Sight};
+use crate::events::{self, Event, EventFile, Events, KINDS, Observation, Recorder};
 use crate::history::{Figures, History};
 use crate::http::PidOf;
 use crate::observe::{HEARD_SECONDS_MAX, Observer, RegionProbe, RegionReplication, locked, merge_status, unknown};
@@ -21,9 +21,9 @@ use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 
 const SECOND: Duration = Duration::from_secs(1);
-/// The file whose time of modification is that of the last poll.
+/// The file whose modification time records the last poll.
 const POLLED: &str = "polled";
-/// Rates are means over this time, because a block counts all at once.
+/// Rates are means over this time, because a whole block is counted in one step.
 const RATE_OVER: Duration = Duration::from_secs(5);
 /// Seconds of points that wait for the disk. Further ones are dropped.
 const UNWRITTEN_MAX: usize = 10;
@@ -47,7 +47,7 @@ pub(crate) struct Snapshot {
     pub rates: BTreeMap<String, [Option<f64>; 2]>,
     pub event_counts: BTreeMap<&'static str, u64>,
     /// Why `history` or `webhook` does not work, if it does not.
-    pub troubles: BTreeMap<&'static str, Option<String>>,
+    pub problems: BTreeMap<&'static str, Option<String>>,
 }
 
 impl Snapshot {
@@ -78,7 +78,7 @@ impl Answers {
         self.ledgers.insert(region, (now, ledger));
     }
 
-    /// Unknown also where a total has fallen, as when a ledger begins anew.
+    /// The rates of bytes owed and copied. A rate is also unknown if its total has fallen, as when a ledger is reset.
     fn rates(&self, region: &str) -> [Option<f64>; 2] {
         let ends = self.totals.get(region).and_then(|totals| totals.front().zip(totals.back()));
         let ends = ends.filter(|(first, last)| first.0 < last.0 && is_fresh(last.0));
@@ -96,7 +96,7 @@ pub(crate) struct Poller {
     pub observer: Observer,
     pub directory: PathBuf,
     pub events: Mutex<Events>,
-    pub troubles: Mutex<BTreeMap<&'static str, Option<String>>>,
+    pub problems: Mutex<BTreeMap<&'static str, Option<String>>>,
     pid_of: PidOf,
     answers: Mutex<Answers>,
     snapshot: Mutex<Arc<Snapshot>>,
@@ -108,9 +108,9 @@ type Points = (u64, Vec<(String, Figures)>);
 impl Poller {
     pub fn new(observer: Observer, directory: PathBuf, pid_of: PidOf) -> Poller {
         let events = Events::of(events::read(&directory).unwrap_or_default()).into();
-        let (troubles, answers) = Default::default();
+        let (problems, answers) = Default::default();
         let snapshot = Arc::new(Snapshot { started_us: wall_us(), ..Snapshot::default() }).into();
-        Poller { observer, directory, events, troubles, pid_of, answers, snapshot }
+        Poller { observer, directory, events, problems, pid_of, answers, snapshot }
     }
 
     pub fn snapshot(&self) -> Arc<Snapshot> {
@@ -121,7 +121,7 @@ impl Poller {
     pub async fn run(&self) {
         let (points, unwritten) = mpsc::channel(UNWRITTEN_MAX);
         let clusters = join_all(self.observer.topology().clusters().map(|region| self.follow(region)));
-        tokio::join!(clusters, self.look_each_second(points), self.write(unwritten));
+        tokio::join!(clusters, self.sample_each_second(points), self.write(unwritten));
     }
 
     async fn follow(&self, cluster: &RegionSpec) {
@@ -134,7 +134,8 @@ impl Poller {
         };
         let figures = async {
             loop {
-                let is_primary = self.observer.hear(cluster, self.observer.ask(cluster, &AdminCall::Lag).await, Instant::now());
+                let is_primary =
+                    self.observer.record_lag(cluster, self.observer.ask(cluster, &AdminCall::Lag).await, Instant::now());
                 let regions = self.observer.topology().regions().iter();
                 let kept = regions.filter(|region| region.name == cluster.name || (is_primary && region.nodes.is_empty()));
                 let ledgers = join_all(kept.map(|region| self.observer.replication_of(region, cluster, 0))).await;
@@ -145,30 +146,31 @@ impl Poller {
         tokio::join!(nodes, figures);
     }
 
-    async fn look_each_second(&self, points: mpsc::Sender<Points>) {
+    async fn sample_each_second(&self, points: mpsc::Sender<Points>) {
         let mut recorder = Recorder::after(&locked(&self.events));
         let mut counts: BTreeMap<&'static str, u64> = KINDS.map(|kind| (kind, 0)).into();
         let mut found = vec![started(last_poll_us(&self.directory))];
         loop {
-            // In the middle of each second, so that none gets two points and the next one none.
+            // Samples in the middle of each second, so that jitter cannot give one second two points and the next none.
             pause(Duration::from_micros(1_000_000 - (wall_us() + 500_000) % 1_000_000)).await;
             let (now_us, lag) = (wall_us(), self.observer.lag());
             let Some((probes, mut snapshot)) = self.merge(&lag, now_us) else { continue };
-            let sight = Sight { lag: &lag, status: &snapshot.status, replication: &snapshot.replication, probes: &probes };
-            found.extend(recorder.look(sight, now_us));
+            let observation =
+                Observation { lag: &lag, status: &snapshot.status, replication: &snapshot.replication, probes: &probes };
+            found.extend(recorder.observe(observation, now_us));
             for event in found.drain(..) {
                 counts.iter_mut().filter(|(kind, _)| **kind == event.kind).for_each(|(_, count)| *count += 1);
                 locked(&self.events).push(event);
             }
             if points.try_send((now_us / 1_000_000, figures(&lag, &snapshot))).is_err() {
-                self.note("history", Err(format!("the disk of {} does not answer", self.directory.display())));
+                self.record_result("history", Err(format!("the disk of {} does not answer", self.directory.display())));
             }
-            (snapshot.event_counts, snapshot.troubles) = (counts.clone(), locked(&self.troubles).clone());
+            (snapshot.event_counts, snapshot.problems) = (counts.clone(), locked(&self.problems).clone());
             *locked(&self.snapshot) = Arc::new(snapshot);
         }
     }
 
-    /// `None` until each cluster has been asked once: before that, its silence is no news.
+    /// Returns `None` until each cluster has been polled once. Before that, a missing answer does not mean an outage.
     fn merge(&self, lag: &LagView, now_us: u64) -> Option<(Vec<RegionProbe>, Snapshot)> {
         let (topology, answers) = (self.observer.topology(), locked(&self.answers));
         let probes = topology.clusters().map(|cluster| answers.ledgers.get(&cluster.name).and(answers.probes.get(&cluster.name)));
@@ -204,13 +206,13 @@ impl Poller {
             };
             let Ok((written, back)) = tokio::task::spawn_blocking(work).await else { return };
             file = back;
-            self.note("history", written);
+            self.record_result("history", written);
         }
     }
 
-    /// Notes whether `what` works. The log has only the changes.
-    pub fn note(&self, what: &'static str, result: Result<(), String>) {
-        let before = locked(&self.troubles).insert(what, result.clone().err()).flatten();
+    /// Records whether `what` works. Logs only changes.
+    pub fn record_result(&self, what: &'static str, result: Result<(), String>) {
+        let before = locked(&self.problems).insert(what, result.clone().err()).flatten();
         match (before, result) {
             (None, Err(error)) => tracing::error!("{error}"),
             (Some(_), Ok(())) => tracing::info!("the {what} works again"),

@@ -20,7 +20,7 @@ const PAUSE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs
 /// Never ends.
 pub(crate) async fn run(poller: &Poller, post: &Post) {
     let path = poller.directory.join(SENT);
-    // A new webhook does not get the past.
+    // A new webhook does not get earlier events.
     let last = locked(&poller.events).last_id();
     let mut sent =
         std::fs::read_to_string(&path).ok().and_then(|text| text.parse().ok()).map_or(last, |sent: u64| sent.min(last));
@@ -38,7 +38,7 @@ pub(crate) async fn run(poller: &Poller, post: &Post) {
         let posted = tokio::time::timeout(ANSWER_WITHIN, post(body(poller.observer.volume(), &events))).await;
         let posted = posted.unwrap_or_else(|_| Err(format!("no answer within {ANSWER_WITHIN:?}")));
         (sent, pause) = if posted.is_ok() { (last, PAUSE.0) } else { (sent, (2 * pause).min(PAUSE.1)) };
-        poller.note("webhook", posted.map_err(|why| format!("the webhook takes no events: {why}")));
+        poller.record_result("webhook", posted.map_err(|why| format!("the webhook takes no events: {why}")));
     }
 }
 

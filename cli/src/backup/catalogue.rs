@@ -3,7 +3,7 @@
 use farshore_objects::{Bucket, BucketError};
 use std::collections::BTreeSet;
 
-/// Names that are asked for at once.
+/// Objects that one listing request returns at most.
 const PAGE: usize = 1000;
 const COMPLETE: &str = "complete";
 
@@ -23,7 +23,7 @@ pub struct Segment {
 }
 
 impl Checkpoint {
-    /// The name of a part; `None` for the one that says that all are there.
+    /// The object name of a part. With `None`, the name of the marker that says that all parts are uploaded.
     pub fn name(&self, volume: &str, part: Option<u32>) -> String {
         let part = part.map_or(COMPLETE.to_owned(), |part| format!("{part:06}"));
         format!("{volume}/backup/{:010}/state/{:020}-{:020}/{part}", self.failovers, self.index, self.time_us)
@@ -45,9 +45,9 @@ pub struct Window {
 
 #[derive(Debug, Default)]
 pub struct Catalogue {
-    /// Those that are complete.
+    /// The checkpoints that are complete.
     pub checkpoints: BTreeSet<Checkpoint>,
-    /// The parts of all checkpoints, also of those whose upload was broken off.
+    /// The parts of all checkpoints, including those of interrupted uploads.
     parts: BTreeSet<(Checkpoint, u32)>,
     segments: BTreeSet<Segment>,
     pub bytes: u64,
@@ -69,7 +69,7 @@ impl Catalogue {
         }
     }
 
-    /// `None` for a name that is not ours.
+    /// Adds an object by its name. Returns `None` if the name is not that of a backup object.
     fn add(&mut self, name: &str) -> Option<()> {
         let words: Vec<&str> = name.split(['/', '-']).collect();
         let (failovers, number) = (words.first()?.parse().ok()?, |at: usize| words.get(at)?.parse::<u64>().ok());
@@ -97,7 +97,7 @@ impl Catalogue {
         found
     }
 
-    /// The last entry of a history that the newest checkpoint and its log have; `None` without a checkpoint.
+    /// The last index that a history's newest checkpoint and the segments after it reach; `None` without a checkpoint.
     pub fn end(&self, failovers: u32) -> Option<u64> {
         let newest = *self.checkpoints.iter().rfind(|checkpoint| checkpoint.failovers == failovers)?;
         Some(self.after(newest).last().map_or(newest.index, |last| last.last))
@@ -108,7 +108,7 @@ impl Catalogue {
         self.checkpoints.iter().rfind(|checkpoint| checkpoint.time_us <= time_us).copied()
     }
 
-    /// The oldest first.
+    /// The time spans that can be restored, oldest first.
     pub fn windows(&self) -> Vec<Window> {
         let (mut windows, mut reached) = (Vec::<Window>::new(), None);
         for checkpoint in &self.checkpoints {
@@ -125,8 +125,8 @@ impl Catalogue {
         windows
     }
 
-    /// The lowest index that a restore of a moment from `from_us` on begins with, and the objects that none needs, in the order in which
-    /// they may be deleted. `None` without a checkpoint.
+    /// For restores of moments from `from_us` on, returns the lowest checkpoint index that they use, and the objects that they do not need,
+    /// in a safe order for deletion. `None` without a checkpoint.
     pub fn surplus(&self, volume: &str, from_us: u64) -> Option<(u64, Vec<String>)> {
         let (oldest, newest) = (self.before(from_us).or(self.checkpoints.first().copied())?, self.checkpoints.last()?);
         let is_surplus =

@@ -34,14 +34,14 @@ pub struct TreeCopy<'a> {
     pub counts: Counts,
 }
 
-/// A directory of the moment, and the one that is its copy.
+/// A directory in the backup, and the inode of its copy.
 struct Directory {
     path: Vec<u8>,
     attr: Attr,
     copy: Ino,
 }
 
-/// Asks the state of a moment about a path.
+/// Runs a query on the restored state. `path` is for error messages.
 pub fn ask(store: &Lmdb, path: &[u8], query: &Query) -> Result<QueryReply, CliError> {
     let broken = |error: String| CliError::failed(format!("{} in the backup: {error}", quoted(path)), "");
     let answer = store.read().and_then(|kv| farshore_meta::query(&*kv, query)).map_err(|error| broken(error.to_string()))?;
@@ -51,14 +51,14 @@ pub fn ask(store: &Lmdb, path: &[u8], query: &Query) -> Result<QueryReply, CliEr
 impl TreeCopy<'_> {
     /// Makes the volume's root a copy of the directory `top`, which is at `path`.
     pub async fn run(&self, path: &[u8], top: Attr) -> Result<(), CliError> {
-        let mut waiting = vec![Directory { path: path.strip_suffix(b"/").unwrap_or(path).to_vec(), attr: top, copy: Ino::ROOT }];
+        let mut pending = vec![Directory { path: path.strip_suffix(b"/").unwrap_or(path).to_vec(), attr: top, copy: Ino::ROOT }];
         let mut linked = BTreeMap::new();
-        while let Some(directory) = waiting.pop() {
+        while let Some(directory) = pending.pop() {
             let mut after = None;
             loop {
                 let query = Query::ReadDir { ino: directory.attr.ino, after, limit: ENTRIES_AT_ONCE };
                 let QueryReply::Entries { entries, more } = ask(self.store, &directory.path, &query)? else { break };
-                waiting.extend(self.page(&directory, &entries, &mut linked).await?);
+                pending.extend(self.page(&directory, &entries, &mut linked).await?);
                 after = entries.last().filter(|_| more).map(|last| last.name.clone());
                 if after.is_none() {
                     break;

@@ -1,4 +1,4 @@
-//! Backups of a volume's metadata in buckets, and the way back from them (decision 0095).
+//! Backs up a volume's metadata to buckets, and restores it from them (decision 0095).
 //!
 //! ```text
 //! VOLUME/backup/FAILOVERS/state/INDEX-TIME/PART      a checkpoint in parts; the part `complete` comes last and has their number

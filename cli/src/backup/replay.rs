@@ -1,4 +1,4 @@
-//! Builds the state of a moment on this machine: loads the checkpoint before it, and applies the log up to it.
+//! Rebuilds the metadata of a past moment on this machine: loads the last checkpoint before that moment, and replays the log.
 
 use super::catalogue::{Catalogue, Checkpoint};
 use super::segment::Entries;
@@ -18,7 +18,7 @@ type Failure = Box<dyn std::error::Error>;
 pub struct Moment {
     pub store: Lmdb,
     pub header: Header,
-    /// Whether the backup has a later entry, so that nothing up to the moment can be missing.
+    /// Whether the backup continues past the moment, which proves that no earlier entry is missing.
     pub is_exact: bool,
     _directory: TempDir,
 }
@@ -83,9 +83,9 @@ async fn get(bucket: &dyn Bucket, name: &str) -> Result<Bytes, Failure> {
     Ok(bucket.get(name).await?.0)
 }
 
-/// Applies the entries that the state lacks. Returns whether it has stopped at one that is later than `at_us`.
+/// Applies the entries that the state lacks. Returns whether an entry later than `at_us` has stopped the replay.
 fn apply(kv: &mut dyn KvWrite, entries: &Entries, at_us: u64) -> Result<bool, Failure> {
-    for ((index, before), canonical) in entries.placed() {
+    for ((index, before), canonical) in entries.indexed() {
         let header = farshore_meta::header(kv)?;
         if index <= header.index {
             continue;

@@ -18,7 +18,7 @@ pub struct Entries {
 
 impl Entries {
     /// Each entry with its index and the chain before it.
-    pub fn placed(&self) -> impl Iterator<Item = ((LogIndex, Chain), &Bytes)> {
+    pub fn indexed(&self) -> impl Iterator<Item = ((LogIndex, Chain), &Bytes)> {
         self.canonical.iter().scan(self.after, |at, entry| {
             let (index, before) = (at.0.next(), at.1);
             *at = (index, extend(&before, index, entry));
@@ -27,7 +27,7 @@ impl Entries {
     }
 
     fn last_chain(&self) -> Chain {
-        self.placed().last().map_or(self.after.1, |((index, before), entry)| extend(&before, index, entry))
+        self.indexed().last().map_or(self.after.1, |((index, before), entry)| extend(&before, index, entry))
     }
 
     pub fn encode(&self) -> Bytes {

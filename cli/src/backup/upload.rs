@@ -1,5 +1,5 @@
-//! Writes the backups. It runs in the process of every node, and works while that node leads the primary. All that it must know is in the
-//! buckets' listings and in the state, so the next leader goes on where the last one has stopped.
+//! Writes the backups. The task runs in every node's process, and works while that node leads the primary. All its progress is in the
+//! buckets' listings and in the state machine, so the next leader continues where the last one stopped.
 
 use super::catalogue::{Catalogue, Checkpoint, Segment};
 use super::segment::Entries;
@@ -20,11 +20,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// Pause between two looks at the node's role, and before the next attempt after a failure.
-const LOOK: Duration = Duration::from_millis(500);
-/// Longest pause between two uploads of the log. About so much is lost if all clusters are.
+/// Pause between two polls of the node's role, or of the uploads' progress.
+const POLL_EVERY: Duration = Duration::from_millis(500);
+/// Longest pause between two uploads of the log. Losing all clusters loses about this much of the latest changes.
 const LOG_EVERY: Duration = Duration::from_secs(10);
-/// Bytes of a checkpoint's part, and of a segment that takes no further entries.
+/// The size of a checkpoint's part, and the size at which a segment is full.
 const OBJECT_BYTES: usize = 8 << 20;
 /// Entries that are read at once.
 const READ_ENTRIES: u64 = 4096;
@@ -35,7 +35,7 @@ type Failure = Box<dyn std::error::Error + Send + Sync>;
 pub async fn run(world: World, node: Arc<Node>) {
     let spec = world.topology.volumes().first().and_then(|volume| volume.backup.clone());
     loop {
-        sleep(LOOK).await;
+        sleep(POLL_EVERY).await;
         let Some(failovers) = leads(&node) else { continue };
         let Some(spec) = &spec else {
             // The next round tries again.
@@ -52,7 +52,7 @@ pub async fn run(world: World, node: Arc<Node>) {
         };
         let is_over = async {
             while leads(&node) == Some(failovers) {
-                sleep(LOOK).await;
+                sleep(POLL_EVERY).await;
             }
         };
         tokio::select! {
@@ -68,13 +68,13 @@ fn leads(node: &Node) -> Option<u32> {
     leads.then(|| Some(node.state.header().ok()?.lineage.rank().failovers))?
 }
 
-/// Whether the topology that was applied last has a backup, which this node's own file lacks. `status` is told.
+/// Whether the last applied topology declares a backup that this node's own file lacks. Reports that to `status`.
 fn has_missed_backup(node: &Node) -> bool {
     let applied = node.state.read(farshore_meta::applied_topology).ok().flatten();
     let has_missed =
         applied.is_some_and(|text| Topology::parse(&text, "applied").is_ok_and(|applied| applied.backup().is_some()));
-    let trouble = format!("no backup is written, because the topology of {} has none; run `farshore apply`", node.config.name);
-    *node.observations.backup_troubles() = has_missed.then_some((String::new(), trouble)).into_iter().collect();
+    let problem = format!("no backup is written, because the topology of {} has none; run `farshore apply`", node.config.name);
+    *node.observations.backup_troubles() = has_missed.then_some((String::new(), problem)).into_iter().collect();
     has_missed
 }
 
@@ -98,7 +98,8 @@ struct Backup<'a> {
     failovers: u32,
     /// The index of each bucket's oldest checkpoint, once it is known.
     lowest: Mutex<Vec<Option<u64>>>,
-    /// The checkpoint that was taken last, for all buckets. While it is held, the node keeps its file and the log after it (law 25).
+    /// The checkpoint that was taken last, for all buckets. While this handle exists, the node keeps its file and the log after it
+    /// (law 25).
     taken: tokio::sync::Mutex<Option<(Checkpoint, SnapshotBody)>>,
 }
 
@@ -110,7 +111,7 @@ struct Marks {
     needed: AtomicU64,
 }
 
-/// Whether a bucket whose newest checkpoint is `newest` gets another. `needed` is that of [`Marks`], and `applied` the state's index.
+/// Whether a bucket whose newest checkpoint is `newest` needs a new one. `needed` is from [`Marks`]; `applied` is the state's index.
 fn is_upload_due(newest: Option<Checkpoint>, needed: u64, applied: u64, every_us: u64, now_us: u64) -> bool {
     needed > 0 || newest.is_none_or(|newest| newest.index < applied && newest.time_us + every_us <= now_us)
 }
@@ -129,10 +130,10 @@ impl Backup<'_> {
         let region = &self.spec.to[target];
         loop {
             let Err(error) = self.work(target).await;
-            let trouble =
+            let problem =
                 format!("the backup to the bucket of {region} fails, and keeps the blocks that its moments need: {error}");
-            if self.node.observations.backup_troubles().insert(region.clone(), trouble.clone()).is_none() {
-                tracing::warn!("{trouble}");
+            if self.node.observations.backup_troubles().insert(region.clone(), problem.clone()).is_none() {
+                tracing::warn!("{problem}");
             }
             sleep(self.spec.every.min(LOG_EVERY)).await;
         }
@@ -145,7 +146,7 @@ impl Backup<'_> {
         let region = self.world.region(&self.spec.to[target]).map_err(|error| error.what)?;
         let bucket = open_bucket(&self.world.dir, &self.world.topology, region).await.map_err(|error| error.what)?;
         let catalogue = Catalogue::of(&*bucket, self.volume()).await?;
-        // A bucket that is full gets room, and one that takes nothing costs no checkpoint.
+        // Pruning frees space in a full bucket. The probe fails before a checkpoint is taken for a bucket that refuses writes.
         self.prune(&*bucket, &catalogue, target).await?;
         bucket.put_replace(&format!("{}/backup/probe", self.volume()), "probe".into()).await?;
         // A backup that was switched off for a while has lost blocks, and is not continued.
@@ -232,11 +233,11 @@ impl Backup<'_> {
                 pruned_us = wall_us();
                 self.prune(bucket, &Catalogue::of(bucket, self.volume()).await?, target).await?;
             }
-            sleep(LOOK).await;
+            sleep(POLL_EVERY).await;
         }
     }
 
-    /// A recent checkpoint, which has reached the index `least` unless the stored state has not.
+    /// Reuses a recent checkpoint, or takes a new one. Its index is at least `least`, unless the stored state is still behind that.
     async fn checkpoint(&self, least: u64) -> Result<(Checkpoint, SnapshotBody), Failure> {
         let (mut taken, every_us) = (self.taken.lock().await, self.spec.every.as_micros() as u64);
         if let Some(recent) = taken.clone().filter(|(taken, _)| taken.index >= least && wall_us() < taken.time_us + every_us) {
@@ -262,7 +263,7 @@ impl Backup<'_> {
             if data.is_empty() {
                 // The next leader continues the log after the newest checkpoint, which must leave no gap.
                 while marks.uploaded.load(Relaxed) < checkpoint.index {
-                    sleep(LOOK).await;
+                    sleep(POLL_EVERY).await;
                 }
                 self.put(bucket, &checkpoint.name(self.volume(), None), part.to_string().into()).await?;
                 break;
@@ -272,7 +273,7 @@ impl Backup<'_> {
         Ok(Some(checkpoint))
     }
 
-    /// Deletes what no moment within `keep` needs, and then lets go of the blocks that no bucket's backup needs.
+    /// Deletes the objects that no moment within `keep` needs. Then releases the blocks that no bucket's backup needs.
     async fn prune(&self, bucket: &dyn Bucket, catalogue: &Catalogue, target: usize) -> Result<(), Failure> {
         let from_us = wall_us().saturating_sub(self.spec.keep.as_micros() as u64);
         let Some((lowest, surplus)) = catalogue.surplus(self.volume(), from_us) else { return Ok(()) };

@@ -1,5 +1,5 @@
-//! `farshore apply`: makes the running world as declared, step by step. It can be interrupted and repeated at any point: what is left
-//! to do is computed from what runs.
+//! `farshore apply`: reconciles the running world with the declared topology, step by step. The command can be interrupted and repeated at
+//! any point, because it computes the remaining steps from what runs.
 
 use super::node::{ChangeArgs, change, restart};
 use super::{console, up};
@@ -82,7 +82,7 @@ pub struct Change<'a> {
     pub steps: Vec<Step>,
     progress: Progress,
     args: &'a Args,
-    /// Held from before the steps are found until they are done.
+    /// The lock on changes, held from planning until the steps are done.
     lock: Option<WorldLock>,
 }
 
@@ -90,17 +90,17 @@ impl<'a> Change<'a> {
     /// Finds the steps, and checks all that they depend on. Changes nothing.
     pub async fn plan(world: World, args: &'a Args) -> Result<Change<'a>, CliError> {
         let lock = world.dir.exists().then(|| world.dir.lock_for_change()).transpose()?;
-        let running = Running::look(&world).await?;
+        let running = Running::load(&world).await?;
         running.check_not_frozen().await?;
         let steps = running.steps(&world, &args.lost)?;
-        // The witness must go before a lost cluster can, so that restart leaves the cluster out.
+        // The witness must be dropped before a lost cluster can be removed, so the restart that drops the witness skips that cluster.
         let drops_witness = running.topology.witness().is_some() && world.topology.witness().is_none();
         let may_stay = |region: &RegionSpec| drops_witness && region.name != running.primary;
         if let Some(stays) = world.topology.clusters().find(|region| args.destroyed.contains(&region.name) && !may_stay(region)) {
             let what = format!("--destroyed: the topology still declares nodes in {}", stays.name);
             return Err(CliError::usage(what, "remove them from the file first"));
         }
-        // The floors do not know of a bucket that was emptied (law 12).
+        // The floors do not reflect that a bucket was emptied, so its identity is checked (law 12).
         for region in relied_on(&steps, &running.primary) {
             let why = match running.has_present_bucket(&world.dir, &running.topology, region).await {
                 Ok(true) => continue,
@@ -121,7 +121,7 @@ impl<'a> Change<'a> {
     /// Carries out the steps.
     pub async fn make(mut self) -> Done {
         let Options { json, wait, timeout, .. } = self.args.options;
-        let say = |line: String| {
+        let print_step = |line: String| {
             if !json {
                 print(&(line + "\n"))
             }
@@ -131,10 +131,10 @@ impl<'a> Change<'a> {
         self.tidy()?;
         for step in &steps {
             self.progress.begin(&step.to_string(), None);
-            self.carry_out(step).await?;
+            self.execute(step).await?;
             self.tidy()?;
             self.progress.finish();
-            say(format!("done: {step}"));
+            print_step(format!("done: {step}"));
         }
         if self.running.record.has_hosts() {
             hosts::publish(&self.world).await?;
@@ -147,7 +147,7 @@ impl<'a> Change<'a> {
             for region in
                 filling::wait(&self.world, &mut self.running, &changed, Duration::from_secs(timeout), &self.progress).await?
             {
-                say(format!("{region} has a copy of all data"));
+                print_step(format!("{region} has a copy of all data"));
             }
             // Another command may have changed the world meanwhile, and then tidies up itself.
             if let Ok(_lock) = self.world.dir.lock_for_change()
@@ -157,7 +157,7 @@ impl<'a> Change<'a> {
             }
         } else {
             for region in changed {
-                say(format!("{region} gets a copy of all data now: `farshore replication status` shows how far it is"));
+                print_step(format!("{region} gets a copy of all data now: `farshore replication status` shows how far it is"));
             }
         }
         if json {
@@ -168,7 +168,7 @@ impl<'a> Change<'a> {
         Ok(EXIT_DONE)
     }
 
-    /// Records what is declared, since new processes read it. The ids of new buckets are drawn before anything is started.
+    /// Records the declared topology, which new processes read. Draws the ids of new buckets before anything is started.
     fn begin(&mut self, steps: &[Step]) -> Result<(), CliError> {
         let World { topology, dir, .. } = &self.world;
         let _lock = dir.lock()?;
@@ -186,7 +186,7 @@ impl<'a> Change<'a> {
         Ok(())
     }
 
-    async fn carry_out(&mut self, step: &Step) -> Result<(), CliError> {
+    async fn execute(&mut self, step: &Step) -> Result<(), CliError> {
         let Options { world, timeout, json, .. } = self.args.options.clone();
         let of_nodes = ChangeArgs { world, timeout, json };
         match step {
@@ -210,13 +210,13 @@ impl<'a> Change<'a> {
             Step::RemoveNode { node, .. } => change::remove(node, &of_nodes).await.map(drop),
             Step::RestartNodes { .. } => {
                 let runs = |region: &String| self.running.record.is_founded(region) && !self.args.destroyed.contains(region);
-                let places: Vec<_> = self.world.topology.nodes().filter(|place| runs(&place.region.name)).collect();
+                let members: Vec<_> = self.world.topology.nodes().filter(|member| runs(&member.region.name)).collect();
                 if self.running.record.has_hosts() {
-                    return hosts::check_restarted(&self.world, &places).await;
+                    return hosts::check_restarted(&self.world, &members).await;
                 }
-                for place in places {
-                    self.progress.say(&place.node.name);
-                    restart::restart(&self.world, place).await?;
+                for member in members {
+                    self.progress.set_message(&member.node.name);
+                    restart::restart(&self.world, member).await?;
                 }
                 Ok(())
             }
@@ -250,7 +250,7 @@ impl<'a> Change<'a> {
     async fn mark(&mut self, region: &RegionSpec, identity: &BucketIdentity) -> Result<(), CliError> {
         let of = (self.running.volume.name.as_str(), identity);
         begin::mark_bucket(&self.world.dir, &self.world.topology, region, of).await?;
-        self.running.record.note_marked(region);
+        self.running.record.set_marked(region);
         self.running.record.save(&self.world.dir)
     }
 
@@ -269,7 +269,7 @@ impl<'a> Change<'a> {
         self.change_region(RegionChange::AddCluster { region: self.id_of(name)?, nodes: addresses(self.region(name)) }).await?;
         let cluster = self.running.volume.region(name).and_then(|region| region.cluster);
         let cluster = cluster.ok_or_else(|| CliError::failed(format!("somebody has removed {name} meanwhile"), ""))?;
-        self.running.record.note_cluster(name, cluster);
+        self.running.record.set_cluster(name, cluster);
         self.running.record.save(&self.world.dir)?;
         self.running.record.number(&mut self.world.topology);
         let region = self.region(name).clone();
@@ -332,7 +332,7 @@ impl<'a> Change<'a> {
 
     async fn remove_region(&mut self, name: &str) -> Result<(), CliError> {
         let call = AdminCall::RegionRemove { region: name.to_owned() };
-        let ask = || async { self.running.ask(&call).await.inspect_err(|error| self.progress.say(&error.to_string())) };
+        let ask = || async { self.running.ask(&call).await.inspect_err(|error| self.progress.set_message(&error.to_string())) };
         let removed = ask_for(Duration::from_secs(self.args.options.timeout), ask).await;
         removed.map_err(|error| {
             CliError::failed(format!("{name} is not removed yet: {}", error.what), "repeat the command to go on")

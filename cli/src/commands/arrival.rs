@@ -1,6 +1,6 @@
 //! `farshore info`, `wait` and `locate`: which regions have the blocks of which files.
 //!
-//! They ask the ledgers and not the buckets. `farshore heal` compares the two.
+//! These commands ask the ledgers, not the buckets. `farshore heal` compares the two.
 
 use crate::error::{CliError, Done, EXIT_DONE, EXIT_LATE, EXIT_UNKNOWN};
 use crate::files;
@@ -23,8 +23,8 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 use std::time::Duration;
 
-/// The pause between two questions of `wait`. The clusters have no call that waits.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+/// The pause between two polls of `wait`. The clusters offer no blocking call.
+const POLL_EVERY: Duration = Duration::from_millis(200);
 
 pub const WAIT_HELP: &str = "\
 It waits for what was committed when it began, so close or fsync the files first. With a PATH and --data it waits for the blocks of those \
@@ -95,7 +95,7 @@ struct Walk<'a> {
 }
 
 impl<'a> Walk<'a> {
-    /// From the primary. While that is not heard, from a mirror, which it says.
+    /// Reads from the primary. If the primary does not answer, reads from a mirror and prints a note.
     async fn begin(observer: &'a Observer, path: &'a [u8]) -> Result<Walk<'a>, CliError> {
         let view = observer.poll_lag().await;
         let source = observer.topology().region(&view.observer);
@@ -114,7 +114,7 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// For each block of the page, in order.
+    /// The presence of each block of the page in one region, in order.
     async fn presence(&self, region: &RegionSpec, page: &FilePage) -> Result<Vec<Presence>, AdminError> {
         let blocks: Vec<BlockKey> = page.files.iter().flat_map(|file| file.blocks.iter().copied()).collect();
         let (count, call) = (blocks.len(), AdminCall::Presence { region: region.name.clone(), index: page.index, blocks });
@@ -124,7 +124,7 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// The same of several regions; `None` for one that does not answer.
+    /// The presence of the page's blocks in several regions; `None` for a region that does not answer.
     async fn presences(&self, regions: &[&RegionSpec], page: &FilePage) -> Vec<Option<Vec<Presence>>> {
         let ask = async |region: &&RegionSpec| {
             let is_silent = self.silent.borrow().contains(&region.name);
@@ -267,7 +267,7 @@ pub async fn locate(args: LocateArgs) -> Done {
     Ok(walk.exit_code())
 }
 
-/// One `wait`. `awaited` says what it waits for now.
+/// The state of one `wait` command. `awaited` describes what the command is waiting for.
 struct Waiter<'a> {
     observer: &'a Observer,
     region: &'a RegionSpec,
@@ -298,11 +298,12 @@ pub async fn wait(args: WaitArgs) -> Done {
 impl Waiter<'_> {
     async fn pause(&self, awaited: String) {
         self.awaited.replace(awaited);
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_EVERY).await;
     }
 
-    /// The lag, and the region's line of it. Fails if waiting is of no use. `failovers` is their number when it began.
-    async fn look(&self, failovers: u32) -> Result<(LagView, RegionLag), CliError> {
+    /// Returns the lag view and the region's line in it. Fails if the entries can no longer arrive. `failovers` is the number of failovers
+    /// when the wait began.
+    async fn poll_lag(&self, failovers: u32) -> Result<(LagView, RegionLag), CliError> {
         let (view, name) = (self.observer.poll_lag().await, &self.region.name);
         let line = line(&view, name).cloned().unwrap_or_default();
         if view.failovers != failovers {
@@ -314,7 +315,7 @@ impl Waiter<'_> {
         Ok((view, line))
     }
 
-    /// Returns the last entry that it has waited for.
+    /// Waits for the region, and returns the index of the last entry that was awaited.
     async fn run(&self, path: Option<&[u8]>, data: bool) -> Result<u64, CliError> {
         let (first, source, mut index) = loop {
             let view = self.observer.poll_lag().await;
@@ -331,7 +332,7 @@ impl Waiter<'_> {
         }
         let (name, whole) = (&self.region.name, data && path.is_none());
         loop {
-            let (view, line) = self.look(first.failovers).await?;
+            let (view, line) = self.poll_lag(first.failovers).await?;
             let reached = match () {
                 () if whole && line.written_off_blocks > Some(0) => {
                     return Err(hopeless(&format!("blocks are written off for {name}")));
@@ -348,7 +349,7 @@ impl Waiter<'_> {
         }
     }
 
-    /// Checks that the path exists, and with `data` waits for its blocks. Returns the entry as of which it has read the last file.
+    /// Checks that the path exists, and with `data` waits for its blocks. Returns the log index at which the last page was read.
     async fn files(&self, walk: &Walk<'_>, data: bool, failovers: u32) -> Result<u64, CliError> {
         let (mut after, mut read) = (None, None);
         loop {
@@ -356,7 +357,7 @@ impl Waiter<'_> {
                 Ok(page) => page,
                 Err(error @ AdminError::Failed { .. }) => return Err(error.into()),
                 Err(error) => {
-                    self.look(failovers).await?;
+                    self.poll_lag(failovers).await?;
                     self.pause(format!("the primary: {error}")).await;
                     continue;
                 }
@@ -373,7 +374,7 @@ impl Waiter<'_> {
                     self.pause(format!("at least {} blocks", all.iter().filter(|it| **it != Presence::Present).count())).await;
                 }
                 Err(error) => {
-                    self.look(failovers).await?;
+                    self.poll_lag(failovers).await?;
                     self.pause(format!("{}: {error}", self.region.name)).await;
                 }
             }

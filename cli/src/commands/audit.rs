@@ -92,9 +92,9 @@ pub async fn run(args: Args) -> Done {
         return Err(CliError::usage("--path is not absolute", "write for example /projects/ada"));
     }
     let client = world.admin(DEADLINE)?;
-    let sources = world.topology.nodes().map(|place| Source {
-        node: place.node.name.clone(),
-        address: place.node.address(),
+    let sources = world.topology.nodes().map(|member| Source {
+        node: member.node.name.clone(),
+        address: member.node.address(),
         ..Source::default()
     });
     let mut sources: Vec<Source> = sources.collect();

@@ -9,12 +9,12 @@ use serde_json::json;
 use std::time::Instant;
 
 /// Largest block and largest small file: each thread holds one in memory.
-const PIECE_MAX: u64 = 256 << 20;
+const BUFFER_MAX: u64 = 256 << 20;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
     #[command(flatten)]
-    place: TargetArgs,
+    target: TargetArgs,
     /// Size of each read and write of a big file; a bare number is MiB
     #[arg(long, value_name = "SIZE", default_value = "1MiB")]
     block_size: String,
@@ -34,9 +34,9 @@ pub struct Args {
 
 pub async fn run(args: Args) -> Done {
     let sizes = Sizes {
-        block: size("--block-size", &args.block_size, 1 << 20, PIECE_MAX)?,
+        block: size("--block-size", &args.block_size, 1 << 20, BUFFER_MAX)?,
         big_file: size("--big-file-size", &args.big_file_size, 1 << 20, u64::MAX >> 20)?,
-        small_file: size("--small-file-size", &args.small_file_size, 1 << 10, PIECE_MAX)?,
+        small_file: size("--small-file-size", &args.small_file_size, 1 << 10, BUFFER_MAX)?,
         small_files: args.small_file_count,
         drop_caches: !args.keep_caches,
     };
@@ -44,11 +44,12 @@ pub async fn run(args: Args) -> Done {
         return Err(CliError::usage("--block-size is 0", "give it a size such as 1MiB"));
     }
     let begun = Instant::now();
-    let report = measure(&args.place, Files(sizes.clone())).await?;
+    let report = measure(&args.target, Files(sizes.clone())).await?;
     let seconds = begun.elapsed().as_secs_f64();
     let (cpu, memory) = used();
-    if args.place.json {
-        let about = json!({ "place": args.place.place(), "threads": args.place.threads, "sessions": args.place.sessions, "sizes": sizes });
+    if args.target.json {
+        let target = &args.target;
+        let about = json!({ "place": target.location(), "threads": target.threads, "sessions": target.sessions, "sizes": sizes });
         let used = json!({ "seconds": seconds, "cpu_seconds": cpu, "memory_bytes": memory });
         print_json(&json!({ "load": about, "items": table::bench_json(&report), "used": used }));
         return Ok(EXIT_DONE);
@@ -59,7 +60,7 @@ pub async fn run(args: Args) -> Done {
         bytes(sizes.big_file),
         bytes(sizes.small_file),
         sizes.small_files,
-        args.place.threads,
+        args.target.threads,
     ));
     let cached = if report.caches_dropped { "" } else { "; the kernel's caches were kept" };
     print(&format!("Time used: {seconds:.1} s, CPU: {:.1}%, Memory: {}{cached}\n", cpu / seconds * 100.0, bytes(memory)));

@@ -27,7 +27,7 @@ With --bucket, mounts change while programs write, and nobody remounts. It does 
 pub async fn run(args: Args) -> Done {
     let world = args.world.running()?;
     world.volume(args.volume.as_deref())?;
-    let mut running = Running::look(&world).await?;
+    let mut running = Running::load(&world).await?;
     if let Some(asked) = &args.bucket {
         let (from, to) = parse(&running.volume, asked)?;
         let change = RegionChange::WriteTo { region: from.id, to: Some(to.id) };

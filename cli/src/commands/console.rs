@@ -72,13 +72,13 @@ pub async fn run(args: Args) -> Done {
 fn command(given: &WorldArgs, world: &World) -> Result<(PathBuf, Vec<OsString>), CliError> {
     let program = std::env::current_exe().map_err(|error| io_failed("find this program", &error))?;
     let options = [("--topology", given.topology.as_deref()), ("--token", given.token.as_deref())];
-    // `--dir` alone would let the recorded topology count, where this process has read a file that it has found by itself.
+    // Passes `--dir` only if it was given. On its own it selects the recorded topology, not the file that this process has found.
     let dir = ("--dir", given.dir.as_ref().map(|_| world.dir.root()));
     let words = options.into_iter().chain([dir]).filter_map(|(option, path)| Some([option.into(), path?.into()]));
     Ok((program, words.flatten().collect()))
 }
 
-/// Posts to the URL that the file has at that time. No error has the URL, which may be a secret (law 31).
+/// Reads the URL from the file for each post. Errors never include the URL, which may be a secret (law 31).
 fn webhook(file: PathBuf) -> Result<Post, CliError> {
     let http = Http::for_keys().map_err(|why| CliError::failed(format!("no client for the webhook: {why}"), ""))?;
     Ok(Box::new(move |body| {
@@ -95,7 +95,7 @@ fn webhook(file: PathBuf) -> Result<Post, CliError> {
     }))
 }
 
-/// Says so if a console has run on this machine, and has stopped looking.
+/// Returns a warning if a console has run on this machine and has stopped polling.
 pub fn silence(world: &World) -> Option<String> {
     let polled_us = last_poll_us(&world.dir.console()).filter(|_| world.topology.console.is_some())?;
     let age = wall_us().saturating_sub(polled_us) as f64 / 1e6;
@@ -112,7 +112,7 @@ pub fn link(dir: &WorldDir, address: SocketAddr, is_operator: bool) -> Result<St
     Ok(format!("http://{address}{LINK_PATH}{code}"))
 }
 
-/// The cookie outlives the process, because `apply` restarts that. Removing its file and restarting the console ends all logins.
+/// The cookie outlives the process, because `apply` restarts the console. Removing its file and restarting the console ends all logins.
 fn login(dir: &WorldDir, address: SocketAddr) -> Result<Login, CliError> {
     let (file, link) = (dir.console_secret("cookie"), dir.console_secret("link"));
     let value = std::fs::read_to_string(&file).ok().filter(|value| !value.is_empty()).unwrap_or_else(secrets::draw_code);

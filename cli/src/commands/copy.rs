@@ -80,7 +80,7 @@ async fn print_all(volume: &Volume, paths: &[Remote], out: &mut OutputFile, tall
 
 pub async fn cp(args: CpArgs) -> Done {
     let (to, from) = args.paths.split_last().expect("clap asks for two paths at least");
-    // A bar would stand in the middle of what is printed.
+    // A progress bar would be mixed into the file's content on the terminal.
     let prints = to == "-" && std::io::stdout().is_terminal();
     let tally = Tally::new(Progress::new(Unit::Bytes, prints));
     let remote = from.iter().filter(|from| files::is_remote(from)).count();
@@ -147,7 +147,7 @@ async fn copy_stdin(to: &VolumeTree<'_>, directory: &InodePath, name: &[u8], tal
     let mut counted = Counted { sink: to.begin(directory, name, &about, false).await?, bytes: 0, tally };
     tally.progress.begin("copying stdin", None);
     let failed = |error| crate::error::io_failed("read stdin", &error).into();
-    let read = files::pour(&mut files::standard(std::io::stdin())?, failed, &mut counted).await;
+    let read = files::copy_to_sink(&mut files::standard(std::io::stdin())?, failed, &mut counted).await;
     let Counted { sink: draft, bytes, .. } = counted;
     if let Err(failure) = read {
         to.discard(draft).await;

@@ -1,6 +1,6 @@
-//! `farshore debug bundle`: one archive with what somebody needs who is to find a fault.
+//! `farshore debug bundle`: writes one archive with the information needed to diagnose a fault.
 //!
-//! It has only what this file names. None of that has a secret: the topology may not, and views and logs do not (law 31).
+//! The bundle has only what this file lists, and no secrets: topologies must not have any, and views and logs have none (law 31).
 
 use crate::error::{Done, EXIT_DONE, io_error};
 use crate::output::{json, note, print};
@@ -14,9 +14,9 @@ use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
-/// Of a longer log the bundle has the end.
+/// The bundle includes at most this many bytes from the end of each log.
 const LOG_BYTES_MAX: u64 = 4 << 20;
-/// Owed blocks that it lists for each region.
+/// Most owed blocks that the bundle lists for each region.
 const BLOCKS_MAX: u32 = 100;
 
 #[derive(Debug, clap::Subcommand)]
@@ -33,7 +33,7 @@ pub enum Action {
     },
 }
 
-/// A cluster that does not answer, or a log that cannot be read, is noted in its place.
+/// Writes the bundle. If a cluster does not answer or a log cannot be read, the bundle has the error instead.
 pub async fn run(Action::Bundle { volume, output, world }: Action) -> Done {
     let world = world.running()?;
     let observer = world.observer(volume.as_deref())?;
@@ -68,7 +68,7 @@ pub async fn run(Action::Bundle { volume, output, world }: Action) -> Done {
     Ok(EXIT_DONE)
 }
 
-/// Nothing keeps people from writing a secret into a comment.
+/// Strips the comments, because somebody may have written a secret into one.
 fn without_comments(topology: &str) -> String {
     topology.parse::<toml::Table>().map(|values| values.to_string()).unwrap_or_default()
 }

@@ -18,12 +18,12 @@ pub async fn run(args: Args) -> Done {
     let (interrupted, stop) = (shutdown::interrupted(), Stop::default());
     let working = tokio::task::spawn_blocking({
         let stop = stop.clone();
-        move || demo::tell(args.json, args.keep, stop)
+        move || demo::run(args.json, args.keep, stop)
     });
     tokio::pin!(working);
     let died = |error| CliError::failed(format!("the demonstration died: {error}"), "");
     tokio::select! {
-        told = &mut working => Ok(if told.map_err(died)?? { EXIT_DONE } else { EXIT_FAILED }),
+        passed = &mut working => Ok(if passed.map_err(died)?? { EXIT_DONE } else { EXIT_FAILED }),
         interrupted = interrupted => {
             stop.ask();
             working.await.map_err(died)??;

@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a node may take to tell its clock, and to run all checks.
+/// How long a node may take to report its clock, and to run all checks.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 const EXAMINATION_MAX: Duration = Duration::from_secs(120);
 
@@ -63,26 +63,26 @@ pub async fn run(args: Args) -> Done {
     // A world that does not run yet has no certificates.
     let client = |deadline| (!nodes.is_empty()).then(|| world.admin(deadline)).transpose();
     let quick = client(ANSWER_MAX)?;
-    let reached = join_all(quick.iter().flat_map(|client| nodes.iter().map(|place| machine::node(client, place.node)))).await;
+    let reached = join_all(quick.iter().flat_map(|client| nodes.iter().map(|member| machine::node(client, member.node)))).await;
     let directory = args.for_node.as_ref().map_or_else(|| world.dir.root().to_owned(), |node| world.dir.node(node));
     let here = [buckets(&world, record.as_ref()).await, reached.concat(), machine::disk(&directory)].concat();
     if args.for_node.is_some() {
         print_json(&here);
         return Ok(EXIT_DONE);
     }
-    let mut seen: Vec<SourcedFinding> =
+    let mut all_findings: Vec<SourcedFinding> =
         here.into_iter().map(|finding| SourcedFinding { from: "here".to_owned(), finding }).collect();
     let answering =
         nodes.iter().zip(&reached).filter(|(_, found)| found.iter().all(|finding| finding.severity < Severity::Failed));
     if let Some(client) = client(EXAMINATION_MAX)? {
-        seen.extend(join_all(answering.map(|(place, _)| ask(&client, *place))).await.into_iter().flatten());
+        all_findings.extend(join_all(answering.map(|(member, _)| ask(&client, *member))).await.into_iter().flatten());
     }
-    seen.retain(|seen| only.as_ref().is_none_or(|only| seen.finding.subject == *only));
-    let passed = seen.iter().all(|seen| seen.finding.severity < Severity::Failed);
+    all_findings.retain(|one| only.as_ref().is_none_or(|only| one.finding.subject == *only));
+    let passed = all_findings.iter().all(|one| one.finding.severity < Severity::Failed);
     if args.json {
-        print_json(&serde_json::json!({ "passed": passed, "findings": seen }));
+        print_json(&serde_json::json!({ "passed": passed, "findings": all_findings }));
     } else {
-        print(&text(&seen));
+        print(&text(&all_findings));
     }
     Ok(if passed { EXIT_DONE } else { EXIT_FAILED })
 }
@@ -99,26 +99,27 @@ async fn buckets(world: &World, record: Option<&WorldRecord>) -> Vec<Finding> {
 }
 
 /// Asks a node to examine its machine, and returns its findings.
-async fn ask(client: &AdminClient, place: NodeInRegion<'_>) -> Vec<SourcedFinding> {
-    let (name, address) = (&place.node.name, place.node.address());
+async fn ask(client: &AdminClient, member: NodeInRegion<'_>) -> Vec<SourcedFinding> {
+    let (name, address) = (&member.node.name, member.node.address());
     let mut report = Report::about(format!("node {name}"));
     match client.call(&address, &AdminCall::Examine).await {
         Ok(AdminAnswer::Examined { findings }) => report.findings = findings,
         other => {
             let error = other.map_or_else(|error| error, |answer| unexpected(&address, &answer));
-            report.note("checks", Severity::Unknown, error, "run `farshore doctor` on its machine");
+            report.add("checks", Severity::Unknown, error, "run `farshore doctor` on its machine");
         }
     }
     for finding in report.findings.iter_mut().filter(|finding| finding.check == bucket::KEYS) {
         finding.severity = Severity::Unknown;
-        finding.mend = format!("a node needs no keys; run `farshore doctor` on a machine in {} that has them", place.region.name);
+        finding.mend =
+            format!("a node needs no keys; run `farshore doctor` on a machine in {} that has them", member.region.name);
     }
     report.findings.into_iter().map(|finding| SourcedFinding { from: name.clone(), finding }).collect()
 }
 
-/// How a node runs the checks, one run at a time.
+/// Returns the function by which a node runs the checks, one run at a time.
 pub fn examiner(world: &World, node: &str) -> Examiner {
-    // This path also leads to a program whose file an upgrade has replaced.
+    // This path still leads to the running program after an upgrade has replaced its file.
     let mut command = tokio::process::Command::new("/proc/self/exe");
     command.args(["doctor", "--for-node", node, "--dir"]).arg(world.dir.root()).kill_on_drop(true);
     if world.topology.origin.is_file() {
@@ -134,8 +135,8 @@ pub fn examiner(world: &World, node: &str) -> Examiner {
     })
 }
 
-/// A line for each subject, then all that is not ok with its mend, the worst first. A finding of several machines appears once.
-fn text(seen: &[SourcedFinding]) -> String {
+/// Renders a line for each subject, then each problem with its fix, worst first. A finding from several machines appears once.
+fn text(all_findings: &[SourcedFinding]) -> String {
     let word = |severity| match severity {
         Severity::Ok => "ok",
         Severity::Unknown => "unknown",
@@ -143,12 +144,12 @@ fn text(seen: &[SourcedFinding]) -> String {
         Severity::Failed => "FAILED",
         Severity::Danger => "DANGER",
     };
-    let (mut subjects, mut troubles) = (BTreeMap::<_, Vec<&SourcedFinding>>::new(), BTreeMap::<_, Vec<&SourcedFinding>>::new());
-    for one @ SourcedFinding { finding, .. } in seen {
+    let (mut subjects, mut problems) = (BTreeMap::<_, Vec<&SourcedFinding>>::new(), BTreeMap::<_, Vec<&SourcedFinding>>::new());
+    for one @ SourcedFinding { finding, .. } in all_findings {
         subjects.entry(&finding.subject).or_default().push(one);
         if finding.severity > Severity::Ok {
             let kind = (std::cmp::Reverse(finding.severity), &finding.subject, &finding.check, &finding.mend);
-            troubles.entry(kind).or_default().push(one);
+            problems.entry(kind).or_default().push(one);
         }
     }
     let from = |all: &[&SourcedFinding]| distinct(all.iter().map(|one| one.from.clone()));
@@ -162,7 +163,7 @@ fn text(seen: &[SourcedFinding]) -> String {
         table.row(vec![word(worst).to_owned(), subject.clone(), from(&all), distinct(all.iter().map(check))]);
     }
     let mut text = table.render();
-    for ((severity, subject, check, mend), all) in troubles {
+    for ((severity, subject, check, mend), all) in problems {
         text += &format!("\n{}  {subject}, {check}, from {}\n", word(severity.0), from(&all));
         for one in all.iter().filter(|one| one.from == all[0].from) {
             text += &format!("  {}\n", printable(&one.finding.found));
@@ -174,6 +175,6 @@ fn text(seen: &[SourcedFinding]) -> String {
 
 /// Each word once, in the order of their first appearance.
 fn distinct(words: impl Iterator<Item = String>) -> String {
-    let mut said = std::collections::BTreeSet::new();
-    words.filter(|word| said.insert(word.clone())).collect::<Vec<_>>().join(", ")
+    let mut listed = std::collections::BTreeSet::new();
+    words.filter(|word| listed.insert(word.clone())).collect::<Vec<_>>().join(", ")
 }

@@ -19,7 +19,7 @@ use std::time::Duration;
 /// How long the clusters may take to name their sessions, also when one of their nodes hangs.
 const ASK_MAX: Duration = Duration::from_secs(10);
 /// How long a mount may take to show that its process is gone.
-const LOOK_MAX: Duration = Duration::from_secs(2);
+const PROBE_MAX: Duration = Duration::from_secs(2);
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -45,7 +45,7 @@ pub struct Report {
     #[serde(flatten)]
     pub processes: process::Stopped,
     pub unmounted: Vec<String>,
-    /// Those of them that had not written everything in time, and were killed.
+    /// The mounts that had not written everything in time, and were killed.
     pub killed_mounts: Vec<String>,
     /// Mounts that wait until the world runs again, as `HOST:DIR`.
     pub still_mounted: Vec<String>,
@@ -104,9 +104,9 @@ fn summary(dir: &WorldDir, report: &Report, purge: bool) -> String {
     text
 }
 
-/// Stops these processes, or all (`None`); with `purge`, also removes the directory, which must carry a world's record. Refuses
-/// to stop all while the world is mounted on this machine, because programs there would hang, unless `force` unmounts first. A
-/// mount may do without one region.
+/// Stops the processes in `only`, or all. With `purge`, also removes the directory, which must have a world's record. Refuses to stop all
+/// while the world is mounted on this machine, because programs would hang, unless `force` unmounts first. Stopping one region is allowed,
+/// since a mount can work without it.
 pub fn stop(dir: &WorldDir, only: Option<&[ProcessSpec]>, force: bool, purge: bool) -> Result<Report, CliError> {
     let lock = dir.lock()?;
     if purge {
@@ -146,11 +146,11 @@ fn still_mounted(points: &[String]) -> CliError {
 pub struct Unrecorded {
     /// On this machine.
     pub here: Vec<PathBuf>,
-    /// On others, as `HOST:DIR`.
+    /// On other machines, as `HOST:DIR`.
     pub elsewhere: Vec<String>,
 }
 
-/// Whether the process of a mount is gone. One that does not answer may only hang.
+/// Whether the process of a mount is gone. A mount that does not answer in time may only be hanging, and counts as alive.
 async fn is_dead(point: &Path) -> bool {
     let (answer, answered) = tokio::sync::oneshot::channel();
     let point = point.to_owned();
@@ -158,10 +158,10 @@ async fn is_dead(point: &Path) -> bool {
     std::thread::spawn(move || {
         let _ = answer.send(fuse::is_dead(&point));
     });
-    matches!(tokio::time::timeout(LOOK_MAX, answered).await, Ok(Ok(true)))
+    matches!(tokio::time::timeout(PROBE_MAX, answered).await, Ok(Ok(true)))
 }
 
-/// Asks the clusters where the volume is mounted. Without an answer only the records tell.
+/// Asks the clusters where the volume is mounted. Returns nothing if they do not answer.
 pub async fn unrecorded(args: &WorldArgs, dir: &WorldDir) -> Unrecorded {
     let mut found = Unrecorded::default();
     let Ok(observer) = args.running().and_then(|world| world.observer(None)) else { return found };

@@ -41,7 +41,7 @@ pub async fn run(args: Args) -> Done {
             let mend = "ask where the console runs; the topology declares it with [console] listen = \"127.0.0.1:7400\"";
             CliError::failed(format!("no events in {}: {error}", directory.display()), mend)
         })?;
-        // If the last one is gone, so are all before it.
+        // If the last printed event has left the file, so have all earlier ones.
         let printed = all.iter().rposition(|event| Some(event) == last.as_ref()).map_or(0, |at| at + 1);
         for event in all[printed..].iter().filter(|event| args.wants(event)) {
             if args.log.json {
@@ -58,7 +58,7 @@ pub async fn run(args: Args) -> Done {
         if !args.log.follow {
             return Ok(if was_silent { EXIT_FAILED } else { EXIT_DONE });
         }
-        // The console only writes a file, and tells nobody.
+        // The console sends no notifications, so this command polls its file.
         tokio::time::sleep(FOLLOW_EVERY).await;
     }
 }

@@ -35,7 +35,7 @@ pub async fn run(args: Args) -> Done {
     let regions = world.regions(None)?;
     args.preflight.run(&world, &regions, &[]).await?;
     begin::begin(&world, &mut record, &regions).await?;
-    let made = Running::look(&world).await?.volume;
+    let made = Running::load(&world).await?.volume;
     if args.json {
         print_json(&made);
     } else {

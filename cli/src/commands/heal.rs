@@ -19,12 +19,12 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const POLL_EVERY: Duration = Duration::from_millis(250);
 /// How long a region's cluster may be silent during a sync; an election takes much less.
 const SILENT_MAX: Duration = Duration::from_secs(60);
-/// How long a sync may stand still before its bucket is asked.
+/// How long a sync may make no progress before this command checks the bucket.
 const STILL_MAX: Duration = Duration::from_secs(5);
-/// How long nothing may move that repairs. Then the rest is left to the clients that copy.
+/// How long repairs may make no progress. Then the command leaves the rest to the clients that copy.
 const REPAIRS_STILL_MAX: Duration = Duration::from_secs(30);
 /// How long this command's worker may take to return its leases.
 const HELPER_MAX: Duration = Duration::from_secs(10);
@@ -93,7 +93,7 @@ fn unrepaired(report: &FullSyncView) -> u64 {
     (report.missing + report.damaged).saturating_sub(report.repaired)
 }
 
-/// Whether blocks are on their way, and not all that are left to repair have failed.
+/// Whether blocks are being copied, and some unrepaired block is not failing.
 fn is_repairing(report: &FullSyncView, figures: &RegionFigures) -> bool {
     figures.copy_bytes_per_second.is_some_and(|rate| rate > 0) && figures.blocks_failing < unrepaired(report)
 }
@@ -112,8 +112,8 @@ fn summary(report: &FullSyncView, dry_run: bool) -> String {
     text
 }
 
-/// The configurations of the workers that run as long as this command. One is in each region that has only a bucket, because that may
-/// take no copies from others.
+/// The configurations of the workers that run as long as this command. Each region that has only a bucket gets its own worker, because the
+/// region may accept no copies from other regions' workers.
 async fn helpers(world: &World, volume: Option<&str>) -> Result<Vec<ClientConfig>, CliError> {
     let mut config = connect::config(world, world.volume(volume)?, &ClientOptions::default()).await?;
     config.options = "heal".to_owned();
@@ -131,7 +131,7 @@ struct Sync<'a> {
 }
 
 impl Sync<'_> {
-    /// Starts a full sync and waits until it has finished, and its repairs. If one already runs, waits for that first.
+    /// Starts a full sync, and waits for the sync and its repairs. If a full sync already runs, waits for its end first.
     async fn run(&self, dry_run: bool) -> Result<FullSyncView, CliError> {
         self.check_bucket().await?;
         let before = self.patiently(|| self.view()).await?;
@@ -169,14 +169,14 @@ impl Sync<'_> {
                 self.progress.set_total((now.listed as f64 / progress) as u64);
             }
             self.progress.set_position(now.listed);
-            self.progress.say(&format!("objects listed, {} missing", now.missing));
+            self.progress.set_message(&format!("objects listed, {} missing", now.missing));
             if now.listed > moved.0 {
                 moved = (now.listed, Instant::now());
             } else if moved.1.elapsed() >= STILL_MAX {
                 self.check_bucket().await?;
                 moved.1 = Instant::now();
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_EVERY).await;
         }
     }
 
@@ -184,11 +184,11 @@ impl Sync<'_> {
     async fn repaired(&self, mut report: FullSyncView) -> Result<FullSyncView, CliError> {
         let total = report.missing + report.damaged;
         self.progress.begin(&self.region.name, Some(total));
-        self.progress.say("blocks repaired");
+        self.progress.set_message("blocks repaired");
         let mut moved = Instant::now();
         while unrepaired(&report) > report.unrepairable && moved.elapsed() < REPAIRS_STILL_MAX {
             self.progress.set_position(report.repaired);
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_EVERY).await;
             let ReplicationView { figures, full_sync, .. } = self.patiently(|| self.replication()).await?;
             let now = FullSyncView { region: self.region.name.clone(), ..full_sync };
             // One block may take minutes on a slow line.
@@ -219,7 +219,7 @@ impl Sync<'_> {
         let end = Instant::now() + SILENT_MAX;
         loop {
             match ask().await {
-                Err(error) if error.is_transient() && Instant::now() < end => tokio::time::sleep(LOOK_EVERY).await,
+                Err(error) if error.is_transient() && Instant::now() < end => tokio::time::sleep(POLL_EVERY).await,
                 Err(error) => {
                     let what = format!("the full sync of {} cannot be followed: {error}", self.region.name);
                     return Err(CliError::failed(what, "it may go on by itself; `farshore replication status` shows it"));
@@ -229,7 +229,7 @@ impl Sync<'_> {
         }
     }
 
-    /// Lists one object, as the full sync must list all.
+    /// Checks that the bucket can be listed, which the full sync needs.
     async fn check_bucket(&self) -> Result<(), CliError> {
         let (name, url) = (&self.region.name, &self.region.bucket.url);
         let keys = secrets::of_region(&self.world.dir, &self.world.topology, self.region)?;

@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 
 /// Concurrent callers in a client's session.
 const CALLERS: u64 = 2;
-/// Each caller performs this many operations in a session, and a random number below that more.
+/// Each caller performs this many operations in a session, plus a random number below this.
 const SESSION_OPS: u64 = 100;
 /// Pause after a session that could not be opened.
 const PAUSE: Duration = Duration::from_millis(100);

@@ -9,25 +9,25 @@ use serde_json::json;
 #[derive(Debug, clap::Args)]
 pub struct Args {
     #[command(flatten)]
-    place: TargetArgs,
+    target: TargetArgs,
     #[command(flatten)]
     shape: Shape,
 }
 
 pub async fn run(args: Args) -> Done {
-    let Args { place, shape } = args;
-    shape.check(place.threads)?;
-    let rates = measure(&place, Tree(shape.clone())).await?;
-    if place.json {
-        let about = json!({ "place": place.place(), "threads": place.threads, "sessions": place.sessions, "shape": shape });
+    let Args { target, shape } = args;
+    shape.check(target.threads)?;
+    let rates = measure(&target, Tree(shape.clone())).await?;
+    if target.json {
+        let about = json!({ "place": target.location(), "threads": target.threads, "sessions": target.sessions, "shape": shape });
         print_json(&json!({ "load": about, "operations": table::mdtest_json(&rates) }));
     } else {
         let tree = shape.tree().unwrap_or(0);
         print(&format!(
             "{} threads, {tree} directories, {} directories and {} files of {} bytes\n\n",
-            place.threads,
-            tree * shape.files * place.threads,
-            tree * shape.files * place.threads,
+            target.threads,
+            tree * shape.files * target.threads,
+            tree * shape.files * target.threads,
             shape.write,
         ));
         print(&table::mdtest(&rates, shape.iterations));

@@ -5,7 +5,7 @@ use crate::commands::staged;
 use crate::connect::{self, ClientOptions, GivenBucket};
 use crate::error::{CliError, Done, EXIT_DONE, io_error, io_failed};
 use crate::exporter::MetricsArgs;
-use crate::output::{note, print, tell};
+use crate::output::{note, print, try_print};
 use crate::shutdown;
 use crate::topology_file::{World, WorldArgs};
 use crate::world::mounts;
@@ -110,7 +110,7 @@ pub enum When {
 
 pub async fn run(args: Args) -> Done {
     let (world, name) = args.world.of_client(&args.volume, DEFAULT_CALL_TIMEOUT).await?;
-    clear_place(&world, &args.dir_to_mount_on)?;
+    clear_mount_point(&world, &args.dir_to_mount_on)?;
     let config = config(&world, &name, &args).await?;
     let at_boot = args.update_fstab.then(|| fstab_options(&world)).transpose()?;
     config.cache_dirs.iter().try_for_each(|cache| check_cache_dir(cache, &args.dir_to_mount_on))?;
@@ -138,7 +138,7 @@ pub async fn run(args: Args) -> Done {
         let _ = volume.shutdown().await;
         return Err(error);
     }
-    tell(&mounted_message(&args.volume, mounted.point(), ""));
+    try_print(&mounted_message(&args.volume, mounted.point(), ""));
     leave_stdout();
     tokio::select! {
         () = mounted.wait() => {}
@@ -159,7 +159,7 @@ async fn connect_with_session(config: farshore_client::ClientConfig) -> Result<A
     Ok(volume)
 }
 
-/// At boot no current directory leads to the world.
+/// The options for `/etc/fstab`. They name the world's files explicitly, because a mount at boot runs in another directory.
 fn fstab_options(world: &World) -> Result<String, CliError> {
     let found = [("dir", world.dir.root()), ("topology", &world.topology.origin)];
     fstab::options(&found.into_iter().filter(|(_, path)| !world.topology.text.is_empty() && path.exists()).collect::<Vec<_>>())
@@ -173,14 +173,14 @@ async fn config(world: &World, name: &str, args: &Args) -> Result<farshore_clien
         [None, None] => Ok(GivenBucket { url: url.clone(), keys: None }),
         _ => Err(CliError::usage("an access key and a secret key go together", format!("set {}", names.join(" and ")))),
     };
-    let wish = ClientOptions {
+    let client_options = ClientOptions {
         region: args.region.clone(),
         read_only: args.read_only || token.access == Some(Access::ReadOnly),
         flip: args.flip,
         bucket: given(&args.bucket, [&args.access_key, &args.secret_key], [ENV_ACCESS, ENV_SECRET])?,
         bucket2: given(&args.bucket2, [&args.access_key2, &args.secret_key2], [ENV_ACCESS2, ENV_SECRET2])?,
     };
-    let mut config = connect::config(world, volume, &wish).await?;
+    let mut config = connect::config(world, volume, &client_options).await?;
     args.cache.apply(world, &mut config)?;
     config.cache_writes = args.cache_writes;
     let named = config.cache_dirs.first().filter(|_| args.cache.cache_dir.is_some()).cloned();
@@ -198,7 +198,7 @@ async fn config(world: &World, name: &str, args: &Args) -> Result<farshore_clien
     };
     let point = std::path::absolute(&args.dir_to_mount_on).unwrap_or_else(|_| args.dir_to_mount_on.clone());
     config.mount = point.display().to_string();
-    config.options = args.metrics.note(&options(args));
+    config.options = args.metrics.append_to(&options(args));
     Ok(config)
 }
 
@@ -226,7 +226,7 @@ fn mounted_message(volume: &str, point: &Path, more: &str) -> String {
 }
 
 /// Refuses a directory on which Farshore is mounted. Clears a mount whose process has died.
-fn clear_place(world: &World, dir: &Path) -> Result<(), CliError> {
+fn clear_mount_point(world: &World, dir: &Path) -> Result<(), CliError> {
     let Some(point) = fuse::mount_point(dir).ok().filter(|point| fuse::is_mounted(point)) else { return Ok(()) };
     // A mount that has a record is not touched, because it may hang.
     let lives = mounts::live(&world.dir).iter().any(|mount| mount.point == point) || !fuse::is_dead(&point);
@@ -240,7 +240,7 @@ fn clear_place(world: &World, dir: &Path) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Refuses a cache below the mount, which would wait for itself.
+/// Refuses a cache directory below the mount point, because the mount would deadlock on itself.
 fn check_cache_dir(cache: &Path, dir: &Path) -> Result<(), CliError> {
     if !real_path(cache).starts_with(real_path(dir)) {
         return Ok(());
@@ -273,7 +273,7 @@ async fn background(world: &World, args: &Args) -> Done {
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(log);
     let mut child = spawn_apart(&mut command).map_err(|error| io_failed("start the mount", &error))?;
     let mounted = tokio::select! {
-        said = first_line(&mut child) => said.map_err(|error| io_failed("hear of the mount", &error))?,
+        line = first_line(&mut child) => line.map_err(|error| io_failed("hear of the mount", &error))?,
         () = tokio::time::sleep(MOUNTED_MAX) => false,
         interrupted = interrupted => {
             let _ = process::end_child(&mut child, process::SOON);
@@ -292,13 +292,13 @@ async fn background(world: &World, args: &Args) -> Done {
     Ok(EXIT_DONE)
 }
 
-/// Whether the child has said that it has mounted. Otherwise it has ended.
+/// Waits for the child's first line, which reports the mount. Returns `false` if the child exits instead.
 async fn first_line(child: &mut Child) -> std::io::Result<bool> {
     let stdout = child.stdout.take().expect("it was asked for a pipe");
     let mut line = Vec::new();
     BufReader::new(pipe::Receiver::from_owned_fd(stdout.into())?).read_until(b'\n', &mut line).await?;
     if line.is_empty() {
-        // Its end closes the pipe shortly before it can be waited for.
+        // The child's exit closes the pipe shortly before its status is available.
         child.wait()?;
     }
     Ok(!line.is_empty())
@@ -339,7 +339,7 @@ fn log_path(world: &World, point: &Path) -> std::io::Result<PathBuf> {
     Ok(if world.dir.exists() { world.dir.log(&name) } else { log_file::own_dir()?.join(format!("{name}.log")) })
 }
 
-/// The path in one word. Of a long path only the end is there, after a hash of the whole.
+/// Turns the path into one file name. A long path is cut to its end, after a hash of the whole path.
 fn log_name(point: &Path) -> String {
     let name = format!("mount{}", printable(&point.display().to_string()).replace('/', "-"));
     if name.len() <= LOG_NAME_MAX {

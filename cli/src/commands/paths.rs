@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// How long an interrupted command may take to remove unfinished files and to end its session.
-const LAST_WORDS: Duration = Duration::from_millis(800);
+const CLEANUP_MAX: Duration = Duration::from_millis(800);
 
 /// Where the files are read.
 #[derive(Debug, clap::Args)]
@@ -84,7 +84,7 @@ pub async fn with_volume<T>(
     with_client(connect(at, volume, writes), drafts, async |volume| work(volume).await).await
 }
 
-/// The same with the client that `connecting` returns.
+/// Like [`with_volume`], with the client that `connecting` returns.
 pub async fn with_client<T>(
     connecting: impl Future<Output = Result<Arc<Volume>, CliError>>,
     drafts: &Drafts,
@@ -105,7 +105,7 @@ pub async fn with_client<T>(
             drafts.remove(&volume).await;
             volume.session().shutdown().await;
         };
-        let _ = tokio::time::timeout(LAST_WORDS, end).await;
+        let _ = tokio::time::timeout(CLEANUP_MAX, end).await;
         return done;
     }
     tokio::select! {
@@ -120,10 +120,10 @@ pub async fn with_client<T>(
 async fn connect(at: &Where, volume: &str, writes: bool) -> Result<Arc<Volume>, CliError> {
     let (world, _) = at.world.of_client(volume, farshore_client::DEFAULT_CALL_TIMEOUT).await?;
     let volume = world.volume(Some(volume))?;
-    let wish = ClientOptions { region: at.region.clone(), read_only: !writes, ..ClientOptions::default() };
-    let mut config = connect::config(&world, volume, &wish).await?;
+    let client_options = ClientOptions { region: at.region.clone(), read_only: !writes, ..ClientOptions::default() };
+    let mut config = connect::config(&world, volume, &client_options).await?;
     config.background_jobs = false;
-    // A copy reports a file when it is closed, so nothing must be durable before.
+    // A copy counts a file as done only at its close, so the file need not be durable earlier.
     config.durable = Durable::AtClose;
     connect::connect(config).await
 }
@@ -175,10 +175,10 @@ fn show_entries(entries: &[(Vec<u8>, Attr)], args: &LsArgs) {
 
 /// A line for each entry. For people names are quoted, and those of directories end in a slash.
 fn lines(entries: &[(Vec<u8>, Attr)], long: bool, people: bool, end: u8) -> Vec<u8> {
-    let mut fronts = long.then(|| columns(entries)).into_iter().flatten();
+    let mut prefixes = long.then(|| columns(entries)).into_iter().flatten();
     let mut text = Vec::new();
     for (name, attr) in entries {
-        text.extend(fronts.next().unwrap_or_default().into_bytes());
+        text.extend(prefixes.next().unwrap_or_default().into_bytes());
         if people {
             text.extend(quoted(name).into_bytes());
             text.extend((attr.kind == NodeKind::Directory).then_some(b'/'));
@@ -246,7 +246,7 @@ fn as_json(name: &[u8], attr: &Attr) -> serde_json::Value {
 pub async fn stat(args: StatArgs) -> Done {
     let (volume, paths) = parse_all(&args.paths)?;
     let tally = Tally::new(Progress::new(Unit::Steps, true));
-    let look = async |volume: &Volume| {
+    let stat_all = async |volume: &Volume| {
         for path in &paths {
             match files::resolve(volume, path).await {
                 Ok(attr) if args.json => print_json(&as_json(&path.whole(), &attr)),
@@ -256,7 +256,7 @@ pub async fn stat(args: StatArgs) -> Done {
         }
         Ok(())
     };
-    with_volume(&args.at, &volume, false, &Drafts::default(), look).await?;
+    with_volume(&args.at, &volume, false, &Drafts::default(), stat_all).await?;
     Ok(tally.exit_code())
 }
 
@@ -288,7 +288,7 @@ pub async fn rm(args: RmArgs) -> Done {
     Ok(tally.exit_code())
 }
 
-/// Adds to the error that ends a command what it had done until then.
+/// Adds the work that a command had completed to the error that ends the command.
 pub fn so_far(error: CliError, tally: &Tally, did: &str) -> CliError {
     if tally.done() == 0 {
         return error;

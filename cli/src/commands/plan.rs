@@ -38,7 +38,7 @@ pub struct Cost {
     pub bytes: u64,
     /// To all buckets together.
     pub requests: u64,
-    /// For the bytes, or for the requests to the region's bucket: whichever take longer.
+    /// The time for the bytes, or for the requests to the region's bucket, whichever is longer.
     pub seconds: f64,
     /// The request rate that the region's bucket is expected to sustain.
     pub requests_per_second: NonZeroU32,
@@ -47,8 +47,8 @@ pub struct Cost {
 impl Cost {
     /// `expected` are bytes and requests a second. `None` for a step that touches no block.
     fn of(step: &Step, declared: &Topology, volume: &VolumeView, expected: (u64, NonZeroU32)) -> Option<Cost> {
-        // Whether a block is looked for in the region's bucket, and whether it is read elsewhere and written there.
-        let (looks, copies) = match step {
+        // For each block: 1 if the step looks it up in the region's bucket, and 1 if the step copies it there.
+        let (lookups, copies) = match step {
             Step::AddRegion { .. } | Step::AddMirror { .. } => (0, 1),
             Step::ReplaceBucket { .. } => (1, 1),
             Step::AddCluster { .. } | Step::RemoveCluster { .. } => (1, 0),
@@ -59,9 +59,9 @@ impl Cost {
         // A file that was written at once has at most one block that is not full.
         let blocks = volume.used_bytes / u64::from(volume.block_size.max(1)) + volume.used_inodes;
         let bytes = copies * volume.used_bytes;
-        let for_requests = ((looks + copies) * blocks) as f64 / f64::from(requests_per_second.get());
+        let for_requests = ((lookups + copies) * blocks) as f64 / f64::from(requests_per_second.get());
         let seconds = for_requests.max(bytes as f64 / expected.0 as f64);
-        Some(Cost { blocks, bytes, requests: (looks + 2 * copies) * blocks, seconds, requests_per_second })
+        Some(Cost { blocks, bytes, requests: (lookups + 2 * copies) * blocks, seconds, requests_per_second })
     }
 }
 
@@ -79,24 +79,24 @@ struct Plan {
     steps: Vec<Planned>,
     /// Whether an earlier `apply` was interrupted.
     interrupted: bool,
-    /// Clients in whose place others must copy, because something is wrong on their machine.
+    /// Clients that report a problem on their machine, so that other clients must do their copying.
     clients: Vec<String>,
 }
 
 pub async fn run(args: Args) -> Done {
     let rate = super::worker::rate("--rate", &args.rate)?;
     let world = args.world.to_change().await?;
-    let running = Running::look(&world).await?;
+    let running = Running::load(&world).await?;
     let steps = running.steps(&world, &args.lost)?;
     let status = running.status().await?;
     let cost = |step: &Step| Cost::of(step, &world.topology, status.volume.as_ref()?, (rate, args.requests));
     let planned = steps.into_iter().map(|step| Planned { cost: cost(&step), step }).collect();
-    let told = |session: &SessionView| Some(format!("{}:{}: {}", session.host, session.mount, session.trouble.as_ref()?));
+    let problem_line = |session: &SessionView| Some(format!("{}:{}: {}", session.host, session.mount, session.trouble.as_ref()?));
     let plan = Plan {
         primary: running.primary.clone(),
         steps: planned,
         interrupted: running.record.is_changing(),
-        clients: status.sessions.iter().filter_map(told).collect(),
+        clients: status.sessions.iter().filter_map(problem_line).collect(),
     };
     if args.json {
         print_json(&plan);

@@ -1,5 +1,5 @@
 //! `farshore mirror add|remove|list` and `farshore replication enable|disable`. Each edits the topology file and applies it, so that the
-//! file stays what the world follows.
+//! file remains the source of truth.
 
 use super::apply::{self, Change, Options};
 use crate::error::{CliError, Done, EXIT_DONE, io_error};
@@ -168,7 +168,7 @@ pub async fn disable(Disable { subject, hand_to }: Disable) -> Done {
 }
 
 impl NewBucket {
-    /// Gives a new region its bucket. A region that is there keeps the one that it has.
+    /// Gives a new region its bucket. An existing region keeps its bucket.
     fn declare(&self, world: &World, region: &str, edit: &mut Edit<'_>) -> Result<(), CliError> {
         let url = match (&self.bucket, world.topology.region(region)) {
             (Some(url), None) => url,
@@ -183,10 +183,10 @@ impl NewBucket {
         };
         let mut bucket = InlineTable::from_iter([("url", url)]);
         bucket.extend(self.listen.as_ref().map(|listen| ("listen", listen)));
-        if let Some((kind, place)) = &self.credentials {
-            let file = std::path::absolute(place).ok().filter(|_| kind == "file");
-            let place = file.map_or_else(|| place.clone(), |file| file.display().to_string());
-            bucket.insert("credentials", InlineTable::from_iter([(kind, place)]).into());
+        if let Some((kind, location)) = &self.credentials {
+            let file = std::path::absolute(location).ok().filter(|_| kind == "file");
+            let location = file.map_or_else(|| location.clone(), |file| file.display().to_string());
+            bucket.insert("credentials", InlineTable::from_iter([(kind, location)]).into());
         }
         edit.set_bucket(bucket);
         Ok(())
@@ -216,7 +216,7 @@ impl Subject {
         let before = self.options.world.to_change().await?;
         let mut edit = Edit::of(&before.topology, &before.volume(self.volume.as_deref())?.name, &self.region);
         change(&before, &mut edit)?;
-        let Running { primary, volume, record, .. } = Running::look(&before).await?;
+        let Running { primary, volume, record, .. } = Running::load(&before).await?;
         if primary == self.region {
             return Err(CliError::usage(
                 format!("{primary} is the primary"),

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 /// Owed blocks listed for each region.
 const LIMIT: u32 = 20;
-/// How long a pause or a limit lasts unless said otherwise: one that nobody ends is worse than one that ends too early.
+/// The default length of a pause or a limit. A forgotten pause does more harm than a pause that ends too early.
 const LENGTH: Duration = Duration::from_secs(3600);
 const KNOWN: [&str; 8] = ["status", "pause", "resume", "limit", "retry", "write-off", "enable", "disable"];
 const LATER: [&str; 1] = ["policy"];
@@ -120,7 +120,7 @@ struct Change {
     region: String,
     done: bool,
     error: Option<String>,
-    /// Of a retry and a write-off.
+    /// The number of blocks that a retry or a write-off has affected.
     #[serde(skip_serializing_if = "Option::is_none")]
     blocks: Option<u64>,
 }
@@ -236,7 +236,7 @@ fn pause(terms: Terms) -> Result<impl Fn(Option<String>) -> AdminCall, CliError>
     Ok(move |region| AdminCall::ReplicationPause { seconds, reason: reason.clone(), by: user(), region })
 }
 
-/// Makes the call for each bucket that is meant. `done` says what it does.
+/// Makes the call for each selected region. `done` is the word that the output uses for success.
 async fn change(args: &Args, observer: &Observer, done: &str, call: impl Fn(Option<String>) -> AdminCall) -> Done {
     let mut changes = Vec::new();
     for region in args.targets(observer) {

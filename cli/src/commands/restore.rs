@@ -1,4 +1,4 @@
-//! `farshore backup` and `farshore restore`: which moments the buckets have, and one of them as a new volume.
+//! `farshore backup` lists the moments that the buckets can restore. `farshore restore` restores one as a new volume.
 
 use super::handover::Buckets;
 use crate::backup::Catalogue;
@@ -24,7 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use toml_edit::{DocumentMut, InlineTable, value};
 
-/// How long a bucket may take for its first answer. That of a lost region gives none.
+/// How long a bucket may take for its first answer. The bucket of a lost region never answers.
 const PATIENCE: Duration = Duration::from_secs(15);
 
 pub const HELP: &str = "\
@@ -70,9 +70,9 @@ struct RegionBackup<'a> {
     catalogue: Catalogue,
 }
 
-/// The backups of a volume, and whether every bucket has answered. The others are named.
+/// The backups of a volume, and whether every bucket has answered. Prints a note for each bucket that has not.
 async fn find<'a>(world: &'a World, volume: &str, region: Option<&str>) -> Result<(Vec<RegionBackup<'a>>, bool), CliError> {
-    let look = async |region: &'a RegionSpec| {
+    let open_backup = async |region: &'a RegionSpec| {
         let bucket = open_bucket(&world.dir, &world.topology, region).await?;
         let silent = |_| CliError::failed(format!("the bucket of {} does not answer", region.name), "");
         let first = tokio::time::timeout(PATIENCE, bucket.list(&format!("{volume}/backup/"), None, 1)).await.map_err(silent)?;
@@ -80,7 +80,7 @@ async fn find<'a>(world: &'a World, volume: &str, region: Option<&str>) -> Resul
         let catalogue = Catalogue::of(&*bucket, volume).await.map_err(|error| bucket_error(region, &error))?;
         Ok::<_, CliError>(RegionBackup { region, bucket, catalogue })
     };
-    let all = join_all(world.regions(region)?.into_iter().map(look)).await;
+    let all = join_all(world.regions(region)?.into_iter().map(open_backup)).await;
     let silent = all.iter().filter_map(|found| found.as_ref().err()).inspect(|error| note(&error.what)).count();
     let found: Vec<_> = all.into_iter().flatten().filter(|found| !found.catalogue.checkpoints.is_empty()).collect();
     if found.is_empty() {

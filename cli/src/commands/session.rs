@@ -9,7 +9,7 @@ use farshore_types::topology::RegionSpec;
 use farshore_wire::admin::AdminCall;
 use farshore_wire::view::SessionView;
 
-/// The digits of a session's id that lists show, and the fewest that name one.
+/// How many digits of a session's id the lists show, and the shortest prefix that selects a session.
 const ID_DIGITS: usize = 8;
 const EVICT_HELP: &str = "\
 The client loses its leases, and files that only it has kept open. One that still runs begins a new session: to keep it out, revoke its token.";
@@ -48,7 +48,7 @@ pub struct OneArgs {
 /// A session, with the region of the cluster that has it.
 pub type RegionSession<'a> = (&'a RegionSpec, SessionView);
 
-/// The sessions of all clusters that answer, and whether all do. Says on stderr which do not.
+/// Returns the sessions of all clusters that answer, and whether all have answered. Names the silent clusters on stderr.
 pub async fn all(observer: &Observer) -> (Vec<RegionSession<'_>>, bool) {
     let (mut all, mut is_complete) = (vec![], true);
     for (region, sessions) in observer.sessions().await {

@@ -10,7 +10,7 @@ use farshore_types::{Op, Uuid};
 use farshore_wire::view::StagedView;
 use std::path::{Path, PathBuf};
 
-/// Where mounts without `--cache-dir` keep such data if this machine has no world.
+/// Where mounts without `--cache-dir` keep staged data if this machine has no world.
 const SYSTEM_DIR: &str = "/var/lib/farshore";
 
 #[derive(Debug, clap::Args)]
@@ -79,7 +79,7 @@ pub async fn run(args: Args) -> Done {
     }
 }
 
-/// Where a mount without `--cache-dir` keeps data that waits.
+/// Where a mount without `--cache-dir` keeps staged data.
 pub fn default_dir(world: &World) -> PathBuf {
     if world.dir.exists() { world.dir.root().join("mounts") } else { PathBuf::from(SYSTEM_DIR) }
 }

@@ -29,7 +29,7 @@ The exit code is 1 when something is broken: a node or a bucket does not answer,
 blocks are damaged, a part has stopped, a region has diverged, is frozen or fenced, the primary does not serve, or there are two. \
 A region that is only late or waits for workers does not count, nor does a console that has stopped. With --check they do.";
 
-/// Prints what is known also if something is broken.
+/// Prints all that is known, even if something is broken.
 pub async fn run(args: Args) -> Done {
     let world = args.world.running()?;
     let observer = world.observer(args.volume.as_deref())?;
@@ -44,7 +44,7 @@ pub async fn run(args: Args) -> Done {
     } else {
         print(&render::status(&view));
     }
-    // A mirror's own parts may only wait for its primary, which the verdicts tell apart.
+    // A mirror's other parts may only be waiting for the primary. The verdicts distinguish that from a stall.
     let has_stopped =
         |node: &NodeView| stopped(&node.parts).any(|(part, _)| matches!(part, Part::Disk | Part::Reconciler | Part::Dispatcher));
     let broken = view.nodes.iter().any(|node| node.role == NodeRole::Down || has_stopped(node)) || is_broken(&view.verdicts);
@@ -52,6 +52,6 @@ pub async fn run(args: Args) -> Done {
         return Ok(if broken { EXIT_FAILED } else { EXIT_DONE });
     }
     let lag = observer.lag();
-    // While the primary is not heard, what is known to be broken may be the lesser part.
+    // While the primary does not answer, more may be broken than is known, so the result is "unknown".
     Ok(if (broken || silence.is_some()) && !lag.stale { EXIT_LATE } else { super::lag::checked(overall(&lag)) })
 }

@@ -18,7 +18,7 @@ use farshore_wire::token::{self, BucketKeys, TokenFile};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// A token's certificate lasts so much longer than the token, so that its client hears from the cluster what has ended.
+/// A token's certificate outlives the token by this much, so that the client can still connect and learn that its token has expired.
 const CERTIFICATE_SPARE: Duration = Duration::from_secs(7 * 86_400);
 /// How long a command waits for the mirrors to apply its change, and the pause between two questions.
 const MIRROR_WAIT: Duration = Duration::from_secs(5);
@@ -136,7 +136,7 @@ async fn create(args: &CreateArgs) -> Result<(), CliError> {
     let client = world.admin(CALL_DEADLINE)?;
     call_primary(&client, &world.topology, &AdminCall::TokenAdd { token: token.clone() }).await?;
     if let Err(error) = tls::write(&args.out, &file.text()) {
-        // Nobody has its secret, so it does no harm if this fails too.
+        // Nobody has the token's secret, so a failed revocation does no harm.
         let _ = call_primary(&client, &world.topology, &AdminCall::TokenRevoke { id }).await;
         return Err(error);
     }
@@ -152,7 +152,7 @@ async fn create(args: &CreateArgs) -> Result<(), CliError> {
     Ok(())
 }
 
-/// The token as the clusters are to keep it. The primary finds its root.
+/// Builds the token's record for the clusters. The primary resolves `subdir` to the root inode.
 fn describe(args: &CreateArgs, id: TokenId, secret: &str) -> Result<Token, CliError> {
     if let Some(wrong) = args.from.iter().find(|text| token::network(text).is_none()) {
         return Err(CliError::usage(format!("--from: {wrong:?} is no network"), "write for example 10.1.0.0/16"));
@@ -275,7 +275,7 @@ async fn revoke(world: &World, volume: &str, text: &str) -> Result<(), CliError>
     world.volume(Some(volume))?;
     let (known, _) = tokens(world, None).await?;
     let Some(id) = TokenId::parse(text).filter(|id| known.iter().any(|token| token.id == *id)) else {
-        // The word may be a secret that was pasted by mistake.
+        // The error omits the argument, which may be a secret that was pasted by mistake.
         return Err(CliError::failed(format!("{volume} has no token with this id"), "`farshore token list` shows the ids"));
     };
     call_primary(&world.admin(CALL_DEADLINE)?, &world.topology, &AdminCall::TokenRevoke { id }).await?;
@@ -288,7 +288,7 @@ async fn revoke(world: &World, volume: &str, text: &str) -> Result<(), CliError>
     Ok(())
 }
 
-/// Waits a little until every cluster has the token, or has it no more. Returns the regions of those that did not say so.
+/// Waits briefly until every cluster has the token (`has`) or has dropped it. Returns the regions that have not confirmed that.
 async fn mirrors_behind(world: &World, id: TokenId, has: bool) -> Vec<&str> {
     let is_behind = async |region: &str| {
         let agreed = async {

@@ -1,4 +1,4 @@
-//! `farshore top`: the clients by what they ask of the clusters.
+//! `farshore top`: ranks the clients by their load.
 
 use super::session;
 use super::stats::Repeat;
@@ -24,7 +24,7 @@ pub struct Args {
     world: WorldArgs,
 }
 
-/// A client's figures a second.
+/// A client's rates per second.
 #[derive(Debug, Serialize)]
 struct Rates<'a> {
     client: String,

@@ -4,7 +4,7 @@
 
 use crate::doctor::Preflight;
 use crate::error::{CliError, Done, EXIT_DONE};
-use crate::output::{note, print, print_json, tell};
+use crate::output::{note, print, print_json, try_print};
 use crate::progress::{Progress, Unit};
 use crate::shutdown;
 use crate::topology_file::{World, WorldArgs};
@@ -25,8 +25,8 @@ use tokio::time::Instant;
 
 /// How long a started process may take to answer.
 const HEALTHY_MAX: Duration = Duration::from_secs(30);
-const LOOK_EVERY: Duration = Duration::from_millis(50);
-const LOOK_DEADLINE: Duration = Duration::from_secs(2);
+const POLL_EVERY: Duration = Duration::from_millis(50);
+const PROBE_DEADLINE: Duration = Duration::from_secs(2);
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -61,7 +61,7 @@ pub async fn run(args: Args) -> Done {
     let mut regions = world.regions(args.region.as_deref())?;
     if let Some(record) = WorldRecord::load(&world.dir)?.filter(WorldRecord::is_changing) {
         note("an `apply` was interrupted: repeat `farshore apply` to finish it");
-        // A new cluster has its number only from that.
+        // A new cluster gets its number only from `apply`, so `up` skips it.
         regions.retain(|region| region.nodes.is_empty() || record.is_founded(&region.name));
     }
     args.preflight.run(&world, &regions, &[]).await?;
@@ -81,8 +81,8 @@ pub async fn run(args: Args) -> Done {
         }
     };
     drop(progress);
-    // In the foreground it goes on, and stops the world at its end, also without a reader.
-    let print = if args.foreground { tell } else { print };
+    // In the foreground the command must survive a closed stdout, so that it can stop the world at its end.
+    let print = if args.foreground { try_print } else { print };
     if args.json {
         print_json(&report);
     } else {
@@ -156,11 +156,11 @@ pub async fn bring_up(world: &World, regions: &[&RegionSpec], progress: &Progres
     let (mut report, mut children) = start_missing(dir, &specs)?;
     progress.begin("starting", Some(specs.len() as u64 + 1));
     for spec in &specs {
-        progress.say(&spec.name);
+        progress.set_message(&spec.name);
         healthy(world, spec, children.iter_mut().find(|(name, _)| *name == spec.name).map(|(_, child)| child)).await?;
         progress.advance(1);
     }
-    progress.say("the clusters");
+    progress.set_message("the clusters");
     begin::begin(world, &mut record, regions).await?;
     if record.found(regions) {
         record.save(dir)?;
@@ -237,12 +237,12 @@ pub async fn start_region(world: &World, region: &RegionSpec) -> Result<(), CliE
     start(world, specs.into_iter().filter(|spec| spec.name != CONSOLE_PROCESS).collect()).await
 }
 
-/// The same for the server of the region's bucket, if that is embedded.
+/// Like [`start_region`], but only for the server of an embedded bucket.
 pub async fn start_bucket(world: &World, region: &RegionSpec) -> Result<(), CliError> {
     start_region(world, &RegionSpec { nodes: vec![], ..region.clone() }).await
 }
 
-/// The same for the console.
+/// Starts the console unless it runs, and waits until it answers.
 pub async fn start_console(world: &World) -> Result<(), CliError> {
     start(world, vec![console_process()]).await
 }
@@ -295,14 +295,14 @@ async fn healthy(world: &World, spec: &ProcessSpec, mut child: Option<&mut Child
             );
             return Err(CliError::failed(format!("{} {how}", spec.name), mend));
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_EVERY).await;
     }
 }
 
 /// Whether a process answers. A node must report its health; any other process must accept a connection.
 async fn answers(world: &World, spec: &ProcessSpec) -> Result<bool, CliError> {
-    if let Some(place) = world.topology.node(&spec.name) {
-        let health = world.admin(LOOK_DEADLINE)?.health(&place.node.address()).await;
+    if let Some(member) = world.topology.node(&spec.name) {
+        let health = world.admin(PROBE_DEADLINE)?.health(&member.node.address()).await;
         return Ok(health.is_ok_and(|health| health.name == spec.name));
     }
     match world.topology.listeners().into_iter().find(|listener| listener.process == spec.name) {
@@ -312,7 +312,7 @@ async fn answers(world: &World, spec: &ProcessSpec) -> Result<bool, CliError> {
 }
 
 async fn connects(address: SocketAddr) -> bool {
-    tokio::time::timeout(LOOK_DEADLINE, tokio::net::TcpStream::connect(address)).await.is_ok_and(|stream| stream.is_ok())
+    tokio::time::timeout(PROBE_DEADLINE, tokio::net::TcpStream::connect(address)).await.is_ok_and(|stream| stream.is_ok())
 }
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Pauses between two questions about the work: the first, and the longest.
+/// The first and the longest pause between two polls of the job's progress.
 const ASK_FIRST: Duration = Duration::from_millis(5);
 const ASK_MAX: Duration = Duration::from_millis(200);
 
@@ -145,7 +145,7 @@ impl CacheOwner<'_> {
         }
     }
 
-    /// Does the work on `targets`, and shows it until it ends, or only until it has begun if it is for the background.
+    /// Runs the job on `targets`, and shows its progress. With `--background`, returns as soon as the job has begun.
     async fn work(mut self, args: &Args, targets: Vec<CacheTarget>, progress: &Progress) -> Result<CacheFigures, CliError> {
         for target in targets {
             whole(self.ask(CacheRequest { target: Some(target), start: None }).await?)?;
@@ -176,7 +176,7 @@ impl CacheOwner<'_> {
     }
 }
 
-/// The figures of a report, unless something has ended the work.
+/// The figures of a report, or the failure that ended the job.
 fn whole(report: CacheReport) -> Result<CacheFigures, CliError> {
     let mend = "what is in the cache stays there; repeat the command for the rest";
     report.failure.map_or(Ok(report.figures), |failure| Err(CliError::failed(failure, mend)))
@@ -247,8 +247,8 @@ async fn in_volume(args: &Args, paths: &[OsString], progress: &Progress) -> Resu
     let (volume, paths) = parse_all(paths)?;
     let connecting = async {
         let (world, _) = args.at.world.of_client(&volume, farshore_client::DEFAULT_CALL_TIMEOUT).await?;
-        let wish = ClientOptions { region: args.at.region.clone(), read_only: true, ..ClientOptions::default() };
-        let mut config = connect::config(&world, world.volume(Some(&volume))?, &wish).await?;
+        let client_options = ClientOptions { region: args.at.region.clone(), read_only: true, ..ClientOptions::default() };
+        let mut config = connect::config(&world, world.volume(Some(&volume))?, &client_options).await?;
         config.background_jobs = false;
         args.cache.apply(&world, &mut config)?;
         connect::connect(config).await

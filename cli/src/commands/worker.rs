@@ -119,7 +119,7 @@ pub async fn run(args: Args) -> Done {
         },
     };
     let mut config = connect::beside(&world, volume, &region)?;
-    config.options = args.metrics.note("worker");
+    config.options = args.metrics.append_to("worker");
     // The signal handler comes first, because a program that sees the metrics may stop the worker at once.
     let requested = shutdown::requested();
     args.metrics.serve().await?;

@@ -3,7 +3,7 @@
 
 use super::Step;
 use super::processes::DemoWorld;
-use super::steps::{AWAY, Failed, HOME, mib, note, until_synced, wait_for};
+use super::steps::{AWAY, Failed, HOME, mib, record_figure, until_synced, wait_for};
 use serde_json::Value;
 use std::fs;
 
@@ -32,7 +32,7 @@ fn report(world: &DemoWorld, words: &[&str]) -> Result<Value, Failed> {
 /// Takes a number from a report into the step's figures.
 fn figure(step: &mut Step, report: &Value, key: &str) -> Result<u64, Failed> {
     let number = report[key].as_u64().ok_or_else(|| Failed::new(format!("{key} is missing in {report}")))?;
-    note(step, key, number);
+    record_figure(step, key, number);
     Ok(number)
 }
 
@@ -46,7 +46,7 @@ pub fn lose_region(world: &mut DemoWorld, step: &mut Step) -> Result<String, Fai
         Ok(lag.entries_behind == Some(0) && lag.bytes_behind >= Some(LATE.1 as u64))
     })?;
     let killed = world.kill_region(HOME)?;
-    note(step, "killed", killed);
+    record_figure(step, "killed", killed);
     Ok(format!("the bucket came back and took /{}; before that was copied, all {killed} servers of {HOME} were killed", LATE.0))
 }
 

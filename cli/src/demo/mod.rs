@@ -34,7 +34,7 @@ pub struct Verdict {
 }
 
 /// Runs all steps, unless `stop` ends them early. Returns whether every one passed.
-pub fn tell(json: bool, keep: bool, stop: Stop) -> Result<bool, CliError> {
+pub fn run(json: bool, keep: bool, stop: Stop) -> Result<bool, CliError> {
     let began = std::time::Instant::now();
     let mut world = DemoWorld::set(json, keep, stop.clone())?;
     if !json {
@@ -48,9 +48,9 @@ pub fn tell(json: bool, keep: bool, stop: Stop) -> Result<bool, CliError> {
         let start = std::time::Instant::now();
         let mut step = Step { name, ..Step::default() };
         match act(&mut world, &mut step) {
-            Ok(told) => {
+            Ok(outcome) => {
                 step.passed = true;
-                step.told = told;
+                step.told = outcome;
             }
             Err(error) => step.told = error.to_string(),
         }

@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 
 /// How long a mount may take.
 const MOUNTED_MAX: Duration = Duration::from_secs(60);
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_EVERY: Duration = Duration::from_millis(50);
 /// How long a process may take to end after SIGTERM.
 const GONE_MAX: Duration = Duration::from_secs(20);
 
@@ -109,7 +109,7 @@ impl DemoWorld {
                 unsafe { libc::kill(pid, libc::SIGTERM) };
                 asked = true;
             }
-            std::thread::sleep(LOOK_EVERY);
+            std::thread::sleep(POLL_EVERY);
         }
         running.join().unwrap_or_else(|_| Err(io::Error::other("its output could not be read")))
     }
@@ -120,16 +120,16 @@ impl DemoWorld {
         if output.status.success() {
             return Ok(output);
         }
-        let said = String::from_utf8_lossy(&output.stderr);
-        Err(Failed::new(format!("`farshore {}` failed: {}", words.join(" "), said.trim())))
+        let messages = String::from_utf8_lossy(&output.stderr);
+        Err(Failed::new(format!("`farshore {}` failed: {}", words.join(" "), messages.trim())))
     }
 
     fn view<T: DeserializeOwned>(&self, words: &[&str]) -> Result<T, Failed> {
         // Ignores the exit code: a view is printed even if a node does not answer, which the exit code then reports.
         let output = self.output(words)?;
-        let said = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+        let messages = String::from_utf8_lossy(&output.stderr).trim().to_owned();
         serde_json::from_slice(&output.stdout)
-            .map_err(|error| Failed::new(format!("`farshore {}`: {error} {said}", words.join(" "))))
+            .map_err(|error| Failed::new(format!("`farshore {}`: {error} {messages}", words.join(" "))))
     }
 
     pub fn status(&self) -> Result<StatusView, Failed> {
@@ -167,10 +167,10 @@ impl DemoWorld {
             self.go_on()?;
             let process = self.processes.last_mut().expect("it was started above");
             if process.child.try_wait()?.is_some() || Instant::now() > deadline {
-                let said = std::fs::read_to_string(self.dir.join(format!("{name}.log"))).unwrap_or_default();
-                return Err(Failed::new(format!("the mount {name} did not appear: {}", said.trim())));
+                let messages = std::fs::read_to_string(self.dir.join(format!("{name}.log"))).unwrap_or_default();
+                return Err(Failed::new(format!("the mount {name} did not appear: {}", messages.trim())));
             }
-            std::thread::sleep(LOOK_EVERY);
+            std::thread::sleep(POLL_EVERY);
         }
         Ok(point)
     }

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 /// How long a step waits for a change.
 const CHANGE_MAX: Duration = Duration::from_secs(120);
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_EVERY: Duration = Duration::from_millis(100);
 /// Block size of the built-in topology's volume.
 const BLOCK: u64 = 4 << 20;
 pub const HOME: &str = "us-east";
@@ -58,7 +58,7 @@ pub const STEPS: [(&str, StepFn); 10] = [
     ("bring the region back", handover::come_back),
 ];
 
-pub fn note(step: &mut Step, key: &str, value: impl Into<serde_json::Value>) {
+pub fn record_figure(step: &mut Step, key: &str, value: impl Into<serde_json::Value>) {
     step.figures.insert(key.to_owned(), value.into());
 }
 
@@ -73,13 +73,13 @@ fn start(world: &mut DemoWorld, step: &mut Step) -> Result<String, Failed> {
         status = world.status()?;
         Ok(!status.nodes.is_empty() && status.nodes.iter().all(|node| node.role != NodeRole::Down))
     })?;
-    note(step, "nodes", status.nodes.len());
-    note(step, "buckets", status.buckets.len());
+    record_figure(step, "nodes", status.nodes.len());
+    record_figure(step, "buckets", status.buckets.len());
     Ok(format!("{} metadata nodes in two clusters and {} bucket servers run", status.nodes.len(), status.buckets.len()))
 }
 
 /// The first region's mount point.
-fn entrance(world: &DemoWorld) -> PathBuf {
+fn mount_point(world: &DemoWorld) -> PathBuf {
     world.dir().join("mount-us-east")
 }
 
@@ -87,7 +87,7 @@ fn entrance(world: &DemoWorld) -> PathBuf {
 fn put(world: &DemoWorld, tree: &Tree, name: &str, done: &AtomicU64) -> Result<(), Failed> {
     if world.fuse {
         let progress = world.progress("writing", tree.bytes(), Unit::Bytes);
-        copy(tree, &entrance(world).join(name), |bytes| {
+        copy(tree, &mount_point(world).join(name), |bytes| {
             done.fetch_add(bytes, Ordering::Relaxed);
             progress.advance(bytes);
             world.go_on()
@@ -114,17 +114,17 @@ fn write_tree(world: &mut DemoWorld, step: &mut Step) -> Result<String, Failed> 
         // A file whose writing takes long is committed in parts, and has more blocks then.
         Ok(lag.blocks_behind >= Some(blocks) && lag.bytes_behind >= Some(bytes))
     })?;
-    note(step, "files", tree.files.len());
-    note(step, "bytes", bytes);
-    note(step, "blocks", blocks);
-    note(step, "blocks_behind", json!(lag.blocks_behind));
-    note(step, "bytes_behind", json!(lag.bytes_behind));
-    let told = format!("{} files, {}; {AWAY} owes every block of them", tree.files.len(), mib(bytes));
+    record_figure(step, "files", tree.files.len());
+    record_figure(step, "bytes", bytes);
+    record_figure(step, "blocks", blocks);
+    record_figure(step, "blocks_behind", json!(lag.blocks_behind));
+    record_figure(step, "bytes_behind", json!(lag.bytes_behind));
+    let outcome = format!("{} files, {}; {AWAY} owes every block of them", tree.files.len(), mib(bytes));
     world.tree = Some(tree);
-    Ok(told)
+    Ok(outcome)
 }
 
-/// Looks until it is so. A single look proves nothing: a node of a busy machine may answer too late for it.
+/// Polls until the condition holds. One poll is not enough, because a node on a busy machine may answer late.
 pub fn wait_for(world: &DemoWorld, what: &str, mut is: impl FnMut(&DemoWorld) -> Result<bool, Failed>) -> Result<(), Failed> {
     let deadline = Instant::now() + CHANGE_MAX;
     loop {
@@ -135,7 +135,7 @@ pub fn wait_for(world: &DemoWorld, what: &str, mut is: impl FnMut(&DemoWorld) ->
         if Instant::now() > deadline {
             return Err(Failed::new(format!("gave up after {CHANGE_MAX:?}: waited until {what}")));
         }
-        std::thread::sleep(LOOK_EVERY);
+        std::thread::sleep(POLL_EVERY);
     }
 }
 
@@ -158,7 +158,7 @@ pub fn until_synced(world: &mut DemoWorld) -> Result<(), Failed> {
         })?;
         progress.set_position(owed.saturating_sub(lag.blocks_behind.unwrap_or(owed)));
         let index = |index: Option<u64>| index.map_or("-".to_owned(), |index| index.to_string());
-        progress.say(&format!("recoverable {} of {}", index(lag.recoverable), index(goal)));
+        progress.set_message(&format!("recoverable {} of {}", index(lag.recoverable), index(goal)));
     }
     drop(progress);
     world.last_index = lag.recoverable.unwrap_or(0);
@@ -172,8 +172,8 @@ fn copy_blocks(world: &mut DemoWorld, step: &mut Step) -> Result<String, Failed>
     let began = Instant::now();
     until_synced(world)?;
     let seconds = began.elapsed().as_secs_f64();
-    note(step, "bytes", owed);
-    note(step, "recoverable", world.last_index);
+    record_figure(step, "bytes", owed);
+    record_figure(step, "recoverable", world.last_index);
     Ok(format!("two workers copied {} in {seconds:.1} s; recoverable is {}, the lag is 0", mib(owed), world.last_index))
 }
 
@@ -213,8 +213,8 @@ fn kill_leader(world: &mut DemoWorld, step: &mut Step) -> Result<String, Failed>
         heir = leader(world)?.map(|(name, _)| name).unwrap_or_default();
         Ok(!heir.is_empty() && heir != name)
     })?;
-    note(step, "killed", name.as_str());
-    note(step, "leader", heir.as_str());
+    record_figure(step, "killed", name.as_str());
+    record_figure(step, "leader", heir.as_str());
     world.run(&["up"])?;
     Ok(format!("{name} was killed in mid-copy, {heir} leads now; every call of the copy succeeded"))
 }
@@ -224,7 +224,7 @@ fn lose_bucket(world: &mut DemoWorld, step: &mut Step) -> Result<String, Failed>
     let bucket = world.status()?.buckets.into_iter().find(|bucket| bucket.region == HOME);
     let pid = bucket.and_then(|bucket| bucket.pid).ok_or_else(|| Failed::new("the bucket server is not known"))?;
     world.kill(pid)?;
-    note(step, "recoverable", world.last_index);
+    record_figure(step, "recoverable", world.last_index);
     Ok(format!("{AWAY} is recoverable to {}; then the bucket server of {HOME} was killed", world.last_index))
 }
 
@@ -232,11 +232,11 @@ fn read_back(world: &mut DemoWorld, step: &mut Step) -> Result<String, Failed> {
     let tree = world.tree.take().ok_or_else(|| Failed::new("there is no tree"))?;
     let result = check_all(world, &tree);
     let files = tree.files.len() * 2;
-    note(step, "files", files);
-    note(step, "bytes", tree.bytes() * 2);
+    record_figure(step, "files", files);
+    record_figure(step, "bytes", tree.bytes() * 2);
     world.tree = Some(tree);
     let wrong = result?;
-    note(step, "wrong", wrong.len());
+    record_figure(step, "wrong", wrong.len());
     match wrong.first() {
         None => Ok(format!("{files} files read through {AWAY}, every checksum is equal")),
         Some(first) => Err(Failed::new(format!("{} of {files} files are wrong, first {first}", wrong.len()))),

@@ -26,30 +26,31 @@ pub async fn examine(world: &World, record: Option<&WorldRecord>, region: &Regio
     let bucket = match begin::open_bucket(&world.dir, &world.topology, region).await {
         Ok(bucket) => bucket,
         Err(error) => {
-            report.note(KEYS, Severity::Failed, error.what, &format!("see `region.{}.bucket` in the topology", region.name));
+            report.add(KEYS, Severity::Failed, error.what, &format!("see `region.{}.bucket` in the topology", region.name));
             return report.findings;
         }
     };
     let volume = world.topology.volumes()[0].name.as_str();
-    let mut exam = Exam { bucket: &bucket, volume, report };
+    let mut checker = BucketCheck { bucket: &bucket, volume, report };
     let uuid = record.and_then(|record| record.ids(volume)).map(|(uuid, _)| uuid);
-    // S3 tells only those who may list that an object is absent.
-    let Some(found) = exam.attempt("reach", "read and list objects", begin::read_identity(&*bucket, region, volume)).await else {
-        return exam.report.findings;
+    // S3 reports a missing object only to callers that may list.
+    let Some(found) = checker.attempt("reach", "read and list objects", begin::read_identity(&*bucket, region, volume)).await
+    else {
+        return checker.report.findings;
     };
     match found.map(|found| begin::check_owner(&world.topology, region, (volume, uuid), &found)) {
-        Some(Err(refused)) => exam.report.note("identity", Severity::Danger, refused.what, &refused.mend),
+        Some(Err(refused)) => checker.report.add("identity", Severity::Danger, refused.what, &refused.mend),
         None if is_in_use => {
             let mend = format!("mount it, if it is a directory; if its content is lost: `farshore apply --lost {}`", region.name);
-            exam.report.note("identity", Severity::Failed, format!("{} has lost its identity object", bucket.url()), &mend);
+            checker.report.add("identity", Severity::Failed, format!("{} has lost its identity object", bucket.url()), &mend);
         }
         _ => {
-            exam.report.ok("identity");
-            exam.rights().await;
-            exam.lifecycle().await;
+            checker.report.ok("identity");
+            checker.rights().await;
+            checker.lifecycle().await;
         }
     }
-    exam.report.findings
+    checker.report.findings
 }
 
 /// Checks what the nodes do with the witness's bucket.
@@ -57,13 +58,13 @@ pub async fn examine_witness(world: &World, spec: &BucketSpec) -> Vec<Finding> {
     let (mut report, volume) = (Report::about("witness".to_owned()), world.topology.volumes()[0].name.as_str());
     match begin::open_witness(&world.dir, &world.topology, spec).await {
         Ok(bucket) => {
-            let mut exam = Exam { bucket: &bucket, volume, report };
-            exam.swaps().await;
-            exam.report.findings
+            let mut checker = BucketCheck { bucket: &bucket, volume, report };
+            checker.swaps().await;
+            checker.report.findings
         }
         Err(why) => {
             let mend = format!("see `volume.{volume}.witness` in the topology; every node needs its keys");
-            report.note("open", Severity::Failed, why, &mend);
+            report.add("open", Severity::Failed, why, &mend);
             report.findings
         }
     }
@@ -79,13 +80,13 @@ async fn has_one_winner(bucket: &Arc<dyn Bucket>, name: &str) -> Result<bool, Bu
     Ok(one?.is_some() != other?.is_some())
 }
 
-struct Exam<'a> {
+struct BucketCheck<'a> {
     bucket: &'a Arc<dyn Bucket>,
     volume: &'a str,
     report: Report,
 }
 
-impl Exam<'_> {
+impl BucketCheck<'_> {
     async fn bounded<T>(&self, request: impl Future<Output = Result<T, BucketError>>) -> Result<T, BucketError> {
         tokio::time::timeout(ANSWER_MAX, request).await.unwrap_or_else(|_| {
             let (bucket, object) = (self.bucket.url().to_owned(), format!("{}/", self.volume));
@@ -93,7 +94,7 @@ impl Exam<'_> {
         })
     }
 
-    /// Makes a request that needs the right to do `right`, and notes how it went.
+    /// Makes a request that needs the permission `right`, and records the outcome.
     async fn attempt<T>(&mut self, check: &str, right: &str, request: impl Future<Output = Result<T, BucketError>>) -> Option<T> {
         let result = self.bounded(request).await;
         let Err(error) = &result else {
@@ -110,7 +111,7 @@ impl Exam<'_> {
             }
             _ => (Severity::Failed, "mend that, and run `farshore doctor` again".to_owned()),
         };
-        self.report.note(check, severity, error, &mend);
+        self.report.add(check, severity, error, &mend);
         None
     }
 
@@ -126,7 +127,7 @@ impl Exam<'_> {
         {
             self.report.warn_if("clock", skew > SKEW_MAX, format!("{skew} s from this machine's"), super::machine::SET_CLOCKS);
         } else if read.is_some() {
-            self.report.note("clock", Severity::Unknown, "the service does not tell its time", super::machine::SET_CLOCKS);
+            self.report.add("clock", Severity::Unknown, "the service does not tell its time", super::machine::SET_CLOCKS);
         }
         self.attempt("list", "list objects", bucket.list(&name, None, 1)).await;
         if self.attempt("delete", "delete objects", patiently(|| bucket.delete(&name))).await.is_some() {
@@ -151,7 +152,7 @@ impl Exam<'_> {
             Some(true) => self.report.ok(SWAP),
             Some(false) => {
                 let found = "the service does not keep the condition `If-Match`, so two clusters could get its vote";
-                self.report.note(SWAP, Severity::Danger, found, "use another service");
+                self.report.add(SWAP, Severity::Danger, found, "use another service");
             }
             None => {}
         }
@@ -160,11 +161,11 @@ impl Exam<'_> {
 
     async fn lifecycle(&mut self) {
         let rules = self.bounded(self.bucket.lifecycle_rules()).await;
-        judge_rules(&mut self.report, self.volume, rules);
+        check_rules(&mut self.report, self.volume, rules);
     }
 }
 
-fn judge_rules(report: &mut Report, volume: &str, rules: Result<Option<Vec<LifecycleRule>>, BucketError>) {
+fn check_rules(report: &mut Report, volume: &str, rules: Result<Option<Vec<LifecycleRule>>, BucketError>) {
     const CHECK: &str = "lifecycle";
     let below = format!("{volume}/");
     let by_hand = format!("make sure that no rule deletes or archives objects below `{below}`");
@@ -177,11 +178,11 @@ fn judge_rules(report: &mut Report, volume: &str, rules: Result<Option<Vec<Lifec
             for LifecycleRule { id, effect, .. } in rules {
                 let mend =
                     format!("remove the rule, or give it a prefix that leaves out `{below}`: old blocks are parts of live files");
-                report.note(CHECK, Severity::Danger, format!("the rule {id:?} {effect}"), &mend);
+                report.add(CHECK, Severity::Danger, format!("the rule {id:?} {effect}"), &mend);
             }
         }
-        Ok(None) => report.note(CHECK, Severity::Unknown, "the service does not tell its rules", &by_hand),
-        Err(error) => report.note(CHECK, Severity::Unknown, error, &by_hand),
+        Ok(None) => report.add(CHECK, Severity::Unknown, "the service does not tell its rules", &by_hand),
+        Err(error) => report.add(CHECK, Severity::Unknown, error, &by_hand),
     }
 }
 
@@ -197,7 +198,7 @@ mod tests {
         let judged = |prefix: Option<&str>| {
             let mut report = Report::about(String::new());
             let rule = |prefix: &str| LifecycleRule { id: "old".into(), prefix: prefix.into(), effect: "deletes".into() };
-            judge_rules(&mut report, "demo", Ok(prefix.map(|prefix| vec![rule(prefix)])));
+            check_rules(&mut report, "demo", Ok(prefix.map(|prefix| vec![rule(prefix)])));
             report.findings[0].severity
         };
         assert_eq!(["", "de", "demo/", "demo/chunks/0/"].map(Some).map(judged), [Severity::Danger; 4]);
@@ -216,9 +217,9 @@ mod tests {
         .await;
         let url = BucketUrl::parse(&format!("s3+http://{address}/shore")).unwrap();
         let bucket = open(&url, Some(Credentials::new("a", "b"))).await.unwrap();
-        let mut exam = Exam { bucket: &bucket, volume: "demo", report: Report::about(String::new()) };
-        exam.rights().await;
-        let severity = |check: &str| exam.report.findings.iter().find(|finding| finding.check == check).unwrap().severity;
+        let mut checker = BucketCheck { bucket: &bucket, volume: "demo", report: Report::about(String::new()) };
+        checker.rights().await;
+        let severity = |check: &str| checker.report.findings.iter().find(|finding| finding.check == check).unwrap().severity;
         assert_eq!(["delete", "clock", "conditional writes"].map(severity), [Severity::Ok, Severity::Unknown, Severity::Danger]);
     }
 
@@ -229,9 +230,9 @@ mod tests {
         let careless = open(&url, Some(Credentials::new("a", "b"))).await.unwrap();
         let careful: Arc<dyn Bucket> = Arc::new(farshore_objects::MemoryBucket::new("third"));
         for (bucket, expected) in [(careless, Severity::Danger), (careful, Severity::Ok)] {
-            let mut exam = Exam { bucket: &bucket, volume: "demo", report: Report::about(String::new()) };
-            exam.replacement("demo/probe").await;
-            let findings = exam.report.findings;
+            let mut checker = BucketCheck { bucket: &bucket, volume: "demo", report: Report::about(String::new()) };
+            checker.replacement("demo/probe").await;
+            let findings = checker.report.findings;
             assert!(findings.iter().any(|finding| finding.check == SWAP && finding.severity == expected), "{findings:?}");
         }
     }

@@ -30,22 +30,22 @@ fn existing(directory: &Path) -> &Path {
 pub fn space(directory: &Path) -> Report {
     let mut report = Report::about(format!("disk {}", directory.display()));
     match farshore_disk::usage(existing(directory)) {
-        Ok(disk) => judge_space(&mut report, disk.f_bavail * disk.f_frsize),
-        Err(error) => report.note("space", Severity::Failed, error, "check the disk, and the rights of the directory"),
+        Ok(disk) => check_space(&mut report, disk.f_bavail * disk.f_frsize),
+        Err(error) => report.add("space", Severity::Failed, error, "check the disk, and the rights of the directory"),
     }
     report
 }
 
-fn judge_space(report: &mut Report, free: u64) {
+fn check_space(report: &mut Report, free: u64) {
     report.warn_if("space", free < FREE_MIN, format!("{} free", bytes(free)), "make room: a node stops when its disk is full");
 }
 
-/// The same, and how long a flush takes there.
+/// Checks the free space, and how long a flush takes.
 pub fn disk(directory: &Path) -> Vec<Finding> {
     let mut report = space(directory);
     match flushes(existing(directory)) {
-        Ok(times) => judge_flushes(&mut report, times),
-        Err(error) => report.note("flush", Severity::Failed, error, "check the disk, and the rights of the directory"),
+        Ok(times) => check_flushes(&mut report, times),
+        Err(error) => report.add("flush", Severity::Failed, error, "check the disk, and the rights of the directory"),
     }
     report.findings
 }
@@ -65,7 +65,7 @@ fn flushes(directory: &Path) -> io::Result<Vec<Duration>> {
     Ok(times)
 }
 
-fn judge_flushes(report: &mut Report, mut times: Vec<Duration>) {
+fn check_flushes(report: &mut Report, mut times: Vec<Duration>) {
     times.sort_unstable();
     let (median, longest) = (times[times.len() / 2], times[times.len() - 1]);
     let mend = "give the node a faster disk, or one of its own: every change waits for a flush";
@@ -80,18 +80,18 @@ pub async fn node(client: &AdminClient, node: &NodeSpec) -> Vec<Finding> {
     match client.call(&address, &AdminCall::Clock).await {
         Ok(AdminAnswer::Clock { wall_us }) => {
             report.ok("reach");
-            judge_clock(&mut report, (asked, now()), Duration::from_micros(wall_us));
+            check_clock(&mut report, (asked, now()), Duration::from_micros(wall_us));
         }
         other => {
             let error = other.map_or_else(|error| error, |answer| unexpected(&address, &answer));
-            report.note("reach", Severity::Failed, error, "start the node (`farshore up`), or open its port for this machine");
+            report.add("reach", Severity::Failed, error, "start the node (`farshore up`), or open its port for this machine");
         }
     }
     report.findings
 }
 
 /// The node has read its clock between the question and the answer. Only what lies outside that time counts as an offset.
-fn judge_clock(report: &mut Report, (asked, answered): (Duration, Duration), theirs: Duration) {
+fn check_clock(report: &mut Report, (asked, answered): (Duration, Duration), theirs: Duration) {
     let offset = asked.saturating_sub(theirs).max(theirs.saturating_sub(answered));
     report.warn_if("clock", offset > OFFSET_MAX, format!("{} ms from this machine's", offset.as_millis()), SET_CLOCKS);
 }
@@ -100,19 +100,19 @@ fn judge_clock(report: &mut Report, (asked, answered): (Duration, Duration), the
 mod tests {
     use super::*;
 
-    fn warns(judge: impl FnOnce(&mut Report)) -> bool {
+    fn warns(check: impl FnOnce(&mut Report)) -> bool {
         let mut report = Report::about(String::new());
-        judge(&mut report);
+        check(&mut report);
         report.findings[0].severity == Severity::Warning && !report.findings[0].mend.is_empty()
     }
 
     #[test]
     fn full_disks_slow_flushes_and_wrong_clocks_are_found_and_a_far_node_is_not_blamed() {
         let ms = Duration::from_millis;
-        assert_eq!([FREE_MIN - 1, FREE_MIN].map(|free| warns(|report| judge_space(report, free))), [true, false]);
-        let flushes = |times: [u64; 3]| warns(|report| judge_flushes(report, times.map(ms).into()));
+        assert_eq!([FREE_MIN - 1, FREE_MIN].map(|free| warns(|report| check_space(report, free))), [true, false]);
+        let flushes = |times: [u64; 3]| warns(|report| check_flushes(report, times.map(ms).into()));
         assert_eq!([[30, 1, 20], [1, 900, 2]].map(flushes), [true, false]);
-        let clock = |theirs| warns(|report| judge_clock(report, (ms(10_000), ms(14_000)), ms(theirs)));
+        let clock = |theirs| warns(|report| check_clock(report, (ms(10_000), ms(14_000)), ms(theirs)));
         assert_eq!([8_000, 10_000, 14_000, 16_000].map(clock), [true, false, false, true]);
     }
 }

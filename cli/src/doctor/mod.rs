@@ -21,7 +21,7 @@ impl Report {
         Report { subject, findings: vec![] }
     }
 
-    pub fn note(&mut self, check: &str, severity: Severity, found: impl ToString, mend: &str) {
+    pub fn add(&mut self, check: &str, severity: Severity, found: impl ToString, mend: &str) {
         let mend = if severity == Severity::Ok { String::new() } else { mend.to_owned() };
         self.findings.push(Finding {
             subject: self.subject.clone(),
@@ -33,11 +33,11 @@ impl Report {
     }
 
     fn ok(&mut self, check: &str) {
-        self.note(check, Severity::Ok, "", "");
+        self.add(check, Severity::Ok, "", "");
     }
 
     fn warn_if(&mut self, check: &str, is_bad: bool, found: String, mend: &str) {
-        self.note(check, if is_bad { Severity::Warning } else { Severity::Ok }, found, mend);
+        self.add(check, if is_bad { Severity::Warning } else { Severity::Ok }, found, mend);
     }
 }
 
@@ -51,8 +51,8 @@ pub struct Preflight {
 }
 
 impl Preflight {
-    /// Fails at what would lose data, and at a new bucket that does not work. A bucket in use that is down keeps nothing from starting.
-    /// The regions in `fresh` get a new bucket, even if its URL was used before.
+    /// Fails if a finding would lose data, or if a new bucket does not work. An outage of a bucket in use does not block the start. The
+    /// regions in `fresh` get a new bucket, even if its URL was used before.
     pub async fn run(self, world: &World, regions: &[&RegionSpec], fresh: &[&str]) -> Result<(), CliError> {
         if self.no_doctor {
             return Ok(());
@@ -80,7 +80,7 @@ impl Preflight {
                 let text = format!("{subject}, {check}: {found}\n  {mend}");
                 if severity >= stops_at {
                     stops.push(text);
-                } else if severity >= said_from(stops_at) {
+                } else if severity >= lowest_printed(stops_at) {
                     note(&text);
                 }
             }
@@ -92,7 +92,7 @@ impl Preflight {
     }
 }
 
-/// The lowest severity that is printed. Of a new bucket that includes what could not be checked, such as its lifecycle rules.
-fn said_from(stops_at: Severity) -> Severity {
+/// The lowest severity that is printed. For a new bucket, inconclusive checks are printed too, such as that of its lifecycle rules.
+fn lowest_printed(stops_at: Severity) -> Severity {
     if stops_at == Severity::Failed { Severity::Unknown } else { Severity::Warning }
 }

@@ -13,8 +13,8 @@ use futures::stream::{Stream, StreamExt};
 use std::pin::pin;
 use std::time::Duration;
 
-/// Most directories that wait in a walk (law 27). The copy of a wider tree fails.
-const WAITING_MAX: usize = 1 << 20;
+/// Most directories that a walk queues (law 27). The copy of a wider tree fails.
+const QUEUE_MAX: usize = 1 << 20;
 /// How long a copy runs before it counts what there is to copy, for the time left. Most copies are over by then.
 const COUNT_AFTER: Duration = Duration::from_secs(1);
 
@@ -31,8 +31,8 @@ pub struct About {
 }
 
 impl About {
-    /// Whether an entry that is there is a copy of this one already. Links are made again, which costs no more than to compare
-    /// them.
+    /// Whether the existing entry `there` is already a copy of this entry. Links are always made again, which costs no more than a
+    /// comparison.
     fn is_copied_by(&self, there: &About) -> bool {
         match self.kind {
             NodeKind::File => self == there,
@@ -55,29 +55,29 @@ pub struct Entry<N> {
 /// The zeros that replace a hole where holes are not possible.
 const ZEROS: &[u8] = &[0; 64 << 10];
 
-/// Whether there are only zeros in a piece of a file.
-pub fn is_hole(piece: &[u8]) -> bool {
-    piece.chunks(ZEROS.len()).all(|part| *part == ZEROS[..part.len()])
+/// Whether a buffer has only zeros.
+pub fn is_hole(buf: &[u8]) -> bool {
+    buf.chunks(ZEROS.len()).all(|part| *part == ZEROS[..part.len()])
 }
 
-/// Takes a file's content, piece by piece.
+/// Receives a file's content, buffer by buffer.
 pub trait Sink {
-    async fn write(&mut self, piece: Bytes) -> Result<(), Failure>;
+    async fn write(&mut self, buf: Bytes) -> Result<(), Failure>;
 
-    /// Takes so many zeros. A file gets a hole.
+    /// Appends this many zeros. A file gets a hole.
     async fn skip(&mut self, mut bytes: u64) -> Result<(), Failure> {
         while bytes > 0 {
-            let piece = Bytes::from_static(&ZEROS[..bytes.min(ZEROS.len() as u64) as usize]);
-            bytes -= piece.len() as u64;
-            self.write(piece).await?;
+            let buf = Bytes::from_static(&ZEROS[..bytes.min(ZEROS.len() as u64) as usize]);
+            bytes -= buf.len() as u64;
+            self.write(buf).await?;
         }
         Ok(())
     }
 }
 
 impl<K: Sink> Sink for &mut K {
-    async fn write(&mut self, piece: Bytes) -> Result<(), Failure> {
-        (**self).write(piece).await
+    async fn write(&mut self, buf: Bytes) -> Result<(), Failure> {
+        (**self).write(buf).await
     }
 
     async fn skip(&mut self, bytes: u64) -> Result<(), Failure> {
@@ -113,7 +113,7 @@ pub trait Target {
     /// As in [`Source`].
     fn inode(&self, directory: &Self::Directory) -> Option<Ino>;
 
-    async fn look(&self, directory: &Self::Directory, name: &[u8]) -> Result<Option<About>, Failure>;
+    async fn stat(&self, directory: &Self::Directory, name: &[u8]) -> Result<Option<About>, Failure>;
 
     /// Removes the unfinished files that killed commands have left in a directory, as far as that is possible.
     async fn clear(&self, directory: &Self::Directory);
@@ -127,7 +127,7 @@ pub trait Target {
     /// Begins a file. `free`: the name is not taken.
     async fn begin(&self, directory: &Self::Directory, name: &[u8], about: &About, free: bool) -> Result<Self::Draft, Failure>;
 
-    /// Puts a complete file in its place.
+    /// Gives a complete file its final name.
     async fn finish(&self, draft: Self::Draft) -> Result<(), Failure>;
 
     async fn discard(&self, draft: Self::Draft);
@@ -187,9 +187,9 @@ impl<S: Source, T: Target> Copier<'_, S, T> {
     }
 
     /// Bytes of all files. Errors are left to the copy itself.
-    async fn count(&self, mut waiting: Vec<(S::Node, About)>) -> u64 {
+    async fn count(&self, mut pending: Vec<(S::Node, About)>) -> u64 {
         let mut total = 0;
-        while let Some((node, about)) = waiting.pop() {
+        while let Some((node, about)) = pending.pop() {
             if about.kind != NodeKind::Directory {
                 total += about.size;
                 continue;
@@ -197,12 +197,12 @@ impl<S: Source, T: Target> Copier<'_, S, T> {
             let mut entries = pin!(self.from.entries(&node));
             while let Some(entry) = entries.next().await {
                 match entry {
-                    Ok(entry) if entry.about.kind == NodeKind::Directory => waiting.push((entry.node, entry.about)),
+                    Ok(entry) if entry.about.kind == NodeKind::Directory => pending.push((entry.node, entry.about)),
                     Ok(entry) => total += entry.about.size,
                     Err(_) => {}
                 }
             }
-            // A local directory is read without a pause, and the copy is to go on.
+            // Reading a local directory never yields, so this loop would starve the copy.
             tokio::task::yield_now().await;
         }
         total
@@ -218,7 +218,7 @@ impl<S: Source, T: Target> Copier<'_, S, T> {
             let what = format!("{} is a directory", self.from.shown(&job.node));
             return self.tally.leave_out(CliError::failed(what, "copy it with -r"));
         }
-        // The last step comes first, so a directory gets its attributes after everything in it.
+        // The steps are a stack, so a directory gets its attributes after everything in it.
         let mut steps = vec![Step::Enter(job)];
         // The directory that the copy goes into. The tree may lead there through a mount, and the copy would never end.
         let mut into: Option<Ino> = None;
@@ -232,14 +232,14 @@ impl<S: Source, T: Target> Copier<'_, S, T> {
                 Step::SetAttributes(directory, about) => self.to.set_attributes(&directory, &about).await,
             };
             done.or_else(|failure| self.tally.leave_out(failure))?;
-            if steps.len() > WAITING_MAX {
-                return Err(CliError::failed(format!("more than {WAITING_MAX} directories at once"), "copy the tree in parts"));
+            if steps.len() > QUEUE_MAX {
+                return Err(CliError::failed(format!("more than {QUEUE_MAX} directories at once"), "copy the tree in parts"));
             }
         }
         Ok(())
     }
 
-    /// Copies the files of a directory at the same time, and notes its subdirectories.
+    /// Copies the files of a directory at the same time, and queues its subdirectories.
     async fn enter(
         &self,
         job: Job<S::Node, T::Directory>,
@@ -284,13 +284,13 @@ impl<S: Source, T: Target> Copier<'_, S, T> {
         name: &[u8],
         new: bool,
     ) -> Result<(), Failure> {
-        let there = if new { None } else { self.to.look(directory, name).await? };
+        let there = if new { None } else { self.to.stat(directory, name).await? };
         if !self.everything && there.as_ref().is_some_and(|there| about.is_copied_by(there)) {
             self.tally.progress.spare(about.size);
             self.tally.add_unchanged();
             return Ok(());
         }
-        self.tally.progress.say(&self.from.shown(node));
+        self.tally.progress.set_message(&self.from.shown(node));
         if about.kind != NodeKind::File {
             let link = if about.kind == NodeKind::Symlink { Some(self.from.link(node).await?) } else { None };
             self.to.make(directory, name, about, link).await?;
@@ -313,7 +313,7 @@ impl<S: Source, T: Target> Copier<'_, S, T> {
     }
 }
 
-/// Counts what goes through.
+/// A sink that counts its bytes.
 pub struct Counted<'a, K> {
     pub sink: K,
     pub bytes: u64,
@@ -321,9 +321,9 @@ pub struct Counted<'a, K> {
 }
 
 impl<K: Sink> Sink for Counted<'_, K> {
-    async fn write(&mut self, piece: Bytes) -> Result<(), Failure> {
-        let length = piece.len() as u64;
-        self.sink.write(piece).await?;
+    async fn write(&mut self, buf: Bytes) -> Result<(), Failure> {
+        let length = buf.len() as u64;
+        self.sink.write(buf).await?;
         self.count(length);
         Ok(())
     }

@@ -1,5 +1,5 @@
-//! Files that are not complete yet. They have names of their own, and get their right names when they are complete. So nobody
-//! takes a part for the whole, whenever the copy is broken off.
+//! Drafts are files that are not complete yet. A draft has a temporary name, and is renamed when it is complete. So an interrupted copy
+//! never leaves a partial file under the final name.
 //!
 //! A command removes its own drafts, also when it is interrupted. Those of a command that was killed are removed by the next one that
 //! copies into the same directory.
@@ -29,7 +29,7 @@ pub fn draft_name() -> String {
     format!("{DRAFT}{:016x}-{}-{:08x}", machine(), std::process::id(), rand::random::<u32>())
 }
 
-/// The numbering of processes that this one belongs to: that of a machine since its last start, or of a container.
+/// Identifies this process's pid space: a hash of the boot id and the pid namespace.
 fn machine() -> u64 {
     static MACHINE: OnceLock<u64> = OnceLock::new();
     *MACHINE.get_or_init(|| {
@@ -68,7 +68,7 @@ impl Drafts {
         self.there.borrow_mut().remove(&(parent, name.to_vec()));
     }
 
-    /// Removes all of them, for the end of a command that failed or was broken off.
+    /// Removes all drafts, at the end of a command that failed or was interrupted.
     pub async fn remove(&self, volume: &Volume) {
         for path in self.here.take() {
             let _ = std::fs::remove_file(path);

@@ -2,7 +2,7 @@
 
 use super::copy::{About, Entry, MODE_KEPT, Sink, Source, Target};
 use super::drafts::{DRAFT, Drafts, draft_name, is_abandoned};
-use super::{Failure, PIECE};
+use super::{Failure, IO_SIZE};
 use crate::error::CliError;
 use bytes::Bytes;
 use farshore_types::name::quoted;
@@ -19,7 +19,7 @@ use std::sync::Arc;
 use tokio::fs::File;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncSeekExt, AsyncWriteExt};
 
-/// The owner needs these to fill a directory. It gets its own mode afterwards.
+/// The permissions that the owner needs to fill a directory. The directory gets its real mode afterwards.
 const OPEN: u32 = 0o700;
 
 pub struct LocalTree<'a> {
@@ -79,18 +79,18 @@ pub fn base_name(path: &Path) -> Option<Vec<u8>> {
 }
 
 /// Reads a file to its end.
-pub async fn pour(
+pub async fn copy_to_sink(
     from: &mut (impl AsyncRead + Unpin),
     failed: impl Fn(io::Error) -> Failure,
     to: &mut impl Sink,
 ) -> Result<(), Failure> {
     loop {
-        let mut piece = Vec::new();
-        (&mut *from).take(PIECE as u64).read_to_end(&mut piece).await.map_err(&failed)?;
-        if piece.is_empty() {
+        let mut buf = Vec::new();
+        (&mut *from).take(IO_SIZE as u64).read_to_end(&mut buf).await.map_err(&failed)?;
+        if buf.is_empty() {
             return Ok(());
         }
-        to.write(Bytes::from(piece)).await?;
+        to.write(Bytes::from(buf)).await?;
     }
 }
 
@@ -130,8 +130,8 @@ impl Source for LocalTree<'_> {
         let mut at = 0;
         loop {
             let from = from.clone();
-            let piece = tokio::task::spawn_blocking(move || next_segment(&from, at)).await;
-            match piece.unwrap_or_else(|error| Err(io::Error::other(error))).map_err(failed)? {
+            let segment = tokio::task::spawn_blocking(move || next_segment(&from, at)).await;
+            match segment.unwrap_or_else(|error| Err(io::Error::other(error))).map_err(failed)? {
                 Segment::Hole(bytes) => {
                     at += bytes;
                     to.skip(bytes).await?;
@@ -160,13 +160,13 @@ fn next_segment(mut file: &fs::File, at: u64) -> io::Result<Segment> {
     }
     file.seek(SeekFrom::Start(at))?;
     let mut data = Vec::new();
-    file.take(PIECE as u64).read_to_end(&mut data)?;
+    file.take(IO_SIZE as u64).read_to_end(&mut data)?;
     Ok(Segment::Data(data))
 }
 
-/// Length of the hole at an offset; 0 if there is none, or if the file system does not tell.
+/// Length of the hole at an offset; 0 if there is none, or if the file system does not report holes.
 fn hole_at(file: &fs::File, at: u64) -> io::Result<u64> {
-    // Read first: what is appended after the search is no hole.
+    // Reads the length before the seek, so that data appended after the seek is not taken for a hole.
     let end = file.metadata()?.len();
     let Ok(offset) = libc::off_t::try_from(at) else { return Ok(0) };
     // SAFETY: the descriptor is open until the call returns.
@@ -184,19 +184,19 @@ pub struct LocalDraft {
     /// The file's length, if it ends in a hole.
     hole_to: Option<u64>,
     draft: PathBuf,
-    place: PathBuf,
+    destination: PathBuf,
     about: About,
 }
 
 impl Sink for LocalDraft {
-    async fn write(&mut self, piece: Bytes) -> Result<(), Failure> {
+    async fn write(&mut self, buf: Bytes) -> Result<(), Failure> {
         self.hole_to = None;
-        self.file.write_all(&piece).await.map_err(|error| Failure::on_machine("write", &self.place, &error))
+        self.file.write_all(&buf).await.map_err(|error| Failure::on_machine("write", &self.destination, &error))
     }
 
     async fn skip(&mut self, bytes: u64) -> Result<(), Failure> {
         let moved = self.file.seek(SeekFrom::Current(bytes as i64)).await;
-        self.hole_to = Some(moved.map_err(|error| Failure::on_machine("write", &self.place, &error))?);
+        self.hole_to = Some(moved.map_err(|error| Failure::on_machine("write", &self.destination, &error))?);
         Ok(())
     }
 }
@@ -209,7 +209,7 @@ impl Target for LocalTree<'_> {
         self.inode_at(directory)
     }
 
-    async fn look(&self, directory: &PathBuf, name: &[u8]) -> Result<Option<About>, Failure> {
+    async fn stat(&self, directory: &PathBuf, name: &[u8]) -> Result<Option<About>, Failure> {
         let path = directory.join(OsStr::from_bytes(name));
         match fs::symlink_metadata(&path) {
             Ok(metadata) => Ok(Some(about_of(&metadata))),
@@ -242,7 +242,7 @@ impl Target for LocalTree<'_> {
             return Err(CliError::failed(what, "move it away, or copy to another place").into());
         }
         if there.mode() & OPEN != OPEN {
-            // A copy that was complete has closed it. If it cannot be opened again, the files in it say so.
+            // An earlier, complete copy has set the directory's real mode. If this fails, the copies of its files report errors.
             let _ = fs::set_permissions(&path, Permissions::from_mode(there.mode() | OPEN));
         }
         Ok((path, false))
@@ -255,20 +255,20 @@ impl Target for LocalTree<'_> {
     }
 
     async fn begin(&self, directory: &PathBuf, name: &[u8], about: &About, _free: bool) -> Result<LocalDraft, Failure> {
-        let place = directory.join(OsStr::from_bytes(name));
+        let destination = directory.join(OsStr::from_bytes(name));
         let draft = directory.join(draft_name());
         self.drafts.begin_here(draft.clone());
         match File::options().write(true).create_new(true).mode(0o600).open(&draft).await {
-            Ok(file) => Ok(LocalDraft { file, hole_to: None, draft, place, about: about.clone() }),
+            Ok(file) => Ok(LocalDraft { file, hole_to: None, draft, destination, about: about.clone() }),
             Err(error) => {
                 self.drafts.end_here(&draft);
-                Err(Failure::on_machine("write", &place, &error))
+                Err(Failure::on_machine("write", &destination, &error))
             }
         }
     }
 
     async fn finish(&self, draft: LocalDraft) -> Result<(), Failure> {
-        let LocalDraft { mut file, hole_to, draft, place, about } = draft;
+        let LocalDraft { mut file, hole_to, draft, destination, about } = draft;
         let finished = async {
             file.flush().await?;
             if let Some(length) = hole_to {
@@ -277,14 +277,14 @@ impl Target for LocalTree<'_> {
             let file = file.into_std().await;
             file.set_permissions(Permissions::from_mode(u32::from(about.mode)))?;
             about.mtime.to_system_time().map_or(Ok(()), |time| file.set_modified(time))?;
-            fs::rename(&draft, &place)
+            fs::rename(&draft, &destination)
         };
         let finished = finished.await;
         if finished.is_err() {
             let _ = fs::remove_file(&draft);
         }
         self.drafts.end_here(&draft);
-        finished.map_err(|error| Failure::on_machine("write", &place, &error))
+        finished.map_err(|error| Failure::on_machine("write", &destination, &error))
     }
 
     async fn discard(&self, draft: LocalDraft) {
@@ -293,20 +293,20 @@ impl Target for LocalTree<'_> {
     }
 
     async fn make(&self, directory: &PathBuf, name: &[u8], about: &About, link: Option<Vec<u8>>) -> Result<(), Failure> {
-        let place = directory.join(OsStr::from_bytes(name));
+        let destination = directory.join(OsStr::from_bytes(name));
         let make = |path: &Path| match &link {
             Some(target) => symlink(OsStr::from_bytes(target), path),
             None => make_special(path, about),
         };
-        let made = match make(&place) {
+        let made = match make(&destination) {
             Err(error) if error.kind() == ErrorKind::AlreadyExists => {
                 let draft = directory.join(draft_name());
-                let replaced = make(&draft).and_then(|()| fs::rename(&draft, &place));
+                let replaced = make(&draft).and_then(|()| fs::rename(&draft, &destination));
                 replaced.inspect_err(|_| drop(fs::remove_file(&draft)))
             }
             made => made,
         };
-        made.map_err(|error| Failure::on_machine("make", &place, &error))
+        made.map_err(|error| Failure::on_machine("make", &destination, &error))
     }
 }
 
@@ -348,12 +348,12 @@ impl OutputFile {
 }
 
 impl Sink for OutputFile {
-    async fn write(&mut self, piece: Bytes) -> Result<(), Failure> {
-        self.0.write_all(&piece).await.map_err(unwritten)
+    async fn write(&mut self, buf: Bytes) -> Result<(), Failure> {
+        self.0.write_all(&buf).await.map_err(unwritten)
     }
 }
 
-/// The reader of a pipe may go before the end, as `head` does. The command then ends as others do.
+/// The reader of a pipe may exit early, as `head` does. The command then ends by SIGPIPE, like other Unix tools.
 fn unwritten(error: io::Error) -> Failure {
     let error = match error.kind() {
         ErrorKind::BrokenPipe => CliError::ended_by(libc::SIGPIPE, "", ""),
@@ -388,9 +388,9 @@ mod tests {
     struct Written<K>(K, u64);
 
     impl<K: Sink> Sink for Written<K> {
-        async fn write(&mut self, piece: Bytes) -> Result<(), Failure> {
-            self.1 += piece.len() as u64;
-            self.0.write(piece).await
+        async fn write(&mut self, buf: Bytes) -> Result<(), Failure> {
+            self.1 += buf.len() as u64;
+            self.0.write(buf).await
         }
 
         async fn skip(&mut self, bytes: u64) -> Result<(), Failure> {
@@ -412,7 +412,7 @@ mod tests {
         let about = about(&from, false).unwrap();
         let mut sink = Written(tree.begin(&directory, b"to", &about, true).await.unwrap(), 0);
         tree.read(&from, &mut sink).await.unwrap();
-        assert!(sink.1 <= 2 * PIECE as u64, "{} bytes were written", sink.1);
+        assert!(sink.1 <= 2 * IO_SIZE as u64, "{} bytes were written", sink.1);
         tree.finish(sink.0).await.unwrap();
         let to = fs::File::open(dir.path().join("to")).unwrap();
         let mut middle = [0; 6];

@@ -10,7 +10,7 @@ mod tally;
 mod volume;
 
 pub use drafts::Drafts;
-pub use local::{LocalTree, OutputFile, about as about_local, base_name, pour, standard};
+pub use local::{LocalTree, OutputFile, about as about_local, base_name, copy_to_sink, standard};
 pub use path::{Remote, is_remote, parent_of, parse, remove, resolve, resolve_followed};
 pub use tally::Tally;
 pub use volume::{InodePath, VolumeTree};
@@ -26,7 +26,7 @@ use std::path::Path;
 /// Files copied at once.
 const FILES_AT_ONCE: usize = 32;
 /// Bytes moved by one read or write.
-const PIECE: usize = 4 << 20;
+const IO_SIZE: usize = 4 << 20;
 /// Directory entries asked for at once.
 pub const ENTRIES_AT_ONCE: u32 = 1000;
 

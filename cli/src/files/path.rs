@@ -91,15 +91,15 @@ async fn walk(volume: &Volume, path: &Remote, follow_last: bool) -> Result<Attr,
 
 /// Removes a name, and with `recursive` the tree below it. An entry that cannot be removed counts as left out.
 pub async fn remove(volume: &Volume, path: &Remote, recursive: bool, tally: &Tally) -> Result<(), CliError> {
-    let tell = |removal| match removal {
+    let on_removal = |removal| match removal {
         Removal::Removed => {
             tally.add(0);
             tally.progress.advance(1);
         }
-        // The client returns errors that concern everything, and does not tell them.
+        // `paths::remove` returns an error that concerns all entries, instead of passing it to this callback.
         Removal::Left(error) => drop(tally.leave_out(Failure { general: false, ..Failure::from(error) })),
     };
-    match paths::remove(volume, &path.inside(), recursive, tell).await {
+    match paths::remove(volume, &path.inside(), recursive, on_removal).await {
         Err(PathError::Volume { source, .. }) if source.is(ErrorKind::IsDirectory) && !recursive => {
             tally.leave_out(CliError::failed(format!("{} is a directory", path.shown()), "remove it with -r"))
         }

@@ -2,7 +2,7 @@
 
 use super::copy::{About, Entry, MODE_KEPT, Sink, Source, Target, is_hole};
 use super::drafts::{DRAFT, Drafts, draft_name, is_abandoned};
-use super::{ENTRIES_AT_ONCE, Failure, PIECE};
+use super::{ENTRIES_AT_ONCE, Failure, IO_SIZE};
 use crate::error::CliError;
 use bytes::Bytes;
 use farshore_client::{FileHandle, FsError, OpenFlags, SetAttr, Volume};
@@ -85,12 +85,12 @@ impl Source for VolumeTree<'_> {
         let (handle, _) = self.volume.open(file.ino, flags).await.map_err(failed)?;
         let mut offset = 0;
         let read = loop {
-            match self.volume.read(&handle, offset, PIECE as u32).await.map_err(failed) {
-                Ok(piece) if piece.is_empty() => break Ok(()),
-                Ok(piece) => {
-                    offset += piece.len() as u64;
+            match self.volume.read(&handle, offset, IO_SIZE as u32).await.map_err(failed) {
+                Ok(buf) if buf.is_empty() => break Ok(()),
+                Ok(buf) => {
+                    offset += buf.len() as u64;
                     // A range that was never written takes no block in the volume, and reads as zeros.
-                    let taken = if is_hole(&piece) { to.skip(piece.len() as u64).await } else { to.write(piece).await };
+                    let taken = if is_hole(&buf) { to.skip(buf.len() as u64).await } else { to.write(buf).await };
                     if let Err(failure) = taken {
                         break Err(failure);
                     }
@@ -109,7 +109,7 @@ pub struct VolumeDraft<'a> {
     written: u64,
     ends_in_hole: bool,
     parent: Ino,
-    /// The file's present name, if it is not the right one yet.
+    /// The file's temporary name, if it has one.
     draft: Option<Vec<u8>>,
     name: Vec<u8>,
     path: Vec<u8>,
@@ -117,9 +117,9 @@ pub struct VolumeDraft<'a> {
 }
 
 impl Sink for VolumeDraft<'_> {
-    async fn write(&mut self, piece: Bytes) -> Result<(), Failure> {
-        let length = piece.len() as u64;
-        let written = self.volume.write(&self.handle, self.written, piece).await;
+    async fn write(&mut self, buf: Bytes) -> Result<(), Failure> {
+        let length = buf.len() as u64;
+        let written = self.volume.write(&self.handle, self.written, buf).await;
         written.map_err(|error| Failure::in_volume(&self.path, &error))?;
         self.written += length;
         self.ends_in_hole = false;
@@ -141,7 +141,7 @@ impl<'a> Target for VolumeTree<'a> {
         Some(directory.ino)
     }
 
-    async fn look(&self, directory: &InodePath, name: &[u8]) -> Result<Option<About>, Failure> {
+    async fn stat(&self, directory: &InodePath, name: &[u8]) -> Result<Option<About>, Failure> {
         match self.volume.lookup(directory.ino, name).await {
             Ok(attr) => Ok(Some(About::from(&attr))),
             Err(error) if error.is(ErrorKind::NotFound) => Ok(None),

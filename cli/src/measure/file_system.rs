@@ -20,23 +20,23 @@ pub trait FileSystem: Clone + Send + Sync + 'static {
     /// Reads the attributes of a name.
     fn stat(&self, parent: &Self::Dir, name: &str) -> Result<(), CliError>;
 
-    /// Creates a file, writes `piece` to it `count` times, and closes it. Calls `wrote` after each piece.
+    /// Creates a file, writes `buf` to it `count` times, and closes it. Calls `wrote` after each write.
     fn create(
         &self,
         parent: &Self::Dir,
         name: &str,
-        piece: &[u8],
+        buf: &[u8],
         count: u64,
         wrote: &dyn Fn() -> Result<(), CliError>,
     ) -> Result<(), CliError>;
 
-    /// Opens a file, reads it to its end in pieces of at most `piece` bytes, and closes it. Calls `read` after each piece.
-    /// Returns the file's length.
+    /// Opens a file, reads it to its end in reads of at most `io_size` bytes, and closes it. Calls `read` after each read. Returns the
+    /// file's length.
     fn read(
         &self,
         parent: &Self::Dir,
         name: &str,
-        piece: usize,
+        io_size: usize,
         read: &dyn Fn() -> Result<(), CliError>,
     ) -> Result<u64, CliError>;
 

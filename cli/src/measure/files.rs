@@ -65,17 +65,17 @@ impl Workload for Files {
     fn run<G: FileSystem>(&self, pool: &ThreadPool<G>, work: &G::Dir) -> Result<Report, CliError> {
         let mut report = Report::default();
         if self.0.big_file > 0 {
-            let pieces = self.0.big_file.div_ceil(self.0.block);
-            let piece = content(self.0.big_file.min(self.0.block) as usize);
-            let item = self.item(pool, "Write big file", (1, pieces, &piece), |context| {
-                context.fs.create(work, &format!("bigfile.{}.0", context.thread), &piece, pieces, &|| context.step())
+            let io_count = self.0.big_file.div_ceil(self.0.block);
+            let buf = content(self.0.big_file.min(self.0.block) as usize);
+            let item = self.item(pool, "Write big file", (1, io_count, &buf), |context| {
+                context.fs.create(work, &format!("bigfile.{}.0", context.thread), &buf, io_count, &|| context.step())
             })?;
             report.write_big = Some(item);
             report.caches_dropped = self.forget(pool);
-            let item = self.item(pool, "Read big file", (1, pieces, &piece), |context| {
+            let item = self.item(pool, "Read big file", (1, io_count, &buf), |context| {
                 let name = format!("bigfile.{}.0", context.thread);
-                let read = context.fs.read(work, &name, piece.len(), &|| context.step())?;
-                whole(&name, read, pieces * piece.len() as u64)
+                let read = context.fs.read(work, &name, buf.len(), &|| context.step())?;
+                whole(&name, read, io_count * buf.len() as u64)
             })?;
             report.read_big = Some(item);
             self.remove(pool, work, "bigfile", 1)?;
@@ -118,17 +118,17 @@ impl Files {
         self.remove(pool, work, "smallfile", count)
     }
 
-    /// Runs a phase. The tuple is (files of each thread, pieces of each file, content of a piece).
+    /// Runs a phase. The tuple is (files of each thread, reads or writes of each file, content of one).
     fn item<G: FileSystem>(
         &self,
         pool: &ThreadPool<G>,
         name: &str,
-        (files, pieces, piece): (u64, u64, &[u8]),
+        (files, io_count, buf): (u64, u64, &[u8]),
         work: impl Fn(&super::thread_pool::ThreadContext<'_, G>) -> Result<(), CliError> + Sync,
     ) -> Result<Item, CliError> {
         let threads = pool.threads() as u64;
-        let took = pool.phase(name, files * pieces * threads, work)?;
-        Ok(Item { files: files * threads, bytes: files * pieces * threads * piece.len() as u64, took, threads })
+        let took = pool.phase(name, files * io_count * threads, work)?;
+        Ok(Item { files: files * threads, bytes: files * io_count * threads * buf.len() as u64, took, threads })
     }
 
     fn remove<G: FileSystem>(&self, pool: &ThreadPool<G>, work: &G::Dir, kind: &str, count: u64) -> Result<(), CliError> {

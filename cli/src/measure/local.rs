@@ -57,7 +57,7 @@ impl FileSystem for Local {
         &self,
         parent: &PathBuf,
         name: &str,
-        piece: &[u8],
+        buf: &[u8],
         count: u64,
         wrote: &dyn Fn() -> Result<(), CliError>,
     ) -> Result<(), CliError> {
@@ -65,17 +65,23 @@ impl FileSystem for Local {
         let failed = |error| io_error("write", &path, &error);
         let mut file = OpenOptions::new().write(true).create_new(true).open(&path).map_err(failed)?;
         for _ in 0..count {
-            file.write_all(piece).map_err(failed)?;
+            file.write_all(buf).map_err(failed)?;
             wrote()?;
         }
         close(file).map_err(failed)
     }
 
-    fn read(&self, parent: &PathBuf, name: &str, piece: usize, read: &dyn Fn() -> Result<(), CliError>) -> Result<u64, CliError> {
+    fn read(
+        &self,
+        parent: &PathBuf,
+        name: &str,
+        io_size: usize,
+        read: &dyn Fn() -> Result<(), CliError>,
+    ) -> Result<u64, CliError> {
         let path = parent.join(name);
         let failed = |error| io_error("read", &path, &error);
         let mut file = File::open(&path).map_err(failed)?;
-        let mut buffer = vec![0; piece.max(1)];
+        let mut buffer = vec![0; io_size.max(1)];
         let mut length = 0;
         loop {
             match file.read(&mut buffer).map_err(failed)? {

@@ -79,7 +79,7 @@ impl FileSystem for Session {
         &self,
         parent: &Ino,
         name: &str,
-        piece: &[u8],
+        buf: &[u8],
         count: u64,
         wrote: &dyn Fn() -> Result<(), CliError>,
     ) -> Result<(), CliError> {
@@ -88,12 +88,12 @@ impl FileSystem for Session {
         let mut done = Ok(());
         let mut offset = 0;
         for _ in 0..count {
-            let written = self.volume.write(&handle, offset, Bytes::copy_from_slice(piece));
+            let written = self.volume.write(&handle, offset, Bytes::copy_from_slice(buf));
             done = self.wait(name, written).map(drop).and_then(|()| wrote());
             if done.is_err() {
                 break;
             }
-            offset += piece.len() as u64;
+            offset += buf.len() as u64;
         }
         // As close(2) does: flush, whose error the caller gets, then release.
         let flushed = self.wait(name, self.volume.flush(&handle));
@@ -101,13 +101,13 @@ impl FileSystem for Session {
         done.and(flushed).and(released)
     }
 
-    fn read(&self, parent: &Ino, name: &str, piece: usize, read: &dyn Fn() -> Result<(), CliError>) -> Result<u64, CliError> {
+    fn read(&self, parent: &Ino, name: &str, io_size: usize, read: &dyn Fn() -> Result<(), CliError>) -> Result<u64, CliError> {
         let ino = self.wait(name, self.volume.lookup(*parent, name.as_bytes()))?.ino;
         let flags = OpenFlags { read: true, ..OpenFlags::default() };
         let (handle, _) = self.wait(name, self.volume.open(ino, flags))?;
         let mut length = 0;
         let done = loop {
-            let data = match self.wait(name, self.volume.read(&handle, length, piece.max(1) as u32)) {
+            let data = match self.wait(name, self.volume.read(&handle, length, io_size.max(1) as u32)) {
                 Ok(data) => data,
                 Err(error) => break Err(error),
             };
@@ -131,12 +131,12 @@ impl FileSystem for Session {
         // Only the load's own directory is removed this way, and its parent is always the top directory.
         let path = self.shown.join(name.as_bytes());
         let mut left = None;
-        let tell = |removal| {
+        let on_removal = |removal| {
             if let Removal::Left(error) = removal {
                 left.get_or_insert(error);
             }
         };
-        let removed = self.runtime.block_on(paths::remove(&self.volume, &path.inside(), true, tell));
+        let removed = self.runtime.block_on(paths::remove(&self.volume, &path.inside(), true, on_removal));
         let removed = removed.and(left.map_or(Ok(()), Err));
         removed.map_err(|error| CliError::failed(format!("{} is not removed: {error}", path.shown()), ""))
     }

@@ -35,8 +35,8 @@ pub struct TargetArgs {
 }
 
 impl TargetArgs {
-    /// The place, for people and reports.
-    pub fn place(&self) -> String {
+    /// The measured path, as text for reports.
+    pub fn location(&self) -> String {
         name::text(self.place.as_bytes())
     }
 }
@@ -52,23 +52,23 @@ pub trait Workload: Send + Sync + 'static {
     fn run<G: FileSystem>(&self, pool: &ThreadPool<G>, work: &G::Dir) -> Result<Self::Report, CliError>;
 }
 
-/// Runs a load at a place.
-pub async fn run<W: Workload>(place: &TargetArgs, workload: W) -> Result<W::Report, CliError> {
-    let threads = place.threads as usize;
-    if !files::is_remote(&place.place) {
-        if place.sessions.is_some() {
+/// Runs a load on the target.
+pub async fn run<W: Workload>(target: &TargetArgs, workload: W) -> Result<W::Report, CliError> {
+    let threads = target.threads as usize;
+    if !files::is_remote(&target.place) {
+        if target.sessions.is_some() {
             return Err(CliError::usage("--sessions is for VOLUME:/PATH", "a mount has one session of its own"));
         }
-        let local = Local::open(Path::new(&place.place))?;
-        return work(place, vec![local; threads], workload).await;
+        let local = Local::open(Path::new(&target.place))?;
+        return work(target, vec![local; threads], workload).await;
     }
-    let path = Arc::new(files::parse(&place.place)?);
-    let sessions = place.sessions.unwrap_or(1).min(place.threads);
+    let path = Arc::new(files::parse(&target.place)?);
+    let sessions = target.sessions.unwrap_or(1).min(target.threads);
     let mut volumes = Vec::new();
     for _ in 0..sessions {
-        volumes.push(open(place, &path).await?);
+        volumes.push(open(target, &path).await?);
     }
-    let result = on_volume(place, &path, &volumes, threads, workload).await;
+    let result = on_volume(target, &path, &volumes, threads, workload).await;
     let mut ended = Ok(());
     for volume in &volumes {
         let end = volume.shutdown().await;
@@ -78,7 +78,7 @@ pub async fn run<W: Workload>(place: &TargetArgs, workload: W) -> Result<W::Repo
 }
 
 async fn on_volume<W: Workload>(
-    place: &TargetArgs,
+    target: &TargetArgs,
     path: &Arc<Remote>,
     volumes: &[Arc<Volume>],
     threads: usize,
@@ -89,24 +89,24 @@ async fn on_volume<W: Workload>(
         return Err(CliError::usage(format!("{} is not a directory", path.shown()), "name a directory of the volume"));
     }
     let session = |thread: usize| Session::new(volumes[thread % volumes.len()].clone(), attr.ino, path.clone());
-    work(place, (0..threads).map(session).collect(), workload).await
+    work(target, (0..threads).map(session).collect(), workload).await
 }
 
 /// Connects a client that copies no blocks in the background.
-async fn open(place: &TargetArgs, path: &Remote) -> Result<Arc<Volume>, CliError> {
-    let (world, _) = place.at.world.of_client(&path.volume, farshore_client::DEFAULT_CALL_TIMEOUT).await?;
-    let wish = ClientOptions { region: place.at.region.clone(), ..ClientOptions::default() };
-    let mut config = connect::config(&world, world.volume(Some(&path.volume))?, &wish).await?;
+async fn open(target: &TargetArgs, path: &Remote) -> Result<Arc<Volume>, CliError> {
+    let (world, _) = target.at.world.of_client(&path.volume, farshore_client::DEFAULT_CALL_TIMEOUT).await?;
+    let client_options = ClientOptions { region: target.at.region.clone(), ..ClientOptions::default() };
+    let mut config = connect::config(&world, world.volume(Some(&path.volume))?, &client_options).await?;
     config.background_jobs = false;
     connect::connect(config).await
 }
 
 /// Creates the load's directory, runs the load there on threads of its own, and removes the directory.
-async fn work<G: FileSystem, W: Workload>(place: &TargetArgs, file_systems: Vec<G>, workload: W) -> Result<W::Report, CliError> {
+async fn work<G: FileSystem, W: Workload>(target: &TargetArgs, file_systems: Vec<G>, workload: W) -> Result<W::Report, CliError> {
     let stop = Stop::default();
     let interrupted = shutdown::interrupted();
-    let shown = format!("{}/{}", place.place().trim_end_matches('/'), W::DIRECTORY);
-    let pool = ThreadPool::new(file_systems, stop.clone(), place.json);
+    let shown = format!("{}/{}", target.location().trim_end_matches('/'), W::DIRECTORY);
+    let pool = ThreadPool::new(file_systems, stop.clone(), target.json);
     let working = tokio::task::spawn_blocking(move || {
         let fs = pool.fs().clone();
         let top = fs.top();

@@ -102,22 +102,22 @@ impl<G: FileSystem> ThreadPool<G> {
         self.progress.begin(name, Some(steps));
         let start = Barrier::new(threads + 1);
         let (begun, results) = std::thread::scope(|scope| {
-            let hired = self.file_systems.iter().take(threads).enumerate().map(|(thread, fs)| {
-                let hand = ThreadContext { fs, thread, stop: &self.stop, progress: &self.progress };
+            let spawned = self.file_systems.iter().take(threads).enumerate().map(|(thread, fs)| {
+                let context = ThreadContext { fs, thread, stop: &self.stop, progress: &self.progress };
                 let (start, work) = (&start, &work);
                 scope.spawn(move || {
                     start.wait();
-                    self.stop.check().and_then(|()| work(&hand))
+                    self.stop.check().and_then(|()| work(&context))
                 })
             });
-            let hired: Vec<_> = hired.collect();
+            let spawned: Vec<_> = spawned.collect();
             start.wait();
             let begun = Instant::now();
-            let done = |hired: std::thread::ScopedJoinHandle<'_, Result<(), CliError>>| match hired.join() {
+            let done = |spawned: std::thread::ScopedJoinHandle<'_, Result<(), CliError>>| match spawned.join() {
                 Ok(done) => done,
                 Err(panic) => std::panic::resume_unwind(panic),
             };
-            (begun, hired.into_iter().map(done).collect::<Vec<_>>())
+            (begun, spawned.into_iter().map(done).collect::<Vec<_>>())
         });
         let took = begun.elapsed();
         self.progress.finish();

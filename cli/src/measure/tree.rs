@@ -156,7 +156,7 @@ impl Tree {
         rates: &mut Rates,
     ) -> Result<Vec<Node<G::Dir>>, CliError> {
         let count = self.0.tree().unwrap_or(TREE_MAX);
-        let planted = Mutex::new(Vec::new());
+        let created = Mutex::new(Vec::new());
         let took = pool.alone(Operation::TreeCreation.name(), count, |context| {
             let mut nodes: Vec<Node<G::Dir>> = vec![];
             let make = |parent: &G::Dir, name: String, nodes: &mut Vec<Node<G::Dir>>| {
@@ -177,11 +177,11 @@ impl Tree {
                 }
                 level = next..nodes.len();
             }
-            *planted.lock().expect("one thread plants") = nodes;
+            *created.lock().expect("one thread plants") = nodes;
             Ok(())
         })?;
         rates.add(Operation::TreeCreation, count, took);
-        Ok(planted.into_inner().expect("one thread plants"))
+        Ok(created.into_inner().expect("one thread plants"))
     }
 
     fn remove_tree_dirs<G: FileSystem>(
@@ -210,12 +210,12 @@ impl Tree {
 
     fn files<G: FileSystem>(&self, pool: &ThreadPool<G>, tree: &[Node<G::Dir>], rates: &mut Rates) -> Result<(), CliError> {
         let data = content(self.0.write as usize);
-        let piece = data.len().max(4096);
+        let io_size = data.len().max(4096);
         let count = u64::from(!data.is_empty());
         let mut phase = |operation, work: Each<'_, G>| self.phase(pool, tree, rates, "file", operation, work);
         phase(Operation::FileCreation, &|context, dir, name| context.fs.create(dir, name, &data, count, &|| Ok(())))?;
         phase(Operation::FileStat, &|context, dir, name| context.fs.stat(dir, name))?;
-        phase(Operation::FileRead, &|context, dir, name| match context.fs.read(dir, name, piece, &|| Ok(()))? {
+        phase(Operation::FileRead, &|context, dir, name| match context.fs.read(dir, name, io_size, &|| Ok(()))? {
             length if length == data.len() as u64 => Ok(()),
             length => Err(CliError::failed(format!("{name} has {length} bytes, {} were written", data.len()), "")),
         })?;

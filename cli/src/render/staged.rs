@@ -3,17 +3,17 @@
 use crate::output::{Table, bytes};
 use farshore_wire::view::StagedView;
 
-/// A table of what waits, and the conflict copies; empty if there is neither.
+/// A table of the staged data, and the conflict copies; empty if there is neither.
 pub fn staged(reports: &[StagedView]) -> String {
     let waits: Vec<&StagedView> = reports.iter().filter(|report| report.files > 0).collect();
     let mut text = String::new();
     if !waits.is_empty() {
         let mut table = Table::new(&["NOT COMMITTED", "FILES", "BYTES", "SINCE", "HOST", "MOUNT", "KEPT IN"]);
         for report in waits {
-            let place = if report.directory.is_empty() { "memory only".to_owned() } else { shown(&report.directory) };
+            let kept_in = if report.directory.is_empty() { "memory only".to_owned() } else { shown(&report.directory) };
             let figures = [report.files.to_string(), bytes(report.bytes), report.since.clone()];
-            let places = [shown(&report.host), shown(&report.mount), place];
-            table.row(std::iter::once(short(report)).chain(figures).chain(places).collect());
+            let locations = [shown(&report.host), shown(&report.mount), kept_in];
+            table.row(std::iter::once(short(report)).chain(figures).chain(locations).collect());
         }
         text.push_str(&table.render());
     }

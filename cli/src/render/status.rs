@@ -37,13 +37,13 @@ pub fn status(view: &StatusView) -> String {
     text.extend(view.notices.iter().map(|notice| format!("note: {notice}\n")));
     text.push_str(&format!("\n{}\n{}\n", verdicts(&view.verdicts), nodes.render()));
     let troubled = view.nodes.iter().filter_map(|node| Some((&node.name, node.trouble.as_ref()?)));
-    let mut troubles: String = troubled.map(|(name, trouble)| format!("{name}: {trouble}\n")).collect();
+    let mut problems: String = troubled.map(|(name, trouble)| format!("{name}: {trouble}\n")).collect();
     for node in &view.nodes {
-        troubles
+        problems
             .extend(stopped(&node.parts).map(|(part, age)| format!("{}: {} for {}\n", node.name, part.symptom(), seconds(age))));
     }
-    if !troubles.is_empty() {
-        text.push_str(&format!("{troubles}\n"));
+    if !problems.is_empty() {
+        text.push_str(&format!("{problems}\n"));
     }
     text.push_str(&versions(view));
     text.push_str(&buckets.render());
@@ -60,8 +60,8 @@ pub fn status(view: &StatusView) -> String {
         }
         for session in &view.sessions {
             let id = || session.id.chars().take(8).collect();
-            let place = if session.mount.is_empty() { id() } else { session.mount.clone() };
-            text.extend(session.trouble.iter().map(|trouble| format!("{}:{place}: {trouble}\n", session.host)));
+            let client = if session.mount.is_empty() { id() } else { session.mount.clone() };
+            text.extend(session.trouble.iter().map(|trouble| format!("{}:{client}: {trouble}\n", session.host)));
         }
     }
     if !view.staged.is_empty() {

@@ -25,8 +25,8 @@ const TRY_EVERY: Duration = Duration::from_millis(100);
 /// How long one node may take; formatting waits for a majority's disks.
 const CALL_DEADLINE: Duration = Duration::from_secs(5);
 
-/// Runs all steps for these regions that are not done yet. Returns when their clusters are ready. Of a region that has only a
-/// bucket, the bucket is marked.
+/// Runs all steps for these regions that are not done yet. Returns when their clusters are ready. For a region that has only a bucket, the
+/// only step is to mark the bucket.
 pub async fn begin(world: &World, record: &mut WorldRecord, regions: &[&RegionSpec]) -> Result<(), CliError> {
     let World { topology, dir, .. } = world;
     let begins = |name: &str| regions.iter().any(|region| region.name == name);
@@ -38,10 +38,10 @@ pub async fn begin(world: &World, record: &mut WorldRecord, regions: &[&RegionSp
         }
         let volume_record = record_of(topology, record, &volume.name)?;
         for region in regions {
-            // A bucket that an interrupted `apply` has declared is left to that.
+            // If an `apply` was interrupted, its repetition marks the new buckets.
             if !record.is_marked(region) && !record.is_changing() {
                 mark_bucket(dir, topology, region, (&volume.name, &identity_of(&volume_record, &region.name))).await?;
-                record.note_marked(region);
+                record.set_marked(region);
                 record.save(dir)?;
             }
         }
@@ -81,8 +81,13 @@ fn record_of(topology: &Topology, record: &WorldRecord, volume: &str) -> Result<
 
 /// The identity of a region's present bucket.
 pub fn identity_of(volume: &VolumeRecord, region: &str) -> BucketIdentity {
-    let place = volume.region(region).expect("the record was made of this topology");
-    BucketIdentity { volume: volume.uuid, region: region.to_owned(), incarnation: place.incarnation.0, bucket: place.bucket }
+    let recorded = volume.region(region).expect("the record was made of this topology");
+    BucketIdentity {
+        volume: volume.uuid,
+        region: region.to_owned(),
+        incarnation: recorded.incarnation.0,
+        bucket: recorded.bucket,
+    }
 }
 
 /// Creates the cluster from the region's nodes, and waits for a leader. Refuses to create a cluster a second time: if all its
@@ -231,7 +236,7 @@ pub async fn format(
     .await
 }
 
-/// Tells the mirror which volume it follows, and adds it to the roster of the present primary, so that deletions wait for it (law 14).
+/// Makes the mirror follow the volume, and adds it to the present primary's roster, so that deletions wait for it (law 14).
 pub async fn follow(client: &AdminClient, topology: &Topology, region: &str, record: &VolumeRecord) -> Result<(), CliError> {
     let mirror = topology.region(region).expect("the topology was checked");
     let (cluster, mirrors) = (mirror.cluster.expect("a mirror has nodes").0, addresses(mirror));
@@ -243,7 +248,7 @@ pub async fn follow(client: &AdminClient, topology: &Topology, region: &str, rec
         client.call_leader(&mirrors, &AdminCall::Follow { volume: record.clone() }).await.map(|_| ())
     })
     .await?;
-    let nodes: Vec<String> = topology.nodes().map(|place| place.node.address()).collect();
+    let nodes: Vec<String> = topology.nodes().map(|member| member.node.address()).collect();
     retry(&format!("adding {region} to the roster"), || async {
         // Another cluster than the initial primary may keep the roster now.
         let primary = observe::primary(client, topology, &nodes).await?;
@@ -265,7 +270,7 @@ pub async fn ready(client: &AdminClient, region: &RegionSpec) -> Result<(), CliE
     .await
 }
 
-/// Waits until a cluster that takes itself for the primary serves, or has learned that it is none any more (law 19).
+/// Waits until a cluster that takes itself for the primary serves, or has learned that it was replaced (law 19).
 async fn serving(client: &AdminClient, region: &RegionSpec) -> Result<(), CliError> {
     let addresses = addresses(region);
     retry(&format!("waiting for {} to serve", region.name), || async {

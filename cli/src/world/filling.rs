@@ -9,7 +9,7 @@ use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::view::RegionFigures;
 use std::time::{Duration, Instant};
 
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const POLL_EVERY: Duration = Duration::from_millis(250);
 
 /// Waits for the regions in `changed`, and for those that an earlier command has left without their history. Each must have all data
 /// that there is now, whatever is written meanwhile, and need no former bucket any more. Returns the regions that it waited for, or fails
@@ -26,8 +26,8 @@ pub async fn wait(
     let mut filled = vec![];
     for region in world.topology.regions() {
         let has_former = |running: &Running| running.volume.region(&region.name).is_some_and(|record| !record.former.is_empty());
-        let look = async || observer.ask_keeper(region, |region| AdminCall::ReplicationStatus { limit: 0, region }).await;
-        let is_new = match look().await {
+        let poll = async || observer.ask_keeper(region, |region| AdminCall::ReplicationStatus { limit: 0, region }).await;
+        let is_new = match poll().await {
             Ok(AdminAnswer::Replication(view)) => view.figures.recoverable.is_none(),
             Ok(_) => false,
             // A new mirror refuses the question until it has applied the entry with which it joined.
@@ -38,20 +38,22 @@ pub async fn wait(
         }
         progress.begin(&format!("copying to {}", region.name), None);
         loop {
-            match look().await {
-                Ok(AdminAnswer::Replication(view)) if view.figures.recoverable < now => progress.say(&how_far(&view.figures)),
+            match poll().await {
+                Ok(AdminAnswer::Replication(view)) if view.figures.recoverable < now => {
+                    progress.set_message(&how_far(&view.figures))
+                }
                 Ok(_) if !has_former(running) => break,
                 Ok(_) => {
-                    progress.say("other regions still copy from its former bucket");
+                    progress.set_message("other regions still copy from its former bucket");
                     running.refresh().await?;
                 }
-                Err(error) => progress.say(&error.to_string()),
+                Err(error) => progress.set_message(&error.to_string()),
             }
             if began.elapsed() >= within {
-                let what = format!("{} has no copy of all data yet: {}", region.name, progress.said());
+                let what = format!("{} has no copy of all data yet: {}", region.name, progress.message());
                 return Err(CliError::failed(what, "the copies go on; `farshore apply --wait` waits longer"));
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_EVERY).await;
         }
         progress.finish();
         filled.push(region.name.clone());

@@ -19,15 +19,15 @@ use std::time::Duration;
 const CALL_DEADLINE: Duration = Duration::from_secs(5);
 /// How long a command waits for a node that an operator starts.
 const START_MAX: Duration = Duration::from_secs(60);
-/// Pause between two questions of a node whose cluster has no number yet.
+/// Pause between two polls by a node whose cluster has no number yet.
 const ASK_EVERY: Duration = Duration::from_secs(1);
 
-/// Whether the world has several hosts. One that `up` has made has not, wherever its nodes listen.
+/// Whether the world has several hosts. A world that `up` has made never counts as such, wherever its nodes listen.
 pub fn has_hosts(world: &World) -> Result<bool, CliError> {
     Ok(WorldRecord::load(&world.dir)?.map_or_else(|| world.topology.is_off_loopback(), |record| record.has_hosts()))
 }
 
-/// Makes this host's record that of the running world. Returns `false` if the world is still to be founded.
+/// Updates this host's record from the running world. Returns `false` if the world is not founded yet.
 pub async fn adopt(world: &mut World) -> Result<bool, CliError> {
     let known = WorldRecord::load(&world.dir)?;
     if !has_hosts(world)? || known.as_ref().is_some_and(WorldRecord::is_changing) {
@@ -75,13 +75,13 @@ pub async fn found(world: &World) -> Result<(), CliError> {
     record.save(&world.dir)
 }
 
-/// Lets the volume keep the topology as the one that was applied.
+/// Stores the topology in the volume as the last applied one.
 pub async fn publish(world: &World) -> Result<(), CliError> {
     let call = AdminCall::TopologyApplied { text: world.topology.text.clone() };
     call_primary(&world.admin(CALL_DEADLINE)?, &world.topology, &call).await.map(drop)
 }
 
-/// The same after a command has changed a cluster's nodes, if the topology has no other change.
+/// Publishes the topology after a command has changed a cluster's nodes, if the topology has no other change.
 pub async fn publish_nodes(world: &World) -> Result<(), CliError> {
     let record = WorldRecord::load(&world.dir)?.filter(|record| record.has_hosts() && !record.is_changing());
     match record.map(|record| record.change(&world.dir, &world.topology)) {
@@ -127,27 +127,28 @@ pub async fn number_clusters(world: &mut World, region: &str) -> Result<(), CliE
     save(&record, &world.dir)
 }
 
-/// The volume's record at the first leader that one of these nodes leads to, and that leader's address.
+/// Returns the address of the first leader that is found through these nodes, and that leader's record of the volume.
 pub async fn any_volume(client: &AdminClient, nodes: &[String]) -> Result<(String, VolumeRecord), AdminError> {
     let ask = async |node: &String| match client.call_leader(std::slice::from_ref(node), &AdminCall::Volume).await? {
         (address, AdminAnswer::Volume { volume }) => Ok((address, volume)),
         (address, other) => Err(unexpected(&address, &other)),
     };
-    // A refusal says more than a node that is down.
+    // Prefers a refusal as the error, because it explains more than an unreachable node.
     let refusal = std::sync::Mutex::new(None);
-    let note = |error: &AdminError| {
+    let keep_refusal = |error: &AdminError| {
         if let (false, Ok(mut refusal)) = (error.is_transient(), refusal.lock()) {
             *refusal = Some(error.clone());
         }
     };
-    let found =
-        select_ok(nodes.iter().map(|node| Box::pin(async { ask(node).await.inspect_err(note) }))).await.map(|(found, _)| found);
+    let found = select_ok(nodes.iter().map(|node| Box::pin(async { ask(node).await.inspect_err(keep_refusal) })))
+        .await
+        .map(|(found, _)| found);
     found.map_err(|last| refusal.into_inner().ok().flatten().unwrap_or(last))
 }
 
-/// Waits until a node answers that an operator has to start.
-pub async fn await_node(world: &World, place: NodeInRegion<'_>) -> Result<(), CliError> {
-    let (client, name, address) = (world.admin(CALL_DEADLINE)?, &place.node.name, place.node.address());
+/// Waits until a node answers. An operator has to start the node on its host.
+pub async fn await_node(world: &World, member: NodeInRegion<'_>) -> Result<(), CliError> {
+    let (client, name, address) = (world.admin(CALL_DEADLINE)?, &member.node.name, member.node.address());
     let answered = ask_for(START_MAX, || client.health(&address)).await;
     let mend = format!("start it on its host with `systemctl enable --now farshore-node@{name}`, then repeat the command");
     answered.map(drop).map_err(|error| CliError::failed(format!("{name} does not answer: {}", error.what), mend))
@@ -161,11 +162,11 @@ pub fn settings(topology: &Topology) -> String {
 }
 
 /// Fails unless these nodes run with the declared settings.
-pub async fn check_restarted(world: &World, places: &[NodeInRegion<'_>]) -> Result<(), CliError> {
-    let nodes: Vec<String> = places.iter().map(|place| place.node.address()).collect();
+pub async fn check_restarted(world: &World, members: &[NodeInRegion<'_>]) -> Result<(), CliError> {
+    let nodes: Vec<String> = members.iter().map(|member| member.node.address()).collect();
     let (health, wanted) = (world.admin(CALL_DEADLINE)?.health_of_all(&nodes).await, settings(&world.topology));
-    let behind = places.iter().zip(health).filter(|(_, health)| !health.as_ref().is_ok_and(|health| health.settings == wanted));
-    let behind: Vec<&str> = behind.map(|(place, _)| place.node.name.as_str()).collect();
+    let behind = members.iter().zip(health).filter(|(_, health)| !health.as_ref().is_ok_and(|health| health.settings == wanted));
+    let behind: Vec<&str> = behind.map(|(member, _)| member.node.name.as_str()).collect();
     if behind.is_empty() {
         return Ok(());
     }
@@ -174,7 +175,7 @@ pub async fn check_restarted(world: &World, places: &[NodeInRegion<'_>]) -> Resu
 }
 
 fn addresses(topology: &Topology) -> Vec<String> {
-    topology.nodes().map(|place| place.node.address()).collect()
+    topology.nodes().map(|member| member.node.address()).collect()
 }
 
 fn draw(topology: &Topology) -> WorldRecord {

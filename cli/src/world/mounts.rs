@@ -79,8 +79,8 @@ fn running(dir: &WorldDir) -> Vec<LiveMount> {
     records(dir).into_iter().map(|(_, mount)| mount).filter(|mount| mount.process.is_alive()).collect()
 }
 
-/// Ends `mounts`. Their processes write what is buffered, as do those of mounts that were unmounted a moment ago. One that does
-/// not end is killed. Returns the directories of those that were. Clears the mounts of processes that have died.
+/// Ends `mounts`. Their processes write what is buffered, as do those of mounts that were unmounted a moment ago. Kills processes that do
+/// not end, and returns their mount points. Clears the mounts of processes that have died.
 pub fn unmount(dir: &WorldDir, mounts: &[LiveMount]) -> Result<Vec<String>, CliError> {
     let named = |mount: &LiveMount| (quoted(mount.point.as_os_str().as_bytes()), mount.process.clone());
     let Stopped { killed, .. } = process::end(&mounts.iter().map(named).collect::<Vec<_>>(), UNMOUNT_MAX)?;

@@ -34,15 +34,15 @@ fn check(listener: &Listener) -> Result<(), CliError> {
 /// Moves a topology to ports that are free now, so that a demonstration can run beside other worlds.
 pub fn on_free_ports(topology: &Topology) -> Result<Topology, TopologyError> {
     // Keeps every port bound until all are chosen, so that none is chosen twice.
-    let mut held: Vec<TcpListener> = Vec::new();
-    // Of two demonstrations that begin together, one would take the ports that the other has chosen and does not use yet.
+    let mut bound: Vec<TcpListener> = Vec::new();
+    // Starts at a random port, so that two demonstrations that begin together do not choose the same ports.
     let mut next = rand::random_range(DRAWN);
     topology.readdressed(|old| {
         for _ in DRAWN {
             next = if next + 1 < DRAWN.end { next + 1 } else { DRAWN.start };
             let address = SocketAddr::new(old.ip(), next);
             if let Ok(listener) = TcpListener::bind(address) {
-                held.push(listener);
+                bound.push(listener);
                 return address;
             }
         }

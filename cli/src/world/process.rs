@@ -15,17 +15,17 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// Names a started process its pid file.
+/// Passes a started process the path of its pid file.
 const PID_FILE_VARIABLE: &str = "FARSHORE_PID_FILE";
 /// How long a process may take to end after SIGTERM.
 const TERM_MAX: Duration = Duration::from_secs(15);
-/// The same for a command that was interrupted.
+/// How long a process may take to end after SIGTERM, if the command was interrupted.
 pub const SOON: Duration = Duration::from_millis(500);
 /// How long the kernel may take to end a process after SIGKILL.
 const KILL_MAX: Duration = Duration::from_secs(5);
 /// How long the kernel may take to load a program.
 const LOAD_MAX: Duration = Duration::from_secs(30);
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const POLL_EVERY: Duration = Duration::from_millis(20);
 /// How much of a log's end an error shows.
 const TAIL_LINES_MAX: usize = 12;
 const TAIL_BYTES_MAX: u64 = 8 << 10;
@@ -60,7 +60,7 @@ pub fn start(dir: &WorldDir, spec: &ProcessSpec) -> Result<Child, CliError> {
     let path = dir.pid_file(&spec.name);
     command.env(PID_FILE_VARIABLE, &path).current_dir("/").stdin(Stdio::piped()).stdout(log).stderr(errors);
     let mut child = spawn_apart(&mut command).map_err(|error| io_failed(&format!("start {}", spec.name), &error))?;
-    // The process waits until this is closed.
+    // The child waits until its stdin is closed, which happens after the pid file is written.
     let _gate = child.stdin.take();
     let file = PidFile::of(child.id(), &spec.verb)
         .ok_or_else(|| CliError::failed(format!("{} ended at once\n{}", spec.name, tail(&log_path)), "see its log"))?;
@@ -69,8 +69,8 @@ pub fn start(dir: &WorldDir, spec: &ProcessSpec) -> Result<Child, CliError> {
     Ok(child)
 }
 
-/// In a process that [`start`] has started, waits until that has returned or its own process has died. Fails unless the pid file names
-/// this process: no command could find it, and it would keep its successor from its port. `main` calls this first.
+/// In a child of [`start`], waits until `start` has returned or the parent has died. Fails unless the pid file names this process:
+/// otherwise no command could find the process, and it would block its successor's port. `main` calls this before it runs a command.
 pub fn await_pid_file() -> Result<(), CliError> {
     let Some(path) = std::env::var_os(PID_FILE_VARIABLE) else { return Ok(()) };
     // SAFETY: the process has no other thread yet. Its own children must not inherit the variable.
@@ -107,7 +107,7 @@ impl PidFile {
         self.boot == boot_id() && start_time(self.pid) == Some(self.start) && runs_verb(self.pid, &self.verb)
     }
 
-    /// Whether it may still have its ports and locks. A process that ends has them until its last thread has gone.
+    /// Whether the process may still hold its ports and locks. An exiting process holds them until its last thread has gone.
     fn lingers(&self) -> bool {
         let stat = fs::read_to_string(format!("/proc/{}/stat", self.pid)).unwrap_or_default();
         let has_threads = || fs::read_dir(format!("/proc/{}/task", self.pid)).is_ok_and(|threads| threads.count() > 1);
@@ -117,7 +117,7 @@ impl PidFile {
 
 /// Records why this process ends. The note is in the world's directory, because the disk of the node's own directory may be what
 /// failed.
-pub fn note_end(dir: &WorldDir, name: &str, why: &str) {
+pub fn record_end(dir: &WorldDir, name: &str, why: &str) {
     if let Err(error) = fs::write(dir.end_file(name), why) {
         tracing::warn!(%error, "cannot record why this process ends");
     }
@@ -156,17 +156,17 @@ pub fn stop_all(dir: &WorldDir) -> Result<Stopped, CliError> {
     stop(dir, all(dir), TERM_MAX)
 }
 
-/// The same for some processes.
+/// Like [`stop_all`], for some processes.
 pub fn stop_some(dir: &WorldDir, specs: &[ProcessSpec]) -> Result<Stopped, CliError> {
     stop(dir, specs.iter().map(|spec| (spec.name.clone(), alive(dir, &spec.name))).collect(), TERM_MAX)
 }
 
-/// The same for one process.
+/// Like [`stop_all`], for one process.
 pub fn stop_one(dir: &WorldDir, name: &str) -> Result<Stopped, CliError> {
     stop(dir, vec![(name.to_owned(), alive(dir, name))], TERM_MAX)
 }
 
-/// The same for all but `spared`, in about a second. A process that is killed recovers when it is started again.
+/// Stops all processes but `spared`, in about a second. A process that is killed recovers when it is started again.
 pub fn stop_soon(dir: &WorldDir, spared: &[String]) -> Result<Stopped, CliError> {
     stop(dir, all(dir).into_iter().filter(|(name, _)| !spared.contains(name)).collect(), SOON)
 }
@@ -224,7 +224,7 @@ pub fn end_child(child: &mut Child, within: Duration) -> std::io::Result<()> {
             child.wait()?;
             break;
         }
-        std::thread::sleep(LOOK_EVERY);
+        std::thread::sleep(POLL_EVERY);
     }
     Ok(())
 }
@@ -248,7 +248,7 @@ pub fn has_ended(dir: &WorldDir, name: &str, at_most: Duration) -> bool {
 pub fn wait_gone(processes: &[(String, PidFile)], at_most: Duration) {
     let end = Instant::now() + at_most;
     while Instant::now() < end && processes.iter().any(|(_, process)| process.lingers()) {
-        std::thread::sleep(LOOK_EVERY);
+        std::thread::sleep(POLL_EVERY);
     }
 }
 

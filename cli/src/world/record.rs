@@ -39,8 +39,8 @@ pub struct WorldRecord {
     /// it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     founded: Vec<String>,
-    /// By region: the URL of the bucket that has got its identity object. It never gets the same one again: a bucket that has lost it has
-    /// lost its blocks too (law 12).
+    /// By region: the URL of the bucket that has got its identity object. The same identity is never written again, because a bucket that
+    /// has lost its identity has lost its blocks too (law 12).
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     marked: BTreeMap<String, String>,
     /// Earlier topologies, the oldest first. They say where the keys of replaced buckets are.
@@ -122,7 +122,7 @@ impl WorldRecord {
         Ok(topology)
     }
 
-    /// Notes that `apply` begins to change the world to this topology. Draws the uuids of new buckets: a repeated `apply` uses the same.
+    /// Records that `apply` begins to change the world to this topology. Draws the uuids of new buckets: a repeated `apply` uses the same.
     /// `replaced` has the regions that get another bucket, and the uuids of their present ones.
     pub fn begin_change(&mut self, topology: &Topology, replaced: &[(&str, Uuid)], mut draw: impl FnMut() -> Uuid) {
         if self.topology != topology.text {
@@ -144,14 +144,14 @@ impl WorldRecord {
         self.checksum = self.sum();
     }
 
-    /// A region keeps its present bucket after all.
+    /// Restores the id of a region's present bucket, after a replacement has turned out to be unnecessary.
     pub fn keep_bucket(&mut self, region: &str, bucket: Uuid) {
         self.volumes.values_mut().filter_map(|ids| ids.buckets.get_mut(region)).for_each(|id| *id = bucket.to_string());
         self.checksum = self.sum();
     }
 
-    /// Notes the number that the volume has given to a region's cluster.
-    pub fn note_cluster(&mut self, region: &str, cluster: ClusterId) {
+    /// Records the number that the volume has given to a region's cluster.
+    pub fn set_cluster(&mut self, region: &str, cluster: ClusterId) {
         self.clusters.insert(region.to_owned(), cluster.0);
         self.checksum = self.sum();
     }
@@ -161,7 +161,7 @@ impl WorldRecord {
         self.clusters.iter().map(|(region, cluster)| (region.clone(), ClusterId(*cluster))).collect()
     }
 
-    /// Notes that a region's cluster has left. The region may get a new one.
+    /// Records that a region's cluster has left. The region may get a new one.
     pub fn forget_cluster(&mut self, region: &str) {
         self.clusters.remove(region);
         self.founded.retain(|name| name != region);
@@ -174,12 +174,12 @@ impl WorldRecord {
         marked.is_some_and(|marked| marked.has_location_of(&region.bucket.url))
     }
 
-    pub fn note_marked(&mut self, region: &RegionSpec) {
+    pub fn set_marked(&mut self, region: &RegionSpec) {
         self.marked.insert(region.name.clone(), region.bucket.url.to_string());
         self.checksum = self.sum();
     }
 
-    /// Notes that the world is as declared.
+    /// Records that the world is as declared.
     pub fn end_change(&mut self) {
         self.before = None;
         self.checksum = self.sum();

@@ -31,8 +31,8 @@ pub struct Running {
 }
 
 impl Running {
-    /// Looks at the world in the declared one's directory.
-    pub async fn look(declared: &World) -> Result<Running, CliError> {
+    /// Reads the record in the declared world's directory, and asks the primary for the volume's record.
+    pub async fn load(declared: &World) -> Result<Running, CliError> {
         let dir = &declared.dir;
         let record = WorldRecord::load(dir)?.ok_or_else(|| {
             let what = format!("no world lives in {}", dir.root().display());
@@ -43,7 +43,7 @@ impl Running {
         let client = declared.admin(CALL_DEADLINE)?;
         let (primary, volume) = patiently(|| volume(&client, &topology)).await?;
         let mut retired = vec![];
-        // Only an interrupted change leaves one behind.
+        // Only an interrupted change leaves a retired cluster in the volume's record.
         for region in
             topology.clusters().filter(|region| record.is_changing() && declared.topology.region(&region.name).is_some())
         {
@@ -85,7 +85,7 @@ impl Running {
         ask_primary(&self.client, &self.topology, call).await
     }
 
-    /// Makes a call that can be repeated to the primary, until it is answered.
+    /// Sends an idempotent call to the primary, and retries until it is answered.
     pub async fn call(&self, call: &AdminCall) -> Result<AdminAnswer, CliError> {
         call_primary(&self.client, &self.topology, call).await
     }
@@ -114,13 +114,13 @@ async fn ask_primary(client: &AdminClient, topology: &Topology, call: &AdminCall
     client.call_leader(&addresses(primary(client, topology).await?), call).await.map(|(_, answer)| answer)
 }
 
-/// Makes a call that can be repeated to the present primary, until it is answered.
+/// Sends an idempotent call to the present primary, and retries until it is answered.
 pub async fn call_primary(client: &AdminClient, topology: &Topology, call: &AdminCall) -> Result<AdminAnswer, CliError> {
     patiently(|| ask_primary(client, topology, call)).await
 }
 
 async fn primary<'t>(client: &AdminClient, topology: &'t Topology) -> Result<&'t RegionSpec, AdminError> {
-    let nodes: Vec<String> = topology.nodes().map(|place| place.node.address()).collect();
+    let nodes: Vec<String> = topology.nodes().map(|member| member.node.address()).collect();
     observe::primary(client, topology, &nodes).await
 }
 

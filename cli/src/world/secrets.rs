@@ -27,14 +27,14 @@ pub fn of_region(dir: &WorldDir, topology: &Topology, region: &RegionSpec) -> Re
     of_bucket(dir, topology, &region.name, &region.bucket)
 }
 
-/// The same for the bucket of `owner`, which is a region or the witness.
+/// Reads the keys of the bucket of `owner`, which is a region or the witness.
 pub fn of_bucket(dir: &WorldDir, topology: &Topology, owner: &str, bucket: &BucketSpec) -> Result<Credentials, CliError> {
     let read = match &bucket.credentials {
         topology::Credentials::Generated => Credentials::from_file(&dir.secret(owner)),
         topology::Credentials::File(path) => Credentials::from_file(&topology.base_dir().join(path)),
         topology::Credentials::Env(prefix) => Credentials::from_env(prefix),
         topology::Credentials::Token(file) => return of_token(file, &bucket.url),
-        // A directory does not look at them.
+        // A bucket that is a directory ignores the keys.
         topology::Credentials::Chain | topology::Credentials::None => Ok(Credentials::chain()),
     };
     read.map_err(|error| {

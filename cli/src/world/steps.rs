@@ -10,7 +10,7 @@ use serde::Serialize;
 use std::collections::BTreeSet;
 use std::fmt;
 
-/// One difference, by what removes it.
+/// A step that removes one difference between the running world and the declared one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "step", rename_all = "snake_case")]
 pub enum Step {
@@ -170,7 +170,7 @@ pub fn steps(present: Present<'_>, declared: &Topology) -> Result<Vec<Step>, Cli
     Ok(steps)
 }
 
-/// Refuses to change who votes under a witness: majorities of two different sets need not meet (decision 0090).
+/// Refuses to change who votes under a witness: majorities of two different sets need not intersect (decision 0090).
 fn check_voters(running: &Topology, declared: &Topology, steps: &[Step]) -> Result<(), CliError> {
     let of_cluster = |step: &Step| matches!(step, Step::AddMirror { .. } | Step::AddCluster { .. } | Step::RemoveCluster { .. });
     let what = match (running.witness(), declared.witness()) {
@@ -271,7 +271,7 @@ fn region_steps(present: Present<'_>, region: &RegionSpec) -> Result<Vec<Step>, 
     match (record.cluster, has_nodes) {
         (None, false) => {}
         (Some(_), false) => steps.push(cluster_removal(record, present.primary)?),
-        // Its removal was interrupted and taken back. A retired cluster never follows again, so a new one takes its place.
+        // The cluster's removal was interrupted and taken back. A retired cluster never follows again, so a new cluster replaces it.
         (Some(_), true) if present.retired.contains(name) => {
             steps.extend([Step::RemoveCluster { region: name.clone() }, Step::AddCluster { region: name.clone() }]);
         }

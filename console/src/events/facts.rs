@@ -1,7 +1,7 @@
 //! Turns what the console sees into events. Pure.
 //!
-//! Each look yields facts, each about one subject. A subject gets an event when its fact is new, has another state, or is gone. A fact that the
-//! console cannot observe now does not count as gone.
+//! Each observation yields facts, each about one subject. A subject gets an event when its fact is new, has another state, or is gone. A
+//! fact that the console cannot observe now does not count as gone.
 
 use super::{Event, Events};
 use crate::observe::{RegionProbe, RegionReplication};
@@ -14,13 +14,13 @@ use std::collections::BTreeMap;
 
 /// A concern begins and ends only after so long, so that a lag around its objective does not fill the list.
 const STEADY_US: u64 = 5_000_000;
-/// These concerns, and the calls behind them, are somebody's decisions or verdicts. They count at once.
+/// These concerns come from decisions or verdicts, not from a fluctuating figure, so they yield events at once.
 const SUDDEN: [&str; 5] = ["paused", "diverged", "fenced", "frozen", "unheard"];
-const SEEN_AS_FACTS: [&str; 3] = ["replication pause", "replication resume", "replication limit"];
+const CALLS_COVERED_BY_FACTS: [&str; 3] = ["replication pause", "replication resume", "replication limit"];
 
-/// One look at everything.
+/// All views of the volume at one time.
 #[derive(Clone, Copy)]
-pub struct Sight<'a> {
+pub struct Observation<'a> {
     pub lag: &'a LagView,
     pub status: &'a StatusView,
     pub replication: &'a [RegionReplication],
@@ -37,7 +37,7 @@ fn of_nodes(status: &StatusView, facts: &mut Vec<Event>) {
         let (name, region) = (&node.name, &node.region);
         if node.role.leads() {
             facts.push(fact("leader", region, "", Level::Well, name, format!("{name} leads its cluster")));
-            // The region's verdict has a leader's parts.
+            // The region's verdict already reports a leader's stopped parts.
             continue;
         }
         if node.role == NodeRole::Down {
@@ -82,7 +82,7 @@ fn of_ledger(view: &ReplicationView, facts: &mut Vec<Event>) {
     }
 }
 
-fn facts(Sight { lag, status, replication, .. }: Sight<'_>) -> Vec<Event> {
+fn facts(Observation { lag, status, replication, .. }: Observation<'_>) -> Vec<Event> {
     let mut facts = vec![];
     if !lag.primary.is_empty() {
         let text = format!("{} is the primary in epoch {}", lag.primary, lag.epoch);
@@ -100,23 +100,23 @@ fn facts(Sight { lag, status, replication, .. }: Sight<'_>) -> Vec<Event> {
     facts
 }
 
-/// Whether the fact of this event would be among the present ones if it still held.
-fn is_in_sight(last: &Event, sight: Sight<'_>) -> bool {
-    let concerns = || sight.lag.verdicts.iter().filter(|it| it.region == last.region).flat_map(|it| &it.concerns);
+/// Whether the console can observe this event's subject now, so that a missing fact means that the fact has ended.
+fn is_observable(last: &Event, observation: Observation<'_>) -> bool {
+    let concerns = || observation.lag.verdicts.iter().filter(|it| it.region == last.region).flat_map(|it| &it.concerns);
     let is_hidden = |region: &RegionReplication| region.region() == last.region && region.known().is_none();
     match last.kind.as_str() {
         "node" => true,
         "region" => concerns().all(|it| it.concern != "unheard"),
-        "replication" => last.subject.ends_with("/limit") && !sight.replication.iter().any(is_hidden),
+        "replication" => last.subject.ends_with("/limit") && !observation.replication.iter().any(is_hidden),
         _ => false,
     }
 }
 
-/// Remembers what was last said about each subject.
+/// Remembers the last event about each subject.
 #[derive(Default)]
 pub struct Recorder {
     last: BTreeMap<String, Event>,
-    /// Since when a subject has differed from that.
+    /// Since when each subject's fact has differed from its last event.
     differs: BTreeMap<String, u64>,
 }
 
@@ -124,21 +124,21 @@ impl Recorder {
     /// Goes on after these events, so that a restart repeats none.
     pub fn after(events: &Events) -> Recorder {
         let mut recorder = Recorder::default();
-        events.after(0).for_each(|event| recorder.note(event));
+        events.after(0).for_each(|event| recorder.remember(event));
         recorder
     }
 
-    fn note(&mut self, event: &Event) {
+    fn remember(&mut self, event: &Event) {
         match event.state {
             Some(_) => self.last.insert(event.subject.clone(), event.clone()),
             None => self.last.remove(&event.subject),
         };
     }
 
-    /// The events that one look yields.
-    pub fn look(&mut self, sight: Sight<'_>, now_us: u64) -> Vec<Event> {
-        let mut changes = facts(sight);
-        let is_gone = |last: &&Event| is_in_sight(last, sight) && changes.iter().all(|fact| fact.subject != last.subject);
+    /// Returns the events that one observation yields.
+    pub fn observe(&mut self, observation: Observation<'_>, now_us: u64) -> Vec<Event> {
+        let mut changes = facts(observation);
+        let is_gone = |last: &&Event| is_observable(last, observation) && changes.iter().all(|fact| fact.subject != last.subject);
         let over = |last: &Event| Event { level: Level::Well, text: format!("over: {}", last.text), state: None, ..last.clone() };
         let ended: Vec<Event> = self.last.values().filter(is_gone).map(over).collect();
         changes.retain(|fact| self.last.get(&fact.subject).is_none_or(|last| last.state != fact.state));
@@ -149,27 +149,27 @@ impl Recorder {
             let is_sudden = event.kind != "region" || event.subject.rsplit('/').next().is_some_and(|name| SUDDEN.contains(&name));
             is_sudden || now_us.saturating_sub(self.differs[&event.subject]) >= STEADY_US
         });
-        changes.extend(self.calls(sight.probes));
+        changes.extend(self.calls(observation.probes));
         for event in &mut changes {
             event.time_us = now_us;
             self.differs.remove(&event.subject);
-            self.note(event);
+            self.remember(event);
         }
         changes
     }
 
-    /// The operators' calls that each leader has carried out since the last one that has an event.
+    /// Returns an event for each operator's call that a leader has executed since its last recorded call.
     fn calls(&self, probes: &[RegionProbe]) -> Vec<Event> {
         let mut events = vec![];
         for (region, status) in probes.iter().filter_map(|probe| Some((&probe.region, probe.status.as_ref()?))) {
             let leader = status.nodes.iter().find(|node| node.applied.is_some()).map_or("", |node| &node.name);
-            for call in status.calls.iter().filter(|call| !SEEN_AS_FACTS.contains(&call.action.as_str())) {
+            for call in status.calls.iter().filter(|call| !CALLS_COVERED_BY_FACTS.contains(&call.action.as_str())) {
                 let text = format!("an operator's call: {} {}", call.action, call.detail).trim_end().to_owned();
                 let event = fact("operator", region, leader, Level::Well, format!("{:020}", call.time_us), text);
                 events.extend(self.last.get(&event.subject).is_none_or(|last| last.state < event.state).then_some(event));
             }
         }
-        // Commands repeat a call until it shows.
+        // Commands repeat a call until its effect is visible, so only the last of equal calls is kept.
         events.reverse();
         events.dedup_by(|one, other| (&one.subject, &one.text) == (&other.subject, &other.text));
         events.reverse();

@@ -4,7 +4,7 @@ mod facts;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use facts::{Recorder, Sight};
+pub(crate) use facts::{Observation, Recorder};
 
 use farshore_wire::health::Level;
 use serde::{Deserialize, Serialize};
@@ -67,13 +67,13 @@ impl Events {
         self.0.drain(..self.0.len().saturating_sub(EVENTS_MAX));
     }
 
-    /// Those after an id (exclusive), oldest first.
+    /// The events after an id (exclusive), oldest first.
     pub fn after(&self, id: u64) -> impl DoubleEndedIterator<Item = &Event> {
         self.0.range(self.0.partition_point(|event| event.id <= id)..)
     }
 }
 
-/// Follows [`Events`] on disk.
+/// The copy of [`Events`] on disk.
 pub(crate) struct EventFile {
     path: PathBuf,
     /// The last id in the file, and the number of its lines; `None` if it may end in a part of a line.
@@ -91,7 +91,7 @@ impl EventFile {
         events.after(self.written.map_or(0, |(id, _)| id)).cloned().collect()
     }
 
-    /// Blocks.
+    /// Writes the events to the file. This call blocks.
     pub fn write(&mut self, due: &[Event]) -> io::Result<()> {
         let Some(last) = due.last() else { return Ok(()) };
         let text: String = due.iter().map(|event| serde_json::to_string(event).expect("events are plain data") + "\n").collect();

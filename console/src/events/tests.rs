@@ -3,13 +3,13 @@ use farshore_wire::health::{ConcernView, RegionVerdict};
 use farshore_wire::view::{LagView, RegionLag, StatusView};
 
 /// Looks at a region with these concerns, and returns the texts of the events.
-fn look(recorder: &mut Recorder, events: &mut Events, second: u64, concerns: &[&str]) -> Vec<String> {
+fn observe(recorder: &mut Recorder, events: &mut Events, second: u64, concerns: &[&str]) -> Vec<String> {
     let concern = |name: &&str| ConcernView { concern: (*name).into(), level: Level::Late, text: format!("{name} at {second}") };
     let verdicts =
         vec![RegionVerdict { region: "r".into(), concerns: concerns.iter().map(concern).collect(), ..Default::default() }];
     let lag = LagView { regions: vec![RegionLag { region: "r".into(), ..RegionLag::default() }], verdicts, ..LagView::default() };
-    let found =
-        recorder.look(Sight { lag: &lag, status: &StatusView::default(), replication: &[], probes: &[] }, second * 1_000_000);
+    let found = recorder
+        .observe(Observation { lag: &lag, status: &StatusView::default(), replication: &[], probes: &[] }, second * 1_000_000);
     found.iter().for_each(|event| events.push(event.clone()));
     found.into_iter().map(|event| event.text).collect()
 }
@@ -34,7 +34,7 @@ fn a_concern_has_one_beginning_and_one_end_whatever_flickers_hides_it_or_restart
         if second == 20 || second == 60 {
             recorder = Recorder::after(&events);
         }
-        assert_eq!(look(&mut recorder, &mut events, second, concerns), expected, "at {second}");
+        assert_eq!(observe(&mut recorder, &mut events, second, concerns), expected, "at {second}");
     }
 }
 

@@ -62,7 +62,7 @@ pub(super) fn render(text: &mut Text, lag: &LagView, regions: &[RegionReplicatio
         ];
         findings.extend(kinds.into_iter().filter(|_| sync.runs > 0).map(|(kind, count)| sample("kind", kind, count)));
     }
-    // Another cluster may still know the sum for a region whose own does not answer.
+    // If a region's own cluster does not answer, another cluster may still know the region's totals.
     for line in shown(lag).filter(|line| known.iter().all(|(view, _)| view.region != line.region)) {
         let labels = || labels_of(lag, &line.region, &[("class", "unknown")]);
         blocks.extend(index(line.blocks_behind).map(|count| (labels(), count)));

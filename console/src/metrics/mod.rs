@@ -56,14 +56,14 @@ pub fn render(observer: &Observer, snapshot: &Snapshot) -> String {
     let of_volume = |more: (&'static str, &str)| vec![("volume", view.volume.clone()), (more.0, more.1.to_owned())];
     let events: Vec<_> = snapshot.event_counts.iter().map(|(kind, count)| (of_volume(("kind", kind)), *count as f64)).collect();
     text.family("farshore_events_total", "Events that this console has recorded since its start.", &events);
-    let troubles =
-        snapshot.troubles.iter().map(|(what, trouble)| (of_volume(("what", what)), f64::from(u8::from(trouble.is_some()))));
+    let problems =
+        snapshot.problems.iter().map(|(what, problem)| (of_volume(("what", what)), f64::from(u8::from(problem.is_some()))));
     text.family(
         "farshore_console_failing",
         "1 while the console cannot record or send what it sees.",
-        &troubles.collect::<Vec<_>>(),
+        &problems.collect::<Vec<_>>(),
     );
-    // A poller that has stopped knows nothing about now.
+    // The snapshot of a stopped poller is stale, so its figures are left out.
     if snapshot.age_seconds() <= FIGURE_SECONDS_MAX {
         nodes(&mut text, &view.volume, &snapshot.status);
         ledgers::render(&mut text, &view, &snapshot.replication);
@@ -90,7 +90,7 @@ fn lag(text: &mut Text, view: &LagView) {
     }
     let mut seconds = Vec::new();
     for line in shown() {
-        // The data is never less behind than the metadata. Nothing is recoverable before the history is there.
+        // The data is never less behind than the metadata. A region has no recoverable lag until its history is copied.
         let (metadata, data) = (line.metadata_seconds_behind, line.data_seconds_behind);
         for (kind, figure) in [("metadata", metadata), ("data", data), ("recoverable", line.recoverable.and(data))] {
             if let Some(figure) = figure {
@@ -135,10 +135,10 @@ fn health(text: &mut Text, view: &LagView) {
     text.family("farshore_bucket_state_info", "How the region's bucket answers its clients.", &states);
     text.family("farshore_bucket_answered_timestamp_seconds", "When the region's bucket last answered a client.", &answers);
     text.family("farshore_bucket_failed_requests", "Requests that failed since the clients' reports before the last.", &failed);
-    troubles(text, view);
+    problems(text, view);
 }
 
-fn troubles(text: &mut Text, view: &LagView) {
+fn problems(text: &mut Text, view: &LagView) {
     let (mut failing, mut writes, mut reads, mut pauses, mut ends) = (vec![], vec![], vec![], vec![], vec![]);
     for line in shown(view) {
         let labels = |more: &[(&'static str, &str)]| labels_of(view, &line.region, more);
@@ -309,7 +309,8 @@ mod tests {
             ..RegionLag::default()
         };
         let mut view = LagView { volume: "demo".into(), observer: "us-east".into(), regions: vec![line], ..LagView::default() };
-        view.verdicts = crate::observe::judge(&Topology::parse(include_str!("../../../topology.toml"), "t").unwrap(), &view);
+        view.verdicts =
+            crate::observe::region_verdicts(&Topology::parse(include_str!("../../../topology.toml"), "t").unwrap(), &view);
         let mut text = Text::default();
         health(&mut text, &view);
         for expected in [

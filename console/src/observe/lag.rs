@@ -1,6 +1,6 @@
 //! Merges the regions' answers into one lag view. Pure.
 
-use super::{CALL_DEADLINE, bucket_health, judge};
+use super::{CALL_DEADLINE, bucket_health, region_verdicts};
 use farshore_types::topology::{RegionSpec, Topology};
 use farshore_types::{Rank, Role, rfc3339};
 use farshore_wire::primary;
@@ -35,7 +35,7 @@ impl LagAnswer {
     }
 }
 
-/// Merges the answers, and judges how each region stands.
+/// Merges the answers, and computes each region's verdict.
 pub fn merge_lag(topology: &Topology, volume: &str, answers: &[LagAnswer], now_us: u64) -> LagView {
     let mut view = merge(topology, volume, answers, now_us);
     let buckets: Vec<_> = view.regions.iter().map(|line| bucket_health(&line.region, &view.regions)).collect();
@@ -43,7 +43,7 @@ pub fn merge_lag(topology: &Topology, volume: &str, answers: &[LagAnswer], now_u
         line.bucket = bucket;
         line.buckets_seen.clear();
     }
-    view.verdicts = judge(topology, &view);
+    view.verdicts = region_verdicts(topology, &view);
     view
 }
 

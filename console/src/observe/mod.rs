@@ -1,7 +1,7 @@
 //! Asks every region's cluster, and merges the answers into one view.
 //!
 //! An [`Observer`] keeps each region's last answer with its time. So a region that stops answering is still shown, with its last
-//! figures and a growing age. Merging is pure ([`merge_lag`], [`merge_status`]), and so is the verdict ([`judge`]).
+//! figures and a growing age. Merging is pure ([`merge_lag`], [`merge_status`]), and so is the verdict ([`region_verdicts`]).
 
 mod buckets;
 mod lag;
@@ -13,7 +13,7 @@ mod verdict;
 pub use buckets::bucket_health;
 pub use lag::{HEARD_SECONDS_MAX, LagAnswer, merge_lag};
 pub use status::{Member, RegionProbe, merge_status};
-pub use verdict::{is_broken, judge, overall};
+pub use verdict::{is_broken, overall, region_verdicts};
 
 use farshore_types::topology::{RegionSpec, Topology};
 use farshore_wire::admin::{AdminAnswer, AdminCall, Health};
@@ -67,13 +67,13 @@ impl RegionReplication {
 struct LastLagView {
     at: Instant,
     view: LagView,
-    /// It has called itself the primary after another cluster had told of a newer epoch.
+    /// Whether this cluster claimed to be the primary after another cluster had reported a newer epoch.
     is_rival: bool,
 }
 
 impl LastLagView {
-    /// The verdict takes an old primary for gone if the new one has answered later. Two that live are asked in turn, so a rival's answer
-    /// counts as of now until its next one is overdue.
+    /// The verdict treats an old primary as gone if the new primary has answered later. Two live primaries answer in turn, so a rival's
+    /// answer has age 0 until its next answer is overdue.
     fn age(&self, now: Instant) -> Duration {
         Some(now.duration_since(self.at)).filter(|age| !self.is_rival || *age > RIVAL_FOR).unwrap_or_default()
     }
@@ -85,7 +85,7 @@ pub struct Observer {
     topology: Topology,
     volume: String,
     client: AdminClient,
-    heard: Mutex<BTreeMap<String, LastLagView>>,
+    last_views: Mutex<BTreeMap<String, LastLagView>>,
     /// By region: the address at which its leader has last answered a question.
     leaders: Mutex<BTreeMap<String, String>>,
     /// By region: the members that its cluster has last reported. The topology may be outdated, since nodes come and go.
@@ -100,7 +100,7 @@ impl Observer {
             topology,
             volume,
             client,
-            heard: Mutex::default(),
+            last_views: Mutex::default(),
             leaders: Mutex::default(),
             reported_members: Mutex::default(),
         }
@@ -117,25 +117,25 @@ impl Observer {
     /// Asks all clusters for the lag. A cluster that does not answer keeps its last figures.
     pub async fn poll_lag(&self) -> LagView {
         let asked = self.topology.clusters().map(|region| async move { (region, self.ask(region, &AdminCall::Lag).await) });
-        // All count as heard now, so that a slow cluster does not make the others' answers old.
+        // All answers get the same time, so that a slow cluster does not make the others' answers old.
         let (answers, now) = (join_all(asked).await, Instant::now());
         for (region, answer) in answers {
-            self.hear(region, answer, now);
+            self.record_lag(region, answer, now);
         }
         self.lag()
     }
 
     /// Keeps a cluster's answer about the lag. Returns whether that cluster takes writes.
-    pub(crate) fn hear(&self, region: &RegionSpec, answer: Result<AdminAnswer, AdminError>, at: Instant) -> bool {
+    pub(crate) fn record_lag(&self, region: &RegionSpec, answer: Result<AdminAnswer, AdminError>, at: Instant) -> bool {
         let Ok(AdminAnswer::Lag(view)) = answer else { return false };
         let is_primary = view.primary == region.name;
-        let (mut heard, rank) = (locked(&self.heard), |view: &LagView| (view.failovers, view.epoch));
-        let is_rival = is_primary && heard.values().any(|other| rank(&other.view) > rank(&view));
-        heard.insert(region.name.clone(), LastLagView { at, view, is_rival });
+        let (mut last_views, rank) = (locked(&self.last_views), |view: &LagView| (view.failovers, view.epoch));
+        let is_rival = is_primary && last_views.values().any(|other| rank(&other.view) > rank(&view));
+        last_views.insert(region.name.clone(), LastLagView { at, view, is_rival });
         is_primary
     }
 
-    /// Asks the leader of a region's cluster something that changes nothing. Looks for the leader only if the last one does not answer.
+    /// Sends a read-only call to the leader of a region's cluster. Searches for the leader only if the last known one does not answer.
     pub async fn ask(&self, region: &RegionSpec, call: &AdminCall) -> Result<AdminAnswer, AdminError> {
         let known = locked(&self.leaders).get(&region.name).cloned();
         if let Some(address) = known {
@@ -149,7 +149,7 @@ impl Observer {
         Ok(answer)
     }
 
-    /// The region that is primary now, by the word of all clusters.
+    /// The region that is primary now, according to all clusters.
     pub async fn primary(&self) -> Result<&RegionSpec, AdminError> {
         let nodes: Vec<String> = self.topology.clusters().flat_map(|region| self.addresses(region)).collect();
         primary(&self.client, &self.topology, &nodes).await
@@ -158,18 +158,18 @@ impl Observer {
     /// Merges the last answers, with their ages as of now.
     pub fn lag(&self) -> LagView {
         let now = Instant::now();
-        let heard = locked(&self.heard);
-        let answers: Vec<LagAnswer> = heard
+        let last_views = locked(&self.last_views);
+        let answers: Vec<LagAnswer> = last_views
             .iter()
-            .map(|(region, heard)| LagAnswer { region: region.clone(), view: heard.view.clone(), age: heard.age(now) })
+            .map(|(region, last)| LagAnswer { region: region.clone(), view: last.view.clone(), age: last.age(now) })
             .collect();
         merge_lag(&self.topology, &self.volume, &answers, wall_us())
     }
 
     /// Seconds since each region's cluster answered last; `None`: never.
     pub fn heard_seconds(&self) -> Vec<(String, Option<f64>)> {
-        let heard = locked(&self.heard);
-        let age = |region: &RegionSpec| heard.get(&region.name).map(|heard| heard.at.elapsed().as_secs_f64());
+        let last_views = locked(&self.last_views);
+        let age = |region: &RegionSpec| last_views.get(&region.name).map(|last| last.at.elapsed().as_secs_f64());
         self.topology.clusters().map(|region| (region.name.clone(), age(region))).collect()
     }
 
@@ -195,7 +195,7 @@ impl Observer {
         ReplicationStatus { volume: self.volume.clone(), regions: join_all(asked).await }
     }
 
-    /// The same for one region, whose ledger the cluster of `keeper` has.
+    /// Asks the cluster of `keeper` about one region's ledger.
     pub(crate) async fn replication_of(&self, region: &RegionSpec, keeper: &RegionSpec, limit: u32) -> RegionReplication {
         let call = AdminCall::ReplicationStatus { limit, region: region.nodes.is_empty().then(|| region.name.clone()) };
         match self.ask(keeper, &call).await {
@@ -205,7 +205,7 @@ impl Observer {
         }
     }
 
-    /// The sessions of each cluster, or why it has not said.
+    /// The sessions of each cluster, or the error of the call.
     pub async fn sessions(&self) -> Vec<(&RegionSpec, Result<Vec<SessionView>, AdminError>)> {
         let ask = |region| async move {
             let sessions = self.ask(region, &AdminCall::Sessions).await.and_then(|answer| match answer {
@@ -240,7 +240,7 @@ impl Observer {
 
     pub(crate) async fn probe(&self, region: &RegionSpec) -> RegionProbe {
         let addresses = self.addresses(region);
-        // At the same time, because a node that hangs is waited for.
+        // Asks concurrently, because a node that hangs costs a whole timeout.
         let health = join_all(addresses.iter().map(|address| self.health(address)));
         let (mut answers, status) = futures::future::join(health, self.ask(region, &AdminCall::Status)).await;
         let status = if let Ok(AdminAnswer::Status(status)) = status { Some(status) } else { None };
@@ -278,7 +278,7 @@ pub fn addresses(region: &RegionSpec) -> Vec<String> {
     region.nodes.iter().map(|node| node.address()).collect()
 }
 
-/// The region that is primary now, by the word of `nodes`, which are those of all clusters.
+/// The region that is primary now, according to `nodes`, which are those of all clusters.
 pub async fn primary<'t>(client: &AdminClient, topology: &'t Topology, nodes: &[String]) -> Result<&'t RegionSpec, AdminError> {
     let name = client.primary(nodes, None).await?;
     topology.region(&name).ok_or_else(|| AdminError::Failed {

@@ -70,10 +70,10 @@ pub fn merge_status(
 /// Returns the rates of clients' requests to a region's bucket. A worker reports to every cluster, so the cluster that knows of the most requests counts.
 fn operations(bucket: &str, probes: &[RegionProbe]) -> Vec<OperationStats> {
     let all = probes.iter().flat_map(|probe| &probe.status).flat_map(|status| &status.operations);
-    let mut all: Vec<_> = all.filter(|sight| sight.bucket == bucket).cloned().collect();
-    let key = |sight: &OperationStats| (sight.operation.clone(), sight.from.clone());
+    let mut all: Vec<_> = all.filter(|stats| stats.bucket == bucket).cloned().collect();
+    let key = |stats: &OperationStats| (stats.operation.clone(), stats.from.clone());
     all.sort_by(|one, other| key(one).cmp(&key(other)).then(other.requests.total_cmp(&one.requests)));
-    all.dedup_by_key(|sight| key(sight));
+    all.dedup_by_key(|stats| key(stats));
     all
 }
 
@@ -144,8 +144,8 @@ fn newest<'a>(topology: &Topology, probes: &'a [RegionProbe]) -> Option<&'a Clus
         let cluster = topology.region(&volume.primary).and_then(|region| region.cluster);
         Some((primary::weight(volume.failovers, volume.epoch, cluster, volume.primary == probe.region), volume.log_index))
     };
-    let told = probes.iter().filter_map(|probe| Some((weight(probe)?, probe.status.as_ref()?)));
-    told.max_by_key(|(weight, _)| *weight).map(|(_, status)| status)
+    let weighted = probes.iter().filter_map(|probe| Some((weight(probe)?, probe.status.as_ref()?)));
+    weighted.max_by_key(|(weight, _)| *weight).map(|(_, status)| status)
 }
 
 /// Lists every session once. A mirror reports its own readers, and the writers whose sessions it has from the primary. Only the cluster that a
@@ -153,10 +153,10 @@ fn newest<'a>(topology: &Topology, probes: &'a [RegionProbe]) -> Option<&'a Clus
 fn sessions(probes: &[RegionProbe]) -> Vec<SessionView> {
     let mut known = BTreeSet::new();
     let all = || probes.iter().filter_map(|probe| probe.status.as_ref()).flat_map(|status| &status.sessions);
-    let troubles: BTreeMap<&String, &String> =
+    let problems: BTreeMap<&String, &String> =
         all().filter_map(|session| Some((&session.id, session.trouble.as_ref()?))).collect();
     let whole = |session: &SessionView| {
-        let trouble = troubles.get(&session.id).map(|trouble| (*trouble).clone());
+        let trouble = problems.get(&session.id).map(|trouble| (*trouble).clone());
         SessionView { trouble, ..session.clone() }
     };
     all().filter(|session| known.insert(&session.id)).map(whole).collect()

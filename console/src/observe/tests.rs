@@ -231,14 +231,14 @@ fn law_8_a_mirror_that_has_not_heard_of_a_failover_has_no_index_in_the_new_histo
 #[test]
 fn law_8_two_primaries_that_answer_in_turn_are_a_split_and_one_that_has_not_answered_since_is_not() {
     let observer = Observer::new(Identity::sample(farshore_wire::tls::Holder::Operator), topology(), "demo");
-    let hear = |region: &str, epoch| {
+    let record_lag = |region: &str, epoch| {
         let regions = vec![RegionLag { role: Role::Primary.into(), ..line(region, None, 0.0) }];
         let view = LagView { epoch, failovers: epoch as u32, primary: region.into(), regions, ..view(region, false, 0.0) };
-        observer.hear(observer.topology().region(region).unwrap(), Ok(AdminAnswer::Lag(view)), Instant::now());
+        observer.record_lag(observer.topology().region(region).unwrap(), Ok(AdminAnswer::Lag(view)), Instant::now());
         observer.lag().verdicts[0].verdict.clone()
     };
-    hear("us-east", 1);
-    assert_eq!([hear("eu-west", 2), hear("us-east", 1), hear("eu-west", 2)], ["UNKNOWN", "SPLIT", "SPLIT"]);
+    record_lag("us-east", 1);
+    assert_eq!([record_lag("eu-west", 2), record_lag("us-east", 1), record_lag("eu-west", 2)], ["UNKNOWN", "SPLIT", "SPLIT"]);
 }
 
 #[test]

@@ -68,8 +68,8 @@ impl Concern {
 }
 
 /// How each region of the view stands.
-pub fn judge(topology: &Topology, view: &LagView) -> Vec<RegionVerdict> {
-    view.regions.iter().map(|line| judge_region(topology, view, line)).collect()
+pub fn region_verdicts(topology: &Topology, view: &LagView) -> Vec<RegionVerdict> {
+    view.regions.iter().map(|line| region_verdict(topology, view, line)).collect()
 }
 
 /// The whole volume's level. Old figures prove nothing about now, so a region that is not heard outweighs everything else.
@@ -90,7 +90,7 @@ pub fn is_broken(verdicts: &[RegionVerdict]) -> bool {
     concerns.any(|it| it.level == Level::Late && !on_its_way.contains(&it.concern.as_str()))
 }
 
-fn judge_region(topology: &Topology, view: &LagView, line: &RegionLag) -> RegionVerdict {
+fn region_verdict(topology: &Topology, view: &LagView, line: &RegionLag) -> RegionVerdict {
     // The primary has no objectives: the others are measured against it.
     let volume = topology.volume(&view.volume).filter(|_| line.region != view.primary);
     let wanted = volume.map(|volume| volume.objectives_under(&view.primary, &line.region));
@@ -101,7 +101,7 @@ fn judge_region(topology: &Topology, view: &LagView, line: &RegionLag) -> Region
     let if_lost = if line.region == view.primary { "; if it is lost, see runbooks/region-lost.md" } else { "" };
     match line.age_seconds {
         Some(age) if age <= HEARD_SECONDS_MAX => {
-            troubles(line, &mut found);
+            problems(line, &mut found);
             found.extend(stopped_parts(view, line));
             found.extend(handover(view, line, age));
             objectives(wanted.filter(|_| !line.has_own_history()), line, &mut found);
@@ -151,7 +151,7 @@ fn handover(view: &LagView, line: &RegionLag, age: f64) -> Option<(Concern, Stri
         ));
     }
     if line.role == Role::Primary && line.region != *primary {
-        // An observer keeps the last answer of a primary that has died.
+        // The line may be the last answer of a primary that has died since, because the observer keeps old answers.
         let is_past = view.regions.iter().any(|other| other.region == *primary && other.age_seconds.is_some_and(|its| its < age));
         return Some(if is_past {
             (Concern::Unheard, format!("has not answered since it was the primary, {age:.0} s ago"))
@@ -192,7 +192,7 @@ fn promotion(view: &LagView, line: &RegionLag, is_in_doubt: bool) -> Promotion {
     }
 }
 
-fn troubles(line: &RegionLag, found: &mut Concerns) {
+fn problems(line: &RegionLag, found: &mut Concerns) {
     if let Some(count) = line.damaged_blocks.filter(|count| *count > 0) {
         found.push((Concern::Damaged, format!("has damaged blocks ({count}): see `farshore replication status`")));
     }
@@ -245,7 +245,7 @@ fn objectives(wanted: Option<Objectives>, line: &RegionLag, found: &mut Concerns
 fn bucket(line: &RegionLag, found: &mut Concerns) {
     let health = &line.bucket;
     let since = health.answered_seconds_ago.map_or(String::new(), |ago| format!("; last answer {ago:.0} s ago"));
-    let by: Vec<String> = health.seen.iter().filter(|sight| sight.down > 0 || !sight.failed.is_empty()).map(seen_by).collect();
+    let by: Vec<String> = health.seen.iter().filter(|it| it.down > 0 || !it.failed.is_empty()).map(describe_failures).collect();
     let by = by.join("; ");
     match health.state {
         BucketState::Well => {}
@@ -259,10 +259,11 @@ fn bucket(line: &RegionLag, found: &mut Concerns) {
 }
 
 /// `unreachable, for 2 of 3 clients in eu-west`.
-fn seen_by(sight: &BucketObservation) -> String {
-    let reasons: Vec<&str> = sight.failed.keys().map(|reason| meaning(reason)).collect();
-    let clients = if sight.down > 0 { format!("{} of {}", sight.down, sight.clients) } else { "some of the".to_owned() };
-    format!("{}, for {clients} clients in {}", reasons.join(", "), sight.from)
+fn describe_failures(observation: &BucketObservation) -> String {
+    let reasons: Vec<&str> = observation.failed.keys().map(|reason| meaning(reason)).collect();
+    let clients =
+        if observation.down > 0 { format!("{} of {}", observation.down, observation.clients) } else { "some of the".to_owned() };
+    format!("{}, for {clients} clients in {}", reasons.join(", "), observation.from)
 }
 
 /// Explains a reason code from the clients' reports. The other reasons are plain words already.
@@ -275,7 +276,7 @@ fn meaning(reason: &str) -> &str {
     }
 }
 
-/// Why `recoverable` cannot be relied on now. It says what the ledger knows, and the ledger does not look into the bucket.
+/// Why `recoverable` cannot be relied on now. That index comes from the ledger, which does not inspect the bucket.
 fn doubt(line: &RegionLag) -> Option<String> {
     match (line.bucket.state, line.damaged_blocks) {
         (BucketState::Down, _) => Some("its bucket is down".to_owned()),
@@ -287,8 +288,8 @@ fn doubt(line: &RegionLag) -> Option<String> {
     }
 }
 
-/// Describes the region's recoverable point, and the loss if it became primary now. A region that has only a bucket cannot
-/// become primary. Says where only the least is known.
+/// Describes the region's recoverable point, and the loss if it became primary now. A region that has only a bucket cannot become primary.
+/// Marks lower bounds with "at least".
 fn outlook(view: &LagView, line: &RegionLag, doubt: Option<&str>) -> String {
     if line.age_seconds.is_none() {
         return "never heard".to_owned();

@@ -2,7 +2,7 @@
 
 use super::buckets::Buckets;
 use super::clusters::{Clusters, NEEDED, step};
-use super::{bounded, remark, waiting};
+use super::{bounded, remark, spinner};
 use crate::output::{bytes, known};
 use farshore_types::loss::ByteRange;
 use farshore_types::topology::RegionSpec;
@@ -14,7 +14,7 @@ use futures::stream::{self, StreamExt};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
-/// Most blocks that are looked for at once.
+/// Most blocks that are looked up concurrently.
 const AT_ONCE: usize = 32;
 /// Most ranges in a cell of a table.
 const RANGES_SHOWN: usize = 3;
@@ -30,7 +30,7 @@ pub struct Gaps {
 }
 
 /// The files with blocks that were added up to the entry `through` (inclusive), and are neither in the region's bucket nor `elsewhere`.
-/// `None` if the cluster cannot tell: that must not end a command that has done its work.
+/// Returns `None` instead of an error if the cluster cannot list them, because the command has done its main work by then.
 pub async fn list(
     clusters: &Clusters,
     region: &RegionSpec,
@@ -40,7 +40,7 @@ pub async fn list(
     blocks(clusters, region, through, elsewhere).await.map(by_file)
 }
 
-/// The same, as blocks.
+/// Like [`list`], but returns the blocks.
 pub async fn blocks(
     clusters: &Clusters,
     region: &RegionSpec,
@@ -57,28 +57,28 @@ async fn search(
     through: LogIndex,
     elsewhere: Option<&Buckets<'_>>,
 ) -> Result<Vec<LackingBlock>, AdminError> {
-    let progress = waiting(&format!("looking for the blocks that {} lacks", region.name));
-    let (mut from, mut seen, mut lacking) = (None, 0, vec![]);
+    let progress = spinner(&format!("looking for the blocks that {} lacks", region.name));
+    let (mut from, mut checked, mut lacking) = (None, 0, vec![]);
     loop {
-        let (blocks, next) = match clusters.insist(region, &step(HandoverCall::Lacking { from }), NEEDED).await? {
+        let (blocks, next) = match clusters.ask_with_retry(region, &step(HandoverCall::Lacking { from }), NEEDED).await? {
             AdminAnswer::Lacking { blocks, next } => (blocks, next),
             other => return Err(unexpected(&region.name, &other)),
         };
         let is_damaged = matches!(from, Some(LackingCursor::Damaged(_) | LackingCursor::WrittenOff(_)));
-        let look = |wanted: LackingBlock| async move {
+        let check = |wanted: LackingBlock| async move {
             let is_there = match elsewhere {
-                // A damaged object exists, so only its bytes tell.
+                // A damaged object still exists, so only reading it shows whether it is intact.
                 Some(buckets) if is_damaged => buckets.read(wanted.block, None).await.is_some(),
                 Some(buckets) => buckets.has(wanted.block).await,
                 None => false,
             };
             (!is_there).then_some(wanted)
         };
-        seen += blocks.len();
-        let looks = blocks.into_iter().filter(|block| block.added <= through).map(look);
-        let page: Vec<_> = stream::iter(looks).buffer_unordered(AT_ONCE).collect().await;
+        checked += blocks.len();
+        let checks = blocks.into_iter().filter(|block| block.added <= through).map(check);
+        let page: Vec<_> = stream::iter(checks).buffer_unordered(AT_ONCE).collect().await;
         lacking.extend(page.into_iter().flatten());
-        progress.say(&format!("{seen} blocks so far"));
+        progress.set_message(&format!("{checked} blocks so far"));
         if next.is_none() {
             return Ok(lacking);
         }
@@ -100,7 +100,7 @@ pub fn by_file(blocks: Vec<LackingBlock>) -> Vec<Gaps> {
     files.into_values().map(finish).collect()
 }
 
-/// The same bytes in ascending ranges that do not touch.
+/// Sorts the ranges, and merges those that overlap or touch.
 pub fn joined(mut ranges: Vec<ByteRange>) -> Vec<ByteRange> {
     ranges.sort_by_key(|range| range.offset);
     ranges.dedup_by(|next, last| {
@@ -129,7 +129,7 @@ pub fn count(files: Option<&[Gaps]>) -> String {
     }
 }
 
-/// `all` says what lists all files.
+/// Renders the first files. `all` names the command or option that lists all of them.
 pub fn table(files: Option<&[Gaps]>, all: &str) -> String {
     bounded(&["INODE", "LACKS", "OFFSET+LENGTH", "PATH"], files.unwrap_or_default(), all, |file| {
         vec![file.inode.to_string(), bytes(file.bytes), render_ranges(&file.ranges), known(file.path.as_deref(), str::to_owned)]

@@ -1,4 +1,4 @@
-//! Looks for blocks in all buckets of a volume, also in former ones. A bucket that does not answer is named once, and not asked again.
+//! Searches all buckets of a volume for blocks, including former buckets. An unresponsive bucket is reported once, then skipped.
 
 use super::clusters::{NEEDED, USUAL};
 use super::remark;
@@ -14,13 +14,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::OnceCell;
 
-/// How often one request is made to a bucket that answers others.
+/// Attempts of one request, as long as the bucket still answers probes.
 const TRIES: usize = 3;
 
 pub struct Buckets<'a> {
     world: &'a World,
     pub record: &'a VolumeRecord,
-    /// Opened for the first block, since there mostly is none.
+    /// Opened lazily, since most runs need no block.
     sources: OnceCell<Vec<Source>>,
     /// How long a bucket may be silent.
     patience: Duration,
@@ -35,7 +35,7 @@ struct Source {
     identity: String,
     patience: Duration,
     given_up: Cell<bool>,
-    /// Whether a request has failed each time.
+    /// Whether some request has failed in all its attempts.
     failed: Cell<bool>,
 }
 
@@ -70,7 +70,7 @@ impl<'a> Buckets<'a> {
         false
     }
 
-    /// The bytes of a block, which have the checksum that is stored with them, and `checksum` if that is known (law 16).
+    /// Reads a block. Its bytes match the checksum stored with them, and `checksum` if that is given (law 16).
     pub async fn read(&self, block: BlockKey, checksum: Option<u32>) -> Option<Bytes> {
         let name = self.object(&block.object_name());
         for source in self.sources().await {
@@ -127,7 +127,7 @@ impl<'a> Buckets<'a> {
 }
 
 impl Source {
-    /// `None` if the bucket has no such object, or none that is whole, or is given up.
+    /// Returns `None` if the object is missing or damaged, if all attempts fail, or if the bucket was given up.
     async fn request<T, F: Future<Output = Result<T, BucketError>>>(&self, request: impl Fn() -> F) -> Option<T> {
         for attempt in 1..=TRIES {
             if self.given_up.get() {

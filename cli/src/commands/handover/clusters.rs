@@ -1,6 +1,6 @@
-//! Calls the clusters of a volume. No node that hangs holds up the answer of another one.
+//! Calls the clusters of a volume. A node that hangs never delays another node's answer.
 
-use super::survey::{Sighting, Survey};
+use super::survey::{RegionStatus, Survey};
 use super::{Common, bounded, remark};
 use crate::error::CliError;
 use crate::topology_file::World;
@@ -19,10 +19,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// How long a cluster may be silent: one that a command can do without, and one that is needed.
+/// How long a command waits for a cluster: `USUAL` if it can do without the cluster, `NEEDED` if it cannot.
 pub const USUAL: Duration = Duration::from_secs(5);
 pub const NEEDED: Duration = Duration::from_secs(15);
-/// A cluster whose nodes answer gets so much longer to elect a leader.
+/// Extra time to elect a leader, for a cluster whose nodes answer.
 const ELECTION: Duration = Duration::from_millis(500);
 /// Bounds one call. A page of losses may have to cross a slow line.
 const CALL_DEADLINE: Duration = Duration::from_secs(10);
@@ -66,33 +66,35 @@ impl Clusters {
         Ok(region)
     }
 
-    /// Asks all nodes of a region where they stand, until its leader answers. Changes nothing unless `heard` is given.
-    pub async fn look(&self, region: &RegionSpec, heard: Option<&Lineage>, patience: Duration) -> Sighting {
-        let call = &step(HandoverCall::Standing { heard: heard.cloned() });
+    /// Polls all nodes of a region for their standing, until the leader answers. Changes nothing, except that the nodes learn the lineage
+    /// in `announce` if one is given.
+    pub async fn poll_region(&self, region: &RegionSpec, announce: Option<&Lineage>, patience: Duration) -> RegionStatus {
+        let call = &step(HandoverCall::Standing { heard: announce.cloned() });
         let ask = |address: String, pause: Duration| async move {
             sleep(pause).await;
             let answer = self.client.call(&address, call).await;
             (address, answer)
         };
         let mut asked: FuturesUnordered<_> = addresses(region).into_iter().map(|address| ask(address, Duration::ZERO)).collect();
-        let mut seen = Sighting { region: region.name.clone(), trouble: "no node answers".to_owned(), ..Sighting::default() };
+        let mut status =
+            RegionStatus { region: region.name.clone(), last_error: "no node answers".to_owned(), ..RegionStatus::default() };
         let (end, mut refusals, mut answering) = (Instant::now() + patience, 0, BTreeSet::new());
-        while seen.leader().is_none() {
-            let end = if seen.standing.is_some() { end + ELECTION } else { end };
+        while status.leader().is_none() {
+            let end = if status.standing.is_some() { end + ELECTION } else { end };
             let Ok(Some((address, answer))) = timeout_at(end, asked.next()).await else { break };
             match answer {
                 Ok(AdminAnswer::Standing(standing)) => {
                     if standing.leader.is_some() {
                         self.leaders.borrow_mut().insert(region.name.clone(), address.clone());
                     }
-                    let both = seen.standing.take().into_iter().chain([*standing]);
-                    seen.standing = both.max_by_key(|node| (node.leader.is_some(), node.newest.rank(), node.applied));
+                    let both = status.standing.take().into_iter().chain([*standing]);
+                    status.standing = both.max_by_key(|node| (node.leader.is_some(), node.newest.rank(), node.applied));
                     answering.insert(address.clone());
                 }
-                Ok(other) => seen.trouble = unexpected(&address, &other).to_string(),
+                Ok(other) => status.last_error = unexpected(&address, &other).to_string(),
                 Err(error) => {
-                    seen.trouble = error.to_string();
-                    if seen.trouble.contains("Connection refused") {
+                    status.last_error = error.to_string();
+                    if status.last_error.contains("Connection refused") {
                         answering.remove(&address);
                         refusals += 1;
                         continue;
@@ -101,41 +103,41 @@ impl Clusters {
             }
             asked.push(ask(address, ASK_EVERY));
         }
-        Sighting { refuses: refusals == region.nodes.len(), has_majority: 2 * answering.len() > region.nodes.len(), ..seen }
+        RegionStatus { refuses: refusals == region.nodes.len(), has_majority: 2 * answering.len() > region.nodes.len(), ..status }
     }
 
-    /// Waits until the region's leader stands as `wanted`; `None` if it does not in time.
+    /// Waits until the standing of the region's leader satisfies `wanted`; `None` on timeout.
     pub async fn watch(
         &self,
         region: &RegionSpec,
-        heard: Option<&Lineage>,
+        announce: Option<&Lineage>,
         within: Duration,
         wanted: impl Fn(&Standing) -> bool,
     ) -> Option<Standing> {
-        let looks = async {
+        let polls = async {
             loop {
-                match self.look(region, heard, USUAL).await.standing {
+                match self.poll_region(region, announce, USUAL).await.standing {
                     Some(standing) if standing.leader.is_some() && wanted(&standing) => return standing,
                     _ => sleep(ASK_EVERY).await,
                 }
             }
         };
-        tokio::time::timeout(within, looks).await.ok()
+        tokio::time::timeout(within, polls).await.ok()
     }
 
     /// Asks all clusters at once, and changes nothing. All but the `needed` one may be silent for `patience`.
     pub async fn survey(&self, needed: Option<&RegionSpec>, patience: Duration) -> Result<Survey, CliError> {
         let clusters = self.world.topology.clusters();
-        let looks = clusters.map(|region| self.look(region, None, if needed == Some(region) { NEEDED } else { patience }));
-        let regions = join_all(looks).await;
-        regions.iter().filter(|seen| seen.leader().is_none()).for_each(|seen| remark(&seen.silence()));
-        let leaders = regions.iter().filter_map(|seen| Some((seen, seen.leader()?)));
+        let polls = clusters.map(|region| self.poll_region(region, None, if needed == Some(region) { NEEDED } else { patience }));
+        let regions = join_all(polls).await;
+        regions.iter().filter(|status| status.leader().is_none()).for_each(|status| remark(&status.silence()));
+        let leaders = regions.iter().filter_map(|status| Some((status, status.leader()?)));
         let Some((best, _)) = leaders.max_by_key(|(_, leader)| (leader.lineage.rank(), leader.applied)) else {
             let mend = "see `farshore status`; is the world up (`farshore up`), and is this its topology?";
             return Err(CliError::failed(format!("no cluster of {} answers", self.volume), mend));
         };
         let best = self.region(&best.region)?;
-        match self.insist(best, &AdminCall::Volume, NEEDED).await? {
+        match self.ask_with_retry(best, &AdminCall::Volume, NEEDED).await? {
             AdminAnswer::Volume { volume } => Ok(Survey::new(volume, regions)),
             other => Err(unexpected(&best.name, &other).into()),
         }
@@ -147,7 +149,7 @@ impl Clusters {
         let address = match known() {
             Some(address) => address,
             None => {
-                let detail = self.look(region, None, USUAL).await.silence();
+                let detail = self.poll_region(region, None, USUAL).await.silence();
                 known().ok_or_else(|| AdminError::NoLeader { asked: addresses(region).join(", "), detail })?
             }
         };
@@ -159,7 +161,12 @@ impl Clusters {
     }
 
     /// Repeats a call while it may still succeed, also at the next leader.
-    pub async fn insist(&self, region: &RegionSpec, call: &AdminCall, within: Duration) -> Result<AdminAnswer, AdminError> {
+    pub async fn ask_with_retry(
+        &self,
+        region: &RegionSpec,
+        call: &AdminCall,
+        within: Duration,
+    ) -> Result<AdminAnswer, AdminError> {
         let end = Instant::now() + within;
         loop {
             match self.ask(region, call).await {
@@ -169,7 +176,7 @@ impl Clusters {
         }
     }
 
-    /// The mounts that the leaders which answer know of. A mount that copies blocks is connected to every cluster. Any other writer is
+    /// Collects the mounts from all leaders that answer. A mount that copies blocks is connected to every cluster. Any other writer is
     /// connected to the primary alone, and mirrors know it by its session.
     pub async fn mounts(&self, survey: &Survey) -> Vec<Mount> {
         let mut mounts = BTreeMap::new();

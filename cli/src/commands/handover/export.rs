@@ -1,11 +1,11 @@
-//! `--manifest FILE` and `--export DIR`: saves the list of losses, and the last contents of the lost files. Only the owner can read
-//! them, because they come from all users of the volume.
+//! `--manifest FILE` and `--export DIR`: saves the list of losses, and the last contents of the lost files. Only the owner can read the
+//! output, because it has data of all users of the volume.
 
 use super::absent::{joined, render_ranges};
 use super::buckets::Buckets;
 use super::export_dir::{Draft, ExportDir};
 use super::losses::Losses;
-use super::{manifest_file, remark, waiting};
+use super::{manifest_file, remark, spinner};
 use crate::error::{CliError, io_error};
 use crate::output::json;
 use farshore_client::chunk_fragments;
@@ -40,7 +40,7 @@ pub enum Exported {
 }
 
 impl Outputs {
-    /// Fails unless both can be written. Commands call it before a step that cannot be undone.
+    /// Fails unless the manifest and the export can be written. Commands call this before a step that cannot be undone.
     pub fn check(&self) -> Result<(), CliError> {
         if let Some(path) = &self.export {
             ExportDir::open(path).and_then(|dir| dir.draft().map(drop)).map_err(|error| io_error("export to", path, &error))?;
@@ -70,7 +70,7 @@ async fn export(path: &Path, chunks: &[LostChunk], buckets: &Buckets<'_>) -> Res
     let files = chunks.chunk_by(|one, next| (one.end, one.attr.ino) == (next.end, next.attr.ino));
     let exports = files.map(|file| async move { (&file[0], export_file(dir, file, buckets).await) });
     let mut exports = stream::iter(exports).buffer_unordered(AT_ONCE);
-    let progress = waiting("exporting lost files");
+    let progress = spinner("exporting lost files");
     let (mut whole, mut partial, mut failed) = (0_u64, 0_u64, 0_u64);
     while let Some((file, done)) = exports.next().await {
         match done {
@@ -81,7 +81,7 @@ async fn export(path: &Path, chunks: &[LostChunk], buckets: &Buckets<'_>) -> Res
                 remark(&format!("{} is not exported: {error}", title(file)));
             }
         }
-        progress.say(&format!("{} so far", whole + partial));
+        progress.set_message(&format!("{} so far", whole + partial));
     }
     drop(progress);
     remark(&format!("lost files in {}: {whole} whole, {partial} partial", path.display()));
@@ -110,9 +110,9 @@ async fn export_file(dir: &ExportDir, chunks: &[LostChunk], buckets: &Buckets<'_
     let (epoch, suffix) = (format!("epoch-{}", file.end.0.epoch.number), if missing.is_empty() { "" } else { ".partial" });
     let usual = file.path.as_deref().map(|path| [epoch.as_bytes(), path, suffix.as_bytes()].concat());
     // A name may be too long with its suffix, or something else may stand where a directory must be.
-    let name = match usual.as_deref().map(|path| draft.place(path)) {
+    let name = match usual.as_deref().map(|path| draft.persist(path)) {
         Some(Ok(name)) => name,
-        _ => draft.place(format!("{epoch}-inode-{}{suffix}", file.attr.ino).as_bytes())?,
+        _ => draft.persist(format!("{epoch}-inode-{}{suffix}", file.attr.ino).as_bytes())?,
     };
     if usual.as_ref() != Some(&name) {
         remark(&format!("{} is exported as {}, because its own name is taken or unusable", title(file), quoted(&name)));

@@ -1,5 +1,5 @@
-//! The directory of an export. Its names come from the users of a volume, and the command mostly runs as root. So it walks from one open
-//! directory to the next and follows no symbolic link. A file appears when it is finished, and replaces nothing.
+//! The directory of an export. The volume's users chose the file names, and the command usually runs as root. So the export walks from one
+//! open directory to the next and follows no symbolic link. A file appears when it is finished, and replaces nothing.
 
 use std::ffi::OsStr;
 use std::fs::{DirBuilder, File};
@@ -14,7 +14,7 @@ const VERSIONS_MAX: usize = 100;
 
 pub struct ExportDir(File);
 
-/// A file without its name yet. It is removed unless it gets one.
+/// A temporary file, which is removed unless [`Draft::persist`] gives it its final name.
 pub struct Draft<'a> {
     dir: &'a ExportDir,
     path: PathBuf,
@@ -23,7 +23,7 @@ pub struct Draft<'a> {
     written: Vec<(u64, usize)>,
 }
 
-/// The path of a name in an open directory, wherever that is by now.
+/// The path of a name in an open directory. The path stays valid if the directory is moved.
 fn inside(dir: &File, name: &[u8]) -> io::Result<PathBuf> {
     if matches!(name, b"" | b"." | b"..") {
         return Err(io::ErrorKind::InvalidInput.into());
@@ -60,7 +60,7 @@ impl Draft<'_> {
     }
 
     /// Gives the file a path below the directory, with a number at its end if another content is there. Returns that path.
-    pub fn place(&self, path: &[u8]) -> io::Result<Vec<u8>> {
+    pub fn persist(&self, path: &[u8]) -> io::Result<Vec<u8>> {
         let mut names = path.split(|byte| *byte == b'/');
         let (last, mut dir) = (names.next_back().unwrap_or_default(), self.dir.0.try_clone()?);
         for name in names {
@@ -120,7 +120,7 @@ mod tests {
         let mut draft = dir.draft().unwrap();
         draft.write(1, data.as_bytes()).unwrap();
         draft.finish(5).unwrap();
-        draft.place(path.as_bytes()).ok().map(|name| String::from_utf8(name).unwrap())
+        draft.persist(path.as_bytes()).ok().map(|name| String::from_utf8(name).unwrap())
     }
 
     #[test]

@@ -7,7 +7,7 @@ use super::export::Outputs;
 use super::lines::Summary;
 use super::losses::{Losses, Reading, has_recorded};
 use super::survey::Survey;
-use super::{Common, manifest, switchover, waiting};
+use super::{Common, manifest, spinner, switchover};
 use crate::error::CliError;
 use crate::output::{bytes, print, print_json};
 use farshore_types::topology::RegionSpec;
@@ -16,7 +16,7 @@ use farshore_wire::handover::{HandoverCall, Standing};
 use serde::Serialize;
 use std::time::{Duration, Instant};
 
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const POLL_EVERY: Duration = Duration::from_millis(200);
 
 pub const HELP: &str = "\
 The region records what only it has, goes back to the last common entry, copies the difference, and takes over by a switchover. What it gives \
@@ -73,7 +73,7 @@ pub async fn run(args: Args) -> Result<(), CliError> {
     Ok(())
 }
 
-/// An old primary that has not heard of the failover takes itself for the primary, so its own word is not enough.
+/// Fails if `to` claims to be the primary while another region is silent. An old primary that missed the failover claims that too.
 fn check_unrivalled(survey: &Survey, to: &str) -> Result<(), CliError> {
     let roster = survey.needed(to)?.roster.iter().map(|cluster| survey.name(*cluster));
     let silent: Vec<String> = roster.filter(|region| survey.leader(region).is_none()).collect();
@@ -97,8 +97,8 @@ struct Failback<'a> {
 }
 
 impl Failback<'_> {
-    /// Tells people of each step when it is done, since a later one may fail.
-    fn say(&self, text: &str) {
+    /// Prints the outcome of a step at once, since a later step may fail.
+    fn print_step(&self, text: &str) {
         if !self.args.common.json {
             print(text);
         }
@@ -110,8 +110,9 @@ impl Failback<'_> {
         let (before, goal) = (survey.needed(to)?, survey.needed(&primary)?.applied);
         let fenced = if args.dry_run { before.clone() } else { self.fence().await? };
         let buckets = Buckets::new(&clusters.world, &survey.record);
-        let losses = Losses::read(clusters, survey, &buckets, Reading { tells: !args.dry_run, ..Reading::USUAL }).await?;
-        self.say(&losses.render());
+        let losses =
+            Losses::read(clusters, survey, &buckets, Reading { announces_lineage: !args.dry_run, ..Reading::USUAL }).await?;
+        self.print_step(&losses.render());
         let common_index = survey.newest.reach(fenced.applied, &fenced.lineage);
         let mut report = Report {
             volume: volume.clone(),
@@ -126,7 +127,7 @@ impl Failback<'_> {
             switchover: None,
         };
         if args.dry_run {
-            self.say(&self.plan(&report, goal));
+            self.print_step(&self.plan(&report, goal));
             return Ok(report);
         }
         if !losses.answered.contains(&fenced.cluster) {
@@ -137,34 +138,37 @@ impl Failback<'_> {
         }
         let exported = args.outputs.write(&losses, &buckets).await?;
         if primary != *to {
-            clusters.insist(self.to, &step(HandoverCall::Rejoin), NEEDED).await?;
-            self.say(&format!("{to} follows {primary} from entry {common_index}; entries undone: {}\n", report.entries_undone));
+            clusters.ask_with_retry(self.to, &step(HandoverCall::Rejoin), NEEDED).await?;
+            self.print_step(&format!(
+                "{to} follows {primary} from entry {common_index}; entries undone: {}\n",
+                report.entries_undone
+            ));
             let after = self.catch_up(goal, copier).await?;
             let diverged = before.bytes_behind + after.owed_bytes_total.saturating_sub(before.owed_bytes_total);
             let moved = after.copied_bytes_total.saturating_sub(before.copied_bytes_total);
             (report.bytes_diverged, report.bytes_moved) = (Some(diverged), moved);
-            self.say(&format!("{to} has caught up: {} moved for a difference of {}\n", bytes(moved), bytes(diverged)));
+            self.print_step(&format!("{to} has caught up: {} moved for a difference of {}\n", bytes(moved), bytes(diverged)));
         }
         if !args.stay_mirror {
             let options = switchover::Options { dry_run: false, allow_behind: false, timeout: args.timeout };
-            let done = switchover::carry_out(clusters, self.to, options, copier).await?;
-            self.say(&switchover::render(&done));
+            let done = switchover::execute(clusters, self.to, options, copier).await?;
+            self.print_step(&switchover::render(&done));
             report.epoch = done.epoch;
             report.switchover = Some(done);
         } else if primary == *to {
-            self.say(&self.already());
+            self.print_step(&self.already());
         } else {
-            self.say(&format!("to make it the primary: farshore switchover {volume} --to {to}\n"));
+            self.print_step(&format!("to make it the primary: farshore switchover {volume} --to {to}\n"));
         }
-        self.say(&manifest::advice(&losses, exported));
+        self.print_step(&manifest::advice(&losses, exported));
         Ok(report)
     }
 
-    /// Tells the region of the newest epoch, and waits until it has recorded its tail.
+    /// Announces the newest epoch to the region, and waits until the region has recorded its tail.
     async fn fence(&self) -> Result<Standing, CliError> {
         self.args.outputs.check()?;
         let (to, newest) = (&self.args.to, &self.survey.newest);
-        let _progress = waiting(&format!("{to} records what it loses"));
+        let _progress = spinner(&format!("{to} records what it loses"));
         let recorded = self.clusters.watch(self.to, Some(newest), self.args.timeout, |now| has_recorded(now, newest)).await;
         let mend = "nothing is undone; see `farshore status`, and repeat the command";
         recorded.ok_or_else(|| CliError::failed(format!("{to} has not recorded what it loses yet"), mend))
@@ -173,25 +177,28 @@ impl Failback<'_> {
     /// Waits until the region has caught up with the entry `goal`, whatever is written meanwhile.
     async fn catch_up(&self, goal: LogIndex, copier: &mut Copier) -> Result<Standing, CliError> {
         let (to, newest, began) = (&self.args.to, &self.survey.newest, Instant::now());
-        let progress = waiting(&format!("{to} catches up"));
+        let progress = spinner(&format!("{to} catches up"));
         loop {
-            let seen = self.clusters.look(self.to, None, USUAL).await;
-            match seen.leader() {
+            let status = self.clusters.poll_region(self.to, None, USUAL).await;
+            match status.leader() {
                 Some(now) if has_caught_up(now, newest, goal) => return Ok(now.clone()),
                 Some(now) => {
                     let entries = goal.0.saturating_sub(newest.reach(now.applied, &now.lineage).0);
                     let (size, blocks) = (bytes(now.bytes_behind), now.blocks_behind);
-                    progress.say(&format!("{entries} entries, and {size} in {blocks} blocks to go"));
+                    progress.set_message(&format!("{entries} entries, and {size} in {blocks} blocks to go"));
                     copier.help(self.clusters, self.to).await;
                 }
-                None => progress.say(&seen.silence()),
+                None => progress.set_message(&status.silence()),
             }
             if began.elapsed() >= self.args.timeout {
                 let mend = "`farshore replication status` shows what holds it up; repeat the command to wait longer\n\
                             blocks that no bucket has never arrive: remove their files, or use `farshore switchover --allow-behind`";
-                return Err(CliError::failed(format!("{to} is a mirror, and has not caught up yet: {}", progress.said()), mend));
+                return Err(CliError::failed(
+                    format!("{to} is a mirror, and has not caught up yet: {}", progress.message()),
+                    mend,
+                ));
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_EVERY).await;
         }
     }
 

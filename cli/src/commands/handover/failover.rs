@@ -1,12 +1,12 @@
-//! `farshore failover`: promotes a cluster without its primary (law 22). Writers wait for the promotion, so all that takes time comes
-//! after it.
+//! `farshore failover`: promotes a cluster without its primary (law 22). Writers wait for the promotion, so all slow work is done
+//! afterwards.
 
 use super::buckets::Buckets;
 use super::clusters::{Clusters, NEEDED, USUAL, step};
 use super::export::Outputs;
 use super::losses::{Losses, Reading};
 use super::survey::Survey;
-use super::{Common, preview, remark, waiting};
+use super::{Common, preview, remark, spinner};
 use crate::error::CliError;
 use crate::output::{print, print_json, seconds};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
@@ -91,9 +91,10 @@ pub async fn run(Args { order, dry_run, patience, outputs, common }: Args) -> Re
     }
     let afterwards = |error: CliError| CliError { what: format!("{done}; but {}", error.what), ..error };
     let buckets = Buckets::new(&clusters.world, &survey.record);
-    // This also tells every cluster of the new epoch. One that was silent a moment ago is not waited for long.
+    // Reading also announces the new epoch to every cluster. If the old primary was just silent, the wait is short.
     let patience = if survey.leader(&from).is_some() { USUAL.max(patience) } else { patience };
-    let losses = Losses::read(&clusters, &survey, &buckets, Reading { tells: true, patience }).await.map_err(afterwards)?;
+    let losses =
+        Losses::read(&clusters, &survey, &buckets, Reading { announces_lineage: true, patience }).await.map_err(afterwards)?;
     outputs.write(&losses, &buckets).await.map_err(afterwards)?;
     if common.json {
         print_json(&serde_json::json!({
@@ -111,12 +112,12 @@ pub async fn run(Args { order, dry_run, patience, outputs, common }: Args) -> Re
 
 /// Returns the new lineage.
 async fn promote(clusters: &Clusters, target: &RegionSpec, order: Failover) -> Result<Lineage, CliError> {
-    let _progress = waiting(&format!("promoting {}", target.name));
+    let _progress = spinner(&format!("promoting {}", target.name));
     let unknown = |why: &str| {
         let what = format!("it is not known whether {} is the primary: {why}", target.name);
         CliError::failed(what, "see `farshore status`, and repeat the command")
     };
-    let answer = clusters.insist(target, &step(HandoverCall::Promote(order)), PROMOTION_MAX).await;
+    let answer = clusters.ask_with_retry(target, &step(HandoverCall::Promote(order)), PROMOTION_MAX).await;
     answer.map_err(|error| if error.is_transient() { unknown(&error.to_string()) } else { error.into() })?;
     let promoted = clusters.watch(target, None, NEEDED, |now| now.newest.rank() > order.above).await;
     let promoted = promoted.filter(|now| now.role.is_primary());
@@ -172,7 +173,7 @@ pub fn rivals(survey: &Survey, to: &str) -> Vec<String> {
     std::iter::once(survey.primary()).chain(survey.decider()).filter(|region| region != to).collect()
 }
 
-/// Why the target must not be promoted so.
+/// Returns the reason, if any, why the target must not be promoted with these options.
 pub fn objection(survey: &Survey, target: &Standing, at: At, force: bool) -> Option<String> {
     if at == At::Data && target.cluster == survey.newest.head_id().cluster {
         return Some("it is the primary, which keeps all its entries".to_owned());

@@ -27,9 +27,9 @@ pub async fn run(Args { region: name, dry_run, common }: Args) -> Result<(), Cli
         let mend = "only a newer epoch fences; run this where both regions answer, or start one with `farshore failover`";
         return Err(CliError::failed(what, mend));
     }
-    let standing = match survey.sighting(&name).and_then(|seen| seen.standing.clone()) {
+    let standing = match survey.status_of(&name).and_then(|status| status.standing.clone()) {
         Some(_) if !dry_run => clusters.watch(region, Some(newest), NEEDED, |now| now.newest.rank() >= newest.rank()).await,
-        seen => seen,
+        status => status,
     };
     let Some(standing) = standing else {
         let mend = "run this on a machine that reaches both regions, or stop its nodes";

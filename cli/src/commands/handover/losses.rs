@@ -5,7 +5,7 @@ use super::buckets::Buckets;
 use super::clusters::{Clusters, NEEDED, USUAL, step};
 use super::lines::{Summary, verb};
 use super::survey::Survey;
-use super::{bounded, remark, waiting};
+use super::{bounded, remark, spinner};
 use crate::error::CliError;
 use crate::output::{bytes, known};
 use farshore_types::name::quoted;
@@ -21,14 +21,14 @@ use std::time::Duration;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Reading {
-    /// Whether the clusters are told the newest lineage. That fences an old primary, which then records its tail.
-    pub tells: bool,
+    /// Whether the newest lineage is sent to the clusters. That fences an old primary, which then records its tail.
+    pub announces_lineage: bool,
     /// How long a cluster other than the primary may be silent.
     pub patience: Duration,
 }
 
 impl Reading {
-    pub const USUAL: Reading = Reading { tells: true, patience: USUAL };
+    pub const USUAL: Reading = Reading { announces_lineage: true, patience: USUAL };
 }
 
 pub struct Losses<'a> {
@@ -38,7 +38,7 @@ pub struct Losses<'a> {
     pub answered: Vec<ClusterId>,
     /// Whether there was a failover, or a loss, that is not dismissed.
     pub is_open: bool,
-    /// `None` if the primary cannot tell.
+    /// The files with absent blocks; `None` if the primary cannot list them.
     pub absent: Option<Vec<Gaps>>,
 }
 
@@ -50,10 +50,10 @@ impl<'a> Losses<'a> {
         how: Reading,
     ) -> Result<Losses<'a>, CliError> {
         let primary = clusters.region(&survey.primary())?;
-        let progress = waiting("reading the loss manifest");
+        let progress = spinner("reading the loss manifest");
         let parts = clusters.world.topology.clusters().map(|region| async move {
             let patience = if region == primary { NEEDED } else { how.patience };
-            let standing = recorded(clusters, region, how.tells.then_some(&survey.newest), patience).await?;
+            let standing = recorded(clusters, region, how.announces_lineage.then_some(&survey.newest), patience).await?;
             let part = part(clusters, region, standing).await;
             part.inspect_err(|error| remark(&format!("the losses of {} cannot be read: {error}", region.name))).ok()
         });
@@ -63,7 +63,7 @@ impl<'a> Losses<'a> {
             let what = format!("the loss manifest cannot be read: {} does not answer as the primary", primary.name);
             return Err(CliError::failed(what, "see `farshore status`, and repeat the command"));
         };
-        let manifest = match clusters.insist(primary, &step(HandoverCall::LastSequences), NEEDED).await? {
+        let manifest = match clusters.ask_with_retry(primary, &step(HandoverCall::LastSequences), NEEDED).await? {
             AdminAnswer::LastSequences { sessions } => Manifest::merge(standing, &sessions, &parts),
             other => return Err(unexpected(&primary.name, &other).into()),
         };
@@ -78,7 +78,7 @@ impl<'a> Losses<'a> {
         Ok(Losses { survey, is_open, manifest, answered, absent }.with_silent(&standing.roster))
     }
 
-    /// Counts each silent cluster as unread. It may have been promoted without the knowledge of those that answer.
+    /// Counts each silent cluster as unread, because it may have been promoted without the other clusters' knowledge.
     fn with_silent(mut self, roster: &[ClusterId]) -> Losses<'a> {
         let silent = roster.iter().filter(|cluster| !self.answered.contains(cluster));
         let unread: BTreeSet<ClusterId> = silent.chain(&self.manifest.unread_clusters).copied().collect();
@@ -149,20 +149,21 @@ pub fn has_recorded(standing: &Standing, newest: &Lineage) -> bool {
     !standing.unrecorded && standing.newest.rank() >= newest.rank()
 }
 
-/// The standing of a region's leader, which gets some time to record its tail. If it needs more, the manifest calls it unread.
-async fn recorded(clusters: &Clusters, region: &RegionSpec, heard: Option<&Lineage>, patience: Duration) -> Option<Standing> {
-    let first = clusters.look(region, heard, patience).await.leader()?.clone();
-    let is_ready = |now: &Standing| has_recorded(now, heard.unwrap_or(&now.newest));
+/// Returns the standing of a region's leader, after some time to record its tail. If the leader needs longer, the manifest lists its
+/// cluster as unread.
+async fn recorded(clusters: &Clusters, region: &RegionSpec, announce: Option<&Lineage>, patience: Duration) -> Option<Standing> {
+    let first = clusters.poll_region(region, announce, patience).await.leader()?.clone();
+    let is_ready = |now: &Standing| has_recorded(now, announce.unwrap_or(&now.newest));
     if is_ready(&first) || matches!(first.role, Role::Retired | Role::Unassigned) {
         return Some(first);
     }
-    clusters.watch(region, heard, NEEDED, is_ready).await.or(Some(first))
+    clusters.watch(region, announce, NEEDED, is_ready).await.or(Some(first))
 }
 
 async fn part(clusters: &Clusters, region: &RegionSpec, standing: Standing) -> Result<Part, AdminError> {
     let (mut part, mut page) = (Part { standing, records: vec![] }, Some(vec![]));
     while let Some(from) = page {
-        match clusters.insist(region, &step(HandoverCall::Losses { from }), NEEDED).await? {
+        match clusters.ask_with_retry(region, &step(HandoverCall::Losses { from }), NEEDED).await? {
             AdminAnswer::Losses { records, next } => {
                 part.records.extend(records);
                 page = next;

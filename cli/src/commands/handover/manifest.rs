@@ -75,8 +75,8 @@ pub async fn run(action: Action) -> Result<(), CliError> {
     let clusters = Clusters::of(common)?;
     let survey = clusters.survey(None, USUAL).await?;
     let buckets = Buckets::new(&clusters.world, &survey.record);
-    // A fence brings further losses to light, which the same run would dismiss unseen.
-    let reading = Reading { tells: !matches!(action, Action::Dismiss(_)), ..Reading::USUAL };
+    // `dismiss` must not fence: a fence reveals further losses, which this run would dismiss before anybody has seen them.
+    let reading = Reading { announces_lineage: !matches!(action, Action::Dismiss(_)), ..Reading::USUAL };
     let mut losses = Losses::read(&clusters, &survey, &buckets, reading).await?;
     if let Some(epoch) = epoch {
         losses.only(epoch);
@@ -129,7 +129,7 @@ async fn dismiss(args: &DismissArgs, losses: &Losses<'_>, clusters: &Clusters) -
     }
     if losses.is_open {
         let call = step(HandoverCall::Dismiss { epoch: survey.newest.head_id() });
-        clusters.insist(clusters.region(&survey.primary())?, &call, NEEDED).await?;
+        clusters.ask_with_retry(clusters.region(&survey.primary())?, &call, NEEDED).await?;
     }
     if args.common.json {
         print_json(&serde_json::json!({ "volume": volume, "changed": losses.is_open, "manifest": losses.summary() }));

@@ -1,4 +1,4 @@
-//! The file of `--manifest`. It appears when it is finished. An earlier one may be the only record of dismissed losses, so it is kept.
+//! Writes the file of `--manifest` atomically. An earlier manifest is kept, because it may be the only record of dismissed losses.
 
 use super::lines::BEGINNING;
 use super::remark;
@@ -7,7 +7,7 @@ use std::io::{self, Read};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-/// Most earlier manifests of one name. With so many, a further one is refused.
+/// Most earlier manifests that are kept under one name. Beyond that, writing fails.
 const EARLIER_MAX: usize = 1000;
 
 /// Fails unless a manifest can be written there. Leaves nothing behind.

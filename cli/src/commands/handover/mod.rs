@@ -1,6 +1,6 @@
-//! The verbs by which a volume changes hands (laws 19 to 22; decisions 0088 to 0090).
+//! The commands that move a volume's primary to another region (laws 19 to 22; decisions 0088 to 0090).
 //!
-//! The clusters decide and remember. A command only asks them and waits, so it may end at any step and be repeated.
+//! The clusters make and store all decisions. A command only asks and waits, so it may end at any step and be repeated.
 
 mod absent;
 mod buckets;
@@ -76,19 +76,19 @@ pub async fn run(verb: Verb) -> Done {
     }
 }
 
-/// Writes a line to stderr. It may have foreign text.
+/// Writes a line to stderr. Escapes control characters, because the line may have untrusted text.
 fn remark(line: &str) {
     note(&printable(line));
 }
 
-/// Shows what the command waits for, until it is dropped.
-fn waiting(what: &str) -> Progress {
+/// Shows a spinner with the text `what`, until the result is dropped.
+fn spinner(what: &str) -> Progress {
     let progress = Progress::new(Unit::Nothing, false);
     progress.begin(what, None);
     progress
 }
 
-/// A table of the first items. `all` says what lists the others too.
+/// Renders a table of the first items. `all` names the command or option that lists all of them.
 fn bounded<T>(head: &[&str], items: &[T], all: &str, row: impl Fn(&T) -> Vec<String>) -> String {
     let mut table = Table::new(head);
     items.iter().take(ROWS_MAX).for_each(|item| table.row(row(item)));

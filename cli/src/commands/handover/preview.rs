@@ -1,4 +1,4 @@
-//! `farshore failover --dry-run`: both choices of `--at`, side by side. It changes nothing, and tells no cluster anything.
+//! `farshore failover --dry-run`: both choices of `--at`, side by side. The dry run changes nothing, and announces no lineage.
 
 use super::absent::{self, Gaps};
 use super::buckets::Buckets;
@@ -22,7 +22,7 @@ struct Report {
     to: String,
     dry_run: bool,
     old_primary: &'static str,
-    /// How long ago the target has heard the primary.
+    /// Seconds since the target last heard from the primary.
     knowledge_age_seconds: Option<f64>,
     mounts: Vec<Mount>,
     metadata: Choice,
@@ -38,7 +38,7 @@ struct Choice {
     /// Operations that the target has applied and this choice discards.
     operations_lost: Option<u64>,
     bytes_lost: Option<u64>,
-    /// Whether these two are only what the target has counted in a second.
+    /// Whether `operations_lost` and `bytes_lost` are lower bounds, because the target counts for only a second.
     lost_at_least: bool,
     /// Entries that are known to exist, and that the target never got.
     unread_entries_at_least: u64,
@@ -56,7 +56,7 @@ pub async fn run(
     let target = survey.needed(&to.name)?;
     let mut report = Report { mounts: clusters.mounts(&survey).await, ..outline(&survey, target, force) };
     if target.recoverable.is_some() {
-        match clusters.insist(to, &step(HandoverCall::Preview), NEEDED).await {
+        match clusters.ask_with_retry(to, &step(HandoverCall::Preview), NEEDED).await {
             Ok(AdminAnswer::Preview(lost)) => {
                 (report.data.operations_lost, report.data.bytes_lost) = (Some(lost.operations), Some(lost.bytes));
                 report.data.lost_at_least = lost.at_least;
@@ -107,9 +107,9 @@ fn outline(survey: &Survey, target: &Standing, force: bool) -> Report {
         from: survey.primary(),
         to: survey.name(target.cluster),
         dry_run: true,
-        old_primary: match survey.sighting(&survey.primary()) {
-            Some(seen) if survey.is_alive(&seen.region) => "answers",
-            Some(seen) if seen.refuses => "refuses connections",
+        old_primary: match survey.status_of(&survey.primary()) {
+            Some(status) if survey.is_alive(&status.region) => "answers",
+            Some(status) if status.refuses => "refuses connections",
             _ => "silent",
         },
         knowledge_age_seconds: target.leader.as_ref().and_then(|leader| leader.silent_seconds),

@@ -6,19 +6,19 @@ use farshore_wire::handover::Standing;
 
 /// The answer of one region.
 #[derive(Clone, Debug, Default)]
-pub struct Sighting {
+pub struct RegionStatus {
     pub region: String,
-    /// That of its leader, or else of the node that knows most.
+    /// The leader's standing, or else that of the most up-to-date node.
     pub standing: Option<Standing>,
     /// Why a node did not answer.
-    pub trouble: String,
-    /// Whether all its machines say that no node runs there.
+    pub last_error: String,
+    /// Whether all nodes' addresses refuse connections.
     pub refuses: bool,
-    /// Whether a majority of its nodes has answered. Nobody waits for that once the leader has.
+    /// Whether a majority of its nodes has answered. Polling stops at the leader's answer, so this may be false then.
     pub has_majority: bool,
 }
 
-impl Sighting {
+impl RegionStatus {
     pub fn leader(&self) -> Option<&Standing> {
         self.standing.as_ref().filter(|standing| standing.leader.is_some())
     }
@@ -28,7 +28,7 @@ impl Sighting {
         match &self.standing {
             Some(_) => format!("{} has nodes that answer, but no leader", self.region),
             None if self.refuses => format!("{} refuses connections", self.region),
-            None => format!("{} is silent: {}", self.region, self.trouble),
+            None => format!("{} is silent: {}", self.region, self.last_error),
         }
     }
 }
@@ -36,13 +36,13 @@ impl Sighting {
 #[derive(Clone, Debug)]
 pub struct Survey {
     pub record: VolumeRecord,
-    pub regions: Vec<Sighting>,
+    pub regions: Vec<RegionStatus>,
     pub newest: Lineage,
 }
 
 impl Survey {
-    pub fn new(record: VolumeRecord, regions: Vec<Sighting>) -> Survey {
-        let known = regions.iter().filter_map(|seen| seen.standing.as_ref()).map(|standing| standing.newest.clone());
+    pub fn new(record: VolumeRecord, regions: Vec<RegionStatus>) -> Survey {
+        let known = regions.iter().filter_map(|status| status.standing.as_ref()).map(|standing| standing.newest.clone());
         let newest = known.max_by_key(Lineage::rank).unwrap_or_default();
         Survey { record, regions, newest }
     }
@@ -63,23 +63,23 @@ impl Survey {
     }
 
     pub fn standings(&self) -> impl Iterator<Item = &Standing> {
-        self.regions.iter().filter_map(|seen| seen.standing.as_ref())
+        self.regions.iter().filter_map(|status| status.standing.as_ref())
     }
 
-    pub fn sighting(&self, region: &str) -> Option<&Sighting> {
-        self.regions.iter().find(|seen| seen.region == region)
+    pub fn status_of(&self, region: &str) -> Option<&RegionStatus> {
+        self.regions.iter().find(|status| status.region == region)
     }
 
     pub fn leader(&self, region: &str) -> Option<&Standing> {
-        self.sighting(region)?.leader()
+        self.status_of(region)?.leader()
     }
 
     /// Whether a region has a leader, or enough nodes to elect one.
     pub fn is_alive(&self, region: &str) -> bool {
-        self.sighting(region).is_some_and(|seen| seen.has_majority || seen.leader().is_some())
+        self.status_of(region).is_some_and(|status| status.has_majority || status.leader().is_some())
     }
 
-    /// The leader of a region without which the command cannot go on.
+    /// Returns the standing of a region's leader, or an error if no leader has answered.
     pub fn needed(&self, region: &str) -> Result<&Standing, CliError> {
         let mend = "start a majority of its nodes and repeat the command; `farshore status` shows them";
         self.leader(region).ok_or_else(|| CliError::failed(format!("the cluster of {region} does not answer"), mend))
@@ -91,8 +91,8 @@ impl Survey {
         current.find_map(|standing| standing.frozen).map(|freeze| self.name(freeze.to))
     }
 
-    /// Whether a cluster is fenced, or will be when it hears of the newest epoch. One that a failback has begun to rewind counts until its
-    /// own entries are gone.
+    /// Whether a cluster is fenced, or will be when it learns the newest epoch. A cluster that a failback has begun to rewind counts as
+    /// fenced until its own entries are gone.
     pub fn fences(&self, standing: &Standing) -> bool {
         self.newest.cuts_off(standing.cluster, standing.applied, &standing.lineage)
     }
@@ -128,11 +128,11 @@ impl Survey {
             nodes: vec![],
             leader: Some(Default::default()),
         };
-        let seen = |at: usize| Sighting {
+        let status = |at: usize| RegionStatus {
             region: names[at].to_owned(),
             standing: applied[at].map(|applied| standing(at as u8, applied)),
-            ..Sighting::default()
+            ..RegionStatus::default()
         };
-        Survey::new(VolumeRecord::sample("demo", &names), (0..3).map(seen).collect())
+        Survey::new(VolumeRecord::sample("demo", &names), (0..3).map(status).collect())
     }
 }

@@ -4,7 +4,7 @@ use super::absent::{self, Gaps};
 use super::clusters::{Clusters, Mount, NEEDED, USUAL, render_mounts, step};
 use super::copier::Copier;
 use super::survey::Survey;
-use super::{Common, remark, waiting};
+use super::{Common, remark, spinner};
 use crate::error::CliError;
 use crate::output::{print, print_json, seconds};
 use farshore_types::topology::RegionSpec;
@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep};
 
 /// Most attempts. Each one stalls the writers.
 const ATTEMPTS_MAX: u32 = 8;
-/// Writers get so long to recover from a void attempt.
+/// Pause after a void attempt, so that writers can recover.
 const AFTER_VOID: Duration = Duration::from_secs(2);
 const FREEZE_EVERY: Duration = Duration::from_millis(100);
 
@@ -72,7 +72,7 @@ pub struct Report {
 pub async fn run(args: Args) -> Result<(), CliError> {
     let clusters = Clusters::of(&args.common)?;
     let mut copier = Copier::default();
-    let report = carry_out(&clusters, clusters.region(&args.to)?, args.options, &mut copier).await;
+    let report = execute(&clusters, clusters.region(&args.to)?, args.options, &mut copier).await;
     copier.stop().await;
     if args.common.json {
         print_json(&report?);
@@ -82,7 +82,7 @@ pub async fn run(args: Args) -> Result<(), CliError> {
     Ok(())
 }
 
-pub async fn carry_out(clusters: &Clusters, to: &RegionSpec, options: Options, copier: &mut Copier) -> Result<Report, CliError> {
+pub async fn execute(clusters: &Clusters, to: &RegionSpec, options: Options, copier: &mut Copier) -> Result<Report, CliError> {
     let survey = clusters.survey(Some(to), USUAL).await?;
     let mut report = Report {
         volume: clusters.volume.clone(),
@@ -163,7 +163,7 @@ fn check_planned(before: &Survey, newest: &Lineage) -> Result<(), CliError> {
     Err(CliError::failed(what, format!("it may have lost operations: see `farshore manifest show {}`", before.record.name)))
 }
 
-/// A call whose answer was lost may have frozen the primary. `error` stands only if its leader says that none has.
+/// A call whose answer was lost may have frozen the primary. Returns `error` only if the primary's leader confirms that it is not frozen.
 fn check_frozen(before: &Survey, now: &Survey, error: CliError) -> Result<(), CliError> {
     let from = before.primary();
     if now.newest.rank() > before.newest.rank() || now.decider().is_some() {
@@ -245,11 +245,11 @@ impl Switchover<'_> {
         }
     }
 
-    /// Asks the primary until it freezes. Returns when it was asked last.
+    /// Asks the primary until it freezes. Returns the time of the last request.
     async fn freeze(&self, survey: &Survey, copier: &mut Copier) -> Result<Instant, CliError> {
         let (from, to, call) = (self.clusters.region(&survey.primary())?, &self.to.name, self.call(survey)?);
-        let progress = waiting(&format!("waiting for {to}"));
-        let mut heard = Instant::now();
+        let progress = spinner(&format!("waiting for {to}"));
+        let mut last_answer = Instant::now();
         loop {
             if !self.options.allow_behind {
                 copier.help(self.clusters, self.to).await;
@@ -261,11 +261,11 @@ impl Switchover<'_> {
                     return Err(self.too_far(format!("{to} is not near enough to take over from {}: {message}", from.name)));
                 }
                 Err(AdminError::NotYet { message, .. }) => {
-                    progress.say(&message);
-                    heard = Instant::now();
+                    progress.set_message(&message);
+                    last_answer = Instant::now();
                 }
                 Err(error) if !error.is_transient() => return Err(error.into()),
-                Err(error) if heard.elapsed() < NEEDED => progress.say(&error.to_string()),
+                Err(error) if last_answer.elapsed() < NEEDED => progress.set_message(&error.to_string()),
                 Err(error) => {
                     let what = format!("it is not known whether {} is frozen: {error}", from.name);
                     return Err(CliError::failed(what, "see `farshore status`, and repeat the command"));
@@ -277,7 +277,7 @@ impl Switchover<'_> {
 
     /// Waits until one of the two clusters knows an epoch after the frozen one.
     async fn decision(&self, from: &RegionSpec, decider: &RegionSpec, frozen: &Lineage) -> Result<Lineage, CliError> {
-        let _progress = waiting(&format!("{} is frozen until {} decides", from.name, decider.name));
+        let _progress = spinner(&format!("{} is frozen until {} decides", from.name, decider.name));
         let is_later = |standing: &Standing| standing.newest.rank() > frozen.rank();
         let decided = tokio::select! {
             standing = self.clusters.watch(from, None, NEEDED, is_later) => standing,

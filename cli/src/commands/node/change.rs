@@ -16,7 +16,7 @@ use serde::Serialize;
 use std::time::Duration;
 use tokio::time::Instant;
 
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const POLL_EVERY: Duration = Duration::from_millis(200);
 /// How long one node may take to answer; a change of the voters waits for a majority's disks, twice.
 const CALL_DEADLINE: Duration = Duration::from_secs(10);
 /// How long a cluster may be without a leader; an election takes much less.
@@ -50,37 +50,37 @@ impl Report {
 
 pub async fn add(name: &str, args: &ChangeArgs) -> Result<Report, CliError> {
     let world = args.world.to_change().await?;
-    let place = declared(&world, name)?;
-    let cluster = Cluster::of(&world, place.region)?;
-    let change = MemberChange { add: Some(arrival(&world, place, &cluster.client).await?), remove: None };
-    cluster.carry_out(&change, (Some(name), None), args).await
+    let new_node = declared(&world, name)?;
+    let cluster = Cluster::of(&world, new_node.region)?;
+    let change = MemberChange { add: Some(arrival(&world, new_node, &cluster.client).await?), remove: None };
+    cluster.execute(&change, (Some(name), None), args).await
 }
 
 pub async fn remove(name: &str, args: &ChangeArgs) -> Result<Report, CliError> {
     let world = args.world.to_change().await?;
     let (cluster, id) = Cluster::with_member(&world, name).await?;
-    cluster.carry_out(&MemberChange { add: None, remove: Some(id) }, (None, Some(name)), args).await
+    cluster.execute(&MemberChange { add: None, remove: Some(id) }, (None, Some(name)), args).await
 }
 
 pub async fn replace(old: &str, new: &str, args: &ChangeArgs) -> Result<Report, CliError> {
     let world = args.world.to_change().await?;
-    let place = declared(&world, new)?;
-    let cluster = Cluster::of(&world, place.region)?;
-    let arrives = arrival(&world, place, &cluster.client).await?;
+    let new_node = declared(&world, new)?;
+    let cluster = Cluster::of(&world, new_node.region)?;
+    let arrives = arrival(&world, new_node, &cluster.client).await?;
     let members = cluster.members().await?;
     let goes = members.members.iter().find(|member| member.name == old && member.id != arrives.id).map(|member| member.id);
     if goes.is_none() && !members.members.iter().any(|member| member.id == arrives.id) {
         return Err(unknown_member(old, &members));
     }
-    cluster.carry_out(&MemberChange { add: Some(arrives), remove: goes }, (Some(new), Some(old)), args).await
+    cluster.execute(&MemberChange { add: Some(arrives), remove: goes }, (Some(new), Some(old)), args).await
 }
 
-/// The node as the topology declares it. If it does not, the error says what to add.
+/// Finds the node in the topology. If the node is missing, the error says what to add.
 fn declared<'w>(world: &'w World, name: &str) -> Result<NodeInRegion<'w>, CliError> {
     world.topology.node(name).ok_or_else(|| {
         let what = format!("{} declares no node {name:?}", world.topology.origin.display());
         let region = world.topology.clusters().next().map_or("REGION", |region| region.name.as_str());
-        let near = nearest(name, world.topology.nodes().map(|place| place.node.name.as_str()));
+        let near = nearest(name, world.topology.nodes().map(|member| member.node.name.as_str()));
         let near = near.map(|near| format!("did you mean {near:?}? Else ")).unwrap_or_default();
         let line = format!("{{ name = {name:?}, listen = \"HOST:PORT\" }}");
         CliError::usage(
@@ -91,10 +91,10 @@ fn declared<'w>(world: &'w World, name: &str) -> Result<NodeInRegion<'w>, CliErr
 }
 
 /// Asks the new node for its id. If this machine has the world, the node is started first.
-async fn arrival(world: &World, place: NodeInRegion<'_>, client: &AdminClient) -> Result<NewMember, CliError> {
-    let (name, address) = (&place.node.name, place.node.address());
+async fn arrival(world: &World, new_node: NodeInRegion<'_>, client: &AdminClient) -> Result<NewMember, CliError> {
+    let (name, address) = (&new_node.node.name, new_node.node.address());
     if hosts::has_hosts(world)? {
-        hosts::await_node(world, place).await?;
+        hosts::await_node(world, new_node).await?;
     } else if world.dir.exists() {
         up::start_node(world, name).await?;
     }
@@ -102,8 +102,8 @@ async fn arrival(world: &World, place: NodeInRegion<'_>, client: &AdminClient) -
         let mend = format!("start it there with `farshore node run {name}`, then repeat the command");
         CliError::failed(format!("{name} does not answer: {error}"), mend)
     })?;
-    if health.name != *name || place.region.cluster.is_none_or(|cluster| cluster.0 != health.cluster) {
-        let what = format!("{address} is node {} of {}, not {name} of {}", health.name, health.region, place.region.name);
+    if health.name != *name || new_node.region.cluster.is_none_or(|cluster| cluster.0 != health.cluster) {
+        let what = format!("{address} is node {} of {}, not {name} of {}", health.name, health.region, new_node.region.name);
         return Err(CliError::failed(what, "give each node an address of its own in the topology"));
     }
     Ok(NewMember { id: health.node, name: name.clone(), address })
@@ -148,14 +148,14 @@ impl<'w> Cluster<'w> {
     async fn members(&self) -> Result<MembersView, CliError> {
         let end = Instant::now() + SILENT_MAX;
         loop {
-            match self.look().await {
-                Err(error) if error.is_transient() && Instant::now() < end => tokio::time::sleep(LOOK_EVERY).await,
-                looked => return Ok(looked?),
+            match self.ask_members().await {
+                Err(error) if error.is_transient() && Instant::now() < end => tokio::time::sleep(POLL_EVERY).await,
+                answer => return Ok(answer?),
             }
         }
     }
 
-    async fn look(&self) -> Result<MembersView, AdminError> {
+    async fn ask_members(&self) -> Result<MembersView, AdminError> {
         match self.client.call_leader(&addresses(self.region), &AdminCall::Members).await? {
             (_, AdminAnswer::Members(view)) => Ok(view),
             (address, other) => Err(unexpected(&address, &other)),
@@ -163,7 +163,7 @@ impl<'w> Cluster<'w> {
     }
 
     /// Takes steps until the change is complete.
-    async fn carry_out(
+    async fn execute(
         &self,
         change: &MemberChange,
         (new, old): (Option<&str>, Option<&str>),
@@ -177,14 +177,14 @@ impl<'w> Cluster<'w> {
             match stepped {
                 Ok(Some(members)) => break members,
                 Ok(None) => {}
-                Err(error) if error.is_transient() => progress.say(&error.to_string()),
+                Err(error) if error.is_transient() => progress.set_message(&error.to_string()),
                 Err(error) => return Err(error.into()),
             }
             if Instant::now() >= end {
-                let what = format!("not finished within {} s: {}", args.timeout, progress.said());
+                let what = format!("not finished within {} s: {}", args.timeout, progress.message());
                 return Err(CliError::failed(what, "what was done stays done; repeat the command to go on"));
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_EVERY).await;
         };
         progress.finish();
         hosts::publish_nodes(self.world).await?;
@@ -198,14 +198,14 @@ impl<'w> Cluster<'w> {
         })
     }
 
-    /// Looks at the members and takes the next step. Returns the members when no step is left.
+    /// Reads the members and takes the next step. Returns the members when no step is left.
     async fn step(&self, change: &MemberChange, progress: &Progress) -> Result<Option<MembersView>, AdminError> {
-        let view = self.look().await?;
+        let view = self.ask_members().await?;
         let call = match plan::next(&view, change) {
             Step::Done => return Ok(Some(view)),
             Step::CatchUp(behind) => {
                 let entries = behind.map(|behind| format!(": {behind} entries")).unwrap_or_default();
-                progress.say(&format!("the new node receives what it lacks{entries}"));
+                progress.set_message(&format!("the new node receives what it lacks{entries}"));
                 return Ok(None);
             }
             Step::TakeIn => AdminCall::MemberAdd {

@@ -1,5 +1,5 @@
-//! `farshore node restart`: restarts nodes of this machine one after another. Each node hands over leadership before it stops,
-//! and the next one stops only when it has caught up, so that no call fails.
+//! `farshore node restart`: restarts nodes of this machine one after another. Each node hands over leadership before it stops, and must
+//! catch up before the next node stops, so that no call fails.
 
 use super::RestartArgs;
 use crate::commands::up;
@@ -14,7 +14,7 @@ use serde::Serialize;
 use std::time::Duration;
 use tokio::time::Instant;
 
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_EVERY: Duration = Duration::from_millis(100);
 const CALL_DEADLINE: Duration = Duration::from_secs(5);
 /// How long a restarted node may take to catch up.
 const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(600);
@@ -39,19 +39,20 @@ pub async fn run(args: &RestartArgs) -> Done {
         ));
     }
     let names: Vec<String> = match args.all {
-        true => world.topology.nodes().map(|place| place.node.name.clone()).collect(),
+        true => world.topology.nodes().map(|member| member.node.name.clone()).collect(),
         false => args.names.clone(),
     };
-    let mut places = Vec::new();
+    let mut members = Vec::new();
     for name in &names {
-        let place = world.topology.node(name);
-        places.push(place.ok_or_else(|| CliError::usage(format!("the topology has no node {name:?}"), "see `farshore status`"))?);
+        let member = world.topology.node(name);
+        members
+            .push(member.ok_or_else(|| CliError::usage(format!("the topology has no node {name:?}"), "see `farshore status`"))?);
     }
     let mut done = Vec::new();
-    for place in places {
+    for member in members {
         let began = Instant::now();
-        restart(&world, place).await?;
-        let restarted = Restarted { name: place.node.name.clone(), seconds: began.elapsed().as_secs_f64() };
+        restart(&world, member).await?;
+        let restarted = Restarted { name: member.node.name.clone(), seconds: began.elapsed().as_secs_f64() };
         if !args.json {
             print(&format!("{} restarted in {:.1} s\n", restarted.name, restarted.seconds));
         }
@@ -63,41 +64,41 @@ pub async fn run(args: &RestartArgs) -> Done {
     Ok(EXIT_DONE)
 }
 
-/// Restarts one node, once all others of its cluster are well, and waits until it has caught up.
-pub async fn restart(world: &World, place: NodeInRegion<'_>) -> Result<(), CliError> {
-    // The start of a node that does not run costs no quorum.
-    if process::alive(&world.dir, &place.node.name).is_some() {
-        whole(world, place, Moment::Before).await?;
+/// Restarts one node, once the other voters are healthy, and waits until the node has caught up.
+pub async fn restart(world: &World, member: NodeInRegion<'_>) -> Result<(), CliError> {
+    // If the node is already down, restarting it cannot cost the quorum.
+    if process::alive(&world.dir, &member.node.name).is_some() {
+        await_voters(world, member, Phase::Before).await?;
     }
-    process::stop_one(&world.dir, &place.node.name)?;
-    up::start_node(world, &place.node.name).await?;
-    whole(world, place, Moment::After).await
+    process::stop_one(&world.dir, &member.node.name)?;
+    up::start_node(world, &member.node.name).await?;
+    await_voters(world, member, Phase::After).await
 }
 
 /// Before a node is stopped, or after it was started again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Moment {
+enum Phase {
     Before,
     After,
 }
 
-/// Names of the voters that do not answer or are behind, and must before the command goes on: all others before the node stops,
-/// the node itself after its start.
-fn missing(view: &MembersView, node: &str, when: Moment) -> Vec<String> {
+/// Names of the unhealthy voters that the command must wait for: all other voters before the node stops, and the node itself after its
+/// start.
+fn missing(view: &MembersView, node: &str, when: Phase) -> Vec<String> {
     let names = view.unhealthy_voters().map(|member| member.name.clone());
-    names.filter(|name| (name == node) == (when == Moment::After)).collect()
+    names.filter(|name| (name == node) == (when == Phase::After)).collect()
 }
 
 /// Waits until the voters of the node's cluster answer and have caught up. Otherwise stopping one node could cost the cluster its
 /// quorum.
-async fn whole(world: &World, place: NodeInRegion<'_>, when: Moment) -> Result<(), CliError> {
+async fn await_voters(world: &World, member: NodeInRegion<'_>, when: Phase) -> Result<(), CliError> {
     let client = world.admin(CALL_DEADLINE)?;
-    let addresses = addresses(place.region);
+    let addresses = addresses(member.region);
     let end = Instant::now() + CAUGHT_UP_WITHIN;
     loop {
-        let looked = client.call_leader(&addresses, &AdminCall::Members).await;
-        let missing = match looked {
-            Ok((_, AdminAnswer::Members(view))) => missing(&view, &place.node.name, when),
+        let answer = client.call_leader(&addresses, &AdminCall::Members).await;
+        let missing = match answer {
+            Ok((_, AdminAnswer::Members(view))) => missing(&view, &member.node.name, when),
             Ok((address, other)) => return Err(farshore_wire::admin_client::unexpected(&address, &other).into()),
             Err(error) if error.is_transient() => vec![error.to_string()],
             Err(error) => return Err(error.into()),
@@ -106,16 +107,16 @@ async fn whole(world: &World, place: NodeInRegion<'_>, when: Moment) -> Result<(
             return Ok(());
         }
         if Instant::now() >= end {
-            let when = if when == Moment::Before { "before" } else { "after" };
+            let when = if when == Phase::Before { "before" } else { "after" };
             let what = format!(
                 "{when} the restart of {}, nodes of {} are missing or behind: {}",
-                place.node.name,
-                place.region.name,
+                member.node.name,
+                member.region.name,
                 missing.join(", ")
             );
             return Err(CliError::failed(what, "see `farshore status`; repeat the command when all its nodes answer"));
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_EVERY).await;
     }
 }
 
@@ -135,8 +136,8 @@ mod tests {
         };
         let view =
             MembersView { members: vec![member("a", false), member("b", true), member("c", false)], ..MembersView::default() };
-        assert_eq!(missing(&view, "a", Moment::Before), ["c"], "with two of three down, the third must stay up");
-        assert_eq!(missing(&view, "b", Moment::Before), ["a", "c"]);
-        assert_eq!(missing(&view, "a", Moment::After), ["a"]);
+        assert_eq!(missing(&view, "a", Phase::Before), ["c"], "with two of three down, the third must stay up");
+        assert_eq!(missing(&view, "b", Phase::Before), ["a", "c"]);
+        assert_eq!(missing(&view, "a", Phase::After), ["a"]);
     }
 }

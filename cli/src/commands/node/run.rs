@@ -27,27 +27,27 @@ const FORMER_WITHIN: Duration = Duration::from_secs(5);
 /// Runs the node until it is asked to stop, or until its cluster has taken it out.
 pub async fn run(name: &str, world: &WorldArgs) -> Done {
     let world = world.running()?;
-    let Some(place) = world.topology.node(name) else {
-        let mend = match nearest(name, world.topology.nodes().map(|place| place.node.name.as_str())) {
+    let Some(this_node) = world.topology.node(name) else {
+        let mend = match nearest(name, world.topology.nodes().map(|member| member.node.name.as_str())) {
             Some(near) => format!("did you mean {near:?}?"),
             None => "see `nodes` in the topology".to_owned(),
         };
         return Err(CliError::usage(format!("the topology has no node {name:?}"), mend));
     };
-    let region = place.region.name.clone();
+    let region = this_node.region.name.clone();
     let identity = tls::of_node(&world.dir, &world.topology)?;
     let mut world = world.with_identity(identity);
     if hosts::has_hosts(&world)? {
         hosts::number_clusters(&mut world, &region).await?;
     }
-    let place = world.topology.node(name).expect("it was found above");
-    let config = config_of(&world, place, former(&world, place).await?)?;
-    if let Some(listen) = place.node.metrics {
+    let this_node = world.topology.node(name).expect("it was found above");
+    let config = config_of(&world, this_node, former(&world, this_node).await?)?;
+    if let Some(listen) = this_node.node.metrics {
         crate::exporter::serve(listen, "change the node's `metrics` key to a free address of this machine").await?;
     }
     let ran = farshore_node::run(config, Box::pin(shutdown::requested())).await;
     ran.map_err(|error| {
-        process::note_end(&world.dir, name, &error.to_string());
+        process::record_end(&world.dir, name, &error.to_string());
         CliError::failed(error.to_string(), "")
     })?;
     Ok(EXIT_DONE)
@@ -55,13 +55,13 @@ pub async fn run(name: &str, world: &WorldArgs) -> Done {
 
 /// Asks the other nodes for the id that a node without a directory had in its cluster. With this id, the node recovers what it
 /// lost (law 24). Returns 0 if the node has a directory, or if no other node knows the id; the node then draws a new one.
-async fn former(world: &World, place: NodeInRegion<'_>) -> Result<NodeId, CliError> {
-    let name = &place.node.name;
+async fn former(world: &World, this_node: NodeInRegion<'_>) -> Result<NodeId, CliError> {
+    let name = &this_node.node.name;
     let others: Vec<String> =
-        place.region.nodes.iter().filter(|other| other.name != *name).map(|other| other.address()).collect();
+        this_node.region.nodes.iter().filter(|other| other.name != *name).map(|other| other.address()).collect();
     // A cluster that `up` has not created yet has no members.
     let unfounded =
-        WorldRecord::load(&world.dir)?.is_some_and(|record| !record.has_hosts() && !record.is_founded(&place.region.name));
+        WorldRecord::load(&world.dir)?.is_some_and(|record| !record.has_hosts() && !record.is_founded(&this_node.region.name));
     if others.is_empty() || unfounded || world.dir.node(name).join(IDENTITY).exists() {
         return Ok(NodeId(0));
     }
@@ -81,9 +81,9 @@ async fn former(world: &World, place: NodeInRegion<'_>) -> Result<NodeId, CliErr
 }
 
 /// The configuration of one node, from the topology.
-fn config_of(world: &World, place: NodeInRegion<'_>, id: NodeId) -> Result<RunConfig, CliError> {
+fn config_of(world: &World, this_node: NodeInRegion<'_>, id: NodeId) -> Result<RunConfig, CliError> {
     let volume = world.volume(None)?;
-    let (region, node) = (place.region, place.node);
+    let (region, node) = (this_node.region, this_node.node);
     // The file on a host may have a mirror that was not added yet.
     let record = WorldRecord::load(&world.dir)?.filter(WorldRecord::has_hosts);
     let is_numbered = |name: &str| record.as_ref().is_none_or(|record| record.cluster_of(name).is_some());

@@ -1,6 +1,6 @@
 //! The witness object in its bucket (decision 0090).
 //!
-//! Its name has the uuid that the node's cluster has committed, so all voters mean one object, and a new volume inherits no promise.
+//! Its name has the uuid that the node's cluster has committed, so all voters use the same object, and a new volume inherits no promise.
 //! Nothing is opened before the first request, so a witness that does not work keeps no node from starting.
 
 use crate::topology_file::World;
@@ -17,28 +17,28 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::OnceCell;
 
-/// How long the node may take to tell its volume.
+/// How long the node may take to return its volume's record.
 const CALL_DEADLINE: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 pub struct BucketWitness {
     world: World,
     spec: BucketSpec,
-    /// The address of the node that uses it. Only a leader does.
+    /// The address of this node. Only a leader uses the witness.
     node: String,
     bucket: OnceCell<Arc<dyn Bucket>>,
     name: OnceCell<String>,
     /// The version that was read last.
-    seen: Mutex<Option<(Bytes, Tag)>>,
+    last_read: Mutex<Option<(Bytes, Tag)>>,
 }
 
 impl BucketWitness {
     pub fn new(world: World, spec: BucketSpec, node: String) -> BucketWitness {
-        BucketWitness { world, spec, node, bucket: OnceCell::new(), name: OnceCell::new(), seen: Mutex::default() }
+        BucketWitness { world, spec, node, bucket: OnceCell::new(), name: OnceCell::new(), last_read: Mutex::default() }
     }
 
     /// The bucket, and the object's name in it.
-    async fn place(&self) -> Result<(Arc<dyn Bucket>, String), String> {
+    async fn location(&self) -> Result<(Arc<dyn Bucket>, String), String> {
         let bucket =
             self.bucket.get_or_try_init(|| begin::open_witness(&self.world.dir, &self.world.topology, &self.spec)).await?;
         let name = self.name.get_or_try_init(|| self.ask_name()).await?;
@@ -53,23 +53,23 @@ impl BucketWitness {
         }
     }
 
-    fn seen(&self) -> MutexGuard<'_, Option<(Bytes, Tag)>> {
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
+    fn last_read(&self) -> MutexGuard<'_, Option<(Bytes, Tag)>> {
+        self.last_read.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Witness for BucketWitness {
     fn read(&self) -> BoxFuture<'_, Result<Option<Vec<u8>>, String>> {
         Box::pin(async move {
-            let (bucket, name) = self.place().await?;
-            let was_there = self.seen().is_some();
+            let (bucket, name) = self.location().await?;
+            let was_there = self.last_read().is_some();
             match bucket.get(&name).await {
                 Ok((bytes, meta)) => {
                     let tag = meta.tag.ok_or_else(|| format!("{} does not tell the versions of objects", bucket.url()))?;
-                    *self.seen() = Some((bytes.clone(), tag));
+                    *self.last_read() = Some((bytes.clone(), tag));
                     Ok(Some(bytes.to_vec()))
                 }
-                // A new object would have forgotten the promise.
+                // The object must not be created again, because a new one would lack the promise.
                 Err(BucketError::NotFound { .. }) if was_there => {
                     Err(format!("{} has lost `{name}`; restart the nodes when all clusters name one primary", bucket.url()))
                 }
@@ -81,13 +81,13 @@ impl Witness for BucketWitness {
         })
     }
 
-    /// `true` means that the object has held `new`. After a lost response it may also have done so with an error or `false`, and
-    /// neither gives a lease or a vote.
+    /// Returns `true` if `new` was stored. After a lost response, `new` may have been stored although the result is an error or `false`.
+    /// That is safe, because neither result grants a lease or a vote.
     fn swap(&self, old: Option<Vec<u8>>, new: Vec<u8>) -> BoxFuture<'_, Result<bool, String>> {
         Box::pin(async move {
-            let (bucket, name) = self.place().await?;
-            let (crc32c, seen) = (crc32c::crc32c(&new), self.seen().clone());
-            let swapped = match (old, seen) {
+            let (bucket, name) = self.location().await?;
+            let (crc32c, last_read) = (crc32c::crc32c(&new), self.last_read().clone());
+            let swapped = match (old, last_read) {
                 (None, _) => bucket.put_new(&name, new.into(), crc32c).await.map(|_| true),
                 (Some(old), Some((bytes, tag))) if bytes == old => {
                     bucket.put_if_same(&name, new.into(), &tag).await.map(|tag| tag.is_some())
@@ -131,7 +131,7 @@ mod tests {
         }
         assert_eq!(eu.read().await, Ok(Some(vec![2])));
         assert_eq!(eu.swap(Some(vec![1]), vec![9]).await, Ok(false), "the newer tag is not that of the old bytes");
-        let (bucket, name) = us.place().await.unwrap();
+        let (bucket, name) = us.location().await.unwrap();
         bucket.delete(&name).await.unwrap();
         assert!(eu.read().await.unwrap_err().contains("has lost"));
     }

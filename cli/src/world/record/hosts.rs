@@ -1,4 +1,4 @@
-//! The record on one of several hosts, which follows the volume's.
+//! The record on one host of several, which is derived from the volume's record.
 
 use super::{EARLIER_MAX, VolumeIds, WorldRecord};
 use farshore_types::topology::Topology;
@@ -11,7 +11,7 @@ impl WorldRecord {
         self
     }
 
-    /// The record of a running volume to which this topology was applied last. `known` is this host's record of before.
+    /// The record of a running volume to which this topology was applied last. `known` is this host's previous record.
     pub fn of_volume(applied: &Topology, volume: &VolumeRecord, known: Option<WorldRecord>) -> WorldRecord {
         let mut record = WorldRecord::draw(applied, || volume.uuid);
         let by_region =
@@ -19,7 +19,7 @@ impl WorldRecord {
         let ids = VolumeIds { uuid: volume.uuid.to_string(), buckets: by_region(|region| region.bucket.to_string()).collect() };
         record.volumes = [(volume.name.clone(), ids)].into();
         record.marked = by_region(|region| region.address.clone()).collect();
-        // A cluster that only the volume has is one of an `apply` that was interrupted.
+        // A cluster that the volume has and the applied topology lacks comes from an interrupted `apply`.
         record.founded = applied.clusters().map(|region| region.name.clone()).collect();
         if let Some(known) = known {
             record.earlier = known.earlier;

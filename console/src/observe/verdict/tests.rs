@@ -36,7 +36,7 @@ fn judged(change: impl Fn(&mut RegionLag, &mut RegionLag)) -> (Vec<RegionVerdict
     change(&mut primary, &mut mirror);
     let regions = vec![primary, mirror];
     let mut view = LagView { volume: "demo".into(), primary: "us-east".into(), regions, ..LagView::default() };
-    view.verdicts = judge(&topology, &view);
+    view.verdicts = region_verdicts(&topology, &view);
     let level = overall(&view);
     (view.verdicts, level)
 }
@@ -129,7 +129,7 @@ fn judged_data(change: impl Fn(&mut RegionLag)) -> RegionVerdict {
     let mut line = RegionLag { role: RegionRole::Data, metadata_seconds_behind: None, ..well("gcp-us") };
     change(&mut line);
     let view = LagView { volume: "demo".into(), primary: "us-east".into(), regions: vec![line], ..LagView::default() };
-    judge(&topology, &view).remove(0)
+    region_verdicts(&topology, &view).remove(0)
 }
 
 #[test]
@@ -254,5 +254,5 @@ fn law_28_an_unfinished_handover_is_not_well_and_says_where_to_look() {
 fn after_a_handover_the_initial_primary_can_be_late() {
     let regions = vec![RegionLag { data_seconds_behind: Some(10.5), ..well("us-east") }];
     let view = LagView { volume: "demo".into(), primary: "eu-west".into(), regions, ..LagView::default() };
-    assert_eq!(judge(&with_data_region(), &view)[0].verdict, "LATE");
+    assert_eq!(region_verdicts(&with_data_region(), &view)[0].verdict, "LATE");
 }
