@@ -81,7 +81,7 @@ impl BatchBuilder {
     }
 }
 
-/// Iterates over the records of a batch whose header was decoded. At bytes that are no record it yields `None` inside and ends.
+/// Iterates over the records of a batch whose header was decoded. An invalid record yields `Some(None)` and ends the iteration.
 pub(crate) struct Records<'a> {
     body: &'a [u8],
     left: u32,

@@ -1,4 +1,4 @@
-//! The catalogue: the list of segments, and a sparse index from an entry's index to its place in them.
+//! The catalogue: the list of segments, and a sparse index from an entry's index to its position in a segment.
 //!
 //! The sparse index has one point for each `POINT_EVERY` bytes of batches, so that a log of 8 GiB needs 3 MB of memory.
 //! Points cover live entries only: the entries from a point's first index up to the next point's follow each other without
@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 /// A reader scans at most this many bytes (and one batch) to find its first entry.
 const POINT_EVERY: u64 = 64 << 10;
 
-/// The place of the batch that holds the entry `first`.
+/// The position of the batch that holds the entry `first`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Point {
     first: u64,

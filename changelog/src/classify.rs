@@ -1,4 +1,4 @@
-//! Tells a torn write from damage at the place where the last segment stops being readable (law 24).
+//! Distinguishes a torn write from damage at the offset where the last segment stops being readable (law 24).
 //!
 //! Space behind the last batch holds only zeros: segments are zeroed when they are made, and a torn tail is zeroed before
 //! the next append. A write that did not finish therefore leaves zeros, and the cases are:
@@ -12,8 +12,8 @@
 //! Some damage looks like a tear: a whole sector of the last batch that turned to zeros after its flush, or a flipped bit
 //! in a last batch whose payload contains 512 aligned zeros. A last batch that vanished completely leaves no trace. Only
 //! other records reveal these cases: the committed index in the hard state, the state's applied index, and the peers. If a
-//! disk tears inside sectors and leaves garbage instead of zeros, the tear is reported as damage. That is the safe error,
-//! since damage only takes the node's vote away.
+//! disk tears inside sectors and leaves garbage instead of zeros, the tear is reported as damage. This mistake is safe, since
+//! damage only stops the node from voting.
 
 use crate::disk::DiskFile;
 use crate::format::{BATCH_HEADER, BatchHeader, SECTOR, sealed};
@@ -32,29 +32,29 @@ pub(crate) enum Ending {
 }
 
 /// The result of a scan of the bytes behind an offset.
-struct Rest {
+struct TailScan {
     /// One past the last byte that is not zero; the offset itself if there is none.
     end: u64,
     /// Whether a later batch proves that the batch at the offset was flushed.
-    proof: bool,
+    was_flushed: bool,
 }
 
-fn survey(file: &dyn DiskFile, offset: u64, length: u64, sequence: u64) -> io::Result<Rest> {
+fn scan_tail(file: &dyn DiskFile, offset: u64, length: u64, sequence: u64) -> io::Result<TailScan> {
     let mut window = ReadBuffer::new(file, length);
-    let mut rest = Rest { end: offset, proof: false };
+    let mut tail = TailScan { end: offset, was_flushed: false };
     let mut at = offset;
     loop {
         let sector = window.at(at, SECTOR)?;
         if sector.is_empty() {
-            return Ok(rest);
+            return Ok(tail);
         }
         // Comparing is many times faster than searching, and most of a segment is zeros.
         if sector != [0; SECTOR]
             && let Some(last) = sector.iter().rposition(|byte| *byte != 0)
         {
-            rest.end = at + last as u64 + 1;
+            tail.end = at + last as u64 + 1;
             let header = BatchHeader::decode(sector);
-            rest.proof |= header.is_some_and(|later| later.sequence > sequence && later.flushed > sequence);
+            tail.was_flushed |= header.is_some_and(|later| later.sequence > sequence && later.flushed > sequence);
         }
         at += sector.len() as u64;
     }
@@ -62,14 +62,14 @@ fn survey(file: &dyn DiskFile, offset: u64, length: u64, sequence: u64) -> io::R
 
 /// Classifies the bytes at `offset`, where the batch `sequence` was expected and not found.
 pub(crate) fn classify(file: &dyn DiskFile, offset: u64, length: u64, sequence: u64) -> io::Result<Ending> {
-    let rest = survey(file, offset, length, sequence)?;
-    if rest.end == offset {
+    let tail = scan_tail(file, offset, length, sequence)?;
+    if tail.end == offset {
         return Ok(Ending::Clean);
     }
-    if rest.proof {
+    if tail.was_flushed {
         return Ok(Ending::Damage);
     }
-    let torn = Ending::Torn { bytes: rest.end - offset };
+    let torn = Ending::Torn { bytes: tail.end - offset };
     let mut window = ReadBuffer::new(file, length);
     let first = window.at(offset, SECTOR)?;
     if first.first() == Some(&0) {
@@ -77,7 +77,7 @@ pub(crate) fn classify(file: &dyn DiskFile, offset: u64, length: u64, sequence: 
     }
     let Some(header) = BatchHeader::decode(first) else {
         // The write stopped inside the header: neither the header's last byte nor anything after it was written.
-        let broken_off = rest.end < offset + BATCH_HEADER as u64;
+        let broken_off = tail.end < offset + BATCH_HEADER as u64;
         return Ok(if broken_off { torn } else { Ending::Damage });
     };
     let batch = window.at(offset, header.length as usize)?;

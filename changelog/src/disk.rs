@@ -12,8 +12,8 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 
-/// Bytes of zeros that one write of a preallocation carries. Each write is flushed: a flush of the log, which a commit
-/// waits for, would otherwise wait behind the zeros of a whole segment.
+/// Size of one write during preallocation. Each write is flushed at once; otherwise a commit's flush of the log would queue
+/// behind a whole segment of zeros.
 const ZEROS: usize = 1 << 20;
 
 /// One open file. Shared by the writer and readers; all offsets are absolute.

@@ -11,8 +11,8 @@
 //! and a crash in between could bring half of the tail back. The record is as durable as its batch and needs no flush of
 //! its own when appends follow. The truncated bytes stay in the file until the next purge.
 
+mod maintenance;
 mod opening;
-mod upkeep;
 
 use crate::Entry;
 use crate::batch::{BatchBuilder, Kind, Record, batch_bytes, record_bytes};
@@ -20,7 +20,7 @@ use crate::catalogue::Catalogue;
 use crate::disk::{Disk, DiskFile};
 use crate::error::LogError;
 use crate::format::*;
-use crate::mark::{FailureMark, Mark};
+use crate::mark::{FailureMark, FailureMarkFile};
 use crate::recover::Damage;
 use crate::segment::{self, Segment};
 use farshore_types::{GroupId, RaftIndex};
@@ -29,7 +29,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Space at the end of a segment that only truncations and purges may use, so that a log on a full disk can still be purged.
-const MARK_RESERVE: u64 = 2 * SECTOR as u64;
+const TRUNCATE_PURGE_RESERVE: u64 = 2 * SECTOR as u64;
 
 /// How a log is opened.
 #[derive(Clone, Copy, Debug)]
@@ -51,9 +51,9 @@ impl Options {
 /// Holds the preallocated file that becomes the next segment.
 pub(crate) type Spare = Arc<Mutex<Option<Arc<dyn DiskFile>>>>;
 
-/// The disk, settings and slot that another thread needs to make a spare segment. The thread keeps the slot locked while it makes a spare, and so does
-/// the writer while it uses one, since both use the same file names.
-pub(crate) struct SpareKit {
+/// The disk, settings and slot that the background thread needs to preallocate a spare segment. That thread locks the slot while
+/// it creates a spare, and the writer while it consumes one, because both use the same file names.
+pub(crate) struct SpareContext {
     pub disk: Arc<dyn Disk>,
     pub dir: PathBuf,
     pub segment_bytes: u64,
@@ -77,12 +77,12 @@ pub struct LogFiles {
     /// Entries below this index are durable.
     flushed: u64,
     /// The end of the last flush.
-    flushed_to: Void,
-    untrusted: Option<(Damage, Void)>,
-    /// The ordinal of the segment for whose successor a spare was last requested.
-    spare_asked: Option<u64>,
+    flushed_to: SegmentOffset,
+    untrusted: Option<(Damage, SegmentOffset)>,
+    /// The ordinal of the segment that was active when a spare was last requested.
+    spare_requested: Option<u64>,
     failure: Option<LogError>,
-    mark: Mark,
+    mark: FailureMarkFile,
 }
 
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -129,7 +129,7 @@ impl LogFiles {
 
     /// The reason why the log refuses appends; `None` if it accepts them.
     pub fn failure(&self) -> Option<LogError> {
-        let damaged = |(damage, _): &(Damage, Void)| LogError::Damaged {
+        let damaged = |(damage, _): &(Damage, SegmentOffset)| LogError::Damaged {
             segment: damage.segment.clone(),
             offset: damage.offset,
             index: damage.index,
@@ -178,15 +178,15 @@ impl LogFiles {
                 count += 1;
             }
             assert!(cut.is_some() || count > 0, "the size of entries was checked");
-            self.write_batch(if count > 0 { MARK_RESERVE } else { 0 }, cut.take(), count as u64)?;
+            self.write_batch(if count > 0 { TRUNCATE_PURGE_RESERVE } else { 0 }, cut.take(), count as u64)?;
             rest = &rest[count..];
         }
         Ok(())
     }
 
     fn batch_bytes_max(&self) -> usize {
-        let room = self.options.segment_bytes - SECTOR as u64 - MARK_RESERVE;
-        (MAX_BATCH_BYTES as u64).min(room) as usize
+        let usable = self.options.segment_bytes - SECTOR as u64 - TRUNCATE_PURGE_RESERVE;
+        (MAX_BATCH_BYTES as u64).min(usable) as usize
     }
 
     /// The largest entry that fits into one batch together with a truncation.
@@ -255,16 +255,16 @@ impl LogFiles {
         if let Err(error) = active.file.sync_data() {
             return Err(self.fail("flush", &active.path, &error));
         }
-        self.note_flushed();
+        self.record_flushed();
         Ok(())
     }
 
     /// Records that everything written so far is durable.
-    fn note_flushed(&mut self) {
+    fn record_flushed(&mut self) {
         let active = self.active();
         self.flushed_sequence = self.sequence;
         self.flushed = self.next().0;
-        self.flushed_to = Void { ordinal: active.ordinal, offset: active.used };
+        self.flushed_to = SegmentOffset { ordinal: active.ordinal, offset: active.used };
     }
 
     /// Closes the active segment and makes the next one. The closed segment is flushed first, so that only the last can be torn.
@@ -273,7 +273,7 @@ impl LogFiles {
         self.add_segment(None)
     }
 
-    fn add_segment(&mut self, void: Option<Void>) -> Result<Segment, LogError> {
+    fn add_segment(&mut self, void: Option<SegmentOffset>) -> Result<Segment, LogError> {
         let (first, below) = {
             let catalogue = lock(&self.catalogue);
             (catalogue.next, catalogue.first)
@@ -300,7 +300,7 @@ impl LogFiles {
                 self.next_ordinal += 1;
                 lock(&self.catalogue).add_segment(segment.clone());
                 assert_eq!(self.flushed_sequence, self.sequence, "only the last segment holds what is not flushed");
-                self.note_flushed();
+                self.record_flushed();
                 Ok(segment)
             }
             Err(error) => Err(self.stop(error)),
@@ -314,7 +314,7 @@ impl LogFiles {
             full @ LogError::NoSpace { .. } if action == "write" => self.stop(full),
             other => {
                 let mut cause = other.to_string();
-                let Void { ordinal: segment, offset } = self.flushed_to;
+                let SegmentOffset { ordinal: segment, offset } = self.flushed_to;
                 let untrusted_from = RaftIndex(self.flushed);
                 let mark = FailureMark { untrusted_from, cause: cause.clone(), segment, offset };
                 if let Err(error) = self.mark.record(&mark) {
@@ -337,8 +337,8 @@ impl LogFiles {
         self.catalogue.clone()
     }
 
-    pub(crate) fn spare_kit(&self) -> SpareKit {
-        SpareKit {
+    pub(crate) fn spare_context(&self) -> SpareContext {
+        SpareContext {
             disk: self.disk.clone(),
             dir: self.dir.clone(),
             segment_bytes: self.options.segment_bytes,
@@ -349,9 +349,9 @@ impl LogFiles {
     /// Whether the next segment should be prepared now. Returns `true` once per segment.
     pub(crate) fn is_spare_due(&mut self) -> bool {
         let active = self.active();
-        let due = active.used > active.length / 2 && self.spare_asked != Some(active.ordinal);
+        let due = active.used > active.length / 2 && self.spare_requested != Some(active.ordinal);
         if due {
-            self.spare_asked = Some(active.ordinal);
+            self.spare_requested = Some(active.ordinal);
         }
         due
     }

@@ -11,7 +11,8 @@
 //! - Batches fill whole sectors, so that no write touches a sector that holds flushed bytes.
 //! - `sequence` counts batches across all segments. `previous` is the checksum in the trailer of the batch before, so that
 //!   a leftover batch of a truncated tail never continues the log.
-//! - `flushed` is the sequence below which batches were durable when this one was written. It tells damage from a tear.
+//! - `flushed` is the sequence below which batches were durable when this one was written. Recovery uses it to distinguish damage
+//!   from a torn write.
 //! - The marks end in a byte that is not zero. A write that was cut short inside a batch leaves its last byte zero.
 //! - Each record carries its group, so that several groups can share a log later.
 
@@ -22,7 +23,7 @@ pub(crate) const SECTOR: usize = 512;
 pub(crate) const VERSION: u16 = 1;
 /// Size of a segment file.
 pub const DEFAULT_SEGMENT_BYTES: u64 = 64 << 20;
-/// The smallest useful segment: a header, a batch of two sectors, and room for truncation and purge records.
+/// The smallest useful segment: a header, a batch of two sectors, and space for truncation and purge records.
 pub const MIN_SEGMENT_BYTES: u64 = 5 * SECTOR as u64;
 /// The largest entry; a larger one is refused.
 pub const MAX_ENTRY_BYTES: usize = 4 << 20;
@@ -64,9 +65,9 @@ pub(crate) fn sectors(bytes: usize) -> usize {
     bytes.div_ceil(SECTOR) * SECTOR
 }
 
-/// A place in the log. Everything from it up to the segment whose header names it is void: it was damaged and discarded.
+/// A position in the log: a segment's ordinal and a byte offset in that segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Void {
+pub(crate) struct SegmentOffset {
     pub ordinal: u64,
     pub offset: u64,
 }
@@ -83,9 +84,10 @@ pub(crate) struct SegmentHeader {
     pub below: u64,
     /// The sequence of the segment's first batch.
     pub sequence: u64,
-    /// The checksum of the batch before that one.
+    /// The checksum of the last batch before this segment.
     pub previous: u32,
-    pub void: Option<Void>,
+    /// The log from this position up to this segment is void: it was untrusted and has been discarded.
+    pub void: Option<SegmentOffset>,
 }
 
 /// Why a segment's header was rejected.
@@ -106,7 +108,7 @@ impl SegmentHeader {
         put(&mut bytes, 32, &self.below.to_le_bytes());
         put(&mut bytes, 40, &self.sequence.to_le_bytes());
         put(&mut bytes, 48, &self.previous.to_le_bytes());
-        let void = self.void.unwrap_or(Void { ordinal: NO_VOID, offset: NO_VOID });
+        let void = self.void.unwrap_or(SegmentOffset { ordinal: NO_VOID, offset: NO_VOID });
         put(&mut bytes, 56, &void.ordinal.to_le_bytes());
         put(&mut bytes, 64, &void.offset.to_le_bytes());
         let crc = crc32c::crc32c(&bytes[..SECTOR - 8]);
@@ -126,7 +128,7 @@ impl SegmentHeader {
         if version != VERSION {
             return Err(BadHeader::Version(version));
         }
-        let void = Void { ordinal: u64_at(bytes, 56), offset: u64_at(bytes, 64) };
+        let void = SegmentOffset { ordinal: u64_at(bytes, 56), offset: u64_at(bytes, 64) };
         Ok(SegmentHeader {
             group: GroupId(u64_at(bytes, 8)),
             ordinal: u64_at(bytes, 16),

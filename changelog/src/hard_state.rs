@@ -185,12 +185,12 @@ impl SmallFile {
 
     /// The first store. The file gets its name only after both slots are durable, so a file without a valid slot is damage.
     fn create(&mut self, slot: &[u8]) -> Result<(), SmallFileError> {
-        let mut aside = self.path.clone().into_os_string();
-        aside.push(".tmp");
-        let aside = PathBuf::from(aside);
-        let file = self.disk.create(&aside).map_err(|error| self.io("create", &error))?;
+        let mut temporary = self.path.clone().into_os_string();
+        temporary.push(".tmp");
+        let temporary = PathBuf::from(temporary);
+        let file = self.disk.create(&temporary).map_err(|error| self.io("create", &error))?;
         self.write_slots(file.as_ref(), slot)?;
-        self.disk.rename(&aside, &self.path).map_err(|error| self.io("rename", &error))?;
+        self.disk.rename(&temporary, &self.path).map_err(|error| self.io("rename", &error))?;
         self.sync_dir()?;
         self.file = Some(file);
         Ok(())

@@ -1,11 +1,11 @@
 //! The judge decides whether a mirrored entry may be applied now (law 3).
 //!
-//! The function is pure and runs inside apply, where an entry that it does not accept is a no-op. A call before the
-//! proposal is only an optimisation. Epochs are compared by identity, never by number (law 8).
+//! The function is pure. It runs inside apply, which treats a rejected entry as a no-op. A call before the proposal is only an
+//! optimisation. Epochs are compared by identity, never by number (law 8).
 
 use farshore_types::{Chain, EpochId, Lineage, LogIndex};
 
-/// The place in history that a mirrored entry claims.
+/// The position in history that a mirrored entry claims.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Offer {
     pub index: LogIndex,

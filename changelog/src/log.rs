@@ -52,12 +52,12 @@ impl Log {
             entry_bytes_max: files.entry_bytes_max(),
             threads: Vec::with_capacity(2),
         };
-        let kit = files.spare_kit();
+        let context = files.spare_context();
         log.spawn("farshore-log", {
             let shared = shared.clone();
             move || run(shared, files)
         })?;
-        log.spawn("farshore-spare", move || run_spares(shared, kit))?;
+        log.spawn("farshore-spare", move || run_spares(shared, context))?;
         Ok(log)
     }
 

@@ -1,14 +1,14 @@
 //! The failure mark: a file beside the segments that records a failed write or flush (law 24).
 //!
 //! After a failed flush the kernel may mark the lost pages clean. Their bytes then read correctly until the machine
-//! restarts, and nothing in the segments shows the failure. Only the mark tells the next start.
+//! restarts, and nothing in the segments shows the failure. Only the mark reports the failure to the next start.
 //!
-//! The mark names a place in the log, and a replay stops there whatever follows. An append behind that place would be lost
-//! with it: after a power cut the bytes before the append may be gone, and recovery could not reach it.
+//! The mark stores a position in the log, and replay stops there whatever follows. The log must not append behind that position:
+//! a power cut may lose the bytes before the append, and recovery could then not reach the append.
 
 use crate::disk::Disk;
 use crate::error::LogError;
-use crate::format::{Void, put, u64_at};
+use crate::format::{SegmentOffset, put, u64_at};
 use crate::hard_state::{MAX_SMALL_BYTES, SmallFile};
 use farshore_types::RaftIndex;
 use std::path::Path;
@@ -36,8 +36,8 @@ pub struct FailureMark {
 }
 
 impl FailureMark {
-    pub(crate) fn position(&self) -> Void {
-        Void { ordinal: self.segment, offset: self.offset }
+    pub(crate) fn position(&self) -> SegmentOffset {
+        SegmentOffset { ordinal: self.segment, offset: self.offset }
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
@@ -60,11 +60,13 @@ impl FailureMark {
     }
 }
 
-pub(crate) struct Mark(SmallFile);
+pub(crate) struct FailureMarkFile(SmallFile);
 
-impl Mark {
-    pub fn open(disk: Arc<dyn Disk>, dir: &Path) -> Result<Mark, LogError> {
-        SmallFile::open(disk, &dir.join(FAILURE_MARK)).map(Mark).map_err(|error| LogError::Mark { cause: error.to_string() })
+impl FailureMarkFile {
+    pub fn open(disk: Arc<dyn Disk>, dir: &Path) -> Result<FailureMarkFile, LogError> {
+        SmallFile::open(disk, &dir.join(FAILURE_MARK))
+            .map(FailureMarkFile)
+            .map_err(|error| LogError::Mark { cause: error.to_string() })
     }
 
     /// The recorded failure, if any.

@@ -67,7 +67,7 @@ pub(crate) fn read(catalogue: &Mutex<Catalogue>, from: u64, to: u64, max_bytes: 
     Ok(entries)
 }
 
-/// Reads entries of one run. Returns whether `left` has room for more.
+/// Reads entries of one run. Returns `false` if the next entry exceeds the `left` bytes.
 fn read_run(run: &Run, next: &mut u64, to: u64, left: &mut usize, entries: &mut Vec<Entry>) -> Result<bool, LogError> {
     let end = run.end.min(to);
     let mut window = ReadBuffer::new(run.segment.file.as_ref(), run.segment.used);

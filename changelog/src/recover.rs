@@ -7,7 +7,7 @@ use crate::batch::{Kind, Records};
 use crate::catalogue::Catalogue;
 use crate::classify::{Ending, classify};
 use crate::error::LogError;
-use crate::format::{SECTOR, Void, sealed};
+use crate::format::{SECTOR, SegmentOffset, sealed};
 use crate::mark::FailureMark;
 use crate::reader::ReadBuffer;
 use crate::segment::{Segment, SegmentFile};
@@ -55,13 +55,13 @@ pub(crate) struct Replay {
     pub previous: u32,
     pub next_ordinal: u64,
     pub torn: Option<TornTail>,
-    /// The damage and its place, if a part of the log is not trusted.
-    pub untrusted: Option<(Damage, Void)>,
+    /// The damage and its position, if a part of the log is not trusted.
+    pub untrusted: Option<(Damage, SegmentOffset)>,
     /// Whether the failure mark, and not damage, ended the replay.
     pub marked: bool,
 }
 
-/// The place where a replay had to stop: an index into the list of segments, and a byte offset.
+/// The position where a replay had to stop: an index into the list of segments, and a byte offset.
 #[derive(Clone, Copy)]
 struct Stop {
     at: usize,
@@ -73,7 +73,7 @@ struct Replayer<'a> {
     found: &'a [SegmentFile],
     /// For each segment, the offset at which its replay ends.
     limits: Vec<u64>,
-    /// The place where the failure mark ends the replay.
+    /// The position where the failure mark ends the replay.
     marked: Option<Stop>,
     catalogue: Catalogue,
     below: u64,
@@ -83,7 +83,7 @@ struct Replayer<'a> {
 }
 
 /// Replays all segments; `found` must not be empty. Stops at `mark`, unless the part behind it was already discarded.
-pub(crate) fn replay(found: &[SegmentFile], group: GroupId, mark: Option<Void>) -> Result<Replay, LogError> {
+pub(crate) fn replay(found: &[SegmentFile], group: GroupId, mark: Option<SegmentOffset>) -> Result<Replay, LogError> {
     let mut limits = limits(found);
     let marked = mark.and_then(|mark| {
         let at = found.iter().position(|segment| segment.ordinal == mark.ordinal)?;
@@ -137,7 +137,7 @@ fn limits(found: &[SegmentFile]) -> Vec<u64> {
 }
 
 impl Replayer<'_> {
-    /// Replays the segments. Returns the place of the first damage, if any.
+    /// Replays the segments. Returns the position of the first damage, if any.
     fn run(&mut self) -> Result<Option<Stop>, LogError> {
         let mut begun = false;
         for at in 0..self.found.len() {
@@ -173,7 +173,7 @@ impl Replayer<'_> {
         Ok(None)
     }
 
-    /// Checks that a segment continues the one before it. Returns the place of the damage if it does not.
+    /// Checks that a segment continues the one before it. Returns the position of the damage if it does not.
     fn enter(&mut self, at: usize, begun: bool) -> Option<Stop> {
         let Some(header) = self.found[at].header else { return Some(Stop { at, offset: 0 }) };
         if !begun {
@@ -285,12 +285,12 @@ fn end_trust(replay: &mut Replay, found: &[SegmentFile], stop: &Stop) -> Result<
     }
     let damage =
         Damage { segment: found[stop.at].path.clone(), offset: stop.offset, index: RaftIndex(replay.catalogue.next), last_seen };
-    replay.untrusted = Some((damage, Void { ordinal: found[stop.at].ordinal, offset: stop.offset }));
+    replay.untrusted = Some((damage, SegmentOffset { ordinal: found[stop.at].ordinal, offset: stop.offset }));
     replay.torn = None;
     Ok(())
 }
 
-/// Scans every sector behind damage for intact batches. Returns the highest entry in them and a sequence above all of theirs.
+/// Scans every sector behind damage for intact batches. Returns their highest entry index, and a sequence above every sequence found.
 fn salvage(found: &SegmentFile, from: u64) -> Result<(Option<RaftIndex>, u64), LogError> {
     let mut window = ReadBuffer::new(found.file.as_ref(), found.length);
     let mut offset = from.next_multiple_of(SECTOR as u64).max(SECTOR as u64);

@@ -2,7 +2,7 @@
 //!
 //! The log is purged up to the older of two checkpoints, but never above an entry that a mirror on the roster still needs.
 //! When the log exceeds its limit, an entry marks the mirror furthest behind as `needs snapshot`, one mirror at a time. A
-//! marked mirror no longer retains the log. It still holds deletions, which law 14 decides elsewhere.
+//! marked mirror no longer retains the log. It still delays deletions of blocks (law 14).
 
 use farshore_types::{ByteCount, ClusterId, RaftIndex};
 
@@ -10,7 +10,7 @@ use farshore_types::{ByteCount, ClusterId, RaftIndex};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Holder {
     pub cluster: ClusterId,
-    /// The first entry that it still needs.
+    /// The first entry that the mirror still needs.
     pub needs: RaftIndex,
     /// Whether the mirror is already marked `needs snapshot`.
     pub needs_snapshot: bool,

@@ -24,7 +24,7 @@ pub(crate) struct Segment {
     pub ordinal: u64,
     pub path: PathBuf,
     pub file: Arc<dyn DiskFile>,
-    /// Where its batches end.
+    /// The offset at which the segment's batches end.
     pub used: u64,
     /// The file's length.
     pub length: u64,
@@ -35,7 +35,7 @@ pub(crate) fn name(ordinal: u64, first: u64) -> String {
     format!("{ordinal:010}-{first:020}.seg")
 }
 
-/// The ordinal in a segment's name; `None` if it is none.
+/// The ordinal in a segment's name; `None` for any other file name.
 pub(crate) fn ordinal(name: &str) -> Option<u64> {
     let (ordinal, first) = name.strip_suffix(".seg")?.split_once('-')?;
     first.parse::<u64>().ok()?;

@@ -54,7 +54,7 @@ pub(crate) struct State {
 pub(crate) struct Shared {
     pub state: Mutex<State>,
     work: Condvar,
-    room: Condvar,
+    has_capacity: Condvar,
     spare: Condvar,
 }
 
@@ -66,7 +66,7 @@ impl Shared {
     pub fn new(view: View, failure: Option<LogError>) -> Shared {
         let state =
             State { queue: VecDeque::new(), queued_bytes: 0, tickets: 0, view, failure, closing: false, spare_wanted: false };
-        Shared { state: Mutex::new(state), work: Condvar::new(), room: Condvar::new(), spare: Condvar::new() }
+        Shared { state: Mutex::new(state), work: Condvar::new(), has_capacity: Condvar::new(), spare: Condvar::new() }
     }
 
     /// Queues an action if `admit` accepts it; `admit` also updates the view. Passes a refusal to `done` at once.
@@ -77,7 +77,7 @@ impl Shared {
         };
         let mut state = lock(&self.state);
         while state.is_full(bytes) && !state.closing && state.failure.is_none() {
-            state = wait(&self.room, state);
+            state = wait(&self.has_capacity, state);
         }
         let ticket = state.tickets + 1;
         let admitted = if state.closing { Err(LogError::Closed) } else { admit(&mut state, ticket, &action) };
@@ -99,7 +99,7 @@ impl Shared {
     pub fn close(&self) {
         lock(&self.state).closing = true;
         self.work.notify_all();
-        self.room.notify_all();
+        self.has_capacity.notify_all();
         self.spare.notify_all();
     }
 
@@ -113,7 +113,7 @@ impl Shared {
             state = wait(&self.work, state);
         }
         let group = state.take_group();
-        self.room.notify_all();
+        self.has_capacity.notify_all();
         Some(group)
     }
 }
@@ -155,7 +155,7 @@ impl Drop for CloseOnDrop {
         let abandoned = std::mem::take(&mut state.queue);
         state.failure.get_or_insert(LogError::Closed);
         drop(state);
-        self.0.room.notify_all();
+        self.0.has_capacity.notify_all();
         self.0.spare.notify_all();
         drop(abandoned);
     }
@@ -186,7 +186,7 @@ pub(crate) fn run(shared: Arc<Shared>, mut files: LogFiles) {
         if let Some(failure) = state.failure.clone() {
             state.queued_bytes = 0;
             drop(state);
-            shared.room.notify_all();
+            shared.has_capacity.notify_all();
             dones.into_iter().for_each(|done| done(outcome.clone()));
             refused.into_iter().for_each(|work| (work.done)(Err(failure.clone())));
         } else {
@@ -214,7 +214,7 @@ fn perform(files: &mut LogFiles, actions: Vec<Action>) -> Result<(), LogError> {
 }
 
 /// The loop of the thread that prepares the next segment while the active one fills, so that no append waits for it.
-pub(crate) fn run_spares(shared: Arc<Shared>, kit: crate::files::SpareKit) {
+pub(crate) fn run_spares(shared: Arc<Shared>, context: crate::files::SpareContext) {
     let mut state = lock(&shared.state);
     loop {
         while !state.spare_wanted && !state.closing {
@@ -225,10 +225,10 @@ pub(crate) fn run_spares(shared: Arc<Shared>, kit: crate::files::SpareKit) {
         }
         drop(state);
         {
-            let mut slot = lock(&kit.slot);
+            let mut slot = lock(&context.slot);
             if slot.is_none() {
                 // If this fails, the writer tries again when it needs the segment, and reports the error then.
-                *slot = segment::make_spare(kit.disk.as_ref(), &kit.dir, kit.segment_bytes).ok();
+                *slot = segment::make_spare(context.disk.as_ref(), &context.dir, context.segment_bytes).ok();
             }
         }
         state = lock(&shared.state);

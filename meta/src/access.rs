@@ -9,7 +9,7 @@ use crate::txn::SharedRead;
 use farshore_types::{Ino, SessionId, Token, TokenId};
 use std::ops::Range;
 
-/// Most directories that one search for an inode's place reads, over all its links. A search is part of apply, and must end soon.
+/// Most directories that one search for an inode's ancestors reads, over all links. The search runs inside apply, so it must be short.
 const MAX_STEPS: usize = 4 * MAX_PATH_DEPTH;
 
 /// A token that was not revoked. It may have expired.
@@ -17,24 +17,24 @@ pub fn token(kv: &dyn KvRead, id: TokenId) -> Result<Option<Token>, StorageError
     kv.row(&key::token(id))
 }
 
-/// All of them, in order of ids.
+/// All tokens that were not revoked, in order of ids.
 pub fn tokens(kv: &dyn KvRead) -> Result<Vec<Token>, StorageError> {
     let all = key::Key::tag(key::TOKEN_TAG);
     kv.scan(Space::Shared, &all, Some(&all.end()))?.map(|row| row.and_then(|(key, value)| decode(key, value))).collect()
 }
 
-/// The token by which a session was opened; `None` for one of a node's or an operator's certificate.
+/// The token that opened a session; `None` if a node's or an operator's certificate opened it.
 pub fn token_of(kv: &dyn KvRead, session: SessionId) -> Result<Option<TokenId>, StorageError> {
     kv.row(&key::session_token(session))
 }
 
-/// The topology that `farshore apply` has last made true, if the world has several hosts.
+/// The topology that `farshore apply` applied last, if the world has several hosts.
 pub fn applied_topology(kv: &dyn KvRead) -> Result<Option<String>, StorageError> {
     kv.row(key::TOPOLOGY)
 }
 
-/// Whether the inode is `root` or has a name below it. One that has lost its last name stays where that was. The work grows with the
-/// inode's depth and its links, and is bounded: what is not found in 16,384 steps is not within.
+/// Whether the inode is `root` or has a name below it. An unlinked inode counts as being in its last directory. The work grows
+/// with the inode's depth and links; after 16,384 steps the search gives up and returns `false`.
 pub fn is_within(kv: &dyn KvRead, ino: Ino, root: Ino) -> Result<bool, StorageError> {
     within(&kv, ino, root)
 }

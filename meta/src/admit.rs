@@ -51,7 +51,7 @@ pub fn admissible(header: &Header, entry: &SharedEntry) -> Result<(), Refusal> {
     admissible_to(MACHINE_VERSION, header, entry)
 }
 
-/// The same for a node that knows the state machine only up to the version `known`.
+/// Like [`admissible`], for a node that knows the state machine only up to the version `known`.
 pub fn admissible_to(known: u32, header: &Header, entry: &SharedEntry) -> Result<(), Refusal> {
     if header.version > known || matches!(&entry.body, SharedBody::Control(Control::Version(version)) if *version > known) {
         return Err(Refusal::UnknownVersion);

@@ -32,7 +32,7 @@ pub enum Touched {
     Inode(Ino),
     /// The entry of this name in a directory.
     Entry { parent: Ino, name: Vec<u8> },
-    /// The slices of a file whose attributes and content are the same.
+    /// A merge changed the file's slices, but not its attributes or content.
     Slices(Ino),
 }
 
@@ -68,7 +68,7 @@ pub enum Event {
     /// A switchover has begun.
     Frozen,
     RegionAdded(farshore_types::RegionId),
-    /// A region has gained or lost a cluster, so its ledger begins anew in another place (law 15).
+    /// A region has gained or lost a cluster, so its ledger restarts, in local or in shared state (law 15).
     LedgerMoved(farshore_types::RegionId),
     BucketReplaced(farshore_types::RegionId),
     TokenRevoked,
@@ -82,7 +82,7 @@ pub struct Changes {
     pub dropped: Vec<SliceDropped>,
     /// Slices whose commit was undone by a rewind.
     pub removed: Vec<SliceAdded>,
-    /// Each with the session that caused it. That session receives no invalidation for it (law 29).
+    /// Each change with the session that caused it. That session receives no invalidation for it (law 29).
     pub touched: Vec<(Option<SessionId>, Touched)>,
     pub events: Vec<Event>,
     /// Set by a rewind: the index that is now the last one.

@@ -9,12 +9,12 @@ pub use farshore_types::CROWDED;
 use farshore_types::{BucketId, CrowdedChunk, Ino, LogIndex};
 use serde::{Deserialize, Serialize};
 
-/// The mark of a chunk, which has one exactly while it has at least [`CROWDED`] rows of extents.
+/// Marks a crowded chunk. The mark exists exactly while the chunk has at least [`CROWDED`] rows of extents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct CrowdedMark {
-    /// The entry that made the mark. A merge must name it: then no truncation and no other merge has come between.
+    /// The entry that made the mark. A merge must name this index, which proves that no truncation or other merge came in between.
     pub since: LogIndex,
-    /// The bucket of the client that made the chunk crowded. Clients with this bucket merge the chunk, since it has the blocks.
+    /// The bucket of the client that made the chunk crowded. Clients with this bucket merge the chunk, since the bucket has the blocks.
     pub bucket: Option<BucketId>,
 }
 

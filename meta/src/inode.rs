@@ -133,12 +133,12 @@ impl Inode {
 }
 
 /// The outer `None` means invalid bytes, the inner one a directory without a lease.
-fn read_lease(more: u8, from: &mut Unpack) -> Option<Option<Lease>> {
-    if more & has::LEASE == 0 {
+fn read_lease(flags: u8, from: &mut Unpack) -> Option<Option<Lease>> {
+    if flags & has::LEASE == 0 {
         return Some(None);
     }
     let holder = SessionId(from.bytes(16)?.try_into().ok()?);
-    Some(Some(Lease { holder, recalled: more & has::RECALLED != 0 }))
+    Some(Some(Lease { holder, recalled: flags & has::RECALLED != 0 }))
 }
 
 /// Flags of the fields that an inode's row contains because they differ from the usual value.
@@ -164,12 +164,12 @@ mod has {
 
 /// Padding in the row of an empty file, which grows by about this much when the first content is committed. LMDB has already
 /// filled the row's page by then, and would split the page if the row grew.
-const ROOM: [u8; 18] = [0; 18];
+const EMPTY_FILE_PADDING: [u8; 18] = [0; 18];
 
 /// Usual modes. A row has the mode's position here instead of the mode.
 const MODES: [u16; OTHER_MODE as usize] =
     [0o644, 0o755, 0o600, 0o700, 0o664, 0o775, 0o666, 0o777, 0o640, 0o750, 0o444, 0o555, 0o400, 0o660, 0o440];
-/// Stands for any other mode, which then follows.
+/// Escape value for a mode that is not in [`MODES`]. The mode itself follows.
 const OTHER_MODE: u8 = 15;
 /// The bits above the mode's position are one of the constants in [`owner`].
 const OWNER_SHIFT: u32 = 4;
@@ -230,71 +230,71 @@ impl Value for Inode {
 
     fn write(&self, to: &mut Vec<u8>) {
         let at = to.len();
-        let mut more = 0;
-        to.push(more);
+        let mut flags = 0;
+        to.push(flags);
         put_owned(to, self.mode, self.uid, self.gid);
         to.extend_from_slice(&packed::id(self.parent.0));
         put_number(to, self.version.0);
         put_time(to, BASE, self.ctime);
         for (time, bit) in [(self.mtime, has::MTIME), (self.atime, has::ATIME)] {
             if let Some(time) = time {
-                more |= bit;
+                flags |= bit;
                 put_time(to, self.ctime.secs, time);
             }
         }
         if self.nlink != usual_links(self.kind()) {
-            more |= has::LINKS;
+            flags |= has::LINKS;
             put_number(to, self.nlink);
         }
         match &self.body {
             Body::File { size, inline } => {
                 put_number(to, *size);
                 if *size == 0 && inline.is_none() {
-                    to.extend_from_slice(&ROOM);
+                    to.extend_from_slice(&EMPTY_FILE_PADDING);
                 }
                 if let Some(inline) = inline {
-                    more |= has::INLINE;
-                    self.write_inline(to, &mut more, *size, inline);
+                    flags |= has::INLINE;
+                    self.write_inline(to, &mut flags, *size, inline);
                 }
             }
             Body::Symlink { target } => to.extend_from_slice(target),
             Body::CharDevice { rdev } | Body::BlockDevice { rdev } => put_number(to, *rdev),
             Body::Directory { lease: Some(lease) } => {
-                more |= has::LEASE;
+                flags |= has::LEASE;
                 to.extend_from_slice(&lease.holder.0);
                 if lease.recalled {
-                    more |= has::RECALLED;
+                    flags |= has::RECALLED;
                 }
             }
             Body::Directory { lease: None } | Body::Fifo | Body::Socket => {}
         }
-        to[at] = more;
+        to[at] = flags;
     }
 
     fn read(low_bits: u8, from: &mut Unpack) -> Option<Inode> {
         let kind = *KINDS.get(usize::from(low_bits))?;
-        let more = from.byte()?;
+        let flags = from.byte()?;
         let (mode, uid, gid) = read_owned(from)?;
         let parent = Ino(from.id()?);
         let version = LogIndex(from.number()?);
         let ctime = from.time(BASE)?;
-        let mtime = if more & has::MTIME != 0 { Some(from.time(ctime.secs)?) } else { None };
-        let atime = if more & has::ATIME != 0 { Some(from.time(ctime.secs)?) } else { None };
-        let nlink = if more & has::LINKS != 0 { from.number()? } else { usual_links(kind) };
+        let mtime = if flags & has::MTIME != 0 { Some(from.time(ctime.secs)?) } else { None };
+        let atime = if flags & has::ATIME != 0 { Some(from.time(ctime.secs)?) } else { None };
+        let nlink = if flags & has::LINKS != 0 { from.number()? } else { usual_links(kind) };
         let body = match kind {
             NodeKind::File => {
                 let size = from.number()?;
-                if size == 0 && more & has::INLINE == 0 && from.rest() != ROOM {
+                if size == 0 && flags & has::INLINE == 0 && from.rest() != EMPTY_FILE_PADDING {
                     return None;
                 }
                 let mut body = Body::File { size, inline: None };
-                if more & has::INLINE != 0 {
-                    let inline = read_inline(more, size, version, (mtime.unwrap_or(ctime), ctime), from)?;
+                if flags & has::INLINE != 0 {
+                    let inline = read_inline(flags, size, version, (mtime.unwrap_or(ctime), ctime), from)?;
                     body = Body::File { size, inline: Some(inline) };
                 }
                 body
             }
-            NodeKind::Directory => Body::Directory { lease: read_lease(more, from)? },
+            NodeKind::Directory => Body::Directory { lease: read_lease(flags, from)? },
             NodeKind::Symlink => Body::Symlink { target: from.rest().to_vec() },
             NodeKind::Fifo => Body::Fifo,
             NodeKind::Socket => Body::Socket,
@@ -307,24 +307,24 @@ impl Value for Inode {
 
 impl Inode {
     /// Appends the slice's id; its length, entry and time, each only if it differs from the file's; its origin and checksums.
-    fn write_inline(&self, to: &mut Vec<u8>, more: &mut u8, size: u64, inline: &InlineExtent) {
+    fn write_inline(&self, to: &mut Vec<u8>, flags: &mut u8, size: u64, inline: &InlineExtent) {
         let InlineExtent { length, added, slice } = inline;
         to.extend_from_slice(&packed::id(slice.id.0));
         if u64::from(*length) != size {
-            *more |= has::INLINE_LENGTH;
+            *flags |= has::INLINE_LENGTH;
             put_number(to, *length);
         }
         if *added != self.version {
-            *more |= has::INLINE_ADDED;
+            *flags |= has::INLINE_ADDED;
             put_number(to, self.version.0.checked_sub(added.0).expect("a commit changes the inode"));
         }
         let time = Timestamp::from_log_time(slice.time);
         if time != self.mtime() {
-            *more |= has::INLINE_TIME;
+            *flags |= has::INLINE_TIME;
             put_time(to, self.ctime.secs, time);
         }
         if slice.origin.is_some() {
-            *more |= has::INLINE_ORIGIN;
+            *flags |= has::INLINE_ORIGIN;
         }
         put_origin(to, slice.origin);
         put_checksums(to, &slice.checksums);
@@ -332,18 +332,18 @@ impl Inode {
 }
 
 fn read_inline(
-    more: u8,
+    flags: u8,
     size: u64,
     version: LogIndex,
     (mtime, ctime): (Timestamp, Timestamp),
     from: &mut Unpack,
 ) -> Option<InlineExtent> {
     let id = SliceId(from.id()?);
-    let length = if more & has::INLINE_LENGTH != 0 { from.number()? } else { size.try_into().ok()? };
-    let distance = if more & has::INLINE_ADDED != 0 { from.number()? } else { 0 };
+    let length = if flags & has::INLINE_LENGTH != 0 { from.number()? } else { size.try_into().ok()? };
+    let distance = if flags & has::INLINE_ADDED != 0 { from.number()? } else { 0 };
     let added = LogIndex(version.0.checked_sub(distance)?);
-    let time = if more & has::INLINE_TIME != 0 { from.time(ctime.secs)? } else { mtime };
-    let origin = read_origin(more & has::INLINE_ORIGIN != 0, from)?;
+    let time = if flags & has::INLINE_TIME != 0 { from.time(ctime.secs)? } else { mtime };
+    let origin = read_origin(flags & has::INLINE_ORIGIN != 0, from)?;
     let slice = StoredSlice { id, time: time.to_log_time()?, origin, checksums: read_checksums(from)? };
     Some(InlineExtent { length, added, slice })
 }

@@ -1,5 +1,5 @@
-//! Finds the paths of many inodes, as bytes. An inode knows its directory and not its name, so each directory is read once and
-//! remembered. For a single message [`crate::path_of`] is cheaper, and gives up sooner.
+//! Finds the paths of many inodes, as bytes. An inode stores its parent but not its name, so this module scans each directory
+//! once and caches the names. For a single message [`crate::path_of`] is cheaper, and gives up sooner.
 
 use crate::inode::Inode;
 use crate::key;
@@ -16,7 +16,7 @@ pub(crate) const NAMES_MAX: usize = 1 << 20;
 /// One directory and name for each inode.
 pub(crate) type Names = BTreeMap<Ino, (Ino, Vec<u8>)>;
 
-/// The names that have been read of one state.
+/// A cache of the names read from one state.
 #[derive(Default)]
 pub struct Paths {
     names: Names,
@@ -28,8 +28,8 @@ impl Paths {
         self.with(kv, &Names::new(), ino)
     }
 
-    /// One path of an inode in a state that changes between the calls. Remembered names are checked against the state; an inode with no name
-    /// any more has the one that was seen last.
+    /// One path of an inode in a state that changes between the calls. Checks cached names against the state. An unlinked inode
+    /// keeps its last cached name.
     pub fn latest(&mut self, kv: &dyn KvRead, ino: Ino) -> Result<Option<Vec<u8>>, StorageError> {
         up_to_root(ino, |ino| {
             let known = self.names.get(&ino).cloned();
@@ -46,7 +46,7 @@ impl Paths {
         self.names.insert(ino, (parent, name[..name.len().min(farshore_types::MAX_NAME)].to_vec()));
     }
 
-    /// The same as [`Paths::of`], if inodes had the names in `instead`.
+    /// Like [`Paths::of`], but the names in `instead` override those in the state.
     pub(crate) fn with(&mut self, kv: &dyn KvRead, instead: &Names, ino: Ino) -> Result<Option<Vec<u8>>, StorageError> {
         up_to_root(ino, |ino| match instead.get(&ino).or(self.names.get(&ino)) {
             Some(known) => Ok(Some(known.clone())),
@@ -64,7 +64,7 @@ impl Paths {
         for row in kv.scan(Space::Shared, &all, Some(&all.end()))? {
             let (key, value) = row?;
             let named = decode::<Dentry>(key, value)?.ino;
-            // Inodes that were made at about the same time are mostly asked for next.
+            // Callers mostly ask next for inodes created at about the same time, which have nearby numbers.
             if self.names.len() < NAMES_MAX / 4 || named.0.abs_diff(ino.0) < NAMES_MAX as u64 / 16 {
                 self.names.insert(named, (parent, key[all.len()..].to_vec()));
             }

@@ -28,8 +28,8 @@ pub fn query(kv: &dyn KvRead, query: &Query) -> Result<Result<QueryReply, ErrorK
     query_within(kv, query, Ino::ROOT)
 }
 
-/// The same for a client whose root is this directory. An inode outside it is answered like one that does not exist, and no answer names
-/// one, except that of `NextMerge`.
+/// Like [`query()`], for a client confined to the directory `root`. An inode outside `root` is treated as nonexistent, and only
+/// `NextMerge` may return one.
 pub fn query_within(kv: &dyn KvRead, query: &Query, root: Ino) -> Result<Result<QueryReply, ErrorKind>, StorageError> {
     outcome(answer(kv, query, root))
 }
@@ -149,7 +149,7 @@ pub fn path_of(kv: &dyn KvRead, ino: Ino, names_left: &mut usize) -> Result<Opti
     path_within(kv, ino, Ino::ROOT, names_left)
 }
 
-/// The same from `root` on, within which the inode must be.
+/// Like [`path_of`], but relative to `root`. The inode must be within `root`.
 fn path_within(kv: &dyn KvRead, ino: Ino, root: Ino, names_left: &mut usize) -> Result<Option<String>, StorageError> {
     let mut names = Vec::new();
     let mut at = ino;
@@ -257,7 +257,7 @@ pub struct StagedReport {
     pub data: StagedData,
 }
 
-/// All such reports in order of ids.
+/// All reports of staged data, in order of ids.
 pub fn staged_reports(kv: &dyn KvRead) -> Result<Vec<StagedReport>, StorageError> {
     let all = key::Key::tag(key::STAGED_TAG);
     let mut reports = Vec::new();

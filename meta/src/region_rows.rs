@@ -1,8 +1,8 @@
-//! Shows the ledger of a region that has only a bucket as if it were the local space of a store. So the crate `farshore-syncer`
-//! keeps it by the same code as a cluster's own ledger.
+//! Shows the ledger of a region that has only a bucket as if it were the local space of a store. `farshore-syncer` can then
+//! maintain this ledger with the same code as a cluster's own.
 //!
 //! The rows lie in the shared space under a prefix of their own (law 15). Apply writes them into the entry's transaction: they
-//! have before-images, count in the digest, and are in the snapshots for mirrors. From here no way leads to the real local space
+//! have before-images, count in the digest, and are in the snapshots for mirrors. These types cannot reach the real local space
 //! (law 2).
 
 use crate::key::{self, Key};
@@ -33,7 +33,7 @@ impl KvRead for RegionView<'_> {
     }
 }
 
-/// The same ledger while an entry is applied. Only its rows can be written.
+/// A region's ledger while an entry is applied. Only the ledger's own rows can be written.
 pub(crate) struct RegionRows<'t, 'k> {
     txn: &'t mut SharedTxn<'k>,
     ledger: Key,
@@ -45,8 +45,8 @@ impl<'t, 'k> RegionRows<'t, 'k> {
     }
 
     /// The shared key of a row of the ledger.
-    fn own(&self, space: Space, key: &[u8]) -> Result<Vec<u8>, StorageError> {
-        if space == Space::Local { Ok(below(&self.ledger, key)) } else { Err(out_of_reach()) }
+    fn shared_key(&self, space: Space, key: &[u8]) -> Result<Vec<u8>, StorageError> {
+        if space == Space::Local { Ok(prefixed(&self.ledger, key)) } else { Err(out_of_reach()) }
     }
 }
 
@@ -62,12 +62,12 @@ impl KvRead for RegionRows<'_, '_> {
 
 impl KvWrite for RegionRows<'_, '_> {
     fn put(&mut self, space: Space, key: &[u8], value: &[u8]) -> Result<(), StorageError> {
-        let key = self.own(space, key)?;
+        let key = self.shared_key(space, key)?;
         self.txn.put(&key, value.to_vec())
     }
 
     fn delete(&mut self, space: Space, key: &[u8]) -> Result<(), StorageError> {
-        let key = self.own(space, key)?;
+        let key = self.shared_key(space, key)?;
         self.txn.delete(&key)
     }
 
@@ -84,14 +84,14 @@ fn out_of_reach() -> StorageError {
     StorageError::Backend("a region's ledger reads shared state, writes its own rows, and can do nothing else (law 2)".to_owned())
 }
 
-fn below(ledger: &Key, key: &[u8]) -> Vec<u8> {
+fn prefixed(ledger: &Key, key: &[u8]) -> Vec<u8> {
     [&**ledger, key].concat()
 }
 
 fn get<'a>(shared: &'a impl SharedRead, ledger: &Key, space: Space, key: &[u8]) -> Result<Option<&'a [u8]>, StorageError> {
     match space {
         Space::Shared => shared.bytes(key),
-        Space::Local => shared.bytes(&below(ledger, key)),
+        Space::Local => shared.bytes(&prefixed(ledger, key)),
         Space::Undo => Err(out_of_reach()),
     }
 }
@@ -106,8 +106,8 @@ fn range<'a>(
     match space {
         Space::Shared => shared.ordered(from, to, order),
         Space::Local => {
-            let end = to.map_or_else(|| ledger.end().to_vec(), |to| below(ledger, to));
-            let rows = shared.ordered(&below(ledger, from), Some(&end), order)?;
+            let end = to.map_or_else(|| ledger.end().to_vec(), |to| prefixed(ledger, to));
+            let rows = shared.ordered(&prefixed(ledger, from), Some(&end), order)?;
             let prefix = ledger.len();
             Ok(Box::new(rows.map(move |row| row.map(|(key, value)| (&key[prefix..], value)))))
         }

@@ -1,7 +1,7 @@
-//! Says what the last entries of a history did, from the newest back, without changing the state (law 22).
+//! Lists the operations of a history's last entries, newest first, without changing the state (law 22).
 //!
-//! An entry has requests, and not their outcomes. Those are in the row of replies that the entry wrote, which is still in the state or
-//! in a before-image of a later entry. So a request that failed, or that was only sent again, is not taken for an operation.
+//! An entry contains requests but not their outcomes. The outcomes are in the row of replies that the entry wrote, which is still
+//! in the state or in a later entry's before-image. The walk uses the outcomes to skip failed and repeated requests.
 
 use crate::inode::Inode;
 use crate::key;
@@ -23,16 +23,18 @@ pub struct ReverseReplay {
     end: (Rank, LogIndex),
     /// The entry that comes next.
     next: LogIndex,
-    /// The state may go on during the walk. The before-images of its entries up to here are in `rows`.
+    /// Apply may continue during the walk. `rows` includes the before-images of new entries up to this index.
     absorbed: LogIndex,
-    /// The last values of sessions' rows that the state has lost. Replies are forgotten once their entry is passed.
+    /// The last values of session rows that were deleted from the state. A row of replies is dropped once the walk has passed its
+    /// entry.
     rows: BTreeMap<Vec<u8>, Vec<u8>>,
     /// Sessions that their clients have ended.
     closed: BTreeSet<SessionId>,
-    /// Names before the last entry that was passed, where they differ from those in the state. Beyond [`NAMES_MAX`] paths are later ones.
+    /// Names as they were before the last entry passed, where they differ from the state. Beyond [`NAMES_MAX`] names, paths show
+    /// later names.
     former: Names,
     paths: Paths,
-    /// The files whose chunks were given.
+    /// The files whose chunks were already returned.
     files: BTreeSet<Ino>,
 }
 
@@ -56,7 +58,7 @@ impl ReverseReplay {
         self.next
     }
 
-    /// Number of files whose chunks were given.
+    /// Number of files whose chunks were returned.
     pub fn files(&self) -> u64 {
         self.files.len() as u64
     }
@@ -131,7 +133,7 @@ impl ReverseReplay {
         Ok(Some(all))
     }
 
-    /// `None` for a request that changed nothing that a program sees.
+    /// Describes a request as a lost operation; `None` if it made no change that applications can see.
     fn describe(
         &mut self,
         kv: &dyn KvRead,
@@ -179,7 +181,7 @@ impl ReverseReplay {
         Ok(self.paths.with(kv, &self.former, at)?.map(|path| [&path, slash, name].concat()))
     }
 
-    /// The chunks of a file that still has a name, unless they were given before.
+    /// The chunks of a file that still has a name, unless they were returned before.
     fn chunks(&mut self, kv: &dyn KvRead, ino: Ino) -> Result<Vec<LostChunk>, StorageError> {
         let attr = kv.row::<Inode>(&key::inode(ino))?.map(|inode| inode.attr(ino));
         let Some(attr) = attr.filter(|attr| attr.kind == NodeKind::File && attr.nlink > 0 && self.files.insert(ino)) else {

@@ -55,7 +55,7 @@ pub fn rewind(kv: &mut dyn KvWrite, to: LogIndex) -> Result<Changes, RewindError
 struct RewindDiff {
     /// Rows whose appearance or disappearance is an event, as they were before the rewind.
     rows: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
-    /// Slices that are live now and were not before the rewind, or the other way round.
+    /// Slices that the rewind has revived or removed so far.
     slices: BTreeMap<SliceId, SliceChange>,
 }
 
@@ -138,8 +138,8 @@ fn is_watched(key: &[u8]) -> bool {
 /// Derives the changes from the watched slices and rows.
 fn compare(kv: &dyn KvWrite, watched: RewindDiff, old_volume: Option<VolumeRecord>) -> Result<Changes, StorageError> {
     let mut changes = Changes::default();
-    for fate in watched.slices.into_values() {
-        match fate {
+    for change in watched.slices.into_values() {
+        match change {
             SliceChange::LivesAgain(slice) => changes.added.push(slice),
             SliceChange::Removed(slice) => changes.removed.push(slice),
         }

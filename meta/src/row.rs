@@ -77,7 +77,7 @@ pub(crate) fn key_id(key: &[u8], at: usize) -> Result<u64, StorageError> {
     id.ok_or_else(|| StorageError::damaged(Space::Shared, key, "the key has no id where it should"))
 }
 
-/// The chunk in the key of an extent, and the extent's place there.
+/// Parses an extent's key into its chunk and its order in that chunk.
 pub(crate) fn extent_key(key: &[u8]) -> Result<(u32, ExtentOrder), StorageError> {
     let mut ids = Unpack(key.get(1..).unwrap_or_default());
     let [_ino, chunk, index, sub] = [ids.id(), ids.id(), ids.id(), ids.id()];
@@ -164,7 +164,7 @@ impl Value for Dentry {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Extent {
     pub position: u32,
-    /// Up to its last byte. A merged extent may have gaps before that.
+    /// Bytes from `position` to the extent's end, including any gaps of a merged extent.
     pub length: u32,
     /// The extent has the whole slice; `None` for a hole.
     pub slice: Option<StoredSlice>,
@@ -174,9 +174,9 @@ pub(crate) struct Extent {
 /// The extra fields of an extent that replaced others.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Merged {
-    /// The entry that added it. Its key has that of the newest extent that it replaced.
+    /// The entry that added the merged extent. The row's key has the index of the newest replaced extent instead.
     pub added: LogIndex,
-    /// The bytes that it covers, in order and apart from each other.
+    /// The byte ranges that the extent covers, sorted and not adjacent.
     pub ranges: Vec<ChunkRange>,
 }
 
@@ -186,7 +186,7 @@ impl Extent {
         Extent { position, length, slice, merged: None }
     }
 
-    /// The bytes that it covers.
+    /// The byte ranges that the extent covers.
     pub fn ranges(&self) -> Vec<ChunkRange> {
         let whole = || vec![ChunkRange { position: self.position, length: self.length }];
         self.merged.as_ref().map_or_else(whole, |merged| merged.ranges.clone())
@@ -211,8 +211,8 @@ mod part {
     pub const MERGED: u8 = 1 << 2;
 }
 
-/// The low bits tell which parts there are. Then follow position, length, the slice's id, time and origin; of a merged extent the
-/// entry that added it, and its ranges; and the slice's checksums.
+/// The low bits flag the parts that are present. Then follow: position; length; the slice's id, time and origin; for a merged
+/// extent, the entry that added it and its ranges; the slice's checksums.
 impl Value for Extent {
     fn low_bits(&self) -> u8 {
         let Some(slice) = &self.slice else { return 0 };

@@ -81,8 +81,8 @@ const FEW: usize = 16;
 pub(crate) struct SharedTxn<'a> {
     kv: &'a mut dyn KvWrite,
     slots: WrittenRows,
-    /// Positions in `slots`, sorted by key. It covers the first rows of `slots`, and scans extend it while few rows are new.
-    /// After many writes a scan searches the other rows one by one, which costs less than sorting them.
+    /// Positions in `slots`, sorted by key. The list covers a prefix of `slots`, and a scan extends it while few rows are new.
+    /// After many writes a scan searches the unsorted rows linearly, which costs less than sorting them.
     order: RefCell<Vec<u32>>,
     /// The row that was last read from the store. A write mostly follows a read of the same key, and takes its before-image from
     /// here. The row cannot be stale, since a key that the entry has written is found in `slots` first.
@@ -122,19 +122,19 @@ impl<'a> SharedTxn<'a> {
     /// The written keys from `from` (inclusive) to `to` (exclusive; `None` to the last), in order.
     fn written(&self, from: &[u8], to: Option<&[u8]>) -> Vec<(&[u8], &WrittenRow)> {
         let is_before_end = |key: &[u8]| to.is_none_or(|to| key < to);
-        let slot = |place: &u32| self.slots.get_index(*place as usize).map(|(key, slot)| (key.as_slice(), slot));
-        let key = |place: &u32| slot(place).map(|(key, _)| key);
+        let slot = |position: &u32| self.slots.get_index(*position as usize).map(|(key, slot)| (key.as_slice(), slot));
+        let key = |position: &u32| slot(position).map(|(key, _)| key);
         let mut order = self.order.borrow_mut();
         if self.slots.len() - order.len() <= FEW {
-            for place in order.len() as u32..self.slots.len() as u32 {
-                let at = order.partition_point(|before| key(before) < key(&place));
-                order.insert(at, place);
+            for position in order.len() as u32..self.slots.len() as u32 {
+                let at = order.partition_point(|before| key(before) < key(&position));
+                order.insert(at, position);
             }
         }
-        let first = order.partition_point(|place| key(place) < Some(from));
+        let first = order.partition_point(|position| key(position) < Some(from));
         let mut found: Vec<_> = order[first..].iter().filter_map(slot).take_while(|(key, _)| is_before_end(key)).collect();
         let ordered = found.len();
-        let others = (order.len() as u32..self.slots.len() as u32).filter_map(|place| slot(&place));
+        let others = (order.len() as u32..self.slots.len() as u32).filter_map(|position| slot(&position));
         found.extend(others.filter(|(key, _)| from <= *key && is_before_end(key)));
         if found.len() > ordered {
             found.sort_unstable_by_key(|(key, _)| *key);

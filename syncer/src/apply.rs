@@ -24,7 +24,7 @@ pub struct LedgerEffects {
     pub queued: u64,
     /// The lowest add index among the newly owed blocks, for [`crate::Dispatcher::owed_again`].
     pub lowest_owed: Option<LogIndex>,
-    /// The history is owed from its beginning: propose [`crate::LocalOp::OweHistory`] until it is done.
+    /// The history restarted: the leader must propose [`crate::LocalOp::OweHistory`] until it is done.
     pub history_restarted: bool,
     pub rewound: bool,
 }
@@ -174,10 +174,10 @@ fn follow_bucket(txn: &mut LocalTxn<'_>, changes: &Changes, applied: LogIndex) -
 }
 
 /// Updates the ledger after a snapshot of another cluster has replaced shared state (law 25). `old` is a snapshot read
-/// before the reset. With it, the ledger takes the difference: new slices are owed, and vanished ones are dropped at
-/// `applied`. Without it, [`crate::LocalOp::OweHistory`] owes every block as unverified. In both cases data_synced is null
-/// until all owed blocks are copied. The work grows with the number of live slices; the memory does not, since slices are
-/// read in pages.
+/// before the reset. With `old`, the ledger applies the difference: new slices are owed, and vanished ones are dropped at
+/// `applied`. Without `old`, [`crate::LocalOp::OweHistory`] owes every block as unverified. In both cases data_synced is null
+/// until all owed blocks are copied. The work grows with the number of live slices; the memory does not, since slices are read in
+/// pages.
 pub fn after_reset(txn: &mut LocalTxn<'_>, old: Option<&dyn KvRead>, applied: LogIndex) -> Result<LedgerEffects, StorageError> {
     fullsync::cancel(txn)?;
     let mut ledger = Ledger::open(txn)?;

@@ -5,8 +5,8 @@ use crate::reason::Reason;
 use farshore_types::{BlockKey, LocalTime, LogIndex};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The most failed blocks in backoff. At the limit a further one returns to the normal order, and the dispatcher meets it
-/// again when its cursor starts over.
+/// The most failed blocks in backoff. At the limit a further block gets no delay; the dispatcher retries it when its cursor
+/// starts over.
 pub const BACKOFF_BLOCKS_MAX: usize = 65_536;
 /// The delay after the first failure. Each further failure doubles it, up to [`BACKOFF_MAX_US`].
 pub const BACKOFF_MIN_US: LocalTime = 1_000_000;
@@ -28,14 +28,14 @@ struct Delay {
 pub(crate) struct Backoff {
     delays: BTreeMap<BlockKey, Delay>,
     wakes: BTreeSet<(LocalTime, BlockKey)>,
-    /// The lowest add index of a block that found no room here.
+    /// The lowest add index of a block that failed while the table was full.
     overflow_from: Option<LogIndex>,
 }
 
 impl Backoff {
     /// Records a failure of this block, and returns how often it has failed.
     pub fn fail(&mut self, block: BlockKey, added: LogIndex, reason: Reason, now: LocalTime) -> u32 {
-        let tries = self.delays.get(&block).map_or(0, |rest| rest.tries).saturating_add(1);
+        let tries = self.delays.get(&block).map_or(0, |delay| delay.tries).saturating_add(1);
         self.cancel_wake(block);
         if self.delays.len() >= BACKOFF_BLOCKS_MAX && !self.delays.contains_key(&block) {
             self.overflow_from = Some(self.overflow_from.map_or(added, |lowest| lowest.min(added)));
@@ -48,8 +48,8 @@ impl Backoff {
     }
 
     fn cancel_wake(&mut self, block: BlockKey) {
-        if let Some(rest) = self.delays.get(&block) {
-            self.wakes.remove(&(rest.until, block));
+        if let Some(delay) = self.delays.get(&block) {
+            self.wakes.remove(&(delay.until, block));
         }
     }
 
@@ -60,19 +60,19 @@ impl Backoff {
     }
 
     pub fn is_delayed(&self, block: BlockKey, now: LocalTime) -> bool {
-        self.delays.get(&block).is_some_and(|rest| rest.until > now)
+        self.delays.get(&block).is_some_and(|delay| delay.until > now)
     }
 
     /// The number of failed blocks by the reason of their last failure.
     pub fn reasons(&self) -> BTreeMap<Reason, u64> {
         let mut reasons = BTreeMap::new();
-        self.delays.values().for_each(|rest| *reasons.entry(rest.reason).or_default() += 1);
+        self.delays.values().for_each(|delay| *reasons.entry(delay.reason).or_default() += 1);
         reasons
     }
 
-    /// Why a block's last copy failed, and how often one has.
+    /// The reason for a block's last failed copy, and the number of failures.
     pub fn failure(&self, block: BlockKey) -> Option<(Reason, u32)> {
-        self.delays.get(&block).map(|rest| (rest.reason, rest.tries))
+        self.delays.get(&block).map(|delay| (delay.reason, delay.tries))
     }
 
     /// All failed blocks, in order.
@@ -83,11 +83,11 @@ impl Backoff {
     /// Ends the delays of all blocks, or of those that failed for this reason. Returns their number.
     pub fn end_delays(&mut self, reason: Option<Reason>) -> u64 {
         let mut count = 0;
-        for (block, rest) in self.delays.iter_mut().filter(|(_, rest)| reason.is_none_or(|reason| reason == rest.reason)) {
-            if self.wakes.remove(&(rest.until, *block)) {
+        for (block, delay) in self.delays.iter_mut().filter(|(_, delay)| reason.is_none_or(|reason| reason == delay.reason)) {
+            if self.wakes.remove(&(delay.until, *block)) {
                 self.wakes.insert((0, *block));
             }
-            (rest.until, count) = (0, count + 1);
+            (delay.until, count) = (0, count + 1);
         }
         count
     }
@@ -100,7 +100,7 @@ impl Backoff {
     }
 
     /// The index from which the cursor must read the owed blocks again, once no block is delayed.
-    pub fn take_spilled(&mut self) -> Option<LogIndex> {
+    pub fn take_overflow(&mut self) -> Option<LogIndex> {
         if self.wakes.is_empty() { self.overflow_from.take() } else { None }
     }
 }

@@ -21,7 +21,7 @@ impl Cursor {
         self.at.0
     }
 
-    /// Goes on with the first block that was added at `index` or later.
+    /// Continues with the first block that was added at `index` or later.
     pub fn seek(&mut self, index: LogIndex) {
         self.at = (index, None);
         self.page.clear();

@@ -3,10 +3,10 @@
 //! Order: blocks that readers wait for, owed blocks by add index (which advances the watermark), damaged blocks, deletions,
 //! and then the listing. A cursor remembers which owed rows were handed out, so a lease costs O(log n) and never scans the
 //! backlog. A block behind the cursor that needs a new lease (because its lease expired, or its backoff is over) waits in
-//! `ready`. A block that keeps failing waits in `backoff`, and the others go on. While the bucket takes nothing, only one
-//! task at a time tries it (`outage`).
+//! `ready`. A block that keeps failing waits in `backoff`, and the others go on. While the bucket is down, only one task at a
+//! time probes it (`outage`).
 //!
-//! While a new bucket is owed its history, new writes go before that: the history may take weeks.
+//! While a new bucket is backfilled with its history, new writes are copied first, because the backfill may take weeks.
 
 mod steering;
 
@@ -20,7 +20,7 @@ use crate::ledger::damage::{damage, damage_after};
 use crate::ledger::deletions::{DeletionWindow, deletable, pending_deletion};
 use crate::ledger::history::history;
 use crate::ledger::owed::{OwedRow, owed, owed_since};
-use crate::limit::{Allowance, limit};
+use crate::limit::{TokenBucket, limit};
 use crate::local::{self, LocalOp};
 use crate::outage::Outage;
 use crate::reason::Reason;
@@ -32,7 +32,7 @@ use std::time::Duration;
 
 /// The most live leases. At the limit no worker gets a new one.
 pub const LEASES_MAX: usize = 65_536;
-/// The most blocks in the priority queue. At the limit further ones keep their place in the order.
+/// The most blocks in the priority queue. At the limit further blocks are copied in the normal order.
 pub const PRIORITY_MAX: usize = 4096;
 /// The most copies at once that [`Dispatcher::look`] allows. The other leases are for copies that wait for their commit.
 const COPIES_MAX: u32 = LEASES_MAX as u32 * 3 / 4;
@@ -47,12 +47,12 @@ pub struct Dispatcher {
     workers: Workers,
     lease_table: LeaseTable,
     expired: u64,
-    allowance: Allowance,
-    /// How many copies may run at once beside each other; `None` before the first [`Dispatcher::look`], and then there is no limit.
+    rate_limiter: TokenBucket,
+    /// The limit on concurrent copies; `None`, and so unlimited, before the first [`Dispatcher::look`].
     copies: Option<AdaptiveLimit>,
-    /// Whether this limit has held a copy back since the last look.
+    /// Whether the limit in `copies` has delayed a copy since the last [`Dispatcher::look`].
     was_full: bool,
-    /// Owed rows up to this cursor were handed out, or wait in `ready` or `backoff`.
+    /// Every owed block up to this cursor was leased, or waits in `ready` or `backoff`.
     cursor: Cursor,
     /// Runs ahead through the new writes while `cursor` is in the history.
     new_writes: Cursor,
@@ -84,7 +84,7 @@ impl Dispatcher {
             workers: Workers::default(),
             lease_table: LeaseTable::default(),
             expired: 0,
-            allowance: Allowance::default(),
+            rate_limiter: TokenBucket::default(),
             copies: None,
             was_full: false,
             cursor: Cursor::default(),
@@ -112,11 +112,11 @@ impl Dispatcher {
         self.workers.offer(worker, capacity);
     }
 
-    /// Decides how many copies may run at once. To be called about every second with all that copies have moved so far, in bytes.
+    /// Adapts the limit on concurrent copies. Call it about every second; `moved` is the total of bytes copied so far.
     ///
-    /// A worker that is alone knows best what its line gives, and gets as many leases as it offers slots. Several workers may share one
-    /// line: with a copy each, fifty mounts would leave the changelog a fiftieth of it. So together they get more leases only while
-    /// all copies together move more.
+    /// A single worker adapts to its own link, and gets as many leases as it offers slots. Several workers may share one link:
+    /// with one copy each, fifty mounts would leave the changelog a fiftieth of the bandwidth. So their common limit rises only
+    /// while their total throughput rises.
     pub fn look(&mut self, now: LocalTime, moved: u64) {
         let was_full = std::mem::take(&mut self.was_full);
         let limit = self.copies.get_or_insert_with(|| AdaptiveLimit::new(COPIES_MAX));
@@ -124,14 +124,14 @@ impl Dispatcher {
             // The limit for several workers starts at the number of slots that a lone worker has found.
             Some(slots) => *limit = AdaptiveLimit::beginning_with(slots, COPIES_MAX),
             _ if was_full => limit.look(Duration::from_micros(now), moved, true),
-            // The workers' own limits are lower. They may rise to this one.
+            // The workers' own limits are the bottleneck, so this interval says nothing about the common limit.
             _ => limit.interrupt(),
         }
     }
 
     /// Whether one more copy may begin.
     fn may_copy(&mut self) -> bool {
-        if self.allowance.is_spent() {
+        if self.rate_limiter.is_spent() {
             return false;
         }
         let limit = self.copies.as_ref().filter(|_| self.workers.len() > 1);
@@ -140,7 +140,8 @@ impl Dispatcher {
         !is_full
     }
 
-    /// Removes a lost worker and makes its tasks available at once. Those that it has reported stay leased, as [`Dispatcher::done`] says.
+    /// Removes a lost worker and makes its tasks available at once. Tasks that it has reported as done stay leased, as
+    /// [`Dispatcher::done`] says.
     pub fn withdraw(&mut self, worker: SessionId) {
         self.offer(worker, 0);
         for grant in self.lease_table.end_unanswered_of(worker) {
@@ -191,7 +192,7 @@ impl Dispatcher {
         self.lease_table.extend(worker, task, now.saturating_add(self.lease_us))
     }
 
-    /// A worker reports a copy as [done](Dispatcher::done). Quick copies cannot clog a line, so a few more may run at once.
+    /// A worker reports a copy as [done](Dispatcher::done). Fast copies cannot congest a link, so they raise the limit a little.
     pub fn copied(&mut self, lease: &Lease, now: LocalTime) {
         let began = lease.deadline_us.saturating_sub(self.lease_us);
         let took = Duration::from_micros(now.saturating_sub(began));
@@ -212,7 +213,7 @@ impl Dispatcher {
         true
     }
 
-    /// A worker has read the bucket's identity. It is read again if the ledger still doubts it a little later.
+    /// Ends the task that read the bucket's identity. If the ledger still requires the check a little later, the task is leased again.
     pub fn identified(&mut self, task: TaskId) {
         self.done(task);
         self.lease_table.end(task);
@@ -229,8 +230,8 @@ impl Dispatcher {
     }
 
     /// A task failed: its block goes into backoff. Returns the entry that makes the failure visible in state, at the first
-    /// failure and whenever the number of attempts has doubled. A ledger in shared state does without it, and
-    /// [`Dispatcher::failing`] has the figures: a bucket that is down must not fill the changelog.
+    /// failure and whenever the number of attempts has doubled. For a ledger in shared state the caller drops that entry, because
+    /// a bucket that is down must not fill the changelog; [`Dispatcher::failing`] has the figures instead.
     pub fn failed(&mut self, task: TaskId, reason: Reason, now: LocalTime) -> Option<LocalOp> {
         let grant = self.lease_table.end(task)?;
         self.outage.failed(reason, now);
@@ -243,7 +244,7 @@ impl Dispatcher {
         tries.is_power_of_two().then_some(LocalOp::Failing { block, reason, tries })
     }
 
-    /// Makes the block of a lease that ended without a result available again, at its place in the order.
+    /// Makes the block of a lease that ended without a result available again, in the order of its add index.
     fn requeue(&mut self, grant: &Grant) {
         if let LeaseTarget::Copy(block) = grant.target
             && grant.added.0 > 0
@@ -259,7 +260,7 @@ impl Dispatcher {
             self.requeue(&grant);
         }
         while let Some((added, block)) = self.backoff.wake_one(now) {
-            // A damaged block has no place in the order; `next_repair` finds it again.
+            // A damaged block is not ordered by add index; `next_repair` finds it again.
             if added.0 > 0 {
                 self.ready.insert((added, block));
             } else if damage(kv, block)?.is_none() {
@@ -284,7 +285,7 @@ impl Dispatcher {
         if local::pause(kv)?.is_some() {
             return Ok(leases);
         }
-        self.allowance.refill(limit(kv)?.map(|limit| limit.bytes_per_second), now);
+        self.rate_limiter.refill(limit(kv)?.map(|limit| limit.bytes_per_second), now);
         let is_identity_due = home::is_identity_due(kv)?;
         while self.lease_table.len() < LEASES_MAX {
             let Some((worker, slots)) = self.workers.next() else { break };
@@ -294,7 +295,7 @@ impl Dispatcher {
             self.workers.wait(worker);
             let Some((kind, target, added)) = self.next_task(kv, is_identity_due, now)? else { break };
             if let LeaseTarget::Copy(block) = target {
-                self.allowance.spend(block.size);
+                self.rate_limiter.spend(block.size);
             }
             leases.push((worker, self.grant(worker, home.bucket(), (kind, target, added), now, random)));
         }
@@ -337,7 +338,7 @@ impl Dispatcher {
             self.identity_idle_until = now.saturating_add(IDLE_US);
             return Ok(Some((TaskKind::Identify, LeaseTarget::Identity, LogIndex(0))));
         }
-        // Only deletions make room in a full bucket, and its owed blocks would always come first.
+        // Only deletions free space in a full bucket. Without this check, copies of owed blocks would starve them.
         if std::mem::take(&mut self.outage.is_full)
             && let Some(block) = self.next_deletion(kv, now)?
         {
@@ -395,8 +396,8 @@ impl Dispatcher {
         owed(kv, block)
     }
 
-    /// The next owed row after the cursor. When the rows are exhausted, the cursor starts over at the lowest block that found
-    /// no room in the backoff.
+    /// The next owed row after the cursor. When the rows are exhausted, the cursor starts over at the lowest block that
+    /// overflowed the backoff table.
     fn next_in_order(&mut self, kv: &dyn KvRead) -> Result<Option<BlockKey>, StorageError> {
         let until = history(kv)?.until;
         if until > LogIndex(0) && self.cursor.index() <= until {
@@ -409,7 +410,7 @@ impl Dispatcher {
         }
         let next = self.cursor.next(kv)?;
         if next.is_none()
-            && let Some(lowest) = self.backoff.take_spilled()
+            && let Some(lowest) = self.backoff.take_overflow()
         {
             self.cursor.seek(lowest);
         }

@@ -1,8 +1,8 @@
-//! Tells a task that keeps failing from one that has failed once and has not had its turn since.
+//! Distinguishes a task that keeps failing from one that failed once and was not retried since.
 
 use farshore_types::LocalTime;
 
-/// So many failures in a row count.
+/// A task counts as failing after this many consecutive failures.
 const IN_A_ROW: u32 = 3;
 /// A failure is forgotten after this time, which is longer than any backoff between two attempts.
 const REMEMBERED_US: LocalTime = 120_000_000;
@@ -16,13 +16,13 @@ impl Failures {
         self.0.filter(|(_, last, _)| now.saturating_sub(*last) < REMEMBERED_US)
     }
 
-    /// With one more.
+    /// Adds a failure at `now`.
     #[must_use]
     pub fn and_one_at(self, now: LocalTime) -> Failures {
         Failures(Some(self.recent(now).map_or((now, now, 1), |(first, _, count)| (first, now, count.saturating_add(1)))))
     }
 
-    /// Since when the task keeps failing, if it does.
+    /// The time of the first failure, if the task counts as failing.
     pub fn since(self, now: LocalTime) -> Option<LocalTime> {
         self.recent(now).filter(|(_, _, count)| *count >= IN_A_ROW).map(|(first, ..)| first)
     }

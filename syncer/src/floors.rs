@@ -1,9 +1,9 @@
 //! Floors: the promises of this cluster, and the floors that other clusters reported (law 14).
 //!
 //! With a floor a cluster promises to start no epoch below it on this lineage. The promise belongs to the lineage on which
-//! it was made. From a floor of another lineage only the part counts that lies before the two lineages divide. There is one
-//! row per lineage, and a row that another one covers on every lineage is dropped. So there are at most as many rows as
-//! abandoned epochs, and in most volumes one.
+//! it was made. A floor of another lineage counts only up to the index where the two lineages diverge. There is one row per
+//! lineage, and a row that another one covers on every lineage is dropped. So there are at most as many rows as abandoned epochs,
+//! and in most volumes one.
 
 use crate::home;
 use crate::plant::{self, Plant};
@@ -31,7 +31,7 @@ impl Floor {
         let (mine, theirs) = (&self.lineage.0, &other.lineage.0);
         match theirs.strip_prefix(mine.as_slice()) {
             Some([]) => self.floor <= other.floor,
-            // On lineages that divide from `other` here, it counts only up to the next epoch's start.
+            // On lineages that diverge from `other` here, `other` counts only up to its next epoch's start.
             Some([next, ..]) => self.floor <= other.floor && self.floor <= next.start,
             None => false,
         }
@@ -105,8 +105,8 @@ pub fn known_floor(kv: &dyn KvRead, cluster: ClusterId, lineage: &Lineage) -> Re
     best(kv, &known_prefix(cluster), lineage)
 }
 
-/// The same for deletions. After a failover only a report from the last epoch of `lineage` counts: since an earlier one the cluster may
-/// have followed a rival failover below its floor, and it can be promoted there.
+/// Like [`known_floor`], for deletions. After a failover only a report from the last epoch of `lineage` counts. Since an earlier
+/// report, the cluster may have followed a rival failover below its floor, and could be promoted on that lineage.
 pub fn binding_floor(kv: &dyn KvRead, cluster: ClusterId, lineage: &Lineage) -> Result<LogIndex, StorageError> {
     let last = lineage.head().filter(|epoch| epoch.failovers > 0);
     let rows = floors_under(kv, &known_prefix(cluster))?;

@@ -1,4 +1,5 @@
-//! How fast a region's bucket gets what it lacks, and when it will have it all. Pure; the leader takes a sample about every second.
+//! Estimates the copy rate into a region's bucket, and the time until the backlog is copied. Pure; the leader takes a sample
+//! about every second.
 
 use farshore_types::LocalTime;
 use std::collections::VecDeque;
@@ -6,24 +7,24 @@ use std::collections::VecDeque;
 /// How far back the samples go, and the shortest pause between two of them.
 const WINDOW_US: LocalTime = 60_000_000;
 const SAMPLE_US: LocalTime = 1_000_000;
-/// The time whose copies say how fast copies go. It is shorter than the window, because copies begin slowly on an unknown line.
+/// The period over which the copy rate is averaged. It is shorter than the window, because copies start slowly on an unknown link.
 const RATE_US: LocalTime = 30_000_000;
-/// The shortest time of copying that says something about the rate.
+/// The least time spent copying from which a rate is estimated.
 const BUSY_MIN_US: LocalTime = 5_000_000;
 /// Owed bytes that copies will move within this time are not a backlog.
-const ON_ITS_WAY_SECONDS: f64 = 10.0;
-/// The window is cut into as many parts to tell blocks that come steadily from a burst.
+const IN_FLIGHT_SECONDS: f64 = 10.0;
+/// The window is split into this many parts, to distinguish steady arrivals from a burst.
 const PARTS: u64 = 6;
 
 /// A ledger's counters at one time, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Sample {
     pub at: LocalTime,
-    /// Copied since the ledger began, with what the running copies have moved.
+    /// Bytes copied since the ledger began, including the progress of running copies.
     pub copied: u64,
-    /// Missing now, without what the running copies have moved.
+    /// Bytes still owed, less the progress of running copies.
     pub owed: u64,
-    /// All that ever was owed.
+    /// Bytes that became owed since the ledger began.
     pub owed_ever: u64,
     pub is_paused: bool,
 }
@@ -60,8 +61,9 @@ impl CopyRate {
         let seconds = match rate {
             _ if last.owed == 0 => Some(0.0),
             Some(_) if last.is_paused => None,
-            // As fast as new blocks come, and no faster than that: what is owed is on its way.
-            Some(rate) if owed <= rate * ON_ITS_WAY_SECONDS => Some(owed / rate),
+            // The owed bytes are in flight, not a backlog. The measured rate then only equals the arrival rate, so arrivals are
+            // not subtracted.
+            Some(rate) if owed <= rate * IN_FLIGHT_SECONDS => Some(owed / rate),
             Some(rate) => Some(rate - self.arrivals()).filter(|gain| *gain > 0.0).map(|gain| owed / gain),
             None => None,
         };
@@ -75,7 +77,7 @@ impl CopyRate {
         for (from, to) in self.0.iter().zip(self.0.iter().skip(1)) {
             if from.at >= begin && from.owed > 0 && !from.is_paused {
                 busy_us += to.at - from.at;
-                // A copy that was given up takes back what it had moved.
+                // The difference may be negative: an abandoned copy loses its progress.
                 copied += to.copied as f64 - from.copied as f64;
             }
         }

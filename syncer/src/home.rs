@@ -42,17 +42,17 @@ pub(crate) fn require(kv: &dyn KvRead) -> Result<Home, StorageError> {
     home(kv)?.ok_or_else(|| StorageError::damaged(farshore_meta::kv::Space::Local, prefix::HOME, "the ledger has no home row"))
 }
 
-/// Whether a worker has to read the bucket's identity object before the ledger counts again. The start of an epoch may have lost the
-/// entry that replaced the bucket of a region without a cluster (law 15).
+/// Whether a worker has to read the bucket's identity object before the ledger is trusted again. The start of an epoch may have
+/// lost the entry that replaced the bucket of a region without a cluster (law 15).
 pub fn is_identity_due(kv: &dyn KvRead) -> Result<bool, StorageError> {
     Ok(rows::get::<()>(kv, prefix::IDENTITY_DUE)?.is_some())
 }
 
-pub(crate) fn doubt_identity(txn: &mut LocalTxn<'_>) -> Result<(), StorageError> {
+pub(crate) fn require_identity_check(txn: &mut LocalTxn<'_>) -> Result<(), StorageError> {
     rows::put(txn, prefix::IDENTITY_DUE, &())
 }
 
-/// Notes that the bucket has this incarnation. Returns whether that ended a doubt.
+/// Records that the bucket has this incarnation. Returns whether that completed a pending identity check.
 pub(crate) fn confirm_identity(txn: &mut LocalTxn<'_>, incarnation: Incarnation) -> Result<bool, StorageError> {
     let confirms = is_identity_due(txn.read())? && require(txn.read())?.incarnation == incarnation;
     if confirms {

@@ -4,8 +4,8 @@ use crate::ledger::counters::Class;
 use farshore_types::{BlockKey, BucketId, LocalTime, LogIndex, SessionId, TaskId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A task for a worker. It carries no checksum, because the worker must compute its evidence from the bytes (law 16). Only for a
-/// repair does the leader add the one in metadata, since an object that has it must not be replaced.
+/// A task for a worker. It carries no checksum, because the worker must compute its evidence from the bytes (law 16). The
+/// exception is a repair: the leader adds the checksum from metadata, because an object that matches it must not be replaced.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TaskKind {
     /// Copy a block into the region's bucket from any bucket that has it. `head_first`: the block is probably there already, so
@@ -26,12 +26,12 @@ pub struct Lease {
     pub kind: TaskKind,
     /// The bucket to work on. The completion must name its incarnation (law 12).
     pub bucket: BucketId,
-    /// The first deadline, on the clock of the leader that granted the lease. Progress moves it. A worker measures on its own clock
-    /// how long a task stood still (law 6).
+    /// The first deadline, on the clock of the leader that granted the lease. Progress extends the deadline. A worker measures on
+    /// its own clock how long a task stood still (law 6).
     pub deadline_us: LocalTime,
 }
 
-/// The object of a lease. At most one worker holds it.
+/// What a lease covers. At most one worker holds a lease on each target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum LeaseTarget {
     Copy(BlockKey),
@@ -44,7 +44,7 @@ pub(crate) enum LeaseTarget {
 pub(crate) struct Grant {
     pub worker: SessionId,
     pub target: LeaseTarget,
-    /// The add index of an owed block, which is its place in the order; 0 for other tasks.
+    /// The add index of an owed block, by which copies are ordered; 0 for other tasks.
     pub added: LogIndex,
     pub deadline: LocalTime,
     /// The worker has answered, so its slot is free. The block stays leased until the answer is applied or the lease expires.
@@ -61,7 +61,7 @@ impl Grant {
 #[derive(Default)]
 pub(crate) struct LeaseTable {
     grants: BTreeMap<TaskId, Grant>,
-    held: BTreeMap<LeaseTarget, TaskId>,
+    by_target: BTreeMap<LeaseTarget, TaskId>,
     deadlines: BTreeSet<(LocalTime, TaskId)>,
     /// The workers that hold leases.
     holders: BTreeMap<SessionId, Holder>,
@@ -84,7 +84,7 @@ impl LeaseTable {
     }
 
     pub fn is_leased(&self, target: LeaseTarget) -> bool {
-        self.held.contains_key(&target)
+        self.by_target.contains_key(&target)
     }
 
     pub fn unanswered_by(&self, worker: SessionId) -> u32 {
@@ -95,7 +95,7 @@ impl LeaseTable {
         self.copies
     }
 
-    /// Whether a worker holds a copy or a deletion that it has not answered.
+    /// Whether any worker holds an unanswered task other than a listing.
     pub fn has_unanswered(&self) -> bool {
         self.tasks > 0
     }
@@ -111,10 +111,10 @@ impl LeaseTable {
 
     /// Adds a lease. Returns `false` if the id is taken (the caller draws another) or the target is already leased.
     pub fn grant(&mut self, task: TaskId, grant: Grant) -> bool {
-        if self.grants.contains_key(&task) || self.held.contains_key(&grant.target) {
+        if self.grants.contains_key(&task) || self.by_target.contains_key(&grant.target) {
             return false;
         }
-        self.held.insert(grant.target, task);
+        self.by_target.insert(grant.target, task);
         self.deadlines.insert((grant.deadline, task));
         let holder = self.holders.entry(grant.worker).or_default();
         holder.tasks.insert(task);
@@ -153,7 +153,7 @@ impl LeaseTable {
 
     pub fn end(&mut self, task: TaskId) -> Option<Grant> {
         let grant = self.grants.remove(&task)?;
-        self.held.remove(&grant.target);
+        self.by_target.remove(&grant.target);
         self.deadlines.remove(&(grant.deadline, task));
         if !grant.answered {
             self.close(&grant);
@@ -168,7 +168,7 @@ impl LeaseTable {
 
     /// Ends the lease of this target.
     pub fn release(&mut self, target: LeaseTarget) -> Option<Grant> {
-        let task = *self.held.get(&target)?;
+        let task = *self.by_target.get(&target)?;
         self.end(task)
     }
 

@@ -1,5 +1,5 @@
-//! An operator's bound on what all workers together copy into a bucket. The dispatcher keeps it by leasing no faster, so a block counts
-//! whole when it is leased, and again at each retry.
+//! An operator's limit on the rate at which all workers together copy into a bucket. The dispatcher enforces the limit by pacing
+//! leases, so a block counts in full when it is leased, and again at each retry.
 
 use crate::ledger::writeoff::audit_text;
 use crate::local::control_time;
@@ -38,12 +38,12 @@ pub(crate) fn set(txn: &mut LocalTxn<'_>, wanted: Option<&Limit>) -> Result<bool
 
 /// A token bucket that holds one second of the limit. It may be overdrawn by one block, which can be larger than that.
 #[derive(Default)]
-pub(crate) struct Allowance {
-    /// In millionths of a byte, and when it was last refilled; `None` without a limit.
+pub(crate) struct TokenBucket {
+    /// The balance in millionths of a byte, and the time of the last refill; `None` without a limit.
     left: Option<(i128, LocalTime)>,
 }
 
-impl Allowance {
+impl TokenBucket {
     pub fn refill(&mut self, bytes_per_second: Option<u64>, now: LocalTime) {
         let (left, at) = self.left.unwrap_or((0, now));
         let passed = i128::from(now.saturating_sub(at));

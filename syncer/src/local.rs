@@ -103,7 +103,7 @@ pub enum LocalOp {
     Identified {
         incarnation: Incarnation,
     },
-    /// Bounds the copies into the bucket; `None` ends that.
+    /// Limits the copy rate into the bucket; `None` removes the limit.
     Limit(Option<Limit>),
 }
 
@@ -235,7 +235,7 @@ pub fn apply_local(
         _ => LocalOutcome::default(),
     };
     on_blocks(txn, op, applied, now, &mut outcome)?;
-    forget(txn, applied, lineage)?;
+    trim_uncopied_below_floor(txn, applied, lineage)?;
     Ok(outcome)
 }
 
@@ -418,7 +418,7 @@ fn commit_floor(
 }
 
 /// Law 13: forgets the uncopied intervals below the committed floor. A rewind may still need the others.
-fn forget(txn: &mut LocalTxn<'_>, applied: LogIndex, lineage: &Lineage) -> Result<(), StorageError> {
+fn trim_uncopied_below_floor(txn: &mut LocalTxn<'_>, applied: LogIndex, lineage: &Lineage) -> Result<(), StorageError> {
     if crate::home::home(txn.read())?.is_none() {
         return Ok(());
     }

@@ -1,19 +1,19 @@
-//! Notices that a bucket takes nothing any more. Until it does again, it gets one task at a time: more would only keep
-//! workers' slots from other buckets.
+//! Detects that a bucket is down. Until it recovers, the bucket gets one task at a time: more tasks would only occupy worker
+//! slots that other buckets could use.
 
 use crate::backoff::BACKOFF_MIN_US;
 use crate::reason::Reason;
 use farshore_types::LocalTime;
 
-/// A bucket is down when nothing but failures has come from it for this long.
-const PATIENCE_US: LocalTime = 2_000_000;
+/// A bucket is down when all its tasks have failed for this long.
+const DOWN_AFTER_US: LocalTime = 2_000_000;
 
 /// The failures of a bucket since its last success.
 #[derive(Default)]
 pub(crate) struct Outage {
     first: Option<LocalTime>,
     last: LocalTime,
-    /// Whether a block has found no room since a deletion was last looked for.
+    /// Whether a task has failed with `NoSpace` since the dispatcher last looked for a deletion.
     pub is_full: bool,
 }
 
@@ -33,7 +33,7 @@ impl Outage {
     }
 
     pub fn lasts(&self) -> bool {
-        self.first.is_some_and(|first| self.last.saturating_sub(first) >= PATIENCE_US)
+        self.first.is_some_and(|first| self.last.saturating_sub(first) >= DOWN_AFTER_US)
     }
 
     /// Whether the last failure is long enough ago to try again.

@@ -39,7 +39,7 @@ pub enum Plant {
     /// The objects of a region without a cluster are deleted as soon as they are dropped, since that region is on no roster
     /// (14). Planted where deletions are decided.
     NoFloorsForABucket,
-    /// A full sync has every object deleted that no live slice names, also those that a session may still commit (17).
+    /// A full sync deletes every object that no live slice names, even those that a session may still commit (17).
     UnknownIsOrphan,
 }
 

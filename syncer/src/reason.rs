@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 /// The order of the variants is part of the persisted format: append, never reorder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Reason {
-    /// No bucket of any region has it.
+    /// No bucket of any region has the block.
     NoSource,
     SourceUnreachable,
     TargetUnreachable,
@@ -27,7 +27,7 @@ pub enum Reason {
     /// The worker's evidence did not match metadata (law 16).
     Evidence,
     Other,
-    /// The worker knows no bucket of the region, or another one than the region has now (law 12).
+    /// The worker knows no bucket for the region, or one that is not the region's present bucket (law 12).
     WrongBucket,
 }
 

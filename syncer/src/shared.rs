@@ -1,10 +1,10 @@
 //! Keeps the ledgers of regions that have only a bucket. They are shared state, and every cluster has them (law 15).
 //!
-//! Results of workers and decisions of operators are shared entries. Floors are not: each would raise the index, and so call
-//! for the next one, and an idle volume would never rest. Apply itself commits a floor when it has use for one.
+//! Results of workers and decisions of operators are shared entries. Floors are not: each floor entry would raise the index and
+//! so require another, and an idle volume would never stop writing entries. Apply commits a floor itself when it needs one.
 
 use crate::apply::apply_changes;
-use crate::home::{Home, doubt_identity, set_home};
+use crate::home::{Home, require_identity_check, set_home};
 use crate::ledger::counters::counters;
 use crate::local::{LocalOp, LocalOutcome, apply_local};
 use crate::txn::LocalTxn;
@@ -45,7 +45,7 @@ impl SharedLedgers for RegionLedgers {
             .iter()
             .any(|event| matches!(event, Event::Lineage(new) if new.head().is_some_and(|epoch| !epoch.planned)))
         {
-            doubt_identity(txn)?;
+            require_identity_check(txn)?;
         }
         apply_changes(txn, changes, at.index)?;
         if changes.dropped.is_empty() { Ok(()) } else { commit_floor(txn, at) }
@@ -59,7 +59,7 @@ impl SharedLedgers for RegionLedgers {
 }
 
 /// Commits the watermark as the ledger's floor when many uncopied intervals are kept, so that those below it are forgotten
-/// (law 13). To be called after drops, which alone add intervals.
+/// (law 13). Call it after drops, since only drops add intervals.
 fn commit_floor(txn: &mut LocalTxn<'_>, at: &Header) -> Result<(), StorageError> {
     if counters(txn.read())?.uncopied > PASSED_MAX
         && let Some(floor) = data_synced(txn.read(), at.index, &at.lineage)?

@@ -1,4 +1,5 @@
-//! The workers' offers, and whose turn it is. No operation looks at all workers, so that a lease costs the same with ten thousand.
+//! The slots that workers offer, and a round-robin queue of the workers. No operation scans all workers, so a lease stays cheap
+//! with ten thousand of them.
 
 use farshore_types::SessionId;
 use std::collections::BTreeMap;
@@ -8,15 +9,15 @@ pub const SLOTS_MAX: u32 = 1024;
 /// The most workers with an offer. At the limit a further worker gets no tasks.
 pub const WORKERS_MAX: usize = 16_384;
 
-struct Offer {
+struct WorkerCapacity {
     slots: u32,
-    /// Its key in the queue, while it is there.
+    /// The worker's key in the queue, while it is queued.
     turn: Option<u64>,
 }
 
 #[derive(Default)]
 pub(crate) struct Workers {
-    offers: BTreeMap<SessionId, Offer>,
+    offers: BTreeMap<SessionId, WorkerCapacity>,
     /// The workers that may have a free slot, in the order of service.
     queue: BTreeMap<u64, SessionId>,
     turns: u64,
@@ -38,7 +39,7 @@ impl Workers {
             let turn = self.offers.remove(&worker).and_then(|offer| offer.turn);
             turn.and_then(|turn| self.queue.remove(&turn));
         } else if self.len() < WORKERS_MAX || self.offers.contains_key(&worker) {
-            self.offers.entry(worker).or_insert(Offer { slots, turn: None }).slots = slots.min(SLOTS_MAX);
+            self.offers.entry(worker).or_insert(WorkerCapacity { slots, turn: None }).slots = slots.min(SLOTS_MAX);
             self.wait(worker);
         }
     }

@@ -4,8 +4,8 @@ use super::{LogFiles, Options, Spare, lock};
 use crate::batch::BatchBuilder;
 use crate::disk::Disk;
 use crate::error::LogError;
-use crate::format::{MIN_SEGMENT_BYTES, SECTOR, Void};
-use crate::mark::Mark;
+use crate::format::{MIN_SEGMENT_BYTES, SECTOR, SegmentOffset};
+use crate::mark::FailureMarkFile;
 use crate::recover::{Recovered, replay};
 use crate::segment;
 use std::path::Path;
@@ -23,7 +23,7 @@ impl LogFiles {
         }
         disk.create_dir_all(dir).map_err(|error| LogError::io("create", dir, &error))?;
         segment::remove_leftovers(disk.as_ref(), dir)?;
-        let mark = Mark::open(disk.clone(), dir)?;
+        let mark = FailureMarkFile::open(disk.clone(), dir)?;
         let found = segment::find(disk.as_ref(), dir, options.group)?;
         let mut files = LogFiles {
             disk,
@@ -37,9 +37,9 @@ impl LogFiles {
             next_ordinal: 0,
             flushed_sequence: 0,
             flushed: 0,
-            flushed_to: Void { ordinal: 0, offset: 0 },
+            flushed_to: SegmentOffset { ordinal: 0, offset: 0 },
             untrusted: None,
-            spare_asked: None,
+            spare_requested: None,
             failure: None,
             mark,
         };
@@ -60,7 +60,7 @@ impl LogFiles {
             files.untrusted = replay.untrusted;
             files.make_durable(&recovered)?;
         }
-        files.note_flushed();
+        files.record_flushed();
         recovered.failure = files.mark.load();
         recovered.first = files.first();
         recovered.last = files.last();

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::batch::{BatchBuilder, Kind, Record, Records};
-use crate::format::{BATCH_HEADER, BatchHeader, SECTOR, SegmentHeader, Void, put, sealed};
+use crate::format::{BATCH_HEADER, BatchHeader, SECTOR, SegmentHeader, SegmentOffset, put, sealed};
 use crate::{FailureMark, SmallFile};
 use farshore_mutate::hex;
 
@@ -15,7 +15,7 @@ fn law_26_golden_segment_header() {
         below: 0x0101,
         sequence: 7,
         previous: 0xAABB_CCDD,
-        void: Some(Void { ordinal: 1, offset: 1024 }),
+        void: Some(SegmentOffset { ordinal: 1, offset: 1024 }),
     };
     let bytes = header.encode();
     assert_eq!(

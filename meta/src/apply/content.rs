@@ -95,7 +95,7 @@ impl Apply<'_> {
             return Err(ErrorKind::Changed.into());
         }
         let origin = self.origin(session)?;
-        // The time of the file's content needs no room in the row.
+        // A slice's time that equals the file's mtime takes no space in the inode's row.
         let time = self.now.to_log_time().unwrap_or(self.header.time);
         // The list of a chunk may be long, so it is read once for all slices.
         let mut lists = BTreeMap::new();
@@ -182,7 +182,7 @@ impl Apply<'_> {
         info.ok_or_else(|| StorageError::damaged(Space::Shared, &key, "the session has a window and no description"))
     }
 
-    /// Whether the session's bucket was not replaced since it registered it. The blocks in an older one may be lost.
+    /// Whether the bucket that the session registered is still its region's present bucket. Blocks in a replaced bucket may be lost.
     fn uploads_to_present_bucket(&self, session: SessionId) -> Result<bool, StorageError> {
         let Some(origin) = self.origin(session)? else { return Ok(true) };
         let region = self.volume.as_ref().and_then(|volume| volume.region_by_id(origin.region));
@@ -223,7 +223,7 @@ impl Apply<'_> {
         let order = ExtentOrder { index: self.index, sub: self.sub };
         self.txn.put_new(&key::extent(ino, chunk, order), encode(extent))?;
         self.sub = self.sub.checked_add(1).expect("bounded by the requests of an entry and the slices of a commit");
-        self.relist(ino, chunk, false);
+        self.extents_changed(ino, chunk, false);
         Ok(ExtentKey { chunk, order })
     }
 
@@ -268,7 +268,7 @@ impl Apply<'_> {
 
     pub(super) fn drop_extent(&mut self, ino: Ino, key: &[u8], extent: Extent) -> Result<(), StorageError> {
         let (chunk, order) = extent_key(key)?;
-        self.relist(ino, chunk, false);
+        self.extents_changed(ino, chunk, false);
         self.txn.delete(key)?;
         let (size, added) = (extent.size(), extent.added(order));
         extent.slice.map_or(Ok(()), |slice| self.drop_slice(slice, size, added))
@@ -288,7 +288,7 @@ impl Apply<'_> {
         Ok(())
     }
 
-    /// A client's knowledge of the length may be old, so only this place can tell whether the file must grow.
+    /// Grows a file to at least `size`. A client's cached length may be stale, so only apply can decide whether the file must grow.
     pub(super) fn extend(&mut self, ino: Ino, size: u64) -> Result<Reply, Fail> {
         let inode = self.inode(ino)?;
         match inode.body {
@@ -313,8 +313,8 @@ impl Apply<'_> {
         Ok(Reply::Attr(inode.attr(ino)))
     }
 
-    /// Removes the extents that lie wholly beyond `size`, and puts a hole over the rest of those that reach beyond it. So these
-    /// bytes read as zeros if the file grows again.
+    /// Removes the extents that lie wholly beyond `size`, and puts a hole over the rest of those that reach beyond it. The hole
+    /// makes the cut bytes read as zeros if the file grows again.
     pub(super) fn cut(&mut self, ino: Ino, size: u64, inline: &mut Option<InlineExtent>) -> Result<(), StorageError> {
         let chunk = u32::try_from(size / CHUNK_SIZE).expect("bounded by MAX_FILE_SIZE");
         let position = u32::try_from(size % CHUNK_SIZE).expect("bounded by CHUNK_SIZE");
@@ -327,14 +327,14 @@ impl Apply<'_> {
         for (key, extent) in self.extents(&key::chunk(ino, chunk), &key::extents(ino).end())? {
             let of_chunk = extent_key(&key)?.0;
             if of_chunk > chunk || extent.position >= position {
-                self.relist(ino, of_chunk, true);
+                self.extents_changed(ino, of_chunk, true);
                 self.drop_extent(ino, &key, extent)?;
             } else if extent.slice.is_some() {
                 reach = reach.max(extent.position + extent.length);
             }
         }
         if reach > position {
-            self.relist(ino, chunk, true);
+            self.extents_changed(ino, chunk, true);
             self.put_extent(ino, chunk, &Extent::new(position, reach - position, None))?;
         }
         Ok(())
@@ -359,7 +359,7 @@ pub(super) fn take_content(inode: &mut Inode) -> Result<(u64, Option<InlineExten
     }
 }
 
-/// Whether a committed slice has the same content and the same place in the same file as the one in the request.
+/// Whether a committed slice has the same content and the same offset in the same file as the one in the request.
 fn is_same(ino: Ino, slice: &NewSlice, (known, position): &(SliceRecord, u32)) -> bool {
     let of_known = (known.ino, known.chunk, *position, known.size, &known.checksums);
     of_known == (ino, slice.chunk, slice.position, slice.size, &slice.checksums)

@@ -1,6 +1,6 @@
 //! Control entries: the volume, its epochs, sessions, roster and clock (laws 6, 8, 11, 12, 14, 21).
 
-use super::regions::regions_are_sound;
+use super::regions::regions_are_valid;
 use super::{Apply, Fail, SharedLedgers};
 use crate::change::Event;
 use crate::inode::{Body, Inode};
@@ -39,7 +39,7 @@ impl Apply<'_> {
             Control::RevokeToken { id } => self.revoke_token(*id)?,
             Control::KeepBlocks { from: Some(from) } => self.txn.put(key::BLOCKS_KEPT, crate::row::encode(from))?,
             Control::KeepBlocks { from: None } => self.txn.delete(key::BLOCKS_KEPT)?,
-            Control::Topology(text) => self.note_topology(text)?,
+            Control::Topology(text) => self.set_topology(text)?,
             Control::CloseSession { session } => self.end_session(*session)?,
             Control::Expire { session } => self.expire(*session)?,
             Control::Purge { inos } => {
@@ -74,7 +74,7 @@ impl Apply<'_> {
         if !honoured {
             return Err(ErrorKind::Unsupported.into());
         }
-        if !regions_are_sound(volume) || volume.regions.iter().any(|region| region.has_stale_ledger()) {
+        if !regions_are_valid(volume) || volume.regions.iter().any(|region| region.has_stale_ledger()) {
             return Err(ErrorKind::InvalidArgument.into());
         }
         self.txn.put(key::VOLUME, encode(volume))?;

@@ -1,7 +1,8 @@
-//! The entries by which a volume changes hands (laws 14, 21, 22).
+//! The entries that hand a volume over to another primary (laws 14, 21, 22).
 //!
-//! An operation that a failover lost is not lost if its client repeats it afterwards, under the same sequence. So the last sequence of
-//! each session that was open at a failover is kept beyond the session's end, until an operator dismisses the losses.
+//! A client may repeat an operation that a failover dropped, under the same sequence; the operation is then not lost. To detect
+//! such repeats, the state keeps the last sequence of each session that was open at a failover, even after the session ends,
+//! until an operator dismisses the losses.
 
 use super::{Apply, Fail};
 use crate::change::Event;
@@ -12,7 +13,7 @@ use crate::row::{Window, decode, encode};
 use crate::txn::SharedRead;
 use farshore_types::{Epoch, ErrorKind, Freeze, LogIndex, Rank, Sequence, SessionId, Slot};
 
-/// The last sequences of so many expired sessions are kept, the newest ones.
+/// Most expired sessions whose last sequence is kept. The oldest are evicted first.
 const EXPIRED_MAX: usize = 1024;
 
 /// Losses of epochs below this rank are dismissed.
@@ -20,7 +21,7 @@ pub fn dismissed(kv: &dyn KvRead) -> Result<Rank, StorageError> {
     Ok(dismissal(kv)?.0)
 }
 
-/// The same, and the entry that dismissed them.
+/// The rank of [`dismissed`], and the index of the entry that dismissed the losses.
 pub fn dismissal(kv: &dyn KvRead) -> Result<(Rank, LogIndex), StorageError> {
     Ok(kv.row(key::DISMISSED)?.unwrap_or_default())
 }
@@ -65,7 +66,8 @@ impl Apply<'_> {
         Ok(())
     }
 
-    /// Nobody would decide an attempt whose target is the primary itself, or has left.
+    /// Freezes the volume for a switchover. Refuses a target that is the primary itself or is retired: no cluster would decide
+    /// that attempt.
     pub(super) fn freeze(&mut self, freeze: Freeze) -> Result<(), Fail> {
         let has_left = self.volume.as_ref().is_some_and(|volume| volume.is_retired(freeze.to));
         if has_left || freeze.to == self.header.lineage.head_id().cluster {
@@ -76,7 +78,7 @@ impl Apply<'_> {
         Ok(())
     }
 
-    /// To be called before a session's window is removed.
+    /// Saves the last sequence of a session that was open at a failover. Call this before the session's window is removed.
     pub(super) fn keep_last_sequence(&mut self, session: SessionId) -> Result<(), StorageError> {
         let key = key::survivor(session);
         if self.txn.bytes(&key)?.is_some()
@@ -87,7 +89,8 @@ impl Apply<'_> {
         Ok(())
     }
 
-    /// A silent client may be with a rival primary, and repeat there what this history has. That matters if a failover returns here.
+    /// Ends a silent session, and keeps its last sequence if replies are unacknowledged. The client may have moved to a rival
+    /// primary and repeated those requests there. A failover back to this history needs the sequence to recognise the repeats.
     pub(super) fn expire(&mut self, session: SessionId) -> Result<(), Fail> {
         let window: Option<Window> = self.txn.row(&key::window(session))?;
         self.end_session(session)?;

@@ -35,7 +35,7 @@ impl IssuedRange {
 /// The slice ids that one state has issued, and those that sessions may still commit.
 pub struct IssuedSlices {
     header: Header,
-    /// The losses of so many failovers are dismissed.
+    /// The number of failovers whose losses are dismissed.
     dismissed: u32,
     /// Ranges that are issued and not used up: first id -> last id.
     open: BTreeMap<u64, u64>,
@@ -55,8 +55,8 @@ impl IssuedSlices {
     }
 
     /// Whether no commit can name a slice id any more (law 17): this history issued the id, and its session has ended, has closed the
-    /// id or has committed it. False for ids of another history and for those that a rewind took back. They are unknown, and an
-    /// unknown object is not an orphan.
+    /// id or has committed it. False for ids of another history and for those that a rewind took back. Such ids are unknown, and
+    /// an unknown object is not an orphan.
     ///
     /// An object with such an id is an orphan only if no live slice has the id ([`crate::slice_record`]) and the ledger does not list
     /// it. A dropped slice keeps its blocks until the floors have passed its drop (law 14).

@@ -1,5 +1,6 @@
 //! Leases on directories. While a session holds the lease, no other session changes the directory's names. So the holder can
-//! confirm a new name to programs before the cluster has it. It also gets inode numbers in advance, for what it makes there.
+//! confirm a new name to programs before the cluster has it. The holder also gets inode numbers in advance, for the inodes that
+//! it creates there.
 //!
 //! A session gets the lease with a directory that it makes, if it asks for it, and keeps it until it releases the lease or ends.
 //! An operation of another session on the directory's names fails with [`ErrorKind::Leased`]. That session then recalls the
@@ -95,7 +96,7 @@ impl Apply<'_> {
         let Some(lease) = slot.as_mut().filter(|lease| Some(lease.holder) != self.session) else { return Ok(()) };
         // Every recall notifies the holder, which may have missed an earlier notice while it reconnected.
         self.event(Event::Recalled { holder: lease.holder, directory: ino });
-        // Nobody takes a lease whose holder was never notified.
+        // A session may take the lease only after an earlier recall has notified the holder.
         if (take && lease.recalled) || !self.is_open(lease.holder)? {
             *slot = None;
         } else {

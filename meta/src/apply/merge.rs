@@ -1,9 +1,10 @@
-//! Keeps the lists of extents short. An append may take in the newest slices of its chunk ([`Apply::are_newest`]), and a merge puts
-//! one extent in the place of neighbours in the list.
+//! Keeps the lists of extents short. An append may absorb the newest slices of its chunk ([`Apply::are_newest`]), and a merge
+//! replaces neighbouring extents of the list by one.
 //!
-//! Clients merge while others write. The new extent takes the place of the newest one that it replaces, so what is written
-//! meanwhile lies above it. All that can go wrong is that another merge has replaced some of the same extents, or that the file was cut:
-//! then the client's bytes would bring back what is gone. Both make the chunk's mark anew, and the merge names the mark that it saw.
+//! Clients merge while others write. The merged extent takes the key of the newest extent that it replaces, so concurrent writes
+//! stay on top of it. A merge is unsafe only if another merge has replaced some of the same extents, or if the file was
+//! truncated: the client's bytes would then restore removed data. Both events renew the chunk's mark, and apply refuses a merge
+//! that names an older mark.
 
 use super::content::take_content;
 use super::{Apply, Fail};
@@ -75,10 +76,10 @@ impl Apply<'_> {
             return Ok(Reply::Attr(inode.attr(ino)));
         }
         let mark: Option<CrowdedMark> = self.txn.row(&key::crowded(ino, chunk))?;
-        if mark.is_none_or(|mark| mark.since != merge.since) || self.relisted.get(&(ino, chunk)) == Some(&true) {
+        if mark.is_none_or(|mark| mark.since != merge.since) || self.changed_chunks.get(&(ino, chunk)) == Some(&true) {
             return Err(ErrorKind::Changed.into());
         }
-        // Later extents may have covered some of them since.
+        // Later writes may have covered, and so removed, some of the extents since the client listed them.
         let replaced = self.extents(&key::extent(ino, chunk, first), &key::extent(ino, chunk, last).end())?;
         match replaced.len() {
             0 => return Err(ErrorKind::Changed.into()),
@@ -98,7 +99,7 @@ impl Apply<'_> {
         let stored = StoredSlice { id: slice.id, time: self.header.time, origin, checksums: merge.checksums.clone() };
         let extent = Extent { position: slice.position, length, slice: Some(stored), merged: Some(merged) };
         self.txn.put(&key::extent(ino, chunk, last), encode(&extent))?;
-        self.relist(ino, chunk, true);
+        self.extents_changed(ino, chunk, true);
         self.add_slice(&slice, origin, SliceLocation { ino, row: Some(ExtentKey { chunk, order: last }) })?;
         inode.body = Body::File { size, inline };
         self.put_inode(ino, &inode)?;
@@ -106,14 +107,14 @@ impl Apply<'_> {
         Ok(Reply::Attr(inode.attr(ino)))
     }
 
-    /// Records that the extents of a chunk have changed. `anew`: merges by the list of before must fail.
-    pub(super) fn relist(&mut self, ino: Ino, chunk: u32, anew: bool) {
-        *self.relisted.entry((ino, chunk)).or_default() |= anew;
+    /// Records that the extents of a chunk have changed. With `invalidates_merges`, merges planned from the earlier list fail.
+    pub(super) fn extents_changed(&mut self, ino: Ino, chunk: u32, invalidates_merges: bool) {
+        *self.changed_chunks.entry((ino, chunk)).or_default() |= invalidates_merges;
     }
 
-    /// Marks the chunks that the entry has made crowded, and removes the marks of those that are not any more.
+    /// Marks the chunks that the entry has made crowded, and unmarks the chunks that are no longer crowded.
     pub(super) fn mark_crowded(&mut self) -> Result<(), StorageError> {
-        for ((ino, chunk), anew) in std::mem::take(&mut self.relisted) {
+        for ((ino, chunk), invalidates_merges) in std::mem::take(&mut self.changed_chunks) {
             let (all, mark) = (key::chunk(ino, chunk), key::crowded(ino, chunk));
             let rows = self.txn.rows(&all, &all.end())?.take(CROWDED).try_fold(0, |count, row| row.map(|_| count + 1))?;
             let is_marked = self.txn.bytes(&mark)?.is_some();
@@ -121,7 +122,7 @@ impl Apply<'_> {
                 if is_marked {
                     self.txn.delete(&mark)?;
                 }
-            } else if anew || !is_marked {
+            } else if invalidates_merges || !is_marked {
                 let newest = self.txn.last(&all, &all.end())?.map(|(key, value)| decode::<Extent>(key, value)).transpose()?;
                 let bucket = newest.and_then(|extent| extent.slice).and_then(|slice| slice.origin);
                 self.txn.put(&mark, encode(&CrowdedMark { since: self.index, bucket }))?;

@@ -130,7 +130,7 @@ pub(crate) struct Apply<'a> {
     pub usage: Usage,
     pub volume: Option<VolumeRecord>,
     pub index: LogIndex,
-    /// The time of the present request's changes: the entry's, which is never before that of an earlier entry, or the client's.
+    /// The timestamp for the present request's changes: the client's time, or else the entry's, which never goes backwards.
     pub now: Timestamp,
     /// The session whose request is being applied; `None` for a control entry.
     pub session: Option<SessionId>,
@@ -138,8 +138,8 @@ pub(crate) struct Apply<'a> {
     pub grant: Option<Grant>,
     /// Number of the next extent that this entry adds.
     pub sub: u16,
-    /// Chunks whose list of extents this entry has changed, and whether merges by the list of before must fail.
-    pub relisted: BTreeMap<(Ino, u32), bool>,
+    /// Chunks whose list of extents this entry has changed, and whether merges planned from the earlier list must fail.
+    pub changed_chunks: BTreeMap<(Ino, u32), bool>,
     /// The sessions with requests in this entry, and the progress of each.
     pub session_batches: BTreeMap<SessionId, SessionBatch>,
     pub changes: Changes,
@@ -163,7 +163,7 @@ impl<'a> Apply<'a> {
             session: None,
             grant: None,
             sub: 0,
-            relisted: BTreeMap::new(),
+            changed_chunks: BTreeMap::new(),
             session_batches: BTreeMap::new(),
             changes: Changes::default(),
         })

@@ -76,7 +76,7 @@ impl Apply<'_> {
     }
 }
 
-/// Refuses names that a directory cannot have. The kernel resolves `.` and `..` itself.
+/// Refuses an invalid name for a directory entry. The kernel resolves `.` and `..` itself.
 pub(super) fn check_name(name: &[u8]) -> Result<(), Fail> {
     if name.len() > MAX_NAME {
         return Err(ErrorKind::NameTooLong.into());

@@ -10,8 +10,8 @@ use farshore_types::{ErrorKind, RegionId, RegionRecord};
 
 /// Keeps the ledgers of regions that have only a bucket. Like apply, it is deterministic (law 4).
 ///
-/// `rows` shows a region's ledger as the local space, the only one that takes writes, and the shared space with all that the
-/// entry has changed so far. `at` is the position after the entry.
+/// `rows` presents the region's ledger as the local space, which is the only writable space. Its shared space includes the
+/// entry's changes so far. `at` is the position after the entry.
 pub trait SharedLedgers {
     /// Updates a region's ledger after an entry. Called for each such region, at the end of every entry.
     fn changed(
@@ -22,7 +22,7 @@ pub trait SharedLedgers {
         at: &Header,
     ) -> Result<(), StorageError>;
 
-    /// Applies the operation of a [`farshore_types::Control::Ledger`]. One that cannot be decoded is damage (law 4).
+    /// Applies the operation of a [`farshore_types::Control::Ledger`]. An operation that cannot be decoded is damage (law 4).
     fn operate(&mut self, rows: &mut dyn KvWrite, op: &[u8], at: &Header) -> Result<(), StorageError>;
 }
 

@@ -15,7 +15,7 @@ use farshore_types::{
 pub const MAX_SWEPT: usize = 4096;
 /// Longest URL of a bucket in bytes, inclusive.
 const MAX_ADDRESS: usize = 4096;
-/// Most former buckets of a region, inclusive. The next replacement waits until one of them is not needed any more.
+/// Most former buckets of a region, inclusive. At this bound, replacing the bucket fails with `Busy`.
 pub const MAX_FORMER: usize = 4;
 
 impl Apply<'_> {
@@ -52,12 +52,12 @@ impl Apply<'_> {
         Ok(self.volume.clone().ok_or(ErrorKind::NotFound)?)
     }
 
-    /// Stores a changed record, unless it is as it was.
+    /// Stores the volume record with the next revision. Does nothing if the record is unchanged.
     fn put_volume(&mut self, mut volume: VolumeRecord) -> Result<(), Fail> {
         if self.volume.as_ref() == Some(&volume) {
             return Ok(());
         }
-        if !regions_are_sound(&volume) {
+        if !regions_are_valid(&volume) {
             return Err(ErrorKind::InvalidArgument.into());
         }
         volume.revision += 1;
@@ -129,7 +129,7 @@ impl Apply<'_> {
         Ok(())
     }
 
-    /// Clients of `region` write to the bucket of `to` first, which must take writers.
+    /// Makes clients of `region` write to the bucket of `to` first. Fails with `Busy` unless `to` is active.
     fn write_to(&mut self, region: RegionId, to: Option<RegionId>) -> Result<(), Fail> {
         let mut volume = self.known_volume()?;
         let to = to.filter(|to| *to != region);
@@ -142,7 +142,8 @@ impl Apply<'_> {
         self.put_volume(volume)
     }
 
-    /// Lets a session upload to another bucket. A commit of ids that were issued before would name the wrong origin, so they are closed.
+    /// Lets a session upload to another bucket. Closes the session's issued slice ids, because their commits would name the wrong
+    /// origin.
     pub(super) fn use_bucket(&mut self, session: SessionId, window: &mut Window, bucket: BucketId) -> Result<Reply, Fail> {
         let mut info = self.session_info(session)?;
         if info.bucket == Some(bucket) {
@@ -159,8 +160,8 @@ impl Apply<'_> {
         Ok(Reply::Done)
     }
 
-    /// Notes that a session has ceased to upload to a bucket. If its region is leaving, the blocks that were committed until now must be
-    /// elsewhere before it is removed, not only those from before its release.
+    /// Records that a session has stopped uploading to a bucket. If the bucket's region is leaving, its removal must now wait for
+    /// copies of all blocks committed so far, not only of those committed before its release.
     pub(super) fn leave_bucket(&mut self, bucket: Option<BucketId>) -> Result<(), Fail> {
         let region = bucket.and_then(|bucket| self.volume.as_ref()?.region_by_id(bucket.region));
         let Some(&RegionRecord { id, state: RegionState::Leaving { .. }, .. }) = region else { return Ok(()) };
@@ -169,8 +170,8 @@ impl Apply<'_> {
         self.put_volume(volume)
     }
 
-    /// Records a region's new bucket. Its new incarnation shows that it does not have the blocks of the old one (law 12). Those are read from
-    /// the old one, if it still answers, until they are elsewhere.
+    /// Records a region's new bucket. The new incarnation shows that this bucket lacks the old bucket's blocks (law 12). Clients
+    /// read those blocks from the old bucket, if it still answers, until they are copied.
     pub(super) fn replace_bucket(
         &mut self,
         region: RegionId,
@@ -195,7 +196,7 @@ impl Apply<'_> {
             record.former.push(FormerBucket { incarnation: record.incarnation, address: former, since });
         }
         (record.incarnation, record.bucket) = (incarnation, bucket);
-        // Floors from before say nothing about the new bucket, so no other one is let go on their word.
+        // Earlier floors say nothing about the new bucket, so they must not release any former bucket or leaving region.
         for other in &mut volume.regions {
             other.former.iter_mut().for_each(|former| former.since = since);
             if let RegionState::Leaving { .. } = other.state {
@@ -207,11 +208,11 @@ impl Apply<'_> {
         Ok(())
     }
 
-    /// A region with a cluster is released only after that has left the roster, and never that of the primary.
+    /// Marks a region as leaving. Fails with `Busy` while the region's cluster is the primary or is on the roster.
     fn release_region(&mut self, region: RegionId) -> Result<(), Fail> {
         let mut volume = self.known_volume()?;
         let index = self.index;
-        // Nobody is sent there any more.
+        // No region redirects its writers to this region any more.
         volume.regions.iter_mut().filter(|other| other.writes_to == Some(region)).for_each(|other| other.writes_to = None);
         let record = volume.region_mut(region)?;
         if let Some(cluster) = record.cluster {
@@ -252,7 +253,8 @@ impl Apply<'_> {
         Ok(false)
     }
 
-    /// Removes at most [`MAX_SWEPT`] rows of a ledger that nobody keeps. When none is left, the region has no ledger.
+    /// Removes at most [`MAX_SWEPT`] rows of a stale ledger: its region was removed, or has a cluster now. When none is left, the
+    /// region has no ledger.
     fn sweep_ledger(&mut self, region: RegionId) -> Result<(), Fail> {
         let mut volume = self.known_volume()?;
         let record =
@@ -275,7 +277,7 @@ impl Apply<'_> {
     }
 }
 
-/// The number after all of these.
+/// One more than the highest number in `taken`; 0 if there is none.
 fn next_number(taken: impl Iterator<Item = u8>) -> Result<u8, ErrorKind> {
     taken.max().map_or(Some(0), |last| last.checked_add(1)).ok_or(ErrorKind::NoSpace)
 }
@@ -292,15 +294,15 @@ trait Regions {
 }
 
 impl Regions for VolumeRecord {
-    /// The record of a region that is there.
+    /// The record of a region that was not removed.
     fn region_mut(&mut self, region: RegionId) -> Result<&mut RegionRecord, ErrorKind> {
         self.regions.iter_mut().find(|record| record.id == region && record.is_there()).ok_or(ErrorKind::NotFound)
     }
 }
 
-/// Whether numbers of regions and clusters are unique, and names among the regions that are there; every cluster has a stripe of slots
-/// (law 7), and every region without a cluster has a ledger in shared state (law 15).
-pub(super) fn regions_are_sound(volume: &VolumeRecord) -> bool {
+/// Checks the regions: region and cluster numbers are unique, and so are the names of regions that were not removed; every
+/// cluster has a stripe of slots (law 7); every region without a cluster has a ledger in shared state (law 15).
+pub(super) fn regions_are_valid(volume: &VolumeRecord) -> bool {
     let clusters = || volume.regions.iter().filter_map(|region| region.cluster);
     let differ = volume.regions.iter().enumerate().all(|(at, region)| {
         volume.regions[at + 1..].iter().all(|other| {
@@ -310,8 +312,8 @@ pub(super) fn regions_are_sound(volume: &VolumeRecord) -> bool {
     });
     let has_ledger = |region: &RegionRecord| region.cluster.is_some() || region.ledger > 0;
     let knows_workers = |region: &RegionRecord| region.workers_from.iter().all(|from| volume.region_by_id(*from).is_some());
-    let is_sound = |region: &RegionRecord| {
+    let is_valid = |region: &RegionRecord| {
         (has_ledger(region) || !region.is_there()) && knows_workers(region) && region.address.len() <= MAX_ADDRESS
     };
-    differ && clusters().all(|cluster| u16::from(cluster.0) < SLOT_STRIPES) && volume.regions.iter().all(is_sound)
+    differ && clusters().all(|cluster| u16::from(cluster.0) < SLOT_STRIPES) && volume.regions.iter().all(is_valid)
 }

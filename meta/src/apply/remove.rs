@@ -31,7 +31,7 @@ impl Apply<'_> {
             assert!(inode.nlink > 0, "a name counts as a link");
             self.uncount_name(ino, &mut inode, parent)?;
         }
-        // Its directory may be purged while the inode is still open, and the client must go on reaching it.
+        // The inode's directory may be purged while the inode is still open. Reparenting keeps the inode inside the client's root.
         if let Some(grant) = self.grant.filter(|grant| grant.is_confined() && inode.nlink == 0) {
             inode.parent = grant.root;
         }

@@ -8,13 +8,13 @@ use crate::kv::{Space, StorageError};
 use crate::row::Dentry;
 use farshore_types::{ErrorKind, Ino, NodeKind, RenameMode, Reply};
 
-/// Most ancestors that a rename checks. A directory cannot move to a place with more.
+/// Most ancestors that a rename checks. Moving a directory to a deeper parent fails.
 pub const MAX_DEPTH: usize = 65_536;
 
 /// A name in a directory.
 type EntryName<'a> = (Ino, &'a [u8]);
 
-/// The directories of both names; `to` is `None` when they are one.
+/// The directories of both names; `to` is `None` when both names are in the same directory.
 struct Parents {
     from: Inode,
     to: Option<Inode>,

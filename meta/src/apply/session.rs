@@ -13,11 +13,11 @@ use farshore_types::{ErrorKind, Grant, Outcome, Sequence, SessionId, SessionRequ
 
 /// Most replies kept for one session. At this bound a new request is not applied, and is answered `Busy`.
 pub const MAX_UNACKNOWLEDGED: u64 = 1024;
-/// Most separate ranges of slice ids of one session. At this bound it gets no more until it closes some.
+/// Most separate ranges of slice ids of one session. At this bound the session must close ranges before it gets another.
 pub const MAX_ISSUED_RANGES: u32 = 4096;
 
-/// A client's time for a change may be at most so many microseconds after the entry's. The estimate of a later one is wrong, and the
-/// change gets the entry's time.
+/// Most microseconds by which a client's timestamp may be ahead of the entry's time. Apply treats a later timestamp as wrong, and
+/// uses the entry's time.
 const AHEAD_MAX_US: u64 = 1_000_000;
 
 /// The progress of one session's requests in an entry.

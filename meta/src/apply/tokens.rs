@@ -52,7 +52,7 @@ impl Apply<'_> {
         Ok(())
     }
 
-    /// Opens a session, or hands one over from a valid token with the same rights: its client has got a new token.
+    /// Opens a session with a token. An open session switches to the new token if its old token is still valid and has the same rights.
     pub(super) fn open_session_by(&mut self, session: SessionId, info: &SessionInfo, token: TokenId) -> Result<(), Fail> {
         let (key, grant) = (key::session_token(session), self.grant_of_token(token)?.ok_or(ErrorKind::Denied)?);
         if self.txn.bytes(&key::session(session))?.is_none() {
@@ -63,7 +63,7 @@ impl Apply<'_> {
         Ok(self.txn.put(&key, encode(&token))?)
     }
 
-    pub(super) fn note_topology(&mut self, text: &String) -> Result<(), Fail> {
+    pub(super) fn set_topology(&mut self, text: &String) -> Result<(), Fail> {
         if text.len() > MAX_TOPOLOGY_BYTES {
             return Err(ErrorKind::InvalidArgument.into());
         }
@@ -81,7 +81,7 @@ impl Apply<'_> {
     }
 
     /// Refuses an operation that the present session may not do. An inode outside its subdirectory is answered like one that does not
-    /// exist. Whether a commit only appends is checked with its slices.
+    /// exist. `commit_slices` checks that an append-only session only appends.
     pub(super) fn authorize(&self, op: &Op) -> Result<(), Fail> {
         let grant = self.grant.filter(|grant| grant.access != Access::ReadOnly).ok_or(ErrorKind::Denied)?;
         for ino in op.subjects() {
@@ -96,7 +96,7 @@ impl Apply<'_> {
 
     fn only_adds(&self, op: &Op) -> Result<bool, Fail> {
         Ok(match op {
-            // Nobody can check that the last two keep the bytes which they replace.
+            // Apply cannot verify that `CommitAppend` and `Merge` preserve the bytes that they replace.
             Op::Unlink { .. } | Op::Rmdir { .. } | Op::Rename { .. } | Op::CommitAppend { .. } | Op::Merge(_) => false,
             Op::SetAttr { mode, uid, gid, atime, mtime, .. } => {
                 let sets_a_time = [atime, mtime].iter().any(|time| matches!(time, Some(TimeChange::At(_))));

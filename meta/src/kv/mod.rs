@@ -77,7 +77,7 @@ pub enum Order {
 }
 
 impl Order {
-    /// How a key compares with those that come after it.
+    /// How a key compares with the keys that a scan in this order yields later.
     fn ahead(self) -> Ordering {
         if self == Order::Ascending { Ordering::Less } else { Ordering::Greater }
     }
@@ -90,12 +90,12 @@ pub trait KvRead {
     /// Rows with `from <= key`, and `key < to` where `to` is given, in the given order of keys.
     fn range<'a>(&'a self, space: Space, from: &[u8], to: Option<&[u8]>, order: Order) -> Result<Rows<'a>, StorageError>;
 
-    /// The same in ascending order.
+    /// [`KvRead::range`] in ascending order.
     fn scan<'a>(&'a self, space: Space, from: &[u8], to: Option<&[u8]>) -> Result<Rows<'a>, StorageError> {
         self.range(space, from, to, Order::Ascending)
     }
 
-    /// The same in descending order.
+    /// [`KvRead::range`] in descending order.
     fn scan_back<'a>(&'a self, space: Space, from: &[u8], to: Option<&[u8]>) -> Result<Rows<'a>, StorageError> {
         self.range(space, from, to, Order::Descending)
     }
@@ -120,7 +120,7 @@ pub trait KvWrite: KvRead {
     fn commit(self: Box<Self>) -> Result<(), StorageError>;
 }
 
-/// A store. Clones of one share the same state.
+/// A store. Clones share the same state.
 pub trait Store: Clone + Send + Sync + 'static {
     fn read(&self) -> Result<Box<dyn KvRead + '_>, StorageError>;
     /// Like `read`, but reads ahead. For scans of a whole state, which may not be in memory.
@@ -145,7 +145,7 @@ fn check_key(key: &[u8]) -> Result<(), StorageError> {
     Err(StorageError::Backend(format!("a key has 1 to {MAX_KEY_LENGTH} bytes, not {}", key.len())))
 }
 
-/// A range of keys as the maps of both stores want it.
+/// A range of keys in the form that both stores take.
 type Bounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
 
 /// The range of keys from `from` (inclusive) to `to` (exclusive); `None` when no key can be in it.

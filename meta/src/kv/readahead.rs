@@ -9,16 +9,16 @@ use std::collections::VecDeque;
 /// Bits of an address within a page.
 const PAGE_BITS: u32 = 12;
 /// Bits of an address within a window, which is read with one request: from 16 KiB to 1 MiB.
-const LEAST_BITS: u32 = 14;
-const MOST_BITS: u32 = 20;
+const MIN_BITS: u32 = 14;
+const MAX_BITS: u32 = 20;
 /// Size of the first windows. If the pages are in no order, larger ones would read the state many times over before they shrink.
 const FIRST_BITS: u32 = 16;
-/// Bytes in one request to the kernel. Of a larger request it may read only the beginning.
+/// Bytes in one request to the kernel. The kernel may read only the beginning of a larger request.
 const READ_AT_ONCE: usize = 128 << 10;
 /// Number of recent windows that are remembered. A scan alternates between several, since the next page may lie anywhere.
 const REMEMBERED: usize = 32;
 /// The size of windows is adapted after this many pages.
-const JUDGED_PAGES: usize = 1024;
+const ADAPT_EVERY_PAGES: usize = 1024;
 
 /// The readahead of one scan.
 pub(super) struct Readahead<F> {
@@ -45,19 +45,19 @@ impl<F: FnMut(usize, usize)> Readahead<F> {
         self.page = address >> PAGE_BITS;
         self.pages += 1;
         let window = address >> self.bits;
-        if self.ask(window) {
+        if self.prefetch(window) {
             self.entered += 1;
         }
-        if self.bits == MOST_BITS {
-            self.ask(window + 1);
+        if self.bits == MAX_BITS {
+            self.prefetch(window + 1);
         }
-        if self.pages == JUDGED_PAGES {
-            self.judge();
+        if self.pages == ADAPT_EVERY_PAGES {
+            self.adapt();
         }
     }
 
     /// Reads the window unless it was read recently, and returns whether it did.
-    fn ask(&mut self, window: usize) -> bool {
+    fn prefetch(&mut self, window: usize) -> bool {
         let new = !self.windows.contains(&window);
         if new {
             if self.windows.len() == REMEMBERED {
@@ -71,13 +71,13 @@ impl<F: FnMut(usize, usize)> Readahead<F> {
 
     /// Adapts the size of windows. They shrink if the scan used an eighth of them or less, and grow if it used more than a
     /// quarter.
-    fn judge(&mut self) {
+    fn adapt(&mut self) {
         let walked = (self.pages / self.entered.max(1)) << PAGE_BITS;
         let before = self.bits;
         if walked <= 1 << self.bits >> 3 {
-            self.bits = (self.bits - 1).max(LEAST_BITS);
+            self.bits = (self.bits - 1).max(MIN_BITS);
         } else if walked > 1 << self.bits >> 2 {
-            self.bits = (self.bits + 1).min(MOST_BITS);
+            self.bits = (self.bits + 1).min(MAX_BITS);
         }
         if self.bits != before {
             self.windows.clear();
@@ -117,15 +117,15 @@ mod tests {
         let read = walk((0..100_000).flat_map(|page| [page, page]));
         assert!(times(&read, 100_000) < 1.02, "{}", times(&read, 100_000));
         let large = &read[read.len() - 300..];
-        let expected = large[0].0..=large[0].0 + (299 << MOST_BITS);
-        assert!(large.iter().map(|(address, _)| *address).eq(expected.step_by(1 << MOST_BITS)), "one behind the other");
+        let expected = large[0].0..=large[0].0 + (299 << MAX_BITS);
+        assert!(large.iter().map(|(address, _)| *address).eq(expected.step_by(1 << MAX_BITS)), "one behind the other");
         assert!(large.last().is_some_and(|(address, bytes)| address + bytes > 100_000 << PAGE_BITS), "and what follows");
     }
 
     #[test]
     fn each_third_page_is_as_good_as_all() {
         let read = walk((0..100_000).map(|page| page * 3));
-        assert!(read[600..].iter().all(|(_, bytes)| *bytes == 1 << MOST_BITS), "the windows have grown");
+        assert!(read[600..].iter().all(|(_, bytes)| *bytes == 1 << MAX_BITS), "the windows have grown");
         assert!(times(&read, 300_000) < 1.02);
     }
 
@@ -133,9 +133,9 @@ mod tests {
     fn a_walk_without_order_reads_little_beside_its_pages_until_it_finds_some() {
         let scattered = |count: usize| (1..count).map(|at| at * 7919 % 1_000_003);
         let read = walk(scattered(100_000));
-        assert!(read[5_000..].iter().all(|(_, bytes)| *bytes == 1 << LEAST_BITS), "the windows have shrunk");
+        assert!(read[5_000..].iter().all(|(_, bytes)| *bytes == 1 << MIN_BITS), "the windows have shrunk");
         assert!(times(&read, 100_000) < 4.3, "four pages for each from the beginning on, about");
         let read = walk(scattered(100_000).chain(2_000_000..2_100_000));
-        assert_eq!(read.last().map(|last| last.1), Some(1 << MOST_BITS), "and grow again");
+        assert_eq!(read.last().map(|last| last.1), Some(1 << MAX_BITS), "and grow again");
     }
 }

@@ -48,7 +48,7 @@ impl WriteBuffer {
 /// A key that was written, and its value; `None`: it was deleted.
 pub(crate) type Written<'a> = (&'a [u8], Option<&'a [u8]>);
 
-/// Merges stored rows with `written` ones, which replace those of equal keys. `stored` is in this order, `written` is ascending.
+/// Merges stored rows with `written` ones, which replace those of equal keys. `stored` is sorted in `order`, `written` is ascending.
 pub(crate) fn merged<'a>(stored: Rows<'a>, mut written: Vec<Written<'a>>, order: Order) -> Rows<'a> {
     if written.is_empty() {
         return stored;

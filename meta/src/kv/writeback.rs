@@ -2,8 +2,8 @@
 //!
 //! The state is not fsynced, so no commit waits for these pages. But the kernel writes pages that have been dirty for half a
 //! minute (`vm.dirty_expire_centisecs`) all at once. That delays the fsync of the log, which commits wait for: by 0.2 s every 30
-//! s in the run of decision 0009. The thread asks for each part of the file in turn, and gets through the file in less than half
-//! a minute. So the kernel writes each page about as often as before, but never many at a time.
+//! s in the run of decision 0009. The thread starts writeback for each part of the file in turn, and covers the file in less than
+//! half a minute. So the kernel writes each page about as often as before, but never many at a time.
 //!
 //! The thread also learns of failed writes. The kernel may drop a page that it could not write from its cache, and the next read
 //! then returns old data. So after a failed write the store refuses all changes (law 24).
@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 const TICK: Duration = Duration::from_millis(50);
 /// Number of parts of the file. A round through all of them takes 20 seconds, and a little more if the file grows meanwhile.
 const PARTS: u32 = 400;
-/// Rounds after a change. The second one learns whether the writes of the first one failed.
+/// Rounds after a change. The second round detects failed writes of the first.
 const ROUNDS: u32 = 2;
 /// Parts are whole pages of this many bytes.
 const PAGE: u64 = 4096;

@@ -48,17 +48,17 @@ impl Dispatcher {
         self.backoff.reasons()
     }
 
-    /// These blocks, in order.
+    /// The blocks whose last copy failed, in order.
     pub fn failing_blocks(&self) -> impl Iterator<Item = BlockKey> {
         self.backoff.blocks()
     }
 
-    /// Why the last copy of such a block failed, and how often one has.
+    /// The reason for a block's last failed copy, and the number of failures.
     pub fn failure(&self, block: BlockKey) -> Option<(Reason, u32)> {
         self.backoff.failure(block)
     }
 
-    /// Since when deletions keep failing.
+    /// The time since which deletions have kept failing, if they have.
     pub fn deletions_fail_since(&self, now: LocalTime) -> Option<LocalTime> {
         self.failed_deletions.since(now)
     }

@@ -6,7 +6,7 @@
 //! 3. [`crate::LocalOp::FullSyncFindings`] stores the findings, at most [`FINDINGS_MAX`] per entry.
 //! 4. [`crate::LocalOp::FullSyncFinish`] ends it. Damaged blocks are then leased for repair, with a HEAD first.
 //!
-//! Objects that nobody can commit any more go to the deletion queue with their finding.
+//! An object that no session can commit any more enters the deletion queue when its finding is stored.
 
 mod compare;
 pub(crate) mod state;

@@ -164,8 +164,8 @@ fn retire(txn: &mut LocalTxn<'_>, state: &mut FullSync, report: Report) -> Resul
     save(txn, state)
 }
 
-/// Stores findings of the active run. Judges each one again by the current state, after the entry `applied`: a block that was dropped or
-/// owed in the meantime is not damaged (law 17).
+/// Stores findings of the active run. Checks each finding again against the current state, after the entry `applied`: a block
+/// that was dropped or owed in the meantime is not damaged (law 17).
 pub(crate) fn take_findings(
     ledger: &mut Ledger<'_, '_>,
     run: u64,
@@ -176,7 +176,7 @@ pub(crate) fn take_findings(
     let Some(mut report) = state.running.take_if(|report| report.run == run) else { return Ok(0) };
     let (mut damaged, mut issued) = (0, None);
     for finding in findings.iter().take(FINDINGS_MAX) {
-        let Some(kind) = judge(ledger, finding, report.begin, applied, control, &mut issued)? else { continue };
+        let Some(kind) = classify(ledger, finding, report.begin, applied, control, &mut issued)? else { continue };
         *report.counts.entry(kind).or_default() += 1;
         damaged += u64::from(matches!(kind, FindingKind::Missing | FindingKind::WrongSize));
         if kind != FindingKind::PendingDeletion && report.kept < FINDINGS_KEPT {
@@ -200,7 +200,7 @@ fn shortened(finding: &Finding) -> Finding {
 }
 
 /// Classifies a finding against the current state; `None` if it no longer applies.
-fn judge(
+fn classify(
     ledger: &mut Ledger<'_, '_>,
     finding: &Finding,
     begin: LogIndex,
@@ -211,7 +211,7 @@ fn judge(
     let (block, kind) = match finding {
         Finding::Missing(block) => (*block, DamageKind::Missing),
         Finding::WrongSize { block, .. } => (*block, DamageKind::WrongSize),
-        Finding::Unknown { block, .. } => return judge_unknown(ledger, *block, applied, issued),
+        Finding::Unknown { block, .. } => return classify_unknown(ledger, *block, applied, issued),
         Finding::Foreign { .. } => return Ok(Some(FindingKind::Foreign)),
     };
     Ok(damage_found(ledger, block, kind, Some(begin), control)?.then_some(match kind {
@@ -220,12 +220,13 @@ fn judge(
     }))
 }
 
-/// Classifies an object that is no block of a live slice. Clients that are killed leave objects that they have not committed, and so do
-/// uploads that are repeated under new ids. Once nobody can commit such an object any more, it is deleted like a dropped block's.
+/// Classifies an object that is no block of a live slice. Killed clients leave uncommitted objects behind, and so do uploads that
+/// are repeated under new ids. Once no session can commit such an object, it is deleted like the object of a dropped block.
 ///
-/// It counts as dropped by the present entry. So it waits until no cluster can go back to a state in which its session was open (law 14).
-/// A mirror that is late judges by its own state: a slice id that is used up there is used up in every later state.
-fn judge_unknown(
+/// The object counts as dropped by the present entry, so its deletion waits until no cluster can go back to a state in which its
+/// session was open (law 14). A lagging mirror may decide by its own state: a slice id that is used up there is used up in every
+/// later state.
+fn classify_unknown(
     ledger: &mut Ledger<'_, '_>,
     block: BlockKey,
     applied: LogIndex,

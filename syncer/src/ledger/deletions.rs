@@ -1,9 +1,9 @@
 //! The deletion queue: objects of dropped blocks, by (dropped, block). An object waits until every cluster on the roster
-//! has a floor at or above the drop, and until the longest session lease has passed since (law 14). An object that nobody can
+//! has a floor at or above the drop, and until the longest session lease has passed since (law 14). An object that no session can
 //! commit any more counts as dropped by the entry at which a full sync found it (law 17).
 //!
-//! The lease counts from the last floor and not from the drop: the mounts of a mirror that is late read by the old list until
-//! the mirror applies the drop, and may use that list for a lease from then on. [`DeletionDelay`] measures it in the leader's
+//! The lease counts from the last floor, not from the drop. The mounts of a lagging mirror read the old list of slices until the
+//! mirror applies the drop, and may cache that list for one more lease. [`DeletionDelay`] measures this delay in the leader's
 //! memory. A new leader begins again, which only delays deletions.
 //!
 //! Blocks that were never copied are queued too: a copy may have been in flight, and deleting an absent object is no error.
@@ -49,7 +49,7 @@ impl DeletionDelay {
             *self = DeletionDelay { epoch, ..DeletionDelay::default() };
         }
         let (before, last) = std::mem::replace(&mut self.last, (now, horizon));
-        // Control time moves in ticks: what was reached during one counts from its end.
+        // Control time moves in ticks: a horizon reached during a tick counts from that tick's end.
         if now > before {
             self.reached.push_back((now, last));
         }

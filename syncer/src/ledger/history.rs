@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 pub const HISTORY_PAGE_MAX: u32 = 4096;
 /// An entry ends its page with the slice that brings it to this many blocks.
 const PAGE_BLOCKS: usize = 8192;
-/// The same for a ledger in shared state, whose entries make clients' requests wait.
+/// [`PAGE_BLOCKS`] for a ledger in shared state. It is lower, because clients' requests wait behind these entries.
 const SHARED_PAGE_BLOCKS: usize = 1024;
 
 /// The progress of the history.
@@ -105,7 +105,7 @@ impl Ledger<'_, '_> {
     }
 }
 
-/// Begins a ledger anew: it owes all that is live at `applied`. `unverified`: the bucket probably has these blocks.
+/// Restarts a ledger, so that it owes every block that is live at `applied`. `unverified`: the bucket probably has these blocks.
 pub fn owe_everything(txn: &mut LocalTxn<'_>, applied: LogIndex, unverified: bool) -> Result<(), StorageError> {
     let mut ledger = Ledger::open(txn)?;
     ledger.restart_history(applied, unverified)?;

@@ -69,7 +69,7 @@ pub fn first_owed(kv: &dyn KvRead) -> Result<Option<(LogIndex, BlockKey, OwedRow
 }
 
 impl Ledger<'_, '_> {
-    /// Owes a block. A block that is already owed keeps its row and takes the new add index.
+    /// Owes a block. Does nothing if the block is already owed with this add index; with another index, `row` replaces the old row.
     pub fn owe(&mut self, block: BlockKey, added: LogIndex, row: OwedRow) -> Result<bool, StorageError> {
         match owed_since(self.txn.read(), block)? {
             Some(since) if since == added => return Ok(false),

@@ -78,7 +78,7 @@ impl Ledger<'_, '_> {
     /// Adds an interval to the union.
     pub(super) fn join(&mut self, mut added: LogIndex, mut dropped: LogIndex) -> Result<(), StorageError> {
         let (from, to, mut joined) = (union_key(LogIndex(0)), union_key(dropped.next()), vec![]);
-        // One scan finds all: in shared state each further one would pass the rows that this entry has deleted.
+        // Uses a single scan: in shared state, each further scan would step over the rows that this entry has deleted.
         for row in self.txn.read().scan_back(Space::Local, &from, Some(&to))? {
             let (key, bytes) = row?;
             let end: LogIndex = rows::decode(key, bytes)?;
@@ -93,8 +93,8 @@ impl Ledger<'_, '_> {
         rows::put(self.txn, &union_key(added), &dropped)
     }
 
-    /// Forgets intervals that end at or below the committed floor (laws 13, 14), at most [`FORGOTTEN_MAX`]. The others do no
-    /// harm: below the floor data_synced is null.
+    /// Forgets intervals that end at or below the committed floor (laws 13, 14), at most [`FORGOTTEN_MAX`]. Intervals left over
+    /// do no harm: below the floor data_synced is null.
     pub fn trim_uncopied(&mut self, floor: LogIndex) -> Result<(), StorageError> {
         let end = Key::new(prefix::UNCOPIED).number(floor.0.saturating_add(1)).done();
         let forgotten = self.txn.keys(prefix::UNCOPIED, &end, FORGOTTEN_MAX)?;
@@ -107,7 +107,7 @@ impl Ledger<'_, '_> {
             .uncopied
             .checked_sub(forgotten.len() as u64)
             .expect("an uncopied interval is counted before it is forgotten");
-        // Each interval of the union has at least one of the others, so the union is forgotten as fast.
+        // Each interval of the union contains at least one single interval, so this bound trims the union just as fast.
         for key in self.txn.keys(prefix::UNCOPIED_UNION, &end_of(prefix::UNCOPIED_UNION), forgotten.len())? {
             let dropped: LogIndex = rows::get(self.txn.read(), &key)?.unwrap_or_default();
             if dropped > floor {

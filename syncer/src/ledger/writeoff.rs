@@ -67,7 +67,8 @@ pub fn written_off_after(
     .collect()
 }
 
-/// How many of the `standing` write-offs are of blocks that a file still has. Only the first rows are checked, and the rest is counted.
+/// How many of the `standing` write-offs are of blocks that a file still has. Checks only the first 1,024 rows, and counts the
+/// others as live.
 pub(crate) fn still_live(kv: &dyn KvRead, standing: u64) -> Result<u64, StorageError> {
     const CHECKED: usize = 1024;
     let mut live = standing;
