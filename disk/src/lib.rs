@@ -15,24 +15,26 @@ pub fn write_durably(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
     write_durably_with(path, bytes, mode, || Ok(()))
 }
 
-/// The same, and calls `before_rename` when the new content is safe and the old one is still in its place.
+/// Like [`write_durably`], but calls `before_rename` after the new content is durable and before it replaces the old.
 pub fn write_durably_with(
     path: &Path,
     bytes: &[u8],
     mode: u32,
     before_rename: impl FnOnce() -> io::Result<()>,
 ) -> io::Result<()> {
-    let aside = beside(path);
-    if let Err(error) = write_synced(&aside, bytes, mode).and_then(|()| before_rename()).and_then(|()| fs::rename(&aside, path)) {
+    let temporary = temporary_path(path);
+    if let Err(error) =
+        write_synced(&temporary, bytes, mode).and_then(|()| before_rename()).and_then(|()| fs::rename(&temporary, path))
+    {
         // A leftover temporary file does no harm, and the caller needs the first error.
-        let _ = fs::remove_file(&aside);
+        let _ = fs::remove_file(&temporary);
         return Err(error);
     }
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     sync_directory(directory)
 }
 
-/// Makes durable the names that were created, renamed or removed in a directory.
+/// Fsyncs a directory, so that creations, renames and removals in it are durable.
 pub fn sync_directory(directory: &Path) -> io::Result<()> {
     File::open(directory)?.sync_all()
 }
@@ -47,7 +49,7 @@ pub fn usage(path: &Path) -> io::Result<libc::statvfs> {
 }
 
 /// The path of a temporary file. Its name is random, since writers in two containers may have the same process id.
-fn beside(path: &Path) -> PathBuf {
+fn temporary_path(path: &Path) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(format!(".{:016x}.new", RandomState::new().hash_one(path)));
     PathBuf::from(name)

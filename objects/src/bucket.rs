@@ -62,11 +62,11 @@ pub trait Bucket: Send + Sync + 'static + Debug {
     /// Reads the object's attributes.
     async fn head(&self, name: &str) -> Result<ObjectMeta, BucketError>;
 
-    /// Stores the object if none has the name. `crc32c` must be the checksum of `data`; it is stored with it, and so are those of its
-    /// parts.
+    /// Stores the object if none has the name. `crc32c` must be the checksum of `data`; the bucket stores it with the object, along with
+    /// the checksums of the parts.
     async fn put_new(&self, name: &str, data: Bytes, crc32c: u32) -> Result<PutOutcome, BucketError>;
 
-    /// Stores the object, and replaces an existing one. Of blocks it replaces only damaged ones (law 16).
+    /// Stores the object, and replaces an existing one. Callers replace a block only if it is damaged (law 16).
     async fn put_replace(&self, name: &str, data: Bytes) -> Result<(), BucketError>;
 
     /// Replaces the object if it is still the version `was`, and returns the new one. `None`: it is another version by now, or gone. Of
@@ -109,8 +109,13 @@ fn check_sum(bucket: &str, name: &str, found: u32, crc32c: u32) -> Result<(), Bu
     Err(BucketError::Corrupt { bucket: bucket.to_owned(), object: name.to_owned(), expected: crc32c, found })
 }
 
-/// Decides whether a conditional replacement that found another version has succeeded: only if that has the same content.
-pub(crate) fn judge_other(found: Result<ObjectMeta, BucketError>, size: u64, crc32c: u32) -> Result<Option<Tag>, BucketError> {
+/// Decides whether a conditional replacement that found another version has succeeded: only if that version has the same length and
+/// checksum.
+pub(crate) fn resolve_version_mismatch(
+    found: Result<ObjectMeta, BucketError>,
+    size: u64,
+    crc32c: u32,
+) -> Result<Option<Tag>, BucketError> {
     match found {
         Ok(found) if found.size == size && found.crc32c == Some(crc32c) => Ok(found.tag),
         Ok(_) | Err(BucketError::NotFound { .. }) => Ok(None),
@@ -119,7 +124,7 @@ pub(crate) fn judge_other(found: Result<ObjectMeta, BucketError>, size: u64, crc
 }
 
 /// Decides whether a conditional write that found an existing object has succeeded: only if length and checksum agree (law 16).
-pub(crate) fn judge_existing(
+pub(crate) fn compare_existing(
     bucket: &str,
     existing: &ObjectMeta,
     existing_crc32c: u32,

@@ -82,10 +82,10 @@ pub async fn round_trip(bucket: &dyn Bucket) {
     }
 }
 
-/// 64 MiB come back whole, and in pieces.
+/// 64 MiB can be read whole and by range.
 pub async fn large_object(bucket: &dyn Bucket) {
     let mut data = pattern(MIB, 7).repeat(64);
-    data.chunks_mut(MIB).enumerate().for_each(|(at, piece)| piece[0] = at as u8);
+    data.chunks_mut(MIB).enumerate().for_each(|(at, buf)| buf[0] = at as u8);
     let data = Bytes::from(data);
     create(bucket, "large", &data).await;
     let (found, _) = bucket.get("large").await.expect("a large object is read");
@@ -319,11 +319,11 @@ pub async fn listing(bucket: &Arc<dyn Bucket>, objects: usize) {
             _ => format!("list/chunks-{number:04}"),
         })
         .collect();
-    let mut waiting = names.iter().cloned();
+    let mut unwritten = names.iter().cloned();
     let mut writers = JoinSet::new();
     loop {
         while writers.len() < WRITERS
-            && let Some(name) = waiting.next()
+            && let Some(name) = unwritten.next()
         {
             let bucket = bucket.clone();
             writers.spawn(async move { create(&*bucket, &name, &pattern(name.len(), 0)).await });

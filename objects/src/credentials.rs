@@ -36,7 +36,7 @@ pub enum KeyKind {
 pub struct Credentials {
     keys: Option<(String, String)>,
     kind: KeyKind,
-    /// Goes with keys that expire.
+    /// Accompanies temporary keys.
     session_token: Option<String>,
     /// The file that the keys were read from.
     file: Option<PathBuf>,
@@ -83,7 +83,7 @@ impl Credentials {
         self.keys.as_ref().map(|(_, secret)| secret.as_str())
     }
 
-    /// Fails for a secret that is neither one of a pair nor found by the chain.
+    /// Fails unless the credentials are a key pair or the SDK's chain.
     pub fn require_pair(&self) -> Result<(), String> {
         if self.kind == KeyKind::Pair {
             Ok(())
@@ -97,7 +97,7 @@ impl Credentials {
         self.session_token.as_deref()
     }
 
-    /// The file that the keys came from, if they did. Other keys may be there by now: [`crate::Keys`] reads them.
+    /// The file that the keys came from, if any. [`crate::Keys`] reloads the file to pick up rotated keys.
     pub fn file(&self) -> Option<&Path> {
         self.file.as_deref()
     }
@@ -153,7 +153,7 @@ impl Credentials {
         })
     }
 
-    /// Finds a secret that is not one of a pair among named values.
+    /// Finds credentials other than a key pair: a shared access signature, an OAuth token or an Entra ID secret.
     fn other(value: impl Fn(&str) -> Option<String>) -> Option<Credentials> {
         let single = |name: &str, kind| Some(Credentials { kind, ..Credentials::new(format!("`{name}`"), value(name)?) });
         single("sas", KeyKind::Sas).or_else(|| single("access_token", KeyKind::Token)).or_else(|| {

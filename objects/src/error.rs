@@ -61,7 +61,7 @@ fn not_opened(name: &str) -> String {
 }
 
 impl BucketError {
-    /// Whether the same request may succeed later although nobody does anything. The failed request may have taken effect.
+    /// Whether the same request may succeed later without intervention. The failed request may have taken effect.
     pub fn is_transient(&self) -> bool {
         matches!(self, BucketError::Unreachable { .. } | BucketError::Throttled { .. } | BucketError::TooManyFiles { .. })
     }

@@ -8,68 +8,68 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 /// Interval at which the file is read again while the keys are used.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const RELOAD_EVERY: Duration = Duration::from_secs(1);
 /// How long the file may take to be read. It may lie on a file system that hangs.
 const READ_MAX: Duration = Duration::from_secs(2);
 
-/// Keys, and where to look for newer ones.
+/// A bucket's keys, reloaded from their file if they have one.
 #[derive(Debug)]
 pub struct Keys(Mutex<Present>);
 
 #[derive(Debug)]
 struct Present {
     credentials: Arc<Credentials>,
-    looked: Instant,
-    /// Why the file could not be read the last time. The log says it once.
-    trouble: Option<CredentialsError>,
+    reloaded_at: Instant,
+    /// Why the file could not be read the last time. Kept so that each error is logged only once.
+    last_error: Option<CredentialsError>,
 }
 
 impl Keys {
     pub fn new(credentials: Credentials) -> Keys {
-        Keys(Mutex::new(Present { credentials: Arc::new(credentials), looked: Instant::now(), trouble: None }))
+        Keys(Mutex::new(Present { credentials: Arc::new(credentials), reloaded_at: Instant::now(), last_error: None }))
     }
 
     fn lock(&self) -> MutexGuard<'_, Present> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The keys to use now. Their file is read again if the last look is over a second old. The same [`Arc`] means the same keys.
+    /// The keys to use now. Reloads their file if the last reload is over a second old. The same [`Arc`] means the same keys.
     pub async fn present(&self) -> Arc<Credentials> {
         let is_due = {
             let mut present = self.lock();
-            let is_due = present.credentials.file().is_some() && present.looked.elapsed() >= LOOK_EVERY;
+            let is_due = present.credentials.file().is_some() && present.reloaded_at.elapsed() >= RELOAD_EVERY;
             if is_due {
-                // Other callers do not look at the same time.
-                present.looked = Instant::now();
+                // Keeps other callers from reloading at the same time.
+                present.reloaded_at = Instant::now();
             }
             is_due
         };
-        if is_due { self.look().await } else { self.known() }
+        if is_due { self.reload().await } else { self.known() }
     }
 
-    /// The keys that the latest look has found.
+    /// The keys from the last successful reload.
     pub fn known(&self) -> Arc<Credentials> {
         self.lock().credentials.clone()
     }
 
-    /// The keys that are in the file at this moment. For callers whose keys are refused.
-    pub async fn look(&self) -> Arc<Credentials> {
+    /// Reloads the file now and returns the current keys. Callers use this after their keys were refused.
+    pub async fn reload(&self) -> Arc<Credentials> {
         let known = self.known();
         let Some(file) = known.file() else { return known };
         let found = read(file).await;
         let mut present = self.lock();
-        present.looked = Instant::now();
+        present.reloaded_at = Instant::now();
         match found {
             Ok(found) => {
-                present.trouble = None;
+                present.last_error = None;
                 if found != *present.credentials {
                     tracing::info!(file = %file.display(), "the keys in this file have changed, and the new ones are used from now on");
                     present.credentials = Arc::new(found);
                 }
             }
-            Err(error) if present.trouble.as_ref() != Some(&error) => {
+            Err(error) if present.last_error.as_ref() != Some(&error) => {
                 tracing::warn!("the keys that were there before stay in use: {error}");
-                present.trouble = Some(error);
+                present.last_error = Some(error);
             }
             Err(_) => {}
         }
@@ -98,20 +98,20 @@ mod tests {
         std::fs::write(&file, "access_key=old\nsecret_key=1\n").unwrap();
         let keys = Keys::new(Credentials::from_file(&file).unwrap());
         let first = keys.present().await;
-        assert!(Arc::ptr_eq(&first, &keys.look().await), "the same keys");
+        assert!(Arc::ptr_eq(&first, &keys.reload().await), "the same keys");
         std::fs::write(&file, "access_key=new\nsecret_key=2\n").unwrap();
-        assert_eq!(keys.look().await.access_key(), Some("new"));
+        assert_eq!(keys.reload().await.access_key(), Some("new"));
         std::fs::write(&file, "access_key=hal").unwrap();
-        assert_eq!(keys.look().await.access_key(), Some("new"), "somebody is writing it");
+        assert_eq!(keys.reload().await.access_key(), Some("new"), "somebody is writing it");
         std::fs::write(&file, "access_key=newer\nsecret_key=3\n").unwrap();
-        keys.lock().looked -= LOOK_EVERY;
+        keys.lock().reloaded_at -= RELOAD_EVERY;
         assert_eq!(keys.present().await.secret_key(), Some("3"), "nobody needs to be refused first");
     }
 
     #[tokio::test]
     async fn other_keys_stay_as_they_are() {
         let keys = Keys::new(Credentials::new("a", "b"));
-        keys.lock().looked -= LOOK_EVERY;
-        assert!(Arc::ptr_eq(&keys.present().await, &keys.look().await));
+        keys.lock().reloaded_at -= RELOAD_EVERY;
+        assert!(Arc::ptr_eq(&keys.present().await, &keys.reload().await));
     }
 }

@@ -5,7 +5,7 @@
 //!
 //! - [`Bucket`] is the trait. [`open`] creates one from a [`BucketUrl`] and [`Credentials`], without network access.
 //! - The modules `remote`, `local` and `memory` implement it. All pass `conformance`.
-//! - `remote` needs an SDK. `s3` has Amazon's. The others are crates of their own, which a program brings by [`register`].
+//! - `remote` needs an SDK. `s3` has Amazon's. The others are crates of their own, which a program adds with [`register`].
 //! - [`store`] keeps objects in a directory, for `local` and for the embedded S3 server.
 //! - [`Keys`] are the keys that a bucket has at this moment. They may change while it is used.
 //! - [`limited`] bounds the requests to a bucket, as its URL says.

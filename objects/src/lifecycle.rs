@@ -12,7 +12,7 @@ pub struct LifecycleRule {
 }
 
 impl LifecycleRule {
-    /// Errors name this in place of an object.
+    /// Errors use this text instead of an object's name.
     pub const SUBJECT: &str = "lifecycle rules";
 
     /// Translates a rule for the keys that begin with `prefix` to the names below `own`. `None` if it touches none of them.

@@ -1,9 +1,9 @@
-//! A bucket with at most so many requests a second, and so many at a time. Services bill requests, and refuse what is too much.
+//! Limits a bucket's request rate and concurrency, because services bill requests and throttle excess ones.
 //!
 //! One call counts as one request, also if it is retried or lists more than one page. [`Transfer::hold`] keeps a wait for this
 //! limit from counting as the bucket's silence.
 //!
-//! All handles of a process that name the same bucket and the same limits share them. So a read may wait for the turn of a slow copy.
+//! All handles of a process that name the same bucket and the same limits share them. So a read may wait behind a slow copy.
 
 use crate::{Bucket, BucketError, BucketUrl, LifecycleRule, ListPage, ObjectMeta, PutOutcome, Tag, Transfer};
 use async_trait::async_trait;
@@ -57,14 +57,14 @@ impl Limiter {
     }
 
     fn new(requests: Option<NonZeroU32>, in_flight: Option<NonZeroU32>) -> Limiter {
-        // Timers are coarse, so those of a tenth of a second may leave at once.
+        // Timers are coarse, so allow a burst of a tenth of a second's requests.
         let burst = |requests: NonZeroU32| NonZeroU32::new(requests.get() / 10).unwrap_or(NonZeroU32::MIN);
         let quota = |requests| Quota::per_second(requests).allow_burst(burst(requests));
         let rate = requests.map(|requests| Mutex::new(RateLimiter::direct(quota(requests))));
         Limiter { rate, in_flight: in_flight.map(|most| Semaphore::new(most.get() as usize)) }
     }
 
-    /// Waits until one more request may be sent. It is under way until the permit is dropped.
+    /// Waits until one more request may be sent. The request counts as in flight until the permit is dropped.
     async fn turn(&self) -> Option<SemaphorePermit<'_>> {
         Transfer::current().hold(self.wait()).await
     }

@@ -3,7 +3,7 @@
 //! Each object's file ends in a footer with its checksum (see [`crate::store`]). Several processes may use the directory at once,
 //! but not beside the embedded server, which needs it for itself. File operations run on tokio's blocking threads.
 
-use crate::bucket::{judge_existing, judge_other, part_sums};
+use crate::bucket::{compare_existing, part_sums, resolve_version_mismatch};
 use crate::parts::PartSums;
 use crate::store::{Condition, ListRequest, Listed, ObjectInfo, Published, Sharing, Store, StoreError};
 use crate::{Bucket, BucketError, BucketUrl, BucketUrlError, LifecycleRule, ListPage, ObjectMeta, PutOutcome, Tag, Transfer};
@@ -21,20 +21,20 @@ const PUT_TRIES_MAX: u32 = 3;
 const PARTS_HEADER: &str = "x-amz-meta-farshore-crc32c-parts";
 
 /// Most threads that work in one directory at a time.
-const PLACES: usize = 64;
+const THREADS_MAX: usize = 64;
 
 /// A bucket in a directory.
 #[derive(Clone, Debug)]
 pub struct LocalBucket {
     directory: PathBuf,
     store: Arc<OnceCell<Arc<Store>>>,
-    /// A thread that waits for a disk that hangs cannot be stopped, and keeps its place. So the process has others left.
-    places: Arc<Semaphore>,
+    /// Bounds this bucket's blocking threads. A thread stuck on a hung disk cannot be stopped, and must not exhaust the process's pool.
+    thread_permits: Arc<Semaphore>,
     url: String,
 }
 
 impl LocalBucket {
-    /// Takes the directory that a `file` URL names, without a look at it.
+    /// Takes the directory that a `file` URL names, without accessing it.
     pub fn open(url: &BucketUrl) -> Result<LocalBucket, BucketError> {
         let text = url.to_string();
         let directory = url.directory().ok_or_else(|| BucketUrlError {
@@ -42,7 +42,7 @@ impl LocalBucket {
             rule: "it names no directory",
             fix: "write file:///DIRECTORY".to_owned(),
         })?;
-        Ok(LocalBucket { directory, store: Arc::default(), places: Arc::new(Semaphore::new(PLACES)), url: text })
+        Ok(LocalBucket { directory, store: Arc::default(), thread_permits: Arc::new(Semaphore::new(THREADS_MAX)), url: text })
     }
 
     /// The open store. Only a write creates it: where a reader finds none, the directory is another machine's or is not mounted.
@@ -56,18 +56,18 @@ impl LocalBucket {
         self.store.get_or_try_init(opened).await.cloned()
     }
 
-    /// Runs `work` on a thread that may block, when there is a place.
+    /// Runs `work` on a thread that may block, once a permit is free.
     async fn blocking<T: Send + 'static>(
         &self,
         name: &str,
         work: impl FnOnce() -> Result<T, StoreError> + Send + 'static,
     ) -> Result<T, BucketError> {
-        let place = self.places.clone().acquire_owned().await.expect("the semaphore is never closed");
-        let placed = move || {
-            let _place = place;
+        let permit = self.thread_permits.clone().acquire_owned().await.expect("the semaphore is never closed");
+        let with_permit = move || {
+            let _permit = permit;
             work()
         };
-        blocking(&self.url, name, placed).await
+        blocking(&self.url, name, with_permit).await
     }
 
     /// Runs `work` on the store, which must be there.
@@ -129,7 +129,7 @@ impl Bucket for LocalBucket {
             match self.head(name).await {
                 Ok(found) => {
                     let existing_crc32c = found.crc32c.expect("a local object's footer always has its checksum");
-                    return judge_existing(&self.url, &found, existing_crc32c, &data, crc32c);
+                    return compare_existing(&self.url, &found, existing_crc32c, &data, crc32c);
                 }
                 Err(BucketError::NotFound { .. }) => {}
                 Err(error) => return Err(error),
@@ -147,7 +147,7 @@ impl Bucket for LocalBucket {
     async fn put_if_same(&self, name: &str, data: Bytes, was: &Tag) -> Result<Option<Tag>, BucketError> {
         let (parts, size) = (PartSums::of(&data), data.len() as u64);
         match self.put(name, data, &parts, Condition::Same(was.0.clone())).await {
-            Ok(None) => judge_other(self.head(name).await, size, parts.crc32c()),
+            Ok(None) => resolve_version_mismatch(self.head(name).await, size, parts.crc32c()),
             Err(BucketError::NotFound { .. }) => Ok(None),
             stored => stored,
         }

@@ -1,6 +1,6 @@
 //! A bucket in memory, for tests and simulations.
 
-use crate::bucket::{check_data, judge_existing, judge_other, part_sums};
+use crate::bucket::{check_data, compare_existing, part_sums, resolve_version_mismatch};
 use crate::parts::PartSums;
 use crate::{Bucket, BucketError, LifecycleRule, ListPage, ObjectMeta, PutOutcome, Tag};
 use async_trait::async_trait;
@@ -103,7 +103,7 @@ impl Bucket for MemoryBucket {
             }
             Entry::Occupied(occupied) => {
                 let existing = occupied.get();
-                judge_existing(&self.url, &existing.meta(name), existing.crc32c, &data, crc32c)
+                compare_existing(&self.url, &existing.meta(name), existing.crc32c, &data, crc32c)
             }
         }
     }
@@ -122,7 +122,7 @@ impl Bucket for MemoryBucket {
                 *old = new;
                 Ok(old.meta(name).tag)
             }
-            Some(other) => judge_other(Ok(other.meta(name)), data.len() as u64, new.crc32c),
+            Some(other) => resolve_version_mismatch(Ok(other.meta(name)), data.len() as u64, new.crc32c),
             None => Ok(None),
         }
     }

@@ -7,14 +7,14 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// How connections to a bucket's service behave. A request that moves bytes has no other limits.
+/// How connections to a bucket's service behave. A request that makes progress has no other timeout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Connections {
     /// How long a TCP connection may take to be made. In 5 s a lost first packet is sent again twice.
     pub connect: Duration,
-    /// How long a connection may stand still while an answer is awaited. On a full line a single packet can take seconds.
+    /// How long a connection may make no progress while an answer is awaited. On a full line a single packet can take seconds.
     pub silence: Duration,
-    /// Whether other traffic goes first, as for copies.
+    /// Whether the connections have low priority, as those for block copies do.
     pub background: bool,
 }
 
@@ -53,7 +53,7 @@ pub async fn open(url: &BucketUrl, credentials: Option<Credentials>) -> Result<A
     open_with(url, credentials, Connections::default()).await
 }
 
-/// As [`open`], with other connections than the usual ones.
+/// As [`open`], with custom connection settings.
 pub async fn open_with(
     url: &BucketUrl,
     credentials: Option<Credentials>,

@@ -1,13 +1,13 @@
 //! Checksums of an object's parts. With them a reader verifies a part without the rest (law 16).
 //!
-//! They need no trust: combined, they give the checksum of the whole object, which a reader of blocks knows from metadata. Buckets store
-//! them with each object that has more than one part. An object without them can only be read whole.
+//! A reader need not trust these checksums: combined, they give the checksum of the whole object, which a reader of blocks knows from
+//! metadata. Buckets store them with each object that has more than one part. An object without them can only be read whole.
 
 use std::ops::Range;
 
 /// Length of a part, unless the object would have more than [`PARTS_MAX`] of them.
 const PART_BYTES_MIN: u64 = 32 << 10;
-/// Most parts of an object. Their checksums take 1 KiB as text, and S3 has room for 2 KB of metadata.
+/// Most parts of an object. Their checksums take 1 KiB as text, and S3 allows 2 KB of metadata.
 const PARTS_MAX: u64 = 128;
 /// The polynomial of CRC-32C without its highest term, with the lowest bit for the highest power.
 const POLYNOMIAL: u32 = 0x82f6_3b78;
@@ -33,7 +33,7 @@ pub struct PartSums {
 }
 
 impl PartSums {
-    /// Computes the checksums. The object's own then costs no further pass over its data.
+    /// Computes the checksums. The whole object's checksum then costs no further pass over its data.
     pub fn of(data: &[u8]) -> PartSums {
         let size = data.len() as u64;
         PartSums { size, sums: data.chunks(part_bytes(size) as usize).map(crc32c::crc32c).collect() }

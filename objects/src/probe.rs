@@ -1,4 +1,4 @@
-//! Finds out whether a service keeps the condition of a write. A block that two clients write under one name is safe only if it does
+//! Finds out whether a service enforces conditional writes. A block that two clients write under one name is safe only if it does
 //! (law 16).
 
 use crate::{Bucket, BucketError};
@@ -7,14 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 
-/// Writers at the same time. Some services look at the condition before the content has arrived, and let several of them pass.
+/// Concurrent writers. Some services check the condition before the content has arrived, and let several of them pass.
 const WRITERS: u8 = 8;
 /// Google takes about one change of a name in a second, and throttles the others.
 const THROTTLED_WAIT: Duration = Duration::from_secs(1);
 /// Most retries of a throttled request. They suffice even if only one writer gets an answer each time.
 const RETRIES_MAX: u8 = WRITERS;
 
-/// Changes an object that was changed a moment ago, and tries again while the service throttles that.
+/// Runs a request on a recently changed object, and retries while the service throttles it.
 pub async fn patiently<T, F>(request: impl Fn() -> F) -> Result<T, BucketError>
 where
     F: Future<Output = Result<T, BucketError>>,

@@ -80,7 +80,7 @@ async fn connection(state: Arc<State>, client: TcpStream, server: SocketAddr) ->
     let (from_server, to_server) = socket.connect(server).await?.into_split();
     let (from_client, to_client) = client.into_split();
     let up = pass(&state, &state.up, from_client, to_server, |part| {
-        // A request begins a part, because its client waits for the answer to the one before.
+        // Each request starts a new read, because its client waits for the previous response.
         state.uploads.fetch_add(u64::from(part.starts_with(b"PUT /")), Ordering::Relaxed);
         state.sent.fetch_add(part.len() as u64, Ordering::Relaxed);
     });

@@ -1,6 +1,6 @@
 //! Counts the bytes that the requests of one task move, and limits their rate.
 //!
-//! A task that wants to know runs its requests inside [`Transfer::run`]; they find their transfer by themselves. Requests to remote
+//! A task runs its requests inside [`Transfer::run`], and they find the transfer in a task-local variable. Requests to remote
 //! buckets count what they move while they run. A directory only counts its answers.
 
 use std::future::Future;
@@ -17,7 +17,7 @@ tokio::task_local! {
     static CURRENT: Arc<Transfer>;
 }
 
-/// Bytes that may pass in a second, for all that share it.
+/// A shared rate limit in bytes a second.
 #[derive(Debug)]
 pub struct Pace {
     bytes_per_second: u64,
@@ -30,8 +30,8 @@ impl Pace {
         Pace { bytes_per_second: bytes_per_second.max(1), busy_until: Mutex::new(Instant::now()) }
     }
 
-    /// Waits until these bytes may pass. The lock serves the callers in turn. A caller that gives up has taken nothing from the
-    /// others, because the bytes count only after the wait.
+    /// Waits until these bytes may pass. The lock serves the callers in turn. A caller that gives up uses no bandwidth, because the bytes
+    /// count only after the wait.
     pub async fn pass(&self, bytes: usize) {
         let mut busy_until = self.busy_until.lock().await;
         if let Some(turn) = busy_until.checked_sub(BURST) {
@@ -61,7 +61,7 @@ pub struct Transfer {
     received: AtomicU64,
     acknowledged: AtomicU64,
     answers: AtomicU64,
-    /// Waits for bounds of our own. Meanwhile silence says nothing about the other end.
+    /// Number of current waits for local limits. During a wait, silence says nothing about the other end.
     waits: AtomicU32,
     bandwidth: Option<Arc<Bandwidth>>,
 }
@@ -85,7 +85,7 @@ impl Transfer {
         CURRENT.scope(self.clone(), task).await
     }
 
-    /// The transfer that the calling task runs in, or one that nobody looks at.
+    /// The transfer that the calling task runs in, or a throwaway transfer outside [`Transfer::run`].
     pub fn current() -> Arc<Transfer> {
         CURRENT.try_with(Arc::clone).unwrap_or_default()
     }
@@ -100,7 +100,8 @@ impl Transfer {
         self.acknowledged.load(Ordering::Relaxed)
     }
 
-    /// A number that grows with all that moves, and with each answer. Two equal readings mean that the transfer was silent between them.
+    /// A number that grows with each byte transferred, and with each answer. Two equal readings mean that the transfer was silent between
+    /// them.
     pub fn progress(&self) -> u64 {
         self.received() + self.acknowledged() + self.answers.load(Ordering::Relaxed)
     }
@@ -109,12 +110,12 @@ impl Transfer {
         self.answers.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Whether the task waits for a bound of our own, such as the bandwidth.
+    /// Whether the task is waiting for a local limit, such as the bandwidth.
     pub fn is_held(&self) -> bool {
         self.waits.load(Ordering::Relaxed) > 0
     }
 
-    /// Waits for a bound of our own.
+    /// Waits for a local limit. The wait does not count as the bucket's silence.
     pub async fn hold<T>(&self, bound: impl Future<Output = T>) -> T {
         self.waits.fetch_add(1, Ordering::Relaxed);
         let _wait = Wait(self);
@@ -129,7 +130,7 @@ impl Transfer {
         self.acknowledged.fetch_add(acknowledged, Ordering::Relaxed);
     }
 
-    /// Whether there is a bandwidth that [`Transfer::pass_down`] and [`Transfer::pass_up`] keep.
+    /// Whether there is a bandwidth limit for [`Transfer::pass_down`] and [`Transfer::pass_up`] to enforce.
     pub(crate) fn is_paced(&self) -> bool {
         self.bandwidth.is_some()
     }

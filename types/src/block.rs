@@ -61,11 +61,11 @@ impl fmt::Display for BlockKey {
 #[serde(rename_all = "snake_case")]
 pub enum Presence {
     Present,
-    /// Not proven to be there yet. The region may not even have heard of it.
+    /// Not yet proven to be in the bucket. The region may not know of the block yet.
     Owed,
     Damaged,
     WrittenOff,
-    /// No file has it any more.
+    /// No file refers to the block any more.
     Dropped,
 }
 

@@ -11,7 +11,7 @@ pub struct BucketOptions {
     pub region: Option<String>,
     /// The service's address, such as `https://storage.example`, without a slash at the end.
     pub endpoint: Option<String>,
-    /// A PEM file with the only authorities whose certificates count. Without it, those count that the machine trusts.
+    /// A PEM file with the only trusted certificate authorities. `None`: trust the machine's authorities.
     pub ca: Option<PathBuf>,
     /// The key that the service encrypts new objects with.
     pub kms_key: Option<String>,
@@ -31,7 +31,7 @@ pub enum OptionError {
     Foreign,
     /// The URL says this already.
     Twice,
-    /// The value is none that the option takes.
+    /// The value is invalid for this option.
     Value {
         takes: &'static str,
     },
@@ -44,7 +44,7 @@ impl BucketOptions {
     /// The names of all options, for error messages.
     pub(crate) const NAMES: &str = "region, endpoint, ca, kms_key, storage_class, requests and in_flight";
 
-    /// These options, and of `others` those that are not set here.
+    /// Fills the unset options from `others`.
     pub fn or(self, others: BucketOptions) -> BucketOptions {
         BucketOptions {
             region: self.region.or(others.region),
@@ -57,7 +57,7 @@ impl BucketOptions {
         }
     }
 
-    /// Sets one option from its text. No two may contradict each other.
+    /// Sets one option from its text. Fails if the option is set already.
     pub(crate) fn set(&mut self, name: &str, value: &str) -> Result<(), OptionError> {
         let text = || Some(value.to_owned()).filter(|value| !value.is_empty() && value.chars().all(is_plain));
         match name {
@@ -79,18 +79,18 @@ impl BucketOptions {
     }
 }
 
-fn put<T>(place: &mut Option<T>, value: Option<T>, takes: &'static str) -> Result<(), OptionError> {
-    match (&place, value) {
+fn put<T>(field: &mut Option<T>, value: Option<T>, takes: &'static str) -> Result<(), OptionError> {
+    match (&field, value) {
         (_, None) => Err(OptionError::Value { takes }),
         (Some(_), _) => Err(OptionError::Twice),
         (None, value) => {
-            *place = value;
+            *field = value;
             Ok(())
         }
     }
 }
 
-/// Letters that mean nothing else in a URL.
+/// Whether the character needs no escaping in an option's value.
 fn is_plain(c: char) -> bool {
     c.is_alphanumeric() || "-._:/+@,~".contains(c)
 }

@@ -5,8 +5,8 @@
 //! also have [`BucketOptions`], such as `?region=R`. So a URL says everything about a bucket but its keys (law 31), and can be
 //! printed anywhere.
 //!
-//! A scheme with `+http` or `+https` names a server of one's own, and the others name clouds. Only for a cloud do the variables of the
-//! surroundings count, such as `HTTPS_PROXY`.
+//! A scheme with `+http` or `+https` names a self-hosted server, and the others name clouds. Only clouds use environment variables, such as
+//! `HTTPS_PROXY`.
 
 use crate::bucket_options::{BucketOptions, OptionError, check_host};
 use std::fmt;
@@ -110,8 +110,8 @@ impl Scheme {
 pub struct BucketUrl {
     scheme: &'static Scheme,
     /// The text between the scheme and the options, without a slash at the end.
-    place: String,
-    /// The server that `place` begins with, such as `http://127.0.0.1:7301`.
+    location: String,
+    /// The server that `location` begins with, such as `http://127.0.0.1:7301`.
     server: Option<String>,
     /// The part before the bucket's name: an account of Azure, or a service of OpenDAL.
     namespace: String,
@@ -158,8 +158,8 @@ impl BucketUrl {
         };
         let (namespace, path) = parse_namespace(text, scheme, path)?;
         let (bucket, prefix) = parse_bucket(text, scheme, path)?;
-        let (place, options) = (rest.trim_end_matches('/').to_owned(), BucketOptions::default());
-        let plain = BucketUrl { scheme, place, server, namespace, bucket, prefix, options };
+        let (location, options) = (rest.trim_end_matches('/').to_owned(), BucketOptions::default());
+        let plain = BucketUrl { scheme, location, server, namespace, bucket, prefix, options };
         query.split('&').filter(|pair| !pair.is_empty()).try_fold(plain, |url, pair| {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             url.with_option(name, value).map_err(|error| match error {
@@ -196,13 +196,13 @@ impl BucketUrl {
         if prefix.contains('?') {
             return Err(wrong(&self.to_string(), "the prefix has a question mark", "remove it"));
         }
-        BucketUrl::parse(&format!("{}://{}/{prefix}{}", self.scheme.name, self.place, self.options))
+        BucketUrl::parse(&format!("{}://{}/{prefix}{}", self.scheme.name, self.location, self.options))
     }
 
     /// Whether both URLs lead to the same objects, whatever their options are.
     pub fn has_location_of(&self, other: &BucketUrl) -> bool {
-        let place = |url: &BucketUrl| (url.kind(), url.endpoint().map(str::to_owned), url.bucket.clone(), url.prefix.clone());
-        place(self) == place(other) && self.namespace == other.namespace
+        let identity = |url: &BucketUrl| (url.kind(), url.endpoint().map(str::to_owned), url.bucket.clone(), url.prefix.clone());
+        identity(self) == identity(other) && self.namespace == other.namespace
     }
 
     pub fn scheme(&self) -> &'static Scheme {
@@ -232,12 +232,12 @@ impl BucketUrl {
         &self.options
     }
 
-    /// The same bucket with these options, and its own ones where they say nothing.
+    /// The same bucket with these options, which override the URL's own.
     pub fn with_options(self, options: BucketOptions) -> BucketUrl {
         BucketUrl { options: options.or(self.options), ..self }
     }
 
-    /// Whether the bucket is in a cloud, and not on a server of one's own.
+    /// Whether the bucket is in a cloud, and not on a self-hosted server.
     pub fn is_cloud(&self) -> bool {
         self.server.is_none() && !matches!(self.kind(), BucketKind::File | BucketKind::Embedded)
     }
@@ -313,7 +313,7 @@ fn parse_file(text: &str, scheme: &'static Scheme, rest: &str, query: &str) -> R
     }
     Ok(BucketUrl {
         scheme,
-        place: format!("/{path}"),
+        location: format!("/{path}"),
         server: None,
         namespace: String::new(),
         bucket: String::new(),
@@ -340,7 +340,7 @@ impl FromStr for BucketUrl {
 
 impl fmt::Display for BucketUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}://{}{}", self.scheme.name, self.place, self.options)
+        write!(f, "{}://{}{}", self.scheme.name, self.location, self.options)
     }
 }
 

@@ -94,7 +94,7 @@ pub enum Control {
     },
     /// Changes the volume's regions.
     Region(RegionChange),
-    /// An operator is done with what was lost before this epoch. Its records and blocks may be removed (law 22).
+    /// Dismisses the losses from before this epoch, at an operator's request. Their records and blocks may be removed (law 22).
     DismissLosses,
     AddToken(crate::Token),
     /// From this entry on, no operation of the token's sessions is applied.
@@ -109,7 +109,7 @@ pub enum Control {
     },
     /// Keeps the text of the topology that was applied, so that `farshore apply` finds it from any host. It changes nothing else.
     Topology(String),
-    /// No bucket's object of a block that is dropped after this index is deleted, because a backup needs it. `None` ends that.
+    /// Keeps the objects of blocks that are dropped after this index, because a backup needs them. `None` lifts the hold.
     KeepBlocks {
         from: Option<crate::LogIndex>,
     },

@@ -28,8 +28,8 @@ impl fmt::Display for EpochId {
     }
 }
 
-/// Orders epochs: of two histories, that with the higher rank at its head goes on. A failover outranks all switchovers that it did not
-/// know of, so a region that returns never takes the volume back by itself (decision 0088).
+/// Orders epochs: of two histories, the one whose newest epoch has the higher rank wins. A failover outranks all switchovers that it did
+/// not know of, so a region that returns never takes the volume back by itself (decision 0088).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Rank {
     /// See [`Epoch::failovers`].
@@ -42,7 +42,7 @@ pub struct Rank {
 pub struct Freeze {
     /// The cluster that decides: it starts the next epoch, or voids the attempt.
     pub to: ClusterId,
-    /// Whether it may start while its bucket lacks blocks.
+    /// Whether that cluster may start the epoch while its bucket lacks blocks.
     pub allow_behind: bool,
 }
 
@@ -55,9 +55,9 @@ pub struct Epoch {
     pub start: LogIndex,
     /// The chain at `start`.
     pub chain: Chain,
-    /// Whether it follows a [`Freeze`] as its decision says. Then nothing is lost, and issued ids stay valid (law 10).
+    /// Whether the epoch follows a [`Freeze`], as that switchover was decided. Then nothing is lost, and issued ids stay valid (law 10).
     pub planned: bool,
-    /// That of the parent after a planned start. A failover takes one more than any that it has heard of.
+    /// The failover count. A planned start keeps the parent's; a failover takes one more than the highest count that it knows.
     pub failovers: u32,
 }
 

@@ -57,23 +57,23 @@ pub struct CrowdedChunk {
     pub chunk: u32,
     /// The entry that marked the chunk. A truncation or a merge marks it anew.
     pub since: LogIndex,
-    /// The bucket that the client wrote to which made it crowded.
+    /// The bucket of the client whose write made the chunk crowded.
     pub bucket: Option<BucketId>,
 }
 
-/// Replaces neighbours in a chunk's list by one extent with the bytes that they show.
+/// Replaces consecutive extents of a chunk by one extent with their visible bytes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Merge {
     pub ino: Ino,
     pub chunk: u32,
     /// The mark of the chunk when its list was read ([`CrowdedChunk::since`]).
     pub since: LogIndex,
-    /// Places of the first and the last extent to replace, both inclusive. The new one takes the last place.
+    /// Orders of the first and the last extent to replace, both inclusive. The new extent takes the order `last`.
     pub first: ExtentOrder,
     pub last: ExtentOrder,
     /// The new slice.
     pub id: SliceId,
-    /// The bytes of the chunk that it has, in order and apart from each other.
+    /// The ranges of the chunk that the new slice covers, in order and apart from each other.
     pub ranges: Vec<ChunkRange>,
     /// CRC-32C of each of its blocks, in order.
     pub checksums: Vec<u32>,

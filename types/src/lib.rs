@@ -1,5 +1,5 @@
-//! The vocabulary of Farshore: ids and units as newtypes, operations, replies, error kinds, and the topology. Beside them the rule for
-//! how many transfers run at once, which clients and clusters share.
+//! The vocabulary of Farshore: ids and units as newtypes, operations, replies, error kinds, and the topology. It also has the adaptive
+//! limit on concurrent transfers, which clients and clusters share.
 //!
 //! This crate only parses, formats and computes. Every other crate may use it, so it has few dependencies and does no I/O.
 //! Every position in a history that leaves a cluster is a [`LogIndex`] (law 1).

@@ -1,12 +1,13 @@
-//! Decides how many transfers run at once, from what the line gives. Clients use it for their own transfers, and a cluster's leader for
+//! Decides how many transfers run at once, from the measured throughput. Clients use it for their own transfers, and a cluster's leader for
 //! the copies of all its workers together. Pure.
 //!
-//! Two transfers begin. The limit measures the total rate, lets more run, and measures again:
+//! The limit starts at two transfers. It measures the total rate, lets more run, and measures again:
 //! - While the rate grows almost in proportion, as it does where each transfer mostly waits for answers, the limit doubles.
-//! - Where the rate grows less, the line became full on the way, and the two rates say where.
+//! - Where the rate grows less, the link saturated between the two limits, and the two rates give an estimate of that point.
 //! - Where the rate grows by less than a tenth, the limit goes back, and the next attempt comes later.
 //!
-//! After a break the limit halves. Few transfers fill most lines; each one more would only delay the others and all other traffic.
+//! After a broken connection or throttling, the limit halves. Few transfers fill most lines; each one more would only delay the others and
+//! all other traffic.
 //!
 //! Transfers that begin together share the line and end together. A far line is then idle while all of them wait for their answers, however
 //! many they are. So long transfers are paced, as TCP paces its packets ([`AdaptiveLimit::pace`]).
@@ -21,20 +22,20 @@ const FIRST: u32 = 2;
 const GROWTH: f64 = 1.1;
 /// Growth of the rate, after doubling the limit, that justifies doubling it again.
 const STEEP: f64 = 1.4;
-/// Room above the number of transfers that seems to fill the line. Growth below [`GROWTH`] is not seen, so the last tenth of a line is won
-/// only by this.
-const ROOM: f64 = 1.5;
+/// Factor above the number of transfers that seems to saturate the link. Growth below [`GROWTH`] is not detected, so only this headroom
+/// gains the last tenth of the bandwidth.
+const HEADROOM: f64 = 1.5;
 /// The longest pause between the beginnings of two transfers.
 const GAP_MAX: Duration = Duration::from_millis(100);
-/// A transfer's time counts for one in so many parts of the mean, as a round trip does in TCP (RFC 6298).
+/// Each transfer's duration has weight 1/`SMOOTHING` in the moving average, like a round trip in TCP (RFC 6298).
 const SMOOTHING: u32 = 8;
 /// How long a new limit acts before it is measured, and how long the measurement takes.
-const SETTLE: Duration = Duration::from_secs(1);
+const WARM_UP: Duration = Duration::from_secs(1);
 const MEASURE: Duration = Duration::from_secs(2);
 /// Long transfers are acknowledged in waves. So a growth as small as [`GROWTH`] is measured over several of them, up to a bound.
 const MEASURED_TRANSFERS: u32 = 4;
 const MEASURE_MAX: Duration = Duration::from_secs(12);
-/// The rest after an attempt that gained nothing. Each further one doubles it.
+/// The pause after a probe that gained nothing. Each further such probe doubles the pause.
 const REST_MIN: Duration = Duration::from_secs(5);
 const REST_MAX: Duration = Duration::from_secs(60);
 /// Transfers that take less than [`QUICK`] cannot clog a line. Up to [`QUICK_MAX`] of them run without a measurement, so that a near
@@ -42,20 +43,20 @@ const REST_MAX: Duration = Duration::from_secs(60);
 const QUICK: Duration = Duration::from_millis(250);
 const QUICK_MAX: u32 = 16;
 
-/// The limit. Times count from any one moment.
+/// The adaptive limit. All times count from one arbitrary origin.
 #[derive(Clone, Debug)]
 pub struct AdaptiveLimit {
     limit: u32,
     max: u32,
-    /// The limit before it was raised, and the rate then. `None` if the present limit is no attempt.
+    /// The limit before it was raised, and the rate then. `None` unless a higher limit is being probed.
     before: Option<(u32, f64)>,
     /// When the measurement began, and the work that was done by then.
     measured: Option<(Duration, u64)>,
     /// No measurement begins earlier.
-    settled_at: Duration,
+    measure_from: Duration,
     rest: Duration,
     doubles: bool,
-    /// Breaks until then belong to the last one.
+    /// Failures before this time count as part of the previous failure.
     broken_until: Duration,
     /// Smoothed time of a transfer.
     took: Duration,
@@ -64,12 +65,12 @@ pub struct AdaptiveLimit {
 }
 
 impl AdaptiveLimit {
-    /// For a line that nobody knows. The limit is never above `max`.
+    /// For a link of unknown capacity. The limit is never above `max`.
     pub fn new(max: u32) -> AdaptiveLimit {
         AdaptiveLimit::beginning_with(FIRST, max)
     }
 
-    /// For a line that is known to be worth `first` transfers at once.
+    /// For a link that is known to sustain `first` concurrent transfers.
     pub fn beginning_with(first: u32, max: u32) -> AdaptiveLimit {
         assert!(first > 0 && max > 0, "a limit of no transfers stops everything");
         AdaptiveLimit {
@@ -77,7 +78,7 @@ impl AdaptiveLimit {
             max,
             before: None,
             measured: None,
-            settled_at: Duration::ZERO,
+            measure_from: Duration::ZERO,
             rest: REST_MIN,
             doubles: true,
             broken_until: Duration::ZERO,
@@ -106,23 +107,23 @@ impl AdaptiveLimit {
     pub fn look(&mut self, now: Duration, work: u64, is_full: bool) {
         if !is_full {
             if let Some((limit, _)) = self.before {
-                self.set(limit, now + SETTLE);
+                self.set(limit, now + WARM_UP);
             }
             (self.measured, self.doubles, self.rest) = (None, true, REST_MIN);
             return;
         }
         match self.measured {
-            None if now >= self.settled_at => self.measured = Some((now, work)),
+            None if now >= self.measure_from => self.measured = Some((now, work)),
             Some((since, done)) if now >= since + self.measurement() => {
                 let rate = work.saturating_sub(done) as f64 / (now - since).as_secs_f64();
-                self.judge(rate, now);
+                self.adapt(rate, now);
             }
             _ => {}
         }
     }
 
-    /// Something else than this limit held transfers back. So the present measurement says nothing about the line, and begins anew with the
-    /// next look.
+    /// Discards the current measurement, because something other than this limit held transfers back. The next periodic call starts a new
+    /// one.
     pub fn interrupt(&mut self) {
         self.measured = None;
     }
@@ -132,42 +133,42 @@ impl AdaptiveLimit {
         if self.doubles { MEASURE } else { (self.took * MEASURED_TRANSFERS).clamp(MEASURE, MEASURE_MAX) }
     }
 
-    fn judge(&mut self, rate: f64, now: Duration) {
+    fn adapt(&mut self, rate: f64, now: Duration) {
         let growth = self.before.map(|(_, before)| rate / before.max(1.0));
         match (self.before, growth) {
-            // Many transfers are a sign of a far line, which gets its room below.
+            // Many transfers indicate a high-latency link, to which the next arm gives headroom.
             (Some((limit, _)), Some(growth)) if growth < GROWTH && !(self.doubles && limit > QUICK_MAX) => {
                 self.pause_probing(limit, now)
             }
             (Some((limit, _)), Some(growth)) if growth < STEEP && self.doubles => {
-                let full = (f64::from(limit) * growth.max(1.0) * ROOM).ceil() as u32;
+                let full = (f64::from(limit) * growth.max(1.0) * HEADROOM).ceil() as u32;
                 self.pause_probing(full.min(self.limit), now);
             }
             _ => {
                 let more = if self.doubles { self.limit } else { (self.limit / 2).max(1) };
                 let before = (self.limit, rate);
-                self.set((self.limit + more).min(self.max), now + SETTLE);
+                self.set((self.limit + more).min(self.max), now + WARM_UP);
                 self.before = Some(before);
             }
         }
     }
 
-    /// Ends the attempts for a while.
+    /// Sets the limit and stops probing for a while.
     fn pause_probing(&mut self, limit: u32, now: Duration) {
         self.set(limit, now + self.rest);
         self.doubles = false;
         self.rest = (self.rest * 2).min(REST_MAX);
     }
 
-    fn set(&mut self, limit: u32, settled_at: Duration) {
-        (self.limit, self.settled_at, self.before, self.measured) = (limit, settled_at, None, None);
+    fn set(&mut self, limit: u32, measure_from: Duration) {
+        (self.limit, self.measure_from, self.before, self.measured) = (limit, measure_from, None, None);
     }
 
     /// A transfer succeeded.
     pub fn succeeded(&mut self, now: Duration, took: Duration, is_full: bool) {
         self.took = (self.took * (SMOOTHING - 1) + took) / SMOOTHING;
         if is_full && took < QUICK && self.limit < self.max.min(QUICK_MAX) {
-            self.set(self.limit + 1, now + SETTLE);
+            self.set(self.limit + 1, now + WARM_UP);
         }
     }
 

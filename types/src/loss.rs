@@ -40,7 +40,8 @@ pub struct LostOperation {
     pub sequence: Sequence,
     /// The client's machine.
     pub host: String,
-    /// Whether the client had the answer: it confirmed that, or ended its session in order. Otherwise the operation is in doubt.
+    /// Whether the client received the reply: it acknowledged the reply, or closed its session cleanly. Otherwise the operation is in
+    /// doubt.
     pub acknowledged: bool,
     pub verb: Verb,
     /// `None` for a rename.
@@ -76,16 +77,16 @@ pub struct LostChunk {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LostTail {
     pub lineage: Lineage,
-    /// It has the entries above this index, up to `through` (inclusive). There may be none.
+    /// The tail has the entries above this index, up to `through` (inclusive). There may be none.
     pub after: LogIndex,
     pub through: LogIndex,
     /// Operations are recorded above this index. It is higher than `after` if the log no longer had all entries.
     pub read_after: LogIndex,
-    /// The highest index that the primary was heard to have committed, at least `through`.
+    /// The highest index that the primary reported as committed, at least `through`.
     pub heard: LogIndex,
     /// Number of files with [`LostChunk`]s.
     pub files: u64,
-    /// The clusters that may have continued it.
+    /// The clusters that may have continued this history.
     pub roster: Vec<ClusterId>,
 }
 

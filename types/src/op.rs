@@ -154,10 +154,10 @@ pub enum Op {
     /// Like [`Op::CommitSlices`], for data that an earlier client has staged. Fails with [`ErrorKind::Changed`] unless the inode
     /// still has this version. Slices that the file already has are no new commit, whatever the version is.
     CommitStaged { ino: Ino, version: LogIndex, slices: Vec<NewSlice>, clear_set_id: bool },
-    /// Reports the data that a client could not commit for a while, or, with `None`, that a person need not know of it any more.
+    /// Reports the data that a client could not commit for a while, or, with `None`, withdraws the report.
     /// `staging` is the id of the client's staging directory.
     ReportStaged { staging: Uuid, data: Option<StagedData> },
-    /// Adds a slice that begins with the bytes of the slices `replaced` (1..=32), and takes their place. So a file that grows by a
+    /// Adds a slice that begins with the bytes of the slices `replaced` (1..=32), and replaces them. So a file that grows by a
     /// few bytes at a time has few slices. Fails with [`ErrorKind::Changed`] unless they are the newest of their chunk, in order.
     CommitAppend { ino: Ino, slice: NewSlice, replaced: Vec<SliceId>, clear_set_id: bool },
     /// Replaces extents by one that shows the same bytes. The file keeps its attributes and its version. Fails with
@@ -166,7 +166,7 @@ pub enum Op {
     /// Makes a file at least `size` bytes long. Added bytes read as zeros.
     Extend { ino: Ino, size: u64 },
     /// The session uploads to this bucket from now on (law 12). It closes all slice ids that were issued to the session before, since their
-    /// blocks may lie in the bucket of before.
+    /// blocks may lie in the previous bucket.
     UseBucket { bucket: BucketId },
 }
 
@@ -260,7 +260,7 @@ pub enum Query {
         chunk: u32,
     },
     StatFs,
-    /// `..` of a directory. Of another inode the directory that names it, and of several the one with the lowest number.
+    /// `..` of a directory. For any other inode, the directory that links to it; if several do, the one with the lowest number.
     Parent {
         ino: Ino,
     },

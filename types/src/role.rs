@@ -19,7 +19,7 @@ pub enum Role {
     Fenced,
     /// The cluster follows the primary's changelog.
     Mirror,
-    /// The cluster was a mirror, and has committed that it is out. It serves nobody, and never starts an epoch (law 14).
+    /// The cluster was a mirror, and has committed its own retirement. It serves nobody, and never starts an epoch (law 14).
     Retired,
 }
 

@@ -48,11 +48,11 @@ impl fmt::Display for Access {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grant {
     pub access: Access,
-    /// The directory that the client sees as its root. It reaches nothing that has no name below it.
+    /// The directory that the client sees as its root. The client can access only inodes with a name below this directory.
     pub root: Ino,
-    /// Whether it may merge small writes, and be a worker if [`Grant::may_work`] says so.
+    /// Whether the client may merge small writes, and be a worker if [`Grant::may_work`] says so.
     pub background_jobs: bool,
-    /// Whether it may make operators' calls.
+    /// Whether the client may make operators' calls.
     pub is_operator: bool,
 }
 
@@ -65,7 +65,7 @@ impl Grant {
         self.root != Ino::ROOT
     }
 
-    /// Whether the client may copy and delete blocks. A worker's word concerns all files, so it must be allowed to change them all.
+    /// Whether the client may copy and delete blocks. A worker's reports affect all files, so it needs write access to the whole volume.
     pub fn may_work(&self) -> bool {
         self.background_jobs && self.access == Access::ReadWrite && !self.is_confined()
     }

@@ -47,14 +47,14 @@ pub struct RegionRecord {
     pub ledger: u32,
     /// Regions whose workers copy into this bucket, besides its own. Empty: those of every region.
     pub workers_from: Vec<RegionId>,
-    /// URL of the bucket, without keys (law 31). Clients that run already open it when the region joins or gets another bucket.
+    /// URL of the bucket, without keys (law 31). Running clients open it when the region joins or gets another bucket.
     pub address: String,
     pub state: RegionState,
     /// Earlier buckets, the oldest first.
     pub former: Vec<FormerBucket>,
     /// The region to whose bucket the clients of this one write first; `None`: their own.
     pub writes_to: Option<RegionId>,
-    /// `host:port` of the nodes with which the cluster began. Workers that run already find a new mirror by them.
+    /// `host:port` of the nodes with which the cluster began. Running workers use these addresses to find a new mirror.
     pub nodes: Vec<String>,
     /// Clusters that the region had before. Their numbers are not given again (law 23).
     pub retired: Vec<ClusterId>,
@@ -107,7 +107,7 @@ pub enum RegionChange {
     },
     /// Other regions' workers copy into the bucket from now on.
     Workers { region: RegionId, from: Vec<RegionId> },
-    /// The region's bucket has another address, and is the same.
+    /// The region's bucket is the same bucket at a new address.
     Address { region: RegionId, address: String },
     /// Clients of the region write to the bucket of another one first; `None`: to their own.
     WriteTo { region: RegionId, to: Option<RegionId> },
@@ -123,8 +123,8 @@ pub enum RegionChange {
     Sweep { region: RegionId },
     /// A region that has only a bucket gets a cluster on these nodes, which keeps its ledger from now on (law 15).
     AddCluster { region: RegionId, nodes: Vec<String> },
-    /// A mirror's cluster leaves the roster, and its region keeps only the bucket. The caller knows that the cluster has committed
-    /// that it is out, or that it is destroyed (law 14).
+    /// A mirror's cluster leaves the roster, and its region keeps only the bucket. The caller knows that the cluster has committed its own
+    /// retirement, or that it is destroyed (law 14).
     RetireCluster { cluster: ClusterId },
 }
 
@@ -164,7 +164,7 @@ impl VolumeRecord {
         }
     }
 
-    /// The region with this name. A removed one may have had the same.
+    /// The region with this name. Skips removed regions, which may have had the same name.
     pub fn region(&self, name: &str) -> Option<&RegionRecord> {
         self.present().find(|region| region.name == name)
     }

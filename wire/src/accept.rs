@@ -1,8 +1,8 @@
 //! Accepts connections, and hands on only those whose other end has shown a certificate of this world.
 //!
-//! A stranger gets no further than the handshake. The handshakes under way have a bound, and at it the oldest one of the address that has
-//! most gives way. So idle connections of one machine keep no other out, and cost little memory and no thread. After the handshake,
-//! `unauthenticated` bounds the connections of clients until they have shown a token.
+//! A peer without such a certificate gets no further than the handshake. The number of concurrent handshakes is bounded. At the bound, the
+//! listener aborts the oldest handshake of the address that has most. So one machine's idle connections cannot lock others out, and cost
+//! little memory and no thread. After the handshake, `unauthenticated` bounds the connections of clients until they have shown a token.
 
 use crate::silence::Watched;
 use crate::tls::{Holder, Identity};
@@ -27,7 +27,7 @@ use tonic::transport::server::Connected;
 pub const HANDSHAKES_MAX: usize = 256;
 /// Interval of the checks for silence. Several silent intervals close a connection, which frees what a dead peer holds. Callers that must
 /// know sooner set their own deadline.
-const LOOK: Duration = Duration::from_secs(5);
+const SILENCE_CHECK_EVERY: Duration = Duration::from_secs(5);
 /// Pause after a connection could not be accepted, usually for lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
@@ -47,7 +47,7 @@ impl Caller {
     }
 }
 
-/// A connection, as each of its requests has it among its extensions.
+/// A connection, as stored in the extensions of each of its requests.
 #[derive(Clone, Debug)]
 pub struct Connection {
     caller: Caller,
@@ -76,7 +76,7 @@ pub struct Accepted {
 }
 
 impl Accepted {
-    /// Fails if the connection has lost its place among the unauthenticated ones.
+    /// Fails if the connection was evicted from the budget for unauthenticated connections.
     fn stream_unless_closed(&mut self, cx: &Context<'_>) -> io::Result<Pin<&mut TlsStream<Watched>>> {
         match self.connection.account.as_ref().inspect(|account| account.watch(cx.waker())) {
             Some(account) if account.is_closed() => Err(io::Error::other("connections without a valid token take too much")),
@@ -104,8 +104,8 @@ impl Handshakes {
         self.begun += 1;
         let (number, (abort, registration)) = (self.begun, AbortHandle::new_pair());
         self.of.entry(address).or_default().push_back((number, abort));
-        let shaking = Abortable::new(shake(stream, address, identity.clone(), self.budget.clone()), registration);
-        self.running.push(shaking.map(move |ended| (address, number, ended.ok().flatten())).boxed());
+        let abortable = Abortable::new(handshake(stream, address, identity.clone(), self.budget.clone()), registration);
+        self.running.push(abortable.map(move |ended| (address, number, ended.ok().flatten())).boxed());
     }
 
     fn ended(&mut self, address: IpAddr, number: u64) {
@@ -118,13 +118,13 @@ impl Handshakes {
     }
 }
 
-async fn shake(stream: TcpStream, address: IpAddr, identity: Identity, budget: Arc<Budget>) -> Option<Accepted> {
+async fn handshake(stream: TcpStream, address: IpAddr, identity: Identity, budget: Arc<Budget>) -> Option<Accepted> {
     // Without TCP_NODELAY, small frames would wait for the acknowledgement of earlier ones.
     stream.set_nodelay(true).ok()?;
     let loaded = identity.loaded();
-    let shaken = TlsAcceptor::from(loaded.server.clone()).accept(Watched::new(stream, LOOK)).await;
+    let negotiated = TlsAcceptor::from(loaded.server.clone()).accept(Watched::new(stream, SILENCE_CHECK_EVERY)).await;
     // A stranger must not be able to fill the log.
-    let stream = shaken.inspect_err(|error| tracing::debug!(%address, %error, "a handshake failed")).ok()?;
+    let stream = negotiated.inspect_err(|error| tracing::debug!(%address, %error, "a handshake failed")).ok()?;
     let holder = loaded.holder_of(stream.get_ref().1.peer_certificates()?.first()?)?;
     let account = (holder == Holder::Client).then(|| Arc::new(budget.open(address)));
     Some(Accepted { stream, connection: Connection { caller: Caller { holder, address }, account } })

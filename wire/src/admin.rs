@@ -53,7 +53,7 @@ pub enum AdminCall {
     ReplicationStatus {
         /// Most owed blocks to list. With 0 it lists no workers and no findings either.
         limit: u32,
-        /// Region whose ledger is meant; `None`: that of the cluster.
+        /// The region whose ledger to use; `None`: the cluster's own.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         region: Option<String>,
     },
@@ -61,12 +61,12 @@ pub enum AdminCall {
         seconds: Option<u64>,
         reason: String,
         by: String,
-        /// Region whose ledger is meant; `None`: that of the cluster.
+        /// The region whose ledger to use; `None`: the cluster's own.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         region: Option<String>,
     },
     ReplicationResume {
-        /// Region whose ledger is meant; `None`: that of the cluster.
+        /// The region whose ledger to use; `None`: the cluster's own.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         region: Option<String>,
     },
@@ -76,7 +76,7 @@ pub enum AdminCall {
         seconds: Option<u64>,
         reason: String,
         by: String,
-        /// Here and in the next three calls: the region whose ledger is meant; `None`: that of the cluster.
+        /// Here and in the next three calls: the region whose ledger to use; `None`: the cluster's own.
         region: Option<String>,
     },
     /// Ends the backoff of the blocks whose last copy failed, or of those with this reason. Answers `Count`.
@@ -97,7 +97,7 @@ pub enum AdminCall {
         by: String,
         region: Option<String>,
     },
-    /// Lists all sessions, also those whose clients are away.
+    /// Lists all sessions, also those whose clients are disconnected.
     Sessions,
     /// Ends a session and its connection. Answers `Count`: 0 if there is no such session.
     SessionEvict {
@@ -112,7 +112,7 @@ pub enum AdminCall {
         path: Vec<u8>,
         after: Option<WalkCursor>,
     },
-    /// Says of each block whether the region's bucket has it. The blocks were live at `index`.
+    /// Reports for each block whether the region's bucket has it. The blocks were live at `index`.
     Presence {
         region: String,
         index: LogIndex,
@@ -125,12 +125,12 @@ pub enum AdminCall {
     /// Starts a full sync of the region's bucket now; `dry_run` only reports.
     FullSyncStart {
         dry_run: bool,
-        /// Region whose ledger is meant; `None`: that of the cluster.
+        /// The region whose ledger to use; `None`: the cluster's own.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         region: Option<String>,
     },
     FullSyncStatus {
-        /// Region whose ledger is meant; `None`: that of the cluster.
+        /// The region whose ledger to use; `None`: the cluster's own.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         region: Option<String>,
     },
@@ -154,7 +154,7 @@ pub enum AdminCall {
     Region {
         change: RegionChange,
     },
-    /// Puts an empty bucket in place of a region's, at the primary; repeating it with the same uuid is no error.
+    /// Replaces a region's bucket with an empty one, at the primary; repeating it with the same uuid is no error.
     ReplaceBucket {
         region: String,
         bucket: Uuid,
@@ -164,7 +164,7 @@ pub enum AdminCall {
     RegionRemove {
         region: String,
     },
-    /// Lets the mirror cluster with this number commit that it is out (law 14); repeating it is no error.
+    /// Lets the mirror cluster with this number commit its own retirement (law 14); repeating it is no error.
     Retire {
         cluster: u8,
     },
@@ -192,7 +192,8 @@ pub enum AdminCall {
     TopologyApplied {
         text: String,
     },
-    /// Reads on in a node's audit log: the records from a time on (inclusive), and with `below` only those about that path. Any node answers.
+    /// Reads the next page of a node's audit log: the records from a time on (inclusive), and with `below` only those about that path. Any
+    /// node answers.
     Audit {
         at: crate::audit::AuditCursor,
         since_us: u64,
@@ -267,7 +268,7 @@ pub struct Health {
     pub volume: Option<String>,
     pub applied: u64,
     pub epoch: u64,
-    /// It ranks before the epoch's number ([`farshore_types::Rank`]).
+    /// The epoch's failover count, which outranks its number ([`farshore_types::Rank`]).
     #[serde(default)]
     pub failovers: u32,
     /// The role of the node's cluster.
@@ -403,7 +404,7 @@ pub enum AdminAnswer {
     },
     Tokens {
         tokens: Vec<Token>,
-        /// How old the list may be: 0 at the primary, `null` at a mirror that has not heard its primary since its leader began.
+        /// How old the list may be: 0 at the primary, `null` at a mirror that has not heard from its primary since its leader began.
         age_seconds: Option<f64>,
     },
     Topology {

@@ -13,7 +13,7 @@ use std::time::Duration;
 /// How often a call follows `NotLeader` before it gives up.
 pub const HOPS_MAX: usize = 3;
 
-/// Once a node says that it leads, the others get so much longer to contradict it. One that hangs holds up no call.
+/// How long other nodes may take to contradict a node that claims to lead. So a hung node does not stall the call.
 const CONTRADICTION: Duration = Duration::from_millis(500);
 
 /// Why a call did not get the expected answer.
@@ -44,7 +44,7 @@ impl AdminError {
     /// Whether the same call may succeed later, unchanged.
     pub fn is_transient(&self) -> bool {
         use AdminError::{NoLeader, NoPrimary, NotLeader, NotYet, Unreachable};
-        // Waiting does not make a certificate right.
+        // A retry cannot fix an untrusted certificate.
         let is_untrusted = matches!(self, Unreachable { detail, .. } if detail.contains(UNTRUSTED));
         !is_untrusted
             && matches!(self, Unreachable { .. } | NotLeader { .. } | NoLeader { .. } | NoPrimary { .. } | NotYet { .. })
@@ -118,7 +118,7 @@ impl AdminClient {
         let mut health: Vec<_> = addresses.iter().map(|address| Err(unheard(address))).collect();
         let ask = |(at, address)| async move { (at, self.health(address).await) };
         let mut asked: FuturesUnordered<_> = addresses.iter().map(String::as_str).enumerate().map(ask).collect();
-        // Each question has its own deadline.
+        // Each health call has its own deadline.
         let mut patience = 2 * self.deadline;
         while let Ok(Some((at, answer))) = tokio::time::timeout(patience, asked.next()).await {
             if answer.as_ref().is_ok_and(|node| node.is_leader) {

@@ -8,12 +8,12 @@ use std::net::IpAddr;
 pub struct Actor {
     /// The kind of holder that its certificate names: `client`, `operator` or `node`.
     pub holder: String,
-    /// The id of the token that it has shown. If it was denied, that is only its claim.
+    /// The id of the token that it has shown. If access was denied, the id is unverified.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<String>,
     /// Where its connection came from.
     pub address: IpAddr,
-    /// Its machine and mount point, by its own word.
+    /// The host and mount point that the caller reports.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub host: String,
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -60,10 +60,10 @@ pub struct AuditRecord {
     pub event: AuditEvent,
 }
 
-/// A place in one node's audit log.
+/// A position in one node's audit log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditCursor {
-    /// The time at which a file was begun, and a number of its bytes.
+    /// The log file, identified by its start time. `offset` counts bytes in that file.
     pub file: u64,
     pub offset: u64,
 }

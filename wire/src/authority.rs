@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// How long an authority lasts, and so the longest life of a certificate: ten years.
 pub const LIFETIME_MAX: Duration = Duration::from_secs(3653 * 86_400);
-/// A certificate is valid from so long before it was made, because the clocks of other machines may be behind.
+/// How far certificates are backdated, because the clocks of other machines may be behind.
 const BACKDATED: Duration = Duration::from_secs(86_400);
 
 /// An authority's certificate and its private key, in PEM.

@@ -1,4 +1,4 @@
-//! The clock by which clients and nodes measure how long they have not heard each other.
+//! The clock by which clients and nodes measure the time since their last contact.
 
 use farshore_types::LocalTime;
 

@@ -3,8 +3,8 @@
 //! All connections are made here, so that TLS, timeouts, flow-control windows and message sizes are set in one place. The server side
 //! is [`crate::listen`].
 //!
-//! A line between regions may be slow, and full of block copies. So what crosses it ends when nothing moves ([`crate::silence`]), and never
-//! because it takes long.
+//! A line between regions may be slow, and full of block copies. So a connection between regions times out only when it makes no progress
+//! ([`crate::silence`]), never because it is slow.
 
 use crate::MAX_MESSAGE_BYTES;
 use crate::silence::Watched;
@@ -31,9 +31,9 @@ use tonic::transport::{Channel, Endpoint, Uri};
 const CONNECT: Duration = Duration::from_secs(2);
 /// The same for a node in another region.
 const FAR_CONNECT: Duration = Duration::from_secs(10);
-/// Interval at which an idle node is asked for a sign of life on a [`Use::Far`].
+/// Interval of keepalive pings on a [`Use::Far`].
 const FAR_PING: Duration = Duration::from_secs(3);
-/// How long the answer may take. Never so long in practice: a connection that is silent ends before ([`crate::silence`]).
+/// Timeout of a keepalive ping. It never fires in practice, because a silent connection is closed earlier ([`crate::silence`]).
 pub(crate) const FAR_PONG: Duration = Duration::from_secs(24 * 3600);
 /// Flow-control window of a [`Use::Far`]: the most bytes that lie between sender and receiver. It allows 6 MiB/s at a round trip of
 /// 160 ms. A ping waits behind these bytes, and so does its answer.
@@ -43,21 +43,21 @@ pub const STREAM_MESSAGE_BYTES: usize = 128 << 10;
 /// A mirror leaves a node that has sent no whole message for so long, although its connection lives: the node's disk may hang. A message
 /// crosses any line in this time that gives the stream 220 bytes a second.
 pub const STREAM_STALLED: Duration = Duration::from_secs(600);
-/// Interval between two looks whether a [`Use::Far`] is silent.
-const FAR_LOOK: Duration = Duration::from_secs(1);
-/// The same for other connections. They are left to the deadlines of their calls.
-const RARE_LOOK: Duration = Duration::from_secs(3600);
+/// Interval of the checks for silence on a [`Use::Far`].
+const FAR_CHECK_EVERY: Duration = Duration::from_secs(1);
+/// The same for other connections. These rely on the deadlines of their calls.
+const RARE_CHECK_EVERY: Duration = Duration::from_secs(3600);
 /// Begins the error about a peer whose certificate is not that of a node of this world.
 pub(crate) const UNTRUSTED: &str = "it is not trusted as a node of this world";
 /// Most connections that a [`Dialer`] keeps. At the limit it drops them all and connects again when needed. A world has at most
 /// 16 clusters of 7 nodes.
 const CHANNELS_MAX: usize = 128;
 
-/// The header of a call that has its token's secret.
+/// The gRPC header that carries a token's secret.
 pub(crate) const TOKEN_HEADER: &str = "farshore-token-bin";
 
-/// A call of a session or an operator. Its header repeats the token of its first message, so that the node can tell a client from a
-/// stranger before it decodes anything.
+/// Builds the request of a session or an operator. Its header repeats the token of its first message, so that the node can authenticate the
+/// caller before it decodes anything.
 pub fn request<T>(identity: &Identity, message: T) -> tonic::Request<T> {
     let (mut request, mut secret) = (tonic::Request::new(message), tonic::metadata::MetadataValue::from_bytes(&identity.token()));
     secret.set_sensitive(true);
@@ -119,16 +119,16 @@ struct Connector {
 impl Connector {
     async fn connect(self) -> io::Result<TokioIo<TlsStream<Watched>>> {
         let connecting = TcpStream::connect(&self.address);
-        let (stream, look) = match self.of {
+        let (stream, check_every) = match self.of {
             // The handshake may wait behind copies, so only silence ends it.
-            Use::Far { patience } => (tokio::time::timeout(patience, connecting).await??, FAR_LOOK),
-            Use::Node | Use::Operator { .. } => (connecting.await?, RARE_LOOK),
+            Use::Far { patience } => (tokio::time::timeout(patience, connecting).await??, FAR_CHECK_EVERY),
+            Use::Node | Use::Operator { .. } => (connecting.await?, RARE_CHECK_EVERY),
         };
         stream.set_nodelay(true)?;
         let loaded = self.identity.loaded();
-        let shaken =
-            TlsConnector::from(loaded.client.clone()).connect(loaded.node_name.clone(), Watched::new(stream, look)).await;
-        shaken.map(TokioIo::new).map_err(|error| match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+        let negotiated =
+            TlsConnector::from(loaded.client.clone()).connect(loaded.node_name.clone(), Watched::new(stream, check_every)).await;
+        negotiated.map(TokioIo::new).map_err(|error| match error.get_ref().and_then(|cause| cause.downcast_ref()) {
             Some(rustls::Error::InvalidCertificate(why)) => {
                 io::Error::other(format!("{UNTRUSTED} ({why}); is the token or the authority that of another world?"))
             }

@@ -9,11 +9,11 @@ pub enum Severity {
     Ok,
     /// The check could not be made (law 28).
     Unknown,
-    /// It works, and should be mended.
+    /// The resource works, but should be fixed.
     Warning,
-    /// It does not work.
+    /// The resource does not work.
     Failed,
-    /// It seems to work, and would lose data.
+    /// The resource seems to work, but would lose data.
     Danger,
 }
 

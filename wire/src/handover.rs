@@ -1,4 +1,4 @@
-//! The messages between operators and clusters when a volume changes hands (laws 19 to 22; decisions 0088 to 0090).
+//! The messages between operators and clusters during a switchover, failover or failback (laws 19 to 22; decisions 0088 to 0090).
 
 use farshore_types::loss::ByteRange;
 use farshore_types::{BlockKey, ClusterId, EpochId, Freeze, Ino, Lineage, LogIndex, LogTime, Rank, Role};
@@ -35,17 +35,17 @@ impl Ballot {
         if bid.failovers > self.failovers { bid } else { self }
     }
 
-    /// Whether a voter that has promised this gives a lease to the primary of an epoch with so many failovers.
+    /// Whether a voter that has promised this ballot grants a lease to a primary whose epoch has this failover count.
     pub fn allows(self, failovers: u32) -> bool {
         self.failovers <= failovers
     }
 }
 
-/// Each can be repeated. Only a leader answers, except [`HandoverCall::Standing`].
+/// The calls of a handover. Each is idempotent. Only a leader answers, except [`HandoverCall::Standing`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum HandoverCall {
-    /// Tells the newest lineage that the caller knows, which fences an older primary. Answers `Standing`.
+    /// Reports the newest lineage that the caller knows, which fences an older primary. Answers `Standing`.
     Standing { heard: Option<Lineage> },
     /// Lets the primary of `epoch` begin a switchover. Answers `NotYet` with the reason while the target is too far behind. After `Done`
     /// the two clusters finish by themselves: the next epoch is the target's, or the old primary's if the attempt was void.
@@ -66,27 +66,27 @@ pub enum HandoverCall {
     Dismiss { epoch: EpochId },
     /// A page of the live blocks that this cluster's bucket may lack. Answers `Lacking`, or `NotYet` while the history is being listed.
     Lacking { from: Option<LackingCursor> },
-    /// Asks for a lease for the primary of an epoch with so many failovers. `Done` gives it.
+    /// Asks for a lease for the primary of an epoch with this failover count. `Done` grants the lease.
     Lease { failovers: u32 },
     /// Asks for a promise. Answers `Standing`, whose `promised` is the bid if it was given.
     Vote(Ballot),
 }
 
-/// Where a cluster stands in the volume's history, by the committed state of one node.
+/// A cluster's position in the volume's history, by the committed state of one node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Standing {
     pub cluster: ClusterId,
     pub role: Role,
-    /// Of the entries that it has applied.
+    /// The lineage of the entries that the cluster has applied.
     pub lineage: Lineage,
     pub applied: LogIndex,
     /// The lineage with the highest rank that it knows.
     pub newest: Lineage,
     pub recoverable: Option<LogIndex>,
-    /// Its bucket is owed no block of the entries up to here (inclusive); `None` while that is not known. Unlike `recoverable`, this
-    /// advances while a file is rewritten faster than it is copied.
+    /// The cluster's bucket has all blocks of the entries up to this index (inclusive); `None` while that is not known. Unlike
+    /// `recoverable`, this advances while a file is rewritten faster than it is copied.
     pub copied_through: Option<LogIndex>,
-    /// The switchover with which its last applied entry ends the epoch.
+    /// The switchover that ends the epoch, if the last applied entry is a freeze.
     pub frozen: Option<Freeze>,
     /// Number of the first epoch that it has started. A cluster that has lost all its disks knows nothing of its earlier ones.
     pub first_start: Option<u64>,
@@ -117,10 +117,10 @@ pub struct Standing {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct LeaderStanding {
     pub address: String,
-    /// The last index that this mirror has heard its primary commit, and how long ago it last heard it.
+    /// The last index that the primary reported to this mirror as committed, and the time since the last contact.
     pub heard: Option<LogIndex>,
     pub silent_seconds: Option<f64>,
-    /// Whether a lease that it has given may still run.
+    /// Whether a lease that this cluster has granted may still be valid.
     pub leasing: bool,
     /// Whether a voter refuses this primary its lease because it has voted for a failover.
     #[serde(default)]
@@ -144,7 +144,7 @@ impl Standing {
         }
     }
 
-    /// The one of `others` that would keep most of `newest`, if that is more than this cluster would. The primary is none of them (law 22).
+    /// Returns the cluster in `others` that would keep most of `newest`, if it keeps more than this cluster. Skips the primary (law 22).
     pub fn is_behind<'a>(&self, others: &'a [Standing], newest: &Lineage, at: At) -> Option<&'a Standing> {
         let candidates = others.iter().filter(|other| ![self.cluster, newest.head_id().cluster].contains(&other.cluster));
         candidates.max_by_key(|other| other.keeps(newest, at)).filter(|other| other.keeps(newest, at) > self.keeps(newest, at))

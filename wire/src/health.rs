@@ -1,4 +1,4 @@
-//! The parts of the JSON views that say whether a region is well: how its bucket answers, what its clients suffer, pauses, and
+//! The parts of the JSON views that say whether a region is healthy: its bucket's state, its clients' problems, pauses, and
 //! the verdict.
 
 use serde::{Deserialize, Serialize};
@@ -17,7 +17,7 @@ pub struct BucketObservation {
     pub from: String,
     /// Clients that have reported lately.
     pub clients: u64,
-    /// Those of them that take the bucket for down.
+    /// How many of these clients consider the bucket down.
     pub down: u64,
     /// Requests in the clients' last reports that the bucket answered.
     pub answered: u64,
@@ -103,13 +103,13 @@ pub struct LimitView {
     pub until_us: u64,
 }
 
-/// Whether a mirror could take the primary's place now.
+/// Whether a mirror could become the primary now.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Promotion {
-    /// It has every entry and every block.
+    /// The mirror has every entry and every block.
     Lossless,
-    /// It could, and would lose what it lacks.
+    /// The mirror could take over, but would lose the entries or blocks that it lacks.
     Lossy,
     Impossible,
     #[default]
@@ -148,7 +148,7 @@ pub struct ConcernView {
     pub text: String,
 }
 
-/// How one region stands.
+/// The health verdict for one region.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct RegionVerdict {
     pub region: String,

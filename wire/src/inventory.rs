@@ -6,12 +6,12 @@ use serde::{Deserialize, Serialize};
 /// Most blocks in one question about their presence. A page of files has no more.
 pub const PAGE_BLOCKS: usize = 4096;
 
-/// Where a walk goes on. It visits names in byte order, and a directory before what is in it.
+/// Where a tree walk resumes. The walk visits names in byte order, and a directory before what is in it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WalkCursor {
-    /// The path of the last inode that it has visited, from where it began.
+    /// The path of the last inode that the walk visited, relative to the walk's start.
     pub names: Vec<Vec<u8>>,
-    /// If that is a file with more blocks: the chunk with which to go on, and how many of its blocks were listed.
+    /// If that inode is a file with more blocks: the chunk at which to resume, and how many of its blocks were listed.
     pub within: Option<(u32, usize)>,
 }
 

@@ -1,7 +1,7 @@
 //! The loss manifest: what was committed in some epoch, is not in the primary's history, and is not dismissed (law 22; decision 0089).
 //!
 //! Each cluster keeps the records of the tails that it has left. Tails overlap, and some have come back with a later failover. This
-//! module makes one list of them, and says whether it is complete.
+//! module merges the records into one list, and says whether it is complete.
 
 use crate::handover::Standing;
 use farshore_types::loss::{LossRecord, LostChunk, LostOperation, LostTail};
@@ -19,11 +19,11 @@ pub struct Part {
 pub struct Manifest {
     /// By epoch and index.
     pub operations: Vec<LostOperation>,
-    /// The last content of the files that these have made or changed: by the tail's last epoch, inode and chunk.
+    /// The last content of the files that these operations have made or changed: by the tail's last epoch, inode and chunk.
     pub chunks: Vec<LostChunk>,
-    /// At least so many further entries are lost, which nobody has read. An entry has up to 256 operations, or none.
+    /// A lower bound on the lost entries that no cluster has recorded. An entry has up to 256 operations, or none.
     pub unread_entries: u64,
-    /// The clusters that may know of more.
+    /// The clusters that may know of more losses.
     pub unread_clusters: Vec<ClusterId>,
 }
 
@@ -38,7 +38,7 @@ impl Manifest {
         for record in records() {
             let LossRecord::Operation(op) = record else { continue };
             let is_repeated = last.get(&op.session).is_some_and(|last| op.sequence <= *last);
-            // The tail of a newer epoch may begin with entries whose loss was dismissed.
+            // Check the operation's own epoch, because a newer epoch's tail may begin with entries whose loss was dismissed.
             let mut epochs = tails.iter().filter(|tail| tail.after < op.index).filter_map(|tail| tail.lineage.at(op.index));
             let is_open = epochs.any(|epoch| epoch.id == op.epoch && epoch.rank() >= primary.dismissed);
             if is_open && !is_repeated && !primary.lineage.has(op.epoch, op.index) {
@@ -59,7 +59,7 @@ impl Manifest {
         }
     }
 
-    /// Whether it names everything that was lost.
+    /// Whether the manifest lists everything that was lost.
     pub fn is_complete(&self) -> bool {
         self.unread_entries == 0 && self.unread_clusters.is_empty()
     }
@@ -80,7 +80,7 @@ fn last_chunks<'a>(
 
 /// Counts the entries that some tail knows of, none has read, and `kept` lacks.
 fn unread_entries(kept: &Lineage, tails: &[&LostTail]) -> u64 {
-    // Between two neighbours among these indexes, all entries are alike in this.
+    // All entries between two consecutive bounds belong to the same epochs and tails, so one index stands for them all.
     let mut bounds: BTreeSet<LogIndex> =
         tails.iter().flat_map(|tail| [tail.after, tail.read_after, tail.through, tail.heard]).collect();
     bounds.extend(tails.iter().flat_map(|tail| &tail.lineage.0).chain(&kept.0).map(|epoch| epoch.start));

@@ -1,11 +1,11 @@
-//! The parts that must be alive, and when one counts as stopped (law 28).
+//! The components that must keep making progress, and when a component counts as stopped (law 28).
 
 use std::collections::BTreeMap;
 
-/// By the name of a part: for how many seconds it has had work and got nothing done. A part that is not needed now has no entry.
+/// Maps a part's name to the seconds for which it has had work but made no progress. A part that is not needed now has no entry.
 pub type Parts = BTreeMap<String, f64>;
 
-/// A part has stopped when it has got nothing done for so long. With a poll and a scrape of 5 s each, an alarm comes within 30 s.
+/// A part has stopped when it has made no progress for this long. With a poll and a scrape of 5 s each, an alarm comes within 30 s.
 pub const STOPPED_SECONDS: f64 = 15.0;
 
 /// A part that can stop while the others go on.
@@ -30,7 +30,7 @@ pub enum Part {
 }
 
 impl Part {
-    /// A part that stops may stop those after it.
+    /// All parts, in order of dependency: a stopped part may stall the later ones.
     pub const ALL: [Part; 9] = {
         use Part::*;
         [Disk, Reconciler, Dispatcher, Tailer, Digest, Workers, Deleter, FullSync, Console]
@@ -61,7 +61,7 @@ impl Part {
     }
 
     /// Whether a test has stopped this part of this process, by the file `stop-PID-PART` in the directory `$FAULTS`. Builds without debug
-    /// assertions, as all releases are, never look.
+    /// assertions, as all releases are, never check the file.
     pub fn is_stopped_by_test(self) -> bool {
         let directory = cfg!(debug_assertions).then(|| std::env::var_os("FAULTS")).flatten().map(std::path::PathBuf::from);
         directory.is_some_and(|directory| directory.join(format!("stop-{}-{}", std::process::id(), self.label())).exists())

@@ -29,7 +29,7 @@ fn among<'a>(nodes: impl Iterator<Item = &'a Health>) -> Option<&'a str> {
     newest.map(|(_, primary)| primary)
 }
 
-/// Whether the node leads a cluster that takes itself for the primary of a volume that has had a failover.
+/// Whether the node leads a cluster that considers itself the primary of a volume that has had a failover.
 fn has_taken_over(node: &Health) -> bool {
     node.is_leader && node.failovers > 0 && node.primary.as_ref() == Some(&node.region)
 }
@@ -38,16 +38,16 @@ fn has_taken_over(node: &Health) -> bool {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Discovery {
     pub primary: String,
-    /// That of its epoch; a little lower if none of its nodes has answered.
+    /// The rank of the primary's epoch; possibly a little lower if none of the primary's nodes has answered.
     pub rank: Rank,
-    /// Addresses. A node that is not among them is dead, hangs, or was slower than the others.
+    /// Addresses of the nodes that answered. Any other node is dead, hangs, or was slower than the others.
     pub responsive: Vec<String>,
 }
 
 /// A node's address, and its answer.
 type Answer = (String, Result<Health, AdminError>);
 
-/// Whether the cluster of the node at `address` has answered without it: its leader, and a majority of voters that follow this leader.
+/// Whether a quorum of the cluster that includes `address` has answered: the leader, and a majority of voters that follow this leader.
 /// A majority alone is not enough, because followers apply a new epoch later than their leader.
 fn has_quorum(answers: &[Answer], address: &str) -> bool {
     let informed =
@@ -60,9 +60,9 @@ fn has_quorum(answers: &[Answer], address: &str) -> bool {
     })
 }
 
-/// Waits until each node has answered, or a quorum of its cluster. For a client that only reads in the region `reader`, the word of
-/// that region is enough if it names another one as primary: a region knows when it is a mirror. After a failover
-/// the wait ends with [`GRACE`].
+/// Waits until each node has answered, or a quorum of its cluster. For a client that only reads in the region `reader`, an answer from that
+/// region is enough if it names another region as primary: a region knows when it is a mirror. After a failover the wait ends with
+/// [`GRACE`].
 async fn gather(addresses: &[String], arriving: impl Stream<Item = Answer>, reader: Option<&str>) -> Vec<Answer> {
     let mut arriving = std::pin::pin!(arriving);
     let mut answers: Vec<Answer> = vec![];

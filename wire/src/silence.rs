@@ -1,8 +1,8 @@
 //! TCP connections that end when they are silent, and not because they are slow.
 //!
-//! HTTP/2 asks an idle peer for a sign of life, and allows a fixed time for the answer. On a slow line both wait behind the other data
-//! of their connection. So this looks below HTTP/2, in regular steps: a connection lives while bytes arrive, or while the other end
-//! acknowledges what was queued for it. HTTP/2's questions see to it that a healthy peer always has something to answer.
+//! HTTP/2 pings an idle peer, and allows a fixed time for the reply. On a slow link both wait behind the connection's other data. So this
+//! module samples the TCP connection at regular intervals: the connection lives while bytes arrive, or while the peer acknowledges queued
+//! bytes. HTTP/2's pings ensure that a healthy peer always has something to answer.
 
 use std::io;
 use std::os::fd::AsRawFd;
@@ -13,8 +13,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
-/// Silent looks in a row that end a connection.
-const LOOKS: u32 = 8;
+/// Consecutive silent samples that close a connection.
+const SILENT_SAMPLES_MAX: u32 = 8;
 
 /// A connection's byte counters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -25,50 +25,50 @@ struct Moved {
     queued: u64,
 }
 
-/// Counts the silent looks. Pure.
+/// Counts consecutive silent samples. Pure.
 #[derive(Debug, Default)]
 struct Silence {
-    seen: Moved,
-    looks: u32,
+    last: Moved,
+    silent_samples: u32,
 }
 
 impl Silence {
-    /// Returns whether the connection is to end.
-    fn look(&mut self, now: Moved) -> bool {
-        // Only what was queued at the last look says that the line is slow. A kernel acknowledges also for a process that is stopped.
-        let drains = self.seen.queued > 0 && now.acknowledged > self.seen.acknowledged;
-        self.looks = if now.received > self.seen.received || drains { 0 } else { self.looks + 1 };
-        self.seen = now;
-        self.looks >= LOOKS
+    /// Records a sample, and returns whether the connection must close.
+    fn sample(&mut self, now: Moved) -> bool {
+        // Acknowledgements count only if bytes were queued at the last sample, because a kernel also acknowledges for a stopped process.
+        let drains = self.last.queued > 0 && now.acknowledged > self.last.acknowledged;
+        self.silent_samples = if now.received > self.last.received || drains { 0 } else { self.silent_samples + 1 };
+        self.last = now;
+        self.silent_samples >= SILENT_SAMPLES_MAX
     }
 }
 
-/// A connection that is looked at while its user waits for it.
+/// A connection that checks for silence while a read or write is pending.
 #[derive(Debug)]
 pub(crate) struct Watched {
     stream: TcpStream,
-    look: Interval,
+    ticker: Interval,
     silence: Silence,
     received: u64,
     written: u64,
 }
 
 impl Watched {
-    /// Looks at the stream at this interval. [`LOOKS`] silent looks end it.
+    /// Samples the stream at this interval. [`SILENT_SAMPLES_MAX`] silent samples in a row close it.
     pub fn new(stream: TcpStream, every: Duration) -> Watched {
-        let mut look = interval_at(Instant::now() + every, every);
-        // After a pause of this machine the other end gets as much time as always.
-        look.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        Watched { stream, look, silence: Silence::default(), received: 0, written: 0 }
+        let mut ticker = interval_at(Instant::now() + every, every);
+        // Missed ticks must not fire in a burst after this machine pauses, or the peer would time out early.
+        ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        Watched { stream, ticker, silence: Silence::default(), received: 0, written: 0 }
     }
 
     /// Fails once the connection has been silent for too long.
     fn poll_silence(&mut self, cx: &mut Context<'_>) -> Poll<io::Error> {
-        while self.look.poll_tick(cx).is_ready() {
+        while self.ticker.poll_tick(cx).is_ready() {
             let queued = unacknowledged(&self.stream);
             let acknowledged = self.written.saturating_sub(queued);
-            if self.silence.look(Moved { received: self.received, acknowledged, queued }) {
-                let text = format!("nothing moved for {:?}", self.look.period() * LOOKS);
+            if self.silence.sample(Moved { received: self.received, acknowledged, queued }) {
+                let text = format!("nothing moved for {:?}", self.ticker.period() * SILENT_SAMPLES_MAX);
                 return Poll::Ready(io::Error::new(io::ErrorKind::TimedOut, text));
             }
         }
@@ -137,20 +137,24 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
 
-    /// The number of looks after which a connection ends; `None` if it outlives them all.
-    fn ends_after(looks: impl Iterator<Item = Moved>) -> Option<usize> {
+    /// The number of samples after which a connection ends; `None` if it outlives them all.
+    fn ends_after(samples: impl Iterator<Item = Moved>) -> Option<usize> {
         let mut silence = Silence::default();
-        looks.take(100).position(|now| silence.look(now)).map(|at| at + 1)
+        samples.take(100).position(|now| silence.sample(now)).map(|at| at + 1)
     }
 
     #[test]
     fn law_27_a_slow_connection_lives_and_a_silent_one_ends() {
         let at = |received, acknowledged, queued| Moved { received, acknowledged, queued };
-        assert_eq!(ends_after((1..).map(|_| at(0, 0, 0))), Some(LOOKS as usize));
-        assert_eq!(ends_after((1..).map(|look| at(look / 5, 0, 0))), None, "a byte in five seconds");
-        assert_eq!(ends_after((1..).map(|look| at(0, look, 1000 - look))), None, "a long queue drains");
-        assert_eq!(ends_after((1..).map(|_| at(0, 5, 1000))), Some(LOOKS as usize), "a dead line");
-        assert_eq!(ends_after((1..).map(|look| at(0, look, 0))), Some(LOOKS as usize), "the kernel of a stopped process answers");
+        assert_eq!(ends_after((1..).map(|_| at(0, 0, 0))), Some(SILENT_SAMPLES_MAX as usize));
+        assert_eq!(ends_after((1..).map(|step| at(step / 5, 0, 0))), None, "a byte in five seconds");
+        assert_eq!(ends_after((1..).map(|step| at(0, step, 1000 - step))), None, "a long queue drains");
+        assert_eq!(ends_after((1..).map(|_| at(0, 5, 1000))), Some(SILENT_SAMPLES_MAX as usize), "a dead line");
+        assert_eq!(
+            ends_after((1..).map(|step| at(0, step, 0))),
+            Some(SILENT_SAMPLES_MAX as usize),
+            "the kernel of a stopped process answers"
+        );
     }
 
     #[tokio::test]

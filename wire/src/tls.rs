@@ -1,7 +1,7 @@
 //! Mutual TLS 1.3, which every connection to a node speaks (decision 0091).
 //!
-//! A certificate says by a DNS name what its holder is in which world: `node.WORLD.farshore`, `operator.WORLD.farshore` or
-//! `client.WORLD.farshore`. The connecting side verifies the first of these, whatever address it has dialled. An [`Identity`] reads its
+//! A DNS name in a certificate states the holder's role and world: `node.WORLD.farshore`, `operator.WORLD.farshore` or
+//! `client.WORLD.farshore`. The connecting side verifies the node name, whatever address it has dialled. An [`Identity`] reads its
 //! source again each second, and new connections use what it has read last. Open connections go on.
 
 use rustls::client::{Resumption, verify_server_name};
@@ -22,11 +22,11 @@ const END_OF_TIME: u64 = 253_402_300_800;
 /// The kind of holder that a certificate names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Holder {
-    /// It may do everything.
+    /// A node may do everything.
     Node,
-    /// It may do all that clients and operators do, without a token.
+    /// An operator may make all client and admin calls, without a token.
     Operator,
-    /// It may do what its token allows.
+    /// A client may do what its token allows.
     Client,
 }
 
@@ -95,7 +95,7 @@ impl Loaded {
         let verifier = verifier.build().map_err(|error| error.to_string())?;
         let verify = |at: UnixTime| verifier.verify_client_cert(&chain[0], &chain[1..], at);
         verify(UnixTime::now()).map_err(|error| format!("the authority does not vouch for the certificate now: {error}"))?;
-        // The verifier names the end of a certificate when it refuses it, which saves a second parser of X.509.
+        // The verifier reports the expiry time when it refuses an expired certificate, which saves a second parser of X.509.
         let mut expires = END_OF_TIME;
         while let Err(rustls::Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. })) =
             verify(UnixTime::since_unix_epoch(Duration::from_secs(expires)))
@@ -158,8 +158,8 @@ impl Identity {
         })
     }
 
-    /// The identity that `read` returns, now and later. `file` names it in messages. A later reading that cannot be used is logged, and the
-    /// one before stays: a certificate and its key are not replaced at the same moment.
+    /// The identity that `read` returns, now and later. `file` names it in messages. If a reload fails, the identity logs the error and
+    /// keeps its previous value, because a certificate and its key are not replaced at the same moment.
     pub fn following(
         file: &Path,
         read: impl Fn() -> Result<Material, IdentityError> + Send + 'static,

@@ -53,7 +53,7 @@ pub struct TokenFile {
     /// Nodes that a client asks for the others, as `host:port`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub nodes: Vec<String>,
-    /// The access that the token allows, so that a client does not try more. The clusters do not believe it.
+    /// The access that the token allows, so that a client does not try more. Clusters do not rely on this field.
     pub access: Option<Access>,
     pub background_jobs: Option<bool>,
     #[serde(default, skip_serializing_if = "String::is_empty")]

@@ -1,8 +1,8 @@
-//! Bounds what connections without a valid token can take of a node (law 27).
+//! Bounds the resources that connections without a valid token can use on a node (law 27).
 //!
 //! A client's certificate outlives its token. So the holder of a revoked token can connect, and can send messages that the node must
-//! decode in order to refuse them. All such connections share one budget. When that is spent, the address that has spent most loses its
-//! costliest connection. A connection costs nothing while its last call had a valid token.
+//! decode in order to refuse them. All such connections share one budget. When the budget is exceeded, the node closes the costliest
+//! connection of the address that uses most. A connection costs nothing while its last call had a valid token.
 
 use futures::task::AtomicWaker;
 use std::cmp::Reverse;
@@ -20,13 +20,13 @@ const CONNECTION_COST: u64 = 64 << 10;
 pub(crate) const CALL_COST: u64 = 128 << 10;
 /// The cost of a received byte once a call decodes it: two bytes can become a structure of about a hundred. Before that it costs 1.
 const DECODED_BYTE_COST: u64 = 64;
-/// Connections that cost no more count as equal, so that idle old ones give way to one that has just begun.
+/// All connections up to this cost count as equal, so that old idle connections are evicted before a new one.
 const USUAL_COST: u64 = 1 << 20;
 
 /// The unauthenticated connections of one listener.
 #[derive(Debug, Default)]
 pub(crate) struct Budget {
-    spending: Mutex<Spending>,
+    table: Mutex<UsageTable>,
     accounts: AtomicU64,
 }
 
@@ -34,7 +34,7 @@ pub(crate) struct Budget {
 type Key = (IpAddr, u64);
 
 #[derive(Debug, Default)]
-struct Spending {
+struct UsageTable {
     of: BTreeMap<Key, Usage>,
     total: u64,
 }
@@ -58,7 +58,7 @@ struct Closing {
     waker: AtomicWaker,
 }
 
-impl Spending {
+impl UsageTable {
     fn remove(&mut self, key: Key) -> Option<Usage> {
         self.of.remove(&key).inspect(|usage| self.total -= usage.cost())
     }
@@ -81,8 +81,8 @@ impl Budget {
         account
     }
 
-    fn spending(&self) -> MutexGuard<'_, Spending> {
-        self.spending.lock().unwrap_or_else(PoisonError::into_inner)
+    fn table(&self) -> MutexGuard<'_, UsageTable> {
+        self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -110,17 +110,17 @@ impl Account {
     }
 
     fn count(&self, calls: u64, bytes: u64) {
-        let mut spending = self.budget.spending();
-        let before = spending.remove(self.key);
+        let mut table = self.budget.table();
+        let before = table.remove(self.key);
         if self.is_authenticated.load(Ordering::SeqCst) || self.is_closed() {
             return;
         }
         let (calls, bytes) = before.map_or((calls, bytes), |before| (before.calls + calls, before.bytes + bytes));
         let usage = Usage { calls, bytes, closing: self.closing.clone() };
-        spending.total += usage.cost();
-        spending.of.insert(self.key, usage);
-        while spending.total > BUDGET
-            && let Some(Usage { closing, .. }) = spending.costliest().and_then(|key| spending.remove(key))
+        table.total += usage.cost();
+        table.of.insert(self.key, usage);
+        while table.total > BUDGET
+            && let Some(Usage { closing, .. }) = table.costliest().and_then(|key| table.remove(key))
         {
             closing.is_due.store(true, Ordering::SeqCst);
             closing.waker.wake();
@@ -140,7 +140,7 @@ impl Account {
 
 impl Drop for Account {
     fn drop(&mut self) {
-        self.budget.spending().remove(self.key);
+        self.budget.table().remove(self.key);
     }
 }
 
@@ -157,14 +157,14 @@ mod tests {
         let client = budget.open(CLIENT.into());
         client.received(BUDGET as usize / 4);
         let strangers: Vec<_> = (0..2000).map(|_| budget.open(STRANGER.into())).collect();
-        let room = (BUDGET / 4 * 3 / CONNECTION_COST - 1) as usize;
+        let capacity = (BUDGET / 4 * 3 / CONNECTION_COST - 1) as usize;
         let open: Vec<_> = (0..2000).filter(|at| !strangers[*at].is_closed()).collect();
-        assert_eq!((open, client.is_closed()), (Vec::from_iter(2000 - room..2000), false));
+        assert_eq!((open, client.is_closed()), (Vec::from_iter(2000 - capacity..2000), false));
         let neighbour = budget.open(STRANGER.into());
         neighbour.received(100_000);
         assert!(!neighbour.is_closed(), "idle connections keep nobody at their address out");
         drop((client, strangers, neighbour));
-        assert_eq!(budget.spending().total, 0);
+        assert_eq!(budget.table().total, 0);
     }
 
     #[test]

@@ -30,7 +30,7 @@ pub struct NodeUsage {
     /// Processors that it has kept busy in the last second or so.
     pub cpu: f64,
     pub memory_bytes: Option<u64>,
-    /// Of the file system that has its directory.
+    /// Free space on the file system of the node's directory.
     pub disk_free_bytes: Option<u64>,
     pub disk_bytes: Option<u64>,
     pub log_bytes: u64,
@@ -49,7 +49,7 @@ pub struct Activity {
     pub fetched_bytes_per_second: Option<f64>,
 }
 
-/// The number of sessions that are alike.
+/// The number of sessions with the same region, kind and version.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionCount {
     /// The region of the cluster that they are connected to.
@@ -69,7 +69,7 @@ pub struct OperationStats {
     pub operation: String,
     pub requests: f64,
     pub throttled: f64,
-    /// Without those that were throttled.
+    /// Failed requests, not counting throttled ones.
     pub failed: f64,
     pub bytes: f64,
     /// The requests at position N took less than 2^N ms, and no less than half of that.

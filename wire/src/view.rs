@@ -25,7 +25,7 @@ pub struct RegionFigures {
     pub bytes_behind: u64,
     /// Entry time (microseconds since 1970, primary's clock) of the oldest owed block.
     pub oldest_owed_us: Option<u64>,
-    /// The index of the same entry. By it the age is known also if that clock was wrong.
+    /// The index of the same entry. It gives the entry's age even if the primary's clock was wrong.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub oldest_owed_index: Option<u64>,
     pub blocks_failing: u64,
@@ -78,7 +78,7 @@ pub struct RegionLag {
     pub data_seconds_behind: Option<f64>,
     pub blocks_behind: Option<u64>,
     pub bytes_behind: Option<u64>,
-    /// Whether the seconds are a lower bound, because the region or the primary has not been heard for a while.
+    /// Whether the seconds are a lower bound, because the region or the primary has been silent for a while.
     pub at_least: bool,
     /// Seconds since these figures were observed; `null` when never.
     pub age_seconds: Option<f64>,
@@ -142,17 +142,17 @@ pub struct LagView {
     pub observer: String,
     /// RFC 3339, UTC.
     pub observed_at: String,
-    /// Whether the primary has not been heard for a while.
+    /// Whether the primary has been silent for a while.
     pub stale: bool,
     pub epoch: u64,
-    /// It ranks before the epoch's number ([`farshore_types::Rank`]).
+    /// The epoch's failover count, which outranks its number ([`farshore_types::Rank`]).
     #[serde(default)]
     pub failovers: u32,
     pub primary: String,
-    /// The leader of the primary's cluster; `null` while that is not heard.
+    /// The leader of the primary's cluster; `null` while the observer has no contact with it.
     pub leader: Option<String>,
     pub regions: Vec<RegionLag>,
-    /// How each region stands, in the order of `regions`. A node's own answer has none.
+    /// The verdict for each region, in the order of `regions`. A node's own answer has none.
     #[serde(default)]
     pub verdicts: Vec<RegionVerdict>,
 }
@@ -194,10 +194,10 @@ pub struct BucketView {
     pub region: String,
     pub url: String,
     pub pid: Option<u32>,
-    /// How it answers, as clients report it.
+    /// The bucket's health, as clients report it.
     #[serde(default)]
     pub health: BucketHealth,
-    /// The operations that clients have lately requested of it.
+    /// Statistics of the clients' recent requests to this bucket.
     #[serde(default)]
     pub operations: Vec<OperationStats>,
 }
@@ -207,7 +207,7 @@ pub struct VolumeView {
     pub name: String,
     pub uuid: String,
     pub epoch: u64,
-    /// It ranks before the epoch's number ([`farshore_types::Rank`]).
+    /// The epoch's failover count, which outranks its number ([`farshore_types::Rank`]).
     #[serde(default)]
     pub failovers: u32,
     pub primary: String,
@@ -234,15 +234,15 @@ pub struct SessionView {
     /// The problem on the client's machine, such as a cache directory on a disk that fails; `null` if there is none.
     #[serde(default)]
     pub trouble: Option<String>,
-    /// Version and process of the client's program; empty and 0 if it is away, or does not say.
+    /// Version and process of the client's program; empty and 0 if the client is disconnected or does not report them.
     #[serde(default)]
     pub version: String,
     #[serde(default)]
     pub pid: u32,
-    /// Seconds since the leader last heard the client; `null` if it never did.
+    /// Seconds since the leader last heard from the client; `null` if it never did.
     #[serde(default)]
     pub seen_seconds_ago: Option<f64>,
-    /// `null` while the client is away.
+    /// `null` while the client is disconnected.
     #[serde(default)]
     pub activity: Option<Activity>,
 }
@@ -282,12 +282,12 @@ pub struct StatusView {
     /// The notices of the clusters' leaders about handovers and fencing, as sentences.
     #[serde(default)]
     pub notices: Vec<String>,
-    /// How each region stands.
+    /// The verdict for each region.
     #[serde(default)]
     pub verdicts: Vec<RegionVerdict>,
 }
 
-/// A block that a region still owes.
+/// A block that still has to be copied to a region's bucket.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct OwedBlock {
     pub block: String,
@@ -393,7 +393,7 @@ pub struct FullSyncView {
     pub findings: Vec<String>,
     /// Number of full syncs that have finished.
     pub runs: u64,
-    /// The time between two of them.
+    /// The interval between full syncs.
     #[serde(default)]
     pub interval_seconds: Option<u64>,
 }

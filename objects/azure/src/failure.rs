@@ -1,6 +1,6 @@
 //! Classifies the errors of Microsoft's SDK.
 //!
-//! Of an answer only the status, the code and the first line of the message are passed on. Its details may quote a signature.
+//! Errors include only a response's status, code and first message line, because its details may quote a signature.
 
 use azure_core::error::{Error, ErrorKind};
 use farshore_objects::remote::{Failure, Refusal, Target, causes, xml_text};
@@ -8,7 +8,7 @@ use farshore_objects::remote::{Failure, Refusal, Target, causes, xml_text};
 /// Entra ID's code for an application's secret that has expired.
 const SECRET_EXPIRED: &str = "AADSTS7000222";
 
-/// `has_expired` says that the request's signature names an end that has passed.
+/// `has_expired` says that the request's shared access signature is past its expiry time.
 pub(crate) fn of(target: Target<'_>, error: &Error, has_expired: bool) -> Failure {
     match error.kind() {
         ErrorKind::HttpResponse { status, error_code, raw_response } => {
@@ -19,11 +19,11 @@ pub(crate) fn of(target: Target<'_>, error: &Error, has_expired: bool) -> Failur
                 (_, "ContainerNotFound" | "ContainerBeingDeleted") => target.no_bucket(),
                 (404, "BlobNotFound") => target.no_object(),
                 (_, "BlobAlreadyExists" | "ConditionNotMet") => Failure::Unmet(target.other(detail)),
-                // A lease of somebody else's is no condition of ours.
+                // Any other 412, such as for another client's lease, does not mean that the request's own condition failed.
                 (412, _) => Failure::Final(target.other(detail)),
                 (401 | 403, _) if has_expired || text("AuthenticationErrorDetail").contains("expired") => target.expired(detail),
                 // A wrong key and a wrong clock have the same code.
-                (_, "AuthenticationFailed") => target.denied(detail, Refusal::Unsaid),
+                (_, "AuthenticationFailed") => target.denied(detail, Refusal::Unspecified),
                 // The content was changed on its way.
                 (400, _) if code == "Md5Mismatch" || message.contains("MD5") => Failure::Again(target.unreachable(detail)),
                 _ => target.status(status, detail),
@@ -35,7 +35,7 @@ pub(crate) fn of(target: Target<'_>, error: &Error, has_expired: bool) -> Failur
     }
 }
 
-/// Tells an issuer that refuses a token from one that does not answer.
+/// Classifies a failed token request: the issuer either refused it or did not answer.
 fn without_token(target: Target<'_>, error: &Error) -> Failure {
     let below = std::iter::successors(Some(error as &dyn std::error::Error), |&cause| cause.source());
     let is_passing = below.filter_map(|cause| cause.downcast_ref::<Error>()).any(|cause| {

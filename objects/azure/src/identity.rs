@@ -1,4 +1,4 @@
-//! Turns credentials into what authorises a request at Azure. Only the chain looks at the variables of the surroundings.
+//! Turns credentials into what authorises a request at Azure. Only the credential chain reads environment variables.
 
 use crate::shared_key::SharedKey;
 use crate::transport::{self, Unsigned};
@@ -20,7 +20,7 @@ pub(crate) enum Identity {
     /// The query of a shared access signature.
     Sas(String),
     Token(String),
-    /// Entra ID issues the tokens, and the SDK keeps each until shortly before its end.
+    /// Entra ID issues the tokens, and the SDK caches each until shortly before it expires.
     Entra(Issuer),
 }
 
@@ -41,7 +41,7 @@ impl Identity {
             KeyKind::Sas => Ok(Identity::Sas(secret.trim_start_matches('?').to_owned())),
             KeyKind::Token => Ok(Identity::Token(secret.to_owned())),
             KeyKind::Entra { tenant, authority } => {
-                // An authority of one's own is reached and trusted as the bucket is.
+                // A custom authority uses the bucket's HTTP client, and so its proxy and trusted certificates.
                 let http = if authority.is_some() { http.clone() } else { Http::for_keys()? };
                 let options = ClientOptions { cloud: Some(Arc::new(cloud(authority.as_deref()))), ..options(http) };
                 application(tenant, name, secret, options).map(Identity::Entra).map_err(|error| error.to_string())

@@ -32,7 +32,7 @@ use transport::Signing;
 
 /// Azure allows no dashes in the names of metadata.
 const SUMS: SumNames = SumNames { whole: "farshorecrc32c", parts: "farshoreparts" };
-/// The SDK divides larger transfers among tasks that nobody watches. No object of Farshore's comes near this size.
+/// The SDK splits larger transfers across tasks that the silence watch cannot see. No object of Farshore's comes near this size.
 const REQUEST_BYTES_MAX: u32 = 1 << 30;
 
 /// Lets this process open `az://` buckets.
@@ -90,9 +90,9 @@ impl Service for Azure {
             ..Default::default()
         };
         let answer = self.blob(target).download(Some(options)).await.map_err(self.failed(target))?;
-        let mut pieces: Vec<Bytes> = answer.body.try_collect().await.map_err(self.failed(target))?;
-        // The transport hands over one piece, which needs no copy.
-        let data = if pieces.len() == 1 { pieces.remove(0) } else { pieces.concat().into() };
+        let mut bufs: Vec<Bytes> = answer.body.try_collect().await.map_err(self.failed(target))?;
+        // The transport returns a single buffer, which needs no copy.
+        let data = if bufs.len() == 1 { bufs.remove(0) } else { bufs.concat().into() };
         if is_part && data.is_empty() {
             return Err(Failure::Final(target.other("the range starts at or after the object's end")));
         }
@@ -141,7 +141,7 @@ impl Service for Azure {
         Ok(Listed { objects: page.blob_items.into_iter().map(listed).collect(), next })
     }
 
-    /// Azure keeps such rules in its Resource Manager, which the keys of a container do not reach.
+    /// Azure keeps lifecycle rules in its Resource Manager, which a container's keys cannot access.
     async fn lifecycle_rules(&self, _: Target<'_>) -> Result<Option<Vec<LifecycleRule>>, Failure> {
         Ok(None)
     }

@@ -61,11 +61,11 @@ impl Signing {
         OffsetDateTime::now_utc().saturating_add(Duration::seconds(self.ahead_seconds.load(Ordering::Relaxed)))
     }
 
-    /// Whether the identity is a shared access signature whose end has passed. Azure's refusal has no code for that.
+    /// Whether the identity is a shared access signature that has expired. Azure has no error code for this case.
     pub fn has_expired(&self) -> bool {
         let Identity::Sas(query) = &self.identity else { return false };
         let Some(end) = query.split('&').find_map(|pair| percent::decode_listed(pair.strip_prefix("se=")?)) else { return false };
-        // An end may lack its seconds, or its whole time of day.
+        // The expiry time may lack its seconds, or its whole time of day.
         let forms = [end.replace('Z', ":00Z"), format!("{end}T00:00:00Z"), end];
         forms.iter().find_map(|form| parse_rfc3339(form).ok()).is_some_and(|end| end < self.now())
     }

@@ -13,7 +13,7 @@ use std::time::{Duration, UNIX_EPOCH};
 /// its end if the checksum does not match.
 pub(crate) const VERIFIED_BYTES_MAX: u64 = 16 << 20;
 /// Bytes read at a time from larger objects.
-const PIECE_BYTES: u64 = 1 << 20;
+const READ_BYTES: u64 = 1 << 20;
 /// Prefix of the user's own metadata among the stored headers.
 const META: &str = "x-amz-meta-";
 
@@ -26,7 +26,7 @@ pub(crate) fn modified(info: &ObjectInfo) -> Timestamp {
 }
 
 /// The headers to keep with an object: those named in `plain`, and the user's metadata.
-pub(crate) fn kept(plain: [(&str, Option<String>); 5], metadata: Option<Metadata>) -> BTreeMap<String, String> {
+pub(crate) fn stored_headers(plain: [(&str, Option<String>); 5], metadata: Option<Metadata>) -> BTreeMap<String, String> {
     let plain = plain.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?)));
     let own = metadata.into_iter().flatten().map(|(name, value)| (format!("{META}{}", name.to_ascii_lowercase()), value));
     plain.chain(own).collect()
@@ -72,7 +72,7 @@ pub(crate) struct GetResponse {
     pub(crate) content_range: Option<String>,
 }
 
-/// Opens the object, checks the request's conditions, and reads what is sent in one piece. Blocks.
+/// Opens the object, checks the request's conditions, and reads the content unless it is streamed. Blocks the thread.
 pub(crate) fn read(store: &Store, request: &GetObjectInput) -> S3Result<GetResponse> {
     let reader = store.read(&request.key).map_err(to_s3_error)?;
     let info = reader.info().clone();
@@ -95,10 +95,10 @@ fn content(reader: Reader, range: Range<u64>) -> S3Result<StreamingBlob> {
         if range.is_empty() {
             return Ok(None);
         }
-        let end = range.end.min(range.start + PIECE_BYTES);
-        let piece = range.start..end;
+        let end = range.end.min(range.start + READ_BYTES);
+        let read_range = range.start..end;
         let from = reader.clone();
-        let data = blocking(move || from.range(piece)).await?;
+        let data = blocking(move || from.range(read_range)).await?;
         let crc32c = crc32c::crc32c_append(crc32c, &data);
         if whole && end == range.end {
             reader.verify(crc32c).map_err(to_s3_error)?;

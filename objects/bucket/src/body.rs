@@ -1,7 +1,7 @@
 //! Receives the content of an object, and compares it with the length and checksums that the client claims.
 //!
-//! Content is gathered in memory and written to a temporary file in large steps. The last step runs where the object is published. So a
-//! small object needs a single visit to a thread that may block.
+//! Content is gathered in memory and written to a temporary file in large steps. The thread that publishes the object also writes the last
+//! step, so a small object needs only one blocking task.
 
 use crate::error::{blocking, to_s3_error};
 use bytes::Bytes;
@@ -59,7 +59,7 @@ pub(crate) async fn receive(store: &Arc<Store>, body: Option<StreamingBlob>, cla
         let next = next.map_err(|_| s3_error!(RequestTimeout, "no data came for {} s", STALL_TIMEOUT.as_secs()))?;
         let Some(data) = next else { return Ok(received) };
         let data = data.map_err(|error| s3_error!(IncompleteBody, "the content was cut off: {error}"))?;
-        // Only now is it certain that this is not the last step.
+        // Write only after more data has arrived, so that the last step is left to `finish`.
         if gathered_bytes >= GATHERED_BYTES {
             gathered_bytes = 0;
             let store = store.clone();
@@ -71,7 +71,7 @@ pub(crate) async fn receive(store: &Arc<Store>, body: Option<StreamingBlob>, cla
 }
 
 impl Received {
-    /// Writes to the file what is in memory.
+    /// Writes the buffered bytes to the file.
     fn written(self, store: &Store) -> Result<Received, StoreError> {
         let (sink, claims) = self.into_sink(store)?;
         Ok(Received { sink: Some(sink), gathered: Vec::new(), claims })
@@ -82,13 +82,13 @@ impl Received {
             Some(sink) => sink,
             None => Sink { writer: store.write()?, md5: self.claims.needs_md5().then(Md5::new), sums: self.claims.hasher() },
         };
-        for piece in &self.gathered {
-            sink.append(piece)?;
+        for buf in &self.gathered {
+            sink.append(buf)?;
         }
         Ok((sink, self.claims))
     }
 
-    /// Writes the rest, and compares the whole with its claims. Blocks.
+    /// Writes the rest, and checks the content against the claimed length and checksums. Blocks the thread.
     pub(crate) fn finish(self, store: &Store) -> S3Result<(Writer, Option<Md5Tag>)> {
         let (sink, claims) = self.into_sink(store).map_err(to_s3_error)?;
         claims.agree(sink)
@@ -96,12 +96,12 @@ impl Received {
 }
 
 impl Sink {
-    fn append(&mut self, piece: &[u8]) -> Result<(), StoreError> {
-        self.writer.append(piece)?;
+    fn append(&mut self, buf: &[u8]) -> Result<(), StoreError> {
+        self.writer.append(buf)?;
         if let Some(md5) = &mut self.md5 {
-            md5.update(piece);
+            md5.update(buf);
         }
-        self.sums.update(piece);
+        self.sums.update(buf);
         Ok(())
     }
 }
@@ -205,9 +205,8 @@ mod tests {
         let store = Arc::new(Store::open(directory.path(), Sharing::Alone).unwrap());
         for (size, files) in [(0, 0), (1, 0), (GATHERED_BYTES, 0), (2 * GATHERED_BYTES, 1), (5 * GATHERED_BYTES, 1)] {
             let data = vec![7; size];
-            let pieces: Vec<_> =
-                data.chunks(100_000).map(|piece| Ok::<_, std::io::Error>(Bytes::copy_from_slice(piece))).collect();
-            let body = StreamingBlob::wrap(futures::stream::iter(pieces));
+            let bufs: Vec<_> = data.chunks(100_000).map(|buf| Ok::<_, std::io::Error>(Bytes::copy_from_slice(buf))).collect();
+            let body = StreamingBlob::wrap(futures::stream::iter(bufs));
             let received = receive(&store, Some(body), Claims::default()).await.unwrap();
             assert_eq!(std::fs::read_dir(directory.path().join(".tmp")).unwrap().count(), files, "{size} bytes");
             let (writer, tag) = received.finish(&store).unwrap();

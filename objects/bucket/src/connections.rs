@@ -8,10 +8,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
-/// A connection counts as idle after this time without a request. A new one may only be about to send its first.
+/// A connection counts as idle after this time without a request. Until then, a new connection may be about to send its first request.
 const IDLE_AFTER: Duration = Duration::from_secs(1);
-/// How long a new connection waits for a slot before it has another idle one closed.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// How long a new connection waits for a slot before it evicts another idle connection.
+const EVICT_EVERY: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
 pub(crate) struct Connections {
@@ -22,7 +22,7 @@ pub(crate) struct Connections {
 
 #[derive(Debug)]
 struct Open {
-    /// Since when no request is being answered; `None` during a request.
+    /// When the connection became idle; `None` during a request.
     idle_since: Option<Instant>,
     /// Tells the connection to end.
     end: Arc<Notify>,
@@ -54,7 +54,7 @@ impl Connections {
             if self.free.available_permits() == 0 {
                 self.end_longest_idle(Instant::now());
             }
-            if let Ok(permit) = tokio::time::timeout(LOOK_EVERY, &mut turn).await {
+            if let Ok(permit) = tokio::time::timeout(EVICT_EVERY, &mut turn).await {
                 break permit.expect("the semaphore is never closed");
             }
         };
@@ -97,7 +97,7 @@ impl Slot {
         self.connections.open().get(&self.number).is_some_and(|open| open.idle_since.is_none())
     }
 
-    /// A request has arrived, or its answer is ready.
+    /// Marks the connection busy when a request arrives, and idle when the response is ready.
     pub fn set_busy(&self, is_busy: bool) {
         if let Some(open) = self.connections.open().get_mut(&self.number) {
             open.idle_since = (!is_busy).then(Instant::now);
@@ -115,7 +115,7 @@ impl Drop for Slot {
 mod tests {
     use super::*;
 
-    async fn is_told(slot: &Slot) -> bool {
+    async fn is_asked_to_end(slot: &Slot) -> bool {
         tokio::time::timeout(Duration::ZERO, slot.ended()).await.is_ok()
     }
 
@@ -129,13 +129,13 @@ mod tests {
         second.set_busy(false);
         first.set_busy(false);
         connections.end_longest_idle(Instant::now());
-        assert!(!is_told(&second).await, "it may be about to send a request");
+        assert!(!is_asked_to_end(&second).await, "it may be about to send a request");
         connections.end_longest_idle(Instant::now() + IDLE_AFTER);
-        assert!(is_told(&second).await && !is_told(&first).await);
+        assert!(is_asked_to_end(&second).await && !is_asked_to_end(&first).await);
         connections.end_longest_idle(Instant::now() + IDLE_AFTER);
-        assert!(is_told(&first).await, "the other ends already");
+        assert!(is_asked_to_end(&first).await, "the other ends already");
         connections.end_longest_idle(Instant::now() + 9 * IDLE_AFTER);
-        assert!(!is_told(&busy).await);
+        assert!(!is_asked_to_end(&busy).await);
         drop(second);
         let next = connections.slot().await;
         assert_eq!(connections.open().len(), 3);

@@ -50,11 +50,11 @@ fn custom(code: &'static str, status: u16, message: String) -> S3Error {
 
 /// Runs work on the store on a thread that may block.
 pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T, StoreError> + Send + 'static) -> S3Result<T> {
-    answering(move || work().map_err(to_s3_error)).await
+    blocking_s3(move || work().map_err(to_s3_error)).await
 }
 
-/// The same for work that also finds what is wrong with a request.
-pub(crate) async fn answering<T: Send + 'static>(work: impl FnOnce() -> S3Result<T> + Send + 'static) -> S3Result<T> {
+/// Like [`blocking`], for work that returns S3 errors itself.
+pub(crate) async fn blocking_s3<T: Send + 'static>(work: impl FnOnce() -> S3Result<T> + Send + 'static) -> S3Result<T> {
     let ended = tokio::task::spawn_blocking(work).await;
     ended.unwrap_or_else(|_| Err(s3_error!(InternalError, "the work was stopped")))
 }

@@ -1,5 +1,5 @@
-//! The key pair that has access, and the pair for readers that is derived from it. If the first came from a file, other keys count as soon
-//! as they are there.
+//! The bucket's key pair, and the read-only pair derived from it. If the keys came from a file, the server accepts new keys as soon as the
+//! file has them.
 
 use farshore_objects::{Credentials, Keys};
 use hyper::Method;
@@ -7,10 +7,10 @@ use s3s::access::{S3Access, S3AccessContext};
 use s3s::auth::{S3Auth, SecretKey};
 use s3s::{S3Result, s3_error};
 
-/// Ends the access key of a pair that only reads.
+/// Suffix of a read-only access key.
 const READ_ONLY: &str = "-read-only";
 
-/// The keys that can only read the bucket which has these keys. They tell nothing about the others.
+/// Derives the read-only key pair from the bucket's keys. The result does not reveal the original secret.
 pub fn read_only_keys(keys: &Credentials) -> Credentials {
     let secret = blake3::derive_key("farshore embedded bucket, read-only keys", keys.secret_key().unwrap_or_default().as_bytes());
     Credentials::new(
@@ -33,7 +33,7 @@ impl S3Auth for BucketKeys {
         let own = access_key.strip_suffix(READ_ONLY).unwrap_or(access_key);
         let mut present = self.0.present().await;
         if present.access_key() != Some(own) {
-            present = self.0.look().await;
+            present = self.0.reload().await;
         }
         let keys = if own == access_key { (*present).clone() } else { read_only_keys(&present) };
         match (keys.access_key(), keys.secret_key()) {
@@ -43,7 +43,7 @@ impl S3Auth for BucketKeys {
     }
 }
 
-/// Decides what a request may do whose signature, if it has one, was verified.
+/// Authorises a request after its signature, if any, was verified.
 pub(crate) struct Rights;
 
 #[async_trait::async_trait]

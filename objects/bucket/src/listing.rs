@@ -12,7 +12,7 @@ use std::sync::Arc;
 /// Most keys in one answer, as in S3.
 const KEYS_MAX: i32 = 1000;
 
-/// One page as both versions answer it.
+/// One page of a listing, for either version of the request.
 struct Page {
     contents: Vec<Object>,
     common_prefixes: Vec<CommonPrefix>,
@@ -23,30 +23,34 @@ struct Page {
 
 /// How keys are written into an answer.
 #[derive(Clone, Copy, PartialEq)]
-enum Writing {
+enum KeyEncoding {
     Plain,
     Url,
 }
 
-impl Writing {
-    fn of(encoding: Option<&EncodingType>) -> Writing {
-        if encoding.is_some_and(|encoding| encoding.as_str() == EncodingType::URL) { Writing::Url } else { Writing::Plain }
+impl KeyEncoding {
+    fn of(encoding: Option<&EncodingType>) -> KeyEncoding {
+        if encoding.is_some_and(|encoding| encoding.as_str() == EncodingType::URL) {
+            KeyEncoding::Url
+        } else {
+            KeyEncoding::Plain
+        }
     }
 
     fn key(self, key: String) -> String {
-        if self == Writing::Url { percent::encode_listed(&key) } else { key }
+        if self == KeyEncoding::Url { percent::encode_listed(&key) } else { key }
     }
 }
 
 pub(crate) async fn version_2(store: &Arc<Store>, input: ListObjectsV2Input) -> S3Result<ListObjectsV2Output> {
-    let writing = Writing::of(input.encoding_type.as_ref());
+    let key_encoding = KeyEncoding::of(input.encoding_type.as_ref());
     let from_token = input.continuation_token.as_deref().map(token_key).transpose()?;
     let after = from_token.or_else(|| input.start_after.clone());
     let limit = keys_wanted(input.max_keys)?;
-    let page = page(store, input.prefix.clone(), after, input.delimiter.as_deref(), limit, writing).await?;
+    let page = page(store, input.prefix.clone(), after, input.delimiter.as_deref(), limit, key_encoding).await?;
     Ok(ListObjectsV2Output {
         name: Some(input.bucket),
-        prefix: input.prefix.map(|prefix| writing.key(prefix)),
+        prefix: input.prefix.map(|prefix| key_encoding.key(prefix)),
         max_keys: Some(limit),
         key_count: Some(page.key_count),
         continuation_token: input.continuation_token,
@@ -54,28 +58,28 @@ pub(crate) async fn version_2(store: &Arc<Store>, input: ListObjectsV2Input) -> 
         next_continuation_token: page.next.map(|key| token_of(&key)),
         contents: Some(page.contents),
         common_prefixes: Some(page.common_prefixes),
-        delimiter: input.delimiter.map(|delimiter| writing.key(delimiter)),
+        delimiter: input.delimiter.map(|delimiter| key_encoding.key(delimiter)),
         encoding_type: input.encoding_type,
-        start_after: input.start_after.map(|after| writing.key(after)),
+        start_after: input.start_after.map(|after| key_encoding.key(after)),
         ..Default::default()
     })
 }
 
 pub(crate) async fn version_1(store: &Arc<Store>, input: ListObjectsInput) -> S3Result<ListObjectsOutput> {
-    let writing = Writing::of(input.encoding_type.as_ref());
+    let key_encoding = KeyEncoding::of(input.encoding_type.as_ref());
     let limit = keys_wanted(input.max_keys)?;
     let after = input.marker.clone().filter(|marker| !marker.is_empty());
-    let page = page(store, input.prefix.clone(), after, input.delimiter.as_deref(), limit, writing).await?;
+    let page = page(store, input.prefix.clone(), after, input.delimiter.as_deref(), limit, key_encoding).await?;
     Ok(ListObjectsOutput {
         name: Some(input.bucket),
-        prefix: input.prefix.map(|prefix| writing.key(prefix)),
-        marker: input.marker.map(|marker| writing.key(marker)),
+        prefix: input.prefix.map(|prefix| key_encoding.key(prefix)),
+        marker: input.marker.map(|marker| key_encoding.key(marker)),
         max_keys: Some(limit),
         is_truncated: Some(page.next.is_some()),
-        next_marker: page.next.map(|key| writing.key(key)),
+        next_marker: page.next.map(|key| key_encoding.key(key)),
         contents: Some(page.contents),
         common_prefixes: Some(page.common_prefixes),
-        delimiter: input.delimiter.map(|delimiter| writing.key(delimiter)),
+        delimiter: input.delimiter.map(|delimiter| key_encoding.key(delimiter)),
         encoding_type: input.encoding_type,
         ..Default::default()
     })
@@ -87,7 +91,7 @@ async fn page(
     after: Option<String>,
     delimiter: Option<&str>,
     limit: i32,
-    writing: Writing,
+    key_encoding: KeyEncoding,
 ) -> S3Result<Page> {
     let fold = match delimiter {
         None | Some("") => false,
@@ -107,10 +111,10 @@ async fn page(
         page.next = Some(key.clone());
         match entry {
             Listed::Folded { prefix } => {
-                page.common_prefixes.push(CommonPrefix { prefix: Some(writing.key(prefix)) });
+                page.common_prefixes.push(CommonPrefix { prefix: Some(key_encoding.key(prefix)) });
             }
             Listed::Object { key, info } => page.contents.push(Object {
-                key: Some(writing.key(key)),
+                key: Some(key_encoding.key(key)),
                 size: Some(info.as_ref().map_or_else(|bytes| *bytes, |info| info.size) as i64),
                 e_tag: info.as_ref().ok().map(etag),
                 last_modified: info.as_ref().ok().map(modified),

@@ -37,7 +37,7 @@ pub struct BucketConfig {
     /// Port 0 takes any free port; [`Server::address`] tells which.
     pub listen: SocketAddr,
     pub bucket_name: String,
-    /// The one key pair that has access, or the file that has it at each moment. [`Credentials::chain`] is refused.
+    /// The one key pair that has access, which the server reloads if it came from a file. [`Credentials::chain`] is refused.
     pub credentials: Credentials,
 }
 
@@ -80,7 +80,7 @@ impl Server {
         loop {
             let next = async {
                 let accepted = self.listener.accept().await;
-                // Only a connection that is there may have others closed.
+                // Ask for a slot only after accepting, because asking may evict an idle connection.
                 (accepted, self.connections.slot().await)
             };
             let (accepted, slot) = tokio::select! {
@@ -113,15 +113,15 @@ async fn open_store(directory: PathBuf) -> Result<Store, ServeError> {
     Ok(opened.map_err(|_| ServeError::Stopped)??)
 }
 
-/// Answers the requests of a connection until either end ends it.
+/// Answers the requests of a connection until either side closes it.
 async fn serve_connection(stream: TcpStream, service: S3Service, slot: Slot) {
-    // Answers are written in one piece, so delaying them to send more at once (Nagle's algorithm) would not help.
+    // Answers are written whole, so delaying them to send more at once (Nagle's algorithm) would not help.
     if let Err(error) = stream.set_nodelay(true) {
         tracing::debug!(%error, "cannot set TCP_NODELAY on a connection");
     }
     let (slot, is_known) = (&slot, &AtomicBool::new(false));
     let service = service_fn(|request: hyper::Request<_>| {
-        // The body of a form is read before its signature, and a stranger may take for ever to send it.
+        // The body of a form is read before its signature, and an unauthenticated client may take for ever to send it.
         let is_signed = request.headers().contains_key("authorization") || request.method() != hyper::Method::POST;
         slot.set_busy(is_signed);
         let answer = HttpService::call(&service, request);
@@ -140,7 +140,7 @@ async fn serve_connection(stream: TcpStream, service: S3Service, slot: Slot) {
     let ended = tokio::select! {
         ended = connection.as_mut() => ended,
         () = slot.ended() => {
-            // An orderly end would wait for the rest of a request that a stranger has begun.
+            // A graceful shutdown would wait for an unauthenticated client to finish its request.
             if !is_known.load(Ordering::Relaxed) && !slot.is_busy() {
                 return;
             }

@@ -1,8 +1,8 @@
 //! The S3 operations that this server supports. All others answer `NotImplemented`, by the trait's defaults.
 
-use crate::answer::{self, GetResponse, check_conditions, etag, header, kept, metadata, modified};
+use crate::answer::{self, GetResponse, check_conditions, etag, header, metadata, modified, stored_headers};
 use crate::body::{self, Claims};
-use crate::error::{answering, blocking, to_s3_error};
+use crate::error::{blocking, blocking_s3, to_s3_error};
 use crate::listing;
 use crate::multipart::Uploads;
 use farshore_objects::store::{Condition, Md5Tag, ObjectInfo, Published, Store, Writer, now_unix_ms};
@@ -45,7 +45,7 @@ impl Service {
         condition: Condition,
     ) -> S3Result<ObjectInfo> {
         let store = self.store.clone();
-        answering(move || {
+        blocking_s3(move || {
             let (writer, tag) = content(&store)?;
             match store.publish(&key, writer, tag, headers, now_unix_ms(), &condition).map_err(to_s3_error)? {
                 (Published::Stored, info) => Ok(info),
@@ -99,7 +99,7 @@ impl S3 for Service {
         let is_own = input.metadata.as_ref().is_some_and(|metadata| metadata.contains_key(OWN_CHECKSUM));
         let claims = Claims {
             md5: input.content_md5,
-            // Farshore's clients look at no ETag, and their content is compared with its CRC-32C.
+            // Farshore's clients do not need an MD5 as ETag, and the server verifies their content by its CRC-32C.
             wants_md5: !(is_own && input.checksum_crc32c.is_some()),
             length: input.content_length,
             checksum: Checksum {
@@ -121,7 +121,7 @@ impl S3 for Service {
             ("content-disposition", input.content_disposition),
             ("cache-control", input.cache_control),
         ];
-        let headers = kept(plain, input.metadata);
+        let headers = stored_headers(plain, input.metadata);
         let info = self.publish(input.key, move |store| received.finish(store), headers, condition).await?;
         let checksum_crc32c = input.checksum_crc32c;
         Ok(S3Response::new(PutObjectOutput { e_tag: Some(etag(&info)), checksum_crc32c, ..Default::default() }))
@@ -130,7 +130,7 @@ impl S3 for Service {
     async fn get_object(&self, req: S3Request<GetObjectInput>) -> S3Result<S3Response<GetObjectOutput>> {
         self.check_bucket(&req.input.bucket)?;
         let (store, input) = (self.store.clone(), req.input);
-        let GetResponse { info, body, length, content_range } = answering(move || answer::read(&store, &input)).await?;
+        let GetResponse { info, body, length, content_range } = blocking_s3(move || answer::read(&store, &input)).await?;
         Ok(S3Response::new(GetObjectOutput {
             body: Some(body),
             content_length: Some(length as i64),
@@ -220,7 +220,7 @@ impl S3 for Service {
                 ("content-disposition", input.content_disposition),
                 ("cache-control", input.cache_control),
             ];
-            kept(plain, input.metadata)
+            stored_headers(plain, input.metadata)
         } else {
             source.headers
         };
@@ -297,7 +297,7 @@ impl S3 for Service {
         // Two hashers with random keys: 128 bits that nobody can guess.
         let half = || RandomState::new().hash_one(&input.key);
         let id = format!("{:016x}{:016x}", half(), half());
-        self.uploads.create(id.clone(), input.key.clone(), kept(plain, input.metadata));
+        self.uploads.create(id.clone(), input.key.clone(), stored_headers(plain, input.metadata));
         Ok(S3Response::new(CreateMultipartUploadOutput {
             bucket: Some(input.bucket),
             key: Some(input.key),
@@ -328,7 +328,7 @@ impl S3 for Service {
         };
         let received = body::receive(&self.store, input.body, claims).await?;
         let store = self.store.clone();
-        let (writer, tag) = answering(move || received.finish(&store)).await?;
+        let (writer, tag) = blocking_s3(move || received.finish(&store)).await?;
         let md5 = tag.expect("the claims want an MD5").md5;
         self.uploads.add(&input.upload_id, &input.key, input.part_number, writer, md5)?;
         Ok(S3Response::new(UploadPartOutput { e_tag: Some(ETag::Strong(hex::encode(md5))), ..Default::default() }))

@@ -5,7 +5,7 @@ use google_cloud_gax::error::rpc::Code;
 use google_cloud_gax::error::{CredentialsError, Error};
 use std::error::Error as _;
 
-/// Most letters of a service's message that are passed on. A proxy may answer with a whole page.
+/// Most characters of a service's message that an error includes. A proxy may answer with a whole page.
 const MESSAGE_MAX: usize = 400;
 
 pub(crate) fn failed(target: Target<'_>) -> impl Fn(Error) -> Failure {
@@ -26,7 +26,7 @@ fn answered(target: Target<'_>, status: u16, error: &Error) -> Failure {
     let plain = error.http_payload().map(|text| String::from_utf8_lossy(text)).unwrap_or_default();
     let message = error.status().map_or(&*plain, |status| &status.message);
     let detail = format!("{status} {}", message.chars().take(MESSAGE_MAX).collect::<String>());
-    // Google has no codes for these cases, only words.
+    // Google has no codes for these cases, so the message decides.
     let says = |words| message.to_lowercase().contains(words);
     match status {
         404 if says("bucket does not exist") => target.no_bucket(),
@@ -38,7 +38,7 @@ fn answered(target: Target<'_>, status: u16, error: &Error) -> Failure {
     }
 }
 
-/// Whether an answer has Google's form of an error, or the header that its servers of contents add.
+/// Whether an answer has Google's form of an error, or the header that Google's content servers add.
 fn is_from_google(error: &Error) -> bool {
     error.status().is_some() || error.http_headers().is_some_and(|headers| headers.contains_key("x-guploader-uploadid"))
 }

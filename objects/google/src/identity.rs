@@ -1,4 +1,4 @@
-//! Turns credentials into what authorises a request at Google. Only the chain looks for keys in the surroundings.
+//! Turns credentials into what authorises a request at Google. Only the credential chain searches the environment for keys.
 
 use farshore_objects::{Credentials, KeyKind};
 use google_cloud_auth::credentials::{

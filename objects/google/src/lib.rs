@@ -36,7 +36,7 @@ const LATEST: i64 = 0;
 
 /// Lets this process open `gs://` buckets.
 pub fn register() {
-    // The SDK takes the process's provider of TLS. An error only says that ring is installed already.
+    // The SDK uses the process's default TLS provider. An error only says that ring is installed already.
     let _ = rustls::crypto::ring::default_provider().install_default();
     farshore_objects::register(BucketKind::Gcs, |url, credentials, connections| {
         Box::pin(async move {
@@ -76,17 +76,17 @@ impl Google {
         Ok(Arc::new(Google { data, control: Mutex::new(None), identity, bucket, port, url: url.clone() }))
     }
 
-    fn kept(&self) -> MutexGuard<'_, Option<StorageControl>> {
+    fn cached_control(&self) -> MutexGuard<'_, Option<StorageControl>> {
         self.control.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     async fn control(&self, target: Target<'_>) -> Result<StorageControl, Failure> {
-        if let Some(control) = self.kept().clone() {
+        if let Some(control) = self.cached_control().clone() {
             return Ok(control);
         }
         let builder = StorageControl::builder().with_endpoint(self.url.endpoint().unwrap_or(ENDPOINT));
         let built = builder.with_credentials(self.identity.clone()).with_retry_policy(NeverRetry).build().await;
-        Ok(self.kept().get_or_insert(built.map_err(|error| target.broken(&error))?).clone())
+        Ok(self.cached_control().get_or_insert(built.map_err(|error| target.broken(&error))?).clone())
     }
 
     async fn attributes(&self, target: Target<'_>, generation: i64) -> Result<ObjectMeta, Failure> {
@@ -112,9 +112,9 @@ impl Service for Google {
         let found = meta(target, about.size, about.generation, &about.metadata);
         let (receiving, mut download) = (Receiving::watched(), Download::begin(found.size.min(wanted)));
         let content = async {
-            while let Some(piece) = answer.next().await.transpose().map_err(|error| target.interrupted(&error))? {
-                receiving.add(piece.len());
-                download.add(&piece).await;
+            while let Some(buf) = answer.next().await.transpose().map_err(|error| target.interrupted(&error))? {
+                receiving.add(buf.len());
+                download.add(&buf).await;
             }
             Ok(download.end())
         };
@@ -186,11 +186,11 @@ impl Service for Google {
     }
 
     fn fell_silent(&self) {
-        *self.kept() = None;
+        *self.cached_control() = None;
     }
 }
 
-/// The SDK does not tell when an object that it reads was written. So only listings have that time, and `head` agrees with `get`.
+/// The SDK's reads do not report an object's modification time. So only listings have that time, and `head` agrees with `get`.
 fn meta(target: Target<'_>, size: i64, generation: i64, metadata: &HashMap<String, String>) -> ObjectMeta {
     let plain = ObjectMeta::plain(target.object, size.try_into().unwrap_or(0), None, Some(&generation.to_string()));
     SumNames::USUAL.read(plain, |name| metadata.get(name).map(String::as_str))

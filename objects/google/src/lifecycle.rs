@@ -1,4 +1,4 @@
-//! Keeps the lifecycle rules that delete live objects. All of Google's classes can be read at once, so a change of class does no harm.
+//! Finds the lifecycle rules that delete live objects. All of Google's classes can be read at once, so a change of class does no harm.
 
 use farshore_objects::LifecycleRule;
 use google_cloud_storage::model::bucket::Lifecycle;

@@ -1,7 +1,8 @@
-//! Shows the watch what a request moves, although the SDK hides its connections.
+//! Reports a request's progress to the silence watch, although the SDK hides its connections.
 //!
-//! A download moves when pieces arrive. An upload moves when the SDK takes further pieces: the watch does not count what fills the buffers
-//! at the start, and after that only acknowledgements make room. While the SDK takes nothing, the kernel's [`Backlog`] decides.
+//! A download progresses when data arrives. An upload progresses when the SDK takes more data: the watch does not count what fills the
+//! buffers at the start, and after that only acknowledgements free buffer space. While the SDK takes nothing, the kernel's [`Backlog`]
+//! measures progress.
 
 use crate::backlog::Backlog;
 use bytes::Bytes;
@@ -38,7 +39,7 @@ impl Meter for Receiving {
 /// Estimates the acknowledged bytes of an upload.
 struct Sending {
     port: u16,
-    /// Bytes that the SDK has taken since the watch last looked.
+    /// Bytes that the SDK has taken since the watch's last sample.
     taken: AtomicU64,
     estimate: Mutex<Estimate>,
 }
@@ -46,9 +47,9 @@ struct Sending {
 #[derive(Default)]
 struct Estimate {
     acknowledged: u64,
-    /// The kernel's send backlog when the SDK had last taken a piece.
+    /// The kernel's send backlog when the SDK last took data.
     backlog: Backlog,
-    /// Bytes of that backlog which are counted already. They make room for pieces, which must not count again.
+    /// Bytes of that backlog which are counted already. The data that refills their buffer space must not count again.
     drained: u64,
 }
 
@@ -68,7 +69,7 @@ impl Meter for Sending {
     }
 }
 
-/// Hands an upload to the SDK in pieces, no faster than its transfer may go.
+/// Hands an upload to the SDK in small buffers, paced by the transfer's bandwidth limit.
 pub(crate) struct Source {
     data: Bytes,
     at: usize,
@@ -89,14 +90,14 @@ impl StreamingSource for Source {
     type Error = Infallible;
 
     async fn next(&mut self) -> Option<Result<Bytes, Infallible>> {
-        let piece = self.data.slice(self.at..self.data.len().min(self.at + STEP));
-        if piece.is_empty() {
+        let buf = self.data.slice(self.at..self.data.len().min(self.at + STEP));
+        if buf.is_empty() {
             return None;
         }
-        self.transfer.pass_up(piece.len()).await;
-        self.at += piece.len();
-        self.sending.taken.fetch_add(piece.len() as u64, Ordering::Relaxed);
-        Some(Ok(piece))
+        self.transfer.pass_up(buf.len()).await;
+        self.at += buf.len();
+        self.sending.taken.fetch_add(buf.len() as u64, Ordering::Relaxed);
+        Some(Ok(buf))
     }
 
     async fn size_hint(&self) -> Result<SizeHint, Infallible> {

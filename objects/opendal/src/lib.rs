@@ -1,7 +1,7 @@
 //! Further stores as buckets, through Apache OpenDAL. [`farshore_objects::remote`] has the contract.
 //!
 //! A service is taken only if OpenDAL advertises that it creates objects conditionally. OpenDAL builds and signs the requests
-//! and reads the listings. Attributes and errors are taken from the service's own answer, of which OpenDAL tells too little.
+//! and reads the listings. This crate takes attributes and errors from the raw HTTP response, because OpenDAL reports too little of it.
 
 mod path;
 mod services;
@@ -19,7 +19,7 @@ use http::HeaderMap;
 use opendal::Operator;
 use opendal::options::{ListOptions, WriteOptions};
 use opendal::raw::Timestamp;
-use services::judge;
+use services::check_capabilities;
 use std::ops::Range;
 use std::sync::Arc;
 use transport::{answer_of, outcome_of};
@@ -46,7 +46,7 @@ struct Store {
 impl Store {
     fn connect(url: &BucketUrl, credentials: &Credentials, http: Http) -> Result<Arc<dyn Service>, String> {
         let operator = services::operator(url, credentials)?.with_context(transport::context(http.clone()));
-        judge(url.namespace(), operator.info().capability())?;
+        check_capabilities(url.namespace(), operator.info().capability())?;
         Ok(Arc::new(Store { operator, http, url: url.clone() }))
     }
 
@@ -122,7 +122,7 @@ fn meta(target: Target<'_>, headers: &HeaderMap) -> ObjectMeta {
     let header = |name: &str| headers.get(name)?.to_str().ok();
     let size = header("content-range").map_or_else(|| header("content-length")?.parse().ok(), size_of_whole);
     let modified = header("last-modified").and_then(|text| Timestamp::parse_rfc2822(text).ok()).map(seconds);
-    // Each service begins the headers of metadata in its own way, such as `x-oss-meta-`.
+    // Each service has its own prefix for metadata headers, such as `x-oss-meta-`.
     let stored = |name: &str| header(headers.keys().find(|key| key.as_str().ends_with(name))?.as_str());
     SumNames::USUAL.read(ObjectMeta::plain(target.object, size.unwrap_or(0), modified, header("etag")), stored)
 }

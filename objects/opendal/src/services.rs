@@ -8,7 +8,7 @@ use opendal::{Capability, Operator};
 const UNCONDITIONAL: [&str; 5] = ["b2", "obs", "swift", "webdav", "webhdfs"];
 
 /// Fails with the reason unless a service with these capabilities can hold blocks (law 16).
-pub(crate) fn judge(service: &str, can: Capability) -> Result<(), String> {
+pub(crate) fn check_capabilities(service: &str, can: Capability) -> Result<(), String> {
     let needs = [
         (can.write_with_if_not_exists, "an atomic conditional write, so two writers could both create one block"),
         (can.write_with_user_metadata, "metadata of objects, which hold their checksums"),
@@ -24,7 +24,7 @@ pub(crate) fn judge(service: &str, can: Capability) -> Result<(), String> {
 pub(crate) fn operator(url: &BucketUrl, credentials: &Credentials) -> Result<Operator, String> {
     let service = url.namespace();
     if UNCONDITIONAL.contains(&service) {
-        judge(service, Capability::default())?;
+        check_capabilities(service, Capability::default())?;
     }
     let settings = |names, has_region| settings(url, credentials, names, has_region);
     let operator = match service {
@@ -40,7 +40,7 @@ pub(crate) fn operator(url: &BucketUrl, credentials: &Credentials) -> Result<Ope
     operator.map_err(|error| error.message().to_owned())
 }
 
-/// `names` are the service's own for the access key, the secret and the token. Services pass over settings that they do not have.
+/// `names` are the service's own for the access key, the secret and the token. Services ignore settings that they do not have.
 fn settings(
     url: &BucketUrl,
     credentials: &Credentials,

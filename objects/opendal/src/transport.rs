@@ -31,7 +31,7 @@ impl HttpTransport for Transport {
     }
 }
 
-/// Runs an operation, and returns what OpenDAL makes of it.
+/// Runs an operation, and returns OpenDAL's result.
 pub(crate) async fn outcome_of<T>(target: Target<'_>, operation: impl Future<Output = opendal::Result<T>>) -> Result<T, Failure> {
     run(target, operation).await?.0
 }
@@ -47,7 +47,7 @@ pub(crate) async fn answer_of<T>(
     }
 }
 
-/// Fails if the last request has failed, even if OpenDAL passes over that, as it does when it deletes from a missing bucket.
+/// Fails if the last request has failed, even if OpenDAL ignores the failure, as it does when it deletes from a missing bucket.
 async fn run<T>(
     target: Target<'_>,
     operation: impl Future<Output = opendal::Result<T>>,

@@ -1,4 +1,4 @@
-//! A server on loopback for the answers that no imitation of a cloud gives. It ends with its runtime.
+//! A server on loopback for responses that no cloud emulator gives. It ends with its runtime.
 
 use super::faults::{body_length, read_head};
 use std::net::SocketAddr;
@@ -11,7 +11,7 @@ pub fn answer(status: &str, headers: &str, body: &str) -> String {
     format!("HTTP/1.1 {status}\r\n{headers}content-length: {}\r\nconnection: close\r\n\r\n{body}", body.len())
 }
 
-/// Answers each request with what `reply` makes of its head.
+/// Answers each request with the response that `reply` builds from the request's head.
 pub async fn serve(reply: impl Fn(&str) -> String + Send + Sync + 'static) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("tests can listen on loopback");
     let (address, reply) = (listener.local_addr().expect("it is bound"), Arc::new(reply));

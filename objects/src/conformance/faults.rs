@@ -171,7 +171,7 @@ async fn readers_try_again(bucket: &dyn Bucket, proxy: &Proxy) {
     assert!(proxy.is_done());
 }
 
-/// A writer tries again by itself after a broken connection. It leaves it to its caller to send much to a busy service again.
+/// The bucket retries a write after a broken connection. If the service is busy, the bucket leaves the retry to its caller.
 async fn writers_try_again(bucket: &dyn Bucket, proxy: &Proxy) {
     let data = pattern(100_000, 2);
     proxy.plan(&[Fault::Reset]);
@@ -200,7 +200,7 @@ async fn lost_answers(bucket: &dyn Bucket, proxy: &Proxy) {
     assert!(matches!(bucket.head("faults/lost").await, Err(BucketError::NotFound { .. })));
 }
 
-/// Law 27: what moves is not cut off, however slow it is.
+/// Law 27: a transfer that makes progress never times out, however slow it is.
 async fn slow(bucket: &dyn Bucket) {
     let data = pattern(2 * RATE as usize, 5);
     create(bucket, "faults/slow", &data).await;

@@ -13,7 +13,7 @@ pub async fn expired_keys(bucket: &dyn Bucket) {
     all_refused(bucket, |error| matches!(error, BucketError::Expired { .. })).await;
 }
 
-/// There is no bucket of this name. That is no absent object, which may be missing without harm.
+/// There is no bucket of this name. The error must differ from that for an absent object, which may be harmless.
 pub async fn missing_bucket(bucket: &dyn Bucket) {
     all_refused(bucket, |error| matches!(error, BucketError::NoBucket { .. })).await;
 }

@@ -1,8 +1,7 @@
 //! Chooses the keys for each attempt, and decides what to do after a refusal.
 //!
-//! A request whose keys are refused is sent once more if there are other keys by then: in their file, or in what the SDK's own
-//! chain finds. A request that is refused because this machine's clock is wrong is sent once more as well. Clients sign with the
-//! time of the bucket's last answer, also if that was the refusal.
+//! A refused request is retried once if newer keys exist by then, in their file or in the SDK's credential chain. A request that is refused
+//! for clock skew is retried once as well. Clients sign with the time of the bucket's last response, even if that was a refusal.
 
 use super::rotation::Rotation;
 use super::{Failure, Refusal, Service};
@@ -35,9 +34,9 @@ pub(super) struct Access {
     signers: Mutex<Rotation<Signer>>,
 }
 
-/// Whether a request was repeated because of this machine's clock. It helps once.
+/// Whether a request was already retried for possible clock skew. Only one such retry helps.
 #[derive(Default)]
-pub(super) struct Retimed(AtomicBool);
+pub(super) struct ClockRetry(AtomicBool);
 
 impl Access {
     pub fn new(service: Arc<dyn Service>, credentials: Credentials) -> Access {
@@ -52,7 +51,7 @@ impl Access {
     }
 
     /// Makes one attempt. During a rotation, a request that is refused with one key is sent with the other at once.
-    pub async fn attempt<T, F>(&self, retimed: &Retimed, request: impl Fn(Arc<dyn Service>) -> F) -> Result<T, Failure>
+    pub async fn attempt<T, F>(&self, clock_retry: &ClockRetry, request: impl Fn(Arc<dyn Service>) -> F) -> Result<T, Failure>
     where
         F: Future<Output = Result<T, Failure>>,
     {
@@ -79,10 +78,10 @@ impl Access {
         }
         // The error names the newest keys, because the operator finds only those in the file.
         let (signer, error, why) = refusals.into_iter().max_by_key(|(signer, ..)| signer.made).expect("there is always a signer");
-        Err(self.refused(&signer, error, why, retimed).await)
+        Err(self.refused(&signer, error, why, clock_retry).await)
     }
 
-    /// Makes a client for the latest keys if they are new. They are taken under the lock, so that a slow caller brings no older ones back.
+    /// Makes a client for the latest keys if they are new. Reads the keys under the lock, so that a slow caller cannot restore older keys.
     async fn adopt(&self) {
         let mut adopted = self.adopted.lock().await;
         let credentials = self.keys.known();
@@ -101,8 +100,8 @@ impl Access {
     }
 
     /// Decides whether a request that the bucket has refused is sent again.
-    async fn refused(&self, signer: &Signer, error: BucketError, why: Refusal, retimed: &Retimed) -> Failure {
-        let may_be_late = why != Refusal::Keys && !retimed.0.swap(true, Ordering::Relaxed);
+    async fn refused(&self, signer: &Signer, error: BucketError, why: Refusal, clock_retry: &ClockRetry) -> Failure {
+        let may_be_late = why != Refusal::Keys && !clock_retry.0.swap(true, Ordering::Relaxed);
         let has_others = why != Refusal::Clock && self.has_others(signer).await;
         let error = if why == Refusal::Clock { error } else { name_key(error, &signer.credentials) };
         if may_be_late || has_others { Failure::Again(error) } else { Failure::Final(error) }
@@ -110,14 +109,14 @@ impl Access {
 
     /// Looks for newer keys than those of `refused`.
     async fn has_others(&self, refused: &Signer) -> bool {
-        self.keys.look().await;
+        self.keys.reload().await;
         self.adopt().await;
         self.search_again(refused).await;
         self.lock().present() != refused
     }
 
-    /// Replaces a client that fetches its own keys or tokens. A chain keeps what it has found. Google's SDK asks for no further token once
-    /// it was refused one, and waits for ever for an issuer that does not answer.
+    /// Replaces a client that fetches its own keys or tokens. A credential chain caches the keys that it found. Google's SDK asks for no
+    /// further token once it was refused one, and waits for ever for an issuer that does not answer.
     async fn search_again(&self, failed: &Signer) {
         if failed.credentials.is_chain() || *failed.credentials.kind() == KeyKind::GoogleFile {
             let _making = self.adopted.lock().await;
@@ -187,7 +186,7 @@ mod tests {
         let first = Signer { made, ..access.lock().present().clone() };
         *access.lock() = Rotation::new(first.clone());
         let target = Target { bucket: "gs://b", prefix: "", object: "o" };
-        access.attempt(&Retimed::default(), |service| async move { service.head(target).await }).await.unwrap_err();
+        access.attempt(&ClockRetry::default(), |service| async move { service.head(target).await }).await.unwrap_err();
         *access.lock().present() != first
     }
 

@@ -32,7 +32,8 @@ pub enum Failure {
     Final(BucketError),
     /// Nothing moved for too long. An immediate retry would only double the wait.
     Silent(BucketError),
-    /// A 404 without the service's word that the object is absent. An ingress answers so while its backend restarts, so a retry may help.
+    /// A 404 that lacks the service's error code for an absent object. An ingress sends such a 404 while its backend restarts, so a retry
+    /// may help.
     Bare404(BucketError),
     /// The condition of a conditional write did not hold.
     Unmet(BucketError),
@@ -56,8 +57,8 @@ pub enum Refusal {
     Keys,
     /// The clocks of this machine and of the bucket differ by too much.
     Clock,
-    /// The answer does not tell.
-    Unsaid,
+    /// The response does not say why.
+    Unspecified,
 }
 
 /// Runs `request` until it succeeds, fails for good, or has no retries left.
@@ -121,7 +122,7 @@ impl Target<'_> {
         Failure::Refused(BucketError::Denied { bucket: self.bucket.to_owned(), object: self.object.to_owned(), detail }, why)
     }
 
-    /// Classifies an answer by its HTTP status alone. Each service first looks at its own codes.
+    /// Classifies an answer by its HTTP status alone. Callers check their service's own error codes first.
     pub fn status(self, status: u16, detail: String) -> Failure {
         let (bucket, object) = (self.bucket.to_owned(), self.object.to_owned());
         match status {
@@ -151,7 +152,7 @@ pub fn causes(error: &(dyn Error + 'static)) -> String {
     text
 }
 
-/// Whether there was no file descriptor for a connection. The bucket never heard of the request then.
+/// Whether there was no file descriptor for a connection. In that case the request never reached the bucket.
 fn lacks_files(error: &(dyn Error + 'static)) -> bool {
     let mut causes = std::iter::successors(Some(error), |&cause| cause.source());
     let code = causes.find_map(|cause| cause.downcast_ref::<io::Error>()?.raw_os_error());

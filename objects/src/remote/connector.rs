@@ -1,8 +1,8 @@
-//! The HTTP client that SDKs get in place of their own: hyper's, over connections whose progress can be seen ([`Line`]).
+//! The HTTP client that replaces the SDKs' own: hyper, over connections that report their progress ([`Line`]).
 //!
-//! An SDK's own client can only limit the time of a request, which cuts off whatever is large on a slow line.
+//! An SDK's own client can only limit the time of a request, which cuts off large transfers on a slow link.
 //!
-//! A cloud may lie behind the proxy that the variables of the surroundings name. A server of one's own is always called directly.
+//! Requests to a cloud use the proxy that environment variables name. Requests to a self-hosted server never use a proxy.
 
 use super::line::Line;
 use super::watch;
@@ -71,7 +71,7 @@ impl<B: Body<Data: Send, Error: Into<BoxError>> + Send + Unpin + 'static> Pool<B
         Pool(Client::builder(TokioExecutor::new()).pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_MAX).build(connector))
     }
 
-    /// Sends a request, and shows its connection to the watch of the calling task.
+    /// Sends a request, and registers its connection with the watch of the calling task.
     pub fn request(&self, mut request: Request<B>) -> ResponseFuture {
         watch::uses(capture_connection(&mut request));
         self.0.request(request)
@@ -109,7 +109,7 @@ struct ProxyError {
 #[derive(Clone)]
 struct ProxyDialer {
     dial: Dial,
-    /// `None`: nothing but the URL says where the service is.
+    /// `None`: always connect directly.
     proxies: Option<Arc<Matcher>>,
 }
 
@@ -186,7 +186,7 @@ fn yield_to_others(stream: &TcpStream) -> io::Result<()> {
     } else {
         socket.set_tclass_v6(TOS_LOWER_EFFORT)?;
     }
-    // After the type of service, which sets a priority too.
+    // Set this last, because setting the type of service also changes the priority.
     socket.set_priority(PRIORITY_BULK)
 }
 

@@ -20,7 +20,8 @@ impl Http {
         Ok(Http(Arc::new(Pool::to(url, connections).map_err(|error| format!("TLS: {error}"))?)))
     }
 
-    /// The client by which an SDK asks its cloud for tokens. It trusts what the machine trusts, and uses the proxy of the surroundings.
+    /// The client by which an SDK asks its cloud for tokens. It trusts what the machine trusts, and uses the proxy that environment
+    /// variables name.
     pub fn for_keys() -> Result<Http, String> {
         let tls = trusting(None).map_err(|error| format!("TLS: {error}"))?;
         Ok(Http(Arc::new(Pool::for_keys(Connections::default(), tls))))
@@ -32,8 +33,8 @@ impl Http {
         let mut download = Download::begin(body.size_hint().lower());
         while let Some(frame) = poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await {
             let frame = frame?;
-            if let Some(piece) = frame.data_ref() {
-                download.add(piece).await;
+            if let Some(buf) = frame.data_ref() {
+                download.add(buf).await;
             }
         }
         Ok(Response::from_parts(head, download.end()))

@@ -1,4 +1,4 @@
-//! TCP connections that tell how much the other end has acknowledged. They lie below TLS.
+//! TCP connections that report how much the other end has acknowledged. They lie below TLS.
 
 use super::watch::{Meter, Moved};
 use hyper_util::client::legacy::connect::{Connected, Connection};
@@ -11,7 +11,7 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
-/// Tells what a connection has moved, to those who wait for it.
+/// Counts a connection's received and acknowledged bytes for the requests that use it.
 #[derive(Debug)]
 pub(super) struct Gauge {
     /// `None` once the connection is closed, since its descriptor may then be another file's.

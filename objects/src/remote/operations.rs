@@ -1,9 +1,9 @@
 //! Makes the operations of a [`Bucket`] from single attempts at a [`Service`].
 
-use super::access::{Access, Retimed};
+use super::access::{Access, ClockRetry};
 use super::watch::Watch;
 use super::{Condition, Failure, Listing, Service, Target, Upload, attempt};
-use crate::bucket::{check_data, judge_existing, judge_other, part_sums};
+use crate::bucket::{check_data, compare_existing, part_sums, resolve_version_mismatch};
 use crate::parts::PartSums;
 use crate::{Bucket, BucketError, BucketUrl, Connections, Credentials, LifecycleRule, ListPage, ObjectMeta, PutOutcome, Tag};
 use async_trait::async_trait;
@@ -52,14 +52,14 @@ impl RemoteBucket {
     where
         F: Future<Output = Result<T, Failure>>,
     {
-        let (retimed, request) = (Retimed::default(), &request);
+        let (clock_retry, request) = (ClockRetry::default(), &request);
         let watched = |service: Arc<dyn Service>| async move {
             Watch::new(self.silence).during(request(service.clone())).await.unwrap_or_else(|| {
                 service.fell_silent();
                 Err(target.silent(self.silence))
             })
         };
-        attempt::retried(|| self.access.attempt(&retimed, watched)).await
+        attempt::retried(|| self.access.attempt(&clock_retry, watched)).await
     }
 
     async fn fetch(&self, name: &str, range: Option<Range<u64>>) -> Result<(Bytes, ObjectMeta), BucketError> {
@@ -133,7 +133,7 @@ impl Bucket for RemoteBucket {
             }
             match self.existing(name).await {
                 Ok((found, existing_crc32c)) => {
-                    return judge_existing(&self.url, &found, existing_crc32c, &data, crc32c);
+                    return compare_existing(&self.url, &found, existing_crc32c, &data, crc32c);
                 }
                 Err(BucketError::NotFound { .. }) => {}
                 Err(error) => return Err(error),
@@ -150,7 +150,7 @@ impl Bucket for RemoteBucket {
     async fn put_if_same(&self, name: &str, data: Bytes, was: &Tag) -> Result<Option<Tag>, BucketError> {
         let (parts, size) = (PartSums::of(&data), data.len() as u64);
         match self.put(name, data, &parts, Condition::Same(was)).await {
-            Ok(None) => judge_other(self.head(name).await, size, parts.crc32c()),
+            Ok(None) => resolve_version_mismatch(self.head(name).await, size, parts.crc32c()),
             Err(BucketError::NotFound { .. }) => Ok(None),
             stored => stored,
         }

@@ -1,4 +1,4 @@
-//! Bodies of requests and answers, no faster than their transfer may go.
+//! Request and response bodies, paced by their transfer's bandwidth limit.
 
 use crate::transfer::Transfer;
 use bytes::{Bytes, BytesMut};
@@ -11,10 +11,10 @@ use std::task::{Context, Poll, ready};
 
 /// Bytes of a paced upload that pass at once.
 pub const STEP: usize = 16 << 10;
-/// Most memory that is reserved because a service has announced as much.
+/// Most bytes to preallocate for an announced content length.
 const RESERVED_MAX: u64 = 16 << 20;
 
-/// Collects the body of an answer. Each piece joins the others while it is still in the processor's cache.
+/// Collects the body of an answer. Copies each buffer while it is still in the processor's cache.
 pub struct Download {
     data: BytesMut,
     transfer: Arc<Transfer>,
@@ -28,9 +28,9 @@ impl Download {
         Download { data: BytesMut::with_capacity(length.min(RESERVED_MAX) as usize), transfer }
     }
 
-    pub async fn add(&mut self, piece: &[u8]) {
-        self.transfer.pass_down(piece.len()).await;
-        self.data.extend_from_slice(piece);
+    pub async fn add(&mut self, buf: &[u8]) {
+        self.transfer.pass_down(buf.len()).await;
+        self.data.extend_from_slice(buf);
     }
 
     pub fn end(self) -> Bytes {

@@ -1,13 +1,13 @@
 //! Decides which of two keys a request tries first while one replaces the other.
 //!
-//! A new key may be in its file minutes before all of a cloud's servers know it. So the previous key stays at hand until the new one has
-//! been accepted for [`OVERLAP`].
+//! A new key may be in its file minutes before all of a cloud's servers know it. So the previous key remains a fallback until the new one
+//! has been accepted for [`OVERLAP`].
 
 use std::time::{Duration, Instant};
 
 /// How long the previous key is kept after the service first accepted the new one.
 const OVERLAP: Duration = Duration::from_secs(15 * 60);
-/// How long the previous key goes first after it had to stand in. Otherwise each upload would be sent twice.
+/// How long the previous key goes first after the service accepted it and refused the new key. Otherwise each upload would be sent twice.
 const STAND_IN: Duration = Duration::from_secs(10);
 
 pub(super) struct Rotation<K> {
@@ -50,7 +50,7 @@ impl<K: Clone + PartialEq> Rotation<K> {
         self.stands_in_until.is_some_and(|until| now < until)
     }
 
-    /// Notes that the service accepted `key`, at once or `after_refusal` of the other. Returns whether the previous key stood in for the
+    /// Records that the service accepted `key`, at once or `after_refusal` of the other. Returns whether the previous key stood in for the
     /// first time.
     pub fn accepted(&mut self, key: &K, after_refusal: bool, now: Instant) -> bool {
         if *key == self.present {

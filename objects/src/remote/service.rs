@@ -35,7 +35,7 @@ pub trait Service: Send + Sync + 'static {
     fn fell_silent(&self) {}
 }
 
-/// When an upload takes place.
+/// The precondition of an upload.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Condition<'a> {
     /// Only if no object has the name.

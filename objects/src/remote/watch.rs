@@ -1,6 +1,6 @@
 //! Ends requests whose connection is silent. Others may take as long as they need.
 //!
-//! [`Watch::during`] looks at the connection in regular steps. A step is silent if no byte arrived and the other end acknowledged
+//! [`Watch::during`] samples the connection in regular steps. A step is silent if no byte arrived and the other end acknowledged
 //! none. Bytes that a socket has only accepted are no progress: a kernel takes megabytes for an endpoint that has died.
 
 use super::line::Gauge;
@@ -38,18 +38,18 @@ enum Used {
     Meter(Arc<dyn Meter>),
 }
 
-/// The HTTP client says which connection the request of the calling task uses.
+/// Registers the connection that the calling task's request uses. The HTTP client calls this.
 pub(super) fn uses(connection: CaptureConnection) {
-    show(Used::Connection(connection));
+    set_used(Used::Connection(connection));
 }
 
-/// An SDK that hides its connections says what measures the request of the calling task.
+/// Registers a meter for the calling task's request, for SDKs that hide their connections.
 pub fn measure_by(meter: Arc<dyn Meter>) {
-    show(Used::Meter(meter));
+    set_used(Used::Meter(meter));
 }
 
-fn show(latest: Used) {
-    // Requests that nobody watches have no limit.
+fn set_used(latest: Used) {
+    // Outside a watch there is nothing to register with, and the request has no timeout.
     let _ = USED.try_with(|used| *used.lock().unwrap_or_else(PoisonError::into_inner) = Some(latest));
 }
 
@@ -57,14 +57,14 @@ fn show(latest: Used) {
 pub(super) struct Watch {
     silence: Duration,
     used: Arc<Mutex<Option<Used>>>,
-    seen: Option<(Arc<dyn Meter>, Moved)>,
+    last_sample: Option<(Arc<dyn Meter>, Moved)>,
     transfer: Arc<Transfer>,
 }
 
 impl Watch {
     /// `silence`: how long nothing may move.
     pub fn new(silence: Duration) -> Watch {
-        Watch { silence, used: Arc::default(), seen: None, transfer: Transfer::current() }
+        Watch { silence, used: Arc::default(), last_sample: None, transfer: Transfer::current() }
     }
 
     /// Waits for `work`. `None` if the connection fell silent.
@@ -81,15 +81,15 @@ impl Watch {
         None
     }
 
-    /// Whether the connection has moved anything since the last look. A request that waits for a connection moves nothing.
+    /// Whether the connection has moved anything since the last sample. A request that waits for a connection moves nothing.
     fn has_moved(&mut self) -> bool {
         let Some(gauge) = self.gauge() else { return false };
         let now = gauge.moved();
-        let before = match &self.seen {
-            Some((seen, moved)) if Arc::ptr_eq(seen, &gauge) => *moved,
+        let before = match &self.last_sample {
+            Some((meter, moved)) if Arc::ptr_eq(meter, &gauge) => *moved,
             // Bytes that the connection moved before this request do not count for the request.
             _ => {
-                self.seen = Some((gauge, now));
+                self.last_sample = Some((gauge, now));
                 return true;
             }
         };
@@ -97,7 +97,7 @@ impl Watch {
         let acknowledged = now.acknowledged.saturating_sub(before.acknowledged);
         self.transfer.count(received, acknowledged);
         if received + acknowledged > 0 {
-            self.seen = Some((gauge, now));
+            self.last_sample = Some((gauge, now));
         }
         received + acknowledged > 0
     }

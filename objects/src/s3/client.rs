@@ -30,7 +30,7 @@ pub(super) async fn build(
             // The chain also includes profiles, web identities and the machine's role, which only `aws_config` can read.
             let chain = loader()?.region(region.clone()).load().await;
             match chain.credentials_provider() {
-                // Of a server of one's own, the surroundings know only the keys.
+                // For a self-hosted server, take only the keys from the environment, and no other settings.
                 Some(keys) if !url.is_cloud() => Builder::new().credentials_provider(keys),
                 _ => Builder::from(&chain),
             }
@@ -39,7 +39,7 @@ pub(super) async fn build(
     let mut builder = builder
         .behavior_version(BehaviorVersion::latest())
         .http_client(transport::http_client(url, connections)?)
-        // `remote` retries, and ends what is silent. The SDK's timeouts would end what is slow.
+        // `remote` retries, and times out silent requests. The SDK's timeouts would also abort slow ones.
         .retry_config(RetryConfig::disabled().with_reconnect_mode(ReconnectMode::ReuseAllConnections))
         .timeout_config(TimeoutConfig::disabled())
         .stalled_stream_protection(StalledStreamProtectionConfig::disabled())

@@ -11,7 +11,7 @@ const REGION_HEADER: &str = "x-amz-bucket-region";
 /// The embedded server's error code for an object that is damaged on its disk.
 const CODE_CORRUPT: &str = "ObjectCorrupt";
 
-/// How the codes of services end that have no room for an object. Some of them answer 400 or 403 with it.
+/// Suffixes of the error codes for a full bucket. Some services send them with status 400 or 403.
 const FULL: [&str; 2] = ["QuotaExceeded", "StorageFull"];
 
 impl Target<'_> {
@@ -33,7 +33,7 @@ impl Target<'_> {
         }
     }
 
-    /// Classifies an error in the words of S3. `region` is the header in which the answer names the bucket's region.
+    /// Classifies an S3 error response. `region` is the header in which the answer names the bucket's region.
     pub fn s3_answer(self, status: u16, code: &str, message: &str, region: Option<&str>) -> Failure {
         self.elsewhere(status, code, message, region).unwrap_or_else(|| self.refused(status, code, message))
     }
@@ -69,7 +69,7 @@ impl Target<'_> {
             (_, "RequestTimeTooSkewed") => self.denied(format!("this machine's clock is wrong: {detail}"), Refusal::Clock),
             (_, "ExpiredToken" | "TokenRefreshRequired") => self.expired(detail),
             // Amazon answers 400 to a HEAD whose keys have expired.
-            (400 | 401 | 403, "") => self.denied(detail, Refusal::Unsaid),
+            (400 | 401 | 403, "") => self.denied(detail, Refusal::Unspecified),
             (_, "InvalidToken") => self.denied(detail, Refusal::Keys),
             (_, "SlowDown") => Failure::Busy(BucketError::Throttled { bucket, object }),
             // The content was changed on its way.
@@ -129,7 +129,7 @@ mod tests {
             other => panic!("{status} {code}: {other:?}"),
         };
         assert_eq!(why(403, "RequestTimeTooSkewed"), Refusal::Clock);
-        assert_eq!(why(403, ""), Refusal::Unsaid, "an answer to HEAD");
+        assert_eq!(why(403, ""), Refusal::Unspecified, "an answer to HEAD");
         for code in ["InvalidAccessKeyId", "SignatureDoesNotMatch", "AccessDenied"] {
             assert_eq!(why(403, code), Refusal::Keys, "{code}");
         }

@@ -1,4 +1,4 @@
-//! Reads a bucket's lifecycle configuration, and keeps the rules that take current objects away.
+//! Reads a bucket's lifecycle configuration, and finds the rules that delete or archive current objects.
 
 use crate::LifecycleRule;
 use aws_sdk_s3::Client;

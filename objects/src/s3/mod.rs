@@ -58,8 +58,8 @@ impl S3 {
 impl Service for S3 {
     async fn with_keys(&self, credentials: &Credentials) -> Result<Arc<dyn Service>, String> {
         if credentials.is_chain() {
-            // The SDK keeps what its chain has found, so the search needs a new client. It keeps the region, which a search
-            // during an outage might not find.
+            // The SDK caches the chain's keys, so a new search needs a new client. The new client reuses the region, which a search during
+            // an outage might not find.
             return S3::connect(&self.url, credentials, self.connections, self.client.config().region().cloned()).await;
         }
         credentials.require_pair()?;
@@ -74,8 +74,8 @@ impl Service for S3 {
         let size = answer.content_range().map_or(Some(length), size_of_whole).unwrap_or(0);
         let found = meta(target.object, size, answer.metadata(), answer.last_modified(), answer.e_tag());
         let mut download = Download::begin(length);
-        while let Some(piece) = answer.body.try_next().await.map_err(|error| target.interrupted(&error))? {
-            download.add(&piece).await;
+        while let Some(buf) = answer.body.try_next().await.map_err(|error| target.interrupted(&error))? {
+            download.add(&buf).await;
         }
         Ok((download.end(), found))
     }

@@ -35,7 +35,7 @@ fn limited(limits: &HttpConnectorSettings, tls: ClientConfig) -> SharedHttpConne
 #[derive(Debug)]
 struct Transport {
     pool: Pool<SdkBody>,
-    /// How long the service may take until its answer begins; `None`: as long as it likes.
+    /// How long the service may take until its answer begins; `None`: no limit.
     answer_within: Option<Duration>,
 }
 

@@ -15,7 +15,7 @@ pub(super) struct Flushes(Mutex<HashMap<PathBuf, Arc<Flush>>>);
 struct Flush {
     /// Calls so far.
     calls: AtomicU64,
-    /// The calls that finished flushes cover. The thread that flushes holds this lock.
+    /// The number of calls that completed flushes have covered. The thread that flushes holds this lock.
     covered: Mutex<u64>,
 }
 

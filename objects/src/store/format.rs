@@ -34,7 +34,7 @@ const FLAG_MD5: u16 = 1;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Md5Tag {
     pub md5: [u8; 16],
-    /// Parts of the multipart upload, 0 when the object came in one piece.
+    /// Parts of the multipart upload, 0 when the object came in a single request.
     pub parts: u32,
 }
 
@@ -77,8 +77,8 @@ impl ObjectInfo {
         match self.md5 {
             Some(Md5Tag { md5, parts: 0 }) => hex::encode(md5),
             Some(Md5Tag { md5, parts }) => format!("{}-{parts}", hex::encode(md5)),
-            // Farshore's own objects have none, nor those that were written past a server. The dashes tell clients that this is no MD5. The
-            // time tells apart contents that share a checksum.
+            // Farshore's own objects have no MD5, and neither have objects written without the server. The dashes tell clients that this is
+            // no MD5. The time tells apart contents that share a checksum.
             None => format!("crc32c-{:08x}-{:x}", self.crc32c, self.modified_unix_ms),
         }
     }

@@ -5,7 +5,7 @@
 //!
 //! An object's file appears whole or not at all. The store writes it under `.tmp`, fsyncs it, links or renames it to its name,
 //! and fsyncs the directory before it reports success (law 24). A conditional creation uses `link(2)`, which fails if the name
-//! exists, even if another process created it. A conditional replacement looks at the object and renames under a lock.
+//! exists, even if another process created it. A conditional replacement checks the object's tag and renames under a lock.
 //!
 //! The store never retries a failed fsync. It discards a file that could not be fsynced. After a failed fsync of a directory it
 //! refuses all writes.
@@ -52,7 +52,7 @@ const TEMPORARY_NAME: &str = ".tmp";
 /// The other processes that may use the directory at the same time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sharing {
-    /// Nobody.
+    /// No other process.
     Alone,
     /// Other processes that also use [`Sharing::Shared`].
     Shared,
@@ -78,7 +78,7 @@ pub struct Store {
 }
 
 impl Store {
-    /// Opens the store in `root`, and creates it if the directory is missing or empty. Removes what interrupted processes left.
+    /// Opens the store in `root`, and creates it if the directory is missing or empty. Removes abandoned temporary files.
     pub fn open(root: &Path, sharing: Sharing) -> Result<Store, StoreError> {
         fs::create_dir_all(root).map_err(StoreError::io("create", root))?;
         let root = root.canonicalize().map_err(StoreError::io("resolve", root))?;

@@ -55,7 +55,7 @@ impl Reader {
         Ok(data)
     }
 
-    /// Verifies `found`, the checksum of all data, for a caller that has read it in pieces.
+    /// Verifies `found`, the checksum of all data, for a caller that has read it range by range.
     pub fn verify(&self, found: u32) -> Result<(), StoreError> {
         if found != self.info.crc32c {
             return Err(StoreError::Corrupt { key: self.key.clone(), expected: self.info.crc32c, found });

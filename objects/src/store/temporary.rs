@@ -1,7 +1,7 @@
 //! Temporary files of objects that are being written. The writer locks its file while it is open. So if another process can lock
 //! a file, its writer has ended without removing it.
 //!
-//! They have names, because a file without one (`O_TMPFILE`) that gets its first name after its flush may be empty after a power cut:
+//! The files have names, because an unnamed file (`O_TMPFILE`) that gets its first name after its flush may be empty after a power cut:
 //! on many kernels btrfs skips that flush.
 
 use super::{Store, StoreError, TEMPORARY_NAME};

@@ -15,7 +15,7 @@ const DIRECTORY_TRIES_MAX: u32 = 64;
 /// Bytes copied at a time.
 const COPY_BYTES: usize = 1 << 20;
 
-/// When a write may take place.
+/// The precondition of a write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Condition {
     /// Only if no object has the key.
@@ -85,15 +85,15 @@ impl Parked {
     /// Appends the data to an object being written, and verifies its checksum.
     pub fn append_to(&self, writer: &mut Writer) -> Result<(), StoreError> {
         let mut file = File::open(&*self.path).map_err(StoreError::io("open", &self.path))?;
-        let mut piece = vec![0; COPY_BYTES];
+        let mut buf = vec![0; COPY_BYTES];
         let mut found = 0;
         loop {
-            let length = file.read(&mut piece).map_err(StoreError::io("read", &self.path))?;
+            let length = file.read(&mut buf).map_err(StoreError::io("read", &self.path))?;
             if length == 0 {
                 break;
             }
-            found = crc32c::crc32c_append(found, &piece[..length]);
-            writer.append(&piece[..length])?;
+            found = crc32c::crc32c_append(found, &buf[..length]);
+            writer.append(&buf[..length])?;
         }
         if found != self.crc32c {
             let key = self.path.display().to_string();
@@ -132,10 +132,10 @@ impl Store {
         self.check_writable()?;
         let published = match condition {
             Condition::Same(tag) => self.swap(&temporary.path, key, &target, tag)?,
-            Condition::Absent => self.place(&parent, || fs::hard_link(&*temporary.path, &target))?,
+            Condition::Absent => self.link_or_rename(&parent, || fs::hard_link(&*temporary.path, &target))?,
             Condition::Any => {
                 let _alone = self.replacing()?;
-                self.place(&parent, || fs::rename(&*temporary.path, &target))?
+                self.link_or_rename(&parent, || fs::rename(&*temporary.path, &target))?
             }
         };
         // Necessary even if the object existed: the process that created it may not have fsynced the directory yet.
@@ -146,7 +146,7 @@ impl Store {
 
     /// Gives the file its name, and creates missing directories. It does not fsync these first, because a delete could then find
     /// them empty and remove them. The caller makes them durable afterwards.
-    fn place(&self, parent: &Path, name: impl Fn() -> io::Result<()>) -> Result<Published, StoreError> {
+    fn link_or_rename(&self, parent: &Path, name: impl Fn() -> io::Result<()>) -> Result<Published, StoreError> {
         for _ in 0..DIRECTORY_TRIES_MAX {
             match name() {
                 Ok(()) => return Ok(Published::Stored),
@@ -175,7 +175,7 @@ impl Store {
     }
 
     /// Keeps other processes from replacing and removing objects, until the file is dropped. Otherwise one of them could do so after a
-    /// conditional replacement has looked at the object, and its change would be lost. In this process the lock of the key does that.
+    /// conditional replacement has checked the object's tag, and its change would be lost. In this process the lock of the key does that.
     fn replacing(&self) -> Result<Option<File>, StoreError> {
         if self.sharing == Sharing::Alone {
             return Ok(None);
@@ -240,7 +240,7 @@ impl Store {
     }
 }
 
-/// Whether the error means that the object does not exist. A file in the place of a directory means so too.
+/// Whether the error means that the object does not exist. That includes a file where the path needs a directory.
 pub(super) fn is_absent(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory)
 }

@@ -135,7 +135,7 @@ impl Check<'_> {
         Ok(())
     }
 
-    /// Checks who copies into the bucket of a region without nodes. Perhaps no client is ever there.
+    /// Checks `workers_from` of a region without nodes, which may never have a client of its own.
     fn workers(&self, region: &RegionSpec) -> Result<(), TopologyError> {
         let key = format!("region.{}.workers_from", region.name);
         if region.workers_from.is_empty() {
@@ -174,9 +174,9 @@ impl Check<'_> {
         Ok(())
     }
 
-    /// Refuses what is on loopback and must be reached from another host.
+    /// Refuses a loopback listener that another host must reach.
     fn reach(&self) -> Result<(), TopologyError> {
-        let hosts: BTreeSet<String> = self.topology.nodes().map(|place| place.node.host()).collect();
+        let hosts: BTreeSet<String> = self.topology.nodes().map(|member| member.node.host()).collect();
         let is_needed = |listener: &Listener| listener.key.starts_with("region.") && listener.key.ends_with(".listen");
         let near =
             listeners(self.topology).into_iter().find(|listener| is_needed(listener) && listener.address.ip().is_loopback());
@@ -193,7 +193,7 @@ impl Check<'_> {
     fn ports(&self) -> Result<(), TopologyError> {
         let mut taken: BTreeMap<(String, u16), String> = BTreeMap::new();
         for listener in listeners(self.topology) {
-            let host = self.topology.node(&listener.process).map(|place| place.node.host()).unwrap_or_default();
+            let host = self.topology.node(&listener.process).map(|member| member.node.host()).unwrap_or_default();
             let port = listener.address.port();
             if let Some(holder) = taken.insert((host, port), listener.key.clone()) {
                 let rule = format!("has port {port}, which `{holder}` has already");

@@ -40,7 +40,7 @@ pub struct TopologyError {
 }
 
 impl TopologyError {
-    /// The first part of the message: the place and the broken rule, without the correction.
+    /// The first part of the message: the file, the key and the broken rule, without the correction.
     pub fn what(&self) -> String {
         match self.key.as_str() {
             "" => format!("{}: {}", self.origin, self.rule),

@@ -1,4 +1,4 @@
-//! Parses how a volume keeps an old primary from writing on: by the operator's word, or by a witness (decision 0090).
+//! Parses how a volume keeps an old primary from writing: by the operator's assurance, or by a witness (decision 0090).
 
 use super::error::{TopologyError, TopologyErrorKind as Kind};
 use super::section::{Section, echo};
@@ -8,7 +8,7 @@ use super::{BucketSpec, bucket};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AutomaticFailover {
     Off,
-    /// It only says that it would.
+    /// The mirror only reports that it would take over.
     DryRun,
     On,
 }

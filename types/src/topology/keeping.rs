@@ -1,4 +1,4 @@
-//! Parses what a volume keeps of its past: `backup` and `audit`.
+//! Parses a volume's `backup` and `audit` settings.
 
 use super::error::{TopologyError, TopologyErrorKind as Kind};
 use super::section::{Keys, Section};
@@ -22,7 +22,7 @@ pub struct BackupSpec {
     pub to: Vec<String>,
 }
 
-/// The record of who has done what.
+/// The retention of the audit log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AuditSpec {
     pub keep: Duration,

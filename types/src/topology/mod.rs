@@ -97,7 +97,8 @@ pub struct RaftTimes {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RegionSpec {
     pub name: String,
-    /// In a running world the number from its record ([`Topology::number_clusters`]). `None`: the region has only a bucket.
+    /// The cluster's number; a running world takes it from its record ([`Topology::number_clusters`]). `None`: the region has only a
+    /// bucket.
     pub cluster: Option<ClusterId>,
     /// Odd in number. Empty if the region has only a bucket.
     pub nodes: Vec<NodeSpec>,
@@ -161,7 +162,7 @@ pub enum Credentials {
     Chain,
     /// A token file, which has keys by the URLs of buckets. Only [`Topology::of_volume`] has this.
     Token(PathBuf),
-    /// None, for a directory. The rights of its files count.
+    /// No credentials: a directory relies on file permissions.
     None,
 }
 
@@ -199,8 +200,7 @@ pub struct TargetSpec {
     pub rpo_data: Option<Duration>,
 }
 
-/// The recovery point objectives of a region: how far its metadata and its data may be behind the primary. `None`: as far as it
-/// gets.
+/// The recovery point objectives of a region: how far its metadata and its data may be behind the primary. `None`: no objective.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Objectives {
     pub metadata: Option<Duration>,
@@ -217,7 +217,7 @@ impl VolumeSpec {
         mirror.or(target).unwrap_or_default()
     }
 
-    /// The same while `primary` is the primary. The initial primary has the objectives of the mirror that has taken its place.
+    /// A region's objectives while `primary` is the primary. The initial primary has the objectives of the mirror that has replaced it.
     pub fn objectives_under(&self, primary: &str, region: &str) -> Objectives {
         self.objectives(if region == self.initial_primary { primary } else { region })
     }
@@ -290,12 +290,12 @@ impl Topology {
     /// The node of this name and its region. The topology has no node numbers: each is drawn when the node's directory is
     /// created.
     pub fn node(&self, name: &str) -> Option<NodeInRegion<'_>> {
-        self.nodes().find(|place| place.node.name == name)
+        self.nodes().find(|member| member.node.name == name)
     }
 
     /// Whether any node can be reached from another machine.
     pub fn is_off_loopback(&self) -> bool {
-        self.nodes().any(|place| !place.node.listen.ip().is_loopback())
+        self.nodes().any(|member| !member.node.listen.ip().is_loopback())
     }
 
     /// The directory that relative paths in the file start from.

@@ -1,4 +1,4 @@
-//! The topology of a client that has no file of it.
+//! Builds a topology for a client that has no topology file.
 
 use super::{BucketSpec, Credentials, NodeSpec, RegionSpec, Topology, VolumeSpec, parse};
 use crate::{BucketUrl, BucketUrlError, RegionRecord, VolumeRecord};

@@ -129,7 +129,7 @@ impl<'a> Section<'a> {
         Ok(Some(address))
     }
 
-    /// The same for a server without TLS, which must be on loopback.
+    /// The listen address of a server without TLS, which must be on loopback.
     pub fn listener(&self, name: &str) -> Result<Option<SocketAddr>, TopologyError> {
         let Some(address) = self.address(name)? else { return Ok(None) };
         if !address.ip().is_loopback() {

@@ -27,8 +27,8 @@ fn the_default_is_two_regions_on_one_machine() {
     let names: Vec<_> = topology.regions().iter().map(|r| (r.name.as_str(), r.cluster.unwrap().0, r.nodes.len())).collect();
     assert_eq!(names, [("us-east", 0, 3), ("eu-west", 1, 3)]);
     assert_eq!(topology.region("eu-west").unwrap().bucket.url.to_string(), "s3+http://127.0.0.1:7441/eu-west");
-    let place = topology.node("euw-b").unwrap();
-    assert_eq!((place.region.name.as_str(), place.region.cluster), ("eu-west", Some(ClusterId(1))));
+    let member = topology.node("euw-b").unwrap();
+    assert_eq!((member.region.name.as_str(), member.region.cluster), ("eu-west", Some(ClusterId(1))));
     let volume = topology.volume("demo").unwrap();
     assert_eq!((volume.trash_days, volume.block_size), (0, 4 << 20));
     assert_eq!(volume.mirrors[0].rpo_data, Some(Duration::from_secs(10)));

@@ -16,7 +16,7 @@ const HEAD_BYTES: usize = 9;
 const DATA: u8 = 0;
 const HEADERS: u8 = 1;
 
-/// Passes a connection on whose [`PREFACE`] has been read.
+/// Proxies a connection after its [`PREFACE`] has been read.
 pub(super) async fn pass(mut client: TcpStream, server: SocketAddr, next: &Mutex<VecDeque<Fault>>) -> io::Result<()> {
     let (mut service, mut greeting) = (TcpStream::connect(server).await?, [0; 6]);
     client.read_exact(&mut greeting).await?;
