@@ -18,9 +18,9 @@ pub enum Refusal {
     OtherEpoch { entry: EpochId, head: EpochId },
     #[error("the start of epoch {epoch} does not continue this lineage at index {applied}")]
     OtherLineage { epoch: EpochId, applied: LogIndex },
-    #[error("slot {0} is not of the starting cluster's stripe, is reserved, or was used before")]
+    #[error("slot {0} lies outside the starting cluster's range of id slots, is reserved, or was used before")]
     SlotTaken(Slot),
-    #[error("no epoch has started yet: only `format` and a start are admissible")]
+    #[error("no epoch has started yet: only `format` and the start of an epoch can be applied")]
     NotStarted,
     #[error("the volume is frozen until the next start")]
     Frozen,

@@ -81,7 +81,7 @@ impl KvWrite for RegionRows<'_, '_> {
 }
 
 fn out_of_reach() -> StorageError {
-    StorageError::Backend("a region's ledger reads shared state, writes its own rows, and can do nothing else (law 2)".to_owned())
+    StorageError::Backend("a region's ledger may only read shared state and write its own rows (law 2)".to_owned())
 }
 
 fn prefixed(ledger: &Key, key: &[u8]) -> Vec<u8> {

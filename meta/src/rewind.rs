@@ -154,7 +154,7 @@ fn compare(kv: &dyn KvWrite, watched: RewindDiff, old_volume: Option<VolumeRecor
         match key.first() {
             Some(&key::SESSION_TAG) => {
                 let id = key.get(1..17).and_then(|id| id.try_into().ok()).map(SessionId);
-                let id = id.ok_or_else(|| StorageError::damaged(Space::Shared, &key, "the key is no session's"))?;
+                let id = id.ok_or_else(|| StorageError::damaged(Space::Shared, &key, "the key holds no session id"))?;
                 changes.events.push(if appeared { Event::SessionOpened(id) } else { Event::SessionEnded(id) });
             }
             Some(&key::ORPHAN_TAG) if appeared => changes.events.push(Event::Orphaned(Ino(key_id(&key, 1)?))),

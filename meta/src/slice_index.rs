@@ -142,7 +142,8 @@ pub(crate) fn find(shared: &impl SharedRead, id: SliceId) -> Result<Option<(Slic
 }
 
 fn at_location(shared: &impl SharedRead, id: SliceId, location: SliceLocation) -> Result<(SliceRecord, u32), StorageError> {
-    let lost = |key: &[u8]| StorageError::damaged(Space::Shared, key, "the slice index leads here, but the slice is missing");
+    let lost =
+        |key: &[u8]| StorageError::damaged(Space::Shared, key, "the slice index points to this row, which lacks the slice");
     let record = |slice: StoredSlice, size, added, chunk| {
         let StoredSlice { time, origin, checksums, .. } = slice;
         SliceRecord { added, time, size, origin, checksums, ino: location.ino, chunk }

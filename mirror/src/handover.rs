@@ -120,7 +120,7 @@ async fn promote(node: &Node, clusters: &Clusters, order: Failover) -> Result<Op
             }
         }
     }
-    Ok(Some("its state does not stand still; stop its writers and repeat the command".to_owned()))
+    Ok(Some("its state keeps changing; stop its writers and repeat the command".to_owned()))
 }
 
 /// Returns whether the step has started an epoch.

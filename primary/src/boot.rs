@@ -40,7 +40,7 @@ pub enum BootError {
     #[error(transparent)]
     Log(#[from] DiskLogError),
     #[error(
-        "{0}: a cluster of one node has nobody to take it from; put back a copy of the whole directory, or begin anew in an \
+        "{0}: a cluster of one node has no peer to recover from; put back a copy of the whole directory, or begin anew in an \
          empty one"
     )]
     Damaged(String),

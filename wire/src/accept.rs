@@ -79,7 +79,9 @@ impl Accepted {
     /// Fails if the connection was evicted from the budget for unauthenticated connections.
     fn stream_unless_closed(&mut self, cx: &Context<'_>) -> io::Result<Pin<&mut TlsStream<Watched>>> {
         match self.connection.account.as_ref().inspect(|account| account.watch(cx.waker())) {
-            Some(account) if account.is_closed() => Err(io::Error::other("connections without a valid token take too much")),
+            Some(account) if account.is_closed() => {
+                Err(io::Error::other("connections without a valid token use too much memory"))
+            }
             _ => Ok(Pin::new(&mut self.stream)),
         }
     }

@@ -36,7 +36,9 @@ pub enum AdminError {
     /// The node refused the call or failed. `message` is its own explanation.
     #[error("{message}")]
     Failed { address: String, message: String },
-    #[error("{address} answers in a way that this version does not understand: {detail}; are both of one version?")]
+    #[error(
+        "{address} answers in a way that this version does not understand: {detail}; check that both programs have the same version"
+    )]
     Malformed { address: String, detail: String },
 }
 

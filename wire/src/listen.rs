@@ -103,7 +103,7 @@ fn of_a_node(request: Request<()>) -> Result<Request<()>, Status> {
 fn within_budget(tokens: &impl Tokens, request: Request<()>) -> Result<Request<()>, Status> {
     let secret = request.metadata().get_bin(TOKEN_HEADER).and_then(|value| value.to_bytes().ok()).unwrap_or_default();
     let may_begin = Connection::of(&request)?.begin_call(|caller| tokens.is_valid(caller, &secret));
-    if may_begin { Ok(request) } else { Err(Status::unavailable("connections without a valid token take too much")) }
+    if may_begin { Ok(request) } else { Err(Status::unavailable("connections without a valid token use too much memory")) }
 }
 
 #[cfg(test)]

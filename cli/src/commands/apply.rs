@@ -295,7 +295,7 @@ impl<'a> Change<'a> {
             let call = AdminCall::Retire { cluster: cluster.0 };
             let patience = RETIRE_WITHIN.min(Duration::from_secs(self.args.options.timeout));
             ask_for(patience, || self.running.client.call_leader(&nodes, &call)).await.map_err(|error| {
-                let what = format!("{name} has not committed that it is out, and still holds deletions: {}", error.what);
+                let what = format!("{name} has not confirmed its removal, so deletions still wait for it: {}", error.what);
                 let mend = format!(
                     "repeat this when it answers; if its nodes will never run again: `farshore apply --destroyed {name}`"
                 );

@@ -307,7 +307,7 @@ impl Waiter<'_> {
         let (view, name) = (self.observer.poll_lag().await, &self.region.name);
         let line = line(&view, name).cloned().unwrap_or_default();
         if view.failovers != failovers {
-            return Err(hopeless("there was a failover, which may have lost it"));
+            return Err(hopeless("there was a failover, which may have lost the awaited changes"));
         }
         if line.diverged || [Role::Fenced, Role::Retired].iter().any(|role| line.role == *role) {
             return Err(hopeless(&format!("{name} does not follow the primary")));

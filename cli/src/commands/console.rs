@@ -23,7 +23,7 @@ pub struct Args {
     /// Only print a link to the running console; it works once, and ends the link before
     #[arg(long)]
     pub link: bool,
-    /// Let who opens the link also act: pause, limit, restart, change the primary
+    /// Allow actions to everyone who has the link: pause, limit, restart, change the primary
     #[arg(long, requires = "link")]
     pub operator: bool,
     #[command(flatten)]

@@ -171,7 +171,7 @@ async fn config(world: &World, name: &str, args: &Args) -> Result<farshore_clien
     let given = |url: &Option<String>, keys: [&Option<String>; 2], names: [&str; 2]| match keys {
         [Some(access), Some(secret)] => Ok(GivenBucket { url: url.clone(), keys: Some(Credentials::new(access, secret)) }),
         [None, None] => Ok(GivenBucket { url: url.clone(), keys: None }),
-        _ => Err(CliError::usage("an access key and a secret key go together", format!("set {}", names.join(" and ")))),
+        _ => Err(CliError::usage("an access key needs a secret key, and the reverse", format!("set {}", names.join(" and ")))),
     };
     let client_options = ClientOptions {
         region: args.region.clone(),

@@ -123,7 +123,7 @@ fn text(plan: &Plan, initial_primary: &str, rate: u64) -> String {
         (false, _) => "`farshore apply` carries this out, without remounting anybody\n",
     };
     if plan.primary != initial_primary {
-        text += &format!("the primary is {}, and stays it: `initial_primary` has counted once\n", plan.primary);
+        text += &format!("the primary is still {}: `initial_primary` counts only when the volume is created\n", plan.primary);
     }
     plan.clients.iter().for_each(|client| text += &format!("note: {client}\n"));
     text
@@ -160,6 +160,6 @@ mod tests {
         let plan = Plan { primary: "eu-west".into(), steps, interrupted: false, clients: vec!["h:/m: no keys".into()] };
         let said = text(&plan, "us-east", 100 << 20);
         assert!(said.contains("400.0 MiB in about 120 blocks: 240 requests, 4.0 s at 100.0 MiB/s"), "{said}");
-        assert!(said.contains("the primary is eu-west, and stays it") && said.contains("note: h:/m: no keys"), "{said}");
+        assert!(said.contains("the primary is still eu-west") && said.contains("note: h:/m: no keys"), "{said}");
     }
 }

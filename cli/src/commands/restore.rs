@@ -208,7 +208,7 @@ fn start_beside(world: &World, region: &RegionSpec, name: &str, like: &VolumeRec
     if !up.stdout(Stdio::null()).status().map_err(|error| io_failed("run `farshore up`", &error))?.success() {
         return Err(CliError::failed(
             format!("the world in ./{name} did not start"),
-            "mend what `up` has said, remove it, and repeat the command",
+            "correct the error that `up` printed, remove that directory, and repeat the command",
         ));
     }
     WorldArgs { topology: Some(file), dir: Some(Path::new(name).join(crate::world::dir::DEFAULT_DIR)), token: None }.running()

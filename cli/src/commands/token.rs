@@ -122,7 +122,7 @@ async fn create(args: &CreateArgs) -> Result<(), CliError> {
     world.volume(Some(&args.volume))?;
     if args.out.exists() && !TokenFile::read(&args.out).is_ok_and(|file| file.has_secret()) {
         return Err(CliError::usage(
-            format!("--out: {} exists, and has no client's token", args.out.display()),
+            format!("--out: {} exists, but is not a client's token file", args.out.display()),
             "name another file",
         ));
     }

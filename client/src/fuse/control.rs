@@ -87,7 +87,7 @@ pub enum ControlError {
     Path { path: PathBuf, source: io::Error },
     #[error("{path} is not in a mount of Farshore; name a path in one, or VOLUME:/PATH with --cache-dir")]
     Elsewhere { path: PathBuf },
-    #[error("only root and the user who mounted it may command the mount of {path}")]
+    #[error("only root and the user who mounted {path} may send commands to that mount")]
     Denied { path: PathBuf },
     #[error("the mount of {path} is of another version of Farshore; mount it again")]
     Version { path: PathBuf },

@@ -139,7 +139,7 @@ impl Remote {
             SiteError::Skipped => {
                 missed.skipped.push(site.clone());
                 missed.comes_soon |= site.is_soon_back();
-                "unreachable shortly before".to_owned()
+                "not asked, since it was unreachable a moment ago".to_owned()
             }
             SiteError::Unanswered(text) => {
                 missed.comes_soon |= site.is_soon_back();

@@ -32,7 +32,7 @@ pub(super) async fn run(stores: Arc<Stores>, ids: Arc<SliceIds>, mut stop: watch
         if let Err(why) = &switched
             && !has_warned
         {
-            tracing::warn!("new blocks cannot go to the bucket that they should go to first: {why}");
+            tracing::warn!("new blocks cannot go to their preferred bucket: {why}");
         }
         has_warned = switched.is_err();
     }

@@ -146,7 +146,7 @@ impl Volume {
         match self.session.call(Op::ReportStaged { staging, data }).await {
             Ok(_) => Ok(()),
             Err(OpError::Refused(kind)) => {
-                tracing::warn!("the cluster takes no report about staged data: {kind}");
+                tracing::warn!("cannot report the staged data to the cluster: {kind}");
                 Ok(())
             }
             Err(error) => Err(FsError::of_op(error, "report staged data")),

@@ -189,7 +189,7 @@ impl StallMonitor {
         let directory = directory.filter(|_| staged > 0).map(|path| path.display().to_string()).unwrap_or_default();
         self.send_report((files > 0).then(|| StagedData { directory, files, bytes, conflicts: vec![] })).await;
         let sentence = if files == 0 {
-            "what waits has no name any more".to_owned()
+            "the waiting data belongs only to unlinked files".to_owned()
         } else {
             format!("{bytes} bytes of {files} files are {location}")
         };
@@ -243,7 +243,7 @@ impl StallMonitor {
         report.is_doubtful = true;
         match tokio::time::timeout(ANSWER_WITHIN, self.session.call(op)).await {
             Ok(Ok(_)) => *report = Report { data, is_doubtful: false },
-            Ok(Err(error)) => tracing::warn!("the cluster takes no report about data that waits: {error}"),
+            Ok(Err(error)) => tracing::warn!("cannot report the waiting data to the cluster: {error}"),
             Err(_) => {}
         }
     }

@@ -364,7 +364,7 @@ impl Writer {
         if refused.get_or_insert_with(Instant::now).elapsed() >= self.uploads.silence_max() {
             let seconds = self.uploads.silence_max().as_secs();
             return Err(FsError::io(format!(
-                "commit of inode {}: sessions, epochs or buckets have changed for {seconds} s",
+                "commit of inode {}: the session, epoch or bucket kept changing for {seconds} s",
                 self.ino
             )));
         }

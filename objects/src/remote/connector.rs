@@ -99,7 +99,7 @@ pub(crate) fn trusting(ca: Option<&Path>) -> io::Result<ClientConfig> {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("no way through the proxy {address}")]
+#[error("cannot connect through the proxy {address}")]
 struct ProxyError {
     address: Uri,
     source: BoxError,
@@ -127,7 +127,7 @@ impl Service<Uri> for ProxyDialer {
         let Some(proxy) = proxy.filter(|_| to.scheme_str() == Some("https")) else { return self.dial.call(to) };
         let address = proxy.uri().clone();
         if address.scheme_str() != Some("http") {
-            let why = format!("the surroundings name the proxy {address}, and only http:// proxies are known");
+            let why = format!("the environment names the proxy {address}, but only http:// proxies are supported");
             return Box::pin(async move { Err(why.into()) });
         }
         let mut tunnel = Tunnel::new(address.clone(), self.dial.clone());

@@ -193,7 +193,7 @@ impl Checkpoints {
         self.replaced.lock().expect("no one panics while holding the list of replaced checkpoints")
     }
 
-    /// The newest checkpoint that is not known to be damaged, if there is one.
+    /// The newest checkpoint that is not known to be damaged. If all are, the newest damaged one.
     pub fn newest(&self) -> Option<(Meta, SnapshotBody)> {
         self.all().into_iter().next()
     }

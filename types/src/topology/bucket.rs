@@ -32,7 +32,7 @@ pub(super) fn spec(region: &Section) -> Result<BucketSpec, TopologyError> {
 
 /// The bucket of a volume's witness.
 pub(super) fn of_witness(volume: &Section) -> Result<BucketSpec, TopologyError> {
-    let mend = "name a bucket that no region's loss takes along: witness = { url = ... }";
+    let mend = "name a bucket that survives the loss of any region: witness = { url = ... }";
     let Some(section) = volume.section("witness", &BUCKET)? else {
         return Err(volume.error(Kind::MissingKey, "witness", "is missing, and fencing = \"witness\" needs it", mend));
     };

@@ -329,7 +329,7 @@ impl Directory {
         } else if let Some(reason) = reason(&self.writes) {
             Some(format!("the cache directory {shown} takes no more blocks: {reason}"))
         } else if self.is_full.load(Ordering::Relaxed) {
-            Some(format!("the cache directory {shown} has no room: its disk has less free space than the cache is to leave"))
+            Some(format!("the cache directory {shown} has no room: its disk has less free space than the configured minimum"))
         } else {
             None
         };

@@ -93,7 +93,7 @@ impl Writer {
             }
             Err(OpError::Refused(kind)) => {
                 // Usually another client has changed the end of the file, or the slices were merged.
-                tracing::debug!(ino = %self.ino, "an append takes in no slices: {kind}");
+                tracing::debug!(ino = %self.ino, "an append cannot coalesce earlier slices: {kind}");
                 self.tails.forget(self.ino);
                 if matches!(kind, ErrorKind::SliceOfOlderEpoch | ErrorKind::SliceConflict) {
                     self.uploads.discard_ids().await;
