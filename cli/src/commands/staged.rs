@@ -8,6 +8,7 @@ use crate::topology_file::{World, WorldArgs};
 use farshore_client::{Export, Exported, Recovered, export_staged, list_staged};
 use farshore_types::{Op, Uuid};
 use farshore_wire::view::StagedView;
+use serde_json::json;
 use std::path::{Path, PathBuf};
 
 /// Where mounts without `--cache-dir` keep staged data if this machine has no world.
@@ -67,7 +68,7 @@ pub enum Action {
 
 pub async fn run(args: Args) -> Done {
     match args.action {
-        Action::List { cache_dir: Some(directory), .. } => list_here(&directory),
+        Action::List { cache_dir: Some(directory), json, .. } => list_here(&directory, json),
         Action::List { volume, world, json, .. } => list(&world.running()?, volume.as_deref(), json).await,
         Action::Upload { volume, cache_dir, world } => {
             let (world, name) = world.of_client(&volume, farshore_client::DEFAULT_CALL_TIMEOUT).await?;
@@ -102,9 +103,16 @@ async fn list(world: &World, volume: Option<&str>, json: bool) -> Done {
     Ok(EXIT_DONE)
 }
 
-fn list_here(directory: &Path) -> Done {
+fn list_here(directory: &Path, json: bool) -> Done {
     let listed = list_staged(directory);
     let listed = listed.map_err(|error| crate::error::io_error("read", directory, &error))?;
+    if json {
+        let files = listed
+            .iter()
+            .map(|file| json!({ "id": file.staging.to_string(), "ino": file.ino, "path": file.path, "bytes": file.bytes }));
+        print_json(&files.collect::<Vec<_>>());
+        return Ok(EXIT_DONE);
+    }
     for file in listed {
         let path = file.path.unwrap_or_else(|| format!("inode {}", file.ino));
         print(&format!("{}  {}  {}\n", &file.staging.to_string()[..8], bytes(file.bytes), path.escape_debug()));
