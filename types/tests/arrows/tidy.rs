@@ -37,6 +37,7 @@ fn forbidden() -> Vec<Forbidden> {
         (["gho", "st"].concat(), "write \"uncopied interval\"", rust),
         (["_she", "lf"].concat(), "write \"slice index\"", rust),
         (["Du", "ty"].concat(), "write \"reconciler\"", rust),
+        (["dut", "ies"].concat(), "write \"reconcilers\"", rust),
         (["fn to", "ld"].concat(), "name the function for what it returns", rust),
         (["fn set", "tle("].concat(), "name the function for what it does", rust),
         (["struct Pla", "ce "].concat(), "name the type for what it is", rust),
