@@ -14,8 +14,7 @@ const STEP: Duration = Duration::from_secs(1);
 pub(super) struct Contact {
     /// When the last message from the cluster arrived, in milliseconds. Answers to renewals do not count.
     received_ms: AtomicU64,
-    /// When the last answer to a renewal arrived. A node answers without proving that it still leads, so this says only that the
-    /// line works.
+    /// When the last answer to a renewal arrived. A node answers without proving that it still leads, so this counts only for the lease.
     renewed_ms: AtomicU64,
     /// When the client last handed a message to a connection. A connection takes messages for a while after its line was cut.
     sent_ms: AtomicU64,

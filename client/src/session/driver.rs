@@ -222,7 +222,7 @@ impl Driver {
             self.expire_caches();
             let node = self.finder.node();
             self.tried.send_replace(node.clone());
-            let opened = link::open(&self.config.identity, &node, self.finder.connect_timeout(), self.hello()).await;
+            let opened = self.open(&node).await;
             self.tried.send_replace(String::new());
             match opened {
                 Err(LinkError::Refused(why)) if why.kind() == v1::refused::Kind::Fenced && self.config.mirror.is_some() => {
@@ -245,6 +245,18 @@ impl Driver {
                     let wait = self.refused(&node, &error);
                     tokio::time::sleep(wait).await;
                 }
+            }
+        }
+    }
+
+    /// Opens a stream to `node`. The lease may run out meanwhile.
+    async fn open(&mut self, node: &str) -> Result<Link, LinkError> {
+        let identity = self.config.identity.clone();
+        let mut open = std::pin::pin!(link::open(&identity, node, self.finder.connect_timeout(), self.hello()));
+        loop {
+            match tokio::time::timeout(SILENCE_CHECK_EVERY, &mut open).await {
+                Ok(opened) => return opened,
+                Err(_) => self.expire_caches(),
             }
         }
     }

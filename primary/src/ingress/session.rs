@@ -319,7 +319,8 @@ async fn handle(node: &Arc<Node>, client: &Admitted, frame: In) -> Result<(), Re
             if client.kind != Kind::Worker {
                 admission::check_gate(node, client.tenure)?;
             }
-            if renew.wants_answer {
+            // A leader that is cut off from its cluster learns of no changes. Its silence makes the client drop its caches (law 11).
+            if renew.wants_answer && node.consensus.hears_quorum() {
                 node.registry.send(client.session, Out::Renewed(v1::Renewed {}));
             }
             let lost = node.observations.clients.take((client.session, client.connection), renew, node.host.boot_us());
@@ -430,4 +431,34 @@ async fn goodbye(node: &Arc<Node>, client: &Admitted) -> Result<(), Refused> {
         }
     }
     Err(refused(Why::SessionLost, "goodbye"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fake;
+    use farshore_wire::admin::{AdminAnswer, AdminCall, MemberView};
+
+    #[tokio::test]
+    async fn law_11_only_a_leader_that_hears_a_majority_answers_a_renewal() {
+        for (heard, is_answered) in [([true, true, false], true), ([true, false, false], false)] {
+            let (node, consensus) = fake::node(0);
+            assert_eq!(node.admin(AdminCall::Format { volume: fake::volume() }).await, AdminAnswer::Done);
+            let members = (1..).zip(heard).map(|(id, heard)| MemberView { answers: Some(heard), ..fake::voter(id) });
+            *consensus.members.lock().unwrap() = members.collect();
+            let info = SessionInfo { host: String::new(), mount: String::new(), options: String::new(), bucket: None };
+            let header = Some(farshore_wire::header(&node.config.volume, 0));
+            let (session, kind) = (vec![7; 16].into(), Kind::Worker.into());
+            let hello = Hello { header, session, kind, info: encode(&info), ..Hello::default() };
+            let ((frames, input), (output, mut sent)) = (mpsc::channel(4), mpsc::channel(4));
+            for frame in [In::Hello(hello), In::Renew(v1::Renew { wants_answer: true, ..Default::default() })] {
+                frames.try_send(ClientFrame { frame: Some(frame) }).unwrap();
+            }
+            drop(frames);
+            serve(&Arc::new(node), Caller::LOCAL, input, output).await;
+            let sent: Vec<Out> = std::iter::from_fn(|| sent.try_recv().ok()?.frame).collect();
+            assert!(matches!(sent[0], Out::Welcome(_)), "{sent:?}");
+            assert_eq!(sent.contains(&Out::Renewed(v1::Renewed {})), is_answered, "{sent:?}");
+        }
+    }
 }
