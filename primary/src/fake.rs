@@ -190,6 +190,10 @@ impl Consensus for FakeConsensus {
         self.members.lock().unwrap().clone()
     }
 
+    fn hears_quorum(&self) -> bool {
+        self.members().iter().all(|member| member.answers != Some(false))
+    }
+
     fn other_members(&self) -> Vec<MemberView> {
         self.members().into_iter().filter(|member| member.id != OWN).collect()
     }

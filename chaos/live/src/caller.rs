@@ -178,6 +178,22 @@ impl<'w> Caller<'w> {
         }
     }
 
+    /// Renews the session. Returns whether the node answers the renewal.
+    pub fn renew(&mut self) -> bool {
+        self.send(Send::Renew(v1::Renew { wants_answer: true, ..Default::default() }));
+        // A node answers a close without asking its peers, and after the renewal.
+        let queries = vec![v1::QueryRequest { id: u64::MAX, query: encode(&Query::Close { ino: Ino::ROOT }) }];
+        self.send(Send::Queries(v1::Queries { queries }));
+        let mut is_answered = false;
+        loop {
+            match self.receive() {
+                Recv::Renewed(_) => is_answered = true,
+                Recv::Answers(_) => return is_answered,
+                _ => {}
+            }
+        }
+    }
+
     pub fn query(&mut self, query: &Query) -> QueryReply {
         self.query_if_answered(query).expect("the node answers in time")
     }

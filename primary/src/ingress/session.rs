@@ -441,11 +441,11 @@ mod tests {
 
     #[tokio::test]
     async fn law_11_only_a_leader_that_hears_a_majority_answers_a_renewal() {
-        for (heard, is_answered) in [([true, true, false], true), ([true, false, false], false)] {
+        for is_answered in [true, false] {
             let (node, consensus) = fake::node(0);
             assert_eq!(node.admin(AdminCall::Format { volume: fake::volume() }).await, AdminAnswer::Done);
-            let members = (1..).zip(heard).map(|(id, heard)| MemberView { answers: Some(heard), ..fake::voter(id) });
-            *consensus.members.lock().unwrap() = members.collect();
+            *consensus.members.lock().unwrap() =
+                vec![fake::voter(1), MemberView { answers: Some(is_answered), ..fake::voter(2) }];
             let info = SessionInfo { host: String::new(), mount: String::new(), options: String::new(), bucket: None };
             let header = Some(farshore_wire::header(&node.config.volume, 0));
             let (session, kind) = (vec![7; 16].into(), Kind::Worker.into());

@@ -3,6 +3,7 @@
 use super::interface::{Consensus, MembershipStep, Pending, Progress, ProposeError};
 use super::log::{LogFailure, RaftLog};
 use super::read_index::QuorumCheck;
+use super::read_index::is_quorum;
 use super::snapshot::{Checkpoints, Meta};
 use super::types::{LogId, Payload, Types, Vote};
 use super::{LogStore, Machine, Member, Network, PeerCall, PeerError, PeerTransport};
@@ -185,6 +186,14 @@ impl<R: AsyncRuntime> Consensus for OpenRaft<R> {
             }
         };
         membership.nodes().map(view).collect()
+    }
+
+    fn hears_quorum(&self) -> bool {
+        let metrics = self.metrics();
+        // Only a leader has heartbeats.
+        let Some(heartbeats) = metrics.heartbeat else { return false };
+        let heard = heartbeats.iter().filter(|(_, at)| self.is_heard(at.as_deref())).map(|(id, _)| *id);
+        is_quorum(&metrics.membership_config, &heard.chain([self.own.0]).collect())
     }
 
     fn other_members(&self) -> Vec<MemberView> {

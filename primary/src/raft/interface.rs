@@ -91,11 +91,8 @@ pub trait Consensus: Send + Sync {
     /// The members as this node knows them. Fields that only a leader knows are `None` on other nodes.
     fn members(&self) -> Vec<MemberView>;
 
-    /// Whether this node leads, and a majority of the voters has answered it lately. It proves nothing, but costs no message.
-    fn hears_quorum(&self) -> bool {
-        let voters: Vec<_> = self.members().into_iter().filter(|member| member.voter).collect();
-        2 * voters.iter().filter(|voter| voter.answers == Some(true)).count() > voters.len()
-    }
+    /// Whether this node leads, and a majority of each set of voters has answered it lately. It proves nothing, but costs no message.
+    fn hears_quorum(&self) -> bool;
 
     /// Every member but this node.
     fn other_members(&self) -> Vec<MemberView>;

@@ -151,7 +151,7 @@ fn permits(log: &dyn RaftLog, leader: LeaderId) -> bool {
 }
 
 /// Whether these are a majority of every set of voters that is in force.
-fn is_quorum(membership: &StoredMembership, confirmed: &BTreeSet<u64>) -> bool {
+pub(super) fn is_quorum(membership: &StoredMembership, confirmed: &BTreeSet<u64>) -> bool {
     membership.membership().get_joint_config().iter().all(|voters| voters.intersection(confirmed).count() > voters.len() / 2)
 }
 

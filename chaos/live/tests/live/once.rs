@@ -163,6 +163,8 @@ fn law_9_a_leader_that_is_cut_off_gives_no_stale_answer() {
     let old = world.wait_leader(REGION);
     let mut caller = Caller::open(&world, REGION, [7; 16]);
     assert_eq!(caller.tree(), []);
+    let mut idle = Caller::open(&world, REGION, [9; 16]);
+    assert!(idle.renew());
     let others: Vec<&str> = ["use-a", "use-b", "use-c"].into_iter().filter(|name| *name != old).collect();
     world.cut(&[&old], &others);
     let next = wait_for("another leader", Duration::from_secs(60), || others.iter().copied().find(|name| world.leads(name)));
@@ -172,7 +174,10 @@ fn law_9_a_leader_that_is_cut_off_gives_no_stale_answer() {
     let list = Query::ReadDir { ino: Ino::ROOT, after: None, limit: 10 };
     let told = caller.query_if_answered(&list);
     assert!(told.is_none(), "{old} does not know what became of the tree: {told:?}");
+    // Without answers to its renewals a mount drops its caches (law 11).
+    wait_for("the old leader to leave a renewal unanswered", Duration::from_secs(60), || (!idle.renew()).then_some(()));
+    assert!(other.renew(), "{next} hears two of three");
     world.mend_cuts();
-    drop((caller, other));
+    drop((caller, idle, other));
     wait_equal(&world);
 }
