@@ -121,11 +121,11 @@ impl CacheTracker {
         let changed: HashSet<Ino> = behind.map(|(.., ino)| *ino).collect();
         let mut missed = Vec::new();
         for ino in inos {
-            let known = gets_all || self.tables().iter().any(|table| table.has_pair(ino, session));
-            self.now.add(ino, session);
-            if !known && (index < self.recent_behind || changed.contains(&ino)) {
+            let may_have_changed = index < self.recent_behind || changed.contains(&ino);
+            if may_have_changed && !gets_all && !self.tables().iter().any(|table| table.has_pair(ino, session)) {
                 missed.push(ino);
             }
+            self.now.add(ino, session);
         }
         missed
     }
