@@ -114,10 +114,13 @@ impl Reports {
         renew
     }
 
-    /// Waits for a change that should be reported before the next regular renewal.
+    /// Waits for a change that should be reported before the next regular renewal. A cancelled wait loses no change.
     pub async fn changed(&mut self) {
-        tokio::time::sleep_until(self.renewed + NEWS_EVERY).await;
+        // A session calls this for each of its frames, so the timer starts only when there is news.
         self.news.changed().await.expect("`health` holds the sender");
+        self.news.mark_changed();
+        tokio::time::sleep_until(self.renewed + NEWS_EVERY).await;
+        self.news.mark_unchanged();
     }
 }
 
@@ -215,6 +218,10 @@ mod tests {
         health.read_failed(block(1));
         health.damaged(block(2));
         for reports in &mut sessions {
+            // A wait that is cancelled during the pause loses nothing.
+            reports.renewed = tokio::time::Instant::now() + 3600 * NEWS_EVERY;
+            assert_eq!(futures::FutureExt::now_or_never(reports.changed()), None);
+            reports.renewed = tokio::time::Instant::now();
             // It does not wait for the next regular renewal.
             reports.changed().await;
             let renew = reports.renewal();

@@ -10,61 +10,63 @@ use std::time::Duration;
 /// [`while_awake`] counts in steps of this length. A suspension takes one step, however long it is.
 const STEP: Duration = Duration::from_secs(1);
 
+/// All times are in microseconds on the boot clock.
 #[derive(Debug)]
 pub(super) struct Contact {
-    /// When the last message from the cluster arrived, in milliseconds. Answers to renewals do not count.
-    received_ms: AtomicU64,
+    /// When the last message from the cluster arrived. Answers to renewals do not count.
+    received_us: AtomicU64,
     /// When the last answer to a renewal arrived. A node answers without proving that it still leads, so this counts only for the lease.
-    renewed_ms: AtomicU64,
+    renewed_us: AtomicU64,
     /// When the client last handed a message to a connection. A connection takes messages for a while after its line was cut.
-    sent_ms: AtomicU64,
+    sent_us: AtomicU64,
     /// The session lease; without a bound before the first welcome.
-    lease_ms: AtomicU64,
+    lease_us: AtomicU64,
 }
 
 impl Contact {
     pub fn new() -> Contact {
         let never = || AtomicU64::new(0);
-        Contact { received_ms: never(), renewed_ms: never(), sent_ms: never(), lease_ms: AtomicU64::new(u64::MAX) }
+        Contact { received_us: never(), renewed_us: never(), sent_us: never(), lease_us: AtomicU64::new(u64::MAX) }
     }
 
     /// Records a new connection, with the lease that the cluster gives.
-    pub fn begin(&self, lease: Duration) {
-        self.lease_ms.store(lease.as_millis() as u64, Ordering::Release);
-        self.sent();
-        self.received();
+    pub fn begin(&self, lease: Duration, now_us: u64) {
+        self.lease_us.store(u64::try_from(lease.as_micros()).unwrap_or(u64::MAX), Ordering::Release);
+        self.sent(now_us);
+        self.received(now_us);
     }
 
-    pub fn received(&self) {
-        self.received_ms.store(now_ms(), Ordering::Release);
+    pub fn received(&self, now_us: u64) {
+        self.received_us.store(now_us, Ordering::Release);
     }
 
-    pub fn renewed(&self) {
-        self.renewed_ms.store(now_ms(), Ordering::Release);
+    pub fn renewed(&self, now_us: u64) {
+        self.renewed_us.store(now_us, Ordering::Release);
     }
 
-    pub fn sent(&self) {
-        self.sent_ms.store(now_ms(), Ordering::Release);
+    pub fn sent(&self, now_us: u64) {
+        self.sent_us.store(now_us, Ordering::Release);
     }
 
     /// Time since the last message from the cluster.
-    pub fn silent_for(&self) -> Duration {
-        Duration::from_millis(now_ms().saturating_sub(self.received_ms.load(Ordering::Acquire)))
+    pub fn silent_for(&self, now_us: u64) -> Duration {
+        Duration::from_micros(now_us.saturating_sub(self.received_us.load(Ordering::Acquire)))
     }
 
     /// Whether this client has sent nothing for longer than a lease. Its connection may have ended long ago.
-    pub fn is_lost(&self) -> bool {
-        self.is_over_a_lease_ago(&self.sent_ms)
+    pub fn sent_nothing_for_a_lease(&self, now_us: u64) -> bool {
+        self.is_over_a_lease_ago(&self.sent_us, now_us)
     }
 
     /// Whether this client has sent nothing, or received nothing, for longer than a lease. Since then the cluster may have ended
     /// the session, and deleted blocks that the client has cached lists of (laws 11, 14).
-    pub fn is_cut_off(&self) -> bool {
-        self.is_lost() || (self.is_over_a_lease_ago(&self.received_ms) && self.is_over_a_lease_ago(&self.renewed_ms))
+    pub fn is_cut_off(&self, now_us: u64) -> bool {
+        let received_nothing = [&self.received_us, &self.renewed_us].iter().all(|at_us| self.is_over_a_lease_ago(at_us, now_us));
+        received_nothing || self.sent_nothing_for_a_lease(now_us)
     }
 
-    fn is_over_a_lease_ago(&self, at_ms: &AtomicU64) -> bool {
-        now_ms().saturating_sub(at_ms.load(Ordering::Acquire)) > self.lease_ms.load(Ordering::Acquire)
+    fn is_over_a_lease_ago(&self, at_us: &AtomicU64, now_us: u64) -> bool {
+        now_us.saturating_sub(at_us.load(Ordering::Acquire)) > self.lease_us.load(Ordering::Acquire)
     }
 }
 
@@ -83,13 +85,24 @@ pub(crate) async fn while_awake<T>(limit: Duration, work: impl Future<Output = T
     None
 }
 
-fn now_ms() -> u64 {
-    farshore_wire::boot_us() / 1000
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn law_11_a_silence_of_over_a_lease_in_either_direction_cuts_a_client_off() {
+        let contact = Contact::new();
+        assert!(!contact.is_cut_off(u64::MAX), "it has no lease yet");
+        contact.begin(Duration::from_micros(10), 100);
+        assert_eq!([110, 111].map(|now_us| contact.is_cut_off(now_us)), [false, true]);
+        contact.sent(111);
+        assert!(contact.is_cut_off(111) && !contact.sent_nothing_for_a_lease(111), "its connection may only be slow");
+        contact.renewed(112);
+        assert!(!contact.is_cut_off(112));
+        assert_eq!(contact.silent_for(112), Duration::from_micros(12), "a renewal's answer proves nothing about the caches");
+        contact.received(122);
+        assert!(contact.is_cut_off(122) && contact.sent_nothing_for_a_lease(122));
+    }
 
     // With one thread, a sleep stops everything, as when the process is suspended.
     #[tokio::test]

@@ -15,7 +15,7 @@ use super::discovery::PrimaryLeader;
 use super::link::{self, Finder, Link, LinkError, frame};
 use super::mirror::{Mirror, retirement};
 use super::window::Window;
-use super::{Observer, OpError, OpRequest, OpWaiter, QueryAnswer, QueryRequest, Shared};
+use super::{Observer, OpRequest, OpWaiter, QueryAnswer, QueryRequest, Shared};
 use crate::backoff;
 use crate::health::Reports;
 use crate::stores::Stores;
@@ -30,20 +30,18 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 use tokio_stream::StreamExt;
 
 /// Most requests in one frame.
-const BATCH_MAX: usize = 256;
-/// A frame is complete when its requests reach this size, in bytes. This is far below the limit of the protocol.
-const BATCH_BYTES_MAX: usize = 1 << 20;
+pub(super) const BATCH_MAX: usize = 256;
 /// Most frames in the outbox. When it is full, the driver takes nothing more from the queues.
 const OUTBOX_MAX: usize = 16;
 /// Most queries without an answer.
 const QUERIES_MAX: usize = 4096;
 /// First and longest delay before the driver resends requests that the cluster could not serve yet.
-const RESEND_FIRST: Duration = Duration::from_millis(5);
-const RESEND_MAX: Duration = Duration::from_millis(500);
+pub(super) const RESEND_FIRST: Duration = Duration::from_millis(5);
+pub(super) const RESEND_MAX: Duration = Duration::from_millis(500);
 /// The driver waits after more than `SHORT_LIVED_MAX` connections in a row that each lasted less than `SHORT_LIVED`.
 const SHORT_LIVED: Duration = Duration::from_secs(1);
 const SHORT_LIVED_MAX: u32 = 2;
@@ -71,7 +69,7 @@ pub(crate) struct SessionConfig {
 }
 
 pub(super) struct QueryWaiter {
-    query: Query,
+    pub(super) query: Query,
     pub(super) answer: oneshot::Sender<QueryAnswer>,
 }
 
@@ -117,12 +115,12 @@ pub(crate) struct Driver {
     /// one are answered.
     pub(super) closes: VecDeque<(u64, Ino)>,
     pub(super) asked: BTreeMap<u64, QueryWaiter>,
-    next_query: u64,
+    pub(super) next_query: u64,
     pub(super) outbox: VecDeque<v1::ClientFrame>,
     /// When to send the collected closes.
     pub(super) close_at: Option<Instant>,
     /// When to resend all requests without an answer.
-    resend_at: Option<Instant>,
+    pub(super) resend_at: Option<Instant>,
     pub(super) resends: u32,
 }
 
@@ -219,7 +217,7 @@ impl Driver {
     /// Returns `None` if the cluster that a reader has chosen is fenced.
     async fn connect(&mut self) -> Option<Link> {
         loop {
-            self.expire_caches();
+            self.expire_caches(boot_us());
             let node = self.finder.node();
             self.tried.send_replace(node.clone());
             let opened = self.open(&node).await;
@@ -256,7 +254,7 @@ impl Driver {
         loop {
             match tokio::time::timeout(SILENCE_CHECK_EVERY, &mut open).await {
                 Ok(opened) => return opened,
-                Err(_) => self.expire_caches(),
+                Err(_) => self.expire_caches(boot_us()),
             }
         }
     }
@@ -310,42 +308,42 @@ impl Driver {
         check.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let (mut ops, mut queries, mut fallbacks) = (Vec::new(), Vec::new(), Vec::new());
         let mut closed = self.closed.clone();
+        let mut closed = std::pin::pin!(async move { drop(closed.wait_for(|closed| *closed).await) });
         let shared = self.shared.clone();
         let mut discovery: Option<BoxFuture<'static, PrimaryLeader>> = None;
         loop {
-            self.expire_caches();
-            if self.shared.contact.is_lost() {
+            let now_us = boot_us();
+            self.expire_caches(now_us);
+            if shared.contact.sent_nothing_for_a_lease(now_us) {
                 return End::Broken("this client was silent for longer than a lease".to_owned());
             }
             let has_space = self.outbox.len() < OUTBOX_MAX;
             let op_limit = if has_space { self.window.free_slots().min(BATCH_MAX) } else { 0 };
             let query_limit = if has_space { QUERIES_MAX.saturating_sub(self.asked.len()).min(BATCH_MAX) } else { 0 };
-            let resend_at = self.resend_at.unwrap_or_else(Instant::now);
-            let close_at = self.close_at.unwrap_or_else(Instant::now);
             tokio::select! {
-                received = link.inbound.next() => match received {
+                received = link.inbound.next() => match (received, boot_us()) {
                     // The message may have waited as long as this client has slept. Its replies to operations still count.
-                    Some(Ok(message)) if self.shared.contact.is_lost() => {
+                    (Some(Ok(message)), now_us) if shared.contact.sent_nothing_for_a_lease(now_us) => {
                         if matches!(message.frame, Some(Recv::Replies(_)))
                             && let Some(end) = self.received(message)
                         {
                             return end;
                         }
                     }
-                    Some(Ok(message)) => {
-                        self.record_contact(&message);
+                    (Some(Ok(message)), now_us) => {
+                        self.record_contact(&message, now_us);
                         if let Some(end) = self.received(message) { return end }
                     }
-                    Some(Err(status)) => return End::Broken(status.to_string()),
-                    None => return End::Broken("the node closed the stream".to_owned()),
+                    (Some(Err(status)), _) => return End::Broken(status.to_string()),
+                    (None, _) => return End::Broken("the node closed the stream".to_owned()),
                 },
-                permit = link.out.reserve(), if !self.outbox.is_empty() => match permit {
-                    Ok(_) if self.shared.contact.is_lost() => {}
-                    Ok(permit) => {
+                permit = link.out.reserve(), if !self.outbox.is_empty() => match (permit, boot_us()) {
+                    (Ok(_), now_us) if shared.contact.sent_nothing_for_a_lease(now_us) => {}
+                    (Ok(permit), now_us) => {
                         permit.send(self.outbox.pop_front().expect("guarded by the branch's condition"));
-                        self.shared.contact.sent();
+                        shared.contact.sent(now_us);
                     }
-                    Err(_) => return End::Broken("the stream takes no more frames".to_owned()),
+                    (Err(_), _) => return End::Broken("the stream takes no more frames".to_owned()),
                 },
                 taken = self.ops.recv_many(&mut ops, op_limit), if op_limit > 0 => {
                     if taken == 0 { return End::Closed }
@@ -366,12 +364,12 @@ impl Driver {
                     self.outbox.push_back(frame(Send::Renew(renewal)));
                 }
                 () = self.config.reports.changed() => renew.reset_immediately(),
-                _ = tokio::time::sleep_until(resend_at), if self.resend_at.is_some() => self.resend_all(),
+                Some(()) = OptionFuture::from(self.resend_at.map(sleep_until)) => self.resend_all(),
                 () = shared.closed.notified(), if self.close_at.is_none() => self.close_at = Some(Instant::now() + CLOSES_WAIT),
-                _ = tokio::time::sleep_until(close_at), if self.close_at.is_some() && has_space => self.send_closes(),
+                Some(()) = OptionFuture::from(self.close_at.map(sleep_until)), if has_space => self.send_closes(),
                 _ = check.tick() => discovery = self.is_node_silent().then(|| discovery.take().unwrap_or_else(|| self.discover(true))),
                 Some(found) = OptionFuture::from(discovery.as_mut()) => return End::Outranked(found),
-                _ = closed.wait_for(|closed| *closed) => break,
+                () = &mut closed => break,
             }
         }
         link::say_goodbye(link).await;
@@ -381,7 +379,7 @@ impl Driver {
     /// Whether requests are outstanding while the node is silent.
     fn is_node_silent(&self) -> bool {
         (self.window.acknowledged() < self.window.last() || !self.asked.is_empty())
-            && self.shared.contact.silent_for() >= SILENCE_CHECK_EVERY
+            && self.shared.contact.silent_for(boot_us()) >= SILENCE_CHECK_EVERY
     }
 
     /// Starts a connection: drops the caches, since invalidations may have been lost in between (law 29), and resends
@@ -402,7 +400,7 @@ impl Driver {
             self.observer.reset();
         }
         self.expired = false;
-        self.shared.contact.begin(link.lease());
+        self.shared.contact.begin(link.lease(), boot_us());
         self.shared.clock.begin(*now_us, boot_us());
         self.resends = 0;
         self.resend_all();
@@ -410,84 +408,5 @@ impl Driver {
 
     pub(super) fn observe_index(&self, index: u64) {
         self.shared.highest_index.fetch_max(index, Ordering::AcqRel);
-    }
-
-    fn resend_all(&mut self) {
-        self.resend_at = None;
-        let sequences = self.window.unanswered();
-        self.send_sequences(&sequences);
-        self.asked.retain(|_, waiter| !waiter.answer.is_closed());
-        let ids: Vec<u64> = self.asked.keys().copied().collect();
-        self.ask_ids(&ids);
-    }
-
-    pub(super) fn resend_later(&mut self) {
-        if self.resend_at.is_none() {
-            self.resend_at = Some(Instant::now() + backoff::delay(RESEND_FIRST, RESEND_MAX, self.resends));
-            self.resends = self.resends.saturating_add(1);
-        }
-    }
-
-    fn send_new(&mut self, requests: impl Iterator<Item = OpRequest>) {
-        let mut sequences = Vec::new();
-        let generation = self.shared.generation.load(Ordering::Acquire);
-        let history = self.shared.history.load(Ordering::Acquire);
-        for request in requests {
-            if request.waiter.of_session.is_some_and(|of| of != generation) || request.waiter.of_history != history {
-                let _ = request.waiter.answer.send(Err(OpError::SessionLost));
-                continue;
-            }
-            // An operation must not be sent after its caller has given up.
-            if !request.waiter.answer.is_closed() {
-                sequences.push(self.window.take(request.op, request.waiter));
-            }
-        }
-        self.send_sequences(&sequences);
-    }
-
-    fn send_sequences(&mut self, sequences: &[u64]) {
-        let mut requests = Vec::new();
-        let mut bytes = 0;
-        for &sequence in sequences {
-            let (op, waiter) = self.window.send(sequence).expect("only unanswered sequences are sent");
-            let op = if self.grant.is_confined() { encode(&op.clone().translated(&self.grant)) } else { encode(op) };
-            let (open, at_us) = (waiter.open, waiter.at.map_or(0, |at| at.0));
-            bytes += op.len();
-            requests.push(v1::Request { sequence, op, open, at_us });
-            if requests.len() == BATCH_MAX || bytes >= BATCH_BYTES_MAX {
-                self.push_requests(std::mem::take(&mut requests));
-                bytes = 0;
-            }
-        }
-        self.push_requests(requests);
-    }
-
-    fn push_requests(&mut self, requests: Vec<v1::Request>) {
-        if !requests.is_empty() {
-            let acknowledged = self.window.acknowledged();
-            self.outbox.push_back(frame(Send::Requests(v1::Requests { acknowledged, requests })));
-        }
-    }
-
-    pub(super) fn ask_new(&mut self, requests: impl Iterator<Item = QueryRequest>) {
-        let mut ids = Vec::new();
-        for request in requests {
-            if let Query::Close { ino } = request.query {
-                self.record_close(ino);
-            }
-            let id = self.next_query;
-            self.next_query += 1;
-            self.asked.insert(id, QueryWaiter { query: request.query, answer: request.answer });
-            ids.push(id);
-        }
-        self.ask_ids(&ids);
-    }
-
-    fn ask_ids(&mut self, ids: &[u64]) {
-        for ids in ids.chunks(BATCH_MAX) {
-            let query = |id| encode(&self.asked[id].query.clone().translated(&self.grant));
-            let queries = ids.iter().map(|id| v1::QueryRequest { id: *id, query: query(id) }).collect();
-            self.outbox.push_back(frame(Send::Queries(v1::Queries { queries })));
-        }
     }
 }

@@ -6,7 +6,6 @@ use super::driver::Driver;
 use super::link;
 use super::window::Abandoned;
 use farshore_types::{EpochId, Op};
-use farshore_wire::boot_us;
 use farshore_wire::v1::{self, client_frame::Frame as Send, server_frame::Frame as Recv};
 use std::sync::atomic::Ordering;
 
@@ -48,22 +47,22 @@ impl Driver {
     }
 
     /// Drops the caches once this client is cut off.
-    pub(super) fn expire_caches(&mut self) {
-        if self.shared.contact.is_cut_off() && !std::mem::replace(&mut self.expired, true) {
+    pub(super) fn expire_caches(&mut self, now_us: u64) {
+        if self.shared.contact.is_cut_off(now_us) && !std::mem::replace(&mut self.expired, true) {
             self.observer.reset();
         }
     }
 
     /// Records that a message has arrived. After a silence of a lease the caches are dropped first: the message may be as old as the
     /// silence, and the invalidations behind it have yet to arrive.
-    pub(super) fn record_contact(&mut self, message: &v1::ServerFrame) {
-        self.expire_caches();
+    pub(super) fn record_contact(&mut self, message: &v1::ServerFrame, now_us: u64) {
+        self.expire_caches(now_us);
         self.expired = false;
         match message.frame {
-            Some(Recv::Renewed(_)) => self.shared.contact.renewed(),
-            _ => self.shared.contact.received(),
+            Some(Recv::Renewed(_)) => self.shared.contact.renewed(now_us),
+            _ => self.shared.contact.received(now_us),
         }
-        self.shared.clock.on_frame(message.now_us, boot_us());
+        self.shared.clock.on_frame(message.now_us, now_us);
     }
 
     /// Removes the frames that did not leave before the connection ended.

@@ -6,8 +6,8 @@
 //! start of every connection. Files stay open across sessions, as long as the history is the same (laws 9, 11).
 //!
 //! One task (`driver`) drives the stream. Callers send it requests through bounded queues and wait for the answer until
-//! their deadline. `answers` handles the answers, `window` keeps the sequences, `link` finds the leader and connects,
-//! `discovery` searches for the primary in all clusters, `contact` measures silence, and `clock` knows the cluster's time.
+//! their deadline. `requests` sends them, `answers` handles the answers, `window` keeps the sequences, `link` finds the leader and
+//! connects, `discovery` searches for the primary in all clusters, `contact` measures silence, and `clock` knows the cluster's time.
 
 mod answers;
 mod clock;
@@ -19,6 +19,7 @@ mod driver;
 mod ended;
 pub(crate) mod link;
 mod mirror;
+mod requests;
 mod window;
 
 pub(crate) use contact::while_awake;
@@ -387,13 +388,13 @@ impl Session {
 
     /// Time since the last message from the cluster. The client has received all invalidations that the cluster sent before it.
     pub(crate) fn silent_for(&self) -> Duration {
-        self.shared.contact.silent_for()
+        self.shared.contact.silent_for(boot_us())
     }
 
     /// Whether this client or the cluster was silent for longer than a session lease. The client answers nothing from its caches
     /// then (law 11).
     pub(crate) fn is_cut_off(&self) -> bool {
-        self.shared.contact.is_cut_off()
+        self.shared.contact.is_cut_off(boot_us())
     }
 
     /// Asks the driver to end the session, and does not wait.

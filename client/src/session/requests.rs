@@ -1,0 +1,95 @@
+//! Puts operations and queries into frames for the driver's outbox: new ones, and again those without an answer (law 10).
+
+use super::driver::{BATCH_MAX, Driver, QueryWaiter, RESEND_FIRST, RESEND_MAX};
+use super::link::frame;
+use super::{OpError, OpRequest, QueryRequest};
+use crate::backoff;
+use farshore_types::Query;
+use farshore_wire::encode;
+use farshore_wire::v1::{self, client_frame::Frame as Send};
+use std::sync::atomic::Ordering;
+use tokio::time::Instant;
+
+/// A frame is complete when its requests reach this size, in bytes. This is far below the limit of the protocol.
+const BATCH_BYTES_MAX: usize = 1 << 20;
+
+impl Driver {
+    pub(super) fn resend_all(&mut self) {
+        self.resend_at = None;
+        let sequences = self.window.unanswered();
+        self.send_sequences(&sequences);
+        self.asked.retain(|_, waiter| !waiter.answer.is_closed());
+        let ids: Vec<u64> = self.asked.keys().copied().collect();
+        self.ask_ids(&ids);
+    }
+
+    pub(super) fn resend_later(&mut self) {
+        if self.resend_at.is_none() {
+            self.resend_at = Some(Instant::now() + backoff::delay(RESEND_FIRST, RESEND_MAX, self.resends));
+            self.resends = self.resends.saturating_add(1);
+        }
+    }
+
+    pub(super) fn send_new(&mut self, requests: impl Iterator<Item = OpRequest>) {
+        let mut sequences = Vec::new();
+        let generation = self.shared.generation.load(Ordering::Acquire);
+        let history = self.shared.history.load(Ordering::Acquire);
+        for request in requests {
+            if request.waiter.of_session.is_some_and(|of| of != generation) || request.waiter.of_history != history {
+                let _ = request.waiter.answer.send(Err(OpError::SessionLost));
+                continue;
+            }
+            // An operation must not be sent after its caller has given up.
+            if !request.waiter.answer.is_closed() {
+                sequences.push(self.window.take(request.op, request.waiter));
+            }
+        }
+        self.send_sequences(&sequences);
+    }
+
+    fn send_sequences(&mut self, sequences: &[u64]) {
+        let mut requests = Vec::new();
+        let mut bytes = 0;
+        for &sequence in sequences {
+            let (op, waiter) = self.window.send(sequence).expect("only unanswered sequences are sent");
+            let op = if self.grant.is_confined() { encode(&op.clone().translated(&self.grant)) } else { encode(op) };
+            let (open, at_us) = (waiter.open, waiter.at.map_or(0, |at| at.0));
+            bytes += op.len();
+            requests.push(v1::Request { sequence, op, open, at_us });
+            if requests.len() == BATCH_MAX || bytes >= BATCH_BYTES_MAX {
+                self.push_requests(std::mem::take(&mut requests));
+                bytes = 0;
+            }
+        }
+        self.push_requests(requests);
+    }
+
+    fn push_requests(&mut self, requests: Vec<v1::Request>) {
+        if !requests.is_empty() {
+            let acknowledged = self.window.acknowledged();
+            self.outbox.push_back(frame(Send::Requests(v1::Requests { acknowledged, requests })));
+        }
+    }
+
+    pub(super) fn ask_new(&mut self, requests: impl Iterator<Item = QueryRequest>) {
+        let mut ids = Vec::new();
+        for request in requests {
+            if let Query::Close { ino } = request.query {
+                self.record_close(ino);
+            }
+            let id = self.next_query;
+            self.next_query += 1;
+            self.asked.insert(id, QueryWaiter { query: request.query, answer: request.answer });
+            ids.push(id);
+        }
+        self.ask_ids(&ids);
+    }
+
+    fn ask_ids(&mut self, ids: &[u64]) {
+        for ids in ids.chunks(BATCH_MAX) {
+            let query = |id| encode(&self.asked[id].query.clone().translated(&self.grant));
+            let queries = ids.iter().map(|id| v1::QueryRequest { id: *id, query: query(id) }).collect();
+            self.outbox.push_back(frame(Send::Queries(v1::Queries { queries })));
+        }
+    }
+}
