@@ -3,7 +3,7 @@
 use crate::server::{BLOCK, Cluster, record};
 use crate::world::*;
 use bytes::Bytes;
-use farshore_client::{ConnectError, Invalidation, MetadataChoice, OpenFlags, Volume};
+use farshore_client::{ConnectError, Invalidation, InvalidationStream, MetadataChoice, OpenFlags, Volume};
 use farshore_types::{Control, ErrorKind, Ino, NewNode, Query, QueryReply, RenameMode, SharedBody};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -129,15 +129,35 @@ async fn law_11_a_client_that_sends_and_hears_nothing_for_a_lease_drops_its_cach
     write_all(&two, "a", b"old").await;
     let handle = open(&one, "a").await;
     assert_eq!(&one.read(&handle, 0, 10).await.unwrap()[..], b"old");
+    let events = one.subscribe();
     faults.silent_invalidations.store(true, Ordering::Relaxed);
     faults.loses_renewals.store(true, Ordering::Relaxed);
     let writer = open(&two, "a").await;
     two.write(&writer, 0, Bytes::from_static(b"new")).await.unwrap();
     two.release(writer).await.unwrap();
-    let events = one.subscribe();
-    tokio::time::sleep(std::time::Duration::from_millis(1100)).await;
+    wait_for_reset(&events).await;
     assert_eq!(&one.read(&handle, 0, 10).await.unwrap()[..], b"new");
-    assert_eq!(events.try_next(), Some(Invalidation::Reset), "nor does the kernel answer from its caches");
+}
+
+#[tokio::test]
+async fn law_11_a_client_whose_lease_runs_out_during_a_hello_drops_its_caches() {
+    let world = World::start().await;
+    let faults = &world.cluster.state.faults;
+    faults.lease_ms.store(1000, Ordering::Relaxed);
+    let volume = world.client("us-east").await;
+    write_all(&volume, "a", b"old").await;
+    let hellos = || faults.ranks.lock().unwrap().len();
+    let (events, before) = (volume.subscribe(), hellos());
+    faults.loses_hellos.store(true, Ordering::Relaxed);
+    world.cluster.state.cut_all();
+    wait_for_reset(&events).await;
+    assert!(hellos() <= before + 1, "the client has not waited for the end of its hello");
+}
+
+/// Waits until the kernel is told to drop its caches.
+async fn wait_for_reset(events: &InvalidationStream) {
+    let reset = async { while events.next().await != Invalidation::Reset {} };
+    tokio::time::timeout(Duration::from_secs(60), reset).await.expect("the caches are dropped");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

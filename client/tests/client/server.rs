@@ -43,6 +43,8 @@ pub struct Faults {
     pub silent_invalidations: AtomicBool,
     /// Do not answer renewals, as if the line were cut.
     pub loses_renewals: AtomicBool,
+    /// Do not answer hellos.
+    pub loses_hellos: AtomicBool,
     /// Send welcomes without a version of the state machine.
     pub names_no_version: AtomicBool,
     /// Do not process the requests of this session.
@@ -281,6 +283,9 @@ impl v1::session_server::Session for Node {
 async fn serve(state: Arc<State>, mut inbound: Streaming<v1::ClientFrame>, out: Sender) {
     let Some(Ok(v1::ClientFrame { frame: Some(In::Hello(hello)) })) = inbound.next().await else { return };
     state.faults.ranks.lock().unwrap().push(decode::<Rank>(&hello.rank).unwrap_or_default());
+    if state.faults.loses_hellos.load(Ordering::Relaxed) {
+        return out.closed().await;
+    }
     if let Some(leader) = state.faults.refer_to.lock().unwrap().clone() {
         let _ = out.try_send(refused(v1::refused::Kind::NotLeader, leader));
         return;
