@@ -6,8 +6,10 @@ mod tests;
 
 use crate::listing::Listings;
 use farshore_meta::kv::{KvRead, StorageError};
-use farshore_syncer::{Class, Completion, CopyRate, Dispatcher, Forecast, Lease, LocalOp, Reason, Sample, TaskKind};
-use farshore_types::{BlockKey, Control, Incarnation, LocalTime, RegionId, RegionRecord, SessionId, TRANSFER_COST, TaskId, Uuid};
+use farshore_syncer::{Class, Completion, CopyRate, Dispatcher, Forecast, Lease, LocalOp, Sample, TaskKind};
+use farshore_types::{
+    BlockKey, Control, Incarnation, LocalTime, Reason, RegionId, RegionRecord, SessionId, TRANSFER_COST, TaskId, Uuid,
+};
 use farshore_wire::parts::{Part, Parts};
 use farshore_wire::v1::{self, completion::Result as Done};
 use std::collections::BTreeMap;

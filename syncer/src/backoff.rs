@@ -1,8 +1,7 @@
 //! Backoff for failed blocks: each failure doubles the delay before the next attempt, so that one bad block does not hold
 //! up others.
 
-use crate::reason::Reason;
-use farshore_types::{BlockKey, LocalTime, LogIndex};
+use farshore_types::{BlockKey, LocalTime, LogIndex, Reason};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The most failed blocks in backoff. At the limit a further block gets no delay; the dispatcher retries it when its cursor

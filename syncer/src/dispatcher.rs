@@ -23,10 +23,9 @@ use crate::ledger::owed::{OwedRow, owed, owed_since};
 use crate::limit::{TokenBucket, limit};
 use crate::local::{self, LocalOp};
 use crate::outage::Outage;
-use crate::reason::Reason;
 use crate::workers::Workers;
 use farshore_meta::kv::{KvRead, StorageError};
-use farshore_types::{AdaptiveLimit, BlockKey, BucketId, LocalTime, LogIndex, SessionId, TaskId};
+use farshore_types::{AdaptiveLimit, BlockKey, BucketId, LocalTime, LogIndex, Reason, SessionId, TaskId};
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 

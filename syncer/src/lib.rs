@@ -30,7 +30,6 @@ mod local;
 mod outage;
 pub mod plant;
 mod presence;
-mod reason;
 mod rows;
 mod shared;
 mod slices;
@@ -55,7 +54,6 @@ pub use ledger::writeoff::{WriteOffState, WrittenOff, written_off, written_off_a
 pub use limit::{Limit, limit};
 pub use local::{Completion, LocalOp, LocalOutcome, Pause, apply_local, control_time, pause};
 pub use presence::presence;
-pub use reason::Reason;
 pub use shared::RegionLedgers;
 pub use txn::LocalTxn;
 pub use watermarks::{Watermarks, data_synced, watermarks};

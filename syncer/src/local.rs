@@ -10,13 +10,12 @@ use crate::ledger::owed::{OwedRow, owed, owed_since};
 use crate::ledger::writeoff::{self, WriteOffState, WrittenOff};
 use crate::limit::{self, Limit};
 use crate::plant::{self, Plant};
-use crate::reason::Reason;
 use crate::rows::{self, prefix};
 use crate::slices;
 use crate::txn::LocalTxn;
 use crate::watermarks;
 use farshore_meta::kv::{KvRead, StorageError};
-use farshore_types::{BlockKey, ClusterId, ControlTime, Incarnation, Lineage, LogIndex, SliceId, TaskId};
+use farshore_types::{BlockKey, ClusterId, ControlTime, Incarnation, Lineage, LogIndex, Reason, SliceId, TaskId};
 use serde::{Deserialize, Serialize};
 
 /// A worker's claim that a block is in this region's bucket. The evidence can only come from the block's bytes (law 16).

@@ -2,8 +2,7 @@
 //! slots that other buckets could use.
 
 use crate::backoff::BACKOFF_MIN_US;
-use crate::reason::Reason;
-use farshore_types::LocalTime;
+use farshore_types::{LocalTime, Reason};
 
 /// A bucket is down when all its tasks have failed for this long.
 const DOWN_AFTER_US: LocalTime = 2_000_000;

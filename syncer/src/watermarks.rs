@@ -9,9 +9,8 @@ use crate::ledger::counters::{self, Tally};
 use crate::ledger::history::{self, History};
 use crate::ledger::{owed, uncopied, writeoff};
 use crate::plant::{self, Plant};
-use crate::reason::Reason;
 use farshore_meta::kv::{KvRead, StorageError};
-use farshore_types::{ByteCount, Lineage, LogIndex, LogTime};
+use farshore_types::{ByteCount, Lineage, LogIndex, LogTime, Reason};
 use std::collections::BTreeMap;
 
 /// The progress of a region, as its own cluster sees it.

@@ -17,6 +17,7 @@ mod limit;
 pub mod loss;
 pub mod name;
 mod op;
+mod reason;
 mod role;
 mod staged;
 mod time;
@@ -38,6 +39,7 @@ pub use extent::{CROWDED, ChunkRange, CrowdedChunk, ExtentOrder, ExtentView, Mer
 pub use ids::*;
 pub use limit::{AdaptiveLimit, TRANSFER_COST};
 pub use op::{DirEntry, MAX_NAME, MAX_SYMLINK, NewNode, NewSlice, Op, Outcome, Query, QueryReply, RenameMode, Reply, TimeChange};
+pub use reason::Reason;
 pub use role::Role;
 pub use staged::{MAX_STAGED_TEXT, StagedData};
 pub use time::rfc3339;

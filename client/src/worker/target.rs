@@ -4,7 +4,7 @@
 
 use super::meter::CopyMeter;
 use super::running::Goal;
-use super::task::{Progress, Reason};
+use super::task::{Progress, is_bucket_failure};
 use bytes::Bytes;
 use farshore_types::AdaptiveLimit;
 use farshore_wire::v1::{self, completion::Result as Done};
@@ -67,7 +67,7 @@ impl Target {
         let is_full = self.is_full();
         let Some(running) = self.running.get_mut(&goal) else { return };
         match &result {
-            Done::Failed(failure) if Reason::is_of_bucket(&failure.reason, is_source_down) => self.limit.broke(now),
+            Done::Failed(failure) if is_bucket_failure(&failure.reason, is_source_down) => self.limit.broke(now),
             Done::Failed(_) => {}
             _ => {
                 self.meter.ended(running.progress.size());

@@ -7,7 +7,7 @@ use crate::site::{Site, object_name, read_identity};
 use crate::stores::Stores;
 use bytes::Bytes;
 use farshore_objects::{Bandwidth, BucketError, Transfer};
-use farshore_types::{BlockKey, BucketIdentity, RegionId, RegionRecord, SliceId, VolumeRecord};
+use farshore_types::{BlockKey, BucketIdentity, Reason, RegionId, RegionRecord, SliceId, VolumeRecord};
 use farshore_wire::v1;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,41 +21,12 @@ const LIST_PAGE: usize = 1000;
 /// How long the worker asks for no tasks in a region after it has found that it has the wrong bucket for that region.
 const LACKING_REST: Duration = Duration::from_secs(30);
 
-/// Why a task failed. The worker reports no other reasons.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Reason {
-    SourceUnreachable,
-    SourceMissing,
-    TargetUnreachable,
-    Denied,
-    NoSpace,
-    /// The worker knows no bucket of the target region, or another one than the lease is about.
-    WrongBucket,
-    ChecksumMismatch,
-    Other,
-}
-
-impl Reason {
-    fn name(self) -> &'static str {
-        match self {
-            Reason::SourceUnreachable => "source_unreachable",
-            Reason::SourceMissing => "no_source",
-            Reason::TargetUnreachable => "target_unreachable",
-            Reason::Denied => "denied",
-            Reason::NoSpace => "no_space",
-            Reason::WrongBucket => "wrong_bucket",
-            Reason::ChecksumMismatch => "checksum",
-            Reason::Other => "other",
-        }
-    }
-
-    /// Whether a task failed because of a bucket, so that the next task would probably fail too. False if the cause is the block itself, or
-    /// an unreachable source while some bucket has been down for long.
-    pub fn is_of_bucket(name: &str, is_source_down: bool) -> bool {
-        let of_block = [Reason::SourceMissing, Reason::ChecksumMismatch, Reason::Other];
-        let of_source = is_source_down.then_some(Reason::SourceUnreachable);
-        !of_block.into_iter().chain(of_source).any(|reason| reason.name() == name)
-    }
+/// Whether a task failed because of a bucket, so that the next task would probably fail too. False if the cause is the block itself, or
+/// an unreachable source while some bucket has been down for long. `label` is that of a [`Reason`].
+pub(super) fn is_bucket_failure(label: &str, is_source_down: bool) -> bool {
+    let of_block = [Reason::NoSource, Reason::Checksum, Reason::Other];
+    let of_source = is_source_down.then_some(Reason::SourceUnreachable);
+    !of_block.into_iter().chain(of_source).any(|reason| reason.label() == label)
 }
 
 /// A failed task: the reason, and a message for people.
@@ -64,7 +35,7 @@ pub(super) struct Failed(pub Reason, pub String);
 
 impl Failed {
     pub fn message(self) -> v1::Failure {
-        v1::Failure { reason: self.0.name().to_owned(), text: self.1 }
+        v1::Failure { reason: self.0.label().to_owned(), text: self.1 }
     }
 
     fn at_identity(error: &ConnectError) -> Failed {
@@ -81,10 +52,10 @@ impl Failed {
 
     fn at_source(error: &BucketError) -> Failed {
         let reason = match error {
-            BucketError::NotFound { .. } => Reason::SourceMissing,
+            BucketError::NotFound { .. } => Reason::NoSource,
             BucketError::Unreachable { .. } | BucketError::Throttled { .. } => Reason::SourceUnreachable,
             BucketError::Denied { .. } | BucketError::Expired { .. } => Reason::Denied,
-            BucketError::Corrupt { .. } | BucketError::Damaged { .. } => Reason::ChecksumMismatch,
+            BucketError::Corrupt { .. } | BucketError::Damaged { .. } => Reason::Checksum,
             _ => Reason::Other,
         };
         Failed(reason, error.to_string())
@@ -96,7 +67,7 @@ impl Failed {
             BucketError::Denied { .. } | BucketError::Expired { .. } => Reason::Denied,
             BucketError::Full { .. } => Reason::NoSpace,
             BucketError::NoBucket { .. } | BucketError::WrongRegion { .. } => Reason::WrongBucket,
-            BucketError::Conflict { .. } | BucketError::Corrupt { .. } | BucketError::Damaged { .. } => Reason::ChecksumMismatch,
+            BucketError::Conflict { .. } | BucketError::Corrupt { .. } | BucketError::Damaged { .. } => Reason::Checksum,
             _ => Reason::Other,
         };
         Failed(reason, error.to_string())
@@ -289,7 +260,7 @@ impl Tasks {
             return Ok(Done::Copied(v1::Copied { length: key.size, crc32c, from_region: lease.target_region }));
         }
         let fetched = self.fetch(lease, &target, &name, &key).await;
-        if let Err(Failed(Reason::SourceMissing, _)) = fetched {
+        if let Err(Failed(Reason::NoSource, _)) = fetched {
             self.stores.counters().health.absent(key);
         }
         let (data, crc32c, from_region) = match fetched {
@@ -321,7 +292,7 @@ impl Tasks {
         };
         if meta.size != u64::from(key.size) {
             let text = format!("{name} has {} bytes in the target, its name says {}", meta.size, key.size);
-            return Err(Failed(Reason::ChecksumMismatch, text));
+            return Err(Failed(Reason::Checksum, text));
         }
         if let Some(crc32c) = meta.crc32c {
             return Ok(Some(crc32c));
@@ -356,19 +327,19 @@ impl Tasks {
                         return Ok((data, crc32c, region));
                     }
                     let text = format!("{name} in {} has other bytes than it was stored with", site.region);
-                    Failed(Reason::ChecksumMismatch, text)
+                    Failed(Reason::Checksum, text)
                 }
                 Err(error) => Failed::at_source(&error),
             };
-            if failed.0 == Reason::ChecksumMismatch {
+            if failed.0 == Reason::Checksum {
                 self.stores.counters().health.damaged(*key);
             }
             // A 404 does not replace the failure of another source, which may have the block.
-            if failed.0 != Reason::SourceMissing || worst.is_none() {
+            if failed.0 != Reason::NoSource || worst.is_none() {
                 worst = Some(failed);
             }
         }
-        Err(worst.unwrap_or_else(|| Failed(Reason::SourceMissing, format!("{name}: the lease names no source"))))
+        Err(worst.unwrap_or_else(|| Failed(Reason::NoSource, format!("{name}: the lease names no source"))))
     }
 
     async fn delete(&self, lease: &v1::Lease) -> Result<(), Failed> {
@@ -383,7 +354,7 @@ impl Tasks {
         let page = |objects, last, failed| v1::Listing { task: lease.task.clone(), objects, last, failed };
         let failed = match self.list_pages(lease, progress, out).await {
             Ok(()) => String::new(),
-            Err(Failed(reason, text)) => format!("{}: {text}", reason.name()),
+            Err(Failed(reason, text)) => format!("{}: {text}", reason.label()),
         };
         let _ = progress.transfer.hold(out.send(page(Vec::new(), true, failed))).await;
     }

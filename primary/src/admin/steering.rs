@@ -3,9 +3,9 @@
 use super::{Admin, Failure};
 use crate::ledgers;
 use farshore_meta::kv::{KvRead, StorageError};
-use farshore_syncer::{Limit, LocalOp, Reason};
+use farshore_syncer::{Limit, LocalOp};
 use farshore_types::name::quoted;
-use farshore_types::{BlockKey, ControlTime, NodeKind, Presence, RegionId};
+use farshore_types::{BlockKey, ControlTime, NodeKind, Presence, Reason, RegionId};
 use farshore_wire::admin::AdminAnswer;
 use futures::future::try_join_all;
 

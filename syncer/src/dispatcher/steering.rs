@@ -2,9 +2,8 @@
 
 use super::Dispatcher;
 use crate::ledger::deletions::deletable;
-use crate::reason::Reason;
 use farshore_meta::kv::{KvRead, StorageError};
-use farshore_types::{BlockKey, LocalTime, SessionId, TaskId};
+use farshore_types::{BlockKey, LocalTime, Reason, SessionId, TaskId};
 use std::collections::BTreeMap;
 
 impl Dispatcher {

@@ -1,10 +1,9 @@
 //! The ledger's counters, in one row, so that reading them costs one read whatever the size of the backlog.
 
-use crate::reason::Reason;
 use crate::rows::{self, prefix};
 use crate::txn::LocalTxn;
 use farshore_meta::kv::{KvRead, StorageError};
-use farshore_types::ByteCount;
+use farshore_types::{ByteCount, Reason};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

@@ -4,10 +4,9 @@
 //! data_synced: one rotten block of a billion must not set a region's watermark back.
 
 use super::Ledger;
-use crate::reason::Reason;
 use crate::rows::{self, Key, KeyReader, end_of, prefix};
 use farshore_meta::kv::{KvRead, Space, StorageError};
-use farshore_types::{BlockKey, ControlTime, LogIndex};
+use farshore_types::{BlockKey, ControlTime, LogIndex, Reason};
 use serde::{Deserialize, Serialize};
 
 /// How a block is damaged. The order of the variants is part of the persisted format.

@@ -2,10 +2,9 @@
 
 use super::Ledger;
 use super::counters::Class;
-use crate::reason::Reason;
 use crate::rows::{self, Key, KeyReader, end_of, prefix};
 use farshore_meta::kv::{KvRead, Space, StorageError};
-use farshore_types::{BlockKey, LogIndex, LogTime};
+use farshore_types::{BlockKey, LogIndex, LogTime, Reason};
 use serde::{Deserialize, Serialize};
 
 /// The row of an owed block.
