@@ -250,3 +250,18 @@ async fn run(healing: Weak<Healing>, registry: Arc<ClientRegistry>, host: Shared
 fn encode<T: serde::Serialize>(value: &T) -> Vec<u8> {
     postcard::to_stdvec(value).expect("a message always serialises into memory")
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::fake;
+    use crate::voting::VOTE;
+
+    #[tokio::test]
+    async fn law_24_a_vote_that_cannot_be_read_stops_the_node_that_a_peer_asks() {
+        let (node, _) = fake::node(0);
+        node.log.store_small(VOTE, &[0xFF; 3]).unwrap();
+        assert_eq!(node.registry.stop_reason(), None);
+        node.healing.join_new_cluster().unwrap_err();
+        assert!(node.registry.stop_reason().is_some());
+    }
+}
