@@ -4,7 +4,7 @@
 //! client does not retry a failed call. It only follows redirects to the leader, at most [`HOPS_MAX`] times.
 
 use crate::admin::{AdminAnswer, AdminCall, Health};
-use crate::dial::{Dialer, UNTRUSTED, innermost};
+use crate::dial::{Dialer, Obstacle, innermost};
 use crate::tls::Identity;
 use crate::{header, v1};
 use futures::stream::{FuturesUnordered, StreamExt};
@@ -21,7 +21,7 @@ const CONTRADICTION: Duration = Duration::from_millis(500);
 pub enum AdminError {
     /// Nothing listens at the address, or no answer came in time. Whether the call took effect is unknown.
     #[error("{address} does not answer: {detail}")]
-    Unreachable { address: String, detail: String },
+    Unreachable { address: String, obstacle: Obstacle, detail: String },
     #[error("{address} is not the leader")]
     NotLeader { address: String, leader: Option<String> },
     /// No node of the cluster says that it leads.
@@ -47,7 +47,7 @@ impl AdminError {
     pub fn is_transient(&self) -> bool {
         use AdminError::{NoLeader, NoPrimary, NotLeader, NotYet, Unreachable};
         // A retry cannot fix an untrusted certificate.
-        let is_untrusted = matches!(self, Unreachable { detail, .. } if detail.contains(UNTRUSTED));
+        let is_untrusted = matches!(self, Unreachable { obstacle: Obstacle::Untrusted, .. });
         !is_untrusted
             && matches!(self, Unreachable { .. } | NotLeader { .. } | NoLeader { .. } | NoPrimary { .. } | NotYet { .. })
     }
@@ -79,19 +79,19 @@ impl AdminClient {
 
     /// Makes one call to one node.
     pub async fn call(&self, address: &str, call: &AdminCall) -> Result<AdminAnswer, AdminError> {
-        let unreachable = |detail: String| AdminError::Unreachable { address: address.to_owned(), detail };
+        let unreachable = |obstacle, detail| AdminError::Unreachable { address: address.to_owned(), obstacle, detail };
         let malformed = |detail: String| AdminError::Malformed { address: address.to_owned(), detail };
-        let mut client = self.dialer.admin(address).map_err(|error| unreachable(error.to_string()))?;
+        let mut client = self.dialer.admin(address).map_err(|error| unreachable(Obstacle::Other, error.to_string()))?;
         let body = serde_json::to_vec(call).map_err(|error| malformed(error.to_string()))?;
         let header = v1::Header { token: self.dialer.identity().token(), ..header(&self.volume, self.group) };
         let request = v1::AdminRequest { header: Some(header), call: body.into() };
         let reply = match tokio::time::timeout(self.deadline, client.call(crate::dial::request(self.identity(), request))).await {
-            Err(_) => return Err(unreachable(format!("no answer within {:?}", self.deadline))),
+            Err(_) => return Err(unreachable(Obstacle::Other, format!("no answer within {:?}", self.deadline))),
             Ok(Ok(reply)) => reply.into_inner(),
             Ok(Err(status)) if is_refusal(&status) => {
                 return Err(AdminError::Failed { address: address.to_owned(), message: status.message().to_owned() });
             }
-            Ok(Err(status)) => return Err(unreachable(text_of(&status))),
+            Ok(Err(status)) => return Err(unreachable(Obstacle::of(&status), text_of(&status))),
         };
         match serde_json::from_slice(&reply.answer).map_err(|error| malformed(error.to_string()))? {
             AdminAnswer::Failed { message } => Err(AdminError::Failed { address: address.to_owned(), message }),
@@ -116,7 +116,11 @@ impl AdminClient {
 
     /// Asks all nodes for their health, until one says that it leads and the others have had time to contradict it.
     async fn search_leader(&self, addresses: &[String]) -> Vec<Result<Health, AdminError>> {
-        let unheard = |address: &String| AdminError::Unreachable { address: address.clone(), detail: "no answer yet".to_owned() };
+        let unheard = |address: &String| AdminError::Unreachable {
+            address: address.clone(),
+            obstacle: Obstacle::Other,
+            detail: "no answer yet".to_owned(),
+        };
         let mut health: Vec<_> = addresses.iter().map(|address| Err(unheard(address))).collect();
         let ask = |(at, address)| async move { (at, self.health(address).await) };
         let mut asked: FuturesUnordered<_> = addresses.iter().map(String::as_str).enumerate().map(ask).collect();
@@ -205,7 +209,7 @@ mod tests {
     }
 
     fn down() -> Result<Health, AdminError> {
-        Err(AdminError::Unreachable { address: "c".into(), detail: "refused".into() })
+        Err(AdminError::Unreachable { address: "c".into(), obstacle: Obstacle::Refused, detail: "refused".into() })
     }
 
     #[test]
@@ -254,11 +258,22 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_call_to_an_impostor_is_not_worth_repeating() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        tokio::spawn(crate::accept::incoming(listener, Identity::sample(Holder::Client)).count());
+        let client = AdminClient::new(Identity::sample(Holder::Operator), "demo", Duration::from_secs(60));
+        let error = client.health(&address).await.unwrap_err();
+        assert!(matches!(error, AdminError::Unreachable { obstacle: Obstacle::Untrusted, .. }), "{error}");
+        assert!(!error.is_transient());
+    }
+
+    #[tokio::test]
     async fn a_port_without_listener_is_unreachable_in_time() {
         let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
         let client = AdminClient::new(Identity::sample(Holder::Operator), "demo", Duration::from_secs(5));
         let error = client.health(&free).await.unwrap_err();
-        assert!(matches!(error, AdminError::Unreachable { .. }), "{error}");
+        assert!(matches!(error, AdminError::Unreachable { obstacle: Obstacle::Refused, .. }), "{error}");
         assert!(error.is_transient() && error.to_string().contains(&free));
         let error = client.call_leader(&[free], &AdminCall::Lag).await.unwrap_err();
         assert!(matches!(error, AdminError::NoLeader { .. }), "{error}");

@@ -47,8 +47,6 @@ pub const STREAM_STALLED: Duration = Duration::from_secs(600);
 const FAR_CHECK_EVERY: Duration = Duration::from_secs(1);
 /// The same for other connections. These rely on the deadlines of their calls.
 const RARE_CHECK_EVERY: Duration = Duration::from_secs(3600);
-/// Begins the error about a peer whose certificate is not that of a node of this world.
-pub(crate) const UNTRUSTED: &str = "it is not trusted as a node of this world";
 /// Most connections that a [`Dialer`] keeps. At the limit it drops them all and connects again when needed. A world has at most
 /// 16 clusters of 7 nodes.
 const CHANNELS_MAX: usize = 128;
@@ -72,6 +70,33 @@ pub enum DialError {
     Address { address: String, detail: String },
     #[error("cannot connect: {0}")]
     Connect(String),
+}
+
+/// A peer whose certificate is not that of a node of this world.
+#[derive(Debug, thiserror::Error)]
+#[error("it is not trusted as a node of this world ({0}); is the token or the authority that of another world?")]
+struct Untrusted(rustls::CertificateError);
+
+/// What kept a call from reaching a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Obstacle {
+    /// The node's host says that nothing listens on the port.
+    Refused,
+    /// The peer is not a node of this world.
+    Untrusted,
+    /// A timeout or a broken connection: the node may be running.
+    Other,
+}
+
+impl Obstacle {
+    pub(crate) fn of(error: &(dyn Error + 'static)) -> Obstacle {
+        let causes = std::iter::successors(Some(error), |&error| error.source());
+        match causes.filter_map(|cause| cause.downcast_ref::<io::Error>()).last() {
+            Some(error) if error.kind() == io::ErrorKind::ConnectionRefused => Obstacle::Refused,
+            Some(error) if error.get_ref().is_some_and(|inner| inner.is::<Untrusted>()) => Obstacle::Untrusted,
+            _ => Obstacle::Other,
+        }
+    }
 }
 
 /// The purpose of a connection.
@@ -129,9 +154,7 @@ impl Connector {
         let negotiated =
             TlsConnector::from(loaded.client.clone()).connect(loaded.node_name.clone(), Watched::new(stream, check_every)).await;
         negotiated.map(TokioIo::new).map_err(|error| match error.get_ref().and_then(|cause| cause.downcast_ref()) {
-            Some(rustls::Error::InvalidCertificate(why)) => {
-                io::Error::other(format!("{UNTRUSTED} ({why}); is the token or the authority that of another world?"))
-            }
+            Some(rustls::Error::InvalidCertificate(why)) => io::Error::other(Untrusted(why.clone())),
             _ => error,
         })
     }

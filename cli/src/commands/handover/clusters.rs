@@ -9,6 +9,7 @@ use farshore_types::Lineage;
 use farshore_types::topology::RegionSpec;
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::{AdminClient, AdminError, unexpected};
+use farshore_wire::dial::Obstacle;
 use farshore_wire::handover::{HandoverCall, Standing};
 use farshore_wire::view::SessionView;
 use futures::future::join_all;
@@ -94,7 +95,7 @@ impl Clusters {
                 Ok(other) => status.last_error = unexpected(&address, &other).to_string(),
                 Err(error) => {
                     status.last_error = error.to_string();
-                    if status.last_error.contains("Connection refused") {
+                    if matches!(error, AdminError::Unreachable { obstacle: Obstacle::Refused, .. }) {
                         answering.remove(&address);
                         refusals += 1;
                         continue;
