@@ -274,7 +274,7 @@ fn site_error(error: BucketError) -> SiteError {
 
 /// Reads the identity object of a bucket.
 pub(crate) async fn read_identity(bucket: &dyn Bucket, volume: &str) -> Result<BucketIdentity, ConnectError> {
-    let name = format!("{volume}/{}", BucketIdentity::OBJECT);
+    let name = BucketIdentity::object_of(volume);
     let no_identity =
         |detail: String| ConnectError::NoIdentity { url: bucket.url().to_owned(), volume: volume.to_owned(), detail };
     match bucket.get(&name).await {

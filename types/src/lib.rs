@@ -12,6 +12,7 @@ mod entry;
 mod epoch;
 mod error;
 mod extent;
+pub mod host;
 mod ids;
 mod limit;
 pub mod loss;

@@ -216,6 +216,11 @@ pub struct BucketIdentity {
 impl BucketIdentity {
     /// The identity object's name below the volume's prefix.
     pub const OBJECT: &'static str = "farshore_identity";
+
+    /// The identity object's whole name in a bucket.
+    pub fn object_of(volume: &str) -> String {
+        format!("{volume}/{}", BucketIdentity::OBJECT)
+    }
 }
 
 #[cfg(test)]

@@ -146,7 +146,7 @@ pub async fn mark_bucket(
     (volume, identity): (&str, &BucketIdentity),
 ) -> Result<(), CliError> {
     let bucket = open_bucket(dir, topology, region).await?;
-    let object = identity_object(volume);
+    let object = BucketIdentity::object_of(volume);
     let bytes = Bytes::from(serde_json::to_vec(identity).expect("plain data always serialises"));
     let mark = async || {
         // The embedded server is known to keep conditions.
@@ -172,17 +172,13 @@ pub async fn mark_bucket(
     }
 }
 
-fn identity_object(volume: &str) -> String {
-    format!("{volume}/{}", BucketIdentity::OBJECT)
-}
-
 /// The identity that a region's bucket carries; `None` if it has none.
 pub async fn read_identity(
     bucket: &dyn Bucket,
     region: &RegionSpec,
     volume: &str,
 ) -> Result<Option<BucketIdentity>, BucketError> {
-    let object = identity_object(volume);
+    let object = BucketIdentity::object_of(volume);
     match bucket.get(&object).await {
         Ok((bytes, _)) => serde_json::from_slice(&bytes).map(Some).map_err(|error| BucketError::Damaged {
             bucket: bucket.url().to_owned(),

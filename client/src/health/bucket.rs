@@ -129,7 +129,7 @@ mod tests {
         let bucket = ObservedBucket::over("one", inner.clone(), counters.clone());
         bucket.get("demo/chunks/0/0/1_0_5").await.unwrap_err();
         assert!(!counters.health.is_failing("one"));
-        let identity = format!("demo/{}", BucketIdentity::OBJECT);
+        let identity = BucketIdentity::object_of("demo");
         bucket.head(&identity).await.unwrap_err();
         assert!(counters.health.is_failing("one"), "it was emptied");
         inner.put_replace(&identity, Bytes::from_static(b"{}")).await.unwrap();

@@ -29,7 +29,7 @@ pub(crate) enum Watched {
 
 /// Watches the buckets until `stores` is dropped.
 pub(crate) fn watch(stores: &Arc<Stores>, volume: &str, watched: Watched) {
-    tokio::spawn(run(Arc::downgrade(stores), format!("{volume}/{}", BucketIdentity::OBJECT), watched));
+    tokio::spawn(run(Arc::downgrade(stores), BucketIdentity::object_of(volume), watched));
 }
 
 async fn run(stores: Weak<Stores>, identity: String, watched: Watched) {

@@ -104,7 +104,7 @@ async fn law_12_an_address_from_before_a_replacement_is_left_and_another_way_to_
         (record.regions[1].incarnation.0, record.regions[1].address) = (1, "file:///three".to_owned());
         let identity =
             BucketIdentity { volume: record.uuid, region: "two".into(), incarnation, bucket: record.regions[1].bucket };
-        let (name, json) = (format!("demo/{}", BucketIdentity::OBJECT), serde_json::to_vec(&identity).unwrap());
+        let (name, json) = (BucketIdentity::object_of("demo"), serde_json::to_vec(&identity).unwrap());
         stores.in_order()[1].bucket.put_new(&name, json.clone().into(), crc32c::crc32c(&json)).await.unwrap();
         stores.follow(record).await;
         assert_eq!(stores.of_region("two").unwrap().bucket.url(), expected);

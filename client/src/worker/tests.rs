@@ -37,7 +37,7 @@ async fn bucket(region: usize, incarnation: u32) -> Arc<MemoryBucket> {
 async fn mark(bucket: &MemoryBucket, region: usize, incarnation: u32) {
     let (volume, region) = (record().uuid, record().regions.remove(region));
     let identity = BucketIdentity { volume, region: region.name, incarnation, bucket: region.bucket };
-    let name = format!("demo/{}", BucketIdentity::OBJECT);
+    let name = BucketIdentity::object_of("demo");
     bucket.put_replace(&name, serde_json::to_vec(&identity).unwrap().into()).await.unwrap();
 }
 

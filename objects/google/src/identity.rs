@@ -8,7 +8,6 @@ use google_cloud_auth::credentials::{
 use google_cloud_gax::error::CredentialsError;
 use http::header::AUTHORIZATION;
 use http::{Extensions, HeaderMap, HeaderValue, Uri};
-use std::net::IpAddr;
 
 /// The SDK's messages about a file may quote it, so none of them is passed on.
 pub(crate) fn of(credentials: &Credentials, endpoint: &str) -> Result<Identity, String> {
@@ -26,9 +25,7 @@ pub(crate) fn of(credentials: &Credentials, endpoint: &str) -> Result<Identity, 
 }
 
 fn is_loopback(endpoint: &str) -> bool {
-    let Ok(address) = endpoint.parse::<Uri>() else { return false };
-    let host = address.host().unwrap_or_default().trim_matches(['[', ']']);
-    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|host| host.is_loopback())
+    endpoint.parse::<Uri>().is_ok_and(|address| address.host().is_some_and(farshore_types::host::is_loopback))
 }
 
 fn chain() -> Option<Identity> {
