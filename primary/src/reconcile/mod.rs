@@ -23,7 +23,7 @@ use farshore_wire::encode;
 use farshore_wire::parts::Part;
 use farshore_wire::v1::{self, server_frame::Frame};
 use plan::{Clients, Command, Observed, Reconciler};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -55,10 +55,6 @@ impl Clients for ClientRegistry {
 
     fn holders(&self, inos: &[Ino]) -> BTreeMap<Ino, Vec<SessionId>> {
         ClientRegistry::holders(self, inos)
-    }
-
-    fn take_recalled(&self) -> BTreeSet<SessionId> {
-        ClientRegistry::take_recalled(self)
     }
 }
 
@@ -145,6 +141,7 @@ async fn lead(node: &Arc<Node>, lead: &mut LeaderState, now: LocalTime) -> Resul
             return Ok(());
         }
         lead.plan.orphan_hint |= node.registry.take_orphan_hint();
+        lead.plan.recalled.extend(node.registry.take_recalled());
         // Reads the clock again, because the earlier commands may have waited for a quorum.
         run_reconcilers(node, own, &plan::PRIMARY, &mut lead.plan, node.host.boot_us()).await?;
     }

@@ -61,8 +61,6 @@ pub trait Clients: Sync {
     fn last_heard(&self, session: SessionId) -> Option<LocalTime>;
     /// The sessions that hold each of these inodes open.
     fn holders(&self, inos: &[Ino]) -> BTreeMap<Ino, Vec<SessionId>>;
-    /// The sessions whose directory leases were recalled since the last call.
-    fn take_recalled(&self) -> BTreeSet<SessionId>;
 }
 
 /// A leader's observations besides the state.
@@ -105,6 +103,8 @@ pub struct PlanState {
     pub(super) ends: [Option<ControlTime>; 2],
     /// Whether something was unlinked or closed since the last search for unlinked inodes.
     pub orphan_hint: bool,
+    /// The sessions whose directory leases were recalled since the last round.
+    pub recalled: BTreeSet<SessionId>,
     /// Since when this leader has seen the cluster in a joint configuration.
     joint_since: Option<LocalTime>,
 }
@@ -133,6 +133,7 @@ impl PlanState {
             heard: BTreeMap::new(),
             ends: [None; 2],
             orphan_hint: false,
+            recalled: BTreeSet::new(),
             joint_since: None,
         }
     }
@@ -297,7 +298,7 @@ pub fn expire_sessions(kv: &dyn KvRead, observed: &Observed<'_>, memory: &mut Pl
     let of_session = |(session, heard): (&SessionId, &LocalTime)| (*heard, *session);
     let mut silent: Vec<_> = memory.heard.iter().map(of_session).filter(|(heard, _)| observed.is_silent(*heard)).collect();
     silent.sort_unstable();
-    let recalled = observed.clients.take_recalled();
+    let recalled = std::mem::take(&mut memory.recalled);
     let surplus = silent.len().saturating_sub(SILENT_MAX);
     let ends = |(at, (heard, session)): &(usize, (LocalTime, SessionId))| {
         *at < surplus || recalled.contains(session) || observed.now.saturating_sub(*heard) > SILENT_MAX_US

@@ -15,7 +15,7 @@ use farshore_types::{
     ClusterId, Control, ControlTime, Epoch, EpochId, Incarnation, Ino, LocalTime, LogIndex, LogTime, NewNode, Op, RaftIndex,
     RegionChange, RegionId, Sequence, SessionId, SessionInfo, SessionRequest, SharedBody, SharedEntry, Slot, Uuid, VolumeRecord,
 };
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 const US: ClusterId = ClusterId(0);
@@ -28,12 +28,11 @@ const LEASE_US: u64 = 60_000_000;
 /// Between two full syncs.
 const WEEK_US: u64 = 7 * 86_400_000_000;
 
-/// A leader's knowledge of clients: when it last heard each, the holders of open inodes, and the sessions whose directories others want.
+/// A leader's knowledge of clients: when it last heard each, and the holders of open inodes.
 #[derive(Clone, Default)]
 pub(super) struct FakeClients {
     heard: BTreeMap<SessionId, LocalTime>,
     open: BTreeMap<Ino, Vec<SessionId>>,
-    recalled: BTreeSet<SessionId>,
 }
 
 impl Clients for FakeClients {
@@ -43,10 +42,6 @@ impl Clients for FakeClients {
 
     fn holders(&self, inos: &[Ino]) -> BTreeMap<Ino, Vec<SessionId>> {
         self.open.iter().filter(|(ino, _)| inos.contains(ino)).map(|(ino, of)| (*ino, of.clone())).collect()
-    }
-
-    fn take_recalled(&self) -> BTreeSet<SessionId> {
-        self.recalled.clone()
     }
 }
 
@@ -315,25 +310,32 @@ fn law_11_a_silent_session_ends_when_others_want_its_directories_or_after_a_day(
     primary.open(ALICE);
     primary.open(BOB);
     let mut memory = PlanState::new(LED);
-    let mut due = |now, clients: &FakeClients| primary.due(plan::expire_sessions, &observed(now, clients), &mut memory);
-    let wanted = FakeClients { recalled: BTreeSet::from([ALICE, BOB]), ..FakeClients::default() };
-    let connected = FakeClients { recalled: wanted.recalled.clone(), ..heard([(ALICE, LED + 5), (BOB, LED - LEASE_US)]) };
-    assert_eq!(due(LED, &connected), []);
-    assert_eq!(due(LED + LEASE_US, &connected), [], "the lease begins anew with the leader");
-    assert_eq!(due(LED + LEASE_US + 5, &wanted), [expire(BOB, LED)], "what was heard of Alice counts after her connection");
-    assert_eq!(due(LED + LEASE_US + 6, &wanted), [expire(BOB, LED), expire(ALICE, LED + 5)]);
-    let nobody = FakeClients::default();
-    assert_eq!(due(LED + SILENT_MAX_US, &nobody), [], "nobody needs what they hold");
-    assert_eq!(due(LED + SILENT_MAX_US + 1, &nobody), [expire(BOB, LED)]);
+    let mut due = |now, clients: &FakeClients, recalled: &[SessionId]| {
+        memory.recalled.extend(recalled);
+        primary.due(plan::expire_sessions, &observed(now, clients), &mut memory)
+    };
+    let (nobody, connected) = (FakeClients::default(), heard([(ALICE, LED + 5), (BOB, LED - LEASE_US)]));
+    let both = [ALICE, BOB];
+    assert_eq!(due(LED, &connected, &both), []);
+    assert_eq!(due(LED + LEASE_US, &connected, &both), [], "the lease begins anew with the leader");
+    assert_eq!(
+        due(LED + LEASE_US + 5, &nobody, &both),
+        [expire(BOB, LED)],
+        "what was heard of Alice counts after her connection"
+    );
+    assert_eq!(due(LED + LEASE_US + 6, &nobody, &both), [expire(BOB, LED), expire(ALICE, LED + 5)]);
+    assert_eq!(due(LED + SILENT_MAX_US, &nobody, &[]), [], "nobody needs what they hold");
+    assert_eq!(due(LED + SILENT_MAX_US + 1, &nobody, &[]), [expire(BOB, LED)]);
 }
 
 #[test]
 fn law_11_a_new_session_is_not_silent_before_it_could_speak() {
     let (mut primary, mut memory, now) = (Primary::new(), PlanState::new(LED), LED + 9 * LEASE_US);
-    let wanted = FakeClients { recalled: BTreeSet::from([ALICE]), ..FakeClients::default() };
+    let nobody = FakeClients::default();
     primary.open(ALICE);
     for (at, expected) in [(now, vec![]), (now + LEASE_US, vec![]), (now + LEASE_US + 1, vec![expire(ALICE, now)])] {
-        assert_eq!(primary.due(plan::expire_sessions, &observed(at, &wanted), &mut memory), expected);
+        memory.recalled.insert(ALICE);
+        assert_eq!(primary.due(plan::expire_sessions, &observed(at, &nobody), &mut memory), expected);
     }
 }
 
@@ -373,7 +375,7 @@ fn purge(inos: &[Ino]) -> Command {
     Command::Control(Control::Purge { inos: inos.to_vec() })
 }
 
-const SETTLED: LocalTime = LED + PURGE_GRACE_US + 1;
+const PAST_GRACE: LocalTime = LED + PURGE_GRACE_US + 1;
 
 #[test]
 fn unlinked_inodes_are_freed_once_nobody_can_hold_them_open() {
@@ -382,11 +384,11 @@ fn unlinked_inodes_are_freed_once_nobody_can_hold_them_open() {
     let alice = heard([(ALICE, LED)]);
     let due =
         |now, clients: &FakeClients, memory: &mut PlanState| primary.due(plan::purge_orphans, &observed(now, clients), memory);
-    assert_eq!(due(SETTLED - 1, &alice, &mut memory), [], "clients have yet to say what they hold open");
-    assert_eq!(due(SETTLED, &alice, &mut memory), [purge(&inos)]);
-    assert_eq!(due(SETTLED + PURGE_SCAN_US, &alice, &mut memory), [], "it has looked a moment ago");
+    assert_eq!(due(PAST_GRACE - 1, &alice, &mut memory), [], "clients have yet to say what they hold open");
+    assert_eq!(due(PAST_GRACE, &alice, &mut memory), [purge(&inos)]);
+    assert_eq!(due(PAST_GRACE + PURGE_SCAN_US, &alice, &mut memory), [], "it has looked a moment ago");
     memory.orphan_hint = true;
-    assert_eq!(due(SETTLED + PURGE_SCAN_US, &alice, &mut memory), [purge(&inos)]);
+    assert_eq!(due(PAST_GRACE + PURGE_SCAN_US, &alice, &mut memory), [purge(&inos)]);
     let holding = |session| FakeClients { open: BTreeMap::from([(inos[0], vec![session])]), ..heard([(ALICE, LED), (BOB, LED)]) };
     let lease_ends = LED + LEASE_US;
     assert_eq!(due(lease_ends, &holding(BOB), &mut memory), [], "a reader has it open, whose session is not in the state");
@@ -422,10 +424,10 @@ fn law_27_a_silent_session_keeps_a_bounded_number_of_unlinked_inodes() {
 fn a_full_search_of_open_inodes_does_not_keep_the_others_from_being_freed() {
     let (primary, inos) = with_unlinked(PURGE + 1);
     let open = inos[..PURGE].iter().map(|ino| (*ino, vec![ALICE])).collect();
-    let (clients, mut memory) = (FakeClients { open, ..heard([(ALICE, SETTLED)]) }, PlanState::new(LED));
+    let (clients, mut memory) = (FakeClients { open, ..heard([(ALICE, PAST_GRACE)]) }, PlanState::new(LED));
     let mut due = |now| primary.due(plan::purge_orphans, &observed(now, &clients), &mut memory);
-    assert_eq!(due(SETTLED), []);
-    assert_eq!(due(SETTLED + PURGE_SCAN_US + 1), [purge(&inos[PURGE..])]);
+    assert_eq!(due(PAST_GRACE), []);
+    assert_eq!(due(PAST_GRACE + PURGE_SCAN_US + 1), [purge(&inos[PURGE..])]);
 }
 
 #[test]

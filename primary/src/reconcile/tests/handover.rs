@@ -31,8 +31,11 @@ fn law_22_deletions_stop_where_a_tail_with_lost_files_began() {
 fn law_11_the_time_in_which_a_primary_was_closed_is_no_silence_of_its_clients() {
     let (mut primary, mut memory, opened) = (Primary::new(), PlanState::new(LED), LED + 2 * LEASE_US);
     primary.open(ALICE);
-    let wanted = FakeClients { recalled: BTreeSet::from([ALICE]), ..heard([(ALICE, LED)]) };
-    let due = |now, memory: &mut PlanState| primary.due(plan::expire_sessions, &observed(now, &wanted), memory);
+    let clients = heard([(ALICE, LED)]);
+    let due = |now, memory: &mut PlanState| {
+        memory.recalled.insert(ALICE);
+        primary.due(plan::expire_sessions, &observed(now, &clients), memory)
+    };
     assert_eq!(due(LED, &mut memory), []);
     assert_eq!(due(opened, &mut memory), [expire(ALICE, LED)], "if it had been open");
     memory.reopen(opened);
