@@ -10,7 +10,7 @@ aged() {
   fi
   part aged-created timed 1 bounded "$long" cp "$top/big" "$at/written"
   part aged-writes fio_on written --rw=randwrite --norandommap --bs=4k --io_size="$((writes * 4))k" --end_fsync=1
-  part aged-settled settle written
+  part aged-merged wait_merged written
   part aged-copied timed 1 bounded "$long" cp "$at/written" "$at/fresh"
   read_both aged-bucket read_cold --rw=read --bs=1M
   fill_cache farshore written fresh

@@ -145,11 +145,11 @@ read_cached() {
 # What Farshore merges afterwards is not in the figures, and must not slow down the next peer.
 random_writes() {
   fio_on big --rw=randwrite --bs=4k --io_size="$((mib * 16))k" --end_fsync=1 || return 1
-  [ "$peer" != farshore ] || settle big >&2 || true
+  [ "$peer" != farshore ] || wait_merged big >&2 || true
 }
 
 # Waits until a file of Farshore has no small extents left to merge.
-settle() { driver settled --ino "$(bounded 60 stat -c %i "$dir/mnt-farshore/$1")" --at-most "$long"; }
+wait_merged() { driver merged --ino "$(bounded 60 stat -c %i "$dir/mnt-farshore/$1")" --at-most "$long"; }
 
 small_files() { bounded "$long" "$bin/farshore-bench" tree --out "$at/files-$1" --files "$2" --size "$1"; }
 

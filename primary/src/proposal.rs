@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reset_commit_is_told_from_all_others() {
+    fn a_reset_commit_is_distinguished_from_all_others() {
         let commit = Proposal::ResetCommit { snapshot: [3; 16] }.encode();
         assert!(Proposal::is_reset_commit(&commit));
         assert!(!Proposal::is_reset_commit(&Proposal::Diverged { index: LogIndex(8) }.encode()));

@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn law_27_who_reads_from_a_silent_connection_or_writes_to_it_is_told() {
+    async fn law_27_reads_and_writes_on_a_silent_connection_time_out() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let connect = || async {
             let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();

@@ -2,7 +2,7 @@
 //!
 //! `creates`, `lookups`, `stats` and `lag` use the volume through a session, like every client. `failover` also kills
 //! leaders. `mirror` kills the mirror's nodes and lets them catch up. `profile` samples where CPU time is spent. `synced`
-//! waits until no block is owed, `settled` until a file's small extents are merged. `etcd-puts` runs the same load on etcd.
+//! waits until no block is owed, `merged` until a file's small extents are merged. `etcd-puts` runs the same load on etcd.
 //! `tree` and `jumps` are loads on any directory. `report` creates the committed result files from the parts of a run.
 
 mod cpu;
@@ -12,12 +12,12 @@ mod failover;
 mod idle;
 mod lag;
 mod load;
+mod merged;
 mod mirror;
 mod names;
 mod order;
 mod profile;
 mod report;
-mod settled;
 mod synced;
 mod times;
 mod tree;
@@ -62,7 +62,7 @@ enum Verb {
     /// Waits until no region's bucket owes a block
     Synced(synced::Args),
     /// Waits until the small extents of a file are merged
-    Settled(settled::Args),
+    Merged(merged::Args),
     /// Puts values into etcd, as fast as answers come
     EtcdPuts(etcd::Args),
     /// Writes a tree of small files, the same tree in each run
@@ -110,7 +110,7 @@ async fn run(verb: Verb) -> Result<(), BenchError> {
         Verb::Mirror(args) => print(&mirror::run(args).await?),
         Verb::Profile(args) => print(&profile::run(args).await?),
         Verb::Synced(args) => print(&synced::run(args).await?),
-        Verb::Settled(args) => print(&settled::run(args).await?),
+        Verb::Merged(args) => print(&merged::run(args).await?),
         Verb::EtcdPuts(args) => print(&etcd::run(args).await?),
         Verb::Tree(args) => print(&tree::run(&args)?),
         Verb::Names(args) => print(&names::run(args).await?),

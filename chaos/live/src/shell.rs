@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_that_does_not_end_and_a_shell_that_does_are_told() {
+    fn a_command_that_hangs_and_a_shell_that_ends_are_errors() {
         let dir = tempfile::tempdir().unwrap();
         let mut shell = Shell::start(dir.path());
         assert!(shell.run("sleep 100", Duration::ZERO).unwrap_err().contains("no end"));

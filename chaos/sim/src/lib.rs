@@ -4,7 +4,7 @@
 //! Callers record a history, which must be linearizable (`chaos/history`).
 //!
 //! [`run`] runs the world of a seed. It first injects faults and checks all [`invariants`] after each step, and then ends
-//! all faults and waits until the world settles. The same seed produces the same world and a byte-equal trace. With the
+//! all faults and waits until the world converges. The same seed produces the same world and a byte-equal trace. With the
 //! cargo feature `plant`, tests can plant one fault at a time, to show that the simulator finds it.
 
 mod bucket;

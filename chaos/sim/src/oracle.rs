@@ -118,13 +118,13 @@ impl Oracle {
         })?
     }
 
-    /// Why the world has not settled; `None` if it has.
-    pub fn unsettled(&self) -> Option<String> {
+    /// Why the world has not converged; `None` if it has.
+    pub fn why_not_converged(&self) -> Option<String> {
         if self.blind {
             return None;
         }
-        let settled = self.extend_history().and_then(|()| self.with_state(vec![], invariants::settled::check)?);
-        settled.err()
+        let converged = self.extend_history().and_then(|()| self.with_state(vec![], invariants::converged::check)?);
+        converged.err()
     }
 
     /// Calls `look` with the present state of the world.

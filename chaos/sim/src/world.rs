@@ -1,5 +1,5 @@
 //! Runs a world from one seed: two clusters of three real nodes each, writers, callers, workers and buckets. Faults are
-//! injected first. Then all faults end, and the world must settle within a bound.
+//! injected first. Then all faults end, and the world must converge within a bound.
 
 use crate::bucket::Buckets;
 use crate::caller::Caller;
@@ -25,9 +25,9 @@ use std::time::Duration;
 
 /// The duration of one step in virtual microseconds.
 const STEP_US: (u64, u64) = (50_000, 350_000);
-/// The most checks until a healed world has settled, and the pause between two of them. Together they take 6 virtual minutes.
-const SETTLE_LOOKS: u64 = 720;
-const SETTLE_PAUSE: Duration = Duration::from_millis(500);
+/// The most checks until a healed world has converged, and the pause between two of them. Together they take 6 virtual minutes.
+const CONVERGE_LOOKS: u64 = 720;
+const CONVERGE_PAUSE: Duration = Duration::from_millis(500);
 /// The number of checks after which a volume must have been raised to a version that all of its nodes know.
 const RAISED_LOOKS: u64 = 60;
 /// The number of workers in a region.
@@ -138,7 +138,7 @@ async fn live(seed: u64, scenario: &Scenario, trace: Arc<Trace>) -> Result<(u64,
     converge(&common, scenario.judged).await?;
     common.end();
     let entries = common.oracle.model().last().0;
-    common.trace.say(format!("settled at {entries}"));
+    common.trace.say(format!("converged at {entries}"));
     let checked = farshore_history::check(common.record().operations()).map_err(|failure| format!("history: {failure}"))?;
     common.trace.say(format!("{checked:?}"));
     Ok((entries, checked))
@@ -203,7 +203,7 @@ fn version(common: &Common) -> Result<u32, String> {
 async fn upgrade(common: &Arc<Common>, at: usize, scenario: &Scenario) -> Result<(), String> {
     // All faults have ended, so the nodes have had time to announce their versions.
     for _ in 0..RAISED_LOOKS {
-        SimRuntime::sleep(SETTLE_PAUSE).await;
+        SimRuntime::sleep(CONVERGE_PAUSE).await;
         look(common)?;
     }
     if version(common)? >= NEWEST_VERSION {
@@ -213,8 +213,8 @@ async fn upgrade(common: &Arc<Common>, at: usize, scenario: &Scenario) -> Result
     common.set_older(None);
     nodes::start(common, at, scenario.full_sync_every_us).await?;
     common.trace.say(format!("{} is upgraded", common.net.name(at)));
-    for _ in 0..SETTLE_LOOKS {
-        SimRuntime::sleep(SETTLE_PAUSE).await;
+    for _ in 0..CONVERGE_LOOKS {
+        SimRuntime::sleep(CONVERGE_PAUSE).await;
         look(common)?;
         if version(common)? == NEWEST_VERSION {
             common.trace.say("the version is raised");
@@ -224,15 +224,15 @@ async fn upgrade(common: &Arc<Common>, at: usize, scenario: &Scenario) -> Result
     Err("law 4: every node knows the newer version, and it is not raised".to_owned())
 }
 
-/// Waits until the world has settled: all digests equal, no block owed, recoverable equal to committed. Then compares the
+/// Waits until the world has converged: all digests equal, no block owed, recoverable equal to committed. Then compares the
 /// directories.
 async fn converge(common: &Arc<Common>, judged: bool) -> Result<(), String> {
     common.stop_writing();
     let mut why = None;
-    for _ in 0..SETTLE_LOOKS {
-        SimRuntime::sleep(SETTLE_PAUSE).await;
+    for _ in 0..CONVERGE_LOOKS {
+        SimRuntime::sleep(CONVERGE_PAUSE).await;
         look(common)?;
-        why = common.oracle.unsettled().or_else(|| voteless(common));
+        why = common.oracle.why_not_converged().or_else(|| voteless(common));
         if why.is_none() && common.is_quiet() {
             // A blind oracle has no history to compare with.
             if !judged {
@@ -246,5 +246,8 @@ async fn converge(common: &Arc<Common>, judged: bool) -> Result<(), String> {
             });
         }
     }
-    Err(format!("liveness: the world does not settle: {}", why.unwrap_or_else(|| "writers or callers have not ended".to_owned())))
+    Err(format!(
+        "liveness: the world does not converge: {}",
+        why.unwrap_or_else(|| "writers or callers have not ended".to_owned())
+    ))
 }

@@ -19,7 +19,7 @@ pub async fn run(args: Args) -> Done {
     shape.check(target.threads)?;
     let rates = measure(&target, Tree(shape.clone())).await?;
     if target.json {
-        let about = json!({ "place": target.location(), "threads": target.threads, "sessions": target.sessions, "shape": shape });
+        let about = json!({ "path": target.location(), "threads": target.threads, "sessions": target.sessions, "shape": shape });
         print_json(&json!({ "load": about, "operations": table::mdtest_json(&rates) }));
     } else {
         let tree = shape.tree().unwrap_or(0);

@@ -19,7 +19,7 @@ pub struct Step {
     pub passed: bool,
     pub seconds: f64,
     /// The step's outcome, in a sentence.
-    pub told: String,
+    pub outcome: String,
     /// The figures behind the sentence.
     pub figures: serde_json::Map<String, serde_json::Value>,
 }
@@ -50,14 +50,14 @@ pub fn run(json: bool, keep: bool, stop: Stop) -> Result<bool, CliError> {
         match act(&mut world, &mut step) {
             Ok(outcome) => {
                 step.passed = true;
-                step.told = outcome;
+                step.outcome = outcome;
             }
-            Err(error) => step.told = error.to_string(),
+            Err(error) => step.outcome = error.to_string(),
         }
         step.seconds = start.elapsed().as_secs_f64();
         if !json {
             let mark = if step.passed { "ok  " } else { "FAIL" };
-            print(&format!("{mark} {:5.1} s  {name}: {}\n", step.seconds, step.told));
+            print(&format!("{mark} {:5.1} s  {name}: {}\n", step.seconds, step.outcome));
         }
         let passed = step.passed;
         verdict.steps.push(step);

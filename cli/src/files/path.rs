@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn remote_paths_are_told_from_local_ones() {
+    fn remote_paths_are_distinguished_from_local_ones() {
         for remote in ["demo:/", "demo:/a/b", "d:/x:y"] {
             assert!(is_remote(OsStr::new(remote)), "{remote}");
         }

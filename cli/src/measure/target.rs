@@ -20,7 +20,7 @@ use std::sync::Arc;
 #[derive(Debug, clap::Args)]
 pub struct TargetArgs {
     /// A directory on any file system, or VOLUME:/PATH to measure without a mount
-    pub place: OsString,
+    pub path: OsString,
     /// Number of threads that work at the same time
     #[arg(long, short = 'p', default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=THREADS_MAX))]
     pub threads: u64,
@@ -37,7 +37,7 @@ pub struct TargetArgs {
 impl TargetArgs {
     /// The measured path, as text for reports.
     pub fn location(&self) -> String {
-        name::text(self.place.as_bytes())
+        name::text(self.path.as_bytes())
     }
 }
 
@@ -55,14 +55,14 @@ pub trait Workload: Send + Sync + 'static {
 /// Runs a load on the target.
 pub async fn run<W: Workload>(target: &TargetArgs, workload: W) -> Result<W::Report, CliError> {
     let threads = target.threads as usize;
-    if !files::is_remote(&target.place) {
+    if !files::is_remote(&target.path) {
         if target.sessions.is_some() {
             return Err(CliError::usage("--sessions is for VOLUME:/PATH", "a mount has one session of its own"));
         }
-        let local = Local::open(Path::new(&target.place))?;
+        let local = Local::open(Path::new(&target.path))?;
         return work(target, vec![local; threads], workload).await;
     }
-    let path = Arc::new(files::parse(&target.place)?);
+    let path = Arc::new(files::parse(&target.path)?);
     let sessions = target.sessions.unwrap_or(1).min(target.threads);
     let mut volumes = Vec::new();
     for _ in 0..sessions {

@@ -310,7 +310,7 @@ async fn law_12_a_bucket_without_the_volumes_identity_is_refused_with_a_sentence
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_soft_client_is_told_of_an_upload_that_does_not_get_through_and_its_data_follows_later() {
+async fn a_soft_client_gets_an_error_for_a_stuck_upload_and_its_data_follows_later() {
     let world = World::start().await;
     let mut config = world.config("us-east");
     config.call_timeout = Duration::from_secs(3);

@@ -267,7 +267,7 @@ fn a_file_reaches_to_the_largest_size_and_not_beyond() {
 }
 
 #[test]
-fn law_29_what_changed_is_told_with_who_changed_it() {
+fn law_29_an_event_names_the_change_and_its_session() {
     let mut h = History::in_memory();
     let file = h.make(Ino::ROOT, "f", NewNode::File);
     let changes = h.apply_op(ALICE, rename(Ino::ROOT, "f", Ino::ROOT, "g", RenameMode::Replace)).changes;

@@ -81,7 +81,7 @@ proptest! {
 }
 
 #[test]
-fn law_20_what_a_rewind_brings_back_is_told() {
+fn law_20_a_rewind_reports_what_it_restores() {
     let mut h = History::in_memory();
     let file = h.make(Ino::ROOT, "f", NewNode::File);
     let id = h.alloc(ALICE, 2);
@@ -114,7 +114,7 @@ fn law_20_what_a_rewind_brings_back_is_told() {
 }
 
 #[test]
-fn law_20_orphans_that_are_back_and_buckets_that_changed_are_told() {
+fn law_20_a_rewind_reports_restored_orphans_and_changed_buckets() {
     let mut h = History::in_memory();
     let [purged, kept] = ["a", "b"].map(|name| h.make(Ino::ROOT, name, NewNode::File));
     h.op(unlink(Ino::ROOT, "a")).unwrap();

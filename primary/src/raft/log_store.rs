@@ -199,7 +199,7 @@ mod tests {
     use openraft::TokioRuntime;
 
     #[tokio::test]
-    async fn an_applier_that_hears_first_of_a_failed_flush_is_told_its_cause() {
+    async fn an_applier_that_sees_a_failed_flush_first_gets_its_cause() {
         let log = MemoryLog::delayed();
         let mut store: LogStore<TokioRuntime> = LogStore::new(Arc::new(log.clone()), Arc::default(), Committed::default());
         log.append(vec![(stored(0), Arc::from([]))], Box::new(drop));

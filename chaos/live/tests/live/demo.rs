@@ -49,16 +49,16 @@ fn demonstrate(mut command: Command) -> Value {
     let base = tempfile::Builder::new().prefix("farshore-live-demo-").tempdir().unwrap();
     command.env("TMPDIR", base.path()).env_remove("FARSHORE_DIR").env_remove("FARSHORE_TOPOLOGY");
     let ended = process::run(&mut command, DEMO_WITHIN);
-    let told = String::from_utf8_lossy(&ended.stdout).into_owned();
-    assert_eq!(ended.status.code(), Some(0), "{told}{}", ended.stderr);
-    let verdict: Value = serde_json::from_slice(&ended.stdout).unwrap_or_else(|error| panic!("no JSON ({error}): {told}"));
-    assert_eq!(verdict["passed"], true, "{told}");
+    let printed = String::from_utf8_lossy(&ended.stdout).into_owned();
+    assert_eq!(ended.status.code(), Some(0), "{printed}{}", ended.stderr);
+    let verdict: Value = serde_json::from_slice(&ended.stdout).unwrap_or_else(|error| panic!("no JSON ({error}): {printed}"));
+    assert_eq!(verdict["passed"], true, "{printed}");
     let steps = verdict["steps"].as_array().unwrap();
     assert_eq!(steps.iter().map(|step| step["name"].as_str().unwrap()).collect::<Vec<_>>(), STEPS);
-    assert_eq!(steps[9]["figures"]["bytes_moved"], 8 << 20, "only what was written meanwhile moves back: {told}");
+    assert_eq!(steps[9]["figures"]["bytes_moved"], 8 << 20, "only what was written meanwhile moves back: {printed}");
     for step in steps {
         assert_eq!(step["passed"], true, "{step}");
-        assert!(step["told"].as_str().is_some_and(|told| !told.is_empty()), "{step}");
+        assert!(step["outcome"].as_str().is_some_and(|outcome| !outcome.is_empty()), "{step}");
     }
     assert_eq!(processes_of(base.path()), Vec::<String>::new(), "left running");
     let below = fuse::mounts().into_iter().filter(|mount| mount.point.starts_with(base.path()));
@@ -75,7 +75,7 @@ fn the_demonstration_passes_and_leaves_nothing_behind() {
     }
     let mut command = Command::new(binary::farshore());
     command.args(["demo", "--json"]);
-    assert_eq!(demonstrate(command)["fuse"], true, "it is told with mounts where there is FUSE");
+    assert_eq!(demonstrate(command)["fuse"], true, "the demonstration uses mounts where there is FUSE");
 }
 
 #[test]

@@ -90,7 +90,7 @@ fn killed_in_a_bad_hour(world: &World, meanwhile: impl FnOnce(&Path)) -> Vec<u8>
     wait_staged(world);
     meanwhile(mount.path());
     mount.kill();
-    assert!(!writer.wait().unwrap().success(), "who waited is told");
+    assert!(!writer.wait().unwrap().success(), "the waiting writer gets an error");
     drop(mount);
     world.start_bucket(PRIMARY);
     data

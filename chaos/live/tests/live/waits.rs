@@ -62,7 +62,7 @@ fn while_a_bucket_is_dead_writers_wait_or_are_killed_and_a_killed_mount_loses_no
     assert!(process::is_gone_within(impatient.id(), KILLED_WITHIN), "a process that waits can be killed");
     impatient.wait().unwrap();
     dies.kill();
-    assert!(!last.wait().unwrap().success(), "who waited is told");
+    assert!(!last.wait().unwrap().success(), "the waiting writer gets an error");
     drop(dies);
     retired.kill();
     orphan.wait().unwrap();

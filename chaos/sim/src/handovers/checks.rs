@@ -61,8 +61,8 @@ impl World {
         Ok(manifest)
     }
 
-    /// After the world has healed and settled.
-    pub fn check_settled(&mut self) -> Checked {
+    /// After the world has healed and converged.
+    pub fn check_converged(&mut self) -> Checked {
         let manifest = self.check()?;
         if !manifest.unread_clusters.is_empty() {
             return Err(format!("law 22: {:?} stay unread after healing", manifest.unread_clusters).into());

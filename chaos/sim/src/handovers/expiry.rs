@@ -35,7 +35,7 @@ pub fn repeat_and_expire(is_fenced: bool) -> Checked<Report> {
     }
     promote(&mut world, 0)?;
     world.converge()?;
-    world.check_settled()?;
+    world.check_converged()?;
     Ok(world.report)
 }
 

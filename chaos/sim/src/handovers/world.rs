@@ -1,4 +1,4 @@
-//! The life of a world: it is formatted, takes random steps under faults, heals, and must settle within a bound.
+//! The life of a world: it is formatted, takes random steps under faults, heals, and must converge within a bound.
 
 use super::blocks::Bucket;
 use super::clients::Client;
@@ -22,7 +22,7 @@ pub const BLOCK_SIZE: u32 = MIN_BLOCK_SIZE;
 /// The steps under faults, and the duration of each in virtual microseconds.
 const STEPS: u64 = 160;
 const STEP_US: u64 = 60_000;
-/// A healed world that has not settled after so many rounds fails.
+/// A healed world that has not converged after so many rounds fails.
 const ROUNDS_MAX: u64 = 64;
 
 /// Something that happens at a cluster with this state. It only proposes: a commit under an open read would copy the whole store.
@@ -94,7 +94,7 @@ impl World {
         self.is_calm = true;
         self.cuts.clear();
         self.converge()?;
-        self.check_settled()
+        self.check_converged()
     }
 
     pub fn reaches(&self, one: usize, other: usize) -> bool {
@@ -188,15 +188,15 @@ impl World {
                     self.commit_all(at)?;
                 }
             }
-            if self.is_settled()? {
+            if self.is_converged()? {
                 return Ok(());
             }
         }
         let all: Vec<_> = self.clusters.iter().map(|cluster| format!("{} at {}", cluster.role, cluster.head())).collect();
-        Err(format!("the world does not settle: {all:?}").into())
+        Err(format!("the world does not converge: {all:?}").into())
     }
 
-    fn is_settled(&self) -> Checked<bool> {
+    fn is_converged(&self) -> Checked<bool> {
         let winner = &self.oracle.winner;
         let rests = |cluster: &Cluster| cluster.head().chain == winner.chain && !cluster.leader.is_busy();
         if !self.clusters.iter().all(rests) || self.clusters[winner.author()].role != Role::Primary {

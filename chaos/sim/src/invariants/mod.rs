@@ -3,6 +3,7 @@
 pub mod answered_once;
 pub mod answers_kept;
 pub mod chained;
+pub mod converged;
 pub mod deletion;
 pub mod digest;
 pub mod directories;
@@ -12,7 +13,6 @@ pub mod prefix;
 pub mod primary_order;
 pub mod promised;
 pub mod resurrection;
-pub mod settled;
 pub mod synced;
 
 use crate::world_state::WorldState;

@@ -10,7 +10,7 @@ const SEEDS: u64 = 4;
 const SEEDS_MAX: u64 = 40;
 
 #[test]
-fn a_mirror_whose_log_is_gone_takes_a_snapshot_and_settles() {
+fn a_mirror_whose_log_is_gone_takes_a_snapshot_and_converges() {
     let (mut snapshots, mut continued) = (0, 0);
     worlds::go_on((0, 1), SEEDS, SEEDS_MAX, |seed| {
         let told = worlds::world(seed, &Scenario::cut_off());

@@ -91,7 +91,7 @@ fn law_5_applying_ahead_of_the_log_is_found() {
 #[test]
 fn law_24_a_vote_after_a_loss_is_found() {
     // The world may also stop making progress, because promises to the other nodes are in no log any more. The same worlds
-    // settle without the plant (`rotting`).
+    // converge without the plant (`rotting`).
     let by = ["chained", "prefix", "digest", "law 10", "a task panicked", "liveness"];
     is_found_in(0, &Scenario::rotting(), Fault::VoteAfterLoss, &by);
 }

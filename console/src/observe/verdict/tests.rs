@@ -208,7 +208,7 @@ fn the_outlook_says_what_would_be_lost_and_when_that_is_only_the_least() {
 }
 
 #[test]
-fn what_is_broken_is_told_from_what_is_only_late() {
+fn a_broken_region_is_distinguished_from_a_late_one() {
     let broken = |change: fn(&mut RegionLag)| is_broken(&judged(|_, eu| change(eu)).0);
     assert!(!broken(|_| ()));
     assert!(!broken(|eu| (eu.metadata_seconds_behind, eu.data_seconds_behind) = (Some(99.0), Some(99.0))));

@@ -99,7 +99,7 @@ fn law_27_what_a_client_made_is_kept_until_it_has_no_name() {
 }
 
 #[test]
-fn law_29_what_changed_between_a_read_and_its_answer_is_told_before_it() {
+fn law_29_a_change_between_a_read_and_its_answer_is_invalidated_first() {
     let registry = ClientRegistry::new(Arc::new(OsHost));
     let mut frames = connect(&registry, ALICE, 0);
     registry.applied(&touched_by(ALICE, 4));

@@ -133,10 +133,10 @@ impl World {
                     self.answer(0)?;
                 }
             }
-            self.settle_floors(k)?;
+            self.commit_floors(k)?;
         }
         for k in (0..REGIONS).chain(0..REGIONS) {
-            self.settle_floors(k)?;
+            self.commit_floors(k)?;
         }
         // The leaders see the last floors, then a tick ends, and then a lease.
         for _ in 0..3 {
@@ -165,7 +165,7 @@ impl World {
         Ok(())
     }
 
-    fn settle_floors(&mut self, k: usize) -> Step {
+    fn commit_floors(&mut self, k: usize) -> Step {
         self.report(k)?;
         while self.mail.iter().any(|mail| mail.to == k) {
             self.deliver(k)?;

@@ -23,7 +23,7 @@ pub struct Args {
 }
 
 #[derive(Debug, Serialize)]
-pub struct SettledFigures {
+pub struct MergedFigures {
     /// Seconds since the start of this command.
     seconds: f64,
     /// The sums over the file's chunks, each when it was first read, and when nothing was left to merge in it.
@@ -31,7 +31,7 @@ pub struct SettledFigures {
     extents_last: usize,
 }
 
-pub async fn run(args: Args) -> Result<SettledFigures, BenchError> {
+pub async fn run(args: Args) -> Result<MergedFigures, BenchError> {
     let begun = Instant::now();
     let world = args.world.open().await?;
     let volume = world.connect().await?;
@@ -51,7 +51,7 @@ pub async fn run(args: Args) -> Result<SettledFigures, BenchError> {
         extents_last += extents;
     }
     volume.session().shutdown().await;
-    Ok(SettledFigures { seconds: begun.elapsed().as_secs_f64(), extents_first, extents_last })
+    Ok(MergedFigures { seconds: begun.elapsed().as_secs_f64(), extents_first, extents_last })
 }
 
 fn chunks(size: u64) -> u32 {
