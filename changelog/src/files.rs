@@ -23,10 +23,10 @@ use crate::format::*;
 use crate::mark::{FailureMark, FailureMarkFile};
 use crate::recover::Damage;
 use crate::segment::{self, Segment};
-use farshore_types::{GroupId, RaftIndex};
+use farshore_types::{GroupId, Locked, RaftIndex};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 /// Space at the end of a segment that only truncations and purges may use, so that a log on a full disk can still be purged.
 const TRUNCATE_PURGE_RESERVE: u64 = 2 * SECTOR as u64;
@@ -85,31 +85,27 @@ pub struct LogFiles {
     mark: FailureMarkFile,
 }
 
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl LogFiles {
     /// The first kept entry.
     pub fn first(&self) -> Option<RaftIndex> {
-        let catalogue = lock(&self.catalogue);
+        let catalogue = self.catalogue.locked();
         (catalogue.first < catalogue.next).then_some(RaftIndex(catalogue.first))
     }
 
     /// The last entry, flushed or not.
     pub fn last(&self) -> Option<RaftIndex> {
-        let catalogue = lock(&self.catalogue);
+        let catalogue = self.catalogue.locked();
         (catalogue.first < catalogue.next).then(|| RaftIndex(catalogue.next - 1))
     }
 
     /// The index at which the log continues.
     pub fn next(&self) -> RaftIndex {
-        RaftIndex(lock(&self.catalogue).next)
+        RaftIndex(self.catalogue.locked().next)
     }
 
     /// The last entry purged.
     pub fn purged(&self) -> Option<RaftIndex> {
-        lock(&self.catalogue).first.checked_sub(1).map(RaftIndex)
+        self.catalogue.locked().first.checked_sub(1).map(RaftIndex)
     }
 
     /// The last entry that is durable (law 5).
@@ -119,12 +115,12 @@ impl LogFiles {
 
     /// The size of the entries from `from` on, accurate to 64 KiB.
     pub fn bytes_from(&self, from: RaftIndex) -> u64 {
-        lock(&self.catalogue).bytes_from(from.0)
+        self.catalogue.locked().bytes_from(from.0)
     }
 
     /// The size of all segment files.
     pub fn retained_bytes(&self) -> u64 {
-        lock(&self.catalogue).bytes()
+        self.catalogue.locked().bytes()
     }
 
     /// The reason why the log refuses appends; `None` if it accepts them.
@@ -139,7 +135,7 @@ impl LogFiles {
 
     /// Reads the entries of `range` (end exclusive) that exist, up to `max_bytes`, but at least one if there is one.
     pub fn read(&self, range: Range<RaftIndex>, max_bytes: usize) -> Result<Vec<Entry>, LogError> {
-        let from = range.start.0.max(lock(&self.catalogue).first);
+        let from = range.start.0.max(self.catalogue.locked().first);
         crate::reader::read(&self.catalogue, from, range.end.0, max_bytes)
     }
 
@@ -197,7 +193,7 @@ impl LogFiles {
     /// Validates a request before anything is written. Returns `cut`, or `None` if it would cut nothing.
     fn check(&self, cut: Option<RaftIndex>, entries: &[Entry]) -> Result<Option<RaftIndex>, LogError> {
         let (first, next) = {
-            let catalogue = lock(&self.catalogue);
+            let catalogue = self.catalogue.locked();
             (RaftIndex(catalogue.first), RaftIndex(catalogue.next))
         };
         if let Some(from) = cut.filter(|from| *from < first) {
@@ -229,7 +225,7 @@ impl LogFiles {
         }
         self.sequence += 1;
         self.previous = crc;
-        let mut catalogue = lock(&self.catalogue);
+        let mut catalogue = self.catalogue.locked();
         if let Some(from) = cut {
             catalogue.truncate(from.0);
             self.flushed = self.flushed.min(from.0);
@@ -240,7 +236,7 @@ impl LogFiles {
     }
 
     fn active(&self) -> Segment {
-        lock(&self.catalogue).segments.back().cloned().expect("an open log has a segment")
+        self.catalogue.locked().segments.back().cloned().expect("an open log has a segment")
     }
 
     /// Makes everything written so far durable with one fdatasync. A failure poisons the log.
@@ -275,7 +271,7 @@ impl LogFiles {
 
     fn add_segment(&mut self, void: Option<SegmentOffset>) -> Result<Segment, LogError> {
         let (first, below) = {
-            let catalogue = lock(&self.catalogue);
+            let catalogue = self.catalogue.locked();
             (catalogue.next, catalogue.first)
         };
         let header = SegmentHeader {
@@ -288,7 +284,7 @@ impl LogFiles {
             void,
         };
         let made = {
-            let mut slot = lock(&self.spare);
+            let mut slot = self.spare.locked();
             let spare = match slot.take() {
                 Some(spare) => Ok(spare),
                 None => segment::make_spare(self.disk.as_ref(), &self.dir, self.options.segment_bytes),
@@ -298,7 +294,7 @@ impl LogFiles {
         match made {
             Ok(segment) => {
                 self.next_ordinal += 1;
-                lock(&self.catalogue).add_segment(segment.clone());
+                self.catalogue.locked().add_segment(segment.clone());
                 assert_eq!(self.flushed_sequence, self.sequence, "only the last segment holds what is not flushed");
                 self.record_flushed();
                 Ok(segment)
@@ -328,7 +324,7 @@ impl LogFiles {
 
     /// Refuses all further changes, and hides the entries that were not flushed.
     fn stop(&mut self, error: LogError) -> LogError {
-        lock(&self.catalogue).truncate(self.flushed);
+        self.catalogue.locked().truncate(self.flushed);
         self.failure = Some(error.clone());
         error
     }

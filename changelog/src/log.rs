@@ -7,11 +7,11 @@ use crate::Entry;
 use crate::catalogue::Catalogue;
 use crate::disk::Disk;
 use crate::error::LogError;
-use crate::files::{LogFiles, Options, lock};
+use crate::files::{LogFiles, Options};
 use crate::recover::Recovered;
 use crate::view::View;
 use crate::writer::{Action, Shared, State, run, run_spares};
-use farshore_types::RaftIndex;
+use farshore_types::{Locked, RaftIndex};
 use std::ops::Range;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
@@ -126,7 +126,7 @@ impl Log {
     /// Reads the entries of `range` (end exclusive) that exist, up to `max_bytes`, but at least one if there is one.
     pub fn read(&self, range: Range<RaftIndex>, max_bytes: usize) -> Result<Vec<Entry>, LogError> {
         let (from, start, cached) = {
-            let state = lock(&self.shared.state);
+            let state = self.shared.state.locked();
             let from = range.start.0.max(state.view.first());
             let to = range.end.0.min(state.view.next());
             if from >= to {
@@ -157,44 +157,44 @@ impl Log {
 
     /// The first kept entry.
     pub fn first(&self) -> Option<RaftIndex> {
-        let state = lock(&self.shared.state);
+        let state = self.shared.state.locked();
         (state.view.first() < state.view.next()).then(|| RaftIndex(state.view.first()))
     }
 
     /// The last entry, durable or not.
     pub fn last(&self) -> Option<RaftIndex> {
-        let state = lock(&self.shared.state);
+        let state = self.shared.state.locked();
         (state.view.first() < state.view.next()).then(|| RaftIndex(state.view.next() - 1))
     }
 
     /// The index at which the log continues.
     pub fn next(&self) -> RaftIndex {
-        RaftIndex(lock(&self.shared.state).view.next())
+        RaftIndex(self.shared.state.locked().view.next())
     }
 
     /// The last entry purged.
     pub fn purged(&self) -> Option<RaftIndex> {
-        lock(&self.shared.state).view.first().checked_sub(1).map(RaftIndex)
+        self.shared.state.locked().view.first().checked_sub(1).map(RaftIndex)
     }
 
     /// The last entry that is durable (law 5).
     pub fn flushed(&self) -> Option<RaftIndex> {
-        lock(&self.shared.state).view.flushed().checked_sub(1).map(RaftIndex)
+        self.shared.state.locked().view.flushed().checked_sub(1).map(RaftIndex)
     }
 
     /// The size of the entries from `from` on, accurate to 64 KiB.
     pub fn bytes_from(&self, from: RaftIndex) -> u64 {
-        lock(&self.catalogue).bytes_from(from.0)
+        self.catalogue.locked().bytes_from(from.0)
     }
 
     /// The size of all segment files.
     pub fn retained_bytes(&self) -> u64 {
-        lock(&self.catalogue).bytes()
+        self.catalogue.locked().bytes()
     }
 
     /// The reason why the log refuses appends (law 28); `None` if it accepts them.
     pub fn failure(&self) -> Option<LogError> {
-        lock(&self.shared.state).failure.clone()
+        self.shared.state.locked().failure.clone()
     }
 }
 

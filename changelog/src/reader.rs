@@ -6,9 +6,9 @@ use crate::catalogue::{Catalogue, Run};
 use crate::disk::DiskFile;
 use crate::error::LogError;
 use crate::format::{BATCH_HEADER, BatchHeader};
-use farshore_types::RaftIndex;
+use farshore_types::{Locked, RaftIndex};
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 /// Bytes that one read requests, unless a batch is larger.
 const READ_BYTES: usize = 128 << 10;
@@ -58,7 +58,7 @@ pub(crate) fn read(catalogue: &Mutex<Catalogue>, from: u64, to: u64, max_bytes: 
     let mut next = from;
     while next < to {
         // The lock covers only the lookup, so that readers and flushes do not block each other.
-        let run = catalogue.lock().unwrap_or_else(PoisonError::into_inner).locate(next);
+        let run = catalogue.locked().locate(next);
         let Some(run) = run else { break };
         if !read_run(&run, &mut next, to, &mut left, &mut entries)? {
             break;

@@ -7,12 +7,12 @@
 
 use crate::Entry;
 use crate::error::LogError;
-use crate::files::{LogFiles, lock};
+use crate::files::LogFiles;
 use crate::format::MAX_BATCH_BYTES;
 use crate::log::Done;
 use crate::segment;
 use crate::view::View;
-use farshore_types::RaftIndex;
+use farshore_types::{Locked, RaftIndex};
 use std::collections::VecDeque;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 
@@ -75,7 +75,7 @@ impl Shared {
             Action::Append(entries) => entries.iter().map(|(_, payload)| payload.len()).sum(),
             _ => 0,
         };
-        let mut state = lock(&self.state);
+        let mut state = self.state.locked();
         while state.is_full(bytes) && !state.closing && state.failure.is_none() {
             state = wait(&self.has_capacity, state);
         }
@@ -97,7 +97,7 @@ impl Shared {
 
     /// Asks both threads to end. The writer completes the queued operations first.
     pub fn close(&self) {
-        lock(&self.state).closing = true;
+        self.state.locked().closing = true;
         self.work.notify_all();
         self.has_capacity.notify_all();
         self.spare.notify_all();
@@ -105,7 +105,7 @@ impl Shared {
 
     /// Waits for operations and takes one group. Returns `None` when the queue is empty and closing.
     fn take(&self) -> Option<Vec<Work>> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.locked();
         while state.queue.is_empty() {
             if state.closing {
                 return None;
@@ -150,7 +150,7 @@ struct CloseOnDrop(Arc<Shared>);
 
 impl Drop for CloseOnDrop {
     fn drop(&mut self) {
-        let mut state = lock(&self.0.state);
+        let mut state = self.0.state.locked();
         state.closing = true;
         let abandoned = std::mem::take(&mut state.queue);
         state.failure.get_or_insert(LogError::Closed);
@@ -168,7 +168,7 @@ pub(crate) fn run(shared: Arc<Shared>, mut files: LogFiles) {
         let ticket = group.last().map_or(0, |work| work.ticket);
         let (actions, dones): (Vec<_>, Vec<_>) = group.into_iter().map(|work| (work.action, work.done)).unzip();
         let outcome = perform(&mut files, actions);
-        let mut state = lock(&shared.state);
+        let mut state = shared.state.locked();
         match &outcome {
             Ok(()) => {
                 state.view.complete(ticket);
@@ -215,7 +215,7 @@ fn perform(files: &mut LogFiles, actions: Vec<Action>) -> Result<(), LogError> {
 
 /// The loop of the thread that prepares the next segment while the active one fills, so that no append waits for it.
 pub(crate) fn run_spares(shared: Arc<Shared>, context: crate::files::SpareContext) {
-    let mut state = lock(&shared.state);
+    let mut state = shared.state.locked();
     loop {
         while !state.spare_wanted && !state.closing {
             state = wait(&shared.spare, state);
@@ -225,13 +225,13 @@ pub(crate) fn run_spares(shared: Arc<Shared>, context: crate::files::SpareContex
         }
         drop(state);
         {
-            let mut slot = lock(&context.slot);
+            let mut slot = context.slot.locked();
             if slot.is_none() {
                 // If this fails, the writer tries again when it needs the segment, and reports the error then.
                 *slot = segment::make_spare(context.disk.as_ref(), &context.dir, context.segment_bytes).ok();
             }
         }
-        state = lock(&shared.state);
+        state = shared.state.locked();
         state.spare_wanted = false;
     }
 }

@@ -4,9 +4,9 @@
 //! allows. This module never bounds a transfer that a program waits for.
 
 use farshore_objects::Transfer;
-use farshore_types::{AdaptiveLimit, TRANSFER_COST};
+use farshore_types::{AdaptiveLimit, Locked, TRANSFER_COST};
 use std::future::Future;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -57,7 +57,7 @@ impl Slots {
 
     /// Changes the state, then adjusts the number of permits to the limit.
     fn update(&self, change: impl FnOnce(&mut State, Duration)) {
-        let mut state: MutexGuard<'_, State> = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state: MutexGuard<'_, State> = self.state.locked();
         change(&mut state, self.began.elapsed());
         let limit = state.limit.get();
         if limit > state.permits {
@@ -87,7 +87,7 @@ impl Slots {
     }
 
     fn is_idle(&self) -> bool {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner).running.is_empty()
+        self.state.locked().running.is_empty()
     }
 
     /// Takes a slot if one is free.

@@ -3,9 +3,9 @@
 //! Each subscriber has a bounded queue. When it is full, one [`Invalidation::Reset`] replaces its content: dropping too
 //! much from a cache is safe, dropping too little is not (laws 27, 29).
 
-use farshore_types::Ino;
+use farshore_types::{Ino, Locked};
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use tokio::sync::Notify;
 
 /// Length limit of one subscriber's queue. Beyond it one reset replaces the queue's content.
@@ -32,7 +32,7 @@ struct Queue {
 
 impl Queue {
     fn lock(&self) -> MutexGuard<'_, VecDeque<Invalidation>> {
-        self.queued.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queued.locked()
     }
 }
 
@@ -90,7 +90,7 @@ impl Subscribers {
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<Weak<Queue>>> {
-        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queues.locked()
     }
 }
 

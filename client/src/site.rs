@@ -17,9 +17,9 @@ use crate::layout::BlockRef;
 use bytes::Bytes;
 use farshore_objects::parts::PartSums;
 use farshore_objects::{Bucket, BucketError};
-use farshore_types::{BlockKey, BucketId, BucketIdentity, Incarnation, VolumeRecord};
+use farshore_types::{BlockKey, BucketId, BucketIdentity, Incarnation, Locked, VolumeRecord};
 use std::ops::Range;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 /// How long no reader asks a bucket that the client could not reach.
@@ -46,7 +46,7 @@ struct Breaker(Mutex<Option<Instant>>);
 impl Breaker {
     /// Whether a request may be sent. After [`BREAKER_OPEN`] only the first caller may send one, as a probe.
     fn allows(&self, now: Instant) -> bool {
-        let mut until = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut until = self.0.locked();
         match *until {
             None => true,
             Some(instant) if now < instant => false,
@@ -59,12 +59,12 @@ impl Breaker {
 
     /// Whether the bucket was unreachable or silent, and has not answered since.
     fn is_open(&self) -> bool {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).is_some()
+        self.0.locked().is_some()
     }
 
     /// Opens after a silence. Returns whether it was closed.
     fn open(&self, now: Instant) -> bool {
-        let mut until = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut until = self.0.locked();
         let was_closed = until.is_none();
         until.get_or_insert(now + BREAKER_OPEN);
         was_closed
@@ -72,7 +72,7 @@ impl Breaker {
 
     fn record<T>(&self, now: Instant, result: &Result<T, BucketError>) {
         let down = matches!(result, Err(BucketError::Unreachable { .. }));
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = down.then(|| now + BREAKER_OPEN);
+        *self.0.locked() = down.then(|| now + BREAKER_OPEN);
     }
 }
 

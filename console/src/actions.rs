@@ -2,7 +2,7 @@
 //!
 //! A handover runs only after its dry run has succeeded a short while ago.
 
-use crate::observe::locked;
+use farshore_types::Locked;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::ffi::OsString;
@@ -118,7 +118,7 @@ impl Jobs {
 
     /// Returns the job's id, or why it was not begun.
     pub fn begin(self: &Arc<Self>, action: Action) -> Result<u64, &'static str> {
-        let mut jobs = locked(&self.jobs);
+        let mut jobs = self.jobs.locked();
         if jobs.iter().filter(|job| job.ended.is_none()).count() >= RUNNING_MAX {
             return Err("too many actions are running; wait for one, or use the command line");
         }
@@ -165,11 +165,11 @@ impl Jobs {
     }
 
     fn change(&self, id: u64, change: impl FnOnce(&mut Job)) {
-        locked(&self.jobs).iter_mut().find(|job| job.id == id).map(change);
+        self.jobs.locked().iter_mut().find(|job| job.id == id).map(change);
     }
 
     pub fn view(&self, id: u64) -> Option<JobView> {
-        locked(&self.jobs).iter().find(|job| job.id == id).map(|job| JobView {
+        self.jobs.locked().iter().find(|job| job.id == id).map(|job| JobView {
             id,
             command: format!("farshore {}", job.action.words(&self.volume).join(" ")),
             output: String::from_utf8_lossy(&job.output).into_owned(),

@@ -4,7 +4,7 @@
 use crate::actions::{Action, Jobs};
 use crate::history::History;
 use crate::login::{self, Authenticator, Login};
-use crate::observe::{Observer, locked};
+use crate::observe::Observer;
 use crate::poller::Poller;
 use crate::webhook::{self, Post};
 use axum::extract::{Path, Query, State};
@@ -12,6 +12,7 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
+use farshore_types::Locked;
 use farshore_types::name::text;
 use farshore_types::topology::{RegionSpec, Topology};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
@@ -184,7 +185,7 @@ async fn overview(State(console): Shared, headers: HeaderMap) -> Answer {
         "volume": status.volumes.first(),
         "staged": status.staged,
         "notices": problems.chain(&status.notices).collect::<Vec<_>>(),
-        "last_event": locked(&console.poller.events).last_id(),
+        "last_event": console.poller.events.locked().last_id(),
     })))
 }
 
@@ -207,7 +208,7 @@ async fn history(State(console): Shared, Query(asked): Query<QueryParams>) -> An
 /// The newest first.
 async fn events(State(console): Shared, Query(asked): Query<QueryParams>) -> Answer {
     let since = wall_us().saturating_sub(asked.seconds.unwrap_or(3600).saturating_mul(1_000_000));
-    let events = locked(&console.poller.events);
+    let events = console.poller.events.locked();
     Ok(Json(json!(events.after(0).rev().filter(|event| event.time_us >= since).take(EVENTS_MAX).collect::<Vec<_>>())))
 }
 

@@ -6,11 +6,11 @@
 //! The cookie gives read access. Actions need a key, which only an operator's link gives. The key is no cookie, because a browser sends
 //! those to every port of the host, and with requests that foreign pages cause. The page keeps it, and sends it in a header.
 
-use crate::observe::locked;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use farshore_types::Locked;
 use farshore_wire::token::hash;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -42,11 +42,11 @@ impl Authenticator {
     /// Whether a request has an operator's key.
     pub fn may_act(&self, headers: &HeaderMap) -> bool {
         let shown = headers.get(KEY_HEADER).map(|key| hash(key.as_bytes()));
-        locked(&self.keys).iter().any(|(key, made)| Some(*key) == shown && made.elapsed() < KEY_LIFE)
+        self.keys.locked().iter().any(|(key, made)| Some(*key) == shown && made.elapsed() < KEY_LIFE)
     }
 
     fn new_key(&self) -> String {
-        let (key, mut keys) = (format!("{:032x}", rand::random::<u128>()), locked(&self.keys));
+        let (key, mut keys) = (format!("{:032x}", rand::random::<u128>()), self.keys.locked());
         keys.truncate(KEYS_MAX - 1);
         keys.insert(0, (hash(key.as_bytes()), Instant::now()));
         key

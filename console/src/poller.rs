@@ -4,9 +4,9 @@
 use crate::events::{self, Event, EventFile, Events, KINDS, Observation, Recorder};
 use crate::history::{Figures, History};
 use crate::http::PidOf;
-use crate::observe::{HEARD_SECONDS_MAX, Observer, RegionProbe, RegionReplication, locked, merge_status, unknown};
-use farshore_types::rfc3339;
+use crate::observe::{HEARD_SECONDS_MAX, Observer, RegionProbe, RegionReplication, merge_status, unknown};
 use farshore_types::topology::RegionSpec;
+use farshore_types::{Locked, rfc3339};
 use farshore_wire::admin::AdminCall;
 use farshore_wire::parts::{Part, STOPPED_SECONDS};
 use farshore_wire::view::{LagView, StatusView};
@@ -114,7 +114,7 @@ impl Poller {
     }
 
     pub fn snapshot(&self) -> Arc<Snapshot> {
-        locked(&self.snapshot).clone()
+        self.snapshot.locked().clone()
     }
 
     /// Never ends.
@@ -128,7 +128,7 @@ impl Poller {
         let nodes = async {
             loop {
                 let probe = self.observer.probe(cluster).await;
-                locked(&self.answers).probes.insert(cluster.name.clone(), (Instant::now(), probe));
+                self.answers.locked().probes.insert(cluster.name.clone(), (Instant::now(), probe));
                 pause(SECOND).await;
             }
         };
@@ -139,7 +139,7 @@ impl Poller {
                 let regions = self.observer.topology().regions().iter();
                 let kept = regions.filter(|region| region.name == cluster.name || (is_primary && region.nodes.is_empty()));
                 let ledgers = join_all(kept.map(|region| self.observer.replication_of(region, cluster, 0))).await;
-                ledgers.into_iter().for_each(|ledger| locked(&self.answers).take(ledger));
+                ledgers.into_iter().for_each(|ledger| self.answers.locked().take(ledger));
                 pause(SECOND).await;
             }
         };
@@ -147,7 +147,7 @@ impl Poller {
     }
 
     async fn sample_each_second(&self, points: mpsc::Sender<Points>) {
-        let mut recorder = Recorder::after(&locked(&self.events));
+        let mut recorder = Recorder::after(&self.events.locked());
         let mut counts: BTreeMap<&'static str, u64> = KINDS.map(|kind| (kind, 0)).into();
         let mut found = vec![started(last_poll_us(&self.directory))];
         loop {
@@ -160,19 +160,19 @@ impl Poller {
             found.extend(recorder.observe(observation, now_us));
             for event in found.drain(..) {
                 counts.iter_mut().filter(|(kind, _)| **kind == event.kind).for_each(|(_, count)| *count += 1);
-                locked(&self.events).push(event);
+                self.events.locked().push(event);
             }
             if points.try_send((now_us / 1_000_000, figures(&lag, &snapshot))).is_err() {
                 self.record_result("history", Err(format!("the disk of {} does not answer", self.directory.display())));
             }
-            (snapshot.event_counts, snapshot.problems) = (counts.clone(), locked(&self.problems).clone());
-            *locked(&self.snapshot) = Arc::new(snapshot);
+            (snapshot.event_counts, snapshot.problems) = (counts.clone(), self.problems.locked().clone());
+            *self.snapshot.locked() = Arc::new(snapshot);
         }
     }
 
     /// Returns `None` until each cluster has been polled once. Before that, a missing answer does not mean an outage.
     fn merge(&self, lag: &LagView, now_us: u64) -> Option<(Vec<RegionProbe>, Snapshot)> {
-        let (topology, answers) = (self.observer.topology(), locked(&self.answers));
+        let (topology, answers) = (self.observer.topology(), self.answers.locked());
         let probes = topology.clusters().map(|cluster| answers.ledgers.get(&cluster.name).and(answers.probes.get(&cluster.name)));
         let probes =
             probes.collect::<Option<Vec<_>>>()?.into_iter().filter(|(at, _)| at.elapsed().as_secs_f64() < 2.0 * STOPPED_SECONDS);
@@ -194,7 +194,7 @@ impl Poller {
     async fn write(&self, mut unwritten: mpsc::Receiver<Points>) {
         let mut file = EventFile::new(&self.directory);
         while let Some((time, points)) = unwritten.recv().await {
-            let (due, directory) = (file.due(&locked(&self.events)), self.directory.clone());
+            let (due, directory) = (file.due(&self.events.locked()), self.directory.clone());
             let work = move || {
                 let mut write = || -> io::Result<()> {
                     std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
@@ -212,7 +212,7 @@ impl Poller {
 
     /// Records whether `what` works. Logs only changes.
     pub fn record_result(&self, what: &'static str, result: Result<(), String>) {
-        let before = locked(&self.problems).insert(what, result.clone().err()).flatten();
+        let before = self.problems.locked().insert(what, result.clone().err()).flatten();
         match (before, result) {
             (None, Err(error)) => tracing::error!("{error}"),
             (Some(_), Ok(())) => tracing::info!("the {what} works again"),

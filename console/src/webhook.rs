@@ -1,8 +1,8 @@
 //! Posts events to a webhook, in order and at least once. A receiver that is down gets them later, also after a restart of the console.
 
 use crate::events::Event;
-use crate::observe::locked;
 use crate::poller::Poller;
+use farshore_types::Locked;
 use futures::future::BoxFuture;
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ const PAUSE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs
 pub(crate) async fn run(poller: &Poller, post: &Post) {
     let path = poller.directory.join(SENT);
     // A new webhook does not get earlier events.
-    let last = locked(&poller.events).last_id();
+    let last = poller.events.locked().last_id();
     let mut sent =
         std::fs::read_to_string(&path).ok().and_then(|text| text.parse().ok()).map_or(last, |sent: u64| sent.min(last));
     let (mut pause, mut stored) = (PAUSE.0, None);
@@ -33,7 +33,7 @@ pub(crate) async fn run(poller: &Poller, post: &Post) {
             let written = tokio::task::spawn_blocking(move || farshore_disk::write_durably(&path, text.as_bytes(), 0o600)).await;
             stored = matches!(written, Ok(Ok(()))).then_some(sent);
         }
-        let events: Vec<Event> = locked(&poller.events).after(sent).take(BATCH).cloned().collect();
+        let events: Vec<Event> = poller.events.locked().after(sent).take(BATCH).cloned().collect();
         let Some(last) = events.last().map(|event| event.id) else { continue };
         let posted = tokio::time::timeout(ANSWER_WITHIN, post(body(poller.observer.volume(), &events))).await;
         let posted = posted.unwrap_or_else(|_| Err(format!("no answer within {ANSWER_WITHIN:?}")));

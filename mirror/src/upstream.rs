@@ -2,6 +2,7 @@
 
 use farshore_primary::grpc::pump;
 use farshore_primary::{Node, State, local};
+use farshore_types::Locked;
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::{AdminClient, AdminError};
 use farshore_wire::dial;
@@ -10,7 +11,7 @@ use farshore_wire::v1::{ChangelogFrame, SnapshotChunk, TailFrame, changelog_clie
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -82,7 +83,7 @@ where
 
 impl Upstream for GrpcUpstream {
     fn ask<'a>(&'a self, address: &'a str, call: &'a AdminCall) -> AnswerFuture<'a> {
-        let idle = || self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        let idle = || self.idle.locked();
         let client = idle().remove(address).unwrap_or_else(|| AdminClient::new(self.identity.clone(), &self.volume, OPEN));
         // Sends the group id, so that a leftover cluster of an earlier volume with this name fences nobody (law 19).
         let client = client.of_group(self.state.read(local::known_volume).ok().flatten().map_or(0, |volume| volume.group.0));

@@ -3,8 +3,9 @@
 //! A file that cannot be read, or is being written, changes nothing: the keys that were there before stay in use.
 
 use crate::{Credentials, CredentialsError};
+use farshore_types::Locked;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 /// Interval at which the file is read again while the keys are used.
@@ -30,7 +31,7 @@ impl Keys {
     }
 
     fn lock(&self) -> MutexGuard<'_, Present> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.locked()
     }
 
     /// The keys to use now. Reloads their file if the last reload is over a second old. The same [`Arc`] means the same keys.

@@ -8,11 +8,12 @@
 use crate::{Bucket, BucketError, BucketUrl, LifecycleRule, ListPage, ObjectMeta, PutOutcome, Tag, Transfer};
 use async_trait::async_trait;
 use bytes::Bytes;
+use farshore_types::Locked;
 use governor::clock::Clock;
 use governor::{DefaultDirectRateLimiter, Quota, RateLimiter};
 use std::num::NonZeroU32;
 use std::ops::Range;
-use std::sync::{Arc, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use tokio::sync::{Mutex, Semaphore, SemaphorePermit};
 
 /// The limiters that handles of this process use, each with its bucket and its limits in words.
@@ -46,7 +47,7 @@ impl Limiter {
         // A directory has no other name than its URL.
         let name = if url.bucket().is_empty() { url.to_string() } else { url.bucket().to_owned() };
         let key = format!("{:?}", (url.scheme().name, url.endpoint(), url.namespace(), name, requests, in_flight));
-        let mut limiters = LIMITERS.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut limiters = LIMITERS.locked();
         limiters.retain(|(_, limiter)| limiter.strong_count() > 0);
         if let Some(limiter) = limiters.iter().find(|(known, _)| *known == key).and_then(|(_, limiter)| limiter.upgrade()) {
             return limiter;

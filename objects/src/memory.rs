@@ -5,11 +5,12 @@ use crate::parts::PartSums;
 use crate::{Bucket, BucketError, LifecycleRule, ListPage, ObjectMeta, PutOutcome, Tag};
 use async_trait::async_trait;
 use bytes::Bytes;
+use farshore_types::Locked;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::ops::{Bound, Range};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 /// A bucket in memory.
 #[derive(Debug)]
@@ -52,7 +53,7 @@ impl MemoryBucket {
     }
 
     fn objects(&self) -> MutexGuard<'_, BTreeMap<String, Object>> {
-        self.objects.lock().unwrap_or_else(PoisonError::into_inner)
+        self.objects.locked()
     }
 
     fn object(&self, data: Bytes, parts: PartSums) -> Object {

@@ -2,9 +2,9 @@
 
 use crate::limited::limited;
 use crate::{Bucket, BucketError, BucketUrl, Credentials, LocalBucket};
-use farshore_types::BucketKind;
+use farshore_types::{BucketKind, Locked};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// How connections to a bucket's service behave. A request that makes progress has no other timeout.
@@ -34,13 +34,13 @@ static OPENERS: Mutex<Vec<(BucketKind, Opener)>> = Mutex::new(Vec::new());
 
 /// Lets this process open buckets of one more kind. A program does this at its start, so that no library has to link the SDK.
 pub fn register(kind: BucketKind, opener: Opener) {
-    let mut openers = OPENERS.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut openers = OPENERS.locked();
     openers.retain(|(known, _)| *known != kind);
     openers.push((kind, opener));
 }
 
 fn opener(url: &BucketUrl) -> Result<Opener, BucketError> {
-    let openers = OPENERS.lock().unwrap_or_else(PoisonError::into_inner);
+    let openers = OPENERS.locked();
     let found = openers.iter().find(|(kind, _)| *kind == url.kind());
     found.map(|(_, opener)| *opener).ok_or_else(|| BucketError::NotAvailableYet { scheme: url.scheme().name.to_owned() })
 }

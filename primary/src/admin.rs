@@ -28,8 +28,8 @@ use crate::shared_log::SharedLog;
 use crate::state::{State, Stopped};
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{
-    BucketIdentity, ClusterId, Control, LogIndex, NodeId, Query, QueryReply, Role, SharedBody, SliceId, StagedData, VolumeRecord,
-    rfc3339,
+    BucketIdentity, ClusterId, Control, Locked, LogIndex, NodeId, Query, QueryReply, Role, SharedBody, SliceId, StagedData,
+    VolumeRecord, rfc3339,
 };
 use farshore_wire::admin::{AdminAnswer, AdminCall, CallView, ClusterStatus, Health, MemberView, NewMember};
 use farshore_wire::audit::AuditEvent;
@@ -40,7 +40,7 @@ use farshore_wire::view::{NodeView, StagedView, VolumeView};
 use futures::future::BoxFuture;
 use regions::region_named;
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 
 /// Runs the checks of `farshore doctor` on this machine, outside the node: a node never talks to buckets.
 pub type Examiner = Arc<dyn Fn() -> BoxFuture<'static, Result<Vec<Finding>, String>> + Send + Sync>;
@@ -134,7 +134,7 @@ impl Admin {
     }
 
     fn remember(&self, AuditEvent { action, detail, .. }: AuditEvent) {
-        let mut calls = self.calls.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut calls = self.calls.locked();
         if calls.len() == CALLS_MAX {
             calls.pop_front();
         }
@@ -347,7 +347,7 @@ impl Admin {
                 ..NodeView::default()
             });
         }
-        status.calls = self.calls.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect();
+        status.calls = self.calls.locked().iter().cloned().collect();
         self.add_clients(&mut status)?;
         Ok(status)
     }

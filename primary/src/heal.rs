@@ -15,10 +15,10 @@ use crate::raft::types::LogId;
 use crate::raft::{Consensus, Observer, PeerCall, PeerError, PeerTransport};
 use crate::state::State;
 use crate::voting::{LeaderView, PeerVote, VoteInquiry, VoteQuery, VotingState, learn_vote, refill_target, vote_of};
-use farshore_types::NodeId;
+use farshore_types::{Locked, NodeId};
 use farshore_wire::admin::NewMember;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
 /// Pause between two steps.
@@ -55,7 +55,7 @@ impl Healing {
     }
 
     fn lock(&self) -> MutexGuard<'_, VotingState> {
-        self.voting_state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.voting_state.locked()
     }
 
     pub fn voting_state(&self) -> VotingState {

@@ -2,10 +2,10 @@
 
 use crate::node::Node;
 use crate::raft::log::RaftLog;
-use farshore_types::LocalTime;
+use farshore_types::{LocalTime, Locked};
 use farshore_wire::parts::{Part, Parts};
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 /// How often a part that a test has stopped checks whether it may continue.
@@ -22,7 +22,7 @@ pub(crate) fn entry(part: Part, since: Option<LocalTime>, now: LocalTime) -> (St
 
 impl Heartbeats {
     fn all(&self) -> MutexGuard<'_, BTreeMap<Part, Option<LocalTime>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.locked()
     }
 
     /// Records that the part has work. A timer that is already running continues.

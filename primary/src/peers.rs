@@ -9,12 +9,12 @@ use crate::node::NodeDeps;
 use crate::raft::log::RaftLog;
 use crate::raft::{Consensus, PeerCall, PeerError, PeerTransport, stored};
 use crate::state::{State, Stopped};
-use farshore_types::{LocalTime, NodeId, RaftIndex};
+use farshore_types::{LocalTime, Locked, NodeId, RaftIndex};
 use farshore_wire::v1::{self, standing::Member as Belongs};
 use prost::Message;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// How long a peer may take to answer.
@@ -156,7 +156,7 @@ impl Peers {
         let asked = others.iter().map(|other| async { (other.id, self.standing_at(other.id, &other.address).await) });
         for (id, standing) in futures::future::join_all(asked).await {
             let Ok(standing) = standing else { continue };
-            let mut versions = self.versions.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut versions = self.versions.locked();
             versions.insert(id, (standing.machine, now));
             drop(versions);
             if standing.member() == Belongs::Removed && !leads {
@@ -176,7 +176,7 @@ impl Peers {
     /// The highest version of the state machine that every member knows; `None` while a member has not answered lately.
     pub fn machine_of_all(&self, now: LocalTime) -> Option<u32> {
         let mut others = self.consensus.other_members();
-        let versions = self.versions.lock().unwrap_or_else(PoisonError::into_inner);
+        let versions = self.versions.locked();
         let heard =
             |id: u64| versions.get(&id).filter(|(_, at)| now.saturating_sub(*at) < VERSION_VALID_US).map(|(machine, _)| *machine);
         let all: Option<Vec<u32>> = others.drain(..).map(|other| heard(other.id)).collect();

@@ -8,12 +8,12 @@ use crate::feed::Feed;
 use crate::raft::snapshot::{CheckpointError, SnapshotBody};
 use crate::reset::Announced;
 use farshore_meta::kv::Space;
-use farshore_types::{ClusterId, LogIndex};
+use farshore_types::{ClusterId, Locked, LogIndex};
 use farshore_wire::check_header;
 use farshore_wire::dial::STREAM_MESSAGE_BYTES;
 use farshore_wire::v1::{SnapshotChunk, SnapshotRequest, TailFrame, tail_frame::Frame as In};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::mpsc::{self, error::TrySendError};
 
@@ -138,7 +138,7 @@ impl Feed {
 
     /// The snapshot that the mirror began to take, if the log after it is still here, or else a new one.
     fn snapshot_for(&self, mirror: ClusterId) -> Result<Arc<MirrorSnapshot>, CheckpointError> {
-        let _preparing = self.mirror_snapshots.preparing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _preparing = self.mirror_snapshots.preparing.locked();
         let purged = self.consensus.progress().purged.map(|id| id.index);
         let known = self.mirror_snapshots.all().get(&mirror).cloned();
         let lineage = self.state.header()?.lineage;

@@ -13,12 +13,13 @@ use crate::v1::admin_client::AdminClient;
 use crate::v1::changelog_client::ChangelogClient;
 use crate::v1::peer_client::PeerClient;
 use crate::v1::session_client::SessionClient;
+use farshore_types::Locked;
 use futures::future::BoxFuture;
 use hyper_util::rt::TokioIo;
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::io;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::net::TcpStream;
@@ -244,7 +245,7 @@ impl Dialer {
     }
 
     fn channel(&self, address: &str) -> Result<Channel, DialError> {
-        let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut channels = self.channels.locked();
         if let Some(channel) = channels.get(address) {
             return Ok(channel.clone());
         }

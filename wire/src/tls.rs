@@ -4,6 +4,7 @@
 //! `client.WORLD.farshore`. The connecting side verifies the node name, whatever address it has dialled. An [`Identity`] reads its
 //! source again each second, and new connections use what it has read last. Open connections go on.
 
+use farshore_types::Locked;
 use rustls::client::{Resumption, verify_server_name};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
@@ -11,7 +12,7 @@ use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{CertificateError, ClientConfig, RootCertStore, ServerConfig};
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 /// Interval between two readings of an identity's source.
@@ -174,7 +175,7 @@ impl Identity {
     }
 
     pub(crate) fn loaded(&self) -> Arc<Loaded> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.locked().clone()
     }
 
     pub fn holder(&self) -> Holder {
@@ -220,7 +221,7 @@ fn follow(identity: &Weak<Mutex<Arc<Loaded>>>, file: &Path, read: impl Fn() -> R
                 failure = None;
                 if let Some(loaded) = loaded {
                     tracing::info!(file = %file.display(), "new connections use the changed certificate or token");
-                    *identity.0.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(loaded);
+                    *identity.0.locked() = Arc::new(loaded);
                 }
             }
             Err(error) if failure.as_ref() == Some(&error) => {}

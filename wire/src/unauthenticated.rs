@@ -4,12 +4,13 @@
 //! decode in order to refuse them. All such connections share one budget. When the budget is exceeded, the node closes the costliest
 //! connection of the address that uses most. A connection costs nothing while its last call had a valid token.
 
+use farshore_types::Locked;
 use futures::task::AtomicWaker;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Waker;
 
 /// The total budget of all unauthenticated connections, in bytes, inclusive.
@@ -82,7 +83,7 @@ impl Budget {
     }
 
     fn table(&self) -> MutexGuard<'_, UsageTable> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+        self.table.locked()
     }
 }
 

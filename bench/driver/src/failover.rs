@@ -9,12 +9,12 @@ use crate::order;
 use crate::times::Times;
 use crate::world::{World, WorldArgs, directories, make};
 use farshore_client::Volume;
-use farshore_types::{Ino, NewNode};
+use farshore_types::{Ino, Locked, NewNode};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::AdminClient;
 use serde::Serialize;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 
@@ -64,7 +64,7 @@ struct CallerProgress {
 impl CallerProgress {
     fn answered(&self, began: Instant) {
         self.creates.fetch_add(1, Ordering::Relaxed);
-        let mut kill = self.kill.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kill = self.kill.locked();
         if let Some((at, first @ None)) = &mut *kill
             && began > *at
         {
@@ -73,11 +73,11 @@ impl CallerProgress {
     }
 
     fn killed(&self, at: Instant) {
-        *self.kill.lock().unwrap_or_else(PoisonError::into_inner) = Some((at, None));
+        *self.kill.locked() = Some((at, None));
     }
 
     fn first_answer(&self) -> Option<Instant> {
-        self.kill.lock().unwrap_or_else(PoisonError::into_inner).and_then(|(_, first)| first)
+        self.kill.locked().and_then(|(_, first)| first)
     }
 }
 

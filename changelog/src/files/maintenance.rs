@@ -1,9 +1,9 @@
 //! Rare operations on the files: purging, and discarding untrusted entries.
 
-use super::{LogFiles, lock};
+use super::LogFiles;
 use crate::batch::{Kind, Record};
 use crate::error::LogError;
-use farshore_types::RaftIndex;
+use farshore_types::{Locked, RaftIndex};
 
 impl LogFiles {
     /// Makes the entries up to `upto` (inclusive) unreadable, durably, and removes the segments that hold no other entries.
@@ -12,22 +12,22 @@ impl LogFiles {
             return Err(failure);
         }
         let below = upto.0 + 1;
-        if below <= lock(&self.catalogue).first {
+        if below <= self.catalogue.locked().first {
             return Ok(());
         }
         self.builder.start();
         self.builder.push(Record { kind: Kind::Purge, index: below, group: self.options.group, payload: &[] });
         self.write_batch(0, None, 0)?;
-        lock(&self.catalogue).purge(below);
+        self.catalogue.locked().purge(below);
         self.sync()?;
         // The purge record is durable before the first file is removed, and each removal before the next, so no crash leaves a
         // gap.
-        let removable = lock(&self.catalogue).removable();
+        let removable = self.catalogue.locked().removable();
         for _ in 0..removable {
-            let Some(oldest) = lock(&self.catalogue).segments.front().cloned() else { break };
+            let Some(oldest) = self.catalogue.locked().segments.front().cloned() else { break };
             let removed = self.disk.remove(&oldest.path).and_then(|()| self.disk.sync_dir(&self.dir));
             removed.map_err(|error| LogError::io("remove", &oldest.path, &error))?;
-            lock(&self.catalogue).segments.pop_front();
+            self.catalogue.locked().segments.pop_front();
         }
         Ok(())
     }

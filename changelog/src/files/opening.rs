@@ -1,6 +1,6 @@
 //! Opens the files: replays them, makes the recovered entries durable, and zeros the unused rest of the last segment.
 
-use super::{LogFiles, Options, Spare, lock};
+use super::{LogFiles, Options, Spare};
 use crate::batch::BatchBuilder;
 use crate::disk::Disk;
 use crate::error::LogError;
@@ -8,6 +8,7 @@ use crate::format::{MIN_SEGMENT_BYTES, SECTOR, SegmentOffset};
 use crate::mark::FailureMarkFile;
 use crate::recover::{Recovered, replay};
 use crate::segment;
+use farshore_types::Locked;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -45,7 +46,7 @@ impl LogFiles {
         };
         let mut recovered = Recovered::default();
         if found.is_empty() {
-            lock(&files.catalogue).segments.clear();
+            files.catalogue.locked().segments.clear();
             files.add_segment(None)?;
         } else {
             let marked_at = files.mark.load().map(|mark| mark.position());
@@ -53,7 +54,7 @@ impl LogFiles {
             recovered.torn = replay.torn;
             let damage = replay.untrusted.as_ref().filter(|_| !replay.marked);
             recovered.damage = damage.map(|(damage, _)| damage.clone());
-            *lock(&files.catalogue) = replay.catalogue;
+            *files.catalogue.locked() = replay.catalogue;
             files.sequence = replay.sequence;
             files.previous = replay.previous;
             files.next_ordinal = replay.next_ordinal;
@@ -69,7 +70,7 @@ impl LogFiles {
 
     /// Flushes entries that a killed process may have left in the page cache only, and zeros a torn tail.
     fn make_durable(&self, recovered: &Recovered) -> Result<(), LogError> {
-        let Some(active) = lock(&self.catalogue).segments.back().cloned() else { return Ok(()) };
+        let Some(active) = self.catalogue.locked().segments.back().cloned() else { return Ok(()) };
         if let Some(torn) = &recovered.torn {
             assert_eq!(torn.segment, active.path, "only the last segment can be torn");
             let zeros = vec![0u8; ZEROS];

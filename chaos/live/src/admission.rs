@@ -4,9 +4,10 @@
 //! world takes processor time for as long as it lives, for heartbeats and writers. Scenarios that slow each other down live longer, and take
 //! more time in all than they would in turn.
 
+use farshore_types::Locked;
 use std::cell::OnceCell;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 /// The span over which the processors are observed. It is longer than the start of a world.
@@ -37,7 +38,7 @@ thread_local! {
 /// are processors always run, whatever else the machine does.
 pub fn wait_for_processors() {
     let begin = || {
-        let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+        let _turn = TURN.locked();
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         let running = || RUNNING.load(Ordering::SeqCst);
         while running() >= processors && !(have_time_to_spare() && running() < RUNNING_MAX * processors) {}

@@ -6,10 +6,11 @@
 use crate::line::Line;
 use crate::namespace::Namespace;
 use crate::topology;
+use farshore_types::Locked;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -62,7 +63,7 @@ impl BucketProxy {
     /// Answers requests of these methods (of all, if there is none) with `status`; `None`: all requests pass again.
     pub fn answer(&self, methods: &[&str], status: Option<u16>) {
         let methods = methods.iter().map(|method| (*method).to_owned()).collect();
-        *self.state.refusal.lock().unwrap_or_else(PoisonError::into_inner) = status.map(|status| Refusal { status, methods });
+        *self.state.refusal.locked() = status.map(|status| Refusal { status, methods });
     }
 
     /// The number of requests that got an error so far.
@@ -74,7 +75,7 @@ impl BucketProxy {
 impl State {
     /// The status for a request with this method; `None` if it may pass.
     fn judge(&self, method: &str) -> Option<u16> {
-        let refusal = self.refusal.lock().unwrap_or_else(PoisonError::into_inner);
+        let refusal = self.refusal.locked();
         let refusal = refusal.as_ref()?;
         let concerned = refusal.methods.is_empty() || refusal.methods.iter().any(|listed| listed == method);
         concerned.then(|| {

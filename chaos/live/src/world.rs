@@ -5,11 +5,12 @@ use crate::mount::{Mount, MountSpec};
 use crate::network::Network;
 use crate::trace::Trace;
 use crate::{binary, blocks, fuse, process, topology, wait_for};
+use farshore_types::Locked;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 /// The message of `up` if a port is in use.
@@ -378,12 +379,12 @@ impl World {
         let mut command = self.command_in(region, &["worker", "demo", "--region", region]);
         command.stdin(Stdio::null()).stdout(log.try_clone().expect("a descriptor can be shared")).stderr(log);
         let child = command.spawn().expect("the program can be started");
-        self.workers.lock().unwrap_or_else(PoisonError::into_inner).push(child);
+        self.workers.locked().push(child);
     }
 
     /// Ends all workers of this world.
     pub fn stop_workers(&self) {
-        for mut child in self.workers.lock().unwrap_or_else(PoisonError::into_inner).drain(..) {
+        for mut child in self.workers.locked().drain(..) {
             let _ = child.kill();
             let _ = child.wait();
         }

@@ -1,9 +1,9 @@
 //! The simulated buckets: for each region, the length and checksum of its immutable objects. A PUT is conditional, as
 //! law 16 requires. The oracle checks each deletion before it happens.
 
-use farshore_types::{BlockKey, ClusterId};
+use farshore_types::{BlockKey, ClusterId, Locked};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Object {
@@ -38,7 +38,7 @@ pub struct Buckets(Mutex<BTreeMap<ClusterId, Bucket>>);
 
 impl Buckets {
     pub fn lock(&self) -> MutexGuard<'_, BTreeMap<ClusterId, Bucket>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.locked()
     }
 
     pub fn is_down(&self, region: ClusterId) -> bool {

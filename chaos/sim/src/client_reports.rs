@@ -1,8 +1,8 @@
 //! Reports of the clients: the answers that they got, and the expected contents of their directories at the end.
 
-use farshore_types::{Ino, Outcome, Sequence, SessionId, SliceId};
+use farshore_types::{Ino, Locked, Outcome, Sequence, SessionId, SliceId};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 /// A file as its only writer knows it from its answers.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,26 +38,22 @@ pub struct ClientReports {
     directories: Mutex<BTreeMap<String, Directory>>,
 }
 
-fn lock<T>(of: &Mutex<T>) -> MutexGuard<'_, T> {
-    of.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl ClientReports {
     pub fn answered(&self, answer: Answered) {
-        lock(&self.answers).push(answer);
+        self.answers.locked().push(answer);
     }
 
     /// The answers since the last call.
     pub fn take_answers(&self) -> Vec<Answered> {
-        std::mem::take(&mut *lock(&self.answers))
+        std::mem::take(&mut *self.answers.locked())
     }
 
     /// Sets the expected contents of a directory.
     pub fn publish(&self, directory: &Directory) {
-        lock(&self.directories).insert(directory.name.clone(), directory.clone());
+        self.directories.locked().insert(directory.name.clone(), directory.clone());
     }
 
     pub fn directories(&self) -> Vec<Directory> {
-        lock(&self.directories).values().cloned().collect()
+        self.directories.locked().values().cloned().collect()
     }
 }

@@ -7,9 +7,9 @@ use crate::net::Net;
 use crate::oracle::Oracle;
 use crate::trace::{Trace, now_us};
 use farshore_history::{Arena, Record};
-use farshore_types::MACHINE_VERSION;
+use farshore_types::{Locked, MACHINE_VERSION};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 /// The newest version of the state machine that nodes know. It is one above this build's version and changes nothing, so
 /// that there is always a version to which a volume can be raised.
@@ -56,12 +56,12 @@ impl Common {
 
     /// The arena, which draws the callers' operations.
     pub fn arena(&self) -> MutexGuard<'_, Arena> {
-        self.arena.lock().unwrap_or_else(PoisonError::into_inner)
+        self.arena.locked()
     }
 
     /// The record of the callers' history.
     pub fn record(&self) -> MutexGuard<'_, Record> {
-        self.record.lock().unwrap_or_else(PoisonError::into_inner)
+        self.record.locked()
     }
 
     /// The time for the history record, in nanoseconds.

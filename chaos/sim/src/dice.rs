@@ -1,6 +1,7 @@
 //! The world's only source of randomness. The seed and the order of the draws determine every choice.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use farshore_types::Locked;
+use std::sync::{Mutex, MutexGuard};
 
 /// SplitMix64 behind a lock. The runtime has one thread, so the order of the draws is the order in which tasks run.
 pub struct Dice(Mutex<u64>);
@@ -11,7 +12,7 @@ impl Dice {
     }
 
     fn state(&self) -> MutexGuard<'_, u64> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.locked()
     }
 
     pub fn next(&self) -> u64 {

@@ -8,7 +8,7 @@ use crate::trace::Trace;
 use farshore_primary::Node;
 use farshore_primary::raft::snapshot::SnapshotBody;
 use farshore_primary::raft::{PeerCall, PeerError, PeerTransport};
-use farshore_types::ClusterId;
+use farshore_types::{ClusterId, Locked};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::checked;
 use farshore_wire::v1::{RaftReply, RaftRequest};
@@ -16,7 +16,7 @@ use openraft::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::mpsc;
 
@@ -88,10 +88,6 @@ pub struct Net {
     line_rate: AtomicU64,
 }
 
-fn lock<T>(of: &Mutex<T>) -> MutexGuard<'_, T> {
-    of.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 fn pair(a: ClusterId, b: ClusterId) -> (ClusterId, ClusterId) {
     (a.min(b), a.max(b))
 }
@@ -118,48 +114,48 @@ impl Net {
     }
 
     pub fn place_of(&self, address: &str) -> Option<usize> {
-        lock(&self.places).iter().position(|place| place.name == address)
+        self.places.locked().iter().position(|place| place.name == address)
     }
 
     pub fn name(&self, at: usize) -> String {
-        lock(&self.places)[at].name.clone()
+        self.places.locked()[at].name.clone()
     }
 
     pub fn cluster(&self, at: usize) -> ClusterId {
-        lock(&self.places)[at].cluster
+        self.places.locked()[at].cluster
     }
 
     /// The positions of a cluster's nodes, in order.
     pub fn places(&self, cluster: ClusterId) -> Vec<usize> {
-        let places = lock(&self.places);
+        let places = self.places.locked();
         (0..places.len()).filter(|at| places[*at].cluster == cluster).collect()
     }
 
     /// The running node at a position.
     pub fn life(&self, at: usize) -> Option<Arc<Life>> {
-        lock(&self.places)[at].life.clone()
+        self.places.locked()[at].life.clone()
     }
 
     pub fn set_life(&self, at: usize, life: Option<Arc<Life>>) {
-        lock(&self.places)[at].life = life;
+        self.places.locked()[at].life = life;
     }
 
     pub fn isolate(&self, at: usize, isolated: bool) {
-        lock(&self.places)[at].isolated = isolated;
+        self.places.locked()[at].isolated = isolated;
     }
 
     /// Cuts a node off from all other nodes but not from its clients. A leader may not notice for long that it has been deposed.
     pub fn cut_from_peers(&self, at: usize, alone: bool) {
-        lock(&self.places)[at].alone = alone;
+        self.places.locked()[at].alone = alone;
     }
 
     /// Holds back or releases a node's messages in both directions. To all others the machine appears to stand still.
     pub fn pause(&self, at: usize, paused: bool) {
-        lock(&self.places)[at].paused = paused;
+        self.places.locked()[at].paused = paused;
     }
 
     fn is_paused(&self, end: End) -> bool {
-        matches!(end, End::Node(at) if lock(&self.places)[at].paused)
+        matches!(end, End::Node(at) if self.places.locked()[at].paused)
     }
 
     /// Waits until neither end is paused.
@@ -171,9 +167,9 @@ impl Net {
 
     pub fn set_cut(&self, a: ClusterId, b: ClusterId, cut: bool) {
         if cut {
-            lock(&self.cut).insert(pair(a, b))
+            self.cut.locked().insert(pair(a, b))
         } else {
-            lock(&self.cut).remove(&pair(a, b))
+            self.cut.locked().remove(&pair(a, b))
         };
     }
 
@@ -219,8 +215,8 @@ impl Net {
 
     /// Ends all network faults.
     pub fn heal(&self) {
-        lock(&self.cut).clear();
-        lock(&self.places).iter_mut().for_each(|place| (place.isolated, place.alone, place.paused) = (false, false, false));
+        self.cut.locked().clear();
+        self.places.locked().iter_mut().for_each(|place| (place.isolated, place.alone, place.paused) = (false, false, false));
         self.set_loss(0);
         self.set_flips(0);
     }
@@ -228,7 +224,7 @@ impl Net {
     fn side(&self, end: End) -> (ClusterId, bool) {
         match end {
             End::Node(at) => {
-                let places = lock(&self.places);
+                let places = self.places.locked();
                 (places[at].cluster, places[at].isolated)
             }
             End::Client(cluster) => (cluster, false),
@@ -238,13 +234,13 @@ impl Net {
     /// Whether the link between the two ends is open.
     pub fn is_open(&self, a: End, b: End) -> bool {
         if let (End::Node(a), End::Node(b)) = (a, b) {
-            let places = lock(&self.places);
+            let places = self.places.locked();
             if places[a].alone || places[b].alone {
                 return false;
             }
         }
         let ((a, a_isolated), (b, b_isolated)) = (self.side(a), self.side(b));
-        !a_isolated && !b_isolated && !lock(&self.cut).contains(&pair(a, b))
+        !a_isolated && !b_isolated && !self.cut.locked().contains(&pair(a, b))
     }
 
     fn is_lost(&self) -> bool {

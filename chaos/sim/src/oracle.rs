@@ -16,9 +16,9 @@ use farshore_primary::raft::log::RaftLog;
 use farshore_primary::raft::snapshot::Checkpoints;
 use farshore_primary::raft::stored;
 use farshore_primary::raft::types::{Entry, EntryPayload};
-use farshore_types::{BlockKey, ClusterId, LogIndex, RaftIndex};
+use farshore_types::{BlockKey, ClusterId, Locked, LogIndex, RaftIndex};
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 /// The most answers that wait until their entries appear in the history (law 27).
 const ANSWERS: usize = 4096;
@@ -46,10 +46,6 @@ pub struct Oracle {
     blind: bool,
 }
 
-fn lock<T>(of: &Mutex<T>) -> MutexGuard<'_, T> {
-    of.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 type Read<T> = Result<T, String>;
 
 fn or_unreadable<T, E: std::fmt::Display>(result: Result<T, E>) -> Read<T> {
@@ -70,11 +66,11 @@ impl Oracle {
     }
 
     pub fn storages(&self) -> MutexGuard<'_, Vec<NodeStorage>> {
-        lock(&self.storages)
+        self.storages.locked()
     }
 
     pub fn model(&self) -> MutexGuard<'_, Model> {
-        lock(&self.model)
+        self.model.locked()
     }
 
     /// Whether any node of a region's cluster owes a block.
@@ -95,7 +91,7 @@ impl Oracle {
         if self.blind {
             return;
         }
-        lock(&self.answers).extend(answers);
+        self.answers.locked().extend(answers);
         if let Err(what) = self.observe() {
             self.trace.broken(what);
         }
@@ -103,7 +99,7 @@ impl Oracle {
 
     fn observe(&self) -> Read<()> {
         self.extend_history()?;
-        let answers: Vec<Answered> = lock(&self.answers).drain(..).take(ANSWERS).collect();
+        let answers: Vec<Answered> = self.answers.locked().drain(..).take(ANSWERS).collect();
         self.with_state(answers, |state| {
             for node in &state.nodes {
                 let synced = node.data_synced.map_or("null".to_owned(), |at| at.to_string());
@@ -132,7 +128,7 @@ impl Oracle {
         let nodes = self.storages().iter_mut().map(state_of).collect::<Read<Vec<_>>>()?;
         let model = self.model();
         let buckets = self.buckets.lock();
-        let mut promised = lock(&self.promised);
+        let mut promised = self.promised.locked();
         for node in &nodes {
             let highest = promised.entry(node.cluster).or_default();
             *highest = node.floor.max(*highest);

@@ -1,8 +1,9 @@
 //! Records every event of a world as a line of text. Two runs of one seed must produce equal lines. A failure prints the
 //! last ones.
 
+use farshore_types::Locked;
 use openraft_rt_sim::SimInstant;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 /// The most lines that are kept, to bound memory. Later lines are dropped.
 const LINES: usize = 400_000;
@@ -14,10 +15,6 @@ pub struct Trace {
     broken: Mutex<Option<String>>,
 }
 
-fn lock<T>(of: &Mutex<T>) -> MutexGuard<'_, T> {
-    of.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// Virtual microseconds since the world began.
 pub fn now_us() -> u64 {
     SimInstant::try_now().map_or(0, |now| now.elapsed_since_start().as_micros() as u64)
@@ -26,7 +23,7 @@ pub fn now_us() -> u64 {
 impl Trace {
     /// Adds a line with the virtual time.
     pub fn say(&self, line: impl AsRef<str>) {
-        let mut lines = lock(&self.lines);
+        let mut lines = self.lines.locked();
         if lines.len() < LINES {
             lines.push(format!("{:>10} {}", now_us(), line.as_ref()));
         }
@@ -36,16 +33,16 @@ impl Trace {
     pub fn broken(&self, what: impl Into<String>) {
         let what = what.into();
         self.say(format!("BROKEN {what}"));
-        lock(&self.broken).get_or_insert(what);
+        self.broken.locked().get_or_insert(what);
     }
 
     /// The first violation, if any.
     pub fn verdict(&self) -> Option<String> {
-        lock(&self.broken).clone()
+        self.broken.locked().clone()
     }
 
     /// All lines so far.
     pub fn lines(&self) -> Vec<String> {
-        lock(&self.lines).clone()
+        self.lines.locked().clone()
     }
 }

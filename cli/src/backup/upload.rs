@@ -10,13 +10,13 @@ use farshore_objects::Bucket;
 use farshore_primary::Node;
 use farshore_primary::raft::snapshot::SnapshotBody;
 use farshore_types::topology::{BackupSpec, Topology};
-use farshore_types::{Control, LogIndex, Role, SharedBody};
+use farshore_types::{Control, Locked, LogIndex, Role, SharedBody};
 use farshore_wire::wall_us;
 use futures::future::{join_all, try_join};
 use std::convert::Infallible;
 use std::io::Read;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -122,7 +122,7 @@ impl Backup<'_> {
     }
 
     fn lowest(&self) -> MutexGuard<'_, Vec<Option<u64>>> {
-        self.lowest.lock().unwrap_or_else(PoisonError::into_inner)
+        self.lowest.locked()
     }
 
     /// Keeps the backup in one bucket up to date.

@@ -11,11 +11,11 @@ use crate::error::{CliError, Done, EXIT_DONE, io_error};
 use crate::topology_file::{World, WorldArgs};
 use farshore_client::{ClientConfig, DEFAULT_CALL_TIMEOUT, OpError, Session, Volume};
 use farshore_history::{Answer, Arena, Call, Record, Request, answer_of_op, answer_of_query, lines};
-use farshore_types::LogIndex;
+use farshore_types::{Locked, LogIndex};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 /// Concurrent callers in a client's session.
@@ -53,10 +53,6 @@ struct Load {
     record: Mutex<Record>,
 }
 
-fn lock<T>(of: &Mutex<T>) -> MutexGuard<'_, T> {
-    of.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 pub async fn run(args: Args) -> Done {
     let world = args.world.running()?;
     // Asked once for all clients, because each would wait for nodes that are paused.
@@ -79,7 +75,7 @@ pub async fn run(args: Args) -> Done {
     for client in clients {
         client.await.map_err(|error| CliError::failed(format!("a client has died: {error}"), "see the message above"))?;
     }
-    let record = lock(&load.record);
+    let record = load.record.locked();
     let failed = |error: std::io::Error| io_error("write", &args.out, &error);
     let mut file = std::io::BufWriter::new(std::fs::File::create(&args.out).map_err(failed)?);
     lines::write(record.operations(), &mut file).map_err(failed)?;
@@ -130,13 +126,13 @@ async fn caller(load: &Load, volume: &Volume, number: u32, asks_only: bool, mut 
         if Instant::now() >= load.until {
             return;
         }
-        let (group, call) = lock(&load.arena).next(asks_only, &mut |bound| random.random_range(0..bound));
-        let id = lock(&load.record).begin(load.now(), number, group, call.clone());
+        let (group, call) = load.arena.locked().next(asks_only, &mut |bound| random.random_range(0..bound));
+        let id = load.record.locked().begin(load.now(), number, group, call.clone());
         if let Some((answer, index)) = answer(volume.session(), group, &call).await {
-            lock(&load.record).end(load.now(), id, answer.clone(), index.map(|index| index.0));
-            lock(&load.arena).learn(group, &answer);
+            load.record.locked().end(load.now(), id, answer.clone(), index.map(|index| index.0));
+            load.arena.locked().learn(group, &answer);
         } else if !call.is_query() {
-            lock(&load.arena).lost(group);
+            load.arena.locked().lost(group);
         }
     }
 }

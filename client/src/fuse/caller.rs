@@ -6,8 +6,9 @@
 //! Only `/proc/ID/status` is read, and not on a thread that serves requests: the kernel lets readers of `/proc/ID/stat` wait while a
 //! thread of that process is blocked in a request, so that the mount would wait for itself.
 
+use farshore_types::Locked;
 use fuser::Request;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -36,7 +37,7 @@ pub(super) struct Writers(Mutex<Vec<Caller>>);
 
 impl Writers {
     pub fn add(&self, writer: Caller) {
-        let mut writers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut writers = self.0.locked();
         if writers.len() <= WRITERS_MAX && !writers.contains(&writer) {
             writers.push(writer);
         }
@@ -44,7 +45,7 @@ impl Writers {
 
     /// All writers; `None` if there are none, or too many.
     fn all(&self) -> Option<Vec<Caller>> {
-        let writers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let writers = self.0.locked();
         (1..=WRITERS_MAX).contains(&writers.len()).then(|| writers.clone())
     }
 }

@@ -5,11 +5,11 @@
 //! once, without a question to a cluster. The work that a command has begun belongs to its descriptor: when the command ends, however it ends, the
 //! kernel closes the descriptor, and the mount stops the work.
 
-use super::handles::lock;
 use super::kernel::is_our_device;
 use super::shared::Shared;
 use crate::stats::MountStats;
 use crate::warmup::{CacheReport, CacheRequest, CacheTarget, CacheWork, ERROR_BYTES_MAX, REPORTED_MAX};
+use farshore_types::Locked;
 use farshore_types::name::text;
 use fuser::{Errno, FileHandle, Request};
 use serde::Serialize;
@@ -46,7 +46,7 @@ pub(super) struct Controls(Mutex<HashMap<u64, CacheWork>>);
 impl Controls {
     /// Ends the command that uses this handle.
     pub fn end(&self, handle: FileHandle) {
-        lock(&self.0).remove(&handle.0);
+        self.0.locked().remove(&handle.0);
     }
 }
 
@@ -71,7 +71,7 @@ impl Shared {
         let end = data.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
         let asked: CacheRequest = serde_json::from_slice(&data[..end]).map_err(|_| Errno::EINVAL)?;
         let _on_runtime = self.runtime.enter();
-        let report = lock(&self.controls.0).entry(handle.0).or_default().ask(&self.volume, asked);
+        let report = self.controls.0.locked().entry(handle.0).or_default().ask(&self.volume, asked);
         fitting(&report)
     }
 }

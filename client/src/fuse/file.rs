@@ -9,11 +9,10 @@
 
 use super::attr::{GENERATION, MODE_BITS, file_attr};
 use super::caller::{Caller, Writers};
-use super::handles::lock;
 use super::shared::{Answer, Shared, errno, errno_of_names};
 use crate::volume::KERNEL_TTL;
 use bytes::Bytes;
-use farshore_types::{Attr, ErrorKind, Ino};
+use farshore_types::{Attr, ErrorKind, Ino, Locked};
 use fuser::{
     Errno, FileHandle, FopenFlags, OpenAccMode, OpenFlags, ReplyCreate, ReplyEmpty, ReplyOpen, ReplyWrite, Request, WriteFlags,
 };
@@ -55,7 +54,7 @@ pub(super) struct Reopens(Mutex<VecDeque<(Caller, Ino)>>);
 impl Reopens {
     /// Whether this thread's last such open was of this inode, and was refused. If not, the caller must refuse this one.
     fn is_repeated(&self, caller: Caller, ino: Ino) -> bool {
-        let mut refused = lock(&self.0);
+        let mut refused = self.0.locked();
         let last = refused.iter().position(|(thread, _)| *thread == caller).and_then(|at| refused.remove(at));
         if last == Some((caller, ino)) {
             return true;

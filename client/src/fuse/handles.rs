@@ -1,16 +1,12 @@
 //! Handle numbers of open files and directories.
 
+use farshore_types::Locked;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 /// Limit of open files, and of open directories, in one mount. Beyond it open fails with ENFILE.
 const OPEN_MAX: usize = 1 << 20;
-
-/// Locks a mutex even if a thread panicked while it held the lock: the guarded data is valid between any two statements.
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// Open files or open directories, by their handle number.
 #[derive(Debug)]
@@ -28,7 +24,7 @@ impl<T> Default for Table<T> {
 impl<T> Table<T> {
     /// Returns a handle number that was never used before, or `thing` as the error if too many are open.
     pub fn insert(&self, thing: T) -> Result<u64, T> {
-        let mut open = lock(&self.open);
+        let mut open = self.open.locked();
         if open.len() >= OPEN_MAX {
             return Err(thing);
         }
@@ -39,16 +35,16 @@ impl<T> Table<T> {
     }
 
     pub fn get(&self, number: u64) -> Option<Arc<T>> {
-        lock(&self.open).get(&number).cloned()
+        self.open.locked().get(&number).cloned()
     }
 
     pub fn remove(&self, number: u64) -> Option<Arc<T>> {
-        lock(&self.open).remove(&number)
+        self.open.locked().remove(&number)
     }
 
     /// Removes and returns everything.
     pub fn drain(&self) -> Vec<Arc<T>> {
-        std::mem::take(&mut *lock(&self.open)).into_values().collect()
+        std::mem::take(&mut *self.open.locked()).into_values().collect()
     }
 }
 

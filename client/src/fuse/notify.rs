@@ -8,10 +8,9 @@
 //! - `farshore-attrs` invalidates only attributes, which never blocks on a request. An open waits for it if the leader
 //!   has newer attributes than the kernel was sent. So a read after that open sees the new size (close-to-open).
 
-use super::handles::lock;
 use crate::Invalidation;
 use crate::volume::KernelCache;
-use farshore_types::Ino;
+use farshore_types::{Ino, Locked};
 use fuser::{INodeNo, Notifier};
 use std::collections::{BTreeSet, VecDeque};
 use std::ffi::OsStr;
@@ -87,18 +86,18 @@ pub(super) struct Queue {
 impl Queue {
     /// Never blocks.
     pub fn push(&self, invalidation: Invalidation) {
-        lock(&self.backlog).push(invalidation);
+        self.backlog.locked().push(invalidation);
         self.arrived.notify_one();
     }
 
     /// Ends the thread. Queued invalidations are discarded.
     pub fn close(&self) {
-        lock(&self.backlog).closed = true;
+        self.backlog.locked().closed = true;
         self.arrived.notify_one();
     }
 
     fn next(&self) -> Option<Step> {
-        let mut backlog = lock(&self.backlog);
+        let mut backlog = self.backlog.locked();
         loop {
             if backlog.closed {
                 return None;

@@ -9,11 +9,11 @@
 
 use super::caller::Caller;
 use super::file::OpenFile;
-use super::handles::lock;
 use super::profile::Timing;
 use super::shared::{Answer, Shared, errno};
 use crate::read::Pages;
 use crate::volume::ReadBuffer;
+use farshore_types::Locked;
 use fuser::{FileHandle, ReplyData, Request};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -57,17 +57,17 @@ impl<T> PendingReads<T> {
     /// Returns the number with which the read is taken out.
     fn add(&self, read: T, now: Instant) -> u64 {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
-        lock(&self.reads).insert(number, (now, read));
+        self.reads.locked().insert(number, (now, read));
         number
     }
 
     fn take(&self, number: u64) -> Option<T> {
-        lock(&self.reads).remove(&number).map(|(_, read)| read)
+        self.reads.locked().remove(&number).map(|(_, read)| read)
     }
 
     /// Takes out all that began before this time.
     fn take_older(&self, than: Instant) -> Vec<T> {
-        let older = lock(&self.reads).extract_if(.., |_, (began, _)| *began < than).collect::<Vec<_>>();
+        let older = self.reads.locked().extract_if(.., |_, (began, _)| *began < than).collect::<Vec<_>>();
         older.into_iter().map(|(_, (_, read))| read).collect()
     }
 }

@@ -7,9 +7,8 @@
 //! Attributes are enough: a removed directory is empty, and nothing can be created in it. The kernel enforces that if this mount has
 //! removed the directory, and otherwise the cluster does.
 
-use super::handles::lock;
 use crate::SetAttr;
-use farshore_types::{Attr, Ino};
+use farshore_types::{Attr, Ino, Locked};
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
@@ -22,7 +21,7 @@ pub(super) struct Removed(Mutex<BTreeMap<Ino, Attr>>);
 impl Removed {
     /// Keeps an inode. Must be called before the removal is answered, since the kernel may forget the inode right after that.
     pub fn keep(&self, attr: Attr) {
-        let mut removed = lock(&self.0);
+        let mut removed = self.0.locked();
         removed.insert(attr.ino, attr);
         if removed.len() > REMOVED_MAX {
             removed.pop_first();
@@ -30,12 +29,12 @@ impl Removed {
     }
 
     pub fn attr(&self, ino: Ino) -> Option<Attr> {
-        lock(&self.0).get(&ino).cloned()
+        self.0.locked().get(&ino).cloned()
     }
 
     /// Changes attributes, but not the length, since the content is gone. Nobody but this mount sees the change.
     pub fn change(&self, ino: Ino, change: SetAttr) -> Option<Attr> {
-        let mut removed = lock(&self.0);
+        let mut removed = self.0.locked();
         let attr = removed.get_mut(&ino).filter(|_| change.size.is_none())?;
         change.over(attr);
         Some(attr.clone())
@@ -43,7 +42,7 @@ impl Removed {
 
     /// Forgets an inode, which the kernel no longer uses.
     pub fn forget(&self, ino: Ino) {
-        lock(&self.0).remove(&ino);
+        self.0.locked().remove(&ino);
     }
 }
 

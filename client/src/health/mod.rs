@@ -12,9 +12,9 @@ pub(crate) use bucket::ObservedBucket;
 pub(crate) use probe::{Watched, watch};
 pub(crate) use reports::Reports;
 
-use farshore_types::BlockKey;
+use farshore_types::{BlockKey, Locked};
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::{Duration, Instant};
 use tokio::sync::watch::Sender;
 
@@ -174,7 +174,7 @@ pub(crate) struct Health {
 
 impl Health {
     fn stats(&self) -> MutexGuard<'_, HealthStats> {
-        self.stats.lock().unwrap_or_else(PoisonError::into_inner)
+        self.stats.locked()
     }
 
     /// Makes the sessions of `other` report this client's lost blocks too. Each cluster repairs only its own region's bucket, and a mount

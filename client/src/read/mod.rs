@@ -36,6 +36,7 @@ use crate::session::Session;
 use crate::stores::Stores;
 use budget::MemoryBudget;
 use bytes::Bytes;
+use farshore_types::Locked;
 use futures::FutureExt;
 use parts::Parts;
 use quick_cache::sync::DefaultLifecycle;
@@ -44,7 +45,7 @@ use remote::{Fetch, Remote};
 use std::collections::HashMap;
 use std::ops::Range;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use tokio::sync::Semaphore;
 
 /// Size limit of the blocks in memory, in bytes.
@@ -223,7 +224,7 @@ impl Blocks {
     }
 
     fn join_fetch(self: &Arc<Self>, block: BlockRef, slot: Option<Slot>) -> Fetch<Bytes> {
-        let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut running = self.running.locked();
         if let Some(fetch) = running.get(&block) {
             return fetch.clone();
         }
@@ -233,7 +234,7 @@ impl Blocks {
         }
         let (this, ending) = (self.clone(), self.clone());
         let fetch = remote::start(async move { this.fetch(&block, slot).await }, move |_| {
-            ending.running.lock().unwrap_or_else(PoisonError::into_inner).remove(&block);
+            ending.running.locked().remove(&block);
         });
         running.insert(block, fetch.clone());
         fetch

@@ -8,9 +8,10 @@ use super::{BlockError, ByLength};
 use crate::layout::BlockRef;
 use bytes::{Bytes, BytesMut};
 use farshore_objects::parts::part_bytes;
+use farshore_types::Locked;
 use std::collections::HashMap;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 /// Size limit of the parts in memory, in bytes.
 const MEMORY_BYTES: u64 = 32 << 20;
@@ -75,7 +76,7 @@ impl Parts {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.locked()
     }
 
     /// Whether to read this range by parts: the block has several parts, and the range is less than half of the block.

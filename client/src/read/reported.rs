@@ -1,8 +1,8 @@
 //! Rate-limits log messages about blocks, because programs may read a lost block again and again.
 
-use farshore_types::BlockKey;
+use farshore_types::{BlockKey, Locked};
 use std::collections::VecDeque;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 /// Shortest interval between two messages about one block.
@@ -16,7 +16,7 @@ pub(crate) struct Reported(Mutex<VecDeque<(BlockKey, Instant)>>);
 impl Reported {
     /// Whether the caller should log the block now. If so, records the block as logged.
     pub fn is_due(&self, block: BlockKey, now: Instant) -> bool {
-        let mut named = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut named = self.0.locked();
         while named.front().is_some_and(|(_, at)| now.saturating_duration_since(*at) >= QUIET) {
             named.pop_front();
         }

@@ -5,8 +5,8 @@
 //! So the estimate is behind the leader's clock by the shortest delay of the last frames. It is never ahead of that clock, and
 //! never behind an answer that has arrived.
 
-use farshore_types::{LogTime, Timestamp};
-use std::sync::{Mutex, PoisonError};
+use farshore_types::{Locked, LogTime, Timestamp};
+use std::sync::Mutex;
 
 /// Length of a sampling period, in microseconds. A frame's sample counts for one to two periods. Two clocks drift apart by some
 /// milliseconds in this time.
@@ -32,13 +32,13 @@ pub(super) struct ClusterClock(Mutex<State>);
 impl ClusterClock {
     /// Begins a connection, whose leader may have another clock than the last one.
     pub fn begin(&self, leader_us: u64, boot_us: u64) {
-        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.0.locked();
         (state.now, state.before, state.began_us) = (difference(leader_us, boot_us), None, boot_us);
     }
 
     /// Records the timestamp of a frame that has just arrived.
     pub fn on_frame(&self, leader_us: u64, boot_us: u64) {
-        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.0.locked();
         if boot_us.saturating_sub(state.began_us) >= PERIOD_US {
             (state.before, state.now, state.began_us) = (state.now, None, boot_us);
         }
@@ -48,14 +48,14 @@ impl ClusterClock {
     /// Records the time of a change that the cluster has answered. This client's next changes come after that time.
     pub fn observe(&self, changed: Timestamp) {
         if let Some(time) = changed.to_log_time() {
-            let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut state = self.0.locked();
             state.last = state.last.max(time.0);
         }
     }
 
     /// The time of a change that is made now. Results increase strictly.
     pub fn now(&self, boot_us: u64) -> LogTime {
-        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.0.locked();
         let estimate = state.now.max(state.before).map(|difference| boot_us.saturating_add_signed(difference));
         // Nothing can be changed before the first frame, so the wall clock is never asked.
         state.last = estimate.unwrap_or_else(farshore_wire::wall_us).max(state.last + 1);

@@ -6,13 +6,13 @@
 use super::driver::Driver;
 use super::link::{self, CONNECT_MAX, Finder, LinkError};
 use crate::backoff;
-use farshore_types::{ClusterId, EpochId, Rank};
+use farshore_types::{ClusterId, EpochId, Locked, Rank};
 use farshore_wire::tls::Identity;
 use farshore_wire::v1;
 use futures::FutureExt;
 use futures::future::{BoxFuture, select_all};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -78,12 +78,12 @@ impl PrimaryDiscovery {
     }
 
     fn leads(&self, node: &str) -> bool {
-        self.leaders.lock().unwrap_or_else(PoisonError::into_inner).get(node).is_some_and(|at| at.elapsed() < LEADS_FOR)
+        self.leaders.locked().get(node).is_some_and(|at| at.elapsed() < LEADS_FOR)
     }
 
     /// Records whether the node leads its cluster. Returns the leader that a follower names, or an empty text.
     fn record_answer(&self, node: &str, answer: Result<&v1::Welcome, &LinkError>) -> String {
-        let mut leaders = self.leaders.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut leaders = self.leaders.locked();
         leaders.remove(node);
         match answer {
             Err(LinkError::Refused(refused)) if refused.kind() == v1::refused::Kind::NotLeader => refused.leader.clone(),

@@ -30,7 +30,7 @@ use crate::{ClientConfig, ConnectError};
 use clock::ClusterClock;
 use contact::Contact;
 use farshore_types::{
-    BlockKey, BucketId, ErrorKind, FIRST_VERSION, Ino, LogIndex, LogTime, Op, Query, QueryReply, Reply, VolumeRecord,
+    BlockKey, BucketId, ErrorKind, FIRST_VERSION, Ino, Locked, LogIndex, LogTime, Op, Query, QueryReply, Reply, VolumeRecord,
 };
 use farshore_wire::boot_us;
 use farshore_wire::v1;
@@ -38,7 +38,7 @@ use futures::FutureExt;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 
@@ -144,11 +144,11 @@ pub(crate) struct Shared {
 
 impl Shared {
     fn opens(&self) -> MutexGuard<'_, BTreeMap<Ino, u32>> {
-        self.opens.lock().unwrap_or_else(PoisonError::into_inner)
+        self.opens.locked()
     }
 
     fn closing(&self) -> MutexGuard<'_, BTreeSet<Ino>> {
-        self.closing.lock().unwrap_or_else(PoisonError::into_inner)
+        self.closing.locked()
     }
 
     fn close_soon(&self, ino: Ino) {
@@ -163,7 +163,7 @@ impl Shared {
     }
 
     fn bucket(&self) -> Option<BucketId> {
-        *self.bucket.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.bucket.locked()
     }
 
     fn learn_machine(&self, machine: u32) {
@@ -318,7 +318,7 @@ impl Session {
 
     /// Sets the bucket that later sessions register. The current session must register it with [`Op::UseBucket`].
     pub(crate) fn set_bucket(&self, bucket: BucketId) {
-        *self.shared.bucket.lock().unwrap_or_else(PoisonError::into_inner) = Some(bucket);
+        *self.shared.bucket.locked() = Some(bucket);
     }
 
     /// Records that the volume has reached this version of the state machine.

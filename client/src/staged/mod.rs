@@ -20,12 +20,12 @@ pub(crate) use format::{FileRecord, STRANDED, Sent, SliceRecord};
 pub(crate) use plan::{Rest, plan};
 
 use crate::write::Uncommitted;
-use farshore_types::{Ino, LogIndex, Uuid};
+use farshore_types::{Ino, Locked, LogIndex, Uuid};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 /// Name of the directory, in the one that the user named, below which each volume has its staging directories.
 const TOP: &str = "staged";
@@ -224,7 +224,7 @@ impl Staging {
     }
 
     fn stranded_writers(&self) -> MutexGuard<'_, BTreeMap<Ino, usize>> {
-        self.stranded_writers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.stranded_writers.locked()
     }
 
     fn has_stranded_writers(&self, ino: Ino) -> bool {

@@ -15,11 +15,11 @@ use crate::staged::{self, Staging};
 use crate::stores::Stores;
 use crate::worker::{Worker, WorkerOptions};
 use crate::write::{SliceIds, Tails, Uploads, WriteOptions, Writer};
-use farshore_types::{ClusterId, RegionState, SessionInfo, VolumeRecord};
+use farshore_types::{ClusterId, Locked, RegionState, SessionInfo, VolumeRecord};
 use farshore_wire::v1::hello::Kind;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -37,13 +37,13 @@ pub(super) struct Background {
 impl Background {
     fn add<F: Future<Output = ()> + Send + 'static>(&self, task: impl FnOnce(watch::Receiver<bool>) -> F) {
         let task = tokio::spawn(task(self.stop.subscribe()));
-        self.tasks.lock().unwrap_or_else(PoisonError::into_inner).push(task);
+        self.tasks.locked().push(task);
     }
 
     /// Stops the tasks, and waits until they have ended.
     pub async fn stop(&self) {
         self.stop.send_replace(true);
-        let tasks = std::mem::take(&mut *self.tasks.lock().unwrap_or_else(PoisonError::into_inner));
+        let tasks = std::mem::take(&mut *self.tasks.locked());
         for task in tasks {
             let _ = task.await;
         }

@@ -11,10 +11,10 @@ use crate::error::{FsError, FsErrorKind};
 use crate::layout::{BlockRead, BlockRef, Fragment, Segment, by_block, segments};
 use crate::read::{Access, BlockError, Retry};
 use bytes::{Bytes, BytesMut};
-use farshore_types::{CHUNK_SIZE, ExtentView, Query, QueryReply};
+use farshore_types::{CHUNK_SIZE, ExtentView, Locked, Query, QueryReply};
 use futures::StreamExt;
 use std::collections::BTreeSet;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 
 /// Blocks fetched at once for one read.
@@ -47,7 +47,7 @@ impl Volume {
         }
         let mut data = Bytes::new();
         if offset < committed_size && !covered.iter().any(|(low, high)| *low <= offset && end <= *high) {
-            let access = handle.ahead().lock().unwrap_or_else(PoisonError::into_inner).access(offset, end - offset);
+            let access = handle.ahead().locked().access(offset, end - offset);
             data = self.committed(inode, offset, (end.min(committed_size) - offset) as usize, access).await?;
         }
         self.valid(handle)?;
@@ -172,7 +172,7 @@ impl Volume {
     pub(super) fn read_ahead(&self, handle: &FileHandle, offset: u64, end: u64, size: u64) {
         let block_size = u64::from(self.record.block_size);
         let range = {
-            let mut readahead = handle.ahead().lock().unwrap_or_else(PoisonError::into_inner);
+            let mut readahead = handle.ahead().locked();
             readahead.advance(offset, end, block_size, handle.in_flight())
         };
         let to = range.end.min(size);

@@ -16,11 +16,11 @@ use super::observer::CacheObserver;
 use super::table::OpenInode;
 use crate::error::FsError;
 use crate::session::{Done, OpError, Session, while_awake};
-use farshore_types::{Attr, ErrorKind, Ino, LogIndex, LogTime, MAX_NAME, NewNode, NodeKind, Op, Query, Reply, Timestamp};
+use farshore_types::{Attr, ErrorKind, Ino, Locked, LogIndex, LogTime, MAX_NAME, NewNode, NodeKind, Op, Query, Reply, Timestamp};
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::Instant;
@@ -155,7 +155,7 @@ impl Creations {
     }
 
     fn pending(&self) -> MutexGuard<'_, BTreeMap<Ino, Arc<Creation>>> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pending.locked()
     }
 
     /// Whether this client may create a file of this name before the cluster knows of it. Returns the file's group.

@@ -8,12 +8,12 @@ use super::creations::Creation;
 use super::stranded::Stranded;
 use crate::error::FsError;
 use crate::write::{Committed, Writer};
-use farshore_types::{Attr, Ino, LogIndex, LogTime, NodeKind};
+use farshore_types::{Attr, Ino, Locked, LogIndex, LogTime, NodeKind};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -86,7 +86,7 @@ impl OpenInode {
     }
 
     fn existence(&self) -> MutexGuard<'_, Existence> {
-        self.existence.lock().unwrap_or_else(PoisonError::into_inner)
+        self.existence.locked()
     }
 
     /// Records that this client has created the file, and that the cluster does not know of it yet.
@@ -113,7 +113,7 @@ impl OpenInode {
     }
 
     fn dirty(&self) -> MutexGuard<'_, DirtyAttributes> {
-        self.dirty_attributes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.dirty_attributes.locked()
     }
 
     /// Keeps a change, which is made at this time, until [`OpenInode::attributes_sent`]. A later change of the same attribute
@@ -199,7 +199,7 @@ impl OpenInodes {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<Ino, (Arc<OpenInode>, usize)>> {
-        self.inodes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inodes.locked()
     }
 
     /// Begins a use of an inode; [`OpenInodes::leave`] ends it.
@@ -241,7 +241,7 @@ impl OpenInodes {
             if !inode.writer.is_clean() {
                 inode.writer.hold_staged();
                 let attr = self.cache.last_known(*ino).unwrap_or_else(|| Attr::zero(*ino, NodeKind::File));
-                self.stranded.lock().unwrap_or_else(PoisonError::into_inner).push((inode.clone(), attr));
+                self.stranded.locked().push((inode.clone(), attr));
             }
             self.cache.end_use(*ino);
             false
@@ -251,17 +251,17 @@ impl OpenInodes {
     /// Takes the inodes with stranded data, including those whose writers were stranded by a refused commit.
     pub fn take_stranded(&self) -> Vec<Stranded> {
         self.strand(|inode| inode.writer.is_stranded());
-        std::mem::take(&mut *self.stranded.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *self.stranded.locked())
     }
 
     /// Keeps a closed handle's use of its inode until the changes are committed.
     pub fn linger(&self, inode: Arc<OpenInode>, history: u64) {
-        self.lingering.lock().unwrap_or_else(PoisonError::into_inner).push((inode, history));
+        self.lingering.locked().push((inode, history));
     }
 
     /// Takes the lingering handles whose changes are committed.
     pub fn take_committed(&self) -> Vec<(Arc<OpenInode>, u64)> {
-        let mut lingering = self.lingering.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lingering = self.lingering.locked();
         lingering.extract_if(.., |(inode, _)| inode.is_clean()).collect()
     }
 

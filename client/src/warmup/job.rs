@@ -10,11 +10,11 @@ use crate::read::{BlockError, NotKept};
 use crate::volume::FileHandle;
 use crate::{OpenFlags, Volume};
 use farshore_types::name::quoted;
-use farshore_types::{CHUNK_SIZE, ErrorKind};
+use farshore_types::{CHUNK_SIZE, ErrorKind, Locked};
 use futures::stream::{self, StreamExt, TryStreamExt};
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::{Semaphore, watch};
 
@@ -90,7 +90,7 @@ impl Job {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.locked()
     }
 
     pub fn report(&self) -> CacheReport {

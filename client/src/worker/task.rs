@@ -7,11 +7,11 @@ use crate::site::{Site, object_name, read_identity};
 use crate::stores::Stores;
 use bytes::Bytes;
 use farshore_objects::{Bandwidth, BucketError, Transfer};
-use farshore_types::{BlockKey, BucketIdentity, Reason, RegionId, RegionRecord, SliceId, VolumeRecord};
+use farshore_types::{BlockKey, BucketIdentity, Locked, Reason, RegionId, RegionRecord, SliceId, VolumeRecord};
 use farshore_wire::v1;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 use tokio::time::Instant;
@@ -162,7 +162,7 @@ impl Tasks {
     }
 
     fn wrong(&self) -> MutexGuard<'_, BTreeMap<u32, Instant>> {
-        self.wrong.lock().unwrap_or_else(PoisonError::into_inner)
+        self.wrong.locked()
     }
 
     /// The regions in which this worker can do nothing now: it has no keys for the bucket, or a recent task found the wrong bucket.

@@ -2,10 +2,10 @@
 //! why the last upload failed.
 
 use crate::error::FsError;
-use farshore_types::ErrorKind;
+use farshore_types::{ErrorKind, Locked};
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -41,7 +41,7 @@ impl Progress {
     }
 
     fn last_failure(&self) -> MutexGuard<'_, Option<UploadFailure>> {
-        self.last_failure.lock().unwrap_or_else(PoisonError::into_inner)
+        self.last_failure.locked()
     }
 
     /// Records that the bucket took a block.

@@ -18,9 +18,9 @@ use crate::layout::BlockRef;
 use crate::read::Blocks;
 use crate::session::Session;
 use bytes::Bytes;
-use farshore_types::{BlockKey, CHUNK_SIZE, ExtentView, Ino, MIN_BLOCK_SIZE, Query, QueryReply, SliceId};
+use farshore_types::{BlockKey, CHUNK_SIZE, ExtentView, Ino, Locked, MIN_BLOCK_SIZE, Query, QueryReply, SliceId};
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 /// Slices of at least this length are never coalesced. A shorter slice is a single block on every volume.
@@ -101,7 +101,7 @@ impl Tails {
     }
 
     fn known(&self) -> MutexGuard<'_, KnownTails> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.known.locked()
     }
 
     /// The slices to coalesce with an append of `size` bytes at `end`, the end of the file. `None` if there are none, or they

@@ -20,11 +20,11 @@ use crate::staged::Staging;
 use crate::stores::Stores;
 use bytes::Bytes;
 use farshore_objects::BucketError;
-use farshore_types::{BlockKey, SliceId};
+use farshore_types::{BlockKey, Locked, SliceId};
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
@@ -120,7 +120,7 @@ impl SliceUpload {
     }
 
     fn blocks(&self) -> MutexGuard<'_, Vec<State>> {
-        self.blocks.lock().unwrap_or_else(PoisonError::into_inner)
+        self.blocks.locked()
     }
 }
 

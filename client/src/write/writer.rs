@@ -18,9 +18,9 @@ use crate::error::FsError;
 use crate::session::OpError;
 use crate::staged::Sent;
 use bytes::Bytes;
-use farshore_types::{Attr, ErrorKind, Ino, LogIndex, LogTime, NewSlice, Op, Reply};
+use farshore_types::{Attr, ErrorKind, Ino, Locked, LogIndex, LogTime, NewSlice, Op, Reply};
 use futures::future::{BoxFuture, OptionFuture};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tokio::time::Instant;
@@ -469,7 +469,7 @@ impl Writer {
     }
 
     fn lock(&self) -> MutexGuard<'_, Buffer> {
-        self.buffer.lock().unwrap_or_else(PoisonError::into_inner)
+        self.buffer.locked()
     }
 
     /// Removes the oldest slices from the buffer and frees their space.

@@ -15,6 +15,7 @@ pub use lag::{HEARD_SECONDS_MAX, LagAnswer, merge_lag};
 pub use status::{Member, RegionProbe, merge_status};
 pub use verdict::{is_broken, overall, region_verdicts};
 
+use farshore_types::Locked;
 use farshore_types::topology::{RegionSpec, Topology};
 use farshore_wire::admin::{AdminAnswer, AdminCall, Health};
 use farshore_wire::admin_client::{AdminClient, AdminError, unexpected};
@@ -25,7 +26,7 @@ use futures::FutureExt;
 use futures::future::join_all;
 use serde::Serialize;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 /// How long one node may take to answer an observer. It may be far, on a line that is full of block copies.
@@ -129,7 +130,7 @@ impl Observer {
     pub(crate) fn record_lag(&self, region: &RegionSpec, answer: Result<AdminAnswer, AdminError>, at: Instant) -> bool {
         let Ok(AdminAnswer::Lag(view)) = answer else { return false };
         let is_primary = view.primary == region.name;
-        let (mut last_views, rank) = (locked(&self.last_views), |view: &LagView| (view.failovers, view.epoch));
+        let (mut last_views, rank) = (self.last_views.locked(), |view: &LagView| (view.failovers, view.epoch));
         let is_rival = is_primary && last_views.values().any(|other| rank(&other.view) > rank(&view));
         last_views.insert(region.name.clone(), LastLagView { at, view, is_rival });
         is_primary
@@ -137,15 +138,15 @@ impl Observer {
 
     /// Sends a read-only call to the leader of a region's cluster. Searches for the leader only if the last known one does not answer.
     pub async fn ask(&self, region: &RegionSpec, call: &AdminCall) -> Result<AdminAnswer, AdminError> {
-        let known = locked(&self.leaders).get(&region.name).cloned();
+        let known = self.leaders.locked().get(&region.name).cloned();
         if let Some(address) = known {
             match self.client.call(&address, call).await {
-                Err(AdminError::Unreachable { .. } | AdminError::NotLeader { .. }) => locked(&self.leaders).remove(&region.name),
+                Err(AdminError::Unreachable { .. } | AdminError::NotLeader { .. }) => self.leaders.locked().remove(&region.name),
                 answer => return answer,
             };
         }
         let (address, answer) = self.client.call_leader(&self.addresses(region), call).await?;
-        locked(&self.leaders).insert(region.name.clone(), address);
+        self.leaders.locked().insert(region.name.clone(), address);
         Ok(answer)
     }
 
@@ -158,7 +159,7 @@ impl Observer {
     /// Merges the last answers, with their ages as of now.
     pub fn lag(&self) -> LagView {
         let now = Instant::now();
-        let last_views = locked(&self.last_views);
+        let last_views = self.last_views.locked();
         let answers: Vec<LagAnswer> = last_views
             .iter()
             .map(|(region, last)| LagAnswer { region: region.clone(), view: last.view.clone(), age: last.age(now) })
@@ -168,7 +169,7 @@ impl Observer {
 
     /// Seconds since each region's cluster answered last; `None`: never.
     pub fn heard_seconds(&self) -> Vec<(String, Option<f64>)> {
-        let last_views = locked(&self.last_views);
+        let last_views = self.last_views.locked();
         let age = |region: &RegionSpec| last_views.get(&region.name).map(|last| last.at.elapsed().as_secs_f64());
         self.topology.clusters().map(|region| (region.name.clone(), age(region))).collect()
     }
@@ -250,7 +251,7 @@ impl Observer {
         for Member { address, .. } in members.iter().flatten().filter(|member| !addresses.contains(&member.address)) {
             answers.push(self.health(address).await);
         }
-        let mut reported = locked(&self.reported_members);
+        let mut reported = self.reported_members.locked();
         if let Some(members) = members {
             reported.insert(region.name.clone(), members);
         }
@@ -266,7 +267,7 @@ impl Observer {
     /// Addresses of a region's nodes: first those that its cluster has last reported, then those in the topology.
     fn addresses(&self, region: &RegionSpec) -> Vec<String> {
         let mut all: Vec<String> =
-            locked(&self.reported_members).get(&region.name).into_iter().flatten().map(|member| member.address.clone()).collect();
+            self.reported_members.locked().get(&region.name).into_iter().flatten().map(|member| member.address.clone()).collect();
         let declared = addresses(region).into_iter().filter(|address| !all.contains(address)).collect::<Vec<_>>();
         all.extend(declared);
         all
@@ -285,10 +286,6 @@ pub async fn primary<'t>(client: &AdminClient, topology: &'t Topology, nodes: &[
         address: nodes.join(", "),
         message: format!("the primary is {name}, which the topology does not declare"),
     })
-}
-
-pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 pub(crate) fn unknown(region: &str, error: &dyn std::fmt::Display) -> RegionReplication {

@@ -5,6 +5,7 @@
 //! and a drop discards. A second writer waits for the first one.
 
 use super::{KvRead, KvWrite, Order, Rows, Space, StorageError, Store, bounds, check_key, merged};
+use farshore_types::Locked;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
@@ -41,7 +42,7 @@ impl Store for Memory {
     }
 
     fn write(&self) -> Result<Box<dyn KvWrite + '_>, StorageError> {
-        let guard = self.inner.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        let guard = self.inner.writer.locked();
         Ok(Box::new(Writer {
             base: self.maps(),
             overlay: Default::default(),

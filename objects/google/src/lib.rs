@@ -15,7 +15,7 @@ use bytes::Bytes;
 use failure::failed;
 use farshore_objects::remote::{self, Condition, Download, Failure, Listed, Listing, Service, SumNames, Target, Upload, causes};
 use farshore_objects::{BucketError, BucketUrl, Credentials, LifecycleRule, ObjectMeta, Tag};
-use farshore_types::BucketKind;
+use farshore_types::{BucketKind, Locked};
 use google_cloud_auth::credentials::Credentials as Identity;
 use google_cloud_gax::retry_policy::NeverRetry;
 use google_cloud_storage::client::{Storage, StorageControl};
@@ -26,7 +26,7 @@ use google_cloud_wkt::FieldMask;
 use progress::{Receiving, Source};
 use std::collections::HashMap;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 const ENDPOINT: &str = "https://storage.googleapis.com";
 /// Most keys of a page, which then has about 20 KB. The watch sees no progress within an answer over gRPC, so each must be small.
@@ -77,7 +77,7 @@ impl Google {
     }
 
     fn cached_control(&self) -> MutexGuard<'_, Option<StorageControl>> {
-        self.control.lock().unwrap_or_else(PoisonError::into_inner)
+        self.control.locked()
     }
 
     async fn control(&self, target: Target<'_>) -> Result<StorageControl, Failure> {

@@ -9,10 +9,11 @@ use bytes::Bytes;
 use farshore_objects::Transfer;
 use farshore_objects::remote::STEP;
 use farshore_objects::remote::watch::{self, Meter, Moved};
+use farshore_types::Locked;
 use google_cloud_storage::streaming_source::{Seek, SizeHint, StreamingSource};
 use std::convert::Infallible;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 /// Counts the bytes of a download.
 #[derive(Default)]
@@ -55,7 +56,7 @@ struct Estimate {
 
 impl Meter for Sending {
     fn moved(&self) -> Moved {
-        let mut estimate = self.estimate.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut estimate = self.estimate.locked();
         let taken = self.taken.swap(0, Ordering::Relaxed);
         if taken > 0 {
             let acknowledged = estimate.acknowledged + taken.saturating_sub(estimate.drained).max(1);

@@ -7,10 +7,11 @@ mod frames;
 use super::{create, pattern, put, tag_of};
 use crate::slow_line::SlowLine;
 use crate::{Bucket, BucketError, Connections, PutOutcome};
+use farshore_types::Locked;
 use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -63,11 +64,11 @@ impl Proxy {
 
     /// The next requests meet these faults, in this order.
     pub fn plan(&self, faults: &[Fault]) {
-        self.next.lock().unwrap_or_else(PoisonError::into_inner).extend(faults);
+        self.next.locked().extend(faults);
     }
 
     fn is_done(&self) -> bool {
-        self.next.lock().unwrap_or_else(PoisonError::into_inner).is_empty()
+        self.next.locked().is_empty()
     }
 }
 
@@ -106,7 +107,7 @@ async fn pass(mut client: TcpStream, server: SocketAddr, next: &Mutex<VecDeque<F
     if request == frames::PREFACE {
         return frames::pass(client, server, next).await;
     }
-    let fault = next.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
+    let fault = next.locked().pop_front();
     if matches!(fault, Some(Fault::Reset)) {
         return Ok(());
     }

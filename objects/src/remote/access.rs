@@ -6,8 +6,9 @@
 use super::rotation::Rotation;
 use super::{Failure, Refusal, Service};
 use crate::{BucketError, Credentials, KeyKind, Keys};
+use farshore_types::Locked;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 /// Shortest time between two searches of the SDK's chain for other keys, which may ask the machine's cloud.
@@ -47,7 +48,7 @@ impl Access {
     }
 
     fn lock(&self) -> MutexGuard<'_, Rotation<Signer>> {
-        self.signers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.signers.locked()
     }
 
     /// Makes one attempt. During a rotation, a request that is refused with one key is sent with the other at once.

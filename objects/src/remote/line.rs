@@ -1,12 +1,13 @@
 //! TCP connections that report how much the other end has acknowledged. They lie below TLS.
 
 use super::watch::{Meter, Moved};
+use farshore_types::Locked;
 use hyper_util::client::legacy::connect::{Connected, Connection};
 use std::io;
 use std::os::fd::{AsRawFd, RawFd};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
@@ -22,7 +23,7 @@ pub(super) struct Gauge {
 
 impl Gauge {
     fn socket(&self) -> MutexGuard<'_, Option<RawFd>> {
-        self.socket.lock().unwrap_or_else(PoisonError::into_inner)
+        self.socket.locked()
     }
 }
 

@@ -5,11 +5,12 @@
 
 use super::line::Gauge;
 use crate::transfer::Transfer;
+use farshore_types::Locked;
 use hyper::http::Extensions;
 use hyper_util::client::legacy::connect::CaptureConnection;
 use std::future::Future;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// Silent steps in a row that end a request.
@@ -50,7 +51,7 @@ pub fn measure_by(meter: Arc<dyn Meter>) {
 
 fn set_used(latest: Used) {
     // Outside a watch there is nothing to register with, and the request has no timeout.
-    let _ = USED.try_with(|used| *used.lock().unwrap_or_else(PoisonError::into_inner) = Some(latest));
+    let _ = USED.try_with(|used| *used.locked() = Some(latest));
 }
 
 /// Watches one attempt, to the end of its answer.
@@ -104,7 +105,7 @@ impl Watch {
 
     /// The gauge of the connection that the request uses now. hyper takes another connection if a kept one turns out to be closed.
     fn gauge(&self) -> Option<Arc<dyn Meter>> {
-        match self.used.lock().unwrap_or_else(PoisonError::into_inner).as_ref()? {
+        match self.used.locked().as_ref()? {
             Used::Meter(meter) => Some(meter.clone()),
             Used::Connection(connection) => {
                 let mut extras = Extensions::new();

@@ -2,10 +2,11 @@
 //!
 //! A flush covers every change that was made before it began. So all callers that arrive while one flush runs need only one more.
 
+use farshore_types::Locked;
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 /// The directories that are being flushed. Each has an entry only as long as a caller needs it.
 #[derive(Debug, Default)]
@@ -21,7 +22,7 @@ struct Flush {
 
 impl Flushes {
     fn directories(&self) -> MutexGuard<'_, HashMap<PathBuf, Arc<Flush>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.locked()
     }
 
     /// Returns after a flush of `directory` that began during this call. Runs `flush`, unless another caller's flush is enough.
@@ -40,7 +41,7 @@ impl Flushes {
 impl Flush {
     fn join(&self, flush: impl FnOnce()) {
         let call = self.calls.fetch_add(1, Ordering::SeqCst) + 1;
-        let mut covered = self.covered.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut covered = self.covered.locked();
         if *covered < call {
             let calls = self.calls.load(Ordering::SeqCst);
             flush();

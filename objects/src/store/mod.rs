@@ -29,6 +29,7 @@ pub use path::{KEY_BYTES_MAX, PART_BYTES_MAX};
 pub use read::Reader;
 pub use write::{Condition, Parked, Published, Writer};
 
+use farshore_types::Locked;
 use flushes::Flushes;
 use std::collections::HashSet;
 use std::fs::{self, File, TryLockError};
@@ -36,7 +37,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, RandomState};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Mutex, MutexGuard, RwLock};
 
 /// Number of locks that the keys are hashed to. A writer or reader of a key waits for the fsync of a writer with the same lock.
 const KEY_LOCKS: usize = 4096;
@@ -120,7 +121,7 @@ impl Store {
 
     /// Locks the set of durable directories. Empty directories are removed only under this lock.
     fn directories(&self) -> MutexGuard<'_, HashSet<PathBuf>> {
-        self.durable_directories.lock().unwrap_or_else(PoisonError::into_inner)
+        self.durable_directories.locked()
     }
 
     fn check_writable(&self) -> Result<(), StoreError> {

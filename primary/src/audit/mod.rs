@@ -7,14 +7,14 @@ use crate::state::State;
 use events::Intent;
 use farshore_meta::Paths;
 use farshore_types::topology::AuditSpec;
-use farshore_types::{Op, Outcome, SessionInfo};
+use farshore_types::{Locked, Op, Outcome, SessionInfo};
 use farshore_wire::accept::Caller;
 use farshore_wire::audit::{Actor, AuditCursor, AuditEvent, AuditPage, AuditRecord};
 use farshore_wire::tls::Holder;
 use files::Files;
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 pub(crate) use events::of_call;
 
@@ -30,10 +30,6 @@ pub struct AuditLog {
 
 /// The operations of an entry that is under way.
 pub(crate) struct Intents(Vec<Option<(Arc<Actor>, Intent)>>);
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 fn short(text: &str) -> String {
     text.chars().take(TEXT_MAX).collect()
@@ -59,7 +55,7 @@ impl AuditLog {
 
     /// Writes records. A failed write does not stop the node; `status` reports the lost records.
     pub(crate) fn record<'a>(&self, now_us: u64, events: impl IntoIterator<Item = (&'a Actor, AuditEvent)>) {
-        let mut files = locked(&self.files);
+        let mut files = self.files.locked();
         let (time_us, mut lines, mut count) = (files.stamp(now_us), vec![], 0);
         for (actor, event) in events {
             let record = AuditRecord { time_us, actor: actor.clone(), event };
@@ -69,7 +65,7 @@ impl AuditLog {
         }
         if let Some(Err(error)) = (count > 0).then(|| files.append(&lines)) {
             metrics::counter!("farshore_audit_lost_records_total").increment(count as u64);
-            let mut lost = locked(&self.lost);
+            let mut lost = self.lost.locked();
             *lost = (lost.0 + count, error.to_string());
         }
     }
@@ -77,7 +73,7 @@ impl AuditLog {
     /// Resolves the paths of operations that are about to be proposed.
     pub(crate) fn begin<'a>(&self, state: &State, ops: impl Iterator<Item = (Option<&'a Arc<Actor>>, &'a Op)>) -> Intents {
         let mut all: Vec<_> = ops.map(|(actor, op)| Some((actor?.clone(), Intent::of(op)?))).collect();
-        let mut paths = locked(&self.paths);
+        let mut paths = self.paths.locked();
         // The read fails only while the node is stopping.
         let _ = state.read(|kv| all.iter_mut().flatten().try_for_each(|(_, intent)| intent.find(kv, &mut paths)));
         Intents(all)
@@ -85,7 +81,7 @@ impl AuditLog {
 
     /// Records the operations with their outcomes, or with the reason why they have none.
     pub(crate) fn end(&self, state: &State, now_us: u64, Intents(all): Intents, outcomes: Result<&[Outcome], &str>) {
-        let mut paths = locked(&self.paths);
+        let mut paths = self.paths.locked();
         let events = state.read(|kv| {
             let numbered = all.into_iter().enumerate().filter_map(|(at, intent)| Some((at, intent?)));
             let ended =
@@ -98,14 +94,14 @@ impl AuditLog {
 
     /// Removes the files beyond the age or size limit. To be called every second or so.
     pub fn prune(&self, now_us: u64) {
-        if let Err(error) = locked(&self.files).prune(now_us) {
+        if let Err(error) = self.files.locked().prune(now_us) {
             tracing::debug!(%error, "an old file of the audit log was not removed");
         }
     }
 
     /// The next records from `since_us` on (inclusive), and with `below` only those about that path and what is in it.
     pub(crate) fn page(&self, at: AuditCursor, since_us: u64, below: Option<&str>) -> io::Result<AuditPage> {
-        let Some(unread) = locked(&self.files).locate(at, since_us) else {
+        let Some(unread) = self.files.locked().locate(at, since_us) else {
             return Ok(AuditPage { next: at, ..AuditPage::default() });
         };
         unread.read(|record| record.time_us >= since_us && below.is_none_or(|top| record.event.is_below(top)))
@@ -113,7 +109,7 @@ impl AuditLog {
 
     /// The notice for `status` if records are missing in this log.
     pub(crate) fn notice(&self, node: &str) -> Option<String> {
-        let (count, why) = &*locked(&self.lost);
+        let (count, why) = &*self.lost.locked();
         (*count > 0).then(|| format!("{count} records are missing in the audit log of {node}: {why}"))
     }
 }

@@ -2,10 +2,11 @@
 //! times as much. Answers arrive in the order of the queries.
 
 use crate::raft::{Answers, PeerError};
+use farshore_types::Locked;
 use futures::StreamExt;
 use std::collections::VecDeque;
 use std::future::Future;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
@@ -48,7 +49,7 @@ impl QueryStream {
     where
         F: Future<Output = Result<Answers, PeerError>> + Send + 'static,
     {
-        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.0.locked();
         match &*state {
             State::Open(queue) if !queue.is_closed() => return Some(queue.clone()),
             State::Open(_) => {

@@ -3,7 +3,7 @@
 use super::query_stream::QueryStream;
 use crate::raft::snapshot::SnapshotBody;
 use crate::raft::{Answers, AppendStreams, Bodies, PeerCall, PeerError, PeerStream, PeerTransport};
-use farshore_types::ClusterId;
+use farshore_types::{ClusterId, Locked};
 use farshore_wire::dial::{self, Dialer};
 use farshore_wire::header;
 use farshore_wire::tls::Identity;
@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::io::Read;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -46,7 +46,7 @@ impl GrpcTransport {
 impl GrpcTransport {
     async fn ask_on_stream(&self, target: u64, address: &str, body: Vec<u8>, ttl: Duration) -> Result<Vec<u8>, PeerError> {
         let query_stream = {
-            let mut query_streams = self.query_streams.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut query_streams = self.query_streams.locked();
             query_streams.entry((target, address.to_owned())).or_default().clone()
         };
         let open = |bodies| {

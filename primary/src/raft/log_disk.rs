@@ -5,10 +5,10 @@ use super::log_store::stored;
 use super::types::LogId;
 use crate::voting::{PURGED, VOTE, VOTING_STATE, VotingState};
 use farshore_changelog::{Disk, FAILURE_MARK, Log, LogError, Options, Recovered, SmallFile, SmallFileError};
-use farshore_types::{GroupId, RaftIndex};
+use farshore_types::{GroupId, Locked, RaftIndex};
 use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::sync::{Arc, Mutex, mpsc};
 use std::time::{Duration, Instant};
 
 const SEGMENTS: &str = "segments";
@@ -157,9 +157,9 @@ impl RaftLog for DiskLog {
     fn append(&self, records: Vec<Record>, done: Flushed) {
         let entries = records.into_iter().map(|(index, bytes)| (below(index), bytes)).collect();
         let unflushed = self.unflushed.clone();
-        unflushed.lock().unwrap_or_else(PoisonError::into_inner).push_back(Instant::now());
+        unflushed.locked().push_back(Instant::now());
         let flushed = move |result: Result<(), LogError>| {
-            let began = unflushed.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
+            let began = unflushed.locked().pop_front();
             began.inspect(|began| crate::telemetry::flushed(began.elapsed()));
             done(result.map_err(failed));
         };
@@ -202,7 +202,7 @@ impl RaftLog for DiskLog {
     }
 
     fn flush_wait(&self) -> Duration {
-        self.unflushed.lock().unwrap_or_else(PoisonError::into_inner).front().map_or(Duration::ZERO, Instant::elapsed)
+        self.unflushed.locked().front().map_or(Duration::ZERO, Instant::elapsed)
     }
 
     fn load_small(&self, name: &str) -> Result<Option<Vec<u8>>, LogFailure> {

@@ -12,14 +12,14 @@ use crate::local::{self, RaftApplied};
 use crate::store::SharedStore;
 use farshore_meta::Applied;
 use farshore_meta::kv::Store;
-use farshore_types::RaftIndex;
+use farshore_types::{Locked, RaftIndex};
 use futures::{FutureExt, Stream, StreamExt};
 use openraft::alias::SnapshotOf;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{AsyncRuntime, OptionalSend, RaftSnapshotBuilder, Snapshot};
 use std::io;
 use std::marker::PhantomData;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 
@@ -94,7 +94,7 @@ impl<R: AsyncRuntime> Machine<R> {
         let (done, applied) = oneshot::channel();
         let applier = self.applier.clone();
         self.worker.run(Box::new(move || {
-            let result = applier.lock().unwrap_or_else(PoisonError::into_inner).take::<R>(group);
+            let result = applier.locked().take::<R>(group);
             // This fails only if the node is stopping and no longer waits.
             let _ = done.send(result);
         }));
@@ -133,7 +133,7 @@ impl<R: AsyncRuntime> RaftStateMachine<Types<R>> for Machine<R> {
             let last = stored(last.log_id.index);
             let awaited = group.iter().any(|(_, responder)| responder.is_some());
             // Entries that were applied ahead need no delay.
-            let applied = self.applier.lock().unwrap_or_else(PoisonError::into_inner).is_ahead_of(last);
+            let applied = self.applier.locked().is_ahead_of(last);
             if !awaited && !applied && self.committed.get().0 < last.0 + GATHERED {
                 R::sleep(GATHER).await;
             }
@@ -156,7 +156,7 @@ impl<R: AsyncRuntime> RaftStateMachine<Types<R>> for Machine<R> {
         // The body is already one of this node's own checkpoints: durable and verified before it is used (law 25).
         let restored = restore(&self.store, &snapshot).map_err(io::Error::other)?;
         assert_eq!(restored.last_log_id, meta.last_log_id, "a snapshot is at the position that its sender named");
-        self.applier.lock().unwrap_or_else(PoisonError::into_inner).forget();
+        self.applier.locked().forget();
         self.observer.local_changed();
         Ok(())
     }

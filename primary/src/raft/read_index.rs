@@ -19,6 +19,7 @@ use super::consensus::OpenRaft;
 use super::log::RaftLog;
 use super::types::{LeaderId, StoredMembership};
 use crate::voting::vote_of;
+use farshore_types::Locked;
 use futures::StreamExt;
 use futures::future::OptionFuture;
 use futures::stream::FuturesUnordered;
@@ -27,7 +28,7 @@ use openraft::{AsyncRuntime, ServerState};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// How long the other voters may take to answer before openraft's own proof is used.
@@ -64,14 +65,14 @@ struct Nearest {
 impl QuorumCheck {
     /// Returns which of `others` are asked first: the fastest ones, or all if the fastest are no longer a majority.
     fn first(&self, now: u64, membership: &StoredMembership, others: &BTreeSet<u64>) -> BTreeSet<u64> {
-        let nearest = self.nearest.lock().unwrap_or_else(PoisonError::into_inner);
+        let nearest = self.nearest.locked();
         let enough = now < nearest.until && is_quorum(membership, &nearest.voters);
         if enough { nearest.voters.intersection(others).copied().collect() } else { others.clone() }
     }
 
     /// Records the voters that made the first majority when all were asked, including this node.
     fn answered(&self, now: u64, voters: BTreeSet<u64>) {
-        *self.nearest.lock().unwrap_or_else(PoisonError::into_inner) = Nearest { voters, until: now + NEAREST_US };
+        *self.nearest.locked() = Nearest { voters, until: now + NEAREST_US };
     }
 }
 

@@ -8,12 +8,12 @@ use crate::world::begin;
 use bytes::Bytes;
 use farshore_node::witness::Witness;
 use farshore_objects::{Bucket, BucketError, Tag};
-use farshore_types::BucketKind;
 use farshore_types::topology::BucketSpec;
+use farshore_types::{BucketKind, Locked};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::unexpected;
 use futures::future::BoxFuture;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::OnceCell;
 
@@ -54,7 +54,7 @@ impl BucketWitness {
     }
 
     fn last_read(&self) -> MutexGuard<'_, Option<(Bytes, Tag)>> {
-        self.last_read.lock().unwrap_or_else(PoisonError::into_inner)
+        self.last_read.locked()
     }
 }
 

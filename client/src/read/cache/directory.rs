@@ -14,14 +14,14 @@ use crate::layout::BlockRef;
 use crate::read::cache_file::Pages;
 use crate::read::disk::{DiskCache, OpenFiles};
 use bytes::Bytes;
-use farshore_types::{BlockKey, Uuid};
+use farshore_types::{BlockKey, Locked, Uuid};
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind, Write};
 use std::ops::Range;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 /// Most concurrent reads and writes. A block that a program has read or written is not cached if no write is free.
@@ -120,7 +120,7 @@ impl Directory {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<Arc<Opened>>> {
-        self.opened.lock().unwrap_or_else(PoisonError::into_inner)
+        self.opened.locked()
     }
 
     fn opened(&self) -> Option<Arc<Opened>> {

@@ -4,9 +4,10 @@
 //! hung request keeps its thread until the disk answers, so a few permits bound the number of threads.
 
 use super::health::Health;
+use farshore_types::Locked;
 use std::io;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
@@ -34,7 +35,7 @@ impl IoQueue {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.locked()
     }
 
     pub fn health<T>(&self, ask: impl FnOnce(&mut Health, std::time::Instant) -> T) -> T {

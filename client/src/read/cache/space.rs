@@ -13,13 +13,13 @@ use crate::config::FreeSpace;
 use crate::read::cache_file;
 use crate::read::disk::{FAN_OUT, OpenFiles, fan_out_index, parse_name};
 use crate::staged;
-use farshore_types::BlockKey;
+use farshore_types::{BlockKey, Locked};
 use rand::Rng;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Least number of blocks in a sample, if the cache has that many. One in `SAMPLE_PART` of them may be evicted.
@@ -107,7 +107,7 @@ impl Space {
 
     /// Evicts blocks until `bytes` are freed or no block is left. Returns the freed bytes.
     pub fn free(&self, bytes: u64) -> io::Result<u64> {
-        let _one_at_a_time = self.evicting.lock().unwrap_or_else(PoisonError::into_inner);
+        let _one_at_a_time = self.evicting.locked();
         let mut freed = 0;
         while freed < bytes
             && let Some(evicted) = self.evict(bytes - freed)?
@@ -129,7 +129,7 @@ impl Space {
         if self.excess(coming)? == 0 {
             return Ok(true);
         }
-        let _one_at_a_time = self.evicting.lock().unwrap_or_else(PoisonError::into_inner);
+        let _one_at_a_time = self.evicting.locked();
         loop {
             let excess = self.excess(coming)?;
             if excess == 0 {

@@ -9,13 +9,13 @@
 use crate::read::cache_file::file_bytes;
 use crate::read::disk::{FAN_OUT, UNFINISHED, fan_out_name, parse_name};
 use crate::staged::directories_in;
-use farshore_types::BlockKey;
+use farshore_types::{BlockKey, Locked};
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 const NAME: &str = "usage";
@@ -58,7 +58,7 @@ impl Usage {
 
     /// Whether the path still leads to this file. It does not after the directory was removed, or its disk unmounted.
     pub fn is_there(&self) -> bool {
-        let file = self.file.lock().unwrap_or_else(PoisonError::into_inner);
+        let file = self.file.locked();
         let identity = |metadata: fs::Metadata| (metadata.dev(), metadata.ino());
         let (here, there) = (file.metadata().map(identity), fs::metadata(self.root.join(NAME)).map(identity));
         matches!((here, there), (Ok(here), Ok(there)) if here == there)
@@ -85,7 +85,7 @@ impl Usage {
     }
 
     fn locked(&self, change: impl FnOnce(&mut Counts) -> io::Result<()>) -> io::Result<u64> {
-        let file = self.file.lock().unwrap_or_else(PoisonError::into_inner);
+        let file = self.file.locked();
         file.lock()?;
         let changed = self.update(&file, change);
         file.unlock()?;

@@ -4,10 +4,10 @@
 //! leader's version of the file with the versions that the kernel was sent (close-to-open).
 
 use super::{AGE_MAX, CONTACT_AGE_MAX};
-use farshore_types::{Attr, Ino, LogIndex};
+use farshore_types::{Attr, Ino, Locked, LogIndex};
 use quick_cache::sync::Cache;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 /// How long the kernel may use attributes and names. Those from the metadata cache may already be [`CONTACT_AGE_MAX`] old.
@@ -43,7 +43,7 @@ impl Default for KernelCache {
 
 impl KernelCache {
     fn pages(&self) -> MutexGuard<'_, BTreeMap<Ino, Pages>> {
-        self.pages.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pages.locked()
     }
 
     /// Records an open of a file at this version. Returns whether the kernel may keep its pages, which is so if they

@@ -57,13 +57,13 @@ use super::namespace::names_of;
 use crate::invalidation::Invalidation;
 use changes::{ChangeTarget, Changes, OwnChanges};
 use directories::Directories;
-use farshore_types::{Attr, ExtentView, Ino, LogIndex, NewNode, NodeKind, Op, RenameMode, Reply};
+use farshore_types::{Attr, ExtentView, Ino, Locked, LogIndex, NewNode, NodeKind, Op, RenameMode, Reply};
 use inode::CachedInode;
 use leases::Leases;
 use listed::Listed;
 use lists::SliceLists;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 
@@ -122,7 +122,7 @@ pub(crate) struct MetadataCache {
 /// Lookups.
 impl MetadataCache {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.locked()
     }
 
     /// Attributes to show to a program.

@@ -1,10 +1,11 @@
 //! Breaks requests of HTTP/2, which gRPC uses. A client sends one request at a time here, and each fault ends its connection.
 
 use super::Fault;
+use farshore_types::Locked;
 use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::{Mutex, OnceLock};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::net::tcp::ReadHalf;
@@ -26,7 +27,7 @@ pub(super) async fn pass(mut client: TcpStream, server: SocketAddr, next: &Mutex
     let up = async {
         loop {
             let (kind, frame) = read(&mut from_client).await?;
-            let fault = (kind == HEADERS).then(|| next.lock().unwrap_or_else(PoisonError::into_inner).pop_front()).flatten();
+            let fault = (kind == HEADERS).then(|| next.locked().pop_front()).flatten();
             if let Some(Fault::Reset) = fault.map(|fault| met.get_or_init(|| fault)) {
                 return Ok(());
             }
