@@ -48,6 +48,8 @@ measure() {
         ! wanted reads || part "$what-$callers-$which-$round" by_sessions "$what" "$callers"
       done
     done
+    ! wanted sessions || part "sessions-$which-$round" driver creates --callers 256 --sessions 64 --seconds "$seconds"
+    ! wanted mirror || part "mirror-$which-$round" driver mirror --backlog "$backlog" --idle-seconds 0.1 --farshore "$bin/farshore"
     ! wanted untar || part "untar-$which-$round" untar_in_mount
     ! wanted failover || part "failover-$which-$round" driver failover --kills "$kills" --farshore "$bin/farshore"
   else
@@ -84,9 +86,11 @@ figures() {
   done
 }
 
-# row TITLE PART KEY: the medians, and the median of the rounds' ratios.
+# row WHAT TITLE PART KEY: the medians, and the median of the rounds' ratios, if WHAT was chosen.
 row() {
   local all old new
+  wanted "$1" || return 0
+  shift
   all=$(figures "$2" "$3")
   if [ -z "$all" ]; then
     echo "| $1 | not run | not run | |"
@@ -106,15 +110,19 @@ table() {
     "$(basename "${builds[old]}")" "$(basename "${builds[new]}")" "$rounds"
   printf 'Medians of the rounds, and of their ratios; see [how to read it](../README.md).\n\n'
   printf '| | before | after | after : before |\n|---|---|---|---|\n'
-  for what in creates lookups stats; do
-    row "$what, 1 caller, /s" "$what-1" ops_per_second
-    row "$what, 256 callers, /s" "$what-256" ops_per_second
+  for what in creates:creates reads:lookups reads:stats; do
+    row "${what%:*}" "${what#*:}, 1 caller, /s" "${what#*:}-1" ops_per_second
+    row "${what%:*}" "${what#*:}, 256 callers, /s" "${what#*:}-256" ops_per_second
   done
-  row "\`tar x\` of 10,000 small files, s" untar seconds
-  row "the leader killed $kills times: median until the next create, ms" failover p50_ms
-  row "the longest of them, ms" failover max_ms
-  row "state of $files files, bytes each" size page_bytes_per_file_without_undo
-  row "the same with all before-images" size page_bytes_per_file
+  row sessions "creates, 256 callers over 64 sessions, /s" sessions ops_per_second
+  row mirror "a mirror catches up with $backlog creates, /s" mirror mirror_creates_per_second
+  row mirror "changelog bytes of a create, 1 caller" mirror changelog_bytes_of_a_create_by_one_caller
+  row mirror "changelog bytes of a create, 256 callers" mirror changelog_bytes_of_a_create_by_many_callers
+  row untar "\`tar x\` of 10,000 small files, s" untar seconds
+  row failover "the leader killed $kills times: median until the next create, ms" failover p50_ms
+  row failover "the longest of them, ms" failover max_ms
+  row size "state of $files files, bytes each" size page_bytes_per_file_without_undo
+  row size "the same with all before-images" size page_bytes_per_file
   about_comparison
 }
 
