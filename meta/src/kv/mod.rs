@@ -8,16 +8,16 @@
 
 mod lmdb;
 mod memory;
+mod overlay;
 mod readahead;
 mod tables;
 mod view;
-mod write_buffer;
 mod writeback;
 mod writer;
 
 pub use lmdb::{Lmdb, Pages};
 pub use memory::Memory;
-pub(crate) use write_buffer::merged;
+pub(crate) use overlay::merged;
 
 use std::cmp::Ordering;
 use std::fmt;

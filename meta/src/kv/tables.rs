@@ -5,14 +5,12 @@ use crate::key::{ENTRY_TAG, INODE_TAG, SLICE_INDEX_TAG};
 
 /// Number of databases of a state.
 pub(super) const TABLES: usize = 6;
-/// The database of inodes. Write transactions buffer its rows.
-pub(super) const INODES: usize = 4;
 /// Ranges of shared keys, in order: the first key of each range, and the database that holds the range.
 const SHARED: [([u8; 1], usize); 7] = [
     ([0], Space::Shared as usize),
     ([ENTRY_TAG], 3),
     ([ENTRY_TAG + 1], Space::Shared as usize),
-    ([INODE_TAG], INODES),
+    ([INODE_TAG], 4),
     ([INODE_TAG + 1], Space::Shared as usize),
     ([SLICE_INDEX_TAG], 5),
     ([SLICE_INDEX_TAG + 1], Space::Shared as usize),

@@ -1,17 +1,14 @@
 //! Writes LMDB's databases: in ordinary transactions ([`Writer`]), or as a new state that replaces the old one ([`Replacement`]).
 
 use super::lmdb::{Lmdb, Tables, backend};
-use super::tables::{INODES, TABLES, space_of, table_of};
+use super::tables::{TABLES, space_of, table_of};
 use super::view::View;
-use super::write_buffer::WriteBuffer;
 use super::writeback::Writeback;
-use super::{KvRead, KvWrite, Space, StorageError, check_key};
+use super::{KvWrite, Space, StorageError, check_key};
 use heed::{AnyTls, PutFlags, RoTxn, RwTxn};
 
 /// Approximate bytes of rows in one transaction of a [`Replacement`].
 const PART: usize = 16 << 20;
-/// Most inodes in the write buffer of a transaction.
-const MAX_BUFFERED: usize = 8192;
 
 pub(super) struct Writer<'s> {
     txn: RwTxn<'s>,
@@ -19,50 +16,17 @@ pub(super) struct Writer<'s> {
     writeback: &'s Writeback,
     /// An upper bound of each database's keys; empty if the database is empty; `None` if it was not read yet.
     last: [Option<Vec<u8>>; TABLES],
-    /// Inodes to be written. A directory's inode changes with each of its names, and is stored once.
-    buffered: WriteBuffer,
 }
 
 impl View for Writer<'_> {
     fn view(&self) -> Result<(&Tables, &RoTxn<'_, AnyTls>), StorageError> {
         Ok((self.tables, &self.txn))
     }
-
-    fn buffered(&self) -> Option<&WriteBuffer> {
-        Some(&self.buffered)
-    }
 }
 
 impl<'s> Writer<'s> {
     pub fn new(txn: RwTxn<'s>, tables: &'s Tables, writeback: &'s Writeback) -> Writer<'s> {
-        Writer { txn, tables, writeback, last: Default::default(), buffered: WriteBuffer::default() }
-    }
-
-    /// Passes the buffered inodes to LMDB.
-    fn flush(&mut self) -> Result<(), StorageError> {
-        let buffered = std::mem::take(&mut self.buffered);
-        for (key, value) in buffered.rows(|_| true) {
-            match value {
-                Some(value) => self.put_into(INODES, key, value)?,
-                None => self.tables[INODES].delete(&mut self.txn, key).map(drop).map_err(backend)?,
-            }
-        }
-        Ok(())
-    }
-
-    fn buffer(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), StorageError> {
-        if self.buffered.len() >= MAX_BUFFERED {
-            self.flush()?;
-        }
-        self.buffered.set(key, value);
-        Ok(())
-    }
-
-    fn put_into(&mut self, table: usize, key: &[u8], value: &[u8]) -> Result<(), StorageError> {
-        if self.is_last(table, key)? {
-            return self.append(table, key, value);
-        }
-        self.tables[table].put(&mut self.txn, key, value).map_err(backend)
+        Writer { txn, tables, writeback, last: Default::default() }
     }
 
     /// Puts a row whose key is greater than all others of the database.
@@ -101,10 +65,6 @@ impl View for Replacement<'_> {
     fn view(&self) -> Result<(&Tables, &RoTxn<'_, AnyTls>), StorageError> {
         self.writer.as_ref().ok_or_else(broken)?.view()
     }
-
-    fn buffered(&self) -> Option<&WriteBuffer> {
-        self.writer.as_ref().map(|writer| &writer.buffered)
-    }
 }
 
 impl<'s> Replacement<'s> {
@@ -115,13 +75,6 @@ impl<'s> Replacement<'s> {
 
     fn writer(&mut self) -> Result<&mut Writer<'s>, StorageError> {
         self.writer.as_mut().ok_or_else(broken)
-    }
-
-    /// Flushes the present part and returns its writer, for the caller to commit.
-    fn end_part(&mut self) -> Result<Writer<'s>, StorageError> {
-        let mut part = self.writer.take().ok_or_else(broken)?;
-        part.flush()?;
-        Ok(part)
     }
 }
 
@@ -134,11 +87,11 @@ impl KvWrite for Replacement<'_> {
         self.bytes += key.len() + value.len();
         if self.bytes > PART {
             self.bytes = 0;
-            let Writer { txn, tables, writeback, last, buffered } = self.end_part()?;
+            let Writer { txn, tables, writeback, last } = self.writer.take().ok_or_else(broken)?;
             txn.commit().map_err(backend)?;
             writeback.mark_dirty();
             let txn = self.store.env.write_txn().map_err(backend)?;
-            self.writer = Some(Writer { txn, tables, writeback, last, buffered });
+            self.writer = Some(Writer { txn, tables, writeback, last });
         }
         self.writer()?.put(space, key, value)
     }
@@ -152,7 +105,7 @@ impl KvWrite for Replacement<'_> {
     }
 
     fn commit(mut self: Box<Self>) -> Result<(), StorageError> {
-        let Writer { txn, .. } = self.end_part()?;
+        let Writer { txn, .. } = self.writer.take().ok_or_else(broken)?;
         self.store.choose(self.spare, txn)
     }
 }
@@ -160,19 +113,16 @@ impl KvWrite for Replacement<'_> {
 impl KvWrite for Writer<'_> {
     fn put(&mut self, space: Space, key: &[u8], value: &[u8]) -> Result<(), StorageError> {
         check_key(key)?;
-        match table_of(space, key) {
-            INODES => self.buffer(key, Some(value)),
-            table => self.put_into(table, key, value),
+        let table = table_of(space, key);
+        if self.is_last(table, key)? {
+            return self.append(table, key, value);
         }
+        self.tables[table].put(&mut self.txn, key, value).map_err(backend)
     }
 
     fn put_absent(&mut self, space: Space, key: &[u8], value: &[u8]) -> Result<bool, StorageError> {
         check_key(key)?;
         let table = table_of(space, key);
-        if table == INODES {
-            let absent = self.get(space, key)?.is_none();
-            return if absent { self.buffer(key, Some(value)).and(Ok(true)) } else { Ok(false) };
-        }
         if self.is_last(table, key)? {
             return self.append(table, key, value).and(Ok(true));
         }
@@ -184,10 +134,7 @@ impl KvWrite for Writer<'_> {
         if check_key(key).is_err() {
             return Ok(());
         }
-        match table_of(space, key) {
-            INODES => self.buffer(key, None),
-            table => self.tables[table].delete(&mut self.txn, key).map(drop).map_err(backend),
-        }
+        self.tables[table_of(space, key)].delete(&mut self.txn, key).map(drop).map_err(backend)
     }
 
     fn clear(&mut self, space: Space) -> Result<(), StorageError> {
@@ -195,14 +142,10 @@ impl KvWrite for Writer<'_> {
             self.tables[table].clear(&mut self.txn).map_err(backend)?;
             self.last[table] = Some(Vec::new());
         }
-        if space == Space::Shared {
-            self.buffered.clear();
-        }
         Ok(())
     }
 
-    fn commit(mut self: Box<Self>) -> Result<(), StorageError> {
-        self.flush()?;
+    fn commit(self: Box<Self>) -> Result<(), StorageError> {
         self.txn.commit().map_err(backend)?;
         self.writeback.mark_dirty();
         Ok(())
