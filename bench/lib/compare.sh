@@ -49,9 +49,10 @@ measure() {
       done
     done
     ! wanted sessions || part "sessions-$which-$round" driver creates --callers 256 --sessions 64 --seconds "$seconds"
-    ! wanted mirror || part "mirror-$which-$round" driver mirror --backlog "$backlog" --idle-seconds 0.1 --farshore "$bin/farshore"
     ! wanted untar || part "untar-$which-$round" untar_in_mount
     ! wanted failover || part "failover-$which-$round" driver failover --kills "$kills" --farshore "$bin/farshore"
+    # Last, because it leaves many files.
+    ! wanted mirror || part "mirror-$which-$round" driver mirror --backlog "$backlog" --idle-seconds 0.1 --farshore "$bin/farshore"
   else
     missing "world-$which-$round" "the world did not start"
   fi
