@@ -172,13 +172,16 @@ fn only_the_program_reaches_the_optional_sdks() {
 }
 
 /// The tests compile the whole workspace at once, which turns on every feature that any crate asks for. If the program had other
-/// features in the hands of its users, no test would show that it compiles there. Packages have all kinds of buckets.
+/// features in the hands of its users, no test would show that it compiles there, and `cargo run` would compile dependencies again.
 #[test]
 fn the_tests_compile_the_program_with_the_features_that_its_users_get() {
-    let users = graph::features(&graph::tree_here(&root(), &["-p", "farshore", "--all-features", "-e", "normal,build"]));
-    let tests = graph::features(&graph::tree_here(&root(), &["--workspace", "-e", "all"]));
-    assert!(users.contains_key("farshore-primary v0.1.0"), "{users:?}");
-    none_of(graph::more_features(&users, &tests));
+    // Build scripts and macros get their dependencies with features of their own, which could hide a difference in the program's.
+    for (of_users, of_tests) in [("normal,build", "all"), ("normal,no-proc-macro", "normal,dev,no-proc-macro")] {
+        let users = graph::features(&graph::tree_here(&root(), &["-p", "farshore", "-e", of_users]));
+        let tests = graph::features(&graph::tree_here(&root(), &["--workspace", "-e", of_tests]));
+        assert!(users.keys().any(|package| package.starts_with("farshore-opendal ")), "{users:?}");
+        none_of(graph::more_features(&users, &tests));
+    }
 }
 
 #[test]
