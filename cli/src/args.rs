@@ -23,6 +23,9 @@ pub enum Command {
     /// Change the running world so that it is as declared
     #[command(after_help = commands::apply::HELP)]
     Apply(commands::apply::Args),
+    /// Bring what an earlier release has stored to the newest format
+    #[command(after_help = commands::upgrade::HELP)]
+    Upgrade(commands::upgrade::Args),
     /// Show a volume's settings, and send the clients of a region to another bucket
     #[command(after_help = commands::config::HELP)]
     Config(commands::config::Args),
@@ -133,7 +136,7 @@ pub enum Command {
 
 /// The verbs as `--help` lists them.
 const GROUPS: [(&str, &str); 7] = [
-    ("Set up", "demo up down plan apply format config mirror node console completions"),
+    ("Set up", "demo up down plan apply upgrade format config mirror node console completions"),
     ("Use files", "mount umount ls cat cp rm stat warmup staged"),
     ("Watch", "status lag events info wait locate top stats profile"),
     ("Steer the copies", "replication worker heal"),

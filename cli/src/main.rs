@@ -121,6 +121,7 @@ async fn run(command: Command) -> Done {
     match command {
         Command::Up(args) => commands::up::run(args).await,
         Command::Down(args) => commands::down::run(args).await,
+        Command::Upgrade(args) => commands::upgrade::run(args).await,
         Command::Config(args) => commands::config::run(args).await,
         Command::Plan(args) => commands::plan::run(args).await,
         Command::Apply(args) => commands::apply::run(args).await,

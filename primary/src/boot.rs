@@ -106,7 +106,7 @@ pub fn open(directory: &Path, identity: &Identity, drawn: bool, alone: bool) -> 
     let mark = this_boot(directory);
     let state = directory.join(STATE);
     // If the log lost bytes, the state's file cannot be trusted either, because it was never fsynced (law 24).
-    let trusted = sound && fs::read_to_string(directory.join(MARK)).is_ok_and(|found| found == mark);
+    let trusted = sound && is_state_trusted(directory);
     if trusted && state.exists() {
         create_dir(&state)?;
         let store = Lmdb::open(&state)?;
@@ -126,6 +126,11 @@ pub fn open(directory: &Path, identity: &Identity, drawn: bool, alone: bool) -> 
     let store = rebuild(directory, &state, &mark, &log, &checkpoints)?;
     let store = store.ok_or_else(|| BootError::Damaged("the state cannot be rebuilt from an empty log".to_owned()))?;
     Ok(OnDisk { node, store, log: Arc::new(log), checkpoints: Arc::new(checkpoints) })
+}
+
+/// Whether the state's file was written in this boot, through this mount, by a node that has not failed since.
+pub fn is_state_trusted(directory: &Path) -> bool {
+    fs::read_to_string(directory.join(MARK)).is_ok_and(|found| found == this_boot(directory))
 }
 
 /// Marks the state's file as untrusted after a failure, so that the next start rebuilds it (law 24).

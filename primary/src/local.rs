@@ -276,6 +276,6 @@ pub fn first_start(kv: &dyn KvRead) -> Result<Option<u64>, StorageError> {
     load(kv, FIRST_START)
 }
 
-pub(crate) fn store_first_start(kv: &mut dyn KvWrite, number: u64) -> Result<(), StorageError> {
+pub fn store_first_start(kv: &mut dyn KvWrite, number: u64) -> Result<(), StorageError> {
     if first_start(kv)?.is_none() { save(kv, FIRST_START, &number) } else { Ok(()) }
 }

@@ -111,7 +111,7 @@ pub fn stop(dir: &WorldDir, only: Option<&[ProcessSpec]>, force: bool, purge: bo
     let lock = dir.lock()?;
     if purge {
         // Loads the record, which verifies its checksum, so that only the directory of a world is ever removed.
-        WorldRecord::load(dir)?.ok_or_else(|| CliError::usage("the directory carries no world.json", "remove it by hand"))?;
+        WorldRecord::load_any(dir)?.ok_or_else(|| CliError::usage("the directory carries no world.json", "remove it by hand"))?;
         dir.check_removable()?;
     }
     let mounts = if only.is_some() && !force { vec![] } else { mounts::live(dir) };

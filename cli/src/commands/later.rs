@@ -3,14 +3,13 @@
 use clap::{Arg, ArgAction, Command};
 
 /// The verb, and what it will do.
-pub const LATER: [(&str, &str); 10] = [
+pub const LATER: [(&str, &str); 9] = [
     ("destroy", "destroy a volume"),
     ("fsck", "check a volume"),
     ("gc", "collect objects that nothing names"),
     ("drill", "a throw-away fork of a mirror"),
     ("unfence", "let a fenced region write again"),
     ("credentials", "list and rotate keys"),
-    ("upgrade", "nodes, one by one"),
     ("quota", "limits of directories"),
     ("sync", "copy between object stores"),
     ("clone", "a copy of a tree without copying blocks"),

@@ -37,5 +37,6 @@ pub mod token;
 pub mod top;
 pub mod umount;
 pub mod up;
+pub mod upgrade;
 pub mod warmup;
 pub mod worker;

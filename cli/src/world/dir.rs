@@ -5,6 +5,7 @@
 //! topology.toml         the text that the world runs on
 //! lock                  held by `up` and `down` while they work
 //! apply.lock            held while the world is changed to follow its topology
+//! converting            present while `upgrade` replaces the files of release 7dc3be6
 //! pids/NAME.json        a process: its pid and when it started
 //! pids/NAME.ended       why a process that failed had to end
 //! mounts/PID.json       a mount on this machine
@@ -78,8 +79,16 @@ impl WorldDir {
         self.root.join("logs").join(format!("{process}.log"))
     }
 
+    pub fn converting(&self) -> PathBuf {
+        self.root.join("converting")
+    }
+
+    pub fn nodes(&self) -> PathBuf {
+        self.root.join("nodes")
+    }
+
     pub fn node(&self, name: &str) -> PathBuf {
-        self.root.join("nodes").join(name)
+        self.nodes().join(name)
     }
 
     pub fn bucket(&self, region: &str) -> PathBuf {

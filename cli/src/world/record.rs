@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 
+mod first_release;
 mod hosts;
 
 const MAGIC: &str = "farshore-world";
@@ -235,8 +236,13 @@ impl WorldRecord {
         Ok(record)
     }
 
-    /// The record of the world in `dir`; `None` if the directory has none.
+    /// The record of the world in `dir`; `None` if the directory has none. Fails if the directory must be converted first.
     pub fn load(dir: &WorldDir) -> Result<Option<WorldRecord>, CliError> {
+        WorldRecord::load_any(dir)?.map(|record| record.check_converted(dir).map(|()| record)).transpose()
+    }
+
+    /// Like [`WorldRecord::load`], but also for a directory that must be converted.
+    pub fn load_any(dir: &WorldDir) -> Result<Option<WorldRecord>, CliError> {
         let path = dir.record();
         match std::fs::read_to_string(&path) {
             Ok(text) => WorldRecord::from_json(&text).map(Some).map_err(|why| {

@@ -34,6 +34,11 @@ pub async fn run(name: &str, world: &WorldArgs) -> Done {
         };
         return Err(CliError::usage(format!("the topology has no node {name:?}"), mend));
     };
+    if farshore_legacy::is_old_node(&world.dir.node(name)) {
+        let what = format!("{} has the format of release {}", world.dir.node(name).display(), farshore_legacy::RELEASE);
+        let mend = "`farshore upgrade` converts it, if it lies below `nodes` in the directory in which `farshore up` was run";
+        return Err(CliError::failed(what, mend));
+    }
     let region = this_node.region.name.clone();
     let identity = tls::of_node(&world.dir, &world.topology)?;
     let mut world = world.with_identity(identity);
