@@ -267,7 +267,8 @@ impl WorldRecord {
         self.check_name(dir, topology)?;
         let running = self.declared(dir)?;
         let settings = |topology: &Topology| {
-            (topology.console, topology.webhook.clone(), topology.raft, topology.log, topology.session_lease)
+            let console = (topology.console, topology.anonymous_api, topology.webhook.clone());
+            (console, topology.raft, topology.log, topology.session_lease)
         };
         let same = running.volumes() == topology.volumes() && settings(&running) == settings(topology);
         if same && in_order(&running) == in_order(topology) {

@@ -241,7 +241,7 @@ fn are_alike(running: &Topology, declared: &Topology) -> bool {
         regions.sort_by(|one, other| one.name.cmp(&other.name));
         regions
     };
-    (running.console, &running.webhook) == (declared.console, &declared.webhook)
+    (running.console, running.anonymous_api, &running.webhook) == (declared.console, declared.anonymous_api, &declared.webhook)
         && running.volumes() == declared.volumes()
         && by_name(running) == by_name(declared)
 }
@@ -360,7 +360,7 @@ bucket = { url = \"embedded://ap-south\", listen = \"127.0.0.1:7471\" }
         let (plain, data) = (parse(&[], ""), parse(&[], DATA_REGION));
         const CONSOLE: &str = "restart the console, which reads the topology when it starts";
         let from_one = DATA_REGION.replace("\"us-east\", ", "");
-        let table: [(&Topology, Topology, &[&str]); 8] = [
+        let table: [(&Topology, Topology, &[&str]); 9] = [
             (&plain, parse(&[("# Two regions", "# 2 regions")], ""), &[]),
             (
                 &plain,
@@ -373,6 +373,7 @@ bucket = { url = \"embedded://ap-south\", listen = \"127.0.0.1:7471\" }
                 ),
                 &[CONSOLE],
             ),
+            (&plain, parse(&[("[console]", "[console]\nanonymous_api = true")], ""), &[CONSOLE]),
             (&plain, data.clone(), &["add region gcp-us", CONSOLE]),
             (
                 &data,

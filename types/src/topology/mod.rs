@@ -54,6 +54,8 @@ pub struct Topology {
     /// The data directory of `farshore up`, relative to the file's directory; `None`: the caller's default.
     pub data_dir: Option<PathBuf>,
     pub console: Option<SocketAddr>,
+    /// Whether the console answers `lag`, `status` and `replication` of its API to this machine without a login.
+    pub anonymous_api: bool,
     /// The file with the URL to which the console posts its events, relative to the topology's directory.
     pub webhook: Option<PathBuf>,
     /// `None`: the files are in the world's directory.

@@ -15,7 +15,7 @@ const TOP: Keys = Keys {
     known: &["format", "name", "data_dir", "console", "alerts", "tls", "defaults", "raft", "log", "clients", "region", "volume"],
     later: &["limits", "full_sync"],
 };
-const CONSOLE: Keys = Keys { known: &["listen"], later: &[] };
+const CONSOLE: Keys = Keys { known: &["listen", "anonymous_api"], later: &[] };
 const ALERTS: Keys = Keys { known: &["webhook"], later: &[] };
 const WEBHOOK: Keys = Keys { known: &["url_file"], later: &[] };
 const TLS: Keys = Keys { known: &["ca", "cert", "key"], later: &["client_names"] };
@@ -81,12 +81,14 @@ pub(super) fn parse(text: &str, path: &Path) -> Result<Topology, TopologyError> 
     let name = top.required_text("name")?;
     top.check_name("name", name)?;
     let defaults = defaults(&top)?;
+    let console = top.section("console", &CONSOLE)?;
     Ok(Topology {
         name: name.to_owned(),
         origin: path.to_owned(),
         text: text.to_owned(),
         data_dir: top.text("data_dir")?.map(PathBuf::from),
-        console: top.section("console", &CONSOLE)?.map(|console| console.required_listener("listen")).transpose()?,
+        console: console.as_ref().map(|console| console.required_listener("listen")).transpose()?,
+        anonymous_api: console.map_or(Ok(None), |console| console.boolean("anonymous_api"))?.unwrap_or(false),
         webhook: webhook(&top)?,
         tls: top.section("tls", &TLS)?.map(|section| tls(&section)).transpose()?,
         raft: raft(&top)?,

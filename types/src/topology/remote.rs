@@ -44,6 +44,7 @@ impl Topology {
             text: String::new(),
             data_dir: None,
             console: None,
+            anonymous_api: false,
             webhook: None,
             tls: None,
             raft: parse::RAFT_TIMES,

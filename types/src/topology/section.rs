@@ -89,6 +89,10 @@ impl<'a> Section<'a> {
         self.typed(name, Value::as_integer, "a whole number")
     }
 
+    pub fn boolean(&self, name: &str) -> Result<Option<bool>, TopologyError> {
+        self.typed(name, Value::as_bool, "true or false")
+    }
+
     pub fn array(&self, name: &str) -> Result<Option<&'a [Value]>, TopologyError> {
         self.typed(name, |value| value.as_array().map(Vec::as_slice), "an array")
     }

@@ -112,6 +112,14 @@ fn what_comes_later_is_refused_and_never_ignored() {
 }
 
 #[test]
+fn the_console_s_api_needs_a_login_unless_the_topology_says_otherwise() {
+    let with_value = |value: &str| with("[console]", &format!("[console]\nanonymous_api = {value}"));
+    assert!(!parse(DEFAULT).unwrap().anonymous_api && !with_value("false").unwrap().anonymous_api);
+    assert!(with_value("true").unwrap().anonymous_api);
+    refused(with_value("\"yes\""), Kind::WrongType, "console.anonymous_api");
+}
+
+#[test]
 fn what_is_missing_is_named() {
     refused(with("format = 1", ""), Kind::MissingKey, "format");
     refused(with("name = \"demo\"", ""), Kind::MissingKey, "name");
