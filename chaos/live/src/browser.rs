@@ -10,7 +10,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// Debian's package and program.
-pub const PROGRAM: &str = "chromium-headless-shell";
+const PROGRAM: &str = "chromium-headless-shell";
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 /// A browser with one tab. Dropping it ends all its processes.
@@ -25,8 +25,8 @@ pub struct Browser {
 }
 
 impl Browser {
-    /// `None` if the program is not installed.
-    pub fn start() -> Option<Browser> {
+    /// Panics if the program is not installed.
+    pub fn start() -> Browser {
         let (ours, theirs) = UnixStream::pair().expect("sockets can be made");
         let profile = tempfile::tempdir().expect("a temporary directory can be made");
         let mut command = Command::new(PROGRAM);
@@ -48,7 +48,8 @@ impl Browser {
                 if libc::dup2(above, 3) < 0 || libc::dup2(above, 4) < 0 { Err(std::io::Error::last_os_error()) } else { Ok(()) }
             });
         }
-        let child = command.process_group(0).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().ok()?;
+        let child = command.process_group(0).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
+        let child = child.unwrap_or_else(|error| panic!("this test needs {PROGRAM} ({error}): `.ci/setup` installs it"));
         ours.set_read_timeout(Some(2 * SOON)).expect("the time is not 0");
         let mut browser =
             Browser { child, pipe: BufReader::new(ours), session: Value::Null, calls: 0, faults: vec![], _profile: profile };
@@ -59,7 +60,7 @@ impl Browser {
         browser.call("Log.enable", json!({}));
         // A screen of 1920 by 1080, less the browser's bars.
         browser.resize(1920, 940);
-        Some(browser)
+        browser
     }
 
     fn try_call(&mut self, method: &str, params: Value) -> Value {

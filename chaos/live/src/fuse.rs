@@ -1,4 +1,4 @@
-//! Checks whether the machine supports FUSE, and aborts connections after a deadline.
+//! Checks that the machine supports FUSE, and aborts connections after a deadline.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -6,24 +6,17 @@ use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
 const CONNECTIONS: &str = "/sys/fs/fuse/connections";
-/// CI sets this variable, so that a machine without FUSE fails the tests instead of skipping them.
-pub const REQUIRE: &str = "FARSHORE_REQUIRE_FUSE";
 
-/// Whether mounts can be tested here. If not, prints a warning, or panics if [`REQUIRE`] is set to 1.
-#[must_use = "a test that cannot run must return"]
-pub fn require_fuse() -> bool {
-    let missing = if !Path::new("/dev/fuse").exists() {
-        "there is no /dev/fuse"
-    } else if !is_root() {
-        "the tests mount and abort connections, which needs root"
-    } else if !control_files() {
-        "the control files of FUSE cannot be mounted on /sys/fs/fuse/connections"
-    } else {
-        return true;
-    };
-    assert!(std::env::var(REQUIRE).as_deref() != Ok("1"), "{REQUIRE}=1 and {missing}");
-    eprintln!("\n*** SKIPPED, NOT PASSED: {missing}. Set {REQUIRE}=1 to make this a failure. ***\n");
-    false
+/// Panics unless mounts can be tested here.
+#[track_caller]
+pub fn require_fuse() {
+    assert!(is_root(), "this test mounts and aborts connections, which needs root: run it as root");
+    if let Err(error) = std::fs::File::options().read(true).write(true).open("/dev/fuse") {
+        panic!(
+            "this test needs FUSE, and /dev/fuse cannot be opened ({error}): load the module fuse, or give the container that device"
+        );
+    }
+    assert!(control_files(), "this test needs the control files of FUSE: run `mount -t fusectl fusectl {CONNECTIONS}`");
 }
 
 fn is_root() -> bool {

@@ -1,6 +1,5 @@
 //! A small disk for one node: an ext4 file system in a file. Tests can fill it, make it read-only, and cut its power.
 
-use crate::fuse::REQUIRE;
 use std::fs::{self, File};
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
@@ -13,16 +12,15 @@ const NO_LOG_FLUSH: u32 = 2;
 /// The longest wait until no process uses an unmounted disk.
 const LET_GO: Duration = Duration::from_secs(30);
 
-/// Whether the machine supports loop disks. If not, prints a warning, or panics if mounts are required.
-#[must_use = "a test that cannot run must return"]
-pub fn require_loop_disks() -> bool {
-    let probe = Command::new("losetup").arg("--find").output();
-    if probe.is_ok_and(|probe| probe.status.success()) && Path::new("/usr/sbin/mkfs.ext4").exists() {
-        return true;
-    }
-    assert!(std::env::var(REQUIRE).as_deref() != Ok("1"), "{REQUIRE}=1 and there are no loop devices, or no mkfs.ext4");
-    eprintln!("\n*** SKIPPED, NOT PASSED: no loop devices, or no mkfs.ext4. ***\n");
-    false
+/// Panics unless the machine supports loop disks.
+#[track_caller]
+pub fn require_loop_disks() {
+    let has_device = Command::new("losetup").arg("--find").output().is_ok_and(|probe| probe.status.success());
+    assert!(
+        has_device,
+        "this test needs a loop device, and `losetup --find` has none: install the package mount, and run it as root"
+    );
+    assert!(Path::new("/usr/sbin/mkfs.ext4").exists(), "this test needs mkfs.ext4: install the package e2fsprogs");
 }
 
 /// A disk that stays mounted until it is dropped.

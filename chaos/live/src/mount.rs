@@ -34,6 +34,7 @@ pub struct Mount {
 
 impl Mount {
     pub(crate) fn start(world: &World, spec: MountSpec<'_>) -> Mount {
+        fuse::require_fuse();
         let point = world.scratch(&format!("mount-{}", spec.name));
         let cache = world.scratch(&format!("cache-{}", spec.name));
         let mut command = world.command_in(spec.region.unwrap_or(PRIMARY), &["mount", "demo"]);

@@ -402,14 +402,14 @@ mod tests {
         finder.failed(None);
         finder.failed(None);
         assert_eq!(finder.node(), "m-1");
-        for _ in 0..8 {
+        for _ in 0..7 {
             match finder.node().as_str() {
                 "m-1" => drop(finder.failed(Some("m-2"))),
                 "m-2" => drop(finder.failed(None)),
-                _ => return,
+                _ => break,
             }
         }
-        panic!("it went round in the mirror, at {}", finder.node());
+        assert!(finder.node().starts_with("p-"), "it went round in the mirror, at {}", finder.node());
     }
 
     #[test]

@@ -10,9 +10,10 @@ const DEAD: &str = "http://127.0.0.1:1";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn variables_count_only_where_they_are_meant() {
-    if std::env::var_os(INNER).is_some() {
-        return with_variables().await;
-    }
+    if std::env::var_os(INNER).is_some() { with_variables().await } else { in_a_second_process().await }
+}
+
+async fn in_a_second_process() {
     let named = serve(|head| answer("200 OK", "", &format!("named {head}"))).await;
     let output = Command::new(std::env::current_exe().unwrap())
         .args(["--exact", "chain::variables_count_only_where_they_are_meant"])

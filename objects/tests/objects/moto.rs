@@ -18,10 +18,10 @@ use std::sync::{Arc, LazyLock};
 /// Objects of the largest listing. moto takes some milliseconds for each request.
 const LISTED_OBJECTS: usize = 120;
 
-/// One moto for all tests of this process. `None`, and loud words, on a machine without it.
-fn moto() -> Option<&'static Cloud> {
-    static MOTO: LazyLock<Option<Cloud>> = LazyLock::new(Cloud::amazon);
-    MOTO.as_ref()
+/// One moto for all tests of this process.
+fn moto() -> &'static Cloud {
+    static MOTO: LazyLock<Cloud> = LazyLock::new(Cloud::amazon);
+    &MOTO
 }
 
 /// Amazon's own client.
@@ -50,13 +50,13 @@ async fn conforms(moto: &Cloud, url: &str, prefix: &'static str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn moto_conforms_over_http() {
-    let Some(moto) = moto() else { return };
+    let moto = moto();
     conforms(moto, &format!("s3+http://{}/shore", moto.address()), "plain").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn moto_conforms_over_https_and_only_its_authority_is_trusted() {
-    let Some(moto) = moto() else { return };
+    let moto = moto();
     let url = |ca: &str| format!("s3+https://{}/shore?ca={}", moto.address_of("https"), moto.file(ca).display());
     conforms(moto, &url("own.pem"), "secure").await;
     let error = bucket(&url("other.pem"), Credentials::new("any", "key")).await.get("x").await.unwrap_err();
@@ -65,7 +65,7 @@ async fn moto_conforms_over_https_and_only_its_authority_is_trusted() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn moto_is_used_in_spite_of_faults_and_says_what_it_refuses() {
-    let Some(moto) = moto() else { return };
+    let moto = moto();
     faults::all(moto.address(), async |address, connections| {
         let url = BucketUrl::parse(&format!("s3+http://{address}/shore/faulty")).unwrap();
         open_with(&url, Some(Credentials::new("any", "key")), connections).await.unwrap()
@@ -83,7 +83,7 @@ async fn moto_is_used_in_spite_of_faults_and_says_what_it_refuses() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn objects_have_the_class_and_the_key_that_their_url_names() {
-    let Some(moto) = moto() else { return };
+    let moto = moto();
     let url = format!("s3+http://{}/shore/encrypted?kms_key=alias/farshore&storage_class=STANDARD_IA", moto.address());
     let bucket = bucket(&url, Credentials::new("any", "key")).await;
     bucket.put_replace("x", Bytes::from_static(b"1")).await.unwrap();
@@ -95,7 +95,7 @@ async fn objects_have_the_class_and_the_key_that_their_url_names() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_lifecycle_rules_that_take_our_objects_away_are_reported() {
-    let Some(moto) = moto() else { return };
+    let moto = moto();
     client(moto).create_bucket().bucket("aging").send().await.unwrap();
     let bucket = bucket(&format!("s3+http://{}/aging/prod", moto.address()), Credentials::new("any", "key")).await;
     assert_eq!(bucket.lifecycle_rules().await, Ok(Some(Vec::new())));

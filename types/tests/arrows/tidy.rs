@@ -28,7 +28,7 @@ fn forbidden() -> Vec<Forbidden> {
     let any = |_: &str| true;
     vec![
         (["todo", "!("].concat(), "write it, or answer \"not available yet\"", rust),
-        (["#[igno", "re"].concat(), "mend the test or remove it; one that cannot run here says so loudly and fails in CI", rust),
+        (["FARSHORE_REQ", "UIRE"].concat(), "let a test that cannot run fail on every machine", any),
         ("\t".to_owned(), "indent with spaces", any),
         (["/wor", "k/"].concat(), "name no path of one machine; use a path from the repository's top folder", any),
         (["/tm", "p/t-"].concat(), "name no path of one machine; use a temporary directory", any),

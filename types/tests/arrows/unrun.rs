@@ -1,4 +1,5 @@
-//! Checks that nothing looks like a test and is never run. `./verify` runs no examples in comments, since there are none.
+//! Checks that nothing looks like a test and is never run, or passes without having run. `./verify` runs no examples in comments, since
+//! there are none.
 
 use crate::tree::{self, File};
 use crate::{none_of, root};
@@ -56,10 +57,66 @@ fn examples(files: &[File]) -> Vec<String> {
     found
 }
 
+/// Tests that may end before their checks, and so pass on a machine that lacks something. A `return` in a closure ends only that.
+fn early_returns(files: &[File]) -> Vec<String> {
+    let mut found = vec![];
+    for file in files.iter().filter(|file| file.path.ends_with(".rs")) {
+        // The lines that have opened the present line's blocks, from the test's signature on, each with its indentation.
+        let mut around: Vec<(usize, &str)> = vec![];
+        let mut is_test_next = false;
+        for (number, line) in file.text.lines().enumerate() {
+            let code = line.trim_start();
+            let indentation = line.len() - code.len();
+            if TEST.iter().any(|test| code.starts_with(test)) {
+                is_test_next = true;
+            }
+            // rustfmt puts the brace after a long head on a line of its own.
+            if ["", "{"].contains(&code) || code.starts_with(['#', '/']) {
+                continue;
+            }
+            around.retain(|(outer, _)| *outer < indentation);
+            if !std::mem::take(&mut is_test_next) && around.is_empty() {
+                continue;
+            }
+            around.push((indentation, code));
+            let is_return = code.split('"').step_by(2).flat_map(|text| text.split([' ', ';', ','])).any(|word| word == "return");
+            if is_return && !around[1..].iter().any(|(_, code)| opens_function(code)) {
+                let mend = "panic with what is missing and how to get it";
+                found.push(format!("{}:{}: lets a test pass before its end: {mend}", file.path, number + 1));
+            }
+        }
+    }
+    found
+}
+
+/// Whether a line begins a closure, an async block or a function.
+fn opens_function(code: &str) -> bool {
+    let marks = ["(|", "= |", ", |", ": |", "move |", "async ", "fn "];
+    code.starts_with('|') && code.ends_with("| {") || marks.iter().any(|mark| code.contains(mark))
+}
+
+/// Ignored tests that neither `./verify` nor a test of their own file runs with `--ignored`, or that give no reason.
+fn ignored(files: &[File]) -> Vec<String> {
+    let verify = files.iter().filter(|file| file.path == "verify").map(|file| file.text.as_str()).collect::<String>();
+    let mut found = vec![];
+    for file in files {
+        let Some(module) = file.path.rsplit('/').next().and_then(|name| name.strip_suffix(".rs")) else { continue };
+        let is_run = file.text.contains("\"--ignored\"") || verify.contains(&format!("--ignored {module}::"));
+        for (number, line) in file.text.lines().map(str::trim_start).enumerate() {
+            let is_ignored = line.starts_with("#[ignore") || line.starts_with("#[cfg_attr(") && line.contains(" ignore");
+            if is_ignored && !(is_run && line.contains("ignore = ")) {
+                let mend = format!("give a reason, and let `./verify --all` run `--ignored {module}::`");
+                found.push(format!("{}:{}: ignores a test: {mend}", file.path, number + 1));
+            }
+        }
+    }
+    found
+}
+
 #[test]
 fn every_test_is_run() {
     let files = tree::files(&root());
-    none_of([forgotten(&files), switched_off(&files), examples(&files)].concat());
+    none_of([forgotten(&files), switched_off(&files), examples(&files), early_returns(&files), ignored(&files)].concat());
 }
 
 fn file(path: &str, text: impl Into<String>) -> File {
@@ -87,4 +144,24 @@ fn a_planted_example_is_found() {
         |language: &str| file("a.rs", format!("/// Adds.\n/// ```{language}\n/// assert!(true);\n/// ```\nfn add() {{}}\n"));
     assert_eq!(examples(&[example("text")]), Vec::<String>::new());
     assert_eq!(examples(&[example("")]), ["a.rs:2: is an example that nobody runs: make it a test, or mark it as text"]);
+}
+
+#[test]
+fn a_planted_early_return_is_found() {
+    let found =
+        |body: &str| early_returns(&[file("a.rs", format!("{}\nfn a() {{\n{body}\n}}\nfn b() {{\n    return;\n}}\n", TEST[0]))]);
+    let expected = |line| [format!("a.rs:{line}: lets a test pass before its end: panic with what is missing and how to get it")];
+    assert_eq!(found("    if !has_fuse() || !is_root() {\n        return;\n    }"), expected(4));
+    assert_eq!(found("    let Some(moto) = moto() else { return };"), expected(3));
+    assert_eq!(found("    wait(|| {\n        return;\n    });\n    return warn();"), expected(6));
+    assert_eq!(found("    // They return it.\n    spawn(async move {\n        return;\n    });"), Vec::<String>::new());
+}
+
+#[test]
+fn a_planted_test_that_is_only_ignored_is_found() {
+    let found = |attribute: &str, verify: &str| ignored(&[file("a/b.rs", attribute), file("verify", verify)]).len();
+    assert_eq!(found("#[ignore = \"long\"]", "live --ignored b::"), 0);
+    assert_eq!(found("#[ignore = \"long\"]", "live --ignored c::"), 1);
+    assert_eq!(found("#[ignore]", "live --ignored b::"), 1);
+    assert_eq!(found("#[cfg_attr(unix, ignore)]", ""), 1);
 }

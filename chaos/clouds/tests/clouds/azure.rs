@@ -15,7 +15,7 @@ const LISTED_OBJECTS: usize = 120;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn azurite_conforms_also_under_faults() {
-    let Some(site) = AZURITE.as_ref().map(Site::of) else { return };
+    let site = Site::of(&AZURITE);
     // Azurite answers nobody while it digests the large object, so the impatient checks come afterwards.
     site.conforms(LISTED_OBJECTS).await;
     tokio::join!(site.survives_faults(), site.watches_its_line());
@@ -23,7 +23,7 @@ async fn azurite_conforms_also_under_faults() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn azurite_takes_a_sas_and_says_what_it_refuses() {
-    let Some(site) = AZURITE.as_ref().map(Site::of) else { return };
+    let site = Site::of(&AZURITE);
     let bucket = site.bucket("shore/sas", "sas").await;
     conformance::odd_names(&*bucket).await;
     conformance::conditional_replacement(&*bucket).await;
@@ -34,7 +34,7 @@ async fn azurite_takes_a_sas_and_says_what_it_refuses() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn entra_id_issues_the_tokens() {
-    let Some(cloud) = MOTO.as_ref().and_then(Cloud::azure_with_entra) else { return };
+    let cloud = Cloud::azure_with_entra(&MOTO);
     let site = Site::of(&cloud);
     conformance::conditional_replacement(&*site.bucket("shore", "owner").await).await;
     refusals::wrong_keys(&*site.refused("wrong").await).await;

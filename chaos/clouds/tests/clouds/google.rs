@@ -2,7 +2,7 @@
 
 use crate::site::{Site, open, refusal, stops_and_dies};
 use bytes::Bytes;
-use farshore_clouds::{Cloud, not_run};
+use farshore_clouds::{Cloud, missing};
 use farshore_objects::conformance::canned::{answer, serve};
 use farshore_objects::conformance::{self, refusals};
 use farshore_objects::{BucketError, Connections, Credentials, LifecycleRule};
@@ -34,9 +34,7 @@ async fn the_fake_says_what_it_refuses() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_service_account_signs_its_own_tokens() {
-    let Ok(key) = Command::new("node").args(["-p", NEW_KEY]).output() else {
-        return not_run("the test of Google's service accounts", "there is no Node to make a key");
-    };
+    let key = Command::new("node").args(["-p", NEW_KEY]).output().unwrap_or_else(|error| missing("Node", error));
     let cloud = Cloud::google();
     let site = Site::of(&cloud);
     for (user, key) in [("account", String::from_utf8(key.stdout).unwrap()), ("damaged", "canary".to_owned())] {

@@ -51,7 +51,7 @@ async fn the_embedded_server_conforms_also_under_faults() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn moto_says_what_it_refuses_and_its_line_is_watched() {
-    let Some(site) = MOTO.as_ref().map(on_moto) else { return };
+    let site = on_moto(&MOTO);
     site.tells_refusals().await;
     Site { address: site.cloud.address(), ..site }.watches_its_line().await;
 }

@@ -27,11 +27,7 @@ async fn rotates(site: Site<'_>, name: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn two_keys_are_valid_during_a_rotation() {
     rotates(Site::of(&Cloud::google()), "rotated").await;
-    if let Some(azurite) = &*AZURITE {
-        rotates(Site::of(azurite), "rotated").await;
-    }
-    if let Some(moto) = &*MOTO {
-        rotates(Site { address: moto.address_of("strict"), ..Site::of(moto) }, "rotated").await;
-        rotates(on_moto(moto), "further").await;
-    }
+    rotates(Site::of(&AZURITE), "rotated").await;
+    rotates(Site { address: MOTO.address_of("strict"), ..Site::of(&MOTO) }, "rotated").await;
+    rotates(on_moto(&MOTO), "further").await;
 }

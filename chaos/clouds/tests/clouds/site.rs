@@ -9,8 +9,8 @@ use std::net::SocketAddr;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-pub static MOTO: LazyLock<Option<Cloud>> = LazyLock::new(Cloud::amazon);
-pub static AZURITE: LazyLock<Option<Cloud>> = LazyLock::new(Cloud::azure);
+pub static MOTO: LazyLock<Cloud> = LazyLock::new(Cloud::amazon);
+pub static AZURITE: LazyLock<Cloud> = LazyLock::new(Cloud::azure);
 
 /// Bytes a second of the slow line.
 const RATE: usize = 64 << 10;

@@ -153,10 +153,7 @@ fn main() -> ExitCode {
         eprintln!("error: COPIERS is a number");
         return ExitCode::from(2);
     };
-    if !fuse::require_fuse() {
-        eprintln!("error: this needs FUSE and root");
-        return ExitCode::from(1);
-    }
+    fuse::require_fuse();
     match run(&source, copiers) {
         Ok(true) => {
             println!("EQUAL");

@@ -254,9 +254,7 @@ fn another_user_gets_nothing(world: &World) {
 
 #[test]
 fn mounts_keep_to_their_tokens_and_lose_them_at_a_revocation_also_over_a_leader_change() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = populated(WorldOptions { nodes: 3, ..SINGLE });
     let team = create(&world, "team", "--read-write --subdir /team");
     create(&world, "log", "--append --subdir /team");

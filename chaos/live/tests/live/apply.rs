@@ -40,9 +40,7 @@ fn apply_with_interruptions(world: &World) {
 
 #[test]
 fn a_region_joins_and_leaves_a_volume_in_use_while_apply_is_killed_and_nobody_remounts() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start(SMALL);
     let near = world.mount(MountSpec { name: "near", region: Some(PRIMARY), ..MountSpec::default() });
     tree::write(&near.join("old"), 30, 200_000, 51);
@@ -102,9 +100,7 @@ fn a_region_joins_and_leaves_a_volume_in_use_while_apply_is_killed_and_nobody_re
 
 #[test]
 fn laws_14_and_23_a_mirror_comes_loses_its_nodes_gets_new_ones_and_is_destroyed_while_nobody_remounts() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start(SINGLE);
     let near = world.mount(MountSpec { name: "near", ..MountSpec::default() });
     tree::write(&near.join("old"), 20, 200_000, 56);
@@ -152,9 +148,7 @@ fn laws_14_and_23_a_mirror_comes_loses_its_nodes_gets_new_ones_and_is_destroyed_
 
 #[test]
 fn law_12_the_only_bucket_with_some_blocks_is_read_until_the_one_in_its_place_has_them() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start(SINGLE);
     let mount = |name| world.mount(MountSpec { name, flags: &["--no-bgjob", "--cache-size", "0"], ..MountSpec::default() });
     let near = mount("near");
@@ -183,9 +177,7 @@ fn law_12_the_only_bucket_with_some_blocks_is_read_until_the_one_in_its_place_ha
 
 #[test]
 fn law_31_a_mount_without_the_keys_of_a_new_bucket_goes_on_and_is_named_and_limits_change_under_it() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start(SINGLE);
     let near = world.mount(MountSpec { name: "near", ..MountSpec::default() });
     let load = Load::steady(near.path());
@@ -231,9 +223,7 @@ fn law_31_a_mount_without_the_keys_of_a_new_bucket_goes_on_and_is_named_and_limi
 
 #[test]
 fn a_mount_whose_region_was_removed_while_it_was_suspended_goes_on() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start_from(|| topology::made(SINGLE) + &topology::data_region() + "[clients]\nsession_lease = \"2s\"\n");
     let far = world.mount(MountSpec { name: "far", region: Some(DATA), flags: &["--no-bgjob"], ..MountSpec::default() });
     let write = |name: &str| {

@@ -18,9 +18,7 @@ fn pause(world: &World) {
 
 #[test]
 fn a_block_that_is_not_here_yet_is_read_from_the_other_region_and_counted() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start(SMALL);
     pause(&world);
     let mount = world.mount(primary());
@@ -38,9 +36,7 @@ fn a_block_that_is_not_here_yet_is_read_from_the_other_region_and_counted() {
 
 #[test]
 fn workers_copy_every_block_byte_by_byte() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start(SMALL);
     let mount = world.mount(MountSpec { flags: &["--no-bgjob"], ..primary() });
     tree::write(&mount.join("tree"), 30, 300_000, 9);
@@ -54,9 +50,7 @@ fn workers_copy_every_block_byte_by_byte() {
 
 #[test]
 fn with_flip_the_targets_bucket_is_written_first_and_the_copies_run_the_other_way() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start(SMALL);
     pause(&world);
     let mount = world.mount(MountSpec { name: "flip", region: Some("eu-west"), flags: &["--flip"], ..MountSpec::default() });
@@ -71,9 +65,7 @@ fn with_flip_the_targets_bucket_is_written_first_and_the_copies_run_the_other_wa
 
 #[test]
 fn with_a_bucket_lost_the_other_serves_and_what_was_not_copied_was_listed_and_gives_eio() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start(SMALL);
     let mount = world.mount(primary());
     tree::write(&mount.join("copied"), 20, 200_000, 12);

@@ -10,7 +10,7 @@ use std::process::Command;
 fn a_tree_lies_in_three_clouds_of_which_one_is_lost_and_replaced_and_each_alone_gives_every_file() {
     let files: usize = std::env::var("FARSHORE_FILES").map_or(100, |files| files.parse().unwrap());
     let within = SOON * (2 + files as u32 / 1000);
-    let (Some(azure), mut lost, google) = (Cloud::azure(), Cloud::google(), Cloud::google()) else { return };
+    let (azure, mut lost, google) = (Cloud::azure(), Cloud::google(), Cloud::google());
     let bucket =
         |cloud: &Cloud| format!("bucket = {{ url = {:?}, credentials = {{ file = {:?} }} }}", cloud.url(), cloud.keys_file());
     let world = World::start_from(|| {
@@ -66,7 +66,8 @@ fn own_buckets() -> String {
 
 #[test]
 fn the_readme_works_with_own_buckets_and_nothing_starts_on_one_that_would_lose_data() {
-    let (true, Some(amazon)) = (fuse::require_fuse(), Cloud::amazon()) else { return };
+    fuse::require_fuse();
+    let amazon = Cloud::amazon();
     let directory = tempfile::tempdir().unwrap();
     let shell = |name: &str, first: &str, script: &str| {
         let here = directory.path().join(name);

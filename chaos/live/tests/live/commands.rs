@@ -117,9 +117,7 @@ fn an_interrupted_copy_leaves_no_part_of_a_file() {
 
 #[test]
 fn a_mount_serves_without_a_reader_and_writes_its_data_when_its_terminal_closes() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start(SMALL);
     let point = world.scratch("point");
     let (reader, output) = std::io::pipe().unwrap();
@@ -172,9 +170,7 @@ fn mount_elsewhere(world: &World) -> PathBuf {
 
 #[test]
 fn mounts_are_found_and_an_interrupted_up_leaves_nothing_running() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start(SMALL);
     let home = world.scratch("home");
     let mounted = by_the_line_that_up_prints(&world, &home);

@@ -24,9 +24,7 @@ fn wait_blocks(world: &World, what: &str, expected: &BTreeSet<String>) {
 
 #[test]
 fn law_15_a_region_without_nodes_is_written_to_and_filled_and_its_debts_outlive_a_leader() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start_from(|| topology::made(SMALL) + &topology::data_region() + SHORT);
     // The mounts copy no blocks, so that the buckets show where each writes.
     let mount =

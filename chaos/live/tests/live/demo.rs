@@ -22,7 +22,6 @@ const STEPS: [&str; 10] = [
     "show what was lost",
     "bring the region back",
 ];
-const FUSE_DEVICE: &str = "/dev/fuse";
 /// In a mount namespace of its own, mounts `/dev/fuse` with `nodev`, so that it cannot be opened, and then executes the program. A
 /// new namespace begins with copies of all mounts. It drops those of other tests first: as long as there is a copy, a mount does not
 /// end, and a disk stays in use.
@@ -70,9 +69,7 @@ fn demonstrate(mut command: Command) -> Value {
 
 #[test]
 fn the_demonstration_passes_and_leaves_nothing_behind() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let mut command = Command::new(binary::farshore());
     command.args(["demo", "--json"]);
     assert_eq!(demonstrate(command)["fuse"], true, "the demonstration uses mounts where there is FUSE");
@@ -80,16 +77,9 @@ fn the_demonstration_passes_and_leaves_nothing_behind() {
 
 #[test]
 fn the_demonstration_passes_where_fuse_is_unusable() {
-    let mut command;
-    if Path::new(FUSE_DEVICE).exists() {
-        if !fuse::require_fuse() {
-            return;
-        }
-        command = Command::new("unshare");
-        command.args(["--mount", "sh", "-c", WITHOUT_FUSE, "sh"]).arg(binary::farshore());
-    } else {
-        command = Command::new(binary::farshore());
-    }
+    fuse::require_fuse();
+    let mut command = Command::new("unshare");
+    command.args(["--mount", "sh", "-c", WITHOUT_FUSE, "sh"]).arg(binary::farshore());
     command.args(["demo", "--json"]);
     assert_eq!(demonstrate(command)["fuse"], false, "there is none");
 }

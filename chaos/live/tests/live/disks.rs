@@ -243,9 +243,7 @@ fn comes_back(world: &World, mend: impl FnOnce()) {
 
 #[test]
 fn law_24_a_full_disk_stops_its_node_alone_and_says_so() {
-    if !require_loop_disks() {
-        return;
-    }
+    require_loop_disks();
     let world = World::start(WorldOptions { nodes: 3, ..WorldOptions::default() });
     let (node, disk) = on_small_disk(&world);
     disk.fill();
@@ -258,9 +256,7 @@ fn law_24_a_full_disk_stops_its_node_alone_and_says_so() {
 
 #[test]
 fn law_24_a_disk_that_turns_read_only_stops_its_node_alone() {
-    if !require_loop_disks() {
-        return;
-    }
+    require_loop_disks();
     let world = World::start(WorldOptions { nodes: 3, ..WorldOptions::default() });
     let (node, disk) = on_small_disk(&world);
     disk.turn_read_only();
@@ -271,9 +267,7 @@ fn law_24_a_disk_that_turns_read_only_stops_its_node_alone() {
 
 #[test]
 fn law_24_a_page_of_the_state_that_the_disk_does_not_take_stops_its_node_alone() {
-    if !require_loop_disks() {
-        return;
-    }
+    require_loop_disks();
     let world = World::start(WorldOptions { nodes: 3, ..WorldOptions::default() });
     let (node, disk) = on_disk(&world, |point| LoopDisk::thin(&world.scratch("thin"), 2 * SMALL_DISK_MIB, point));
     disk.fill_device();
@@ -285,9 +279,7 @@ fn law_24_a_page_of_the_state_that_the_disk_does_not_take_stops_its_node_alone()
 
 #[test]
 fn law_24_a_power_cut_under_the_real_binary_loses_nothing_acknowledged() {
-    if !require_loop_disks() {
-        return;
-    }
+    require_loop_disks();
     let world = World::start_with(WorldOptions { nodes: 3, ..WorldOptions::default() }, SHORT);
     let (node, disk) = on_small_disk(&world);
     // Only this node and the leader may have the files, so that the cluster needs what this disk flushed.

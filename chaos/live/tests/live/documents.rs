@@ -146,9 +146,7 @@ fn nodes_for(statements: &[Statement]) -> usize {
 
 #[test]
 fn the_examples_of_the_semantics_are_true() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let name = "docs/SEMANTICS.md";
     let page = document::examples(Path::new(name), &page(name)).unwrap_or_else(|failure| panic!("{failure}"));
     assert!(!page.examples.is_empty(), "{name}:0: nothing would be checked");
@@ -160,23 +158,21 @@ fn the_examples_of_the_semantics_are_true() {
 }
 
 /// Executes one runbook on the shipped world, for which it is written.
-fn rehearse(name: &str) -> Option<WorldEnvironment> {
+fn rehearse(name: &str) -> WorldEnvironment {
     assert!(RUNBOOKS.contains(&name), "{name} is missing in the list of runbooks");
-    if !fuse::require_fuse() {
-        return None;
-    }
+    fuse::require_fuse();
     let name = format!("runbooks/{name}.md");
     let page = document::runbook(Path::new(&name), &page(&name)).unwrap_or_else(|failure| panic!("{failure}"));
     assert!(!page.lines.is_empty(), "{name}:0: nothing would be checked");
     let mut environment = WorldEnvironment::new(&page.drill, 3, true);
     play::rehearse(&mut environment, &page).unwrap_or_else(|failure| panic!("{failure}"));
     println!("{name}: {} lines hold", page.lines.len());
-    Some(environment)
+    environment
 }
 
 /// After this runbook the mount from before has written without an error, and the primary's bucket alone has everything.
 fn rehearse_change_of_bucket(name: &str) {
-    let Some(mut environment) = rehearse(name) else { return };
+    let mut environment = rehearse(name);
     let load = environment.load.take().expect("the drill has a load");
     load.wait_for_more(3, CAUGHT_UP_WITHIN);
     let written = load.finish();
@@ -232,20 +228,20 @@ fn the_runbook_replication_stuck_works() {
 
 #[test]
 fn the_runbook_region_lost_works() {
-    let Some(environment) = rehearse("region-lost") else { return };
+    let environment = rehearse("region-lost");
     let manifest = std::fs::read_to_string(environment.world.dir().join("loss.jsonl")).unwrap();
     assert!(manifest.lines().any(|line| line.contains("\"absent\"") && line.contains("new\"")), "{manifest}");
 }
 
 #[test]
 fn the_runbook_come_back_works() {
-    let Some(environment) = rehearse("come-back") else { return };
+    let environment = rehearse("come-back");
     assert_eq!(std::fs::read(environment.world.dir().join("lost/epoch-1/new")).unwrap(), b"lost\n");
 }
 
 #[test]
 fn the_runbook_planned_move_works() {
-    let Some(mut environment) = rehearse("planned-move") else { return };
+    let mut environment = rehearse("planned-move");
     let load = environment.load.take().expect("the drill has a load");
     load.wait_for_more(3, CAUGHT_UP_WITHIN);
     let fresh = environment.world.mount(MountSpec { name: "fresh", ..MountSpec::default() });
@@ -254,7 +250,7 @@ fn the_runbook_planned_move_works() {
 
 #[test]
 fn the_runbook_two_primaries_works() {
-    let Some(environment) = rehearse("two-primaries") else { return };
+    let environment = rehearse("two-primaries");
     // The page ends with the choice of the old primary's history.
     assert_ne!(environment.world.standing("eu-west").role, Role::Primary);
     assert_eq!(environment.world.cli(&["cat", "demo:/new"]).done().stdout, b"lost\n");

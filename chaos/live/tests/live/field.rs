@@ -14,9 +14,7 @@ const SMALL: WorldOptions = WorldOptions { nodes: 1, block_size: "64KiB" };
 
 #[test]
 fn a_buckets_keys_are_exchanged_while_it_is_used() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start(SMALL);
     let mount = world.mount(MountSpec { name: "a", ..MountSpec::default() });
     let data = vec![7u8; 200_000];
@@ -44,9 +42,7 @@ fn cp(from: &Path, to: &Path) -> Command {
 
 #[test]
 fn writers_wait_for_a_bucket_that_refuses_their_keys_or_is_full_and_status_says_so() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start_with_bucket_proxies(SMALL);
     let (source, data) = (world.scratch("source").join("data"), vec![1; 100_000]);
     fs::write(&source, &data).unwrap();
@@ -85,9 +81,7 @@ fn writers_wait_for_a_bucket_that_refuses_their_keys_or_is_full_and_status_says_
 
 #[test]
 fn a_read_waits_for_a_bucket_that_has_too_much_to_do_for_a_moment() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start_with_bucket_proxies(SMALL);
     // No other bucket gets the block.
     world.cli(&["replication", "pause", "demo", "--for", "1h", "--reason", "test"]).done();
@@ -106,9 +100,7 @@ fn a_read_waits_for_a_bucket_that_has_too_much_to_do_for_a_moment() {
 
 #[test]
 fn the_kernel_reads_a_stream_in_long_requests() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start(SMALL);
     let mount = world.mount(MountSpec { name: "a", ..MountSpec::default() });
     let readahead = format!("/sys/class/bdi/0:{}/read_ahead_kb", mount.connection());

@@ -18,9 +18,7 @@ fn same(path: &Path, content: &[u8]) -> bool {
 
 #[test]
 fn heal_brings_back_what_ought_to_exist_and_nothing_else() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     // Deletions wait for a session lease.
     let world = World::start_with(WorldOptions { nodes: 1, block_size: "64KiB" }, "[clients]\nsession_lease = \"2s\"\n");
     // The mount copies blocks for both ledgers while the full sync runs.

@@ -46,9 +46,7 @@ fn wait_shown(world: &World, state: &str) {
 
 #[test]
 fn law_28_buckets_that_are_dead_or_emptied_show_and_so_does_their_return() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start(WorldOptions { nodes: 1, block_size: "64KiB" });
     assert_eq!(
         world.cli(&["lag", "demo", "--check"]).status.code(),

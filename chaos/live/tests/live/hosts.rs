@@ -11,7 +11,7 @@ use std::process::Command;
 use std::time::Duration;
 
 /// `office` and `branch` have the regions' buckets and mounts. The operator is at `office`.
-const HOSTS: [HostSpec; 10] = [
+pub const HOSTS: [HostSpec; 10] = [
     ("office", "virginia", "10.1.0.20:9000"),
     ("va1", "virginia", "10.1.0.11:7411"),
     ("va2", "virginia", "10.1.0.12:7411"),
@@ -25,7 +25,7 @@ const HOSTS: [HostSpec; 10] = [
 ];
 
 /// The lines of the README, with slower elections for a machine that runs other worlds too.
-fn readme() -> String {
+pub fn readme() -> String {
     let (_, rest) = include_str!("../../../../README.md").split_once("<!-- real machines -->\n```\n").unwrap();
     rest.split_once("```").unwrap().0.replace("[volume.", &format!("{}[volume.", topology::RAFT))
 }
@@ -38,7 +38,7 @@ fn deploy(node: &str) -> String {
 }
 
 /// Starts the two buckets, and returns the variables that name them.
-fn buckets(hosts: &Hosts) -> String {
+pub fn buckets(hosts: &Hosts) -> String {
     let keys = hosts.dir("office").join("keys");
     fs::write(&keys, "access_key=a\nsecret_key=b\n").unwrap();
     let serve = |(variable, (host, _, address)): (&str, HostSpec)| {
@@ -50,7 +50,7 @@ fn buckets(hosts: &Hosts) -> String {
     [("FIRST", HOSTS[0]), ("SECOND", HOSTS[5])].map(serve).concat()
 }
 
-fn json(hosts: &Hosts, host: &str, line: &str) -> Value {
+pub fn json(hosts: &Hosts, host: &str, line: &str) -> Value {
     let ended = hosts.try_run(host, &format!("farshore {line} --json"));
     serde_json::from_slice(&ended.stdout).unwrap_or_else(|error| panic!("{line}: {error}: {}", ended.stderr))
 }
@@ -62,7 +62,7 @@ fn edit(hosts: &Hosts, from: &str, to: &str) {
     fs::write(path, text.replace(from, to)).unwrap();
 }
 
-fn wait_complete(hosts: &Hosts, region: &str) {
+pub fn wait_complete(hosts: &Hosts, region: &str) {
     wait_for(&format!("{region} to have everything"), 2 * SOON, || {
         let lag = json(hosts, "office", "lag");
         let line = lag["regions"].as_array()?.iter().find(|line| line["region"] == region)?;
@@ -70,11 +70,18 @@ fn wait_complete(hosts: &Hosts, region: &str) {
     });
 }
 
+/// Waits until a node leads or follows.
+pub fn wait_back(hosts: &Hosts, node: &str) {
+    let is_back =
+        |view: &&Value| view["name"] == node && ["leader", "follower"].iter().any(|role| view["role"].to_string().contains(role));
+    wait_for(&format!("{node} to be back"), SOON, || {
+        json(hosts, "office", "status")["nodes"].as_array()?.iter().find(is_back).map(drop)
+    });
+}
+
 #[test]
 fn the_readme_founds_a_world_on_hosts_which_outlives_a_cut_and_a_lost_host_and_gets_a_mirror() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let hosts = Hosts::start(&HOSTS, LineSpec { bytes_per_second: None, delay: Duration::from_millis(80) });
     hosts.run("office", &(buckets(&hosts) + &readme() + "echo one >near/one"));
     let near = fuse::Watchdog::over(fuse::mounted_on(&hosts.dir("office").join("near")).unwrap().connection, 15 * SOON);
@@ -111,7 +118,7 @@ fn the_readme_founds_a_world_on_hosts_which_outlives_a_cut_and_a_lost_host_and_g
     assert!(!near.has_fired() && !far.has_fired());
 }
 
-/// The steps of an upgrade. No release exists yet, so the program stays the same unless `FARSHORE_BEFORE` names an earlier one.
+/// Brings changed settings to the nodes.
 fn nodes_restart_in_turn_and_no_call_fails(hosts: &Hosts) {
     let load =
         "n=0; while [ ! -e enough ]; do n=$((n + 1)); echo $n >near/count; [ $(cat near/count) = $n ]; sleep 0.1; done; echo $n";
@@ -120,12 +127,7 @@ fn nodes_restart_in_turn_and_no_call_fails(hosts: &Hosts) {
             for node in ["ap1", "eu1", "eu2", "eu3", "va2", "va3", "va4"] {
                 let restart = format!("tar x -C /etc/farshore && systemctl restart farshore-node@{node}");
                 hosts.run("office", &format!("tar c topology.toml | ssh root@{node} '{restart}'"));
-                let is_back = |view: &Value| {
-                    view["name"] == node && ["leader", "follower"].iter().any(|role| view["role"].to_string().contains(role))
-                };
-                wait_for("the node to be back", SOON, || {
-                    json(hosts, "office", "status")["nodes"].as_array()?.iter().find(|view| is_back(view)).map(drop)
-                });
+                wait_back(hosts, node);
             }
         });
         let load = scope.spawn(|| hosts.run("office", load));
@@ -199,9 +201,7 @@ fn the_manifests_for_kubernetes_fit_its_schemas() {
         include_str!("../../../../packaging/kubernetes/workers.yaml"),
     ];
     let all = all.join("---\n");
-    let Ok(checked) = validate(&all) else {
-        return farshore_clouds::not_run("the check of the manifests", "`pip install kubernetes-validate` was not run");
-    };
+    let checked = validate(&all).unwrap_or_else(|error| farshore_clouds::missing("kubernetes-validate", error));
     assert!(checked.status.success() && String::from_utf8_lossy(&checked.stdout).matches("INFO").count() == 4, "{checked:?}");
     assert!(!validate(&all.replace("replicas: 2", "replica: 2")).unwrap().status.success());
 }

@@ -27,9 +27,7 @@ fn events(lines: &str) -> Vec<String> {
 
 #[test]
 fn the_audit_log_says_who_has_done_what_also_over_a_leader_change() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start_with(THREE, "[volume.demo.audit]\nkeep = \"1d\"\n");
     let audit = |options: &str| world.operate(PRIMARY, &format!("audit --json {options}"));
     world.operate(PRIMARY, &format!("cp -r {} demo:/team", world.scratch("empty").display())).done();
@@ -112,7 +110,7 @@ fn write_odd_files(root: &Path) {
 }
 
 /// A world that a test has made in a directory. Dropping it stops it.
-struct Beside<'a>(&'a World, PathBuf);
+pub struct Beside<'a>(pub &'a World, pub PathBuf);
 
 impl Beside<'_> {
     fn run(&self, line: &str) -> process::Ended {
@@ -126,7 +124,7 @@ impl Beside<'_> {
         assert!(ended.status.success(), "{line}: {}", ended.stderr);
     }
 
-    fn mount(&self, volume: &str) -> (PathBuf, fuse::Watchdog) {
+    pub fn mount(&self, volume: &str) -> (PathBuf, fuse::Watchdog) {
         let point = self.1.join("mnt");
         fs::create_dir(&point).unwrap();
         self.done(&format!("mount {volume} mnt --background"));
@@ -144,9 +142,7 @@ impl Drop for Beside<'_> {
 
 #[test]
 fn any_moment_comes_back_beside_the_volume_and_the_last_one_from_a_bucket_alone() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let backup =
         format!("[volume.demo.backup]\nevery = \"5s\"\nkeep = \"1d\"\nto = [\"{MIRROR}\"]\n[clients]\nsession_lease = \"2s\"\n");
     let world = World::start_with(THREE, &backup);

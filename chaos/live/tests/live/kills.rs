@@ -64,9 +64,7 @@ impl Writer {
 
 #[test]
 fn law_24_nothing_acknowledged_is_missing_after_kills_at_random_moments() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let (rounds, seed) = (from_env("FARSHORE_KILLS", ROUNDS), from_env("FARSHORE_SEED", 1));
     let world = World::start_with(WorldOptions::default(), SHORT);
     let within = MOUNTED.0 + MOUNTED.1 * rounds as u32;

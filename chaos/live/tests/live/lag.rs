@@ -71,9 +71,7 @@ fn assert_shown_alike(world: &World, lag: &Value) {
 
 #[test]
 fn blocks_and_bytes_behind_are_what_is_missing_in_the_bucket() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start(WorldOptions { nodes: 1, block_size: "64KiB" });
     let mount = world.mount(MountSpec { name: "a", ..MountSpec::default() });
     tree::write(&mount.join("before"), 10, 300_000, 15);

@@ -51,9 +51,7 @@ fn make(path: &Path, who: &str, cut_off: bool) -> bool {
 
 #[test]
 fn of_two_mounts_that_make_the_same_names_one_makes_each_also_when_the_leader_dies() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start(WorldOptions::default());
     let mounts = [("a", mount(&world, "a")), ("b", mount(&world, "b"))];
     wait_for_leases(&mounts[0].1, &mounts[1].1);
@@ -96,9 +94,7 @@ fn of_two_mounts_that_make_the_same_names_one_makes_each_also_when_the_leader_di
 
 #[test]
 fn a_holder_that_is_killed_leaves_its_directory_to_others() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start(WorldOptions { nodes: 1, ..WorldOptions::default() });
     let (mut one, two) = (mount(&world, "a"), mount(&world, "b"));
     wait_for_leases(&one, &two);

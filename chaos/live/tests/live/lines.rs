@@ -36,9 +36,7 @@ fn wait_followed(world: &World) {
 
 #[test]
 fn over_a_slow_line_data_crosses_once_and_does_not_hold_up_the_changelog() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start_apart(OPTIONS, line(1, 80));
     let mount = mount(&world);
     let meter = world.line().meter(TARGET);
@@ -74,9 +72,7 @@ fn interrupt_and_repeat_heal(world: &World) {
 
 #[test]
 fn the_copies_of_ten_mounts_leave_the_changelog_a_part_of_a_thin_line() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start_apart(WorldOptions { block_size: "4MiB", ..OPTIONS }, line(100, 80));
     let names: Vec<String> = (0..10).map(|number| format!("mount-{number}")).collect();
     let mounts: Vec<Mount> = names.iter().map(|name| world.mount(MountSpec { name, ..MountSpec::default() })).collect();
@@ -108,9 +104,7 @@ fn break_and_mend(world: &World, mount: &Mount, name: &str, cut: impl FnOnce(&Li
 
 #[test]
 fn after_a_line_was_cut_or_worked_one_way_only_everything_arrives() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start_apart(OPTIONS, line(2, 20));
     let mount = mount(&world);
     break_and_mend(&world, &mount, "cut", Line::cut);
@@ -119,9 +113,7 @@ fn after_a_line_was_cut_or_worked_one_way_only_everything_arrives() {
 
 #[test]
 fn after_a_bucket_asked_to_slow_down_it_gets_everything() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start_with_bucket_proxies(OPTIONS);
     let mount = mount(&world);
     world.bucket_answers(MIRROR, Some(503));
@@ -137,9 +129,7 @@ extern "C" fn noted(_: libc::c_int) {}
 /// A program whose timer goes off all the time, as `git` has one to show its progress, is told of no error because a call takes long.
 #[test]
 fn signals_that_a_program_handles_do_not_end_slow_calls() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start_apart(OPTIONS, line(20, 80));
     let mount = world.mount(MountSpec { name: "flip", region: Some(MIRROR), flags: &["--flip"], ..MountSpec::default() });
     let handler = noted as extern "C" fn(libc::c_int);
@@ -166,9 +156,7 @@ fn signals_that_a_program_handles_do_not_end_slow_calls() {
 
 #[test]
 fn a_mount_writes_and_reads_through_a_bucket_that_is_far_and_slow_and_then_silent() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start_with_bucket_proxies(OPTIONS);
     let bucket = world.bucket_line(PRIMARY);
     bucket.set(line(1, 80));
@@ -194,9 +182,7 @@ fn a_mount_writes_and_reads_through_a_bucket_that_is_far_and_slow_and_then_silen
 
 #[test]
 fn a_random_read_fetches_a_part_of_a_block_over_the_line() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     const BLOCK: u64 = 4 << 20;
     let world = World::start_apart(WorldOptions { block_size: "4MiB", ..OPTIONS }, line(20, 20));
     world.cli(&["replication", "pause", "demo", "--for", "1h", "--reason", "test"]).done();

@@ -54,9 +54,7 @@ fn check_out(top: &Path) -> BTreeMap<PathBuf, Stamp> {
 }
 
 fn a_fresh_checkout_is_clean(flags: &[&str]) {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = world();
     let (one, two) = (mount(&world, "a", flags), mount(&world, "b", &[]));
     fs::create_dir(one.join("work")).unwrap();
@@ -83,9 +81,7 @@ fn it_has_them_also_where_files_are_made_at_their_close() {
 
 #[test]
 fn the_times_of_a_file_are_those_of_what_was_done_last() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = world();
     for (name, flags) in [("a", &[][..]), ("b", &["--durable", "close"])] {
         let mount = mount(&world, name, flags);
@@ -153,9 +149,7 @@ fn inodes(mount: &Mount) -> u64 {
 
 #[test]
 fn what_was_removed_answers_as_long_as_a_program_uses_it() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = world();
     let mount = mount(&world, "a", &[]);
     fs::create_dir(mount.join("kept")).unwrap();

@@ -29,9 +29,7 @@ fn by_sessions_and_by_a_mount_every_operation_is_measured_and_nothing_is_left() 
     rates(&world, "demo:/", &["--sessions", "2", "--iterations", "2"]);
     sizes(&world, "demo:/");
     assert_eq!(world.cli(&["ls", "demo:/"]).done().text(), "");
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let mount = world.mount(MountSpec { name: "a", flags: &["--no-bgjob"], ..MountSpec::default() });
     let place = mount.path().to_str().unwrap().to_owned();
     rates(&world, &place, &[]);

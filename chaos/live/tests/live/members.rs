@@ -41,9 +41,7 @@ fn declare_instead(world: &World, old: &str, new: &str) {
 
 #[test]
 fn all_nodes_of_a_cluster_are_replaced_under_load_and_nobody_notices() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start(WorldOptions::default());
     let mount = world.mount(MountSpec { name: "a", ..MountSpec::default() });
     let load = Load::start(mount.path(), WRITERS);
@@ -181,9 +179,7 @@ fn a_removal_that_would_leave_no_quorum_is_refused() {
 
 #[test]
 fn all_six_nodes_are_restarted_in_turn_under_load_and_no_call_fails() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start(WorldOptions::default());
     let mount = world.mount(MountSpec { name: "a", ..MountSpec::default() });
     let load = Load::start(mount.path(), WRITERS);

@@ -36,9 +36,7 @@ fn changes(root: &Path) -> Vec<(&'static str, io::Result<()>)> {
 
 #[test]
 fn a_mirror_serves_reads_and_refuses_every_change_at_once() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start(WorldOptions { nodes: 3, block_size: "64KiB" });
     let primary = world.mount(MountSpec { name: "primary", ..MountSpec::default() });
     fs::write(primary.join("file"), "content").unwrap();
@@ -58,9 +56,7 @@ fn a_mirror_serves_reads_and_refuses_every_change_at_once() {
 
 #[test]
 fn a_mirror_goes_on_after_it_and_its_primary_were_killed() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start(WorldOptions::default());
     let primary = world.mount(MountSpec { name: "primary", ..MountSpec::default() });
     fs::write(primary.join("first"), "1").unwrap();
@@ -79,9 +75,7 @@ fn a_mirror_goes_on_after_it_and_its_primary_were_killed() {
 
 #[test]
 fn what_is_changed_is_seen_through_the_mirror_without_remounting() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start(WorldOptions { nodes: 1, block_size: "64KiB" });
     let primary = world.mount(MountSpec { name: "primary", ..MountSpec::default() });
     let mirror = world.mount(read_only("mirror"));

@@ -29,9 +29,7 @@ fn wait_nothing_staged(world: &World) {
 
 #[test]
 fn a_mount_that_starts_before_its_bucket_waits_for_it_and_can_be_stopped() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start(SMALL);
     world.kill_bucket(PRIMARY);
     let (point, log) = (world.scratch("stopped"), world.scratch("logs").join("stopped.log"));
@@ -98,9 +96,8 @@ fn killed_in_a_bad_hour(world: &World, meanwhile: impl FnOnce(&Path)) -> Vec<u8>
 
 #[test]
 fn a_cache_that_has_filled_its_disk_makes_room_for_data_that_waits() {
-    if !fuse::require_fuse() || !require_loop_disks() {
-        return;
-    }
+    fuse::require_fuse();
+    require_loop_disks();
     let world = World::start(SMALL);
     let disk = LoopDisk::new(&world.scratch("disk").join("image"), 32, &world.scratch("cache-dies"));
     let data = killed_in_a_bad_hour(&world, |_| {});
@@ -113,9 +110,7 @@ fn a_cache_that_has_filled_its_disk_makes_room_for_data_that_waits() {
 
 #[test]
 fn a_file_that_was_removed_in_a_bad_hour_does_not_come_back_after_a_crash() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start(SMALL);
     killed_in_a_bad_hour(&world, |mount| {
         fs::remove_file(mount.join("last")).unwrap();
@@ -133,9 +128,7 @@ fn a_file_that_was_removed_in_a_bad_hour_does_not_come_back_after_a_crash() {
 
 #[test]
 fn names_in_a_directory_that_another_mount_has_removed_are_not_found() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start(SMALL);
     let mount = |name| world.mount(MountSpec { name, ..MountSpec::default() });
     let (one, other) = (mount("one"), mount("other"));

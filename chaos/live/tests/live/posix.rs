@@ -34,9 +34,7 @@ fn c_path(path: &Path) -> CString {
 }
 
 fn answers_as_a_local_directory(flags: &[&str]) {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = small();
     let mount = world.mount(MountSpec { name: "a", flags, ..MountSpec::default() });
     let seed = std::env::var("FARSHORE_SEED").map_or(SEED, |seed| seed.parse().expect("FARSHORE_SEED is a number"));
@@ -63,9 +61,7 @@ fn random_operations_answer_so_also_where_files_are_made_at_their_close() {
 
 #[test]
 fn a_sparse_file_reads_as_zeros_where_nothing_was_written() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = small();
     let mount = mount(&world, "a");
     let path = mount.join("sparse");
@@ -100,9 +96,7 @@ fn a_sparse_file_reads_as_zeros_where_nothing_was_written() {
 
 #[test]
 fn appends_of_two_mounts_follow_each_other_from_close_to_open() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = small();
     let (left, right) = (mount(&world, "a"), mount(&world, "b"));
     let append = |mount: &Mount, text: &str| {
@@ -123,9 +117,7 @@ fn appends_of_two_mounts_follow_each_other_from_close_to_open() {
 
 #[test]
 fn what_one_mount_closed_another_sees_when_it_opens() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = small();
     let (left, right) = (mount(&world, "a"), mount(&world, "b"));
     fs::write(left.join("file"), "0").unwrap();
@@ -155,9 +147,7 @@ fn what_one_mount_closed_another_sees_when_it_opens() {
 
 #[test]
 fn a_removed_file_lives_until_it_is_closed() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = small();
     let (left, right) = (mount(&world, "a"), mount(&world, "b"));
     let content = vec![7u8; 200_000];
@@ -185,9 +175,7 @@ fn a_removed_file_lives_until_it_is_closed() {
 
 #[test]
 fn times_are_set_to_the_nanosecond_also_before_1970_and_can_be_left_alone() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = small();
     let mount = mount(&world, "a");
     let path = mount.join("file");
@@ -210,9 +198,7 @@ fn times_are_set_to_the_nanosecond_also_before_1970_and_can_be_left_alone() {
 
 #[test]
 fn statfs_tells_use_and_room() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = small();
     let mount = mount(&world, "a");
     let name = c_path(mount.path());
@@ -237,9 +223,7 @@ fn statfs_tells_use_and_room() {
 
 #[test]
 fn a_directory_of_100_000_entries_is_listed_whole_and_once() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = small();
     let mount = mount(&world, "a");
     let expected: Vec<_> = (0..ENTRIES).map(|at| format!("entry-{at:06}")).collect();

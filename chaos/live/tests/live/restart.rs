@@ -59,9 +59,7 @@ fn kill_of_everything_and_up_keep_what_was_acknowledged() {
 
 #[test]
 fn a_copy_goes_on_when_the_leader_is_killed() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start(WorldOptions::default());
     let mount = world.mount(MountSpec { name: "a", ..MountSpec::default() });
     let source = world.scratch("source");
@@ -87,9 +85,7 @@ fn a_copy_goes_on_when_the_leader_is_killed() {
 
 #[test]
 fn a_mount_whose_process_died_is_cleared_by_umount() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start(WorldOptions { nodes: 1, ..WorldOptions::default() });
     let mut mount = world.mount(MountSpec { name: "a", ..MountSpec::default() });
     fs::write(mount.join("file"), "committed by close").unwrap();
@@ -104,9 +100,7 @@ fn a_mount_whose_process_died_is_cleared_by_umount() {
 #[test]
 fn a_mount_with_open_files_ends_in_time_and_loses_nothing_that_was_written() {
     use std::io::Write;
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start(WorldOptions { nodes: 1, ..WorldOptions::default() });
     let mount = world.mount(MountSpec { name: "a", ..MountSpec::default() });
     let mut open = fs::File::create(mount.join("open")).unwrap();

@@ -28,9 +28,7 @@ fn inodes(shell: &mut Shell) -> u64 {
 
 #[test]
 fn law_11_a_mount_that_slept_goes_on_except_for_what_others_needed() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start_apart_with(WorldOptions { nodes: 1, ..WorldOptions::default() }, SHORT, LineSpec::default());
     let sleeper = world.mount(MountSpec { name: "sleeper", flags: &["--durable", "close"], ..MountSpec::default() });
     let other = world.mount(MountSpec { name: "other", ..MountSpec::default() });

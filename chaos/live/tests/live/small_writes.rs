@@ -27,9 +27,7 @@ fn wait_for_few(world: &World, most: usize) {
 
 #[test]
 fn a_log_flushed_line_by_line_has_few_objects() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = start();
     let mount = world.mount(MountSpec { name: "a", ..MountSpec::default() });
     let mut log = File::options().create(true).append(true).open(mount.join("log")).unwrap();
@@ -50,9 +48,7 @@ fn a_log_flushed_line_by_line_has_few_objects() {
 
 #[test]
 fn small_writes_all_over_a_file_are_merged_while_it_is_open() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = start();
     let mount = world.mount(MountSpec { name: "a", ..MountSpec::default() });
     let mut random = Random::new(3);

@@ -36,9 +36,7 @@ fn wait_stalled(metrics: &str, is: impl Fn(f64) -> bool) {
 
 #[test]
 fn while_a_bucket_is_dead_writers_wait_or_are_killed_and_a_killed_mount_loses_nothing() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start(WorldOptions { nodes: 1, block_size: "64KiB" });
     let source = world.scratch("source").join("data");
     let data: Vec<u8> = (0..3_000_000u32).map(|n| (n % 251) as u8).collect();

@@ -42,9 +42,7 @@ fn kill_buckets(world: &World) {
 
 #[test]
 fn after_a_warm_up_everything_is_read_while_no_bucket_answers() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start(SMALL);
     let source = written(&world, 40);
     let mount = world.mount(MountSpec { name: "reader", ..MountSpec::default() });
@@ -74,9 +72,7 @@ fn after_a_warm_up_everything_is_read_while_no_bucket_answers() {
 
 #[test]
 fn an_interrupted_warm_up_ends_at_once_and_the_mount_with_it() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start(SMALL);
     written(&world, 40);
     let mount = world.mount(MountSpec { name: "reader", ..MountSpec::default() });
@@ -122,9 +118,8 @@ fn space_of(directory: &Path) -> (u64, u64) {
 
 #[test]
 fn two_mounts_keep_the_limits_of_the_cache_directory_that_they_share() {
-    if !fuse::require_fuse() || !require_loop_disks() {
-        return;
-    }
+    fuse::require_fuse();
+    require_loop_disks();
     let world = World::start(SMALL);
     let source = written(&world, 400);
     let all = size_of(&source);
@@ -173,9 +168,8 @@ fn troubles(world: &World) -> Vec<String> {
 
 #[test]
 fn law_28_a_cache_disk_that_fails_is_left_alone_and_reads_go_on() {
-    if !fuse::require_fuse() || !require_loop_disks() {
-        return;
-    }
+    fuse::require_fuse();
+    require_loop_disks();
     let world = World::start(SMALL);
     let source = written(&world, 60);
     let (directory, other) = (world.scratch("fails"), world.scratch("works"));

@@ -121,10 +121,11 @@ async fn wait_for(what: &str, condition: impl Fn() -> bool) {
     tokio::time::timeout(BOUND, waiting).await.unwrap_or_else(|_| panic!("waited too long for {what}"));
 }
 
-/// Runs the server in a process of its own, for [`killed_in_the_middle`]. Does nothing as a test.
+/// Runs the server in a process of its own, for [`killed_in_the_middle`].
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "another test runs it as its server"]
 async fn child_server() {
-    let Some(directory) = std::env::var_os(CHILD) else { return };
+    let directory = std::env::var_os(CHILD).expect("another test names the directory");
     let server = Server::bind(config(Path::new(&directory), any_port())).await.unwrap();
     println!("\n{READY}{}", server.address());
     server.run(std::future::pending()).await;
@@ -141,7 +142,7 @@ impl Drop for Process {
 
 fn spawn(directory: &Path) -> (Process, SocketAddr) {
     let mut command = Command::new(std::env::current_exe().unwrap());
-    command.args(["--exact", "life::child_server", "--nocapture"]).env(CHILD, directory).stdout(Stdio::piped());
+    command.args(["--exact", "life::child_server", "--ignored", "--nocapture"]).env(CHILD, directory).stdout(Stdio::piped());
     let mut process = Process(command.spawn().unwrap());
     let lines = BufReader::new(process.0.stdout.take().unwrap()).lines();
     let address = lines.map_while(Result::ok).find_map(|line| line.strip_prefix(READY)?.parse().ok());

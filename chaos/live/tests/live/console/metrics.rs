@@ -13,17 +13,13 @@ fn packaging() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../packaging")
 }
 
-/// Runs `promtool` in a directory. Returns what it has said if it has failed; `None` if it is not installed.
-fn promtool(directory: &Path, arguments: &str, input: &str) -> Option<Result<(), String>> {
+/// Runs `promtool` in a directory. Returns what it has said if it has failed.
+fn promtool(directory: &Path, arguments: &str, input: &str) -> Result<(), String> {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, input).unwrap();
     let ran = Command::new("promtool").args(arguments.split(' ')).current_dir(directory).stdin(file.reopen().unwrap()).output();
-    let ran = ran.inspect_err(|_| farshore_clouds::not_run("the check by promtool", "promtool is not installed")).ok()?;
-    Some(if ran.status.success() {
-        Ok(())
-    } else {
-        Err(String::from_utf8_lossy(&[ran.stdout, ran.stderr].concat()).into_owned())
-    })
+    let ran = ran.unwrap_or_else(|error| farshore_clouds::missing("promtool", error));
+    if ran.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&[ran.stdout, ran.stderr].concat()).into_owned()) }
 }
 
 fn series(text: &str) -> BTreeSet<&str> {
@@ -42,9 +38,9 @@ fn each_alert_fires_and_stays_quiet_in_its_tests_and_names_a_page() {
     let pages: Vec<&str> = rules.lines().filter_map(|line| line.trim().strip_prefix("runbook: ")).collect();
     assert_eq!(pages.len(), rules.matches("- alert: ").count());
     assert_eq!(pages.iter().find(|page| !packaging().join("..").join(page).is_file()), None);
-    let Some(tested) = promtool(&packaging(), "test rules alerts.test.yml alerts.quick.test.yml", "") else { return };
+    let tested = promtool(&packaging(), "test rules alerts.test.yml alerts.quick.test.yml", "");
     tested.unwrap_or_else(|said| panic!("{said}"));
-    assert_eq!(promtool(&packaging(), "check config prometheus.yml", ""), Some(Ok(())));
+    assert_eq!(promtool(&packaging(), "check config prometheus.yml", ""), Ok(()));
     let planted = tempfile::tempdir().unwrap();
     fs::write(
         planted.path().join("alerts.yml"),
@@ -52,14 +48,12 @@ fn each_alert_fires_and_stays_quiet_in_its_tests_and_names_a_page() {
     )
     .unwrap();
     fs::write(planted.path().join("alerts.test.yml"), quick).unwrap();
-    assert!(promtool(planted.path(), "test rules alerts.test.yml", "").unwrap().is_err(), "a rule that always fires is found");
+    assert!(promtool(planted.path(), "test rules alerts.test.yml", "").is_err(), "a rule that always fires is found");
 }
 
 #[test]
 fn all_metrics_are_clean_and_the_rules_and_the_dashboard_name_only_series_that_exist() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let backup = format!("[volume.demo.backup]\nevery = \"1h\"\nkeep = \"1d\"\nto = [\"{PRIMARY}\"]\n");
     let world =
         World::start_from(|| farshore_live::topology::made(ONE).replace("= { } }", "= { rpo_data = \"1m\" } }") + &backup);
@@ -99,10 +93,10 @@ fn all_metrics_are_clean_and_the_rules_and_the_dashboard_name_only_series_that_e
         )
         .collect();
     let queries = serde_json::json!({ "groups": [{ "name": "dashboard", "rules": rules }] }).to_string();
-    let Some(parsed) = promtool(&packaging(), "check rules --lint=none /dev/stdin", &queries) else { return };
+    let parsed = promtool(&packaging(), "check rules --lint=none /dev/stdin", &queries);
     assert_eq!(parsed, Ok(()));
     for text in scraped {
-        assert_eq!(promtool(&packaging(), "check metrics", &text), Some(Ok(())));
+        assert_eq!(promtool(&packaging(), "check metrics", &text), Ok(()));
     }
-    assert!(promtool(&packaging(), "check metrics", "farshore_without_help 1\n").unwrap().is_err());
+    assert!(promtool(&packaging(), "check metrics", "farshore_without_help 1\n").is_err());
 }

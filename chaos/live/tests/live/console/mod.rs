@@ -5,18 +5,15 @@ mod pages;
 mod silence;
 mod verbs;
 
-use farshore_live::browser::{self, Browser};
+use farshore_live::browser::Browser;
 use farshore_live::{World, WorldOptions, fuse};
 
 const ONE: WorldOptions = WorldOptions { nodes: 1, block_size: "64KiB" };
 
-/// A browser, if this machine has one and can mount.
-fn browser() -> Option<Browser> {
-    let browser = fuse::require_fuse().then(Browser::start)?;
-    if browser.is_none() {
-        farshore_clouds::not_run("the tests of the console's pages", &format!("{} is not installed", browser::PROGRAM));
-    }
-    browser
+/// A browser, for a test that also mounts.
+fn browser() -> Browser {
+    fuse::require_fuse();
+    Browser::start()
 }
 
 /// Opens the lag page by a new link.

@@ -9,23 +9,21 @@ use std::os::unix::fs::FileExt;
 
 const FITS: &str = "[document.documentElement, document.querySelector('main')].every(it => it.scrollHeight <= it.clientHeight)";
 
-/// The rules of WCAG and of good practice that axe-core finds broken; `None` without axe-core.
-fn violations(browser: &mut Browser) -> Option<String> {
+/// The rules of WCAG and of good practice that axe-core finds broken.
+fn violations(browser: &mut Browser) -> String {
     if browser.evaluate("typeof axe") != "object" {
-        let Some(axe) = std::env::var_os("FARSHORE_AXE").and_then(|file| fs::read_to_string(file).ok()) else {
-            farshore_clouds::not_run("the check of accessibility", "$FARSHORE_AXE does not name axe-core's axe.min.js");
-            return None;
-        };
+        let axe = std::env::var_os("FARSHORE_AXE").and_then(|file| fs::read_to_string(file).ok());
+        let axe = axe.unwrap_or_else(|| farshore_clouds::missing("axe-core", "$FARSHORE_AXE does not name its axe.min.js"));
         browser.evaluate(&axe);
     }
     let run = "axe.run().then(it => it.violations.map(it => `${it.id}: ${it.nodes[0].html} ${it.nodes[0].failureSummary}`).join('\\n'))";
-    Some(browser.evaluate(run).as_str().expect("axe-core has run").to_owned())
+    browser.evaluate(run).as_str().expect("axe-core has run").to_owned()
 }
 
 #[track_caller]
 fn assert_accessible(browser: &mut Browser, picture: &str) {
     browser.picture(picture);
-    assert_eq!(violations(browser).unwrap_or_default(), "", "{picture}");
+    assert_eq!(violations(browser), "", "{picture}");
 }
 
 /// Opens an action's dialog, fills it in, confirms it, and closes it when the command has succeeded.
@@ -57,7 +55,7 @@ fn with_objectives(options: WorldOptions) -> String {
 
 #[test]
 fn the_page_shows_a_world_that_is_well_paused_late_and_without_its_leader() {
-    let Some(mut page) = browser() else { return };
+    let mut page = browser();
     let world = World::start_from(|| with_objectives(WorldOptions { nodes: 3, ..ONE }));
     let mount = world.mount(MountSpec { name: "a", flags: &["--soft", "10m"], ..MountSpec::default() });
     tree::write(&mount.join("<img src=x onerror=alert(1)>/inner"), 5, 200_000, 1);
@@ -99,7 +97,7 @@ fn the_page_shows_a_world_that_is_well_paused_late_and_without_its_leader() {
     page.until("that it fits a phone", |page| page.evaluate("document.documentElement.scrollWidth <= 360") == true);
     assert_accessible(&mut page, "phone");
     page.evaluate("document.querySelector('header').after(document.createElement('input'))");
-    assert!(violations(&mut page).is_none_or(|found| found.contains("label")), "the check finds a planted fault");
+    assert!(violations(&mut page).contains("label"), "the check finds a planted fault");
     page.evaluate("document.querySelector('body > input').remove()");
     page.resize(1920, 940);
     act(&mut page, "Limit", &[], &[("bandwidth", "none"), ("reason", "it has ended")]);
@@ -141,7 +139,7 @@ fn the_page_shows_a_world_that_is_well_paused_late_and_without_its_leader() {
 
 #[test]
 fn the_page_shows_a_lost_bucket_and_a_lost_region_and_hands_the_volume_over() {
-    let Some(mut page) = browser() else { return };
+    let mut page = browser();
     let world = World::start_from(|| with_objectives(ONE));
     let mount = world.mount(MountSpec { name: "a", ..MountSpec::default() });
     world.worker(MIRROR);
@@ -210,7 +208,7 @@ fn spoil_digest(world: &World, node: &str) -> Option<()> {
 
 #[test]
 fn the_page_forbids_a_mirror_that_has_diverged() {
-    let Some(mut page) = browser() else { return };
+    let mut page = browser();
     let world = World::start(ONE);
     log_in(&mut page, &world, &["--operator"]);
     wait_for("the mirror to find its digest spoilt", SOON, || spoil_digest(&world, "euw-a"));
@@ -225,7 +223,7 @@ fn the_page_forbids_a_mirror_that_has_diverged() {
 
 #[test]
 fn the_page_has_the_worst_of_fifty_regions_first_and_lists_a_thousand_clients() {
-    let Some(mut page) = browser() else { return };
+    let mut page = browser();
     let buckets = tempfile::tempdir().unwrap();
     let region = |number| {
         let (name, root) = (format!("far-{number}"), buckets.path().display());

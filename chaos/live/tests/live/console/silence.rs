@@ -39,7 +39,7 @@ fn await_quiet(world: &World, page: &mut Browser) {
 
 #[test]
 fn law_28_a_part_of_a_node_or_of_the_console_never_stops_in_silence() {
-    let Some(mut page) = browser() else { return };
+    let mut page = browser();
     let world = World::start_with_faults(ONE);
     log_in(&mut page, &world, &[]);
     await_quiet(&world, &mut page);
@@ -68,7 +68,7 @@ fn law_28_a_part_of_a_node_or_of_the_console_never_stops_in_silence() {
 
 #[test]
 fn law_28_workers_deletions_and_full_syncs_never_stop_in_silence() {
-    let Some(mut page) = browser() else { return };
+    let mut page = browser();
     let world = World::start_with_bucket_proxies_and(ONE, "[clients]\nsession_lease = \"5s\"\n");
     let mount = world.mount(MountSpec { name: "a", flags: &["--no-bgjob"], ..MountSpec::default() });
     world.worker(MIRROR);
@@ -102,7 +102,7 @@ fn law_28_workers_deletions_and_full_syncs_never_stop_in_silence() {
 
 #[test]
 fn law_28_a_deletion_and_a_full_sync_without_any_worker_do_not_wait_in_silence() {
-    let Some(mut page) = browser() else { return };
+    let mut page = browser();
     let world = World::start_with(ONE, "[clients]\nsession_lease = \"1s\"\n");
     world.worker(MIRROR);
     fs::write(world.scratch("source").join("file"), "data").unwrap();

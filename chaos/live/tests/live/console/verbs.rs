@@ -13,9 +13,7 @@ use std::sync::mpsc;
 
 #[test]
 fn info_wait_and_locate_follow_the_blocks_and_a_write_off_frees_the_watermark() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start_with(ONE, &topology::data_region());
     let mount = world.mount(MountSpec { name: "a", ..MountSpec::default() });
     let run = |line: &str| world.operate(PRIMARY, line);
@@ -76,9 +74,7 @@ fn info_wait_and_locate_follow_the_blocks_and_a_write_off_frees_the_watermark() 
 
 #[test]
 fn clients_are_listed_measured_drained_and_evicted() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start(ONE);
     let [busy, mut idle] = ["busy", "idle"].map(|name| world.mount(MountSpec { name, ..MountSpec::default() }));
     let run = |line: &str| world.operate(PRIMARY, line).done();

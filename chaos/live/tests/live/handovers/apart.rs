@@ -10,9 +10,7 @@ const DIFFERENCE: usize = 20 << 20;
 
 #[test]
 fn law_19_of_two_primaries_the_old_one_is_fenced_and_comes_back_by_the_difference() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start_apart(LARGE, LineSpec::default());
     let (near, far, line) = (mount_near(&world, "near"), mount_far(&world), world.line());
     let mut random = Random::new(2);
@@ -61,9 +59,7 @@ fn law_19_of_two_primaries_the_old_one_is_fenced_and_comes_back_by_the_differenc
 
 #[test]
 fn law_21_a_primary_goes_on_when_writes_outrun_the_line_and_when_it_restarts_alone() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start_apart(SINGLE, LineSpec { bytes_per_second: Some(64 << 10), ..LineSpec::default() });
     let near = mount_near(&world, "near");
     world.wait_recoverable();

@@ -84,9 +84,7 @@ fn the_tail_is_kept_until_it_is_dismissed(world: &World, tail: &[String], conten
 
 #[test]
 fn law_22_a_killed_region_is_replaced_at_metadata_and_comes_back_with_all_that_was_lost() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     // Deletions wait for a session lease.
     let world = World::start_with(WorldOptions { nodes: 3, ..SINGLE }, "[clients]\nsession_lease = \"5s\"\n");
     let content = Random::new(1).bytes(3 * BLOCK);
@@ -129,9 +127,7 @@ fn law_22_a_killed_region_is_replaced_at_metadata_and_comes_back_with_all_that_w
 
 #[test]
 fn law_20_a_failover_at_data_leaves_nothing_dangling_and_keeps_what_was_not_committed() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start(SINGLE);
     let near = mount_near(&world, "near");
     // It copies no blocks, so it never connects to the mirror.

@@ -205,9 +205,7 @@ fn assert_read_or_listed(world: &World, acknowledged: &[(String, Vec<u8>)]) {
 
 #[test]
 fn law_22_after_thirty_handovers_everything_acknowledged_is_read_back_or_in_the_manifest() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let world = World::start(SINGLE);
     let (regions, mounts) = ([PRIMARY, MIRROR], [mount_near(&world, "near"), mount_far(&world)]);
     world.wait_recoverable();

@@ -34,9 +34,7 @@ fn promote_beside_a_living_primary(world: &World, address: &str) {
 
 #[test]
 fn law_19_under_a_witness_a_cut_moves_nothing_and_a_killed_region_is_replaced_by_itself() {
-    if !fuse::require_fuse() {
-        return;
-    }
+    fuse::require_fuse();
     let witness = tempfile::tempdir().unwrap();
     let world = World::start_apart_with(SINGLE, &keys(witness.path(), "on"), LineSpec::default());
     let far = mount_far(&world);
