@@ -9,13 +9,10 @@ mod process;
 use google::Fake;
 use process::Process;
 use std::collections::HashMap;
-use std::io::Write;
+use std::fmt::Display;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use tempfile::TempDir;
-
-/// CI sets this variable, so that a machine without the imitated clouds fails the tests instead of skipping them.
-pub const REQUIRE: &str = "FARSHORE_REQUIRE_CLOUDS";
 
 /// The server that runs an imitation. Dropping it ends all connections at once.
 trait Server: Send + Sync {
@@ -34,21 +31,20 @@ pub struct Cloud {
 }
 
 impl Cloud {
-    /// Starts moto. On a machine without it, says so by [`not_run`] and returns `None`.
+    /// Starts moto. Panics on a machine without it.
     ///
     /// Its main server takes any keys. The server `strict` looks at them, and `https` has a certificate of the authority `own.pem`.
-    pub fn amazon() -> Option<Cloud> {
-        let started = Cloud::script("python3", "serve_moto.py", &[], "s3+http://HOST/PATH");
-        started.map_err(|why| not_run("the tests on moto", &format!("{why}; `pip install moto flask flask-cors` brings it"))).ok()
+    pub fn amazon() -> Cloud {
+        Cloud::script("python3", "serve_moto.py", &[], "s3+http://HOST/PATH").unwrap_or_else(|why| missing("moto", why))
     }
 
-    /// Starts Azurite. On a machine without it, says so by [`not_run`] and returns `None`.
-    pub fn azure() -> Option<Cloud> {
+    /// Starts Azurite. Panics on a machine without it.
+    pub fn azure() -> Cloud {
         Cloud::azurite(&[], "az+http://HOST/farshore/PATH")
     }
 
     /// Starts Azurite over HTTPS, with keys of an imitated Entra ID. It borrows the certificates that moto's script has made.
-    pub fn azure_with_entra(amazon: &Cloud) -> Option<Cloud> {
+    pub fn azure_with_entra(amazon: &Cloud) -> Cloud {
         let form = format!("az+https://HOST/farshore/PATH?ca={}", amazon.file("own.pem").display());
         Cloud::azurite(&[&amazon.file("own-server.pem"), &amazon.file("own-server.key")], &form)
     }
@@ -61,9 +57,8 @@ impl Cloud {
         Cloud { server: Some(Box::new(fake)), addresses, form, directory }
     }
 
-    fn azurite(arguments: &[&Path], form: &str) -> Option<Cloud> {
-        let started = Cloud::script("node", "serve_azurite.js", arguments, form);
-        started.map_err(|why| not_run("the tests on Azurite", &format!("{why}; `npm install -g azurite` brings it"))).ok()
+    fn azurite(arguments: &[&Path], form: &str) -> Cloud {
+        Cloud::script("node", "serve_azurite.js", arguments, form).unwrap_or_else(|why| missing("Azurite", why))
     }
 
     fn script(program: &str, script: &str, arguments: &[&Path], form: &str) -> Result<Cloud, String> {
@@ -125,9 +120,8 @@ impl Cloud {
     }
 }
 
-/// Says on the terminal which part of the tests does not run, because something is missing. Panics if [`REQUIRE`] is 1.
-pub fn not_run(part: &str, missing: &str) {
-    assert!(std::env::var(REQUIRE).as_deref() != Ok("1"), "{REQUIRE}=1, and {part} cannot run: {missing}");
-    // Not by `eprintln`, whose text is shown only for tests that fail.
-    let _ = writeln!(std::io::stderr(), "\n*** NOT RUN: {part}, because {missing}. {REQUIRE}=1 makes this a failure. ***\n");
+/// Fails a test that cannot run without a tool.
+#[track_caller]
+pub fn missing(tool: &str, cause: impl Display) -> ! {
+    panic!("this test needs {tool} ({cause}): run `.ci/setup`, which installs it, and `. .ci/env`; `./verify` does both")
 }

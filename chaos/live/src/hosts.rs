@@ -18,16 +18,15 @@ use std::process::Command;
 pub const MOUNT_LOGS: &str = "/var/log/farshore";
 const UNIT: &str = include_str!("../../../packaging/farshore-node@.service");
 const SSH: &str = r#"HOST=$ROOT/${1#root@}; export HOST; cd "$HOST"
-exec nsenter --net="$HOST/net" sh -ec "$(printf %s "$2" | sed "s# /etc/# $HOST/etc/#g")""#;
-const SYSTEMCTL: &str = r#"program=farshore-before
-if [ "$1" = restart ]; then
-  program=farshore
+PATH=$HOST/bin:$PATH exec nsenter --net="$HOST/net" sh -ec "$(printf %s "$2" | sed "s# /etc/# $HOST/etc/#g")""#;
+const SYSTEMCTL: &str = r#"if [ "$1" = restart ] || [ "$1" = stop ]; then
   pid=$(cat "$HOST/pid"); kill "$pid"
   while grep -qs node "/proc/$pid/cmdline"; do sleep 0.1; done
+  [ "$1" = restart ] || exit 0
   set -- enable --now "$2"
 fi
 [ "$1 $2" = "enable --now" ]
-set -- $(sed -n "s#^ExecStart=/usr/bin/farshore#$program#p" "$ROOT/unit" | sed "s#%i#${3#farshore-node@}#; s# /# $HOST/#g")
+set -- $(sed -n "s#^ExecStart=/usr/bin/##p" "$ROOT/unit" | sed "s#%i#${3#farshore-node@}#; s# /# $HOST/#g")
 setsid "$@" </dev/null >>"$HOST/log" 2>&1 &
 echo $! >"$HOST/pid""#;
 
@@ -51,8 +50,6 @@ impl Hosts {
         let bin = root.path().join("bin");
         fs::create_dir(&bin).unwrap();
         fs::write(root.path().join("unit"), UNIT).unwrap();
-        ["farshore", "mount.farshore"].iter().for_each(|name| symlink(binary::farshore(), bin.join(name)).unwrap());
-        symlink(before(), bin.join("farshore-before")).unwrap();
         for (name, script) in [("ssh", SSH), ("systemctl", SYSTEMCTL)] {
             // A file that this process has written cannot be run while a process that another test starts has its descriptor.
             fs::write(root.path().join(name), format!("#!/bin/sh -e\n{script}\n")).unwrap();
@@ -73,7 +70,17 @@ impl Hosts {
             let is_far = one.0.1 != other.0.1;
             lines.push((Line::between(ends, if is_far { far } else { LineSpec::default() }), is_far));
         }
-        Hosts { root, hosts, lines }
+        let hosts = Hosts { root, hosts, lines };
+        specs.iter().for_each(|(name, ..)| hosts.install(name, binary::farshore()));
+        hosts
+    }
+
+    /// Replaces the program of a host, as a package does. Its processes keep the one that they have.
+    pub fn install(&self, host: &str, program: &Path) {
+        let bin = self.dir(host).join("bin");
+        let _ = fs::remove_dir_all(&bin);
+        fs::create_dir(&bin).unwrap();
+        ["farshore", "mount.farshore"].iter().for_each(|name| symlink(program, bin.join(name)).unwrap());
     }
 
     /// The host's directory, in which its scripts begin.
@@ -89,7 +96,7 @@ impl Hosts {
     pub fn try_run(&self, host: &str, script: &str) -> Ended {
         eprintln!("{host}$ {script}");
         let mut command = Command::new("sh");
-        let path = format!("{}:/usr/bin:/bin", self.root.path().join("bin").display());
+        let path = format!("{}/bin:{}/bin:/usr/bin:/bin", self.dir(host).display(), self.root.path().display());
         command.args(["-ec", script]).current_dir(self.dir(host)).env_clear();
         command.env("PATH", path).env("ROOT", self.root.path()).env("TMPDIR", self.dir(host));
         self.namespace(host).enter(&mut command);
@@ -110,19 +117,15 @@ impl Hosts {
         self.lines.iter().filter(|(_, is_far)| *is_far).for_each(|(line, _)| if is_cut { line.cut() } else { line.mend() });
     }
 
-    /// Kills a host's node, if it has one.
+    /// Kills the process in a host's file `pid`, which is its node if it has one.
     pub fn kill(&self, host: &str) {
         let pid = fs::read_to_string(self.dir(host).join("pid")).ok().and_then(|text| text.trim().parse().ok());
-        if let Some(pid) = pid.filter(|pid| process::runs(*pid, binary::farshore()) || process::runs(*pid, &before())) {
+        // An id may have been reused. The host's own processes run in its directory.
+        if let Some(pid) = pid.filter(|pid| fs::read_link(format!("/proc/{pid}/cwd")).is_ok_and(|cwd| cwd == self.dir(host))) {
             process::signal(pid, libc::SIGKILL);
             process::is_gone_within(pid, SOON);
         }
     }
-}
-
-/// The program that nodes run until they are restarted: `FARSHORE_BEFORE`, else the present one.
-fn before() -> PathBuf {
-    std::env::var_os("FARSHORE_BEFORE").map_or_else(|| binary::farshore().to_owned(), PathBuf::from)
 }
 
 /// The logs in a directory whose paths contain `part`.

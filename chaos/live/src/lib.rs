@@ -31,6 +31,7 @@ pub mod play;
 pub mod process;
 mod random;
 mod regions;
+pub mod sample;
 mod shell;
 pub mod topology;
 pub mod trace;

@@ -31,19 +31,24 @@ pub struct Written {
 impl Load {
     /// Starts `writers` threads that make files below `root`. They pause in between, or they would take the processors of all other scenarios.
     pub fn start(root: &Path, writers: usize) -> Load {
-        Load::with_pause(root, writers, Duration::from_millis(20))
+        Load::with_pause(root, writers, Duration::from_millis(20), false)
     }
 
     /// Starts one writer that leaves most of the processors to others, for long scenarios.
     pub fn steady(root: &Path) -> Load {
-        Load::with_pause(root, 1, Duration::from_millis(30))
+        Load::with_pause(root, 1, Duration::from_millis(30), false)
     }
 
-    fn with_pause(root: &Path, writers: usize, pause: Duration) -> Load {
+    /// Starts one slow writer that also calls `fsync`, so that a commit which fails is a call that fails.
+    pub fn durable(root: &Path) -> Load {
+        Load::with_pause(root, 1, Duration::from_millis(300), true)
+    }
+
+    fn with_pause(root: &Path, writers: usize, pause: Duration, syncs: bool) -> Load {
         let (stop, written) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
         let one = |number: usize| {
             let (root, stop, written) = (root.to_owned(), stop.clone(), written.clone());
-            std::thread::spawn(move || write(&root, number, pause, &stop, &written))
+            std::thread::spawn(move || write(&root, number, pause, syncs, &stop, &written))
         };
         Load { writers: (0..writers).map(one).collect(), stop, written }
     }
@@ -89,7 +94,7 @@ pub fn write_durably(path: &Path, content: &[u8]) -> std::io::Result<()> {
     file.sync_all()
 }
 
-fn write(root: &Path, number: usize, pause: Duration, stop: &AtomicBool, written: &AtomicU64) -> Written {
+fn write(root: &Path, number: usize, pause: Duration, syncs: bool, stop: &AtomicBool, written: &AtomicU64) -> Written {
     let mut done = Written::default();
     let timed = |what: &mut dyn FnMut() -> std::io::Result<()>, path: &Path| {
         let began = Instant::now();
@@ -107,7 +112,12 @@ fn write(root: &Path, number: usize, pause: Duration, stop: &AtomicBool, written
         }
         let name = directory.join(format!("f{at}"));
         let path = root.join(&name);
-        let took = timed(&mut || fs::File::create_new(&path)?.write_all(name.as_os_str().as_encoded_bytes()), &path);
+        let mut create = || {
+            let mut file = fs::File::create_new(&path)?;
+            file.write_all(name.as_os_str().as_encoded_bytes())?;
+            if syncs { file.sync_all() } else { Ok(()) }
+        };
+        let took = timed(&mut create, &path);
         done.longest = done.longest.max(took);
         done.files.push(name);
         written.fetch_add(1, Ordering::Relaxed);

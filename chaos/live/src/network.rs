@@ -16,6 +16,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 const REGIONS: [&str; 2] = [PRIMARY, MIRROR];
+/// The key of a namespace that all regions share.
+const EVERYWHERE: &str = "*";
 
 /// The network of a world.
 pub(crate) struct Network {
@@ -43,6 +45,12 @@ impl Network {
             };
             Some(Line::between(REGIONS.map(end), spec))
         })
+    }
+
+    /// Puts the whole world into one namespace, in which every port is free.
+    pub fn private(root: &Path) -> Network {
+        let namespaces = [(EVERYWHERE, Namespace::create())].into();
+        Network { clients: root.join("topology.toml"), line: None, buckets: BTreeMap::new(), namespaces }
     }
 
     fn make(
@@ -75,7 +83,10 @@ impl Network {
     }
 
     fn namespace(&self, region: &str) -> &Namespace {
-        self.namespaces.get(region).unwrap_or_else(|| panic!("the world has no region {region}"))
+        self.namespaces
+            .get(region)
+            .or(self.namespaces.get(EVERYWHERE))
+            .unwrap_or_else(|| panic!("the world has no region {region}"))
     }
 }
 

@@ -35,6 +35,8 @@ mod posix;
 mod power;
 mod restart;
 mod rewind;
+mod rolling_upgrade;
+mod sample_5e5fe75;
 mod sessions;
 mod small_writes;
 mod snapshots;

@@ -1,0 +1,222 @@
+//! A deployment that the release 5e5fe75 has made is upgraded node by node, while a mount and workers of that release go on.
+
+use crate::hosts::{HOSTS, buckets, json, readme, wait_back, wait_complete};
+use farshore_live::hosts::Hosts;
+use farshore_live::load::{Load, write_durably};
+use farshore_live::world::{SOON, stand};
+use farshore_live::{LineSpec, binary, fuse, sample, wait_for};
+use serde_json::Value;
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+const PRIMARY_NODES: [&str; 3] = ["va1", "va2", "va3"];
+const MIRROR_NODES: [&str; 3] = ["eu1", "eu2", "eu3"];
+/// A large file has a slice in each of these chunks, so that its removal takes several steps.
+const LARGE_CHUNKS: u64 = 300;
+const CHUNK: u64 = 64 << 20;
+
+/// The deployment, with the old mount at `office` and its load.
+struct Deployment {
+    hosts: Hosts,
+    old_program: PathBuf,
+    old_mount: PathBuf,
+    load: Load,
+}
+
+#[test]
+#[ignore = "needs the program of 5e5fe75: run `./verify --all upgrade`"]
+fn law_26_a_deployment_of_5e5fe75_is_upgraded_under_load_and_keeps_its_old_clients() {
+    fuse::require_fuse();
+    let deployment = Deployment::found();
+    let Deployment { hosts, old_program, old_mount, .. } = &deployment;
+    let watchdog = watch(old_mount);
+    sample::write_tree(&old_mount.join("trees/before"));
+    let before = sample::list(&old_mount.join("trees/before"));
+    write_large(&old_mount.join("large-before"));
+
+    hosts.install("office", binary::farshore());
+    PRIMARY_NODES.iter().for_each(|node| deployment.restart(node, binary::farshore()));
+    // The way back is open. The old program must read all that the new one has stored meanwhile.
+    sample::write_tree(&old_mount.join("trees/meanwhile"));
+    deployment.restart("va1", old_program);
+    deployment.assert_not_raised(&["va1", "eu1", "eu2", "eu3"]);
+    deployment.restart("va1", binary::farshore());
+    deployment.assert_not_raised(&MIRROR_NODES);
+    MIRROR_NODES.iter().for_each(|node| deployment.restart(node, binary::farshore()));
+
+    deployment.raise();
+    deployment.old_clients_go_on();
+    deployment.old_program_refuses_to_be_a_node();
+
+    let Deployment { hosts, old_mount, load, .. } = deployment;
+    let written = load.finish();
+    let trees = sample::list(&old_mount.join("trees"));
+    ["virginia", "europe"].iter().for_each(|region| wait_complete(&hosts, region));
+    let compared = json(&hosts, "office", "heal files --dry-run");
+    assert!((0..2).all(|region| compared["regions"][region]["missing"] == 0), "{compared}");
+    for region in ["virginia", "europe"] {
+        hosts.run(
+            "office",
+            &format!("mkdir {region} && farshore mount files {region} --region {region} --read-only --background"),
+        );
+        let new_mount = hosts.dir("office").join(region);
+        let _watchdog = watch(&new_mount);
+        written.assert_in(&new_mount);
+        assert_eq!(sample::differences(&before, &sample::list(&new_mount.join("trees/before")), &[]), [""; 0]);
+        assert_eq!(sample::differences(&trees, &sample::list(&new_mount.join("trees")), &[]), [""; 0]);
+        hosts.run("office", &format!("farshore umount {region}"));
+    }
+    wait_one_digest(&hosts);
+    a_required_feature_shuts_old_clients_out(&hosts, &old_mount);
+    assert!(!watchdog.has_fired());
+}
+
+impl Deployment {
+    /// Follows the README with the old program. Only workers copy blocks, so that the old ones must.
+    fn found() -> Deployment {
+        let old_program = std::env::var_os("FARSHORE_BEFORE").and_then(|path| fs::canonicalize(path).ok());
+        let old_program = old_program.expect("$FARSHORE_BEFORE must name the program of 5e5fe75: run `./verify --all upgrade`");
+        let specs: Vec<_> = HOSTS.into_iter().filter(|(name, ..)| !["va4", "ap1"].contains(name)).collect();
+        let hosts = Hosts::start(&specs, LineSpec::default());
+        specs.iter().for_each(|(name, ..)| hosts.install(name, &old_program));
+        hosts.run("office", &(buckets(&hosts) + &readme().replace("--background", "--background --no-bgjob")));
+        hosts.run("office", "cp app.token ../branch");
+        for (host, region) in [("office", "virginia"), ("branch", "europe")] {
+            hosts.run(host, &format!("farshore worker files --region {region} --token app.token >log 2>&1 & echo $! >pid"));
+        }
+        let old_mount = hosts.dir("office").join("near");
+        Deployment { load: Load::durable(&old_mount), hosts, old_program, old_mount }
+    }
+
+    fn systemctl(&self, verb: &str, node: &str) {
+        self.hosts.run("office", &format!("ssh root@{node} 'systemctl {verb} farshore-node@{node}'"));
+    }
+
+    /// Waits until a node is back, the load has gone on, and all nodes agree.
+    fn wait_well(&self, node: &str) {
+        wait_back(&self.hosts, node);
+        self.load.wait_for_more(3, SOON);
+        wait_one_digest(&self.hosts);
+    }
+
+    fn restart(&self, node: &str, program: &Path) {
+        self.hosts.install(node, program);
+        self.systemctl("restart", node);
+        self.wait_well(node);
+        let pid = fs::read_to_string(self.hosts.dir(node).join("pid")).unwrap();
+        assert_eq!(fs::read_link(format!("/proc/{}/exe", pid.trim())).unwrap(), fs::canonicalize(program).unwrap());
+    }
+
+    fn version(&self) -> Value {
+        json(&self.hosts, "office", "status")["volumes"][0]["machine"].take()
+    }
+
+    /// `farshore upgrade` refuses, and names exactly these nodes.
+    fn assert_not_raised(&self, nodes: &[&str]) {
+        let refused = self.hosts.try_run("office", "farshore upgrade --yes");
+        let said = String::from_utf8_lossy(&refused.stdout).into_owned() + &refused.stderr;
+        assert!(!refused.status.success() && nodes.iter().all(|node| said.contains(node)), "{said}");
+        let report = json(&self.hosts, "office", "upgrade --yes");
+        assert!(report["raised"] == false && report["old_nodes"].as_array().unwrap().len() == nodes.len(), "{report}");
+        assert_eq!(self.version(), 1);
+    }
+
+    fn raise(&self) {
+        // A silent node might run the old program.
+        self.systemctl("stop", "eu3");
+        self.assert_not_raised(&["eu3"]);
+        self.systemctl("enable --now", "eu3");
+        self.wait_well("eu3");
+        self.hosts.run("office", "farshore upgrade --dry-run");
+        assert_eq!(self.version(), 1);
+        let report = json(&self.hosts, "office", "upgrade --yes");
+        assert!(report["from"] == 1 && report["to"] == 2 && report["raised"] == true, "{report}");
+        self.wait_well("eu3");
+        assert_eq!(self.version(), 2);
+        wait_for("the status to list the mount and the two workers as old", SOON, || {
+            (json(&self.hosts, "office", "status")["old_clients"].as_array()?.len() == 3).then_some(())
+        });
+    }
+
+    fn old_clients_go_on(&self) {
+        let Deployment { hosts, old_mount, .. } = self;
+        write_large(&old_mount.join("large-after"));
+        shorten_and_remove(&old_mount.join("large-before"));
+
+        let status = json(hosts, "office", "status");
+        let leader = status["nodes"].as_array().unwrap().iter().find(|node| node["role"] == "leader").unwrap();
+        let leader = leader["name"].as_str().unwrap();
+        hosts.kill(leader);
+        self.load.wait_for_more(3, SOON);
+        self.systemctl("enable --now", leader);
+        self.wait_well(leader);
+
+        hosts.run("office", "farshore switchover files --to europe");
+        assert_eq!(json(hosts, "office", "status")["volumes"][0]["primary"], "europe");
+        self.wait_well(leader);
+        shorten_and_remove(&old_mount.join("large-after"));
+        sample::write_tree(&old_mount.join("trees/after"));
+        // A client that has cached nothing reads what was stored in the new version.
+        assert_eq!(hosts.run("branch", "farshore cat files:/trees/after/many/7 --token app.token"), "7\n");
+    }
+
+    fn old_program_refuses_to_be_a_node(&self) {
+        for node in ["va2", "eu2"] {
+            self.systemctl("stop", node);
+            self.load.wait_for_more(3, SOON);
+            self.hosts.install(node, &self.old_program);
+            let run =
+                format!("timeout 60 farshore node run {node} --topology etc/farshore/topology.toml --dir $PWD/var/lib/farshore");
+            let refused = self.hosts.try_run(node, &run);
+            eprintln!("{}", refused.stderr);
+            assert!(refused.status.code() == Some(1) && refused.stderr.contains("version"), "{}", refused.status);
+            // It has spoilt nothing.
+            self.hosts.install(node, binary::farshore());
+            self.systemctl("enable --now", node);
+            self.wait_well(node);
+        }
+    }
+}
+
+fn a_required_feature_shuts_old_clients_out(hosts: &Hosts, old_mount: &Path) {
+    let listed = hosts.run("office", "farshore upgrade --require shared-slices --yes");
+    assert!(listed.contains(old_mount.to_str().unwrap()), "{listed}");
+    let cat = "farshore cat files:/trees/after/many/7 --token app.token";
+    assert!(!hosts.try_run("branch", cat).status.success());
+    assert_eq!(hosts.run("office", cat), "7\n");
+    let write = || write_durably(&old_mount.join("shut-out"), b"late");
+    wait_for("the old mount to be refused", SOON, || write().err());
+}
+
+fn watch(mount: &Path) -> fuse::Watchdog {
+    fuse::Watchdog::over(fuse::mounted_on(mount).unwrap().connection, 40 * SOON)
+}
+
+fn wait_one_digest(hosts: &Hosts) {
+    wait_for("all nodes to have one digest", 2 * SOON, || {
+        let status = json(hosts, "office", "status");
+        (stand(&status, "virginia", 3)? == stand(&status, "europe", 3)?).then_some(())
+    });
+}
+
+fn write_large(path: &Path) {
+    let file = File::create_new(path).unwrap();
+    (0..LARGE_CHUNKS).for_each(|chunk| file.write_all_at(b"data", chunk * CHUNK).unwrap());
+    file.sync_all().unwrap();
+}
+
+/// What was cut off must not come back when the file grows again.
+fn shorten_and_remove(path: &Path) {
+    let file = File::options().write(true).open(path).unwrap();
+    file.set_len(CHUNK + 2).and_then(|()| file.set_len(LARGE_CHUNKS * CHUNK)).and_then(|()| file.sync_all()).unwrap();
+    let file = File::open(path).unwrap();
+    for (chunk, expected) in [(0, b"data"), (1, b"da\0\0"), (2, &[0; 4]), (LARGE_CHUNKS - 1, &[0; 4])] {
+        let mut found = [1; 4];
+        file.read_exact_at(&mut found, chunk * CHUNK).unwrap();
+        assert_eq!(&found, expected, "chunk {chunk}");
+    }
+    let other = path.with_extension("removed");
+    write_large(&other);
+    [path, &other].iter().for_each(|path| fs::remove_file(path).unwrap());
+}

@@ -1,0 +1,83 @@
+//! Today's program opens all that the release 5e5fe75 has stored (law 26). `chaos/samples/5e5fe75/make` describes the sample.
+
+use crate::keeping::Beside;
+use farshore_live::load::write_durably;
+use farshore_live::sample::{self, NEW_AFTER_RESTORE};
+use farshore_live::world::{MIRROR, PRIMARY, SOON, stand};
+use farshore_live::{Mount, MountSpec, World, fuse, wait_for};
+use std::fs;
+
+const ARCHIVE: &str = "5e5fe75/sample.tar.xz";
+const LISTING: &str = "5e5fe75/listing.txt";
+
+/// Mounts with the stored token, and with an empty cache.
+fn mount(world: &World, name: &str, region: &str) -> Mount {
+    let flags: &[&str] = if region == PRIMARY { &["--token", "app.token"] } else { &["--token", "app.token", "--read-only"] };
+    world.mount(MountSpec { name, region: Some(region), flags, within: None })
+}
+
+/// Starts the sample so that two nodes use their stored state, as after an upgrade, and two their checkpoints, as after a reboot.
+fn start() -> World {
+    let world = World::start_sample(ARCHIVE, "5e5fe75/topology.toml");
+    // A node trusts its state only with the mark of the present boot, which the first start has written.
+    let mark = |node: &str| world.dir().join("nodes").join(node).join("state.mark");
+    let this_boot = fs::read(mark("use-a")).unwrap();
+    world.kill_all();
+    fs::remove_dir_all(world.dir()).unwrap();
+    sample::unpack(ARCHIVE, &world.scratch(""));
+    ["use-a", "use-b"].iter().for_each(|node| fs::write(mark(node), &this_boot).unwrap());
+    world.up();
+    let log = |node| fs::read_to_string(world.dir().join(format!("logs/{node}.log"))).unwrap();
+    let rebuilt = ["use-a", "use-b", "use-c", "euw-a"].map(|node| log(node).contains("rebuilt from a checkpoint"));
+    assert_eq!(rebuilt, [false, false, true, true]);
+    world
+}
+
+/// Compares every file in both regions and in a restored backup, and uploads the staging directory with the number of the volume's version.
+fn assert_whole(world: &World, version: u32) {
+    assert_eq!(world.status()["volumes"][0]["machine"], version);
+    world.operate(PRIMARY, &format!("staged upload demo --cache-dir staging-{version} --token app.token")).done();
+    let near = mount(world, &format!("near-{version}"), PRIMARY);
+    sample::assert_listed(LISTING, &near.join("tree"), &[]);
+    write_durably(&near.join(format!("new-{version}")), b"new").unwrap();
+    // The mount copies the blocks that the release still owed to the mirror.
+    world.wait_recoverable();
+    near.unmount();
+
+    world.kill_bucket(PRIMARY);
+    let far = mount(world, &format!("far-{version}"), MIRROR);
+    sample::assert_listed(LISTING, &far.join("tree"), &[]);
+    for number in 1..=version {
+        let read = |name: &str| fs::read_to_string(far.join(format!("{name}-{number}"))).unwrap();
+        assert_eq!([read("staged"), read("new")], [&format!("committed, and staged by mount {number}\n"), "new"]);
+    }
+    far.unmount();
+    world.start_bucket(PRIMARY);
+
+    wait_for("all nodes to have one digest", SOON, || {
+        let status = world.status();
+        (stand(&status, PRIMARY, 3)? == stand(&status, MIRROR, 1)?).then_some(())
+    });
+
+    let (name, moment) = (format!("restored-{version}"), fs::read_to_string(world.scratch("").join("moment")).unwrap());
+    let restored = Beside(world, world.scratch("").join(&name));
+    world.operate(PRIMARY, &format!("restore demo --at {moment} --path /tree --as {name}")).done();
+    let (point, _watchdog) = restored.mount(&name);
+    sample::assert_listed(LISTING, &point, &NEW_AFTER_RESTORE);
+}
+
+#[test]
+fn law_26_the_sample_of_5e5fe75_is_whole_before_and_after_its_version_is_raised() {
+    fuse::require_fuse();
+    let world = start();
+    assert!(world.lag_of(MIRROR)["blocks_behind"].as_u64() > Some(0), "the sample owes blocks");
+    assert!(
+        world.operate(PRIMARY, "audit --since 2026-01-01T00:00:00Z --path /tree/late").done().text().contains("/tree/late/fifo")
+    );
+    assert_whole(&world, 1);
+    assert_eq!(world.operate(PRIMARY, "upgrade --yes --json").done().json()["raised"], true);
+    // The nodes must also start from what both versions have written.
+    world.down();
+    world.up();
+    assert_whole(&world, 2);
+}
