@@ -54,7 +54,7 @@ pub enum BucketError {
 fn not_opened(name: &str) -> String {
     match SCHEMES.iter().find(|scheme| scheme.name == name).and_then(|scheme| scheme.kind.feature()) {
         Some(feature) => format!(
-            "this program was built without `{name}://` buckets; build it again with `cargo build --profile dist --features {feature}`"
+            "this program was built without `{name}://` buckets; build it again with `cargo build --release --features {feature}`"
         ),
         None => format!("a client cannot open `{name}://` buckets; write {}", Scheme::forms(|scheme| scheme.opened)),
     }
