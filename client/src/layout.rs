@@ -63,13 +63,13 @@ impl BlockRead<'_> {
     }
 }
 
-/// Groups the fragments of a read, which must be sorted, by their blocks. A slice stores its bytes in file order, so the range
-/// that covers a block's fragments is no longer than the read.
+/// Groups the fragments of a read, which must be sorted, by their blocks. The fragments of a block may overlap if the file shows
+/// some of its bytes twice.
 pub(crate) fn by_block(fragments: &[Fragment]) -> impl Iterator<Item = BlockRead<'_>> {
     assert!(fragments.is_sorted(), "fragments of one block are neighbours");
     fragments.chunk_by(|one, next| one.block == next.block).map(|fragments| {
-        let (first, last) = (fragments[0], fragments[fragments.len() - 1]);
-        BlockRead { block: first.block, range: first.inside..last.inside + last.length, fragments }
+        let (first, end) = (fragments[0], fragments.iter().map(|fragment| fragment.inside + fragment.length).fold(0, u32::max));
+        BlockRead { block: first.block, range: first.inside..end, fragments }
     })
 }
 
@@ -92,7 +92,7 @@ pub(crate) fn segments(views: &[ExtentView], from: u32, to: u32, block_size: u32
     let mut uncovered = if from < to { vec![(from, to)] } else { Vec::new() };
     let mut found = Vec::new();
     for view in views.iter().rev() {
-        let mut offset: u32 = 0;
+        let mut offset = view.offset;
         // A merged extent may have thousands of ranges, in order.
         for range in view.ranges.iter().take_while(|range| range.position < to) {
             if uncovered.is_empty() {
@@ -177,7 +177,7 @@ mod tests {
         let size = ranges.iter().map(|range| range.length).sum::<u32>() + more;
         let count = if id == 0 { 0 } else { size.div_ceil(BLOCK) };
         let slice = Slice { id: SliceId(id), size, checksums: (0..count).map(|n| id as u32 * 100 + n).collect() };
-        ExtentView { order: ExtentOrder::INLINE, ranges, slice, origin: None }
+        ExtentView::new(ExtentOrder::INLINE, ranges, slice, None)
     }
 
     fn range(position: u32, length: u32) -> ChunkRange {
@@ -291,5 +291,19 @@ mod tests {
         let mut short = view(8, vec![range(0, 40)], 0);
         short.slice.checksums.pop();
         assert_eq!(segments(&[short], 0, 40, BLOCK), Err(LayoutError(SliceId(8))));
+    }
+
+    #[test]
+    fn an_extent_begins_at_its_offset_and_a_block_may_show_twice() {
+        let part = |position, length, offset| ExtentView {
+            offset,
+            ranges: vec![ChunkRange { position, length }],
+            ..view(1, vec![], 90)
+        };
+        let fragments = chunk_fragments(&[part(0, 50, 10), part(50, 5, 20)], 55, 1000).expect("the extents fit their slice");
+        let (block, mut out): (Vec<u8>, _) = ((0..90).collect(), [0; 55]);
+        by_block(&fragments).for_each(|read| read.copy(&block[read.range.start as usize..read.range.end as usize], &mut out));
+        assert!(out.into_iter().eq((10..60).chain(20..25)), "{out:?}");
+        assert_eq!(chunk_fragments(&[part(0, 50, 41)], 55, 1000), None, "it reaches beyond its slice");
     }
 }

@@ -1,12 +1,14 @@
 //! Chunks with many extents. Each small write adds an extent, whose object a reader must fetch, so such chunks are read slowly.
 //! Apply marks them, the leader leases them, and clients merge their extents.
 
+use crate::inode::Inode;
 use crate::key;
 use crate::kv::{KvRead, Space, StorageError};
 use crate::packed::Unpack;
 use crate::row::decode;
+use crate::txn::SharedRead;
 pub use farshore_types::CROWDED;
-use farshore_types::{BucketId, CrowdedChunk, Ino, LogIndex};
+use farshore_types::{BucketId, CrowdedChunk, Features, Ino, LogIndex};
 use serde::{Deserialize, Serialize};
 
 /// Marks a crowded chunk. The mark exists exactly while the chunk has at least [`CROWDED`] rows of extents.
@@ -33,4 +35,10 @@ pub fn crowded_chunks(kv: &dyn KvRead, after: Option<(Ino, u32)>, limit: usize) 
     });
     let is_after = |chunk: &Result<CrowdedChunk, _>| !matches!(chunk, Ok(chunk) if Some((chunk.ino, chunk.chunk)) == after);
     chunks.filter(is_after).take(limit).collect()
+}
+
+/// Whether a client with these features can merge the extents of a file now. Nobody can while a job removes some of them.
+pub fn can_merge(kv: &dyn KvRead, ino: Ino, features: Features) -> Result<bool, StorageError> {
+    let inode: Option<Inode> = kv.row(&key::inode(ino))?;
+    Ok(inode.is_some_and(|inode| inode.cuts.is_empty() && features.contains(inode.flags.needed_features())))
 }

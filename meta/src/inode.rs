@@ -1,8 +1,11 @@
 //! The row of an inode.
 
+use crate::cut::Cut;
+use crate::field::Field;
 use crate::packed::{self, BASE, Unpack, put_number, put_time};
-use crate::row::{KINDS, StoredSlice, Value, kind_number, put_checksums, put_origin, read_checksums, read_origin};
-use farshore_types::{Attr, Ino, LogIndex, NodeKind, SessionId, SliceId, Timestamp};
+use crate::row::{Extent, KINDS, StoredSlice, Value, kind_number, put_checksums, put_origin, read_checksums, read_origin};
+use crate::slice_index::ExtentKey;
+use farshore_types::{Attr, Ino, InodeFlags, LogIndex, NodeKind, SessionId, SliceId, Timestamp};
 
 /// Size that `stat` shows for a directory.
 const DIRECTORY_SIZE: u64 = 4096;
@@ -54,9 +57,17 @@ pub(crate) struct Inode {
     pub mtime: Option<Timestamp>,
     /// `None`: equal to `ctime`.
     pub atime: Option<Timestamp>,
+    pub flags: InodeFlags,
+    /// The truncations of a file that wait for its job, by growing length.
+    pub cuts: Vec<Cut>,
 }
 
 impl Inode {
+    /// Whether a truncation has cut this extent off the file, although it still has its row.
+    pub fn has_cut_off(&self, key: ExtentKey, extent: &Extent) -> bool {
+        self.cuts.iter().any(|cut| cut.removes(key, extent.position))
+    }
+
     pub fn kind(&self) -> NodeKind {
         match self.body {
             Body::File { .. } => NodeKind::File,
@@ -128,6 +139,7 @@ impl Inode {
             mtime: self.mtime(),
             ctime: self.ctime,
             version: self.version,
+            flags: self.flags,
         }
     }
 }
@@ -224,6 +236,25 @@ fn usual_links(kind: NodeKind) -> u32 {
 /// The kind is in the first byte, beside the version. Then follow: a byte of flags from [`has`]; mode and owner; parent; version;
 /// ctime; mtime and atime relative to ctime; links; the fields of the kind.
 impl Value for Inode {
+    fn fields(&self) -> Vec<Field> {
+        let flags = (!self.flags.is_empty()).then_some(Field::Flags(self.flags));
+        let cuts = (!self.cuts.is_empty()).then(|| Field::Cuts(self.cuts.clone()));
+        let of_slice = if let Body::File { inline: Some(inline), .. } = &self.body { inline.slice.field() } else { None };
+        flags.into_iter().chain(cuts).chain(of_slice).collect()
+    }
+
+    fn set(&mut self, field: Field) -> Option<()> {
+        match (field, &mut self.body) {
+            (Field::Flags(flags), _) => self.flags = flags,
+            (Field::Cuts(cuts), Body::File { .. }) => self.cuts = cuts,
+            (Field::StoredLengths(lengths), Body::File { inline: Some(inline), .. }) => {
+                inline.slice.set_stored_lengths(lengths)?
+            }
+            _ => return None,
+        }
+        Some(())
+    }
+
     fn low_bits(&self) -> u8 {
         kind_number(self.kind())
     }
@@ -301,7 +332,20 @@ impl Value for Inode {
             NodeKind::CharDevice => Body::CharDevice { rdev: from.number()? },
             NodeKind::BlockDevice => Body::BlockDevice { rdev: from.number()? },
         };
-        Some(Inode { body, mode, uid, gid, nlink, parent, version, ctime, mtime, atime })
+        Some(Inode {
+            body,
+            mode,
+            uid,
+            gid,
+            nlink,
+            parent,
+            version,
+            ctime,
+            mtime,
+            atime,
+            flags: InodeFlags::NONE,
+            cuts: Vec::new(),
+        })
     }
 }
 
@@ -344,6 +388,6 @@ fn read_inline(
     let added = LogIndex(version.0.checked_sub(distance)?);
     let time = if flags & has::INLINE_TIME != 0 { from.time(ctime.secs)? } else { mtime };
     let origin = read_origin(flags & has::INLINE_ORIGIN != 0, from)?;
-    let slice = StoredSlice { id, time: time.to_log_time()?, origin, checksums: read_checksums(from)? };
+    let slice = StoredSlice::new(id, time.to_log_time()?, origin, read_checksums(from)?);
     Some(InlineExtent { length, added, slice })
 }

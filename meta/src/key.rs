@@ -8,6 +8,7 @@
 //! | `d` | digest of all other shared rows |
 //! | `u` | usage counters |
 //! | `v` | volume record |
+//! | `g` | settings that can change |
 //! | `r` cluster | member of the roster |
 //! | `i` ino | inode |
 //! | `e` parent name | directory entry |
@@ -16,6 +17,9 @@
 //! | `c` ino chunk index sub | extent of a chunk, except a file's inline extent, which is in the inode |
 //! | `m` ino chunk | mark of a chunk with many extents, which should be merged |
 //! | `s` index row | slice index: the locations of the live slices of a group of ids |
+//! | `y` slice ino chunk index sub | an extent that refers to a slice which is stored elsewhere |
+//! | `z` slice | a slice that only such extents show |
+//! | `j` kind subject | the progress of an unfinished job |
 //! | `S` session | description of a session |
 //! | `A` session | the token by which it was opened, if any |
 //! | `W` session | its window of sequences |
@@ -31,8 +35,12 @@
 //! | `D` staging | data that a client could not commit for a while |
 //! | `B` region ledger key | row of the ledger of a region that has only a bucket; `farshore-syncer` gives `key` and value |
 
-use crate::packed::{self, MAX_ID};
-use farshore_types::{ClusterId, ExtentOrder, Ino, MAX_NAME, RegionId, Sequence, SessionId, SliceId, TokenId, Uuid};
+use crate::kv::{Space, StorageError};
+use crate::packed::{self, MAX_ID, Unpack};
+use crate::slice_index::ExtentKey;
+use farshore_types::{
+    ClusterId, ExtentOrder, FIRST_VERSION, Ino, JobId, MAX_NAME, RegionId, Sequence, SessionId, SliceId, TokenId, Uuid,
+};
 use std::ops::Deref;
 
 pub(crate) const HEADER: &[u8] = b"h";
@@ -43,6 +51,7 @@ pub(crate) const DISMISSED: &[u8] = b"x";
 pub(crate) const BLOCKS_KEPT: &[u8] = b"k";
 pub(crate) const TOPOLOGY: &[u8] = b"t";
 pub(crate) const VOLUME: &[u8] = b"v";
+pub(crate) const SETTINGS: &[u8] = &[SETTINGS_TAG];
 
 pub(crate) const ROSTER_TAG: u8 = b'r';
 pub(crate) const INODE_TAG: u8 = b'i';
@@ -63,6 +72,21 @@ pub(crate) const SURVIVOR_TAG: u8 = b'K';
 pub(crate) const EXPIRED_TAG: u8 = b'E';
 pub(crate) const STAGED_TAG: u8 = b'D';
 pub(crate) const LEDGER_TAG: u8 = b'B';
+const SETTINGS_TAG: u8 = b'g';
+const REFERENCE_TAG: u8 = b'y';
+pub(crate) const DETACHED_TAG: u8 = b'z';
+pub(crate) const JOB_TAG: u8 = b'j';
+
+/// The byte that stands for [`JobId::Reclaim`] in a job's key.
+const RECLAIM: u8 = 0;
+
+/// The version that introduced the kind of row that has this key.
+pub(crate) fn since(key: &[u8]) -> u32 {
+    match key.first() {
+        Some(&(SETTINGS_TAG | REFERENCE_TAG | DETACHED_TAG | JOB_TAG)) => 2,
+        _ => FIRST_VERSION,
+    }
+}
 
 /// Longest key: a directory entry's.
 const MAX_KEY: usize = 1 + MAX_ID + MAX_NAME;
@@ -165,6 +189,45 @@ pub(crate) fn crowded(ino: Ino, chunk: u32) -> Key {
 /// The index row of this number.
 pub(crate) fn slice_index(number: u64) -> Key {
     Key::tag(SLICE_INDEX_TAG).with_id(number)
+}
+
+pub(crate) fn references(slice: SliceId) -> Key {
+    Key::tag(REFERENCE_TAG).with_id(slice.0)
+}
+
+pub(crate) fn references_in(slice: SliceId, ino: Ino) -> Key {
+    references(slice).with_id(ino.0)
+}
+
+pub(crate) fn reference(slice: SliceId, ino: Ino, ExtentKey { chunk, order }: ExtentKey) -> Key {
+    references_in(slice, ino).with_id(chunk.into()).with_id(order.index.0).with_id(order.sub.into())
+}
+
+/// The file and the chunk in the key of a reference.
+pub(crate) fn referrer_of(key: &[u8]) -> Result<(Ino, u32), StorageError> {
+    let mut ids = Unpack(key.get(1..).unwrap_or_default());
+    let [_slice, ino, chunk] = [ids.id(), ids.id(), ids.id()];
+    let found = ino.map(Ino).zip(chunk.and_then(|chunk| u32::try_from(chunk).ok()));
+    found.ok_or_else(|| StorageError::damaged(Space::Shared, key, "the key of a reference names no chunk"))
+}
+
+pub(crate) fn detached(slice: SliceId) -> Key {
+    Key::tag(DETACHED_TAG).with_id(slice.0)
+}
+
+pub(crate) fn job(job: JobId) -> Key {
+    match job {
+        JobId::Reclaim(ino) => Key::tag(JOB_TAG).with(&[RECLAIM]).with_id(ino.0),
+    }
+}
+
+/// The inverse of [`job`].
+pub(crate) fn job_of(key: &[u8]) -> Result<JobId, StorageError> {
+    let job = match key {
+        [JOB_TAG, RECLAIM, ino @ ..] => Unpack(ino).id().map(|ino| JobId::Reclaim(Ino(ino))),
+        _ => None,
+    };
+    job.ok_or_else(|| StorageError::damaged(Space::Shared, key, "the key names no job that this build knows"))
 }
 
 pub(crate) fn session(id: SessionId) -> Key {

@@ -9,10 +9,13 @@ mod admit;
 mod apply;
 mod change;
 mod crowded;
+mod cut;
 mod digest;
 mod dump;
+mod field;
 mod header;
 mod inode;
+mod jobs;
 mod key;
 pub mod kv;
 mod packed;
@@ -22,6 +25,7 @@ mod region_rows;
 mod retrace;
 mod rewind;
 mod row;
+mod settings;
 mod slice_index;
 mod txn;
 mod undo;
@@ -29,16 +33,17 @@ mod undo;
 pub use access::{applied_topology, is_within, token, token_of, tokens};
 pub use admit::{MAX_ENTRY_REQUESTS, Refusal, admissible, admissible_to, decode_entry, encode_entry, epoch_of_entry};
 pub use apply::{
-    IssuedSlices, MAX_ALLOC_INOS, MAX_ALLOC_SLICES, MAX_COMMIT_SLICES, MAX_FORMER, MAX_ISSUED_RANGES, MAX_LINKS,
-    MAX_LISTED_CONFLICTS, MAX_MERGED, MAX_RANGES, MAX_RELEASED_LEASES, MAX_REPLACED, MAX_SESSION_TEXT, MAX_SESSIONS,
-    MAX_STAGED_REPORTS, MAX_SWEPT, MAX_TOKENS, MAX_TOPOLOGY_BYTES, MAX_UNACKNOWLEDGED, SharedLedgers, Stamped, apply_shared,
-    apply_shared_with, dismissal, dismissed, last_sequences,
+    IssuedSlices, MAX_ALLOC_INOS, MAX_ALLOC_SLICES, MAX_COMMIT_SLICES, MAX_CUTS, MAX_FORMER, MAX_ISSUED_RANGES, MAX_LINKS,
+    MAX_LISTED_CONFLICTS, MAX_MERGED, MAX_RANGES, MAX_REFERENCES, MAX_RELEASED_LEASES, MAX_REPLACED, MAX_SESSION_TEXT,
+    MAX_SESSIONS, MAX_STAGED_REPORTS, MAX_SWEPT, MAX_TOKENS, MAX_TOPOLOGY_BYTES, MAX_UNACKNOWLEDGED, SharedLedgers, Stamped,
+    WORK_BUDGET, apply_shared, apply_shared_with, dismissal, dismissed, last_sequences,
 };
 pub use change::{Applied, Changes, Event, SliceAdded, SliceDropped, Touched};
-pub use crowded::{CROWDED, crowded_chunks};
+pub use crowded::{CROWDED, can_merge, crowded_chunks};
 pub use digest::digest_of;
 pub use dump::{DumpError, DumpHeader, load_into, read_dump, read_dump_header, verify_dump, write_dump};
 pub use header::{Header, RosterMember, blocks_kept_from, chain_at, digest, header, roster, volume};
+pub use jobs::next_job;
 pub use paths::Paths;
 pub use query::{
     MAX_PATH_DEPTH, MAX_PATH_NAMES, MAX_READ_DIR, SessionRecord, StagedReport, next_chunk, orphans, path_of, query, query_within,
@@ -47,5 +52,6 @@ pub use query::{
 pub use region_rows::{RegionView, region_view};
 pub use retrace::ReverseReplay;
 pub use rewind::{RewindError, rewind};
-pub use slice_index::{SliceRecord, live_slices, slice_record};
+pub use settings::settings;
+pub use slice_index::{SliceRecord, live_slices, slice_owners, slice_record};
 pub use undo::{MAX_TRIM, lowest_reachable, trim_undo};

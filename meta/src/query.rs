@@ -1,17 +1,18 @@
 //! Answers queries from one consistent state.
 
 use crate::access::{parent_within, within};
-use crate::apply::{Fail, outcome};
+use crate::apply::{Fail, outcome, take_content};
 use crate::crowded::crowded_chunks;
 use crate::header::volume;
 use crate::inode::{Body, InlineExtent, Inode};
 use crate::key;
 use crate::kv::{KvRead, Space, StorageError};
-use crate::row::{Dentry, Extent, StagedRow, StoredSlice, Usage, Window, decode, extent_key, key_id};
+use crate::row::{Dentry, Extent, Reference, SessionRow, StagedRow, StoredSlice, Usage, Window, decode, extent_key, key_id};
+use crate::slice_index::{ExtentKey, SliceRecord, not_indexed, slice_record};
 use crate::txn::SharedRead;
 use farshore_types::{
-    Attr, DirEntry, ErrorKind, ExtentOrder, ExtentView, Ino, LogTime, MAX_NAME, Query, QueryReply, Sequence, SessionId,
-    SessionInfo, Slice, SliceId, StagedData, Uuid,
+    Attr, Capabilities, DirEntry, ErrorKind, ExtentOrder, ExtentView, Ino, LogTime, MAX_NAME, Query, QueryReply, Sequence,
+    SessionField, SessionId, SessionInfo, Slice, SliceId, StagedData, Uuid,
 };
 
 /// Most entries of one [`Query::ReadDir`] reply; a larger `limit` is cut to this.
@@ -111,36 +112,43 @@ fn read_dir(kv: &dyn KvRead, ino: Ino, after: Option<&[u8]>, limit: u32) -> Resu
 }
 
 fn slices(kv: &dyn KvRead, ino: Ino, chunk: u32) -> Result<QueryReply, Fail> {
-    let inline = match inode(kv, ino)?.body {
-        Body::File { inline, .. } => inline.filter(|_| chunk == 0),
-        Body::Directory { .. } => return Err(ErrorKind::IsDirectory.into()),
-        _ => return Err(ErrorKind::InvalidArgument.into()),
-    };
+    let mut inode = inode(kv, ino)?;
+    let inline = take_content(&mut inode)?.1.filter(|_| chunk == 0);
     let all = key::chunk(ino, chunk);
     let mut views = Vec::new();
     if let Some(InlineExtent { length, slice, .. }) = inline {
-        views.push(view(ExtentOrder::INLINE, Extent::new(0, length, Some(slice))));
+        views.push(view(kv, ExtentOrder::INLINE, Extent::new(0, length, Some(slice)))?);
     }
     for row in SharedRead::rows(&kv, &all, &all.end())? {
         let (key, value) = row?;
-        views.push(view(extent_key(key)?.1, decode(key, value)?));
+        let (order, extent) = (extent_key(key)?.1, decode(key, value)?);
+        if !inode.has_cut_off(ExtentKey { chunk, order }, &extent) {
+            views.push(view(kv, order, extent)?);
+        }
     }
     Ok(QueryReply::Slices(views))
 }
 
-/// The first chunk of a file after `chunk` that has extents. A sparse file may have few among billions.
+/// The first chunk of a file after `chunk` that has rows of extents. A sparse file may have few among billions.
 pub fn next_chunk(kv: &dyn KvRead, ino: Ino, chunk: u32) -> Result<Option<u32>, StorageError> {
     let mut rows = kv.scan(Space::Shared, &key::chunk(ino, chunk).end(), Some(&key::extents(ino).end()))?;
     rows.next().map(|row| Ok(extent_key(row?.0)?.0)).transpose()
 }
 
-fn view(order: ExtentOrder, extent: Extent) -> ExtentView {
+fn view(kv: &dyn KvRead, order: ExtentOrder, extent: Extent) -> Result<ExtentView, StorageError> {
     let (ranges, size) = (extent.ranges(), extent.size());
-    let (id, origin, checksums) = match extent.slice {
-        Some(StoredSlice { id, origin, checksums, .. }) => (id, origin, checksums),
-        None => (SliceId::HOLE, None, Vec::new()),
+    let (slice, origin, offset, stored_lengths) = match (extent.slice, extent.reference) {
+        (Some(StoredSlice { id, origin, checksums, stored_lengths, .. }), _) => {
+            (Slice { id, size, checksums }, origin, 0, stored_lengths)
+        }
+        (None, Some(Reference { slice: id, offset })) => {
+            let SliceRecord { size, origin, checksums, stored_lengths, .. } =
+                slice_record(kv, id)?.ok_or_else(|| not_indexed(id))?;
+            (Slice { id, size, checksums }, origin, offset, stored_lengths)
+        }
+        (None, None) => (Slice { id: SliceId::HOLE, size, checksums: Vec::new() }, None, 0, Vec::new()),
     };
-    ExtentView { order, ranges, slice: Slice { id, size, checksums }, origin }
+    Ok(ExtentView { order, ranges, slice, origin, offset, stored_lengths })
 }
 
 /// Builds one path of an inode. It searches each directory for the name, and reads at most `names_left` names, which it counts
@@ -208,6 +216,8 @@ fn name_in(kv: &dyn KvRead, parent: Ino, ino: Ino, names_left: &mut usize) -> Re
 pub struct SessionRecord {
     pub id: SessionId,
     pub info: SessionInfo,
+    /// What its client can do; `None` if the session was opened while the volume was at version 1.
+    pub capabilities: Option<Capabilities>,
     /// Replies up to this one (inclusive) are dropped.
     pub acknowledged: Sequence,
     /// The last request that was applied.
@@ -228,12 +238,13 @@ pub fn session_ids(kv: &dyn KvRead) -> Result<Vec<SessionId>, StorageError> {
 
 /// One session, if it is open.
 pub fn session(kv: &dyn KvRead, id: SessionId) -> Result<Option<SessionRecord>, StorageError> {
-    let Some(info) = kv.row::<SessionInfo>(&key::session(id))? else { return Ok(None) };
+    let Some(SessionRow { info, fields }) = kv.row(&key::session(id))? else { return Ok(None) };
+    let capabilities = fields.into_iter().map(|SessionField::Capabilities(capabilities)| capabilities).next();
     let window_key = key::window(id);
     let window: Option<Window> = kv.row(&window_key)?;
     let Window { acknowledged, high, .. } =
         window.ok_or_else(|| StorageError::damaged(Space::Shared, &window_key, "a session lacks its window"))?;
-    Ok(Some(SessionRecord { id, info, acknowledged, high }))
+    Ok(Some(SessionRecord { id, info, capabilities, acknowledged, high }))
 }
 
 pub(crate) fn session_id(key: &[u8]) -> Result<SessionId, StorageError> {

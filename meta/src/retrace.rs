@@ -8,13 +8,13 @@ use crate::key;
 use crate::kv::{KvRead, Space, StorageError};
 use crate::paths::{NAMES_MAX, Names, Paths};
 use crate::query::session_id;
-use crate::row::{Dentry, Window, decode, extent_key, key_id, key_number};
+use crate::row::{Dentry, SessionRow, Window, decode, extent_key, key_id, key_number};
 use crate::txn::SharedRead;
 use crate::undo::{BeforeImage, images_of};
 use farshore_types::loss::{ByteRange, LossRecord, LostChunk, LostOperation, Verb};
 use farshore_types::{
     CHUNK_SIZE, Control, Ino, LogIndex, NewNode, NewSlice, NodeKind, Op, Outcome, Query, QueryReply, Rank, Reply, Sequence,
-    SessionId, SessionInfo, SessionRequest, SharedBody, SharedEntry, SliceId,
+    SessionId, SessionRequest, SharedBody, SharedEntry, SharedRange, SliceId,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -165,7 +165,7 @@ impl ReverseReplay {
             time: entry.time,
             session,
             sequence,
-            host: self.last::<SessionInfo>(kv, &key::session(session))?.map(|info| info.host).unwrap_or_default(),
+            host: self.last::<SessionRow>(kv, &key::session(session))?.map(|row| row.info.host).unwrap_or_default(),
             acknowledged: sequence <= window.acknowledged || self.closed.contains(&session),
             verb,
             ino,
@@ -190,7 +190,9 @@ impl ReverseReplay {
         let path = self.paths.of(kv, ino)?;
         let (mut chunks, mut next) = (vec![], Some(0));
         while let Some(chunk) = next {
-            if let Ok(QueryReply::Slices(extents)) = crate::query(kv, &Query::Slices { ino, chunk })? {
+            if let Ok(QueryReply::Slices(extents)) = crate::query(kv, &Query::Slices { ino, chunk })?
+                && (chunk == 0 || !extents.is_empty())
+            {
                 chunks.push(LostChunk { end: self.end, attr: attr.clone(), path: path.clone(), chunk, extents });
             }
             let row = kv.scan(Space::Shared, &key::chunk(ino, chunk).end(), Some(&key::extents(ino).end()))?.next();
@@ -216,7 +218,10 @@ fn subject(op: &Op) -> Option<(Verb, Ino, &[u8])> {
         Op::Link { new_parent, new_name, .. } => (Verb::Link, *new_parent, new_name),
         Op::SetAttr { ino, .. } => (Verb::SetAttr, *ino, b""),
         Op::Truncate { ino, .. } | Op::Extend { ino, .. } => (Verb::Truncate, *ino, b""),
-        Op::CommitSlices { ino, .. } | Op::CommitStaged { ino, .. } | Op::CommitAppend { ino, .. } => (Verb::Write, *ino, b""),
+        Op::CommitSlices { ino, .. }
+        | Op::CommitStaged { ino, .. }
+        | Op::CommitAppend { ino, .. }
+        | Op::ShareSlices { ino, .. } => (Verb::Write, *ino, b""),
         Op::AllocSlices { .. }
         | Op::CloseSlices { .. }
         | Op::AllocInos { .. }
@@ -248,6 +253,13 @@ fn slice_sizes(images: &[BeforeImage<'_>], requests: &[SessionRequest]) -> Resul
 
 /// The bytes that an operation wrote. An append begins with bytes that the file had before.
 fn ranges(op: &Op, sizes: &BTreeMap<SliceId, u32>) -> Vec<ByteRange> {
+    if let Op::ShareSlices { ranges, .. } = op {
+        let in_file = |shared: &SharedRange| ByteRange {
+            offset: u64::from(shared.chunk) * CHUNK_SIZE + u64::from(shared.range.position),
+            length: shared.range.length.into(),
+        };
+        return ranges.iter().map(in_file).collect();
+    }
     let old: u32 =
         if let Op::CommitAppend { replaced, .. } = op { replaced.iter().filter_map(|id| sizes.get(id)).sum() } else { 0 };
     let range = |slice: &NewSlice| ByteRange {

@@ -55,29 +55,15 @@ pub fn rewind(kv: &mut dyn KvWrite, to: LogIndex) -> Result<Changes, RewindError
 struct RewindDiff {
     /// Rows whose appearance or disappearance is an event, as they were before the rewind.
     rows: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
-    /// Slices that the rewind has revived or removed so far.
-    slices: BTreeMap<SliceId, SliceChange>,
-}
-
-/// The rewind's effect on a slice.
-enum SliceChange {
-    LivesAgain(SliceAdded),
-    Removed(SliceAdded),
+    /// The slices in the restored rows, each with the number of rows that have gained it less those that have lost it. A slice that
+    /// only moved from one row to another has 0.
+    slices: BTreeMap<SliceId, (SliceAdded, i32)>,
 }
 
 impl RewindDiff {
-    /// Records a slice that the undone entry had dropped, and that is live again.
-    fn appeared(&mut self, slice: SliceAdded) {
-        // An id is committed only once, so this slice was not recorded as removed before.
-        self.slices.insert(slice.id, SliceChange::LivesAgain(slice));
-    }
-
-    /// Records a slice that the undone entry had added.
-    fn vanished(&mut self, slice: SliceAdded) {
-        match self.slices.get(&slice.id) {
-            // A later entry had dropped the slice, so it was not live before the rewind either.
-            Some(SliceChange::LivesAgain(_)) => drop(self.slices.remove(&slice.id)),
-            _ => drop(self.slices.insert(slice.id, SliceChange::Removed(slice))),
+    fn count(&mut self, slice: Option<SliceAdded>, rows: i32) {
+        if let Some(slice) = slice {
+            self.slices.entry(slice.id).or_insert((slice, 0)).1 += rows;
         }
     }
 }
@@ -105,8 +91,8 @@ fn undo_one(kv: &mut dyn KvWrite, index: LogIndex, hasher: &mut RowHasher, watch
         }
         let (was, is) = (slice_in(image.key, new)?, slice_in(image.key, image.value)?);
         if was != is {
-            was.into_iter().for_each(|slice| watched.vanished(slice));
-            is.into_iter().for_each(|slice| watched.appeared(slice));
+            watched.count(was, -1);
+            watched.count(is, 1);
         }
         if let Some(new) = new {
             hasher.subtract(image.key, new);
@@ -138,10 +124,11 @@ fn is_watched(key: &[u8]) -> bool {
 /// Derives the changes from the watched slices and rows.
 fn compare(kv: &dyn KvWrite, watched: RewindDiff, old_volume: Option<VolumeRecord>) -> Result<Changes, StorageError> {
     let mut changes = Changes::default();
-    for change in watched.slices.into_values() {
-        match change {
-            SliceChange::LivesAgain(slice) => changes.added.push(slice),
-            SliceChange::Removed(slice) => changes.removed.push(slice),
+    for (slice, rows) in watched.slices.into_values() {
+        match rows {
+            1.. => changes.added.push(slice),
+            0 => {}
+            _ => changes.removed.push(slice),
         }
     }
     for (key, was) in watched.rows {
@@ -187,6 +174,10 @@ pub(crate) fn slice_in(key: &[u8], value: Option<&[u8]>) -> Result<Option<SliceA
             let Some(slice) = extent.slice else { return Ok(None) };
             (slice, size, added)
         }
+        Some(&key::DETACHED_TAG) => match decode::<Extent>(key, value)? {
+            Extent { slice: Some(slice), length, merged: Some(merged), .. } => (slice, length, merged.added),
+            _ => return Err(StorageError::damaged(Space::Shared, key, "the row of a detached slice has no slice")),
+        },
         _ => return Ok(None),
     };
     Ok(Some(SliceAdded { id, size, added, time, origin }))

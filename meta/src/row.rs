@@ -1,22 +1,35 @@
-//! Values of shared rows. The first byte has the format's version (4 bits), and 4 bits that each kind of row uses for itself.
-//! Inodes, entries, extents and index rows are numerous and have compact encodings of their own; the other rows are postcard. No
-//! row repeats what its key or another field says, since the size of the state is counted in bytes a file (decision 0032).
+//! Values of shared rows. The first byte has the row's version (4 bits), and 4 bits that each kind of row uses for itself. A row above
+//! version 1 goes on with its optional fields ([`crate::field`]). Then comes the body. Inodes, entries, extents and index rows are
+//! numerous and have compact bodies of their own; the others are postcard. No row repeats what its key or another field says, since the
+//! size of the state is counted in bytes a file (decision 0032).
 
+use crate::field::Field;
+use crate::key;
 use crate::kv::{Space, StorageError};
 use crate::packed::{self, BASE, Unpack, put_number, put_time};
 use farshore_types::{
-    BucketId, ChunkRange, ExtentOrder, Incarnation, Ino, LogIndex, LogTime, NodeKind, RegionId, Sequence, SliceId, StagedData,
-    Timestamp,
+    BucketId, ChunkRange, ExtentOrder, FIRST_VERSION, Incarnation, Ino, LogIndex, LogTime, MACHINE_VERSION, NodeKind, RegionId,
+    Sequence, SessionField, SessionInfo, SliceId, StagedData, Timestamp,
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-/// Version of every row's encoding. A row of another version is damage to this build, which then stops (law 4).
-const ROW_VERSION: u8 = 1;
 /// The bits below the version.
 const LOW_BITS: u32 = 4;
+const _: () = assert!(MACHINE_VERSION < 1 << (u8::BITS - LOW_BITS), "a row's version fits beside its low bits");
+
 /// The encoding of a row's value.
 pub(crate) trait Value: Sized {
+    /// The optional fields that do not have their default value.
+    fn fields(&self) -> Vec<Field> {
+        Vec::new()
+    }
+
+    /// Sets an optional field; `None` if this row cannot have it.
+    fn set(&mut self, _: Field) -> Option<()> {
+        None
+    }
+
     /// Four bits for the leading byte.
     fn low_bits(&self) -> u8 {
         0
@@ -41,29 +54,52 @@ impl<T: Serialize + DeserializeOwned> Value for T {
     }
 }
 
-/// The bytes of a row's value.
+/// The oldest version that has all these fields.
+fn version_with(fields: &[Field]) -> u32 {
+    fields.iter().map(Field::since).fold(FIRST_VERSION, u32::max)
+}
+
+/// The oldest version of a volume that may have this row.
+pub(crate) fn version_of(key: &[u8], value: &[u8]) -> u32 {
+    // `farshore-syncer` encodes the rows of a ledger.
+    let first = value.first().filter(|_| key.first() != Some(&key::LEDGER_TAG));
+    first.map_or(0, |first| u32::from(first >> LOW_BITS)).max(key::since(key))
+}
+
+/// The bytes of a row's value, in the oldest version that can express it.
 pub(crate) fn encode<T: Value>(value: &T) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(64);
-    bytes.push(ROW_VERSION << LOW_BITS | value.low_bits());
+    let (mut bytes, fields) = (Vec::with_capacity(64), value.fields());
+    bytes.push((version_with(&fields) as u8) << LOW_BITS | value.low_bits());
+    if !fields.is_empty() {
+        fields.write(&mut bytes);
+    }
     value.write(&mut bytes);
     bytes
 }
 
-/// Decodes a row's value. Invalid or trailing bytes and other versions are damage.
+/// Decodes a row's value, of this build's version or an earlier one. Invalid or trailing bytes and later versions are damage.
 pub(crate) fn decode<T: Value>(key: &[u8], bytes: &[u8]) -> Result<T, StorageError> {
     let damaged = |what| StorageError::damaged(Space::Shared, key, what);
-    match bytes.split_first() {
-        Some((first, rest)) if first >> LOW_BITS == ROW_VERSION => {
-            let mut rest = Unpack(rest);
-            match T::read(first & ((1 << LOW_BITS) - 1), &mut rest) {
-                Some(value) if rest.0.is_empty() => Ok(value),
-                Some(_) => Err(damaged("bytes follow the value")),
-                None => Err(damaged("the value cannot be read")),
-            }
-        }
-        Some(_) => Err(damaged("the value has a version that this build does not know")),
-        None => Err(damaged("the value is empty")),
+    let (first, rest) = bytes.split_first().ok_or_else(|| damaged("the value is empty"))?;
+    let (version, mut rest) = (u32::from(first >> LOW_BITS), Unpack(rest));
+    if !(FIRST_VERSION..=MACHINE_VERSION).contains(&version) {
+        return Err(damaged("the value has a version that this build does not know"));
     }
+    match read_with_fields(version, first & ((1 << LOW_BITS) - 1), &mut rest) {
+        Some(value) if rest.0.is_empty() => Ok(value),
+        Some(_) => Err(damaged("bytes follow the value")),
+        None => Err(damaged("the value cannot be read")),
+    }
+}
+
+fn read_with_fields<T: Value>(version: u32, low_bits: u8, from: &mut Unpack) -> Option<T> {
+    if version == FIRST_VERSION {
+        return T::read(low_bits, from);
+    }
+    let fields = Vec::<Field>::read(0, from).filter(|fields| version_with(fields) == version)?;
+    let mut value = T::read(low_bits, from)?;
+    fields.into_iter().try_for_each(|field| value.set(field))?;
+    Some(value)
 }
 
 /// The fixed-width number at offset `at` of a key.
@@ -87,13 +123,40 @@ pub(crate) fn extent_key(key: &[u8]) -> Result<(u32, ExtentOrder), StorageError>
     chunk.zip(order).ok_or_else(|| StorageError::damaged(Space::Shared, key, "the key of an extent has no chunk or no order"))
 }
 
-/// A committed slice. It is stored only with its one extent.
+/// A committed slice. It is stored with the extent that committed it, as long as that exists.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct StoredSlice {
     pub id: SliceId,
     pub time: LogTime,
     pub origin: Option<BucketId>,
     pub checksums: Vec<u32>,
+    /// The length of each block's object; empty if the objects are as long as the blocks.
+    pub stored_lengths: Vec<u32>,
+}
+
+impl StoredSlice {
+    /// A slice whose blocks are stored as they are.
+    pub fn new(id: SliceId, time: LogTime, origin: Option<BucketId>, checksums: Vec<u32>) -> StoredSlice {
+        StoredSlice { id, time, origin, checksums, stored_lengths: Vec::new() }
+    }
+
+    /// The optional field of the row that stores the slice.
+    pub fn field(&self) -> Option<Field> {
+        (!self.stored_lengths.is_empty()).then(|| Field::StoredLengths(self.stored_lengths.clone()))
+    }
+
+    /// `None` unless there is one length for each block.
+    pub fn set_stored_lengths(&mut self, lengths: Vec<u32>) -> Option<()> {
+        (lengths.len() == self.checksums.len()).then(|| self.stored_lengths = lengths)
+    }
+}
+
+/// The bytes that an extent shows of a slice which is stored elsewhere.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Reference {
+    pub slice: SliceId,
+    /// The byte of the slice at which the extent begins.
+    pub offset: u32,
 }
 
 /// The kinds of inodes, each at the position that is its number in rows.
@@ -166,8 +229,9 @@ pub(crate) struct Extent {
     pub position: u32,
     /// Bytes from `position` to the extent's end, including any gaps of a merged extent.
     pub length: u32,
-    /// The extent has the whole slice; `None` for a hole.
+    /// The slice that the extent stores, and shows whole; `None` for a hole or a reference.
     pub slice: Option<StoredSlice>,
+    pub reference: Option<Reference>,
     pub merged: Option<Merged>,
 }
 
@@ -183,7 +247,17 @@ pub(crate) struct Merged {
 impl Extent {
     /// The extent of one write, or a hole.
     pub fn new(position: u32, length: u32, slice: Option<StoredSlice>) -> Extent {
-        Extent { position, length, slice, merged: None }
+        Extent { position, length, slice, reference: None, merged: None }
+    }
+
+    /// The row of a slice that has left its place, and whose key therefore does not say which entry added it.
+    pub fn moved(slice: StoredSlice, length: u32, added: LogIndex) -> Extent {
+        let merged = Merged { added, ranges: vec![ChunkRange { position: 0, length }] };
+        Extent { merged: Some(merged), ..Extent::new(0, length, Some(slice)) }
+    }
+
+    pub fn is_hole(&self) -> bool {
+        self.slice.is_none() && self.reference.is_none()
     }
 
     /// The byte ranges that the extent covers.
@@ -212,8 +286,20 @@ mod part {
 }
 
 /// The low bits flag the parts that are present. Then follow: position; length; the slice's id, time and origin; for a merged
-/// extent, the entry that added it and its ranges; the slice's checksums.
+/// extent, the entry that added it and its ranges; the slice's checksums. A reference has the body of a hole.
 impl Value for Extent {
+    fn fields(&self) -> Vec<Field> {
+        self.slice.as_ref().and_then(StoredSlice::field).into_iter().chain(self.reference.map(Field::Reference)).collect()
+    }
+
+    fn set(&mut self, field: Field) -> Option<()> {
+        match field {
+            Field::StoredLengths(lengths) => self.slice.as_mut()?.set_stored_lengths(lengths),
+            Field::Reference(reference) => self.is_hole().then(|| self.reference = Some(reference)),
+            _ => None,
+        }
+    }
+
     fn low_bits(&self) -> u8 {
         let Some(slice) = &self.slice else { return 0 };
         part::SLICE | if slice.origin.is_some() { part::ORIGIN } else { 0 } | if self.merged.is_some() { part::MERGED } else { 0 }
@@ -222,7 +308,7 @@ impl Value for Extent {
     fn write(&self, to: &mut Vec<u8>) {
         put_number(to, self.position);
         put_number(to, self.length);
-        if let Some(StoredSlice { id, time, origin, checksums }) = &self.slice {
+        if let Some(StoredSlice { id, time, origin, checksums, .. }) = &self.slice {
             to.extend_from_slice(&packed::id(id.0));
             put_time(to, BASE, Timestamp::from_log_time(*time));
             put_origin(to, *origin);
@@ -244,8 +330,8 @@ impl Value for Extent {
         let (id, time) = (SliceId(from.id()?), from.time(BASE)?.to_log_time()?);
         let origin = read_origin(low_bits & part::ORIGIN != 0, from)?;
         let merged = if low_bits & part::MERGED != 0 { Some(Merged::read(position, length, from)?) } else { None };
-        let slice = StoredSlice { id, time, origin, checksums: read_checksums(from)? };
-        Some(Extent { position, length, slice: Some(slice), merged })
+        let slice = StoredSlice::new(id, time, origin, read_checksums(from)?);
+        Some(Extent { merged, ..Extent::new(position, length, Some(slice)) })
     }
 }
 
@@ -274,6 +360,33 @@ impl Merged {
             ranges.push(range);
         }
         (Some(end) == position.checked_add(length)).then_some(Merged { added, ranges })
+    }
+}
+
+/// The description of a session.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct SessionRow {
+    pub info: SessionInfo,
+    pub fields: Vec<SessionField>,
+}
+
+impl Value for SessionRow {
+    fn fields(&self) -> Vec<Field> {
+        self.fields.iter().cloned().map(Field::Session).collect()
+    }
+
+    fn set(&mut self, field: Field) -> Option<()> {
+        let Field::Session(field) = field else { return None };
+        self.fields.push(field);
+        Some(())
+    }
+
+    fn write(&self, to: &mut Vec<u8>) {
+        self.info.write(to);
+    }
+
+    fn read(low_bits: u8, from: &mut Unpack) -> Option<SessionRow> {
+        Some(SessionRow { info: SessionInfo::read(low_bits, from)?, fields: Vec::new() })
     }
 }
 
@@ -335,5 +448,26 @@ mod tests {
         mutate::<(SessionId, Sequence)>(&format!("10{}01", "61".repeat(16)));
         mutate::<(Rank, LogIndex)>("1001020107");
         mutate::<LogIndex>("1007");
+        // The progress of a job.
+        mutate::<crate::slice_index::ExtentKey>("10020d01");
+    }
+
+    /// No operation of this version commits such a slice, so the golden history has none.
+    #[test]
+    fn law_26_the_stored_lengths_of_a_slice_have_golden_bytes() {
+        let plain = StoredSlice::new(SliceId(3), LogTime(BASE as u64 * 1_000_000), None, vec![7, 8]);
+        let extent = |stored_lengths| Extent::new(1, 2, Some(StoredSlice { stored_lengths, ..plain.clone() }));
+        let (body, fields) = (farshore_mutate::hex(&encode(&extent(vec![]))[1..]), "0102020506");
+        assert_eq!(farshore_mutate::hex(&encode(&extent(vec![5, 6]))), format!("21{fields}{body}"));
+        assert_eq!(decode::<Extent>(b"c", &encode(&extent(vec![5, 6]))).ok(), Some(extent(vec![5, 6])));
+        mutate::<Extent>(&format!("21{fields}{body}"));
+        for (what, wrong) in [
+            ("a later version", format!("31{fields}{body}")),
+            ("no field in version 2", format!("2100{body}")),
+            ("one length for two blocks", format!("2101020105{body}")),
+            ("the field of an inode", format!("21010001{body}")),
+        ] {
+            assert!(decode::<Extent>(b"c", &farshore_mutate::unhex(&wrong)).is_err(), "{what}");
+        }
     }
 }

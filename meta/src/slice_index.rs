@@ -1,9 +1,10 @@
 //! The slice index: finds a live slice by its id.
 //!
-//! A slice is stored only with its one extent, in a file's inode or in an extent's row. A separate row for each slice would add a
+//! A slice is stored with the extent that committed it, in a file's inode or in an extent's row. A separate row for each slice would add a
 //! third to the size of a file of one block. An index row has the locations of [`IDS_PER_ROW`] consecutive ids. These mostly
 //! belong to one session, and to files with consecutive inode numbers, so the row is short.
 
+use crate::field::Field;
 use crate::inode::{Body, Inode};
 use crate::key;
 use crate::kv::{KvRead, Space, StorageError};
@@ -11,6 +12,7 @@ use crate::packed::{self, Unpack, put_number, put_signed};
 use crate::row::{Extent, StoredSlice, Value, decode, key_id};
 use crate::txn::SharedRead;
 use farshore_types::{BucketId, COUNTER_BITS, ExtentOrder, Ino, LogIndex, LogTime, SliceId};
+use serde::{Deserialize, Serialize};
 
 /// The lowest bits of an id: the slice's position in its index row.
 const AT_BITS: u32 = 5;
@@ -31,6 +33,9 @@ pub struct SliceRecord {
     pub origin: Option<BucketId>,
     /// CRC-32C of each block, in order.
     pub checksums: Vec<u32>,
+    /// The length of each block's object; empty if the objects are as long as the blocks.
+    pub stored_lengths: Vec<u32>,
+    /// A file that has the slice, and its chunk. [`slice_owners`] lists all of them.
     pub ino: Ino,
     pub chunk: u32,
 }
@@ -41,10 +46,27 @@ pub(crate) struct SliceLocation {
     pub ino: Ino,
     /// `None`: in the inode, with the inline extent.
     pub row: Option<ExtentKey>,
+    pub sharing: Sharing,
+}
+
+impl SliceLocation {
+    /// The location of a slice that is not shared.
+    pub fn new(ino: Ino, row: Option<ExtentKey>) -> SliceLocation {
+        SliceLocation { ino, row, sharing: Sharing::default() }
+    }
+}
+
+/// How a slice is shared.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Sharing {
+    /// The number of extents that refer to the slice without storing it.
+    pub references: u32,
+    /// Whether the extent that stored the slice is gone. The slice then has a row of its own, and the rest of its location means nothing.
+    pub is_detached: bool,
 }
 
 /// An extent's key, without the inode.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct ExtentKey {
     pub chunk: u32,
     pub order: ExtentOrder,
@@ -94,9 +116,19 @@ impl SliceIndexRow {
 /// Encodes for each slice: its position, with [`HAS_ROW`]; its inode, which after the first slice is stored as the difference
 /// from the previous one; and the rest of its extent's key, if the extent has a row.
 impl Value for SliceIndexRow {
+    fn fields(&self) -> Vec<Field> {
+        let shared = self.0.iter().filter(|(_, location)| location.sharing != Sharing::default());
+        shared.map(|(at, location)| Field::Sharing(*at, location.sharing)).collect()
+    }
+
+    fn set(&mut self, field: Field) -> Option<()> {
+        let Field::Sharing(at, sharing) = field else { return None };
+        self.find(at).ok().map(|found| self.0[found].1.sharing = sharing)
+    }
+
     fn write(&self, to: &mut Vec<u8>) {
         let mut before: Option<Ino> = None;
-        for (at, SliceLocation { ino, row }) in &self.0 {
+        for (at, SliceLocation { ino, row, .. }) in &self.0 {
             to.push(at | if row.is_some() { HAS_ROW } else { 0 });
             match before {
                 None => to.extend_from_slice(&packed::id(ino.0)),
@@ -128,32 +160,63 @@ impl Value for SliceIndexRow {
                     Some(ExtentKey { chunk, order: ExtentOrder { index, sub } })
                 }
             };
-            slices.push((at, SliceLocation { ino, row }));
+            slices.push((at, SliceLocation::new(ino, row)));
         }
         (low_bits == 0 && !slices.is_empty()).then_some(SliceIndexRow(slices))
     }
 }
 
-/// A live slice, with the position of its extent in its chunk; `None` when no file names it.
-pub(crate) fn find(shared: &impl SharedRead, id: SliceId) -> Result<Option<(SliceRecord, u32)>, StorageError> {
+/// Where a slice is stored; `None` when no file names it.
+pub(crate) fn location(shared: &impl SharedRead, id: SliceId) -> Result<Option<SliceLocation>, StorageError> {
     let (number, at) = index_row_of(id);
-    let row: Option<SliceIndexRow> = shared.row(&key::slice_index(number))?;
-    row.and_then(|row| row.get(at)).map(|location| at_location(shared, id, location)).transpose()
+    Ok(shared.row::<SliceIndexRow>(&key::slice_index(number))?.and_then(|row| row.get(at)))
 }
 
-fn at_location(shared: &impl SharedRead, id: SliceId, location: SliceLocation) -> Result<(SliceRecord, u32), StorageError> {
-    let lost =
-        |key: &[u8]| StorageError::damaged(Space::Shared, key, "the slice index points to this row, which lacks the slice");
-    let record = |slice: StoredSlice, size, added, chunk| {
-        let StoredSlice { time, origin, checksums, .. } = slice;
-        SliceRecord { added, time, size, origin, checksums, ino: location.ino, chunk }
+/// The error for a slice that an extent names and the index does not.
+pub(crate) fn not_indexed(id: SliceId) -> StorageError {
+    StorageError::damaged(Space::Shared, &key::slice_index(index_row_of(id).0), "a slice is not in the index")
+}
+
+fn lost(key: &[u8]) -> StorageError {
+    StorageError::damaged(Space::Shared, key, "the slice index points to this row, which lacks the slice")
+}
+
+/// A live slice, with the position of the extent that stores it, if one does; `None` when no file names the slice.
+pub(crate) fn find(shared: &impl SharedRead, id: SliceId) -> Result<Option<(SliceRecord, Option<u32>)>, StorageError> {
+    location(shared, id)?.map(|location| at_location(shared, id, location)).transpose()
+}
+
+/// A detached slice, with its length and the entry that added it.
+pub(crate) fn detached(shared: &impl SharedRead, id: SliceId) -> Result<(StoredSlice, u32, LogIndex), StorageError> {
+    let key = key::detached(id);
+    match shared.row::<Extent>(&key)? {
+        Some(Extent { slice: Some(slice), length, merged: Some(merged), .. }) if slice.id == id => {
+            Ok((slice, length, merged.added))
+        }
+        _ => Err(lost(&key)),
+    }
+}
+
+pub(crate) fn at_location(
+    shared: &impl SharedRead,
+    id: SliceId,
+    location: SliceLocation,
+) -> Result<(SliceRecord, Option<u32>), StorageError> {
+    let record = |slice: StoredSlice, size, added, (ino, chunk)| {
+        let StoredSlice { time, origin, checksums, stored_lengths, .. } = slice;
+        SliceRecord { added, time, size, origin, checksums, stored_lengths, ino, chunk }
     };
     match location.row {
+        _ if location.sharing.is_detached => {
+            let ((slice, size, added), all) = (detached(shared, id)?, key::references(id));
+            let (first, _) = shared.rows(&all, &all.end())?.next().ok_or_else(|| lost(&all))??;
+            Ok((record(slice, size, added, key::referrer_of(first)?), None))
+        }
         None => {
             let key = key::inode(location.ino);
             match shared.row::<Inode>(&key)?.map(|inode| inode.body) {
                 Some(Body::File { inline: Some(inline), .. }) if inline.slice.id == id => {
-                    Ok((record(inline.slice, inline.length, inline.added, 0), 0))
+                    Ok((record(inline.slice, inline.length, inline.added, (location.ino, 0)), Some(0)))
                 }
                 _ => Err(lost(&key)),
             }
@@ -163,11 +226,26 @@ fn at_location(shared: &impl SharedRead, id: SliceId, location: SliceLocation) -
             let extent = shared.row::<Extent>(&key)?.ok_or_else(|| lost(&key))?;
             let (position, size, added) = (extent.position, extent.size(), extent.added(order));
             match extent.slice {
-                Some(slice) if slice.id == id => Ok((record(slice, size, added, chunk), position)),
+                Some(slice) if slice.id == id => Ok((record(slice, size, added, (location.ino, chunk)), Some(position))),
                 _ => Err(lost(&key)),
             }
         }
     }
+}
+
+/// The files that have a slice, each with the chunks that do, in order. There are at most [`crate::MAX_REFERENCES`] and one.
+pub fn slice_owners(kv: &dyn KvRead, id: SliceId) -> Result<Vec<(Ino, u32)>, StorageError> {
+    let Some(SliceLocation { ino, row, sharing }) = location(&kv, id)? else { return Ok(Vec::new()) };
+    let mut owners = Vec::from_iter((!sharing.is_detached).then_some((ino, row.map_or(0, |row| row.chunk))));
+    if sharing.references > 0 {
+        let all = key::references(id);
+        for row in SharedRead::rows(&kv, &all, &all.end())? {
+            owners.push(key::referrer_of(row?.0)?);
+        }
+        owners.sort_unstable();
+        owners.dedup();
+    }
+    Ok(owners)
 }
 
 /// A live slice; `None` when no file names it.
@@ -218,17 +296,17 @@ mod tests {
         let mut row = SliceIndexRow::default();
         let slot = 1 << COUNTER_BITS;
         for at in (0..32u8).rev() {
-            row.put(at, SliceLocation { ino: Ino(slot + 1_000_000 + 4 * u64::from(at)), row: None });
+            row.put(at, SliceLocation::new(Ino(slot + 1_000_000 + 4 * u64::from(at)), None));
         }
         let bytes = encode(&row);
         assert!(bytes.len() < 32 * 2 + 8, "{} bytes", bytes.len());
         assert_eq!(decode::<SliceIndexRow>(b"s", &bytes).unwrap(), row);
-        let far = SliceLocation { ino: Ino(u64::MAX), row: Some(extent(7, 1 << 40, 3)) };
-        let near = SliceLocation { ino: Ino(1), row: None };
+        let far = SliceLocation::new(Ino(u64::MAX), Some(extent(7, 1 << 40, 3)));
+        let near = SliceLocation::new(Ino(1), None);
         for (at, location) in [(3, far), (4, near), (31, far)] {
             row.put(at, location);
         }
-        assert_eq!(row.remove(5), Some(SliceLocation { ino: Ino(slot + 1_000_020), row: None }));
+        assert_eq!(row.remove(5), Some(SliceLocation::new(Ino(slot + 1_000_020), None)));
         assert_eq!((row.remove(5), row.get(5), row.get(4)), (None, None, Some(near)));
         assert_eq!(decode::<SliceIndexRow>(b"s", &encode(&row)).unwrap(), row);
     }
@@ -236,8 +314,8 @@ mod tests {
     #[test]
     fn what_is_no_index_row_is_damage() {
         let mut row = SliceIndexRow::default();
-        row.put(7, SliceLocation { ino: Ino(300), row: None });
-        row.put(9, SliceLocation { ino: Ino(301), row: Some(extent(0, 5, 1)) });
+        row.put(7, SliceLocation::new(Ino(300), None));
+        row.put(9, SliceLocation::new(Ino(301), Some(extent(0, 5, 1))));
         let bytes = encode(&row);
         for cut in 0..bytes.len() {
             let whole = decode::<SliceIndexRow>(b"s", &bytes[..cut]).is_ok();

@@ -9,7 +9,7 @@ use crate::digest::RowHasher;
 use crate::header::put_digest;
 use crate::key;
 use crate::kv::{KvRead, KvWrite, Order, Rows, Space, StorageError, merged};
-use crate::row::{Value, decode};
+use crate::row::{Value, decode, version_of};
 use crate::undo::{BeforeImage, encode_undo, undo_key};
 use farshore_types::LogIndex;
 use foldhash::fast::FixedState;
@@ -210,8 +210,9 @@ impl<'a> SharedTxn<'a> {
         Ok(())
     }
 
-    /// Writes the rows, the undo row of `index` and the new digest.
-    pub fn finish(self, index: LogIndex) -> Result<(), StorageError> {
+    /// Writes the rows, the undo row of `index` and the new digest. Panics if a row is newer than `version`, the volume's: a node that
+    /// knows only that version would not have written it.
+    pub fn finish(self, index: LogIndex, version: u32) -> Result<(), StorageError> {
         let mut hasher = RowHasher::new(crate::header::digest(self.kv)?);
         let mut images = Vec::with_capacity(self.slots.len());
         for (key, WrittenRow { before, now, stored }) in &self.slots {
@@ -227,6 +228,7 @@ impl<'a> SharedTxn<'a> {
             }
             match now {
                 Some(now) => {
+                    assert!(version_of(key, now) <= version, "law 4: a row is no newer than its volume");
                     hasher.add(key, now);
                     if *stored != Stored::Now {
                         self.kv.put(Space::Shared, key, now)?;

@@ -9,6 +9,7 @@ mod steering;
 #[cfg(test)]
 mod tests;
 mod tokens;
+mod upgrade;
 
 use crate::dispatch::{self, Dispatch};
 use crate::feed::Feed;
@@ -21,6 +22,7 @@ use crate::local;
 use crate::members::{MemberError, Members};
 use crate::node::NodeConfig;
 use crate::observe::{Figures, Observations};
+use crate::peers::Peers;
 use crate::proposal::Proposal;
 use crate::raft::types::{Refusal, Response};
 use crate::raft::{Consensus, Member, ProposeError};
@@ -94,6 +96,7 @@ pub struct Admin {
     pub(crate) shared_log: Arc<SharedLog>,
     pub(crate) healing: Arc<Healing>,
     pub(crate) members: Arc<Members>,
+    pub(crate) peers: Arc<Peers>,
     pub(crate) figures: Arc<Figures>,
     pub(crate) feed: Arc<Feed>,
     pub(crate) ledgers: Arc<Ledgers>,
@@ -119,6 +122,8 @@ impl Admin {
                 | AdminCall::TokenAdd { .. }
                 | AdminCall::TokenRevoke { .. }
                 | AdminCall::TopologyApplied { .. }
+                | AdminCall::Upgrade { .. }
+                | AdminCall::RequireFeature { .. }
         );
         let event = crate::audit::of_call(&call);
         match self.execute(call).await {
@@ -234,6 +239,8 @@ impl Admin {
             AdminCall::TopologyApplied { text } => {
                 accepted(self.shared_log.propose(SharedBody::Control(Control::Topology(text))).await?)
             }
+            AdminCall::Upgrade { to } => self.upgrade(to).await,
+            AdminCall::RequireFeature { feature, required } => self.require_feature(&feature, required).await,
             AdminCall::Rewind { to } => self.rewind(LogIndex(to)).await,
         }
     }
@@ -299,7 +306,7 @@ impl Admin {
         })
     }
 
-    /// Creates the volume with its first two entries: the start of epoch 1, then the volume's record.
+    /// Creates the volume with its first entries: the start of epoch 1, its version, then the volume's record.
     async fn format(&self, volume: VolumeRecord) -> Result<AdminAnswer, Failure> {
         check_volume(&volume, &self.config.volume, self.config.cluster)?;
         let header = self.state.header()?;
@@ -309,6 +316,7 @@ impl Admin {
         if header.index == LogIndex(0) {
             self.shared_log.start_epoch().await?;
         }
+        self.begin_at_newest_version().await?;
         let formatted = self.shared_log.propose(SharedBody::Control(Control::Format(volume))).await?;
         accepted(formatted)
     }
@@ -376,6 +384,7 @@ impl Admin {
             used_bytes,
             used_inodes,
             machine: header.version,
+            required_features: farshore_meta::settings(kv)?.required_features.names(),
         }))
     }
 

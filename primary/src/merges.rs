@@ -4,7 +4,7 @@
 use crate::node::Node;
 use farshore_meta::crowded_chunks;
 use farshore_meta::kv::{KvRead, StorageError};
-use farshore_types::{Access, BucketId, CrowdedChunk, Grant, Ino, SessionId};
+use farshore_types::{Access, BucketId, CrowdedChunk, Features, Grant, Ino, SessionId};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 
@@ -29,13 +29,14 @@ impl MergeLeases {
         self.0.lock().expect("no one panics while holding the leases")
     }
 
-    /// Leases the next crowded chunk to a client that writes to `bucket`, below `root`. Ends the client's previous lease, and the leases
-    /// of dead clients. A chunk is merged where it was written, since its blocks are there.
+    /// Leases the next crowded chunk to a client that writes to `bucket`, below `root`, and has the `features` to read it. Ends the
+    /// client's previous lease, and the leases of dead clients.
+    /// A chunk is merged where it was written, since its blocks are there.
     fn next(
         &self,
         kv: &dyn KvRead,
         session: SessionId,
-        (bucket, root): (BucketId, Ino),
+        (bucket, root, features): (BucketId, Ino, Features),
         lives: impl Fn(SessionId) -> bool,
     ) -> Result<Option<CrowdedChunk>, StorageError> {
         let mut inner = self.inner();
@@ -51,7 +52,7 @@ impl MergeLeases {
         };
         let mut found = None;
         for chunk in page.iter().filter(is_free) {
-            if farshore_meta::is_within(kv, chunk.ino, root)? {
+            if farshore_meta::is_within(kv, chunk.ino, root)? && farshore_meta::can_merge(kv, chunk.ino, features)? {
                 found = Some(*chunk);
                 break;
             }
@@ -69,12 +70,13 @@ impl Node {
         kv: &dyn KvRead,
         session: SessionId,
         grant: &Grant,
+        features: Features,
     ) -> Result<Option<CrowdedChunk>, StorageError> {
         let may_merge = grant.background_jobs && grant.access == Access::ReadWrite;
         let Some(bucket) = self.registry.bucket_of(session).filter(|_| may_merge) else { return Ok(None) };
         let (now, lease) = (self.host.boot_us(), self.config.session_lease.as_micros() as u64);
         let lives = |session| self.registry.last_heard(session).is_some_and(|heard| now.saturating_sub(heard) <= lease);
-        self.merges.next(kv, session, (bucket, grant.root), lives)
+        self.merges.next(kv, session, (bucket, grant.root, features), lives)
     }
 }
 
@@ -148,7 +150,7 @@ mod tests {
         let next = |session, region, alive: &[SessionId]| {
             let kv = store.read().expect("memory is readable");
             let chunk = leases
-                .next(&*kv, session, (bucket(region), Ino::ROOT), |session| alive.contains(&session))
+                .next(&*kv, session, (bucket(region), Ino::ROOT, Features::NONE), |session| alive.contains(&session))
                 .expect("memory does not fail");
             chunk.map(|chunk| chunk.ino.0)
         };

@@ -134,6 +134,7 @@ impl Node {
             shared_log: shared_log.clone(),
             healing: healing.clone(),
             members: members.clone(),
+            peers: peers.clone(),
             figures: figures.clone(),
             feed: feed.clone(),
             ledgers: ledgers.clone(),

@@ -10,6 +10,7 @@ use crate::raft::log::RaftLog;
 use crate::raft::{Consensus, PeerCall, PeerError, PeerTransport, stored};
 use crate::state::{State, Stopped};
 use farshore_types::{LocalTime, Locked, NodeId, RaftIndex};
+use farshore_wire::admin::MemberView;
 use farshore_wire::v1::{self, standing::Member as Belongs};
 use prost::Message;
 use std::collections::BTreeMap;
@@ -163,6 +164,15 @@ impl Peers {
                 return self.record_removed();
             }
         }
+    }
+
+    /// Asks the other members which version they know. Returns their names, each with `None` if it does not answer.
+    pub async fn ask_versions(&self) -> Vec<(String, Option<u32>)> {
+        let ask = async |other: MemberView| {
+            let standing = self.standing_at(other.id, &other.address).await;
+            (other.name, standing.ok().map(|standing| standing.machine))
+        };
+        futures::future::join_all(self.consensus.other_members().into_iter().map(ask)).await
     }
 
     /// Records that this node was removed, so that it stops now and refuses every later start.

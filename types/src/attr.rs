@@ -1,6 +1,6 @@
 //! File attributes as every part of the system sees them.
 
-use crate::{Ino, LogIndex};
+use crate::{Features, Ino, LogIndex};
 use serde::{Deserialize, Serialize};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -47,8 +47,33 @@ pub enum NodeKind {
     BlockDevice,
 }
 
+/// The flags of an inode. Their bits are part of the persisted and wire formats.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InodeFlags(pub u32);
+
+impl InodeFlags {
+    pub const NONE: InodeFlags = InodeFlags(0);
+    /// The file was given an extent that shows only a part of its slice, and has not been empty since.
+    pub const PARTIAL_SLICES: InodeFlags = InodeFlags(1 << 0);
+
+    pub fn is_empty(&self) -> bool {
+        *self == InodeFlags::NONE
+    }
+
+    pub fn set(&mut self, flag: InodeFlags, on: bool) {
+        self.0 = if on { self.0 | flag.0 } else { self.0 & !flag.0 };
+    }
+
+    /// The features that a client needs to open the inode.
+    pub fn needed_features(self) -> Features {
+        if self.0 & InodeFlags::PARTIAL_SLICES.0 != 0 { Features::SHARED_SLICES } else { Features::NONE }
+    }
+}
+
 /// An inode's attributes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+// The derived code serves JSON. `crate::encoding` implements the traits, and has the binary form.
+#[serde(remote = "Self")]
 pub struct Attr {
     pub ino: Ino,
     pub kind: NodeKind,
@@ -66,6 +91,8 @@ pub struct Attr {
     pub ctime: Timestamp,
     /// Index of the last entry that changed this inode: equal versions mean equal content and attributes.
     pub version: LogIndex,
+    #[serde(default, skip_serializing_if = "InodeFlags::is_empty")]
+    pub flags: InodeFlags,
 }
 
 impl Attr {
@@ -85,6 +112,7 @@ impl Attr {
             mtime: time,
             ctime: time,
             version: LogIndex(0),
+            flags: InodeFlags::NONE,
         }
     }
 }

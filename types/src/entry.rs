@@ -113,6 +113,32 @@ pub enum Control {
     KeepBlocks {
         from: Option<crate::LogIndex>,
     },
+    /// Opens a session like [`Control::OpenSessionBy`], or without a token like [`Control::OpenSession`], and records more about it.
+    OpenSessionWith {
+        session: SessionId,
+        info: SessionInfo,
+        token: Option<crate::TokenId>,
+        fields: Vec<SessionField>,
+    },
+    /// Changes one of the volume's settings.
+    Set(crate::Setting),
+    /// Does a bounded amount of the unfinished jobs' work, in their order, beginning with this job or the next one.
+    RunJobs {
+        from: JobId,
+    },
+}
+
+/// An optional fact about a session, besides its [`SessionInfo`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SessionField {
+    Capabilities(crate::Capabilities),
+}
+
+/// Names a job: work of apply that is too large for one entry, and whose progress is part of the shared state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum JobId {
+    /// Removes the extents that a truncation or a purge has cut off this file.
+    Reclaim(Ino),
 }
 
 /// The payload of a shared entry.

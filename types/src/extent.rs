@@ -1,6 +1,6 @@
 //! Extents: which bytes of a chunk come from which slice, and how many small ones are merged into one.
 
-use crate::{BucketId, Ino, LogIndex, Slice, SliceId};
+use crate::{BucketId, Features, Ino, LogIndex, Slice, SliceId};
 use serde::{Deserialize, Serialize};
 
 /// Orders the extents of a chunk. Where they overlap, the one with the higher order is visible.
@@ -34,16 +34,55 @@ impl ChunkRange {
 }
 
 /// One extent of a chunk.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExtentView {
     pub order: ExtentOrder,
-    /// The bytes of the chunk that it covers, in order. They are those of the slice, one after the other. Only a merged extent has
-    /// more than one range.
+    /// The bytes of the chunk that it covers, in order. They are those of the slice from `offset` on, one after the other. Only a
+    /// merged extent has more than one range.
     pub ranges: Vec<ChunkRange>,
     /// The slice with the content. A hole has the id [`SliceId::HOLE`] and no checksums, and reads as zeros.
     pub slice: Slice,
     /// The bucket that the slice was uploaded to; `None` when no bucket had it at commit.
     pub origin: Option<BucketId>,
+    /// The byte of the slice at which the extent begins.
+    pub offset: u32,
+    /// The length of each block's object, in order. It is empty if the objects are as long as the blocks.
+    pub stored_lengths: Vec<u32>,
+}
+
+impl ExtentView {
+    /// An extent that begins at the first byte of a slice whose blocks are stored as they are.
+    pub fn new(order: ExtentOrder, ranges: Vec<ChunkRange>, slice: Slice, origin: Option<BucketId>) -> ExtentView {
+        ExtentView { order, ranges, slice, origin, offset: 0, stored_lengths: Vec::new() }
+    }
+
+    /// The number of bytes that it covers.
+    pub fn length(&self) -> u64 {
+        self.ranges.iter().map(|range| u64::from(range.length)).sum()
+    }
+
+    /// Whether it shows only a part of its slice.
+    pub fn is_partial(&self) -> bool {
+        self.offset > 0 || self.length() < u64::from(self.slice.size)
+    }
+
+    /// The features that a client needs to read it.
+    pub fn needed_features(&self) -> Features {
+        let partial = if self.is_partial() { Features::SHARED_SLICES } else { Features::NONE };
+        if self.stored_lengths.is_empty() { partial } else { partial.with(Features::COMPRESSION) }
+    }
+}
+
+/// A range of a file that is to show bytes of a slice that is committed already ([`crate::Op::ShareSlices`]).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SharedRange {
+    /// Which chunk of the file, from 0.
+    pub chunk: u32,
+    pub range: ChunkRange,
+    /// With [`SliceId::HOLE`] the range reads as zeros.
+    pub slice: SliceId,
+    /// The byte of the slice at which the range begins.
+    pub offset: u32,
 }
 
 /// A chunk with at least so many extents is crowded, and clients merge them. A merge keeps the file's version, so a list with fewer

@@ -3,7 +3,8 @@
 //! The order of the variants is part of the persisted and wire formats: append, never reorder.
 
 use crate::{
-    Attr, BucketId, CrowdedChunk, ErrorKind, ExtentView, Ino, LogIndex, Merge, NodeKind, SliceId, StagedData, Timestamp, Uuid,
+    Attr, BucketId, CrowdedChunk, ErrorKind, ExtentView, Ino, LogIndex, Merge, NodeKind, SharedRange, SliceId, StagedData,
+    Timestamp, Uuid,
 };
 use serde::{Deserialize, Serialize};
 
@@ -168,11 +169,15 @@ pub enum Op {
     /// The session uploads to this bucket from now on (law 12). It closes all slice ids that were issued to the session before, since their
     /// blocks may lie in the previous bucket.
     UseBucket { bucket: BucketId },
+    /// Makes ranges (1..=255) of the file `ino` show bytes of slices that the file `source` has, and extends the file if they reach beyond
+    /// its end. No block is written. Fails with [`ErrorKind::Changed`] if `source` no longer has one of the slices, and with
+    /// [`ErrorKind::TooManyLinks`] if a slice is shared too often.
+    ShareSlices { source: Ino, ino: Ino, ranges: Vec<SharedRange>, clear_set_id: bool },
 }
 
 impl Op {
     /// Number of operations.
-    pub const VERBS: usize = 20;
+    pub const VERBS: usize = 21;
 
     /// The operation's number: 0 to [`Op::VERBS`] (exclusive), in the order of the variants. Raise [`Op::VERBS`] when a variant
     /// is added, so that code which covers all operations notices it.
@@ -198,6 +203,7 @@ impl Op {
             Op::Merge(_) => 17,
             Op::Extend { .. } => 18,
             Op::UseBucket { .. } => 19,
+            Op::ShareSlices { .. } => 20,
         }
     }
 }
@@ -207,7 +213,8 @@ impl Op {
 pub enum Reply {
     Done,
     /// The inode after the operation (of [`Op::Make`], [`Op::MakeAs`], [`Op::Link`], [`Op::SetAttr`], [`Op::Truncate`],
-    /// [`Op::CommitSlices`], [`Op::CommitStaged`], [`Op::CommitAppend`], [`Op::Merge`], [`Op::Extend`]).
+    /// [`Op::CommitSlices`], [`Op::CommitStaged`], [`Op::CommitAppend`], [`Op::Merge`], [`Op::Extend`],
+    /// [`Op::ShareSlices`]).
     Attr(Attr),
     /// The issued ids: `count` of them, from `first` on.
     Slices {

@@ -121,6 +121,7 @@ macro_rules! subjects {
             | Op::Recall { dir: ino, .. }
             | Op::Merge(Merge { ino, .. }) => [Some(ino), None],
             Op::Rename { parent: ino, new_parent, .. } | Op::Link { ino, new_parent, .. } => [Some(ino), Some(new_parent)],
+            Op::ShareSlices { source, ino, .. } => [Some(source), Some(ino)],
             // These concern only what the session was given.
             Op::AllocSlices { .. }
             | Op::CloseSlices { .. }

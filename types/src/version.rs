@@ -1,20 +1,30 @@
-//! Versions of the state machine, and which version introduced each entry, query and error (law 4).
+//! Versions of a volume, and which version introduced each entry, query and error (law 4, decision 0097).
 //!
-//! A volume begins at [`FIRST_VERSION`]. An entry raises its version once every node of every cluster on the roster has announced
-//! that it knows the new one. A node stops at an entry that it cannot decode. So nobody sends an operation or a query, and no leader
-//! proposes an entry, before the volume has reached its version. Apply refuses it before that, and a client gets only errors that it
-//! can decode.
+//! A new volume begins at the newest version. An older one is raised by an entry, which `farshore upgrade` asks for once every node of every
+//! cluster on the roster knows the new version. A node stops at an entry that it cannot decode. So nobody sends an operation or a query,
+//! and no leader proposes an entry, before the volume has reached its version. Apply refuses it before that, and a client gets its
+//! answers in a form that it can decode ([`crate::Capabilities`]).
 //!
-//! Each enum that nodes exchange has a function `since`. Those of `LocalOp` and `Proposal` lie beside them, in the crates `syncer` and
-//! `primary`. Until the first release everything has version 1. After it, give each addition the next version, and raise
-//! [`MACHINE_VERSION`].
+//! Each enum that nodes exchange or store has a function `since`. Those of `LocalOp`, `Proposal` and the fields of rows lie beside them,
+//! in the crates `syncer`, `primary` and `meta`. The first addition after a release raises [`MACHINE_VERSION`], and gets a line in
+//! [`changes_of`].
 
-use crate::{Control, ErrorKind, Op, Query};
+use crate::{Control, ErrorKind, JobId, Op, Query, SessionField, Setting};
 
-/// The version at which a volume begins.
+/// The version of the empty history, and the oldest one that a node reads.
 pub const FIRST_VERSION: u32 = 1;
 /// The highest version that this build knows.
-pub const MACHINE_VERSION: u32 = 1;
+pub const MACHINE_VERSION: u32 = 2;
+
+/// What a version brings, as a sentence for operators; `None` for a version that no volume is raised to.
+pub fn changes_of(version: u32) -> Option<&'static str> {
+    match version {
+        2 => {
+            Some("Large files are removed and truncated in the background, files can share slices, and features can be required.")
+        }
+        _ => None,
+    }
+}
 
 impl Op {
     /// The version that introduced this operation.
@@ -40,6 +50,7 @@ impl Op {
             | Op::Merge(_)
             | Op::Extend { .. }
             | Op::UseBucket { .. } => 1,
+            Op::ShareSlices { .. } => 2,
         }
     }
 }
@@ -69,6 +80,36 @@ impl Control {
             | Control::OpenSessionBy { .. }
             | Control::Topology(_)
             | Control::KeepBlocks { .. } => 1,
+            Control::OpenSessionWith { fields, .. } => fields.iter().map(SessionField::since).fold(2, u32::max),
+            Control::Set(setting) => setting.since(),
+            Control::RunJobs { from } => from.since(),
+        }
+    }
+}
+
+impl SessionField {
+    /// The version that introduced this field.
+    pub fn since(&self) -> u32 {
+        match self {
+            SessionField::Capabilities(_) => 2,
+        }
+    }
+}
+
+impl Setting {
+    /// The version that introduced this setting.
+    pub fn since(&self) -> u32 {
+        match self {
+            Setting::RequiredFeatures(_) => 2,
+        }
+    }
+}
+
+impl JobId {
+    /// The version that introduced this kind of job.
+    pub fn since(self) -> u32 {
+        match self {
+            JobId::Reclaim(_) => 2,
         }
     }
 }

@@ -199,6 +199,16 @@ pub enum AdminCall {
         since_us: u64,
         below: Option<String>,
     },
+    /// Raises the volume to this version, at the primary; repeating it is no error. Answers `NotYet` unless every node of every cluster on
+    /// the roster is known to know that version (law 4).
+    Upgrade {
+        to: u32,
+    },
+    /// Requires a feature of all clients, or stops requiring it, at the primary; repeating it is no error.
+    RequireFeature {
+        feature: String,
+        required: bool,
+    },
 }
 
 /// Most entries that a learner may lack when it becomes a voter. It is not 0, because some entries are always in flight.
@@ -335,6 +345,9 @@ pub struct ClusterStatus {
     /// All connected sessions.
     #[serde(default)]
     pub session_counts: Vec<SessionCount>,
+    /// The connected sessions whose clients are older than the leader's program; at most [`SESSIONS_SHOWN`].
+    #[serde(default)]
+    pub old_clients: Vec<SessionView>,
     /// The requests to buckets in the last reports of this cluster's clients.
     #[serde(default)]
     pub operations: Vec<OperationStats>,

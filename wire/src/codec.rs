@@ -2,9 +2,12 @@
 
 use crate::v1;
 use serde::{Serialize, de::DeserializeOwned};
+use std::ops::RangeInclusive;
 
-/// Protocol version of this build. A node refuses a peer with another version, and the error names both.
+/// The newest protocol version of this build. New fields and messages need no new version, because protobuf skips what it does not know.
 pub const PROTOCOL: u32 = 1;
+/// The protocol versions that this build speaks. Two peers use the newest one that they have in common.
+pub const PROTOCOLS: RangeInclusive<u32> = 1..=PROTOCOL;
 
 /// Largest message on any stream, in bytes (law 27). A batch of 256 KiB of requests fits with ample room.
 pub const MAX_MESSAGE_BYTES: usize = 16 << 20;
@@ -38,15 +41,25 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
 
 /// A header for this build. `group` is 0 if it is not known yet.
 pub fn header(volume: &str, group: u64) -> v1::Header {
-    v1::Header { protocol: PROTOCOL, group, volume: volume.to_owned(), token: Default::default() }
+    let protocol = *PROTOCOLS.start();
+    v1::Header { protocol, later_protocols: PROTOCOL - protocol, group, volume: volume.to_owned(), token: Default::default() }
 }
 
-/// Refuses a peer of another protocol, volume or group. Group 0 on either side means "not known yet".
-pub fn check_header(header: Option<&v1::Header>, volume: &str, group: u64) -> Result<(), CodecError> {
+/// The newest protocol version that this build and the sender of a header both speak.
+pub fn common_protocol(header: Option<&v1::Header>) -> Result<u32, CodecError> {
     let header = header.ok_or(CodecError::NoHeader)?;
-    if header.protocol != PROTOCOL {
-        return Err(CodecError::Protocol { theirs: header.protocol });
-    }
+    newest_common(PROTOCOLS, header).ok_or(CodecError::Protocol { theirs: header.protocol })
+}
+
+fn newest_common(own: RangeInclusive<u32>, header: &v1::Header) -> Option<u32> {
+    let newest = header.protocol.saturating_add(header.later_protocols).min(*own.end());
+    (newest >= header.protocol.max(*own.start())).then_some(newest)
+}
+
+/// Refuses a peer without a common protocol, or of another volume or group. Group 0 on either side means "not known yet".
+pub fn check_header(header: Option<&v1::Header>, volume: &str, group: u64) -> Result<(), CodecError> {
+    common_protocol(header)?;
+    let header = header.ok_or(CodecError::NoHeader)?;
     if header.volume != volume {
         return Err(CodecError::Volume { theirs: header.volume.clone(), ours: volume.to_owned() });
     }
@@ -69,5 +82,13 @@ mod tests {
         assert!(matches!(check_header(None, "demo", 7), Err(CodecError::NoHeader)));
         let old = v1::Header { protocol: PROTOCOL + 1, ..header("demo", 7) };
         assert!(matches!(check_header(Some(&old), "demo", 7), Err(CodecError::Protocol { .. })));
+    }
+
+    #[test]
+    fn two_peers_speak_the_newest_protocol_that_both_know() {
+        let peer = |protocol, later_protocols| v1::Header { protocol, later_protocols, ..header("demo", 7) };
+        let agreed = [peer(1, 0), peer(1, 1), peer(1, 9), peer(3, u32::MAX), peer(4, 0)].map(|peer| newest_common(2..=3, &peer));
+        assert_eq!(agreed, [None, Some(2), Some(3), Some(3), None]);
+        assert!(check_header(Some(&peer(PROTOCOL, 1)), "demo", 7).is_ok());
     }
 }

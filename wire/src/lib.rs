@@ -30,7 +30,7 @@ pub mod view;
 
 pub use batch::BatchError;
 pub use clock::{boot_us, wall_us};
-pub use codec::{CodecError, MAX_MESSAGE_BYTES, PROTOCOL, check_header, decode, encode, header};
+pub use codec::{CodecError, MAX_MESSAGE_BYTES, PROTOCOL, PROTOCOLS, check_header, common_protocol, decode, encode, header};
 
 /// Generated from `proto/farshore.proto`.
 #[allow(clippy::all, clippy::unwrap_used, missing_docs)]

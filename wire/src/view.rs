@@ -221,6 +221,9 @@ pub struct VolumeView {
     /// The volume's state machine version, which every node of every cluster supports; 0 from a node that does not report it.
     #[serde(default)]
     pub machine: u32,
+    /// The features without which no client is served.
+    #[serde(default)]
+    pub required_features: Vec<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -245,6 +248,12 @@ pub struct SessionView {
     /// `null` while the client is disconnected.
     #[serde(default)]
     pub activity: Option<Activity>,
+    /// The highest version of the volume whose answers the client can decode; `null` if that is not known.
+    #[serde(default)]
+    pub machine: Option<u32>,
+    /// The features that the client is known to have.
+    #[serde(default)]
+    pub features: Vec<String>,
 }
 
 /// Data that a client could not commit for a while. It is shown also after the client's session has ended.
@@ -279,6 +288,9 @@ pub struct StatusView {
     /// All connected sessions of each cluster.
     #[serde(default)]
     pub session_counts: Vec<SessionCount>,
+    /// The connected sessions whose clients are older than the leader of their cluster.
+    #[serde(default)]
+    pub old_clients: Vec<SessionView>,
     /// The notices of the clusters' leaders about handovers and fencing, as sentences.
     #[serde(default)]
     pub notices: Vec<String>,

@@ -199,11 +199,13 @@ fn version(common: &Common) -> Result<u32, String> {
     Ok(farshore_meta::header(&*kv).map_err(|error| error.to_string())?.version)
 }
 
-/// Law 4: while one node is older, the volume stays at the version that all nodes know. After its upgrade the version is raised.
+/// Law 4: while one node is older, no operator can raise the volume to a version that it does not know. After its upgrade one can.
 async fn upgrade(common: &Arc<Common>, at: usize, scenario: &Scenario) -> Result<(), String> {
+    let raise = || nodes::ask(common, US, AdminCall::Upgrade { to: NEWEST_VERSION });
     // All faults have ended, so the nodes have had time to announce their versions.
     for _ in 0..RAISED_LOOKS {
         SimRuntime::sleep(CONVERGE_PAUSE).await;
+        raise().await?;
         look(common)?;
     }
     if version(common)? >= NEWEST_VERSION {
@@ -215,6 +217,7 @@ async fn upgrade(common: &Arc<Common>, at: usize, scenario: &Scenario) -> Result
     common.trace.say(format!("{} is upgraded", common.net.name(at)));
     for _ in 0..CONVERGE_LOOKS {
         SimRuntime::sleep(CONVERGE_PAUSE).await;
+        raise().await?;
         look(common)?;
         if version(common)? == NEWEST_VERSION {
             common.trace.say("the version is raised");

@@ -318,6 +318,7 @@ mod tests {
             mtime: time,
             ctime: time,
             version: LogIndex(1),
+            flags: Default::default(),
         }
     }
 

@@ -11,5 +11,5 @@ mod verdict;
 pub use lag::lag;
 pub use replication::{blocks, full_sync, replication, workers};
 pub use staged::staged;
-pub use status::status;
+pub use status::{old_clients, status};
 pub use verdict::verdicts;

@@ -4,7 +4,7 @@ use super::verdicts;
 use crate::output::{Table, bytes, known, or_dash, seconds};
 use farshore_types::rfc3339;
 use farshore_wire::parts::stopped;
-use farshore_wire::view::{StatusView, VolumeView};
+use farshore_wire::view::{NodeView, SessionView, StatusView, VolumeView};
 
 pub fn status(view: &StatusView) -> String {
     let mut nodes = Table::new(&["NODE", "REGION", "ROLE", "APPLIED", "PID", "ADDRESS", "CERTIFICATE ENDS"]);
@@ -70,19 +70,40 @@ pub fn status(view: &StatusView) -> String {
     text
 }
 
-/// During an upgrade, names the nodes that support a newer state machine version than the volume's.
+/// What an upgrade has left to do: nodes that know a later version than the volume's, and old clients. Also the required features.
 fn versions(view: &StatusView) -> String {
-    let Some(at) = view.volumes.first().map(|volume| volume.machine).filter(|at| *at > 0) else { return String::new() };
-    let newer = view.nodes.iter().filter(|node| node.machine.is_some_and(|machine| machine > at));
-    let names: Vec<&str> = newer.map(|node| node.name.as_str()).collect();
-    let Some(highest) = view.nodes.iter().filter_map(|node| node.machine).max().filter(|_| !names.is_empty()) else {
-        return String::new();
+    let Some(volume) = view.volumes.first().filter(|volume| volume.machine > 0) else { return String::new() };
+    let (at, highest) = (volume.machine, view.nodes.iter().filter_map(|node| node.machine).max().unwrap_or(0));
+    let is_old = |node: &&NodeView| node.machine.is_some_and(|known| known < highest);
+    let old: Vec<&str> = view.nodes.iter().filter(is_old).map(|node| node.name.as_str()).collect();
+    let upgrade = match (at < highest, old.is_empty()) {
+        (false, _) => String::new(),
+        (true, true) => format!("upgrade under way: the volume is at version {at}; `farshore upgrade` raises it to {highest}\n"),
+        (true, false) => format!(
+            "upgrade under way: the volume is at version {at}; these nodes do not know {highest} yet: {}\n",
+            old.join(", ")
+        ),
     };
-    format!(
-        "upgrade under way: the volume is at version {at} of the state machine, {} know up to {highest}; it is raised once all nodes of all \
-         its clusters do\n\n",
-        names.join(", ")
-    )
+    let required = match volume.required_features.as_slice() {
+        [] => String::new(),
+        features => format!("features that every client needs: {}\n", features.join(", ")),
+    };
+    let text = upgrade + &required + &old_clients("old clients:", &view.old_clients);
+    if text.is_empty() { text } else { text + "\n" }
+}
+
+/// A table of clients with the versions that they know, below a heading; nothing if there are none.
+pub fn old_clients(heading: &str, sessions: &[SessionView]) -> String {
+    if sessions.is_empty() {
+        return String::new();
+    }
+    let mut table = Table::new(&["HOST", "PID", "KIND", "REGION", "MOUNT", "PROGRAM", "KNOWS VERSION"]);
+    for it in sessions {
+        let pid = known((it.pid > 0).then_some(it.pid), |pid| pid.to_string());
+        let cells = [&it.host, &pid, &it.kind, &it.region, &it.mount, &it.version].map(|cell| or_dash(cell));
+        table.row(cells.into_iter().chain([known(it.machine, |version| version.to_string())]).collect());
+    }
+    format!("{heading}\n{}", table.render())
 }
 
 fn volume(volume: &VolumeView) -> String {

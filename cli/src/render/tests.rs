@@ -142,6 +142,7 @@ fn status_table() {
     };
     let mut view = StatusView {
         session_counts: vec![],
+        old_clients: vec![],
         nodes: vec![node("use-a", NodeRole::Leader, Some(12)), node("use-b", NodeRole::Down, None)],
         buckets: vec![BucketView {
             region: "us-east".into(),
@@ -193,9 +194,18 @@ and 7 more sessions
 ";
     assert_eq!(status(&view), expected);
     view.nodes[0].machine = Some(9);
-    let upgrading = "upgrade under way: the volume is at version 8 of the state machine, use-a know up to 9; it is raised once all nodes of all \
-                     its clusters do\n\nBUCKET";
-    assert_eq!(status(&view), expected.replace("BUCKET", upgrading));
+    let with =
+        |lines: &str| expected.replace("BUCKET", &format!("upgrade under way: the volume is at version 8; {lines}\n\nBUCKET"));
+    assert_eq!(status(&view), with("`farshore upgrade` raises it to 9"));
+    view.nodes[1].machine = Some(8);
+    view.volumes[0].required_features = vec!["shared-slices".into()];
+    view.old_clients = vec![SessionView { pid: 77, version: "0.1.0".into(), machine: Some(1), ..view.sessions[0].clone() }];
+    let lines = "these nodes do not know 9 yet: use-b
+features that every client needs: shared-slices
+old clients:
+HOST  PID  KIND    REGION  MOUNT  PROGRAM  KNOWS VERSION
+h     77   writer  -       -      0.1.0    1";
+    assert_eq!(status(&view), with(lines));
     assert!(status(&StatusView::default()).starts_with("no cluster tells of a volume"));
     view.sessions[0].trouble = Some("the cache directory /c is left alone".into());
     assert!(status(&view).ends_with("and 7 more sessions\nh:01234567: the cache directory /c is left alone\n"));

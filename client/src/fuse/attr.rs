@@ -123,6 +123,7 @@ mod tests {
             mtime: Timestamp { secs: -2, nanos: 800_000_000 },
             ctime: Timestamp { secs: 0, nanos: 0 },
             version: LogIndex(9),
+            flags: Default::default(),
         }
     }
 

@@ -19,7 +19,7 @@ use super::{Observer, OpRequest, OpWaiter, QueryAnswer, QueryRequest, Shared};
 use crate::backoff;
 use crate::health::Reports;
 use crate::stores::Stores;
-use farshore_types::{BlockKey, EpochId, Grant, Ino, MACHINE_VERSION, Query, Rank, SessionId, SessionInfo};
+use farshore_types::{BlockKey, EpochId, Grant, Ino, Query, Rank, SessionId, SessionInfo};
 use farshore_wire::boot_us;
 use farshore_wire::encode;
 use farshore_wire::tls::Identity;
@@ -290,7 +290,6 @@ impl Driver {
         hello.highest_index = self.shared.highest_index.load(Ordering::Acquire);
         // A writer's session is shared state and must still exist. A reader's session exists only in the memory of one leader.
         hello.resumes = self.opened && self.config.kind == v1::hello::Kind::Writer;
-        hello.machine = MACHINE_VERSION;
         hello.open = self.shared.opens().keys().map(|ino| self.grant.translate(*ino).0).collect();
         hello
     }
@@ -391,7 +390,8 @@ impl Driver {
         (self.epoch, self.rank) = (rank.epoch, self.rank.max(rank));
         self.shared.failovers.store(rank.failovers, Ordering::Release);
         self.observe_index(welcome.log_index);
-        self.shared.learn_machine(welcome.machine);
+        // A failover may have gone back to before the version was raised.
+        self.shared.machine.store(welcome.machine, Ordering::Release);
         self.config.stores.on_volume_record(rank, &welcome.volume, &mut self.config.reports);
         let first = !self.opened;
         self.opened = true;

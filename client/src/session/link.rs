@@ -3,7 +3,7 @@
 use crate::ConnectError;
 use crate::backoff;
 use bytes::Bytes;
-use farshore_types::{ClusterId, EpochId, Grant, Rank, SessionId, SessionInfo, VolumeRecord};
+use farshore_types::{Capabilities, ClusterId, EpochId, Grant, Rank, SessionId, SessionInfo, VolumeRecord};
 use farshore_wire::health::REPORT_EVERY;
 use farshore_wire::tls::Identity;
 use farshore_wire::v1::{self, client_frame::Frame as Send, server_frame::Frame as Recv};
@@ -118,7 +118,7 @@ pub(crate) async fn open(
     let (inbound, welcome, now_us) = tokio::time::timeout(HELLO_TIMEOUT, shake)
         .await
         .map_err(|_| LinkError::Unreachable(format!("no welcome within {} s", HELLO_TIMEOUT.as_secs())))??;
-    if welcome.protocol != farshore_wire::PROTOCOL {
+    if !farshore_wire::PROTOCOLS.contains(&welcome.protocol) {
         let text = format!("the node speaks protocol {}, this client {}", welcome.protocol, farshore_wire::PROTOCOL);
         return Err(LinkError::Unreachable(text));
     }
@@ -250,6 +250,8 @@ pub(crate) fn hello(volume: &str, group: u64, session: SessionId, kind: v1::hell
         info,
         version: env!("CARGO_PKG_VERSION").to_owned(),
         pid: std::process::id(),
+        machine: Capabilities::CURRENT.version,
+        features: Capabilities::CURRENT.features.0,
         ..Default::default()
     }
 }

@@ -299,12 +299,8 @@ mod tests {
                 }
                 let checksums = blocks.iter().map(|b| crc32c::crc32c(b)).collect();
                 let id = SliceId(slice.serial);
-                let view = ExtentView {
-                    order: ExtentOrder::INLINE,
-                    ranges: vec![ChunkRange { position: slice.position, length: slice.length }],
-                    slice: Slice { id, size: slice.length, checksums },
-                    origin: None,
-                };
+                let ranges = vec![ChunkRange { position: slice.position, length: slice.length }];
+                let view = ExtentView::new(ExtentOrder::INLINE, ranges, Slice { id, size: slice.length, checksums }, None);
                 self.views.entry(slice.chunk).or_default().push(view);
             }
         }

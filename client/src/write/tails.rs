@@ -181,7 +181,7 @@ fn short_end(views: &[ExtentView], mut end: u32) -> Vec<BlockRef> {
     let mut slices = Vec::new();
     for view in views.iter().rev() {
         let ([range], [crc32c]) = (view.ranges.as_slice(), view.slice.checksums.as_slice()) else { break };
-        if range.end() != end || view.slice.size >= SHORT {
+        if range.end() != end || view.slice.size >= SHORT || view.is_partial() {
             break;
         }
         let key = BlockKey { slice: view.slice.id, index: 0, size: view.slice.size };
@@ -273,7 +273,7 @@ mod tests {
     fn only_short_slices_without_anything_above_them_are_the_end() {
         let view = |id: u64, position, length| {
             let slice = Slice { id: SliceId(id), size: length, checksums: if id == 0 { vec![] } else { vec![id as u32] } };
-            ExtentView { order: ExtentOrder::INLINE, ranges: vec![ChunkRange { position, length }], slice, origin: None }
+            ExtentView::new(ExtentOrder::INLINE, vec![ChunkRange { position, length }], slice, None)
         };
         let ids = |views: &[ExtentView], end| short_end(views, end).iter().map(|slice| slice.key.slice.0).collect::<Vec<_>>();
         let views = [view(1, 0, SHORT), view(2, SHORT, 5), view(3, SHORT + 5, 2)];

@@ -62,6 +62,7 @@ pub fn merge_status(
         staged: newest.map(|status| status.staged.clone()).unwrap_or_default(),
         more_sessions: more.unwrap_or(0),
         session_counts: probes.iter().flat_map(|probe| &probe.status).flat_map(|status| status.session_counts.clone()).collect(),
+        old_clients: probes.iter().flat_map(|probe| &probe.status).flat_map(|status| status.old_clients.clone()).collect(),
         notices,
         verdicts: lag.verdicts.clone(),
     }

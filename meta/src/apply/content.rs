@@ -1,10 +1,9 @@
-//! A file's attributes and content: set attributes, commit slices, truncate.
+//! A file's attributes and content: set attributes, commit slices, and drop them.
 //!
-//! Each chunk has a list of extents; where they overlap, the later one is visible. A live slice has exactly one extent, and an
-//! extent is never split. It is removed as a whole when a single later extent covers it, the file ends before it, or a merge
-//! replaces it ([`super::merge`]), and then its slice is dropped. An extent at a file's first byte is stored inline, in the inode,
-//! if chunk 0 has no other extent; all others have rows. The work of an entry grows with the extents that it removes, so whoever
-//! proposes large truncates and purges must pace them.
+//! Each chunk has a list of extents; where they overlap, the later one is visible. An extent is never split. It is removed as a whole
+//! when a single later extent covers it, the file ends before it ([`super::truncate`]), or a merge replaces it ([`super::merge`]). Its
+//! slice is then dropped, unless other extents share it ([`super::share`]). An extent at a file's first byte is stored inline, in the
+//! inode, if chunk 0 has no other extent; all others have rows.
 
 use super::tree::MODE_BITS;
 use super::{Apply, Fail};
@@ -12,12 +11,12 @@ use crate::change::{SliceAdded, SliceDropped, Touched};
 use crate::inode::{Body, InlineExtent, Inode};
 use crate::key;
 use crate::kv::{Space, StorageError};
-use crate::row::{Extent, StoredSlice, Window, decode, encode, extent_key};
-use crate::slice_index::{self, ExtentKey, SliceIndexRow, SliceLocation, SliceRecord};
+use crate::row::{Extent, SessionRow, StoredSlice, Window, decode, encode, extent_key};
+use crate::slice_index::{self, ExtentKey, Sharing, SliceIndexRow, SliceLocation, SliceRecord};
 use crate::txn::SharedRead;
 use farshore_types::{
-    Access, BucketId, CHUNK_SIZE, ErrorKind, ExtentOrder, Ino, LogIndex, MAX_FILE_SIZE, NewSlice, Reply, SET_GID, SessionId,
-    SessionInfo, SliceId, TimeChange, Timestamp,
+    Access, BucketId, CHUNK_SIZE, ChunkRange, ErrorKind, ExtentOrder, Ino, LogIndex, MAX_FILE_SIZE, NewSlice, Reply, SET_GID,
+    SessionId, SliceId, TimeChange, Timestamp,
 };
 use std::collections::btree_map::{BTreeMap, Entry};
 
@@ -33,6 +32,8 @@ const NANOS: u32 = 1_000_000_000;
 
 /// An extent with its key.
 type Keyed = (Vec<u8>, Extent);
+/// The extents of the chunks that an operation has read already. A list may be long, so it is read once.
+type Lists = BTreeMap<u32, Vec<Keyed>>;
 
 /// The precondition of a commit.
 #[derive(Clone, Copy)]
@@ -89,6 +90,8 @@ impl Apply<'_> {
         let holds = match condition {
             Precondition::Always => true,
             Precondition::Version(version) => version == inode.version,
+            // The newest extents may be cut off, and the append would bring their bytes back.
+            Precondition::Newest(_) if !inode.cuts.is_empty() => false,
             Precondition::Newest(replaced) => self.are_newest(ino, new[0], replaced, inline.as_ref())?,
         };
         if !holds {
@@ -97,34 +100,32 @@ impl Apply<'_> {
         let origin = self.origin(session)?;
         // A slice's time that equals the file's mtime takes no space in the inode's row.
         let time = self.now.to_log_time().unwrap_or(self.header.time);
-        // The list of a chunk may be long, so it is read once for all slices.
-        let mut lists = BTreeMap::new();
+        let mut lists = Lists::new();
         for slice in new {
             self.consume_slice(session, window, slice.id)?;
             let start = start_of(slice);
             if start < size {
-                self.drop_covered(ino, slice, &mut inline, &mut lists)?;
+                let range = ChunkRange { position: slice.position, length: slice.size };
+                self.drop_covered(ino, (slice.chunk, range), &mut inline, &mut lists)?;
             }
-            let stored = StoredSlice { id: slice.id, time, origin, checksums: slice.checksums.clone() };
+            let stored = StoredSlice::new(slice.id, time, origin, slice.checksums.clone());
             let row = if start == 0 && inline.is_none() && (size == 0 || self.has_none(&key::chunk(ino, 0))?) {
                 inline = Some(InlineExtent { length: slice.size, added: self.index, slice: stored });
                 None
             } else {
-                let extent = Extent::new(slice.position, slice.size, Some(stored));
-                let row = self.put_extent(ino, slice.chunk, &extent)?;
-                if let Some(list) = lists.get_mut(&slice.chunk) {
-                    list.push((key::extent(ino, row.chunk, row.order).to_vec(), extent));
-                }
-                Some(row)
+                Some(self.put_listed_extent(
+                    ino,
+                    slice.chunk,
+                    Extent::new(slice.position, slice.size, Some(stored)),
+                    &mut lists,
+                )?)
             };
-            self.add_slice(slice, origin, SliceLocation { ino, row })?;
+            self.add_slice(slice, origin, SliceLocation::new(ino, row))?;
             size = size.max(start + u64::from(slice.size));
         }
         inode.body = Body::File { size, inline };
         if clear_set_id {
-            inode.mode &= !SET_UID;
-            // Without group execute permission the set-group-ID bit asks for mandatory locks, and a write keeps it.
-            inode.mode &= if inode.mode & GROUP_EXECUTE != 0 { !SET_GID } else { MODE_BITS };
+            clear_set_id_bits(&mut inode);
         }
         inode.modified(self.now, self.index);
         self.put_inode(ino, &inode)?;
@@ -173,13 +174,14 @@ impl Apply<'_> {
 
     /// The bucket that the session registered when it opened; a request cannot name another (law 12).
     pub(super) fn origin(&self, session: SessionId) -> Result<Option<BucketId>, StorageError> {
-        Ok(self.session_info(session)?.bucket)
+        Ok(self.session_row(session)?.info.bucket)
     }
 
-    pub(super) fn session_info(&self, session: SessionId) -> Result<SessionInfo, StorageError> {
+    pub(super) fn session_row(&self, session: SessionId) -> Result<SessionRow, StorageError> {
         let key = key::session(session);
-        let info: Option<SessionInfo> = self.txn.row(&key)?;
-        info.ok_or_else(|| StorageError::damaged(Space::Shared, &key, "the session has a window and no description"))
+        self.txn
+            .row(&key)?
+            .ok_or_else(|| StorageError::damaged(Space::Shared, &key, "the session has a window and no description"))
     }
 
     /// Whether the bucket that the session registered is still its region's present bucket. Blocks in a replaced bucket may be lost.
@@ -219,36 +221,71 @@ impl Apply<'_> {
         Ok(changed)
     }
 
-    fn put_extent(&mut self, ino: Ino, chunk: u32, extent: &Extent) -> Result<ExtentKey, StorageError> {
-        let order = ExtentOrder { index: self.index, sub: self.sub };
+    /// Changes where a live slice is stored or how it is shared, and returns the result.
+    pub(super) fn change_location(
+        &mut self,
+        id: SliceId,
+        change: impl FnOnce(&mut SliceLocation),
+    ) -> Result<SliceLocation, StorageError> {
+        let changed = self.change_slice_index(id, |row, at| {
+            let mut location = row.get(at)?;
+            change(&mut location);
+            row.put(at, location);
+            Some(location)
+        })?;
+        changed.ok_or_else(|| slice_index::not_indexed(id))
+    }
+
+    /// The order of the next extent that this entry adds.
+    pub(super) fn next_order(&self) -> ExtentOrder {
+        ExtentOrder { index: self.index, sub: self.sub }
+    }
+
+    pub(super) fn put_extent(&mut self, ino: Ino, chunk: u32, extent: &Extent) -> Result<ExtentKey, StorageError> {
+        let order = self.next_order();
         self.txn.put_new(&key::extent(ino, chunk, order), encode(extent))?;
         self.sub = self.sub.checked_add(1).expect("bounded by the requests of an entry and the slices of a commit");
         self.extents_changed(ino, chunk, false);
         Ok(ExtentKey { chunk, order })
     }
 
+    /// Puts an extent, and adds it to its chunk's list if that was read.
+    pub(super) fn put_listed_extent(
+        &mut self,
+        ino: Ino,
+        chunk: u32,
+        extent: Extent,
+        lists: &mut Lists,
+    ) -> Result<ExtentKey, StorageError> {
+        let row = self.put_extent(ino, chunk, &extent)?;
+        if let Some(list) = lists.get_mut(&chunk) {
+            list.push((key::extent(ino, chunk, row.order).to_vec(), extent));
+        }
+        Ok(row)
+    }
+
     pub(super) fn extents(&self, from: &[u8], to: &[u8]) -> Result<Vec<Keyed>, StorageError> {
         self.txn.rows(from, to)?.map(|row| row.and_then(|(key, value)| Ok((key.to_vec(), decode(key, value)?)))).collect()
     }
 
-    /// Removes the extents that the new slice hides completely. `lists` has the extents of the chunks that were read already.
-    fn drop_covered(
+    /// Removes the extents that a new one over this range of a chunk hides completely.
+    pub(super) fn drop_covered(
         &mut self,
         ino: Ino,
-        slice: &NewSlice,
+        (chunk, range): (u32, ChunkRange),
         inline: &mut Option<InlineExtent>,
-        lists: &mut BTreeMap<u32, Vec<Keyed>>,
+        lists: &mut Lists,
     ) -> Result<(), StorageError> {
-        let end = slice.position + slice.size;
-        if slice.chunk == 0 && slice.position == 0 {
+        let end = range.end();
+        if chunk == 0 && range.position == 0 {
             self.drop_inline(inline, |inline| inline.length <= end)?;
         }
-        let chunk = key::chunk(ino, slice.chunk);
-        let list = match lists.entry(slice.chunk) {
+        let all = key::chunk(ino, chunk);
+        let list = match lists.entry(chunk) {
             Entry::Occupied(list) => list.into_mut(),
-            Entry::Vacant(list) => list.insert(self.extents(&chunk, &chunk.end())?),
+            Entry::Vacant(list) => list.insert(self.extents(&all, &all.end())?),
         };
-        let is_covered = |(_, extent): &mut Keyed| extent.position >= slice.position && extent.position + extent.length <= end;
+        let is_covered = |(_, extent): &mut Keyed| extent.position >= range.position && extent.position + extent.length <= end;
         for (key, extent) in list.extract_if(.., is_covered) {
             self.drop_extent(ino, &key, extent)?;
         }
@@ -270,75 +307,34 @@ impl Apply<'_> {
         let (chunk, order) = extent_key(key)?;
         self.extents_changed(ino, chunk, false);
         self.txn.delete(key)?;
+        if let Some(reference) = extent.reference {
+            return self.drop_reference(reference.slice, ino, ExtentKey { chunk, order });
+        }
         let (size, added) = (extent.size(), extent.added(order));
         extent.slice.map_or(Ok(()), |slice| self.drop_slice(slice, size, added))
     }
 
-    fn drop_slice(&mut self, slice: StoredSlice, size: u32, added: LogIndex) -> Result<(), StorageError> {
+    /// Drops a slice whose row or inline extent is gone, or detaches it if other extents refer to it.
+    pub(super) fn drop_slice(&mut self, slice: StoredSlice, size: u32, added: LogIndex) -> Result<(), StorageError> {
         let StoredSlice { id, origin, .. } = slice;
-        if self.change_slice_index(id, SliceIndexRow::remove)?.is_none() {
-            return Err(StorageError::damaged(
-                Space::Shared,
-                &key::slice_index(slice_index::index_row_of(id).0),
-                "a slice is not in the index",
-            ));
+        let location = self.change_slice_index(id, SliceIndexRow::remove)?.ok_or_else(|| slice_index::not_indexed(id))?;
+        if location.sharing.references > 0 {
+            let sharing = Sharing { is_detached: true, ..location.sharing };
+            self.change_slice_index(id, |row, at| row.put(at, SliceLocation { row: None, sharing, ..location }))?;
+            return self.txn.put_new(&key::detached(id), encode(&Extent::moved(slice, size, added)));
         }
+        self.spend(slice.checksums.len());
         self.charge(-i64::from(size), 0)?;
         self.changes.dropped.push(SliceDropped { id, size, added, dropped: self.index, origin });
         Ok(())
     }
+}
 
-    /// Grows a file to at least `size`. A client's cached length may be stale, so only apply can decide whether the file must grow.
-    pub(super) fn extend(&mut self, ino: Ino, size: u64) -> Result<Reply, Fail> {
-        let inode = self.inode(ino)?;
-        match inode.body {
-            Body::File { size: present, .. } if present >= size => Ok(Reply::Attr(inode.attr(ino))),
-            _ => self.truncate(ino, size),
-        }
-    }
-
-    pub(super) fn truncate(&mut self, ino: Ino, size: u64) -> Result<Reply, Fail> {
-        let mut inode = self.inode(ino)?;
-        let (old_size, mut inline) = take_content(&mut inode)?;
-        if size > MAX_FILE_SIZE {
-            return Err(ErrorKind::FileTooLarge.into());
-        }
-        if size < old_size {
-            self.cut(ino, size, &mut inline)?;
-        }
-        inode.body = Body::File { size, inline };
-        inode.modified(self.now, self.index);
-        self.put_inode(ino, &inode)?;
-        self.touch(Touched::Inode(ino));
-        Ok(Reply::Attr(inode.attr(ino)))
-    }
-
-    /// Removes the extents that lie wholly beyond `size`, and puts a hole over the rest of those that reach beyond it. The hole
-    /// makes the cut bytes read as zeros if the file grows again.
-    pub(super) fn cut(&mut self, ino: Ino, size: u64, inline: &mut Option<InlineExtent>) -> Result<(), StorageError> {
-        let chunk = u32::try_from(size / CHUNK_SIZE).expect("bounded by MAX_FILE_SIZE");
-        let position = u32::try_from(size % CHUNK_SIZE).expect("bounded by CHUNK_SIZE");
-        let mut reach = position;
-        if size == 0 {
-            self.drop_inline(inline, |_| true)?;
-        } else if let Some(inline) = inline.as_ref().filter(|_| chunk == 0) {
-            reach = reach.max(inline.length);
-        }
-        for (key, extent) in self.extents(&key::chunk(ino, chunk), &key::extents(ino).end())? {
-            let of_chunk = extent_key(&key)?.0;
-            if of_chunk > chunk || extent.position >= position {
-                self.extents_changed(ino, of_chunk, true);
-                self.drop_extent(ino, &key, extent)?;
-            } else if extent.slice.is_some() {
-                reach = reach.max(extent.position + extent.length);
-            }
-        }
-        if reach > position {
-            self.extents_changed(ino, chunk, true);
-            self.put_extent(ino, chunk, &Extent::new(position, reach - position, None))?;
-        }
-        Ok(())
-    }
+/// Clears the set-user-ID and set-group-ID bits, as a write by an ordinary user does.
+pub(super) fn clear_set_id_bits(inode: &mut Inode) {
+    inode.mode &= !SET_UID;
+    // Without group execute permission the set-group-ID bit asks for mandatory locks, and a write keeps it.
+    inode.mode &= if inode.mode & GROUP_EXECUTE != 0 { !SET_GID } else { MODE_BITS };
 }
 
 fn changed_time(change: Option<TimeChange>, old: Timestamp, now: Timestamp) -> Result<Timestamp, Fail> {
@@ -351,7 +347,7 @@ fn changed_time(change: Option<TimeChange>, old: Timestamp, now: Timestamp) -> R
 }
 
 /// Returns a file's length, and takes its inline extent out of the inode. Fails for other kinds of inodes.
-pub(super) fn take_content(inode: &mut Inode) -> Result<(u64, Option<InlineExtent>), Fail> {
+pub(crate) fn take_content(inode: &mut Inode) -> Result<(u64, Option<InlineExtent>), Fail> {
     match &mut inode.body {
         Body::File { size, inline } => Ok((*size, inline.take())),
         Body::Directory { .. } => Err(ErrorKind::IsDirectory.into()),
@@ -360,9 +356,9 @@ pub(super) fn take_content(inode: &mut Inode) -> Result<(u64, Option<InlineExten
 }
 
 /// Whether a committed slice has the same content and the same offset in the same file as the one in the request.
-fn is_same(ino: Ino, slice: &NewSlice, (known, position): &(SliceRecord, u32)) -> bool {
+fn is_same(ino: Ino, slice: &NewSlice, (known, position): &(SliceRecord, Option<u32>)) -> bool {
     let of_known = (known.ino, known.chunk, *position, known.size, &known.checksums);
-    of_known == (ino, slice.chunk, slice.position, slice.size, &slice.checksums)
+    of_known == (ino, slice.chunk, Some(slice.position), slice.size, &slice.checksums)
 }
 
 fn check_shape(slice: &NewSlice, block_size: u32) -> Result<(), Fail> {

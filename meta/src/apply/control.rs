@@ -6,11 +6,11 @@ use crate::change::Event;
 use crate::inode::{Body, Inode};
 use crate::key::{self, Key};
 use crate::kv::StorageError;
-use crate::row::{Window, encode};
+use crate::row::{SessionRow, Window, encode};
 use crate::txn::SharedRead;
 use farshore_types::{
-    BucketId, ClusterId, Compression, Control, ControlTime, ErrorKind, Ino, MAX_BLOCK_SIZE, MIN_BLOCK_SIZE, RegionState, Reply,
-    SessionId, SessionInfo, VolumeRecord,
+    BucketId, ClusterId, Compression, Control, ControlTime, ErrorKind, Ino, InodeFlags, MAX_BLOCK_SIZE, MIN_BLOCK_SIZE,
+    RegionState, Reply, SessionField, SessionId, SessionInfo, VolumeRecord,
 };
 
 /// Most open sessions of one volume. At this bound, opening another fails with `Busy`.
@@ -33,8 +33,14 @@ impl Apply<'_> {
                 let time = self.header.control.0.checked_add(*delta).ok_or(ErrorKind::InvalidArgument)?;
                 self.header.control = ControlTime(time);
             }
-            Control::OpenSession { session, info } => self.open_session(*session, info)?,
-            Control::OpenSessionBy { session, info, token } => self.open_session_by(*session, info, *token)?,
+            Control::OpenSession { session, info } => self.open_session(*session, info, &[])?,
+            Control::OpenSessionBy { session, info, token } => self.open_session_by(*session, info, &[], *token)?,
+            Control::OpenSessionWith { session, info, token, fields } => match token {
+                Some(token) => self.open_session_by(*session, info, fields, *token)?,
+                None => self.open_session(*session, info, fields)?,
+            },
+            Control::Set(setting) => crate::settings::set(&mut self.txn, setting)?,
+            Control::RunJobs { from } => self.run_jobs(*from)?,
             Control::AddToken(token) => self.add_token(token)?,
             Control::RevokeToken { id } => self.revoke_token(*id)?,
             Control::KeepBlocks { from: Some(from) } => self.txn.put(key::BLOCKS_KEPT, crate::row::encode(from))?,
@@ -90,6 +96,8 @@ impl Apply<'_> {
             ctime: self.now,
             mtime: None,
             atime: None,
+            flags: InodeFlags::NONE,
+            cuts: Vec::new(),
         };
         self.put_inode(Ino::ROOT, &root)?;
         self.charge(0, 1)?;
@@ -106,7 +114,7 @@ impl Apply<'_> {
         Ok(())
     }
 
-    pub(super) fn open_session(&mut self, session: SessionId, info: &SessionInfo) -> Result<(), Fail> {
+    pub(super) fn open_session(&mut self, session: SessionId, info: &SessionInfo, fields: &[SessionField]) -> Result<(), Fail> {
         let texts = [&info.host, &info.mount, &info.options];
         let volume = self.volume.as_ref().ok_or(ErrorKind::NotFound)?;
         let takes_writers = |bucket: BucketId| {
@@ -117,14 +125,14 @@ impl Apply<'_> {
             return Err(ErrorKind::InvalidArgument.into());
         }
         let key = key::session(session);
-        match self.txn.row::<SessionInfo>(&key)? {
+        match self.txn.row::<SessionRow>(&key)? {
             // The leader repeated its proposal: the session exists as requested.
-            Some(known) if known == *info => return Ok(()),
+            Some(known) if known.info == *info => return Ok(()),
             Some(_) => return Err(ErrorKind::Exists.into()),
             None if self.header.sessions >= MAX_SESSIONS => return Err(ErrorKind::Busy.into()),
             None => {}
         }
-        self.txn.put(&key, encode(info))?;
+        self.txn.put(&key, encode(&SessionRow { info: info.clone(), fields: fields.to_vec() }))?;
         self.txn.put(&key::window(session), encode(&Window::default()))?;
         self.header.sessions += 1;
         self.event(Event::SessionOpened(session));
@@ -133,7 +141,7 @@ impl Apply<'_> {
 
     /// Ends a session in the same way for `CloseSession` and `Expire` (law 11). The work is bounded by its window and ranges.
     pub(super) fn end_session(&mut self, session: SessionId) -> Result<(), Fail> {
-        let info: SessionInfo = self.txn.row(&key::session(session))?.ok_or(ErrorKind::SessionLost)?;
+        let SessionRow { info, .. } = self.txn.row(&key::session(session))?.ok_or(ErrorKind::SessionLost)?;
         self.leave_bucket(info.bucket)?;
         self.keep_last_sequence(session)?;
         self.txn.delete(&key::session(session))?;

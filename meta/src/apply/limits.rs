@@ -18,7 +18,20 @@ const SESSION: SessionId = SessionId([1; 16]);
 
 fn inode(body: Body, nlink: u32) -> Inode {
     let ctime = Timestamp::default();
-    Inode { body, mode: 0, uid: 0, gid: 0, nlink, parent: Ino::ROOT, version: LogIndex(1), ctime, mtime: None, atime: None }
+    Inode {
+        body,
+        mode: 0,
+        uid: 0,
+        gid: 0,
+        nlink,
+        parent: Ino::ROOT,
+        version: LogIndex(1),
+        ctime,
+        mtime: None,
+        atime: None,
+        flags: InodeFlags::NONE,
+        cuts: Vec::new(),
+    }
 }
 
 /// Runs `test` while an entry is being applied, on a tree with a directory and a file that have the most links possible.
@@ -94,6 +107,17 @@ fn law_4_a_volume_refuses_control_entries_of_later_versions() {
         apply.header.version = FIRST_VERSION;
         assert_eq!((freeze(apply), apply.header.frozen), (Ok(Reply::Done), Some(FREEZE)));
     });
+}
+
+#[test]
+#[should_panic = "law 4: a row is no newer than its volume"]
+fn law_4_a_row_of_a_later_version_is_never_stored() {
+    let store = Memory::new();
+    let mut kv = store.write().unwrap();
+    let mut txn = crate::txn::SharedTxn::new(&mut *kv);
+    let flagged = Inode { flags: InodeFlags::PARTIAL_SLICES, ..inode(Body::Fifo, 1) };
+    txn.put(&crate::key::inode(FILE), crate::row::encode(&flagged)).unwrap();
+    txn.finish(LogIndex(1), FIRST_VERSION).unwrap();
 }
 
 #[test]

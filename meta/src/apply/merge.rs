@@ -76,7 +76,10 @@ impl Apply<'_> {
             return Ok(Reply::Attr(inode.attr(ino)));
         }
         let mark: Option<CrowdedMark> = self.txn.row(&key::crowded(ino, chunk))?;
-        if mark.is_none_or(|mark| mark.since != merge.since) || self.changed_chunks.get(&(ino, chunk)) == Some(&true) {
+        let is_changed =
+            mark.is_none_or(|mark| mark.since != merge.since) || self.changed_chunks.get(&(ino, chunk)) == Some(&true);
+        // A chunk that is cut off keeps its mark until the job reaches it.
+        if is_changed || !inode.cuts.is_empty() {
             return Err(ErrorKind::Changed.into());
         }
         // Later writes may have covered, and so removed, some of the extents since the client listed them.
@@ -96,11 +99,11 @@ impl Apply<'_> {
         }
         let merged = Merged { added: self.index, ranges: merge.ranges.clone() };
         let length = merge.ranges.last().map_or(0, |range| range.end() - slice.position);
-        let stored = StoredSlice { id: slice.id, time: self.header.time, origin, checksums: merge.checksums.clone() };
-        let extent = Extent { position: slice.position, length, slice: Some(stored), merged: Some(merged) };
+        let stored = StoredSlice::new(slice.id, self.header.time, origin, merge.checksums.clone());
+        let extent = Extent { merged: Some(merged), ..Extent::new(slice.position, length, Some(stored)) };
         self.txn.put(&key::extent(ino, chunk, last), encode(&extent))?;
         self.extents_changed(ino, chunk, true);
-        self.add_slice(&slice, origin, SliceLocation { ino, row: Some(ExtentKey { chunk, order: last }) })?;
+        self.add_slice(&slice, origin, SliceLocation::new(ino, Some(ExtentKey { chunk, order: last })))?;
         inode.body = Body::File { size, inline };
         self.put_inode(ino, &inode)?;
         self.touch(Touched::Slices(ino));

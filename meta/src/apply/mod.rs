@@ -8,6 +8,7 @@ mod content;
 mod control;
 mod handover;
 mod issue;
+mod jobs;
 mod lease;
 #[cfg(test)]
 mod limits;
@@ -18,9 +19,11 @@ mod regions;
 mod remove;
 mod rename;
 mod session;
+mod share;
 mod staged;
 mod tokens;
 mod tree;
+mod truncate;
 
 use crate::change::{Applied, Changes, Event, Touched};
 use crate::header::{Header, header};
@@ -35,9 +38,11 @@ use farshore_types::{
 use std::collections::BTreeMap;
 
 pub use content::MAX_COMMIT_SLICES;
+pub(crate) use content::take_content;
 pub use control::{MAX_SESSION_TEXT, MAX_SESSIONS};
 pub use handover::{dismissal, dismissed, last_sequences};
 pub use issue::{IssuedSlices, MAX_ALLOC_SLICES};
+pub use jobs::WORK_BUDGET;
 pub use lease::{MAX_ALLOC_INOS, MAX_RELEASED_LEASES};
 pub use merge::{MAX_MERGED, MAX_RANGES, MAX_REPLACED};
 pub use op::MAX_LINKS;
@@ -46,8 +51,10 @@ pub use region::SharedLedgers;
 pub use regions::{MAX_FORMER, MAX_SWEPT};
 use session::SessionBatch;
 pub use session::{MAX_ISSUED_RANGES, MAX_UNACKNOWLEDGED};
+pub use share::MAX_REFERENCES;
 pub use staged::{MAX_LISTED_CONFLICTS, MAX_STAGED_REPORTS};
 pub use tokens::{MAX_TOKENS, MAX_TOPOLOGY_BYTES};
+pub use truncate::MAX_CUTS;
 
 /// An entry with the position in the history that the judge assigned to it (laws 1 and 3).
 #[derive(Clone, Copy, Debug)]
@@ -138,6 +145,8 @@ pub(crate) struct Apply<'a> {
     pub grant: Option<Grant>,
     /// Number of the next extent that this entry adds.
     pub sub: u16,
+    /// The work that this entry may still do before it leaves the rest to jobs.
+    pub budget: usize,
     /// Chunks whose list of extents this entry has changed, and whether merges planned from the earlier list must fail.
     pub changed_chunks: BTreeMap<(Ino, u32), bool>,
     /// The sessions with requests in this entry, and the progress of each.
@@ -159,6 +168,7 @@ impl<'a> Apply<'a> {
             usage,
             index: stamped.index,
             now: Timestamp::from_log_time(header.time),
+            budget: jobs::budget_at(header.version),
             header,
             session: None,
             grant: None,
@@ -177,7 +187,7 @@ impl<'a> Apply<'a> {
         }
         self.txn.put(key::HEADER, self.header.row())?;
         self.update_ledgers(ledgers)?;
-        self.txn.finish(self.index)?;
+        self.txn.finish(self.index, self.header.version)?;
         Ok(Applied { index: self.index, outcomes, changes: self.changes })
     }
 

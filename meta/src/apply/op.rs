@@ -55,6 +55,7 @@ impl Apply<'_> {
             Op::Merge(merge) => self.merge(session, window, merge),
             Op::Extend { ino, size } => self.extend(*ino, *size),
             Op::UseBucket { bucket } => self.use_bucket(session, window, *bucket),
+            Op::ShareSlices { source, ino, ranges, clear_set_id } => self.share_slices(*source, *ino, ranges, *clear_set_id),
         }
     }
 

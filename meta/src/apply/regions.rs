@@ -4,11 +4,11 @@ use super::{Apply, Fail};
 use crate::change::Event;
 use crate::key::{self, Key};
 use crate::kv::StorageError;
-use crate::row::{Window, decode, encode};
+use crate::row::{SessionRow, Window, decode, encode};
 use crate::txn::SharedRead;
 use farshore_types::{
     BucketId, ClusterId, ErrorKind, FormerBucket, Incarnation, LogIndex, RegionChange, RegionId, RegionRecord, RegionState,
-    Reply, SLOT_STRIPES, SessionId, SessionInfo, Uuid, VolumeRecord,
+    Reply, SLOT_STRIPES, SessionId, Uuid, VolumeRecord,
 };
 
 /// Most rows of a stale ledger that one entry removes, since each has a before-image.
@@ -145,8 +145,8 @@ impl Apply<'_> {
     /// Lets a session upload to another bucket. Closes the session's issued slice ids, because their commits would name the wrong
     /// origin.
     pub(super) fn use_bucket(&mut self, session: SessionId, window: &mut Window, bucket: BucketId) -> Result<Reply, Fail> {
-        let mut info = self.session_info(session)?;
-        if info.bucket == Some(bucket) {
+        let mut row = self.session_row(session)?;
+        if row.info.bucket == Some(bucket) {
             return Ok(Reply::Done);
         }
         let region = self.volume.as_ref().and_then(|volume| volume.region_by_id(bucket.region)).ok_or(ErrorKind::NotFound)?;
@@ -155,8 +155,8 @@ impl Apply<'_> {
         }
         self.delete_all(key::issued_all(session))?;
         window.ranges = 0;
-        self.leave_bucket(info.bucket.replace(bucket))?;
-        self.txn.put(&key::session(session), encode(&info))?;
+        self.leave_bucket(row.info.bucket.replace(bucket))?;
+        self.txn.put(&key::session(session), encode(&row))?;
         Ok(Reply::Done)
     }
 
@@ -246,7 +246,7 @@ impl Apply<'_> {
         let sessions = Key::tag(key::SESSION_TAG);
         for row in self.txn.rows(&sessions, &sessions.end())? {
             let (key, value) = row?;
-            if decode::<SessionInfo>(key, value)?.bucket.is_some_and(|bucket| bucket.region == region) {
+            if decode::<SessionRow>(key, value)?.info.bucket.is_some_and(|bucket| bucket.region == region) {
                 return Ok(true);
             }
         }

@@ -52,7 +52,8 @@ impl Apply<'_> {
         Ok(())
     }
 
-    /// Frees an orphan and all of its content; ignores other inodes. The leader proposes this when no session has the inode open.
+    /// Frees an orphan and its content, of which a job may have to remove the rest; ignores other inodes. The leader proposes this when no
+    /// session has the inode open.
     pub(super) fn purge(&mut self, ino: Ino) -> Result<(), StorageError> {
         let orphan = key::orphan(ino);
         if self.txn.bytes(&orphan)?.is_none() {
@@ -61,7 +62,7 @@ impl Apply<'_> {
         let inode = self.named_inode(ino)?;
         assert_eq!(inode.nlink, 0, "an orphan has no name");
         if let Body::File { mut inline, .. } = inode.body {
-            self.cut(ino, 0, &mut inline)?;
+            self.cut(ino, 0, &mut inline, &mut Vec::new())?;
         }
         self.txn.delete(&orphan)?;
         self.txn.delete(&key::inode(ino))?;

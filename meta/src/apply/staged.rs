@@ -5,10 +5,10 @@
 
 use super::{Apply, Fail};
 use crate::key;
-use crate::kv::{Space, StorageError};
+use crate::kv::StorageError;
 use crate::row::{StagedRow, encode};
 use crate::txn::SharedRead;
-use farshore_types::{ErrorKind, MAX_STAGED_TEXT, Reply, SessionId, SessionInfo, StagedData, Uuid};
+use farshore_types::{ErrorKind, MAX_STAGED_TEXT, Reply, SessionId, StagedData, Uuid};
 
 /// Most reports of one volume, inclusive. At this bound, a new one fails with `NoSpace`.
 pub const MAX_STAGED_REPORTS: usize = 4096;
@@ -32,9 +32,7 @@ impl Apply<'_> {
         if before.is_none() && self.staged_reports()? >= MAX_STAGED_REPORTS {
             return Err(ErrorKind::NoSpace.into());
         }
-        let of_session = key::session(session);
-        let info: Option<SessionInfo> = self.txn.row(&of_session)?;
-        let info = info.ok_or_else(|| StorageError::damaged(Space::Shared, &of_session, "a session with a window has no row"))?;
+        let info = self.session_row(session)?.info;
         let since = before.as_ref().map_or(self.header.time, |before| before.since);
         let mut conflicts = before.map(|before| before.data.conflicts).unwrap_or_default();
         for path in &data.conflicts {

@@ -9,7 +9,7 @@ use crate::key::{self, Key};
 use crate::kv::StorageError;
 use crate::row::{decode, encode};
 use crate::txn::SharedRead;
-use farshore_types::{Access, ErrorKind, Grant, Op, SessionId, SessionInfo, TimeChange, Token, TokenId};
+use farshore_types::{Access, ErrorKind, Grant, Op, SessionField, SessionId, SessionInfo, TimeChange, Token, TokenId};
 
 /// Most tokens of one volume that have not expired. At this bound, adding another fails with `Busy`.
 pub const MAX_TOKENS: usize = 10_000;
@@ -53,10 +53,16 @@ impl Apply<'_> {
     }
 
     /// Opens a session with a token. An open session switches to the new token if its old token is still valid and has the same rights.
-    pub(super) fn open_session_by(&mut self, session: SessionId, info: &SessionInfo, token: TokenId) -> Result<(), Fail> {
+    pub(super) fn open_session_by(
+        &mut self,
+        session: SessionId,
+        info: &SessionInfo,
+        fields: &[SessionField],
+        token: TokenId,
+    ) -> Result<(), Fail> {
         let (key, grant) = (key::session_token(session), self.grant_of_token(token)?.ok_or(ErrorKind::Denied)?);
         if self.txn.bytes(&key::session(session))?.is_none() {
-            self.open_session(session, info)?;
+            self.open_session(session, info, fields)?;
         } else if self.txn.bytes(&key)?.is_none() || self.grant_of(session)? != Some(grant) {
             return Err(ErrorKind::Exists.into());
         }
@@ -81,7 +87,7 @@ impl Apply<'_> {
     }
 
     /// Refuses an operation that the present session may not do. An inode outside its subdirectory is answered like one that does not
-    /// exist. `commit_slices` checks that an append-only session only appends.
+    /// exist. `commit_slices` and `share_slices` check that an append-only session only appends.
     pub(super) fn authorize(&self, op: &Op) -> Result<(), Fail> {
         let grant = self.grant.filter(|grant| grant.access != Access::ReadOnly).ok_or(ErrorKind::Denied)?;
         for ino in op.subjects() {
@@ -109,6 +115,7 @@ impl Apply<'_> {
             | Op::Extend { .. }
             | Op::CommitSlices { .. }
             | Op::CommitStaged { .. }
+            | Op::ShareSlices { .. }
             | Op::AllocSlices { .. }
             | Op::CloseSlices { .. }
             | Op::AllocInos { .. }

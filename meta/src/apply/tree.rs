@@ -9,7 +9,7 @@ use crate::key;
 use crate::kv::{Space, StorageError};
 use crate::row::{Dentry, encode, key_id};
 use crate::txn::SharedRead;
-use farshore_types::{ErrorKind, Ino, MAX_SYMLINK, NewNode, NodeKind, Reply, SET_GID, SessionId};
+use farshore_types::{ErrorKind, Ino, InodeFlags, MAX_SYMLINK, NewNode, NodeKind, Reply, SET_GID, SessionId};
 
 /// All bits that a mode may have.
 pub(super) const MODE_BITS: u16 = 0o7777;
@@ -67,6 +67,8 @@ impl Apply<'_> {
             ctime: self.now,
             mtime: None,
             atime: None,
+            flags: InodeFlags::NONE,
+            cuts: Vec::new(),
         };
         self.put_new_inode(ino, &inode)?;
         dir.nlink += u32::from(is_directory);

@@ -45,7 +45,7 @@ fn random_histories_are_worth_their_while() {
     let (mut done, mut refused, mut dropped, mut other) = (0, 0, 0, 0);
     for _ in 0..8 {
         let mut play = Play::new(Memory::new());
-        for step in prop::collection::vec(step(), 100).new_tree(&mut runner).unwrap().current() {
+        for step in prop::collection::vec(step(), 130).new_tree(&mut runner).unwrap().current() {
             let applied = play.play(&step);
             dropped += applied.changes.dropped.len();
             for outcome in applied.outcomes {

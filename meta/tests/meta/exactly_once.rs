@@ -54,13 +54,14 @@ fn every_verb(h: &mut History<Memory>) -> Vec<Op> {
         append(grown, slice(SliceId(id.0 + 9), 0, 0, 15), SliceId(id.0 + 8)),
         Op::Merge(merge),
         Op::Extend { ino: file, size: 500 },
+        share(grown, file, vec![shared(500, 5, SliceId(id.0 + 9), 1)]),
         Op::UseBucket { bucket: BucketId { region: RegionId(1), incarnation: Incarnation(0) } },
     ]
 }
 
 #[test]
 fn law_10_a_repeated_request_gets_its_reply_and_does_nothing_for_every_verb() {
-    let mut h = History::in_memory();
+    let mut h = History::newest();
     let ops = every_verb(&mut h);
     let verbs: BTreeSet<usize> = ops.iter().map(Op::verb).collect();
     assert_eq!((verbs.len(), ops.len()), (Op::VERBS, Op::VERBS), "each verb once");

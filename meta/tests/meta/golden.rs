@@ -59,6 +59,40 @@ fn law_26_rows_have_golden_bytes() {
     assert!(text == include_str!("golden/rows.txt"), "rows changed:\n{text}");
 }
 
+/// A history that has every kind of entry, row and field that version 2 has added, except the stored lengths, which `row.rs` tests.
+fn every_row_of_version_2() -> History<Memory> {
+    let mut h = History::newest();
+    let [source, copy, cut] = ["source", "copy", "cut"].map(|name| h.make(Ino::ROOT, name, NewNode::File));
+    let id = h.alloc(ALICE, 5);
+    let ids = [0, 1, 2, 3, 4].map(|n| SliceId(id.0 + n));
+    h.op(commit(source, vec![slice(ids[0], 0, 0, 100), slice(ids[1], 0, 200, 100)])).unwrap();
+    h.op(share(source, copy, vec![shared(3, 10, ids[0], 20), shared(50, 100, ids[1], 0)])).unwrap();
+    h.op(Op::Truncate { ino: source, size: 100 }).unwrap();
+    let full = |chunk| slice(ids[chunk as usize + 2], chunk, 0, CHUNK_SIZE as u32);
+    h.op(commit(cut, vec![full(0), full(1), slice(ids[4], 2, 0, 9)])).unwrap();
+    h.op(Op::Truncate { ino: cut, size: 0 }).unwrap();
+    h.run_jobs().unwrap();
+    h.control(Control::Set(Setting::RequiredFeatures(Features::SHARED_SLICES))).unwrap();
+    let fields = vec![SessionField::Capabilities(Capabilities { version: 2, features: Features::SHARED_SLICES })];
+    h.control(Control::OpenSessionWith { session: BOB, info: info(), token: None, fields }).unwrap();
+    h
+}
+
+#[test]
+fn law_26_the_rows_and_entries_of_version_2_have_golden_bytes() {
+    let h = every_row_of_version_2();
+    let mut rows = h.rows(Space::Shared);
+    rows.retain(|(key, value)| b"gjyz".contains(&key[0]) || value[0] >> 4 == 2);
+    let tags: String = rows.iter().map(|(key, _)| char::from(key[0])).collect();
+    assert_eq!(tags, "Sccgiijsyyz");
+    let is_new = |entry: &&SharedEntry| match &entry.body {
+        SharedBody::Control(control) => control.since() == 2,
+        SharedBody::Batch(requests) => requests[0].op.since() == 2,
+    };
+    let text = h.log.iter().filter(is_new).fold(text(&rows), |text, entry| text + &hex(&encode_entry(entry)) + "\n");
+    assert!(text == include_str!("golden/version-2.txt"), "rows or entries changed:\n{text}");
+}
+
 #[test]
 fn law_26_the_rows_of_a_failover_have_golden_bytes() {
     let of_failover = |h: &History<Memory>| {
@@ -143,16 +177,22 @@ fn law_1_entries_have_golden_bytes() {
 /// Each entry of the history is mutated, and applied in its place if it is admissible there.
 #[test]
 fn no_mutation_of_an_entry_stops_apply() {
-    let (log, mut h) = (every_row().log, History::empty(Memory::new()));
     let golden: Vec<_> = include_str!("golden/entries.txt").lines().map(farshore_mutate::unhex).collect();
     for bytes in &golden {
         farshore_mutate::some(farshore_mutate::count().div_ceil(golden.len()), bytes, |bytes| {
             farshore_meta::decode_entry(bytes).is_ok()
         });
     }
-    for entry in &log {
+    mutate_entries(&every_row().log, farshore_mutate::count());
+    // Some entries of this history have a thousand blocks, and take that much longer.
+    mutate_entries(&every_row_of_version_2().log, farshore_mutate::count() / 10);
+}
+
+fn mutate_entries(log: &[SharedEntry], count: usize) {
+    let mut h = History::empty(Memory::new());
+    for entry in log {
         let before = h.header();
-        farshore_mutate::some(farshore_mutate::count().div_ceil(log.len()), &encode_entry(entry), |bytes| {
+        farshore_mutate::some(count.div_ceil(log.len()), &encode_entry(entry), |bytes| {
             let entry =
                 farshore_meta::decode_entry(bytes).and_then(|entry| farshore_meta::admissible(&before, &entry).map(|()| entry));
             let stamp =
@@ -186,6 +226,8 @@ fn is_readable(kv: &dyn KvRead, key: &[u8]) -> bool {
         b'd' => farshore_meta::digest(kv).is_ok(),
         b'v' => farshore_meta::volume(kv).is_ok(),
         b'r' => farshore_meta::roster(kv).is_ok(),
+        b'g' => farshore_meta::settings(kv).is_ok(),
+        b'z' => farshore_meta::slice_record(kv, SliceId(ino().0)).is_ok(),
         b'u' => ask(Query::StatFs),
         b'h' | b'L' => farshore_meta::header(kv).is_ok(),
         other => panic!("no reader for rows of kind {}", char::from(other)),
@@ -194,10 +236,14 @@ fn is_readable(kv: &dyn KvRead, key: &[u8]) -> bool {
 
 #[test]
 fn no_mutation_of_a_row_or_a_before_image_panics_its_readers() {
-    let h = every_row();
+    // No query reads the values of the kinds that are left out. `row.rs` tests their decoders.
+    mutate_rows(&every_row(), |key, _| !b"INRlo".contains(&key[0]));
+    mutate_rows(&every_row_of_version_2(), |key, value| b"gz".contains(&key[0]) || value[0] >> 4 == 2);
+}
+
+fn mutate_rows(h: &History<Memory>, is_chosen: impl Fn(&[u8], &[u8]) -> bool) {
     let (rows, last) = (h.rows(Space::Shared), h.header().index);
-    // No query reads the values of these kinds. `row.rs` tests their decoders.
-    for (key, value) in rows.iter().filter(|(key, _)| !b"INRlo".contains(&key[0])) {
+    for (key, value) in rows.iter().filter(|(key, value)| is_chosen(key, value)) {
         let of_its_kind = rows.iter().filter(|(other, _)| other[0] == key[0]).count();
         let count = farshore_mutate::count().div_ceil(of_its_kind);
         let accepted = farshore_mutate::some(count, value, |bytes| {

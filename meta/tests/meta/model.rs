@@ -26,7 +26,7 @@ struct Model {
 }
 
 /// For each position that was written: the slice, and the offset in it.
-type Bytes = BTreeMap<u64, (SliceId, u64)>;
+pub type Bytes = BTreeMap<u64, (SliceId, u64)>;
 
 type Verdict = Result<(), ErrorKind>;
 
@@ -140,6 +140,7 @@ impl Model {
             }
             Op::CommitSlices { ino, slices, .. } | Op::CommitStaged { ino, slices, .. } => self.commit(*ino, slices)?,
             Op::CommitAppend { ino, slice, .. } => self.commit(*ino, std::slice::from_ref(slice))?,
+            Op::ShareSlices { ino, ranges, .. } => self.share(*ino, ranges)?,
             Op::Merge(_) => unreachable!("`merge` does it"),
             Op::AllocSlices { .. }
             | Op::CloseSlices { .. }
@@ -158,6 +159,21 @@ impl Model {
             let start = u64::from(slice.chunk) * CHUNK_SIZE + u64::from(slice.position);
             bytes.extend((0..u64::from(slice.size)).map(|at| (start + at, (slice.id, at))));
             *length = (*length).max(start + u64::from(slice.size));
+        }
+        Ok(())
+    }
+
+    fn share(&mut self, ino: Ino, ranges: &[SharedRange]) -> Verdict {
+        let (length, bytes) = self.file(ino)?;
+        for SharedRange { chunk, range, slice, offset } in ranges {
+            let start = u64::from(*chunk) * CHUNK_SIZE + u64::from(range.position);
+            for at in 0..u64::from(range.length) {
+                match *slice {
+                    SliceId::HOLE => bytes.remove(&(start + at)),
+                    slice => bytes.insert(start + at, (slice, u64::from(*offset) + at)),
+                };
+            }
+            *length = (*length).max(start + u64::from(range.length));
         }
         Ok(())
     }
@@ -229,17 +245,15 @@ impl Model {
 }
 
 /// The content that a reader of the file sees, computed from its extents.
-fn content(h: &History<Memory>, ino: Ino, size: u64) -> Bytes {
+pub fn content(h: &History<Memory>, ino: Ino, size: u64) -> Bytes {
     let mut bytes = BTreeMap::new();
     for chunk in 0..3 {
         for view in h.slices(ino, chunk) {
-            let positions = view.ranges.iter().flat_map(|range| range.position..range.end());
-            for (offset, position) in (0..).zip(positions) {
-                let place = u64::from(chunk) * CHUNK_SIZE + u64::from(position);
-                match view.slice.id {
-                    SliceId::HOLE => bytes.remove(&place),
-                    id => bytes.insert(place, (id, offset)),
-                };
+            let start = u64::from(chunk) * CHUNK_SIZE;
+            let ranges = view.ranges.iter().map(|range| start + u64::from(range.position)..start + u64::from(range.end()));
+            match view.slice.id {
+                SliceId::HOLE => ranges.for_each(|range| bytes.retain(|at, _| !range.contains(at))),
+                id => bytes.extend(ranges.flatten().zip((u64::from(view.offset)..).map(|offset| (id, offset)))),
             }
         }
     }
@@ -290,16 +304,20 @@ fn compare_slices(h: &History<Memory>, model: &Model, live: &BTreeSet<SliceId>) 
     let used_bytes = records.iter().map(|(_, record)| u64::from(record.size)).sum();
     let used_inodes = model.nodes.len() as u64;
     assert_eq!(h.query(Query::StatFs), Ok(QueryReply::StatFs { used_bytes, used_inodes, block_size: BLOCK }));
-    let mut extents = Vec::new();
-    for (ino, node) in &model.nodes {
-        if matches!(node, Node::File(..)) {
-            extents.extend(
-                (0..3).flat_map(|chunk| h.slices(*ino, chunk)).map(|view| view.slice.id).filter(|id| *id != SliceId::HOLE),
-            );
+    let mut owners: BTreeMap<SliceId, BTreeSet<(Ino, u32)>> = BTreeMap::new();
+    for (ino, _) in model.nodes.iter().filter(|(_, node)| matches!(node, Node::File(..))) {
+        for chunk in 0..3 {
+            for view in h.slices(*ino, chunk).iter().filter(|view| view.slice.id != SliceId::HOLE) {
+                let is_first = owners.entry(view.slice.id).or_default().insert((*ino, chunk));
+                assert!(h.header().version > 1 || (is_first && owners[&view.slice.id].len() == 1), "version 1 shares no slice");
+            }
         }
     }
-    extents.sort_unstable();
-    assert!(extents.iter().eq(live), "a live slice has exactly one extent");
+    assert!(owners.keys().eq(live), "a slice lives exactly while an extent shows it");
+    for ((id, record), owners) in records.iter().zip(owners.values()) {
+        assert!(farshore_meta::slice_owners(&*kv, *id).unwrap().iter().eq(owners), "owners of {id}");
+        assert!(owners.contains(&(record.ino, record.chunk)), "the record of {id} names an owner");
+    }
 }
 
 /// Splits off a packed id whose slot is below 31.
@@ -363,12 +381,15 @@ fn follow(live: &mut BTreeSet<SliceId>, changes: &farshore_meta::Changes) {
     }
 }
 
-/// Plays all operations (`None`: purge) and compares after each; returns which verbs succeeded.
+/// Plays all operations (`None`: purge) and compares after each; returns which verbs succeeded. The first half meets a volume of version 1.
 fn run(ops: &[Option<RandomOp>]) -> BTreeSet<String> {
     let mut h = History::in_memory();
     let mut ids = h.alloc(ALICE, 40 * ops.len() as u32);
     let (mut model, mut live, mut done) = (Model::new(), BTreeSet::new(), BTreeSet::new());
-    for op in ops {
+    for (at, op) in ops.iter().enumerate() {
+        if at == ops.len() / 2 {
+            h.raise();
+        }
         let Some(random) = op else {
             let gone = model.purge();
             let kept = model.nodes.keys().copied();
@@ -417,6 +438,6 @@ fn random_operations_reach_every_verb() {
     }
     assert_eq!(
         done.into_iter().collect::<Vec<_>>().join(" "),
-        "CommitAppend CommitSlices CommitStaged Extend Link Make MakeAs Merge(Merge Recall Rename Rmdir SetAttr Truncate Unlink"
+        "CommitAppend CommitSlices CommitStaged Extend Link Make MakeAs Merge(Merge Recall Rename Rmdir SetAttr ShareSlices Truncate Unlink"
     );
 }

@@ -57,19 +57,25 @@ fn every_index(new: &dyn Fn() -> Either, steps: &[Step]) {
         assert!(state(store) == *expected, "law 20: at {} the state is not the one that was", first + at);
     }
     for at in [0, 1, first / 2, first, play.history.log.len() * 2 / 3] {
-        let mut whole = History::empty(new());
-        let mut part = History::empty(Memory::new());
-        for (number, entry) in play.history.log.iter().enumerate() {
-            whole.apply_entry(entry.clone());
-            if number < at {
-                part.apply_entry(entry.clone());
-            }
-        }
-        let before = live(&whole.store);
-        let changes = rewind_to(&whole.store, at as u64).unwrap();
-        check_changes(&changes, &before, &live(&part.store));
-        assert!(state(&whole.store) == state(&part.store), "law 20: a rewind to {at} is not a replay to {at}");
+        check_rewind(new(), &play.history.log, at);
     }
+}
+
+/// Applies the whole log to an empty store, and compares a rewind to `at` with a replay up to there. Returns the rewound history.
+pub fn check_rewind<S: Store>(store: S, log: &[SharedEntry], at: usize) -> History<S> {
+    let mut whole = History::empty(store);
+    let mut part = History::empty(Memory::new());
+    for (number, entry) in log.iter().enumerate() {
+        whole.apply_entry(entry.clone());
+        if number < at {
+            part.apply_entry(entry.clone());
+        }
+    }
+    let before = live(&whole.store);
+    let changes = rewind_to(&whole.store, at as u64).unwrap();
+    check_changes(&changes, &before, &live(&part.store));
+    assert!(state(&whole.store) == state(&part.store), "law 20: a rewind to {at} is not a replay to {at}");
+    whole
 }
 
 proptest! {

@@ -30,7 +30,7 @@ fn tree(h: &mut History<Memory>, parent: Ino, name: &str) -> Tree {
 
 /// Bob's token is for `/home`, which has one tree. The other one is beside that directory.
 fn world(access: Access, is_confined: bool) -> (History<Memory>, Ino, [Tree; 2]) {
-    let mut h = History::in_memory();
+    let mut h = History::newest();
     let home = h.make(Ino::ROOT, "home", NewNode::Directory);
     let trees = [tree(&mut h, home, "inside"), tree(&mut h, Ino::ROOT, "outside")];
     h.control(Control::AddToken(token(access, if is_confined { home } else { Ino::ROOT }))).unwrap();
@@ -68,6 +68,9 @@ fn operations(Tree { dir, file, slice: old }: Tree, own: Tree, id: SliceId) -> V
         (commit_staged(file, LogIndex(0), vec![slice(id, 0, 99, 10)]), false),
         (append(file, slice(id, 0, 0, 110), old), false),
         (Op::Merge(merge), false),
+        (share(file, own.file, vec![shared(100, 10, old, 0)]), true),
+        (share(own.file, file, vec![shared(100, 10, own.slice, 0)]), true),
+        (share(own.file, file, vec![shared(99, 10, own.slice, 0)]), false),
     ]
 }
 

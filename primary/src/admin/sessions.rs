@@ -4,7 +4,7 @@ use super::{Admin, Failure, accepted};
 use crate::ingress::{Client, refused};
 use crate::local;
 use farshore_meta::SessionRecord;
-use farshore_types::{Control, Role, SessionId, SessionInfo, SharedBody, VolumeRecord};
+use farshore_types::{Capabilities, Control, Role, SessionId, SessionInfo, SharedBody, VolumeRecord};
 use farshore_wire::admin::{AdminAnswer, ClusterStatus, SESSIONS_SHOWN};
 use farshore_wire::usage::{Activity, SessionCount};
 use farshore_wire::v1::{self, hello::Kind, refused::Kind as Why, server_frame::Frame};
@@ -24,16 +24,27 @@ fn word(kind: Kind) -> &'static str {
     }
 }
 
-fn described(id: SessionId, kind: Kind, info: SessionInfo, region: String) -> SessionView {
+fn described(id: SessionId, kind: Kind, info: SessionInfo, region: String, can: Option<Capabilities>) -> SessionView {
     let [host, mount, options] =
         [info.host, info.mount, info.options].map(|text| text[..text.floor_char_boundary(TEXT_BYTES)].to_owned());
-    SessionView { id: id.to_string(), host, mount, region, options, kind: word(kind).to_owned(), ..SessionView::default() }
+    let (machine, features) = (can.map(|can| can.version), can.map(|can| can.features.names()).unwrap_or_default());
+    SessionView {
+        id: id.to_string(),
+        host,
+        mount,
+        region,
+        options,
+        kind: word(kind).to_owned(),
+        machine,
+        features,
+        ..SessionView::default()
+    }
 }
 
 /// A writer as the shared state knows it.
-pub(super) fn recorded(volume: &VolumeRecord, SessionRecord { id, info, .. }: SessionRecord) -> SessionView {
+pub(super) fn recorded(volume: &VolumeRecord, SessionRecord { id, info, capabilities, .. }: SessionRecord) -> SessionView {
     let region = info.bucket.and_then(|bucket| volume.region_by_id(bucket.region)).map(|region| region.name.clone());
-    described(id, Kind::Writer, info, region.unwrap_or_default())
+    described(id, Kind::Writer, info, region.unwrap_or_default(), capabilities)
 }
 
 impl Admin {
@@ -49,7 +60,7 @@ impl Admin {
             pid,
             seen_seconds_ago: Some(self.seconds_since(client.heard_us)),
             activity: Some(Activity { fetched_bytes_per_second: reports.fetch_rate_of(id), ..client.activity }),
-            ..described(id, client.kind, client.info.clone(), client.region.clone())
+            ..described(id, client.kind, client.info.clone(), client.region.clone(), Some(client.capabilities))
         }
     }
 
@@ -58,6 +69,9 @@ impl Admin {
         let mut counts: BTreeMap<_, u64> = BTreeMap::new();
         self.registry.each(|id, client| {
             *counts.entry((word(client.kind), client.program.0.clone())).or_default() += 1;
+            if client.capabilities.is_old() && status.old_clients.len() < SESSIONS_SHOWN {
+                status.old_clients.push(self.connected(id, client));
+            }
             if status.sessions.len() < SESSIONS_SHOWN {
                 status.sessions.push(self.connected(id, client));
             } else {

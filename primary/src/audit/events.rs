@@ -75,6 +75,7 @@ impl Intent {
             Op::CommitSlices { ino, .. } | Op::CommitStaged { ino, .. } | Op::CommitAppend { ino, .. } => {
                 ("write", inode(ino), None, String::new())
             }
+            Op::ShareSlices { source, ino, .. } => ("write", inode(ino), None, format!("slices of inode {source}")),
             // The cluster cannot check that a merge keeps the file's bytes.
             Op::Merge(merge) => ("write", inode(&merge.ino), None, "merge of small writes".to_owned()),
             Op::AllocSlices { .. }
@@ -152,6 +153,9 @@ pub fn of_call(call: &AdminCall) -> Option<AuditEvent> {
         }
         A::TokenRevoke { id } => ("token revoke", id.to_string()),
         A::TopologyApplied { .. } => ("apply", String::new()),
+        A::Upgrade { to } => ("upgrade", format!("to version {to}")),
+        A::RequireFeature { feature, required: true } => ("feature require", feature.clone()),
+        A::RequireFeature { feature, required: false } => ("feature unrequire", feature.clone()),
         A::Handover { step: H::Freeze { freeze, dry_run: false, .. } } => ("switchover", format!("to cluster {}", freeze.to)),
         A::Handover { step: H::Promote(_) } => ("failover", String::new()),
         A::Handover { step: H::Rejoin } => ("failback", String::new()),

@@ -10,8 +10,7 @@ use crate::role::Tenure;
 use crate::telemetry;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{
-    ErrorKind, FIRST_VERSION, Grant, Ino, LogIndex, NewNode, Op, Outcome, Query, QueryReply, Reply, Sequence, SessionId,
-    SessionRequest, SharedBody,
+    Grant, Ino, LogIndex, NewNode, Op, Outcome, Query, QueryReply, Reply, Sequence, SessionId, SessionRequest, SharedBody,
 };
 use farshore_wire::audit::Actor;
 use farshore_wire::encode;
@@ -294,16 +293,11 @@ fn reply(node: &Arc<Node>, waiters: &[Waiter], index: LogIndex, outcomes: &[Outc
                 node.registry.record_mkdir(session, directory, parent);
             }
         }
+        let capabilities = node.registry.capabilities(session);
         let replies = waiters.iter().zip(outcomes).map(|(waiter, outcome)| v1::Reply {
             sequence: waiter.sequence.0,
             log_index: index.0,
-            outcome: match outcome {
-                // The client is too old to decode this error.
-                Err(kind) if kind.since() > FIRST_VERSION && !node.registry.understands(session, kind.since()) => {
-                    encode(&Outcome::Err(ErrorKind::Io))
-                }
-                outcome => encode(outcome),
-            },
+            outcome: encode(&capabilities.downgrade_outcome(outcome.clone())),
             opened: false,
         });
         let mut replies: Vec<v1::Reply> = replies.collect();

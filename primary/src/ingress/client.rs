@@ -2,7 +2,7 @@
 
 use crate::host::SharedHost;
 use farshore_meta::Touched;
-use farshore_types::{Ino, LogIndex, SessionInfo};
+use farshore_types::{Capabilities, Ino, LogIndex, SessionInfo};
 use farshore_wire::usage::Activity;
 use farshore_wire::v1::{self, ServerFrame, hello::Kind, server_frame::Frame};
 use std::collections::BTreeSet;
@@ -44,8 +44,7 @@ pub struct Client {
     pub(super) is_confined: bool,
     /// Tells two connections of one session apart.
     pub(super) connection: u64,
-    /// The highest version of the state machine whose answers the client understands.
-    pub(super) machine: u32,
+    pub capabilities: Capabilities,
 }
 
 impl Client {

@@ -6,6 +6,7 @@ mod away;
 mod batcher;
 mod cache_tracker;
 mod client;
+mod features;
 mod reader;
 mod refuse;
 mod registry;
@@ -14,6 +15,7 @@ mod session;
 
 pub use batcher::Queued;
 pub use client::Client;
+pub(crate) use features::shut_out;
 pub use reader::QueuedQuery;
 pub use refuse::{not_leader, refused};
 pub use registry::ClientRegistry;

@@ -8,7 +8,7 @@ use crate::raft::ProposeError;
 use crate::role::{self, Tenure};
 use crate::state::Stopped;
 use farshore_meta::kv::{KvRead, StorageError};
-use farshore_types::{ErrorKind, Grant, Ino, Query, QueryReply, Role, SessionId};
+use farshore_types::{Capabilities, ErrorKind, Grant, Ino, Query, QueryReply, Role, SessionId};
 use farshore_wire::v1::{self, server_frame::Frame};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -25,6 +25,7 @@ pub struct QueuedQuery {
     /// Whether this opens an inode that the session did not hold open before.
     pub first: bool,
     pub(super) grant: Grant,
+    pub(super) capabilities: Capabilities,
     /// The tenure in which the client was admitted.
     pub(super) tenure: Tenure,
 }
@@ -122,9 +123,10 @@ fn answer_all(node: &Arc<Node>, batch: Vec<QueuedQuery>) -> Result<(), Stopped> 
 
 fn answer(node: &Node, kv: &dyn KvRead, asked: &QueuedQuery) -> Result<Result<QueryReply, ErrorKind>, StorageError> {
     if asked.query == Query::NextMerge {
-        return Ok(Ok(QueryReply::Merge(node.next_merge(kv, asked.session, &asked.grant)?)));
+        return Ok(Ok(QueryReply::Merge(node.next_merge(kv, asked.session, &asked.grant, asked.capabilities.features)?)));
     }
     let result = farshore_meta::query_within(kv, &asked.query, asked.grant.root)?;
+    let result = asked.capabilities.downgrade_answer(&asked.query, result);
     if let Query::Open { ino } = asked.query {
         let refused = match &result {
             // Only a session that holds an unlinked inode open may open it again, because the purger may be deleting it.

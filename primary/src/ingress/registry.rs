@@ -13,7 +13,7 @@ use super::client::{Client, PendingInvalidations};
 use crate::host::SharedHost;
 use crate::raft::Observer;
 use farshore_meta::{Applied, Event, Touched};
-use farshore_types::{BucketId, FIRST_VERSION, Ino, LogIndex, SessionId, SessionInfo};
+use farshore_types::{BucketId, Capabilities, FIRST_VERSION, Ino, LogIndex, SessionId, SessionInfo};
 use farshore_wire::v1::{self, ServerFrame, hello::Kind, server_frame::Frame};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -168,7 +168,7 @@ impl ClientRegistry {
             closed: false,
             is_confined: false,
             connection,
-            machine,
+            capabilities: Capabilities { version: machine.max(FIRST_VERSION), ..Capabilities::OLDEST },
         };
         inner.away.remove(session);
         if let Some(older) = inner.clients.insert(session, client) {
@@ -262,7 +262,12 @@ impl ClientRegistry {
     /// Whether the session's client understands answers of this version of the state machine. A client that names no version
     /// knows the first.
     pub fn understands(&self, session: SessionId, machine: u32) -> bool {
-        self.inner().clients.get(&session).is_some_and(|client| client.machine.max(FIRST_VERSION) >= machine)
+        self.inner().clients.get(&session).is_some_and(|client| client.capabilities.version >= machine)
+    }
+
+    /// What the session's client can do; the least if it is not connected.
+    pub(super) fn capabilities(&self, session: SessionId) -> Capabilities {
+        self.inner().clients.get(&session).map_or(Capabilities::OLDEST, |client| client.capabilities)
     }
 
     /// The session's present connection.

@@ -65,8 +65,9 @@ pub fn own_blocks<T>(node: &Node, grant: &Grant, reported: Vec<(BlockKey, T)>) -
     }
     let mut own = vec![];
     for (block, kind) in reported {
-        let slice = node.state.read(|kv| farshore_meta::slice_record(kv, block.slice))?;
-        if slice.map_or(Ok(true), |slice| reaches(node, grant, slice.ino))? {
+        let owners = node.state.read(|kv| farshore_meta::slice_owners(kv, block.slice))?;
+        let mut reached = owners.iter().map(|(ino, _)| reaches(node, grant, *ino)).filter(|reached| reached != &Ok(false));
+        if reached.next().transpose()?.unwrap_or(owners.is_empty()) {
             own.push((block, kind));
         }
     }

@@ -3,7 +3,7 @@
 use super::batcher::Queued;
 use super::reader::QueuedQuery;
 use super::refuse::{not_leader, refused};
-use super::{admission, rights};
+use super::{admission, features, rights};
 use crate::access::Principal;
 use crate::node::Node;
 use crate::raft::ProposeError;
@@ -11,8 +11,8 @@ use crate::raft::types::Response;
 use crate::role::Tenure;
 use crate::scheduler::WorkerOffer;
 use farshore_types::{
-    Control, ErrorKind, Grant, Ino, LogIndex, LogTime, Op, Query, QueryReply, Rank, RegionId, RegionRecord, RegionState, Role,
-    Sequence, SessionId, SessionInfo, SessionRequest, SharedBody, TokenId, VolumeRecord,
+    Capabilities, Control, ErrorKind, Grant, Ino, LogIndex, LogTime, Op, Query, QueryReply, Rank, RegionId, RegionRecord,
+    RegionState, Role, Sequence, SessionField, SessionId, SessionInfo, SessionRequest, SharedBody, TokenId, VolumeRecord,
 };
 use farshore_wire::accept::Caller;
 use farshore_wire::audit::{Actor, AuditEvent};
@@ -20,7 +20,7 @@ use farshore_wire::v1::{
     self, ClientFrame, Hello, Refused, ServerFrame, client_frame::Frame as In, hello::Kind, refused::Kind as Why,
     server_frame::Frame as Out,
 };
-use farshore_wire::{CodecError, check_header, decode, encode};
+use farshore_wire::{CodecError, check_header, common_protocol, decode, encode};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc};
@@ -42,6 +42,7 @@ struct Admitted {
     region: RegionId,
     kind: Kind,
     principal: Principal,
+    capabilities: Capabilities,
     /// `None` without an audit log.
     actor: Option<Arc<Actor>>,
     tenure: Tenure,
@@ -101,6 +102,7 @@ fn unsupported(error: CodecError) -> Refused {
 
 async fn admit(node: &Arc<Node>, caller: Caller, hello: Hello, output: &mpsc::Sender<ServerFrame>) -> Result<Admitted, Refused> {
     check_header(hello.header.as_ref(), &node.config.volume, 0).map_err(unsupported)?;
+    let protocol = common_protocol(hello.header.as_ref()).map_err(unsupported)?;
     let session = session_id(&hello.session)?;
     let mut info: SessionInfo = decode_part(&hello.info)?;
     let kind = hello.kind();
@@ -116,6 +118,8 @@ async fn admit(node: &Arc<Node>, caller: Caller, hello: Hello, output: &mpsc::Se
     // mirror cannot catch up, and a writer must go on to ask other nodes.
     let tenure = admission::admit(node, kind, seen).await?;
     check_history(node, &hello).await?;
+    let capabilities = features::of(&hello);
+    features::check(node, capabilities)?;
     // A writer's region may have left while the writer was away. The writer learns that from the welcome, and registers a bucket before
     // it takes slice ids in any session but its first (law 12).
     if hello.epoch_number > 0 && !hello.resumes {
@@ -135,17 +139,21 @@ async fn admit(node: &Arc<Node>, caller: Caller, hello: Hello, output: &mpsc::Se
     let seen = (&opens[..], hello.machine);
     let (connection, wake) = node.registry.connect(session, kind, info, name.clone(), seen, output.clone());
     node.registry.amend(session, |client| {
+        client.capabilities = capabilities;
         client.is_confined = principal.grant.is_confined();
         client.program = (hello.version.chars().take(VERSION_MAX).collect(), hello.pid);
     });
     let header = node.state.header()?;
-    if node.state.tenure()? != tenure {
+    // Checks again, because a change before the client's registration did not end its connection.
+    if let Err(refusal) =
+        if node.state.tenure()? == tenure { features::check(node, capabilities) } else { Err(admission::changed()) }
+    {
         node.registry.disconnect(session, connection);
-        return Err(admission::changed());
+        return Err(refusal);
     }
     let Rank { epoch, failovers } = tenure.rank;
     let welcome = v1::Welcome {
-        protocol: farshore_wire::PROTOCOL,
+        protocol,
         epoch_number: epoch.number,
         epoch_cluster: u32::from(epoch.cluster.0),
         log_index: header.index.0,
@@ -161,7 +169,7 @@ async fn admit(node: &Arc<Node>, caller: Caller, hello: Hello, output: &mpsc::Se
         grant: Some(principal.grant).filter(|grant| *grant != Grant::ALL).map(|grant| encode(&grant)).unwrap_or_default(),
     };
     node.registry.send(session, Out::Welcome(welcome));
-    Ok(Admitted { session, region: *region, kind, principal, actor: None, tenure, connection, wake })
+    Ok(Admitted { session, region: *region, kind, principal, capabilities, actor: None, tenure, connection, wake })
 }
 
 /// Refuses a client that names the session of another token, unless it writes and that token has the same rights: then its token file was
@@ -249,10 +257,12 @@ async fn open_writer(
     if hello.resumes {
         return Err(refused(Why::SessionLost, "the session has ended: what was not answered is unknown"));
     }
-    let info = info.clone();
+    let fields = vec![SessionField::Capabilities(features::of(hello))];
+    let newest = Control::OpenSessionWith { session, info: info.clone(), token, fields };
     let body = SharedBody::Control(match token {
-        Some(token) => Control::OpenSessionBy { session, info, token },
-        None => Control::OpenSession { session, info },
+        _ if newest.since() <= node.state.header()?.version => newest,
+        Some(token) => Control::OpenSessionBy { session, info: info.clone(), token },
+        None => Control::OpenSession { session, info: info.clone() },
     });
     match node.shared_log.propose(body).await {
         Ok(Response::Shared { outcomes, .. }) => match outcomes.first() {
@@ -412,10 +422,11 @@ async fn queue_queries(node: &Arc<Node>, client: &Admitted, queries: v1::Queries
             node.registry.send(client.session, Out::Answers(v1::Answers { answers }));
             continue;
         }
+        let Admitted { session, capabilities, tenure, .. } = *client;
         let sent = node
             .ingress
             .queries
-            .send(QueuedQuery { session: client.session, id: asked.id, query, first: false, grant, tenure: client.tenure })
+            .send(QueuedQuery { session, id: asked.id, query, first: false, grant, capabilities, tenure })
             .await;
         sent.map_err(|_| refused(Why::NotReady, "the node is stopping"))?;
     }

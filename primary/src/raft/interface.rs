@@ -21,7 +21,7 @@ pub enum ProposeError {
     #[error("this node does not lead")]
     NotLeader { leader: Option<String> },
     /// Certainly not carried out: the volume has not reached this version of the state machine, which introduced the entry (law 4).
-    #[error("this needs version {0} of the state machine: upgrade the nodes of all clusters")]
+    #[error("this needs version {0} of the volume: upgrade the nodes of all clusters, then run `farshore upgrade`")]
     Unsupported(u32),
     /// The node stopped or lost its leadership meanwhile, so the proposal may have been carried out.
     #[error("the outcome is unknown: {0}")]

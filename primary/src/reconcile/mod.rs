@@ -8,7 +8,7 @@ mod regions;
 mod tests;
 
 use crate::dispatch;
-use crate::ingress::{ClientRegistry, not_leader};
+use crate::ingress::{ClientRegistry, not_leader, shut_out};
 use crate::ledgers;
 use crate::local;
 use crate::node::Node;
@@ -18,7 +18,9 @@ use crate::role::Tenure;
 use crate::telemetry;
 use disk::{Disk, LogTask};
 use farshore_meta::kv::{KvRead, StorageError};
-use farshore_types::{ClusterId, Control, ControlTime, Ino, LocalTime, RegionId, RegionRecord, Role, SessionId, SharedBody};
+use farshore_types::{
+    ClusterId, Control, ControlTime, Features, Ino, LocalTime, RegionId, RegionRecord, Role, SessionId, SharedBody,
+};
 use farshore_wire::encode;
 use farshore_wire::parts::Part;
 use farshore_wire::v1::{self, server_frame::Frame};
@@ -46,6 +48,8 @@ struct LeaderState {
     regions: BTreeMap<RegionId, plan::PlanState>,
     /// The last `Nodes` message that the clients were sent.
     announced: Option<v1::Nodes>,
+    /// The required features that the connected clients were last checked for.
+    required: Features,
 }
 
 impl Clients for ClientRegistry {
@@ -110,7 +114,13 @@ async fn round(node: &Arc<Node>, memory: &mut LoopState) -> Result<(), ProposeEr
     if memory.lead.take_if(|lead| lead.tenure != tenure).is_some() {
         node.observations.begin(tenure);
     }
-    let begins = || LeaderState { tenure, plan: plan::PlanState::new(now), regions: BTreeMap::new(), announced: None };
+    let begins = || LeaderState {
+        tenure,
+        plan: plan::PlanState::new(now),
+        regions: BTreeMap::new(),
+        announced: None,
+        required: Features::NONE,
+    };
     lead(node, memory.lead.get_or_insert_with(begins), now).await
 }
 
@@ -118,6 +128,10 @@ async fn round(node: &Arc<Node>, memory: &mut LoopState) -> Result<(), ProposeEr
 async fn lead(node: &Arc<Node>, lead: &mut LeaderState, now: LocalTime) -> Result<(), ProposeError> {
     finish_change(node, lead, now).await;
     announce_to_clients(node, lead)?;
+    let required = node.state.read(farshore_meta::settings)?.required_features;
+    if std::mem::replace(&mut lead.required, required) != required {
+        shut_out(node, required);
+    }
     if matches!(lead.tenure.role, Role::Retired | Role::Fenced) {
         node.registry.refuse_all(&not_leader(None));
     }
@@ -160,7 +174,6 @@ async fn run_reconcilers(
         now,
         cluster: node.config.cluster,
         session_lease: node.config.session_lease,
-        machine: node.peers.machine_of_all(now),
         mirrors: node.observations.mirrors().clone(),
         purged: node.consensus.progress().purged.map(|id| stored(id.index)),
         full_sync: None,
@@ -207,9 +220,6 @@ async fn execute(node: &Arc<Node>, region: &RegionRecord, command: Command) -> R
 }
 
 async fn propose_control(node: &Arc<Node>, control: Control) -> Result<(), ProposeError> {
-    if let Control::Version(version) = &control {
-        tracing::info!(version, "every node knows this version of the state machine: the volume is raised to it");
-    }
     if let Control::RosterNeedsSnapshot { cluster, needs: true } = &control {
         tracing::warn!(%cluster, "the log no longer has the next entry of a mirror, which must take a snapshot");
     }

@@ -10,7 +10,7 @@ use crate::proposal::Proposal;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_syncer::fullsync::{self, Report};
 use farshore_syncer::{DeletionDelay, DeletionWindow, HISTORY_PAGE_MAX, LocalOp};
-use farshore_types::{ClusterId, Control, ControlTime, Ino, LocalTime, LogIndex, RaftIndex, RegionChange, SessionId};
+use farshore_types::{ClusterId, Control, ControlTime, Ino, JobId, LocalTime, LogIndex, RaftIndex, RegionChange, SessionId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -69,8 +69,6 @@ pub struct Observed<'a> {
     pub now: LocalTime,
     pub cluster: ClusterId,
     pub session_lease: Duration,
-    /// The highest version of the state machine that every member knows; `None` while a member has not reported its own.
-    pub machine: Option<u32>,
     pub mirrors: BTreeMap<ClusterId, MirrorStatus>,
     /// The last purged entry of this node's log.
     pub purged: Option<RaftIndex>,
@@ -96,6 +94,8 @@ pub struct PlanState {
     purged_us: LocalTime,
     /// The next search for unlinked inodes begins after this one.
     searched: Option<Ino>,
+    /// The job with which the last round began.
+    job: Option<JobId>,
     deletion_delay: DeletionDelay,
     /// When each session was last heard, or when this leader first saw it in the state.
     heard: BTreeMap<SessionId, LocalTime>,
@@ -129,6 +129,7 @@ impl PlanState {
             ticked_us: now,
             purged_us: 0,
             searched: None,
+            job: None,
             deletion_delay: DeletionDelay::default(),
             heard: BTreeMap::new(),
             ends: [None; 2],
@@ -146,7 +147,7 @@ pub type Reconciler = fn(&dyn KvRead, &Observed<'_>, &mut PlanState) -> Result<V
 pub const REGION: [Reconciler; 6] = [tick, owe_history, commit_floor, allow_deletions, trim, full_sync];
 /// The reconcilers that the primary's leader runs after [`REGION`], in the same way.
 pub const PRIMARY: [Reconciler; 6] =
-    [raise_version, mark_roster, expire_sessions, purge_orphans, forget_former_buckets, sweep_ledgers];
+    [mark_roster, expire_sessions, purge_orphans, run_jobs, forget_former_buckets, sweep_ledgers];
 
 /// Advances control time, by no more than this leader measured on its own clock (law 6).
 pub fn tick(_: &dyn KvRead, observed: &Observed<'_>, memory: &mut PlanState) -> Result<Vec<Command>, StorageError> {
@@ -219,14 +220,14 @@ pub fn full_sync(kv: &dyn KvRead, observed: &Observed<'_>, _: &mut PlanState) ->
     Ok(if due && observed.full_sync.is_none() { vec![start] } else { vec![] })
 }
 
-/// Raises the version of the state machine once every node of every cluster on the roster has announced it (law 4).
-pub fn raise_version(kv: &dyn KvRead, observed: &Observed<'_>, _: &mut PlanState) -> Result<Vec<Command>, StorageError> {
-    let Some(own) = observed.machine else { return Ok(vec![]) };
-    let mirrors = dispatch::roster(kv)?.into_iter().filter(|cluster| *cluster != observed.cluster);
-    let announced = mirrors.map(|mirror| observed.mirrors.get(&mirror).map_or(0, |seen| seen.machine));
-    let known = announced.min().map_or(own, |lowest| lowest.min(own));
-    let higher = known > farshore_meta::header(kv)?.version;
-    Ok(if higher { vec![Command::Control(Control::Version(known))] } else { vec![] })
+/// Lets apply work on the unfinished jobs, by one entry a round. Each entry begins with the job after the one that the last began with, so
+/// that a long job delays no other.
+pub fn run_jobs(kv: &dyn KvRead, _: &Observed<'_>, memory: &mut PlanState) -> Result<Vec<Command>, StorageError> {
+    memory.job = match farshore_meta::next_job(kv, memory.job)? {
+        None if memory.job.is_some() => farshore_meta::next_job(kv, None)?,
+        next => next,
+    };
+    Ok(memory.job.into_iter().map(|from| Command::Control(Control::RunJobs { from })).collect())
 }
 
 /// Marks the mirrors that must take a snapshot, because no node here has their next entry in its log any more (law 25).

@@ -59,7 +59,6 @@ pub(super) fn observed(now: LocalTime, clients: &FakeClients) -> Observed<'_> {
         now,
         cluster: US,
         session_lease,
-        machine: None,
         mirrors: BTreeMap::new(),
         purged: None,
         full_sync: None,
@@ -262,24 +261,6 @@ fn a_full_sync_that_was_lost_with_its_leader_starts_again() {
     primary.apply([Proposal::Local(LocalOp::FullSyncSchedule { interval: ControlTime(WEEK_US) }), start]);
     let lost = Command::Ledger(LocalOp::FullSyncFinish { run: 1, listed: 0, partial: true });
     assert_eq!(primary.due_by_state(plan::full_sync), [lost, Command::StartFullSync { begin }]);
-}
-
-#[test]
-fn law_4_the_version_is_raised_to_what_every_node_of_the_roster_knows() {
-    let mut primary = Primary::new();
-    let (nobody, version) = (FakeClients::default(), primary.header().version);
-    let due = |primary: &Primary, machine, mirrors| {
-        let observed = Observed { machine, mirrors, ..observed(LED, &nobody) };
-        primary.due(plan::raise_version, &observed, &mut PlanState::new(LED))
-    };
-    let raised = [Command::Control(Control::Version(version + 1))];
-    assert_eq!(due(&primary, None, BTreeMap::new()), [], "a member has not said what it knows");
-    assert_eq!(due(&primary, Some(version), BTreeMap::new()), []);
-    assert_eq!(due(&primary, Some(version + 1), BTreeMap::new()), raised);
-    primary.control(Control::RosterAdd { cluster: EU });
-    assert_eq!(due(&primary, Some(version + 1), BTreeMap::new()), [], "the mirror was not heard yet");
-    assert_eq!(due(&primary, Some(version + 1), mirror(LogIndex(0), version)), []);
-    assert_eq!(due(&primary, Some(version + 1), mirror(LogIndex(0), version + 2)), raised);
 }
 
 #[test]

@@ -158,6 +158,8 @@ fn law_26_records_of_losses_have_golden_bytes() {
         ranges: vec![ChunkRange { position: 5, length: 6 }],
         slice: Slice { id: SliceId(7), size: 8, checksums: vec![9] },
         origin: Some(BucketId { region: RegionId(2), incarnation: Incarnation(3) }),
+        offset: 0,
+        stored_lengths: vec![],
     };
     let attr = Attr::zero(Ino(7), NodeKind::File);
     let chunk = LostChunk { end: END, attr, path: Some(b"/a".to_vec()), chunk: 2, extents: vec![extent] };

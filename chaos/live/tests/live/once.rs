@@ -79,6 +79,7 @@ fn every_verb(caller: &mut Caller) -> Vec<Op> {
         ranges: vec![ChunkRange { position: 0, length: 79 }],
         checksums: vec![7],
     };
+    let shared = SharedRange { chunk: 0, range: ChunkRange { position: 500, length: 5 }, slice: SliceId(first.0 + 7), offset: 1 };
     let (new_parent, new_name) = (dir, b"moved".to_vec());
     vec![
         make(Ino::ROOT, "new", NewNode::Symlink(b"t".to_vec())),
@@ -100,6 +101,7 @@ fn every_verb(caller: &mut Caller) -> Vec<Op> {
         Op::CommitAppend { ino: grown, slice: slice(7, 0, 15), replaced: vec![SliceId(first.0 + 6)], clear_set_id: false },
         Op::Merge(merge),
         Op::Extend { ino: file, size: 500 },
+        Op::ShareSlices { source: grown, ino: file, ranges: vec![shared], clear_set_id: false },
         Op::UseBucket { bucket: BucketId { region: RegionId(1), incarnation: Incarnation(0) } },
     ]
 }

@@ -161,7 +161,21 @@ mod tests {
     fn dir(ino: u64, mode: u16) -> Attr {
         let (time, kind) = (Timestamp::default(), NodeKind::Directory);
         let (atime, mtime, ctime, version) = (time, time, time, LogIndex(1));
-        Attr { ino: Ino(ino), kind, mode, uid: 0, gid: 7, nlink: 2, size: 0, rdev: 0, atime, mtime, ctime, version }
+        Attr {
+            ino: Ino(ino),
+            kind,
+            mode,
+            uid: 0,
+            gid: 7,
+            nlink: 2,
+            size: 0,
+            rdev: 0,
+            atime,
+            mtime,
+            ctime,
+            version,
+            flags: Default::default(),
+        }
     }
 
     #[test]

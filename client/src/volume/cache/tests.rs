@@ -15,7 +15,7 @@ fn attr_of(ino: Ino, time: i64, version: u64) -> Attr {
     let kind = if ino == DIR { NodeKind::Directory } else { NodeKind::File };
     let (mode, uid, gid, nlink, size, rdev) = (0o755, 0, 0, 2, 4096, 0);
     let (atime, mtime, ctime, version) = (time, time, time, LogIndex(version));
-    Attr { ino, kind, mode, uid, gid, nlink, size, rdev, atime, mtime, ctime, version }
+    Attr { ino, kind, mode, uid, gid, nlink, size, rdev, atime, mtime, ctime, version, flags: Default::default() }
 }
 
 fn dir() -> Attr {
@@ -25,7 +25,7 @@ fn dir() -> Attr {
 /// The slices of a crowded chunk, which others may merge at any time.
 fn crowded() -> Arc<[ExtentView]> {
     let slice = Slice { id: SliceId(1), size: 1, checksums: vec![0] };
-    vec![ExtentView { order: ExtentOrder::INLINE, ranges: vec![], slice, origin: None }; CROWDED].into()
+    vec![ExtentView::new(ExtentOrder::INLINE, vec![], slice, None); CROWDED].into()
 }
 
 fn entry(parent: Ino) -> Invalidation {

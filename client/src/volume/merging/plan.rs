@@ -23,10 +23,6 @@ const GAP: u32 = 8 << 10;
 /// Width of the windows in which [`ranges`] scans a chunk, in bytes.
 const STEP: u32 = 1 << 20;
 
-fn size(view: &ExtentView) -> u64 {
-    u64::from(view.slice.size)
-}
-
 /// The positions in the list of the extents to merge: at least two, if there are so many.
 pub(super) fn neighbours(views: &[ExtentView]) -> Range<usize> {
     // Merging has fallen behind. If it began at the bottom, the earlier content would be uploaded again for each part of the list.
@@ -39,7 +35,7 @@ pub(super) fn neighbours(views: &[ExtentView]) -> Range<usize> {
     let data = || views.iter().filter(|view| view.slice.id != SliceId::HOLE);
     let visible: u64 =
         joined(data().flat_map(|view| view.ranges.clone()).collect(), 0).iter().map(|range| u64::from(range.length)).sum();
-    let hidden = data().map(size).sum::<u64>() - visible;
+    let hidden = data().map(ExtentView::length).sum::<u64>() - visible;
     let run = if hidden * HIDDEN >= visible { all.clone() } else { longest_run(views) };
     if run.len() < 2 { all } else { run }
 }
@@ -47,7 +43,7 @@ pub(super) fn neighbours(views: &[ExtentView]) -> Range<usize> {
 /// The start of the run of [`EXTENTS_MAX`] adjacent extents with the fewest bytes. The list must be at least that long.
 fn lightest(views: &[ExtentView]) -> usize {
     let mut sums = vec![0];
-    views.iter().for_each(|view| sums.push(sums[sums.len() - 1] + size(view)));
+    views.iter().for_each(|view| sums.push(sums[sums.len() - 1] + view.length()));
     (0..=views.len() - EXTENTS_MAX).min_by_key(|start| sums[start + EXTENTS_MAX] - sums[*start]).unwrap_or(0)
 }
 
@@ -59,9 +55,9 @@ fn longest_run(views: &[ExtentView]) -> Range<usize> {
         if run.len() <= found.len() {
             continue;
         }
-        let total: u64 = views[run.clone()].iter().map(size).sum();
-        let longest = run.clone().max_by_key(|at| size(&views[*at])).expect("a run that is longer than another has extents");
-        if size(&views[longest]) * GROWTH <= total {
+        let total: u64 = views[run.clone()].iter().map(ExtentView::length).sum();
+        let longest = run.clone().max_by_key(|at| views[*at].length()).expect("a run that is longer than another has extents");
+        if views[longest].length() * GROWTH <= total {
             found = run;
         } else {
             left.extend([run.start..longest, longest + 1..run.end]);
@@ -115,7 +111,7 @@ mod tests {
     fn view(ranges: Vec<ChunkRange>) -> ExtentView {
         let size = ranges.iter().map(|range| range.length).sum();
         let slice = Slice { id: SliceId(1), size, checksums: vec![0; size.div_ceil(4 << 20) as usize] };
-        ExtentView { order: ExtentOrder { index: LogIndex(1), sub: 0 }, ranges, slice, origin: None }
+        ExtentView::new(ExtentOrder { index: LogIndex(1), sub: 0 }, ranges, slice, None)
     }
 
     fn one(position: u32, length: u32) -> ExtentView {
@@ -140,7 +136,7 @@ mod tests {
                 let run = neighbours(&views);
                 assert!(run.len() > 1, "it ends");
                 let whole = view(ranges(&views, &run, 4 << 20).unwrap());
-                merged += size(&whole);
+                merged += whole.length();
                 views.splice(run, [whole]);
             }
             if n % 64 != 0 {
@@ -150,7 +146,7 @@ mod tests {
                 .iter()
                 .map(|of| u64::from(of.length))
                 .sum();
-            worst = worst.max(views.iter().map(size).sum::<u64>() * 100 / visible);
+            worst = worst.max(views.iter().map(ExtentView::length).sum::<u64>() * 100 / visible);
         }
         (merged / written, worst)
     }

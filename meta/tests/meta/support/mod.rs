@@ -120,6 +120,13 @@ impl History<Memory> {
     pub fn in_memory() -> Self {
         History::started(Memory::new())
     }
+
+    /// Like [`History::in_memory`], which stays at the first version, but raised to the newest.
+    pub fn newest() -> Self {
+        let mut history = History::in_memory();
+        history.raise();
+        history
+    }
 }
 
 impl<S: Store> History<S> {
@@ -195,6 +202,16 @@ impl<S: Store> History<S> {
         let failovers = header.lineage.head().map_or(0, |head| head.failovers + u32::from(!planned));
         let epoch = Epoch { id, parent, start: header.index, chain: header.chain, planned, failovers };
         SharedBody::Control(Control::Start { epoch, slot: Slot::of(cluster, start).unwrap() })
+    }
+
+    pub fn raise(&mut self) {
+        self.control(Control::Version(MACHINE_VERSION)).unwrap();
+    }
+
+    /// Applies one entry that works on the jobs; `None` if there is no job.
+    pub fn run_jobs(&mut self) -> Option<Applied> {
+        let from = farshore_meta::next_job(&*self.store.read().unwrap(), None).unwrap()?;
+        Some(self.apply(SharedBody::Control(Control::RunJobs { from })))
     }
 
     pub fn open(&mut self, session: SessionId) {
@@ -295,6 +312,15 @@ pub fn commit_staged(ino: Ino, version: LogIndex, slices: Vec<NewSlice>) -> Op {
 
 pub fn append(ino: Ino, slice: NewSlice, replaced: SliceId) -> Op {
     Op::CommitAppend { ino, slice, replaced: vec![replaced], clear_set_id: false }
+}
+
+/// A range of chunk 0 that shows `length` bytes of a slice from `offset` on.
+pub fn shared(position: u32, length: u32, slice: SliceId, offset: u32) -> SharedRange {
+    SharedRange { chunk: 0, range: ChunkRange { position, length }, slice, offset }
+}
+
+pub fn share(source: Ino, ino: Ino, ranges: Vec<SharedRange>) -> Op {
+    Op::ShareSlices { source, ino, ranges, clear_set_id: false }
 }
 
 /// The bytes that these extents cover, with gaps of up to `gap` bytes.

@@ -9,6 +9,8 @@ pub enum Step {
     Op(bool, RandomOp),
     Batch(Vec<(bool, RandomOp)>),
     Control(u8),
+    /// Raises the volume from the first version to the newest.
+    Raise,
 }
 
 #[derive(Clone, Debug)]
@@ -45,6 +47,7 @@ pub fn step() -> impl Strategy<Value = Step> {
         12 => (by_bob(), random_op()).prop_map(|(bob, op)| Step::Op(bob, op)),
         3 => prop::collection::vec((by_bob(), random_op()), 1..8).prop_map(Step::Batch),
         3 => any::<u8>().prop_map(Step::Control),
+        2 => Just(Step::Raise),
     ]
 }
 
@@ -122,7 +125,8 @@ pub fn version_of<S: Store>(h: &History<S>, ino: Ino) -> Option<LogIndex> {
 }
 
 /// Sometimes makes another operation on content of a random commit: one of staged data, written to the present version of the file
-/// or to an earlier one; one of many slices; an append that takes in the newest slice; or a merge of neighbours.
+/// or to an earlier one; one of many slices; an append that takes in the newest slice; a merge of neighbours; or, from version 2
+/// on, one that shares slices.
 pub fn vary<S: Store>(h: &History<S>, random: &RandomOp, op: Op, ids: &mut SliceId) -> Op {
     let Op::CommitSlices { ino, slices, clear_set_id } = op else { return op };
     let Some(now) = version_of(h, ino) else { return Op::CommitSlices { ino, slices, clear_set_id } };
@@ -131,6 +135,12 @@ pub fn vary<S: Store>(h: &History<S>, random: &RandomOp, op: Op, ids: &mut Slice
         SliceId(ids.0 - 1)
     };
     let (chunk, views) = (slices[0].chunk, h.slices(ino, slices[0].chunk));
+    if (random.d / 8).is_multiple_of(4)
+        && h.header().version >= 2
+        && let Some(op) = share_instead(h, random, ino, &slices[0])
+    {
+        return op;
+    }
     match random.d % 8 {
         0 => return Op::CommitStaged { ino, version: now, slices, clear_set_id },
         1 => return Op::CommitStaged { ino, version: LogIndex(now.0.saturating_sub(1)), slices, clear_set_id },
@@ -139,6 +149,8 @@ pub fn vary<S: Store>(h: &History<S>, random: &RandomOp, op: Op, ids: &mut Slice
         }
         4 => {
             if let Some(ExtentView { ranges, slice: Slice { id: newest @ SliceId(1..), .. }, .. }) = views.last()
+                // An append cannot take in a reference.
+                && !h.rows(Space::Shared).iter().any(|(key, _)| key[0] == b'y')
                 && let [range] = ranges.as_slice()
                 && u64::from(range.end()) + 3 <= CHUNK_SIZE
             {
@@ -155,6 +167,17 @@ pub fn vary<S: Store>(h: &History<S>, random: &RandomOp, op: Op, ids: &mut Slice
         _ => {}
     }
     Op::CommitSlices { ino, slices, clear_set_id }
+}
+
+/// Shares a part of a live slice where `new` would have been written, then a hole, and then the whole slice at the file's start.
+fn share_instead<S: Store>(h: &History<S>, random: &RandomOp, ino: Ino, new: &NewSlice) -> Option<Op> {
+    let kv = h.store.read().unwrap();
+    let live: Vec<_> = farshore_meta::live_slices(&*kv, SliceId(0), None).unwrap().map(Result::unwrap).collect();
+    let (id, record) = live.get(random.c as usize % live.len().max(1))?;
+    let offset = (random.b % u64::from(record.size)) as u32;
+    let part = SharedRange { chunk: new.chunk, ..shared(new.position, new.size.min(record.size - offset), *id, offset) };
+    let ranges = [part, shared(offset % 40, 3, SliceId::HOLE, 0), shared(0, record.size, *id, 0)];
+    Some(share(record.ino, ino, ranges[..=(random.a / 4 % 3) as usize].to_vec()))
 }
 
 /// Two sessions that work on few inodes and names. Bob's session ends and opens again at random.
@@ -182,6 +205,7 @@ impl<S: Store> Play<S> {
             Step::Op(bob, op) => SharedBody::Batch(vec![self.request(*bob, op)]),
             Step::Batch(ops) => SharedBody::Batch(ops.iter().map(|(bob, op)| self.request(*bob, op)).collect()),
             Step::Control(number) => self.control(*number),
+            Step::Raise => SharedBody::Control(Control::Version(MACHINE_VERSION)),
         };
         let applied = self.history.apply(body.clone());
         if applied.changes.events.contains(&Event::SessionOpened(BOB)) {

@@ -1,0 +1,39 @@
+//! The optional fields of rows, by which any kind of row can grow (decision 0097).
+//!
+//! A row without optional fields has the bytes of version 1, in a volume of any version. A row with some has the version of the newest
+//! one, and lists them between its first byte and its body. So a value has one encoding, and raising a volume's version rewrites no row.
+
+use crate::cut::Cut;
+use crate::row::Reference;
+use crate::slice_index::Sharing;
+use farshore_types::{InodeFlags, SessionField};
+use serde::{Deserialize, Serialize};
+
+/// An optional field. A field that has its default value is left out.
+///
+/// The order of the variants is part of the persisted format: append, never reorder.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Field {
+    /// Of an inode.
+    Flags(InodeFlags),
+    /// Of a file.
+    Cuts(Vec<Cut>),
+    /// Of the row that stores a slice.
+    StoredLengths(Vec<u32>),
+    /// Of an extent.
+    Reference(Reference),
+    /// Of a row of the slice index, for the slice at this position.
+    Sharing(u8, Sharing),
+    /// Of a session.
+    Session(SessionField),
+}
+
+impl Field {
+    /// The version that introduced this field.
+    pub fn since(&self) -> u32 {
+        match self {
+            Field::Flags(_) | Field::Cuts(_) | Field::StoredLengths(_) | Field::Reference(_) | Field::Sharing(..) => 2,
+            Field::Session(field) => field.since(),
+        }
+    }
+}

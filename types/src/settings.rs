@@ -1,0 +1,27 @@
+//! The settings that can change while a volume runs. Those that `format` fixes are in [`crate::VolumeRecord`].
+
+use crate::Features;
+use serde::{Deserialize, Serialize};
+
+/// The new value of one setting.
+///
+/// The order of the variants is part of the persisted format: append, never reorder.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Setting {
+    RequiredFeatures(Features),
+}
+
+/// A volume's settings. One that was never set has its default.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Settings {
+    /// No cluster serves a client that lacks one of these.
+    pub required_features: Features,
+}
+
+impl Settings {
+    pub fn set(&mut self, setting: Setting) {
+        match setting {
+            Setting::RequiredFeatures(features) => self.required_features = features,
+        }
+    }
+}
