@@ -1,22 +1,46 @@
-//! `farshore upgrade`: brings what an earlier release has stored to the newest format.
+//! `farshore upgrade`: brings what an earlier release has stored to the newest format, and requires features of clients.
 
 pub mod convert;
+mod features;
+mod raise;
 
-use crate::error::{CliError, Done};
+use crate::error::{CliError, Done, io_failed};
+use crate::output::note;
 use crate::topology_file::WorldArgs;
+use farshore_console::observe::Observer;
+use farshore_types::Features;
+use farshore_wire::admin::AdminCall;
+use farshore_wire::view::{StatusView, VolumeView};
+use std::io::IsTerminal;
+use std::time::{Duration, Instant};
+
+/// How long the primary may take to hear that all nodes are upgraded, or to elect a leader.
+const PATIENCE: Duration = Duration::from_secs(20);
+const ASK_EVERY: Duration = Duration::from_millis(200);
 
 pub const HELP: &str = "\
+A running volume is raised to the newest version, once all its nodes run this program. Until then each node can go back to its old program; \
+afterwards none can. Old clients keep working unless --require shuts them out.
+
 A stopped directory of release 7dc3be6 is converted. Its blocks stay where they are, and its other files are kept beside the new ones. If the \
 command is interrupted, repeat it.";
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
+    /// The volume [default: the topology's only one]
+    pub volume: Option<String>,
     /// Check everything and say what would happen, but change nothing
     #[arg(long)]
     pub dry_run: bool,
     /// Do not ask before a step that cannot be undone
     #[arg(long)]
     pub yes: bool,
+    /// Serve only clients that have this feature, such as shared-slices. Lists the others first
+    #[arg(long, value_name = "FEATURE")]
+    pub require: Option<Features>,
+    /// Serve clients that lack this feature again
+    #[arg(long, value_name = "FEATURE", conflicts_with = "require")]
+    pub unrequire: Option<Features>,
     /// Print JSON
     #[arg(long)]
     pub json: bool,
@@ -24,10 +48,53 @@ pub struct Args {
     pub world: WorldArgs,
 }
 
+/// A running deployment, as the command found it.
+struct Deployment {
+    observer: Observer,
+    status: StatusView,
+    volume: VolumeView,
+}
+
 pub async fn run(args: Args) -> Done {
-    let dir = args.world.directory()?;
-    if convert::is_due(&dir)? {
+    let (dir, feature) = (args.world.directory()?, args.require.or(args.unrequire));
+    if feature.is_none() && convert::is_due(&dir)? {
         return convert::run(&args, &dir);
     }
-    Err(CliError::failed(format!("{} is no directory of release 7dc3be6", dir.root().display()), "there is nothing to convert"))
+    let observer = args.world.running()?.observer(args.volume.as_deref())?;
+    let status = observer.status(|_| None).await;
+    let silent = || CliError::failed("no cluster of the volume answers", "start its nodes, for example by `farshore up`");
+    let deployment = Deployment { volume: status.volumes.first().cloned().ok_or_else(silent)?, observer, status };
+    match feature {
+        Some(feature) => features::run(&args, &deployment, feature, args.require.is_some()).await,
+        None => raise::run(&args, &deployment).await,
+    }
+}
+
+impl Deployment {
+    async fn ask_primary(&self, call: &AdminCall) -> Result<(), CliError> {
+        let end = Instant::now() + PATIENCE;
+        loop {
+            match async { self.observer.ask_keeper(self.observer.primary().await?, |_| call.clone()).await }.await {
+                Err(error) if error.is_transient() && Instant::now() < end => tokio::time::sleep(ASK_EVERY).await,
+                answer => return Ok(answer.map(drop)?),
+            }
+        }
+    }
+}
+
+/// Asks at the terminal, unless `--yes` was given. `plan` says what would happen, and is printed already unless the output is JSON.
+fn confirm(args: &Args, plan: &str, question: &str) -> Result<(), CliError> {
+    if args.yes {
+        return Ok(());
+    }
+    if args.json {
+        note(plan.trim_end());
+    }
+    if !std::io::stdin().is_terminal() {
+        return Err(CliError::usage("nothing was changed, because nobody could be asked", "repeat the command with --yes"));
+    }
+    note(&format!("{question} Type yes to go on."));
+    let mut answer = String::new();
+    std::io::stdin().read_line(&mut answer).map_err(|error| io_failed("read the answer", &error))?;
+    if answer.trim().eq_ignore_ascii_case("yes") { Ok(()) } else { Err(CliError::failed("nothing was changed", "")) }
 }
