@@ -12,8 +12,8 @@ use std::path::{Path, PathBuf};
 
 const PRIMARY_NODES: [&str; 3] = ["va1", "va2", "va3"];
 const MIRROR_NODES: [&str; 3] = ["eu1", "eu2", "eu3"];
-/// A large file has a slice in each of these chunks, so that its removal takes several steps.
-const LARGE_CHUNKS: u64 = 300;
+/// A large file has a slice in each of these chunks. Dropping them is more work than one entry may do, so it takes a job.
+const LARGE_CHUNKS: u64 = 600;
 const CHUNK: u64 = 64 << 20;
 
 /// The deployment, with the old mount at `office` and its load.
@@ -32,7 +32,7 @@ fn law_26_a_deployment_of_5e5fe75_is_upgraded_under_load_and_keeps_its_old_clien
     let Deployment { hosts, old_program, old_mount, .. } = &deployment;
     let watchdog = watch(old_mount);
     sample::write_tree(&old_mount.join("trees/before"));
-    let before = sample::list(&old_mount.join("trees/before"));
+    let before = sample::list(&old_mount.join("trees"));
     write_large(&old_mount.join("large-before"));
 
     hosts.install("office", binary::farshore());
@@ -52,6 +52,7 @@ fn law_26_a_deployment_of_5e5fe75_is_upgraded_under_load_and_keeps_its_old_clien
     let Deployment { hosts, old_mount, load, .. } = deployment;
     let written = load.finish();
     let trees = sample::list(&old_mount.join("trees"));
+    assert_eq!(before.lines().find(|line| !trees.contains(line)), None, "the first tree has changed");
     ["virginia", "europe"].iter().for_each(|region| wait_complete(&hosts, region));
     let compared = json(&hosts, "office", "heal files --dry-run");
     assert!((0..2).all(|region| compared["regions"][region]["missing"] == 0), "{compared}");
@@ -63,7 +64,8 @@ fn law_26_a_deployment_of_5e5fe75_is_upgraded_under_load_and_keeps_its_old_clien
         let new_mount = hosts.dir("office").join(region);
         let _watchdog = watch(&new_mount);
         written.assert_in(&new_mount);
-        assert_eq!(sample::differences(&before, &sample::list(&new_mount.join("trees/before")), &[]), [""; 0]);
+        assert_shortened(&new_mount.join("large-before"));
+        assert!(!new_mount.join("large-after").exists());
         assert_eq!(sample::differences(&trees, &sample::list(&new_mount.join("trees")), &[]), [""; 0]);
         hosts.run("office", &format!("farshore umount {region}"));
     }
@@ -142,7 +144,7 @@ impl Deployment {
     fn old_clients_go_on(&self) {
         let Deployment { hosts, old_mount, .. } = self;
         write_large(&old_mount.join("large-after"));
-        shorten_and_remove(&old_mount.join("large-before"));
+        shorten(&old_mount.join("large-before"));
 
         let status = json(hosts, "office", "status");
         let leader = status["nodes"].as_array().unwrap().iter().find(|node| node["role"] == "leader").unwrap();
@@ -155,7 +157,7 @@ impl Deployment {
         hosts.run("office", "farshore switchover files --to europe");
         assert_eq!(json(hosts, "office", "status")["volumes"][0]["primary"], "europe");
         self.wait_well(leader);
-        shorten_and_remove(&old_mount.join("large-after"));
+        fs::remove_file(old_mount.join("large-after")).unwrap();
         sample::write_tree(&old_mount.join("trees/after"));
         // A client that has cached nothing reads what was stored in the new version.
         assert_eq!(hosts.run("branch", "farshore cat files:/trees/after/many/7 --token app.token"), "7\n");
@@ -207,16 +209,17 @@ fn write_large(path: &Path) {
 }
 
 /// What was cut off must not come back when the file grows again.
-fn shorten_and_remove(path: &Path) {
+fn shorten(path: &Path) {
     let file = File::options().write(true).open(path).unwrap();
     file.set_len(CHUNK + 2).and_then(|()| file.set_len(LARGE_CHUNKS * CHUNK)).and_then(|()| file.sync_all()).unwrap();
+    assert_shortened(path);
+}
+
+fn assert_shortened(path: &Path) {
     let file = File::open(path).unwrap();
     for (chunk, expected) in [(0, b"data"), (1, b"da\0\0"), (2, &[0; 4]), (LARGE_CHUNKS - 1, &[0; 4])] {
         let mut found = [1; 4];
         file.read_exact_at(&mut found, chunk * CHUNK).unwrap();
         assert_eq!(&found, expected, "chunk {chunk}");
     }
-    let other = path.with_extension("removed");
-    write_large(&other);
-    [path, &other].iter().for_each(|path| fs::remove_file(path).unwrap());
 }
