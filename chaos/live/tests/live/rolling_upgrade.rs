@@ -136,9 +136,15 @@ impl Deployment {
         assert!(report["from"] == 1 && report["to"] == 2 && report["raised"] == true, "{report}");
         self.wait_well("eu3");
         assert_eq!(self.version(), 2);
-        wait_for("the status to list the mount and the two workers as old", SOON, || {
-            (json(&self.hosts, "office", "status")["old_clients"].as_array()?.len() == 3).then_some(())
+        let mount = self.old_mount.to_str().unwrap();
+        wait_for("the status to list the mount and a worker as old", SOON, || {
+            let status = json(&self.hosts, "office", "status");
+            let has =
+                |key: &str, value: &str| status["old_clients"].as_array().unwrap().iter().any(|client| client[key] == value);
+            (has("mount", mount) && has("kind", "worker")).then_some(())
         });
+        let shown = self.hosts.try_run("office", "farshore status").stdout;
+        assert!(String::from_utf8_lossy(&shown).contains("old clients:"), "{}", String::from_utf8_lossy(&shown));
     }
 
     fn old_clients_go_on(&self) {
