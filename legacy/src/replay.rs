@@ -3,6 +3,9 @@
 //! Each entry keeps its index, and the chain goes on over its original bytes. Version 1 changes files as the release did. The few
 //! requests that it would treat differently are rewritten first, in [`Replayer::batch`].
 
+#[cfg(test)]
+mod tests;
+
 use crate::entry::{self, Body, Proposal, Run, decode};
 use crate::node::{Base, OldNode};
 use crate::packed::{self, has};
