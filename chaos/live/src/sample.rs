@@ -27,15 +27,22 @@ pub fn unpack(archive: &str, into: &Path) {
 }
 
 impl World {
-    /// Starts the directory `world` of an archive with a topology, both in `chaos/samples`. The world has a network of its own, because its
-    /// ports are stored.
+    /// The directory `world` of an archive with a topology, both in `chaos/samples`. The world has a network of its own, because its ports
+    /// are stored.
+    pub fn stopped_sample(archive: &str, topology: &str) -> World {
+        let mut world = World::empty(|_| Preloaded::Nothing);
+        let root = world.scratch("");
+        unpack(archive, &root);
+        std::fs::copy(path(topology), &world.topology).unwrap_or_else(|error| panic!("{topology}: {error}"));
+        world.network = Some(Network::private(&root));
+        world
+    }
+
+    /// The same after `up`.
     pub fn start_sample(archive: &str, topology: &str) -> World {
-        let text = || std::fs::read_to_string(path(topology)).unwrap_or_else(|error| panic!("{topology}: {error}"));
-        let unpacked = |root: &Path| {
-            unpack(archive, root);
-            Preloaded::Nothing
-        };
-        World::begin_in(text, unpacked, |_, root| Some(Network::private(root)))
+        let world = World::stopped_sample(archive, topology);
+        world.up();
+        world
     }
 }
 

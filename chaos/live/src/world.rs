@@ -133,13 +133,7 @@ impl World {
         preloaded: impl FnOnce(&Path) -> Preloaded,
         network: impl Fn(&str, &Path) -> Option<Network>,
     ) -> World {
-        binary::farshore();
-        crate::wait_for_processors();
-        let base = std::env::var_os("FARSHORE_WORLDS").map_or_else(std::env::temp_dir, PathBuf::from);
-        let root = tempfile::Builder::new().prefix("farshore-live-").tempdir_in(base).expect("a temporary directory can be made");
-        let file = root.path().join("topology.toml");
-        let preloaded = preloaded(root.path());
-        let mut world = World { root, topology: file, preloaded, workers: Mutex::default(), network: None };
+        let mut world = World::empty(preloaded);
         // Another process may take a free port before ours listens on it. Then try again with other ports.
         for _ in 0..DRAWS {
             let text = topology();
@@ -152,6 +146,17 @@ impl World {
             }
         }
         panic!("{DRAWS} times in a row, a port was taken between its choice and its use");
+    }
+
+    /// A temporary directory for a world, with no topology and no processes yet.
+    pub(crate) fn empty(preloaded: impl FnOnce(&Path) -> Preloaded) -> World {
+        binary::farshore();
+        crate::wait_for_processors();
+        let base = std::env::var_os("FARSHORE_WORLDS").map_or_else(std::env::temp_dir, PathBuf::from);
+        let root = tempfile::Builder::new().prefix("farshore-live-").tempdir_in(base).expect("a temporary directory can be made");
+        let file = root.path().join("topology.toml");
+        let preloaded = preloaded(root.path());
+        World { root, topology: file, preloaded, workers: Mutex::default(), network: None }
     }
 
     /// Edits the topology's file. The running world does not notice.

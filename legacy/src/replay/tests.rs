@@ -153,9 +153,10 @@ fn the_comparison_finds_another_attribute_name_target_or_extent() {
 #[test]
 fn law_26_mutated_entries_and_extents_do_not_panic() {
     for golden in [format(), request(0, HOLDER, 1, make(Ino::ROOT, "name", NewNode::Directory))] {
-        farshore_mutate::each(&golden, |bytes| {
-            matches!(Proposal::decode(bytes), Some(Proposal::Shared(entry)) if decode::<entry::SharedEntry>(entry).is_some())
-        });
+        farshore_mutate::each(
+            &golden,
+            |bytes| matches!(Proposal::decode(bytes), Some(Proposal::Shared(entry)) if decode::<entry::SharedEntry>(entry).is_some()),
+        );
     }
     farshore_mutate::each(&farshore_mutate::unhex("52050a01070200000000000001"), |bytes| packed::Extent::read(bytes).is_some());
 }

@@ -37,6 +37,7 @@ mod restart;
 mod rewind;
 mod rolling_upgrade;
 mod sample_5e5fe75;
+mod sample_7dc3be6;
 mod sessions;
 mod small_writes;
 mod snapshots;
