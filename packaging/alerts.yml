@@ -5,7 +5,10 @@ groups:
     interval: 5s
     rules:
       - alert: FarshoreReplicationStopped
-        expr: time() - farshore_component_heartbeat_timestamp_seconds{component!="leader"} > 15
+        # A node's `duties` and `fullsync` are earlier names of its `reconciler`.
+        expr: >-
+          time() - (farshore_component_heartbeat_timestamp_seconds{component!~"leader|duties"}
+          unless farshore_component_heartbeat_timestamp_seconds{component="fullsync",node!=""}) > 15
         for: 10s
         labels: { severity: page }
         annotations:

@@ -2,6 +2,7 @@
 
 use crate::commands::{self, later};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use std::ffi::OsString;
 
 /// One POSIX file system on every shore: multi-region replication and mirroring.
 #[derive(Debug, Parser)]
@@ -165,17 +166,27 @@ pub enum Invocation {
 
 /// Reads the command line; prints help and usage errors (exit code 2) by itself.
 pub fn parse() -> Invocation {
+    parse_from(std::env::args_os().collect()).unwrap_or_else(|error| error.exit())
+}
+
+/// Reads the words of a command line. The first is the program's name.
+pub fn parse_from(mut words: Vec<OsString>) -> Result<Invocation, clap::Error> {
     let cli = Cli::command();
+    if let [_, verb, rest @ ..] = words.as_mut_slice()
+        && let Some(verb) = cli.find_subcommand(&*verb).filter(|verb| verb.get_name() == "replication")
+    {
+        commands::replication::put_action_first(verb, rest);
+    }
     let template = help_template(&cli);
     let mut cli = cli.help_template(template);
     for (name, about) in later::LATER {
         cli = cli.subcommand(later::command(name, about));
     }
-    let matches = cli.get_matches();
-    match matches.subcommand_name() {
+    let matches = cli.try_get_matches_from(words)?;
+    Ok(match matches.subcommand_name() {
         Some(name) if later::is_later(name) => Invocation::Later(name.to_owned()),
-        _ => Invocation::Now(Box::new(Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()).command)),
-    }
+        _ => Invocation::Now(Box::new(Cli::from_arg_matches(&matches)?.command)),
+    })
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! The options of the cache on disk, of mounts and of `warmup`.
 
 use crate::error::CliError;
+use crate::output::note;
 use crate::topology_file::World;
 use farshore_client::{ClientConfig, FreeSpace};
 use farshore_types::topology::units;
@@ -36,12 +37,12 @@ impl CacheArgs {
     /// Sets up the client's cache. Without `--cache-dir` all clients of this machine share one directory, if it can be written.
     pub fn apply(&self, world: &World, config: &mut ClientConfig) -> Result<(), CliError> {
         if let Some(text) = &self.cache_size {
-            let mend = match text.trim().parse::<u64>() {
-                Ok(number) => format!("name the unit: {number}MiB is what JuiceFS takes this number for"),
-                Err(_) => "write for example 10GiB".to_owned(),
-            };
-            config.cache_size =
-                size(text).ok_or_else(|| CliError::usage(format!("--cache-size: {text:?} is not a size"), mend))?;
+            let wrong = || CliError::usage(format!("--cache-size: {text:?} is not a size"), "write for example 10GiB");
+            config.cache_size = units::parse_size(text).ok_or_else(wrong)?.0;
+            // Release 7dc3be6 took a bare number for bytes, so it cannot be refused.
+            if let Ok(number @ 1..) = text.trim().parse::<u64>() {
+                note(&format!("warning: --cache-size {number} counts bytes; write {number}MiB for what JuiceFS takes it for"));
+            }
         }
         if let Some(text) = &self.free_space {
             let mend = "write for example 10%, or 20GiB";
@@ -198,9 +199,10 @@ mod tests {
         };
         args("1GiB", "5%").apply(&world, &mut config).unwrap();
         assert_eq!((config.cache_dirs.len(), config.cache_size, config.cache_free), (2, 1 << 30, FreeSpace::Share(0.05)));
+        args("102400", "5%").apply(&world, &mut config).unwrap();
+        assert_eq!(config.cache_size, 102_400, "a bare number counts bytes");
         let mut refused = |size, free| args(size, free).apply(&world, &mut config).unwrap_err();
         assert!(refused("1GB", "5%").what.contains("--cache-size"));
-        assert!(refused("102400", "5%").mend.contains("102400MiB"), "JuiceFS takes it for MiB");
         assert!(refused("1GiB", "all").what.contains("--free-space"));
     }
 

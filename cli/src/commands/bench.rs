@@ -48,8 +48,8 @@ pub async fn run(args: Args) -> Done {
     let seconds = begun.elapsed().as_secs_f64();
     let (cpu, memory) = used();
     if args.target.json {
-        let target = &args.target;
-        let about = json!({ "path": target.location(), "threads": target.threads, "sessions": target.sessions, "sizes": sizes });
+        let mut about = args.target.describe();
+        about["sizes"] = json!(sizes);
         let used = json!({ "seconds": seconds, "cpu_seconds": cpu, "memory_bytes": memory });
         print_json(&json!({ "load": about, "items": table::bench_json(&report), "used": used }));
         return Ok(EXIT_DONE);

@@ -19,7 +19,8 @@ pub async fn run(args: Args) -> Done {
     shape.check(target.threads)?;
     let rates = measure(&target, Tree(shape.clone())).await?;
     if target.json {
-        let about = json!({ "path": target.location(), "threads": target.threads, "sessions": target.sessions, "shape": shape });
+        let mut about = target.describe();
+        about["shape"] = json!(shape);
         print_json(&json!({ "load": about, "operations": table::mdtest_json(&rates) }));
     } else {
         let tree = shape.tree().unwrap_or(0);

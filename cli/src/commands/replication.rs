@@ -37,17 +37,28 @@ pub enum Action {
         #[arg(long)]
         failing: bool,
         #[command(flatten)]
+        unused: UnusedTerms,
+        #[command(flatten)]
         args: Args,
     },
     /// Stop copying for a while
     Pause {
         #[command(flatten)]
         terms: Terms,
+        #[arg(long, hide = true)]
+        limit: Option<u32>,
         #[command(flatten)]
         args: Args,
     },
     /// End a pause
-    Resume(Args),
+    Resume {
+        #[arg(long, hide = true)]
+        limit: Option<u32>,
+        #[command(flatten)]
+        unused: UnusedTerms,
+        #[command(flatten)]
+        args: Args,
+    },
     /// Bound what all workers together copy into a bucket, for a while
     Limit {
         /// Such as 100MiB/s; `none` ends the limit
@@ -115,6 +126,48 @@ pub struct Terms {
     reason: Option<String>,
 }
 
+// Release 7dc3be6 took `--for`, `--reason` and `--limit` with each of its three actions, so scripts may pass one set of options to all.
+#[derive(Debug, clap::Args)]
+pub struct UnusedTerms {
+    #[arg(long = "for", hide = true)]
+    length: Option<String>,
+    #[arg(long, hide = true)]
+    reason: Option<String>,
+}
+
+impl Action {
+    /// The options that were given although they have no effect on this action.
+    fn unused_options(&self) -> Vec<&'static str> {
+        let (limit, terms) = match self {
+            Action::Status { unused, .. } => (None, Some(unused)),
+            Action::Pause { limit, .. } => (*limit, None),
+            Action::Resume { limit, unused, .. } => (*limit, Some(unused)),
+            _ => (None, None),
+        };
+        let (length, reason) = terms.map_or((false, false), |terms| (terms.length.is_some(), terms.reason.is_some()));
+        let given = [("--limit", limit.is_some()), ("--for", length), ("--reason", reason)];
+        given.into_iter().filter_map(|(option, is_given)| is_given.then_some(option)).collect()
+    }
+}
+
+/// Moves the action to the front of the words that follow `replication`, so that options may stand before it. `verb` is clap's
+/// definition of `replication`, which says what options take a value.
+pub fn put_action_first(verb: &clap::Command, words: &mut [OsString]) {
+    let options = || verb.get_subcommands().flat_map(clap::Command::get_arguments);
+    let takes_value = |name: &str| {
+        let is_named = |option: &&clap::Arg| option.get_long_and_visible_aliases().is_some_and(|names| names.contains(&name));
+        options().filter(is_named).any(|option| option.get_action().takes_values())
+    };
+    let mut at = 0;
+    while let Some(word) = words.get(at).map(|word| word.to_string_lossy()) {
+        if !word.starts_with('-') {
+            words[..=at].rotate_right(1);
+            return;
+        }
+        at += if word.strip_prefix("--").is_some_and(takes_value) { 2 } else { 1 };
+    }
+}
+
 #[derive(Serialize)]
 struct Change {
     region: String,
@@ -126,10 +179,13 @@ struct Change {
 }
 
 pub async fn run(action: Action) -> Done {
+    for option in action.unused_options() {
+        note(&format!("warning: {option} has no effect on this action"));
+    }
     match action {
-        Action::Status { limit, failing: false, args } => status(&args, &args.observer()?, limit).await,
-        Action::Status { limit, failing: true, args } => failing(&args, &args.observer()?, limit).await,
-        Action::Pause { terms, args } => change(&args, &args.observer()?, "paused", pause(terms)?).await,
+        Action::Status { limit, failing: false, args, .. } => status(&args, &args.observer()?, limit).await,
+        Action::Status { limit, failing: true, args, .. } => failing(&args, &args.observer()?, limit).await,
+        Action::Pause { terms, args, .. } => change(&args, &args.observer()?, "paused", pause(terms)?).await,
         Action::Limit { bandwidth, terms, args } => {
             let bytes_per_second = (bandwidth != "none").then(|| super::worker::rate("--bandwidth", &bandwidth)).transpose()?;
             let (seconds, reason) = terms.read()?;
@@ -147,7 +203,7 @@ pub async fn run(action: Action) -> Done {
             let call = |region| AdminCall::WriteOff { path: path.clone(), undo, reason: reason.clone(), by: user(), region };
             change(&args, &args.observer()?, if undo { "owed again" } else { "written off" }, call).await
         }
-        Action::Resume(args) => {
+        Action::Resume { args, .. } => {
             change(&args, &args.observer()?, "resumed", |region| AdminCall::ReplicationResume { region }).await
         }
         Action::Enable(args) => regions::enable(args).await,
@@ -269,6 +325,42 @@ mod tests {
     struct Line {
         #[command(flatten)]
         args: Args,
+    }
+
+    fn parsed(line: &str) -> Action {
+        let words = ["farshore", "replication"].into_iter().chain(line.split(' ')).map(OsString::from);
+        let crate::args::Invocation::Now(command) = crate::args::parse_from(words.collect()).unwrap() else { panic!("{line}") };
+        let crate::args::Command::Replication(action) = *command else { panic!("{line}") };
+        action
+    }
+
+    #[test]
+    fn options_mean_the_same_before_the_action_and_after_it() {
+        for (before, after) in [
+            ("--json status", "status --json"),
+            ("--dir status --limit 3 status demo", "status demo --dir status --limit 3"),
+            (
+                "--for=5m --reason resume --target eu-west pause demo --json",
+                "pause demo --for 5m --reason resume --target eu-west --json",
+            ),
+            ("--topology t --json resume", "resume --json --topology t"),
+            ("--bandwidth 1MiB/s limit", "limit --bandwidth 1MiB/s"),
+        ] {
+            assert_eq!(format!("{:?}", parsed(before)), format!("{:?}", parsed(after)));
+        }
+        for wrong in ["--json", "--target", "--target status", "--nonsense status", "--failing pause"] {
+            let words = ["farshore", "replication"].into_iter().chain(wrong.split(' ')).map(OsString::from);
+            assert_eq!(crate::args::parse_from(words.collect()).err().map(|error| error.exit_code()), Some(2), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn the_first_three_actions_take_each_other_s_options_and_name_those_without_effect() {
+        let unused = |action: &str| parsed(&format!("--limit 1 --for 1m --reason r {action}")).unused_options();
+        assert_eq!(unused("status"), ["--for", "--reason"]);
+        assert_eq!(unused("pause"), ["--limit"]);
+        assert_eq!(unused("resume"), ["--limit", "--for", "--reason"]);
+        assert!(parsed("resume").unused_options().is_empty());
     }
 
     #[tokio::test]

@@ -39,6 +39,12 @@ impl TargetArgs {
     pub fn location(&self) -> String {
         name::text(self.path.as_bytes())
     }
+
+    /// These arguments as a JSON object. `place` is the key that release 7dc3be6 printed for the path.
+    pub fn describe(&self) -> serde_json::Value {
+        let path = self.location();
+        serde_json::json!({ "path": path, "place": path, "threads": self.threads, "sessions": self.sessions })
+    }
 }
 
 /// A load to measure.
