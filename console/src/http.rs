@@ -2,16 +2,18 @@
 //! request: blocks with their files, workers, sessions and directories.
 
 use crate::actions::{Action, Jobs};
+use crate::bearer::Tokens;
 use crate::history::History;
-use crate::login::{self, Authenticator, Login};
+use crate::login::{Admission, Authenticator, Login, Peer, Rights};
 use crate::observe::Observer;
 use crate::poller::Poller;
 use crate::webhook::{self, Post};
-use axum::extract::{Path, Query, State};
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::extract::{ConnectInfo, Path, Query, Request, State};
+use axum::http::{StatusCode, header};
+use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{get, post};
-use axum::{Json, Router};
+use axum::routing::{MethodRouter, get, post};
+use axum::{Extension, Json, Router};
 use farshore_types::Locked;
 use farshore_types::name::text;
 use farshore_types::topology::{RegionSpec, Topology};
@@ -65,7 +67,8 @@ pub struct ConsoleConfig {
 
 struct Console {
     poller: Poller,
-    authenticator: Arc<Authenticator>,
+    authenticator: Authenticator,
+    tokens: Tokens,
     jobs: Arc<Jobs>,
     asking: Semaphore,
 }
@@ -76,11 +79,15 @@ type Answer = Result<Json<serde_json::Value>, (StatusCode, String)>;
 /// Serves until `shutdown` resolves.
 pub async fn serve(config: ConsoleConfig, listener: TcpListener, shutdown: impl Future<Output = ()>) -> std::io::Result<()> {
     let jobs = Jobs::new(config.command.0, config.command.1, config.volume.clone());
+    let authenticator =
+        Authenticator { login: config.login, anonymous_api: config.topology.anonymous_api, keys: Default::default() };
     let poller = Poller::new(Observer::new(config.identity, config.topology, config.volume), config.directory, config.pid_of);
-    let authenticator = Arc::new(Authenticator { login: config.login, keys: Default::default() });
-    let console = Arc::new(Console { poller, authenticator: authenticator.clone(), jobs, asking: Semaphore::new(ASKING_MAX) });
+    let console =
+        Arc::new(Console { poller, authenticator, tokens: Tokens::default(), jobs, asking: Semaphore::new(ASKING_MAX) });
     let (stop, mut stopped) = watch::channel(false);
-    let router = router(console.clone()).layer(axum::middleware::from_fn_with_state(authenticator, login::guard));
+    let router = routes().into_iter().fold(Router::new(), |router, (path, handler)| router.route(path, handler));
+    let router = router.with_state(console.clone()).layer(from_fn_with_state(console.clone(), guard));
+    let router = router.into_make_service_with_connect_info::<Peer>();
     let server = axum::serve(crate::bounded::BoundedListener::new(listener), router).with_graceful_shutdown(async move {
         // An error means that the sender was dropped, which also means to stop.
         let _ = stopped.wait_for(|stop| *stop).await;
@@ -97,23 +104,37 @@ pub async fn serve(config: ConsoleConfig, listener: TcpListener, shutdown: impl 
     tokio::time::timeout(DRAIN_MAX, server).await.unwrap_or(Ok(()))
 }
 
-fn router(console: Arc<Console>) -> Router {
-    Router::new()
-        .route("/", get(|| asset(Path("index.html".to_owned()))))
-        .route("/assets/{*name}", get(asset))
-        .route("/metrics", get(metrics))
-        .route("/api/v1/lag", get(async |State(console): Shared| Json(console.poller.observer.lag())))
-        .route("/api/v1/status", get(status))
-        .route("/api/v1/replication", get(replication))
-        .route("/api/v1/overview", get(overview))
-        .route("/api/v1/region", get(region))
-        .route("/api/v1/history", get(history))
-        .route("/api/v1/events", get(events))
-        .route("/api/v1/sessions", get(sessions))
-        .route("/api/v1/tree", get(tree))
-        .route("/api/v1/actions", post(act))
-        .route("/api/v1/actions/{id}", get(job))
-        .with_state(console)
+fn routes() -> Vec<(&'static str, MethodRouter<Arc<Console>>)> {
+    vec![
+        ("/", get(|| asset(Path("index.html".to_owned())))),
+        ("/assets/{*name}", get(asset)),
+        ("/metrics", get(metrics)),
+        ("/api/v1/lag", get(async |State(console): Shared| Json(console.poller.observer.lag()))),
+        ("/api/v1/status", get(status)),
+        ("/api/v1/replication", get(replication)),
+        ("/api/v1/overview", get(overview)),
+        ("/api/v1/region", get(region)),
+        ("/api/v1/history", get(history)),
+        ("/api/v1/events", get(events)),
+        ("/api/v1/sessions", get(sessions)),
+        ("/api/v1/tree", get(tree)),
+        ("/api/v1/actions", post(act)),
+        ("/api/v1/actions/{id}", get(job)),
+    ]
+}
+
+/// Runs before every route, and attaches its [`Rights`] to a request that may pass.
+async fn guard(State(console): Shared, ConnectInfo(peer): ConnectInfo<Peer>, mut request: Request, next: Next) -> Response {
+    let rights = match console.authenticator.admit(&request, peer) {
+        Admission::Pass(rights) => rights,
+        Admission::Answer(answer) => return *answer,
+        Admission::Bearer(secret, caller) => match console.tokens.check(&console.poller.observer, &secret, caller).await {
+            Ok(rights) => rights,
+            Err(refusal) => return refusal.into_response(),
+        },
+    };
+    request.extensions_mut().insert(rights);
+    next.run(request).await
 }
 
 async fn asset(Path(name): Path<String>) -> Response {
@@ -169,14 +190,14 @@ async fn replication(State(console): Shared) -> Answer {
 }
 
 /// All that the pages need each second.
-async fn overview(State(console): Shared, headers: HeaderMap) -> Answer {
+async fn overview(State(console): Shared, Extension(rights): Extension<Rights>) -> Answer {
     let snapshot = console.poller.snapshot();
     let (status, problems) = (&snapshot.status, snapshot.problems.values().flatten());
     Ok(Json(json!({
         "now_us": wall_us(),
         "polled_seconds_ago": (snapshot.polled_us > 0).then(|| snapshot.age_seconds()),
         "stopped_seconds": STOPPED_SECONDS,
-        "may_act": console.authenticator.may_act(&headers),
+        "may_act": rights == Rights::Operate,
         "lag": console.poller.observer.lag(),
         "replication": snapshot.replication,
         "rates": snapshot.rates,
@@ -238,18 +259,19 @@ async fn tree(State(console): Shared, Query(asked): Query<QueryParams>) -> Answe
     Ok(Json(json!({ "names": names, "entries": entries.collect::<Vec<_>>(), "more": tree.more })))
 }
 
-fn check_operator(console: &Console, headers: &HeaderMap) -> Result<(), (StatusCode, String)> {
-    let refusal = "this is for operators: open the link that `farshore console --link --operator` prints";
-    if console.authenticator.may_act(headers) { Ok(()) } else { Err((StatusCode::FORBIDDEN, refusal.to_owned())) }
+fn check_operator(rights: Rights) -> Result<(), (StatusCode, String)> {
+    let refusal = "this is for operators: open the link that `farshore console --link --operator` prints, or send a token \
+                   of `farshore token create --operator`";
+    if rights == Rights::Operate { Ok(()) } else { Err((StatusCode::FORBIDDEN, refusal.to_owned())) }
 }
 
-async fn act(State(console): Shared, headers: HeaderMap, Json(action): Json<Action>) -> Answer {
-    check_operator(&console, &headers)?;
+async fn act(State(console): Shared, Extension(rights): Extension<Rights>, Json(action): Json<Action>) -> Answer {
+    check_operator(rights)?;
     Ok(Json(json!({ "id": console.jobs.begin(action).map_err(|why| (StatusCode::CONFLICT, why.to_owned()))? })))
 }
 
-async fn job(State(console): Shared, headers: HeaderMap, Path(id): Path<u64>) -> Answer {
-    check_operator(&console, &headers)?;
+async fn job(State(console): Shared, Extension(rights): Extension<Rights>, Path(id): Path<u64>) -> Answer {
+    check_operator(rights)?;
     Ok(Json(json!(console.jobs.view(id).ok_or((StatusCode::NOT_FOUND, "this console has no such job".to_owned()))?)))
 }
 
@@ -285,11 +307,13 @@ mod tests {
     #[tokio::test]
     async fn page_api_and_metrics_answer_without_any_cluster() {
         let topology = Topology::parse(include_str!("../../topology.toml"), "topology.toml").unwrap();
-        let mut next = 2;
-        let topology = topology.readdressed(|mut address| {
-            // Low ports on which nobody listens here.
-            address.set_port(next);
-            next += 1;
+        // A socket that is bound and does not listen keeps its port, and refuses connections.
+        let mut closed = vec![];
+        let topology = topology.readdressed(|_| {
+            let socket = tokio::net::TcpSocket::new_v4().unwrap();
+            socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+            let address = socket.local_addr().unwrap();
+            closed.push(socket);
             address
         });
         let login = Login { cookie: "console=secret".into(), redeem: Box::new(|code| code == "code" || code == "operator-code") };
@@ -321,6 +345,9 @@ mod tests {
         for (path, headers, status) in [
             ("/", "Host: 127.0.0.1:9", "401"),
             ("/api/v1/status", "Host: [::1]:9\r\nCookie: console=secre", "401"),
+            ("/api/v1/lag", "Host: localhost", "401"),
+            ("/api/v1/lag", "Host: localhost\r\nAuthorization: Bearer guess", "401"),
+            ("/api/v1/lag", "Host: localhost\r\nAuthorization: Bearer fst_0707070707070707_x", "503"),
             ("/login/other", "Host: localhost", "401"),
             ("/metrics", "Host: localhost", "200"),
             ("/metrics", "Host: localhost.example.org:9", "421"),
@@ -344,6 +371,16 @@ mod tests {
         assert!(fetch(&address, "/api/v1/history?region=../x").await.starts_with("HTTP/1.1 404"));
         stop.send(()).unwrap();
         served.await.unwrap().unwrap();
+    }
+
+    /// The scenario `interface` calls each route of the list.
+    #[test]
+    fn each_route_is_in_the_list_of_the_interface() {
+        let listed = include_str!("../../interface/routes.txt");
+        for (path, _) in routes() {
+            let is_listed = listed.lines().any(|line| line.split(' ').nth(1) == Some(path));
+            assert!(is_listed, "interface/routes.txt lacks {path}: call it in chaos/live/tests/live/interface/routes.rs");
+        }
     }
 
     #[test]

@@ -6,6 +6,7 @@
 //! The console itself changes nothing in a cluster: an operator's action runs the command line. Decision 0096 has the reasons.
 
 mod actions;
+mod bearer;
 pub mod bounded;
 pub mod events;
 mod history;

@@ -36,8 +36,16 @@ pub fn get(address: &str, path: &str) -> String {
 }
 
 fn get_with(address: &str, path: &str, headers: &str) -> String {
+    send(address, &format!("GET {path}"), headers, "")
+}
+
+/// The response to a request with this method and path, these lines of headers, and a body that is JSON or empty.
+pub fn send(address: &str, request: &str, headers: &str, body: &str) -> String {
     let mut stream = TcpStream::connect(address).unwrap();
-    write!(stream, "GET {path} HTTP/1.1\r\nHost: {address}\r\n{headers}Connection: close\r\n\r\n").unwrap();
+    let content = format!("Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+    stream
+        .write_all(format!("{request} HTTP/1.1\r\nHost: {address}\r\n{headers}Connection: close\r\n{content}").as_bytes())
+        .unwrap();
     let mut answer = String::new();
     stream.read_to_string(&mut answer).unwrap();
     answer

@@ -2,6 +2,7 @@
 
 mod metrics;
 mod pages;
+pub mod scripts;
 mod silence;
 mod verbs;
 
@@ -28,14 +29,14 @@ fn go(browser: &mut Browser, place: &str) {
 }
 
 /// The address of a listener in the topology, by the text before it.
-fn address(world: &World, after: &str, key: &str) -> String {
+pub fn address(world: &World, after: &str, key: &str) -> String {
     let text = std::fs::read_to_string(world.dir().join("topology.toml")).unwrap();
     let (_, rest) = text.split_once(after).unwrap().1.split_once(&format!("{key} = \"")).unwrap();
     rest.split('"').next().unwrap().to_owned()
 }
 
 /// The body of `/metrics` at an address.
-fn scrape(address: &str) -> String {
+pub fn scrape(address: &str) -> String {
     crate::lag::get(address, "/metrics").split_once("\r\n\r\n").unwrap().1.to_owned()
 }
 
