@@ -13,6 +13,8 @@ mod exporter;
 mod fake_nodes;
 mod files;
 mod fstab;
+#[cfg(test)]
+mod interface;
 mod log_file;
 mod measure;
 mod moment;

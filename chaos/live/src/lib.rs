@@ -21,6 +21,7 @@ pub mod document;
 mod faults;
 pub mod fuse;
 pub mod hosts;
+pub mod interface;
 pub mod line;
 pub mod load;
 pub mod loopdisk;

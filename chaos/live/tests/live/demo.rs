@@ -1,5 +1,6 @@
 //! `farshore demo` passes with FUSE and without, and leaves nothing behind.
 
+use farshore_live::interface::Outputs;
 use farshore_live::{binary, fuse, process, wait_for};
 use serde_json::Value;
 use std::path::Path;
@@ -58,7 +59,11 @@ fn demonstrate(mut command: Command) -> Value {
     for step in steps {
         assert_eq!(step["passed"], true, "{step}");
         assert!(step["outcome"].as_str().is_some_and(|outcome| !outcome.is_empty()), "{step}");
+        assert_eq!(step["told"], step["outcome"]);
     }
+    let mut outputs = Outputs::default();
+    outputs.record("demo", &verdict);
+    outputs.check("json-demo.txt");
     assert_eq!(processes_of(base.path()), Vec::<String>::new(), "left running");
     let below = fuse::mounts().into_iter().filter(|mount| mount.point.starts_with(base.path()));
     assert_eq!(below.collect::<Vec<_>>(), [], "left mounted");

@@ -19,6 +19,7 @@ mod heal;
 mod health;
 mod hostile;
 mod hosts;
+mod interface;
 mod keeping;
 mod kills;
 mod lag;

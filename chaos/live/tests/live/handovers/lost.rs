@@ -1,6 +1,7 @@
 //! The primary's whole region is killed while the mirror lacks some of its data, and comes back later.
 
 use super::*;
+use farshore_live::interface::Outputs;
 use farshore_live::{Random, fuse};
 use serde_json::json;
 use std::fs::{self, File};
@@ -177,6 +178,9 @@ fn law_20_a_failover_at_data_leaves_nothing_dangling_and_keeps_what_was_not_comm
     wait_until("the draft to be in the cache directory", listed, |listed| listed.lines().count() == 1);
     let files = world.operate(PRIMARY, "staged list --cache-dir cache-near --json").done().json();
     assert!(files[0]["bytes"].as_u64() > Some(1000), "its size on the disk, with headers: {files}");
+    let mut outputs = Outputs::default();
+    outputs.record("staged list --cache-dir", &files);
+    outputs.check("json-staged.txt");
     let exported = world.operate(PRIMARY, "staged export saved --cache-dir cache-near").done().text();
     let file = exported.split_whitespace().next().and_then(|path| path.strip_prefix("saved/")).expect("a file is named");
     assert_eq!(fs::read(world.scratch("saved").join(file)).unwrap(), [7; 1000]);
