@@ -104,6 +104,7 @@ async fn serve(config: RunConfig, shutdown: BoxFuture<'static, ()>) -> Result<()
         name: node.name.clone(),
     };
     let disk = boot::open(&directory, &identity, drawn, node.peers.is_empty())?;
+    disk.check_version(node.machine)?;
     node.id = disk.node;
     let audit = audit.map(|spec| AuditLog::open(&directory.join("audit"), spec)).transpose();
     let audit = audit.map_err(|error| RunError::Audit { error, directory: directory.clone() })?;

@@ -53,6 +53,10 @@ pub enum BootError {
          (`farshore node add {name}`)"
     )]
     Removed { name: String, directory: PathBuf },
+    #[error(
+        "the volume is at version {volume}, and this program knows only version {known}: start the node with a newer program"
+    )]
+    TooOld { volume: u32, known: u32 },
 }
 
 /// Owner of a node's directory. The node's id is drawn when the directory is created, and never reused. A node that lost its
@@ -85,6 +89,14 @@ pub struct OnDisk {
     pub store: Lmdb,
     pub log: Arc<DiskLog>,
     pub checkpoints: Arc<Checkpoints>,
+}
+
+impl OnDisk {
+    /// Refuses a volume above the version `known`. The node could answer from rows that it misreads until an entry stops it (law 4).
+    pub fn check_version(&self, known: u32) -> Result<(), BootError> {
+        let volume = farshore_meta::header(&*self.store.read()?)?.version;
+        if volume > known { Err(BootError::TooOld { volume, known }) } else { Ok(()) }
+    }
 }
 
 /// Opens or creates a node's directory. `identity.node` is used only for a new directory, and `drawn` says that no node had this

@@ -10,7 +10,7 @@ use farshore_primary::raft::DiskLog;
 use farshore_primary::raft::log::RaftLog;
 use farshore_primary::raft::types::{LeaderId, LogId};
 use farshore_primary::voting::{PURGED, VOTE, VotingState};
-use farshore_types::{ClusterId, GroupId, NodeId, RaftIndex};
+use farshore_types::{ClusterId, FIRST_VERSION, GroupId, NodeId, RaftIndex};
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -259,4 +259,13 @@ fn law_25_a_damaged_snapshot_that_was_not_installed_before_a_crash_is_gone() {
     bend_newest(&directory.0);
     let opened = boot::open(&directory.0, &identity(), false, false).unwrap();
     assert!(opened.checkpoints.newest().is_none() && opened.checkpoints.lost_one());
+}
+
+#[test]
+fn law_4_a_node_does_not_start_on_a_volume_of_a_later_version() {
+    let directory = Directory::of_member("too-old");
+    let opened = boot::open(&directory.0, &identity(), false, false).unwrap();
+    opened.check_version(FIRST_VERSION).unwrap();
+    let error = opened.check_version(FIRST_VERSION - 1).unwrap_err().to_string();
+    assert_eq!(error, "the volume is at version 1, and this program knows only version 0: start the node with a newer program");
 }
