@@ -1,7 +1,7 @@
 //! A client that controls each frame of the protocol, so that it can resend a request whether or not it got the answer.
 
 use crate::{World, wait_for};
-use farshore_types::{DirEntry, ErrorKind, Ino, NodeKind, Op, Outcome, Query, QueryReply, SessionInfo};
+use farshore_types::{DirEntry, ErrorKind, Ino, NewNode, NodeKind, Op, Outcome, Query, QueryReply, Reply, SessionInfo};
 use farshore_wire::tls::Identity;
 use farshore_wire::v1::session_client::SessionClient;
 use farshore_wire::v1::{self, client_frame::Frame as Send, server_frame::Frame as Recv};
@@ -24,7 +24,7 @@ const DIAL_EVERY: Duration = Duration::from_millis(10);
 /// The most entries that one query lists.
 const LISTED: u32 = 1000;
 
-/// A writer's session with a [`World`].
+/// A writer's session with a [`World`]. It names no version and no feature, so it is treated as the oldest client.
 pub struct Caller<'w> {
     world: &'w World,
     runtime: Runtime,
@@ -32,6 +32,8 @@ pub struct Caller<'w> {
     stream: Option<Stream>,
     /// The number of queries so far.
     queries: u64,
+    /// The number of requests that [`Caller::call`] has sent.
+    calls: u64,
     /// The names in all invalidations that came before an answer to a query.
     pub names_heard: Vec<Vec<u8>>,
 }
@@ -99,7 +101,7 @@ impl<'w> Caller<'w> {
 
     fn new(world: &'w World, session: [u8; 16]) -> Caller<'w> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime can be made");
-        Caller { world, runtime, session, stream: None, queries: 0, names_heard: vec![] }
+        Caller { world, runtime, session, stream: None, queries: 0, calls: 0, names_heard: vec![] }
     }
 
     /// Continues the session at the present leader.
@@ -141,6 +143,20 @@ impl<'w> Caller<'w> {
             }
         }
         answers.into_values().collect()
+    }
+
+    /// Sends the request after the last one that this method has sent, and waits for its reply. The request must succeed.
+    pub fn call(&mut self, op: Op) -> Reply {
+        self.calls += 1;
+        self.ask(self.calls - 1, self.calls, std::slice::from_ref(&op)).remove(0).unwrap_or_else(|kind| panic!("{kind}"))
+    }
+
+    /// Makes an empty file in the root directory by [`Caller::call`].
+    pub fn create(&mut self, name: &str) -> Ino {
+        match self.call(Op::Make { parent: Ino::ROOT, name: name.into(), node: NewNode::File, mode: 0o644, uid: 0, gid: 0 }) {
+            Reply::Attr(attr) => attr.ino,
+            other => panic!("{other:?}"),
+        }
     }
 
     /// Sends one request. Returns `false` if the node ends the session or stays silent instead of answering.
@@ -208,7 +224,8 @@ impl<'w> Caller<'w> {
         !matches!(self.result_of(&Query::GetAttr { ino }).expect("the node answers in time"), Err(ErrorKind::Stale))
     }
 
-    fn result_of(&mut self, query: &Query) -> Option<Result<QueryReply, ErrorKind>> {
+    /// The answer to a query, also if it is an error; `None` as for [`Caller::query_if_answered`].
+    pub fn result_of(&mut self, query: &Query) -> Option<Result<QueryReply, ErrorKind>> {
         self.queries += 1;
         let id = self.queries;
         self.send(Send::Queries(v1::Queries { queries: vec![v1::QueryRequest { id, query: encode(query) }] }));

@@ -25,6 +25,7 @@ impl Identity {
         let info = SessionInfo { host: host.to_owned(), mount: "/sim".to_owned(), options: String::new(), bucket: Some(bucket) };
         frame(In::Hello(Hello {
             machine: farshore_types::MACHINE_VERSION,
+            features: farshore_types::Features::SUPPORTED.0,
             region: None,
             version: String::new(),
             pid: 0,

@@ -78,13 +78,13 @@ fn the_audit_log_says_who_has_done_what_also_over_a_leader_change() {
 }
 
 /// The time, as `--at` takes it, and in microseconds.
-fn now() -> (String, u64) {
+pub fn now() -> (String, u64) {
     let us = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_micros() as u64;
     (farshore_types::rfc3339(us).replace('Z', &format!(".{:06}Z", us % 1_000_000)), us)
 }
 
 /// From and until, for each window of the backup in the mirror's bucket.
-fn windows(world: &World) -> Vec<(u64, u64)> {
+pub fn windows(world: &World) -> Vec<(u64, u64)> {
     let listed: Vec<Value> = serde_json::from_slice(&world.operate(PRIMARY, "backup --json").stdout).unwrap_or_default();
     let own = listed.iter().filter(|window| window["region"] == MIRROR);
     own.map(|window| (window["from_us"].as_u64().unwrap(), window["until_us"].as_u64().unwrap())).collect()
@@ -113,7 +113,7 @@ fn write_odd_files(root: &Path) {
 pub struct Beside<'a>(pub &'a World, pub PathBuf);
 
 impl Beside<'_> {
-    fn run(&self, line: &str) -> process::Ended {
+    pub fn run(&self, line: &str) -> process::Ended {
         let mut command = self.0.command(&line.split(' ').collect::<Vec<_>>());
         process::run(command.current_dir(&self.1).env_remove("FARSHORE_DIR").env_remove("FARSHORE_TOPOLOGY"), 2 * SOON)
     }

@@ -20,6 +20,7 @@ mod health;
 mod hostile;
 mod hosts;
 mod interface;
+mod jobs;
 mod keeping;
 mod kills;
 mod lag;

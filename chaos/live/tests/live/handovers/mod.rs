@@ -4,6 +4,7 @@ mod apart;
 mod lost;
 mod paused;
 mod series;
+mod shared_slices;
 mod third;
 mod witness;
 
