@@ -7,6 +7,7 @@
 use super::Args;
 use crate::error::{CliError, Done, EXIT_DONE, io_error};
 use crate::output::{bytes, note, print, print_json};
+use crate::topology_file::World;
 use crate::world::dir::WorldDir;
 use crate::world::record::WorldRecord;
 use crate::world::{process, tls};
@@ -49,7 +50,9 @@ pub fn run(args: &Args, dir: &WorldDir) -> Done {
     let _lock = dir.lock()?;
     let gone = || CliError::failed(format!("{} was removed", dir.root().display()), "");
     let mut record = WorldRecord::load_any(dir)?.ok_or_else(gone)?;
-    check_stopped(dir, &record.declared(dir)?)?;
+    let world = World::new(record.declared(dir)?, dir.clone(), None);
+    world.volume(args.volume.as_deref())?;
+    check_stopped(dir, &world.topology)?;
     let mut report = Report { dir: dir.root().display().to_string(), from: RELEASE, version: 1, ..Report::default() };
     report.dry_run = args.dry_run;
     if record.is_of_first_release() {
