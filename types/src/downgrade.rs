@@ -49,7 +49,6 @@ impl Capabilities {
 mod tests {
     #![allow(clippy::unwrap_used)]
 
-    use super::*;
     use crate::*;
     use serde::de::DeserializeOwned;
     use serde::{Deserialize, Serialize};
