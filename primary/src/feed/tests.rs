@@ -49,7 +49,7 @@ async fn only_the_primarys_leader_feeds_and_only_mirrors_of_its_history() {
     let (node, consensus) = fake::node(0);
     assert_eq!(why(answer(&node, 0).await), Some(Why::Fenced), "it has no volume yet");
     assert_eq!(node.admin(AdminCall::Format { volume: fake::volume() }).await, AdminAnswer::Done);
-    assert!(matches!(answer(&node, 0).await, Out::Beat(beat) if beat.committed == 2));
+    assert!(matches!(answer(&node, 0).await, Out::Beat(beat) if beat.committed == 3), "the start, the version and the record");
     assert_eq!(why(answer(&node, 9).await), Some(Why::Fork));
     let change = farshore_types::RegionChange::RetireCluster { cluster: ClusterId(1) };
     assert_eq!(node.admin(AdminCall::Region { change }).await, AdminAnswer::Done);

@@ -7,7 +7,7 @@ use crate::{none_of, root};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A crate, and the crates that its product build may use.
-const TABLE: [(&str, &[&str]); 26] = [
+const TABLE: [(&str, &[&str]); 27] = [
     ("farshore-types", &[]),
     ("farshore-disk", &[]),
     ("farshore-meta", &["farshore-types"]),
@@ -42,6 +42,10 @@ const TABLE: [(&str, &[&str]); 26] = [
     ("farshore-client", &["farshore-wire", "farshore-objects", "farshore-disk", "farshore-types"]),
     ("farshore-console", &["farshore-wire", "farshore-disk", "farshore-types"]),
     ("farshore-history", &["farshore-types"]),
+    (
+        "farshore-legacy",
+        &["farshore-primary", "farshore-syncer", "farshore-meta", "farshore-changelog", "farshore-disk", "farshore-types"],
+    ),
     ("farshore", &ALL),
     (
         "farshore-sim",
@@ -81,7 +85,7 @@ const TABLE: [(&str, &[&str]); 26] = [
     ),
 ];
 
-const ALL: [&str; 17] = [
+const ALL: [&str; 18] = [
     "farshore-types",
     "farshore-disk",
     "farshore-meta",
@@ -99,6 +103,7 @@ const ALL: [&str; 17] = [
     "farshore-client",
     "farshore-console",
     "farshore-history",
+    "farshore-legacy",
 ];
 
 /// Crates of the control plane. They decide about data and never move it.
