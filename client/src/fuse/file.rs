@@ -41,6 +41,11 @@ impl OpenFile {
     fn new(handle: crate::FileHandle, appends_here: bool) -> OpenFile {
         OpenFile { handle, appends_here, writers: Writers::default() }
     }
+
+    /// Whether a program may change the file through a shared mapping. The kernel does not say which files are mapped.
+    pub fn is_mappable(&self) -> bool {
+        self.handle.flags().read && self.handle.flags().write
+    }
 }
 
 /// Most refused opens that are remembered. The oldest is forgotten first.
@@ -90,7 +95,7 @@ impl Shared {
         self.files.get(handle.0).ok_or(Errno::EBADF)
     }
 
-    /// Gives an open file its handle number. If too many files are open, releases the file and fails.
+    /// Gives an open file its handle number. If too many files are open, or the mount is ending, releases the file and fails.
     async fn number(&self, file: OpenFile) -> Result<FileHandle, Errno> {
         let ino = file.handle.ino();
         match self.files.insert(file) {
@@ -100,7 +105,7 @@ impl Shared {
                 if let Err(error) = self.volume.release(file.handle).await {
                     tracing::warn!("could not release a file after its open failed: {error}");
                 }
-                Err(Errno::ENFILE)
+                Err(if self.ending.has_begun() { Errno::EIO } else { Errno::ENFILE })
             }
         }
     }
@@ -185,6 +190,9 @@ impl Shared {
         let caller = Caller::of(request);
         let is_of_cache = flags.contains(WriteFlags::FUSE_WRITE_CACHE);
         if !is_of_cache {
+            if self.ending.has_begun() {
+                return reply.error(Errno::EIO);
+            }
             file.writers.add(caller);
         }
         let appends_here = file.appends_here && !is_of_cache;
@@ -193,6 +201,9 @@ impl Shared {
         let done = if appends_here { None } else { self.volume.write_now(&file.handle, offset, data) };
         drop(runtime);
         if let Some(length) = done {
+            if is_of_cache {
+                self.ending.pages_taken();
+            }
             return reply.written(written(length));
         }
         let (shared, data) = (self.clone(), Bytes::copy_from_slice(data));
@@ -206,9 +217,11 @@ impl Shared {
         };
         // A program that gets EINTR may repeat the write, so an interrupted write that still waits must not happen.
         self.admit(reply, move |shared, reply| async move {
-            match shared.wait_for(caller, work).await {
-                Ok(Ok(length)) => reply.written(written(length)),
-                Ok(Err(errno)) | Err(errno) => reply.fail(errno),
+            let write = async { shared.wait_for(caller, work).await? };
+            let done = if is_of_cache { shared.ending.take_pages(write).await } else { write.await };
+            match done {
+                Ok(length) => reply.written(written(length)),
+                Err(errno) => reply.fail(errno),
             }
         });
     }
@@ -288,6 +301,9 @@ impl Shared {
     async fn end_file(&self, file: &OpenFile) {
         if let Err(error) = self.volume.release_unheard(file.handle.clone()).await {
             tracing::warn!("a file was closed before everything was committed: {error}");
+            if self.ending.has_begun() {
+                self.ending.commit_failed(&error);
+            }
         }
     }
 
@@ -303,6 +319,7 @@ impl Shared {
     /// Releases the files that the kernel did not release. Called once on a thread of the mount, after the last request.
     pub(super) fn end_all_files(self: &Arc<Self>) {
         let files = self.files.drain();
+        self.ending.disconnect(&files, self.connection.get());
         if files.is_empty() {
             return;
         }

@@ -2,7 +2,7 @@
 
 use farshore_types::Locked;
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 /// Limit of open files, and of open directories, in one mount. Beyond it open fails with ENFILE.
@@ -12,20 +12,22 @@ const OPEN_MAX: usize = 1 << 20;
 #[derive(Debug)]
 pub(super) struct Table<T> {
     next: AtomicU64,
+    /// Read and written under the lock of `open`.
+    is_closed: AtomicBool,
     open: Mutex<BTreeMap<u64, Arc<T>>>,
 }
 
 impl<T> Default for Table<T> {
     fn default() -> Self {
-        Table { next: AtomicU64::new(1), open: Mutex::new(BTreeMap::new()) }
+        Table { next: AtomicU64::new(1), is_closed: AtomicBool::new(false), open: Mutex::new(BTreeMap::new()) }
     }
 }
 
 impl<T> Table<T> {
-    /// Returns a handle number that was never used before, or `thing` as the error if too many are open.
+    /// Returns a handle number that was never used before, or `thing` as the error if too many are open or the table is closed.
     pub fn insert(&self, thing: T) -> Result<u64, T> {
         let mut open = self.open.locked();
-        if open.len() >= OPEN_MAX {
+        if open.len() >= OPEN_MAX || self.is_closed.load(Ordering::Relaxed) {
             return Err(thing);
         }
         let number = self.next.fetch_add(1, Ordering::Relaxed);
@@ -40,6 +42,13 @@ impl<T> Table<T> {
 
     pub fn remove(&self, number: u64) -> Option<Arc<T>> {
         self.open.locked().remove(&number)
+    }
+
+    /// Refuses all further entries, and returns the present ones.
+    pub fn close(&self) -> Vec<Arc<T>> {
+        let open = self.open.locked();
+        self.is_closed.store(true, Ordering::Relaxed);
+        open.values().cloned().collect()
     }
 
     /// Removes and returns everything.

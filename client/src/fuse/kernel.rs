@@ -3,6 +3,7 @@
 //! As root, the client calls mount(2) itself. fuser's own call drops the subtype. It also unmounts the directory when
 //! its session ends, even if another mount is on it by then. Other users mount through fuser and `fusermount3`.
 
+use super::flags::MountFlags;
 use std::ffi::{CString, OsStr, OsString};
 use std::fs::File;
 use std::io;
@@ -38,18 +39,38 @@ pub enum UnmountError {
 
 /// A line of mountinfo.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct MountLine {
+#[non_exhaustive]
+pub struct MountLine {
     /// Minor number of the device. It is also the number of the FUSE connection.
     pub device_minor: u64,
+    /// The directory of the file system that shows at `point`. Only that of a bind mount is not `/`.
+    pub root: PathBuf,
     pub point: PathBuf,
     pub kind: String,
     pub source: String,
+    /// The user who has made a FUSE mount.
+    pub owner: Option<u32>,
 }
 
 impl MountLine {
-    fn is_ours(&self) -> bool {
+    pub(super) fn is_ours(&self) -> bool {
         self.kind.strip_prefix("fuse.") == Some(SUBTYPE)
     }
+
+    /// The name of the volume, for a mount of Farshore.
+    pub fn volume(&self) -> &str {
+        volume_of(&self.source)
+    }
+
+    /// The device of a FUSE mount, as stat(2) names it. File systems without a disk have the major number 0.
+    pub fn device(&self) -> u64 {
+        libc::makedev(0, self.device_minor as libc::c_uint)
+    }
+}
+
+/// A source is `farshore:VOLUME`, or as `/etc/fstab` has it: `VOLUME` or `farshore://NODES/VOLUME`.
+fn volume_of(source: &str) -> &str {
+    source.rsplit([':', '/']).next().unwrap_or(source)
 }
 
 /// The path at which the kernel lists a mount on `dir`. Does not access `dir` itself, since a dead mount on it does not answer.
@@ -68,26 +89,33 @@ pub(super) fn mounted_on(point: &Path) -> io::Result<Option<MountLine>> {
 
 /// Whether Farshore is mounted on a directory. Reads the kernel's mount table, since the file system itself may not answer.
 pub fn is_mounted(dir: &Path) -> bool {
-    let line = mount_point(dir).and_then(|point| mounted_on(&point));
-    line.ok().flatten().is_some_and(|line| line.is_ours())
+    mount_on(dir).is_some()
 }
 
-/// The mounts of Farshore with this source, each with its device as stat(2) names it.
-pub fn mounts_of(fsname: &str) -> Vec<(PathBuf, u64)> {
+/// The mount of Farshore on a directory, unless another mount hides it.
+pub fn mount_on(dir: &Path) -> Option<MountLine> {
+    mount_point(dir).and_then(|point| mounted_on(&point)).ok().flatten().filter(MountLine::is_ours)
+}
+
+/// All mounts of Farshore in the mount namespace of this process.
+pub fn our_mounts() -> Vec<MountLine> {
     let lines = std::fs::read(MOUNTINFO).map(|text| parse_mountinfo(&text)).unwrap_or_default();
-    points_and_devices(lines, fsname)
+    lines.into_iter().filter(MountLine::is_ours).collect()
+}
+
+/// The mounts of the volume that this source names, each with its device as stat(2) names it.
+pub fn mounts_of(fsname: &str) -> Vec<(PathBuf, u64)> {
+    points_and_devices(our_mounts(), fsname)
 }
 
 /// Whether a mount of Farshore has this device, as stat(2) names it.
 pub(super) fn is_our_device(device: u64) -> bool {
-    let lines = std::fs::read(MOUNTINFO).map(|text| parse_mountinfo(&text)).unwrap_or_default();
-    lines.iter().any(|line| line.is_ours() && libc::makedev(0, line.device_minor as libc::c_uint) == device)
+    our_mounts().iter().any(|line| line.device() == device)
 }
 
 fn points_and_devices(lines: Vec<MountLine>, fsname: &str) -> Vec<(PathBuf, u64)> {
-    let ours = lines.into_iter().filter(|line| line.is_ours() && line.source == fsname);
-    // File systems without a disk have the major number 0.
-    ours.map(|line| (line.point, libc::makedev(0, line.device_minor as libc::c_uint))).collect()
+    let ours = lines.iter().filter(|line| line.is_ours() && line.volume() == volume_of(fsname));
+    ours.map(|line| (line.point.clone(), line.device())).collect()
 }
 
 /// Parses lines like `36 35 98:0 /root /mnt rw,noatime master:1 - ext3 /dev/root rw`, with octal escapes. Skips other lines.
@@ -97,11 +125,15 @@ fn parse_mountinfo(text: &[u8]) -> Vec<MountLine> {
         let dash = fields.iter().position(|field| *field == b"-")?;
         let device = std::str::from_utf8(fields.get(2)?).ok()?;
         let text = |field: &[u8]| String::from_utf8_lossy(&unescape(field)).into_owned();
+        let path = |field: &[u8]| PathBuf::from(OsString::from_vec(unescape(field)));
+        let options = fields.get(dash + 3).map(|field| text(field)).unwrap_or_default();
         Some(MountLine {
             device_minor: device.split_once(':')?.1.parse().ok()?,
-            point: PathBuf::from(OsString::from_vec(unescape(fields.get(4)?))),
+            root: path(fields.get(3)?),
+            point: path(fields.get(4)?),
             kind: text(fields.get(dash + 1)?),
             source: text(fields.get(dash + 2)?),
+            owner: options.split(',').find_map(|option| option.strip_prefix("user_id=")?.parse().ok()),
         })
     };
     text.split(|byte| *byte == b'\n').filter_map(line).collect()
@@ -140,7 +172,7 @@ pub(super) fn is_root() -> bool {
 }
 
 /// Mounts on `point` as root. Returns the descriptor of the FUSE connection.
-pub(super) fn mount_as_root(point: &Path, source: &str, read_only: bool, allow_other: bool) -> io::Result<OwnedFd> {
+pub(super) fn mount_as_root(point: &Path, source: &str, flags: MountFlags, allow_other: bool) -> io::Result<OwnedFd> {
     let device = File::options().read(true).write(true).open(DEVICE)?;
     // SAFETY: getuid and getgid have no preconditions and cannot fail.
     let (uid, gid) = unsafe { (libc::getuid(), libc::getgid()) };
@@ -148,17 +180,21 @@ pub(super) fn mount_as_root(point: &Path, source: &str, read_only: bool, allow_o
     if allow_other {
         options.push_str(",allow_other");
     }
-    let mut flags = libc::MS_NODEV | libc::MS_NOSUID;
-    if read_only {
-        flags |= libc::MS_RDONLY;
-    }
     let source = c_string(OsStr::new(source))?;
     let target = c_string(point.as_os_str())?;
     let kind = c_string(OsStr::new(&format!("fuse.{SUBTYPE}")))?;
     let options = c_string(OsStr::new(&options))?;
     // SAFETY: all four are strings that live until the call returns.
-    let done = unsafe { libc::mount(source.as_ptr(), target.as_ptr(), kind.as_ptr(), flags, options.as_ptr().cast()) };
+    let done = unsafe { libc::mount(source.as_ptr(), target.as_ptr(), kind.as_ptr(), flags.0, options.as_ptr().cast()) };
     if done == 0 { Ok(device.into()) } else { Err(io::Error::last_os_error()) }
+}
+
+/// Replaces the flags of the mount on `point`. Only root may.
+pub fn remount(point: &Path, flags: MountFlags) -> io::Result<()> {
+    let (target, none) = (c_string(point.as_os_str())?, std::ptr::null::<libc::c_char>());
+    // SAFETY: the string lives until the call returns, and a remount needs no other.
+    let done = unsafe { libc::mount(none, target.as_ptr(), none, libc::MS_REMOUNT | flags.0, none.cast()) };
+    if done == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
 /// Calls umount2(2). With `flags` 0 it fails while a file below the mount is open.
@@ -184,22 +220,10 @@ pub(super) fn unmount_by_helper(point: &Path, lazy: bool) -> io::Result<()> {
     if said.contains("busy") { Err(io::Error::from_raw_os_error(libc::EBUSY)) } else { Err(io::Error::other(said)) }
 }
 
-/// Writes back the dirty pages of mapped files below a mount, so that a forced unmount loses no data.
-pub(super) fn write_back(point: &Path) -> io::Result<()> {
-    let directory = File::open(point)?;
-    // SAFETY: the descriptor is open until the call returns.
-    if unsafe { libc::syncfs(directory.as_raw_fd()) } == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
-}
-
 /// Sets the kernel's readahead, in KiB, for files of this mount that are opened from now on. Readahead requests get this long. Only root
 /// may set it, and the FUSE handshake cannot raise it above the kernel's default.
 pub(super) fn set_readahead(device_minor: u64, kib: u32) -> io::Result<()> {
     std::fs::write(format!("/sys/class/bdi/0:{device_minor}/read_ahead_kb"), kib.to_string())
-}
-
-/// Aborts a FUSE connection, if the kernel's control files are mounted. The kernel then answers all its requests with an error.
-pub(super) fn abort_connection(number: u64) -> io::Result<()> {
-    std::fs::write(format!("/sys/fs/fuse/connections/{number}/abort"), "1")
 }
 
 /// Unmounts a mount of Farshore, whether its process is this one, another or dead. With `force`, also while files below
@@ -253,13 +277,16 @@ mod tests {
         assert_eq!(lines.len(), 2);
         let expected = MountLine {
             device_minor: 57,
+            root: PathBuf::from("/"),
             point: PathBuf::from("/srv/a b\\c"),
             kind: "fuse.farshore".into(),
             source: "farshore:demo".into(),
+            owner: Some(0),
         };
         assert_eq!(lines[1], expected);
         assert_eq!(points_and_devices(lines.clone(), "farshore:other"), []);
         assert_eq!(points_and_devices(lines, "farshore:demo"), [(expected.point, libc::makedev(0, 57))]);
+        assert_eq!(["demo", "farshore:demo", "farshore://a:1,[::1]:2/demo"].map(volume_of), ["demo"; 3]);
     }
 
     #[test]

@@ -19,7 +19,8 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `mount`, `kernel` | mounting, unmounting, the end |
+//! | `mount`, `kernel`, `flags` | mounting and unmounting |
+//! | `ending`, `connection` | the end: pages of mapped files, and what may be lost |
 //! | `adapter`, `shared` | dispatch of requests; limits, spawning |
 //! | `caller` | the calling thread: detects that it was interrupted or killed |
 //! | `attr` | conversion of attributes |
@@ -33,10 +34,13 @@
 mod adapter;
 mod attr;
 mod caller;
+mod connection;
 mod control;
 mod cursor;
 mod dir;
+mod ending;
 mod file;
+mod flags;
 mod handles;
 mod kernel;
 mod mount;
@@ -48,5 +52,9 @@ mod removed;
 mod shared;
 
 pub use control::{ControlError, MountControl};
-pub use kernel::{UnmountError, is_dead, is_mounted, mount_point, mounts_of, unmount_dir};
-pub use mount::{MountError, MountOptions, Mounted, mount};
+pub use ending::EndError;
+pub use flags::MountFlags;
+pub use kernel::{
+    MountLine, UnmountError, is_dead, is_mounted, mount_on, mount_point, mounts_of, our_mounts, remount, unmount_dir,
+};
+pub use mount::{MountError, MountOptions, Mounted, mount, mount_with};

@@ -1,16 +1,20 @@
 //! Mounts a volume. The states of a mount: `mount` -> serving -> ended (by [`Mounted::unmount`], by umount(8), or by an
 //! abort of the connection).
 //!
-//! An unmount never hangs. It commits open files first, as long as data moves. If the mount is in use, it then unmounts by
-//! force, and the kernel answers all further requests itself. Requests that still wait in this process fail with EIO.
+//! An unmount never hangs. It first has the kernel write back mapped pages ([`super::ending`]) and commits open files, as long as data
+//! moves. Then it aborts the connection, because a container may hold the mount as well. The kernel answers all further requests
+//! itself. Requests that still wait in this process fail with EIO.
 
 use super::adapter::Adapter;
+use super::connection::Connection;
+use super::ending::EndError;
+use super::flags::MountFlags;
 use super::kernel::{self, DEVICE, HELPER};
 use super::notify::{self, Attributes, Queue};
 use super::read;
 use super::shared::Shared;
 use crate::Volume;
-use fuser::{Config, MountOption, Session, SessionACL};
+use fuser::{Config, MountOption, Notifier, Session, SessionACL};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -25,8 +29,8 @@ const DEFAULT_THREADS: [usize; 2] = [2, 8];
 const THREADS_MAX: usize = 64;
 /// The kernel's readahead, in KiB: the size of its longest request. By default a stream takes eight times as many requests.
 const READAHEAD_KIB: u32 = 1024;
-/// Longest time that an unmount waits for the session's threads, before and after the connection is aborted.
-const END_WITHIN: Duration = Duration::from_secs(90);
+/// How long an unmount waits for the connection to end. One that cannot be aborted ends with this process.
+const END_WITHIN: Duration = Duration::from_secs(3);
 
 /// How to mount.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -75,7 +79,8 @@ pub enum MountError {
 /// A mounted volume. Dropping it without [`Mounted::unmount`] unmounts it by force.
 pub struct Mounted {
     point: PathBuf,
-    connection: u64,
+    connection: Connection,
+    notifier: Notifier,
     shared: Arc<Shared>,
     queue: Arc<Queue>,
     ended: watch::Receiver<bool>,
@@ -84,20 +89,26 @@ pub struct Mounted {
 
 /// Mounts a volume on a directory and serves it on the current tokio runtime.
 pub fn mount(volume: Arc<Volume>, dir: &Path, options: MountOptions) -> Result<Mounted, MountError> {
+    mount_with(volume, dir, options, MountFlags::default())
+}
+
+/// As [`mount`], with other flags than the default ones.
+pub fn mount_with(volume: Arc<Volume>, dir: &Path, options: MountOptions, flags: MountFlags) -> Result<Mounted, MountError> {
     let runtime = Handle::try_current().map_err(|_| MountError::NoRuntime)?;
     let point = check_directory(dir)?;
     check_device()?;
     let shared = Shared::new(volume.clone(), runtime.clone());
     // Subscribes before the first request, so that no change to data in the kernel's caches is missed.
     let invalidations = volume.subscribe();
-    let session = start_session(Adapter { shared: shared.clone() }, &point, &options)?;
+    let session = start_session(Adapter { shared: shared.clone() }, &point, &options, flags.read_only_if(options.read_only))?;
     let thread = |source| MountError::Thread { source };
     let queue = Arc::new(Queue::default());
     notify::start(queue.clone(), session.notifier(), shared.kernel.clone()).map_err(thread)?;
     let attributes = Attributes::start(session.notifier()).map_err(thread)?;
     assert!(shared.attributes.set(attributes).is_ok(), "a mount has one session");
-    let connection = kernel::mounted_on(&point).ok().flatten().map_or(0, |line| line.device_minor);
-    if let Err(error) = kernel::set_readahead(connection, READAHEAD_KIB) {
+    let (connection, notifier) = (Connection::of(&point), session.notifier());
+    shared.connection.get_or_init(|| connection.clone());
+    if let Err(error) = kernel::set_readahead(connection.number, READAHEAD_KIB) {
         tracing::debug!("the kernel reads ahead as it does by default: {error}");
     }
     let (end, ended) = watch::channel(false);
@@ -118,10 +129,11 @@ pub fn mount(volume: Arc<Volume>, dir: &Path, options: MountOptions) -> Result<M
             forward_to.push(invalidations.next().await);
         }
     });
-    Ok(Mounted { point, connection, shared, queue, ended, forwarding })
+    Ok(Mounted { point, connection, notifier, shared, queue, ended, forwarding })
 }
 
-/// Checks that a directory can be mounted on. Returns its path as the kernel shows it.
+/// Checks that a directory can be mounted on. Returns its path as the kernel shows it. It may be the empty root of another file
+/// system, as a container's volume and the trigger of an automount are.
 fn check_directory(dir: &Path) -> Result<PathBuf, MountError> {
     let dir = dir.to_owned();
     let metadata = match std::fs::metadata(&dir) {
@@ -136,7 +148,7 @@ fn check_directory(dir: &Path) -> Result<PathBuf, MountError> {
     let examined = || -> io::Result<_> {
         // Follows all symbolic links, also the last one: the mount is on the directory itself.
         let point = dir.canonicalize()?;
-        let line = kernel::mounted_on(&point)?;
+        let line = kernel::mounted_on(&point)?.filter(kernel::MountLine::is_ours);
         let is_empty = std::fs::read_dir(&point)?.next().is_none();
         Ok((point, line, is_empty))
     };
@@ -158,7 +170,12 @@ fn check_device() -> Result<(), MountError> {
     }
 }
 
-fn start_session(adapter: Adapter, point: &Path, options: &MountOptions) -> Result<Session<Adapter>, MountError> {
+fn start_session(
+    adapter: Adapter,
+    point: &Path,
+    options: &MountOptions,
+    flags: MountFlags,
+) -> Result<Session<Adapter>, MountError> {
     let mut config = Config::default();
     let processors = std::thread::available_parallelism().map_or(1, usize::from);
     let [least, most] = DEFAULT_THREADS;
@@ -167,7 +184,7 @@ fn start_session(adapter: Adapter, point: &Path, options: &MountOptions) -> Resu
     config.acl = if options.allow_other { SessionACL::All } else { SessionACL::Owner };
     let refused = |source| MountError::Refused { dir: point.to_owned(), source };
     if kernel::is_root() {
-        let device = kernel::mount_as_root(point, &options.fsname, options.read_only, options.allow_other).map_err(refused)?;
+        let device = kernel::mount_as_root(point, &options.fsname, flags, options.allow_other).map_err(refused)?;
         let acl = config.acl;
         return Session::from_fd(adapter, device, acl, config).map_err(|source| {
             // The mount exists, but nothing serves it. Unmounts it, so that no dead mount is left.
@@ -183,9 +200,7 @@ fn start_session(adapter: Adapter, point: &Path, options: &MountOptions) -> Resu
         MountOption::Subtype(kernel::SUBTYPE.into()),
         MountOption::DefaultPermissions,
     ];
-    if options.read_only {
-        config.mount_options.push(MountOption::RO);
-    }
+    config.mount_options.extend(flags.for_helper());
     Session::new(adapter, point, &config).map_err(refused)
 }
 
@@ -201,82 +216,94 @@ impl Mounted {
         let _ = self.ended.clone().wait_for(|ended| *ended).await;
     }
 
-    /// Commits open files, unmounts, and waits until the session has ended. Files that are still open below the mount
-    /// then fail with an error. May be called more than once.
+    /// The number of the connection to the kernel, which is the minor number of the mount's device.
+    pub fn connection(&self) -> u64 {
+        self.connection.number
+    }
+
+    /// Resolves after the kernel's last request, which may be long before [`Mounted::wait`] does.
+    pub fn disconnected(&self) -> impl Future<Output = ()> + Send + use<> {
+        let mut disconnected = self.shared.ending.disconnected.subscribe();
+        async move {
+            // An error means that the mount is gone.
+            let _ = disconnected.wait_for(|disconnected| *disconnected).await;
+        }
+    }
+
+    /// Whether the volume still shows anywhere in the mount namespace of this process. If not, only containers and open files hold it.
+    pub fn is_attached(&self) -> bool {
+        self.connection.is_attached()
+    }
+
+    /// Writes back mapped pages, commits open files, unmounts, and waits until the session has ended. Files that are still open
+    /// below the mount then fail with an error, in every mount namespace. May be called more than once.
     pub async fn unmount(&self) {
-        if !*self.ended.borrow() {
+        if !self.shared.ending.is_disconnected() {
             self.commit().await;
-            if let Err(error) = self.detach(false).await {
-                tracing::debug!("{} is in use ({error}); unmounting it by force", self.point.display());
-                self.write_back().await;
-                self.commit().await;
-                if let Err(error) = self.detach(true).await {
-                    tracing::warn!("{} could not be unmounted: {error}", self.point.display());
-                }
-            }
+            self.shared.write_back(self.notifier.clone()).await;
+            self.commit().await;
+        }
+        if !self.shared.ending.is_disconnected() {
+            let (point, connection) = (self.point.clone(), self.connection.clone());
+            let _ = tokio::task::spawn_blocking(move || disconnect(&point, &connection)).await;
             self.shared.close();
-            if tokio::time::timeout(END_WITHIN, self.wait()).await.is_err() {
-                tracing::warn!("the mount on {} did not end; aborting its connection", self.point.display());
-                if let Err(error) = kernel::abort_connection(self.connection) {
-                    tracing::warn!("the connection could not be aborted: {error}");
-                }
-                let _ = tokio::time::timeout(END_WITHIN, self.wait()).await;
-            }
+        }
+        match tokio::time::timeout(END_WITHIN, self.disconnected()).await {
+            Ok(()) => self.wait().await,
+            Err(_) => tracing::info!("the mount on {} is still in use, and ends with this process", self.point.display()),
         }
         self.queue.close();
         self.forwarding.abort();
+    }
+
+    /// After [`Mounted::unmount`]: why written data has not reached the volume, if some has not. [`Volume::shutdown`] answers for
+    /// the data that has.
+    pub fn loss(&self) -> Option<EndError> {
+        self.shared.ending.loss()
     }
 
     /// Commits as much as possible. The volume's shutdown stages the rest.
     async fn commit(&self) {
         if let Err(error) = self.shared.volume.commit_all().await {
             tracing::warn!("not everything could be committed before the unmount: {error}");
+            self.shared.ending.commit_failed(&error);
         }
     }
+}
 
-    /// Writes back dirty pages of mapped files. The kernel sends them to this mount, so the call must not block a
-    /// thread that answers requests.
-    async fn write_back(&self) {
-        let point = self.point.clone();
-        let work = tokio::task::spawn_blocking(move || kernel::write_back(&point));
-        match self.shared.volume.while_moving(work).await {
-            Some(Ok(Ok(()))) => {}
-            Some(Ok(Err(error))) => tracing::warn!("could not write back the pages of {}: {error}", self.point.display()),
-            _ => tracing::error!("pages of {} were not all written back before the unmount", self.point.display()),
-        }
+/// Unmounts by force and aborts the connection, so that no request stays without an answer.
+fn disconnect(point: &Path, connection: &Connection) {
+    if let Err(error) = detach(point, connection) {
+        tracing::warn!("{} could not be unmounted: {error}", point.display());
     }
-
-    /// Unmounts; with `force` also while files are open.
-    async fn detach(&self, force: bool) -> io::Result<()> {
-        let (point, connection) = (self.point.clone(), self.connection);
-        let work = tokio::task::spawn_blocking(move || detach(&point, connection, force));
-        work.await.unwrap_or_else(|error| Err(io::Error::other(error)))
+    if let Err(error) = connection.abort() {
+        tracing::debug!("the connection could not be aborted: {error}");
     }
 }
 
 /// Unmounts this connection, but not another mount that may have taken its place on the directory.
-fn detach(point: &Path, connection: u64, force: bool) -> io::Result<()> {
+fn detach(point: &Path, connection: &Connection) -> io::Result<()> {
     match kernel::mounted_on(point)? {
-        Some(line) if connection == 0 || line.device_minor == connection => {}
+        Some(line) if line.device_minor == connection.number && connection.is_attached() => {}
+        Some(line) if line.is_ours() && connection.number == 0 => {}
         _ => return Ok(()),
     }
-    // `MNT_FORCE` aborts the connection, so that no request stays without an answer.
-    let flags = if force { libc::MNT_FORCE | libc::MNT_DETACH } else { 0 };
-    match kernel::unmount_point(point, flags) {
-        Err(error) if error.raw_os_error() == Some(libc::EPERM) => kernel::unmount_by_helper(point, force),
-        other => other,
+    // `MNT_FORCE` aborts the connection too. The root of a user namespace may not be allowed to use it.
+    for flags in [libc::MNT_FORCE | libc::MNT_DETACH, libc::MNT_DETACH] {
+        match kernel::unmount_point(point, flags) {
+            Err(error) if error.raw_os_error() == Some(libc::EPERM) => {}
+            done => return done,
+        }
     }
+    kernel::unmount_by_helper(point, true)
 }
 
 impl Drop for Mounted {
     fn drop(&mut self) {
         self.forwarding.abort();
-        if *self.ended.borrow() {
-            return;
-        }
-        self.shared.close();
-        if let Err(error) = detach(&self.point, self.connection, true) {
-            tracing::warn!("{} could not be unmounted: {error}", self.point.display());
+        if !self.shared.ending.is_disconnected() {
+            self.shared.close();
+            disconnect(&self.point, &self.connection);
         }
     }
 }
@@ -297,7 +324,7 @@ mod tests {
         assert!(said("full").contains("not empty"));
         assert_eq!(check_directory(&base.join("empty")).unwrap(), base.canonicalize().unwrap().join("empty"));
         let proc = check_directory(Path::new("/proc")).unwrap_err();
-        assert!(matches!(proc, MountError::Mounted { .. }), "{proc}");
+        assert!(matches!(proc, MountError::NotEmpty { .. }), "{proc}");
         std::fs::remove_dir_all(&base).unwrap();
     }
 }

@@ -75,6 +75,7 @@ impl<T> PendingReads<T> {
 impl Shared {
     pub(super) fn read(self: &Arc<Self>, request: &Request, handle: FileHandle, offset: u64, size: u32, reply: ReplyData) {
         let file = match self.file(handle) {
+            Ok(_) if self.ending.has_begun() => return reply.error(fuser::Errno::EIO),
             Ok(file) => file,
             Err(errno) => return reply.error(errno),
         };
@@ -117,7 +118,8 @@ impl Shared {
     fn read_anywhere(self: &Arc<Self>, read: Read) {
         let Read { caller, file, offset, size, reply, timing } = read;
         self.admit(reply, move |shared, reply| async move {
-            match shared.wait_for(caller, shared.volume.read(&file.handle, offset, size)).await {
+            let read = shared.wait_for(caller, shared.volume.read(&file.handle, offset, size));
+            match shared.ending.unless_begun(read).await {
                 Ok(Ok(data)) => shared.send(reply, &data),
                 Ok(Err(error)) => reply.fail(errno(error)),
                 Err(errno) => reply.fail(errno),

@@ -9,8 +9,10 @@
 //! operation may or may not take effect (law 10), and written data is committed. Only reads, and writes that had to wait, are dropped.
 
 use super::caller::{Caller, LATE_AFTER};
+use super::connection::Connection;
 use super::control::Controls;
 use super::cursor::Cursor;
+use super::ending::Ending;
 use super::file::{OpenFile, Reopens};
 use super::handles::Table;
 use super::notify::Attributes;
@@ -50,6 +52,9 @@ pub(super) struct Shared {
     pub reopens: Reopens,
     /// Empty until the mount is set up. No open arrives before that.
     pub attributes: OnceLock<Attributes>,
+    /// Set together with `attributes`.
+    pub connection: OnceLock<Connection>,
+    pub ending: Ending,
     closing: watch::Sender<bool>,
     permits: Semaphore,
     admitted: AtomicUsize,
@@ -138,6 +143,8 @@ impl Shared {
             kernel: Arc::new(KernelCache::default()),
             removed: Removed::default(),
             attributes: OnceLock::new(),
+            connection: OnceLock::new(),
+            ending: Ending::default(),
             closing: watch::Sender::new(false),
             permits: Semaphore::new(IN_FLIGHT_MAX),
             admitted: AtomicUsize::new(0),

@@ -117,6 +117,7 @@ pub(super) async fn connect(config: ClientConfig) -> Result<Arc<Volume>, Connect
     let volume = Volume {
         config,
         record,
+        is_confined: session::link::grant(&welcome).is_ok_and(|grant| grant.is_confined()),
         session,
         caches,
         open,

@@ -56,6 +56,7 @@ use table::OpenInodes;
 pub struct Volume {
     config: ClientConfig,
     record: VolumeRecord,
+    is_confined: bool,
     session: Arc<Session>,
     caches: Arc<CacheObserver>,
     open: Arc<OpenInodes>,
@@ -86,6 +87,11 @@ impl Volume {
     /// Whether the volume refuses all changes.
     pub fn is_read_only(&self) -> bool {
         self.config.is_read_only()
+    }
+
+    /// Whether the client's token shows it only a subdirectory, as its root.
+    pub fn is_confined(&self) -> bool {
+        self.is_confined
     }
 
     /// Subscribes to changes by other clients, for the kernel's caches. The queue is bounded; an overflow becomes one
