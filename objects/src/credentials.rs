@@ -2,6 +2,7 @@
 //!
 //! A secret leaves this module only through [`Credentials::secret_key`]; it is never part of a message.
 
+use crate::keys::Reader;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
@@ -39,7 +40,9 @@ pub struct Credentials {
     /// Accompanies temporary keys.
     session_token: Option<String>,
     /// The file that the keys were read from.
-    file: Option<PathBuf>,
+    pub(crate) file: Option<PathBuf>,
+    /// Finds the keys in that file, if it is not a file of keys.
+    pub(crate) reader: Option<Reader>,
 }
 
 /// Why credentials could not be read. Never contains a key.
@@ -56,12 +59,12 @@ pub enum CredentialsError {
 impl Credentials {
     /// A pair of keys.
     pub fn new(access_key: impl Into<String>, secret_key: impl Into<String>) -> Credentials {
-        Credentials { keys: Some((access_key.into(), secret_key.into())), kind: KeyKind::Pair, session_token: None, file: None }
+        Credentials { keys: Some((access_key.into(), secret_key.into())), ..Credentials::chain() }
     }
 
     /// The chain of the cloud's own SDK: its environment variables, its profile files, the machine's role.
     pub fn chain() -> Credentials {
-        Credentials { keys: None, kind: KeyKind::Pair, session_token: None, file: None }
+        Credentials { keys: None, kind: KeyKind::Pair, session_token: None, file: None, reader: None }
     }
 
     /// Whether the cloud SDK's own credential chain is used.

@@ -4,6 +4,7 @@
 
 use crate::{Credentials, CredentialsError};
 use farshore_types::Locked;
+use std::panic::RefUnwindSafe;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
@@ -12,6 +13,37 @@ use std::time::{Duration, Instant};
 const RELOAD_EVERY: Duration = Duration::from_secs(1);
 /// How long the file may take to be read. It may lie on a file system that hangs.
 const READ_MAX: Duration = Duration::from_secs(2);
+
+type Read = dyn Fn(&Path) -> Result<Credentials, CredentialsError> + Send + Sync + RefUnwindSafe;
+
+/// Finds keys in a file that has another format than a file of keys.
+#[derive(Clone)]
+pub(crate) struct Reader(Arc<Read>);
+
+/// How keys were read makes no difference between them.
+impl PartialEq for Reader {
+    fn eq(&self, _: &Reader) -> bool {
+        true
+    }
+}
+
+impl Eq for Reader {}
+
+impl Credentials {
+    /// These keys, as found in `file`. [`Keys`] calls `read` to find the ones that the file has later.
+    pub fn following(
+        self,
+        file: &Path,
+        read: impl Fn(&Path) -> Result<Credentials, CredentialsError> + Send + Sync + RefUnwindSafe + 'static,
+    ) -> Credentials {
+        self.found_in(file, Some(Reader(Arc::new(read))))
+    }
+
+    fn found_in(mut self, file: &Path, reader: Option<Reader>) -> Credentials {
+        (self.file, self.reader) = (Some(file.to_owned()), reader);
+        self
+    }
+}
 
 /// A bucket's keys, reloaded from their file if they have one.
 #[derive(Debug)]
@@ -57,7 +89,7 @@ impl Keys {
     pub async fn reload(&self) -> Arc<Credentials> {
         let known = self.known();
         let Some(file) = known.file() else { return known };
-        let found = read(file).await;
+        let found = read(file, known.reader.clone()).await;
         let mut present = self.lock();
         present.reloaded_at = Instant::now();
         match found {
@@ -78,10 +110,13 @@ impl Keys {
     }
 }
 
-async fn read(file: &Path) -> Result<Credentials, CredentialsError> {
+async fn read(file: &Path, reader: Option<Reader>) -> Result<Credentials, CredentialsError> {
     let failed = |reason: String| CredentialsError::File { path: file.to_owned(), reason };
     let path = file.to_owned();
-    let reading = tokio::task::spawn_blocking(move || Credentials::from_file(&path));
+    let reading = tokio::task::spawn_blocking(move || match reader {
+        Some(reader) => (reader.0)(&path).map(|found| found.found_in(&path, Some(reader))),
+        None => Credentials::from_file(&path),
+    });
     match tokio::time::timeout(READ_MAX, reading).await {
         Ok(read) => read.map_err(|error| failed(error.to_string()))?,
         Err(_) => Err(failed(format!("nothing came within {READ_MAX:?}"))),
