@@ -285,7 +285,7 @@ fn node(region: &Section, at: usize, item: &Value) -> Result<NodeSpec, TopologyE
         let rule = format!("listens on {}, which nobody can dial", listen.ip());
         return Err(section.error(Kind::BadValue, "listen", rule, "add advertise = \"HOST:PORT\", or name the host's address"));
     }
-    Ok(NodeSpec { name: name.to_owned(), listen, advertise: advertise.map(str::to_owned), metrics: section.listener("metrics")? })
+    Ok(NodeSpec { name: name.to_owned(), listen, advertise: advertise.map(str::to_owned), metrics: section.address("metrics")? })
 }
 
 fn volumes(top: &Section, defaults: Defaults) -> Result<Vec<VolumeSpec>, TopologyError> {

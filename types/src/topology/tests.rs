@@ -182,7 +182,8 @@ fn the_traps_of_the_operators_surface_are_refused() {
     let node = "  { name = \"euw-c\", listen = \"127.0.0.1:7433\", metrics = \"127.0.0.1:7533\" },\n";
     refused(with(node, ""), Kind::BadValue, "region.eu-west.nodes");
     for open in ["0.0.0.0:7411", "10.1.1.11:7411", "[::]:7411"] {
-        refused(with("127.0.0.1:7511", open), Kind::OpenListener, "region.us-east.nodes[0].metrics");
+        let metrics = open.replace("7411", "7511");
+        assert_eq!(with("127.0.0.1:7511", &metrics).unwrap().nodes().next().unwrap().node.metrics, metrics.parse().ok());
         refused(with("127.0.0.1:7421", open), Kind::OpenListener, "region.us-east.bucket.listen");
     }
     refused(with("127.0.0.1:7400", "0.0.0.0:7400"), Kind::OpenListener, "console.listen");
