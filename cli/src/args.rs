@@ -93,7 +93,7 @@ pub enum Command {
     Restore(commands::restore::Args),
     /// Mount a volume on a directory
     Mount(commands::mount::Args),
-    /// Unmount a directory
+    /// Unmount a directory, and wait until everything is written
     Umount(commands::umount::Args),
     /// Fetch files into the cache before they are read, or say what is in it
     #[command(after_help = commands::warmup::HELP)]
@@ -166,7 +166,7 @@ pub enum Invocation {
 
 /// Reads the command line; prints help and usage errors (exit code 2) by itself.
 pub fn parse() -> Invocation {
-    parse_from(std::env::args_os().collect()).unwrap_or_else(|error| error.exit())
+    parse_from(crate::mounting::options::command_line()).unwrap_or_else(|error| error.exit())
 }
 
 /// Reads the words of a command line. The first is the program's name.

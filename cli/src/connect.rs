@@ -4,7 +4,7 @@
 use crate::error::CliError;
 use crate::topology_file::World;
 use crate::world::record::WorldRecord;
-use crate::world::{WorldDir, secrets};
+use crate::world::{WorldDir, secrets, token_keys};
 use farshore_client::{ClientConfig, ClusterEndpoints, DEFAULT_CALL_TIMEOUT, KeySource, MetadataChoice, RegionBucket, Volume};
 use farshore_console::observe::{CALL_DEADLINE, addresses};
 use farshore_objects::{BucketUrl, Credentials};
@@ -149,7 +149,7 @@ impl KeySource for KeysOfWorld {
         if let Some(given) = self.given.iter().find(|given| given.url.has_location_of(url)) {
             return given.credentials.clone();
         }
-        if let Some(keys) = self.token.as_ref().and_then(|file| secrets::of_token(file, url).ok()) {
+        if let Some(keys) = self.token.as_ref().and_then(|file| token_keys::following(file, url).ok()) {
             return Some(keys);
         }
         let file = std::fs::read_to_string(&self.origin).ok().and_then(|text| Topology::parse(&text, &self.origin).ok());
@@ -259,7 +259,7 @@ fn only_other(world: &World, primary: &str, option: &str) -> Result<String, CliE
 /// Parses `--bucket` or `--bucket2`. The given `keys` come first. Without them, a bucket that the topology declares has its own keys, and any
 /// other uses the cloud SDK's credential chain.
 fn named_bucket(world: &World, text: &str, keys: Option<&Credentials>) -> Result<(BucketUrl, Option<Credentials>), CliError> {
-    let url = BucketUrl::parse(text)
+    let url = BucketUrl::parse(&crate::mounting::bucket::url_of(world, text)?)
         .map_err(|error| CliError::usage(format!("{} is no bucket: {}", error.url, error.rule), error.fix))?;
     let buckets = || world.topology.regions().iter().map(|region| (region, &region.bucket));
     // Options in the given URL override those in the topology.

@@ -1,11 +1,16 @@
-//! `/metrics` of one process, in Prometheus' text format: of a node at its `metrics` address in the topology, of a mount or a
-//! worker at `--metrics`.
+//! `/metrics` of one process, in Prometheus' text format: of a node at its `metrics` address in the topology, of a mount, a
+//! worker or the console at `--metrics`. It is plain HTTP without a login, on any address that the operator names.
 
 use crate::error::CliError;
 use axum::Router;
+use axum::http::StatusCode;
 use axum::routing::get;
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder};
+use std::io;
 use std::net::SocketAddr;
+use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
 
 /// Upper bounds, in seconds, of the buckets of every duration.
 const BOUNDS: [f64; 12] = [0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 5.0];
@@ -13,19 +18,23 @@ const BOUNDS: [f64; 12] = [0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0
 /// The bounds for the time until a block is copied, which may be hours.
 const COPIED_BOUNDS: [f64; 12] = [0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 15.0, 60.0, 300.0, 900.0, 3600.0, 14_400.0];
 
-/// The option of mounts and workers.
+/// The bounds for fetching the console's metrics.
+const RELAY_WITHIN: Duration = Duration::from_secs(30);
+const RELAY_BYTES_MAX: u64 = 64 << 20;
+const FREE_ADDRESS: &str = "name a free address of this machine with --metrics";
+
+/// The option of mounts, workers and the console.
 #[derive(Clone, Copy, Debug, Default, clap::Args)]
 pub struct MetricsArgs {
-    /// Serve Prometheus' `/metrics` of this process, such as 127.0.0.1:7600; `farshore status` shows the address
-    #[arg(long = "metrics", value_name = "ADDR", value_parser = loopback)]
+    /// Serve Prometheus' `/metrics` of this process, without a login: such as 127.0.0.1:7600, or 0.0.0.0:7600 for other hosts too
+    #[arg(long = "metrics", value_name = "ADDR", value_parser = address)]
     pub listen: Option<SocketAddr>,
 }
 
-/// Parses the listen address. The exporter speaks plain HTTP, so the address must be on loopback.
-fn loopback(text: &str) -> Result<SocketAddr, String> {
+fn address(text: &str) -> Result<SocketAddr, String> {
     match text.parse::<SocketAddr>() {
-        Ok(address) if address.ip().is_loopback() && address.port() > 0 => Ok(address),
-        _ => Err("write a loopback address and a port, such as 127.0.0.1:7600".to_owned()),
+        Ok(address) if address.port() > 0 => Ok(address),
+        _ => Err("write an address of this machine and a port, such as 127.0.0.1:7600 or 0.0.0.0:7600".to_owned()),
     }
 }
 
@@ -33,9 +42,19 @@ impl MetricsArgs {
     /// Serves the metrics, if an address was given.
     pub async fn serve(&self) -> Result<(), CliError> {
         match self.listen {
-            Some(listen) => serve(listen, "name a free address of this machine with --metrics").await,
+            Some(listen) => serve(listen, FREE_ADDRESS).await,
             None => Ok(()),
         }
+    }
+
+    /// Serves the metrics of the console at `console`, and nothing else of it, if an address was given.
+    pub async fn relay(&self, console: SocketAddr) -> Result<(), CliError> {
+        let Some(listen) = self.listen else { return Ok(()) };
+        let relay = move || async move {
+            let fetched = tokio::time::timeout(RELAY_WITHIN, fetch(console)).await.unwrap_or_else(|late| Err(late.into()));
+            fetched.map_err(|error| (StatusCode::BAD_GATEWAY, format!("the console gives no metrics: {error}\n")))
+        };
+        spawn(listen, Router::new().route("/metrics", get(relay)), FREE_ADDRESS).await
     }
 
     /// Appends the address to a session's options, where operators see it.
@@ -54,18 +73,32 @@ pub async fn serve(listen: SocketAddr, mend: &str) -> Result<(), CliError> {
         .and_then(|builder| builder.set_buckets_for_metric(Matcher::Full(copied), &COPIED_BOUNDS))
         .and_then(|builder| builder.install_recorder())
         .map_err(|error| failed(format!("metrics cannot be recorded: {error}")))?;
-    let listener = tokio::net::TcpListener::bind(listen)
-        .await
-        .map_err(|error| failed(format!("cannot listen on {listen} for metrics: {error}")))?;
     describe();
     metrics::gauge!("farshore_build_info", "version" => env!("CARGO_PKG_VERSION")).set(1.0);
     let router = Router::new().route("/metrics", get(move || std::future::ready(recorder.render())));
+    spawn(listen, router, mend).await
+}
+
+async fn spawn(listen: SocketAddr, router: Router, mend: &str) -> Result<(), CliError> {
+    let failed = |error| CliError::failed(format!("cannot listen on {listen} for metrics: {error}"), mend);
+    let listener = TcpListener::bind(listen).await.map_err(failed)?;
     tokio::spawn(async move {
         if let Err(error) = axum::serve(farshore_console::bounded::BoundedListener::new(listener), router).await {
             tracing::error!(%error, "/metrics of this process ended");
         }
     });
     Ok(())
+}
+
+/// Asks in HTTP/1.0, so that the answer is not chunked and ends with the connection.
+async fn fetch(console: SocketAddr) -> io::Result<String> {
+    let (mut stream, mut answer) = (TcpStream::connect(console).await?, String::new());
+    stream.write_all(b"GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n").await?;
+    stream.take(RELAY_BYTES_MAX).read_to_string(&mut answer).await?;
+    match answer.split_once("\r\n\r\n") {
+        Some((head, body)) if head.split(' ').nth(1) == Some("200") => Ok(body.to_owned()),
+        _ => Err(io::Error::other(format!("it answers {:?}", answer.lines().next().unwrap_or_default()))),
+    }
 }
 
 /// Registers the help text of each series. Only series that the process records are shown.
@@ -79,10 +112,24 @@ fn describe() {
 mod tests {
     use super::*;
 
+    #[tokio::test]
+    async fn the_relay_gives_the_metrics_of_the_console_and_no_page() {
+        let console = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (behind, pages) = (console.local_addr().unwrap(), Router::new().fallback(async || "farshore_up 1\n"));
+        tokio::spawn(async move { axum::serve(console, pages).await });
+        let listen = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
+        MetricsArgs { listen: Some(listen) }.relay(behind).await.unwrap();
+        assert_eq!(fetch(listen).await.unwrap(), "farshore_up 1\n");
+        let (mut stream, mut answer) = (TcpStream::connect(listen).await.unwrap(), String::new());
+        stream.write_all(b"GET /api/v1/status HTTP/1.0\r\n\r\n").await.unwrap();
+        stream.read_to_string(&mut answer).await.unwrap();
+        assert!(answer.starts_with("HTTP/1.0 404"), "{answer}");
+    }
+
     #[test]
-    fn metrics_are_served_on_loopback_only_and_operators_see_where() {
-        assert!(loopback("10.0.0.1:7600").is_err() && loopback("127.0.0.1:0").is_err() && loopback("7600").is_err());
-        let args = MetricsArgs { listen: Some(loopback("127.0.0.1:7600").unwrap()) };
+    fn metrics_are_served_on_any_address_and_operators_see_where() {
+        assert!(address("0.0.0.0:7600").is_ok() && address("127.0.0.1:0").is_err() && address("7600").is_err());
+        let args = MetricsArgs { listen: Some(address("127.0.0.1:7600").unwrap()) };
         assert_eq!(args.append_to("flip"), "flip,metrics=127.0.0.1:7600");
         assert_eq!(
             (args.append_to("").as_str(), MetricsArgs::default().append_to("flip").as_str()),

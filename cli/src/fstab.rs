@@ -1,73 +1,105 @@
 //! Mounts at boot: the helper `/sbin/mount.farshore`, which mount(8) runs, and the line that `mount --update-fstab` writes.
 //!
-//! An option `NAME` or `NAME=VALUE` in `/etc/fstab` is `--NAME` of `farshore mount`.
+//! [`options`] says which options a line there may have.
 
-use crate::args::Cli;
+use crate::args::{self, Cli};
 use crate::error::{CliError, io_error, io_failed};
+use crate::mounting::options;
+use crate::output::note;
 use clap::parser::ValueSource;
 use clap::{ArgAction, CommandFactory};
+use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 
 const FSTAB: &str = "/etc/fstab";
-const HELPER: &str = "/sbin/mount.farshore";
-/// Options that are for mount(8) and systemd, or that every mount has anyway.
-const IGNORED: [&str; 10] = ["_netdev", "auto", "defaults", "noauto", "nodev", "nofail", "nosuid", "relatime", "noatime", "rw"];
+/// mount(8) runs the first for a line of the table. It runs the second for a remount, by the type that the kernel shows.
+const HELPERS: [&str; 2] = ["/sbin/mount.farshore", "/sbin/mount.fuse.farshore"];
+/// Set for a `farshore mount` that the helper has started.
+const ENV_HELPER: &str = "FARSHORE_MOUNT_HELPER";
 /// Options whose values are paths.
 const PATHS: [&str; 4] = ["cache-dir", "dir", "token", "topology"];
+
+/// What mount(8) asks of the helper.
+#[derive(Debug)]
+struct Call {
+    /// The arguments of `farshore`.
+    arguments: Vec<String>,
+    /// Whether the options are only to be checked.
+    is_fake: bool,
+}
 
 /// If this program was called as the helper, becomes `farshore mount`. Returns only otherwise, or with an error.
 pub fn run_if_helper() -> Result<(), CliError> {
     let mut words = std::env::args_os();
-    if words.next().as_deref().map(Path::new).and_then(Path::file_name) != Path::new(HELPER).file_name() {
+    let program = words.next().unwrap_or_default();
+    if HELPERS.iter().all(|helper| Path::new(helper).file_name() != Path::new(&program).file_name()) {
         return Ok(());
     }
     let words: Result<Vec<String>, _> = words.map(|word| word.into_string()).collect();
-    let arguments = arguments(&words.map_err(|_| CliError::usage("an argument is not UTF-8", "use `farshore mount`"))?)?;
-    let exe = std::env::current_exe().map_err(|error| io_failed("find this program", &error))?;
-    Err(io_failed("run `farshore mount`", &std::process::Command::new(exe).arg0("farshore").args(arguments).exec()))
+    let Call { arguments, is_fake } =
+        call(&words.map_err(|_| CliError::usage("an argument is not UTF-8", "use `farshore mount`"))?)?;
+    if is_fake {
+        let words = ["farshore".to_owned()].into_iter().chain(arguments).map(OsString::from).collect();
+        match args::parse_from(options::expand(words)) {
+            Ok(_) => std::process::exit(0),
+            Err(error) => error.exit(),
+        }
+    }
+    let mut command =
+        std::process::Command::new(std::env::current_exe().map_err(|error| io_failed("find this program", &error))?);
+    Err(io_failed("run `farshore mount`", &command.arg0("farshore").args(arguments).env(ENV_HELPER, "1").exec()))
 }
 
-/// The arguments of `farshore` for those of a helper: `SOURCE DIR [-snv] [-o OPTIONS]`.
-fn arguments(words: &[String]) -> Result<Vec<String>, CliError> {
-    let usage = || CliError::usage("usage: mount.farshore VOLUME DIR [-o OPTIONS]", "OPTIONS are those of `farshore mount`");
+/// Whether mount(8) has started this `farshore mount`.
+pub fn is_helper() -> bool {
+    std::env::var_os(ENV_HELPER).is_some()
+}
+
+/// Parses `SOURCE DIR [-sfnv] [-o OPTIONS] [-t TYPE]`.
+fn call(words: &[String]) -> Result<Call, CliError> {
+    let usage =
+        || CliError::usage("usage: mount.farshore VOLUME DIR [-sfnv] [-o OPTIONS]", "OPTIONS are those of `farshore mount`");
     let [source, dir, rest @ ..] = words else { return Err(usage()) };
-    let mut arguments = vec!["mount".to_owned(), source.clone(), dir.clone(), "--background".to_owned()];
-    let mut rest = rest.iter();
+    let (mut rest, mut letters, mut list) = (rest.iter(), String::new(), vec![]);
     while let Some(word) = rest.next() {
-        match word.as_str() {
-            "-s" | "-n" | "-v" => {}
-            "-o" => arguments.extend(rest.next().ok_or_else(usage)?.split(',').filter_map(|option| match option {
-                _ if option.is_empty() || option.starts_with("x-") || IGNORED.contains(&option) => None,
-                "ro" => Some("--read-only".to_owned()),
-                "allow_other" => Some("--allow-other".to_owned()),
-                option => Some(format!("--{option}")),
-            })),
+        match word.strip_prefix('-').ok_or_else(usage)? {
+            "o" => list.extend(rest.next().ok_or_else(usage)?.split(',').filter(|option| !option.is_empty())),
+            "t" => _ = rest.next().ok_or_else(usage)?,
+            "N" => {
+                return Err(CliError::usage("a volume cannot be mounted in another namespace", "run mount by `nsenter --mount`"));
+            }
+            more if more.chars().all(|letter| "sfnv".contains(letter)) => letters += more,
             _ => return Err(usage()),
         }
     }
-    Ok(arguments)
+    let mut arguments = vec!["mount".to_owned(), source.clone(), dir.clone(), "--background".to_owned()];
+    for option in list {
+        if letters.contains('s') && !options::is_known(option) {
+            note(&format!("warning: the unknown option {option:?} is left out"));
+        } else {
+            arguments.push(format!("-o={option}"));
+        }
+    }
+    Ok(Call { arguments, is_fake: letters.contains('f') })
 }
 
-/// The options of this process's `mount` command, as `/etc/fstab` has them. `more` are defaults that the command has discovered; a given
-/// option overrides them.
-pub fn options(more: &[(&str, &Path)]) -> Result<String, CliError> {
+/// The long options of this process's `mount` command, as `/etc/fstab` has them. Keys have no values here. `more` are defaults that the
+/// command has discovered; a given option overrides them.
+pub fn given(more: &[(&str, &Path)]) -> Vec<String> {
     let cli = Cli::command();
-    let matches = cli.clone().get_matches();
+    let matches = cli.clone().get_matches_from(options::command_line());
     let (command, matches) = cli.find_subcommand("mount").zip(matches.subcommand_matches("mount")).expect("this is `mount`");
-    let mut options: Vec<(String, Option<String>)> = vec![("_netdev".to_owned(), None)];
+    let mut options: Vec<(String, Option<String>)> = vec![];
     for argument in command.get_arguments() {
         let id = argument.get_id().as_str();
         let is_given = matches.value_source(id).is_some_and(|source| source != ValueSource::DefaultValue);
         let Some(name) = argument.get_long().filter(|name| is_given && !["background", "update-fstab"].contains(name)) else {
             continue;
         };
-        if name.contains("-key") {
-            return Err(CliError::usage(format!("--{name} would be in {FSTAB}, which everybody can read"), "use --token"));
-        }
-        let is_flag = matches!(argument.get_action(), ArgAction::SetTrue);
+        let has_value = !matches!(argument.get_action(), ArgAction::SetTrue) && !is_key(name);
         let values = matches.get_raw(id).into_iter().flatten().map(|value| value.to_string_lossy().into_owned());
-        options.extend(values.map(|value| (name.to_owned(), (!is_flag).then_some(value))));
+        options.extend(values.map(|value| (name.to_owned(), has_value.then_some(value))));
     }
     for (name, path) in more {
         if options.iter().all(|(given, _)| given != name) {
@@ -76,14 +108,33 @@ pub fn options(more: &[(&str, &Path)]) -> Result<String, CliError> {
     }
     let absolute = |path: &str| std::path::absolute(path).map_or(path.to_owned(), |path| path.display().to_string());
     let word = |(name, value): (String, Option<String>)| match value {
-        None => Ok(name),
-        Some(value) if value.contains(',') => Err(CliError::usage(format!("--{name}: {FSTAB} allows no comma in a value"), "")),
+        None => name,
         Some(value) if PATHS.contains(&name.as_str()) => {
-            Ok(format!("{name}={}", value.split(':').map(absolute).collect::<Vec<_>>().join(":")))
+            format!("{name}={}", value.split(':').map(absolute).collect::<Vec<_>>().join(":"))
         }
-        Some(value) => Ok(format!("{name}={value}")),
+        Some(value) => format!("{name}={value}"),
     };
-    Ok(options.into_iter().map(word).collect::<Result<Vec<_>, _>>()?.join(","))
+    options.into_iter().map(word).collect()
+}
+
+fn is_key(name: &str) -> bool {
+    name.contains("-key")
+}
+
+/// The fourth field of a line, from the options of [`given`] and those of `-o`.
+pub fn field(given: &[String], generic: &[String]) -> Result<String, CliError> {
+    let mut words = vec!["_netdev"];
+    for word in given.iter().chain(generic).filter(|word| *word != "_netdev") {
+        let name = word.split_once('=').map_or(word.as_str(), |(name, _)| name);
+        if is_key(name) && given.contains(word) {
+            return Err(CliError::usage(format!("--{name} would be in {FSTAB}, which everybody can read"), "use --token"));
+        }
+        if word.contains(',') {
+            return Err(CliError::usage(format!("--{name}: {FSTAB} allows no comma in a value"), ""));
+        }
+        words.push(word);
+    }
+    Ok(words.join(","))
 }
 
 /// Makes the volume mount on `point` at boot.
@@ -94,9 +145,9 @@ pub fn update(source: &str, point: &Path, options: &str) -> Result<(), CliError>
         read => read.map_err(|error| io_error("read", fstab, &error))?,
     };
     let text = with_line(&text, source, &point.display().to_string(), options)?;
-    if Path::new(HELPER).symlink_metadata().is_err() {
-        let linked = std::env::current_exe().and_then(|exe| std::os::unix::fs::symlink(exe, HELPER));
-        linked.map_err(|error| io_error("make", HELPER.as_ref(), &error))?;
+    for helper in HELPERS.map(Path::new).into_iter().filter(|helper| helper.symlink_metadata().is_err()) {
+        let linked = std::env::current_exe().and_then(|exe| std::os::unix::fs::symlink(exe, helper));
+        linked.map_err(|error| io_error("make", helper, &error))?;
     }
     farshore_disk::write_durably(fstab, text.as_bytes(), 0o644).map_err(|error| io_error("write", fstab, &error))
 }
@@ -126,10 +177,12 @@ mod tests {
 
     #[test]
     fn the_options_of_a_helper_become_those_of_the_command() {
-        let of = |line: &str| arguments(&line.split(' ').map(str::to_owned).collect::<Vec<_>>()).map(|words| words.join(" "));
-        let words = of("farshore://a:1,b:1/v /mnt -n -o ro,_netdev,x-systemd.automount,token=/t,no-bgjob");
-        assert_eq!(words.unwrap(), "mount farshore://a:1,b:1/v /mnt --background --read-only --token=/t --no-bgjob");
-        assert!(of("v").is_err() && of("v /mnt -o").is_err() && of("v /mnt -f").is_err());
+        let of = |line: &str| call(&line.split(' ').map(str::to_owned).collect::<Vec<_>>());
+        let Call { arguments, is_fake } = of("farshore://a:1,b:1/v /mnt -n -o ro,token=/t,wrong -t fuse.farshore").unwrap();
+        assert_eq!(arguments.join(" "), "mount farshore://a:1,b:1/v /mnt --background -o=ro -o=token=/t -o=wrong");
+        let sloppy = of("v /mnt -sfv -o wrong,no-bgjob").unwrap();
+        assert_eq!((is_fake, sloppy.is_fake, &sloppy.arguments[4..]), (false, true, &["-o=no-bgjob".to_owned()][..]));
+        assert!(of("v").is_err() && of("v /mnt -o").is_err() && of("v /mnt -x").is_err());
     }
 
     #[test]

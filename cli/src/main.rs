@@ -18,6 +18,7 @@ mod interface;
 mod log_file;
 mod measure;
 mod moment;
+mod mounting;
 mod open_files;
 mod output;
 mod progress;

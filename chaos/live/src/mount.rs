@@ -4,7 +4,7 @@ use crate::fuse::{self, Watchdog};
 use crate::world::{PRIMARY, SOON};
 use crate::{World, process, wait_for};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Stdio};
+use std::process::{Child, ExitStatus, Stdio};
 use std::time::Duration;
 
 /// The watchdog's default deadline. A test that uses a mount for longer has failed.
@@ -98,6 +98,14 @@ impl Mount {
         assert!(status.success(), "the mount ended with {status}");
         assert_eq!(fuse::mounted_on(&self.point), None, "the mount is there after its process ended");
         assert!(!self.watchdog.has_fired(), "the watchdog aborted the mount");
+    }
+
+    /// Waits until the process has ended, for whatever reason.
+    pub fn ended(mut self) -> ExitStatus {
+        let child = self.child.as_mut().expect("a mount that was not ended has its process");
+        let status = wait_for("the mount to end", END_WITHIN, || child.try_wait().expect("a child can be asked"));
+        self.child = None;
+        status
     }
 
     /// Kills the process with SIGKILL. The dead mount stays.

@@ -3,7 +3,6 @@
 //! These commands ask the ledgers, not the buckets. `farshore heal` compares the two.
 
 use crate::error::{CliError, Done, EXIT_DONE, EXIT_LATE, EXIT_UNKNOWN};
-use crate::files;
 use crate::moment;
 use crate::output::{Table, bytes, known, note, print, print_bytes, print_json};
 use crate::topology_file::WorldArgs;
@@ -35,8 +34,8 @@ if a cluster did not answer. The list may then be too long; without the primary 
 
 #[derive(Debug, clap::Args)]
 pub struct InfoArgs {
-    /// A file or a directory
-    #[arg(value_name = "VOLUME:/PATH")]
+    /// A file or a directory, as VOLUME:/PATH or as a path in a mount
+    #[arg(value_name = "PATH")]
     path: OsString,
     /// Also list each block
     #[arg(long)]
@@ -175,8 +174,8 @@ struct BlockInfo {
 const COUNTED: [Presence; 4] = [Presence::Present, Presence::Owed, Presence::Damaged, Presence::WrittenOff];
 
 pub async fn info(args: InfoArgs) -> Done {
-    let remote = files::parse(&args.path)?;
-    let (observer, inside) = (args.world.running()?.observer(Some(&remote.volume))?, remote.inside());
+    let (remote, world) = crate::mounting::path::resolve(&args.path, args.world.clone()).await?;
+    let (observer, inside) = (world.running()?.observer(Some(&remote.volume))?, remote.inside());
     let (walk, regions) = (Walk::begin(&observer, &inside).await?, Vec::from_iter(observer.topology().regions()));
     let zeros = |region: &&RegionSpec| (region.name.clone(), Some(COUNTED.map(|it| (word(it), 0)).into()));
     let mut info = Info { path: text(&remote.whole()), regions: regions.iter().map(zeros).collect(), ..Info::default() };

@@ -27,6 +27,8 @@ pub struct Args {
     #[arg(long, requires = "link")]
     pub operator: bool,
     #[command(flatten)]
+    pub metrics: crate::exporter::MetricsArgs,
+    #[command(flatten)]
     pub world: WorldArgs,
 }
 
@@ -56,6 +58,7 @@ pub async fn run(args: Args) -> Done {
         CliError::failed(format!("`console.listen`: cannot listen on {address}: {error}"), "free the port, or change the key")
     };
     let listener = TcpListener::bind(address).await.map_err(failed)?;
+    args.metrics.relay(address).await?;
     let dir = world.dir.clone();
     let volume = world.volume(None)?.name.clone();
     let pid_of = Arc::new(move |name: &str| process::alive(&dir, name).map(|file| file.pid));

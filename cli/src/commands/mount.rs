@@ -5,13 +5,15 @@ use crate::commands::staged;
 use crate::connect::{self, ClientOptions, GivenBucket};
 use crate::error::{CliError, Done, EXIT_DONE, io_error, io_failed};
 use crate::exporter::MetricsArgs;
+use crate::mounting::socket::{Description, Socket};
+use crate::mounting::{self, ROOT, remount};
 use crate::output::{note, print, try_print};
 use crate::shutdown;
 use crate::topology_file::{World, WorldArgs};
 use crate::world::mounts;
-use crate::world::process::{self, spawn_apart, tail};
+use crate::world::process::{self, spawn_apart, tail_from};
 use crate::{fstab, log_file};
-use farshore_client::fuse::{self, MountOptions};
+use farshore_client::fuse::{self, MountFlags, MountOptions, Mounted};
 use farshore_client::{DEFAULT_CALL_TIMEOUT, Durable, HARD, Volume};
 use farshore_objects::Credentials;
 use farshore_types::name::{printable, quoted};
@@ -37,10 +39,11 @@ const ENV_SECRET2: &str = "FARSHORE_SECRET_KEY2";
 const LOG_NAME_MAX: usize = 200;
 
 #[derive(Debug, clap::Args)]
+#[command(args_override_self = true)]
 pub struct Args {
     /// The volume's name, or farshore://HOST:PORT,HOST:PORT/VOLUME with --token
     pub volume: String,
-    /// The directory to mount on
+    /// The directory to mount on; it is made if it does not exist
     pub dir_to_mount_on: PathBuf,
     /// The region whose bucket is used first [default: the primary region]
     #[arg(long)]
@@ -51,7 +54,7 @@ pub struct Args {
     /// Write from a mirror's region: blocks go to the bucket there first, metadata to the primary
     #[arg(long)]
     pub flip: bool,
-    /// Use this bucket first instead of the region's own, for this mount only; with --bucket2: the primary's bucket
+    /// Use this bucket first instead of the region's own, for this mount only: a URL or a region's name; with --bucket2: the primary's bucket
     #[arg(long, value_name = "URL")]
     pub bucket: Option<String>,
     /// Access key for --bucket, or else for the primary's bucket; other users see arguments, so better set the variable
@@ -89,6 +92,9 @@ pub struct Args {
     /// Let other users access the mount
     #[arg(long)]
     pub allow_other: bool,
+    /// Options as in /etc/fstab, separated by commas: any of this command without its dashes, and those of mount(8) such as noexec
+    #[arg(short = 'o', value_name = "OPTIONS", value_parser = mounting::options::generic)]
+    pub generic: Vec<String>,
     /// When new files and changed attributes are durable
     #[arg(long, value_name = "WHEN", value_enum, default_value_t)]
     pub durable: When,
@@ -108,49 +114,103 @@ pub enum When {
     Close,
 }
 
+impl Args {
+    fn flags(&self) -> MountFlags {
+        mounting::options::flags(&self.generic).read_only_if(self.read_only)
+    }
+}
+
 pub async fn run(args: Args) -> Done {
+    let dir = &args.dir_to_mount_on;
+    if args.generic.iter().any(|option| option == mounting::options::REMOUNT) {
+        return remount::run(dir, args.flags(), &fstab::given(&[])).await;
+    }
     let (world, name) = args.world.of_client(&args.volume, DEFAULT_CALL_TIMEOUT).await?;
-    clear_mount_point(&world, &args.dir_to_mount_on)?;
+    match clear_mount_point(&world, dir) {
+        // `mount -a` does not recognise a mount whose source is spelled otherwise than in /etc/fstab.
+        Err(_) if fstab::is_helper() && is_served(&world, dir, &name) => return Ok(EXIT_DONE),
+        cleared => cleared?,
+    }
     let config = config(&world, &name, &args).await?;
-    let at_boot = args.update_fstab.then(|| fstab_options(&world)).transpose()?;
-    config.cache_dirs.iter().try_for_each(|cache| check_cache_dir(cache, &args.dir_to_mount_on))?;
+    let given = given_options(&world);
+    let at_boot = args.update_fstab.then(|| fstab::field(&given, &args.generic)).transpose()?;
+    config.cache_dirs.iter().try_for_each(|cache| check_cache_dir(cache, dir))?;
     if args.background {
         return background(&world, &args).await;
     }
     args.metrics.serve().await?;
-    let read_only = config.is_read_only();
     let mut ended = std::pin::pin!(shutdown::requested());
     let volume = tokio::select! {
         volume = connect_with_session(config) => volume?,
         () = &mut ended => return Err(CliError::failed("stopped before the volume was mounted", "")),
     };
-    let options = MountOptions { read_only, allow_other: args.allow_other, threads: 0, fsname: fsname(&name) };
-    let mounted = match fuse::mount(volume.clone(), &args.dir_to_mount_on, options) {
-        Ok(mounted) => mounted,
+    let mounted = match attach(&volume, &name, &args) {
+        Ok(mounted) => Arc::new(mounted),
         Err(error) => {
             let _ = volume.shutdown().await;
-            return Err(CliError::failed(error.to_string(), ""));
+            return Err(error);
         }
     };
-    let _registered = mounts::register(&world.dir, mounted.point());
+    let description = Description { is_read_only: volume.is_read_only(), is_confined: volume.is_confined(), options: given };
+    let socket = Socket::open(mounted.clone(), description);
+    let registered = mounts::register(&world.dir, mounted.point());
     if let Some(Err(error)) = at_boot.map(|options| fstab::update(&args.volume, mounted.point(), &options)) {
-        mounted.unmount().await;
-        let _ = volume.shutdown().await;
+        let _ = end(&mounted, &volume).await;
         return Err(error);
     }
+    note_other_users(&args);
     try_print(&mounted_message(&args.volume, mounted.point(), ""));
     leave_stdout();
     tokio::select! {
         () = mounted.wait() => {}
+        () = socket.unmounted() => {}
         () = &mut ended => tracing::info!("writing what is buffered, then unmounting; another signal ends at once and loses it"),
     }
+    let done = end(&mounted, &volume).await;
+    drop(registered);
+    socket.finish(done.as_ref().err()).await;
+    done
+}
+
+/// Mounts the volume on its directory.
+fn attach(volume: &Arc<Volume>, name: &str, args: &Args) -> Result<Mounted, CliError> {
+    let dir = &args.dir_to_mount_on;
+    if !dir.try_exists().unwrap_or(true) {
+        std::fs::create_dir_all(dir).map_err(|error| io_error("make the directory", dir, &error))?;
+    }
+    // mount(8) finds a line of /etc/fstab in the kernel's table by its source. fusermount3 would split a source at its commas.
+    let is_listed = (fstab::is_helper() || args.update_fstab) && (mounting::user() == ROOT || !args.volume.contains(','));
+    let fsname = if is_listed { args.volume.clone() } else { fsname(name) };
+    let options = MountOptions { read_only: volume.is_read_only(), allow_other: args.allow_other, threads: 0, fsname };
+    let mounted = fuse::mount_with(volume.clone(), dir, options, args.flags());
+    if fstab::is_helper() {
+        // SAFETY: setsid takes no arguments. See `background` for why it comes only now.
+        unsafe { libc::setsid() };
+    }
+    mounted.map_err(|error| CliError::failed(error.to_string(), ""))
+}
+
+/// Unmounts and ends the session. Succeeds only if everything that programs have written is committed.
+async fn end(mounted: &Mounted, volume: &Volume) -> Done {
     mounted.unmount().await;
-    volume.shutdown().await.map_err(|error| CliError::failed(format!("not everything was written: {error}"), "see the log"))?;
-    Ok(EXIT_DONE)
+    let uncommitted = volume.shutdown().await.err().map(|error| error.to_string());
+    let reasons: Vec<String> = mounted.loss().map(|loss| loss.to_string()).into_iter().chain(uncommitted).collect();
+    if reasons.is_empty() {
+        return Ok(EXIT_DONE);
+    }
+    Err(CliError::failed(format!("not everything was written: {}", reasons.join("; ")), "see the mount's log"))
+}
+
+/// FUSE keeps everybody but the mount's owner out, which those who mount as root seldom expect.
+fn note_other_users(args: &Args) {
+    if mounting::user() == ROOT && !args.allow_other {
+        note("note: other users cannot use this mount; for them, mount with --allow-other, or with allow_other in /etc/fstab");
+    }
 }
 
 /// Returns when the cluster has admitted the session. From then on `status` and `down` know of the mount.
 async fn connect_with_session(config: farshore_client::ClientConfig) -> Result<Arc<Volume>, CliError> {
+    mounting::bucket::check_keys(&config).await?;
     let volume = connect::connect(config).await?;
     if let Err(error) = volume.getattr(Ino::ROOT).await {
         let _ = volume.shutdown().await;
@@ -159,10 +219,10 @@ async fn connect_with_session(config: farshore_client::ClientConfig) -> Result<A
     Ok(volume)
 }
 
-/// The options for `/etc/fstab`. They name the world's files explicitly, because a mount at boot runs in another directory.
-fn fstab_options(world: &World) -> Result<String, CliError> {
+/// The options for `/etc/fstab` and for other commands. They name the world's files explicitly, because a mount at boot runs in another directory.
+fn given_options(world: &World) -> Vec<String> {
     let found = [("dir", world.dir.root()), ("topology", &world.topology.origin)];
-    fstab::options(&found.into_iter().filter(|(_, path)| !world.topology.text.is_empty() && path.exists()).collect::<Vec<_>>())
+    fstab::given(&found.into_iter().filter(|(_, path)| !world.topology.text.is_empty() && path.exists()).collect::<Vec<_>>())
 }
 
 async fn config(world: &World, name: &str, args: &Args) -> Result<farshore_client::ClientConfig, CliError> {
@@ -175,7 +235,7 @@ async fn config(world: &World, name: &str, args: &Args) -> Result<farshore_clien
     };
     let client_options = ClientOptions {
         region: args.region.clone(),
-        read_only: args.read_only || token.access == Some(Access::ReadOnly),
+        read_only: args.flags().is_read_only() || token.access == Some(Access::ReadOnly),
         flip: args.flip,
         bucket: given(&args.bucket, [&args.access_key, &args.secret_key], [ENV_ACCESS, ENV_SECRET])?,
         bucket2: given(&args.bucket2, [&args.access_key2, &args.secret_key2], [ENV_ACCESS2, ENV_SECRET2])?,
@@ -206,7 +266,7 @@ async fn config(world: &World, name: &str, args: &Args) -> Result<farshore_clien
 fn options(args: &Args) -> String {
     let mut words: Vec<String> = Vec::new();
     words.extend(args.region.as_ref().map(|region| format!("region={region}")));
-    words.extend(args.read_only.then(|| "read-only".to_owned()));
+    words.extend(args.flags().is_read_only().then(|| "read-only".to_owned()));
     words.extend(args.flip.then(|| "flip".to_owned()));
     words.extend(args.bucket.as_ref().map(|_| "bucket".to_owned()));
     words.extend(args.bucket2.as_ref().map(|_| "bucket2".to_owned()));
@@ -228,16 +288,24 @@ fn mounted_message(volume: &str, point: &Path, more: &str) -> String {
 /// Refuses a directory on which Farshore is mounted. Clears a mount whose process has died.
 fn clear_mount_point(world: &World, dir: &Path) -> Result<(), CliError> {
     let Some(point) = fuse::mount_point(dir).ok().filter(|point| fuse::is_mounted(point)) else { return Ok(()) };
-    // A mount that has a record is not touched, because it may hang.
-    let lives = mounts::live(&world.dir).iter().any(|mount| mount.point == point) || !fuse::is_dead(&point);
     let shown = quoted(point.as_os_str().as_bytes());
-    if lives {
+    if lives(world, &point) {
         let mend = format!("unmount it first with `farshore umount {shown}`, or name another directory");
         return Err(CliError::failed(format!("a volume is mounted on {shown} already"), mend));
     }
     fuse::unmount_dir(&point, true).map_err(|error| CliError::failed(error.to_string(), ""))?;
     note(&format!("a mount whose process had died was on {shown}; it is unmounted"));
     Ok(())
+}
+
+/// Whether the process of the mount on `point` runs. A mount that has a record is not touched, because it may hang.
+fn lives(world: &World, point: &Path) -> bool {
+    mounts::live(&world.dir).iter().any(|mount| mount.point == point) || !fuse::is_dead(point)
+}
+
+/// Whether a running process serves this volume on the directory.
+fn is_served(world: &World, dir: &Path, volume: &str) -> bool {
+    fuse::mount_on(dir).is_some_and(|mount| mount.volume() == volume && lives(world, &mount.point))
 }
 
 /// Refuses a cache directory below the mount point, because the mount would deadlock on itself.
@@ -254,7 +322,8 @@ fn check_cache_dir(cache: &Path, dir: &Path) -> Result<(), CliError> {
 fn real_path(path: &Path) -> PathBuf {
     let absolute = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     let real = |above: &Path| Some(above.canonicalize().ok()?.join(absolute.strip_prefix(above).ok()?));
-    absolute.ancestors().find_map(real).unwrap_or(absolute.clone())
+    // Collecting the components removes a slash at the end.
+    absolute.ancestors().find_map(real).unwrap_or(absolute.clone()).components().collect()
 }
 
 /// Sends what is printed from now on to stderr. The parent of a background mount reads stdout only until the mount is ready.
@@ -265,13 +334,17 @@ fn leave_stdout() {
 
 /// Starts the same command detached from the terminal. Returns when that process has mounted the directory.
 async fn background(world: &World, args: &Args) -> Done {
-    let point = args.dir_to_mount_on.canonicalize().map_err(|error| io_error("mount on", &args.dir_to_mount_on, &error))?;
+    let point = real_path(&args.dir_to_mount_on);
     let interrupted = shutdown::interrupted();
     let mut command = same_in_foreground(args)?;
     let log_path = log_path(world, &point).map_err(|error| io_failed("make a directory for the mount's log", &error))?;
     let log = log_file::open(&log_path, &mut command).map_err(|error| io_error("write", &log_path, &error))?;
+    let logged_before = log.metadata().map_or(0, |log| log.len());
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(log);
-    let mut child = spawn_apart(&mut command).map_err(|error| io_failed("start the mount", &error))?;
+    // During an automount, the kernel lets only the automounter's process group reach the directory. So the child stays in that
+    // group until it has mounted.
+    let child = if fstab::is_helper() { command.spawn() } else { spawn_apart(&mut command) };
+    let mut child = child.map_err(|error| io_failed("start the mount", &error))?;
     let mounted = tokio::select! {
         line = first_line(&mut child) => line.map_err(|error| io_failed("hear of the mount", &error))?,
         () = tokio::time::sleep(MOUNTED_MAX) => false,
@@ -286,8 +359,9 @@ async fn background(world: &World, args: &Args) -> Done {
             None => format!("is not there after {} s, and was given up", MOUNTED_MAX.as_secs()),
         };
         let _ = process::end_child(&mut child, process::SOON);
-        return Err(CliError::failed(format!("the mount on {} {how}", point.display()), tail(&log_path)));
+        return Err(CliError::failed(format!("the mount on {} {how}", point.display()), tail_from(&log_path, logged_before)));
     }
+    note_other_users(args);
     print(&mounted_message(&args.volume, &point, &format!("; it logs to {}", log_path.display())));
     Ok(EXIT_DONE)
 }
@@ -309,7 +383,7 @@ fn same_in_foreground(args: &Args) -> Result<Command, CliError> {
     let exe = std::env::current_exe().map_err(|error| io_failed("find this program", &error))?;
     let mut command = Command::new(exe);
     let same = |word: &std::ffi::OsString| *word != "--background" && *word != "-d" && *word != "--background-mount";
-    let mut words = std::env::args_os().skip(1).filter(same);
+    let mut words = mounting::options::command_line().into_iter().skip(1).filter(same);
     let keys = [
         ("--access-key", ENV_ACCESS, &args.access_key),
         ("--secret-key", ENV_SECRET, &args.secret_key),

@@ -5,6 +5,7 @@
 //! | `dir` | the directory's layout and its lock |
 //! | `record` | `world.json`: which world this is |
 //! | `secrets` | generated keys of embedded buckets |
+//! | `token_keys` | keys of buckets in a token file |
 //! | `tls` | its authority, and the certificates of nodes and commands |
 //! | `hosts` | a world whose nodes run on several hosts |
 //! | `process` | starting, recognising and stopping processes |
@@ -27,5 +28,6 @@ pub mod running;
 pub mod secrets;
 pub mod steps;
 pub mod tls;
+pub mod token_keys;
 
 pub use dir::WorldDir;

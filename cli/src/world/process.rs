@@ -293,10 +293,15 @@ fn boot_id() -> String {
 
 /// The last lines of a log.
 pub fn tail(path: &Path) -> String {
+    tail_from(path, 0)
+}
+
+/// The last lines of a log, without those before the offset `start`.
+pub fn tail_from(path: &Path, start: u64) -> String {
     let mut text = Vec::new();
     if let Ok(mut file) = fs::File::open(path) {
         let length = file.metadata().map_or(0, |meta| meta.len());
-        let _ = file.seek(SeekFrom::Start(length.saturating_sub(TAIL_BYTES_MAX)));
+        let _ = file.seek(SeekFrom::Start(length.saturating_sub(TAIL_BYTES_MAX).max(start)));
         let _ = file.take(TAIL_BYTES_MAX).read_to_end(&mut text);
     }
     let text = String::from_utf8_lossy(&text);

@@ -33,7 +33,7 @@ pub fn of_bucket(dir: &WorldDir, topology: &Topology, owner: &str, bucket: &Buck
         topology::Credentials::Generated => Credentials::from_file(&dir.secret(owner)),
         topology::Credentials::File(path) => Credentials::from_file(&topology.base_dir().join(path)),
         topology::Credentials::Env(prefix) => Credentials::from_env(prefix),
-        topology::Credentials::Token(file) => return of_token(file, &bucket.url),
+        topology::Credentials::Token(file) => return super::token_keys::following(file, &bucket.url),
         // A bucket that is a directory ignores the keys.
         topology::Credentials::Chain | topology::Credentials::None => Ok(Credentials::chain()),
     };

@@ -203,5 +203,10 @@ fn the_manifests_for_kubernetes_fit_its_schemas() {
     let all = all.join("---\n");
     let checked = validate(&all).unwrap_or_else(|error| farshore_clouds::missing("kubernetes-validate", error));
     assert!(checked.status.success() && String::from_utf8_lossy(&checked.stdout).matches("INFO").count() == 4, "{checked:?}");
+    assert_eq!(
+        all.matches("seccompProfile: { type: RuntimeDefault }").count(),
+        2,
+        "the restricted standard for pods asks for it"
+    );
     assert!(!validate(&all.replace("replicas: 2", "replica: 2")).unwrap().status.success());
 }

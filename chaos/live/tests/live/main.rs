@@ -32,6 +32,8 @@ mod measure;
 mod members;
 mod mirror;
 mod mishaps;
+mod mount_end;
+mod mount_host;
 mod once;
 mod posix;
 mod power;

@@ -1,0 +1,23 @@
+//! What `farshore mount` needs to fit its host.
+//!
+//! | file | what |
+//! |---|---|
+//! | `options` | `-o a,b`, as mount(8) takes it |
+//! | `remount` | `-o remount` |
+//! | `bucket` | the spellings of `--bucket`, and whether there are keys for it |
+//! | `socket` | how other commands reach the process of a mount |
+//! | `path` | the path in a volume for a path in a mount |
+
+pub mod bucket;
+pub mod options;
+pub mod path;
+pub mod remount;
+pub mod socket;
+
+/// The effective user of this process.
+pub fn user() -> u32 {
+    // SAFETY: geteuid has no preconditions and cannot fail.
+    unsafe { libc::geteuid() }
+}
+
+pub const ROOT: u32 = 0;

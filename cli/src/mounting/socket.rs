@@ -1,0 +1,199 @@
+//! The socket at which the process of a mount says what it serves, and how it has ended. An ioctl on the mount could do neither while
+//! the cluster is silent, and would keep the mount in use.
+//!
+//! The socket has an abstract name with the number of the FUSE connection, so it leaves no file behind. Any user can take such a
+//! name, so both sides check who the other is. The mount sends lines of JSON. A command sends one byte when it has unmounted.
+
+use super::{ROOT, user};
+use crate::error::CliError;
+use farshore_client::fuse::{MountLine, Mounted};
+use serde::{Deserialize, Serialize};
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, Lines, Take};
+use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::net::{UnixListener, UnixStream};
+use tokio::sync::{Notify, watch};
+use tokio::time::{sleep, timeout};
+
+/// The pause before the mount tries again to listen or to accept. The mount that had the number before may still have the name.
+const RETRY_EVERY: Duration = Duration::from_millis(200);
+/// The interval at which a mount that is ending shows that it lives.
+const HEARTBEAT_EVERY: Duration = Duration::from_secs(1);
+/// How long a command waits for the next line.
+const SILENCE_MAX: Duration = Duration::from_secs(30);
+/// How long an unmount waits for the mount to accept it, and how long a mount waits until its result is sent.
+const COURTESY_MAX: Duration = Duration::from_secs(2);
+/// Most bytes that a command reads. It is enough for the heartbeats of a day.
+const RECEIVED_BYTES_MAX: u64 = 1 << 20;
+
+/// What a mount says about itself.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Description {
+    pub is_read_only: bool,
+    /// Whether its root is a subdirectory of the volume.
+    pub is_confined: bool,
+    /// Its long options, as in `/etc/fstab`, without keys.
+    pub options: Vec<String>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+enum Message {
+    Mount(Description),
+    Ending,
+    /// The volume still shows on another directory, so the process goes on.
+    Stays,
+    Ended,
+    Failed {
+        what: String,
+        mend: String,
+    },
+}
+
+fn name(connection: u64) -> String {
+    format!("\0farshore-mount-{connection}")
+}
+
+/// The mount's side.
+pub struct Socket {
+    mounted: Arc<Mounted>,
+    description: Description,
+    unmounted: Notify,
+    /// Each connected command has a receiver.
+    result: watch::Sender<Option<Message>>,
+}
+
+impl Socket {
+    /// Listens until the kernel has sent its last request.
+    pub fn open(mounted: Arc<Mounted>, description: Description) -> Arc<Socket> {
+        let (listener, disconnected) = (UnixListener::bind(name(mounted.connection())), mounted.disconnected());
+        let socket = Arc::new(Socket { mounted, description, unmounted: Notify::new(), result: watch::Sender::new(None) });
+        let listening = socket.clone().listen(listener);
+        tokio::spawn(async move {
+            tokio::select! {
+                biased;
+                () = listening => {}
+                () = disconnected => {}
+            }
+        });
+        socket
+    }
+
+    async fn listen(self: Arc<Self>, mut bound: io::Result<UnixListener>) {
+        loop {
+            match &bound {
+                Ok(listener) => match listener.accept().await {
+                    Ok((stream, _)) if stream.peer_cred().is_ok_and(|peer| [ROOT, user()].contains(&peer.uid())) => {
+                        tokio::spawn(self.clone().answer(stream, self.result.subscribe()));
+                    }
+                    Ok(_) => {}
+                    Err(_) => sleep(RETRY_EVERY).await,
+                },
+                Err(_) => {
+                    sleep(RETRY_EVERY).await;
+                    bound = UnixListener::bind(name(self.mounted.connection()));
+                }
+            }
+        }
+    }
+
+    async fn answer(self: Arc<Self>, mut stream: UnixStream, mut result: watch::Receiver<Option<Message>>) -> io::Result<()> {
+        send(&mut stream, &Message::Mount(self.description.clone())).await?;
+        let mut is_unmounted = false;
+        loop {
+            let ended = result.borrow_and_update().clone();
+            if let Some(message) = ended {
+                return send(&mut stream, &message).await;
+            }
+            tokio::select! {
+                _ = result.changed() => {}
+                () = sleep(HEARTBEAT_EVERY), if is_unmounted => send(&mut stream, &Message::Ending).await?,
+                byte = stream.read_u8(), if !is_unmounted => {
+                    byte?;
+                    if self.mounted.is_attached() {
+                        return send(&mut stream, &Message::Stays).await;
+                    }
+                    is_unmounted = true;
+                    self.unmounted.notify_one();
+                }
+            }
+        }
+    }
+
+    /// Resolves when `farshore umount` has unmounted the last directory. Containers or open files may still hold the mount.
+    pub async fn unmounted(&self) {
+        self.unmounted.notified().await;
+    }
+
+    /// Sends the result of the mount to the commands that wait for it.
+    pub async fn finish(&self, error: Option<&CliError>) {
+        let failed = |error: &CliError| Message::Failed { what: error.what.clone(), mend: error.mend.clone() };
+        self.result.send_replace(Some(error.map_or(Message::Ended, failed)));
+        let _ = timeout(COURTESY_MAX, self.result.closed()).await;
+    }
+}
+
+async fn send(stream: &mut UnixStream, message: &Message) -> io::Result<()> {
+    stream.write_all((serde_json::to_string(message)? + "\n").as_bytes()).await
+}
+
+/// A command's side.
+pub struct Peer {
+    lines: Lines<BufReader<Take<OwnedReadHalf>>>,
+    out: OwnedWriteHalf,
+}
+
+impl Peer {
+    /// `None` if the process is dead, is another user's, runs in another network namespace, or is of a release without the socket.
+    async fn connect(mount: &MountLine) -> Option<Peer> {
+        let owner = mount.owner.filter(|owner| [ROOT, *owner].contains(&user()))?;
+        let stream = UnixStream::connect(name(mount.device_minor)).await.ok()?;
+        let is_owner = stream.peer_cred().is_ok_and(|peer| peer.uid() == owner);
+        let (input, out) = stream.into_split();
+        is_owner.then(|| Peer { lines: BufReader::new(input.take(RECEIVED_BYTES_MAX)).lines(), out })
+    }
+
+    /// Connects, and gives the mount a moment to accept, because it stops listening when it is unmounted.
+    pub async fn before_unmount(mount: &MountLine) -> Option<Peer> {
+        let mut peer = Peer::connect(mount).await?;
+        match timeout(COURTESY_MAX, peer.next()).await {
+            Ok(Err(_)) => None,
+            _ => Some(peer),
+        }
+    }
+
+    async fn next(&mut self) -> Result<Message, String> {
+        match timeout(SILENCE_MAX, self.lines.next_line()).await {
+            Ok(Ok(Some(line))) => serde_json::from_str(&line).map_err(|_| "its process is of another version".to_owned()),
+            Ok(_) => Err("its process has ended without an answer".to_owned()),
+            Err(_) => Err(format!("its process has not answered for {} s", SILENCE_MAX.as_secs())),
+        }
+    }
+
+    /// Says that the directory is unmounted. Waits as long as the process works on its end, and returns its result.
+    pub async fn wait_for_end(mut self) -> Result<(), CliError> {
+        // A process that has ended already has sent its result.
+        let _ = self.out.write_u8(0).await;
+        loop {
+            match self.next().await {
+                Ok(Message::Mount(_) | Message::Ending) => {}
+                Ok(Message::Stays | Message::Ended) => return Ok(()),
+                Ok(Message::Failed { what, mend }) => return Err(CliError::failed(format!("it is unmounted, but {what}"), mend)),
+                Err(why) => {
+                    let what = format!("it is unmounted, but {why}, so it is not known whether everything was written");
+                    return Err(CliError::failed(what, "see the mount's log, and `farshore staged list`"));
+                }
+            }
+        }
+    }
+}
+
+/// Asks the process of a mount about it. The error is the reason why there is no answer.
+pub async fn describe(mount: &MountLine) -> Result<Description, String> {
+    let unreachable = "its process is out of reach: it is dead, another user's, in another container, or of an older version";
+    match Peer::connect(mount).await.ok_or(unreachable)?.next().await? {
+        Message::Mount(description) => Ok(description),
+        _ => Err("its process is ending".to_owned()),
+    }
+}
