@@ -1,5 +1,5 @@
-# Scrapes the world of topology.toml. All listeners for metrics are on loopback, so on several hosts each needs a Prometheus or an agent of
-# its own, with the targets of that host.
+# Scrapes the world of topology.toml. On several hosts, name the addresses of the nodes' `metrics` keys, and those that the console,
+# mounts and workers are given with `--metrics`.
 global:
   # A stopped part pages within 30 s only at this interval: 15 s of silence, a scrape, and 10 s of `for`.
   scrape_interval: 5s

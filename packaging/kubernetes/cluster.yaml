@@ -28,10 +28,17 @@ spec:
   updateStrategy: { type: OnDelete }
   selector: { matchLabels: { app: farshore-node } }
   template:
-    metadata: { labels: { app: farshore-node } }
+    metadata:
+      labels: { app: farshore-node }
+      annotations: { prometheus.io/scrape: "true", prometheus.io/port: "7511" }
     spec:
       automountServiceAccountToken: false
-      securityContext: { runAsNonRoot: true, runAsUser: 65532, fsGroup: 65532, fsGroupChangePolicy: OnRootMismatch }
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: { type: RuntimeDefault }
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -41,7 +48,7 @@ spec:
           image: farshore
           args: [node, run, $(NODE), --topology, /etc/farshore/topology.toml, --dir, /var/lib/farshore/world]
           env: [{ name: NODE, valueFrom: { fieldRef: { fieldPath: metadata.name } } }]
-          ports: [{ name: node, containerPort: 7411 }]
+          ports: [{ name: node, containerPort: 7411 }, { name: metrics, containerPort: 7511 }]
           readinessProbe: { tcpSocket: { port: node } }
           resources: { requests: { cpu: "1", memory: 2Gi } }
           securityContext: { allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: { drop: [ALL] } }
