@@ -114,11 +114,16 @@ impl<'a> Section<'a> {
     }
 
     pub fn duration(&self, name: &str) -> Result<Option<Duration>, TopologyError> {
-        self.parsed(name, units::parse_duration, "is not a duration", "write a number and ms, s, m, h or d, such as \"10s\"")
+        self.parsed(
+            name,
+            units::parse_duration,
+            "is not a duration",
+            "write numbers with ms, s, m, h, d or w, such as \"10s\" or \"1h30m\"",
+        )
     }
 
     pub fn size(&self, name: &str) -> Result<Option<ByteCount>, TopologyError> {
-        self.parsed(name, units::parse_size, "is not a size", "write a number and B, KiB, MiB, GiB or TiB, such as \"4MiB\"")
+        self.parsed(name, units::parse_size, "is not a size", "write a number and its unit, such as \"4MiB\" or \"1.5GB\"")
     }
 
     /// An address to listen on. Its port must not be 0.
