@@ -40,7 +40,7 @@ pub enum MemberError {
     Silent { address: String, id: u64, why: String },
     #[error("{name} knows version {known} of the state machine, the volume is at version {needed}: upgrade it first")]
     TooOld { name: String, known: u32, needed: u32 },
-    #[error("{name} still lacks {behind} entries")]
+    #[error("{name} still lacks {}", farshore_types::counted(*.behind, "entry"))]
     Behind { name: String, behind: u64 },
     #[error("{name} has not reported yet how much of the log it holds")]
     NotSeen { name: String },

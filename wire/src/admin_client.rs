@@ -195,7 +195,8 @@ pub(crate) fn describe_failure(health: &[Result<Health, AdminError>], and: &str)
     let alive = health.iter().filter(|health| health.is_ok()).count();
     match health.iter().find_map(|health| health.as_ref().err()) {
         Some(error) if alive == 0 => error.to_string(),
-        _ => format!("{alive} of {} nodes answer {and}", health.len()),
+        Some(error) => format!("{alive} of {} nodes answer {and}; {error}", health.len()),
+        None => format!("{alive} of {} nodes answer {and}", health.len()),
     }
 }
 

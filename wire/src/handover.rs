@@ -180,7 +180,7 @@ pub struct LackingBlock {
     /// The entry that added it.
     pub added: LogIndex,
     pub ino: Ino,
-    /// `None` if the file has no name any more.
+    /// `None` if the file lies too deep for a path. Release 5e5fe75 also lists removed files, without one.
     pub path: Option<Vec<u8>>,
     /// The bytes of the file that come from it; at least one range.
     pub ranges: Vec<ByteRange>,

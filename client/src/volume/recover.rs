@@ -56,7 +56,9 @@ pub(super) async fn run(volume: Weak<Volume>, root: PathBuf, mut stop: watch::Re
             _ = stop.wait_for(|stop| *stop) => return,
             done = volume.recover(&root, false) => match done {
                 Ok(Recovered { files: 0, .. }) => {}
-                Ok(Recovered { files, bytes, .. }) => tracing::info!("{bytes} bytes of {files} files that were staged are uploaded now"),
+                Ok(Recovered { files, bytes, .. }) => {
+                    tracing::info!("{bytes} staged bytes of {} are uploaded now", farshore_types::counted(files, "file"))
+                }
                 Err(error) => tracing::warn!("staged data could not be uploaded yet: {error}"),
             },
         }

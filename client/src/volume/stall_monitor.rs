@@ -191,7 +191,7 @@ impl StallMonitor {
         let sentence = if files == 0 {
             "the waiting data belongs only to unlinked files".to_owned()
         } else {
-            format!("{bytes} bytes of {files} files are {location}")
+            format!("{bytes} bytes of {} are {location}", farshore_types::counted(files, "file"))
         };
         DirtySummary { sentence, files, is_staged }
     }

@@ -92,7 +92,8 @@ impl Batch {
 
     /// Reports the batch to the cluster. Returns whether the cluster has answered, or no report is needed.
     async fn send_report(&self, session: &Session) -> bool {
-        let what = format!("{} bytes of {} files were not committed before a failover", self.report.bytes, self.report.files);
+        let files = farshore_types::counted(self.report.files, "file");
+        let what = format!("{} bytes of {files} were not committed before a failover", self.report.bytes);
         let Some(path) = self.staging.path() else {
             tracing::warn!("{what}, and this client has no directory to keep them in");
             return true;

@@ -406,7 +406,7 @@ impl Writer {
             let sent = batch.iter().zip(&slices).map(|(of, slice)| (of.serial, Sent { chunk: slice.chunk, id: slice.id }));
             staging.sending(self.ino, sent.collect()).await;
         }
-        let context = || format!("commit {} slices of inode {}", batch.len(), self.ino);
+        let context = || format!("commit {} of inode {}", farshore_types::counted(batch.len(), "slice"), self.ino);
         let serials: Vec<u64> = batch.iter().map(|slice| slice.serial).collect();
         // `join` polls `commit` first, so the session sends the commit before the operation of `behind`.
         let modified = self.lock().modified;

@@ -72,7 +72,8 @@ impl Admin {
         let damaged = self.state.read(farshore_syncer::counters)?.damaged.blocks;
         if damaged > 0 {
             let mend = "`farshore heal` repairs them, or names their files";
-            return Err(Failure::NotYet(format!("{name} may have the only good copies of {damaged} damaged blocks; {mend}")));
+            let damaged = farshore_types::counted(damaged, "damaged block");
+            return Err(Failure::NotYet(format!("{name} may have the only good copies of {damaged}; {mend}")));
         }
         // Reads `since` again, because each writer that left has advanced it.
         let Some(RegionState::Leaving { since }) = self.volume()?.region_by_id(region.id).map(|region| region.state) else {

@@ -6,6 +6,7 @@ mod files;
 use crate::state::State;
 use events::Intent;
 use farshore_meta::Paths;
+use farshore_types::counted_with;
 use farshore_types::topology::AuditSpec;
 use farshore_types::{Locked, Op, Outcome, SessionInfo};
 use farshore_wire::accept::Caller;
@@ -110,6 +111,7 @@ impl AuditLog {
     /// The notice for `status` if records are missing in this log.
     pub(crate) fn notice(&self, node: &str) -> Option<String> {
         let (count, why) = &*self.lost.locked();
-        (*count > 0).then(|| format!("{count} records are missing in the audit log of {node}: {why}"))
+        (*count > 0)
+            .then(|| format!("{} missing in the audit log of {node}: {why}", counted_with(*count, "record", ["is", "are"])))
     }
 }

@@ -31,6 +31,10 @@ pub fn page(kv: &dyn KvRead, from: Option<LackingCursor>) -> Result<(Vec<Lacking
     for (block, owners) in blocks.into_iter().zip(owners) {
         let Some(farshore_meta::SliceRecord { added, .. }) = farshore_meta::slice_record(kv, block.slice)? else { continue };
         for (ino, chunk) in owners {
+            // A removed file keeps its blocks until it is purged, but nobody misses them.
+            if matches!(farshore_meta::query(kv, &Query::GetAttr { ino })?, Ok(QueryReply::Attr(attr)) if attr.nlink == 0) {
+                continue;
+            }
             let Ok(QueryReply::Slices(extents)) = farshore_meta::query(kv, &Query::Slices { ino, chunk })? else { continue };
             let in_file = |range: Range<u32>| ByteRange {
                 offset: u64::from(chunk) * CHUNK_SIZE + u64::from(range.start),

@@ -5,6 +5,7 @@ use super::{fork, losses, standing};
 use crate::local;
 use crate::proposal::Proposal;
 use farshore_meta::kv::{KvRead, StorageError};
+use farshore_types::counted;
 use farshore_types::{ClusterId, Control, Epoch, EpochId, LogIndex, LogTime, Role, SLOT_STRIPES, SharedBody, SharedEntry, Slot};
 use farshore_wire::handover::{At, Failover, Standing};
 use farshore_wire::view::RegionFigures;
@@ -153,18 +154,19 @@ pub fn freeze_obstacle(target: &RegionFigures, behind_us: (u64, u64), allow_behi
     let seconds = |us: u64| us as f64 / 1e6;
     let RegionFigures { blocks_behind: blocks, bytes_behind: bytes, .. } = *target;
     let fitting = target.copy_bytes_per_second.map_or(FITS_BYTES, |rate| (rate as f64 * seconds(FITS_US)) as u64);
+    let lacking = counted(blocks, "block");
     Some(match target.data_synced {
         _ if target.diverged => "its metadata differs from the primary's".to_owned(),
         _ if behind_us.0 > FITS_US => format!("its metadata is {:.1} s behind", seconds(behind_us.0)),
         _ if allow_behind => return None,
         _ if blocks > 0 && target.paused => {
-            format!("it lacks {blocks} blocks, and copying is paused (`farshore replication resume`)")
+            format!("it lacks {lacking}, and copying is paused (`farshore replication resume`)")
         }
-        _ if blocks > 0 && target.workers == 0 => format!("it lacks {blocks} blocks, and nobody copies (`farshore worker`)"),
-        _ if target.blocks_damaged > 0 => format!("{} blocks in its bucket are damaged", target.blocks_damaged),
-        None => format!("its bucket is still being filled or verified: {blocks} blocks are left"),
+        _ if blocks > 0 && target.workers == 0 => format!("it lacks {lacking}, and nobody copies (`farshore worker`)"),
+        _ if target.blocks_damaged > 0 => format!("its bucket has {}", counted(target.blocks_damaged, "damaged block")),
+        None => format!("its bucket is still being filled or verified, with {lacking} left"),
         _ if behind_us.1 > FITS_US || bytes > fitting => {
-            format!("it lacks {blocks} blocks with {bytes} bytes, the oldest for {:.1} s", seconds(behind_us.1))
+            format!("it lacks {lacking} with {bytes} bytes, the oldest for {:.1} s", seconds(behind_us.1))
         }
         _ => return None,
     })
