@@ -1,7 +1,7 @@
 //! The options of the cache on disk, of mounts and of `warmup`.
 
 use crate::error::CliError;
-use crate::output::note;
+use crate::output::{bytes, note};
 use crate::topology_file::World;
 use farshore_client::{ClientConfig, FreeSpace};
 use farshore_types::topology::units;
@@ -13,6 +13,8 @@ use std::path::{Component, Path, PathBuf};
 
 /// The cache's directory without `--cache-dir`, if this machine has no world.
 const SYSTEM_DIR: &str = "/var/cache/farshore";
+/// A bare `--cache-size` counts MiB as in JuiceFS, but from this number on bytes, as in release 7dc3be6. Nobody means 16 TiB by it.
+const BARE_BYTES_MIN: u64 = 1 << 24;
 
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct CacheArgs {
@@ -39,9 +41,10 @@ impl CacheArgs {
         if let Some(text) = &self.cache_size {
             let wrong = || CliError::usage(format!("--cache-size: {text:?} is not a size"), "write for example 10GiB");
             config.cache_size = units::parse_size(text).ok_or_else(wrong)?.0;
-            // Release 7dc3be6 took a bare number for bytes, so it cannot be refused.
             if let Ok(number @ 1..) = text.trim().parse::<u64>() {
-                note(&format!("warning: --cache-size {number} counts bytes; write {number}MiB for what JuiceFS takes it for"));
+                let (unit, scale) = if number < BARE_BYTES_MIN { ("MiB", 1 << 20) } else { ("bytes", 1) };
+                config.cache_size = number * scale;
+                note(&format!("note: --cache-size {number} has no unit, and counts {unit}: {}", bytes(config.cache_size)));
             }
         }
         if let Some(text) = &self.free_space {
@@ -84,7 +87,7 @@ fn free_space(text: &str) -> Option<FreeSpace> {
     let text = text.trim();
     let (number, whole) = match text.strip_suffix('%') {
         Some(number) => (number, 100.0),
-        None if text.contains('.') => (text, 1.0),
+        None if text.contains('.') && text.parse::<f64>().is_ok() => (text, 1.0),
         None => return size(text).map(FreeSpace::Bytes),
     };
     let share = number.trim().parse::<f64>().ok()? / whole;
@@ -146,6 +149,7 @@ mod tests {
         assert_eq!(free_space("10%"), Some(FreeSpace::Share(0.1)));
         assert_eq!(free_space("0.25"), Some(FreeSpace::Share(0.25)));
         assert_eq!(free_space("20GiB"), Some(FreeSpace::Bytes(20 << 30)));
+        assert_eq!(free_space("1.5G"), Some(FreeSpace::Bytes(3 << 29)));
         assert_eq!(free_space("0"), Some(FreeSpace::Bytes(0)));
         for wrong in ["", "100%", "-1%", "1.5", "x%", "10 percent", "20"] {
             assert_eq!(free_space(wrong), None, "{wrong}");
@@ -199,10 +203,12 @@ mod tests {
         };
         args("1GiB", "5%").apply(&world, &mut config).unwrap();
         assert_eq!((config.cache_dirs.len(), config.cache_size, config.cache_free), (2, 1 << 30, FreeSpace::Share(0.05)));
-        args("102400", "5%").apply(&world, &mut config).unwrap();
-        assert_eq!(config.cache_size, 102_400, "a bare number counts bytes");
+        for (bare, size) in [("512000", 500 << 30), ("16777215", 16_777_215 << 20), ("16777216", 16 << 20)] {
+            args(bare, "5%").apply(&world, &mut config).unwrap();
+            assert_eq!(config.cache_size, size, "{bare}");
+        }
         let mut refused = |size, free| args(size, free).apply(&world, &mut config).unwrap_err();
-        assert!(refused("1GB", "5%").what.contains("--cache-size"));
+        assert!(refused("much", "5%").what.contains("--cache-size"));
         assert!(refused("1GiB", "all").what.contains("--free-space"));
     }
 

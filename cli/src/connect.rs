@@ -3,6 +3,7 @@
 
 use crate::error::CliError;
 use crate::topology_file::World;
+use crate::wait::{self, Wait};
 use crate::world::record::WorldRecord;
 use crate::world::{WorldDir, secrets, token_keys};
 use farshore_client::{ClientConfig, ClusterEndpoints, DEFAULT_CALL_TIMEOUT, KeySource, MetadataChoice, RegionBucket, Volume};
@@ -15,10 +16,6 @@ use farshore_wire::primary::Discovery;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::Instant;
-
-/// Pause between two rounds of asking which region is primary.
-const ASK_EVERY: Duration = Duration::from_millis(100);
 
 /// Where a client is, and what it may do.
 #[derive(Clone, Debug, Default)]
@@ -46,6 +43,7 @@ pub async fn config(world: &World, volume: &VolumeSpec, options: &ClientOptions)
     let found = discover(world, volume, DEFAULT_CALL_TIMEOUT, reader).await?;
     let mut config = configure(world, volume, options, &found.primary)?;
     responsive_first(&mut config.clusters, &found);
+    config.call_timeout = wait::for_each_call(config.call_timeout);
     // A mirror serves its readers also before it has reached the newest epoch.
     if config.metadata == MetadataChoice::Primary {
         config.rank = found.rank;
@@ -121,7 +119,7 @@ fn with_buckets(
         match secrets::of_region(&world.dir, &world.topology, region) {
             Ok(keys) => buckets.push(RegionBucket { region: name, url, credentials: Some(keys) }),
             Err(error) if name == own && first_bucket.is_none() => return Err(error),
-            Err(_) => {}
+            Err(error) => tracing::info!("the bucket of {name} is left out: {}", error.what),
         }
     }
     let config = ClientConfig::new(world.identity()?, &volume.name, own, clusters.collect(), buckets);
@@ -152,7 +150,7 @@ impl KeySource for KeysOfWorld {
         if let Some(keys) = self.token.as_ref().and_then(|file| token_keys::following(file, url).ok()) {
             return Some(keys);
         }
-        let file = std::fs::read_to_string(&self.origin).ok().and_then(|text| Topology::parse(&text, &self.origin).ok());
+        let file = crate::input::text(&self.origin).ok().and_then(|text| Topology::parse(&text, &self.origin).ok());
         let recorded = WorldRecord::load(&self.dir).ok().flatten().map(|record| record.topologies(&self.dir));
         let mut topologies = file.into_iter().chain(recorded.unwrap_or_default());
         topologies.find_map(|topology| secrets::of_region(&self.dir, &topology, region_at(&topology, url)?).ok())
@@ -169,25 +167,15 @@ pub async fn primary(world: &World, volume: &VolumeSpec, patience: Duration) -> 
 async fn discover(world: &World, volume: &VolumeSpec, patience: Duration, reader: Option<&str>) -> Result<Discovery, CliError> {
     let client = AdminClient::new(world.identity()?, volume.name.clone(), CALL_DEADLINE);
     let nodes: Vec<String> = world.topology.nodes().map(|member| member.node.address()).collect();
-    let end = Instant::now().checked_add(patience);
-    loop {
-        match client.discover(&nodes, reader).await {
-            Ok(found) => {
-                world.region(&found.primary)?;
-                return Ok(found);
-            }
-            Err(error) if error.is_transient() && end.is_none_or(|end| Instant::now() < end) => {
-                tracing::debug!("{error}");
-                tokio::time::sleep(ASK_EVERY).await;
-            }
-            Err(error) => return Err(error.into()),
-        }
-    }
+    let found = Wait::new("the primary", wait::patience(patience)).retry(|| client.discover(&nodes, reader)).await?;
+    world.region(&found.primary)?;
+    Ok(found)
 }
 
 /// Connects; the error says what to look at.
 pub async fn connect(config: ClientConfig) -> Result<Arc<Volume>, CliError> {
-    Volume::connect(config).await.map_err(|error| {
+    let wait = Wait::new(format!("a session with the cluster of {}", config.volume), config.call_timeout);
+    wait.noting(Volume::connect(config)).await.map_err(|error| {
         CliError::failed(error.to_string(), "see `farshore status`; is the world up (`farshore up`), and is this its topology?")
     })
 }

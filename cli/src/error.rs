@@ -81,6 +81,9 @@ impl From<AdminError> for CliError {
         let mend = match &error {
             AdminError::Failed { .. } => "",
             AdminError::Malformed { .. } => "`farshore status` shows all nodes",
+            AdminError::NotYet { .. } => {
+                "see `farshore status`; is the world up (`farshore up`), and is this its topology? If so, repeat the command"
+            }
             _ => "see `farshore status`; is the world up (`farshore up`), and is this its topology?",
         };
         CliError::failed(error.to_string(), mend)

@@ -13,6 +13,7 @@ mod exporter;
 mod fake_nodes;
 mod files;
 mod fstab;
+mod input;
 #[cfg(test)]
 mod interface;
 mod log_file;
@@ -25,7 +26,9 @@ mod progress;
 mod remote;
 mod render;
 mod shutdown;
+mod silence;
 mod topology_file;
+mod wait;
 mod world;
 
 use args::{Command, Invocation};

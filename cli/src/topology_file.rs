@@ -31,7 +31,7 @@ pub struct WorldArgs {
     #[arg(long, env = "FARSHORE_DIR", value_name = "DIR")]
     pub dir: Option<PathBuf>,
     /// The file of `farshore token create`, or an operator's [default: the operator's in that directory]
-    #[arg(long, env = "FARSHORE_TOKEN", value_name = "FILE")]
+    #[arg(long, env = "FARSHORE_TOKEN", value_name = "FILE", hide_env_values = true)]
     pub token: Option<PathBuf>,
 }
 
@@ -122,7 +122,7 @@ impl WorldArgs {
 }
 
 fn read(path: &Path) -> Result<Topology, CliError> {
-    let text = std::fs::read_to_string(path).map_err(|error| {
+    let text = crate::input::text(path).map_err(|error| {
         let error = io_error("read the topology", path, &error);
         CliError::usage(error.what, "name it with --topology or $FARSHORE_TOPOLOGY")
     })?;

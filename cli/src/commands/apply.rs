@@ -8,9 +8,10 @@ use crate::error::{CliError, Done, EXIT_DONE, io_error};
 use crate::output::{note, print, print_json};
 use crate::progress::{Progress, Unit};
 use crate::topology_file::{World, WorldArgs};
+use crate::wait::{self, Wait};
 use crate::world::dir::WorldLock;
 use crate::world::record::WorldRecord;
-use crate::world::running::{Running, ask_for};
+use crate::world::running::Running;
 use crate::world::steps::{Step, is_at, relied_on};
 use crate::world::{begin, filling, hosts, ports, process, secrets};
 use farshore_console::observe::addresses;
@@ -32,8 +33,8 @@ pub struct Options {
     #[arg(long)]
     pub wait: bool,
     /// Longest wait for a step, such as the removal of a region, and for the copies of --wait; repeat the command to wait longer
-    #[arg(long, value_name = "SECONDS", default_value_t = 3600)]
-    pub timeout: u64,
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = crate::moment::duration)]
+    pub timeout: Duration,
     #[command(flatten)]
     pub preflight: Preflight,
     /// Print JSON
@@ -102,7 +103,8 @@ impl<'a> Change<'a> {
         }
         // The floors do not reflect that a bucket was emptied, so its identity is checked (law 12).
         for region in relied_on(&steps, &running.primary) {
-            let why = match running.has_present_bucket(&world.dir, &running.topology, region).await {
+            let wait = Wait::new(format!("the bucket of {region}"), wait::patience(Duration::MAX));
+            let why = match wait.attempt(running.has_present_bucket(&world.dir, &running.topology, region)).await? {
                 Ok(true) => continue,
                 Ok(false) => "it has lost its identity".to_owned(),
                 Err(error) => error.what,
@@ -134,6 +136,7 @@ impl<'a> Change<'a> {
             self.execute(step).await?;
             self.tidy()?;
             self.progress.finish();
+            wait::next_step();
             print_step(format!("done: {step}"));
         }
         if self.running.record.has_hosts() {
@@ -144,9 +147,7 @@ impl<'a> Change<'a> {
         self.lock = None;
         let changed: Vec<&str> = steps.iter().filter(|step| step.copies_everything()).filter_map(Step::region).collect();
         if wait {
-            for region in
-                filling::wait(&self.world, &mut self.running, &changed, Duration::from_secs(timeout), &self.progress).await?
-            {
+            for region in filling::wait(&self.world, &mut self.running, &changed, timeout, &self.progress).await? {
                 print_step(format!("{region} has a copy of all data"));
             }
             // Another command may have changed the world meanwhile, and then tidies up itself.
@@ -293,9 +294,9 @@ impl<'a> Change<'a> {
         if !self.args.destroyed.iter().any(|destroyed| destroyed == name) {
             let nodes = self.running.topology.clusters().find(|region| region.name == name).map_or(nodes, addresses);
             let call = AdminCall::Retire { cluster: cluster.0 };
-            let patience = RETIRE_WITHIN.min(Duration::from_secs(self.args.options.timeout));
-            ask_for(patience, || self.running.client.call_leader(&nodes, &call)).await.map_err(|error| {
-                let what = format!("{name} has not confirmed its removal, so deletions still wait for it: {}", error.what);
+            let wait = Wait::new(format!("the cluster of {name}"), wait::limit(RETIRE_WITHIN));
+            wait.retry(|| self.running.client.call_leader(&nodes, &call)).await.map_err(|error| {
+                let what = format!("{name} has not confirmed its removal, so deletions still wait for it: {error}");
                 let mend = format!(
                     "repeat this when it answers; if its nodes will never run again: `farshore apply --destroyed {name}`"
                 );
@@ -333,10 +334,9 @@ impl<'a> Change<'a> {
     async fn remove_region(&mut self, name: &str) -> Result<(), CliError> {
         let call = AdminCall::RegionRemove { region: name.to_owned() };
         let ask = || async { self.running.ask(&call).await.inspect_err(|error| self.progress.set_message(&error.to_string())) };
-        let removed = ask_for(Duration::from_secs(self.args.options.timeout), ask).await;
-        removed.map_err(|error| {
-            CliError::failed(format!("{name} is not removed yet: {}", error.what), "repeat the command to go on")
-        })?;
+        let wait = Wait::new("the primary to let it go", wait::limit(self.args.options.timeout)).quiet();
+        let unfinished = |error| CliError::failed(format!("{name} is not removed yet: {error}"), "repeat the command to go on");
+        wait.retry(ask).await.map_err(unfinished)?;
         self.running.refresh().await
     }
 

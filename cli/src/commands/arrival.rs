@@ -5,8 +5,11 @@
 use crate::error::{CliError, Done, EXIT_DONE, EXIT_LATE, EXIT_UNKNOWN};
 use crate::moment;
 use crate::output::{Table, bytes, known, note, print, print_bytes, print_json};
+use crate::silence::{self, Silence};
 use crate::topology_file::WorldArgs;
+use crate::wait::Wait;
 use farshore_console::observe::Observer;
+use farshore_types::counted;
 use farshore_types::name::{printable, text};
 use farshore_types::topology::RegionSpec;
 use farshore_types::{BlockKey, Presence, Role};
@@ -97,8 +100,7 @@ impl<'a> Walk<'a> {
     /// Reads from the primary. If the primary does not answer, reads from a mirror and prints a note.
     async fn begin(observer: &'a Observer, path: &'a [u8]) -> Result<Walk<'a>, CliError> {
         let view = observer.poll_lag().await;
-        let source = observer.topology().region(&view.observer);
-        let source = source.ok_or_else(|| CliError::failed("no cluster answers", "see `farshore status`"))?;
+        let Some(source) = observer.topology().region(&view.observer) else { return Err(silence::cause(observer).await) };
         let silent = BTreeSet::from_iter(view.stale.then(|| view.primary.clone()).filter(|primary| *primary != source.name));
         if view.stale {
             note(&format!("the primary is not heard: these are the files that {} knows", source.name));
@@ -231,11 +233,11 @@ fn render(info: &Info) -> String {
     }
     let blocks = if info.blocks.is_empty() { String::new() } else { format!("\n{}", blocks.render()) };
     format!(
-        "{}  {} files, {}, {} blocks\n\n{}{blocks}",
+        "{}  {}, {}, {}\n\n{}{blocks}",
         info.path,
-        info.files,
+        counted(info.files, "file"),
         bytes(info.bytes),
-        info.block_count,
+        counted(info.block_count, "block"),
         regions.render()
     )
 }
@@ -266,11 +268,11 @@ pub async fn locate(args: LocateArgs) -> Done {
     Ok(walk.exit_code())
 }
 
-/// The state of one `wait` command. `awaited` describes what the command is waiting for.
+/// The state of one `wait` command.
 struct Waiter<'a> {
     observer: &'a Observer,
     region: &'a RegionSpec,
-    awaited: RefCell<String>,
+    wait: Wait,
 }
 
 pub async fn wait(args: WaitArgs) -> Done {
@@ -279,10 +281,11 @@ pub async fn wait(args: WaitArgs) -> Done {
     if region.nodes.is_empty() && !args.data {
         return Err(CliError::usage(format!("{} has only a bucket, and gets no metadata", region.name), "add --data"));
     }
-    let waiter = Waiter { observer: &observer, region, awaited: "the primary to answer".to_owned().into() };
+    let within = args.timeout.unwrap_or(Duration::MAX);
+    let waiter = Waiter { observer: &observer, region, wait: Wait::new(&region.name, within) };
     let arrived = waiter.run(args.path.as_deref().map(OsStrExt::as_bytes), args.data);
-    let Ok(index) = tokio::time::timeout(args.timeout.unwrap_or(Duration::MAX), arrived).await else {
-        let what = format!("the time is over while waiting for {}", waiter.awaited.borrow());
+    let Ok(index) = tokio::time::timeout(within, waiter.wait.noting(arrived)).await else {
+        let what = waiter.wait.expired().to_string();
         return Err(CliError { exit: EXIT_LATE, what, mend: "`farshore replication status` says what holds it up".to_owned() });
     };
     print(&format!(
@@ -295,8 +298,8 @@ pub async fn wait(args: WaitArgs) -> Done {
 }
 
 impl Waiter<'_> {
-    async fn pause(&self, awaited: String) {
-        self.awaited.replace(awaited);
+    async fn pause(&self, why: String) {
+        self.wait.set_reason(why);
         tokio::time::sleep(POLL_EVERY).await;
     }
 
@@ -321,10 +324,14 @@ impl Waiter<'_> {
             let committed = line(&view, &view.primary).and_then(|line| line.committed).filter(|_| !view.stale);
             match committed.zip(self.observer.topology().region(&view.primary)) {
                 Some((committed, source)) => break (view, source, committed),
-                None => self.pause("the primary to answer".to_owned()).await,
+                None => match Silence::of(self.observer).await {
+                    Some(silence) if silence.is_final() => return Err(silence.error()),
+                    Some(silence) => self.pause(silence.error().what).await,
+                    None => self.pause("the primary does not answer".to_owned()).await,
+                },
             }
         };
-        self.awaited.replace(format!("{} to answer", self.region.name));
+        self.wait.set_reason("it has not answered yet");
         if let Some(path) = path {
             let walk = Walk { observer: self.observer, source, path, silent: RefCell::default() };
             index = index.max(self.files(&walk, data, first.failovers).await?);
@@ -344,7 +351,7 @@ impl Waiter<'_> {
             if reached >= Some(index) {
                 return Ok(index);
             }
-            self.pause(format!("entry {index}: {name} is at {}", known(reached, |reached| reached.to_string()))).await;
+            self.pause(format!("it needs entry {index}, and is at {}", known(reached, |reached| reached.to_string()))).await;
         }
     }
 
@@ -370,11 +377,12 @@ impl Waiter<'_> {
                 Ok(all) => {
                     // A file that was rewritten or compacted has other blocks now, so its page is read again.
                     read = (!all.contains(&Presence::Dropped)).then_some(page);
-                    self.pause(format!("at least {} blocks", all.iter().filter(|it| **it != Presence::Present).count())).await;
+                    let lacking = all.iter().filter(|it| **it != Presence::Present).count();
+                    self.pause(format!("it lacks at least {}", counted(lacking, "block"))).await;
                 }
                 Err(error) => {
                     self.poll_lag(failovers).await?;
-                    self.pause(format!("{}: {error}", self.region.name)).await;
+                    self.pause(error.to_string()).await;
                 }
             }
         }

@@ -87,8 +87,10 @@ fn webhook(file: PathBuf) -> Result<Post, CliError> {
     Ok(Box::new(move |body| {
         let (http, file) = (http.clone(), file.clone());
         Box::pin(async move {
+            let path = file.clone();
             let url =
-                tokio::fs::read_to_string(&file).await.map_err(|error| format!("cannot read {}: {error}", file.display()))?;
+                tokio::task::spawn_blocking(move || crate::input::text(&path)).await.unwrap_or_else(|error| Err(error.into()));
+            let url = url.map_err(|error| format!("cannot read {}: {error}", file.display()))?;
             let request =
                 Request::post(url.trim()).header("content-type", "application/json").header("content-length", body.len());
             let request = request.body(body.into()).map_err(|_| format!("{} has no URL", file.display()))?;

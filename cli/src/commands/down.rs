@@ -10,6 +10,7 @@ use crate::world::mounts;
 use crate::world::process::{self, ProcessSpec};
 use crate::world::record::WorldRecord;
 use farshore_client::fuse;
+use farshore_types::counted;
 use farshore_types::name::quoted;
 use serde::Serialize;
 use std::os::unix::ffi::OsStrExt;
@@ -97,7 +98,7 @@ fn summary(dir: &WorldDir, report: &Report, purge: bool) -> String {
         );
         text += "the next mount with the same cache directory, or by `farshore staged upload`\n";
     }
-    text += &format!("{count} processes stopped{killed}; {} is {fate}\n", dir.root().display());
+    text += &format!("{} stopped{killed}; {} is {fate}\n", counted(count, "process"), dir.root().display());
     if !still_mounted.is_empty() {
         text += &format!("still mounted, and waiting until the world runs again: {}\n", still_mounted.join(", "));
     }

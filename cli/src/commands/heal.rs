@@ -6,11 +6,13 @@ use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED};
 use crate::output::{print, print_json};
 use crate::progress::{self, Progress, Unit};
 use crate::topology_file::{World, WorldArgs};
+use crate::wait::{self, Wait};
 use crate::world::secrets;
 use crate::{render, shutdown};
 use farshore_client::{ClientConfig, Worker, WorkerOptions};
 use farshore_console::observe::Observer;
 use farshore_types::topology::RegionSpec;
+use farshore_types::{counted, counted_with};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::{AdminError, unexpected};
 use farshore_wire::view::{FullSyncView, RegionFigures, ReplicationView};
@@ -61,7 +63,13 @@ pub async fn run(args: Args) -> Done {
         let progress = Progress::among(&bars, Unit::Steps, args.json);
         progress.begin(&region.name, None);
         let sync = Sync { world: &world, observer: &observer, region, progress };
-        async move { sync.run(args.dry_run).await }
+        async move {
+            let wait = Wait::new(format!("the full sync of {}", region.name), wait::limit(Duration::MAX)).quiet();
+            wait.attempt(sync.run(args.dry_run)).await.unwrap_or_else(|_| {
+                wait.set_reason(Some(sync.progress.message()).filter(|why| !why.is_empty()).unwrap_or("it has not begun".into()));
+                Err(wait.expired().into())
+            })
+        }
     });
     let (all, within) = tokio::select! {
         all = futures::future::join_all(synced) => (Ok(all), HELPER_MAX),
@@ -103,11 +111,12 @@ fn summary(report: &FullSyncView, dry_run: bool) -> String {
     let mut text = render::full_sync(&report.region, report);
     let follow = unrepaired(report).saturating_sub(report.unrepairable);
     if !dry_run && report.unrepairable > 0 {
-        text += &format!("{}: {} blocks cannot be repaired, because no region has them\n", report.region, report.unrepairable);
+        let (blocks, them) = (counted(report.unrepairable, "block"), if report.unrepairable == 1 { "it" } else { "them" });
+        text += &format!("{}: {blocks} cannot be repaired, because no region has {them}\n", report.region);
     }
     if !dry_run && follow > 0 {
-        let watch = "they are as soon as a client copies them; `farshore replication status` counts them as DAMAGED";
-        text += &format!("{}: {follow} blocks are not repaired yet; {watch}\n", report.region);
+        let watch = "repairs go on as soon as a client copies; `farshore replication status` counts what is left as DAMAGED";
+        text += &format!("{}: {} not repaired yet; {watch}\n", report.region, counted_with(follow, "block", ["is", "are"]));
     }
     text
 }
@@ -214,19 +223,13 @@ impl Sync<'_> {
         }
     }
 
-    /// Asks again while nobody answers, at most [`SILENT_MAX`].
+    /// Asks again while nobody answers, usually for [`SILENT_MAX`].
     async fn patiently<T, F: Future<Output = Result<T, AdminError>>>(&self, ask: impl Fn() -> F) -> Result<T, CliError> {
-        let end = Instant::now() + SILENT_MAX;
-        loop {
-            match ask().await {
-                Err(error) if error.is_transient() && Instant::now() < end => tokio::time::sleep(POLL_EVERY).await,
-                Err(error) => {
-                    let what = format!("the full sync of {} cannot be followed: {error}", self.region.name);
-                    return Err(CliError::failed(what, "it may go on by itself; `farshore replication status` shows it"));
-                }
-                Ok(answer) => return Ok(answer),
-            }
-        }
+        let wait = Wait::new(format!("the cluster that keeps the ledger of {}", self.region.name), wait::patience(SILENT_MAX));
+        wait.retry(ask).await.map_err(|error| {
+            let what = format!("the full sync of {} cannot be followed: {error}", self.region.name);
+            CliError::failed(what, "it may go on by itself; `farshore replication status` shows it")
+        })
     }
 
     /// Checks that the bucket can be listed, which the full sync needs.

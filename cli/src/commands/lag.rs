@@ -32,6 +32,7 @@ pub struct Args {
 pub async fn run(args: Args) -> Done {
     let world = args.world.running()?;
     let observer = world.observer(args.volume.as_deref())?;
+    crate::silence::note_refused_token(&world, &observer).await;
     loop {
         let view = observer.poll_lag().await;
         match (args.json, args.watch) {

@@ -4,6 +4,7 @@ use crate::error::{Done, EXIT_DONE};
 use crate::measure::tree::{Shape, Tree};
 use crate::measure::{TargetArgs, run as measure, table};
 use crate::output::{print, print_json};
+use farshore_types::counted;
 use serde_json::json;
 
 #[derive(Debug, clap::Args)]
@@ -25,11 +26,12 @@ pub async fn run(args: Args) -> Done {
     } else {
         let tree = shape.tree().unwrap_or(0);
         print(&format!(
-            "{} threads, {tree} directories, {} directories and {} files of {} bytes\n\n",
-            target.threads,
-            tree * shape.files * target.threads,
-            tree * shape.files * target.threads,
-            shape.write,
+            "{}, {}, {} and {} of {}\n\n",
+            counted(target.threads, "thread"),
+            counted(tree, "directory"),
+            counted(tree * shape.files * target.threads, "directory"),
+            counted(tree * shape.files * target.threads, "file"),
+            counted(shape.write, "byte"),
         ));
         print(&table::mdtest(&rates, shape.iterations));
     }

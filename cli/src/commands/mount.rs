@@ -247,7 +247,7 @@ async fn config(world: &World, name: &str, args: &Args) -> Result<farshore_clien
     config.staging_dir = Some(named.unwrap_or_else(|| staged::default_dir(world)));
     config.call_timeout = match &args.soft {
         None => HARD,
-        Some(text) => crate::moment::positive_duration(text)
+        Some(text) => crate::moment::positive_wait(text)
             .map_err(|mend| CliError::usage(format!("--soft: {text:?} is not a duration"), mend))?,
     };
     config.bucket_wait = config.call_timeout.min(BUCKET_WAIT_MAX);

@@ -284,7 +284,7 @@ pub async fn rm(args: RmArgs) -> Done {
     };
     let done = with_volume(&args.at, &volume, true, &Drafts::default(), remove).await;
     tally.progress.finish();
-    done.map_err(|error| so_far(error, &tally, &format!("{} names removed", tally.done())))?;
+    done.map_err(|error| so_far(error, &tally, &format!("{} removed", farshore_types::counted(tally.done(), "name"))))?;
     Ok(tally.exit_code())
 }
 

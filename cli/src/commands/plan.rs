@@ -1,10 +1,13 @@
 //! `farshore plan`: what must change so that the running world is as declared, and what that takes.
 
-use crate::error::{Done, EXIT_DONE};
-use crate::output::{bytes, print, print_json, seconds};
-use crate::topology_file::WorldArgs;
+use crate::error::{CliError, Done, EXIT_DONE};
+use crate::output::{bytes, note, print, print_json, seconds};
+use crate::topology_file::{World, WorldArgs};
+use crate::world::hosts;
+use crate::world::record::WorldRecord;
 use crate::world::running::Running;
 use crate::world::steps::Step;
+use farshore_types::counted;
 use farshore_types::topology::Topology;
 use farshore_wire::view::{SessionView, VolumeView};
 use serde::Serialize;
@@ -14,8 +17,11 @@ use std::num::NonZeroU32;
 pub struct Args {
     #[command(flatten)]
     pub world: WorldArgs,
-    /// Bytes a second that the copies are expected to get, for the time that they take
-    #[arg(long, value_name = "SIZE", default_value = "100MiB")]
+    /// Only check the topology file, and ask no node
+    #[arg(long, conflicts_with = "lost")]
+    pub check: bool,
+    /// The rate that the copies are expected to get, for the time that they take
+    #[arg(long, value_name = "RATE", default_value = "100MiB/s")]
     pub rate: String,
     /// Requests a second that they are expected to get from a bucket, unless its `limits` allow fewer
     #[arg(long, value_name = "NUMBER", default_value = "1000")]
@@ -29,7 +35,8 @@ pub struct Args {
 }
 
 pub const HELP: &str = "\
-Changes nothing. `farshore apply` carries out the steps. No step ever moves a primary.";
+Changes nothing. `farshore apply` carries out the steps. No step ever moves a primary. Where there is no world yet, it only checks \
+the topology file.";
 
 /// The estimated cost of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
@@ -85,7 +92,13 @@ struct Plan {
 
 pub async fn run(args: Args) -> Done {
     let rate = super::worker::rate("--rate", &args.rate)?;
-    let world = args.world.to_change().await?;
+    let mut world = args.world.declared()?;
+    if args.check {
+        return Ok(valid(&world, None, args.json));
+    }
+    if let Some(why) = absence(&mut world).await? {
+        return Ok(valid(&world, Some(&why), args.json));
+    }
     let running = Running::load(&world).await?;
     let steps = running.steps(&world, &args.lost)?;
     let status = running.status().await?;
@@ -106,15 +119,44 @@ pub async fn run(args: Args) -> Done {
     Ok(EXIT_DONE)
 }
 
+/// Why there is no world to compare the topology with; `None` if there is one.
+async fn absence(world: &mut World) -> Result<Option<String>, CliError> {
+    let (is_known, dir) = (WorldRecord::load(&world.dir)?.is_some(), world.dir.root().display().to_string());
+    Ok(if !is_known && !hosts::has_hosts(world)? {
+        Some(format!("no world lives in {dir}; `farshore up` makes it, and --dir names another directory"))
+    } else if !is_known && world.token.is_none() && world.identity().is_err() {
+        Some(format!("{dir} has no token with which to ask the nodes; name one with --token"))
+    } else if hosts::adopt(world).await? {
+        None
+    } else {
+        Some("no node that answers has a volume; `farshore apply` founds the world once they all run".to_owned())
+    })
+}
+
+/// Says that the topology was read without an error. The JSON has no `steps`, so that no script takes it for a world that is as declared.
+fn valid(world: &World, uncompared: Option<&str>, json: bool) -> u8 {
+    let topology = &world.topology;
+    let (file, regions, nodes) = (topology.origin.display().to_string(), topology.regions().len(), topology.nodes().count());
+    if json {
+        print_json(&serde_json::json!({ "valid": true, "file": file }));
+    } else {
+        print(&format!("{file} is valid: {}, {}\n", counted(regions, "region"), counted(nodes, "node")));
+    }
+    if let Some(why) = uncompared {
+        note(&format!("it was compared with nothing: {why}"));
+    }
+    EXIT_DONE
+}
+
 fn text(plan: &Plan, initial_primary: &str, rate: u64) -> String {
     let mut text = String::new();
     for (number, Planned { step, cost }) in (1..).zip(&plan.steps) {
         text += &format!("{number}. {step}\n");
         if let Some(Cost { blocks, bytes: size, requests, seconds: time, requests_per_second }) = cost {
             let (size, time, rate) = (bytes(*size), seconds(*time), bytes(rate));
-            text += &format!(
-                "   {size} in about {blocks} blocks: {requests} requests, {time} at {rate}/s and {requests_per_second} requests/s\n"
-            );
+            let (blocks, requests) = (counted(*blocks, "block"), counted(*requests, "request"));
+            text +=
+                &format!("   {size} in about {blocks}: {requests}, {time} at {rate}/s and {requests_per_second} requests/s\n");
         }
     }
     text += match (plan.steps.is_empty(), plan.interrupted) {

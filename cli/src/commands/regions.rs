@@ -253,7 +253,9 @@ impl Subject {
 /// Needs no primary, so that it works from any region that is left.
 async fn list(args: List) -> Done {
     let world = args.world.running()?;
-    let lag = world.observer(args.volume.as_deref())?.poll_lag().await;
+    let observer = world.observer(args.volume.as_deref())?;
+    crate::silence::note_refused_token(&world, &observer).await;
+    let lag = observer.poll_lag().await;
     let (mut table, mut all) = (Table::new(&["REGION", "ROLE", "NODES", "BUCKET", "ENTRIES BEHIND", "BLOCKS BEHIND"]), vec![]);
     for line in lag.regions.iter().filter(|line| line.role != farshore_types::Role::Primary) {
         let Some(region) = world.topology.clusters().find(|region| region.name == line.region) else { continue };

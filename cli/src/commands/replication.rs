@@ -2,10 +2,11 @@
 
 use super::regions;
 use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED};
-use crate::output::{note, print, print_json};
+use crate::output::{bytes, note, print, print_json};
 use crate::render;
 use crate::topology_file::WorldArgs;
 use farshore_console::observe::{Observer, RegionReplication};
+use farshore_types::counted;
 use farshore_types::topology::{RegionSpec, nearest, units};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::unexpected;
@@ -61,8 +62,8 @@ pub enum Action {
     },
     /// Bound what all workers together copy into a bucket, for a while
     Limit {
-        /// Such as 100MiB/s; `none` ends the limit
-        #[arg(long, value_name = "SIZE")]
+        /// Such as 100MiB/s or 1Gbit/s; `none` ends the limit
+        #[arg(long, value_name = "RATE")]
         bandwidth: String,
         #[command(flatten)]
         terms: Terms,
@@ -191,8 +192,8 @@ pub async fn run(action: Action) -> Done {
             let (seconds, reason) = terms.read()?;
             let call =
                 |region| AdminCall::ReplicationLimit { bytes_per_second, seconds, reason: reason.clone(), by: user(), region };
-            change(&args, &args.observer()?, if bytes_per_second.is_some() { "limited" } else { "freed of its limit" }, call)
-                .await
+            let done = bytes_per_second.map_or("freed of its limit".to_owned(), |rate| format!("limited to {}/s", bytes(rate)));
+            change(&args, &args.observer()?, &done, call).await
         }
         Action::Retry { reason, args } => {
             change(&args, &args.observer()?, "retried", |region| AdminCall::ReplicationRetry { reason: reason.clone(), region })
@@ -305,7 +306,7 @@ async fn change(args: &Args, observer: &Observer, done: &str, call: impl Fn(Opti
         print_json(&changes);
     } else {
         for Change { region, error, blocks, .. } in &changes {
-            let blocks = blocks.map(|count| format!("{count} blocks ")).unwrap_or_default();
+            let blocks = blocks.map(|count| counted(count, "block") + " ").unwrap_or_default();
             let outcome = error.as_ref().map_or_else(|| blocks + done, |error| format!("not {done}: {error}"));
             print(&format!("{region}  {outcome}\n"));
         }

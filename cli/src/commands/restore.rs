@@ -75,7 +75,9 @@ async fn find<'a>(world: &'a World, volume: &str, region: Option<&str>) -> Resul
     let open_backup = async |region: &'a RegionSpec| {
         let bucket = open_bucket(&world.dir, &world.topology, region).await?;
         let silent = |_| CliError::failed(format!("the bucket of {} does not answer", region.name), "");
-        let first = tokio::time::timeout(PATIENCE, bucket.list(&format!("{volume}/backup/"), None, 1)).await.map_err(silent)?;
+        let first = tokio::time::timeout(crate::wait::patience(PATIENCE), bucket.list(&format!("{volume}/backup/"), None, 1))
+            .await
+            .map_err(silent)?;
         first.map_err(|error| bucket_error(region, &error))?;
         let catalogue = Catalogue::of(&*bucket, volume).await.map_err(|error| bucket_error(region, &error))?;
         Ok::<_, CliError>(RegionBackup { region, bucket, catalogue })
@@ -141,9 +143,9 @@ async fn restore(args: &Args) -> Done {
         copy(&moment, Buckets::new(&world, &record).patient(), (&args.path, top), &target).await?;
     let (volume, name) = (&args.volume, &args.name);
     print(&format!(
-        "{name} is {volume}:{} after its change of {time}: {} names, {}\n",
+        "{name} is {volume}:{} after its change of {time}: {}, {}\n",
         args.path,
-        names.get(),
+        farshore_types::counted(names.get(), "name"),
         bytes(size.get())
     ));
     if is_beside {
@@ -152,7 +154,7 @@ async fn restore(args: &Args) -> Done {
     match partial.get() {
         0 => Ok(EXIT_DONE),
         count => Err(CliError::failed(
-            format!("{count} files lack blocks"),
+            farshore_types::counted_with(count, "file", ["lacks blocks", "lack blocks"]),
             "an earlier moment or another region's bucket may have them",
         )),
     }

@@ -4,8 +4,10 @@ use crate::connect::{self, ClientOptions};
 use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED};
 use crate::output::{bytes, print, print_json};
 use crate::render;
+use crate::silence;
 use crate::topology_file::{World, WorldArgs};
 use farshore_client::{Export, Exported, Recovered, export_staged, list_staged};
+use farshore_types::counted;
 use farshore_types::{Op, Uuid};
 use farshore_wire::view::StagedView;
 use serde_json::json;
@@ -86,9 +88,11 @@ pub fn default_dir(world: &World) -> PathBuf {
 }
 
 async fn reports(world: &World, volume: Option<&str>) -> Result<Vec<StagedView>, CliError> {
-    let status = world.observer(volume)?.status(|_| None).await;
+    let observer = world.observer(volume)?;
+    let status = observer.status(|_| None).await;
     if status.volumes.is_empty() {
-        return Err(CliError::failed("no cluster answers, so it is not known what clients hold", "see `farshore status`"));
+        let cause = silence::cause(&observer).await;
+        return Err(CliError { what: format!("it is not known what clients hold: {}", cause.what), ..cause });
     }
     Ok(status.staged)
 }
@@ -128,7 +132,7 @@ fn export(directory: &Path, to: &Path) -> Done {
     for Exported { file, ranges } in &files {
         print(&format!("{}  bytes {ranges:?}\n", file.display().to_string().escape_debug()));
     }
-    print(&format!("{} files exported from {}\n", files.len(), directory.display()));
+    print(&format!("{} exported from {}\n", counted(files.len(), "file"), directory.display()));
     for what in &skipped {
         print(&format!("skipped {}\n", what.escape_debug()));
     }
@@ -150,7 +154,7 @@ async fn upload(world: &World, name: &str, directory: Option<PathBuf>) -> Done {
     let mend = "what could not be uploaded is still there; repeat the command";
     let Recovered { files, bytes: count, conflicts } =
         uploaded.and_then(|uploaded| ended.map(|()| uploaded)).map_err(|error| CliError::failed(error.to_string(), mend))?;
-    print(&format!("{files} files, {} uploaded from {}\n", bytes(count), directory.display()));
+    print(&format!("{}, {} uploaded from {}\n", counted(files, "file"), bytes(count), directory.display()));
     for path in &conflicts {
         print(&format!("conflict copy {}: the file was changed or removed meanwhile\n", path.escape_debug()));
     }

@@ -7,7 +7,6 @@ use farshore_client::fuse::{ControlError, MountControl};
 use farshore_client::{MountStats, Timed};
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
-use std::num::NonZeroU64;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -26,7 +25,7 @@ kernel's requests, so reads that its own cache answers are missing. `meta` count
 #[derive(Debug, clap::Args)]
 pub struct Repeat {
     /// The time over which each figure is taken
-    #[arg(long, default_value = "1s", value_name = "DURATION", value_parser = interval)]
+    #[arg(long, default_value = "1s", value_name = "DURATION", value_parser = moment::positive_wait)]
     pub interval: Duration,
     /// End after so many intervals [default: go on until Ctrl-C]
     #[arg(long)]
@@ -34,11 +33,6 @@ pub struct Repeat {
     /// Print a line of JSON for each interval
     #[arg(long)]
     pub json: bool,
-}
-
-fn interval(text: &str) -> Result<Duration, &'static str> {
-    // A number alone means seconds, as in JuiceFS.
-    text.parse().map(|seconds: NonZeroU64| Duration::from_secs(seconds.get())).or_else(|_| moment::positive_duration(text))
 }
 
 impl Repeat {

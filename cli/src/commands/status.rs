@@ -33,6 +33,7 @@ A region that is only late or waits for workers does not count, nor does a conso
 pub async fn run(args: Args) -> Done {
     let world = args.world.running()?;
     let observer = world.observer(args.volume.as_deref())?;
+    crate::silence::note_refused_token(&world, &observer).await;
     let mut view = observer.status(|name| process::alive(&world.dir, name).map(|file| file.pid)).await;
     for node in view.nodes.iter_mut().filter(|node| node.role == NodeRole::Down) {
         node.trouble = process::end_of(&world.dir, &node.name);

@@ -188,7 +188,7 @@ fn certificate(world: &World, args: &CreateArgs, name: &str) -> Result<Material,
         let issued = tls::issue(&world.dir, &world.topology.name, Holder::Client, name, lifetime);
         return issued.map_err(|error| CliError { mend: format!("{}; or give --certificate and --key", error.mend), ..error });
     };
-    let read = |path: &Path| std::fs::read_to_string(path).map_err(|error| crate::error::io_error("read", path, &error));
+    let read = |path: &Path| crate::input::text(path).map_err(|error| crate::error::io_error("read", path, &error));
     let material = Material { certificate: read(certificate)?, key: read(key)?, ..world.identity()?.material() };
     // Any other certificate would have all rights without the token.
     match Identity::fixed(material.clone()).map(|identity| identity.holder()) {

@@ -8,10 +8,12 @@ use crate::output::{note, print, print_json, try_print};
 use crate::progress::{Progress, Unit};
 use crate::shutdown;
 use crate::topology_file::{World, WorldArgs};
+use crate::wait::{self, Wait};
 use crate::world::process::{self, ProcessSpec};
 use crate::world::record::{Change, WorldRecord};
 use crate::world::{WorldDir, begin, hosts, ports, secrets, tls};
 use farshore_types::Uuid;
+use farshore_types::counted;
 use farshore_types::name::quoted;
 use farshore_types::topology::{CONSOLE_PROCESS, NodeInRegion, RegionSpec, Topology, bucket_process};
 use rand::Rng;
@@ -21,7 +23,6 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::process::Child;
 use std::time::Duration;
-use tokio::time::Instant;
 
 /// How long a started process may take to answer.
 const HEALTHY_MAX: Duration = Duration::from_secs(30);
@@ -76,7 +77,7 @@ pub async fn run(args: Args) -> Done {
             drop(progress);
             let stopped = process::stop_soon(&world.dir, &before)?;
             let count = stopped.stopped.len() + stopped.killed.len();
-            let mend = format!("the {count} processes that it had started are stopped again; repeat the command to go on");
+            let mend = format!("it had started {}, now stopped again; repeat the command to go on", counted(count, "process"));
             return Err(CliError { mend, ..interrupted });
         }
     };
@@ -102,9 +103,9 @@ pub async fn run(args: Args) -> Done {
 /// `dir`: the world's directory, if other commands do not find it by themselves.
 fn summary(report: &Report, dir: Option<&Path>) -> String {
     let mut text = format!(
-        "world {}: {} processes started, {} were running; in {}\n",
+        "world {}: {} started, {} running already; in {}\n",
         report.world,
-        report.started.len(),
+        counted(report.started.len(), "process"),
         report.running.len(),
         report.dir
     );
@@ -275,44 +276,43 @@ fn start_missing(dir: &WorldDir, specs: &[ProcessSpec]) -> Result<(Report, Child
 /// Waits until a process answers. If it does not, the error names it and shows the end of its log.
 async fn healthy(world: &World, spec: &ProcessSpec, mut child: Option<&mut Child>) -> Result<(), CliError> {
     let dir = &world.dir;
-    let end = Instant::now() + HEALTHY_MAX;
+    let wait = Wait::new(format!("{} to start", spec.name), wait::patience(HEALTHY_MAX));
     loop {
-        if answers(world, spec).await? {
-            return Ok(());
-        }
+        let Some(why) = silence(world, spec).await? else { return Ok(()) };
         // `try_wait` also reaps a child that has ended.
         let status = child.as_mut().and_then(|child| child.try_wait().ok().flatten());
         let gone = status.is_some() || process::alive(dir, &spec.name).is_none();
-        if gone || Instant::now() >= end {
+        if gone || wait.pause(why, POLL_EVERY).await.is_err() {
             let how = match status {
                 Some(status) => format!("ended ({status})"),
                 None if gone => "ended".to_owned(),
-                None => format!("does not answer within {} s", HEALTHY_MAX.as_secs()),
+                None => format!("does not answer: {}", wait.expired()),
             };
             let mend = format!(
-                "mend that and repeat `farshore up`; `farshore down` stops the rest\n{}",
+                "mend that and repeat the command; `farshore down` stops the rest\n{}",
                 process::tail(&dir.log(&spec.name))
             );
             return Err(CliError::failed(format!("{} {how}", spec.name), mend));
         }
-        tokio::time::sleep(POLL_EVERY).await;
     }
 }
 
-/// Whether a process answers. A node must report its health; any other process must accept a connection.
-async fn answers(world: &World, spec: &ProcessSpec) -> Result<bool, CliError> {
+/// Why a process does not answer; `None` if it does. A node must report its health; any other process must accept a connection.
+async fn silence(world: &World, spec: &ProcessSpec) -> Result<Option<String>, CliError> {
     if let Some(member) = world.topology.node(&spec.name) {
-        let health = world.admin(PROBE_DEADLINE)?.health(&member.node.address()).await;
-        return Ok(health.is_ok_and(|health| health.name == spec.name));
+        return Ok(match world.admin(PROBE_DEADLINE)?.health(&member.node.address()).await {
+            Ok(health) => (health.name != spec.name).then(|| format!("{} answers at its address", health.name)),
+            Err(error) => Some(error.to_string()),
+        });
     }
     match world.topology.listeners().into_iter().find(|listener| listener.process == spec.name) {
-        Some(listener) => Ok(connects(listener.address).await),
-        None => Ok(true),
+        Some(listener) => Ok(connect(listener.address).await.err().map(|error| format!("{}: {error}", listener.address))),
+        None => Ok(None),
     }
 }
 
-async fn connects(address: SocketAddr) -> bool {
-    tokio::time::timeout(PROBE_DEADLINE, tokio::net::TcpStream::connect(address)).await.is_ok_and(|stream| stream.is_ok())
+async fn connect(address: SocketAddr) -> std::io::Result<()> {
+    tokio::time::timeout(PROBE_DEADLINE, tokio::net::TcpStream::connect(address)).await?.map(drop)
 }
 
 #[cfg(test)]

@@ -5,14 +5,16 @@ use crate::cache::CacheArgs;
 use crate::connect::{self, ClientOptions};
 use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED, io_error};
 use crate::files::{self, Drafts};
+use crate::input;
 use crate::output::{bytes, print, print_json};
 use crate::progress::{Progress, Unit};
 use crate::shutdown;
 use farshore_client::fuse::{ControlError, MountControl};
 use farshore_client::{CacheAction, CacheFigures, CacheReport, CacheRequest, CacheStart, CacheTarget, CacheWork, Volume};
+use farshore_types::counted;
 use farshore_types::name::text;
 use std::ffi::{OsStr, OsString};
-use std::io::Read;
+use std::io::BufReader;
 use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -67,14 +69,11 @@ impl Args {
     fn paths(&self) -> Result<Vec<OsString>, CliError> {
         let mut paths = self.paths.clone();
         if let Some(file) = &self.file {
-            let mut list = vec![];
-            let read = match file == Path::new("-") {
-                true => std::io::stdin().read_to_end(&mut list).map(drop),
-                false => std::fs::File::open(file).and_then(|mut file| file.read_to_end(&mut list)).map(drop),
+            let lines = match file == Path::new("-") {
+                true => input::lines(std::io::stdin().lock()),
+                false => std::fs::File::open(file).and_then(|file| input::lines(BufReader::new(file))),
             };
-            read.map_err(|error| io_error("read", file, &error))?;
-            let lines = list.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
-            paths.extend(lines.map(|line| OsString::from_vec(line.to_vec())));
+            paths.extend(lines.map_err(|error| io_error("read", file, &error))?.into_iter().map(OsString::from_vec));
         }
         if paths.is_empty() {
             Err(CliError::usage("there are no paths to warm up", "name files or directories"))
@@ -124,7 +123,7 @@ fn summary(action: CacheAction, figures: &CacheFigures) -> String {
         CacheAction::Evict => format!("{} removed from the cache", bytes(cached)),
     };
     let left = if failed == 0 { String::new() } else { format!("; {failed} left out, see above") };
-    format!("{files} files, {}: {did}{left}\n", bytes(all))
+    format!("{}, {}: {did}{left}\n", counted(files, "file"), bytes(all))
 }
 
 /// Where the work is done.

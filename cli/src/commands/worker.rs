@@ -3,7 +3,7 @@
 use super::session;
 use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED};
 use crate::exporter::MetricsArgs;
-use crate::output::{note, print, print_json};
+use crate::output::{bytes, note, print, print_json};
 use crate::shutdown;
 use crate::topology_file::WorldArgs;
 use crate::{connect, render};
@@ -31,8 +31,8 @@ pub struct Args {
     /// Most blocks copied to a bucket at the same time; a line gets as many as it is worth
     #[arg(long, default_value_t = DEFAULT_SLOTS)]
     pub slots: u32,
-    /// Copy at most this much a second, such as 50MiB
-    #[arg(long, value_name = "SIZE")]
+    /// Copy at most this much a second, such as 50MiB/s or 400Mbit/s
+    #[arg(long, value_name = "RATE")]
     pub bandwidth: Option<String>,
     #[command(flatten)]
     pub metrics: MetricsArgs,
@@ -84,10 +84,18 @@ async fn drain(args: session::OneArgs) -> Done {
     Ok(if is_complete { EXIT_DONE } else { EXIT_FAILED })
 }
 
-/// Reads an option's bytes a second, such as `50MiB` or `50MiB/s`.
+/// Reads an option's bytes a second, such as `50MiB/s` or `400Mbps`. Warns of a bare number, which other tools take for Mbit/s.
 pub fn rate(option: &str, text: &str) -> Result<u64, CliError> {
-    let size = units::parse_size(text.trim_end_matches("/s")).map(|size| size.0).filter(|size| *size > 0);
-    size.ok_or_else(|| CliError::usage(format!("{option}: {text:?} is not a size"), "write for example 50MiB"))
+    let mend = "write for example 50MiB/s or 50MB/s for bytes, or 400Mbit/s for bits";
+    let rate = units::parse_rate(text).map(|rate| rate.0).filter(|rate| *rate > 0);
+    let rate = rate.ok_or_else(|| CliError::usage(format!("{option}: {text:?} is not a rate above 0"), mend))?;
+    if !text.trim_end_matches("/s").contains(char::is_alphabetic) {
+        note(&format!(
+            "warning: {option} {rate} has no unit, and means {}/s; did you mean {rate}MiB/s or {rate}Mbit/s?",
+            bytes(rate)
+        ));
+    }
+    Ok(rate)
 }
 
 pub async fn run(args: Args) -> Done {

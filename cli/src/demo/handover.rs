@@ -64,7 +64,8 @@ pub fn show_losses(world: &mut DemoWorld, step: &mut Step) -> Result<String, Fai
     if bytes != LATE.1 as u64 || manifest["complete"] != false {
         return Err(Failed::new(format!("the manifest should name /{} alone, and be incomplete: {manifest}", LATE.0)));
     }
-    Ok(format!("the manifest names {operations} operations with the {} of /{}; {HOME} may know of more", mib(bytes), LATE.0))
+    let operations = farshore_types::counted(operations, "operation");
+    Ok(format!("the manifest names {operations} with the {} of /{}; {HOME} may know of more", mib(bytes), LATE.0))
 }
 
 pub fn come_back(world: &mut DemoWorld, step: &mut Step) -> Result<String, Failed> {

@@ -6,6 +6,7 @@ pub mod machine;
 use crate::error::CliError;
 use crate::output::note;
 use crate::topology_file::World;
+use crate::wait::{self, Wait};
 use crate::world::record::WorldRecord;
 use farshore_types::topology::RegionSpec;
 use farshore_wire::doctor::{Finding, Severity};
@@ -65,13 +66,14 @@ impl Preflight {
             (bucket::examine(world, record.as_ref(), region, is_in_use).await, stops_at)
         };
         // The servers of embedded buckets may not run yet, and have neither rights nor rules.
-        let mut all =
-            futures::future::join_all(regions.iter().filter(|region| region.bucket.embedded.is_none()).map(examine)).await;
+        let all = futures::future::join_all(regions.iter().filter(|region| region.bucket.embedded.is_none()).map(examine));
+        let wait = Wait::new("the checks of the buckets, which --no-doctor skips", wait::patience(std::time::Duration::MAX));
+        let mut all = wait.attempt(all).await?;
         if let Some(witness) = world.topology.witness() {
             let running = record.as_ref().map(|record| record.running(&world.dir)).transpose()?;
             let is_in_use = running.is_some_and(|running| running.witness().is_some_and(|known| known.bucket == witness.bucket));
             let stops_at = if is_in_use { Severity::Danger } else { Severity::Failed };
-            all.push((bucket::examine_witness(world, &witness.bucket).await, stops_at));
+            all.push((wait.attempt(bucket::examine_witness(world, &witness.bucket)).await?, stops_at));
         }
         all.push((machine::space(world.dir.root()).findings, Severity::Danger));
         let mut stops = vec![];

@@ -3,7 +3,7 @@
 //! One entry that cannot be handled never ends the work on the others: [`Tally`] prints its error and counts it.
 
 pub mod copy;
-mod drafts;
+pub mod drafts;
 mod local;
 mod path;
 mod tally;

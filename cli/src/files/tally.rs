@@ -4,6 +4,7 @@ use super::Failure;
 use crate::error::{CliError, EXIT_DONE, EXIT_FAILED};
 use crate::output::bytes;
 use crate::progress::Progress;
+use farshore_types::counted;
 use std::cell::Cell;
 
 /// Counts entries. Each that was left out is named on stderr at once, with its reason.
@@ -46,9 +47,10 @@ impl Tally {
 
     /// `12 files, 3.0 MiB copied; 4 were there already; 1 left out`.
     pub fn summary(&self, did: &str) -> String {
-        let mut text = format!("{} files, {} {did}", self.done.get(), bytes(self.bytes.get()));
+        let mut text = format!("{}, {} {did}", counted(self.done.get(), "file"), bytes(self.bytes.get()));
         if self.unchanged.get() > 0 {
-            text += &format!("; {} were there already", self.unchanged.get());
+            text +=
+                &format!("; {} {} there already", self.unchanged.get(), if self.unchanged.get() == 1 { "was" } else { "were" });
         }
         if self.left_out.get() > 0 {
             text += &format!("; {} left out, see above", self.left_out.get());
@@ -71,10 +73,10 @@ mod tests {
     fn what_was_left_out_is_counted_and_a_general_failure_ends_the_work() {
         let tally = Tally::new(Progress::new(Unit::Bytes, true));
         tally.add(1 << 20);
-        assert_eq!((tally.summary("copied").as_str(), tally.exit_code()), ("1 files, 1.0 MiB copied", EXIT_DONE));
+        assert_eq!((tally.summary("copied").as_str(), tally.exit_code()), ("1 file, 1.0 MiB copied", EXIT_DONE));
         tally.leave_out(CliError::failed("odd", "")).unwrap();
         tally.add_unchanged();
-        assert_eq!(tally.summary("copied"), "1 files, 1.0 MiB copied; 1 were there already; 1 left out, see above");
+        assert_eq!(tally.summary("copied"), "1 file, 1.0 MiB copied; 1 was there already; 1 left out, see above");
         assert_eq!(tally.exit_code(), EXIT_FAILED);
         let full = Failure { error: CliError::failed("the disk is full", ""), general: true };
         assert_eq!(tally.leave_out(full).unwrap_err().what, "the disk is full");

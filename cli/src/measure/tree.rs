@@ -5,6 +5,7 @@ use super::file_system::FileSystem;
 use super::target::Workload;
 use super::thread_pool::{ThreadContext, ThreadPool};
 use crate::error::CliError;
+use farshore_types::topology::units::parse_size;
 use serde::Serialize;
 use std::sync::Mutex;
 use std::time::Duration;
@@ -12,6 +13,13 @@ use std::time::Duration;
 /// Most directories in the tree, which are kept in memory, and most names in all. Both also catch typing errors.
 const TREE_MAX: u64 = 1_000_000;
 const NAMES_MAX: u64 = 1_000_000_000;
+
+/// Most bytes that are written to a file. They are held in memory.
+const WRITE_MAX: u64 = 1 << 30;
+
+fn file_size(text: &str) -> Result<u64, &'static str> {
+    parse_size(text).map(|size| size.0).filter(|size| *size <= WRITE_MAX).ok_or("write a size of at most 1GiB, such as 4KiB")
+}
 
 #[derive(Clone, Debug, clap::Args, Serialize)]
 pub struct Shape {
@@ -24,8 +32,8 @@ pub struct Shape {
     /// Directories, then files, that each thread makes in each directory of the tree
     #[arg(long, default_value_t = 10)]
     pub files: u64,
-    /// Bytes written to each file
-    #[arg(long, value_name = "BYTES", default_value_t = 0, value_parser = clap::value_parser!(u64).range(..=1 << 30))]
+    /// How much is written to each file, such as 4KiB
+    #[arg(long, value_name = "SIZE", default_value_t = 0, value_parser = file_size)]
     pub write: u64,
     /// Number of times to run the whole load
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000))]

@@ -4,10 +4,10 @@
 
 use super::dir::WorldDir;
 use super::record::WorldRecord;
-use super::running::ask_for;
 use super::secrets;
 use crate::error::CliError;
 use crate::topology_file::World;
+use crate::wait::{self, Wait};
 use bytes::Bytes;
 use farshore_console::observe::{self, addresses};
 use farshore_objects::{Bucket, BucketError};
@@ -17,7 +17,6 @@ use farshore_wire::admin::{AdminAnswer, AdminCall, Health, NewMember};
 use farshore_wire::admin_client::{AdminClient, AdminError};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::Instant;
 
 /// How long a step may take, for example until a new cluster has a leader.
 const STEP_MAX: Duration = Duration::from_secs(60);
@@ -95,8 +94,8 @@ pub fn identity_of(volume: &VolumeRecord, region: &str) -> BucketIdentity {
 pub async fn initialize(client: &AdminClient, region: &RegionSpec, founded: bool) -> Result<(), CliError> {
     let addresses = addresses(region);
     let first = addresses.first().expect("a cluster has nodes").clone();
-    let doing = format!("making the cluster of {}", region.name);
-    retry(&doing, || async {
+    let what = format!("the cluster of {} to form", region.name);
+    retry(&what, || async {
         let health = client.health_of_all(&addresses).await;
         if health.iter().flatten().any(|health| health.initialized) {
             return leader_health(client, &addresses).await.map(|_| ());
@@ -163,10 +162,12 @@ pub async fn mark_bucket(
             refused => Ok(refused),
         }
     };
-    let end = Instant::now() + STEP_MAX;
+    let wait = Wait::new(format!("the bucket of {}", region.name), wait::patience(STEP_MAX));
     loop {
-        match mark().await {
-            Err(error) if error.is_transient() && Instant::now() < end => tokio::time::sleep(TRY_EVERY).await,
+        match wait.attempt(mark()).await? {
+            Err(error) if error.is_transient() => {
+                wait.pause(&error, TRY_EVERY).await.map_err(|_| bucket_error(region, &error))?;
+            }
             marked => return marked.map_err(|error| bucket_error(region, &error))?,
         }
     }
@@ -222,7 +223,7 @@ pub async fn format(
 ) -> Result<(), CliError> {
     let primary = topology.region(&volume.initial_primary).expect("the topology was checked");
     let addresses = addresses(primary);
-    retry(&format!("formatting volume {}", volume.name), || async {
+    retry(&format!("volume {} to be formatted", volume.name), || async {
         let health = leader_health(client, &addresses).await?;
         if health.formatted {
             return Ok(());
@@ -236,7 +237,7 @@ pub async fn format(
 pub async fn follow(client: &AdminClient, topology: &Topology, region: &str, record: &VolumeRecord) -> Result<(), CliError> {
     let mirror = topology.region(region).expect("the topology was checked");
     let (cluster, mirrors) = (mirror.cluster.expect("a mirror has nodes").0, addresses(mirror));
-    retry(&format!("telling {region} to follow volume {}", record.name), || async {
+    retry(&format!("{region} to follow volume {}", record.name), || async {
         let health = leader_health(client, &mirrors).await?;
         if health.role == Role::Mirror || health.formatted {
             return Ok(());
@@ -245,7 +246,7 @@ pub async fn follow(client: &AdminClient, topology: &Topology, region: &str, rec
     })
     .await?;
     let nodes: Vec<String> = topology.nodes().map(|member| member.node.address()).collect();
-    retry(&format!("adding {region} to the roster"), || async {
+    retry(&format!("the primary to add {region} to the roster"), || async {
         // Another cluster than the initial primary may keep the roster now.
         let primary = observe::primary(client, topology, &nodes).await?;
         client.call_leader(&addresses(primary), &AdminCall::RosterAdd { cluster }).await.map(|_| ())
@@ -255,7 +256,7 @@ pub async fn follow(client: &AdminClient, topology: &Topology, region: &str, rec
 
 pub async fn ready(client: &AdminClient, region: &RegionSpec) -> Result<(), CliError> {
     let addresses = addresses(region);
-    retry(&format!("waiting for {} to serve", region.name), || async {
+    retry(&format!("{} to serve", region.name), || async {
         let health = leader_health(client, &addresses).await?;
         if health.ready {
             return Ok(());
@@ -269,7 +270,7 @@ pub async fn ready(client: &AdminClient, region: &RegionSpec) -> Result<(), CliE
 /// Waits until a cluster that takes itself for the primary serves, or has learned that it was replaced (law 19).
 async fn serving(client: &AdminClient, region: &RegionSpec) -> Result<(), CliError> {
     let addresses = addresses(region);
-    retry(&format!("waiting for {} to serve", region.name), || async {
+    retry(&format!("{} to serve", region.name), || async {
         match client.call_leader(&addresses, &AdminCall::Lag).await? {
             (address, AdminAnswer::Lag(view)) => match view.regions.into_iter().find_map(|line| line.closed) {
                 Some(message) => Err(AdminError::NotYet { address, message }),
@@ -289,10 +290,13 @@ async fn leader_health(client: &AdminClient, addresses: &[String]) -> Result<Hea
     }
 }
 
-/// Repeats a step while it may still succeed, at most [`STEP_MAX`].
-async fn retry<F: Future<Output = Result<(), AdminError>>>(doing: &str, step: impl Fn() -> F) -> Result<(), CliError> {
+/// Repeats a step while it may still succeed, usually for [`STEP_MAX`]. `what` completes "waiting for".
+async fn retry<F: Future<Output = Result<(), AdminError>>>(what: &str, step: impl Fn() -> F) -> Result<(), CliError> {
     let mend = "see `farshore status` and the logs in the world's directory, then repeat the command";
-    ask_for(STEP_MAX, step).await.map_err(|error| CliError::failed(format!("{doing} failed: {}", error.what), mend))
+    Wait::new(what, wait::patience(STEP_MAX)).retry(step).await.map_err(|error| match error.is_transient() {
+        true => CliError::failed(error.to_string(), mend),
+        false => CliError::failed(format!("cannot get {what}: {error}"), mend),
+    })
 }
 
 #[cfg(test)]

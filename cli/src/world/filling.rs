@@ -5,9 +5,11 @@ use crate::error::CliError;
 use crate::output::{bytes, seconds};
 use crate::progress::Progress;
 use crate::topology_file::World;
+use crate::wait::{self, Expired, Wait};
+use farshore_types::{counted, counted_with};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::view::RegionFigures;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const POLL_EVERY: Duration = Duration::from_millis(250);
 
@@ -21,9 +23,9 @@ pub async fn wait(
     within: Duration,
     progress: &Progress,
 ) -> Result<Vec<String>, CliError> {
-    let (observer, began) = (world.observer(None)?, Instant::now());
+    let observer = world.observer(None)?;
     let now = running.status().await?.volume.map(|volume| volume.log_index);
-    let mut filled = vec![];
+    let (mut filled, wait) = (vec![], Wait::new("the copies", wait::limit(within)).quiet());
     for region in world.topology.regions() {
         let has_former = |running: &Running| running.volume.region(&region.name).is_some_and(|record| !record.former.is_empty());
         let poll = async || observer.ask_keeper(region, |region| AdminCall::ReplicationStatus { limit: 0, region }).await;
@@ -37,23 +39,22 @@ pub async fn wait(
             continue;
         }
         progress.begin(&format!("copying to {}", region.name), None);
+        let unfinished = |Expired { why, .. }| {
+            let what = format!("{} has no copy of all data yet: {why}", region.name);
+            CliError::failed(what, "the copies go on; `farshore apply --wait` waits longer")
+        };
         loop {
-            match poll().await {
-                Ok(AdminAnswer::Replication(view)) if view.figures.recoverable < now => {
-                    progress.set_message(&how_far(&view.figures))
-                }
+            let why = match wait.attempt(poll()).await.map_err(unfinished)? {
+                Ok(AdminAnswer::Replication(view)) if view.figures.recoverable < now => how_far(&view.figures),
                 Ok(_) if !has_former(running) => break,
                 Ok(_) => {
-                    progress.set_message("other regions still copy from its former bucket");
                     running.refresh().await?;
+                    "other regions still copy from its former bucket".to_owned()
                 }
-                Err(error) => progress.set_message(&error.to_string()),
-            }
-            if began.elapsed() >= within {
-                let what = format!("{} has no copy of all data yet: {}", region.name, progress.message());
-                return Err(CliError::failed(what, "the copies go on; `farshore apply --wait` waits longer"));
-            }
-            tokio::time::sleep(POLL_EVERY).await;
+                Err(error) => error.to_string(),
+            };
+            progress.set_message(&why);
+            wait.pause(why, POLL_EVERY).await.map_err(unfinished)?;
         }
         progress.finish();
         filled.push(region.name.clone());
@@ -62,14 +63,17 @@ pub async fn wait(
 }
 
 fn how_far(figures: &RegionFigures) -> String {
-    let mut parts = vec![format!("{} in {} blocks to go", bytes(figures.bytes_behind), figures.blocks_behind)];
+    let mut parts = vec![format!("{} in {} to go", bytes(figures.bytes_behind), counted(figures.blocks_behind, "block"))];
     parts.extend(figures.copy_bytes_per_second.map(|rate| format!("{}/s", bytes(rate))));
     parts.extend(figures.copy_seconds_left.map(|left| format!("{} left", seconds(left as f64))));
     if figures.workers == 0 {
         parts.push("nobody copies: mount the volume, or start `farshore worker`".to_owned());
     }
     if figures.blocks_failing > 0 {
-        parts.push(format!("{} fail: see `farshore replication status`", figures.blocks_failing));
+        parts.push(format!(
+            "{}: see `farshore replication status`",
+            counted_with(figures.blocks_failing, "block", ["fails", "fail"])
+        ));
     }
     parts.join(", ")
 }

@@ -4,10 +4,11 @@
 //! and each command that changes the world first derives this host's `world.json` from it.
 
 use super::record::{Change, WorldRecord};
-use super::running::{self, ask_for, call_primary};
+use super::running::{self, call_primary};
 use super::{WorldDir, begin};
 use crate::error::CliError;
 use crate::topology_file::World;
+use crate::wait::{self, Wait};
 use farshore_types::topology::{NodeInRegion, Topology};
 use farshore_types::{Uuid, VolumeRecord};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
@@ -113,9 +114,10 @@ pub async fn number_clusters(world: &mut World, region: &str) -> Result<(), CliE
                 break None;
             }
             _ if std::mem::replace(&mut is_waiting, true) => {}
-            _ => {
+            Ok(_) => {
                 tracing::info!("waiting until a cluster says which number {region} has; `farshore apply` gives a new mirror one")
             }
+            Err(error) => tracing::info!("waiting until a cluster says which number {region} has: {error}"),
         }
         tokio::time::sleep(ASK_EVERY).await;
     };
@@ -149,9 +151,9 @@ pub async fn any_volume(client: &AdminClient, nodes: &[String]) -> Result<(Strin
 /// Waits until a node answers. An operator has to start the node on its host.
 pub async fn await_node(world: &World, member: NodeInRegion<'_>) -> Result<(), CliError> {
     let (client, name, address) = (world.admin(CALL_DEADLINE)?, &member.node.name, member.node.address());
-    let answered = ask_for(START_MAX, || client.health(&address)).await;
+    let answered = Wait::new(format!("{name} to start"), wait::patience(START_MAX)).retry(|| client.health(&address)).await;
     let mend = format!("start it on its host with `systemctl enable --now farshore-node@{name}`, then repeat the command");
-    answered.map(drop).map_err(|error| CliError::failed(format!("{name} does not answer: {}", error.what), mend))
+    answered.map(drop).map_err(|error| CliError::failed(format!("{name} does not answer: {error}"), mend))
 }
 
 /// A digest of what nodes read only when they start.
@@ -166,7 +168,8 @@ pub async fn check_restarted(world: &World, members: &[NodeInRegion<'_>]) -> Res
     let nodes: Vec<String> = members.iter().map(|member| member.node.address()).collect();
     let (health, wanted) = (world.admin(CALL_DEADLINE)?.health_of_all(&nodes).await, settings(&world.topology));
     let behind = members.iter().zip(health).filter(|(_, health)| !health.as_ref().is_ok_and(|health| health.settings == wanted));
-    let behind: Vec<&str> = behind.map(|(member, _)| member.node.name.as_str()).collect();
+    let cause = |health: Result<_, AdminError>| health.err().map(|error| format!(" ({error})")).unwrap_or_default();
+    let behind: Vec<String> = behind.map(|(member, health)| format!("{}{}", member.node.name, cause(health))).collect();
     if behind.is_empty() {
         return Ok(());
     }

@@ -5,19 +5,18 @@ use super::steps::{Present, Step, steps};
 use super::{WorldDir, begin};
 use crate::error::CliError;
 use crate::topology_file::World;
+use crate::wait::{self, Wait};
 use farshore_console::observe::{self, addresses};
 use farshore_types::topology::{RegionSpec, Topology};
 use farshore_types::{Role, VolumeRecord};
 use farshore_wire::admin::{AdminAnswer, AdminCall, ClusterStatus};
 use farshore_wire::admin_client::{AdminClient, AdminError, unexpected};
 use std::time::Duration;
-use tokio::time::Instant;
 
 /// How long one node may take; a change waits for a majority's disks.
 const CALL_DEADLINE: Duration = Duration::from_secs(5);
 /// How long the volume may be without a primary that answers; an election takes much less.
 const SILENT_MAX: Duration = Duration::from_secs(60);
-const ASK_EVERY: Duration = Duration::from_millis(100);
 
 pub struct Running {
     pub record: WorldRecord,
@@ -133,23 +132,15 @@ pub async fn volume(client: &AdminClient, topology: &Topology) -> Result<(String
     }
 }
 
-/// Asks again while the world has no primary that answers, at most [`SILENT_MAX`].
+/// Asks again while the world has no primary that answers, usually for [`SILENT_MAX`].
 pub async fn patiently<T, F: Future<Output = Result<T, AdminError>>>(ask: impl Fn() -> F) -> Result<T, CliError> {
-    ask_for(SILENT_MAX, ask).await
+    Ok(Wait::new("the primary", wait::patience(SILENT_MAX)).retry(ask).await?)
 }
 
-/// Asks again while the same call may still succeed, at most for `patience`.
+/// Asks again while the same call may still succeed, for `patience` or until `--timeout`.
 pub async fn ask_for<T, F: Future<Output = Result<T, AdminError>>>(
     patience: Duration,
     ask: impl Fn() -> F,
 ) -> Result<T, CliError> {
-    let end = Instant::now().checked_add(patience);
-    loop {
-        match ask().await {
-            Err(error) if error.is_transient() && end.is_none_or(|end| Instant::now() < end) => {
-                tokio::time::sleep(ASK_EVERY).await
-            }
-            answer => return Ok(answer?),
-        }
-    }
+    Ok(Wait::new("a cluster to answer", wait::patience(patience)).retry(ask).await?)
 }

@@ -122,6 +122,14 @@ pub fn of_command(dir: &WorldDir, topology: &Topology, token: Option<&Path>) -> 
     ))
 }
 
+/// Repeats the file's name only if it is surely a path, because the token itself is often given in its place (law 31).
 pub fn unusable_token(error: IdentityError) -> CliError {
+    let is_in_directory = error.file.parent().is_some_and(Path::is_dir);
+    if !is_in_directory && error.file.symlink_metadata().is_err() {
+        let what = format!("cannot use the token file: {}; its name is not repeated, because it may be a secret", error.why);
+        let mend =
+            "--token and $FARSHORE_TOKEN take the path of the file that `farshore token create` writes, not the token in it";
+        return CliError::failed(what, mend);
+    }
     CliError::failed(format!("cannot use the token file {error}"), "`farshore token create` makes a new one")
 }

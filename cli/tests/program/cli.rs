@@ -259,3 +259,38 @@ fn a_process_whose_starter_died_before_it_was_recorded_ends_by_itself() {
     let ended = process::run(&mut command, Duration::from_secs(60));
     assert!(ended.status.code() == Some(1) && ended.stderr.contains("has not recorded it"), "{}", ended.stderr);
 }
+
+#[test]
+fn law_31_a_token_in_place_of_its_file_is_not_repeated() {
+    let secret = "fst_0707070707070707_9f86d081884c7d65";
+    for verb in [&["status"][..], &["ls", "demo:/"], &["worker", "demo"]] {
+        let said = refused(&[verb, &["--token", secret]].concat(), 1, &["take the path of the file"]);
+        assert!(!said.contains("9f86"), "{said}");
+    }
+    let help =
+        Command::new(env!("CARGO_BIN_EXE_farshore")).args(["ls", "--help"]).env("FARSHORE_TOKEN", secret).output().unwrap();
+    let help = String::from_utf8(help.stdout).unwrap();
+    assert!(help.contains("FARSHORE_TOKEN") && !help.contains("9f86"), "{help}");
+    refused(&["status", "--token", "/etc/no.token"], 1, &["/etc/no.token"]);
+}
+
+#[test]
+fn a_file_without_an_end_is_refused() {
+    refused(&["plan", "--topology", "/dev/zero"], 2, &["/dev/zero", "more than 1048576 bytes"]);
+    refused(&["status", "--token", "/dev/zero"], 1, &["/dev/zero", "more than 1048576 bytes"]);
+    refused(&["warmup", "--file", "/dev/zero"], 1, &["/dev/zero", "a line has more than"]);
+}
+
+#[test]
+fn plan_checks_a_file_without_a_world() {
+    let temp = tempfile::tempdir().unwrap();
+    let (file, dir) = (temp.path().join("t.toml"), temp.path().join("world"));
+    let args = ["plan", "--topology", file.to_str().unwrap(), "--dir", dir.to_str().unwrap()];
+    std::fs::write(&file, TOPOLOGY.replace("\"7d\"", "\"1 week\"").replace("\"10s\"", "\"1m30s\"")).unwrap();
+    refused(&args, 0, &["no world lives in", "farshore up"]);
+    let checked = farshore(&[&args[..], &["--check"]].concat());
+    assert!(checked.status.success() && checked.stdout.ends_with(b"t.toml is valid: 2 regions, 6 nodes\n"), "{checked:?}");
+    std::fs::write(&file, TOPOLOGY.replace("\"7d\"", "\"1 month\"")).unwrap();
+    refused(&args, 2, &["full_sync.every", "is not a duration"]);
+    assert!(!dir.exists());
+}

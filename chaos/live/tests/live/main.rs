@@ -45,5 +45,6 @@ mod sample_7dc3be6;
 mod sessions;
 mod small_writes;
 mod snapshots;
+mod timeouts;
 mod waits;
 mod warmup;

@@ -76,7 +76,7 @@ fn while_a_bucket_is_dead_writers_wait_or_are_killed_and_a_killed_mount_loses_no
     let cache = world.scratch("cache-retired");
     let staged = |action: &str| world.cli(&["staged", action, "demo", "--cache-dir", cache.to_str().unwrap()]).done().text();
     assert_eq!(staged("list").lines().count(), 1);
-    assert!(staged("upload").starts_with("1 files"));
+    assert!(staged("upload").starts_with("1 file,"));
     assert_eq!(staged("list"), "");
     wait_for("the uploaded file", SOON, || fs::read(lives.join("orphan")).ok().filter(|found| *found == data));
 

@@ -6,7 +6,7 @@ use super::{bounded, remark, spinner};
 use crate::output::{bytes, known};
 use farshore_types::loss::ByteRange;
 use farshore_types::topology::RegionSpec;
-use farshore_types::{Ino, LogIndex, name};
+use farshore_types::{Ino, LogIndex, counted, name};
 use farshore_wire::admin::AdminAnswer;
 use farshore_wire::admin_client::{AdminError, unexpected};
 use farshore_wire::handover::{HandoverCall, LackingBlock, LackingCursor};
@@ -22,7 +22,7 @@ const RANGES_SHOWN: usize = 3;
 /// The bytes that one file lacks.
 #[derive(Debug, Default, Serialize)]
 pub struct Gaps {
-    /// `None` if the file has no name any more.
+    /// `None` if the file lies too deep for a path.
     path: Option<String>,
     inode: Ino,
     bytes: u64,
@@ -78,7 +78,7 @@ async fn search(
         let checks = blocks.into_iter().filter(|block| block.added <= through).map(check);
         let page: Vec<_> = stream::iter(checks).buffer_unordered(AT_ONCE).collect().await;
         lacking.extend(page.into_iter().flatten());
-        progress.set_message(&format!("{checked} blocks so far"));
+        progress.set_message(&format!("{} so far", counted(checked, "block")));
         if next.is_none() {
             return Ok(lacking);
         }

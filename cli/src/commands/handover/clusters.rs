@@ -4,6 +4,7 @@ use super::survey::{RegionStatus, Survey};
 use super::{Common, bounded, remark};
 use crate::error::CliError;
 use crate::topology_file::World;
+use crate::wait::{self, Wait};
 use farshore_console::observe::addresses;
 use farshore_types::Lineage;
 use farshore_types::topology::RegionSpec;
@@ -80,9 +81,15 @@ impl Clusters {
         let mut status =
             RegionStatus { region: region.name.clone(), last_error: "no node answers".to_owned(), ..RegionStatus::default() };
         let (end, mut refusals, mut answering) = (Instant::now() + patience, 0, BTreeSet::new());
-        while status.leader().is_none() {
+        let mut rejecting = BTreeSet::new();
+        while status.leader().is_none() && !status.rejects {
             let end = if status.standing.is_some() { end + ELECTION } else { end };
             let Ok(Some((address, answer))) = timeout_at(end, asked.next()).await else { break };
+            match &answer {
+                Err(error) if !error.is_transient() => rejecting.insert(address.clone()),
+                _ => rejecting.remove(&address),
+            };
+            status.rejects = rejecting.len() == region.nodes.len();
             match answer {
                 Ok(AdminAnswer::Standing(standing)) => {
                     if standing.leader.is_some() {
@@ -123,17 +130,23 @@ impl Clusters {
                 }
             }
         };
-        tokio::time::timeout(within, polls).await.ok()
+        tokio::time::timeout(wait::at_most(within), polls).await.ok()
     }
 
     /// Asks all clusters at once, and changes nothing. All but the `needed` one may be silent for `patience`.
     pub async fn survey(&self, needed: Option<&RegionSpec>, patience: Duration) -> Result<Survey, CliError> {
         let clusters = self.world.topology.clusters();
-        let polls = clusters.map(|region| self.poll_region(region, None, if needed == Some(region) { NEEDED } else { patience }));
+        let polls = clusters.map(|region| async move {
+            let within = if needed == Some(region) { wait::at_most(NEEDED) } else { patience };
+            Wait::new(format!("the leader of {}", region.name), within).noting(self.poll_region(region, None, within)).await
+        });
         let regions = join_all(polls).await;
         regions.iter().filter(|status| status.leader().is_none()).for_each(|status| remark(&status.silence()));
         let leaders = regions.iter().filter_map(|status| Some((status, status.leader()?)));
         let Some((best, _)) = leaders.max_by_key(|(_, leader)| (leader.lineage.rank(), leader.applied)) else {
+            if let Some(status) = regions.iter().find(|status| status.rejects) {
+                return Err(CliError::failed(status.silence(), ""));
+            }
             let mend = "see `farshore status`; is the world up (`farshore up`), and is this its topology?";
             return Err(CliError::failed(format!("no cluster of {} answers", self.volume), mend));
         };
@@ -161,20 +174,14 @@ impl Clusters {
         answer
     }
 
-    /// Repeats a call while it may still succeed, also at the next leader.
+    /// Repeats a call while it may still succeed, also at the next leader. `--timeout` may shorten `within`.
     pub async fn ask_with_retry(
         &self,
         region: &RegionSpec,
         call: &AdminCall,
         within: Duration,
     ) -> Result<AdminAnswer, AdminError> {
-        let end = Instant::now() + within;
-        loop {
-            match self.ask(region, call).await {
-                Err(error) if error.is_transient() && Instant::now() < end => sleep(ASK_EVERY).await,
-                answer => return answer,
-            }
-        }
+        Wait::new(format!("the cluster of {}", region.name), wait::at_most(within)).retry(|| self.ask(region, call)).await
     }
 
     /// Collects the mounts from all leaders that answer. A mount that copies blocks is connected to every cluster. Any other writer is

@@ -9,9 +9,9 @@ use super::{manifest_file, remark, spinner};
 use crate::error::{CliError, io_error};
 use crate::output::json;
 use farshore_client::chunk_fragments;
-use farshore_types::CHUNK_SIZE;
 use farshore_types::loss::{ByteRange, LostChunk};
 use farshore_types::name::quoted;
+use farshore_types::{CHUNK_SIZE, counted_with};
 use futures::stream::{self, StreamExt};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -87,7 +87,7 @@ async fn export(path: &Path, chunks: &[LostChunk], buckets: &Buckets<'_>) -> Res
     remark(&format!("lost files in {}: {whole} whole, {partial} partial", path.display()));
     if failed > 0 {
         let mend = "their blocks are kept until the manifest is dismissed; repeat the command with another --export, or without";
-        return Err(CliError::failed(format!("{failed} lost files are not exported"), mend));
+        return Err(CliError::failed(format!("{} not exported", counted_with(failed, "lost file", ["is", "are"])), mend));
     }
     if partial > 0 && buckets.may_have_more() {
         remark("warning: a bucket may still have what the partial files lack; keep the manifest, and export again");

@@ -1,12 +1,14 @@
 //! The directory of an export. The volume's users chose the file names, and the command usually runs as root. So the export walks from one
 //! open directory to the next and follows no symbolic link. A file appears when it is finished, and replaces nothing.
 
-use std::ffi::OsStr;
+use crate::files::drafts::{draft_name, is_abandoned};
+use farshore_types::Timestamp;
+use std::ffi::{CString, OsStr};
 use std::fs::{DirBuilder, File};
 use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 /// Most files with different contents for one name: `NAME`, `NAME.1`, and so on.
@@ -17,7 +19,8 @@ pub struct ExportDir(File);
 /// A temporary file, which is removed unless [`Draft::persist`] gives it its final name.
 pub struct Draft<'a> {
     dir: &'a ExportDir,
-    path: PathBuf,
+    /// `None` if it has no name, so that the kernel removes it also when the command is killed.
+    path: Option<PathBuf>,
     file: File,
     /// Offsets and lengths. The holes between them may be too large to read.
     written: Vec<(u64, usize)>,
@@ -35,16 +38,39 @@ fn open_plain(path: &Path, flags: i32) -> io::Result<File> {
     File::options().read(true).custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK | flags).open(path)
 }
 
+/// Gives an open file that has no name its first one.
+fn link(file: &File, target: &Path) -> io::Result<()> {
+    let (from, to) = (CString::new(format!("/proc/self/fd/{}", file.as_raw_fd()))?, CString::new(target.as_os_str().as_bytes())?);
+    // SAFETY: both are strings that live until the call returns.
+    match unsafe { libc::linkat(libc::AT_FDCWD, from.as_ptr(), libc::AT_FDCWD, to.as_ptr(), libc::AT_SYMLINK_FOLLOW) } {
+        0 => file.sync_all(),
+        _ => Err(io::Error::last_os_error()),
+    }
+}
+
 impl ExportDir {
+    /// Opens the directory, and removes the drafts that killed commands have left in it.
     pub fn open(path: &Path) -> io::Result<ExportDir> {
         DirBuilder::new().recursive(true).mode(0o700).create(path)?;
+        for entry in path.read_dir()?.flatten() {
+            let changed = entry.metadata().map(|about| Timestamp { secs: about.ctime(), nanos: 0 });
+            if changed.is_ok_and(|changed| is_abandoned(entry.file_name().as_bytes(), changed)) {
+                let _ = std::fs::remove_file(entry.path());
+            }
+        }
         File::open(path).map(ExportDir)
     }
 
+    /// Begins a file. It has a name only on a file system that cannot do without, such as NFS.
     pub fn draft(&self) -> io::Result<Draft<'_>> {
-        let path = inside(&self.0, format!(".farshore-export-{:016x}", rand::random::<u64>()).as_bytes())?;
-        let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
-        Ok(Draft { dir: self, path, file, written: vec![] })
+        let mut options = File::options();
+        options.read(true).write(true).mode(0o600);
+        let unnamed = options.clone().custom_flags(libc::O_TMPFILE).open(format!("/proc/self/fd/{}", self.0.as_raw_fd()));
+        if let Ok(file) = unnamed {
+            return Ok(Draft { dir: self, path: None, file, written: vec![] });
+        }
+        let path = inside(&self.0, draft_name().as_bytes())?;
+        Ok(Draft { dir: self, file: options.create_new(true).open(&path)?, path: Some(path), written: vec![] })
     }
 }
 
@@ -76,7 +102,10 @@ impl Draft<'_> {
             let number = if version == 0 { String::new() } else { format!(".{version}") };
             let target = inside(&dir, &[last, number.as_bytes()].concat())?;
             match target.symlink_metadata() {
-                Err(error) if error.kind() == io::ErrorKind::NotFound => std::fs::rename(&self.path, &target)?,
+                Err(error) if error.kind() == io::ErrorKind::NotFound => match &self.path {
+                    Some(draft) => std::fs::rename(draft, &target)?,
+                    None => link(&self.file, &target)?,
+                },
                 Err(error) => return Err(error),
                 Ok(found) if found.is_file() && self.is_same(&open_plain(&target, 0)?)? => {}
                 Ok(_) => continue,
@@ -106,14 +135,16 @@ impl Draft<'_> {
 
 impl Drop for Draft<'_> {
     fn drop(&mut self) {
-        let _ = std::fs::remove_file(&self.path);
+        if let Some(path) = &self.path {
+            let _ = std::fs::remove_file(path);
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::os::unix::fs::{MetadataExt, symlink};
+    use std::os::unix::fs::symlink;
 
     fn export(root: &Path, path: &str, data: &str) -> Option<String> {
         let dir = ExportDir::open(root).unwrap();
@@ -131,6 +162,19 @@ mod tests {
         assert_eq!(std::fs::read(temp.path().join("a/b")).unwrap(), b"\0one\0");
         assert_eq!(["a", "a/b"].map(|name| temp.path().join(name).metadata().unwrap().mode() & 0o777), [0o700, 0o600]);
         assert_eq!(temp.path().read_dir().unwrap().count(), 1, "no draft is left");
+    }
+
+    #[test]
+    fn a_killed_export_leaves_no_file() {
+        let temp = tempfile::tempdir().unwrap();
+        // A process that is killed runs no destructor.
+        std::mem::forget(ExportDir::open(temp.path()).unwrap().draft().unwrap());
+        assert_eq!(temp.path().read_dir().unwrap().count(), 0);
+        let of_ended = draft_name().replace(&format!("-{}-", std::process::id()), &format!("-{}-", u32::MAX));
+        let drafts = [of_ended, draft_name()].map(|name| temp.path().join(name));
+        drafts.iter().for_each(|path| std::fs::write(path, "part").unwrap());
+        ExportDir::open(temp.path()).unwrap();
+        assert_eq!(drafts.map(|path| path.exists()), [false, true], "a named draft goes when its command has ended");
     }
 
     #[test]

@@ -11,7 +11,7 @@ use super::{Common, manifest, spinner, switchover};
 use crate::error::CliError;
 use crate::output::{bytes, print, print_json};
 use farshore_types::topology::RegionSpec;
-use farshore_types::{Lineage, LogIndex};
+use farshore_types::{Lineage, LogIndex, counted};
 use farshore_wire::handover::{HandoverCall, Standing};
 use serde::Serialize;
 use std::time::{Duration, Instant};
@@ -137,6 +137,7 @@ impl Failback<'_> {
             ));
         }
         let exported = args.outputs.write(&losses, &buckets).await?;
+        crate::wait::next_step();
         if primary != *to {
             clusters.ask_with_retry(self.to, &step(HandoverCall::Rejoin), NEEDED).await?;
             self.print_step(&format!(
@@ -151,6 +152,7 @@ impl Failback<'_> {
         }
         if !args.stay_mirror {
             let options = switchover::Options { dry_run: false, allow_behind: false, timeout: args.timeout };
+            crate::wait::next_step();
             let done = switchover::execute(clusters, self.to, options, copier).await?;
             self.print_step(&switchover::render(&done));
             report.epoch = done.epoch;
@@ -185,7 +187,8 @@ impl Failback<'_> {
                 Some(now) => {
                     let entries = goal.0.saturating_sub(newest.reach(now.applied, &now.lineage).0);
                     let (size, blocks) = (bytes(now.bytes_behind), now.blocks_behind);
-                    progress.set_message(&format!("{entries} entries, and {size} in {blocks} blocks to go"));
+                    let (entries, blocks) = (counted(entries, "entry"), counted(blocks, "block"));
+                    progress.set_message(&format!("{entries}, and {size} in {blocks} to go"));
                     copier.help(self.clusters, self.to).await;
                 }
                 None => progress.set_message(&status.silence()),
@@ -213,8 +216,9 @@ impl Failback<'_> {
             return self.already();
         }
         let (then, flag) = if self.args.stay_mirror { ("stay a mirror", " --stay-mirror") } else { ("become the primary", "") };
+        let (undone, entries) = (counted(*entries_undone, "entry"), counted(entries, "entry"));
         format!(
-            "{to} would undo {entries_undone} entries after entry {common_index}, fetch {entries} entries and their blocks from \
+            "{to} would undo {undone} after entry {common_index}, fetch {entries} and the blocks from \
              {primary}, and {then}\nnothing was changed; next: farshore failback {volume} --to {to}{flag}\n"
         )
     }

@@ -81,6 +81,7 @@ pub async fn run(Args { order, dry_run, patience, outputs, common }: Args) -> Re
         }
         survey.newest = promote(&clusters, target, Failover { at, above: survey.newest.rank() }).await?;
     }
+    crate::wait::next_step();
     let (epoch, took) = (survey.epoch(), began.elapsed().as_secs_f64());
     let when = if changed { format!("after {}", seconds(took)) } else { "already".to_owned() };
     let done = format!("{to} is the primary of {volume} {when}, in epoch {epoch}");
@@ -117,7 +118,7 @@ async fn promote(clusters: &Clusters, target: &RegionSpec, order: Failover) -> R
         let what = format!("it is not known whether {} is the primary: {why}", target.name);
         CliError::failed(what, "see `farshore status`, and repeat the command")
     };
-    let answer = clusters.ask_with_retry(target, &step(HandoverCall::Promote(order)), PROMOTION_MAX).await;
+    let answer = clusters.ask_with_retry(target, &step(HandoverCall::Promote(order)), crate::wait::patience(PROMOTION_MAX)).await;
     answer.map_err(|error| if error.is_transient() { unknown(&error.to_string()) } else { error.into() })?;
     let promoted = clusters.watch(target, None, NEEDED, |now| now.newest.rank() > order.above).await;
     let promoted = promoted.filter(|now| now.role.is_primary());
@@ -191,7 +192,8 @@ pub fn objection(survey: &Survey, target: &Standing, at: At, force: bool) -> Opt
     let others: Vec<Standing> = survey.standings().cloned().collect();
     let ahead = target.is_behind(&others, &survey.newest, at)?;
     let (name, more) = (survey.name(ahead.cluster), ahead.keeps(&survey.newest, at)?.0 - kept.0);
-    Some(format!("it is behind {name}, which would keep {more} entries more; use --to {name}, or --force"))
+    let more = farshore_types::counted(more, "entry");
+    Some(format!("it is behind {name}, which would keep {more} more; use --to {name}, or --force"))
 }
 
 #[cfg(test)]

@@ -27,10 +27,12 @@ pub async fn run(Args { region: name, dry_run, common }: Args) -> Result<(), Cli
         let mend = "only a newer epoch fences; run this where both regions answer, or start one with `farshore failover`";
         return Err(CliError::failed(what, mend));
     }
+    let progress = super::spinner(&format!("waiting for {name} to confirm epoch {epoch}"));
     let standing = match survey.status_of(&name).and_then(|status| status.standing.clone()) {
         Some(_) if !dry_run => clusters.watch(region, Some(newest), NEEDED, |now| now.newest.rank() >= newest.rank()).await,
         status => status,
     };
+    drop(progress);
     let Some(standing) = standing else {
         let mend = "run this on a machine that reaches both regions, or stop its nodes";
         return Err(CliError::failed(format!("{name} does not confirm that it knows epoch {epoch} of {primary}"), mend));

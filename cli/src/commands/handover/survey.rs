@@ -14,6 +14,8 @@ pub struct RegionStatus {
     pub last_error: String,
     /// Whether all nodes' addresses refuse connections.
     pub refuses: bool,
+    /// Whether all nodes answer with an error that no retry mends, for example about the token.
+    pub rejects: bool,
     /// Whether a majority of its nodes has answered. Polling stops at the leader's answer, so this may be false then.
     pub has_majority: bool,
 }
@@ -28,6 +30,7 @@ impl RegionStatus {
         match &self.standing {
             Some(_) => format!("{} has nodes that answer, but no leader", self.region),
             None if self.refuses => format!("{} refuses connections", self.region),
+            None if self.rejects => format!("{} refuses this command: {}", self.region, self.last_error),
             None => format!("{} is silent: {}", self.region, self.last_error),
         }
     }
@@ -82,7 +85,8 @@ impl Survey {
     /// Returns the standing of a region's leader, or an error if no leader has answered.
     pub fn needed(&self, region: &str) -> Result<&Standing, CliError> {
         let mend = "start a majority of its nodes and repeat the command; `farshore status` shows them";
-        self.leader(region).ok_or_else(|| CliError::failed(format!("the cluster of {region} does not answer"), mend))
+        let why = || self.status_of(region).map(|status| format!(": {}", status.silence())).unwrap_or_default();
+        self.leader(region).ok_or_else(|| CliError::failed(format!("the cluster of {region} does not answer{}", why()), mend))
     }
 
     /// The region that has to decide a switchover, if the newest epoch is frozen.

@@ -7,6 +7,7 @@ use super::survey::Survey;
 use super::{Common, remark, spinner};
 use crate::error::CliError;
 use crate::output::{print, print_json, seconds};
+use crate::wait;
 use farshore_types::topology::RegionSpec;
 use farshore_types::{Freeze, Lineage, LogIndex, Role};
 use farshore_wire::admin::AdminCall;
@@ -95,7 +96,7 @@ pub async fn execute(clusters: &Clusters, to: &RegionSpec, options: Options, cop
         allow_behind: options.allow_behind,
         ..Report::default()
     };
-    let switchover = Switchover { clusters, to, options, end: Instant::now() + options.timeout };
+    let switchover = Switchover { clusters, to, options, end: Instant::now() + wait::limit(options.timeout) };
     let mut through = LogIndex(u64::MAX);
     if options.dry_run {
         report.waits_for = switchover.waits_for(&survey).await?;
@@ -265,7 +266,7 @@ impl Switchover<'_> {
                     last_answer = Instant::now();
                 }
                 Err(error) if !error.is_transient() => return Err(error.into()),
-                Err(error) if last_answer.elapsed() < NEEDED => progress.set_message(&error.to_string()),
+                Err(error) if last_answer.elapsed() < wait::at_most(NEEDED) => progress.set_message(&error.to_string()),
                 Err(error) => {
                     let what = format!("it is not known whether {} is frozen: {error}", from.name);
                     return Err(CliError::failed(what, "see `farshore status`, and repeat the command"));
@@ -278,6 +279,8 @@ impl Switchover<'_> {
     /// Waits until one of the two clusters knows an epoch after the frozen one.
     async fn decision(&self, from: &RegionSpec, decider: &RegionSpec, frozen: &Lineage) -> Result<Lineage, CliError> {
         let _progress = spinner(&format!("{} is frozen until {} decides", from.name, decider.name));
+        // The wait for the target must not use up the time for the decision, since writers stall until then.
+        wait::next_step();
         let is_later = |standing: &Standing| standing.newest.rank() > frozen.rank();
         let decided = tokio::select! {
             standing = self.clusters.watch(from, None, NEEDED, is_later) => standing,

@@ -7,14 +7,15 @@ use crate::error::{CliError, Done, EXIT_DONE};
 use crate::output::{print, print_json};
 use crate::progress::{Progress, Unit};
 use crate::topology_file::World;
+use crate::wait::{self, Wait};
 use crate::world::{hosts, process};
 use farshore_console::observe::addresses;
+use farshore_types::counted;
 use farshore_types::topology::{NodeInRegion, RegionSpec, nearest};
 use farshore_wire::admin::{AdminAnswer, AdminCall, MembersView, NewMember};
 use farshore_wire::admin_client::{AdminClient, AdminError, unexpected};
 use serde::Serialize;
 use std::time::Duration;
-use tokio::time::Instant;
 
 const POLL_EVERY: Duration = Duration::from_millis(200);
 /// How long one node may take to answer; a change of the voters waits for a majority's disks, twice.
@@ -146,13 +147,8 @@ impl<'w> Cluster<'w> {
 
     /// Asks the leader for the members. Waits for a leader.
     async fn members(&self) -> Result<MembersView, CliError> {
-        let end = Instant::now() + SILENT_MAX;
-        loop {
-            match self.ask_members().await {
-                Err(error) if error.is_transient() && Instant::now() < end => tokio::time::sleep(POLL_EVERY).await,
-                answer => return Ok(answer?),
-            }
-        }
+        let wait = Wait::new(format!("the leader of {}", self.region.name), wait::patience(SILENT_MAX));
+        Ok(wait.retry(|| self.ask_members()).await?)
     }
 
     async fn ask_members(&self) -> Result<MembersView, AdminError> {
@@ -171,20 +167,16 @@ impl<'w> Cluster<'w> {
     ) -> Result<Report, CliError> {
         let progress = Progress::new(Unit::Nothing, args.json);
         progress.begin("changing the nodes", None);
-        let end = Instant::now() + Duration::from_secs(args.timeout);
+        let wait = Wait::new(format!("the nodes of {} to change", self.region.name), wait::limit(args.timeout)).quiet();
         let members = loop {
-            let stepped = self.step(change, &progress).await;
+            let stepped = wait.attempt(self.step(change, &progress)).await?;
             match stepped {
                 Ok(Some(members)) => break members,
                 Ok(None) => {}
                 Err(error) if error.is_transient() => progress.set_message(&error.to_string()),
                 Err(error) => return Err(error.into()),
             }
-            if Instant::now() >= end {
-                let what = format!("not finished within {} s: {}", args.timeout, progress.message());
-                return Err(CliError::failed(what, "what was done stays done; repeat the command to go on"));
-            }
-            tokio::time::sleep(POLL_EVERY).await;
+            wait.pause(progress.message(), POLL_EVERY).await?;
         };
         progress.finish();
         hosts::publish_nodes(self.world).await?;
@@ -204,7 +196,7 @@ impl<'w> Cluster<'w> {
         let call = match plan::next(&view, change) {
             Step::Done => return Ok(Some(view)),
             Step::CatchUp(behind) => {
-                let entries = behind.map(|behind| format!(": {behind} entries")).unwrap_or_default();
+                let entries = behind.map(|behind| format!(": {}", counted(behind, "entry"))).unwrap_or_default();
                 progress.set_message(&format!("the new node receives what it lacks{entries}"));
                 return Ok(None);
             }
@@ -215,6 +207,7 @@ impl<'w> Cluster<'w> {
             Step::Change => AdminCall::MemberChange { add: change.add.as_ref().map(|new| new.id), remove: change.remove },
         };
         self.client.call_leader(&addresses(self.region), &call).await?;
+        progress.set_message("a step is done");
         Ok(None)
     }
 
@@ -223,7 +216,7 @@ impl<'w> Cluster<'w> {
         if !self.world.dir.exists() || hosts::has_hosts(self.world).unwrap_or(true) {
             return format!("{old} ends by itself when it learns of its removal");
         }
-        match process::has_ended(&self.world.dir, old, ENDS_WITHIN) {
+        match process::has_ended(&self.world.dir, old, wait::at_most(ENDS_WITHIN)) {
             true => format!("{old} has ended; {} can be removed", self.world.dir.node(old).display()),
             false => format!("{old} still runs; it ends by itself when it learns of its removal"),
         }

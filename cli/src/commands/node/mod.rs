@@ -58,8 +58,8 @@ pub struct ChangeArgs {
     #[command(flatten)]
     pub world: WorldArgs,
     /// Longest wait for the node to catch up; repeat the command to wait longer
-    #[arg(long, value_name = "SECONDS", default_value_t = 3600)]
-    pub timeout: u64,
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = crate::moment::duration)]
+    pub timeout: std::time::Duration,
     /// Print what was done as JSON
     #[arg(long)]
     pub json: bool,

@@ -6,6 +6,7 @@ use crate::commands::up;
 use crate::error::{CliError, Done, EXIT_DONE};
 use crate::output::{print, print_json};
 use crate::topology_file::World;
+use crate::wait::{self, Wait};
 use crate::world::{hosts, process};
 use farshore_console::observe::addresses;
 use farshore_types::topology::NodeInRegion;
@@ -72,7 +73,9 @@ pub async fn restart(world: &World, member: NodeInRegion<'_>) -> Result<(), CliE
     }
     process::stop_one(&world.dir, &member.node.name)?;
     up::start_node(world, &member.node.name).await?;
-    await_voters(world, member, Phase::After).await
+    await_voters(world, member, Phase::After).await?;
+    wait::next_step();
+    Ok(())
 }
 
 /// Before a node is stopped, or after it was started again.
@@ -94,9 +97,11 @@ fn missing(view: &MembersView, node: &str, when: Phase) -> Vec<String> {
 async fn await_voters(world: &World, member: NodeInRegion<'_>, when: Phase) -> Result<(), CliError> {
     let client = world.admin(CALL_DEADLINE)?;
     let addresses = addresses(member.region);
-    let end = Instant::now() + CAUGHT_UP_WITHIN;
+    let phase = if when == Phase::Before { "before" } else { "after" };
+    let what = format!("the nodes of {} {phase} the restart of {}", member.region.name, member.node.name);
+    let wait = Wait::new(what, wait::patience(CAUGHT_UP_WITHIN));
     loop {
-        let answer = client.call_leader(&addresses, &AdminCall::Members).await;
+        let answer = wait.attempt(client.call_leader(&addresses, &AdminCall::Members)).await?;
         let missing = match answer {
             Ok((_, AdminAnswer::Members(view))) => missing(&view, &member.node.name, when),
             Ok((address, other)) => return Err(farshore_wire::admin_client::unexpected(&address, &other).into()),
@@ -106,17 +111,7 @@ async fn await_voters(world: &World, member: NodeInRegion<'_>, when: Phase) -> R
         if missing.is_empty() {
             return Ok(());
         }
-        if Instant::now() >= end {
-            let when = if when == Phase::Before { "before" } else { "after" };
-            let what = format!(
-                "{when} the restart of {}, nodes of {} are missing or behind: {}",
-                member.node.name,
-                member.region.name,
-                missing.join(", ")
-            );
-            return Err(CliError::failed(what, "see `farshore status`; repeat the command when all its nodes answer"));
-        }
-        tokio::time::sleep(POLL_EVERY).await;
+        wait.pause(format!("missing or behind: {}", missing.join(", ")), POLL_EVERY).await?;
     }
 }
 

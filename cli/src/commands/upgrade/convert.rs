@@ -14,6 +14,7 @@ use crate::world::{process, tls};
 use farshore_disk::{sync_directory, write_durably};
 use farshore_legacy::{Deployment, Error, RELEASE, Summary};
 use farshore_types::NodeId;
+use farshore_types::counted;
 use farshore_types::topology::Topology;
 use serde::Serialize;
 use std::fs;
@@ -174,7 +175,7 @@ fn finish(args: &Args, dir: &WorldDir, record: &WorldRecord, report: &mut Report
 /// the file.
 fn edit_topology(file: &Path, name: &str) -> Result<bool, CliError> {
     let failed = |error| io_error("edit", file, &error);
-    let text = fs::read_to_string(file).map_err(failed)?;
+    let text = crate::input::text(file).map_err(failed)?;
     if Topology::parse(&text, file)?.name != name {
         return Err(CliError::failed(format!("{} declares another deployment, and stays as it is", file.display()), ""));
     }
@@ -204,15 +205,16 @@ fn summary(report: &Report) -> String {
     for region in state.iter().flat_map(|state| &state.regions) {
         text.extend(region.skipped.iter().map(|why| format!("not used: {why}\n")));
         let source = match &region.source {
-            Some(source) => format!("read {source} and {} log entries", region.replayed),
+            Some(source) => format!("read {source} and {}", counted(region.replayed, "log entry")),
             None => "takes the primary's state".to_owned(),
         };
-        let owed =
-            region.owed_blocks.map_or("every block will be looked for".to_owned(), |count| format!("{count} blocks to copy"));
+        let owed = region
+            .owed_blocks
+            .map_or("every block will be looked for".to_owned(), |count| format!("{} to copy", counted(count, "block")));
         text += &format!("{}: {source}; {owed}, {} to delete\n", region.region, region.pending_deletions);
     }
     if let Some(state) = state {
-        text += &format!("verified: {} inodes, {}\n", state.inodes, bytes(state.bytes));
+        text += &format!("verified: {}, {}\n", counted(state.inodes, "inode"), bytes(state.bytes));
     }
     if report.dry_run {
         let verdict =

@@ -6,17 +6,18 @@ mod raise;
 
 use crate::error::{CliError, Done, io_failed};
 use crate::output::note;
+use crate::silence;
 use crate::topology_file::WorldArgs;
+use crate::wait::{self, Wait};
 use farshore_console::observe::Observer;
 use farshore_types::Features;
 use farshore_wire::admin::AdminCall;
 use farshore_wire::view::{StatusView, VolumeView};
 use std::io::IsTerminal;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// How long the primary may take to hear that all nodes are upgraded, or to elect a leader.
 const PATIENCE: Duration = Duration::from_secs(20);
-const ASK_EVERY: Duration = Duration::from_millis(200);
 
 pub const HELP: &str = "\
 A running volume is raised to the newest version, once all its nodes run this program. Until then each node can go back to its old program; \
@@ -62,8 +63,8 @@ pub async fn run(args: Args) -> Done {
     }
     let observer = args.world.running()?.observer(args.volume.as_deref())?;
     let status = observer.status(|_| None).await;
-    let silent = || CliError::failed("no cluster of the volume answers", "start its nodes, for example by `farshore up`");
-    let deployment = Deployment { volume: status.volumes.first().cloned().ok_or_else(silent)?, observer, status };
+    let Some(volume) = status.volumes.first().cloned() else { return Err(silence::cause(&observer).await) };
+    let deployment = Deployment { volume, observer, status };
     match feature {
         Some(feature) => features::run(&args, &deployment, feature, args.require.is_some()).await,
         None => raise::run(&args, &deployment).await,
@@ -72,13 +73,11 @@ pub async fn run(args: Args) -> Done {
 
 impl Deployment {
     async fn ask_primary(&self, call: &AdminCall) -> Result<(), CliError> {
-        let end = Instant::now() + PATIENCE;
-        loop {
-            match async { self.observer.ask_keeper(self.observer.primary().await?, |_| call.clone()).await }.await {
-                Err(error) if error.is_transient() && Instant::now() < end => tokio::time::sleep(ASK_EVERY).await,
-                answer => return Ok(answer.map(drop)?),
-            }
-        }
+        // The time that the operator took to confirm does not count.
+        wait::next_step();
+        let ask = || async { self.observer.ask_keeper(self.observer.primary().await?, |_| call.clone()).await };
+        Wait::new("the primary", wait::patience(PATIENCE)).retry(ask).await?;
+        Ok(())
     }
 }
 

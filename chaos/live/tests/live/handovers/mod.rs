@@ -3,6 +3,7 @@
 mod apart;
 mod lost;
 mod paused;
+mod removed;
 mod series;
 mod shared_slices;
 mod third;

@@ -25,6 +25,7 @@ fn plan(script: &mut Script) {
         lines.collect::<String>() + "[log]\ncheckpoint_entries = 1000\n"
     });
     script.run("plan", "");
+    script.run("plan --check", "");
     world.edit_topology(|_| before);
 }
 
