@@ -253,6 +253,9 @@ impl Site {
         let name = object_name(&self.volume, key);
         let result = slot.run(u64::from(key.size), BucketError::is_transient, self.bucket.put_new(&name, data, crc32c)).await;
         self.breaker.record(Instant::now(), &result);
+        if matches!(result, Err(BucketError::Conflict { .. })) {
+            self.counters.health.conflict(*key);
+        }
         result.map(drop)
     }
 

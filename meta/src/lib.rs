@@ -54,4 +54,4 @@ pub use retrace::ReverseReplay;
 pub use rewind::{RewindError, rewind};
 pub use settings::settings;
 pub use slice_index::{SliceRecord, live_slices, slice_owners, slice_record};
-pub use undo::{MAX_TRIM, lowest_reachable, trim_undo};
+pub use undo::{MAX_TRIM, changed_rows, lowest_reachable, trim_undo};

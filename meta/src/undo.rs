@@ -80,6 +80,14 @@ pub fn lowest_reachable(kv: &dyn KvRead) -> Result<LogIndex, StorageError> {
     }
 }
 
+/// For each row that the entry at `index` has changed, whether it existed before. The header and the digest do not count, so a control entry
+/// that failed has none.
+pub fn changed_rows(kv: &dyn KvRead, index: LogIndex) -> Result<Vec<bool>, StorageError> {
+    let images = images_of(kv, index)?.unwrap_or_default();
+    let of_entry = images.iter().filter(|image| image.key != crate::key::HEADER && image.key != crate::key::DIGEST);
+    Ok(of_entry.map(|image| image.value.is_some()).collect())
+}
+
 /// Removes the before-images that only a rewind to an index below `below` needs. Removes at most [`MAX_TRIM`] rows and returns
 /// their number; fewer mean that none are left.
 pub fn trim_undo(kv: &mut dyn KvWrite, below: LogIndex) -> Result<usize, StorageError> {

@@ -43,15 +43,25 @@ impl Clusters {
         all
     }
 
-    /// Asks all nodes of a cluster at once. Returns the first answer for which `take` returns `Some`.
+    /// Like [`Clusters::call`], for a step of a handover.
     pub async fn ask<T>(
         &self,
         node: &Node,
         cluster: ClusterId,
         step: HandoverCall,
+        take: impl FnMut(AdminAnswer) -> Option<T>,
+    ) -> Option<T> {
+        self.call(node, cluster, AdminCall::Handover { step }, take).await
+    }
+
+    /// Asks all nodes of a cluster at once. Returns the first answer for which `take` returns `Some`.
+    pub async fn call<T>(
+        &self,
+        node: &Node,
+        cluster: ClusterId,
+        call: AdminCall,
         mut take: impl FnMut(AdminAnswer) -> Option<T>,
     ) -> Option<T> {
-        let call = AdminCall::Handover { step };
         let asking = async {
             if cluster == node.config.cluster {
                 return take(node.admin(call.clone()).await);

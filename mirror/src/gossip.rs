@@ -3,8 +3,11 @@
 //!
 //! A changelog stream carries the same information. So a leader mainly polls the clusters with which it has no stream, and any node polls
 //! after it was down or paused.
+//!
+//! An answer also has the end of the other cluster's chain, by which a primary learns that it runs on an older copy of its disks.
 
 use crate::clusters::{Clusters, hears_primary, running};
+use farshore_primary::handover::history::{Evidence, Mark};
 use farshore_primary::{Node, Proposal, SILENT_US, Stopped, local, newest_lineage};
 use farshore_types::{ClusterId, LocalTime, Rank, Role};
 use farshore_wire::handover::HandoverCall;
@@ -91,7 +94,8 @@ fn round(node: &Arc<Node>, clusters: &Arc<Clusters>, asked: &mut BTreeMap<Cluste
     let (unheard, is_closed) = {
         let gate = &mut node.observations.handover().gate;
         gate.awake(now, &others);
-        (gate.unheard().clone(), gate.closed(now, rank).is_some() && clusters.config.witness.is_none())
+        let awaits_answers = gate.closed(now, rank).is_some() && gate.halted(rank).is_none();
+        (gate.unheard().clone(), awaits_answers && clusters.config.witness.is_none())
     };
     let hears_primary = role == Role::Mirror && hears_primary(node);
     for cluster in others.into_iter().filter(|cluster| role != Role::Retired && (leads || unheard.contains(cluster))) {
@@ -115,14 +119,22 @@ fn round(node: &Arc<Node>, clusters: &Arc<Clusters>, asked: &mut BTreeMap<Cluste
 async fn exchange(node: &Node, clusters: &Clusters, cluster: ClusterId) -> Option<()> {
     let (asked, heard) = (node.host.boot_us(), node.state.read(newest_lineage).ok());
     let standing = clusters.standing(node, cluster, HandoverCall::Standing { heard }).await?;
+    if node.consensus.is_leader() {
+        // Comes before the gate opens.
+        let mark = Mark { rank: standing.lineage.rank(), index: standing.applied, chain: standing.chain };
+        node.check_mark(mark, Evidence::Mirror).await.ok()?;
+    }
     {
         let mut memory = node.observations.handover();
         memory.gate.answered(cluster, asked);
         memory.voided.extend(standing.voided.map(|attempt| (cluster, attempt)));
-        memory.leaders.insert(cluster, standing.leader?.address);
+        memory.leaders.insert(cluster, standing.leader.as_ref()?.address.clone());
     }
     if node.consensus.is_leader() && node.state.read(|kv| local::nodes_of(kv, cluster)).ok()? != standing.nodes {
-        node.consensus.submit(&Proposal::Nodes { cluster, addresses: standing.nodes }).await.ok().map(drop)?;
+        node.consensus.submit(&Proposal::Nodes { cluster, addresses: standing.nodes.clone() }).await.ok().map(drop)?;
+    }
+    if node.consensus.is_leader() {
+        crate::history::compare(node, clusters, &standing).await?;
     }
     Some(())
 }

@@ -65,6 +65,9 @@ async fn round(node: &Node, clusters: &Clusters, frozen: &mut Frozen) -> Result<
         memory.refusal = refusal?.map(|why| (order, why));
         return Ok(());
     }
+    if node.awaits_comparison()? {
+        return Ok(());
+    }
     let (header, now) = (node.state.header()?, node.host.boot_us());
     let attempt = header.frozen.map(|_| header.lineage.head_id());
     let behind_us = node.observations.upstream().as_ref().map_or(0, |upstream| upstream.behind_us);

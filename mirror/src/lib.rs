@@ -5,7 +5,9 @@ mod acknowledge;
 mod clusters;
 mod gossip;
 mod handover;
+mod history;
 mod pace;
+mod revocations;
 mod snapshot;
 mod tail;
 mod upstream;
@@ -38,5 +40,6 @@ pub fn spawn(node: &Arc<Node>, upstream: Arc<dyn Upstream>, config: MirrorConfig
     node.host.spawn(tail::run(Arc::downgrade(node), clusters.clone()));
     node.host.spawn(gossip::run(Arc::downgrade(node), clusters.clone()));
     node.host.spawn(handover::run(Arc::downgrade(node), clusters.clone()));
+    node.host.spawn(revocations::run(Arc::downgrade(node), clusters.clone()));
     node.host.spawn(witness::run(Arc::downgrade(node), clusters));
 }

@@ -136,9 +136,13 @@ async fn attempt(node: &Arc<Node>, clusters: &Clusters, primary: Option<ClusterI
 }
 
 /// `None` unless this node has to follow now; else the primary's cluster, if it is known. A mirror with entries that the primary lacks
-/// first records them and rewinds. A mirror that cannot rewind so far connects anyway, to take a snapshot.
+/// first records them and rewinds, and one that may have such entries first compares chains. A mirror that cannot rewind so far connects
+/// anyway, to take a snapshot.
 fn source(node: &Node) -> Option<Option<ClusterId>> {
     if !node.consensus.is_leader() || node.observations.handover().promotion.is_some() {
+        return None;
+    }
+    if node.awaits_comparison() != Ok(false) {
         return None;
     }
     let source = node.state.read(|kv| {

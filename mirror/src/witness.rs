@@ -5,6 +5,7 @@
 //! ones have run out. Any two majorities share a voter.
 
 use crate::clusters::{ANSWER, Clusters, hears_primary, running};
+use farshore_primary::handover::history::{Evidence, Mark, contradicts};
 use farshore_primary::handover::{LEASE_US, OUTBID, standing, steps};
 use farshore_primary::{Node, Stopped};
 use farshore_types::topology::AutomaticFailover;
@@ -51,6 +52,23 @@ struct Record {
     promised: Ballot,
     /// Each swap increments this counter, so a mirror can see that the primary is alive.
     counter: u64,
+    /// The primary's last entry at its last renewal. An older copy of its disks lacks that entry.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    reached: Option<Mark>,
+}
+
+/// The mark that the witness keeps from now on. Only a primary moves it, and only along the history that it names.
+fn advanced(node: &Node, old: Option<Mark>) -> Option<Mark> {
+    let own = node.state.read(|kv| {
+        let (header, cluster) = (farshore_meta::header(kv)?, node.config.cluster);
+        let own = Mark { rank: header.lineage.rank(), index: header.index, chain: Some(header.chain) };
+        let continues = match &old {
+            Some(old) => old.rank <= own.rank && !contradicts(kv, cluster, old)?,
+            None => true,
+        };
+        Ok((continues && farshore_primary::role(kv, cluster)? == Role::Primary).then_some(own))
+    });
+    own.ok().flatten().or(old)
 }
 
 impl WitnessConfig {
@@ -65,7 +83,8 @@ impl WitnessConfig {
                     .map_or(Some(Record::default()), parse)
                     .ok_or("its object is damaged, or of a newer version")?;
                 let Some(promised) = change(record.promised) else { return Ok(record) };
-                let new = Record { farshore_witness: FORMAT, promised, counter: record.counter.wrapping_add(1) };
+                let (counter, reached) = (record.counter.wrapping_add(1), advanced(node, record.reached));
+                let new = Record { farshore_witness: FORMAT, promised, counter, reached };
                 if self.object.swap(old, serde_json::to_vec(&new).expect("numbers always serialise")).await? {
                     return Ok(new);
                 }
@@ -188,7 +207,9 @@ async fn round(node: &Node, clusters: &Clusters, witness: &WitnessConfig, watch:
         return Ok(());
     }
     let mut notice = if here.role == Role::Primary { renew(node, clusters, witness, rank.failovers).await? } else { None };
-    let is_closed = here.role == Role::Primary && node.observations.handover().gate.closed(node.host.boot_us(), rank).is_some();
+    // A primary that has halted keeps its leases and is no candidate, because an operator must choose between the two histories.
+    let may_serve = here.role == Role::Primary && !node.has_halted()?;
+    let is_closed = may_serve && node.observations.handover().gate.closed(node.host.boot_us(), rank).is_some();
     watch.due = Some((now + if is_closed { RETRY_US } else { RENEW_US }, here.role, rank.failovers));
     let is_unheard = here.role == Role::Mirror && !hears_primary(node);
     let is_promoted = node.observations.handover().promotion.is_some();
@@ -225,6 +246,9 @@ async fn renew(node: &Node, clusters: &Clusters, witness: &WitnessConfig, failov
     }
     let of_witness = async {
         let record = witness.update(node, |promised| promised.allows(failovers).then_some(promised)).await?;
+        if let Some(mark) = record.reached {
+            node.check_mark(mark, Evidence::Witness).await.map_err(|error| error.to_string())?;
+        }
         if record.promised.allows(failovers) { Ok(()) } else { Err(OUTBID.to_owned()) }
     };
     open.push(async { ("the witness".to_owned(), of_witness.await) }.boxed());

@@ -1,5 +1,6 @@
 //! Decides who a caller is, and what it may do (decision 0092). Apply checks operations once more, by the token of their session.
 
+use crate::revocations;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{Grant, LogTime, Token, TokenId, rfc3339};
 use farshore_wire::accept::Caller;
@@ -29,7 +30,7 @@ pub fn authenticate(
         });
     }
     let Some(id) = token::id_of(secret) else { return Ok(Err("the token is damaged; copy its file again".to_owned())) };
-    let known = farshore_meta::token(kv, id)?.filter(|known| token::is_secret_of(secret, known));
+    let known = revocations::unrevoked(kv, id)?.filter(|known| token::is_secret_of(secret, known));
     Ok(valid(id, known, now).and_then(|known| {
         if token::allows_address(&known, caller.address) {
             return Ok(Principal { token: Some(id), grant: known.grant });
@@ -40,7 +41,7 @@ pub fn authenticate(
 
 /// Why a token is no longer valid; `None` if it still is.
 pub fn lapse(kv: &dyn KvRead, id: TokenId, now: LogTime) -> Result<Option<String>, StorageError> {
-    Ok(valid(id, farshore_meta::token(kv, id)?, now).err())
+    Ok(valid(id, revocations::unrevoked(kv, id)?, now).err())
 }
 
 fn valid(id: TokenId, known: Option<Token>, now: LogTime) -> Result<Token, String> {

@@ -417,6 +417,9 @@ fn accepted(response: Response) -> Result<AdminAnswer, Failure> {
         Response::Refused { why: Refusal::Frozen, .. } => {
             Err(Failure::Message("nothing changes until the switchover is decided; see `farshore status`".to_owned()))
         }
+        Response::Refused { why: Refusal::WrongEpoch, .. } => {
+            Err(Failure::Message("this cluster may not write in the present epoch; see `farshore status`".to_owned()))
+        }
         other => Err(Failure::Message(format!("the entry was refused: {other:?}"))),
     }
 }

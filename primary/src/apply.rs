@@ -3,11 +3,11 @@
 
 mod handover;
 
-use crate::handover::losses;
+use crate::handover::{history, losses};
 use crate::local::{self, Position};
 use crate::proposal::{Proposal, ProposalError};
 use crate::raft::types::{LocalAnswer, Refusal, Response};
-use crate::reset;
+use crate::{reset, revocations};
 use farshore_changelog::{Offer, Verdict, extend, judge};
 use farshore_meta::kv::{KvRead, KvWrite, StorageError};
 use farshore_meta::{Applied, Changes, Event, Stamped};
@@ -118,6 +118,8 @@ pub fn apply(
         Proposal::Losses { end, records } => Ok(losses::store(kv, end, &records).map(|()| Effect::accepted())?),
         Proposal::ForgetLosses => Ok(losses::forget(kv).map(|()| Effect::accepted())?),
         Proposal::Promise(bid) => handover::promise(kv, bid),
+        Proposal::Halt { rank, evidence } => Ok(history::halt(kv, rank, evidence).map(|()| Effect::accepted())?),
+        Proposal::Common { chain, index } => handover::set_common(kv, chain, index),
     }
 }
 
@@ -147,7 +149,7 @@ fn apply_own(kv: &mut dyn KvWrite, own: ApplyContext, at: RaftIndex, canonical: 
     }
     // After a fence, the followed lineage ends with another cluster's epoch (law 19).
     let is_newest = local::followed(kv)?.head_id() == entry.epoch || crate::plant::fence_ignored();
-    if entry.epoch.cluster != own.cluster || !is_newest {
+    if entry.epoch.cluster != own.cluster || !is_newest || history::halted(kv)?.is_some() {
         return Ok(Effect::refused(Refusal::WrongEpoch, farshore_meta::header(kv)?.index));
     }
     apply_entry(kv, own, at, &entry, canonical)
@@ -183,6 +185,9 @@ fn apply_entry(
     local::store_digest(kv, index)?;
     apply_control_locally(kv, own, entry)?;
     syncer::apply_changes(&mut LocalTxn::new(kv), &applied.changes, index)?;
+    if matches!(entry.body, SharedBody::Control(Control::Start { .. })) {
+        history::verify_bucket_if_due(kv)?;
+    }
     let ledger = ledgers.outcome.map(|outcome| Box::new(local_answer(outcome)));
     let response = Response::Shared { index, outcomes: std::mem::take(&mut applied.outcomes), ledger };
     Ok(Effect { response, applied: Some(applied) })
@@ -195,6 +200,7 @@ fn apply_control_locally(kv: &mut dyn KvWrite, own: ApplyContext, entry: &Shared
             farshore_meta::header(kv).and_then(|header| follow_lineage(kv, &header.lineage))
         }
         SharedBody::Control(Control::Format(volume)) => init_home_region(kv, own, volume),
+        SharedBody::Control(Control::RevokeToken { id }) => revocations::remember(kv, *id),
         // An operator has removed this cluster as destroyed.
         SharedBody::Control(Control::Region(_)) if farshore_meta::volume(kv)?.is_some_and(|it| it.is_retired(own.cluster)) => {
             local::set_retired(kv)
@@ -234,6 +240,7 @@ fn apply_rewind(kv: &mut dyn KvWrite, to: LogIndex, lineage: &Lineage) -> Result
         Err(_) => return Ok(Effect::refused(Refusal::CannotRewind, before.index)),
     };
     follow_lineage(kv, lineage)?;
+    history::rewound(kv, to)?;
     local::forget_positions(kv, to.next(), before.index.next(), usize::MAX)?;
     let after = farshore_meta::header(kv)?;
     syncer::apply_changes(&mut LocalTxn::new(kv), &changes, to)?;
@@ -256,9 +263,15 @@ fn apply_reset(
     if !handover::may_reset(kv, own)? {
         return Ok(Effect::refused(Refusal::Fenced, before.index));
     }
+    let tokens = farshore_meta::tokens(kv)?;
     let Some(announced) = reset::commit(kv, snapshot)? else {
         return Ok(Effect::refused(Refusal::Fork, before.index));
     };
+    // A token that a lost tail has made is absent too, and was not revoked.
+    if history::common(kv)?.is_none() && announced.lineage.reach(before.index, &before.lineage) == before.index {
+        revocations::remember_skipped(kv, &tokens)?;
+    }
+    history::rewound(kv, LogIndex(0))?;
     follow_lineage(kv, &announced.lineage)?;
     local::forget_digests(kv)?;
     local::forget_positions(kv, LogIndex(0), before.index.next(), usize::MAX)?;
@@ -270,6 +283,7 @@ fn apply_reset(
     let is_same_bucket = home == syncer::home(kv)?;
     let old = old.filter(|_| before.index > LogIndex(0) && is_same_bucket);
     syncer::after_reset(&mut LocalTxn::new(kv), old, announced.index)?;
+    history::verify_bucket_if_due(kv)?;
     let lineage = farshore_meta::header(kv)?.lineage;
     let changes = Changes { events: vec![Event::Lineage(lineage)], rewound: Some(announced.index), ..Changes::default() };
     Ok(Effect {

@@ -293,6 +293,15 @@ fn blocks_of(op: &LocalOp) -> Vec<BlockKey> {
     }
 }
 
+/// Whether the copy of a block has met other bytes, and the block is from before a failover. A history that has ended may have issued its
+/// id too, so the copy becomes a repair, which replaces the object (law 16). An object with an id of the present slots is never replaced
+/// in this way: this cluster may be the one that has lost entries.
+fn is_name_taken(kv: &dyn KvRead, region: RegionId, block: BlockKey) -> Result<bool, StorageError> {
+    let row = ledgers::read(kv, region, |ledger| farshore_syncer::owed(ledger, block))?.flatten();
+    let has_met_other_bytes = row.is_some_and(|(_, row)| matches!(row.reason, Some(Reason::Checksum | Reason::Evidence)));
+    Ok(has_met_other_bytes && !farshore_meta::header(kv)?.slot_is_open(block.slice.slot()))
+}
+
 /// Encodes a lease for its worker, which tries the sources in order, the origin first (law 16).
 fn message(kv: &dyn KvRead, volume: &VolumeRecord, lease: &Lease) -> Result<v1::Lease, StorageError> {
     let mut message = v1::Lease {
@@ -306,7 +315,7 @@ fn message(kv: &dyn KvRead, volume: &VolumeRecord, lease: &Lease) -> Result<v1::
         TaskKind::Copy { block, head_first, class } => {
             message.kind = Kind::Copy.into();
             message.head_first = *head_first;
-            if *class == Class::Repair {
+            if *class == Class::Repair || is_name_taken(kv, lease.bucket.region, *block)? {
                 let slice = farshore_meta::slice_record(kv, block.slice)?;
                 message.expected_crc32c = slice.and_then(|slice| slice.checksums.get(block.index as usize).copied());
             }

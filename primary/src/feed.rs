@@ -28,7 +28,7 @@ use farshore_wire::v1::{
 };
 use farshore_wire::{check_header, decode, encode};
 use prost::Message;
-use read::chain_at;
+pub(crate) use read::chain_at;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;

@@ -49,7 +49,7 @@ impl Ledgers {
         if role == Role::Retired || volume.region_of(self.cluster).is_none() {
             return Ok(vec![]);
         }
-        let is_primary = role == Role::Primary;
+        let is_primary = role == Role::Primary && crate::handover::history::halted(kv)?.is_none();
         // Nothing is copied into the bucket of a region that leaves.
         let is_data_region = |region: &RegionRecord| region.cluster.is_none() && region.state == RegionState::Active;
         let is_kept = |region: &RegionRecord| region.id == home.region || (is_primary && is_data_region(region));

@@ -34,6 +34,7 @@ pub mod raft;
 mod reconcile;
 mod reports;
 mod reset;
+pub mod revocations;
 mod role;
 mod scheduler;
 mod shared_log;

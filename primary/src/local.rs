@@ -13,6 +13,8 @@
 //! - `Ps`: the first epoch that this cluster started
 //! - `Ph`: decisions about handovers
 //! - `Pl...`: records of losses (see `handover::losses`)
+//! - `Px`, `Pk` and `Pw`: what the chain has shown about a second history (see `handover::history`)
+//! - `Pt<token>` and `Pu<number>`: revoked tokens (see `revocations`)
 //! - `Pz` and `Z...`: a snapshot whose rows are arriving (see `reset`)
 
 use crate::raft::types::{LogId, StoredMembership};

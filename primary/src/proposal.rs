@@ -2,6 +2,7 @@
 //!
 //! The order of the variants is part of the persisted format: append, never reorder.
 
+use crate::handover::history::Evidence;
 use farshore_syncer::LocalOp;
 use farshore_types::loss::LossRecord;
 use farshore_types::{Chain, ClusterId, Digest, EpochId, Lineage, LogIndex, Rank, VolumeRecord};
@@ -60,6 +61,10 @@ pub enum Proposal {
     ForgetLosses,
     /// Gives no more leases to epochs with fewer failovers than this bid, unless as many were promised before.
     Promise(Ballot),
+    /// This primary has lost entries of the epoch with this rank, and makes no more in it (law 19).
+    Halt { rank: Rank, evidence: Evidence },
+    /// The history that ends with this chain shares its entries up to `index` with the followed one, and no more (law 8).
+    Common { chain: Chain, index: LogIndex },
 }
 
 /// An entry of the log that this node cannot decode. The node stops; it never guesses (law 4).
@@ -79,6 +84,8 @@ impl Proposal {
     pub fn since(&self) -> u32 {
         match self {
             Proposal::Local(op) => op.since(),
+            Proposal::Losses { records, .. } => records.iter().map(LossRecord::since).fold(1, u32::max),
+            Proposal::Halt { .. } | Proposal::Common { .. } => 2,
             Proposal::Shared(_)
             | Proposal::Mirrored { .. }
             | Proposal::Follow { .. }
@@ -91,7 +98,6 @@ impl Proposal {
             | Proposal::Trim { .. }
             | Proposal::Nodes { .. }
             | Proposal::Void { .. }
-            | Proposal::Losses { .. }
             | Proposal::Rejoin { .. }
             | Proposal::ForgetLosses
             | Proposal::Promise(_)
@@ -150,6 +156,10 @@ mod tests {
         assert_eq!(&*Proposal::Shared(vec![7, 8]).encode(), [1, 0, 2, 7, 8]);
         let nodes = Proposal::Nodes { cluster: ClusterId(1), addresses: vec!["h:1".to_owned()] };
         assert_eq!(&*nodes.encode(), [1, 11, 1, 1, 3, b'h', b':', b'1']);
+        let rank = Rank { failovers: 1, epoch: EpochId { number: 2, cluster: ClusterId(3) } };
+        assert_eq!(&*Proposal::Halt { rank, evidence: Evidence::Bucket }.encode(), [1, 18, 1, 2, 3, 4]);
+        let common = Proposal::Common { chain: Chain([9; 32]), index: LogIndex(5) };
+        assert_eq!(&*common.encode(), [&[1, 19][..], &[9; 32], &[5]].concat());
         let mirrored = Proposal::Mirrored {
             index: LogIndex(5),
             previous: Chain([9; 32]),

@@ -1,6 +1,7 @@
 //! Derives a cluster's role, and the volume's newest epoch, from the cluster's state. All code that depends on which cluster writes the
 //! volume uses this.
 
+use crate::handover::history;
 use crate::local;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{ClusterId, Lineage, Rank, Role};
@@ -26,7 +27,9 @@ pub fn tenure(kv: &dyn KvRead, own: ClusterId) -> Result<Tenure, StorageError> {
         if header.frozen.is_some() { Role::Frozen } else { Role::Primary }
     } else if local::is_retired(kv)? {
         Role::Retired
-    } else if followed.cuts_off(own, header.index, &header.lineage) && local::decisions(kv)?.yielded != Some(epoch) {
+    } else if (followed.cuts_off(own, header.index, &header.lineage) || (is_own && history::common(kv)?.is_some()))
+        && local::decisions(kv)?.yielded != Some(epoch)
+    {
         Role::Fenced
     } else if local::home_volume(kv)?.is_some() {
         // A mirror knows its volume before it has applied the first entry.

@@ -90,9 +90,42 @@ pub struct LostTail {
     pub roster: Vec<ClusterId>,
 }
 
+/// A committed change of the volume's regions, tokens or settings.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LostChange {
+    pub epoch: EpochId,
+    pub index: LogIndex,
+    pub time: LogTime,
+    /// What the operator did, such as `token create`.
+    pub action: String,
+    /// What it was done to, for people.
+    pub detail: String,
+}
+
+/// Says that a tail left the surviving history inside an epoch, which only the chain shows (law 8).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LostBranch {
+    /// The tail's last epoch and index.
+    pub end: (Rank, LogIndex),
+    /// The entries above this index are lost, whatever the lineages say.
+    pub common: LogIndex,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LossRecord {
     Operation(LostOperation),
     Chunk(LostChunk),
     Tail(LostTail),
+    Change(LostChange),
+    Branch(LostBranch),
+}
+
+impl LossRecord {
+    /// The version that introduced this record.
+    pub fn since(&self) -> u32 {
+        match self {
+            LossRecord::Operation(_) | LossRecord::Chunk(_) | LossRecord::Tail(_) => 1,
+            LossRecord::Change(_) | LossRecord::Branch(_) => 2,
+        }
+    }
 }

@@ -408,6 +408,11 @@ pub enum AdminAnswer {
         records: Vec<LossRecord>,
         next: Option<Vec<u8>>,
     },
+    /// `chain` is `None` if the cluster no longer has it. `floor` is the last floor that the asking cluster has reported to it.
+    Chain {
+        chain: Option<farshore_types::Chain>,
+        floor: farshore_types::LogIndex,
+    },
     LastSequences {
         sessions: Vec<(SessionId, Sequence)>,
     },

@@ -1,7 +1,7 @@
 //! The messages between operators and clusters during a switchover, failover or failback (laws 19 to 22; decisions 0088 to 0090).
 
-use farshore_types::loss::ByteRange;
-use farshore_types::{BlockKey, ClusterId, EpochId, Freeze, Ino, Lineage, LogIndex, LogTime, Rank, Role};
+use farshore_types::loss::{ByteRange, LostChange};
+use farshore_types::{BlockKey, Chain, ClusterId, EpochId, Freeze, Ino, Lineage, LogIndex, LogTime, Rank, Role};
 use serde::{Deserialize, Serialize};
 
 /// Where a failover continues the history.
@@ -56,8 +56,13 @@ pub enum HandoverCall {
     Preview,
     /// Lets a fenced cluster rewind and follow. Answers `NotYet` until it has recorded its tail.
     Rejoin,
-    /// A page of this cluster's records of losses. An empty `from` asks for the first page. Answers `Losses`.
-    Losses { from: Vec<u8> },
+    /// A page of this cluster's records of losses. An empty `from` asks for the first page. Answers `Losses`, without the records
+    /// that are newer than `machine`, the version that the caller knows.
+    Losses {
+        from: Vec<u8>,
+        #[serde(default)]
+        machine: u32,
+    },
     /// Asks the primary which operations clients have repeated. Answers `LastSequences`.
     LastSequences,
     /// Lists the sessions in the shared state, whether their clients are connected or not. Answers `Status`, with sessions alone.
@@ -70,6 +75,8 @@ pub enum HandoverCall {
     Lease { failovers: u32 },
     /// Asks for a promise. Answers `Standing`, whose `promised` is the bid if it was given.
     Vote(Ballot),
+    /// Asks the primary of `epoch` for its chain at an index, on behalf of the cluster `asker`. Answers `Chain`.
+    Chain { epoch: EpochId, index: LogIndex, asker: ClusterId },
 }
 
 /// A cluster's position in the volume's history, by the committed state of one node.
@@ -80,6 +87,15 @@ pub struct Standing {
     /// The lineage of the entries that the cluster has applied.
     pub lineage: Lineage,
     pub applied: LogIndex,
+    /// The chain at `applied`; `None` from a node that does not report it.
+    #[serde(default)]
+    pub chain: Option<Chain>,
+    /// The last index that it shares with `newest`, if the chain has shown that this is lower than the lineages say (law 8).
+    #[serde(default)]
+    pub common: Option<LogIndex>,
+    /// Whether it is the primary, and has stopped because it runs on an older copy of its disks (law 19).
+    #[serde(default)]
+    pub halted: bool,
     /// The lineage with the highest rank that it knows.
     pub newest: Lineage,
     pub recoverable: Option<LogIndex>,
@@ -128,6 +144,11 @@ pub struct LeaderStanding {
 }
 
 impl Standing {
+    /// The last of its entries that the history with this lineage has too.
+    pub fn common_index(&self, newest: &Lineage) -> LogIndex {
+        newest.reach(self.common.unwrap_or(self.applied), &self.lineage)
+    }
+
     /// The last index of `lineage` that a failover to this cluster would keep; `None` if it cannot be promoted so.
     pub fn keeps(&self, lineage: &Lineage, at: At) -> Option<LogIndex> {
         let index = if at == At::Data { self.recoverable? } else { self.applied };
@@ -160,6 +181,9 @@ pub struct Preview {
     pub since: Option<LogTime>,
     /// Whether there are more than were counted.
     pub at_least: bool,
+    /// The changes of regions, tokens and settings in the same entries, oldest first.
+    #[serde(default)]
+    pub changes: Vec<LostChange>,
 }
 
 /// Where a page of [`HandoverCall::Lacking`] begins.

@@ -4,7 +4,7 @@
 //! module merges the records into one list, and says whether it is complete.
 
 use crate::handover::Standing;
-use farshore_types::loss::{LossRecord, LostChunk, LostOperation, LostTail};
+use farshore_types::loss::{LossRecord, LostBranch, LostChange, LostChunk, LostOperation, LostTail};
 use farshore_types::{ClusterId, EpochId, Lineage, LogIndex, Sequence, SessionId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,10 +15,21 @@ pub struct Part {
     pub records: Vec<LossRecord>,
 }
 
+impl Part {
+    fn branches(&self) -> Vec<LostBranch> {
+        self.records
+            .iter()
+            .filter_map(|record| if let LossRecord::Branch(branch) = record { Some(*branch) } else { None })
+            .collect()
+    }
+}
+
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Manifest {
     /// By epoch and index.
     pub operations: Vec<LostOperation>,
+    /// The changes of regions, tokens and settings, by epoch and index.
+    pub changes: Vec<LostChange>,
     /// The last content of the files that these operations have made or changed: by the tail's last epoch, inode and chunk.
     pub chunks: Vec<LostChunk>,
     /// A lower bound on the lost entries that no cluster has recorded. An entry has up to 256 operations, or none.
@@ -35,26 +46,45 @@ impl Manifest {
         let tails: Vec<&LostTail> = tails.filter(|tail| tail.lineage.rank() >= primary.dismissed).collect();
         let last: BTreeMap<_, _> = last_sequences.iter().copied().collect();
         let mut operations: BTreeMap<(SessionId, Sequence), LostOperation> = BTreeMap::new();
-        for record in records() {
-            let LossRecord::Operation(op) = record else { continue };
-            let is_repeated = last.get(&op.session).is_some_and(|last| op.sequence <= *last);
-            // Check the operation's own epoch, because a newer epoch's tail may begin with entries whose loss was dismissed.
-            let mut epochs = tails.iter().filter(|tail| tail.after < op.index).filter_map(|tail| tail.lineage.at(op.index));
-            let is_open = epochs.any(|epoch| epoch.id == op.epoch && epoch.rank() >= primary.dismissed);
-            if is_open && !is_repeated && !primary.lineage.has(op.epoch, op.index) {
-                let known = operations.entry((op.session, op.sequence)).or_insert_with(|| op.clone());
-                if (op.acknowledged, op.epoch) > (known.acknowledged, known.epoch) {
-                    known.clone_from(op);
+        let (mut changes, mut chunks, mut all_branches) = (BTreeMap::new(), vec![], vec![]);
+        for part in parts {
+            let branches = part.branches();
+            let is_lost = |epoch: EpochId, index: LogIndex| {
+                // Check the entry's own epoch, because a newer epoch's tail may begin with entries whose loss was dismissed.
+                let mut epochs = tails.iter().filter(|tail| tail.after < index).filter_map(|tail| tail.lineage.at(index));
+                let is_open = epochs.any(|open| open.id == epoch && open.rank() >= primary.dismissed);
+                let is_on_branch = branches.iter().any(|branch| branch.common < index && index <= branch.end.1);
+                is_open && (is_on_branch || !primary.lineage.has(epoch, index))
+            };
+            let is_repeated = |op: &LostOperation| last.get(&op.session).is_some_and(|last| op.sequence <= *last);
+            for record in &part.records {
+                match record {
+                    LossRecord::Operation(op) if is_lost(op.epoch, op.index) && !is_repeated(op) => {
+                        let known = operations.entry((op.session, op.sequence)).or_insert_with(|| op.clone());
+                        if (op.acknowledged, op.epoch) > (known.acknowledged, known.epoch) {
+                            known.clone_from(op);
+                        }
+                    }
+                    LossRecord::Change(change) if is_lost(change.epoch, change.index) => {
+                        changes.insert((change.epoch, change.index, change.time), change.clone());
+                    }
+                    LossRecord::Chunk(chunk) if is_lost(chunk.end.0.epoch, chunk.end.1) => chunks.push(chunk),
+                    _ => {}
                 }
             }
+            all_branches.extend(branches);
         }
         let mut operations: Vec<_> = operations.into_values().collect();
         operations.sort_by_key(|op| (op.epoch, op.index));
-        let chunks = records().filter_map(|record| if let LossRecord::Chunk(chunk) = record { Some(chunk) } else { None });
+        // A branch has other entries than the remaining tails have at the same indexes, so reading one says nothing about the other.
+        let is_branch = |tail: &&LostTail| all_branches.iter().any(|branch| branch.end == (tail.lineage.rank(), tail.through));
+        let (branched, others): (Vec<&LostTail>, Vec<&LostTail>) = tails.iter().copied().partition(is_branch);
+        let unread_of_branches = branched.iter().map(|tail| tail.read_after.0 - tail.after.0).max().unwrap_or(0);
         Manifest {
-            chunks: last_chunks(chunks.filter(|chunk| !primary.lineage.has(chunk.end.0.epoch, chunk.end.1)), &tails, &operations),
+            chunks: last_chunks(chunks, (&others, &branched), &operations),
             operations,
-            unread_entries: unread_entries(&primary.lineage, &tails),
+            changes: changes.into_values().collect(),
+            unread_entries: unread_entries(&primary.lineage, &others) + unread_of_branches,
             unread_clusters: unread_clusters(primary, &tails, parts),
         }
     }
@@ -65,16 +95,17 @@ impl Manifest {
     }
 }
 
-/// The chunks of files with lost operations, from the longest tail of each epoch.
-fn last_chunks<'a>(
-    all: impl Iterator<Item = &'a LostChunk>,
-    tails: &[&LostTail],
+/// The chunks of files with lost operations, from the longest tail of each epoch, and from its longest branch.
+fn last_chunks(
+    all: Vec<&LostChunk>,
+    (tails, branches): (&[&LostTail], &[&LostTail]),
     operations: &[LostOperation],
 ) -> Vec<LostChunk> {
     let files: BTreeSet<_> = operations.iter().filter_map(|op| op.ino).collect();
-    let end = |rank| tails.iter().filter(|tail| tail.lineage.rank() == rank).map(|tail| tail.through).max();
-    let wanted = all.filter(|chunk| files.contains(&chunk.attr.ino) && end(chunk.end.0) == Some(chunk.end.1));
-    let unique: BTreeMap<_, _> = wanted.map(|chunk| ((chunk.end.0, chunk.attr.ino, chunk.chunk), chunk)).collect();
+    let end = |of: &[&LostTail], rank| of.iter().filter(|tail| tail.lineage.rank() == rank).map(|tail| tail.through).max();
+    let is_last = |chunk: &LostChunk| [tails, branches].into_iter().any(|of| end(of, chunk.end.0) == Some(chunk.end.1));
+    let wanted = all.into_iter().filter(|chunk| files.contains(&chunk.attr.ino) && is_last(chunk));
+    let unique: BTreeMap<_, _> = wanted.map(|chunk| ((chunk.end, chunk.attr.ino, chunk.chunk), chunk)).collect();
     unique.into_values().cloned().collect()
 }
 

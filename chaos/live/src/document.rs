@@ -76,6 +76,9 @@ pub enum WorldEvent {
     Mend,
     /// A failover of which no other region is told.
     Promote(String),
+    /// Copies the directories of a region's nodes, and puts that copy back.
+    CopyDisks(String),
+    RestoreDisks(String),
 }
 
 /// A mount of an example.
@@ -299,6 +302,8 @@ fn world_event(words: &str) -> Option<WorldEvent> {
         ["cut"] => Some(WorldEvent::Cut),
         ["mend"] => Some(WorldEvent::Mend),
         ["promote", region] => Some(WorldEvent::Promote(region.to_owned())),
+        ["copy-disks", region] => Some(WorldEvent::CopyDisks(region.to_owned())),
+        ["restore-disks", region] => Some(WorldEvent::RestoreDisks(region.to_owned())),
         ["kill-region", region] => Some(WorldEvent::KillRegion(region.to_owned())),
         ["kill-leader", region] => Some(WorldEvent::KillLeader(region.to_owned())),
         ["kill-bucket", region] => Some(WorldEvent::KillBucket(region.to_owned())),

@@ -9,6 +9,8 @@ use farshore_wire::handover::{At, Failover, HandoverCall, Standing};
 use farshore_wire::parts::Part;
 use farshore_wire::tls::Identity;
 use farshore_wire::token::TokenFile;
+use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 /// The longest wait for one node's answer.
@@ -49,10 +51,40 @@ impl World {
         self.faults().stop(self.pids()[process], part, is_stopped);
     }
 
+    /// Kills a region's nodes, calls `act` with the directory of each and the place of its copy, and starts them again.
+    fn with_disks(&self, region: &str, act: impl Fn(&Path, &Path)) {
+        let nodes = self.declared(region).nodes;
+        nodes.iter().for_each(|node| self.kill_node(&node.name));
+        for node in &nodes {
+            act(&self.dir().join("nodes").join(&node.name), &self.scratch("copies").join(&node.name));
+        }
+        self.try_start_region(region);
+    }
+
+    /// Copies the directories of a region's nodes, as a snapshot of their disks would.
+    pub fn copy_disks(&self, region: &str) {
+        self.with_disks(region, |directory, copy| {
+            let copied = process::run(Command::new("cp").arg("-a").args([directory, copy]), SOON);
+            assert!(copied.status.success(), "{}", copied.stderr);
+        });
+    }
+
+    /// Puts back what [`World::copy_disks`] has copied.
+    pub fn restore_disks(&self, region: &str) {
+        self.with_disks(region, |directory, copy| {
+            std::fs::remove_dir_all(directory).and_then(|()| std::fs::rename(copy, directory)).expect("there is a copy");
+        });
+    }
+
     /// Starts the missing processes of one region.
     pub fn start_region(&self, region: &str) {
+        self.try_start_region(region).done();
+    }
+
+    /// The same for a primary that may refuse to serve. `up` then fails, and leaves the processes running.
+    pub fn try_start_region(&self, region: &str) -> Output {
         let mut command = self.command_in(region, &["up", "--region", region]);
-        self.run(command.env("FARSHORE_TOPOLOGY", &self.topology), crate::world::UP_WITHIN).done();
+        self.run(command.env("FARSHORE_TOPOLOGY", &self.topology), crate::world::UP_WITHIN)
     }
 
     /// Runs a command in a region, given as one line of words without quotes. A relative path is one of [`World::scratch`]. The

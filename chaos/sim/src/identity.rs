@@ -39,7 +39,7 @@ impl Identity {
             // Only a writer's session is shared state, and must therefore still exist.
             resumes: self.known && self.kind == Kind::Writer,
             open: vec![],
-            rank: Default::default(),
+            ..Hello::default()
         }))
     }
 

@@ -10,6 +10,7 @@
 
 mod catalogue;
 pub mod copy;
+mod older_copy;
 pub mod replay;
 mod segment;
 pub mod upload;

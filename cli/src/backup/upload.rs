@@ -146,6 +146,7 @@ impl Backup<'_> {
         let region = self.world.region(&self.spec.to[target]).map_err(|error| error.what)?;
         let bucket = open_bucket(&self.world.dir, &self.world.topology, region).await.map_err(|error| error.what)?;
         let catalogue = Catalogue::of(&*bucket, self.volume()).await?;
+        super::older_copy::check(self.node, &*bucket, &catalogue, self.failovers).await?;
         // Pruning frees space in a full bucket. The probe fails before a checkpoint is taken for a bucket that refuses writes.
         self.prune(&*bucket, &catalogue, target).await?;
         bucket.put_replace(&format!("{}/backup/probe", self.volume()), "probe".into()).await?;

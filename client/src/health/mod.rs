@@ -131,6 +131,8 @@ enum Loss {
     Absent,
     /// A bucket has an object with other bytes.
     Damaged,
+    /// The upload of a new block has met an object with other bytes.
+    Conflict,
 }
 
 #[derive(Debug, Default)]
@@ -268,6 +270,11 @@ impl Health {
     /// Records a block that is damaged in a bucket. Each cluster that gets the report checks its own bucket.
     pub fn damaged(&self, block: BlockKey) {
         self.lost((block, Loss::Damaged));
+    }
+
+    /// Records that the name of a new block was taken, which shows the cluster that it has issued a slice id twice.
+    pub fn conflict(&self, block: BlockKey) {
+        self.lost((block, Loss::Conflict));
     }
 
     fn lost(&self, lost: (BlockKey, Loss)) {

@@ -103,6 +103,7 @@ impl Reports {
             absent_reads: stats.absent_reads - self.reported.absent_reads,
             absent: lost_since(&stats, self.reported.lost_ever, Loss::Absent),
             damaged: lost_since(&stats, self.reported.lost_ever, Loss::Damaged),
+            conflicts: lost_since(&stats, self.reported.lost_ever, Loss::Conflict),
             trouble: stats.problems(),
             operations,
             span_ms: span.as_millis() as u64,

@@ -106,6 +106,8 @@ pub(crate) struct Driver {
     /// Whether the caches were dropped after a silence, and nothing has arrived since.
     pub(super) expired: bool,
     pub(super) epoch: EpochId,
+    /// The index and the chain of the last welcome, which name its history within `epoch` (law 9).
+    welcomed_at: (u64, bytes::Bytes),
     /// The highest rank that this client has seen, in any history. A cluster with a lower one refuses it (law 9).
     pub(super) rank: Rank,
     /// The node that the session is sending its hello to; empty between attempts.
@@ -152,6 +154,7 @@ impl Driver {
             opened: false,
             expired: false,
             epoch: EpochId::default(),
+            welcomed_at: Default::default(),
             window: Window::new(),
             closes: VecDeque::new(),
             asked: BTreeMap::new(),
@@ -288,6 +291,7 @@ impl Driver {
         hello.epoch_number = self.epoch.number;
         hello.epoch_cluster = u32::from(self.epoch.cluster.0);
         hello.highest_index = self.shared.highest_index.load(Ordering::Acquire);
+        (hello.chain_index, hello.chain) = self.welcomed_at.clone();
         // A writer's session is shared state and must still exist. A reader's session exists only in the memory of one leader.
         hello.resumes = self.opened && self.config.kind == v1::hello::Kind::Writer;
         hello.open = self.shared.opens().keys().map(|ino| self.grant.translate(*ino).0).collect();
@@ -371,6 +375,11 @@ impl Driver {
                 () = &mut closed => break,
             }
         }
+        // A command ends at its first failed upload, and the cluster must still hear of a conflict. A full stream drops the report.
+        let renewal = self.config.reports.renewal();
+        if !renewal.conflicts.is_empty() {
+            let _ = link.out.try_send(frame(Send::Renew(renewal)));
+        }
         link::say_goodbye(link).await;
         End::Closed
     }
@@ -390,6 +399,7 @@ impl Driver {
         (self.epoch, self.rank) = (rank.epoch, self.rank.max(rank));
         self.shared.failovers.store(rank.failovers, Ordering::Release);
         self.observe_index(welcome.log_index);
+        self.welcomed_at = (welcome.log_index, welcome.chain.clone());
         // A failover may have gone back to before the version was raised.
         self.shared.machine.store(welcome.machine, Ordering::Release);
         self.config.stores.on_volume_record(rank, &welcome.volume, &mut self.config.reports);

@@ -15,7 +15,7 @@ fn tail(h: &History<Memory>, after: LogIndex) -> (Vec<LostOperation>, Vec<LostCh
         match record {
             LossRecord::Operation(operation) => operations.push(operation),
             LossRecord::Chunk(chunk) => chunks.push(chunk),
-            LossRecord::Tail(tail) => panic!("{tail:?}"),
+            other => panic!("{other:?}"),
         }
     }
     operations.sort_by_key(|operation| (operation.index, operation.sequence));

@@ -4,17 +4,21 @@ use super::sessions::recorded;
 use super::{Admin, Failure, accepted};
 use crate::handover::losses::{self, Recorder};
 use crate::handover::steps::{self, Promotion};
-use crate::handover::{self, LEASE_US, lacking, notices};
+use crate::handover::{self, LEASE_US, history, lacking, notices};
 use crate::observe::SILENT_US;
 use crate::proposal::Proposal;
 use farshore_types::loss::LossRecord;
-use farshore_types::{Control, EpochId, Freeze, Lineage, LogIndex, LogTime, Role, SharedBody, SharedEntry, VolumeRecord};
+use farshore_types::{
+    ClusterId, Control, EpochId, FIRST_VERSION, Freeze, Lineage, LogIndex, LogTime, Role, SharedBody, SharedEntry, VolumeRecord,
+};
 use farshore_wire::admin::{AdminAnswer, ClusterStatus, SESSIONS_SHOWN};
 use farshore_wire::handover::{Failover, HandoverCall, LeaderStanding, Preview, Standing};
 use std::time::Duration;
 
 /// Time limit of a preview, in microseconds. After it the counts are lower bounds.
 const PREVIEW_US: u64 = 1_000_000;
+/// Most changes of regions, tokens and settings that a preview names. Beyond that it says that there are more.
+const PREVIEW_CHANGES_MAX: usize = 1000;
 /// A node that has not proven its leadership in this time answers as a follower.
 const PROOF: Duration = Duration::from_secs(1);
 
@@ -27,8 +31,9 @@ impl Admin {
             HandoverCall::Promote(order) => self.promote(order),
             HandoverCall::Preview => Ok(AdminAnswer::Preview(self.preview().await?)),
             HandoverCall::Rejoin => self.rejoin().await,
-            HandoverCall::Losses { from } => {
-                let (records, next) = self.state.read(|kv| losses::page(kv, &from))?;
+            HandoverCall::Losses { from, machine } => {
+                let (mut records, next) = self.state.read(|kv| losses::page(kv, &from))?;
+                records.retain(|record| record.since() <= machine.max(FIRST_VERSION));
                 Ok(AdminAnswer::Losses { records, next })
             }
             HandoverCall::LastSequences => {
@@ -55,7 +60,20 @@ impl Admin {
                 self.consensus.propose(&Proposal::Promise(bid)).await?;
                 self.tell_standing(None).await
             }
+            HandoverCall::Chain { epoch, index, asker } => self.chain(epoch, index, asker),
         }
+    }
+
+    fn chain(&self, epoch: EpochId, index: LogIndex, asker: ClusterId) -> Result<AdminAnswer, Failure> {
+        let (lineage, chain, floor) = self.state.read(|kv| {
+            let lineage = farshore_meta::header(kv)?.lineage;
+            let floor = farshore_syncer::known_floor(kv, asker, &lineage)?;
+            Ok((lineage, crate::feed::chain_at(kv, index)?, floor))
+        })?;
+        if lineage.head_id() != epoch {
+            return Err(Failure::Message(format!("{} is not in epoch {}", self.config.region, epoch.number)));
+        }
+        Ok(AdminAnswer::Chain { chain, floor })
     }
 
     fn writers(&self) -> Result<ClusterStatus, Failure> {
@@ -69,7 +87,12 @@ impl Admin {
     }
 
     fn standing(&self) -> Result<Standing, Failure> {
-        Ok(self.state.read(|kv| handover::standing(kv, self.config.cluster))?)
+        let (own, compared) = (self.config.cluster, self.observations.handover().compared);
+        let (mut here, is_in_doubt) =
+            self.state.read(|kv| Ok((handover::standing(kv, own)?, history::awaits_comparison(kv, own, compared)?)))?;
+        here.unrecorded |= is_in_doubt;
+        here.halted |= self.observations.handover().gate.halted(here.newest.rank()).is_some();
+        Ok(here)
     }
 
     /// Reports this cluster's standing; any node may answer. A node that learns of a newer epoch closes its gate at once, and a leader
@@ -120,6 +143,10 @@ impl Admin {
             let (region, now) = (&self.config.region, here.newest.head_id().number);
             return Err(Failure::Message(format!("{region} is {} in epoch {now}; see `farshore status`", here.role)));
         }
+        if here.halted {
+            let region = &self.config.region;
+            return Err(Failure::Message(format!("{region} runs on an older copy of its disks; see runbooks/older-copy.md")));
+        }
         if freeze.to == here.cluster || !here.roster.contains(&freeze.to) {
             return Err(Failure::Message("the target is no mirror of this volume; see `farshore mirror list`".to_owned()));
         }
@@ -165,14 +192,20 @@ impl Admin {
         while let Some(wanted) = recorder.wants().filter(|_| self.host.boot_us() < end) {
             let entries = self.feed.entries(wanted).await?;
             for record in self.state.read(|kv| recorder.read(kv, &entries))? {
-                if let LossRecord::Operation(op) = record {
-                    preview.operations += 1;
-                    preview.bytes += op.bytes();
-                    preview.since = Some(op.time);
+                match record {
+                    LossRecord::Operation(op) => {
+                        preview.operations += 1;
+                        preview.bytes += op.bytes();
+                        preview.since = Some(op.time);
+                    }
+                    LossRecord::Change(change) if preview.changes.len() < PREVIEW_CHANGES_MAX => preview.changes.push(change),
+                    LossRecord::Change(_) => preview.at_least = true,
+                    _ => {}
                 }
             }
         }
-        Ok(Preview { at_least: recorder.finish().read_after > after, ..preview })
+        preview.changes.reverse();
+        Ok(Preview { at_least: preview.at_least || recorder.finish().read_after > after, ..preview })
     }
 
     async fn rejoin(&self) -> Result<AdminAnswer, Failure> {

@@ -2,12 +2,12 @@
 //! apply checks every safety condition again (laws 19 to 22).
 
 use super::{ApplyContext, ApplyError, Effect, apply_rewind};
-use crate::handover::{fork, losses};
+use crate::handover::{fork, history, losses};
 use crate::raft::types::Refusal;
 use crate::{local, reset};
 use farshore_meta::Header;
 use farshore_meta::kv::{KvRead, KvWrite, StorageError};
-use farshore_types::{Chain, Epoch, EpochId, Role, SLOT_STRIPES, Slot};
+use farshore_types::{Chain, Epoch, EpochId, LogIndex, Role, SLOT_STRIPES, Slot};
 use farshore_wire::handover::Ballot;
 
 /// Starts an epoch of this cluster. A start below the last entry rewinds first, in the same transaction.
@@ -33,6 +33,7 @@ pub fn start(
         let counters = local::Counters { starts: slot.0 / SLOT_STRIPES + 1, ..local::counters(kv)? };
         local::set_counters(kv, &counters)?;
         local::store_first_start(kv, epoch.id.number)?;
+        history::promoted(kv, (header.lineage.rank(), header.index))?;
     }
     Ok(effect)
 }
@@ -74,6 +75,13 @@ pub fn promise(kv: &mut dyn KvWrite, bid: Ballot) -> Result<Effect, ApplyError> 
     Ok(Effect::accepted())
 }
 
+pub fn set_common(kv: &mut dyn KvWrite, chain: Chain, index: LogIndex) -> Result<Effect, ApplyError> {
+    if history::set_common(kv, chain, index)? {
+        return Ok(Effect::accepted());
+    }
+    Ok(Effect::refused(Refusal::Fork, farshore_meta::header(kv)?.index))
+}
+
 pub fn rejoin(kv: &mut dyn KvWrite, chain: Chain) -> Result<Effect, ApplyError> {
     let header = farshore_meta::header(kv)?;
     let to = match fork(kv)? {
@@ -92,7 +100,7 @@ pub fn rejoin(kv: &mut dyn KvWrite, chain: Chain) -> Result<Effect, ApplyError> 
 pub fn may_reset(kv: &dyn KvRead, own: ApplyContext) -> Result<bool, StorageError> {
     let Some(snapshot) = reset::announced(kv)? else { return Ok(true) };
     let header = farshore_meta::header(kv)?;
-    let kept = snapshot.lineage.reach(header.index, &header.lineage);
+    let kept = snapshot.lineage.reach(history::common(kv)?.unwrap_or(header.index), &header.lineage);
     let newest = crate::newest_lineage(kv)?;
     let is_newest = snapshot.lineage.rank() >= newest.rank() || newest.reach(snapshot.index, &snapshot.lineage) == snapshot.index;
     let follows = matches!(crate::role(kv, own.cluster)?, Role::Mirror | Role::Unassigned);

@@ -125,7 +125,7 @@ fn positions_after(kv: &dyn KvRead, cursor: LogIndex, limit: u64) -> Result<Afte
 }
 
 /// The chain at an index; `None` when it is trimmed.
-pub(super) fn chain_at(kv: &dyn KvRead, index: LogIndex) -> Result<Option<Chain>, StorageError> {
+pub(crate) fn chain_at(kv: &dyn KvRead, index: LogIndex) -> Result<Option<Chain>, StorageError> {
     match local::position(kv, index)? {
         Some(position) => Ok(Some(position.chain)),
         None if index == LogIndex(0) => Ok(Some(Chain::default())),

@@ -3,6 +3,7 @@
 //! Another cluster may have become the primary while the node was down or paused. So the node first asks the other clusters, and serves
 //! once all have answered or [`ASK_US`] has passed. Under `fencing = "witness"` it serves only while it has leases instead.
 
+use super::history::Evidence;
 use farshore_types::{ClusterId, Lineage, LocalTime, Rank};
 use std::collections::BTreeSet;
 
@@ -26,6 +27,8 @@ pub struct Gate {
     heard: Lineage,
     /// Under a witness: the count of failovers for which a majority has granted leases, and when the leases expire.
     lease: Option<(u32, LocalTime)>,
+    /// The epoch of which the cluster was shown to have lost entries. The cluster never serves in it again.
+    halted: Option<(Rank, Evidence)>,
 }
 
 impl Gate {
@@ -37,6 +40,7 @@ impl Gate {
             unheard: others,
             heard: Lineage::default(),
             lease: has_witness.then_some((0, 0)),
+            halted: None,
         }
     }
 
@@ -90,10 +94,26 @@ impl Gate {
         self.lease = self.lease.max(Some((failovers, asked + LEASE_US)));
     }
 
+    /// Closes the gate for the rest of this epoch. Returns whether that is news.
+    pub fn halt(&mut self, epoch: Rank, evidence: Evidence) -> bool {
+        let is_news = self.halted.is_none_or(|(known, _)| known < epoch);
+        if is_news {
+            self.halted = Some((epoch, evidence));
+        }
+        is_news
+    }
+
+    pub fn halted(&self, epoch: Rank) -> Option<Evidence> {
+        self.halted.filter(|(known, _)| *known == epoch).map(|(_, evidence)| evidence)
+    }
+
     /// Why the node must not answer as the primary of this epoch now; `None` if it may.
     pub fn closed(&self, now: LocalTime, epoch: Rank) -> Option<&'static str> {
         if self.news(epoch).is_some() {
             return Some("it has heard of a newer epoch");
+        }
+        if let Some(evidence) = self.halted(epoch) {
+            return Some(evidence.cause());
         }
         if let Some((failovers, until)) = self.lease {
             return (failovers != epoch.failovers || now >= until)

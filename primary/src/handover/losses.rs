@@ -3,6 +3,7 @@
 //! The leader reads a tail from the log and proposes its records, the [`LostTail`] last. Apply rewinds a tail only if that record exists.
 //! A key is `Pl`, the kind of record, the rank and last index of the tail, and what tells records of one tail apart.
 
+use super::{changes, history};
 use crate::local::{load, save};
 use crate::proposal::Proposal;
 use farshore_meta::ReverseReplay;
@@ -11,6 +12,8 @@ use farshore_types::loss::{LossRecord, LostTail};
 use farshore_types::{LogIndex, Rank, SharedEntry};
 
 const CHUNKS: &[u8] = b"Plc";
+const CHANGES: &[u8] = b"Pld";
+const BRANCHES: &[u8] = b"Ple";
 const OPERATIONS: &[u8] = b"Plo";
 const TAILS: &[u8] = b"Plt";
 const END: &[u8] = b"Pm";
@@ -31,10 +34,16 @@ pub(crate) fn store(kv: &mut dyn KvWrite, end: (Rank, LogIndex), records: &[Loss
             LossRecord::Operation(op) => [&key(OPERATIONS, end)[..], &op.session.0, &op.sequence.0.to_be_bytes()].concat(),
             LossRecord::Chunk(of) => [&key(CHUNKS, end)[..], &of.attr.ino.0.to_be_bytes(), &of.chunk.to_be_bytes()].concat(),
             LossRecord::Tail(tail) => [&key(TAILS, end)[..], &tail.after.0.to_be_bytes()].concat(),
+            LossRecord::Change(change) => [&key(CHANGES, end)[..], &change.index.0.to_be_bytes()].concat(),
+            LossRecord::Branch(_) => key(BRANCHES, end),
         };
         save(kv, &key, record)?;
     }
     Ok(())
+}
+
+pub(super) fn forget_branch(kv: &mut dyn KvWrite, end: (Rank, LogIndex)) -> Result<(), StorageError> {
+    kv.delete(Space::Local, &key(BRANCHES, end))
 }
 
 /// Whether all entries above `after` are recorded.
@@ -63,11 +72,19 @@ pub fn page(kv: &dyn KvRead, from: &[u8]) -> Result<Page, StorageError> {
 }
 
 /// The highest index whose drops may be deleted from this cluster's buckets. A lost file may need any block that was live where its tail began.
+/// A primary that has halted deletes nothing, because the other history may need it.
 pub fn deletion_limit(kv: &dyn KvRead) -> Result<LogIndex, StorageError> {
+    if history::halted(kv)?.is_some() {
+        return Ok(LogIndex(0));
+    }
     let mut limit = LogIndex(u64::MAX);
     for row in kv.scan(Space::Local, TAILS, Some(END))? {
         if let Some(LossRecord::Tail(tail)) = load(kv, row?.0)? {
-            let kept = farshore_meta::header(kv)?.lineage.reach(tail.through, &tail.lineage);
+            let shared = match load(kv, &key(BRANCHES, (tail.lineage.rank(), tail.through)))? {
+                Some(LossRecord::Branch(branch)) => branch.common,
+                _ => tail.through,
+            };
+            let kept = farshore_meta::header(kv)?.lineage.reach(shared, &tail.lineage);
             if tail.files > 0 && kept < tail.through {
                 limit = limit.min(kept);
             }
@@ -79,7 +96,7 @@ pub fn deletion_limit(kv: &dyn KvRead) -> Result<LogIndex, StorageError> {
 fn dismissed_keys(kv: &dyn KvRead, limit: usize) -> Result<Vec<Vec<u8>>, StorageError> {
     let end = (farshore_meta::dismissed(kv)?, LogIndex(0));
     let mut keys = vec![];
-    for kind in [CHUNKS, OPERATIONS, TAILS] {
+    for kind in [CHUNKS, CHANGES, BRANCHES, OPERATIONS, TAILS] {
         for row in kv.scan(Space::Local, kind, Some(&key(kind, end)))?.take(limit) {
             keys.push(row?.0.to_vec());
         }
@@ -109,6 +126,8 @@ pub struct Recorder {
     retrace: ReverseReplay,
     /// Whether an entry or its before-images could not be read.
     is_cut: bool,
+    /// The volume's version, which decides which records may be stored (law 4).
+    version: u32,
 }
 
 impl Recorder {
@@ -126,7 +145,7 @@ impl Recorder {
             files: 0,
             roster: crate::dispatch::roster(kv)?,
         };
-        Ok(Recorder { tail, retrace, is_cut: false })
+        Ok(Recorder { tail, retrace, is_cut: false, version: header.version })
     }
 
     /// The entries that the recorder needs next: those above the first index, up to the second (inclusive). `None` at the end.
@@ -141,11 +160,13 @@ impl Recorder {
         let mut records = vec![];
         self.is_cut = entries.is_empty();
         for entry in entries.iter().rev() {
+            let index = self.retrace.index();
             let Some(found) = self.retrace.pass(kv, entry)? else {
                 self.is_cut = true;
                 break;
             };
             records.extend(found);
+            records.extend(changes::of(kv, index, entry)?.map(LossRecord::Change));
         }
         Ok(records)
     }
@@ -158,7 +179,7 @@ impl Recorder {
     /// The entries that store these records.
     pub fn proposals(&self, records: Vec<LossRecord>) -> Vec<Proposal> {
         let (mut pages, mut page, mut bytes) = (vec![], vec![], 0);
-        for record in records {
+        for record in records.into_iter().filter(|record| record.since() <= self.version) {
             bytes += farshore_wire::encode(&record).len();
             page.push(record);
             if bytes >= PAGE_BYTES {

@@ -1,7 +1,10 @@
 //! Switchover and failover (laws 19 to 22). [`steps`] decides what a cluster does next, [`losses`] records the entries that the cluster
-//! discards, and [`Gate`] says whether a node may serve as the primary. These modules only decide; `farshore-mirror` runs the effects.
+//! discards, and [`Gate`] says whether a node may serve as the primary. [`history`] tells histories apart whose lineages agree.
+//! `farshore-mirror` runs the steps that these modules decide.
 
+mod changes;
 mod gate;
+pub mod history;
 pub(crate) mod lacking;
 pub mod losses;
 pub(crate) mod notices;
@@ -32,6 +35,8 @@ pub struct HandoverState {
     pub leaders: BTreeMap<ClusterId, String>,
     /// The newest epoch that a client has shown. It fences nobody, but a failover to this cluster outranks it.
     pub of_clients: Rank,
+    /// The rank of the last lineage whose primary was found to have the same chain as this cluster, up to where the lineages divide.
+    pub compared: Rank,
     /// When this node last gave a lease, or last did not lead.
     pub leased_us: LocalTime,
     /// Whether a voter answered the last request for a lease with [`OUTBID`].
@@ -43,7 +48,8 @@ pub struct HandoverState {
 /// The last index that this cluster shares with the newest lineage, if it has entries after that.
 pub fn fork(kv: &dyn KvRead) -> Result<Option<LogIndex>, StorageError> {
     let header = farshore_meta::header(kv)?;
-    Ok(crate::newest_lineage(kv)?.fork_index(&header.lineage).filter(|fork| *fork < header.index))
+    let by_lineage = crate::newest_lineage(kv)?.fork_index(&header.lineage);
+    Ok(by_lineage.into_iter().chain(history::common(kv)?).min().filter(|fork| *fork < header.index))
 }
 
 /// Whether the cluster `own` has to follow a lineage that another cluster reports. A higher rank alone is not enough: the lineage must be
@@ -66,6 +72,9 @@ pub fn standing(kv: &dyn KvRead, own: ClusterId) -> Result<Standing, StorageErro
         cluster: own,
         role: crate::role(kv, own)?,
         applied: header.index,
+        chain: Some(header.chain),
+        common: history::common(kv)?,
+        halted: history::halted(kv)?.is_some(),
         lineage: header.lineage,
         newest: crate::newest_lineage(kv)?,
         recoverable: marks.recoverable,

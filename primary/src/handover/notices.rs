@@ -22,7 +22,10 @@ pub fn of(here: &Standing, volume: &VolumeRecord, memory: &HandoverState, now: L
         )),
         (Role::Primary, _) => {
             let unheard: Vec<String> = memory.gate.unheard().iter().copied().map(name).collect();
-            if let Some(why) = memory.gate.closed(now, rank) {
+            if let Some(evidence) = memory.gate.halted(rank) {
+                let why = evidence.cause();
+                notices.push(format!("{own} does not serve: {why}. A failover must choose a history; see runbooks/older-copy.md"));
+            } else if let Some(why) = memory.gate.closed(now, rank) {
                 notices.push(format!("{own} does not serve: {why}"));
             } else if !unheard.is_empty() {
                 let unheard = unheard.join(", ");

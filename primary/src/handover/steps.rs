@@ -1,7 +1,7 @@
 //! The next step of a cluster in a handover, as a function of its state and of what its leader has seen. Apply checks each entry again,
 //! so a step may be proposed late or twice.
 
-use super::{fork, losses, standing};
+use super::{fork, history, losses, standing};
 use crate::local;
 use crate::proposal::Proposal;
 use farshore_meta::kv::{KvRead, StorageError};
@@ -137,8 +137,12 @@ pub fn start(kv: &dyn KvRead, own: ClusterId, how: Start, time: LogTime) -> Resu
         Start::Planned => (header.index, header.lineage.rank().failovers, 0),
         Start::Unplanned { after, failovers, above } => (after, failovers, above),
     };
+    // An older copy of the disks does not know the epochs that began after it was made. Each of them may have taken one more slot.
+    let forgotten = if history::halted(kv)?.is_some() { above.saturating_sub(counters.heard) } else { 0 };
+    let skipped = u16::try_from(forgotten).unwrap_or(u16::MAX);
     // Slots grow along a lineage, because a session closes its ids in ascending order.
-    let unused = (counters.starts.max(header.slot.0 / SLOT_STRIPES)..).map_while(|start| Slot::of(own, start));
+    let unused = (counters.starts.max(header.slot.0 / SLOT_STRIPES).saturating_add(skipped)..=u16::MAX)
+        .map_while(|start| Slot::of(own, start));
     let slot = unused.take(2).find(|slot| header.slots.is_empty() || *slot > header.slot);
     let (Some(slot), Some(chain)) = (slot, farshore_meta::chain_at(kv, start)?) else { return Ok(None) };
     let id = EpochId { number: counters.heard.max(above) + 1, cluster: own };

@@ -20,6 +20,8 @@ pub async fn admit(node: &Node, kind: Kind, seen: Rank) -> Result<Tenure, Refuse
     if kind == Kind::Writer {
         await_start(node).await?;
     }
+    // A new leader may get a client before its first round of reconciling.
+    node.has_halted()?;
     let tenure = node.state.tenure()?;
     let (frozen, newest) = node.state.read(|kv| Ok((farshore_meta::header(kv)?.frozen, crate::newest_lineage(kv)?.head_id())))?;
     let next = frozen.filter(|_| tenure.role == Role::Frozen).map_or(newest.cluster, |freeze| freeze.to);
@@ -38,7 +40,9 @@ pub async fn admit(node: &Node, kind: Kind, seen: Rank) -> Result<Tenure, Refuse
             (Why::ReadOnly, "this cluster is a mirror: it takes no writes; ask the primary")
         }
         _ if seen > tenure.rank => (Why::NotReady, "this cluster has not reached the epoch that the client has seen"),
-        _ if node.state.read(fork)?.is_some() => (Why::NotReady, "this mirror is leaving a history that a failover has ended"),
+        _ if node.state.read(fork)?.is_some() || node.awaits_comparison()? => {
+            (Why::NotReady, "this mirror is leaving a history that a failover has ended")
+        }
         _ if kind == Kind::Worker => return Ok(tenure),
         _ => return check_gate(node, tenure).map(|()| tenure),
     };

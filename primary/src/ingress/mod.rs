@@ -7,6 +7,7 @@ mod batcher;
 mod cache_tracker;
 mod client;
 mod features;
+mod history;
 mod reader;
 mod refuse;
 mod registry;

@@ -3,7 +3,7 @@
 use super::batcher::Queued;
 use super::reader::QueuedQuery;
 use super::refuse::{not_leader, refused};
-use super::{admission, features, rights};
+use super::{admission, features, history, rights};
 use crate::access::Principal;
 use crate::node::Node;
 use crate::raft::ProposeError;
@@ -117,7 +117,8 @@ async fn admit(node: &Arc<Node>, caller: Caller, hello: Hello, output: &mpsc::Se
     // Comes before `check_history`, which waits until this mirror has caught up with the client. While the primary elects a leader the
     // mirror cannot catch up, and a writer must go on to ask other nodes.
     let tenure = admission::admit(node, kind, seen).await?;
-    check_history(node, &hello).await?;
+    history::check_primary(node, &hello, &principal.grant, tenure).await?;
+    check_history(node, &hello, session).await?;
     let capabilities = features::of(&hello);
     features::check(node, capabilities)?;
     // A writer's region may have left while the writer was away. The writer learns that from the welcome, and registers a bucket before
@@ -157,6 +158,7 @@ async fn admit(node: &Arc<Node>, caller: Caller, hello: Hello, output: &mpsc::Se
         epoch_number: epoch.number,
         epoch_cluster: u32::from(epoch.cluster.0),
         log_index: header.index.0,
+        chain: header.chain.0.to_vec().into(),
         lease_ms: node.config.session_lease.as_millis() as u32,
         // Reads the record again, because a change before the client's registration was not announced to it.
         volume: encode(&volume_of(node)?),
@@ -216,7 +218,7 @@ fn region_of<'a>(volume: &'a VolumeRecord, info: &SessionInfo, hello: &Hello, no
 
 /// Refuses a client that has seen a history other than this one, and waits until this node has applied what the client has seen
 /// (law 9).
-async fn check_history(node: &Arc<Node>, hello: &Hello) -> Result<(), Refused> {
+async fn check_history(node: &Arc<Node>, hello: &Hello, session: SessionId) -> Result<(), Refused> {
     if hello.epoch_number == 0 {
         return Ok(());
     }
@@ -240,7 +242,7 @@ async fn check_history(node: &Arc<Node>, hello: &Hello) -> Result<(), Refused> {
         }
         node.host.sleep(CATCH_UP_POLL).await;
     }
-    Ok(())
+    if history::is_of_other_branch(node, hello, session)? { Err(stale()) } else { Ok(()) }
 }
 
 /// Opens a writer's session with an entry (law 10). Refuses a client that resumes a session which has ended.
@@ -326,6 +328,7 @@ async fn handle(node: &Arc<Node>, client: &Admitted, frame: In) -> Result<(), Re
         In::Queries(queries) => queue_queries(node, client, queries).await,
         In::Renew(_) if node.state.tenure()? != client.tenure => Err(admission::changed()),
         In::Renew(renew) => {
+            history::check_conflicts(node, &renew.conflicts, &client.principal.grant, client.tenure).await?;
             if client.kind != Kind::Worker {
                 admission::check_gate(node, client.tenure)?;
             }

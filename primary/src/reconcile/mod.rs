@@ -149,7 +149,7 @@ async fn lead(node: &Arc<Node>, lead: &mut LeaderState, now: LocalTime) -> Resul
         node.full_sync.drive(region.id).await?;
     }
     if lead.tenure.role == Role::Primary && node.state.tenure()? == lead.tenure {
-        if node.closed(lead.tenure.rank).is_some() {
+        if node.has_halted()? || node.closed(lead.tenure.rank).is_some() {
             // Clients cannot reach a node whose gate is closed, so their leases start again.
             lead.plan.reopen(node.host.boot_us());
             return Ok(());

@@ -9,7 +9,7 @@ use farshore_primary::raft::Member;
 use farshore_primary::raft::snapshot::Meta;
 use farshore_primary::raft::types::{Entry, EntryPayload, LeaderId, LogId, Membership, Payload, StoredMembership};
 use farshore_primary::{Announced, ApplyContext, Proposal, apply};
-use farshore_types::loss::{ByteRange, LossRecord, LostChunk, LostOperation, LostTail, Verb};
+use farshore_types::loss::{ByteRange, LossRecord, LostBranch, LostChange, LostChunk, LostOperation, LostTail, Verb};
 use farshore_types::*;
 use farshore_wire::handover::Ballot;
 use serde::Serialize;
@@ -168,4 +168,8 @@ fn law_26_records_of_losses_have_golden_bytes() {
     let [after, read_after, through, heard] = [3, 4, 5, 6].map(LogIndex);
     let tail = LostTail { lineage: Lineage::default(), after, through, read_after, heard, files: 7, roster: vec![ClusterId(8)] };
     stored(LossRecord::Tail(tail), "74", "0000000000000003", "01020003050406070108");
+    let change =
+        LostChange { epoch: EPOCH, index: LogIndex(3), time: LogTime(4), action: "a".to_owned(), detail: "d".to_owned() };
+    stored(LossRecord::Change(change), "64", "0000000000000003", "01030201030401610164");
+    stored(LossRecord::Branch(LostBranch { end: END, common: LogIndex(5) }), "65", "", "0104030201ac0205");
 }

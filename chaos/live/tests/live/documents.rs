@@ -17,7 +17,7 @@ use std::time::Duration;
 const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(120);
 const PRIMARY: &str = "us-east";
 /// Every page in `runbooks` must have a test below and its name in this list.
-const RUNBOOKS: [&str; 12] = [
+const RUNBOOKS: [&str; 13] = [
     "block-failing",
     "bucket-lost",
     "bucket-moved",
@@ -26,6 +26,7 @@ const RUNBOOKS: [&str; 12] = [
     "heal",
     "lag-growing",
     "node-lost",
+    "older-copy",
     "planned-move",
     "region-lost",
     "replication-stuck",
@@ -112,6 +113,8 @@ impl Environment for WorldEnvironment {
             WorldEvent::Cut => self.world.cut(&["use-a"], &["euw-a"]),
             WorldEvent::Mend => self.world.mend_cuts(),
             WorldEvent::Promote(region) => self.world.promote(region),
+            WorldEvent::CopyDisks(region) => self.world.copy_disks(region),
+            WorldEvent::RestoreDisks(region) => self.world.restore_disks(region),
         }
     }
 
@@ -237,6 +240,14 @@ fn the_runbook_region_lost_works() {
 fn the_runbook_come_back_works() {
     let environment = rehearse("come-back");
     assert_eq!(std::fs::read(environment.world.dir().join("lost/epoch-1/new")).unwrap(), b"lost\n");
+}
+
+#[test]
+fn the_runbook_older_copy_works() {
+    let environment = rehearse("older-copy");
+    assert_eq!(environment.world.standing(PRIMARY).role, Role::Primary);
+    environment.world.kill_bucket("eu-west");
+    assert_eq!(environment.world.cli(&["cat", "demo:/later"]).done().stdout, b"kept\n");
 }
 
 #[test]

@@ -113,7 +113,7 @@ impl Failback<'_> {
         let losses =
             Losses::read(clusters, survey, &buckets, Reading { announces_lineage: !args.dry_run, ..Reading::USUAL }).await?;
         self.print_step(&losses.render());
-        let common_index = survey.newest.reach(fenced.applied, &fenced.lineage);
+        let common_index = fenced.common_index(&survey.newest);
         let mut report = Report {
             volume: volume.clone(),
             to: to.clone(),

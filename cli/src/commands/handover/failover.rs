@@ -104,7 +104,12 @@ pub async fn run(Args { order, dry_run, patience, outputs, common }: Args) -> Re
         }));
         return Ok(());
     }
-    print(&format!("{}{}next: farshore manifest show {volume}\n", losses.render(), losses.absent_table()));
+    print(&format!(
+        "{}{}{}next: farshore manifest show {volume}\n",
+        losses.render(),
+        losses.changes_table(),
+        losses.absent_table()
+    ));
     if from != *to {
         print(&format!("when {from} is back: farshore failback {volume} --to {from}\n"));
     }
@@ -135,6 +140,10 @@ fn promotes(survey: &Survey, order: &Order) -> Result<bool, CliError> {
     let (volume, to) = (&survey.record.name, &order.to);
     let (target, is_primary) = (survey.needed(to)?, survey.primary() == *to);
     if is_primary && target.role == Role::Primary {
+        if target.halted && !order.force {
+            let mend = "promote a mirror, or add --force to keep the history of this copy; see runbooks/older-copy.md";
+            return Err(CliError::failed(format!("{to} runs on an older copy of its disks, and does not serve"), mend));
+        }
         // Voters that have promised a bid that lost give no lease until the primary outbids it (decision 0090).
         // Only the primary knows what the witness has promised.
         let is_outbid = target.leader.as_ref().is_some_and(|leader| leader.outbid);
@@ -152,7 +161,8 @@ fn promotes(survey: &Survey, order: &Order) -> Result<bool, CliError> {
             let what = format!("--confirm-dead {dead}: the region that must be dead is {}", rivals.join(" or "));
             return Err(CliError::failed(what, format!("the primary is {}; see `farshore status`", survey.primary())));
         }
-        if survey.is_alive(dead) {
+        // A primary that has halted answers, and serves nobody.
+        if survey.is_alive(dead) && !survey.leader(dead).is_some_and(|standing| standing.halted) {
             let mend =
                 format!("`farshore switchover {volume} --to {to}` loses nothing; --accept-divergence fails over all the same");
             return Err(CliError::failed(format!("--confirm-dead {dead}: it is not dead, most of its nodes answer"), mend));

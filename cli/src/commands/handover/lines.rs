@@ -1,6 +1,7 @@
 //! The loss manifest as JSON. Scripts rely on these names.
 
 use super::absent::Gaps;
+use super::changes::Change;
 use super::losses::Losses;
 use farshore_types::loss::{ByteRange, LostOperation};
 use farshore_types::{Ino, LogIndex, Sequence, name, rfc3339};
@@ -18,6 +19,8 @@ pub struct Summary {
     pub bytes: u64,
     pub unread_entries_at_least: u64,
     pub unread_regions: Vec<String>,
+    /// The number of lost changes of regions, tokens and settings.
+    pub control_changes: usize,
 }
 
 #[derive(Debug, Serialize)]
@@ -40,6 +43,7 @@ pub enum Line<'a> {
         ranges: &'a [ByteRange],
     },
     Absent(&'a Gaps),
+    Change(Change),
 }
 
 pub fn verb(op: &LostOperation) -> String {
@@ -58,6 +62,7 @@ impl Losses<'_> {
             bytes: operations.iter().map(LostOperation::bytes).sum(),
             unread_entries_at_least: self.manifest.unread_entries,
             unread_regions: self.manifest.unread_clusters.iter().map(|cluster| self.survey.name(*cluster)).collect(),
+            control_changes: self.manifest.changes.len(),
         }
     }
 
@@ -79,9 +84,16 @@ impl Losses<'_> {
         })
     }
 
+    pub fn changes(&self) -> Vec<Change> {
+        self.manifest.changes.iter().map(Change::from).collect()
+    }
+
     /// All lines of an export.
     pub fn lines(&self) -> impl Iterator<Item = Line<'_>> {
         let absent = self.absent.iter().flatten().map(Line::Absent);
-        std::iter::once(Line::Summary(self.summary())).chain(self.operations()).chain(absent)
+        std::iter::once(Line::Summary(self.summary()))
+            .chain(self.operations())
+            .chain(absent)
+            .chain(self.changes().into_iter().map(Line::Change))
     }
 }

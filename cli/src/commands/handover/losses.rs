@@ -5,12 +5,12 @@ use super::buckets::Buckets;
 use super::clusters::{Clusters, NEEDED, USUAL, step};
 use super::lines::{Summary, verb};
 use super::survey::Survey;
-use super::{bounded, remark, spinner};
+use super::{bounded, changes, remark, spinner};
 use crate::error::CliError;
 use crate::output::{bytes, known};
 use farshore_types::name::quoted;
 use farshore_types::topology::RegionSpec;
-use farshore_types::{ClusterId, Lineage, Role, rfc3339};
+use farshore_types::{ClusterId, Lineage, MACHINE_VERSION, Role, rfc3339};
 use farshore_wire::admin::AdminAnswer;
 use farshore_wire::admin_client::{AdminError, unexpected};
 use farshore_wire::handover::{HandoverCall, Standing};
@@ -89,6 +89,7 @@ impl<'a> Losses<'a> {
     /// Keeps only the operations of epochs with this number, and their files.
     pub fn only(&mut self, epoch: u64) {
         self.manifest.operations.retain(|op| op.epoch.number == epoch);
+        self.manifest.changes.retain(|change| change.epoch.number == epoch);
         let files: BTreeSet<_> = self.manifest.operations.iter().filter_map(|op| op.ino).collect();
         self.manifest.chunks.retain(|chunk| files.contains(&chunk.attr.ino));
     }
@@ -107,6 +108,9 @@ impl<'a> Losses<'a> {
         let (at_least, written) = (if summary.complete { "" } else { "at least " }, bytes(summary.bytes));
         let mut text = format!("lost operations: {at_least}{operations} ({acknowledged} acknowledged, {in_doubt} in doubt)");
         text += &format!(", which wrote {written}\n");
+        if summary.control_changes > 0 {
+            text += &format!("lost changes of regions, tokens and settings: {at_least}{}\n", summary.control_changes);
+        }
         if unread > 0 {
             text += &format!("further lost entries, which nobody has read: at least {unread}\n");
         }
@@ -133,6 +137,10 @@ impl<'a> Losses<'a> {
                 path + &to,
             ]
         })
+    }
+
+    pub fn changes_table(&self) -> String {
+        changes::table("undone", &self.changes(), &self.lister())
     }
 
     pub fn absent_table(&self) -> String {
@@ -163,7 +171,7 @@ async fn recorded(clusters: &Clusters, region: &RegionSpec, announce: Option<&Li
 async fn part(clusters: &Clusters, region: &RegionSpec, standing: Standing) -> Result<Part, AdminError> {
     let (mut part, mut page) = (Part { standing, records: vec![] }, Some(vec![]));
     while let Some(from) = page {
-        match clusters.ask_with_retry(region, &step(HandoverCall::Losses { from }), NEEDED).await? {
+        match clusters.ask_with_retry(region, &step(HandoverCall::Losses { from, machine: MACHINE_VERSION }), NEEDED).await? {
             AdminAnswer::Losses { records, next } => {
                 part.records.extend(records);
                 page = next;

@@ -3,6 +3,7 @@
 use super::Common;
 use super::absent::Gaps;
 use super::buckets::Buckets;
+use super::changes::Change;
 use super::clusters::{Clusters, NEEDED, USUAL, step};
 use super::export::{Exported, Outputs};
 use super::lines::{Line, Summary};
@@ -64,6 +65,7 @@ struct Whole<'a> {
     summary: Summary,
     lines: Vec<Line<'a>>,
     absent: Option<&'a [Gaps]>,
+    changes: Vec<Change>,
 }
 
 pub async fn run(action: Action) -> Result<(), CliError> {
@@ -90,7 +92,12 @@ pub async fn run(action: Action) -> Result<(), CliError> {
 }
 
 fn print_whole(losses: &Losses<'_>) {
-    print_json(&Whole { summary: losses.summary(), lines: losses.operations().collect(), absent: losses.absent.as_deref() });
+    print_json(&Whole {
+        summary: losses.summary(),
+        lines: losses.operations().collect(),
+        absent: losses.absent.as_deref(),
+        changes: losses.changes(),
+    });
 }
 
 fn show(args: &ShowArgs, losses: &Losses<'_>) {
@@ -99,7 +106,16 @@ fn show(args: &ShowArgs, losses: &Losses<'_>) {
         (true, false) => print_whole(losses),
         (false, true) => print(&[losses.render(), advice(losses, Exported::No)].concat()),
         (false, false) => {
-            print(&[losses.operations_table(), losses.render(), losses.absent_table(), advice(losses, Exported::No)].concat());
+            print(
+                &[
+                    losses.operations_table(),
+                    losses.changes_table(),
+                    losses.render(),
+                    losses.absent_table(),
+                    advice(losses, Exported::No),
+                ]
+                .concat(),
+            );
         }
     }
 }

@@ -4,6 +4,7 @@
 
 mod absent;
 mod buckets;
+mod changes;
 mod clusters;
 mod copier;
 mod export;

@@ -2,6 +2,7 @@
 
 use super::absent::{self, Gaps};
 use super::buckets::Buckets;
+use super::changes::{self, Change};
 use super::clusters::{Clusters, Mount, NEEDED, render_mounts, step};
 use super::failover::{objection, rivals};
 use super::remark;
@@ -43,6 +44,8 @@ struct Choice {
     /// Entries that are known to exist, and that the target never got.
     unread_entries_at_least: u64,
     absent: Option<Vec<Gaps>>,
+    /// The changes of regions, tokens and settings that the target has applied and this choice undoes.
+    changes_undone: Option<Vec<Change>>,
 }
 
 pub async fn run(
@@ -60,6 +63,7 @@ pub async fn run(
             Ok(AdminAnswer::Preview(lost)) => {
                 (report.data.operations_lost, report.data.bytes_lost) = (Some(lost.operations), Some(lost.bytes));
                 report.data.lost_at_least = lost.at_least;
+                report.data.changes_undone = Some(lost.changes.iter().map(Change::from).collect());
             }
             Ok(other) => return Err(unexpected(&to.name, &other).into()),
             Err(error) => remark(&format!("it is not known what --at data loses: {error}")),
@@ -100,6 +104,7 @@ fn outline(survey: &Survey, target: &Standing, force: bool) -> Report {
             lost_at_least: false,
             unread_entries_at_least: committed.0.saturating_sub(survey.newest.reach(target.applied, &target.lineage).0),
             absent: Some(vec![]),
+            changes_undone: lost.map(|_| vec![]),
         }
     };
     Report {
@@ -138,8 +143,13 @@ fn render(report: &Report) -> String {
     row("lost: entries that never arrived", |choice| format!("at least {}", choice.unread_entries_at_least));
     row("lost: operations that did arrive", |choice| known(choice.operations_lost, |lost| counted(choice, lost.to_string())));
     row("lost: bytes that these wrote", |choice| known(choice.bytes_lost, |lost| counted(choice, bytes(lost))));
+    row("undone: regions, tokens, settings", |choice| {
+        known(choice.changes_undone.as_ref(), |changes| counted(choice, changes.len().to_string()))
+    });
     row("files with absent blocks (EIO)", |choice| absent::count(choice.absent.as_deref()));
-    let parts = [text, table.render(), absent::table(metadata.absent.as_deref(), "--json"), render_mounts(&report.mounts)];
+    let undone = changes::table("--at data undoes", data.changes_undone.as_deref().unwrap_or_default(), "--json");
+    let parts =
+        [text, table.render(), undone, absent::table(metadata.absent.as_deref(), "--json"), render_mounts(&report.mounts)];
     parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("\n")
 }
 
@@ -151,10 +161,15 @@ fn counted(choice: &Choice, figure: String) -> String {
 fn advice(report: &Report, survey: &Survey, force: bool) -> String {
     let Report { volume, to, .. } = report;
     let rivals = rivals(survey, to);
+    if rivals.is_empty() && survey.has_halted() {
+        return format!(
+            "nothing was changed; to keep this older copy: farshore failover {volume} --to {to} --accept-divergence --force\n"
+        );
+    }
     if rivals.is_empty() {
         return format!("nothing was changed; {to} is the primary already; next: farshore status {volume}\n");
     }
-    let silent = rivals.iter().filter(|rival| !survey.is_alive(rival));
+    let silent = rivals.iter().filter(|rival| !survey.is_alive(rival) || survey.has_halted());
     let mut flags: Vec<String> = silent.map(|rival| format!("--confirm-dead {rival}")).collect();
     let mut text = "nothing was changed; next, one of:\n".to_owned();
     if flags.is_empty() {

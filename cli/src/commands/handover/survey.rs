@@ -98,7 +98,13 @@ impl Survey {
     /// Whether a cluster is fenced, or will be when it learns the newest epoch. A cluster that a failback has begun to rewind counts as
     /// fenced until its own entries are gone.
     pub fn fences(&self, standing: &Standing) -> bool {
-        self.newest.cuts_off(standing.cluster, standing.applied, &standing.lineage)
+        let has_own_branch = standing.common.is_some() && standing.lineage.head_id().cluster == standing.cluster;
+        has_own_branch || self.newest.cuts_off(standing.cluster, standing.applied, &standing.lineage)
+    }
+
+    /// Whether the primary has stopped because it runs on an older copy of its disks.
+    pub fn has_halted(&self) -> bool {
+        self.standings().any(|standing| standing.halted && standing.newest.rank().failovers == self.newest.rank().failovers)
     }
 }
 
@@ -114,6 +120,9 @@ impl Survey {
             role: if cluster == 0 { Role::Primary } else { Role::Mirror },
             lineage: lineage.clone(),
             applied: LogIndex(applied),
+            chain: None,
+            common: None,
+            halted: false,
             newest: lineage.clone(),
             recoverable: Some(LogIndex(5)),
             copied_through: Some(LogIndex(5)),

@@ -2,8 +2,10 @@
 
 mod apart;
 mod lost;
+mod older_copy;
 mod paused;
 mod removed;
+mod revoked;
 mod series;
 mod shared_slices;
 mod third;

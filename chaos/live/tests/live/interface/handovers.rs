@@ -15,10 +15,12 @@ fn handovers_print_the_listed_keys() {
     let mut script = Script::new(&world);
     world.operate(PRIMARY, "replication pause").done();
     put(&world, "absent");
+    world.operate(PRIMARY, "token create demo --read-only --out undone.token").done();
     world.operate(PRIMARY, "wait demo --region eu-west --timeout 1m").done();
     world.kill_region(MIRROR);
     script.run_until("replication status --target", MIRROR, |view| view["regions"][0].get("error").map(drop));
     put(&world, "lost");
+    world.operate(PRIMARY, "token create demo --read-only --out lost.token").done();
     world.kill_region(PRIMARY);
     world.start_region(MIRROR);
     script.run("failover --dry-run", "--to eu-west");

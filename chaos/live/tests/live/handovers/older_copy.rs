@@ -1,0 +1,159 @@
+//! The primary comes back from an older copy of its disks. All files have names of one length and contain their name, so a slice id that
+//! is issued twice gives two objects of the same name.
+
+use super::*;
+use farshore_live::Caller;
+use std::fs;
+use std::time::Duration;
+
+/// Writes `both`, copies the primary's disks, and writes `old1` and `old2`, which the mirror gets. Then kills the mirror's node, and puts
+/// the copy back. Returns the last common index. The primary's bucket loses the objects of the first `forgotten` of the two files.
+fn go_back(world: &World, forgotten: usize) -> u64 {
+    put(world, PRIMARY, "both");
+    let has_ended = |status: &Value| status["sessions"].as_array().unwrap().is_empty();
+    wait_until("the session to end", || world.status(), has_ended);
+    wait_follows(world, MIRROR, PRIMARY);
+    let common = world.standing(PRIMARY).applied.0;
+    world.copy_disks(PRIMARY);
+    let mut objects = vec![];
+    for name in ["old1", "old2"] {
+        let before = world.blocks(PRIMARY);
+        put(world, PRIMARY, name);
+        objects.extend(world.blocks(PRIMARY).into_iter().filter(|(name, _)| !before.contains_key(name)).map(|(_, path)| path));
+    }
+    world.worker(MIRROR);
+    world.wait_recoverable();
+    world.stop_workers();
+    world.kill_node("euw-a");
+    objects[..forgotten].iter().for_each(|object| fs::remove_file(object).unwrap());
+    world.restore_disks(PRIMARY);
+    common
+}
+
+#[track_caller]
+fn wait_halted(world: &World, cause: &str) {
+    wait_notice(world, PRIMARY, &format!("us-east does not serve: it runs on an older copy of its disks: {cause}"));
+    let address = world.address("use-a").unwrap();
+    assert!(Caller::open_within(world, &address, [1; 16], Duration::from_secs(1)).is_none(), "it takes a writer");
+}
+
+/// The paths in a manifest, without those under which `cp` writes a file before it renames it.
+fn lost_files(manifest: &Value) -> BTreeSet<&str> {
+    paths(&manifest["lines"]).into_iter().filter(|path| !path.starts_with('.')).collect()
+}
+
+fn wait_verified(world: &World, region: &str) {
+    wait_until("the bucket to have all blocks", || world.standing(region), |it| it.recoverable == Some(it.applied));
+}
+
+#[test]
+fn law_19_a_mirror_halts_an_older_copy_whose_own_entries_are_all_in_the_manifest() {
+    let world = World::start(SINGLE);
+    let common = go_back(&world, 2);
+    // The second history gets longer than the first, so only the chain tells them apart.
+    let lost = ["new1", "new2", "new3"];
+    lost.iter().for_each(|name| put(&world, PRIMARY, name));
+    world.start_region(MIRROR);
+    assert!(world.standing(PRIMARY).applied > world.standing(MIRROR).applied);
+    wait_halted(&world, "a mirror has entries that it lacks");
+    let status = world.operate(PRIMARY, "status demo");
+    assert!(status.status.code() == Some(1) && status.text().contains("runbooks/older-copy.md"), "{}", status.text());
+    assert!(refused(&world, "token create demo --read-only --out late.token", 1).contains("may not write"));
+    let advice = world.operate(MIRROR, "failover demo --to eu-west --dry-run").done().text();
+    assert!(advice.contains(FAILOVER) && !advice.contains("switchover"), "{advice}");
+
+    run(&world, MIRROR, FAILOVER);
+    let manifest = complete_manifest(&world);
+    assert_eq!(lost_files(&manifest), BTreeSet::from(lost), "{manifest}");
+    assert!(manifest["operations"] == 12 && manifest["bytes"] == 12, "{manifest}");
+    assert_has(&world, MIRROR, "old1");
+    let back = run(&world, PRIMARY, "failback demo --to us-east --export lost --timeout 2m");
+    assert_eq!(back["common_index"], common, "{back}");
+    for name in lost {
+        assert_eq!(fs::read_to_string(world.scratch("lost").join("epoch-1").join(name)).unwrap(), name);
+    }
+    assert_eq!(lost_files(&complete_manifest(&world)), BTreeSet::from(lost));
+    wait_verified(&world, PRIMARY);
+    world.kill_bucket(MIRROR);
+    ["both", "old1", "old2"].iter().for_each(|name| assert_has(&world, PRIMARY, name));
+}
+
+#[test]
+fn law_19_a_bucket_halts_an_older_copy_and_the_mirror_follows_if_the_operator_keeps_it() {
+    let world = World::start(SINGLE);
+    go_back(&world, 1);
+    put(&world, PRIMARY, "new1");
+    fs::write(world.scratch("sources").join("new2"), "new2").unwrap();
+    let mut copy = world.command(&["cp", "sources/new2", "demo:/"]).stderr(Stdio::null()).spawn().unwrap();
+    let cause = "a bucket has other data under a slice id that it has just issued";
+    wait_halted(&world, cause);
+    copy.kill().and_then(|()| copy.wait()).unwrap();
+    world.kill_node("use-a");
+    let up = world.try_start_region(PRIMARY);
+    assert!(!up.status.success() && up.stderr.contains(cause), "{}", up.stderr);
+    wait_halted(&world, cause);
+
+    world.start_region(MIRROR);
+    run(&world, PRIMARY, "replication pause demo");
+    let keep = "failover demo --to us-east --accept-divergence";
+    assert!(refused(&world, keep, 1).contains("--force"));
+    run(&world, PRIMARY, &format!("{keep} --force"));
+    put(&world, PRIMARY, "new3");
+    wait_follows(&world, MIRROR, PRIMARY);
+    let manifest = complete_manifest(&world);
+    assert_eq!(lost_files(&manifest), BTreeSet::from(["old1", "old2"]), "{manifest}");
+    run(&world, PRIMARY, "manifest export demo --manifest loss.jsonl --export lost");
+    assert_eq!(fs::read_to_string(world.scratch("lost").join("epoch-1/old1")).unwrap(), "old1");
+    run(&world, PRIMARY, "replication resume demo");
+    world.worker(MIRROR);
+    wait_verified(&world, MIRROR);
+    world.kill_bucket(PRIMARY);
+    ["both", "new1", "new3"].iter().for_each(|name| assert_has(&world, MIRROR, name));
+}
+
+/// Puts back a copy from before one file while the mirror's node is down. `show` lets somebody else learn of that file.
+fn halts_without_a_mirror(world: &World, cause: &str, show: impl Fn(u64)) {
+    world.kill_node("euw-a");
+    world.copy_disks(PRIMARY);
+    let before = world.standing(PRIMARY).applied.0;
+    put(world, PRIMARY, "old1");
+    show(before + 2);
+    world.restore_disks(PRIMARY);
+    wait_halted(world, cause);
+}
+
+#[test]
+fn law_19_a_client_that_has_seen_more_halts_an_older_copy() {
+    farshore_live::fuse::require_fuse();
+    let world = World::start(SINGLE);
+    let mount = std::cell::OnceCell::new();
+    halts_without_a_mirror(&world, "a client has seen", |_| {
+        mount.get_or_init(|| mount_near(&world, "near"));
+    });
+}
+
+#[test]
+fn law_19_the_witness_halts_an_older_copy() {
+    let witness = tempfile::tempdir().unwrap();
+    let url = format!("file://{}", witness.path().display());
+    let world = World::start_with(SINGLE, &format!("fencing = \"witness\"\nwitness = {{ url = \"{url}\" }}\n"));
+    halts_without_a_mirror(&world, "the witness knows", |least| {
+        let index = || {
+            let found = Command::new("grep").args(["-rhao", r#""index":[0-9]*"#]).arg(witness.path()).output().unwrap();
+            String::from_utf8_lossy(&found.stdout).lines().filter_map(|line| line.split_once(':')?.1.parse::<u64>().ok()).max()
+        };
+        wait_until("the witness to have the index", index, |index| *index >= Some(least));
+    });
+}
+
+#[test]
+fn law_19_a_backup_halts_an_older_copy() {
+    let world = World::start_with(SINGLE, &format!("[volume.demo.backup]\nevery = \"2s\"\nkeep = \"1d\"\nto = [\"{MIRROR}\"]\n"));
+    wait_until("the first backup", || crate::keeping::windows(&world), |windows| !windows.is_empty());
+    halts_without_a_mirror(&world, "a backup has", |_| {
+        let since = farshore_wire::wall_us();
+        put(&world, PRIMARY, "old2");
+        let is_later = |windows: &Vec<(u64, u64)>| windows.last().is_some_and(|(_, until)| *until > since);
+        wait_until("the backup to have the file", || crate::keeping::windows(&world), is_later);
+    });
+}

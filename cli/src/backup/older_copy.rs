@@ -1,0 +1,31 @@
+//! Compares the end of a bucket's backup with the primary's history. A primary that runs on an older copy of its disks lacks that entry,
+//! and must neither serve nor continue or prune the backup (law 19).
+
+use super::catalogue::Catalogue;
+use super::segment::Entries;
+use farshore_changelog::extend;
+use farshore_objects::Bucket;
+use farshore_primary::Node;
+use farshore_primary::handover::history::{Evidence, Mark};
+use farshore_types::Rank;
+
+type Failure = Box<dyn std::error::Error + Send + Sync>;
+
+/// Fails if the primary has halted, now or before.
+pub async fn check(node: &Node, bucket: &dyn Bucket, catalogue: &Catalogue, failovers: u32) -> Result<(), Failure> {
+    let mut checkpoints = catalogue.checkpoints.iter().rev().filter(|checkpoint| checkpoint.failovers == failovers);
+    if let Some(segment) = checkpoints.find_map(|checkpoint| catalogue.after(*checkpoint).pop()) {
+        let (bytes, _) = bucket.get(&segment.name(&node.config.volume)).await?;
+        // A damaged segment proves nothing.
+        if let Some(mark) = Entries::decode(bytes).and_then(|entries| last_entry(&entries, failovers)) {
+            node.check_mark(mark, Evidence::Backup).await?;
+        }
+    }
+    if node.has_halted()? { Err("the primary runs on an older copy of its disks".into()) } else { Ok(()) }
+}
+
+fn last_entry(entries: &Entries, failovers: u32) -> Option<Mark> {
+    let ((index, before), canonical) = entries.indexed().last()?;
+    let epoch = farshore_meta::epoch_of_entry(canonical)?;
+    Some(Mark { rank: Rank { failovers, epoch }, index, chain: Some(extend(&before, index, canonical)) })
+}

@@ -1,0 +1,39 @@
+//! Shows the changes of regions, tokens and settings that a failover undoes.
+
+use super::bounded;
+use farshore_types::loss::LostChange;
+use farshore_types::name::printable;
+use farshore_types::{LogIndex, rfc3339};
+use serde::Serialize;
+
+/// A change as JSON. Scripts rely on these names.
+#[derive(Debug, Serialize)]
+pub struct Change {
+    epoch: u64,
+    index: LogIndex,
+    time: String,
+    action: String,
+    detail: String,
+}
+
+impl From<&LostChange> for Change {
+    fn from(change: &LostChange) -> Change {
+        let LostChange { epoch, index, time, action, detail } = change.clone();
+        Change { epoch: epoch.number, index, time: rfc3339(time.0), action, detail }
+    }
+}
+
+/// A table with a heading; nothing if there are no changes. `all` names the command or option that lists all of them.
+pub fn table(heading: &str, changes: &[Change], all: &str) -> String {
+    if changes.is_empty() {
+        return String::new();
+    }
+    let row = |change: &Change| vec![change.time.clone(), change.action.clone(), printable(&change.detail)];
+    let revokes = changes.iter().any(|change| change.action == "token revoke");
+    let note = if revokes {
+        "from version 2 on, a volume repeats revocations by itself; `farshore token list` shows the result\n"
+    } else {
+        ""
+    };
+    format!("{heading}:\n{}{note}", bounded(&["TIME", "CHANGE", "DETAIL"], changes, all, row))
+}

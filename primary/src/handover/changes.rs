@@ -1,0 +1,122 @@
+//! Describes the control entries that an operator would have to repeat after a failover has undone them (law 22). Entries that the
+//! clusters make by themselves are left out.
+
+use farshore_meta::kv::{KvRead, StorageError};
+use farshore_syncer::LocalOp;
+use farshore_types::loss::LostChange;
+use farshore_types::{ClusterId, Control, LogIndex, RegionChange, RegionId, Setting, SharedBody, SharedEntry, VolumeRecord};
+
+/// An action, in the words of the audit log, and its detail.
+type Description = (&'static str, String);
+
+/// The change that the entry at `index` has made. The state must still have the entry, because it has the names of the regions.
+pub(super) fn of(kv: &dyn KvRead, index: LogIndex, entry: &SharedEntry) -> Result<Option<LostChange>, StorageError> {
+    let SharedBody::Control(control) = &entry.body else { return Ok(None) };
+    let Some(volume) = farshore_meta::volume(kv)? else { return Ok(None) };
+    let Some((action, detail)) = describe(control, &volume) else { return Ok(None) };
+    let rows = farshore_meta::changed_rows(kv, index)?;
+    let counts = match control {
+        // The version is part of the header.
+        Control::Version(_) => true,
+        // Backups move their hold by themselves once it exists.
+        Control::KeepBlocks { from: Some(_) } => rows.contains(&false),
+        _ => !rows.is_empty(),
+    };
+    Ok(counts.then(|| LostChange { epoch: entry.epoch, index, time: entry.time, action: action.to_owned(), detail }))
+}
+
+fn region_name(volume: &VolumeRecord, id: RegionId) -> String {
+    volume.region_by_id(id).map_or_else(|| format!("region {}", id.0), |region| region.name.clone())
+}
+
+fn cluster_name(volume: &VolumeRecord, cluster: ClusterId) -> String {
+    let region = volume.regions.iter().find(|region| region.cluster == Some(cluster) || region.retired.contains(&cluster));
+    region.map_or_else(|| format!("cluster {cluster}"), |region| region.name.clone())
+}
+
+fn describe(control: &Control, volume: &VolumeRecord) -> Option<Description> {
+    Some(match control {
+        Control::AddToken(token) => ("token create", format!("{} ({})", token.id, token.name)),
+        Control::RevokeToken { id } => ("token revoke", id.to_string()),
+        Control::Version(version) => ("upgrade", format!("to version {version}")),
+        Control::Set(Setting::RequiredFeatures(features)) if features.is_empty() => ("required features", "none".to_owned()),
+        Control::Set(Setting::RequiredFeatures(features)) => ("required features", features.to_string()),
+        Control::Topology(_) => ("apply", "a changed topology".to_owned()),
+        Control::KeepBlocks { from: Some(_) } => ("backup on", "dropped blocks are kept for it".to_owned()),
+        Control::KeepBlocks { from: None } => ("backup off", "dropped blocks are no longer kept".to_owned()),
+        Control::DismissLosses => ("manifest dismiss", "the losses of earlier failovers".to_owned()),
+        Control::RosterAdd { cluster } => ("mirror add", cluster_name(volume, *cluster)),
+        Control::RosterRemove { cluster } => ("mirror remove", cluster_name(volume, *cluster)),
+        Control::ReplaceBucket { region, address, .. } => {
+            ("bucket replace", format!("{} by {address}", region_name(volume, *region)))
+        }
+        Control::Region(change) => return of_region(change, volume),
+        Control::Ledger { region, op } => return of_ledger(&LocalOp::decode(op).ok()?, &region_name(volume, *region)),
+        _ => return None,
+    })
+}
+
+fn of_region(change: &RegionChange, volume: &VolumeRecord) -> Option<Description> {
+    let name = |region: &RegionId| region_name(volume, *region);
+    Some(match change {
+        RegionChange::Add { name, address, .. } => ("region add", format!("{name} with {address}")),
+        RegionChange::Release { region } => ("region release", name(region)),
+        RegionChange::Remove { region, .. } => ("region remove", name(region)),
+        RegionChange::AddCluster { region, .. } => ("mirror add", name(region)),
+        RegionChange::RetireCluster { cluster } => ("mirror remove", cluster_name(volume, *cluster)),
+        RegionChange::Address { region, address } => ("bucket address", format!("{} at {address}", name(region))),
+        RegionChange::Workers { region, from } => {
+            ("region workers", format!("{} from [{}]", name(region), from.iter().map(name).collect::<Vec<_>>().join(", ")))
+        }
+        RegionChange::WriteTo { region, to } => {
+            ("first bucket", format!("{} writes to {}", name(region), name(to.as_ref().unwrap_or(region))))
+        }
+        _ => return None,
+    })
+}
+
+/// Only a region without a cluster has its pauses and limits in the shared state. Those of the others stay where they were set.
+fn of_ledger(op: &LocalOp, region: &str) -> Option<Description> {
+    Some(match op {
+        LocalOp::Pause { by, .. } => ("replication pause", format!("{region}, by {by}")),
+        LocalOp::Resume => ("replication resume", region.to_owned()),
+        LocalOp::Limit(Some(limit)) => ("replication limit", format!("{region}: {} B/s", limit.bytes_per_second)),
+        LocalOp::Limit(None) => ("replication limit", format!("{region}: none")),
+        LocalOp::WriteOff { block, .. } => ("write-off", format!("block {block} in {region}")),
+        LocalOp::UndoWriteOff { block, .. } => ("undo write-off", format!("block {block} in {region}")),
+        _ => return None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fake;
+    use farshore_types::{Features, TokenId, Uuid};
+    use farshore_wire::admin::{AdminAnswer, AdminCall};
+
+    #[tokio::test]
+    async fn law_22_what_an_operator_has_changed_is_named_unless_it_failed() {
+        let (node, _) = fake::node(0);
+        assert_eq!(node.admin(AdminCall::Format { volume: fake::volume_with_bucket() }).await, AdminAnswer::Done);
+        let (name, address) = ("sa".to_owned(), "file:///sa".to_owned());
+        let add = RegionChange::Add { name, nodes: vec![], bucket: Uuid([9; 16]), address, workers_from: vec![RegionId(0)] };
+        let pause = LocalOp::Pause { until: farshore_types::ControlTime(9), reason: String::new(), by: "root".to_owned() };
+        let cases = [
+            (Control::Region(add), Some("region add: sa with file:///sa")),
+            (Control::Ledger { region: fake::AP, op: pause.encode() }, Some("replication pause: ap, by root")),
+            (Control::Set(Setting::RequiredFeatures(Features::SHARED_SLICES)), Some("required features: shared-slices")),
+            (Control::KeepBlocks { from: Some(LogIndex(1)) }, Some("backup on: dropped blocks are kept for it")),
+            (Control::KeepBlocks { from: Some(LogIndex(2)) }, None),
+            (Control::RevokeToken { id: TokenId([1; 8]) }, None),
+        ];
+        for (control, expected) in cases {
+            let body = SharedBody::Control(control);
+            node.propose_shared(body.clone()).await.unwrap();
+            let header = node.state.header().unwrap();
+            let entry = SharedEntry { epoch: header.lineage.head_id(), time: header.time, body };
+            let change = node.state.read(|kv| of(kv, header.index, &entry)).unwrap();
+            assert_eq!(change.map(|change| format!("{}: {}", change.action, change.detail)).as_deref(), expected);
+        }
+    }
+}
