@@ -8,7 +8,7 @@ use crate::query::{MAX_PATH_DEPTH, a_parent};
 use crate::row::{Dentry, decode};
 use crate::txn::SharedRead;
 use farshore_types::Ino;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Most names that are remembered. At the bound all are forgotten, and directories are read again.
 pub(crate) const NAMES_MAX: usize = 1 << 20;
@@ -71,6 +71,39 @@ impl Paths {
         }
         Ok(self.names.get(&ino).cloned())
     }
+}
+
+/// One path for each of these inodes that has one. Reads a directory at most once for all of them, up to the last name that it needs, and
+/// keeps no other names. Reads at most `names_left` names in all; an inode that needs more gets no path.
+pub fn paths_of(kv: &dyn KvRead, inos: &BTreeSet<Ino>, mut names_left: usize) -> Result<BTreeMap<Ino, Vec<u8>>, StorageError> {
+    let mut wanted = BTreeMap::<Ino, BTreeSet<Ino>>::new();
+    for mut at in inos.iter().copied() {
+        while at != Ino::ROOT {
+            let Some(inode) = kv.row::<Inode>(&key::inode(at))?.filter(|inode| inode.nlink > 0) else { break };
+            let parent = a_parent(kv, at, &inode)?;
+            if !wanted.entry(parent).or_default().insert(at) {
+                break;
+            }
+            at = parent;
+        }
+    }
+    let mut names = Names::new();
+    for (parent, mut children) in wanted {
+        let all = key::entries(parent);
+        for row in kv.scan(Space::Shared, &all, Some(&all.end()))?.take(names_left) {
+            let (key, value) = row?;
+            let named = decode::<Dentry>(key, value)?.ino;
+            names_left -= 1;
+            if children.remove(&named) {
+                names.insert(named, (parent, key[all.len()..].to_vec()));
+            }
+            if children.is_empty() {
+                break;
+            }
+        }
+    }
+    let path = |ino: &Ino| up_to_root(*ino, |ino| Ok(names.get(&ino).cloned())).map(|path| path.map(|path| (*ino, path)));
+    inos.iter().filter_map(|ino| path(ino).transpose()).collect()
 }
 
 /// Builds a path from the directory and name that `named` gives each inode on the way.

@@ -292,6 +292,18 @@ fn law_27_a_search_for_a_path_reads_no_more_names_than_it_may() {
 }
 
 #[test]
+fn law_27_a_search_for_many_paths_reads_each_name_once() {
+    let mut h = History::in_memory();
+    let dir = h.make(Ino::ROOT, "d", NewNode::Directory);
+    let files: Vec<Ino> = (0..20).map(|number| h.make(dir, &format!("f{number:02}"), NewNode::File)).collect();
+    let (kv, wanted) = (h.store.read().unwrap(), files.iter().copied().chain([Ino(99_999)]).collect());
+    for (names, found) in [(21, 20), (11, 10), (0, 0)] {
+        let expected = (0..found).map(|number| (files[number], format!("/d/f{number:02}").into_bytes())).collect();
+        assert_eq!(farshore_meta::paths_of(&*kv, &wanted, names).unwrap(), expected, "{names} names");
+    }
+}
+
+#[test]
 fn law_27_views_show_no_path_of_a_file_whose_directory_is_too_large_to_search() {
     let mut h = History::in_memory();
     let name = |number: usize| format!("f{number:06}");

@@ -4,19 +4,22 @@ use super::regions::not_formatted;
 use super::{Admin, Failure};
 use crate::scheduler::{Scheduler, WorkerTally};
 use crate::{dispatch, ledgers, local};
+use farshore_meta::MAX_PATH_NAMES;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_syncer::{Class, Limit, OwedRow};
 use farshore_types::{BlockKey, ClusterId, Ino, LogIndex, RegionId, RegionRecord, SliceId};
 use farshore_wire::admin::AdminAnswer;
 use farshore_wire::health::LimitView;
 use farshore_wire::view::{Amount, LedgerView, OwedBlock, ReplicationView, WorkerView};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Owed rows that are searched for failures which a new leader has not seen itself. A block that keeps failing becomes the oldest.
 const OLDEST_SEARCHED: usize = 1024;
 /// Most owed blocks in one answer, and most workers.
 const OWED_MAX: usize = 10_000;
 const WORKERS_MAX: usize = 1000;
+/// Most names that are read to find the paths of one answer. Files beyond them are shown by their inode numbers.
+const NAMES_MAX: usize = 1 << 21;
 
 impl Admin {
     /// The region that a call names, whose ledger this cluster must keep.
@@ -122,7 +125,10 @@ impl Admin {
     }
 
     pub(super) fn path_of(&self, slice: SliceId) -> Result<Option<String>, Failure> {
-        Ok(self.state.read(|kv| Ok(Files::default().of(kv, slice)?.1))?)
+        Ok(self.state.read(|kv| match farshore_meta::slice_record(kv, slice)? {
+            Some(record) => farshore_meta::path_of(kv, record.ino, &mut { MAX_PATH_NAMES }),
+            None => Ok(None),
+        })?)
     }
 }
 
@@ -192,10 +198,10 @@ fn failing_blocks(kv: &dyn KvRead, failed: &[BlockKey], limit: usize) -> Result<
 
 /// At most `limit` blocks with their files: first the owed blocks in `rows`, then damaged blocks.
 fn views(kv: &dyn KvRead, rows: Vec<(LogIndex, BlockKey, OwedRow)>, limit: usize) -> Result<Vec<OwedBlock>, StorageError> {
-    let (mut owed, mut files) = (vec![], Files::default());
-    let mut view = |block: BlockKey| -> Result<OwedBlock, StorageError> {
-        let (inode, path) = files.of(kv, block.slice)?;
-        Ok(OwedBlock { block: block.object_name(), path, inode, bytes: u64::from(block.size), ..OwedBlock::default() })
+    let mut owed = vec![];
+    let view = |block: BlockKey| -> Result<OwedBlock, StorageError> {
+        let inode = farshore_meta::slice_record(kv, block.slice)?.map(|record| record.ino.0);
+        Ok(OwedBlock { block: block.object_name(), inode, bytes: u64::from(block.size), ..OwedBlock::default() })
     };
     for (added, block, row) in rows.into_iter().take(limit) {
         let class = format!("{:?}", row.class).to_lowercase();
@@ -206,30 +212,10 @@ fn views(kv: &dyn KvRead, rows: Vec<(LogIndex, BlockKey, OwedRow)>, limit: usize
         let reason = Some(row.reason.map_or("damaged", |reason| reason.label()).to_owned());
         owed.push(OwedBlock { class: "repair".to_owned(), reason, tries: row.tries, ..view(block)? });
     }
+    let files: BTreeSet<Ino> = owed.iter().filter_map(|view| view.inode.map(Ino)).collect();
+    let paths = farshore_meta::paths_of(kv, &files, (files.len() * MAX_PATH_NAMES).min(NAMES_MAX))?;
+    for view in &mut owed {
+        view.path = view.inode.and_then(|ino| paths.get(&Ino(ino))).map(|path| farshore_types::name::text(path));
+    }
     Ok(owed)
-}
-
-/// Finds the files of slices. All searches of one view share a bound on the names that they read, so that a view costs no more
-/// when directories are large.
-struct Files {
-    names_left: usize,
-    /// The last answer: consecutive blocks are mostly of one file.
-    last: Option<(Ino, Option<String>)>,
-}
-
-impl Default for Files {
-    fn default() -> Self {
-        Files { names_left: farshore_meta::MAX_PATH_NAMES, last: None }
-    }
-}
-
-impl Files {
-    /// Returns the inode of the file that uses a slice, and one of the file's paths.
-    fn of(&mut self, kv: &dyn KvRead, slice: SliceId) -> Result<(Option<u64>, Option<String>), StorageError> {
-        let Some(record) = farshore_meta::slice_record(kv, slice)? else { return Ok((None, None)) };
-        if self.last.as_ref().is_none_or(|(ino, _)| *ino != record.ino) {
-            self.last = Some((record.ino, farshore_meta::path_of(kv, record.ino, &mut self.names_left)?));
-        }
-        Ok((Some(record.ino.0), self.last.as_ref().and_then(|(_, path)| path.clone())))
-    }
 }
