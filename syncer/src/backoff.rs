@@ -1,5 +1,8 @@
 //! Backoff for failed blocks: each failure doubles the delay before the next attempt, so that one bad block does not hold
 //! up others.
+//!
+//! Blocks that failed because of a bucket, as source or as target, must not wait for minutes after that bucket is back. So one of them
+//! is tried early at a fixed interval, and the success of one ends the delays of all.
 
 use farshore_types::{BlockKey, LocalTime, LogIndex, Reason};
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,6 +16,11 @@ pub const BACKOFF_MAX_US: LocalTime = 300_000_000;
 /// The most doublings: enough to reach the longest delay, and few enough not to overflow.
 const DOUBLINGS_MAX: u32 = 20;
 const _: () = assert!(BACKOFF_MIN_US << DOUBLINGS_MAX > BACKOFF_MAX_US);
+/// The interval of these early attempts. A success ends the delays at most as often, which bounds the retries of blocks that go on failing.
+pub const PROBE_EVERY_US: LocalTime = 5_000_000;
+/// A block waits for a bucket after this many failures. After fewer, its delay is shorter than [`PROBE_EVERY_US`].
+const WAITING_TRIES: u32 = 4;
+const _: () = assert!(BACKOFF_MIN_US << (WAITING_TRIES - 2) <= PROBE_EVERY_US);
 
 #[derive(Clone, Copy, Debug)]
 struct Delay {
@@ -20,6 +28,19 @@ struct Delay {
     until: LocalTime,
     added: LogIndex,
     reason: Reason,
+    failed_at: LocalTime,
+}
+
+impl Delay {
+    /// Whether the block has failed several times, and last because of a bucket instead of its own object.
+    fn waits_for_bucket(&self) -> bool {
+        use Reason::{Denied, KeyUnusable, NoSpace, SourceUnreachable, TargetUnreachable, Throttled, WrongBucket};
+        self.tries >= WAITING_TRIES
+            && matches!(
+                self.reason,
+                SourceUnreachable | TargetUnreachable | Throttled | Denied | KeyUnusable | NoSpace | WrongBucket
+            )
+    }
 }
 
 /// The failed blocks: those that are delayed, and those whose delay is over and whose next result is not known yet.
@@ -29,6 +50,9 @@ pub(crate) struct Backoff {
     wakes: BTreeSet<(LocalTime, BlockKey)>,
     /// The lowest add index of a block that failed while the table was full.
     overflow_from: Option<LogIndex>,
+    next_probe: LocalTime,
+    /// Whether a block that waited for a bucket was copied since the last probe.
+    has_recovered: bool,
 }
 
 impl Backoff {
@@ -41,7 +65,7 @@ impl Backoff {
             return tries;
         }
         let until = now.saturating_add((BACKOFF_MIN_US << (tries - 1).min(DOUBLINGS_MAX)).min(BACKOFF_MAX_US));
-        self.delays.insert(block, Delay { tries, until, added, reason });
+        self.delays.insert(block, Delay { tries, until, added, reason, failed_at: now });
         self.wakes.insert((until, block));
         tries
     }
@@ -56,6 +80,30 @@ impl Backoff {
     pub fn forget(&mut self, block: BlockKey) {
         self.cancel_wake(block);
         self.delays.remove(&block);
+    }
+
+    /// Records that a block was copied.
+    pub fn succeeded(&mut self, block: BlockKey) {
+        self.has_recovered |= self.delays.get(&block).is_some_and(Delay::waits_for_bucket);
+    }
+
+    /// Once in [`PROBE_EVERY_US`], ends delays of blocks that wait for a bucket. After a success it ends all. Otherwise it ends one for
+    /// each reason: that of the block which has rested longest, so that all get their turn.
+    pub fn probe(&mut self, now: LocalTime) {
+        if now < self.next_probe {
+            return;
+        }
+        self.next_probe = now.saturating_add(PROBE_EVERY_US);
+        if std::mem::take(&mut self.has_recovered) {
+            self.end_delays_if(|_, delay| delay.waits_for_bucket());
+            return;
+        }
+        let mut longest = BTreeMap::new();
+        for (block, delay) in self.delays.iter().filter(|(_, delay)| delay.waits_for_bucket() && delay.until > now) {
+            let rested = (delay.failed_at, *block);
+            longest.entry(delay.reason).and_modify(|other| *other = rested.min(*other)).or_insert(rested);
+        }
+        self.end_delays_if(|block, delay| longest.get(&delay.reason).is_some_and(|(_, chosen)| *chosen == block));
     }
 
     pub fn is_delayed(&self, block: BlockKey, now: LocalTime) -> bool {
@@ -81,8 +129,12 @@ impl Backoff {
 
     /// Ends the delays of all blocks, or of those that failed for this reason. Returns their number.
     pub fn end_delays(&mut self, reason: Option<Reason>) -> u64 {
+        self.end_delays_if(|_, delay| reason.is_none_or(|reason| reason == delay.reason))
+    }
+
+    fn end_delays_if(&mut self, is_meant: impl Fn(BlockKey, &Delay) -> bool) -> u64 {
         let mut count = 0;
-        for (block, delay) in self.delays.iter_mut().filter(|(_, delay)| reason.is_none_or(|reason| reason == delay.reason)) {
+        for (block, delay) in self.delays.iter_mut().filter(|(block, delay)| is_meant(**block, delay)) {
             if self.wakes.remove(&(delay.until, *block)) {
                 self.wakes.insert((0, *block));
             }

@@ -198,6 +198,9 @@ impl Dispatcher {
         if let Some(limit) = &mut self.copies {
             limit.succeeded(Duration::from_micros(now), took, self.was_full);
         }
+        if let TaskKind::Copy { block, .. } = lease.kind {
+            self.backoff.succeeded(block);
+        }
         self.done(lease.task);
     }
 
@@ -258,6 +261,7 @@ impl Dispatcher {
             self.expired += 1;
             self.requeue(&grant);
         }
+        self.backoff.probe(now);
         while let Some((added, block)) = self.backoff.wake_one(now) {
             // A damaged block is not ordered by add index; `next_repair` finds it again.
             if added.0 > 0 {

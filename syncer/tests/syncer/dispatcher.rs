@@ -413,3 +413,31 @@ fn a_retry_ends_the_backoff_of_the_blocks_with_that_reason() {
     assert_eq!(fixture.blocks(1), []);
     assert_eq!((fixture.dispatcher.retry(Some(Reason::Denied)), fixture.blocks(1)), (1, vec![blocks[1]]));
 }
+
+#[test]
+fn blocks_do_not_sit_out_their_backoff_when_a_bucket_is_back() {
+    const SECOND: LocalTime = 1_000_000;
+    const BACK: LocalTime = 156;
+    for reason in [Reason::SourceUnreachable, Reason::TargetUnreachable, Reason::Denied] {
+        let mut fixture = Fixture::new();
+        let (blocks, lost) = (fixture.shore.add(THERE, 3 * BLOCK), fixture.shore.add(THERE, 1)[0]);
+        fixture.dispatcher.offer(worker(1), 4);
+        let (mut copied, mut late_failures) = (vec![], 0);
+        for second in 0..=BACK + 2 * PROBE_EVERY_US / SECOND {
+            for (_, lease) in fixture.leases(second * SECOND) {
+                let block = block_of(&lease);
+                if second >= BACK && block != lost {
+                    fixture.dispatcher.copied(&lease, second * SECOND);
+                    copied.push(block);
+                } else {
+                    let reason = if block == lost { Reason::NoSource } else { reason };
+                    fixture.dispatcher.failed(lease.task, reason, second * SECOND);
+                    late_failures += u32::from(second >= BACK);
+                }
+            }
+        }
+        copied.sort();
+        copied.dedup();
+        assert_eq!((copied, late_failures), (blocks, 0), "{reason:?}; a block that no bucket has keeps its delay");
+    }
+}
