@@ -9,6 +9,7 @@ pub mod admin;
 mod ages;
 mod apply;
 pub mod audit;
+mod backup;
 pub mod boot;
 mod dispatch;
 #[cfg(test)]

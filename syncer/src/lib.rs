@@ -38,7 +38,7 @@ mod watermarks;
 mod workers;
 
 pub use apply::{LedgerEffects, after_reset, apply_changes};
-pub use backoff::{BACKOFF_MAX_US, BACKOFF_MIN_US};
+pub use backoff::{BACKOFF_MAX_US, BACKOFF_MIN_US, PROBE_EVERY_US};
 pub use dispatcher::{Dispatcher, LEASES_MAX};
 pub use failures::Failures;
 pub use floors::{Floor, binding_floor, deletion_horizon, floor, known_floor, lowest_floor};
@@ -47,7 +47,7 @@ pub use home::{Home, home, is_identity_due, set_home};
 pub use leases::{Lease, TaskKind};
 pub use ledger::counters::{Class, Counters, Tally, counters};
 pub use ledger::damage::{DamageKind, DamageRow, damage, damage_after};
-pub use ledger::deletions::{DeletionDelay, DeletionWindow, deletable, pending_deletion};
+pub use ledger::deletions::{DeletionDelay, DeletionWindow, deletable, dropped_after, pending_deletion};
 pub use ledger::history::{HISTORY_PAGE_MAX, History, history, replace_bucket};
 pub use ledger::owed::{OwedRow, owed, owed_from};
 pub use ledger::writeoff::{WriteOffState, WrittenOff, written_off, written_off_after};

@@ -1,10 +1,10 @@
 //! The catalogue of a volume's backup in one bucket, built from the names of its objects alone.
 
+use super::listing::Listing;
+use super::spans::{Span, Spans, joined};
 use farshore_objects::{Bucket, BucketError};
 use std::collections::BTreeSet;
 
-/// Objects that one listing request returns at most.
-const PAGE: usize = 1000;
 const COMPLETE: &str = "complete";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,9 +36,10 @@ impl Segment {
     }
 }
 
-/// A span of time in which every moment can be restored. Both ends are inclusive.
+/// A span of time in one history. Both ends are inclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Window {
+    pub failovers: u32,
     pub from_us: u64,
     pub until_us: u64,
 }
@@ -50,23 +51,19 @@ pub struct Catalogue {
     /// The parts of all checkpoints, including those of interrupted uploads.
     parts: BTreeSet<(Checkpoint, u32)>,
     segments: BTreeSet<Segment>,
+    spans: Spans,
     pub bytes: u64,
 }
 
 impl Catalogue {
     pub async fn of(bucket: &dyn Bucket, volume: &str) -> Result<Catalogue, BucketError> {
-        let (prefix, mut catalogue, mut after) = (format!("{volume}/backup/"), Catalogue::default(), None);
-        loop {
-            let mut page = bucket.list(&prefix, after.as_deref(), PAGE).await?;
-            for object in &page.objects {
-                catalogue.bytes +=
-                    object.name.strip_prefix(&prefix).and_then(|name| catalogue.add(name)).map_or(0, |()| object.size);
-            }
-            after = page.objects.pop().filter(|_| page.more).map(|last| last.name);
-            if after.is_none() {
-                return Ok(catalogue);
-            }
+        let mut catalogue = Catalogue { spans: Spans::of(bucket, volume).await?, ..Catalogue::default() };
+        let prefix = format!("{volume}/backup/");
+        let mut listing = Listing::of(bucket, &prefix);
+        while let Some(object) = listing.next().await? {
+            catalogue.bytes += object.name.strip_prefix(&prefix).and_then(|name| catalogue.add(name)).map_or(0, |()| object.size);
         }
+        Ok(catalogue)
     }
 
     /// Adds an object by its name. Returns `None` if the name is not that of a backup object.
@@ -108,7 +105,49 @@ impl Catalogue {
         self.checkpoints.iter().rfind(|checkpoint| checkpoint.time_us <= time_us).copied()
     }
 
-    /// The time spans that can be restored, oldest first.
+    /// Whether the backup's writer has recorded which moments have their blocks in the bucket.
+    pub fn is_checked(&self) -> bool {
+        self.spans.are_recorded
+    }
+
+    /// The last confirmed index of a history.
+    pub fn confirmed_until(&self, failovers: u32) -> Option<u64> {
+        self.spans.stored.iter().filter(|span| span.failovers == failovers).map(|span| span.last).max()
+    }
+
+    /// The time spans in which every moment can be restored from this bucket alone, oldest first.
+    pub fn confirmed(&self) -> Vec<Window> {
+        let (logged, mut confirmed) = (self.windows(), vec![]);
+        for times in joined(self.spans.stored.iter().copied(), 0).into_iter().filter_map(|span| self.times(span)) {
+            let both = logged.iter().filter(|window| window.failovers == times.failovers).map(|window| Window {
+                from_us: window.from_us.max(times.from_us),
+                until_us: window.until_us.min(times.until_us),
+                ..times
+            });
+            confirmed.extend(both.filter(|window| window.from_us <= window.until_us));
+        }
+        confirmed
+    }
+
+    /// The moments whose states lie in a span, as far as the names of the objects tell.
+    fn times(&self, Span { failovers, first, last }: Span) -> Option<Window> {
+        let segments = self.segments.iter().filter(|segment| segment.failovers == failovers);
+        let segments = segments.map(|segment| (segment.last, segment.time_us));
+        let checkpoints = self.checkpoints.iter().filter(|checkpoint| checkpoint.failovers == failovers);
+        let all = segments.clone().chain(checkpoints.map(|checkpoint| (checkpoint.index, checkpoint.time_us)));
+        let from_us = all.clone().filter(|(index, _)| *index >= first).map(|(_, time_us)| time_us).min()?;
+        // A checkpoint's time is no end, because entries after its index may be earlier than that.
+        let until_us = if all.clone().all(|(index, _)| index <= last) {
+            u64::MAX
+        } else {
+            segments.filter(|(index, _)| *index <= last).map(|(_, time_us)| time_us).max()?
+        };
+        // A moment is restored from the latest history that has begun by then.
+        let next = self.checkpoints.iter().find(|checkpoint| checkpoint.failovers > failovers);
+        Some(Window { failovers, from_us, until_us: next.map_or(until_us, |next| until_us.min(next.time_us.saturating_sub(1))) })
+    }
+
+    /// The time spans for which the bucket has the metadata, oldest first.
     pub fn windows(&self) -> Vec<Window> {
         let (mut windows, mut reached) = (Vec::<Window>::new(), None);
         for checkpoint in &self.checkpoints {
@@ -119,7 +158,8 @@ impl Catalogue {
                 continue;
             }
             let (index, time_us) = self.after(*checkpoint).last().map_or((checkpoint.index, 0), |last| (last.last, last.time_us));
-            windows.push(Window { from_us: checkpoint.time_us, until_us: time_us.max(checkpoint.time_us) });
+            let Checkpoint { failovers, time_us: from_us, .. } = *checkpoint;
+            windows.push(Window { failovers, from_us, until_us: time_us.max(from_us) });
             reached = Some((checkpoint.failovers, index));
         }
         windows
@@ -164,6 +204,20 @@ mod tests {
             [99, 199, 260, 999].map(|time| catalogue.before(time).map(|found| found.index)),
             [None, Some(10), Some(20), Some(43)]
         );
+    }
+
+    #[test]
+    fn only_moments_with_log_and_blocks_are_confirmed() {
+        let confirmed = |spans: &[(u32, u64, u64)]| {
+            let mut catalogue = catalogue(NAMES);
+            catalogue.spans.stored = spans.iter().map(|&(failovers, first, last)| Span { failovers, first, last }).collect();
+            catalogue.confirmed().iter().map(|window| (window.from_us, window.until_us)).collect::<Vec<_>>()
+        };
+        assert_eq!(confirmed(&[]), []);
+        assert_eq!(confirmed(&[(0, 10, 45), (1, 43, 43)]), [(100, 300), (440, 450), (500, 500)]);
+        assert_eq!(confirmed(&[(0, 10, 29)]), [(100, 220)], "the blocks of the newest entries are owed");
+        assert_eq!(confirmed(&[(0, 10, 13), (0, 21, 44)]), [(100, 120), (220, 300)], "a block is lost");
+        assert_eq!(confirmed(&[(0, 10, 11), (1, 44, 45)]), []);
     }
 
     #[test]

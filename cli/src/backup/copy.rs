@@ -1,5 +1,9 @@
 //! Copies the tree of a moment into an empty volume, with owners, modes, times, holes and hard links.
+//!
+//! A file gets its time of modification last, when its content is committed. So a repeated copy recognises the finished files, and
+//! replaces the others.
 
+use super::journal::Journal;
 use crate::commands::handover::Buckets;
 use crate::error::CliError;
 use crate::files::{ENTRIES_AT_ONCE, failed};
@@ -8,7 +12,7 @@ use crate::progress::Progress;
 use farshore_client::{FileHandle, FsError, OpenFlags, SetAttr, Volume, chunk_fragments};
 use farshore_meta::kv::{Lmdb, Store};
 use farshore_types::name::quoted;
-use farshore_types::{Attr, CHUNK_SIZE, DirEntry, Ino, NewNode, NodeKind, Query, QueryReply, TimeChange};
+use farshore_types::{Attr, CHUNK_SIZE, DirEntry, ErrorKind, Ino, NewNode, NodeKind, Query, QueryReply, TimeChange};
 use futures::stream::{self, StreamExt, TryStreamExt};
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -24,11 +28,16 @@ pub struct Counts {
     pub bytes: Cell<u64>,
     /// Files with holes where no bucket has a block.
     pub partial: Cell<u64>,
+    /// Bytes of the files that an earlier run has finished.
+    pub kept_bytes: Cell<u64>,
 }
 
 pub struct TreeCopy<'a> {
     pub store: &'a Lmdb,
-    pub buckets: Buckets<'a>,
+    pub buckets: &'a Buckets<'a>,
+    pub journal: &'a Journal,
+    /// Whether an earlier run has copied a part of the tree.
+    pub is_resumed: bool,
     pub to: &'a Volume,
     pub progress: &'a Progress,
     pub counts: Counts,
@@ -84,7 +93,7 @@ impl TreeCopy<'_> {
             entries.iter().partition(|entry| entry.attr.kind != NodeKind::Directory && entry.attr.nlink > 1);
         for entry in shared {
             if let Some(copy) = linked.get(&entry.attr.ino) {
-                self.to.link(*copy, directory.copy, &entry.name).await.map_err(|error| failed(&quoted(&path(entry)), &error))?;
+                self.link(*copy, directory.copy, &entry.name).await.map_err(|error| failed(&quoted(&path(entry)), &error))?;
             } else {
                 linked.insert(entry.attr.ino, self.node(directory.copy, entry, &path(entry)).await?);
             }
@@ -102,6 +111,26 @@ impl TreeCopy<'_> {
         Ok(made.into_iter().flatten().collect())
     }
 
+    /// What an earlier run has made under this name, if it `is_finished`. Otherwise the name is free afterwards.
+    async fn earlier(&self, parent: Ino, name: &[u8], is_finished: impl Fn(&Attr) -> bool) -> Result<Option<Attr>, FsError> {
+        if !self.is_resumed {
+            return Ok(None);
+        }
+        match self.to.lookup(parent, name).await {
+            Ok(found) if is_finished(&found) => Ok(Some(found)),
+            Ok(_) => self.to.unlink(parent, name).await.map(|()| None),
+            Err(error) if error.is(ErrorKind::NotFound) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn link(&self, copy: Ino, parent: Ino, name: &[u8]) -> Result<(), FsError> {
+        if self.earlier(parent, name, |found| found.ino == copy).await?.is_none() {
+            self.to.link(copy, parent, name).await?;
+        }
+        Ok(())
+    }
+
     /// Makes the copy of an inode under its name, and returns its number.
     async fn node(&self, parent: Ino, DirEntry { name, attr }: &DirEntry, path: &[u8]) -> Result<Ino, CliError> {
         let refused = |error: FsError| failed(&quoted(path), &error);
@@ -117,7 +146,16 @@ impl TreeCopy<'_> {
             NodeKind::CharDevice => NewNode::CharDevice(attr.rdev),
             NodeKind::BlockDevice => NewNode::BlockDevice(attr.rdev),
         };
-        let copy = if node == NewNode::File {
+        let has_content =
+            |found: &Attr| (found.size, found.mtime) == (attr.size, attr.mtime) && !self.journal.has_holes(attr.ino);
+        let is_finished = |found: &Attr| found.kind == attr.kind && (attr.kind != NodeKind::File || has_content(found));
+        let copy = if let Some(found) = self.earlier(parent, name, is_finished).await.map_err(refused)? {
+            if found.kind == NodeKind::File {
+                self.counts.kept_bytes.update(|bytes| bytes + found.size);
+                return Ok(found.ino);
+            }
+            found.ino
+        } else if node == NewNode::File {
             let (file, made) =
                 self.to.create(parent, name, attr.mode, (attr.uid, attr.gid), OpenFlags::READ_WRITE).await.map_err(refused)?;
             let filled = self.fill(&file, attr, path).await;
@@ -157,6 +195,7 @@ impl TreeCopy<'_> {
             }
         }
         if missing > 0 {
+            self.journal.add_holes(attr.ino)?;
             self.counts.partial.update(|partial| partial + 1);
             note(&format!("{} has holes: no bucket has {missing} of its bytes", quoted(path)));
         }

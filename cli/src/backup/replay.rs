@@ -10,21 +10,45 @@ use farshore_meta::{Header, Stamped};
 use farshore_objects::Bucket;
 use farshore_types::{MACHINE_VERSION, rfc3339};
 use std::io::{BufReader, Seek, Write};
-use tempfile::TempDir;
 
 type Failure = Box<dyn std::error::Error>;
 
-/// The metadata of a moment, in a temporary directory.
+/// The metadata of a moment, in temporary files.
 pub struct Moment {
     pub store: Lmdb,
     pub header: Header,
     /// Whether the backup continues past the moment, which proves that no earlier entry is missing.
     pub is_exact: bool,
-    _directory: TempDir,
+    /// The checkpoint that the replay began with.
+    pub checkpoint: Checkpoint,
 }
 
-/// The state after the last entry whose time is at most `at_us`.
-pub async fn moment(bucket: &dyn Bucket, catalogue: &Catalogue, volume: &str, at_us: u64) -> Result<Moment, CliError> {
+/// Where a replay ends.
+#[derive(Clone, Copy)]
+pub enum Until {
+    /// After the last entry whose time is at most this.
+    Time(u64),
+    /// After the entry `index`, in the history of the checkpoint with this time.
+    Entry { checkpoint_us: u64, index: u64 },
+}
+
+impl Until {
+    /// The replay begins with the last checkpoint that is not later than this.
+    pub fn time_us(self) -> u64 {
+        let (Until::Time(time_us) | Until::Entry { checkpoint_us: time_us, .. }) = self;
+        time_us
+    }
+
+    fn excludes(self, entry_index: u64, entry_us: u64) -> bool {
+        match self {
+            Until::Time(time_us) => entry_us > time_us,
+            Until::Entry { index, .. } => entry_index > index,
+        }
+    }
+}
+
+pub async fn moment(bucket: &dyn Bucket, catalogue: &Catalogue, volume: &str, until: Until) -> Result<Moment, CliError> {
+    let at_us = until.time_us();
     let failed = |what: String| CliError::failed(what, "`farshore backup` shows which times each bucket has");
     let none = || {
         failed(format!(
@@ -34,7 +58,7 @@ pub async fn moment(bucket: &dyn Bucket, catalogue: &Catalogue, volume: &str, at
         ))
     };
     let checkpoint = catalogue.before(at_us).ok_or_else(none)?;
-    let moment = replay(bucket, catalogue, volume, checkpoint, at_us).await;
+    let moment = replay(bucket, catalogue, volume, checkpoint, until).await;
     let moment = moment.map_err(|error| failed(format!("cannot restore from {}: {error}", bucket.url())))?;
     let next = catalogue.checkpoints.range(checkpoint..).nth(1).filter(|next| next.failovers == checkpoint.failovers);
     match next {
@@ -53,11 +77,13 @@ async fn replay(
     catalogue: &Catalogue,
     volume: &str,
     checkpoint: Checkpoint,
-    at_us: u64,
+    until: Until,
 ) -> Result<Moment, Failure> {
     let directory = tempfile::Builder::new().prefix("farshore-restore-").tempdir()?;
     let store = Lmdb::open(directory.path())?;
     let mut dump = tempfile::tempfile_in(directory.path())?;
+    // The open files need no names, and without them a killed restore leaves nothing behind.
+    drop(directory);
     let parts: u32 = std::str::from_utf8(&get(bucket, &checkpoint.name(volume, None)).await?)?.parse()?;
     for part in 0..parts {
         dump.write_all(&get(bucket, &checkpoint.name(volume, Some(part))).await?)?;
@@ -69,22 +95,22 @@ async fn replay(
         let name = segment.name(volume);
         let entries = Entries::decode(get(bucket, &name).await?).ok_or_else(|| format!("{name} is damaged"))?;
         let mut kv = store.write()?;
-        is_exact = apply(&mut *kv, &entries, at_us).map_err(|error| format!("{name}: {error}"))?;
+        is_exact = apply(&mut *kv, &entries, until).map_err(|error| format!("{name}: {error}"))?;
         kv.commit()?;
         if is_exact {
             break;
         }
     }
     let header = farshore_meta::header(&*store.read()?)?;
-    Ok(Moment { store, header, is_exact, _directory: directory })
+    Ok(Moment { store, header, is_exact, checkpoint })
 }
 
 async fn get(bucket: &dyn Bucket, name: &str) -> Result<Bytes, Failure> {
     Ok(bucket.get(name).await?.0)
 }
 
-/// Applies the entries that the state lacks. Returns whether an entry later than `at_us` has stopped the replay.
-fn apply(kv: &mut dyn KvWrite, entries: &Entries, at_us: u64) -> Result<bool, Failure> {
+/// Applies the entries that the state lacks. Returns whether an entry beyond `until` has stopped the replay.
+fn apply(kv: &mut dyn KvWrite, entries: &Entries, until: Until) -> Result<bool, Failure> {
     for ((index, before), canonical) in entries.indexed() {
         let header = farshore_meta::header(kv)?;
         if index <= header.index {
@@ -94,7 +120,7 @@ fn apply(kv: &mut dyn KvWrite, entries: &Entries, at_us: u64) -> Result<bool, Fa
             return Err(format!("entry {index} is of another history").into());
         }
         let entry = farshore_meta::decode_entry(canonical)?;
-        if entry.time.0 > at_us {
+        if until.excludes(index.0, entry.time.0) {
             return Ok(true);
         }
         farshore_meta::admissible(&header, &entry)?;

@@ -2,7 +2,9 @@
 //! buckets' listings and in the state machine, so the next leader continues where the last one stopped.
 
 use super::catalogue::{Catalogue, Checkpoint, Segment};
+use super::confirm::Confirmer;
 use super::segment::Entries;
+use super::spans::Spans;
 use crate::topology_file::World;
 use crate::world::begin::open_bucket;
 use bytes::Bytes;
@@ -12,7 +14,7 @@ use farshore_primary::raft::snapshot::SnapshotBody;
 use farshore_types::topology::{BackupSpec, Topology};
 use farshore_types::{Control, Locked, LogIndex, Role, SharedBody};
 use farshore_wire::wall_us;
-use futures::future::{join_all, try_join};
+use futures::future::{join_all, try_join3};
 use std::convert::Infallible;
 use std::io::Read;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -21,15 +23,15 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 /// Pause between two polls of the node's role, or of the uploads' progress.
-const POLL_EVERY: Duration = Duration::from_millis(500);
+pub(super) const POLL_EVERY: Duration = Duration::from_millis(500);
 /// Longest pause between two uploads of the log. Losing all clusters loses about this much of the latest changes.
-const LOG_EVERY: Duration = Duration::from_secs(10);
+pub(super) const LOG_EVERY: Duration = Duration::from_secs(10);
 /// The size of a checkpoint's part, and the size at which a segment is full.
 const OBJECT_BYTES: usize = 8 << 20;
 /// Entries that are read at once.
 const READ_ENTRIES: u64 = 4096;
 
-type Failure = Box<dyn std::error::Error + Send + Sync>;
+pub(super) type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 /// Never returns.
 pub async fn run(world: World, node: Arc<Node>) {
@@ -103,12 +105,14 @@ struct Backup<'a> {
     taken: tokio::sync::Mutex<Option<(Checkpoint, SnapshotBody)>>,
 }
 
-/// The log indexes that the uploads of one bucket's log and checkpoints share.
-struct Marks {
+/// The log indexes that the tasks for one bucket share.
+pub(super) struct Marks {
     /// The index after which the log goes on.
-    uploaded: AtomicU64,
+    pub uploaded: AtomicU64,
     /// After a gap in the log, the index that the next checkpoint must reach. Otherwise 0.
     needed: AtomicU64,
+    /// An index that the bucket has, and the time up to which it includes all changes.
+    pub backed_up: Mutex<Option<(u64, u64)>>,
 }
 
 /// Whether a bucket whose newest checkpoint is `newest` needs a new one. `needed` is from [`Marks`]; `applied` is the state's index.
@@ -150,13 +154,18 @@ impl Backup<'_> {
         // Pruning frees space in a full bucket. The probe fails before a checkpoint is taken for a bucket that refuses writes.
         self.prune(&*bucket, &catalogue, target).await?;
         bucket.put_replace(&format!("{}/backup/probe", self.volume()), "probe".into()).await?;
+        Spans::begin(&*bucket, self.volume()).await?;
         // A backup that was switched off for a while has lost blocks, and is not continued.
         let end = catalogue.end(self.failovers).filter(|end| (kept_from.0..=now.0).contains(end));
         let newest = catalogue.checkpoints.last().copied().filter(|_| end.is_some());
-        let marks = &Marks { uploaded: end.unwrap_or(now.0).into(), needed: if end.is_some() { 0 } else { now.0 }.into() };
-        Ok(try_join(self.upload_log(&*bucket, &region.name, marks), self.upload_checkpoints(&*bucket, target, newest, marks))
-            .await?
-            .0)
+        let needed = if end.is_some() { 0 } else { now.0 };
+        let marks = &Marks { uploaded: end.unwrap_or(now.0).into(), needed: needed.into(), backed_up: Mutex::default() };
+        let Backup { world, node, failovers, .. } = *self;
+        let oldest = catalogue.checkpoints.iter().find(|checkpoint| checkpoint.failovers == failovers);
+        let (oldest, every) = (oldest.map_or(now.0, |oldest| oldest.index), self.spec.every);
+        let confirmer = Confirmer { world, node, region, bucket: &*bucket, every, failovers, oldest };
+        let log = self.upload_log(&*bucket, &region.name, marks);
+        Ok(try_join3(log, self.upload_checkpoints(&*bucket, target, newest, marks), confirmer.run(marks)).await?.0)
     }
 
     async fn upload_log(&self, bucket: &dyn Bucket, region: &str, marks: &Marks) -> Result<Infallible, Failure> {
@@ -184,7 +193,7 @@ impl Backup<'_> {
             marks.uploaded.store(cursor.0, Relaxed);
             if marks.needed.load(Relaxed) == 0 {
                 self.node.observations.backup_troubles().remove(region);
-                farshore_primary::telemetry::backed_up(region, began_us);
+                *marks.backed_up.locked() = Some((cursor.0, began_us));
             }
             sleep(self.spec.every.min(LOG_EVERY)).await;
         }
@@ -274,9 +283,11 @@ impl Backup<'_> {
         Ok(Some(checkpoint))
     }
 
-    /// Deletes the objects that no moment within `keep` needs. Then releases the blocks that no bucket's backup needs.
+    /// Deletes the objects that no moment within `keep` needs, but keeps the last confirmed moment. Then releases the blocks that no
+    /// bucket's backup needs.
     async fn prune(&self, bucket: &dyn Bucket, catalogue: &Catalogue, target: usize) -> Result<(), Failure> {
         let from_us = wall_us().saturating_sub(self.spec.keep.as_micros() as u64);
+        let from_us = catalogue.confirmed().last().map_or(from_us, |last| from_us.min(last.until_us));
         let Some((lowest, surplus)) = catalogue.surplus(self.volume(), from_us) else { return Ok(()) };
         for name in surplus {
             bucket.delete(&name).await?;

@@ -3,6 +3,7 @@
 
 use super::node::{ChangeArgs, change, restart};
 use super::{console, up};
+use crate::backup::moving::{move_backup, withdraw_ended, withdraw_moments};
 use crate::doctor::Preflight;
 use crate::error::{CliError, Done, EXIT_DONE, io_error};
 use crate::output::{note, print, print_json};
@@ -130,15 +131,16 @@ impl<'a> Change<'a> {
         };
         let steps = std::mem::take(&mut self.steps);
         self.begin(&steps)?;
-        self.tidy()?;
-        for step in &steps {
+        self.tidy(&steps)?;
+        for (done, step) in steps.iter().enumerate() {
             self.progress.begin(&step.to_string(), None);
             self.execute(step).await?;
-            self.tidy()?;
+            self.tidy(&steps[done + 1..])?;
             self.progress.finish();
             wait::next_step();
             print_step(format!("done: {step}"));
         }
+        withdraw_ended(&self.world, &self.running.topology).await;
         if self.running.record.has_hosts() {
             hosts::publish(&self.world).await?;
         }
@@ -154,7 +156,7 @@ impl<'a> Change<'a> {
             if let Ok(_lock) = self.world.dir.lock_for_change()
                 && WorldRecord::load(&self.world.dir)?.as_ref() == Some(&self.running.record)
             {
-                self.tidy()?;
+                self.tidy(&[])?;
             }
         } else {
             for region in changed {
@@ -207,6 +209,7 @@ impl<'a> Change<'a> {
                 let from = from.iter().map(|name| self.id_of(name)).collect::<Result<_, _>>()?;
                 self.change_region(RegionChange::Workers { region, from }).await
             }
+            Step::MoveBackup { region } => move_backup(&self.world, &self.running.topology, region, &self.progress).await,
             Step::AddNode { node, .. } => change::add(node, &of_nodes).await.map(drop),
             Step::RemoveNode { node, .. } => change::remove(node, &of_nodes).await.map(drop),
             Step::RestartNodes { .. } => {
@@ -326,6 +329,8 @@ impl<'a> Change<'a> {
         }
         let identity = self.identity(name, present.incarnation + 1)?;
         self.mark(&region, &identity).await?;
+        // Nothing is believed of a new incarnation, also not what is left of a backup in it.
+        withdraw_moments(&self.world, &region).await?;
         let region = name.to_owned();
         self.running.call(&AdminCall::ReplaceBucket { region, bucket: identity.bucket, address }).await?;
         self.running.refresh().await
@@ -342,7 +347,8 @@ impl<'a> Change<'a> {
 
     /// Ends the processes on this machine that the volume no longer needs: nodes of retired clusters, and servers of embedded buckets
     /// from which nothing is read any more. A retired node's directory is put aside, so that a new node can have its name.
-    fn tidy(&mut self) -> Result<(), CliError> {
+    /// `left` are the steps that are still to come.
+    fn tidy(&mut self, left: &[Step]) -> Result<(), CliError> {
         let (dir, Running { record, volume, topology, .. }) = (&self.world.dir, &mut self.running);
         for (region, cluster) in record.clusters().into_iter().filter(|(_, cluster)| volume.is_retired(*cluster)) {
             // Only an earlier topology has the nodes of a mirror that was half added.
@@ -366,7 +372,7 @@ impl<'a> Change<'a> {
                 }
                 (declared, recorded) => declared.is_none() && recorded.is_none(),
             };
-            if is_unused {
+            if is_unused && !left.contains(&Step::MoveBackup { region: name.clone() }) {
                 process::stop_one(dir, &bucket_process(name))?;
             }
         }

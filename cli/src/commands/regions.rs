@@ -216,7 +216,7 @@ impl Subject {
         let before = self.options.world.to_change().await?;
         let mut edit = Edit::of(&before.topology, &before.volume(self.volume.as_deref())?.name, &self.region);
         change(&before, &mut edit)?;
-        let Running { primary, volume, record, .. } = Running::load(&before).await?;
+        let Running { primary, volume, record, topology: running, .. } = Running::load(&before).await?;
         if primary == self.region {
             return Err(CliError::usage(
                 format!("{primary} is the primary"),
@@ -229,11 +229,14 @@ impl Subject {
         if topology.region(&self.region).is_none() && volume.regions.iter().all(|region| region.name != self.region) {
             before.region(&self.region)?;
         }
+        // With the same settings, the nodes restart only because a bucket of the backup changes.
+        let has_same_backup = running.backup().map(|(spec, _)| spec) == topology.backup().map(|(spec, _)| spec);
         let (text, destroyed) = (topology.text.clone(), Vec::from_iter(is_destroyed.then(|| self.region.clone())));
         let args = apply::Args { lost: vec![], destroyed, options: self.options.clone() };
         let change = Change::plan(World::new(topology, before.dir.clone(), before.token.clone()), &args).await?;
         let is_asked_for = |step: &Step| match step {
             Step::RestartConsole | Step::SetWorkers { .. } => true,
+            Step::RestartNodes { settings } => has_same_backup && settings == &["backup"],
             step => step.region().is_some_and(|region| region == self.region || Some(region) == heir),
         };
         if let Some(other) = change.steps.iter().find(|step| !is_asked_for(step)) {

@@ -54,6 +54,10 @@ pub enum Step {
         region: String,
         node: String,
     },
+    /// The backup in a region's earlier bucket is copied into its present one, with the blocks that only it needs.
+    MoveBackup {
+        region: String,
+    },
     /// The nodes restart one after another, since they read these settings when they start.
     RestartNodes {
         settings: Vec<String>,
@@ -77,6 +81,7 @@ impl Step {
             | Step::SetBucketOptions { region, .. }
             | Step::ReplaceBucket { region, .. }
             | Step::SetWorkers { region, .. }
+            | Step::MoveBackup { region }
             | Step::AddNode { region, .. }
             | Step::RemoveNode { region, .. }
             | Step::RemoveRegion { region } => Some(region),
@@ -115,6 +120,9 @@ impl fmt::Display for Step {
                 write!(f, "replace the bucket of {region}: {to} instead of {from}; {then}")
             }
             Step::SetWorkers { region, from } => write!(f, "clients of {} copy to {region}", from.join(", ")),
+            Step::MoveBackup { region } => {
+                write!(f, "move the backup of {region}: this machine copies it, and the blocks that it needs")
+            }
             Step::AddNode { region, node } => write!(f, "add node {node} to {region}"),
             Step::RemoveNode { region, node } => write!(f, "remove node {node} from {region}"),
             Step::RestartNodes { settings } => write!(f, "restart the nodes one after another, for: {}", settings.join(", ")),
@@ -153,8 +161,12 @@ pub fn steps(present: Present<'_>, declared: &Topology) -> Result<Vec<Step>, Cli
         if inherits { &mut after_removals } else { &mut steps }.extend(region_steps(present, region)?);
     }
     let settings = changed_settings(running, declared);
+    // The nodes write the backup into a new bucket only when it has the earlier moments.
+    let moves = backup_moves(present, declared);
+    let restart_among = if moves.is_empty() { &mut steps } else { &mut after_removals };
+    restart_among.extend(moves);
     if !settings.is_empty() {
-        steps.push(Step::RestartNodes { settings });
+        restart_among.push(Step::RestartNodes { settings });
     }
     // All clusters leave first: a bucket is let go only when each cluster that stays has its blocks.
     for record in gone().filter(|record| record.cluster.is_some()) {
@@ -168,6 +180,18 @@ pub fn steps(present: Present<'_>, declared: &Topology) -> Result<Vec<Step>, Cli
     }
     check_voters(running, declared, &steps)?;
     Ok(steps)
+}
+
+/// A backup moves with its region's bucket, unless the old one is lost. An embedded bucket keeps its objects at a new address.
+fn backup_moves(present: Present<'_>, declared: &Topology) -> Vec<Step> {
+    let (Some((before, _)), Some((after, _))) = (present.topology.backup(), declared.backup()) else { return vec![] };
+    let has_moved = |name: &str| {
+        present.topology.region(name).zip(declared.region(name)).is_some_and(|(old, new)| {
+            !old.bucket.url.has_location_of(&new.bucket.url) && (old.bucket.embedded.is_none() || new.bucket.embedded.is_none())
+        })
+    };
+    let moved = after.to.iter().filter(|name| before.to.contains(name) && !present.lost.contains(name) && has_moved(name));
+    moved.map(|name| Step::MoveBackup { region: name.clone() }).collect()
 }
 
 /// Refuses to change who votes under a witness: majorities of two different sets need not intersect (decision 0090).
@@ -418,6 +442,19 @@ bucket = { url = \"embedded://ap-south\", listen = \"127.0.0.1:7471\" }
         let inherited = parse(&[("embedded://us-east\", listen = \"127.0.0.1:7421", "file:///new")], "");
         let steps = between(&parse(&[], &data), &inherited).unwrap();
         assert!(steps[0].starts_with("remove region gcp-us") && steps[1] == "replace the bucket of us-east", "{steps:?}");
+    }
+
+    #[test]
+    fn a_backup_moves_after_its_bucket_and_before_the_nodes_restart_unless_the_old_bucket_is_lost() {
+        const BACKUP: &str = "backup = { every = \"1h\", keep = \"1d\", to = [\"us-east\"] }\n";
+        let before = parse(&[], BACKUP);
+        let after = parse(&[("embedded://us-east\", listen = \"127.0.0.1:7421", "file:///new")], BACKUP);
+        let expected =
+            ["replace the bucket of us-east", "move the backup of us-east", "restart the nodes one after another, for"];
+        assert_eq!(between(&before, &after).unwrap()[..3], expected);
+        let (volume, lost) = (record(&before), ["us-east".to_owned()]);
+        let lost = Present { topology: &before, volume: &volume, primary: "us-east", unfounded: &[], retired: &[], lost: &lost };
+        assert_eq!(backup_moves(lost, &after), []);
     }
 
     #[test]

@@ -88,6 +88,27 @@ pub fn deletable(kv: &dyn KvRead, horizon: LogIndex, limit: usize) -> Result<Vec
     rows.map(|row| queued_block(row?.0)).collect()
 }
 
+/// At most `limit` queued blocks with the indexes of their drops, in that order, up to the index `until` (inclusive). The page begins
+/// after a block of an earlier page, or after all blocks of an index.
+pub fn dropped_after(
+    kv: &dyn KvRead,
+    (index, block): (LogIndex, Option<BlockKey>),
+    until: LogIndex,
+    limit: usize,
+) -> Result<Vec<(LogIndex, BlockKey)>, StorageError> {
+    let past = |index: LogIndex| Key::new(prefix::DELETION).number(index.0.saturating_add(1)).done();
+    let (from, end) = (block.map_or_else(|| past(index), |block| [queue_key(index, block), vec![0]].concat()), past(until));
+    if from >= end {
+        return Ok(vec![]);
+    }
+    let rows = kv.scan(Space::Local, &from, Some(&end))?.take(limit.min(DELETABLE_MAX));
+    rows.map(|row| {
+        let mut reader = KeyReader::new(row?.0, prefix::DELETION)?;
+        Ok((reader.index()?, reader.block()?))
+    })
+    .collect()
+}
+
 fn queued_block(key: &[u8]) -> Result<BlockKey, StorageError> {
     let mut reader = KeyReader::new(key, prefix::DELETION)?;
     reader.index()?;

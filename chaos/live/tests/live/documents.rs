@@ -2,6 +2,8 @@
 //!
 //! Each example runs in a world of its own with an empty volume. A runbook uses one world from its drill to its last line.
 
+use crate::backups::{backup_to, is_listed, wait_busy, write};
+use crate::keeping::Beside;
 use farshore_live::document::{self, MountLine, Statement, Step, WorldEvent};
 use farshore_live::load::Load;
 use farshore_live::play::{self, Environment};
@@ -192,6 +194,34 @@ fn rehearse_change_of_bucket(name: &str) {
 #[test]
 fn the_runbook_bucket_moved_works() {
     rehearse_change_of_bucket("bucket-moved");
+}
+
+#[test]
+fn the_runbook_bucket_moved_takes_the_backups_along() {
+    fuse::require_fuse();
+    let name = "runbooks/bucket-moved.md";
+    let page = document::runbook(Path::new(name), &page(name)).unwrap_or_else(|failure| panic!("{failure}"));
+    let mut environment = WorldEnvironment::new(&page.drill, 1, true);
+    let world = &environment.world;
+    world.edit_topology(|text| format!("{text}\n{}", backup_to(PRIMARY)));
+    world.operate(PRIMARY, "apply").done();
+    wait_busy(world, "the first moment", || world.operate(PRIMARY, "backup").status.success());
+    let (at, at_us) = write(world, "removed");
+    world.operate(PRIMARY, "rm demo:/removed").done();
+    wait_busy(world, "the moment to be listed", || is_listed(world, at_us));
+
+    play::rehearse(&mut environment, &page).unwrap_or_else(|failure| panic!("{failure}"));
+    environment.load.take().expect("the drill has a load").finish();
+    let world = &environment.world;
+    assert!(is_listed(world, at_us));
+    let last_listed = || world.operate(PRIMARY, "backup --json").json().as_array()?.last()?["until_us"].as_u64();
+    let (_, moved_us) = write(world, "moved");
+    wait_busy(world, "the backup to go on in the new bucket", || last_listed() > Some(moved_us));
+    assert!(!world.pids().contains_key("bucket-us-east"), "the old bucket's server has ended");
+    world.kill_bucket("eu-west");
+    let old = Beside(world, world.scratch("").join("restored"));
+    world.operate(PRIMARY, &format!("restore demo --at {at} --as restored")).done();
+    assert_eq!(old.run("cat restored:/removed").stdout, b"removed");
 }
 
 #[test]

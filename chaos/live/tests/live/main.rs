@@ -4,6 +4,7 @@
 
 mod access;
 mod apply;
+mod backups;
 mod buckets;
 mod clouds;
 mod commands;
@@ -35,6 +36,7 @@ mod mishaps;
 mod mount_end;
 mod mount_host;
 mod once;
+mod owed_files;
 mod posix;
 mod power;
 mod restart;

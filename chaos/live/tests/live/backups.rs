@@ -1,0 +1,181 @@
+//! What a backup promises: each listed moment comes back from its bucket alone, and a restore can be broken off.
+
+use crate::keeping::{Beside, now};
+use farshore_live::world::{MIRROR, PRIMARY, SOON};
+use farshore_live::{MountSpec, World, WorldOptions, fuse, tree, wait_for};
+use serde_json::Value;
+use std::fs;
+use std::os::unix::fs::{MetadataExt, symlink};
+use std::path::Path;
+use std::process::Stdio;
+
+const SINGLE: WorldOptions = WorldOptions { nodes: 1, block_size: "64KiB" };
+
+pub fn backup_to(region: &str) -> String {
+    format!("[volume.demo.backup]\nevery = \"3s\"\nkeep = \"1d\"\nto = [\"{region}\"]\n")
+}
+
+/// Whether `farshore backup` lists this moment.
+pub fn is_listed(world: &World, at_us: u64) -> bool {
+    let listed: Vec<Value> = serde_json::from_slice(&world.operate(PRIMARY, "backup --json").stdout).unwrap_or_default();
+    listed.iter().any(|window| (window["from_us"].as_u64()..=window["until_us"].as_u64()).contains(&Some(at_us)))
+}
+
+/// Writes a file whose content is its name, and returns a moment after that.
+pub fn write(world: &World, name: &str) -> (String, u64) {
+    fs::write(world.scratch("source").join(name), name).unwrap();
+    world.operate(PRIMARY, &format!("cp source/{name} demo:/")).done();
+    now()
+}
+
+/// Waits for a condition. Each look adds entries to the log, since a backup ends with its last entry.
+pub fn wait_busy(world: &World, what: &str, is: impl Fn() -> bool) {
+    fs::write(world.scratch("source").join("empty"), "").unwrap();
+    wait_for(what, 2 * SOON, || {
+        is().then_some(()).or_else(|| {
+            world.operate(PRIMARY, "cp source/empty demo:/").done();
+            std::thread::sleep(std::time::Duration::from_millis(500));
+            None
+        })
+    });
+}
+
+/// The objects of the mirror's bucket whose paths contain this text.
+fn objects(world: &World, part: &str) -> Vec<String> {
+    let (mut pending, mut found) = (vec![world.bucket_dir(MIRROR)], vec![]);
+    while let Some(path) = pending.pop() {
+        match fs::read_dir(&path) {
+            Ok(entries) => pending.extend(entries.flatten().map(|entry| entry.path())),
+            Err(_) => found.push(path.display().to_string()),
+        }
+    }
+    found.retain(|path| path.contains(part));
+    found
+}
+
+/// Waits until the mirror's bucket has the log beyond a moment, with or without its blocks.
+fn wait_logged(world: &World, at_us: u64) {
+    let time_of = |name: &String| name.trim_end_matches('=').rsplit('-').next()?.parse::<u64>().ok();
+    wait_busy(world, "the log to be uploaded", || {
+        objects(world, "/log/").iter().filter_map(time_of).any(|time_us| time_us > at_us)
+    });
+}
+
+fn beside<'a>(world: &'a World, name: &str) -> Beside<'a> {
+    Beside(world, world.scratch("").join(name))
+}
+
+#[test]
+fn every_listed_moment_comes_back_from_its_bucket_alone() {
+    let world = World::start_with(SINGLE, &backup_to(MIRROR));
+    world.worker(MIRROR);
+    wait_busy(&world, "the first moment", || world.operate(PRIMARY, "backup").status.success());
+    world.operate(PRIMARY, "replication pause demo").done();
+    let (at, at_us) = write(&world, "brief");
+    world.operate(PRIMARY, "rm demo:/brief").done();
+    let (_, kept_us) = write(&world, "kept");
+    wait_logged(&world, kept_us);
+    let is_listed_in_pause = is_listed(&world, at_us);
+
+    world.operate(PRIMARY, "replication resume demo").done();
+    wait_busy(&world, "both moments to be listed", || is_listed(&world, at_us) && is_listed(&world, kept_us));
+
+    // While no bucket has the block of a removed file, only the moments after its removal are complete.
+    world.operate(PRIMARY, "replication pause demo").done();
+    let (_, hidden_us) = write(&world, "hidden");
+    world.operate(PRIMARY, "rm demo:/hidden").done();
+    let (_, removed_us) = now();
+    wait_logged(&world, removed_us);
+    wait_logged(&world, now().1);
+    let (_, later_us) = now();
+    let block = world.blocks(PRIMARY).into_iter().find(|(name, _)| name.ends_with("_6")).unwrap().1;
+    let aside = world.scratch("aside").join("block");
+    fs::rename(&block, &aside).unwrap();
+    world.operate(PRIMARY, "replication resume demo").done();
+    wait_busy(&world, "a moment after the gap to be listed", || is_listed(&world, later_us));
+    let is_listed_without_block = is_listed(&world, hidden_us);
+    fs::rename(&aside, &block).unwrap();
+    wait_busy(&world, "the gap to be closed", || is_listed(&world, hidden_us));
+
+    world.operate(PRIMARY, "replication pause demo").done();
+    let (_, owed_us) = write(&world, "owed");
+    wait_logged(&world, owed_us);
+    world.kill_node("use-a");
+    world.kill_bucket(PRIMARY);
+    let old = beside(&world, "old");
+    world.operate(MIRROR, &format!("restore demo --at {at} --as old")).done();
+    assert_eq!(old.run("cat old:/brief").stdout, b"brief");
+    drop(old);
+    assert_eq!([is_listed_in_pause, is_listed_without_block, is_listed(&world, owed_us)], [false; 3]);
+
+    let last = beside(&world, "last");
+    let restored = world.operate(MIRROR, "restore demo --as last").done();
+    assert!(restored.stderr.contains("the last complete moment is restored"), "{}", restored.stderr);
+    assert_eq!((last.run("cat last:/kept").stdout, last.run("ls last:/owed").status.success()), (b"kept".to_vec(), false));
+    drop(last);
+
+    // The advice gives the newest changes with holes, and a repetition fills them when the other bucket is back.
+    let newest = beside(&world, "newest");
+    let partial = world.operate(MIRROR, "restore demo --at 0s --as newest");
+    assert!(partial.status.code() == Some(1) && partial.stderr.contains("1 file lacks blocks"), "{}", partial.stderr);
+    world.start_bucket(PRIMARY);
+    world.operate(MIRROR, "restore demo --at 0s --as newest").done();
+    assert_eq!(newest.run("cat newest:/owed").stdout, b"owed");
+    drop(newest);
+
+    world.up();
+    world.edit_topology(|text| text.replace(&backup_to(MIRROR), ""));
+    world.operate(PRIMARY, "apply").done();
+    assert!(!is_listed(&world, at_us), "nothing keeps its blocks any more");
+}
+
+/// Starts a restore, and kills it when it has come so far.
+fn kill_restore(world: &World, temporary: &Path, step: &str, has_come: impl Fn() -> bool) {
+    let mut command = world.command(&["restore", "demo", "--as", "old"]);
+    let mut restore = command.env("TMPDIR", temporary).stdout(Stdio::null()).spawn().unwrap();
+    wait_for(step, 2 * SOON, || {
+        assert_eq!(restore.try_wait().unwrap(), None, "the restore has ended before {step}");
+        has_come().then_some(())
+    });
+    restore.kill().and_then(|()| restore.wait()).unwrap();
+}
+
+#[test]
+fn a_restore_that_is_killed_at_any_step_goes_on_with_the_same_moment() {
+    fuse::require_fuse();
+    let world = World::start_with(SINGLE, &backup_to(MIRROR));
+    let live = world.mount(MountSpec { name: "live", ..MountSpec::default() });
+    wait_busy(&world, "the first moment", || world.operate(PRIMARY, "backup").status.success());
+    fs::create_dir(live.join("top")).unwrap();
+    tree::write(&live.join("top/tree"), 150, 150_000, 7);
+    fs::write(live.join("top/first"), "linked").and_then(|()| fs::hard_link(live.join("top/first"), live.join("again"))).unwrap();
+    symlink("nowhere", live.join("link")).unwrap();
+    let (_, written_us) = now();
+    wait_busy(&world, "the tree to be listed", || is_listed(&world, written_us));
+    let (expected, blocks) = (tree::read(live.path()).unwrap(), objects(&world, "/demo/chunks/").len());
+
+    let (old, temporary) = (beside(&world, "old"), world.scratch("temporary"));
+    let journal = world.scratch("").join("old.restore");
+    kill_restore(&world, &temporary, "its directory", || old.1.exists());
+    let (_, later_us) = write(&world, "later");
+    wait_busy(&world, "a later change to be listed", || is_listed(&world, later_us));
+    kill_restore(&world, &temporary, "its node", || old.1.join(".farshore/nodes/node").exists());
+    kill_restore(&world, &temporary, "its first block", || !objects(&world, "/old/chunks/").is_empty());
+    kill_restore(&world, &temporary, "a third of its blocks", || objects(&world, "/old/chunks/").len() > blocks / 3);
+    assert_eq!(fs::read_dir(&temporary).unwrap().count(), 0);
+    let other = world.operate(PRIMARY, "restore demo --path /top --as old");
+    assert!(other.stderr.contains("another restore is unfinished"), "{}", other.stderr);
+
+    world.operate(PRIMARY, "restore demo --as old").done();
+    let (point, _watchdog) = old.mount("old");
+    assert_eq!(tree::differences(&tree::read(&point).unwrap(), &expected), [""; 0]);
+    let [first, again] = ["top/first", "again"].map(|name| point.join(name).metadata().unwrap());
+    assert_eq!((first.ino(), first.nlink()), (again.ino(), 2));
+    for directory in ["top", "top/tree"] {
+        let [copy, original] =
+            [point.as_path(), live.path()].map(|root| root.join(directory).metadata().unwrap().modified().unwrap());
+        assert_eq!(copy, original, "{directory}");
+    }
+    let finished = world.operate(PRIMARY, "restore demo --as old");
+    assert!(finished.stderr.contains("is no unfinished restore") && !journal.exists(), "{}", finished.stderr);
+}

@@ -1,0 +1,269 @@
+//! Confirms the moments of a backup: makes sure that its bucket has their blocks, and records that as spans.
+//!
+//! A block that lives at some index either still lives at a later `data_synced` of the region, and is then in the bucket (law 13), or
+//! was dropped in between. No ledger owes a dropped block, so this module looks for each in the bucket, and copies it if it is missing.
+//! A block that cannot be had leaves a gap between two spans, which is tried again later.
+
+use super::spans::{Span, Spans, joined};
+use super::upload::{Failure, LOG_EVERY, Marks, POLL_EVERY};
+use crate::connect;
+use crate::topology_file::World;
+use crate::world::begin::{identity_of, read_identity};
+use crate::world::steps::is_at;
+use bytes::Bytes;
+use farshore_objects::{Bucket, BucketError};
+use farshore_primary::Node;
+use farshore_types::topology::RegionSpec;
+use farshore_types::{BlockKey, BucketUrl, Locked, LogIndex, RegionRecord, VolumeRecord};
+use futures::future::try_join_all;
+use std::convert::Infallible;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// Dropped blocks that are looked for at once.
+const LOOKUPS_AT_ONCE: usize = 64;
+/// Blocks that are copied at once. Each is in memory.
+const COPIES_AT_ONCE: usize = 4;
+/// Longest pause between two attempts to close the gaps.
+const GAPS_EVERY: Duration = Duration::from_secs(60);
+
+pub struct Confirmer<'a> {
+    pub world: &'a World,
+    pub node: &'a Node,
+    pub region: &'a RegionSpec,
+    pub bucket: &'a dyn Bucket,
+    /// The interval between two checkpoints.
+    pub every: Duration,
+    pub failovers: u32,
+    /// The index of this history's oldest checkpoint in the bucket. Earlier states need no blocks.
+    pub oldest: u64,
+}
+
+/// Another bucket of the volume, for one round.
+struct Source {
+    bucket: Option<Arc<dyn Bucket>>,
+    /// Why it is not asked any more.
+    failure: OnceLock<String>,
+}
+
+/// What the searches of one round share.
+struct Round {
+    is_paused: bool,
+    /// Opened when the first block is missing.
+    sources: Option<Vec<Source>>,
+    /// Why a block could not be copied that some bucket may have.
+    obstacle: Option<String>,
+}
+
+impl Confirmer<'_> {
+    fn volume(&self) -> &str {
+        &self.node.config.volume
+    }
+
+    fn object(&self, block: BlockKey) -> String {
+        format!("{}/{}", self.volume(), block.object_name())
+    }
+
+    fn record(&self) -> Result<VolumeRecord, Failure> {
+        Ok(self.node.state.read(farshore_meta::volume)?.ok_or("the volume has no record")?)
+    }
+
+    /// Shows a problem in `status`, or with `None` takes it back.
+    fn report(&self, problem: Option<String>) {
+        let (region, mut troubles) = (&self.region.name, self.node.observations.backup_troubles());
+        let key = format!("{region}: blocks");
+        match problem {
+            Some(problem) => troubles.insert(key, format!("the backup in the bucket of {region} lacks some moments: {problem}")),
+            None => troubles.remove(&key),
+        };
+    }
+
+    /// Follows the uploads of the log. Ends only when the region gets another bucket, or the node stops.
+    pub async fn run(&self, marks: &Marks) -> Result<Infallible, Failure> {
+        let bucket_of = |record: &RegionRecord| (record.id, record.incarnation);
+        let bucket = self.record()?.region(&self.region.name).map(bucket_of);
+        // Figures from before this index may be about an earlier bucket.
+        let began = self.node.state.header()?.index.0;
+        let (pace, mut reached, mut awaited) = (self.every.min(LOG_EVERY), None, None);
+        let (mut next_round, mut next_gaps) = (Instant::now(), Instant::now());
+        loop {
+            sleep(POLL_EVERY).await;
+            let record = self.record()?.region(&self.region.name).cloned();
+            if record.as_ref().map(bucket_of) != bucket {
+                return Err("the region has got another bucket".into());
+            }
+            // While `apply` moves the region, its figures are about another bucket than the one in this node's topology.
+            let Some(record) = record.filter(|record| is_at(record, &self.region.bucket.url)) else { continue };
+            awaited = awaited.or(*marks.backed_up.locked());
+            if let Some((_, until_us)) = awaited.take_if(|(index, _)| reached >= Some(*index)) {
+                farshore_primary::telemetry::backed_up(&self.region.name, until_us);
+            }
+            let (uploaded, now) = (marks.uploaded.load(Relaxed), Instant::now());
+            let with_gaps = now >= next_gaps;
+            if reached >= Some(uploaded) && !with_gaps {
+                continue;
+            }
+            let figures =
+                self.node.figures_of(&record)?.filter(|figures| figures.applied >= began && figures.blocks_damaged == 0);
+            let Some((synced, is_paused)) = figures.and_then(|figures| Some((figures.data_synced?, figures.paused))) else {
+                continue;
+            };
+            if !(with_gaps || synced >= uploaded || (now >= next_round && reached < Some(synced))) {
+                continue;
+            }
+            let mut round = Round { is_paused, sources: None, obstacle: None };
+            let confirmed = self.confirm(&mut round, synced, with_gaps).await;
+            next_round = Instant::now() + pace;
+            match confirmed {
+                Ok(last) => {
+                    reached = last;
+                    if with_gaps || round.obstacle.is_some() {
+                        self.report(round.obstacle);
+                    }
+                    if with_gaps {
+                        next_gaps = Instant::now() + self.every.min(GAPS_EVERY);
+                    }
+                }
+                Err(error) => {
+                    self.report(Some(error.to_string()));
+                    next_gaps = next_round;
+                    sleep(pace).await;
+                }
+            }
+        }
+    }
+
+    /// Extends the spans up to `synced`, and tries the gaps between them if asked to. Returns the last confirmed index.
+    async fn confirm(&self, round: &mut Round, synced: u64, with_gaps: bool) -> Result<Option<u64>, Failure> {
+        // The figures do not show that a bucket was emptied (law 12).
+        let record = self.record()?;
+        let present = record.region(&self.region.name).map(|region| identity_of(&record, &region.name));
+        if read_identity(self.bucket, self.region, self.volume()).await? != present {
+            return Err("the bucket has lost its identity; see runbooks/bucket-replaced.md".into());
+        }
+        let before = Spans::of(self.bucket, self.volume()).await?;
+        let mut spans = joined(before.stored.iter().copied(), 0);
+        let own: Vec<Span> = spans.iter().copied().filter(|span| span.failovers == self.failovers).collect();
+        let first = self.first()?;
+        let mut found = vec![];
+        let after = own.last().map_or(first, |span| span.last.max(first));
+        if after <= synced {
+            found.push((self.fill(round, after, synced, false).await?, synced));
+        }
+        let mut after = first;
+        for span in own {
+            if with_gaps && round.obstacle.is_none() && after < span.first {
+                found.push((self.fill(round, after, span.first, true).await?, span.first));
+            }
+            after = after.max(span.last);
+        }
+        // The cluster may have forgotten drops during the searches.
+        let first = self.first()?;
+        let found = found.into_iter().map(|(from, last)| Span { failovers: self.failovers, first: from.max(first), last });
+        spans.extend(found.filter(|span| span.first <= span.last));
+        // Earlier states may have lost their blocks, for example while the backup was switched off.
+        let kept_from = self.node.state.read(farshore_meta::blocks_kept_from)?.unwrap_or_default();
+        let spans = joined(spans, kept_from.0);
+        before.replace(self.bucket, self.volume(), &spans).await?;
+        Ok(spans.iter().rfind(|span| span.failovers == self.failovers).map(|span| span.last))
+    }
+
+    /// The lowest index that can be confirmed now.
+    fn first(&self) -> Result<u64, Failure> {
+        Ok(self.node.drops_known_after()?.ok_or("the cluster keeps no blocks for it")?.0.max(self.oldest))
+    }
+
+    /// Brings the blocks into the bucket that were dropped after `after` and up to `until`. Returns the index after which it has all of
+    /// them. In a gap, gives up at the first block that cannot be had.
+    async fn fill(&self, round: &mut Round, after: u64, until: u64, is_gap: bool) -> Result<u64, Failure> {
+        let (mut cursor, mut complete_after) = ((LogIndex(after), None), after);
+        loop {
+            let page = self.node.dropped_blocks(cursor, LogIndex(until), LOOKUPS_AT_ONCE)?;
+            let Some(&(index, block)) = page.last() else { return Ok(complete_after) };
+            cursor = (index, Some(block));
+            let present = try_join_all(page.iter().map(|(_, block)| self.has(*block))).await?;
+            let missing: Vec<_> = page.into_iter().zip(present).filter(|(_, has)| !has).map(|(dropped, _)| dropped).collect();
+            for batch in missing.chunks(COPIES_AT_ONCE) {
+                if round.is_paused {
+                    return if is_gap { Ok(until) } else { Err("they need blocks, and copying is paused".into()) };
+                }
+                if round.sources.is_none() {
+                    round.sources = Some(self.sources().await?);
+                }
+                let sources = round.sources.as_deref().unwrap_or_default();
+                let copied = try_join_all(batch.iter().map(|(_, block)| self.copy(*block, sources))).await?;
+                let Some(last_lost) = copied.iter().rposition(|is_copied| !is_copied) else { continue };
+                round.obstacle = sources.iter().find_map(|source| source.failure.get().cloned());
+                if is_gap {
+                    return Ok(until);
+                }
+                complete_after = batch[last_lost].0.0;
+            }
+        }
+    }
+
+    async fn has(&self, block: BlockKey) -> Result<bool, BucketError> {
+        match self.bucket.head(&self.object(block)).await {
+            Err(BucketError::NotFound { .. }) => Ok(false),
+            found => Ok(found?.size == u64::from(block.size)),
+        }
+    }
+
+    /// Returns whether some source had the block.
+    async fn copy(&self, block: BlockKey, sources: &[Source]) -> Result<bool, BucketError> {
+        let name = self.object(block);
+        for source in sources {
+            let Some(data) = source.read(&name).await.filter(|data| data.len() == block.size as usize) else { continue };
+            match self.bucket.put_new(&name, data.clone(), crc32c::crc32c(&data)).await {
+                // The object that is in the way has the wrong length (law 16).
+                Err(BucketError::Conflict { .. }) => self.bucket.put_replace(&name, data).await?,
+                put => drop(put?),
+            }
+            return Ok(true);
+        }
+        Ok(false)
+    }
+
+    /// The volume's other buckets, with the former ones.
+    async fn sources(&self) -> Result<Vec<Source>, Failure> {
+        let config = self.world.volume(None).and_then(|volume| connect::beside(self.world, volume, &self.region.name));
+        let keys = config.map_err(|error| error.what)?.keys;
+        let mut addresses = vec![];
+        for region in self.record()?.present() {
+            addresses.push(region.address.clone());
+            addresses.extend(region.former.iter().map(|former| former.address.clone()));
+        }
+        let mut sources = vec![];
+        for address in addresses {
+            let url = BucketUrl::parse(&address)?;
+            if url.has_location_of(&self.region.bucket.url) {
+                continue;
+            }
+            let opened = match keys.keys(&url) {
+                None => Err(format!("the host of {} has no keys for {url}, which has their blocks", self.node.config.name)),
+                keys => farshore_objects::open(&url, keys).await.map_err(|error| error.to_string()),
+            };
+            sources.push(match opened {
+                Ok(bucket) => Source { bucket: Some(bucket), failure: OnceLock::new() },
+                Err(why) => Source { bucket: None, failure: why.into() },
+            });
+        }
+        Ok(sources)
+    }
+}
+
+impl Source {
+    async fn read(&self, name: &str) -> Option<Bytes> {
+        let bucket = self.bucket.as_ref().filter(|_| self.failure.get().is_none())?;
+        match bucket.get(name).await {
+            Ok((data, _)) => Some(data),
+            Err(BucketError::NotFound { .. } | BucketError::Corrupt { .. } | BucketError::Damaged { .. }) => None,
+            Err(error) => {
+                self.failure.get_or_init(|| format!("their blocks cannot be read: {error}"));
+                None
+            }
+        }
+    }
+}
