@@ -40,3 +40,11 @@ tests:
     promql_expr_test:
       - { eval_time: 80s, expr: &firing 'group by (alertname) (ALERTS{alertstate="firing", alertname="FarshoreNoLeader"})', exp_samples: [] }
       - { eval_time: 90s, expr: *firing, exp_samples: [{ labels: '{alertname="FarshoreNoLeader"}', value: 1 }] }
+  # A leader that has lost its majority keeps its role.
+  - interval: 5s
+    input_series:
+      - { series: 'farshore_node_role_info{volume="v",region="r",node="a",role="leader"}', values: 1x30 }
+      - { series: 'farshore_volume_concern_info{volume="v",region="r",concern="no_leader"}', values: _x13 1x16 }
+    promql_expr_test:
+      - { eval_time: 80s, expr: &firing 'group by (alertname) (ALERTS{alertstate="firing", alertname="FarshoreNoLeader"})', exp_samples: [] }
+      - { eval_time: 90s, expr: *firing, exp_samples: [{ labels: '{alertname="FarshoreNoLeader"}', value: 1 }] }

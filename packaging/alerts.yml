@@ -144,6 +144,7 @@ groups:
         expr: |
           count by (volume, region) (farshore_node_role_info)
           unless on (volume, region) farshore_node_role_info{role=~"leader|mirror-leader|fenced"}
+          or count by (volume, region) (farshore_volume_concern_info{concern="no_leader"})
         for: 20s
         labels: { severity: page }
         annotations:

@@ -5,7 +5,7 @@ import { ask, h } from "./dom.js";
 const reason = { name: "reason", label: "Reason, for the others", value: "" };
 const length = { name: "length", label: "For how long, such as 30m or 2h", value: "1h" };
 
-/** By action: its label, what it does, the fields of its form, and whether a dry run comes first. */
+/** By action: its label, what it does, the fields of its form, and whether a dry run or a plan of these values comes first. */
 const ACTIONS = {
   pause: { label: "Pause", about: "No block is copied into this bucket until the time is over.", fields: [length, reason] },
   resume: { label: "Resume", about: "Copying into this bucket goes on." },
@@ -17,6 +17,23 @@ const ACTIONS = {
   write_off: {
     label: "Write off", fields: [reason],
     about: "The failing blocks of this file count as lost for this region, so that they no longer hold the recoverable index back.",
+  },
+  add_target: {
+    label: "Add a target region", plan: true,
+    about: "A target region has only a bucket, which gets a copy of all data. The change is written to the topology, and nobody remounts.",
+    fields: [
+      { name: "region", label: "Name of the region", example: "gcp-us" },
+      { name: "bucket", label: "URL of its bucket", example: "s3://name, gs://name, az://account/name or file:///path" },
+      {
+        name: "credentials", label: "Where its keys are, on this machine and on those of the clients. Never type the keys themselves",
+        example: "file=/etc/farshore/keys or chain=aws", optional: true,
+      },
+      { name: "rpo_data", label: "How far its data may be behind", example: "15m", optional: true },
+      { name: "listen", label: "Address of its server, for an embedded:// bucket", example: "127.0.0.1:7451", optional: true },
+    ],
+  },
+  remove_target: {
+    label: "Remove", plan: true, about: "This region gets no more copies. It goes when all its blocks are elsewhere, and its objects stay.",
   },
   restart: { label: "Restart in turn", about: "The nodes restart one after the other. Each waits until the one before has caught up." },
   switchover: { label: "Switchover", about: "This region becomes the primary. Nothing is lost.", dryRun: true },
@@ -31,12 +48,13 @@ const ACTIONS = {
 };
 
 /** Nothing for those who may only look. */
-export const button = (view, request) =>
-  view.may_act && h("button", { type: "button", "data-action": JSON.stringify(request) }, ACTIONS[request.action].label);
+export const button = (view, request, label = ACTIONS[request.action].label) =>
+  view.may_act && h("button", { type: "button", "data-action": JSON.stringify(request) }, label);
 
-function field({ name, label, value, choices }) {
+function field({ name, label, value, choices, example, optional }) {
   const options = choices && [h("option", { value: "" }, "choose"), choices.map(choice => h("option", null, choice))];
-  return h("label", null, label, h(choices ? "select" : "input", { name, value, required: "", autocomplete: "off" }, options));
+  const attributes = { name, value, placeholder: example, required: !optional && "", autocomplete: "off", spellcheck: "false" };
+  return h("label", null, label + (optional ? " (optional)" : ""), h(choices ? "select" : "input", attributes, options));
 }
 
 /** Runs a command, and shows its output as it comes. Returns whether it has succeeded. */
@@ -49,7 +67,7 @@ async function run(request, output, outcome) {
     for (;;) {
       const job = await ask(`actions/${id}`);
       Object.assign(output, { hidden: false, textContent: `$ ${job.command}\n${job.output}` });
-      if (job.exit === 0) return Boolean(say("ok", request.action === "dry_run" ? "This was a dry run: nothing has changed." : "Done."));
+      if (job.exit === 0) return Boolean(say("ok", request.action === "dry_run" || request.dry_run ? "This was a dry run: nothing has changed." : "Done."));
       if (job.exit !== null) return !say("bad", `It has failed with exit code ${job.exit}.`);
       await new Promise(resolve => setTimeout(resolve, 300));
     }
@@ -59,19 +77,27 @@ async function run(request, output, outcome) {
 }
 
 export async function begin(request) {
-  const { label, about, fields = [], dryRun } = ACTIONS[request.action], dialog = document.getElementById("dialog");
+  const { label, about, fields = [], dryRun, plan } = ACTIONS[request.action], dialog = document.getElementById("dialog");
   const output = h("pre", { hidden: "", tabindex: 0 }), outcome = h("p", { id: "outcome", role: "status" });
-  const confirm = h("button", { id: "confirm", disabled: dryRun && "" }, label), close = h("button", { id: "close", type: "button" }, "Close");
+  const confirm = h("button", { id: "confirm", disabled: (dryRun || plan) && "" }, label), close = h("button", { id: "close", type: "button" }, "Close");
+  const preview = plan && fields.length > 0 && h("button", { id: "preview" }, "Show the plan");
   const title = h("h2", { id: "dialog-title" }, [label, request.file, request.region].filter(Boolean).join(" · "));
-  const form = h("form", null, title, h("p", null, about), output, outcome, fields.map(field), h("div", { class: "tools" }, close, confirm));
+  const body = preview ? [fields.map(field), output, outcome] : [output, outcome, fields.map(field)];
+  const form = h("form", null, title, h("p", null, about), body, h("div", { class: "tools" }, close, preview, confirm));
+  const values = () => ({ ...request, ...Object.fromEntries(new FormData(form)) });
+  const showPlan = async () => { confirm.disabled = !await run({ ...values(), dry_run: true }, output, outcome); };
   close.onclick = () => dialog.close();
+  // A plan allows only the values that it was made for.
+  if (plan) form.oninput = () => { confirm.disabled = true; };
   form.onsubmit = async event => {
     event.preventDefault();
     close.focus();
     confirm.disabled = true;
-    confirm.disabled = await run({ ...request, ...Object.fromEntries(new FormData(form)) }, output, outcome) || Boolean(dryRun);
+    if (preview && event.submitter === preview) return showPlan();
+    confirm.disabled = await run(values(), output, outcome) || Boolean(dryRun || plan);
   };
   dialog.replaceChildren(form);
   dialog.showModal();
+  if (plan && !preview) await showPlan();
   if (dryRun) confirm.disabled = !await run({ action: "dry_run", verb: request.action, region: request.region }, output, outcome);
 }

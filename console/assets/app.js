@@ -1,12 +1,15 @@
 // Asks the console for what the present page needs, and draws the page each second.
 
 import { begin } from "./actions.js";
+import { banner, factsOf } from "./banner.js";
 import { drawCharts } from "./charts.js";
 import { ask, h, known, link, moment, morph, place, seconds, toned } from "./dom.js";
-import { lagPage, regionsOf } from "./lag.js";
+import { lagPage } from "./lag.js";
 import { bucketsPage, clustersPage, volumePage } from "./pages.js";
+import { runbookPage } from "./runbook.js";
 
-const PAGES = { lag: lagPage, volume: volumePage, clusters: clustersPage, buckets: bucketsPage };
+const TABS = { lag: lagPage, volume: volumePage, clusters: clustersPage, buckets: bucketsPage };
+const PAGES = { ...TABS, runbook: runbookPage };
 /** The page is grey when the console has not answered, or has not polled, for so many seconds. */
 const FRESH_SECONDS = 5;
 
@@ -35,24 +38,20 @@ function staleness({ value, error, age }) {
 }
 
 function header(view, page, stale) {
-  const { lag, notices } = view;
+  const { lag } = view;
   const why = stale ?? (lag.stale ? "the primary is not heard" : null);
   const tab = name => link({ page: name }, name[0].toUpperCase() + name.slice(1), name === page && "page");
   const primary = lag.primary ? `epoch ${lag.epoch}, primary ${lag.primary}, leader ${lag.leader ?? "unknown"}` : "no primary is known";
   return h("header", { id: "header" },
     h("h1", null, "Farshore ", toned("grey", lag.volume)),
-    h("nav", { "aria-label": "Pages" }, Object.keys(PAGES).map(tab)),
+    h("nav", { "aria-label": "Pages" }, Object.keys(TABS).map(tab)),
     h("span", { id: "epoch" }, primary),
     toned("grey", view.may_act ? "operator" : "view only"),
-    h("span", { id: "state", class: why ? "bad" : "ok" }, why ? `STALE: ${why}` : `live, ${moment(view.now_us)}`),
-    notices.length > 0 && h("ul", { id: "notices", class: "late", tabindex: 0 }, notices.map(notice => h("li", null, notice))));
+    h("span", { id: "state", class: why ? "bad" : "grey" }, why ? `STALE: ${why}` : `live, ${moment(view.now_us)}`));
 }
 
-/** Tells a screen reader, and the tab's title, which regions are not well. Only a change is spoken. */
-function announce(view, stale) {
-  const unwell = regionsOf(view).filter(region => region.verdict.verdict !== "ok");
-  const words = unwell.slice(0, 3).map(region => `${region.name} ${region.verdict.verdict}`).join(", ");
-  const summary = stale ? "STALE" : (words || "all is well") + (unwell.length > 3 ? ` and ${unwell.length - 3} more` : "");
+/** Tells a screen reader, and the tab's title, the worst fact. Only a change is spoken. */
+function announce(view, summary) {
   document.title = `${summary} · ${view.lag.volume} · Farshore`;
   const spoken = document.getElementById("announcement");
   if (spoken.textContent !== summary) spoken.textContent = summary;
@@ -62,12 +61,12 @@ function draw() {
   const overview = latest("overview", 0.9), main = document.getElementById("main");
   if (!overview.value) return main.replaceChildren(h("p", null, overview.error ?? "Asking the console."));
   const page = Object.hasOwn(PAGES, place().page) ? place().page : "lag";
-  const view = overview.value, stale = staleness(overview);
+  const view = overview.value, stale = staleness(overview), facts = factsOf(view, stale);
   morph(document.getElementById("header"), header(view, page, stale));
   const { sections, charts } = PAGES[page](view, latest);
-  morph(main, h("main", { id: "main", class: page + (stale ? " stale" : "") }, sections));
+  morph(main, h("main", { id: "main", class: page + (stale ? " stale" : "") }, banner(view, facts), sections));
   if (charts) drawCharts(charts);
-  announce(view, stale);
+  announce(view, facts[0].headline);
   for (const [path, entry] of answers) if (performance.now() / 1000 - entry.usedAt > 60) answers.delete(path);
 }
 

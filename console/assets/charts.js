@@ -1,21 +1,28 @@
 // The graphs of the lag page, drawn by uPlot. A gap is a time of which the console knows nothing.
 
-import { bytes, h, known, moment, rate, seconds } from "./dom.js";
+import { bytes, h, known, moment, rate, seconds, toned } from "./dom.js";
 
 const CHARTS = {
-  lag: { title: "Lag", format: seconds, least: 1, series: { data_seconds: ["data", "link"], metadata_seconds: ["metadata", "ok"] } },
-  owed: { title: "Owed bytes", format: bytes, least: 1024, series: { owed_bytes: ["owed", "link"] } },
-  rates: { title: "In and out", format: rate, least: 1024, series: { in_bytes_per_second: ["in", "late"], out_bytes_per_second: ["out", "link"] } },
+  lag: { title: "Lag", question: "Is the lag growing?", format: seconds, least: 1, series: { data_seconds: ["data", "link"], metadata_seconds: ["metadata", "second"] } },
+  owed: { title: "Owed bytes", question: "Is the backlog shrinking?", format: bytes, least: 1024, series: { owed_bytes: ["owed", "link"] } },
+  rates: {
+    title: "Written and copied", question: "Do copies keep up with writes?", format: rate, least: 1024,
+    series: { in_bytes_per_second: ["written", "second"], out_bytes_per_second: ["copied", "link"] },
+  },
 };
 /** In pixels: the height of a graph without its legend, and how near the pointer must come to a mark. */
-const HEIGHT = 178, NEAR = 6;
+const HEIGHT = 150, NEAR = 6;
 const POINTS_MIN = 20;
+/** The graph reaches up to the objective once the lag is this part of it. Before that, the objective would flatten the lag. */
+const NEAR_OBJECTIVE = 0.25;
 
 const plots = {};
 let shown = { marks: [] };
 
-export const chartBoxes = () => h("div", { class: "columns" }, Object.entries(CHARTS).map(([name, { title }]) =>
-  h("figure", null, h("figcaption", null, title), h("div", { id: `chart-${name}`, class: "plot", "data-keep": "" }))));
+/** `answers` has a tone and a headline for each graph. */
+export const chartBoxes = answers => h("div", { class: "columns" }, Object.entries(CHARTS).map(([name, { question }]) =>
+  h("figure", null, h("figcaption", null, toned("grey", question), h("b", { id: `answer-${name}`, class: answers[name][0] }, answers[name][1])),
+    h("div", { id: `chart-${name}`, class: "plot", "data-keep": "" }))));
 
 /** A canvas needs a colour itself, not the name of a variable. */
 function colour(name) {
@@ -26,7 +33,7 @@ function colour(name) {
 
 /** Draws a dotted line for each event, and the objective in the graph of the lag. */
 function annotate(plot, name) {
-  const { ctx, bbox } = plot, tones = { ok: colour("grey"), unknown: colour("late"), late: colour("bad") };
+  const { ctx, bbox } = plot, tones = { ok: colour("mark"), unknown: colour("mark"), late: colour("bad") };
   const line = (tone, from, to) => {
     ctx.strokeStyle = tone;
     ctx.beginPath();
@@ -39,11 +46,11 @@ function annotate(plot, name) {
   ctx.setLineDash([3 * devicePixelRatio, 3 * devicePixelRatio]);
   const marks = shown.marks.map(event => [event, plot.valToPos(event.time_us / 1e6, "x", true)]).filter(([, x]) => x >= bbox.left);
   for (const [event, x] of marks) line(tones[event.level], [x, bbox.top], [x, bbox.top + bbox.height]);
-  if (name === "lag" && known(shown.objective)) {
+  if (name === "lag" && known(shown.objective) && shown.objective <= plot.scales.y.max) {
     const y = plot.valToPos(shown.objective, "y", true);
-    line(tones.late, [bbox.left, y], [bbox.left + bbox.width, y]);
-    Object.assign(ctx, { fillStyle: tones.late, textAlign: "left", textBaseline: "top" });
-    ctx.fillText(`objective ${seconds(shown.objective)}`, bbox.left + 4, y + 2);
+    line(colour("late"), [bbox.left, y], [bbox.left + bbox.width, y]);
+    Object.assign(ctx, { fillStyle: colour("late"), textAlign: "left", textBaseline: "bottom" });
+    ctx.fillText(`objective ${seconds(shown.objective)}`, bbox.left + 4, y - 2);
   }
   ctx.restore();
   plot.root.dataset.marks = marks.length;
@@ -64,13 +71,13 @@ function create(name, box) {
   };
   // Without a pointer the legend has the last figure.
   const value = (plot, x, at, index) => [known(index) ? x : plot.data[at].slice(-3).findLast(known)].map(it => known(it) ? format(it) : "unknown")[0];
-  const line = ([label, tone]) => ({ label, value, stroke: () => colour(tone), width: 1.5, points: { show: false } });
+  const line = ([label, tone]) => ({ label, value, stroke: () => colour(tone), width: 2, points: { show: false } });
   const powers = format === seconds ? undefined : Array.from({ length: 50 }, (_, power) => 2 ** power);
   return new uPlot({
     width: box.clientWidth, height: HEIGHT,
     tzDate: time => uPlot.tzDate(new Date(time * 1000), "Etc/UTC"),
     cursor: { sync: { key: "lag" }, drag: { x: false }, y: false },
-    scales: { y: { range: (_, __, max) => [0, 1.15 * Math.max(max ?? 0, least, name === "lag" ? shown.objective ?? 0 : 0)] } },
+    scales: { y: { range: (_, __, max) => [0, 1.15 * Math.max(max ?? 0, least, name === "lag" && max >= NEAR_OBJECTIVE * shown.objective ? shown.objective ?? 0 : 0)] } },
     series: [{ label: "UTC", value: (_, time) => known(time) ? moment(time * 1e6) : "now" }, ...Object.values(series).map(line)],
     axes: [
       { ...axis, size: 24, space: 90, values: (plot, times) => times.map(time => tick(plot, time)) },

@@ -31,6 +31,8 @@ export function morph(old, fresh) {
 export const toned = (tone, ...children) => h("span", { class: tone }, children);
 /** Text that may be long, and so may wrap in a table. */
 export const text = (...children) => toned("text", children);
+/** A sentence of the program or of a runbook, in which backticks enclose code. */
+export const prose = words => words.split("`").map((part, at) => at % 2 ? h("code", null, part) : part);
 export const note = (...children) => h("p", { class: "grey" }, children);
 
 /** A figure in a format, or a grey "unknown": never 0 (law 28). */

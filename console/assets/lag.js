@@ -1,68 +1,74 @@
-// The lag page. It answers five questions, in this order: safe to promote? what is lost? is it growing? who is stuck? what changed?
+// The lag page. Below the picture of the regions it answers five questions: safe to promote? what is lost? is it falling behind? who is
+// stuck? what changed?
 
 import { button } from "./actions.js";
 import { chartBoxes } from "./charts.js";
-import { bar, bytes, count, facts, figure, h, known, link, moment, note, percent, place, plural, rate, seconds, section, table, text, toned }
+import { bar, bytes, count, facts, figure, h, known, link, moment, note, percent, place, plural, prose, rate, seconds, section, table, text, toned }
   from "./dom.js";
+import { picture } from "./picture.js";
+import { has, regionsOf, some, toneOfConcern } from "./regions.js";
+import { backlogTrend, lagTrend, ratesTrend } from "./trends.js";
 
 /** The spans of the graphs, in seconds. */
 const SPANS = { "5 min": 300, "1 h": 3600, "1 d": 86400, "7 d": 604800 };
-/** Verdicts that pass by themselves. All others that are not ok need somebody. */
-const PASSING = ["LATE", "INIT", "PAUSED", "FROZEN"];
 const PROMOTIONS = { lossless: ["ok", "yes"], lossy: ["late", "with loss"], impossible: ["grey", "no"], unknown: ["grey", "unknown"] };
 /** The most workers and events in a list. */
 const ROWS_MAX = 100;
 
-function toneOf({ verdict, level }) {
-  if (level === "unknown") return "grey";
-  return verdict === "ok" ? "ok" : PASSING.includes(verdict) ? "late" : "bad";
-}
-
-/** All that is known of each region, the worst first. */
-export function regionsOf({ lag, replication, rates, nodes }) {
-  const regions = lag.regions.map((line, at) => ({
-    name: line.region, line, verdict: lag.verdicts[at], isPrimary: line.region === lag.primary, rates: rates[line.region] ?? [],
-    isHeard: !lag.verdicts[at].concerns.some(it => it.concern === "unheard"),
-    replication: replication.find(it => it.region === line.region), nodes: nodes.filter(node => node.region === line.region),
-  }));
-  const rank = region => ["bad", "grey", "late", "ok"].indexOf(toneOf(region.verdict));
-  return regions.sort((one, other) => rank(one) - rank(other) || one.isPrimary - other.isPrimary);
-}
-
 export function lagPage(view, latest) {
   const regions = regionsOf(view);
-  // While the primary is lost, the question is what the others have.
-  const region = regions.find(it => it.name === place().region) ?? regions.find(it => it.isHeard) ?? regions[0];
+  // The primary has no lag of its own to speak of, and while it is lost the question is what the others have.
+  const region = regions.find(it => it.name === place().region) ?? regions.find(it => it.isHeard && !it.isPrimary)
+    ?? regions.find(it => it.isHeard) ?? regions[0];
   const span = Object.values(SPANS).find(it => it === Number(place().span)) ?? 300;
   const named = encodeURIComponent(region.name);
   const history = latest(`history?region=${named}&seconds=${span}`, Math.min(span / 320, 30));
   const events = latest(`events?seconds=${Math.max(span, 3600)}`, 1.9), details = latest(`region?region=${named}`, 1.9);
   const marks = (events.value ?? []).filter(event => [region.name, view.lag.primary, ""].includes(event.region));
   return {
-    sections: [promote(view, regions, region), lost(view, region), growing(region, span, history), stuck(view, region, details), changed(events)],
+    sections: [
+      picture(view, regions, region), promote(view, regions, region), lost(view, region), growing(region, span, history),
+      stuck(view, region, details), changed(events),
+    ],
     charts: { history: history.value, marks, objective: region.verdict.rpo_data_seconds },
   };
 }
 
-function promote(view, regions, selected) {
-  const row = ({ name, line, verdict, isPrimary, isHeard }) => {
-    const [tone, word] = PROMOTIONS[verdict.promotion];
-    return Object.assign([
-      link({ region: name }, name, name === selected.name && "true"), line.role, h("b", { class: toneOf(verdict) }, verdict.verdict),
-      isPrimary ? "-" : toned(tone, word),
-      isPrimary || line.role === "data" ? "-" : figure(line.metadata_seconds_behind, seconds, line.at_least),
-      figure(line.data_seconds_behind, seconds, line.at_least), figure(line.bytes_behind, bytes), figure(line.age_seconds, seconds),
-      text(verdict.concerns[0]?.text ?? ""),
-    ], { tone: !isHeard && "stale" });
-  };
-  const named = promotion => regions.filter(region => region.verdict.promotion === promotion).map(region => region.name);
-  const some = names => names.slice(0, 3).join(", ") + (names.length > 3 ? ` and ${names.length - 3} more` : "");
-  const [tone, answer] = named("lossless").length ? ["ok", `Yes: ${some(named("lossless"))} would lose nothing.`]
-    : named("lossy").length ? ["late", `With loss: ${some(named("lossy"))} ${view.lag.stale ? "may lack" : "would lack"} the last changes.`]
-    : named("unknown").length ? ["grey", "Unknown: no mirror that could be promoted is heard."]
+function promotionAnswer(view, regions) {
+  const those = promotion => regions.filter(region => region.verdict.promotion === promotion);
+  return those("lossless").length ? ["ok", `Yes: ${some(those("lossless"))} would lose nothing.`]
+    : those("lossy").length ? ["late", `With loss: ${some(those("lossy"))} ${view.lag.stale ? "may lack" : "would lack"} the last changes.`]
+    : those("unknown").length ? ["grey", "Unknown: no mirror that could be promoted is heard."]
     : ["bad", "No: there is no mirror that may be promoted."];
-  const headings = ["Region", "Role", "State", "Promote", "Metadata lag", "Data lag", "Owed", "Age", "Why"];
-  return section("promote", "Safe to promote?", null, h("p", { class: `answer ${tone}` }, answer), table(headings, regions.map(row)));
+}
+
+/** A volume without a mirror has nothing to promote, so the question is about its data. */
+function copyAnswer(targets) {
+  if (!targets.length) return ["grey", "No: the volume has one region."];
+  const sure = targets.filter(it => it.isHeard && !it.line.at_least && !it.verdict.doubt && known(it.line.recoverable));
+  const whole = sure.filter(it => it.line.blocks_behind === 0), [best] = sure.toSorted((one, other) => one.line.bytes_behind - other.line.bytes_behind);
+  if (whole.length) return ["ok", `Yes: every block is in ${some(whole)}.`];
+  if (best) return [has(best, "data_late", "paused") ? "late" : "", `All but ${bytes(best.line.bytes_behind)} is in ${best.name}.`];
+  const [first] = targets;
+  return has(first, "history") ? ["late", `Not yet: ${first.name} is getting its first copy.`]
+    : ["grey", `Unknown for ${first.name}: ${first.verdict.doubt ?? "there are no recent figures"}.`];
+}
+
+function promote(view, regions, selected) {
+  const hasMirror = regions.filter(region => !region.isData).length > 1;
+  const row = ({ name, line, verdict, tone, isPrimary, isData, isHeard }) => Object.assign([
+    link({ region: name }, name, name === selected.name && "true"), h("b", { class: tone }, verdict.verdict),
+    isPrimary || isData ? "-" : toned(...PROMOTIONS[verdict.promotion]),
+    isPrimary || isData ? "-" : figure(line.metadata_seconds_behind, seconds, line.at_least),
+    figure(line.data_seconds_behind, seconds, line.at_least), figure(line.bytes_behind, bytes),
+    [verdict.rpo_metadata_seconds, verdict.rpo_data_seconds].map(it => known(it) ? seconds(it) : "-").join(" / "), figure(line.age_seconds, it => `${seconds(it)} ago`),
+  ], { tone: !isHeard && "stale" });
+  const [tone, answer] = hasMirror ? promotionAnswer(view, regions) : copyAnswer(regions.filter(region => region.isData));
+  const headings = ["Region", "State", "Promote", "Metadata lag", "Data lag", "Owed", "Objectives", "Heard"];
+  return section("promote", hasMirror ? "Safe to promote?" : "Is the data in another region?", null,
+    h("p", { class: `answer ${tone}` }, answer),
+    !hasMirror && note(prose("No mirror has the metadata, so no region can take over. `farshore mirror add` makes one.")),
+    table(headings, regions.map(row)));
 }
 
 function lost(view, { name, line, verdict, isPrimary, isHeard, replication }) {
@@ -76,7 +82,7 @@ function lost(view, { name, line, verdict, isPrimary, isHeard, replication }) {
   const classes = Object.entries(replication?.ledger?.classes ?? {}).filter(([, amount]) => amount.blocks > 0);
   const owed = classes.map(([kind, amount]) => `${kind}: ${plural(amount.blocks, "block")}, ${bytes(amount.bytes)}`).join("; ");
   const verbs = { mirror: ["switchover", "failover"], fenced: ["failback"] }[line.role] ?? [];
-  return section("lost", `What would ${name} lose?`, verbs.map(action => button(view, { action, region: name })),
+  return section("lost", isPrimary || line.role === "data" ? `What does ${name} lack?` : `What would ${name} lose?`, verbs.map(action => button(view, { action, region: name })),
     h("div", { class: !isHeard && "stale" },
       h("p", null, verdict.outlook[0].toUpperCase() + verdict.outlook.slice(1) + "."),
       table(["Pointer", "Behind the primary", "Distance", "Index"], pointers.map(rung)),
@@ -87,33 +93,25 @@ function lost(view, { name, line, verdict, isPrimary, isHeard, replication }) {
       ])));
 }
 
-function trend({ line, verdict, rates: [owing, copying], replication }) {
-  // What it is owed, a mirror learns from the changelog.
-  if (line.at_least) return ["grey", "Unknown: it does not hear the primary, or is not heard."];
-  if (verdict.concerns.some(it => ["tailer", "metadata_late"].includes(it.concern))) return ["late", "Its metadata is late, so it does not know all that it is owed."];
-  if (!known(line.bytes_behind) || !known(owing) || !known(copying)) return ["grey", "Unknown."];
-  const rates = `In ${rate(owing)}, out ${rate(copying)}.`, left = replication?.figures?.copy_seconds_left;
-  if (line.blocks_behind === 0) return ["ok", `No: nothing is owed. ${rates}`];
-  const owed = `${bytes(line.bytes_behind)} owed`;
-  if (owing > copying) return ["late", `Yes: ${owed}, and ${rate(owing - copying)} more. ${rates}`];
-  if (copying === 0) return ["late", `It stands still: ${owed}. ${rates}`];
-  return ["ok", `No, it drains: ${owed}${known(left) ? `, copied in ${seconds(left)}` : ""}. ${rates}`];
-}
-
-function growing(region, span, history) {
-  const [tone, answer] = trend(region), catching = region.line.catch_up;
+function growing({ name, line, verdict, replication, isHeard }, span, { value: history, error }) {
+  const objectives = { data: verdict.rpo_data_seconds, metadata: verdict.rpo_metadata_seconds }, catching = line.catch_up;
+  const answers = { lag: lagTrend(history, objectives), owed: backlogTrend(history, replication?.figures?.copy_seconds_left), rates: ratesTrend(history) };
+  // A mirror learns from the changelog what it is owed.
+  if (line.at_least || !isHeard || has({ verdict }, "tailer", "metadata_late")) {
+    answers.owed = answers.rates = ["grey", isHeard ? "Unknown: it lacks the primary's last changes." : "Unknown: it is not heard."];
+  }
   const spans = Object.entries(SPANS).map(([label, it]) => link({ span: it }, label, it === span && "true"));
-  return section("growing", `Is the lag of ${region.name} growing?`, h("nav", { "aria-label": "Span of the graphs" }, spans),
-    h("p", { class: `answer ${tone}` }, answer,
-      catching && [" The metadata catches up", known(catching.snapshot_progress) && ` from a snapshot (${percent(catching.snapshot_progress)})`,
-        "; time left: ", figure(catching.seconds_left, seconds), "."],
-      history.error && toned("bad", ` No history: ${history.error}`)),
-    chartBoxes());
+  return section("growing", `Is ${name} falling behind?`, h("nav", { "aria-label": "Span of the graphs" }, spans),
+    h("div", null,
+      catching && h("p", null, "The metadata catches up", known(catching.snapshot_progress) && ` from a snapshot (${percent(catching.snapshot_progress)})`,
+        "; time left: ", figure(catching.seconds_left, seconds), "."),
+      error && h("p", { class: "bad" }, `No history: ${error}`)),
+    chartBoxes(answers));
 }
 
 /** Each part with the seconds for which it has had work and done none. */
 export function partList(parts, limit) {
-  const item = ([name, age]) => h("li", { class: age >= limit ? "bad" : "ok" }, `${name} ${age >= limit ? "STOPPED " : ""}${seconds(age)}`);
+  const item = ([name, age]) => h("li", { class: age >= limit && "bad" }, `${name} ${age >= limit ? "STOPPED " : ""}${seconds(age)}`);
   return h("ul", { class: "parts" }, Object.entries(parts).map(item));
 }
 
@@ -123,8 +121,8 @@ function stuck(view, { name, line, verdict, nodes, replication, isHeard }, detai
     parts[part] = Math.max(parts[part] ?? 0, age);
   }
   const problems = [
-    ...verdict.concerns.map(it => [it.level === "unknown" ? "grey" : toneOf(verdict) === "bad" ? "bad" : "late", `${name}: ${it.text}`]),
-    ...nodes.filter(node => node.role === "down" || node.trouble).map(node => ["bad", `${node.name}: ${node.trouble ?? "is down"}`]),
+    ...verdict.concerns.map(it => [toneOfConcern(it), `${name}: ${it.text}`]),
+    ...nodes.filter(node => node.role === "down" || node.trouble).map(node => ["bad", `${node.name}: ${node.trouble ?? `is down${node.error ? ": " + node.error : ""}`}`]),
     ...nodes.filter(node => node.parts.disk >= view.stopped_seconds).map(node => ["bad", `${node.name}: its disk has STOPPED`]),
   ];
   const terms = it => `by ${it.by} until ${moment(it.until_us)}${it.reason && `: “${it.reason}”`}`;
@@ -141,7 +139,7 @@ function stuck(view, { name, line, verdict, nodes, replication, isHeard }, detai
   return section("stuck", `Who is stuck in ${name}?`, [act(line.pause ? "resume" : "pause"), act("limit"), act("retry")],
     h("div", { class: "columns" + (isHeard ? "" : " stale") },
       h("div", null,
-        problems.length ? h("ul", null, problems.map(([tone, what]) => h("li", { class: tone }, what))) : h("p", { class: "answer ok" }, "Nobody."),
+        problems.length ? h("ul", null, problems.map(([tone, what]) => h("li", { class: tone }, prose(what)))) : h("p", { class: "answer ok" }, "Nobody."),
         h("h3", null, "Parts, and how long each has done nothing"), partList(parts, view.stopped_seconds), state),
       h("div", null, lists)));
 }

@@ -36,8 +36,17 @@ function tree(path, { value, error }) {
     value?.more && note("These are its first names. farshore ls lists all."));
 }
 
+/** A mount has a session for its files, and one with each cluster for copies. Together they are one client. */
+function processes(sessions) {
+  const groups = Object.values(Object.groupBy(sessions, it => it.pid ? JSON.stringify([it.host, it.pid, it.mount]) : it.id));
+  return groups.map(group => ({
+    ...group.find(it => it.kind !== "worker") ?? group[0],
+    kind: [...new Set(group.map(it => it.kind))].sort().reverse().join(", "), trouble: group.find(it => it.trouble)?.trouble,
+  }));
+}
+
 function clients({ value = [], error }) {
-  const all = value.flatMap(cluster => cluster.sessions ?? []), isWell = it => Number(known(it.activity) && !it.trouble);
+  const all = processes(value.flatMap(cluster => cluster.sessions ?? [])), isWell = it => Number(known(it.activity) && !it.trouble);
   all.sort((one, other) => isWell(one) - isWell(other) || one.host.localeCompare(other.host, "en", { numeric: true }));
   const from = Math.max(0, Math.min(Number(place().from) || 0, all.length - 1));
   const row = it => [
@@ -53,11 +62,11 @@ function clients({ value = [], error }) {
 }
 
 export function clustersPage(view) {
-  const row = ({ name, role, address, applied, version, usage, parts, trouble, clock_offset_seconds: offset, certificate_expires: expires }) => [
+  const row = ({ name, role, address, applied, version, usage, parts, trouble, error, clock_offset_seconds: offset, certificate_expires: expires }) => [
     name, toned(role === "down" ? "bad" : null, role), address, figure(version, String), figure(applied), figure(usage?.cpu, percent),
     figure(usage?.memory_bytes, bytes), figure(usage?.disk_free_bytes, free => `${bytes(free)} of ${bytes(usage.disk_bytes)}`),
     figure(usage?.log_bytes, log => `${bytes(log)} of ${bytes(usage.log_limit_bytes)}`), figure(offset, it => `${it.toFixed(3)} s`),
-    figure(expires, it => moment(it * 1e6).slice(0, 10)), [partList(parts, view.stopped_seconds), toned("bad", text(trouble ?? ""))],
+    figure(expires, it => moment(it * 1e6).slice(0, 10)), [partList(parts, view.stopped_seconds), toned("bad", text(trouble ?? error ?? ""))],
   ];
   const headings = ["Node", "Role", "Address", "Version", "Applied", "CPU", "Memory", "Disk free", "Log", "Clock", "Certificate until", "Parts"];
   const up = view.nodes.filter(node => node.role !== "down").length;

@@ -2,10 +2,11 @@
 //! request: blocks with their files, workers, sessions and directories.
 
 use crate::actions::{Action, Jobs};
+use crate::assets::asset;
 use crate::bearer::Tokens;
 use crate::history::History;
 use crate::login::{Admission, Authenticator, Login, Peer, Rights};
-use crate::observe::Observer;
+use crate::observe::{Observer, why_not_serving};
 use crate::poller::Poller;
 use crate::webhook::{self, Post};
 use axum::extract::{ConnectInfo, Path, Query, Request, State};
@@ -25,7 +26,7 @@ use serde::Deserialize;
 use serde_json::json;
 use std::ffi::OsString;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, watch};
@@ -37,16 +38,6 @@ const EVENTS_MAX: usize = 1000;
 const ASKING_MAX: usize = 8;
 /// How long open requests may go on after the console was told to stop.
 const DRAIN_MAX: Duration = Duration::from_secs(2);
-/// The page loads nothing from other origins, runs no inline script, and no other page may embed it.
-const PAGE_POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; img-src data:; \
-                           form-action 'none'; base-uri 'none'; frame-ancestors 'none'";
-
-macro_rules! assets {
-    ($($name:literal)*) => { [$(($name, include_str!(concat!("../assets/", $name)))),*] };
-}
-const ASSETS: [(&str, &str); 10] = assets! {
-    "index.html" "style.css" "app.js" "dom.js" "lag.js" "charts.js" "pages.js" "actions.js" "vendor/uPlot.iife.min.js" "vendor/uPlot.min.css"
-};
 
 /// Returns the process id of a local process by its name; `None` if it does not run.
 pub type PidOf = Arc<dyn Fn(&str) -> Option<u32> + Send + Sync>;
@@ -65,8 +56,17 @@ pub struct ConsoleConfig {
     pub webhook: Option<Post>,
 }
 
+/// What a console needs to add and remove regions.
+pub struct TopologyEditor {
+    /// The arguments by which a command finds this world and the topology's file that it is to edit.
+    pub arguments: Vec<OsString>,
+    /// Reads the topology after such a command.
+    pub load: Box<dyn Fn() -> Result<Topology, String> + Send + Sync>,
+}
+
 struct Console {
-    poller: Poller,
+    /// Replaced when the regions change.
+    poller: Mutex<Arc<Poller>>,
     authenticator: Authenticator,
     tokens: Tokens,
     jobs: Arc<Jobs>,
@@ -76,12 +76,24 @@ struct Console {
 type Shared = State<Arc<Console>>;
 type Answer = Result<Json<serde_json::Value>, (StatusCode, String)>;
 
-/// Serves until `shutdown` resolves.
+/// Serves until `shutdown` resolves. Such a console adds and removes no regions.
 pub async fn serve(config: ConsoleConfig, listener: TcpListener, shutdown: impl Future<Output = ()>) -> std::io::Result<()> {
-    let jobs = Jobs::new(config.command.0, config.command.1, config.volume.clone());
+    serve_with_editor(config, None, listener, shutdown).await
+}
+
+/// Serves until `shutdown` resolves.
+pub async fn serve_with_editor(
+    config: ConsoleConfig,
+    editor: Option<TopologyEditor>,
+    listener: TcpListener,
+    shutdown: impl Future<Output = ()>,
+) -> std::io::Result<()> {
+    let editing = editor.as_ref().map(|editor| editor.arguments.clone());
+    let jobs = Jobs::new(config.command.0, config.command.1, editing, config.volume.clone());
     let authenticator =
         Authenticator { login: config.login, anonymous_api: config.topology.anonymous_api, keys: Default::default() };
     let poller = Poller::new(Observer::new(config.identity, config.topology, config.volume), config.directory, config.pid_of);
+    let poller = Mutex::new(Arc::new(poller));
     let console =
         Arc::new(Console { poller, authenticator, tokens: Tokens::default(), jobs, asking: Semaphore::new(ASKING_MAX) });
     let (stop, mut stopped) = watch::channel(false);
@@ -93,10 +105,9 @@ pub async fn serve(config: ConsoleConfig, listener: TcpListener, shutdown: impl 
         let _ = stopped.wait_for(|stop| *stop).await;
     });
     let mut server = std::pin::pin!(server.into_future());
-    let sender = futures::future::OptionFuture::from(config.webhook.as_ref().map(|post| webhook::run(&console.poller, post)));
     tokio::select! {
         result = &mut server => return result,
-        _ = futures::future::join(sender, console.poller.run()) => unreachable!("the poller never ends"),
+        () = console.poll(config.webhook.as_ref(), editor.as_ref()) => unreachable!("the poller never ends"),
         () = shutdown => {}
     }
     let _ = stop.send(true);
@@ -109,7 +120,7 @@ fn routes() -> Vec<(&'static str, MethodRouter<Arc<Console>>)> {
         ("/", get(|| asset(Path("index.html".to_owned())))),
         ("/assets/{*name}", get(asset)),
         ("/metrics", get(metrics)),
-        ("/api/v1/lag", get(async |State(console): Shared| Json(console.poller.observer.lag()))),
+        ("/api/v1/lag", get(async |State(console): Shared| Json(console.poller().observer.lag()))),
         ("/api/v1/status", get(status)),
         ("/api/v1/replication", get(replication)),
         ("/api/v1/overview", get(overview)),
@@ -128,7 +139,7 @@ async fn guard(State(console): Shared, ConnectInfo(peer): ConnectInfo<Peer>, mut
     let rights = match console.authenticator.admit(&request, peer) {
         Admission::Pass(rights) => rights,
         Admission::Answer(answer) => return *answer,
-        Admission::Bearer(secret, caller) => match console.tokens.check(&console.poller.observer, &secret, caller).await {
+        Admission::Bearer(secret, caller) => match console.tokens.check(&console.poller().observer, &secret, caller).await {
             Ok(rights) => rights,
             Err(refusal) => return refusal.into_response(),
         },
@@ -137,17 +148,8 @@ async fn guard(State(console): Shared, ConnectInfo(peer): ConnectInfo<Peer>, mut
     next.run(request).await
 }
 
-async fn asset(Path(name): Path<String>) -> Response {
-    let Some((_, content)) = ASSETS.iter().find(|(known, _)| *known == name) else {
-        return StatusCode::NOT_FOUND.into_response();
-    };
-    let kind = name.rsplit('.').next().filter(|kind| *kind != "js").unwrap_or("javascript");
-    let headers = [(header::CONTENT_SECURITY_POLICY, PAGE_POLICY), (header::CACHE_CONTROL, "no-store")];
-    (headers, [(header::CONTENT_TYPE, format!("text/{kind}; charset=utf-8"))], *content).into_response()
-}
-
 async fn metrics(State(console): Shared) -> Response {
-    let text = crate::metrics::render(&console.poller.observer, &console.poller.snapshot());
+    let text = crate::metrics::render(&console.poller().observer, &console.poller().snapshot());
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response()
 }
 
@@ -168,37 +170,67 @@ fn unavailable(why: impl ToString) -> (StatusCode, String) {
 }
 
 impl Console {
-    fn region(&self, name: &str) -> Result<&RegionSpec, (StatusCode, String)> {
-        self.poller.observer.topology().region(name).ok_or((StatusCode::NOT_FOUND, "name a region with ?region=".to_owned()))
+    fn poller(&self) -> Arc<Poller> {
+        self.poller.locked().clone()
+    }
+
+    /// Polls, and goes on with the new topology when an action has changed the regions. A restart would end the operator's key, and lose
+    /// the output of that action. Never ends.
+    async fn poll(&self, post: Option<&Post>, editor: Option<&TopologyEditor>) {
+        loop {
+            let poller = self.poller();
+            let sender = futures::future::OptionFuture::from(post.map(|post| webhook::run(&poller, post)));
+            tokio::select! {
+                _ = futures::future::join(sender, poller.run()) => {}
+                () = self.jobs.regions_changed.notified() => {}
+            }
+            let Some(editor) = editor else { continue };
+            let loaded = (editor.load)().map_err(|why| format!("the console shows the regions of an earlier topology: {why}"));
+            poller.record_result("topology", loaded.as_ref().map(drop).map_err(String::clone));
+            if let Ok(topology) = loaded {
+                *self.poller.locked() = Arc::new(poller.with_topology(topology));
+            }
+        }
+    }
+
+    fn region(&self, name: &str) -> Result<RegionSpec, (StatusCode, String)> {
+        self.poller()
+            .observer
+            .topology()
+            .region(name)
+            .cloned()
+            .ok_or((StatusCode::NOT_FOUND, "name a region with ?region=".to_owned()))
     }
 
     /// The cluster whose figures are shown: the primary, or a mirror while the primary does not answer.
-    fn observed_cluster(&self) -> Result<&RegionSpec, (StatusCode, String)> {
-        self.region(&self.poller.observer.lag().observer).map_err(|_| unavailable("no cluster answers"))
+    fn observed_cluster(&self) -> Result<RegionSpec, (StatusCode, String)> {
+        let lag = self.poller().observer.lag();
+        self.region(&lag.observer).map_err(|_| unavailable(why_not_serving(&lag).unwrap_or_default()))
     }
 }
 
 /// Answers 503 without a recent poll: unknown is not the same as empty (law 28).
 async fn status(State(console): Shared) -> Answer {
-    let snapshot = Some(console.poller.snapshot()).filter(|snapshot| snapshot.age_seconds() < STOPPED_SECONDS);
+    let snapshot = Some(console.poller().snapshot()).filter(|snapshot| snapshot.age_seconds() < STOPPED_SECONDS);
     Ok(Json(json!(snapshot.ok_or_else(|| unavailable("not observed lately; ask again in a second"))?.status)))
 }
 
 async fn replication(State(console): Shared) -> Answer {
     let _turn = console.asking.acquire().await;
-    Ok(Json(json!(console.poller.observer.replication(BLOCKS_MAX).await)))
+    Ok(Json(json!(console.poller().observer.replication(BLOCKS_MAX).await)))
 }
 
 /// All that the pages need each second.
 async fn overview(State(console): Shared, Extension(rights): Extension<Rights>) -> Answer {
-    let snapshot = console.poller.snapshot();
+    let poller = console.poller();
+    let (snapshot, last_event) = (poller.snapshot(), poller.events.locked().last_id());
     let (status, problems) = (&snapshot.status, snapshot.problems.values().flatten());
     Ok(Json(json!({
         "now_us": wall_us(),
         "polled_seconds_ago": (snapshot.polled_us > 0).then(|| snapshot.age_seconds()),
         "stopped_seconds": STOPPED_SECONDS,
         "may_act": rights == Rights::Operate,
-        "lag": console.poller.observer.lag(),
+        "lag": poller.observer.lag(),
         "replication": snapshot.replication,
         "rates": snapshot.rates,
         "nodes": status.nodes,
@@ -206,14 +238,15 @@ async fn overview(State(console): Shared, Extension(rights): Extension<Rights>) 
         "volume": status.volumes.first(),
         "staged": status.staged,
         "notices": problems.chain(&status.notices).collect::<Vec<_>>(),
-        "last_event": console.poller.events.locked().last_id(),
+        "last_event": last_event,
     })))
 }
 
 /// A region's failing and oldest blocks, and its workers.
 async fn region(State(console): Shared, Query(asked): Query<QueryParams>) -> Answer {
-    let (region, observer) = (console.region(&asked.region)?, &console.poller.observer);
-    let keeper = if region.nodes.is_empty() { console.observed_cluster()? } else { region };
+    let (region, poller) = (&console.region(&asked.region)?, console.poller());
+    let (keeper, observer) =
+        (&if region.nodes.is_empty() { console.observed_cluster()? } else { region.clone() }, &poller.observer);
     let _turn = console.asking.acquire().await;
     let failing = AdminCall::ReplicationFailing { limit: BLOCKS_MAX, region: Some(region.name.clone()) };
     let (view, failing) = tokio::join!(observer.replication_of(region, keeper, 1), observer.ask(keeper, &failing));
@@ -221,7 +254,7 @@ async fn region(State(console): Shared, Query(asked): Query<QueryParams>) -> Ans
 }
 
 async fn history(State(console): Shared, Query(asked): Query<QueryParams>) -> Answer {
-    let (region, history) = (console.region(&asked.region)?.name.clone(), History::new(&console.poller.directory));
+    let (region, history) = (console.region(&asked.region)?.name, History::new(&console.poller().directory));
     let read = tokio::task::spawn_blocking(move || history.read(&region, wall_us() / 1_000_000, asked.seconds.unwrap_or(3600)));
     Ok(Json(json!(read.await.map_err(unavailable)?.map_err(unavailable)?)))
 }
@@ -229,13 +262,15 @@ async fn history(State(console): Shared, Query(asked): Query<QueryParams>) -> An
 /// The newest first.
 async fn events(State(console): Shared, Query(asked): Query<QueryParams>) -> Answer {
     let since = wall_us().saturating_sub(asked.seconds.unwrap_or(3600).saturating_mul(1_000_000));
-    let events = console.poller.events.locked();
+    let poller = console.poller();
+    let events = poller.events.locked();
     Ok(Json(json!(events.after(0).rev().filter(|event| event.time_us >= since).take(EVENTS_MAX).collect::<Vec<_>>())))
 }
 
 async fn sessions(State(console): Shared) -> Answer {
     let _turn = console.asking.acquire().await;
-    let clusters = console.poller.observer.sessions().await.into_iter().map(|(region, sessions)| match sessions {
+    let poller = console.poller();
+    let clusters = poller.observer.sessions().await.into_iter().map(|(region, sessions)| match sessions {
         Ok(sessions) => json!({ "region": region.name, "sessions": sessions }),
         Err(error) => json!({ "region": region.name, "error": error.to_string() }),
     });
@@ -247,7 +282,8 @@ async fn tree(State(console): Shared, Query(asked): Query<QueryParams>) -> Answe
     let names = names.ok_or((StatusCode::BAD_REQUEST, "write each name of the path in hexadecimal digits".to_owned()))?;
     let _turn = console.asking.acquire().await;
     let call = AdminCall::Tree { path: names.join(&b'/') };
-    let AdminAnswer::Tree(tree) = console.poller.observer.ask(console.observed_cluster()?, &call).await.map_err(unavailable)?
+    let AdminAnswer::Tree(tree) =
+        console.poller().observer.ask(&console.observed_cluster()?, &call).await.map_err(unavailable)?
     else {
         return Err(unavailable("the node is of another version"));
     };
@@ -267,7 +303,7 @@ fn check_operator(rights: Rights) -> Result<(), (StatusCode, String)> {
 
 async fn act(State(console): Shared, Extension(rights): Extension<Rights>, Json(action): Json<Action>) -> Answer {
     check_operator(rights)?;
-    Ok(Json(json!({ "id": console.jobs.begin(action).map_err(|why| (StatusCode::CONFLICT, why.to_owned()))? })))
+    Ok(Json(json!({ "id": console.jobs.begin(action).map_err(|why| (StatusCode::CONFLICT, why))? })))
 }
 
 async fn job(State(console): Shared, Extension(rights): Extension<Rights>, Path(id): Path<u64>) -> Answer {
@@ -380,15 +416,6 @@ mod tests {
         for (path, _) in routes() {
             let is_listed = listed.lines().any(|line| line.split(' ').nth(1) == Some(path));
             assert!(is_listed, "interface/routes.txt lacks {path}: call it in chaos/live/tests/live/interface/routes.rs");
-        }
-    }
-
-    #[test]
-    fn the_page_needs_nothing_from_elsewhere() {
-        for (name, content) in ASSETS.iter().filter(|(name, _)| !name.starts_with("vendor/")) {
-            for foreign in ["http://", "https://", "@import", "innerHTML"] {
-                assert!(!content.contains(foreign), "{name} has {foreign}");
-            }
         }
     }
 }

@@ -6,6 +6,7 @@
 //! The console itself changes nothing in a cluster: an operator's action runs the command line. Decision 0096 has the reasons.
 
 mod actions;
+mod assets;
 mod bearer;
 pub mod bounded;
 pub mod events;
@@ -17,7 +18,7 @@ pub mod observe;
 mod poller;
 mod webhook;
 
-pub use http::{ConsoleConfig, serve};
+pub use http::{ConsoleConfig, TopologyEditor, serve, serve_with_editor};
 pub use login::{LINK_PATH, Login, OPERATOR_CODE};
 pub use poller::last_poll_us;
 pub use webhook::Post;

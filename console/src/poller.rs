@@ -5,9 +5,8 @@ use crate::events::{self, Event, EventFile, Events, KINDS, Observation, Recorder
 use crate::history::{Figures, History};
 use crate::http::PidOf;
 use crate::observe::{HEARD_SECONDS_MAX, Observer, RegionProbe, RegionReplication, merge_status, unknown};
-use farshore_types::topology::RegionSpec;
+use farshore_types::topology::{RegionSpec, Topology};
 use farshore_types::{Locked, rfc3339};
-use farshore_wire::admin::AdminCall;
 use farshore_wire::parts::{Part, STOPPED_SECONDS};
 use farshore_wire::view::{LagView, StatusView};
 use farshore_wire::wall_us;
@@ -100,6 +99,8 @@ pub(crate) struct Poller {
     pid_of: PidOf,
     answers: Mutex<Answers>,
     snapshot: Mutex<Arc<Snapshot>>,
+    /// The event that says that the console has started, until it is recorded.
+    start: Mutex<Option<Event>>,
 }
 
 /// The figures of each region at one second.
@@ -107,10 +108,32 @@ type Points = (u64, Vec<(String, Figures)>);
 
 impl Poller {
     pub fn new(observer: Observer, directory: PathBuf, pid_of: PidOf) -> Poller {
-        let events = Events::of(events::read(&directory).unwrap_or_default()).into();
+        let mut start = started(last_poll_us(&directory));
+        let earlier = events::read(&directory).unwrap_or_else(|error| {
+            if error.kind() != io::ErrorKind::NotFound {
+                start.text += &format!("; it cannot read its earlier events in {}: {error}", directory.display());
+                start.level = farshore_wire::health::Level::Unknown;
+            }
+            vec![]
+        });
+        let (events, start) = (Events::of(earlier).into(), Some(start).into());
         let (problems, answers) = Default::default();
         let snapshot = Arc::new(Snapshot { started_us: wall_us(), ..Snapshot::default() }).into();
-        Poller { observer, directory, events, problems, pid_of, answers, snapshot }
+        Poller { observer, directory, events, problems, pid_of, answers, snapshot, start }
+    }
+
+    /// The poller that goes on after this one has ended, with a changed topology.
+    pub fn with_topology(&self, topology: Topology) -> Poller {
+        Poller {
+            observer: self.observer.with_topology(topology),
+            directory: self.directory.clone(),
+            events: self.events.locked().clone().into(),
+            problems: self.problems.locked().clone().into(),
+            pid_of: self.pid_of.clone(),
+            answers: Mutex::default(),
+            snapshot: self.snapshot().into(),
+            start: self.start.locked().take().into(),
+        }
     }
 
     pub fn snapshot(&self) -> Arc<Snapshot> {
@@ -134,8 +157,7 @@ impl Poller {
         };
         let figures = async {
             loop {
-                let is_primary =
-                    self.observer.record_lag(cluster, self.observer.ask(cluster, &AdminCall::Lag).await, Instant::now());
+                let is_primary = self.observer.record_lag(cluster, self.observer.ask_lag(cluster).await, Instant::now());
                 let regions = self.observer.topology().regions().iter();
                 let kept = regions.filter(|region| region.name == cluster.name || (is_primary && region.nodes.is_empty()));
                 let ledgers = join_all(kept.map(|region| self.observer.replication_of(region, cluster, 0))).await;
@@ -149,7 +171,7 @@ impl Poller {
     async fn sample_each_second(&self, points: mpsc::Sender<Points>) {
         let mut recorder = Recorder::after(&self.events.locked());
         let mut counts: BTreeMap<&'static str, u64> = KINDS.map(|kind| (kind, 0)).into();
-        let mut found = vec![started(last_poll_us(&self.directory))];
+        counts.extend(self.snapshot().event_counts.clone());
         loop {
             // Samples in the middle of each second, so that jitter cannot give one second two points and the next none.
             pause(Duration::from_micros(1_000_000 - (wall_us() + 500_000) % 1_000_000)).await;
@@ -157,8 +179,8 @@ impl Poller {
             let Some((probes, mut snapshot)) = self.merge(&lag, now_us) else { continue };
             let observation =
                 Observation { lag: &lag, status: &snapshot.status, replication: &snapshot.replication, probes: &probes };
-            found.extend(recorder.observe(observation, now_us));
-            for event in found.drain(..) {
+            let start = self.start.locked().take();
+            for event in start.into_iter().chain(recorder.observe(observation, now_us)) {
                 counts.iter_mut().filter(|(kind, _)| **kind == event.kind).for_each(|(_, count)| *count += 1);
                 self.events.locked().push(event);
             }
@@ -179,7 +201,11 @@ impl Poller {
         let probes: Vec<RegionProbe> = probes.map(|(_, probe)| probe.clone()).collect();
         let ledger = |region: &RegionSpec| match answers.ledgers.get(&region.name).filter(|(at, _)| is_fresh(*at)) {
             Some((_, ledger)) => ledger.clone(),
-            None => unknown(&region.name, &"the cluster that keeps its ledger does not answer"),
+            None => {
+                let keeper = if region.nodes.is_empty() { &lag.primary } else { &region.name };
+                let cause = self.observer.outage(keeper).map(|outage| format!(": {}", outage.cause)).unwrap_or_default();
+                unknown(&region.name, &format!("the cluster that keeps its ledger does not answer{cause}"))
+            }
         };
         let snapshot = Snapshot {
             polled_us: now_us,

@@ -75,8 +75,24 @@ pub enum DialError {
 
 /// A peer whose certificate is not that of a node of this world.
 #[derive(Debug, thiserror::Error)]
-#[error("it is not trusted as a node of this world ({0}); is the token or the authority that of another world?")]
+#[error("{}", distrust(.0))]
 struct Untrusted(rustls::CertificateError);
+
+fn distrust(why: &rustls::CertificateError) -> String {
+    let date = |time: &rustls::pki_types::UnixTime| farshore_types::rfc3339(time.as_secs().saturating_mul(1_000_000));
+    match why {
+        rustls::CertificateError::ExpiredContext { not_after, .. } => {
+            format!(
+                "its certificate expired at {}; replace its files, for example by `farshore certificate node`",
+                date(not_after)
+            )
+        }
+        rustls::CertificateError::NotValidYetContext { not_before, .. } => {
+            format!("its certificate is valid only from {}; check the clock of this machine", date(not_before))
+        }
+        why => format!("it is not trusted as a node of this world ({why}); is the token or the authority that of another world?"),
+    }
+}
 
 /// What kept a call from reaching a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

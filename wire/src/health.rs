@@ -83,6 +83,28 @@ pub struct BucketHealth {
     pub seen: Vec<BucketObservation>,
 }
 
+/// Why a region's cluster has given the observer no figures.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Outage {
+    pub kind: OutageKind,
+    /// For people.
+    pub cause: String,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum OutageKind {
+    /// No node answers, so the region may be lost.
+    #[default]
+    Unreachable,
+    /// Nodes run, and the observer refuses their certificates.
+    Untrusted,
+    /// Nodes run, and refuse the observer's call.
+    Refused,
+    /// Nodes answer, and none of them leads a majority.
+    NoLeader,
+}
+
 /// A pause of copying into a region's bucket. It ends by itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PauseView {

@@ -1,7 +1,7 @@
 //! The JSON views that `--json`, the console and scripts show. An unknown figure is `null`, never 0 (law 28). Keys are stable;
 //! new ones may be added.
 
-use crate::health::{BucketHealth, BucketObservation, ClientTroubles, LimitView, PauseView, RegionVerdict};
+use crate::health::{BucketHealth, BucketObservation, ClientTroubles, LimitView, Outage, PauseView, RegionVerdict};
 use crate::parts::Parts;
 use crate::roles::{NodeRole, RegionRole};
 use crate::usage::{Activity, NodeUsage, OperationStats, SessionCount};
@@ -86,6 +86,9 @@ pub struct RegionLag {
     /// Why the region does not serve although its role is `primary`. Only its own leader knows that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub closed: Option<String>,
+    /// Why the region's own cluster does not answer the observer. The figures, if there are any, are older or from another cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub outage: Option<Outage>,
     pub failing_blocks: Option<u64>,
     pub diverged: bool,
     /// How a mirror that is far behind catches up; `null` if it is not, or if that is unknown.
@@ -168,6 +171,9 @@ pub struct NodeView {
     /// The node's problem. If it runs: why it has no vote. If it is down: why it ended, if this machine knows.
     #[serde(default)]
     pub trouble: Option<String>,
+    /// Why the observer has no answer from a node that is down.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
     /// The last second in which its certificate is valid, since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate_expires: Option<u64>,

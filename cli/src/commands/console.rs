@@ -1,12 +1,12 @@
 //! `farshore console`: the operator's pages, their API, and `/metrics`.
 
-use crate::error::{CliError, Done, EXIT_DONE, io_failed};
+use crate::error::{CliError, Done, EXIT_DONE, io_error, io_failed};
 use crate::output::{print, seconds};
 use crate::topology_file::{World, WorldArgs};
 use crate::world::{WorldDir, secrets, tls};
 use crate::{shutdown, world::process};
 use axum::http::Request;
-use farshore_console::{ConsoleConfig, LINK_PATH, Login, OPERATOR_CODE, Post, last_poll_us};
+use farshore_console::{ConsoleConfig, LINK_PATH, Login, OPERATOR_CODE, Post, TopologyEditor, last_poll_us};
 use farshore_objects::remote::{Http, causes};
 use farshore_types::topology::CONSOLE_PROCESS;
 use farshore_wire::parts::STOPPED_SECONDS;
@@ -14,6 +14,7 @@ use farshore_wire::token::hash;
 use farshore_wire::wall_us;
 use std::ffi::OsString;
 use std::net::SocketAddr;
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::net::TcpListener;
@@ -23,7 +24,7 @@ pub struct Args {
     /// Only print a link to the running console; it works once, and ends the link before
     #[arg(long)]
     pub link: bool,
-    /// Allow actions to everyone who has the link: pause, limit, restart, change the primary
+    /// Allow actions to everyone who has the link: pause, limit, restart, change the primary or the target regions
     #[arg(long, requires = "link")]
     pub operator: bool,
     #[command(flatten)]
@@ -36,9 +37,33 @@ pub struct Args {
 pub async fn restart(world: &World) -> Result<(), CliError> {
     if process::alive(&world.dir, CONSOLE_PROCESS).is_some() {
         process::stop_one(&world.dir, CONSOLE_PROCESS)?;
+        record_origin(world)?;
         super::up::start_console(world).await?;
     }
     Ok(())
+}
+
+/// Whether the world's console has started this command. It then reads the topology by itself, and must not be restarted.
+pub fn is_parent(world: &World) -> bool {
+    process::alive(&world.dir, CONSOLE_PROCESS).is_some_and(|console| console.pid == std::os::unix::process::parent_id())
+}
+
+/// Records the path of the topology's file before a console starts on the world's copy of it.
+pub fn record_origin(world: &World) -> Result<(), CliError> {
+    let (origin, note) = (std::path::absolute(&world.topology.origin).ok(), world.dir.console_origin());
+    let Some(origin) = origin.filter(|origin| origin.is_file() && *origin != world.dir.topology()) else { return Ok(()) };
+    farshore_disk::write_durably(&note, origin.as_os_str().as_bytes(), 0o600).map_err(|error| io_error("write", &note, &error))
+}
+
+/// Changes of the regions go to the operator's own file. If they went to the world's copy, the next `apply` would undo them.
+fn editor(given: &WorldArgs, world: &World) -> Result<TopologyEditor, CliError> {
+    let is_on_copy = given.topology.as_ref() == Some(&world.dir.topology());
+    let origin = std::fs::read(world.dir.console_origin()).ok().filter(|_| is_on_copy);
+    let topology = origin.map(|path| PathBuf::from(OsString::from_vec(path))).or(given.topology.clone());
+    let (_, arguments) = command(&WorldArgs { topology, ..given.clone() }, world)?;
+    let given = given.clone();
+    let load = Box::new(move || given.running().map(|world| world.topology).map_err(|error| error.what));
+    Ok(TopologyEditor { arguments, load })
 }
 
 pub async fn run(args: Args) -> Done {
@@ -65,9 +90,10 @@ pub async fn run(args: Args) -> Done {
     let (identity, login) = (world.identity()?, login(&world.dir, address)?);
     let webhook = world.topology.webhook.as_ref().map(|file| webhook(world.topology.base_dir().join(file))).transpose()?;
     let (directory, command) = (world.dir.console(), command(&args.world, &world)?);
+    let editor = Some(editor(&args.world, &world)?);
     let config = ConsoleConfig { identity, login, topology: world.topology, volume, pid_of, directory, command, webhook };
     tracing::info!(%address, "the console listens");
-    farshore_console::serve(config, listener, shutdown::requested()).await.map_err(failed)?;
+    farshore_console::serve_with_editor(config, editor, listener, shutdown::requested()).await.map_err(failed)?;
     Ok(EXIT_DONE)
 }
 

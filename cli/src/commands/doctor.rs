@@ -3,7 +3,7 @@
 //! A node runs this command as a process of its own, with the topology and the keys of its machine. So no caller can make it send keys
 //! to another address, and the node itself never talks to a region's bucket.
 
-use crate::doctor::{Report, bucket, machine};
+use crate::doctor::{Report, bucket, machine, volume};
 use crate::error::{Done, EXIT_DONE, EXIT_FAILED};
 use crate::output::{Table, print, print_json};
 use crate::topology_file::{World, WorldArgs};
@@ -65,10 +65,15 @@ pub async fn run(args: Args) -> Done {
     let quick = client(ANSWER_MAX)?;
     let reached = join_all(quick.iter().flat_map(|client| nodes.iter().map(|member| machine::node(client, member.node)))).await;
     let directory = args.for_node.as_ref().map_or_else(|| world.dir.root().to_owned(), |node| world.dir.node(node));
-    let here = [buckets(&world, record.as_ref()).await, reached.concat(), machine::disk(&directory)].concat();
+    let mut here = [buckets(&world, record.as_ref()).await, reached.concat(), machine::disk(&directory)].concat();
     if args.for_node.is_some() {
         print_json(&here);
         return Ok(EXIT_DONE);
+    }
+    if let Some(running) = running.as_ref().filter(|_| only.is_none())
+        && has_volume(quick.as_ref(), record.as_ref(), &nodes).await
+    {
+        here.extend(volume::examine(&world, running).await?);
     }
     let mut all_findings: Vec<SourcedFinding> =
         here.into_iter().map(|finding| SourcedFinding { from: "here".to_owned(), finding }).collect();
@@ -85,6 +90,16 @@ pub async fn run(args: Args) -> Done {
         print(&text(&all_findings));
     }
     Ok(if passed { EXIT_DONE } else { EXIT_FAILED })
+}
+
+/// Whether the world was founded. Before that, its nodes have no leader and need none.
+async fn has_volume(client: Option<&AdminClient>, record: Option<&WorldRecord>, nodes: &[NodeInRegion<'_>]) -> bool {
+    if record.is_some_and(|record| nodes.iter().any(|member| record.is_founded(&member.region.name))) {
+        return true;
+    }
+    let Some(client) = client else { return false };
+    let addresses: Vec<String> = nodes.iter().map(|member| member.node.address()).collect();
+    client.health_of_all(&addresses).await.iter().flatten().any(|node| node.volume.is_some())
 }
 
 /// Checks all buckets but the embedded ones that were never started.

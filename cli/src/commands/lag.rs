@@ -4,7 +4,7 @@ use crate::error::{Done, EXIT_DONE, EXIT_FAILED, EXIT_LATE, EXIT_UNKNOWN};
 use crate::output::{CLEAR, print, print_json};
 use crate::render;
 use crate::topology_file::WorldArgs;
-use farshore_console::observe::overall;
+use farshore_console::observe::{overall, why_not_serving};
 use farshore_wire::health::Level;
 use farshore_wire::view::LagView;
 use std::time::Duration;
@@ -51,7 +51,7 @@ pub async fn run(args: Args) -> Done {
 fn exit_code(view: &LagView, check: bool) -> u8 {
     match check {
         true => checked(overall(view)),
-        false if view.observer == "none" => EXIT_FAILED,
+        false if why_not_serving(view).is_some() => EXIT_FAILED,
         false => EXIT_DONE,
     }
 }
@@ -74,12 +74,15 @@ mod tests {
     fn check_tells_well_late_and_unknown_apart() {
         let view = |level| LagView {
             observer: "us-east".into(),
+            primary: "us-east".into(),
+            regions: vec![farshore_wire::view::RegionLag { region: "us-east".into(), ..Default::default() }],
             verdicts: vec![RegionVerdict { level, ..RegionVerdict::default() }],
             ..LagView::default()
         };
         let codes = [Level::Well, Level::Late, Level::Unknown].map(|level| exit_code(&view(level), true));
         assert_eq!(codes, [EXIT_DONE, EXIT_LATE, EXIT_UNKNOWN]);
         assert_eq!(exit_code(&view(Level::Late), false), EXIT_DONE);
+        assert_eq!(exit_code(&LagView { stale: true, ..view(Level::Unknown) }, false), EXIT_FAILED);
         assert_eq!(exit_code(&LagView { observer: "none".into(), ..LagView::default() }, false), EXIT_FAILED);
     }
 }

@@ -148,9 +148,28 @@ fn valid(world: &World, uncompared: Option<&str>, json: bool) -> u8 {
     EXIT_DONE
 }
 
-fn text(plan: &Plan, initial_primary: &str, rate: u64) -> String {
+/// Shows the steps of a change that is not in the topology's file yet, with their costs at the default rates.
+pub async fn preview(declared: &World, steps: &[Step], json: bool) -> Done {
+    const EXPECTED: (u64, NonZeroU32) = (100 << 20, NonZeroU32::new(1000).expect("it is not 0"));
+    let volume = Running::load(declared).await?.status().await?.volume;
+    let cost = |step: &Step| Cost::of(step, &declared.topology, volume.as_ref()?, EXPECTED);
+    let steps: Vec<Planned> = steps.iter().map(|step| Planned { cost: cost(step), step: step.clone() }).collect();
+    if json {
+        print_json(&serde_json::json!({ "dry_run": true, "steps": steps }));
+    } else {
+        let next = if steps.is_empty() {
+            "there is nothing to do"
+        } else {
+            "without --dry-run this is carried out, and nobody remounts"
+        };
+        print(&format!("{}nothing was changed; {next}\n", numbered(&steps, EXPECTED.0)));
+    }
+    Ok(EXIT_DONE)
+}
+
+fn numbered(steps: &[Planned], rate: u64) -> String {
     let mut text = String::new();
-    for (number, Planned { step, cost }) in (1..).zip(&plan.steps) {
+    for (number, Planned { step, cost }) in (1..).zip(steps) {
         text += &format!("{number}. {step}\n");
         if let Some(Cost { blocks, bytes: size, requests, seconds: time, requests_per_second }) = cost {
             let (size, time, rate) = (bytes(*size), seconds(*time), bytes(rate));
@@ -159,6 +178,11 @@ fn text(plan: &Plan, initial_primary: &str, rate: u64) -> String {
                 &format!("   {size} in about {blocks}: {requests}, {time} at {rate}/s and {requests_per_second} requests/s\n");
         }
     }
+    text
+}
+
+fn text(plan: &Plan, initial_primary: &str, rate: u64) -> String {
+    let mut text = numbered(&plan.steps, rate);
     text += match (plan.steps.is_empty(), plan.interrupted) {
         (true, false) => "the world is as declared\n",
         (true, true) => "the world is as declared; `farshore apply` ends the change that was interrupted\n",

@@ -8,7 +8,7 @@ use crate::topology_file::{World, WorldArgs};
 use crate::world::edit::Edit;
 use crate::world::running::Running;
 use crate::world::steps::Step;
-use farshore_console::observe::addresses;
+use farshore_console::observe::{addresses, why_not_serving};
 use farshore_types::BucketUrl;
 use std::os::unix::fs::PermissionsExt;
 use toml_edit::InlineTable;
@@ -34,6 +34,9 @@ pub struct Subject {
     /// The region's name
     #[arg(long, visible_alias = "target")]
     region: String,
+    /// Check the change and show its steps, as `farshore plan` does, and change nothing
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     options: Options,
 }
@@ -50,7 +53,7 @@ pub struct NewBucket {
     /// The address of the server of an embedded bucket
     #[arg(long, value_name = "IP:PORT", requires = "bucket")]
     listen: Option<String>,
-    /// How far the region's data may be behind, such as 10m
+    /// How far the region's data may be behind [default: 15m]
     #[arg(long, value_name = "DURATION")]
     rpo_data: Option<String>,
 }
@@ -64,7 +67,7 @@ pub struct Add {
     nodes: Vec<(String, String)>,
     #[command(flatten)]
     bucket: NewBucket,
-    /// How far the mirror's metadata may be behind, such as 5s
+    /// How far the mirror's metadata may be behind [default: 1m]
     #[arg(long, value_name = "DURATION")]
     rpo_metadata: Option<String>,
 }
@@ -233,7 +236,9 @@ impl Subject {
         let has_same_backup = running.backup().map(|(spec, _)| spec) == topology.backup().map(|(spec, _)| spec);
         let (text, destroyed) = (topology.text.clone(), Vec::from_iter(is_destroyed.then(|| self.region.clone())));
         let args = apply::Args { lost: vec![], destroyed, options: self.options.clone() };
-        let change = Change::plan(World::new(topology, before.dir.clone(), before.token.clone()), &args).await?;
+        let declared = World::new(topology, before.dir.clone(), before.token.clone());
+        let mut change = Change::plan(declared.clone(), &args).await?;
+        change.steps.retain(|step| *step != Step::RestartConsole || !super::console::is_parent(&declared));
         let is_asked_for = |step: &Step| match step {
             Step::RestartConsole | Step::SetWorkers { .. } => true,
             Step::RestartNodes { settings } => has_same_backup && settings == &["backup"],
@@ -242,6 +247,9 @@ impl Subject {
         if let Some(other) = change.steps.iter().find(|step| !is_asked_for(step)) {
             let what = format!("the topology has another change that is not applied: {other}");
             return Err(CliError::usage(what, "run `farshore plan` and `farshore apply` first, or take that change back"));
+        }
+        if self.dry_run {
+            return super::plan::preview(&declared, &change.steps, self.options.json).await;
         }
         if let Some(file) = self.options.world.file().filter(|_| text != before.topology.text) {
             let write =
@@ -275,5 +283,5 @@ async fn list(args: List) -> Done {
     } else {
         print(&table.render());
     }
-    Ok(EXIT_DONE)
+    why_not_serving(&lag).map_or(Ok(EXIT_DONE), |why| Err(CliError::failed(format!("the volume does not serve: {why}"), "")))
 }

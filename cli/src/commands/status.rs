@@ -5,7 +5,7 @@ use crate::output::{print, print_json};
 use crate::render;
 use crate::topology_file::WorldArgs;
 use crate::world::process;
-use farshore_console::observe::{is_broken, overall};
+use farshore_console::observe::{is_broken, overall, why_not_serving};
 use farshore_wire::parts::{Part, stopped};
 use farshore_wire::roles::NodeRole;
 use farshore_wire::view::NodeView;
@@ -26,7 +26,7 @@ pub struct Args {
 
 pub const HELP: &str = "\
 The exit code is 1 when something is broken: a node or a bucket does not answer, a bucket refuses requests, writes, reads or copies fail, \
-blocks are damaged, a part has stopped, a region has diverged, is frozen or fenced, the primary does not serve, or there are two. \
+blocks are damaged, a part has stopped, a region has diverged, is frozen or fenced, a cluster has no leader, the primary does not serve, or there are two. \
 A region that is only late or waits for workers does not count, nor does a console that has stopped. With --check they do.";
 
 /// Prints all that is known, even if something is broken.
@@ -48,11 +48,12 @@ pub async fn run(args: Args) -> Done {
     // A mirror's other parts may only be waiting for the primary. The verdicts distinguish that from a stall.
     let has_stopped =
         |node: &NodeView| stopped(&node.parts).any(|(part, _)| matches!(part, Part::Disk | Part::Reconciler | Part::Dispatcher));
-    let broken = view.nodes.iter().any(|node| node.role == NodeRole::Down || has_stopped(node)) || is_broken(&view.verdicts);
+    let lag = observer.lag();
+    let has_broken_node = view.nodes.iter().any(|node| node.role == NodeRole::Down || has_stopped(node));
+    let broken = has_broken_node || is_broken(&view.verdicts) || why_not_serving(&lag).is_some();
     if !args.check {
         return Ok(if broken { EXIT_FAILED } else { EXIT_DONE });
     }
-    let lag = observer.lag();
     // While the primary does not answer, more may be broken than is known, so the result is "unknown".
     Ok(if (broken || silence.is_some()) && !lag.stale { EXIT_LATE } else { super::lag::checked(overall(&lag)) })
 }

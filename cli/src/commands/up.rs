@@ -12,6 +12,7 @@ use crate::wait::{self, Wait};
 use crate::world::process::{self, ProcessSpec};
 use crate::world::record::{Change, WorldRecord};
 use crate::world::{WorldDir, begin, hosts, ports, secrets, tls};
+use farshore_console::observe::why_not_serving;
 use farshore_types::Uuid;
 use farshore_types::counted;
 use farshore_types::name::quoted;
@@ -90,6 +91,12 @@ pub async fn run(args: Args) -> Done {
         let named = args.world.dir.is_some() || args.world.topology.is_some();
         print(&summary(&report, named.then(|| world.dir.root())));
     }
+    // One region can be started while the primary's is down, so this is no failure.
+    if args.region.is_some()
+        && let Some(why) = outage(&world).await
+    {
+        note(&format!("note: the region runs, but the volume does not serve: {why}"));
+    }
     if args.foreground {
         if !args.json {
             print("Ctrl-C stops everything, and unmounts what is mounted here\n");
@@ -98,6 +105,11 @@ pub async fn run(args: Args) -> Done {
         super::down::stop(&world.dir, only.as_deref(), true, false)?;
     }
     Ok(EXIT_DONE)
+}
+
+/// Why the volume does not serve; `None` if it does.
+async fn outage(world: &World) -> Option<String> {
+    why_not_serving(&world.observer(None).ok()?.poll_lag().await)
 }
 
 /// `dir`: the world's directory, if other commands do not find it by themselves.
@@ -154,6 +166,7 @@ pub async fn bring_up(world: &World, regions: &[&RegionSpec], progress: &Progres
     for region in topology.regions().iter().filter(|region| region.bucket.embedded.is_some()) {
         secrets::ensure(dir, &region.name)?;
     }
+    super::console::record_origin(world)?;
     let (mut report, mut children) = start_missing(dir, &specs)?;
     progress.begin("starting", Some(specs.len() as u64 + 1));
     for spec in &specs {
@@ -162,7 +175,11 @@ pub async fn bring_up(world: &World, regions: &[&RegionSpec], progress: &Progres
         progress.advance(1);
     }
     progress.set_message("the clusters");
-    begin::begin(world, &mut record, regions).await?;
+    if let Err(error) = begin::begin(world, &mut record, regions).await {
+        let was_founded = topology.clusters().any(|region| record.is_founded(&region.name));
+        let why = if was_founded { outage(world).await } else { None };
+        return Err(CliError { mend: why.into_iter().chain([error.mend]).collect::<Vec<_>>().join("\n"), ..error });
+    }
     if record.found(regions) {
         record.save(dir)?;
     }

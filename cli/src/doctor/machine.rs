@@ -84,7 +84,12 @@ pub async fn node(client: &AdminClient, node: &NodeSpec) -> Vec<Finding> {
         }
         other => {
             let error = other.map_or_else(|error| error, |answer| unexpected(&address, &answer));
-            report.add("reach", Severity::Failed, error, "start the node (`farshore up`), or open its port for this machine");
+            let mend = if error.is_transient() {
+                "start the node (`farshore up`), or open its port for this machine"
+            } else {
+                "the node runs; docs/SECURITY.md says which certificates and tokens it and this machine need"
+            };
+            report.add("reach", Severity::Failed, error, mend);
         }
     }
     report.findings

@@ -2,6 +2,7 @@
 
 pub mod bucket;
 pub mod machine;
+pub mod volume;
 
 use crate::error::CliError;
 use crate::output::note;

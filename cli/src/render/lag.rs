@@ -3,7 +3,7 @@
 use super::verdicts;
 use crate::output::{Table, bytes, known, seconds};
 use farshore_console::observe::HEARD_SECONDS_MAX;
-use farshore_types::rfc3339;
+use farshore_types::{counted, rfc3339};
 use farshore_wire::roles::RegionRole;
 use farshore_wire::view::{LagView, RegionLag};
 
@@ -65,7 +65,7 @@ fn row(view: &LagView, line: &RegionLag) -> Vec<String> {
     vec![line.region.clone(), line.role.to_string(), heard, meta, data, known(line.bytes_behind, bytes), recoverable]
 }
 
-/// Says how many entries each mirror would lose if the primary's region were lost now. Only a region with metadata could go on.
+/// Says what each mirror would lose if the primary's region were lost now. Only a region with metadata could go on.
 fn losses(view: &LagView) -> String {
     let mut text = String::new();
     for line in
@@ -73,19 +73,47 @@ fn losses(view: &LagView) -> String {
     {
         let (Some(committed), Some(applied)) = (line.committed, line.mirror_applied) else { continue };
         let least = if view.stale || line.at_least { "at least " } else { "" };
+        let entries = |index: u64| counted(committed.saturating_sub(index), "entry");
         let data = match (line.recoverable, doubt(view, line)) {
             (None, _) => "is not possible yet".to_owned(),
-            (Some(index), None) => format!("loses {least}{} entries (to {index})", committed.saturating_sub(index)),
-            (Some(index), Some(why)) => {
-                format!("loses at least {} entries (to {index} at best: {why})", committed.saturating_sub(index))
-            }
+            (Some(index), None) => format!("loses {least}{} (to {index})", entries(index)),
+            (Some(index), Some(why)) => format!("loses at least {} (to {index} at best: {why})", entries(index)),
         };
-        text.push_str(&format!(
-            "If {} were lost now, {} could go on: --at metadata loses {least}{} entries; --at data {data}\n",
-            view.primary,
-            line.region,
-            committed.saturating_sub(applied)
-        ));
+        let absent = match (line.blocks_behind, line.bytes_behind, line.recoverable) {
+            (_, _, None) => " and all data that is not copied yet".to_owned(),
+            (Some(0), _, _) => String::new(),
+            (Some(blocks), Some(size), _) => format!(" and {} ({})", counted(blocks, "block"), bytes(size)),
+            _ => " and an unknown number of blocks".to_owned(),
+        };
+        let (primary, region) = (&view.primary, &line.region);
+        text += &format!(
+            "If {primary} were lost now, {region} could go on: --at metadata loses {least}{}{absent}; --at data {data}\n",
+            entries(applied)
+        );
+        text += &unreadable(view, line, !absent.is_empty());
+    }
+    text
+}
+
+/// Says which bytes would give EIO in a promoted mirror; nothing if none would. The ledger counts blocks, and only a dry run finds their files.
+fn unreadable(view: &LagView, line: &RegionLag, is_owed: bool) -> String {
+    let mut text = String::new();
+    if is_owed {
+        let which = match line.recoverable {
+            Some(index) => format!("bytes that programs changed after entry {index}"),
+            None => "bytes of any file".to_owned(),
+        };
+        text += &format!("  With --at metadata, {which} give EIO where no bucket that is left has their block.\n");
+    }
+    let lost = line.damaged_blocks.unwrap_or(0) + line.written_off_blocks.unwrap_or(0);
+    if lost > 0 {
+        text += &format!("  With either choice, its bucket lacks {} that it should have.\n", counted(lost, "older block"));
+    }
+    if !text.is_empty() {
+        text += &format!(
+            "  `farshore failover {} --to {} --dry-run` names the files that would give EIO.\n",
+            view.volume, line.region
+        );
     }
     text
 }

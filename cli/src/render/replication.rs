@@ -3,7 +3,7 @@
 use crate::output::{Table, bytes, known, or_dash, seconds};
 use farshore_console::observe::{RegionReplication, ReplicationStatus};
 use farshore_types::name::printable;
-use farshore_types::rfc3339;
+use farshore_types::{counted_with, rfc3339};
 use farshore_wire::view::{FullSyncView, OwedBlock, RegionFigures, ReplicationView};
 
 pub fn replication(status: &ReplicationStatus) -> String {
@@ -65,7 +65,11 @@ fn details(view: &ReplicationView) -> String {
         ));
     }
     if view.figures.blocks_written_off > 0 {
-        text.push_str(&format!("\n{}  ! {} blocks are written off\n", view.region, view.figures.blocks_written_off));
+        text.push_str(&format!(
+            "\n{}  ! {} written off\n",
+            view.region,
+            counted_with(view.figures.blocks_written_off, "block", ["is", "are"])
+        ));
     }
     if !view.owed.is_empty() {
         text.push_str(&format!("\n{}", blocks("OWED", &view.region, &view.owed, view.more)));

@@ -2,7 +2,7 @@
 
 use super::verdicts;
 use crate::output::{Table, bytes, known, or_dash, seconds};
-use farshore_types::rfc3339;
+use farshore_types::{counted, rfc3339};
 use farshore_wire::parts::stopped;
 use farshore_wire::view::{NodeView, SessionView, StatusView, VolumeView};
 
@@ -36,7 +36,7 @@ pub fn status(view: &StatusView) -> String {
     }
     text.extend(view.notices.iter().map(|notice| format!("note: {notice}\n")));
     text.push_str(&format!("\n{}\n{}\n", verdicts(&view.verdicts), nodes.render()));
-    let troubled = view.nodes.iter().filter_map(|node| Some((&node.name, node.trouble.as_ref()?)));
+    let troubled = view.nodes.iter().filter_map(|node| Some((&node.name, node.trouble.as_ref().or(node.error.as_ref())?)));
     let mut problems: String = troubled.map(|(name, trouble)| format!("{name}: {trouble}\n")).collect();
     for node in &view.nodes {
         problems
@@ -56,7 +56,7 @@ pub fn status(view: &StatusView) -> String {
         }
         text.push_str(&format!("\n{}", sessions.render()));
         if view.more_sessions > 0 {
-            text.push_str(&format!("and {} more sessions\n", view.more_sessions));
+            text.push_str(&format!("and {}\n", counted(view.more_sessions, "more session")));
         }
         for session in &view.sessions {
             let id = || session.id.chars().take(8).collect();
@@ -109,13 +109,13 @@ pub fn old_clients(heading: &str, sessions: &[SessionView]) -> String {
 fn volume(volume: &VolumeView) -> String {
     let mirrors = if volume.mirrors.is_empty() { "none".to_owned() } else { volume.mirrors.join(", ") };
     format!(
-        "{}  epoch {}  primary {}  mirrors {}  index {}  {} in {} files\n",
+        "{}  epoch {}  primary {}  mirrors {}  index {}  {} in {}\n",
         volume.name,
         volume.epoch,
         volume.primary,
         mirrors,
         volume.log_index,
         bytes(volume.used_bytes),
-        volume.used_inodes
+        counted(volume.used_inodes, "file")
     )
 }

@@ -69,12 +69,30 @@ eu-west  mirror   yes    12 / 0.1 s   3184 blk / 41 s  11.9 GiB  22 2026-11-20T1
 
 REGION   VERDICT  WHY
 us-east  ok       -
-eu-west  FAILING  2 blocks fail to copy (no_source): see `farshore replication status`
+eu-west  FAILING  2 blocks cannot be copied (no_source): see `farshore replication status`
                   its data is 41.2 s behind, more than 10 s
 
-If us-east were lost now, eu-west could go on: --at metadata loses 12 entries; --at data loses 11355 entries (to 22)
+If us-east were lost now, eu-west could go on: --at metadata loses 12 entries and 3184 blocks (11.9 GiB); --at data loses 11355 entries (to 22)
+  With --at metadata, bytes that programs changed after entry 22 give EIO where no bucket that is left has their block.
+  `farshore failover demo --to eu-west --dry-run` names the files that would give EIO.
 ";
     assert_eq!(lag_text(&lag_view()), expected);
+}
+
+#[test]
+fn a_mirror_that_has_every_entry_still_loses_the_blocks_that_it_lacks() {
+    let text = |change: fn(&mut RegionLag)| {
+        let mut view = lag_view();
+        view.regions[1].mirror_applied = Some(11377);
+        change(&mut view.regions[1]);
+        lag_text(&view)
+    };
+    let owed = text(|it| (it.blocks_behind, it.bytes_behind) = (Some(1), Some(4 << 20)));
+    assert!(owed.contains("--at metadata loses 0 entries and 1 block (4.0 MiB);") && owed.contains("EIO"), "{owed}");
+    let whole = text(|it| it.blocks_behind = Some(0));
+    assert!(whole.contains("--at metadata loses 0 entries;") && !whole.contains("EIO"), "{whole}");
+    assert!(text(|it| (it.blocks_behind, it.recoverable) = (Some(0), None)).contains("bytes of any file give EIO"));
+    assert!(text(|it| (it.blocks_behind, it.damaged_blocks) = (Some(0), Some(2))).contains("lacks 2 older blocks"));
 }
 
 #[test]
@@ -120,7 +138,9 @@ us-east  UNKNOWN  was never heard; if it is lost, see runbooks/region-lost.md
 eu-west  LATE     its data is 41.2 s behind, more than 10 s
                   the primary is not heard, so this region's lag is at least the figure shown
 
-If us-east were lost now, eu-west could go on: --at metadata loses at least 12 entries; --at data loses at least 11355 entries (to 22)
+If us-east were lost now, eu-west could go on: --at metadata loses at least 12 entries and 3184 blocks (11.9 GiB); --at data loses at least 11355 entries (to 22)
+  With --at metadata, bytes that programs changed after entry 22 give EIO where no bucket that is left has their block.
+  `farshore failover demo --to eu-west --dry-run` names the files that would give EIO.
 ";
     assert_eq!(lag_text(&view), expected);
 }

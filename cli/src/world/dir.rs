@@ -8,6 +8,7 @@
 //! converting            present while `upgrade` replaces the files of release 7dc3be6
 //! pids/NAME.json        a process: its pid and when it started
 //! pids/NAME.ended       why a process that failed had to end
+//! pids/console.origin   the path of the topology's file, which the console's actions edit
 //! mounts/PID.json       a mount on this machine
 //! console/              the console's history and events
 //! logs/NAME.log         what it printed; logs/NAME.log.1 has what it printed before
@@ -69,6 +70,10 @@ impl WorldDir {
 
     pub fn end_file(&self, process: &str) -> PathBuf {
         self.pids().join(format!("{process}.ended"))
+    }
+
+    pub fn console_origin(&self) -> PathBuf {
+        self.pids().join("console.origin")
     }
 
     pub fn mounts(&self) -> PathBuf {

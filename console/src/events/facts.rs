@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 /// A concern begins and ends only after so long, so that a lag around its objective does not fill the list.
 const STEADY_US: u64 = 5_000_000;
 /// These concerns come from decisions or verdicts, not from a fluctuating figure, so they yield events at once.
-const SUDDEN: [&str; 5] = ["paused", "diverged", "fenced", "frozen", "unheard"];
+const SUDDEN: [&str; 7] = ["paused", "diverged", "fenced", "frozen", "unheard", "no_leader", "untrusted"];
 const CALLS_COVERED_BY_FACTS: [&str; 3] = ["replication pause", "replication resume", "replication limit"];
 
 /// All views of the volume at one time.
@@ -41,7 +41,8 @@ fn of_nodes(status: &StatusView, facts: &mut Vec<Event>) {
             continue;
         }
         if node.role == NodeRole::Down {
-            facts.push(fact("node", region, name, Level::Late, "", format!("{name} does not answer")));
+            let cause = node.error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
+            facts.push(fact("node", region, name, Level::Late, "", format!("{name} does not answer{cause}")));
         }
         for (part, _) in stopped(&node.parts) {
             facts.push(fact(

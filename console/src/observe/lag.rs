@@ -3,9 +3,11 @@
 use super::{CALL_DEADLINE, bucket_health, region_verdicts};
 use farshore_types::topology::{RegionSpec, Topology};
 use farshore_types::{Rank, Role, rfc3339};
+use farshore_wire::health::Outage;
 use farshore_wire::primary;
 use farshore_wire::roles::RegionRole;
 use farshore_wire::view::{LagView, RegionLag};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// A region whose figures are older counts as not heard. Well below the 30 s of law 28. Twice as long as a node may take to answer, because
@@ -37,11 +39,25 @@ impl LagAnswer {
 
 /// Merges the answers, and computes each region's verdict.
 pub fn merge_lag(topology: &Topology, volume: &str, answers: &[LagAnswer], now_us: u64) -> LagView {
+    merge_with_outages(topology, volume, answers, &BTreeMap::new(), now_us)
+}
+
+/// `outages` says by region why the last question has failed. That counts only for a cluster without a fresh answer, so that an election
+/// raises no alarm in the console.
+pub(super) fn merge_with_outages(
+    topology: &Topology,
+    volume: &str,
+    answers: &[LagAnswer],
+    outages: &BTreeMap<String, Outage>,
+    now_us: u64,
+) -> LagView {
     let mut view = merge(topology, volume, answers, now_us);
     let buckets: Vec<_> = view.regions.iter().map(|line| bucket_health(&line.region, &view.regions)).collect();
     for (line, bucket) in view.regions.iter_mut().zip(buckets) {
         line.bucket = bucket;
         line.buckets_seen.clear();
+        let has_answered = answers.iter().any(|answer| answer.region == line.region && answer.fresh());
+        line.outage = outages.get(&line.region).filter(|_| !has_answered).cloned();
     }
     view.verdicts = region_verdicts(topology, &view);
     view

@@ -5,6 +5,7 @@
 
 mod buckets;
 mod lag;
+mod outage;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -13,12 +14,13 @@ mod verdict;
 pub use buckets::bucket_health;
 pub use lag::{HEARD_SECONDS_MAX, LagAnswer, merge_lag};
 pub use status::{Member, RegionProbe, merge_status};
-pub use verdict::{is_broken, overall, region_verdicts};
+pub use verdict::{is_broken, overall, region_verdicts, why_not_serving};
 
 use farshore_types::Locked;
 use farshore_types::topology::{RegionSpec, Topology};
 use farshore_wire::admin::{AdminAnswer, AdminCall, Health};
 use farshore_wire::admin_client::{AdminClient, AdminError, unexpected};
+use farshore_wire::health::Outage;
 use farshore_wire::tls::Identity;
 use farshore_wire::view::{LagView, NodeView, ReplicationView, SessionView, StatusView};
 use farshore_wire::wall_us;
@@ -34,6 +36,9 @@ pub const CALL_DEADLINE: Duration = Duration::from_secs(5);
 
 /// A cluster is asked about every second. After this time the next answer of a second primary is overdue.
 const RIVAL_FOR: Duration = Duration::from_secs(3);
+
+/// When a leader has not answered for this long, its nodes are asked meanwhile, so that the cause is known as soon as the call fails.
+const EXAMINE_AFTER: Duration = Duration::from_millis(500);
 
 /// `replication status --json`.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -64,7 +69,7 @@ impl RegionReplication {
 }
 
 /// A cluster's last answer about the lag.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct LastLagView {
     at: Instant,
     view: LagView,
@@ -87,6 +92,8 @@ pub struct Observer {
     volume: String,
     client: AdminClient,
     last_views: Mutex<BTreeMap<String, LastLagView>>,
+    /// By region: why the last question about the lag has failed, if it has.
+    outages: Mutex<BTreeMap<String, Outage>>,
     /// By region: the address at which its leader has last answered a question.
     leaders: Mutex<BTreeMap<String, String>>,
     /// By region: the members that its cluster has last reported. The topology may be outdated, since nodes come and go.
@@ -102,9 +109,17 @@ impl Observer {
             volume,
             client,
             last_views: Mutex::default(),
+            outages: Mutex::default(),
             leaders: Mutex::default(),
             reported_members: Mutex::default(),
         }
+    }
+
+    /// An observer of a changed topology, which begins with the answers that this one has.
+    pub(crate) fn with_topology(&self, topology: Topology) -> Observer {
+        let mut last_views = self.last_views.locked().clone();
+        last_views.retain(|name, _| topology.clusters().any(|region| region.name == *name));
+        Observer { last_views: last_views.into(), ..Observer::new(self.client.identity().clone(), topology, self.volume.clone()) }
     }
 
     pub fn topology(&self) -> &Topology {
@@ -117,7 +132,7 @@ impl Observer {
 
     /// Asks all clusters for the lag. A cluster that does not answer keeps its last figures.
     pub async fn poll_lag(&self) -> LagView {
-        let asked = self.topology.clusters().map(|region| async move { (region, self.ask(region, &AdminCall::Lag).await) });
+        let asked = self.topology.clusters().map(|region| async move { (region, self.ask_lag(region).await) });
         // All answers get the same time, so that a slow cluster does not make the others' answers old.
         let (answers, now) = (join_all(asked).await, Instant::now());
         for (region, answer) in answers {
@@ -126,9 +141,43 @@ impl Observer {
         self.lag()
     }
 
-    /// Keeps a cluster's answer about the lag. Returns whether that cluster takes writes.
-    pub(crate) fn record_lag(&self, region: &RegionSpec, answer: Result<AdminAnswer, AdminError>, at: Instant) -> bool {
-        let Ok(AdminAnswer::Lag(view)) = answer else { return false };
+    /// Asks a cluster's leader for the lag. If that fails, the answers of its nodes explain why.
+    pub(crate) async fn ask_lag(&self, region: &RegionSpec) -> Result<LagView, Outage> {
+        let addresses = self.addresses(region);
+        let asked = async {
+            match self.ask(region, &AdminCall::Lag).await? {
+                AdminAnswer::Lag(view) => Ok(view),
+                other => Err(unexpected(&region.name, &other)),
+            }
+        };
+        let asked = asked.shared();
+        let examined = async {
+            let _ = tokio::time::timeout(EXAMINE_AFTER, asked.clone()).await;
+            self.client.health_of_all(&addresses).await
+        };
+        let health = tokio::select! {
+            biased;
+            Ok(view) = asked.clone() => return Ok(view),
+            health = examined => health,
+        };
+        asked.await.map_err(|error| outage::explain(region, &addresses, &health, &error))
+    }
+
+    /// Why a cluster has not answered the last question about the lag; `None` if it has.
+    pub(crate) fn outage(&self, region: &str) -> Option<Outage> {
+        self.outages.locked().get(region).cloned()
+    }
+
+    /// Keeps a cluster's answer about the lag, or why there is none. Returns whether that cluster takes writes.
+    pub(crate) fn record_lag(&self, region: &RegionSpec, answer: Result<LagView, Outage>, at: Instant) -> bool {
+        let view = match answer {
+            Ok(view) => view,
+            Err(outage) => {
+                self.outages.locked().insert(region.name.clone(), outage);
+                return false;
+            }
+        };
+        self.outages.locked().remove(&region.name);
         let is_primary = view.primary == region.name;
         let (mut last_views, rank) = (self.last_views.locked(), |view: &LagView| (view.failovers, view.epoch));
         let is_rival = is_primary && last_views.values().any(|other| rank(&other.view) > rank(&view));
@@ -164,7 +213,7 @@ impl Observer {
             .iter()
             .map(|(region, last)| LagAnswer { region: region.clone(), view: last.view.clone(), age: last.age(now) })
             .collect();
-        merge_lag(&self.topology, &self.volume, &answers, wall_us())
+        lag::merge_with_outages(&self.topology, &self.volume, &answers, &self.outages.locked(), wall_us())
     }
 
     /// Seconds since each region's cluster answered last; `None`: never.
@@ -231,25 +280,25 @@ impl Observer {
     }
 
     /// A node's health, and how far its clock is at least from this machine's.
-    async fn health(&self, address: &str) -> Option<(String, Health, Option<f64>)> {
+    async fn health(&self, address: &str) -> Result<(Health, Option<f64>), AdminError> {
         let before = wall_us();
-        let health = self.client.health(address).await.ok()?;
+        let health = self.client.health(address).await?;
         let nearest = health.wall_us.clamp(before, wall_us().max(before));
         let offset = (health.wall_us > 0).then(|| (health.wall_us as f64 - nearest as f64) / 1e6);
-        Some((address.to_owned(), health, offset))
+        Ok((health, offset))
     }
 
     pub(crate) async fn probe(&self, region: &RegionSpec) -> RegionProbe {
         let addresses = self.addresses(region);
         // Asks concurrently, because a node that hangs costs a whole timeout.
-        let health = join_all(addresses.iter().map(|address| self.health(address)));
+        let health = join_all(addresses.iter().map(|address| async move { (address.clone(), self.health(address).await) }));
         let (mut answers, status) = futures::future::join(health, self.ask(region, &AdminCall::Status)).await;
         let status = if let Ok(AdminAnswer::Status(status)) = status { Some(status) } else { None };
         let of_node = |node: &NodeView| Member { name: node.name.clone(), address: node.address.clone() };
         let members = status.as_ref().map(|status| status.nodes.iter().map(of_node).collect::<Vec<_>>());
         // Also asks nodes that joined since the last probe.
         for Member { address, .. } in members.iter().flatten().filter(|member| !addresses.contains(&member.address)) {
-            answers.push(self.health(address).await);
+            answers.push((address.clone(), self.health(address).await));
         }
         let mut reported = self.reported_members.locked();
         if let Some(members) = members {
@@ -257,9 +306,14 @@ impl Observer {
         }
         let members = reported.get(&region.name).cloned();
         let mut probe = RegionProbe { region: region.name.clone(), status, members, ..RegionProbe::default() };
-        for (address, health, offset) in answers.into_iter().flatten() {
-            probe.clock_offsets.extend(offset.map(|offset| (address.clone(), offset)));
-            probe.health.insert(address, health);
+        for (address, answer) in answers {
+            match answer {
+                Ok((health, offset)) => {
+                    probe.clock_offsets.extend(offset.map(|offset| (address.clone(), offset)));
+                    probe.health.insert(address, health);
+                }
+                Err(error) => drop(probe.errors.insert(address, outage::cause(&error))),
+            }
         }
         probe
     }

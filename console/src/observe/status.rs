@@ -1,6 +1,7 @@
 //! Merges the answers of nodes and leaders into one status view. Pure.
 
 use farshore_types::topology::{RegionSpec, Topology, bucket_process};
+use farshore_types::{counted, rfc3339};
 use farshore_wire::admin::{ClusterStatus, Health};
 use farshore_wire::primary;
 use farshore_wire::roles::NodeRole;
@@ -21,6 +22,8 @@ pub struct RegionProbe {
     pub region: String,
     /// By address; only nodes that answered.
     pub health: BTreeMap<String, Health>,
+    /// By address: why a node has not answered.
+    pub errors: BTreeMap<String, String>,
     /// By address: seconds by which a node's clock is at least ahead of the observer's.
     pub clock_offsets: BTreeMap<String, f64>,
     /// The leader's answer.
@@ -82,11 +85,12 @@ fn operations(bucket: &str, probes: &[RegionProbe]) -> Vec<OperationStats> {
 pub(super) fn ending_certificates(nodes: &[NodeView], now: u64) -> Vec<String> {
     const SOON: u64 = 30 * 86_400;
     let notice = |node: &NodeView| {
-        let days = Some(node.certificate_expires?.saturating_sub(now)).filter(|left| *left < SOON)? / 86_400;
-        Some(format!(
-            "the certificate of {} ends in {days} days; replace its files, for example by `farshore certificate node`",
-            node.name
-        ))
+        let expires = node.certificate_expires.filter(|expires| expires.saturating_sub(now) < SOON)?;
+        let end = match expires.checked_sub(now) {
+            Some(left) => format!("ends in {}", counted(left / 86_400, "day")),
+            None => format!("expired at {}", rfc3339(expires * 1_000_000)),
+        };
+        Some(format!("the certificate of {} {end}; replace its files, for example by `farshore certificate node`", node.name))
     };
     nodes.iter().filter_map(notice).collect()
 }
@@ -106,8 +110,11 @@ fn nodes_of(region: &RegionSpec, probe: Option<&RegionProbe>) -> Vec<NodeView> {
         }
     }
     let view = |(name, address): (String, String)| {
-        let health = probe.and_then(|probe| probe.health.get(&address)).filter(|health| health.name == name);
+        let answer = probe.and_then(|probe| probe.health.get(&address));
+        let health = answer.filter(|health| health.name == name);
+        let stranger = answer.filter(|_| health.is_none()).map(|other| format!("{} answers at its address", other.name));
         NodeView {
+            error: stranger.or_else(|| probe?.errors.get(&address).cloned()),
             role: role(health),
             pid: health.map(|health| health.pid),
             applied: health.map(|health| health.applied),

@@ -1,7 +1,7 @@
 use super::*;
 use farshore_types::Role;
 use farshore_wire::admin::{ClusterStatus, Health, MemberView};
-use farshore_wire::health::{BucketObservation, Level};
+use farshore_wire::health::{BucketObservation, Level, OutageKind};
 use farshore_wire::roles::{NodeRole, RegionRole};
 use farshore_wire::view::{RegionLag, SessionView, VolumeView};
 
@@ -193,6 +193,7 @@ fn nodes_that_come_and_go_are_shown_beside_the_declared_ones() {
     let probe = |members: Option<&[Member]>| RegionProbe {
         region: "us-east".into(),
         health: health.clone().into(),
+        errors: BTreeMap::new(),
         clock_offsets: BTreeMap::new(),
         status: None,
         members: members.map(<[Member]>::to_vec),
@@ -234,7 +235,7 @@ fn law_8_two_primaries_that_answer_in_turn_are_a_split_and_one_that_has_not_answ
     let record_lag = |region: &str, epoch| {
         let regions = vec![RegionLag { role: Role::Primary.into(), ..line(region, None, 0.0) }];
         let view = LagView { epoch, failovers: epoch as u32, primary: region.into(), regions, ..view(region, false, 0.0) };
-        observer.record_lag(observer.topology().region(region).unwrap(), Ok(AdminAnswer::Lag(view)), Instant::now());
+        observer.record_lag(observer.topology().region(region).unwrap(), Ok(view), Instant::now());
         observer.lag().verdicts[0].verdict.clone()
     };
     record_lag("us-east", 1);
@@ -263,5 +264,32 @@ fn a_certificate_is_named_in_its_last_month() {
     let nodes = [node("late", Some(130 * DAY)), node("soon", Some(130 * DAY - 1)), node("over", Some(DAY)), node("down", None)];
     let notices = super::status::ending_certificates(&nodes, 100 * DAY);
     let said: Vec<_> = notices.iter().map(|notice| notice.split_once(';').unwrap().0).collect();
-    assert_eq!(said, ["the certificate of soon ends in 29 days", "the certificate of over ends in 0 days"]);
+    assert_eq!(said, ["the certificate of soon ends in 29 days", "the certificate of over expired at 1970-01-02T00:00:00Z"]);
+}
+
+#[test]
+fn law_28_a_primary_that_fails_its_observer_is_not_well_by_the_word_of_a_mirror() {
+    let (topology, region) = (topology(), "us-east".to_owned());
+    let judged = |kind, answers: &[LagAnswer]| {
+        let outages = [(region.clone(), Outage { kind, cause: "the cause".into() })].into();
+        let view = lag::merge_with_outages(&topology, "demo", answers, &outages, 0);
+        (view.verdicts[0].verdict.clone(), why_not_serving(&view))
+    };
+    let mirror = answer("eu-west", false, 0.1, 0);
+    for (kind, word, may_be_lost) in [
+        (OutageKind::Unreachable, "UNKNOWN", true),
+        (OutageKind::Refused, "UNKNOWN", false),
+        (OutageKind::Untrusted, "UNTRUSTED", false),
+        (OutageKind::NoLeader, "DOWN", false),
+    ] {
+        let (verdict, why) = judged(kind, std::slice::from_ref(&mirror));
+        let why = why.unwrap();
+        assert_eq!(
+            (verdict.as_str(), why.contains("the cause"), why.contains("region-lost")),
+            (word, true, may_be_lost),
+            "{why}"
+        );
+    }
+    let election = judged(OutageKind::NoLeader, &[mirror, answer("us-east", false, 0.0, 2)]);
+    assert_eq!(election, ("ok".to_owned(), None), "its own last answer is fresh");
 }

@@ -5,8 +5,8 @@
 
 use super::HEARD_SECONDS_MAX;
 use farshore_types::topology::{Objectives, Topology};
-use farshore_types::{Role, rfc3339};
-use farshore_wire::health::{BucketObservation, BucketState, ConcernView, Level, Promotion, RegionVerdict};
+use farshore_types::{Role, counted, rfc3339};
+use farshore_wire::health::{BucketObservation, BucketState, ConcernView, Level, OutageKind, Promotion, RegionVerdict};
 use farshore_wire::parts::{Part, stopped};
 use farshore_wire::roles::RegionRole;
 use farshore_wire::view::{LagView, RegionLag};
@@ -23,6 +23,8 @@ enum Concern {
     Frozen,
     Closed,
     Diverged,
+    NoLeader,
+    Untrusted,
     Unheard,
     Damaged,
     BucketDown,
@@ -48,6 +50,8 @@ impl Concern {
             Concern::Frozen => ("frozen", "FROZEN", Level::Late),
             Concern::Closed => ("closed", "CLOSED", Level::Late),
             Concern::Diverged => ("diverged", "DIVERGED", Level::Late),
+            Concern::NoLeader => ("no_leader", "DOWN", Level::Late),
+            Concern::Untrusted => ("untrusted", "UNTRUSTED", Level::Late),
             Concern::Unheard => ("unheard", "UNKNOWN", Level::Unknown),
             Concern::Damaged => ("damaged", "DAMAGED", Level::Late),
             Concern::BucketDown => ("bucket_down", "FAILING", Level::Late),
@@ -90,28 +94,40 @@ pub fn is_broken(verdicts: &[RegionVerdict]) -> bool {
     concerns.any(|it| it.level == Level::Late && !on_its_way.contains(&it.concern.as_str()))
 }
 
+/// Why the volume is not known to serve clients, as a sentence; `None` if its primary has answered and serves.
+pub fn why_not_serving(view: &LagView) -> Option<String> {
+    let sentence = |verdict: &RegionVerdict| Some(format!("{} {}", verdict.region, verdict.concerns.first()?.text));
+    let Some((line, verdict)) = view.regions.iter().zip(&view.verdicts).find(|(line, _)| line.region == view.primary) else {
+        let clusters = view.regions.iter().zip(&view.verdicts).filter(|(line, _)| line.role != RegionRole::Data);
+        let reasons: Vec<String> = clusters.filter_map(|(_, verdict)| sentence(verdict)).collect();
+        return Some(format!("no cluster says which region is the primary: {}", reasons.join("; ")));
+    };
+    let is_out = view.stale || handover(view, line, 0.0).is_some();
+    is_out.then(|| sentence(verdict).unwrap_or_else(|| format!("{} is not heard", view.primary)))
+}
+
 fn region_verdict(topology: &Topology, view: &LagView, line: &RegionLag) -> RegionVerdict {
-    // The primary has no objectives: the others are measured against it.
-    let volume = topology.volume(&view.volume).filter(|_| line.region != view.primary);
-    let wanted = volume.map(|volume| volume.objectives_under(&view.primary, &line.region));
+    let is_primary = line.region == view.primary;
+    let wanted = topology.volume(&view.volume).map(|volume| volume.objectives_under(&view.primary, &line.region));
+    // Metadata is measured against the primary's. Its bucket can be late, because clients in other regions write to theirs first.
+    let wanted = wanted.map(|wanted| Objectives { metadata: wanted.metadata.filter(|_| !is_primary), ..wanted });
     let mut found = Vec::new();
     if line.diverged {
         found.push((Concern::Diverged, "is no prefix of its primary: it may not be promoted".to_owned()));
     }
-    let if_lost = if line.region == view.primary { "; if it is lost, see runbooks/region-lost.md" } else { "" };
     match line.age_seconds {
-        Some(age) if age <= HEARD_SECONDS_MAX => {
+        // A mirror's recent figures of the primary do not show that the primary still serves.
+        Some(age) if age <= HEARD_SECONDS_MAX && !(is_primary && line.outage.is_some()) => {
             problems(line, &mut found);
             found.extend(stopped_parts(view, line));
             found.extend(handover(view, line, age));
-            objectives(wanted.filter(|_| !line.has_own_history()), line, &mut found);
+            objectives(wanted.filter(|_| is_primary || !line.has_own_history()), line, is_primary, &mut found);
             if view.stale && line.region != view.primary {
                 let text = "the primary is not heard, so this region's lag is at least the figure shown";
                 found.push((Concern::Unmeasured, text.to_owned()));
             }
         }
-        Some(age) => found.push((Concern::Unheard, format!("was last heard {age:.0} s ago{if_lost}"))),
-        None => found.push((Concern::Unheard, format!("was never heard{if_lost}"))),
+        _ => unheard(line, is_primary, &mut found),
     }
     bucket(line, &mut found);
     found.sort_by_key(|(concern, _)| *concern);
@@ -137,6 +153,26 @@ fn view_of(concern: Concern, text: String) -> ConcernView {
 }
 
 type Concerns = Vec<(Concern, String)>;
+
+/// Points to a failover only if no node answers: nodes that run need another remedy.
+fn unheard(line: &RegionLag, is_primary: bool, found: &mut Concerns) {
+    let when = line.age_seconds.map_or("was never heard".to_owned(), |age| format!("was last heard {age:.0} s ago"));
+    let if_lost = if is_primary { "; if it is lost, see runbooks/region-lost.md" } else { "" };
+    let text = match line.outage.as_ref().map(|outage| (outage.kind, &outage.cause)) {
+        None => format!("{when}{if_lost}"),
+        Some((OutageKind::Unreachable, cause)) => format!("{when} ({cause}){if_lost}"),
+        Some((OutageKind::Refused, cause)) => format!("refuses the question: {cause}"),
+        Some((OutageKind::Untrusted, cause)) => {
+            found.push((Concern::Untrusted, format!("runs, but its nodes are not trusted ({cause}): see docs/SECURITY.md")));
+            when
+        }
+        Some((OutageKind::NoLeader, cause)) => {
+            found.push((Concern::NoLeader, format!("has no leader, and serves nobody: {cause}: see runbooks/node-lost.md")));
+            when
+        }
+    };
+    found.push((Concern::Unheard, text));
+}
 
 /// Returns the concern that an unfinished handover leaves in a region that was heard `age` seconds ago.
 fn handover(view: &LagView, line: &RegionLag, age: f64) -> Option<(Concern, String)> {
@@ -198,19 +234,25 @@ fn problems(line: &RegionLag, found: &mut Concerns) {
     }
     let clients = &line.clients;
     if clients.failed_writes + clients.waiting_writes > 0 {
-        let text =
-            format!("{} uploads of its clients wait for a bucket, {} failed", clients.waiting_writes, clients.failed_writes);
+        let text = format!(
+            "uploads of its clients are in trouble: {} waiting for a bucket, {} failed",
+            clients.waiting_writes, clients.failed_writes
+        );
         found.push((Concern::WritesFail, text));
     }
     if clients.absent_reads > 0 {
-        found.push((Concern::ReadsFail, format!("{} reads of its clients found no copy of a block", clients.absent_reads)));
+        found.push((
+            Concern::ReadsFail,
+            format!("{} of its clients found no copy of a block", counted(clients.absent_reads, "read")),
+        ));
     }
     // During a pause nothing is tried, so an old failure says nothing.
     let failing = line.failing_blocks.filter(|count| *count > 0 && line.pause.is_none());
     if let Some(count) = failing.filter(|_| line.data_seconds_behind.is_some_and(|seconds| seconds >= FAILING_SECONDS)) {
         let reasons: Vec<&str> =
             line.failing.iter().filter(|(_, count)| **count > 0).map(|(reason, _)| reason.as_str()).collect();
-        let text = format!("{count} blocks fail to copy ({}): see `farshore replication status`", reasons.join(", "));
+        let text =
+            format!("{} cannot be copied ({}): see `farshore replication status`", counted(count, "block"), reasons.join(", "));
         found.push((Concern::CopiesFail, text));
     }
     if let Some(pause) = &line.pause {
@@ -220,7 +262,7 @@ fn problems(line: &RegionLag, found: &mut Concerns) {
 }
 
 /// During a pause the data may be late.
-fn objectives(wanted: Option<Objectives>, line: &RegionLag, found: &mut Concerns) {
+fn objectives(wanted: Option<Objectives>, line: &RegionLag, is_primary: bool, found: &mut Concerns) {
     let Some(wanted) = wanted else { return };
     let data = wanted.data.filter(|_| line.pause.is_none());
     let measured = [
@@ -237,7 +279,7 @@ fn objectives(wanted: Option<Objectives>, line: &RegionLag, found: &mut Concerns
             None => found.push((Concern::Unmeasured, format!("the lag of its {what} is unknown"))),
         }
     }
-    if line.recoverable.is_none() && line.pause.is_none() && !line.diverged {
+    if line.recoverable.is_none() && line.pause.is_none() && !line.diverged && !is_primary {
         found.push((Concern::History, "its history is being copied: nothing is recoverable there yet".to_owned()));
     }
 }
@@ -258,11 +300,10 @@ fn bucket(line: &RegionLag, found: &mut Concerns) {
     }
 }
 
-/// `unreachable, for 2 of 3 clients in eu-west`.
+/// `unreachable, for all clients in eu-west`. It gives no numbers, because a mount reports by more than one session.
 fn describe_failures(observation: &BucketObservation) -> String {
     let reasons: Vec<&str> = observation.failed.keys().map(|reason| meaning(reason)).collect();
-    let clients =
-        if observation.down > 0 { format!("{} of {}", observation.down, observation.clients) } else { "some of the".to_owned() };
+    let clients = if observation.down == observation.clients { "all" } else { "some" };
     format!("{}, for {clients} clients in {}", reasons.join(", "), observation.from)
 }
 
@@ -302,15 +343,17 @@ fn outlook(view: &LagView, line: &RegionLag, doubt: Option<&str>) -> String {
     }
     let Some(recoverable) = line.recoverable.filter(|_| !line.diverged) else { return "nothing is recoverable here".to_owned() };
     let least = if view.stale || line.at_least || doubt.is_some() { "at least " } else { "" };
-    let count = |figure: Option<u64>| figure.map_or("an unknown number of".to_owned(), |count| format!("{least}{count}"));
+    let count = |figure: Option<u64>, noun: &str, nouns: &str| {
+        figure.map_or(format!("an unknown number of {nouns}"), |count| format!("{least}{}", counted(count, noun)))
+    };
     let at_best = doubt.map(|why| format!(" at best, as {why}")).unwrap_or_default();
     let when = line.recoverable_us.map(|us| format!(" (committed {})", rfc3339(us))).unwrap_or_default();
-    let blocks = count(line.blocks_behind);
+    let blocks = count(line.blocks_behind, "block", "blocks");
     if line.role == RegionRole::Data {
-        return format!("has data alone, recoverable to {recoverable}{when}{at_best}; it lacks {blocks} blocks");
+        return format!("has data alone, recoverable to {recoverable}{when}{at_best}; it lacks {blocks}");
     }
-    let entries = count(line.committed.map(|committed| committed.saturating_sub(recoverable)));
-    format!("recoverable to {recoverable}{when}{at_best}; as primary it would now lack {entries} entries and {blocks} blocks")
+    let entries = count(line.committed.map(|committed| committed.saturating_sub(recoverable)), "entry", "entries");
+    format!("recoverable to {recoverable}{when}{at_best}; as primary it would now lack {entries} and {blocks}")
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use farshore_meta::Paths;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::name::text;
-use farshore_types::{Ino, MAX_NAME, NewNode, Op, Outcome, Query, QueryReply, Reply};
+use farshore_types::{Ino, MAX_NAME, NewNode, Op, Outcome, Query, QueryReply, RegionChange, RegionId, Reply};
 use farshore_wire::admin::AdminCall;
 use farshore_wire::audit::AuditEvent;
 use farshore_wire::handover::HandoverCall;
@@ -124,7 +124,7 @@ pub fn of_call(call: &AdminCall) -> Option<AuditEvent> {
     let (action, detail) = match call {
         A::Initialize { .. } => ("initialize", String::new()),
         A::MemberAdd { member, .. } => ("node add", member.name.clone()),
-        A::MemberChange { add, remove } => ("node change", format!("add {add:?}, remove {remove:?}")),
+        A::MemberChange { add, remove } => ("node change", member_change(*add, *remove)),
         A::Format { .. } => ("format", String::new()),
         A::Follow { .. } => ("follow", String::new()),
         A::RosterAdd { cluster } => ("mirror add", format!("cluster {cluster}")),
@@ -145,7 +145,7 @@ pub fn of_call(call: &AdminCall) -> Option<AuditEvent> {
         A::FullSyncStart { dry_run: false, .. } => ("heal", String::new()),
         A::StepDown => ("step down", String::new()),
         A::Rewind { to } => ("rewind", format!("to {to}")),
-        A::Region { change } => ("region change", format!("{change:?}")),
+        A::Region { change } => ("region change", region_change(change)),
         A::ReplaceBucket { region, address, .. } => ("bucket replace", format!("{region}: {address}")),
         A::RegionRemove { region } => ("region remove", region.clone()),
         A::TokenAdd { token } => {
@@ -183,4 +183,30 @@ pub fn of_call(call: &AdminCall) -> Option<AuditEvent> {
         | A::Audit { .. } => return None,
     };
     Some(AuditEvent { action: action.to_owned(), detail: super::short(&detail), ..AuditEvent::default() })
+}
+
+fn member_change(add: Option<u64>, remove: Option<u64>) -> String {
+    let parts = [add.map(|id| format!("add node {id}")), remove.map(|id| format!("remove node {id}"))];
+    parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
+}
+
+/// A call names only a new region. It has the numbers of the others.
+fn region_change(change: &RegionChange) -> String {
+    use RegionChange as C;
+    match change {
+        C::Add { name, address, .. } => format!("add {name} with the bucket {address}"),
+        C::Workers { region, from } => {
+            let from: Vec<String> = from.iter().map(RegionId::to_string).collect();
+            format!("region {region} gets its workers from the regions {}", from.join(", "))
+        }
+        C::Address { region, address } => format!("the bucket of region {region} is at {address}"),
+        C::WriteTo { region, to: Some(to) } => format!("clients in region {region} write to the bucket of region {to}"),
+        C::WriteTo { region, to: None } => format!("clients in region {region} write to their own bucket"),
+        C::LetGo { region, .. } => format!("region {region} lets its former buckets go"),
+        C::Release { region } => format!("nobody writes to the bucket of region {region} any more"),
+        C::Remove { region, .. } => format!("remove region {region}"),
+        C::Sweep { region } => format!("remove the ledger of region {region}"),
+        C::AddCluster { region, nodes } => format!("region {region} gets the nodes {}", nodes.join(", ")),
+        C::RetireCluster { cluster } => format!("retire cluster {cluster}"),
+    }
 }

@@ -202,26 +202,39 @@ pub struct TargetSpec {
     pub rpo_data: Option<Duration>,
 }
 
-/// The recovery point objectives of a region: how far its metadata and its data may be behind the primary. `None`: no objective.
+/// The recovery point objectives of a region: how far its metadata and its data may be behind the primary. `None` where
+/// there is nothing to measure, such as the metadata of a region that has only a bucket.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Objectives {
     pub metadata: Option<Duration>,
     pub data: Option<Duration>,
 }
 
+impl Objectives {
+    /// The objectives of a region that declares none.
+    pub const METADATA_DEFAULT: Duration = Duration::from_secs(60);
+    pub const DATA_DEFAULT: Duration = Duration::from_secs(15 * 60);
+}
+
 impl VolumeSpec {
-    /// The objectives of a mirror or a target. Other regions have none.
+    /// The declared objectives of a region, or else the defaults. A region that is no part of the volume has none.
     pub fn objectives(&self, region: &str) -> Objectives {
-        let of_mirror = |mirror: &MirrorSpec| Objectives { metadata: mirror.rpo_metadata, data: mirror.rpo_data };
-        let of_target = |target: &TargetSpec| Objectives { metadata: None, data: target.rpo_data };
+        let of_cluster = |metadata: Option<Duration>, data: Option<Duration>| Objectives {
+            metadata: metadata.or(Some(Objectives::METADATA_DEFAULT)),
+            data: data.or(Some(Objectives::DATA_DEFAULT)),
+        };
+        let of_mirror = |mirror: &MirrorSpec| of_cluster(mirror.rpo_metadata, mirror.rpo_data);
+        let of_target = |target: &TargetSpec| Objectives { metadata: None, ..of_cluster(None, target.rpo_data) };
         let mirror = self.mirrors.iter().find(|mirror| mirror.region == region).map(of_mirror);
         let target = self.targets.iter().find(|target| target.region == region).map(of_target);
-        mirror.or(target).unwrap_or_default()
+        let initial = (region == self.initial_primary).then(|| of_cluster(None, None));
+        mirror.or(target).or(initial).unwrap_or_default()
     }
 
     /// A region's objectives while `primary` is the primary. The initial primary has the objectives of the mirror that has replaced it.
     pub fn objectives_under(&self, primary: &str, region: &str) -> Objectives {
-        self.objectives(if region == self.initial_primary { primary } else { region })
+        let is_replaced = region == self.initial_primary && self.mirrors.iter().any(|mirror| mirror.region == primary);
+        self.objectives(if is_replaced { primary } else { region })
     }
 }
 

@@ -347,7 +347,8 @@ fn a_region_may_have_only_a_bucket() {
     let hour = Some(Duration::from_secs(3600));
     assert_eq!(volume.objectives("gcp-us"), Objectives { metadata: None, data: hour });
     assert_eq!(volume.objectives("eu-west").metadata, Some(Duration::from_secs(1)));
-    assert_eq!(volume.objectives("us-east"), Objectives::default());
+    let defaults = Objectives { metadata: Some(Duration::from_secs(60)), data: Some(Duration::from_secs(900)) };
+    assert_eq!([volume.objectives("us-east"), volume.objectives("nowhere")], [defaults, Objectives::default()]);
 }
 
 #[test]

@@ -161,12 +161,12 @@ fn the_concerns_say_what_why_and_where() {
         paused(eu);
     });
     let [down] = verdicts[0].concerns.as_slice() else { panic!("{verdicts:?}") };
-    assert_eq!(down.text, "its bucket is down: unreachable, for 2 of 2 clients in us-east; last answer 40 s ago");
+    assert_eq!(down.text, "its bucket is down: unreachable, for all clients in us-east; last answer 40 s ago");
     let (refused, _) = judged(|us, _| {
         us.bucket = bucket(BucketState::Failing);
         us.bucket.seen[0].failed = [("denied".to_owned(), 5), ("full".to_owned(), 5)].into();
     });
-    let told = "its bucket fails some requests: it refuses their keys, it is full, for 2 of 2 clients in us-east";
+    let told = "its bucket fails some requests: it refuses their keys, it is full, for all clients in us-east";
     assert_eq!(refused[0].concerns[0].text, told);
     let [pause] = verdicts[1].concerns.as_slice() else { panic!("{verdicts:?}") };
     assert_eq!(pause.text, "copying is paused by root until 1970-01-01T01:00:00Z: \"link\"");
@@ -255,4 +255,20 @@ fn after_a_handover_the_initial_primary_can_be_late() {
     let regions = vec![RegionLag { data_seconds_behind: Some(10.5), ..well("us-east") }];
     let view = LagView { volume: "demo".into(), primary: "eu-west".into(), regions, ..LagView::default() };
     assert_eq!(region_verdicts(&with_data_region(), &view)[0].verdict, "LATE");
+}
+
+#[test]
+fn law_28_a_region_that_declares_no_objectives_is_late_after_a_minute_or_a_quarter_of_an_hour() {
+    let declared =
+        with_data_region().text.replace("rpo_metadata = \"1s\", rpo_data = \"10s\"", "").replace("rpo_data = \"1h\"", "");
+    let topology = Topology::parse(&declared, "topology.toml").unwrap();
+    let words = |metadata, data| {
+        let behind = |name| RegionLag { metadata_seconds_behind: Some(metadata), data_seconds_behind: Some(data), ..well(name) };
+        let regions = ["us-east", "eu-west", "gcp-us"].map(behind).into();
+        let view = LagView { volume: "demo".into(), primary: "us-east".into(), regions, ..LagView::default() };
+        region_verdicts(&topology, &view).into_iter().map(|verdict| verdict.verdict).collect::<Vec<_>>()
+    };
+    assert_eq!(words(60.0, 900.0), ["ok"; 3]);
+    assert_eq!(words(61.0, 900.0), ["ok", "LATE", "ok"]);
+    assert_eq!(words(60.0, 901.0), ["LATE"; 3]);
 }

@@ -1,9 +1,12 @@
 //! The operator's interfaces: the console's pages in a real browser, the metrics, and the commands (law 28).
 
+mod looks;
 mod metrics;
+mod outages;
 mod pages;
 pub mod scripts;
 mod silence;
+mod targets;
 mod verbs;
 
 use farshore_live::browser::Browser;

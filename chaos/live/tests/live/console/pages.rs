@@ -1,41 +1,12 @@
 //! The pages in each state of a world, used by keyboard alone.
 
+use super::looks::{act, assert_accessible, assert_banner, violations};
 use super::{ONE, browser, go, log_in};
 use farshore_live::browser::Browser;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
 use farshore_live::{Crowd, MountSpec, World, WorldOptions, topology, tree, wait_for};
 use std::fs;
 use std::os::unix::fs::FileExt;
-
-const FITS: &str = "[document.documentElement, document.querySelector('main')].every(it => it.scrollHeight <= it.clientHeight)";
-
-/// The rules of WCAG and of good practice that axe-core finds broken.
-fn violations(browser: &mut Browser) -> String {
-    if browser.evaluate("typeof axe") != "object" {
-        let axe = std::env::var_os("FARSHORE_AXE").and_then(|file| fs::read_to_string(file).ok());
-        let axe = axe.unwrap_or_else(|| farshore_clouds::missing("axe-core", "$FARSHORE_AXE does not name its axe.min.js"));
-        browser.evaluate(&axe);
-    }
-    let run = "axe.run().then(it => it.violations.map(it => `${it.id}: ${it.nodes[0].html} ${it.nodes[0].failureSummary}`).join('\\n'))";
-    browser.evaluate(run).as_str().expect("axe-core has run").to_owned()
-}
-
-#[track_caller]
-fn assert_accessible(browser: &mut Browser, picture: &str) {
-    browser.picture(picture);
-    assert_eq!(violations(browser), "", "{picture}");
-}
-
-/// Opens an action's dialog, fills it in, confirms it, and closes it when the command has succeeded.
-#[track_caller]
-fn act(browser: &mut Browser, label: &str, preview: &[&str], fields: &[(&str, &str)]) {
-    browser.activate(label);
-    browser.shows("dialog", preview);
-    fields.iter().for_each(|(name, text)| browser.fill(name, text));
-    browser.activate(label);
-    browser.shows("#outcome", &["Done."]);
-    browser.press("Escape");
-}
 
 /// Waits until each of these columns has a cell with this text.
 #[track_caller]
@@ -56,25 +27,25 @@ fn with_objectives(options: WorldOptions) -> String {
 #[test]
 fn the_page_shows_a_world_that_is_well_paused_late_and_without_its_leader() {
     let mut page = browser();
-    let world = World::start_from(|| with_objectives(WorldOptions { nodes: 3, ..ONE }));
+    let world = World::start_from(|| with_objectives(WorldOptions { nodes: 3, ..ONE }) + &topology::data_region());
     let mount = world.mount(MountSpec { name: "a", flags: &["--soft", "10m"], ..MountSpec::default() });
     tree::write(&mount.join("<img src=x onerror=alert(1)>/inner"), 5, 200_000, 1);
     log_in(&mut page, &world, &[]);
     page.shows("#promote", &["Yes: eu-west would lose nothing."]);
-    page.shows("main", &["Nobody.", "No: nothing is owed.", "us-east is the primary in epoch 1", "dispatcher", "tailer"]);
+    page.shows("main", &["Nobody.", "Nothing is owed.", "us-east is the primary in epoch 1", "dispatcher", "tailer"]);
+    assert_banner(&mut page, "well", "ok", &["All is well", "eu-west and gcp-us are within their objectives"]);
+    page.shows("#regions", &["Metadata up to date", "Data nothing owed"]);
     let questions = [
+        "All is well",
+        "Regions",
         "Safe to promote?",
         "What would eu-west lose?",
-        "Is the lag of eu-west growing?",
+        "Is eu-west falling behind?",
         "Who is stuck in eu-west?",
         "What changed?",
     ];
     assert_eq!(page.text("h2"), questions.join("\n"));
-    assert_eq!(
-        (page.evaluate(FITS), page.text("button")),
-        (true.into(), String::new()),
-        "it fits, and who may only look has no buttons"
-    );
+    assert_eq!(page.text("button"), "", "who may only look has no buttons");
 
     log_in(&mut page, &world, &["--operator"]);
     assert_eq!(page.evaluate("location.hash"), "", "the key does not stay in the address");
@@ -83,6 +54,7 @@ fn the_page_shows_a_world_that_is_well_paused_late_and_without_its_leader() {
     page.shows("#stuck", &["paused by console until", "the line is repaired"]);
     page.shows("#promote", &["PAUSED", "With loss: eu-west would lack"]);
     page.shows("#lost", &["live: ", "entries", "(committed 20"]);
+    assert_banner(&mut page, "paused", "late", &["eu-west gets no copies", "the line is repaired", "Resume copies to eu-west"]);
 
     act(&mut page, "Limit", &[], &[("bandwidth", "128KiB/s"), ("reason", "backup runs")]);
     act(&mut page, "Resume", &[], &[]);
@@ -91,21 +63,23 @@ fn the_page_shows_a_world_that_is_well_paused_late_and_without_its_leader() {
         &["LATE", "128.0 KiB/s by console", "backup runs", "over: copying is paused", "active", "owed, copied in"],
     );
     assert!(page.evaluate("document.querySelector('.uplot').dataset.marks > 2") == true, "events are marks on the graphs");
-    assert_accessible(&mut page, "late");
+    page.shows("#answer-lag.late", &["Yes: data is"]);
+    assert_banner(&mut page, "late", "late", &["eu-west is late", "limited to 128.0 KiB/s", "Runbook: lag-growing"]);
     page.prefer("dark");
     page.resize(360, 740);
     page.until("that it fits a phone", |page| page.evaluate("document.documentElement.scrollWidth <= 360") == true);
-    assert_accessible(&mut page, "phone");
+    assert_accessible(&mut page, "dark-phone");
     page.evaluate("document.querySelector('header').after(document.createElement('input'))");
     assert!(violations(&mut page).contains("label"), "the check finds a planted fault");
     page.evaluate("document.querySelector('body > input').remove()");
-    page.resize(1920, 940);
+    page.resize(1440, 900);
     act(&mut page, "Limit", &[], &[("bandwidth", "none"), ("reason", "it has ended")]);
 
     // An operator who comes late sees the past events and graphs, also after a restart of the console.
-    page.shows("#growing", &["No: nothing is owed."]);
+    page.shows("#growing", &["Nothing is owed."]);
     world.kill_node("console");
     page.shows("#state", &["STALE: the console does not answer"]);
+    assert_banner(&mut page, "console-lost", "grey", &["These figures are not of now"]);
     world.up();
     log_in(&mut page, &world, &["--operator"]);
     page.shows("#changed", &["the line is repaired", "it has seen nothing since"]);
@@ -120,7 +94,8 @@ fn the_page_shows_a_world_that_is_well_paused_late_and_without_its_leader() {
     let leader = world.wait_leader(PRIMARY);
     world.kill_node(&leader);
     go(&mut page, "region=us-east");
-    page.shows("main", &[&format!("{leader} does not answer"), &format!("{leader}: is down")]);
+    page.shows("main", &[&format!("{leader} does not answer"), &format!("{leader}: is down: connection refused")]);
+    assert_banner(&mut page, "node-lost", "late", &[&format!("The node {leader} in us-east"), "Connection refused", "node-lost"]);
     let codes = || ["lag", "status"].map(|verb| world.cli(&[verb, "--check"]).status.code());
     wait_for("only `status --check` to count the node", SOON, || (codes() == [Some(0), Some(3)]).then_some(()));
     page.shows("#changed", &[&format!("{} leads its cluster", world.wait_leader(PRIMARY))]);
@@ -131,7 +106,7 @@ fn the_page_shows_a_world_that_is_well_paused_late_and_without_its_leader() {
     page.activate("Buckets");
     assert_figures(&mut page, &[("Requests", "/s"), ("Errors", "%"), ("Throttled", "%"), ("Median", "< "), ("99 %", "< ")]);
     page.activate("Volume");
-    page.shows("#clients", &["mount-a", "writer", "soft=10m", env!("CARGO_PKG_VERSION")]);
+    page.shows("#clients", &["1 client:", "mount-a", "writer, worker", "soft=10m", env!("CARGO_PKG_VERSION")]);
     page.activate("<img src=x onerror=alert(1)>/");
     page.shows("#tree", &["/ <img src=x", "inner/", "KiB"]);
     assert_accessible(&mut page, "volume");
@@ -147,28 +122,41 @@ fn the_page_shows_a_lost_bucket_and_a_lost_region_and_hands_the_volume_over() {
     log_in(&mut page, &world, &["--operator"]);
     world.kill_bucket(MIRROR);
     fs::write(mount.join("report.pdf"), [7; 100_000]).unwrap();
-    page.shows("#promote", &["FAILING", "With loss"]);
-    page.shows("#stuck", &["its bucket is down", "Failing blocks", "/report.pdf", "unreachable"]);
-    assert_accessible(&mut page, "bucket-lost");
-    act(&mut page, "Write off", &["/report.pdf"], &[("reason", "nobody needs it")]);
-    page.shows("#lost", &["Written off"]);
+    // The table has the requests of the last reports, and copies that fail become rare.
     page.activate("Buckets");
     page.shows("main", &["down", "unreachable", "put"]);
     assert_accessible(&mut page, "buckets");
+    page.activate("Lag");
+    page.shows("#promote", &["FAILING", "With loss"]);
+    page.shows("#stuck", &["its bucket is down", "Failing blocks", "/report.pdf", "unreachable"]);
+    assert_banner(&mut page, "bucket-lost", "bad", &["eu-west has a bucket that is down", "Unreachable, for all clients"]);
+    page.shows("#regions .lane.bad", &["Data stopped"]);
+    act(&mut page, "Write off", &["/report.pdf"], &[("reason", "nobody needs it")]);
+    page.shows("#lost", &["Written off"]);
     world.start_bucket(MIRROR);
     world.operate(PRIMARY, "replication write-off --target eu-west --file /report.pdf --undo").done();
-    page.activate("Lag");
     act(&mut page, "Retry", &[], &[]);
     world.wait_recoverable();
     world.operate(PRIMARY, "replication pause --target eu-west").done();
-    fs::write(mount.join("never copied"), [8; 100_000]).unwrap();
+    farshore_live::load::write_durably(&mount.join("never copied"), &[8; 100_000]).unwrap();
+    world.kill_bucket(PRIMARY);
+    let cause = ["The primary us-east has a bucket that is down", "has not been copied to eu-west"];
+    assert_banner(&mut page, "primary-bucket-lost", "bad", &cause);
+    let lag = world.operate(PRIMARY, "lag").text();
+    assert!(lag.contains("--at metadata loses 0 entries and 2 blocks (97.7 KiB)") && lag.contains("give EIO"), "{lag}");
+    page.activate("Runbook: bucket-lost");
+    page.shows("#runbook", &["A bucket errs or is gone", "farshore status demo"]);
+    assert_accessible(&mut page, "runbook");
+    page.activate("Lag");
+    world.start_bucket(PRIMARY);
     mount.unmount();
 
     world.kill_region(PRIMARY);
     page.shows("#state", &["STALE: the primary is not heard"]);
     page.shows("#promote", &["With loss: eu-west may lack", "UNKNOWN", "≥"]);
     assert_eq!(page.text("#promote .ok"), "", "nothing is green");
-    assert_accessible(&mut page, "region-lost");
+    let cause = ["The primary us-east does not answer", "use-a: connection refused", "region-lost", "Fail over to eu-west"];
+    assert_banner(&mut page, "region-lost", "bad", &cause);
     act(
         &mut page,
         "Failover",
@@ -180,7 +168,7 @@ fn the_page_shows_a_lost_bucket_and_a_lost_region_and_hands_the_volume_over() {
     world.operate(MIRROR, "replication resume --target eu-west").done();
     world.start_region(PRIMARY);
     go(&mut page, "region=us-east");
-    page.shows("#promote", &["FENCED"]);
+    assert_banner(&mut page, "fenced", "bad", &["us-east was replaced", "Runbook: come-back", "Fail back to us-east"]);
     act(&mut page, "Failback", &["nothing has changed"], &[]);
     page.shows("#epoch", &["primary us-east"]);
     go(&mut page, "region=eu-west");
@@ -213,10 +201,11 @@ fn the_page_forbids_a_mirror_that_has_diverged() {
     log_in(&mut page, &world, &["--operator"]);
     wait_for("the mirror to find its digest spoilt", SOON, || spoil_digest(&world, "euw-a"));
     page.shows("#promote", &["No: there is no mirror that may be promoted.", "DIVERGED"]);
+    assert_banner(&mut page, "diverged", "bad", &["eu-west has diverged"]);
     page.activate("Switchover");
     page.shows("#outcome", &["It has failed"]);
     assert_eq!(page.evaluate("document.getElementById('confirm').disabled"), true, "a dry run that fails allows nothing");
-    assert_accessible(&mut page, "diverged");
+    assert_accessible(&mut page, "refused");
     let mismatches = "farshore_mirror_digest_mismatches_total{node=\"euw-a\",region=\"eu-west\"} 1";
     assert!(super::scrape(&super::address(&world, "\"euw-a\"", "metrics")).contains(mismatches));
 }
@@ -239,8 +228,7 @@ fn the_page_has_the_worst_of_fifty_regions_first_and_lists_a_thousand_clients() 
     log_in(&mut page, &world, &[]);
     page.until("49 regions that are well", |page| page.text("#promote b.ok").lines().count() == 49);
     page.shows("#promote tbody tr:first-child", &["far-31", "PAUSED"]);
-    assert_eq!(page.evaluate(FITS), true);
-    page.picture("fifty-regions");
+    assert_banner(&mut page, "fifty-regions", "late", &["far-31 gets no copies"]);
     let _crowd = Crowd::open(&world, &world.address("euw-a").unwrap(), 1000);
     go(&mut page, "page=volume");
     page.shows("#clients p", &["1,0", "1,000 of unknown"]);

@@ -35,6 +35,7 @@ fn changes_of_regions_and_nodes_print_the_listed_keys() {
     world.worker("us-east");
     let mut script = Script::new(&world);
     let bucket = |name| format!("--region {name} --bucket file://{}", world.scratch(name).display());
+    script.run("replication enable", &format!("{} --dry-run", bucket("data")));
     script.run("replication enable", &format!("{} --workers-from us-east", bucket("data")));
     plan(&mut script);
     script.run("replication disable", "--region data");
