@@ -65,7 +65,10 @@ function actionsFor(region, { concern }, regions) {
   return action ? [[{ action, region: region.name }, `${label} ${region.name}`]] : [];
 }
 
-function factOfConcern(region, it, regions) {
+/** The leader of a primary that does not serve may name the runbook in a notice. */
+const runbookOfNotice = ({ name }, notices) => notices.find(it => it.startsWith(`${name} does not serve`))?.match(/runbooks\/\S+\.md/)?.[0];
+
+function factOfConcern(region, it, regions, notices) {
   const advice = ADVICE[it.concern] ?? {}, kind = kindOf(region, it);
   const [, text, named] = it.text.match(/^(.*?)(?:(?:: |; if it is lost, )see (\S+\.md))?$/s);
   // A text that begins with a verb has the region as its subject.
@@ -74,7 +77,8 @@ function factOfConcern(region, it, regions) {
   return {
     kind, tone: ["outage", "silence"].includes(kind) && it.concern !== "frozen" ? "bad" : toneOfConcern(it),
     headline: `${region.isPrimary ? "The primary " : ""}${region.name} ${advice.says ?? (named === STUCK ? "has a part that has stopped" : "needs attention")}`,
-    cause: `${cause} ${consequence(region, it, regions)}`, runbook: named ?? advice.runbook, actions: actionsFor(region, it, regions),
+    cause: `${cause} ${consequence(region, it, regions)}`, actions: actionsFor(region, it, regions),
+    runbook: named ?? (it.concern === "closed" ? runbookOfNotice(region, notices) : null) ?? advice.runbook,
   };
 }
 
@@ -107,7 +111,7 @@ export function factsOf(view, stale) {
   const regions = regionsOf(view).toSorted((one, other) => other.isPrimary - one.isPrimary);
   // A graver concern says why a region is not heard.
   const concerns = region => region.verdict.concerns.filter(it => it.concern !== "unheard" || !has(region, "no_leader", "untrusted"));
-  const facts = [...regions.flatMap(region => concerns(region).map(it => factOfConcern(region, it, regions))), ...factsOfNodes(view, regions)];
+  const facts = [...regions.flatMap(region => concerns(region).map(it => factOfConcern(region, it, regions, view.notices))), ...factsOfNodes(view, regions)];
   return facts.length ? facts.sort((one, other) => ORDER.indexOf(one.kind) - ORDER.indexOf(other.kind)) : [allIsWell(view, regions)];
 }
 
