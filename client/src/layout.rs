@@ -54,6 +54,10 @@ pub(crate) struct BlockRead<'a> {
 }
 
 impl BlockRead<'_> {
+    pub fn fragments(&self) -> &[Fragment] {
+        self.fragments
+    }
+
     /// Copies the fragments to their offsets in `out`. `data` holds the block's bytes in `range`.
     pub fn copy(&self, data: &[u8], out: &mut [u8]) {
         for Fragment { inside, at, length, .. } in self.fragments {

@@ -1,5 +1,5 @@
 //! Chunks with many extents. Each small write adds an extent, whose object a reader must fetch, so such chunks are read slowly.
-//! Apply marks them, the leader leases them, and clients merge their extents.
+//! Apply marks them, and the chunks that store many hidden bytes. The leader leases them, and clients merge their extents.
 
 use crate::inode::Inode;
 use crate::key;
@@ -11,7 +11,8 @@ pub use farshore_types::CROWDED;
 use farshore_types::{BucketId, CrowdedChunk, Features, Ino, LogIndex};
 use serde::{Deserialize, Serialize};
 
-/// Marks a crowded chunk. The mark exists exactly while the chunk has at least [`CROWDED`] rows of extents.
+/// Marks a crowded chunk. The mark exists exactly while the chunk has at least [`CROWDED`] rows of extents. From version 2
+/// on it also exists while the chunk is [wasteful](farshore_types::is_wasteful).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct CrowdedMark {
     /// The entry that made the mark. A merge must name this index, which proves that no truncation or other merge came in between.

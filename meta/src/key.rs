@@ -15,10 +15,11 @@
 //! | `l` ino parent | how many names an inode of several links has in one directory |
 //! | `o` ino | unlinked inode that waits for a purge |
 //! | `c` ino chunk index sub | extent of a chunk, except a file's inline extent, which is in the inode |
-//! | `m` ino chunk | mark of a chunk with many extents, which should be merged |
+//! | `m` ino chunk | mark of a chunk with many extents or many hidden bytes, which should be merged |
 //! | `s` index row | slice index: the locations of the live slices of a group of ids |
 //! | `y` slice ino chunk index sub | an extent that refers to a slice which is stored elsewhere |
 //! | `z` slice | a slice that only such extents show |
+//! | `p` index slice | the sources of a slice that a merge, an append or a salvage added at this index |
 //! | `j` kind subject | the progress of an unfinished job |
 //! | `S` session | description of a session |
 //! | `A` session | the token by which it was opened, if any |
@@ -39,7 +40,7 @@ use crate::kv::{Space, StorageError};
 use crate::packed::{self, MAX_ID, Unpack};
 use crate::slice_index::ExtentKey;
 use farshore_types::{
-    ClusterId, ExtentOrder, FIRST_VERSION, Ino, JobId, MAX_NAME, RegionId, Sequence, SessionId, SliceId, TokenId, Uuid,
+    ClusterId, ExtentOrder, FIRST_VERSION, Ino, JobId, LogIndex, MAX_NAME, RegionId, Sequence, SessionId, SliceId, TokenId, Uuid,
 };
 use std::ops::Deref;
 
@@ -76,6 +77,7 @@ const SETTINGS_TAG: u8 = b'g';
 const REFERENCE_TAG: u8 = b'y';
 pub(crate) const DETACHED_TAG: u8 = b'z';
 pub(crate) const JOB_TAG: u8 = b'j';
+pub(crate) const SOURCES_TAG: u8 = b'p';
 
 /// The byte that stands for [`JobId::Reclaim`] in a job's key.
 const RECLAIM: u8 = 0;
@@ -83,7 +85,7 @@ const RECLAIM: u8 = 0;
 /// The version that introduced the kind of row that has this key.
 pub(crate) fn since(key: &[u8]) -> u32 {
     match key.first() {
-        Some(&(SETTINGS_TAG | REFERENCE_TAG | DETACHED_TAG | JOB_TAG)) => 2,
+        Some(&(SETTINGS_TAG | REFERENCE_TAG | DETACHED_TAG | JOB_TAG | SOURCES_TAG)) => 2,
         _ => FIRST_VERSION,
     }
 }
@@ -213,6 +215,14 @@ pub(crate) fn referrer_of(key: &[u8]) -> Result<(Ino, u32), StorageError> {
 
 pub(crate) fn detached(slice: SliceId) -> Key {
     Key::tag(DETACHED_TAG).with_id(slice.0)
+}
+
+pub(crate) fn sources_at(added: LogIndex) -> Key {
+    Key::tag(SOURCES_TAG).with_id(added.0)
+}
+
+pub(crate) fn sources(added: LogIndex, slice: SliceId) -> Key {
+    sources_at(added).with_id(slice.0)
 }
 
 pub(crate) fn job(job: JobId) -> Key {

@@ -27,6 +27,7 @@ mod rewind;
 mod row;
 mod settings;
 mod slice_index;
+mod sources;
 mod txn;
 mod undo;
 
@@ -54,4 +55,5 @@ pub use retrace::ReverseReplay;
 pub use rewind::{RewindError, rewind};
 pub use settings::settings;
 pub use slice_index::{SliceRecord, live_slices, slice_owners, slice_record};
+pub use sources::{first_with_sources, sources};
 pub use undo::{MAX_TRIM, changed_rows, lowest_reachable, trim_undo};

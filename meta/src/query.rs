@@ -8,7 +8,7 @@ use crate::inode::{Body, InlineExtent, Inode};
 use crate::key;
 use crate::kv::{KvRead, Space, StorageError};
 use crate::row::{Dentry, Extent, Reference, SessionRow, StagedRow, StoredSlice, Usage, Window, decode, extent_key, key_id};
-use crate::slice_index::{ExtentKey, SliceRecord, not_indexed, slice_record};
+use crate::slice_index::{ExtentKey, SliceRecord, find, not_indexed, slice_record};
 use crate::txn::SharedRead;
 use farshore_types::{
     Attr, Capabilities, DirEntry, ErrorKind, ExtentOrder, ExtentView, Ino, LogTime, MAX_NAME, Query, QueryReply, Sequence,
@@ -24,7 +24,7 @@ pub const MAX_PATH_DEPTH: usize = 4096;
 pub const MAX_PATH_NAMES: usize = 65_536;
 
 /// Answers a query. `Open` is answered like `GetAttr`, `Close` like `Done`, and `NextMerge` by the first crowded chunk: only the
-/// leader's memory knows which inodes are open and which chunks are leased.
+/// leader's memory knows which inodes are open and which chunks are leased. `Endangered` lists nothing, since it needs the ledger.
 pub fn query(kv: &dyn KvRead, query: &Query) -> Result<Result<QueryReply, ErrorKind>, StorageError> {
     query_within(kv, query, Ino::ROOT)
 }
@@ -60,6 +60,14 @@ fn answer(kv: &dyn KvRead, query: &Query, root: Ino) -> Result<QueryReply, Fail>
         },
         Query::PathOf { ino } => Ok(QueryReply::Path(path_within(kv, *ino, root, &mut { MAX_PATH_NAMES })?)),
         Query::NextMerge => Ok(QueryReply::Merge(crowded_chunks(kv, None, 1)?.pop())),
+        Query::Sources { ino, slice, added } => {
+            let added = if added.is_some() { *added } else { slice_record(kv, *slice)?.map(|record| record.added) };
+            Ok(QueryReply::Sources(match added.map(|added| crate::sources(kv, *slice, added)).transpose()?.flatten() {
+                Some(sources) if sources.ino == *ino || within(&kv, sources.ino, root)? => Some(sources),
+                _ => None,
+            }))
+        }
+        Query::Endangered { .. } => Ok(QueryReply::Endangered { slices: Vec::new(), next: None }),
     }
 }
 
@@ -113,20 +121,33 @@ fn read_dir(kv: &dyn KvRead, ino: Ino, after: Option<&[u8]>, limit: u32) -> Resu
 
 fn slices(kv: &dyn KvRead, ino: Ino, chunk: u32) -> Result<QueryReply, Fail> {
     let mut inode = inode(kv, ino)?;
-    let inline = take_content(&mut inode)?.1.filter(|_| chunk == 0);
+    let views = chunk_views(&kv, ino, &inode, chunk)?;
+    take_content(&mut inode)?;
+    Ok(QueryReply::Slices(views))
+}
+
+/// The extents of a chunk that a reader sees, in order.
+pub(crate) fn chunk_views(
+    shared: &impl SharedRead,
+    ino: Ino,
+    inode: &Inode,
+    chunk: u32,
+) -> Result<Vec<ExtentView>, StorageError> {
     let all = key::chunk(ino, chunk);
     let mut views = Vec::new();
-    if let Some(InlineExtent { length, slice, .. }) = inline {
-        views.push(view(kv, ExtentOrder::INLINE, Extent::new(0, length, Some(slice)))?);
+    if let Body::File { inline: Some(InlineExtent { length, slice, .. }), .. } = &inode.body
+        && chunk == 0
+    {
+        views.push(view(shared, ExtentOrder::INLINE, Extent::new(0, *length, Some(slice.clone())))?);
     }
-    for row in SharedRead::rows(&kv, &all, &all.end())? {
+    for row in shared.rows(&all, &all.end())? {
         let (key, value) = row?;
         let (order, extent) = (extent_key(key)?.1, decode(key, value)?);
         if !inode.has_cut_off(ExtentKey { chunk, order }, &extent) {
-            views.push(view(kv, order, extent)?);
+            views.push(view(shared, order, extent)?);
         }
     }
-    Ok(QueryReply::Slices(views))
+    Ok(views)
 }
 
 /// The first chunk of a file after `chunk` that has rows of extents. A sparse file may have few among billions.
@@ -135,15 +156,15 @@ pub fn next_chunk(kv: &dyn KvRead, ino: Ino, chunk: u32) -> Result<Option<u32>, 
     rows.next().map(|row| Ok(extent_key(row?.0)?.0)).transpose()
 }
 
-fn view(kv: &dyn KvRead, order: ExtentOrder, extent: Extent) -> Result<ExtentView, StorageError> {
+fn view(shared: &impl SharedRead, order: ExtentOrder, extent: Extent) -> Result<ExtentView, StorageError> {
     let (ranges, size) = (extent.ranges(), extent.size());
     let (slice, origin, offset, stored_lengths) = match (extent.slice, extent.reference) {
         (Some(StoredSlice { id, origin, checksums, stored_lengths, .. }), _) => {
             (Slice { id, size, checksums }, origin, 0, stored_lengths)
         }
         (None, Some(Reference { slice: id, offset })) => {
-            let SliceRecord { size, origin, checksums, stored_lengths, .. } =
-                slice_record(kv, id)?.ok_or_else(|| not_indexed(id))?;
+            let (SliceRecord { size, origin, checksums, stored_lengths, .. }, _) =
+                find(shared, id)?.ok_or_else(|| not_indexed(id))?;
             (Slice { id, size, checksums }, origin, offset, stored_lengths)
         }
         (None, None) => (Slice { id: SliceId::HOLE, size, checksums: Vec::new() }, None, 0, Vec::new()),

@@ -229,6 +229,7 @@ fn subject(op: &Op) -> Option<(Verb, Ino, &[u8])> {
         | Op::Recall { .. }
         | Op::ReportStaged { .. }
         | Op::Merge(_)
+        | Op::Salvage(_)
         | Op::UseBucket { .. } => return None,
     })
 }

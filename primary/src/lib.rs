@@ -40,6 +40,7 @@ mod role;
 mod scheduler;
 mod shared_log;
 mod snapshot_feed;
+pub mod sources;
 mod state;
 mod store;
 pub mod telemetry;

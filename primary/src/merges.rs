@@ -31,7 +31,7 @@ impl MergeLeases {
 
     /// Leases the next crowded chunk to a client that writes to `bucket`, below `root`, and has the `features` to read it. Ends the
     /// client's previous lease, and the leases of dead clients.
-    /// A chunk is merged where it was written, since its blocks are there.
+    /// A chunk is merged where it was written, since its blocks are there, unless the primary has moved since.
     fn next(
         &self,
         kv: &dyn KvRead,
@@ -46,8 +46,9 @@ impl MergeLeases {
         if inner.after.is_some() && page.len() < SCAN_MAX {
             page.extend(crowded_chunks(kv, None, SCAN_MAX - page.len())?);
         }
+        let moved = farshore_meta::header(kv)?.lineage.head().map(|epoch| epoch.start).unwrap_or_default();
         let is_free = |chunk: &&CrowdedChunk| {
-            let is_near = chunk.bucket.is_none_or(|written| written.region == bucket.region);
+            let is_near = chunk.since <= moved || chunk.bucket.is_none_or(|written| written.region == bucket.region);
             is_near && !inner.leased.values().any(|leased| *leased == (chunk.ino, chunk.chunk))
         };
         let mut found = None;

@@ -126,6 +126,10 @@ pub enum Control {
     RunJobs {
         from: JobId,
     },
+    /// Forgets a bounded number of the sources of slices that were added up to this index (inclusive), the oldest first (law 32).
+    ForgetSources {
+        through: crate::LogIndex,
+    },
 }
 
 /// An optional fact about a session, besides its [`SessionInfo`].

@@ -85,11 +85,11 @@ pub struct SharedRange {
     pub offset: u32,
 }
 
-/// A chunk with at least so many extents is crowded, and clients merge them. A merge keeps the file's version, so a list with fewer
-/// extents is the only one of its version.
+/// A chunk with at least so many extents is crowded, and clients merge them. They also merge a chunk that is
+/// [wasteful](crate::is_wasteful). A merge keeps the file's version, so such a list is not the only one of its version.
 pub const CROWDED: usize = 32;
 
-/// A chunk with so many extents that reading it is slow.
+/// A chunk with so many extents that reading it is slow, or with so many hidden bytes that a merge frees space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CrowdedChunk {
     pub ino: Ino,

@@ -173,11 +173,14 @@ pub enum Op {
     /// its end. No block is written. Fails with [`ErrorKind::Changed`] if `source` no longer has one of the slices, and with
     /// [`ErrorKind::TooManyLinks`] if a slice is shared too often.
     ShareSlices { source: Ino, ino: Ino, ranges: Vec<SharedRange>, clear_set_id: bool },
+    /// Adds an extent that shows the same bytes as a slice does, and drops that slice if nothing else of it shows. The file keeps its
+    /// attributes and its version. Fails with [`ErrorKind::Changed`] unless all the ranges still show that slice.
+    Salvage(crate::Salvage),
 }
 
 impl Op {
     /// Number of operations.
-    pub const VERBS: usize = 21;
+    pub const VERBS: usize = 22;
 
     /// The operation's number: 0 to [`Op::VERBS`] (exclusive), in the order of the variants. Raise [`Op::VERBS`] when a variant
     /// is added, so that code which covers all operations notices it.
@@ -204,6 +207,7 @@ impl Op {
             Op::Extend { .. } => 18,
             Op::UseBucket { .. } => 19,
             Op::ShareSlices { .. } => 20,
+            Op::Salvage(_) => 21,
         }
     }
 }
@@ -214,7 +218,7 @@ pub enum Reply {
     Done,
     /// The inode after the operation (of [`Op::Make`], [`Op::MakeAs`], [`Op::Link`], [`Op::SetAttr`], [`Op::Truncate`],
     /// [`Op::CommitSlices`], [`Op::CommitStaged`], [`Op::CommitAppend`], [`Op::Merge`], [`Op::Extend`],
-    /// [`Op::ShareSlices`]).
+    /// [`Op::ShareSlices`], [`Op::Salvage`]).
     Attr(Attr),
     /// The issued ids: `count` of them, from `first` on.
     Slices {
@@ -277,6 +281,16 @@ pub enum Query {
     },
     /// The next chunk that the client should merge. The leader leases it to the session until the session asks again or ends.
     NextMerge,
+    /// The sources of a slice that the file shows, or of one of its sources, for which `added` is given.
+    Sources {
+        ino: Ino,
+        slice: SliceId,
+        added: Option<LogIndex>,
+    },
+    /// A page of the slices that the client should try to salvage.
+    Endangered {
+        from: Option<crate::EndangeredCursor>,
+    },
 }
 
 /// One entry of a directory.
@@ -307,6 +321,12 @@ pub enum QueryReply {
     Parent(Ino),
     Path(Option<String>),
     Merge(Option<CrowdedChunk>),
+    /// `None` if a program wrote all of the slice, or if every region has passed it.
+    Sources(Option<crate::Sources>),
+    Endangered {
+        slices: Vec<crate::EndangeredSlice>,
+        next: Option<crate::EndangeredCursor>,
+    },
 }
 
 /// Serialises a byte string as its length and bytes, not as a sequence of numbers.

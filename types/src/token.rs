@@ -119,6 +119,7 @@ macro_rules! subjects {
             | Op::CommitAppend { ino, .. }
             | Op::Extend { ino, .. }
             | Op::Recall { dir: ino, .. }
+            | Op::Salvage(crate::Salvage { ino, .. })
             | Op::Merge(Merge { ino, .. }) => [Some(ino), None],
             Op::Rename { parent: ino, new_parent, .. } | Op::Link { ino, new_parent, .. } => [Some(ino), Some(new_parent)],
             Op::ShareSlices { source, ino, .. } => [Some(source), Some(ino)],
@@ -143,9 +144,10 @@ macro_rules! subject {
             | Query::ReadLink { ino }
             | Query::ReadDir { ino, .. }
             | Query::Slices { ino, .. }
+            | Query::Sources { ino, .. }
             | Query::Parent { ino }
             | Query::PathOf { ino } => Some(ino),
-            Query::Close { .. } | Query::StatFs | Query::NextMerge => None,
+            Query::Close { .. } | Query::StatFs | Query::NextMerge | Query::Endangered { .. } => None,
         }
     };
 }

@@ -19,9 +19,10 @@ pub const MACHINE_VERSION: u32 = 2;
 /// What a version brings, as a sentence for operators; `None` for a version that no volume is raised to.
 pub fn changes_of(version: u32) -> Option<&'static str> {
     match version {
-        2 => {
-            Some("Large files are removed and truncated in the background, files can share slices, and features can be required.")
-        }
+        2 => Some(
+            "Large files are removed and truncated in the background, files can share slices, and features can be required. \
+             Merges and appends lose no copied data at a failover, and space that is cut off or overwritten comes back.",
+        ),
         _ => None,
     }
 }
@@ -50,7 +51,7 @@ impl Op {
             | Op::Merge(_)
             | Op::Extend { .. }
             | Op::UseBucket { .. } => 1,
-            Op::ShareSlices { .. } => 2,
+            Op::ShareSlices { .. } | Op::Salvage(_) => 2,
         }
     }
 }
@@ -83,6 +84,7 @@ impl Control {
             Control::OpenSessionWith { fields, .. } => fields.iter().map(SessionField::since).fold(2, u32::max),
             Control::Set(setting) => setting.since(),
             Control::RunJobs { from } => from.since(),
+            Control::ForgetSources { .. } => 2,
         }
     }
 }
@@ -129,6 +131,7 @@ impl Query {
             | Query::Parent { .. }
             | Query::PathOf { .. }
             | Query::NextMerge => 1,
+            Query::Sources { .. } | Query::Endangered { .. } => 2,
         }
     }
 }

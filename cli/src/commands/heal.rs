@@ -1,9 +1,9 @@
 //! `farshore heal`: a full sync of every region's bucket against the metadata, now, with progress, and the repairs that follow
-//! from it.
+//! from it. It also does the upkeep that mounts do in the background, so that a volume without a mount gets it too.
 
 use crate::connect::{self, ClientOptions};
 use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED};
-use crate::output::{print, print_json};
+use crate::output::{bytes, note, print, print_json};
 use crate::progress::{self, Progress, Unit};
 use crate::topology_file::{World, WorldArgs};
 use crate::wait::{self, Wait};
@@ -55,7 +55,9 @@ pub async fn run(args: Args) -> Done {
     let bars = MultiProgress::with_draw_target(progress::target(args.json));
     // Clients list and repair the buckets. These workers make sure that there is at least one for each.
     let (stop, stopped) = watch::channel(false);
-    let helpers = helpers(&world, args.volume.as_deref()).await?;
+    let config = connect::config(&world, world.volume(args.volume.as_deref())?, &ClientOptions::default()).await?;
+    let writer = ClientConfig { options: "heal".to_owned(), ..config };
+    let helpers = helpers(&world, &writer);
     let interrupted = shutdown::interrupted();
     let run = move |config| Worker::run(config, WorkerOptions::default(), stopped.clone());
     let mut helper = tokio::spawn(futures::future::join_all(helpers.into_iter().map(run)));
@@ -85,12 +87,17 @@ pub async fn run(args: Args) -> Done {
     })?;
     let (reports, errors): (Vec<_>, Vec<_>) = all.into_iter().partition(Result::is_ok);
     let reports: Vec<FullSyncView> = reports.into_iter().flatten().collect();
+    let mut errors: Vec<CliError> = errors.into_iter().filter_map(Result::err).collect();
+    // A lost region fails its own sync, and a salvage is needed most then.
+    if !args.dry_run && reports.iter().any(|report| report.region == writer.region) {
+        errors.extend(upkeep(writer).await.err());
+    }
     if args.json {
         print_json(&serde_json::json!({ "volume": observer.volume(), "dry_run": args.dry_run, "regions": reports }));
     } else {
         reports.iter().for_each(|report| print(&summary(report, args.dry_run)));
     }
-    errors.iter().filter_map(|failed| failed.as_ref().err()).for_each(CliError::print);
+    errors.iter().for_each(CliError::print);
     let is_whole = |report: &FullSyncView| unrepaired(report) == 0 && report.unrepairable == 0;
     let healed = errors.is_empty() && (args.dry_run || reports.iter().all(is_whole));
     Ok(if healed { EXIT_DONE } else { EXIT_FAILED })
@@ -123,12 +130,29 @@ fn summary(report: &FullSyncView, dry_run: bool) -> String {
 
 /// The configurations of the workers that run as long as this command. Each region that has only a bucket gets its own worker, because the
 /// region may accept no copies from other regions' workers.
-async fn helpers(world: &World, volume: Option<&str>) -> Result<Vec<ClientConfig>, CliError> {
-    let mut config = connect::config(world, world.volume(volume)?, &ClientOptions::default()).await?;
-    config.options = "heal".to_owned();
+fn helpers(world: &World, config: &ClientConfig) -> Vec<ClientConfig> {
     let alone = world.topology.regions().iter().filter(|region| region.nodes.is_empty());
     let near = alone.map(|region| ClientConfig { region: region.name.clone(), ..config.clone() });
-    Ok(near.chain([config.clone()]).collect())
+    near.chain([config.clone()]).collect()
+}
+
+/// Salvages the slices that no bucket has (law 32), and merges the chunks that are crowded or wasteful.
+async fn upkeep(config: ClientConfig) -> Result<(), CliError> {
+    let volume = connect::connect(ClientConfig { background_jobs: false, ..config }).await?;
+    let saved = volume.salvage_slices().await;
+    match volume.merge_chunks().await {
+        Ok(0) => {}
+        Ok(merges) => note(&format!("chunks that were merged to free space or to read faster: {merges}")),
+        Err(error) => note(&format!("not all chunks were merged: {error}")),
+    }
+    match volume.shutdown().await.and(saved) {
+        Ok(0) => {}
+        Ok(saved) => note(&format!("salvaged {} from older blocks", bytes(saved))),
+        Err(error) => {
+            return Err(CliError::failed(format!("the salvage failed: {error}"), "see `farshore status`, and repeat the command"));
+        }
+    }
+    Ok(())
 }
 
 /// The full sync of one region.

@@ -85,6 +85,7 @@ fn may_repeat(op: &Op, unapplied: bool) -> bool {
         | Op::CommitSlices { .. }
         | Op::CommitAppend { .. }
         | Op::Merge(_)
+        | Op::Salvage(_)
         | Op::AllocInos { .. }
         | Op::ReleaseLeases { .. }
         | Op::MakeAs { ino: Some(_), .. } => false,

@@ -127,6 +127,7 @@ pub(super) async fn connect(config: ClientConfig) -> Result<Arc<Volume>, Connect
         counters,
         stall_monitor,
         unreadable,
+        sources: Default::default(),
         background,
     };
     let volume = Arc::new(volume);

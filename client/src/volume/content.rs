@@ -72,6 +72,12 @@ impl Volume {
         let mut fragments = self.fragments(inode, offset, length).await?;
         let mut failures = 0;
         loop {
+            if self.sources.has_any_of(&fragments) {
+                let mut data = BytesMut::zeroed(length);
+                if self.gather(inode.ino, fragments.clone(), &mut data, access).await.lost.is_empty() {
+                    return Ok(data.freeze());
+                }
+            }
             let (block, error) = match self.fetch(&fragments, length, access).await {
                 Ok(data) => return Ok(data),
                 Err(failed) => failed,
@@ -85,7 +91,9 @@ impl Volume {
             let current = self.fragments(inode, offset, length).await?;
             let is_worth_another = failures == 0 && (current != fragments || error == BlockError::Absent);
             fragments = current;
-            if !retry.wait(&error).await && !is_worth_another {
+            // The sources of a slice need no wait for its bucket (law 32).
+            let has_sources = failures == 0 && self.sources_of(inode.ino, block.key.slice, None).await.is_some();
+            if !has_sources && !retry.wait(&error).await && !is_worth_another {
                 if error == BlockError::Absent {
                     self.counters.absent(block.key);
                 }

@@ -7,8 +7,8 @@
 //! has the reads that need no wait. `blocks` says which blocks a file has. `cache` decides what the client may answer without the
 //! cluster. `table` has the open inodes, and `creations` the files that the cluster does not know of yet. `flusher` commits in
 //! the background, `stall_monitor` stages data whose commit has stalled, and `stranded` stages data from before a failover.
-//! `recover` uploads what an earlier client could not, and `home` changes the first bucket. `merging` merges the extents of small
-//! writes.
+//! `recover` uploads what an earlier client could not, and `home` changes the first bucket. `merging` merges extents, and salvages
+//! slices that no bucket has. `sources` reads the bytes of such slices from older ones.
 
 mod at_once;
 mod attributes;
@@ -24,6 +24,7 @@ mod merging;
 mod namespace;
 mod observer;
 mod recover;
+mod sources;
 mod stall_monitor;
 mod stranded;
 mod table;
@@ -66,6 +67,7 @@ pub struct Volume {
     counters: Arc<Counters>,
     stall_monitor: Arc<StallMonitor>,
     unreadable: Reported,
+    sources: sources::KnownSources,
     background: connect::Background,
 }
 

@@ -98,6 +98,11 @@ impl Apply<'_> {
             return Err(ErrorKind::Changed.into());
         }
         let origin = self.origin(session)?;
+        if let Precondition::Newest(replaced) = condition
+            && self.keeps_sources()
+        {
+            self.record_append(ino, new[0].id, replaced)?;
+        }
         // A slice's time that equals the file's mtime takes no space in the inode's row.
         let time = self.now.to_log_time().unwrap_or(self.header.time);
         let mut lists = Lists::new();
@@ -124,6 +129,11 @@ impl Apply<'_> {
             size = size.max(start + u64::from(slice.size));
         }
         inode.body = Body::File { size, inline };
+        self.put_written(ino, inode, clear_set_id)
+    }
+
+    /// Stores a file that a program has written to.
+    pub(super) fn put_written(&mut self, ino: Ino, mut inode: Inode, clear_set_id: bool) -> Result<Reply, Fail> {
         if clear_set_id {
             clear_set_id_bits(&mut inode);
         }
@@ -277,6 +287,7 @@ impl Apply<'_> {
         lists: &mut Lists,
     ) -> Result<(), StorageError> {
         let end = range.end();
+        self.overwritten_chunks.insert((ino, chunk));
         if chunk == 0 && range.position == 0 {
             self.drop_inline(inline, |inline| inline.length <= end)?;
         }
@@ -331,7 +342,7 @@ impl Apply<'_> {
 }
 
 /// Clears the set-user-ID and set-group-ID bits, as a write by an ordinary user does.
-pub(super) fn clear_set_id_bits(inode: &mut Inode) {
+fn clear_set_id_bits(inode: &mut Inode) {
     inode.mode &= !SET_UID;
     // Without group execute permission the set-group-ID bit asks for mandatory locks, and a write keeps it.
     inode.mode &= if inode.mode & GROUP_EXECUTE != 0 { !SET_GID } else { MODE_BITS };

@@ -41,6 +41,7 @@ impl Apply<'_> {
             },
             Control::Set(setting) => crate::settings::set(&mut self.txn, setting)?,
             Control::RunJobs { from } => self.run_jobs(*from)?,
+            Control::ForgetSources { through } => self.forget_sources(*through)?,
             Control::AddToken(token) => self.add_token(token)?,
             Control::RevokeToken { id } => self.revoke_token(*id)?,
             Control::KeepBlocks { from: Some(from) } => self.txn.put(key::BLOCKS_KEPT, crate::row::encode(from))?,

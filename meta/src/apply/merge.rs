@@ -1,4 +1,4 @@
-//! Keeps the lists of extents short. An append may absorb the newest slices of its chunk ([`Apply::are_newest`]), and a merge
+//! Keeps the lists of extents short, and free of hidden bytes. An append may absorb the newest slices of its chunk ([`Apply::are_newest`]), and a merge
 //! replaces neighbouring extents of the list by one.
 //!
 //! Clients merge while others write. The merged extent takes the key of the newest extent that it replaces, so concurrent writes
@@ -10,13 +10,16 @@ use super::content::take_content;
 use super::{Apply, Fail};
 use crate::change::Touched;
 use crate::crowded::{CROWDED, CrowdedMark};
-use crate::inode::{Body, InlineExtent};
+use crate::inode::{Body, InlineExtent, Inode};
 use crate::key;
 use crate::kv::StorageError;
+use crate::query::chunk_views;
 use crate::row::{Extent, Merged, StoredSlice, Window, decode, encode};
 use crate::slice_index::{ExtentKey, SliceLocation};
 use crate::txn::SharedRead;
-use farshore_types::{CHUNK_SIZE, ErrorKind, ExtentOrder, Ino, Merge, NewSlice, Reply, SessionId, SliceId};
+use farshore_types::{
+    BucketId, CHUNK_SIZE, ChunkRange, ErrorKind, ExtentOrder, Ino, Merge, NewSlice, Reply, SessionId, SliceId, is_wasteful,
+};
 use std::slice::from_ref;
 
 /// Most slices that an append replaces, inclusive.
@@ -67,8 +70,9 @@ impl Apply<'_> {
     pub(super) fn merge(&mut self, session: SessionId, window: &mut Window, merge: &Merge) -> Result<Reply, Fail> {
         let Merge { ino, chunk, first, last, .. } = *merge;
         let mut inode = self.inode(ino)?;
+        let views = if self.keeps_sources() { Some(chunk_views(&self.txn, ino, &inode, chunk)?) } else { None };
         let (size, mut inline) = take_content(&mut inode)?;
-        let slice = slice_of(merge)?;
+        let slice = packed_slice(chunk, merge.id, &merge.ranges, &merge.checksums)?;
         if first > last || last.index >= self.index {
             return Err(ErrorKind::InvalidArgument.into());
         }
@@ -91,16 +95,16 @@ impl Apply<'_> {
         }
         let origin = self.origin(session)?;
         self.consume_slice(session, window, slice.id)?;
+        if let Some(views) = views {
+            self.record_copy((ino, slice.id), &merge.ranges, &views, last)?;
+        }
         if chunk == 0 && first == ExtentOrder::INLINE {
             self.drop_inline(&mut inline, |_| true)?;
         }
         for (key, extent) in replaced {
             self.drop_extent(ino, &key, extent)?;
         }
-        let merged = Merged { added: self.index, ranges: merge.ranges.clone() };
-        let length = merge.ranges.last().map_or(0, |range| range.end() - slice.position);
-        let stored = StoredSlice::new(slice.id, self.header.time, origin, merge.checksums.clone());
-        let extent = Extent { merged: Some(merged), ..Extent::new(slice.position, length, Some(stored)) };
+        let extent = self.packed_extent(&slice, &merge.ranges, origin);
         self.txn.put(&key::extent(ino, chunk, last), encode(&extent))?;
         self.extents_changed(ino, chunk, true);
         self.add_slice(&slice, origin, SliceLocation::new(ino, Some(ExtentKey { chunk, order: last })))?;
@@ -110,18 +114,29 @@ impl Apply<'_> {
         Ok(Reply::Attr(inode.attr(ino)))
     }
 
+    /// The extent of a slice that this entry adds, and whose bytes are those of several ranges.
+    pub(super) fn packed_extent(&self, slice: &NewSlice, ranges: &[ChunkRange], origin: Option<BucketId>) -> Extent {
+        let length = ranges.last().map_or(0, |range| range.end() - slice.position);
+        let stored = StoredSlice::new(slice.id, self.header.time, origin, slice.checksums.clone());
+        let merged = Merged { added: self.index, ranges: ranges.to_vec() };
+        Extent { merged: Some(merged), ..Extent::new(slice.position, length, Some(stored)) }
+    }
+
     /// Records that the extents of a chunk have changed. With `invalidates_merges`, merges planned from the earlier list fail.
     pub(super) fn extents_changed(&mut self, ino: Ino, chunk: u32, invalidates_merges: bool) {
         *self.changed_chunks.entry((ino, chunk)).or_default() |= invalidates_merges;
     }
 
-    /// Marks the chunks that the entry has made crowded, and unmarks the chunks that are no longer crowded.
+    /// Marks the chunks that the entry has made crowded or wasteful, and unmarks the chunks that no longer are.
     pub(super) fn mark_crowded(&mut self) -> Result<(), StorageError> {
         for ((ino, chunk), invalidates_merges) in std::mem::take(&mut self.changed_chunks) {
             let (all, mark) = (key::chunk(ino, chunk), key::crowded(ino, chunk));
             let rows = self.txn.rows(&all, &all.end())?.take(CROWDED).try_fold(0, |count, row| row.map(|_| count + 1))?;
             let is_marked = self.txn.bytes(&mark)?.is_some();
-            if rows < CROWDED {
+            // Bytes become hidden only by an overwrite or a truncation, so other entries need not read the list.
+            let may_waste = is_marked || invalidates_merges || self.overwritten_chunks.contains(&(ino, chunk));
+            let needs_merge = rows >= CROWDED || (rows > 0 && may_waste && self.is_wasteful(ino, chunk)?);
+            if !needs_merge {
                 if is_marked {
                     self.txn.delete(&mark)?;
                 }
@@ -133,11 +148,17 @@ impl Apply<'_> {
         }
         Ok(())
     }
+
+    /// A file may hide a block more, in its first chunk, so that small files are never uploaded again.
+    fn is_wasteful(&self, ino: Ino, chunk: u32) -> Result<bool, StorageError> {
+        let Some(volume) = self.volume.as_ref().filter(|_| self.keeps_sources()) else { return Ok(false) };
+        let Some(inode) = self.txn.row::<Inode>(&key::inode(ino))? else { return Ok(false) };
+        Ok(is_wasteful(&chunk_views(&self.txn, ino, &inode, chunk)?, if chunk == 0 { volume.block_size } else { 0 }))
+    }
 }
 
-/// The slice of a merge. Fails unless its ranges lie in order and apart from each other in the chunk.
-fn slice_of(merge: &Merge) -> Result<NewSlice, Fail> {
-    let Merge { chunk, id, ranges, checksums, .. } = merge;
+/// The slice with the bytes of these ranges. Fails unless they lie in order and apart from each other in the chunk.
+pub(super) fn packed_slice(chunk: u32, id: SliceId, ranges: &[ChunkRange], checksums: &[u32]) -> Result<NewSlice, Fail> {
     let (mut end, mut size) = (None, 0);
     for range in ranges {
         let is_apart = end.is_none_or(|end| range.position > end);
@@ -148,7 +169,7 @@ fn slice_of(merge: &Merge) -> Result<NewSlice, Fail> {
     }
     match ranges.first() {
         Some(first) if ranges.len() <= MAX_RANGES => {
-            Ok(NewSlice { chunk: *chunk, position: first.position, id: *id, size, checksums: checksums.clone() })
+            Ok(NewSlice { chunk, position: first.position, id, size, checksums: checksums.to_vec() })
         }
         _ => Err(ErrorKind::InvalidArgument.into()),
     }

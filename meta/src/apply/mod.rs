@@ -20,6 +20,7 @@ mod remove;
 mod rename;
 mod session;
 mod share;
+mod sources;
 mod staged;
 mod tokens;
 mod tree;
@@ -35,7 +36,7 @@ use crate::txn::{SharedRead, SharedTxn};
 use farshore_types::{
     Chain, ErrorKind, Grant, Ino, LogIndex, Outcome, SessionId, SharedBody, SharedEntry, Timestamp, VolumeRecord,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub use content::MAX_COMMIT_SLICES;
 pub(crate) use content::take_content;
@@ -149,6 +150,8 @@ pub(crate) struct Apply<'a> {
     pub budget: usize,
     /// Chunks whose list of extents this entry has changed, and whether merges planned from the earlier list must fail.
     pub changed_chunks: BTreeMap<(Ino, u32), bool>,
+    /// Chunks in which this entry has put an extent over others.
+    pub overwritten_chunks: BTreeSet<(Ino, u32)>,
     /// The sessions with requests in this entry, and the progress of each.
     pub session_batches: BTreeMap<SessionId, SessionBatch>,
     pub changes: Changes,
@@ -174,6 +177,7 @@ impl<'a> Apply<'a> {
             grant: None,
             sub: 0,
             changed_chunks: BTreeMap::new(),
+            overwritten_chunks: BTreeSet::new(),
             session_batches: BTreeMap::new(),
             changes: Changes::default(),
         })

@@ -53,6 +53,7 @@ impl Apply<'_> {
                 self.commit_slices(session, window, (*ino, Precondition::Newest(replaced)), from_ref(slice), *clear_set_id)
             }
             Op::Merge(merge) => self.merge(session, window, merge),
+            Op::Salvage(salvage) => self.salvage(session, window, salvage),
             Op::Extend { ino, size } => self.extend(*ino, *size),
             Op::UseBucket { bucket } => self.use_bucket(session, window, *bucket),
             Op::ShareSlices { source, ino, ranges, clear_set_id } => self.share_slices(*source, *ino, ranges, *clear_set_id),

@@ -4,9 +4,8 @@
 //! row of its own points back to. If the storing extent is removed first, the slice is detached: it moves to a row of its own. The
 //! slice is dropped with the last extent that shows it, so the ledger sees one lifetime for each block (law 13).
 
-use super::content::{clear_set_id_bits, take_content};
+use super::content::take_content;
 use super::{Apply, Fail, MAX_COMMIT_SLICES};
-use crate::change::Touched;
 use crate::inode::Body;
 use crate::key;
 use crate::kv::{Space, StorageError};
@@ -62,13 +61,7 @@ impl Apply<'_> {
             size = size.max(start_of(shared) + u64::from(range.length));
         }
         inode.body = Body::File { size, inline };
-        if clear_set_id {
-            clear_set_id_bits(&mut inode);
-        }
-        inode.modified(self.now, self.index);
-        self.put_inode(ino, &inode)?;
-        self.touch(Touched::Inode(ino));
-        Ok(Reply::Attr(inode.attr(ino)))
+        self.put_written(ino, inode, clear_set_id)
     }
 
     /// Checks all ranges, and returns whether one of them shows only a part of its slice.

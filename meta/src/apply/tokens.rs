@@ -94,7 +94,7 @@ impl Apply<'_> {
             within(&self.txn, ino, grant.root)?.then_some(()).ok_or(ErrorKind::Stale)?;
         }
         let is_allowed = match op {
-            Op::Merge(_) if !grant.background_jobs => false,
+            Op::Merge(_) | Op::Salvage(_) if !grant.background_jobs => false,
             _ => grant.access == Access::ReadWrite || self.only_adds(op)?,
         };
         if is_allowed { Ok(()) } else { Err(ErrorKind::Denied.into()) }
@@ -102,8 +102,13 @@ impl Apply<'_> {
 
     fn only_adds(&self, op: &Op) -> Result<bool, Fail> {
         Ok(match op {
-            // Apply cannot verify that `CommitAppend` and `Merge` preserve the bytes that they replace.
-            Op::Unlink { .. } | Op::Rmdir { .. } | Op::Rename { .. } | Op::CommitAppend { .. } | Op::Merge(_) => false,
+            // Apply cannot verify that `CommitAppend`, `Merge` and `Salvage` preserve the bytes that they replace.
+            Op::Unlink { .. }
+            | Op::Rmdir { .. }
+            | Op::Rename { .. }
+            | Op::CommitAppend { .. }
+            | Op::Merge(_)
+            | Op::Salvage(_) => false,
             Op::SetAttr { mode, uid, gid, atime, mtime, .. } => {
                 let sets_a_time = [atime, mtime].iter().any(|time| matches!(time, Some(TimeChange::At(_))));
                 mode.is_none() && uid.is_none() && gid.is_none() && !sets_a_time

@@ -30,6 +30,7 @@ fn every_verb(h: &mut History<Memory>) -> Vec<Op> {
     let crowded = h.make(Ino::ROOT, "crowded", NewNode::File);
     h.op(commit(crowded, (0..40).map(|n| slice(SliceId(id.0 + 10 + n), 0, 2 * n as u32, 1)).collect())).unwrap();
     let merge = merge(&h.crowded()[0], &h.slices(crowded, 0)[3..9], 0, SliceId(id.0 + 50));
+    let ranges = vec![ChunkRange { position: 0, length: 10 }];
     h.open(BOB);
     let make_theirs = make_as(Ino::ROOT, "theirs", NewNode::Directory, None, true);
     h.apply_op(BOB, make_theirs).outcomes.remove(0).unwrap();
@@ -55,6 +56,7 @@ fn every_verb(h: &mut History<Memory>) -> Vec<Op> {
         Op::Merge(merge),
         Op::Extend { ino: file, size: 500 },
         share(grown, file, vec![shared(500, 5, SliceId(id.0 + 9), 1)]),
+        Op::Salvage(Salvage { ino: grown, chunk: 0, of: SliceId(id.0 + 9), id: SliceId(id.0 + 51), ranges, checksums: vec![7] }),
         Op::UseBucket { bucket: BucketId { region: RegionId(1), incarnation: Incarnation(0) } },
     ]
 }

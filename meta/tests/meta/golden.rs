@@ -93,6 +93,28 @@ fn law_26_the_rows_and_entries_of_version_2_have_golden_bytes() {
     assert!(text == include_str!("golden/version-2.txt"), "rows or entries changed:\n{text}");
 }
 
+/// A history with an append, a salvage, and the entry that forgets the sources of the append.
+fn with_sources() -> History<Memory> {
+    let mut h = History::newest();
+    let (ino, id) = (h.make(Ino::ROOT, "log", NewNode::File), h.alloc(ALICE, 3));
+    let [old, of, id] = [0, 1, 2].map(|n| SliceId(id.0 + n));
+    h.op(commit(ino, vec![slice(old, 0, 0, 10)])).unwrap();
+    h.op(append(ino, slice(of, 0, 0, 15), old)).unwrap();
+    let (through, ranges) = (h.header().index, vec![ChunkRange { position: 2, length: 8 }]);
+    h.op(Op::Salvage(Salvage { ino, chunk: 0, of, id, ranges, checksums: vec![7] })).unwrap();
+    h.control(Control::ForgetSources { through }).unwrap();
+    h
+}
+
+#[test]
+fn law_26_sources_have_golden_bytes() {
+    let h = with_sources();
+    let mut rows = h.rows(Space::Shared);
+    rows.retain(|(key, _)| key[0] == b'p');
+    let text = h.log[h.log.len() - 2..].iter().fold(text(&rows), |text, entry| text + &hex(&encode_entry(entry)) + "\n");
+    assert!(text == include_str!("golden/sources.txt"), "rows or entries changed:\n{text}");
+}
+
 #[test]
 fn law_26_the_rows_of_a_failover_have_golden_bytes() {
     let of_failover = |h: &History<Memory>| {
@@ -228,6 +250,7 @@ fn is_readable(kv: &dyn KvRead, key: &[u8]) -> bool {
         b'r' => farshore_meta::roster(kv).is_ok(),
         b'g' => farshore_meta::settings(kv).is_ok(),
         b'z' => farshore_meta::slice_record(kv, SliceId(ino().0)).is_ok(),
+        b'p' => farshore_meta::sources(kv, SliceId(3), LogIndex(ino().0)).is_ok(),
         b'u' => ask(Query::StatFs),
         b'h' | b'L' => farshore_meta::header(kv).is_ok(),
         other => panic!("no reader for rows of kind {}", char::from(other)),
@@ -239,6 +262,7 @@ fn no_mutation_of_a_row_or_a_before_image_panics_its_readers() {
     // No query reads the values of the kinds that are left out. `row.rs` tests their decoders.
     mutate_rows(&every_row(), |key, _| !b"INRlo".contains(&key[0]));
     mutate_rows(&every_row_of_version_2(), |key, value| b"gz".contains(&key[0]) || value[0] >> 4 == 2);
+    mutate_rows(&with_sources(), |key, _| key[0] == b'p');
 }
 
 fn mutate_rows(h: &History<Memory>, is_chosen: impl Fn(&[u8], &[u8]) -> bool) {

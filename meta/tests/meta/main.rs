@@ -23,4 +23,5 @@ mod slices;
 mod staged;
 mod support;
 mod tokens;
+mod upkeep;
 mod versions;

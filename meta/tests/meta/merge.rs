@@ -24,6 +24,8 @@ enum Step {
     Read(usize, usize, u32),
     /// Commits the merge that was prepared last.
     Merge,
+    /// Salvages an extent's visible bytes, except every so many spans of them.
+    Salvage(usize, usize),
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -34,6 +36,7 @@ fn step() -> impl Strategy<Value = Step> {
         2 => (1..9u32, 0..4usize).prop_map(|(length, count)| Step::Append(length, count)),
         5 => (0..200usize, 0..99usize, 0..6u32).prop_map(|(at, count, gap)| Step::Read(at, count, gap)),
         4 => Just(Step::Merge),
+        1 => (0..200usize, 2..9usize).prop_map(|(at, every)| Step::Salvage(at, every)),
     ]
 }
 
@@ -44,6 +47,7 @@ struct File {
     next: u64,
     expected: Vec<u8>,
     slices: BTreeMap<SliceId, Vec<u8>>,
+    appends: Vec<SliceId>,
     prepared: Option<Merge>,
     merged: u32,
     refused: u32,
@@ -51,11 +55,14 @@ struct File {
 
 impl File {
     fn new() -> File {
-        let mut h = History::in_memory();
+        File::within(History::in_memory())
+    }
+
+    fn within(mut h: History<Memory>) -> File {
         let ino = h.make(Ino::ROOT, "f", NewNode::File);
         let next = h.alloc(ALICE, 60_000).0;
-        let (expected, slices, prepared) = Default::default();
-        File { h, ino, next, expected, slices, prepared, merged: 0, refused: 0 }
+        let (expected, slices, appends, prepared) = Default::default();
+        File { h, ino, next, expected, slices, appends, prepared, merged: 0, refused: 0 }
     }
 
     fn data(&mut self, length: u32) -> Vec<u8> {
@@ -128,12 +135,53 @@ impl File {
         let position = newest[0].ranges[0].position;
         let bytes: Vec<u8> = newest.iter().flat_map(old).chain(data.clone()).collect();
         let slice = self.slice(position, bytes);
+        self.appends.push(slice.id);
         let outcome = self.h.op(Op::CommitAppend { ino: self.ino, slice, replaced, clear_set_id: false });
         if fits {
             outcome.unwrap();
             self.expect(end, &data);
         } else {
             assert_eq!(outcome, Err(ErrorKind::Changed));
+        }
+    }
+
+    fn salvage(&mut self, at: usize, every: usize) {
+        let (views, before) = (self.views(), self.h.attr(self.ino));
+        let spans = visible_spans(&views);
+        let Some(chosen) = spans.get(at % spans.len().max(1)).map(|span| span.extent) else { return };
+        let spans = spans.iter().filter(|span| span.extent == chosen).enumerate().filter(|(n, _)| n % every != 1);
+        let ranges: Vec<ChunkRange> = spans.map(|(_, span)| span.range).collect();
+        let shown = self.shown(&views);
+        let data = ranges.iter().flat_map(|range| shown[range.position as usize..range.end() as usize].to_vec()).collect();
+        let NewSlice { id, checksums, .. } = self.slice(0, data);
+        let of = views[chosen].slice.id;
+        let expected = match of {
+            _ if self.h.header().version == 1 => Err(ErrorKind::Unsupported),
+            SliceId::HOLE => Err(ErrorKind::Changed),
+            _ => Ok(Reply::Attr(before)),
+        };
+        assert_eq!(self.h.op(Op::Salvage(Salvage { ino: self.ino, chunk: 0, of, id, ranges, checksums })), expected);
+    }
+
+    /// The sources of each slice have its bytes, and every visible byte of a copy has a source.
+    fn check_sources(&self, views: &[ExtentView]) {
+        for Span { range, extent, offset } in visible_spans(views) {
+            let slice = views[extent].slice.id;
+            let Ok(QueryReply::Sources(Some(sources))) = self.h.query(Query::Sources { ino: self.ino, slice, added: None })
+            else {
+                assert!(self.h.header().version == 1 || views[extent].ranges.len() == 1, "{slice} is merged, and has no sources");
+                continue;
+            };
+            for (part, provenance) in sources.split(offset..offset + range.length) {
+                let bytes = &self.slices[&slice][part.start as usize..part.end as usize];
+                match provenance {
+                    Provenance::Zeros => assert!(bytes.iter().all(|byte| *byte == 0), "law 32: {slice} has no zeros in {part:?}"),
+                    Provenance::Copied(source, at) => {
+                        assert_eq!(bytes, &self.slices[&source.slice.id][at as usize..][..bytes.len()])
+                    }
+                    Provenance::Original => assert!(self.appends.contains(&slice), "law 32: {part:?} of {slice} has no source"),
+                }
+            }
         }
     }
 
@@ -160,6 +208,7 @@ impl File {
             }
             Step::Append(length, count) => self.append(length, count),
             Step::Read(at, count, gap) => self.read(at, count, gap),
+            Step::Salvage(at, every) => self.salvage(at, every),
             Step::Merge => {
                 let Some(merge) = self.prepared.take() else { return };
                 let before = self.h.attr(self.ino);
@@ -191,6 +240,7 @@ impl File {
         assert_eq!(self.h.query(Query::StatFs), Ok(QueryReply::StatFs { used_bytes, used_inodes: 2, block_size: BLOCK }));
         let rows = views.iter().filter(|view| view.order != ExtentOrder::INLINE).count();
         assert_eq!(self.crowded().is_some(), rows >= CROWDED, "{rows} rows");
+        self.check_sources(&views);
     }
 }
 
@@ -201,8 +251,8 @@ fn steps(length: usize) -> impl Strategy<Value = Vec<Step>> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(96))]
     #[test]
-    fn merges_beside_writes_and_truncations_show_what_was_written(steps in steps(60)) {
-        let mut file = File::new();
+    fn merges_beside_writes_and_truncations_show_what_was_written(steps in steps(60), is_newest: bool) {
+        let mut file = if is_newest { File::within(History::newest()) } else { File::new() };
         steps.iter().for_each(|step| file.play(step));
     }
 }

@@ -142,6 +142,7 @@ impl Model {
             Op::CommitAppend { ino, slice, .. } => self.commit(*ino, std::slice::from_ref(slice))?,
             Op::ShareSlices { ino, ranges, .. } => self.share(*ino, ranges)?,
             Op::Merge(_) => unreachable!("`merge` does it"),
+            Op::Salvage(_) => unreachable!("the model of `merge.rs` has salvages"),
             Op::AllocSlices { .. }
             | Op::CloseSlices { .. }
             | Op::AllocInos { .. }

@@ -46,6 +46,7 @@ fn bob(h: &mut History<Memory>, op: Op) -> Outcome {
 fn operations(Tree { dir, file, slice: old }: Tree, own: Tree, id: SliceId) -> Vec<(Op, bool)> {
     let set = |mode, mtime| Op::SetAttr { ino: file, mode, uid: None, gid: None, atime: None, mtime };
     let (ranges, place) = (vec![ChunkRange { position: 0, length: 100 }], ExtentOrder::INLINE);
+    let salvage = Salvage { ino: file, chunk: 0, of: old, id, ranges: ranges.clone(), checksums: vec![0] };
     let merge = Merge { ino: file, chunk: 0, since: LogIndex(0), first: place, last: place, id, ranges, checksums: vec![0] };
     vec![
         (make(dir, "new", NewNode::File), true),
@@ -68,6 +69,7 @@ fn operations(Tree { dir, file, slice: old }: Tree, own: Tree, id: SliceId) -> V
         (commit_staged(file, LogIndex(0), vec![slice(id, 0, 99, 10)]), false),
         (append(file, slice(id, 0, 0, 110), old), false),
         (Op::Merge(merge), false),
+        (Op::Salvage(salvage), false),
         (share(file, own.file, vec![shared(100, 10, old, 0)]), true),
         (share(own.file, file, vec![shared(100, 10, own.slice, 0)]), true),
         (share(own.file, file, vec![shared(99, 10, own.slice, 0)]), false),

@@ -86,6 +86,9 @@ impl Admin {
         if self.resolve(path)?.kind != NodeKind::File {
             return Err(Failure::Message(format!("{} is no regular file; write off one file at a time", quoted(path))));
         }
+        if !undo {
+            self.check_salvaged(region, path)?;
+        }
         let (mut after, mut count) = (None, 0);
         loop {
             let page = self.files(path, after)?;
@@ -110,6 +113,27 @@ impl Admin {
                 return Ok(AdminAnswer::Count { count });
             }
         }
+    }
+
+    /// Refuses a write-off in the primary's bucket that would give up bytes which the bucket has in older slices (law 32).
+    fn check_salvaged(&self, region: RegionId, path: &[u8]) -> Result<(), Failure> {
+        let is_own = self.state.read(farshore_syncer::home)?.is_some_and(|home| home.region == region);
+        let (mut after, mut has_more) = (None, is_own && self.state.role()?.is_primary());
+        while has_more {
+            let page = self.files(path, after)?;
+            let blocks: Vec<BlockKey> = page.files.into_iter().flat_map(|file| file.blocks).collect();
+            for block in self.state.read(|kv| self.meant(kv, region, &blocks, false))? {
+                if self.state.read(|kv| crate::sources::can_be_salvaged(kv, block))? {
+                    return Err(Failure::Message(format!(
+                        "a write-off would lose bytes of {} that older blocks still have; `farshore heal` salvages them",
+                        quoted(path)
+                    )));
+                }
+            }
+            has_more = page.next.is_some();
+            after = page.next;
+        }
+        Ok(())
     }
 
     /// Returns those of `blocks` that can be written off, or with `undo`, those that are written off.

@@ -78,6 +78,7 @@ impl Intent {
             Op::ShareSlices { source, ino, .. } => ("write", inode(ino), None, format!("slices of inode {source}")),
             // The cluster cannot check that a merge keeps the file's bytes.
             Op::Merge(merge) => ("write", inode(&merge.ino), None, "merge of small writes".to_owned()),
+            Op::Salvage(salvage) => ("write", inode(&salvage.ino), None, "salvage from older slices".to_owned()),
             Op::AllocSlices { .. }
             | Op::CloseSlices { .. }
             | Op::AllocInos { .. }

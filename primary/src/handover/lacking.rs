@@ -1,10 +1,11 @@
-//! Lists the bytes of files that this cluster's bucket may lack: what a failover `--at metadata` has to look for elsewhere.
+//! Lists the bytes of files that this cluster's bucket may lack: what a failover `--at metadata` has to look for elsewhere. Bytes whose
+//! sources are in the bucket are not lacking (law 32).
 
 use farshore_meta::Paths;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_syncer::WriteOffState;
 use farshore_types::loss::ByteRange;
-use farshore_types::{BlockKey, CHUNK_SIZE, ExtentView, LogIndex, Query, QueryReply};
+use farshore_types::{BlockKey, CHUNK_SIZE, ExtentView, Ino, LogIndex, Query, QueryReply, Span, visible_spans};
 use farshore_wire::handover::{LackingBlock, LackingCursor};
 use std::ops::Range;
 
@@ -26,7 +27,6 @@ pub fn page(kv: &dyn KvRead, from: Option<LackingCursor>) -> Result<(Vec<Lacking
     if owners.len() < blocks.len() {
         (blocks, next) = candidates(kv, from, owners.len())?;
     }
-    let block_size = farshore_syncer::home(kv)?.map_or(0, |home| home.block_size);
     let (mut paths, mut found) = (Paths::default(), vec![]);
     for (block, owners) in blocks.into_iter().zip(owners) {
         let Some(farshore_meta::SliceRecord { added, .. }) = farshore_meta::slice_record(kv, block.slice)? else { continue };
@@ -35,12 +35,17 @@ pub fn page(kv: &dyn KvRead, from: Option<LackingCursor>) -> Result<(Vec<Lacking
             if matches!(farshore_meta::query(kv, &Query::GetAttr { ino })?, Ok(QueryReply::Attr(attr)) if attr.nlink == 0) {
                 continue;
             }
-            let Ok(QueryReply::Slices(extents)) = farshore_meta::query(kv, &Query::Slices { ino, chunk })? else { continue };
-            let in_file = |range: Range<u32>| ByteRange {
-                offset: u64::from(chunk) * CHUNK_SIZE + u64::from(range.start),
-                length: range.len() as u64,
-            };
-            let ranges: Vec<_> = visible(&extents, block, block_size).into_iter().map(in_file).collect();
+            let shown = shown(kv, (ino, chunk), block)?;
+            let lacking =
+                crate::sources::unbacked(kv, (block.slice, added), shown.iter().map(|(_, bytes)| bytes.clone()).collect())?;
+            let mut ranges = vec![];
+            for (position, bytes) in shown {
+                let parts = lacking.iter().map(|part| part.start.max(bytes.start)..part.end.min(bytes.end));
+                ranges.extend(parts.filter(|part| !part.is_empty()).map(|part| ByteRange {
+                    offset: u64::from(chunk) * CHUNK_SIZE + u64::from(position + (part.start - bytes.start)),
+                    length: part.len() as u64,
+                }));
+            }
             if !ranges.is_empty() {
                 found.push(LackingBlock { block, added, ino, path: paths.of(kv, ino)?, ranges });
             }
@@ -71,23 +76,20 @@ fn candidates(
     })
 }
 
-/// The bytes of a chunk that come from a block, and that no later extent hides.
-fn visible(extents: &[ExtentView], block: BlockKey, block_size: u32) -> Vec<Range<u32>> {
-    let (first, mut visible) = (block.index * block_size, Vec::<Range<u32>>::new());
-    for extent in extents {
-        for later in &extent.ranges {
-            let around =
-                |range: Range<u32>| [range.start..range.end.min(later.position), range.start.max(later.end())..range.end];
-            visible = visible.into_iter().flat_map(around).filter(|range| !range.is_empty()).collect();
-        }
-        let mut in_slice = extent.offset;
-        for range in extent.ranges.iter().filter(|_| extent.slice.id == block.slice) {
-            let in_chunk = |byte: u32| range.position + byte.saturating_sub(in_slice).min(range.length);
-            visible.extend(Some(in_chunk(first)..in_chunk(first + block.size)).filter(|range| !range.is_empty()));
-            in_slice += range.length;
-        }
-    }
-    visible
+/// The bytes of a slice that lie in this block and that a chunk shows, each after their position in the chunk.
+pub(crate) fn shown(kv: &dyn KvRead, (ino, chunk): (Ino, u32), block: BlockKey) -> Result<Vec<(u32, Range<u32>)>, StorageError> {
+    let Ok(QueryReply::Slices(extents)) = farshore_meta::query(kv, &Query::Slices { ino, chunk })? else { return Ok(vec![]) };
+    Ok(visible(&extents, block, farshore_syncer::home(kv)?.map_or(0, |home| home.block_size)))
+}
+
+fn visible(extents: &[ExtentView], block: BlockKey, block_size: u32) -> Vec<(u32, Range<u32>)> {
+    let first = block.index * block_size;
+    let spans = visible_spans(extents).into_iter().filter(|span| extents[span.extent].slice.id == block.slice);
+    let in_block = |span: Span| {
+        let bytes = span.offset.max(first)..(span.offset + span.range.length).min(first + block.size);
+        (!bytes.is_empty()).then(|| (span.range.position + (bytes.start - span.offset), bytes))
+    };
+    spans.filter_map(in_block).collect()
 }
 
 #[cfg(test)]
@@ -103,9 +105,15 @@ mod tests {
     #[test]
     fn a_block_shows_where_its_extent_puts_it_and_no_later_one_does() {
         let extents = [extent(1, &[(0, 1000)]), extent(2, &[(10, 150), (500, 150)]), extent(3, &[(120, 10)])];
-        assert_eq!(visible(&extents, BlockKey { slice: SliceId(2), index: 1, size: 100 }, 100), [110..120, 130..160, 500..550]);
+        assert_eq!(
+            visible(&extents, BlockKey { slice: SliceId(2), index: 1, size: 100 }, 100),
+            [(110, 100..110), (130, 120..150), (500, 150..200)]
+        );
         assert_eq!(visible(&extents, BlockKey { slice: SliceId(1), index: 5, size: 100 }, 100), []);
         let shared = [extent(2, &[(0, 300)]), ExtentView { offset: 150, ..extent(2, &[(190, 100)]) }];
-        assert_eq!(visible(&shared, BlockKey { slice: SliceId(2), index: 1, size: 100 }, 100), [100..190, 190..240]);
+        assert_eq!(
+            visible(&shared, BlockKey { slice: SliceId(2), index: 1, size: 100 }, 100),
+            [(100, 100..190), (190, 150..200)]
+        );
     }
 }

@@ -8,7 +8,7 @@ use crate::raft::ProposeError;
 use crate::role::{self, Tenure};
 use crate::state::Stopped;
 use farshore_meta::kv::{KvRead, StorageError};
-use farshore_types::{Capabilities, ErrorKind, Grant, Ino, Query, QueryReply, Role, SessionId};
+use farshore_types::{Access, Capabilities, ErrorKind, Grant, Ino, Query, QueryReply, Role, SessionId};
 use farshore_wire::v1::{self, server_frame::Frame};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -124,6 +124,13 @@ fn answer_all(node: &Arc<Node>, batch: Vec<QueuedQuery>) -> Result<(), Stopped> 
 fn answer(node: &Node, kv: &dyn KvRead, asked: &QueuedQuery) -> Result<Result<QueryReply, ErrorKind>, StorageError> {
     if asked.query == Query::NextMerge {
         return Ok(Ok(QueryReply::Merge(node.next_merge(kv, asked.session, &asked.grant, asked.capabilities.features)?)));
+    }
+    if let Query::Endangered { from } = asked.query
+        && asked.grant.background_jobs
+        && asked.grant.access == Access::ReadWrite
+    {
+        let (slices, next) = crate::sources::endangered(kv, from, asked.grant.root)?;
+        return Ok(Ok(QueryReply::Endangered { slices, next }));
     }
     let result = farshore_meta::query_within(kv, &asked.query, asked.grant.root)?;
     let result = asked.capabilities.downgrade_answer(&asked.query, result);

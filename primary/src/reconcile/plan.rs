@@ -146,8 +146,8 @@ pub type Reconciler = fn(&dyn KvRead, &Observed<'_>, &mut PlanState) -> Result<V
 /// The reconcilers that every cluster's leader runs for its own region. They run in this order, and each sees the changes of the one before it.
 pub const REGION: [Reconciler; 6] = [tick, owe_history, commit_floor, allow_deletions, trim, full_sync];
 /// The reconcilers that the primary's leader runs after [`REGION`], in the same way.
-pub const PRIMARY: [Reconciler; 6] =
-    [mark_roster, expire_sessions, purge_orphans, run_jobs, forget_former_buckets, sweep_ledgers];
+pub const PRIMARY: [Reconciler; 7] =
+    [mark_roster, expire_sessions, purge_orphans, run_jobs, forget_sources, forget_former_buckets, sweep_ledgers];
 
 /// Advances control time, by no more than this leader measured on its own clock (law 6).
 pub fn tick(_: &dyn KvRead, observed: &Observed<'_>, memory: &mut PlanState) -> Result<Vec<Command>, StorageError> {
@@ -182,7 +182,7 @@ pub fn commit_floor(kv: &dyn KvRead, _: &Observed<'_>, _: &mut PlanState) -> Res
 pub fn allow_deletions(kv: &dyn KvRead, observed: &Observed<'_>, memory: &mut PlanState) -> Result<Vec<Command>, StorageError> {
     let lineage = farshore_meta::header(kv)?.lineage;
     let horizon = farshore_syncer::deletion_horizon(kv, &lineage, &dispatch::roster(kv)?)?;
-    let horizon = horizon.min(crate::handover::losses::deletion_limit(kv)?);
+    let horizon = horizon.min(crate::handover::losses::deletion_limit(kv)?).min(crate::sources::deletion_limit(kv)?);
     let horizon = farshore_meta::blocks_kept_from(kv)?.map_or(horizon, |from| from.min(horizon));
     let (now, lease) = (farshore_syncer::control_time(kv)?, ControlTime(observed.session_lease.as_micros() as u64));
     let present = DeletionWindow { horizon, epoch: lineage.head_id() };
@@ -228,6 +228,12 @@ pub fn run_jobs(kv: &dyn KvRead, _: &Observed<'_>, memory: &mut PlanState) -> Re
         next => next,
     };
     Ok(memory.job.into_iter().map(|from| Command::Control(Control::RunJobs { from })).collect())
+}
+
+/// Forgets the sources of the slices that every region has passed (law 32).
+pub fn forget_sources(kv: &dyn KvRead, _: &Observed<'_>, _: &mut PlanState) -> Result<Vec<Command>, StorageError> {
+    let through = crate::sources::forgettable(kv, &dispatch::roster(kv)?)?;
+    Ok(through.into_iter().map(|through| Command::Control(Control::ForgetSources { through })).collect())
 }
 
 /// Marks the mirrors that must take a snapshot, because no node here has their next entry in its log any more (law 25).

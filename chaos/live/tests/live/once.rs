@@ -80,6 +80,7 @@ fn every_verb(caller: &mut Caller) -> Vec<Op> {
         checksums: vec![7],
     };
     let shared = SharedRange { chunk: 0, range: ChunkRange { position: 500, length: 5 }, slice: SliceId(first.0 + 7), offset: 1 };
+    let ranges = vec![ChunkRange { position: 0, length: 10 }];
     let (new_parent, new_name) = (dir, b"moved".to_vec());
     vec![
         make(Ino::ROOT, "new", NewNode::Symlink(b"t".to_vec())),
@@ -102,6 +103,7 @@ fn every_verb(caller: &mut Caller) -> Vec<Op> {
         Op::Merge(merge),
         Op::Extend { ino: file, size: 500 },
         Op::ShareSlices { source: grown, ino: file, ranges: vec![shared], clear_set_id: false },
+        Op::Salvage(Salvage { ino: grown, chunk: 0, of: shared.slice, id: SliceId(first.0 + 51), ranges, checksums: vec![7] }),
         Op::UseBucket { bucket: BucketId { region: RegionId(1), incarnation: Incarnation(0) } },
     ]
 }

@@ -2,9 +2,9 @@
 //! cluster answers with the same version: equal versions mean equal content. After a warm-up, the first read of a file asks the
 //! cluster nothing more than the open did.
 //!
-//! The lists of crowded chunks are not kept: a merge replaces them, and the version stays.
+//! The lists of crowded and of wasteful chunks are not kept: a merge replaces them, and the version stays.
 
-use farshore_types::{CROWDED, ExtentView, Ino, LogIndex};
+use farshore_types::{CROWDED, ExtentView, Ino, LogIndex, is_wasteful};
 use std::sync::Arc;
 
 /// Most extents in all lists. At the limit, lists that were not used lately are forgotten (law 27).
@@ -40,7 +40,7 @@ impl SliceLists {
     }
 
     pub fn insert(&self, ino: Ino, chunk: u32, version: LogIndex, slices: Arc<[ExtentView]>) {
-        if slices.len() < CROWDED {
+        if slices.len() < CROWDED && !is_wasteful(&slices, 0) {
             self.0.insert((ino, chunk), (version, slices));
         }
     }

@@ -19,7 +19,7 @@
 //! | attributes of a directory, to show | the same; since then this client has only created and removed files in the directory, whose times it takes; this client created it, or has asked for it or changed it within `AGE_MAX` |
 //! | attributes of a name | a message from the cluster arrived within `CONTACT_AGE_MAX`; this client has listed the name within `AGE_MAX`; since then nobody changed the name or its inode, and no other client the directory |
 //! | length and attributes for reads and appends | the inode is open, and no other client changed it since the query |
-//! | slices of a chunk | the same, and this client committed nothing to the inode since the query; or the inode has the version that they were asked for at an earlier open, and the chunk was not crowded then |
+//! | slices of a chunk | the same, and this client committed nothing to the inode since the query; or the inode has the version that they were asked for at an earlier open, and the chunk needed no merge then |
 //! | whether a name is missing | a message from the cluster arrived within `CONTACT_AGE_MAX`; this client created the directory, no other client has touched it, no operation of this client there has failed, and this client has never tried to create the name |
 //! | whether a file may be created locally | the name is missing; this client has a lease on the directory, and the connection has lasted since |
 //! | the kernel's names and attributes | for `KERNEL_TTL`; an open drops attributes of another version ([`KernelCache`]) |

@@ -1,4 +1,5 @@
-//! Merges the extents of crowded chunks in the background, so that files built from small writes are read fast.
+//! Merges the extents of chunks in the background, so that files built from small writes are read fast, and hidden bytes take no space.
+//! The same task runs [`salvage`].
 //!
 //! The cluster leases a chunk to this client until the client asks for the next one. The merged bytes are those of the list that
 //! the client has read; the cluster refuses them if they would restore data that was truncated since. Writers are not disturbed: what
@@ -6,6 +7,7 @@
 //! others.
 
 mod plan;
+mod salvage;
 
 use super::Volume;
 use super::connect::write_options;
@@ -18,33 +20,48 @@ use crate::session::OpError;
 use crate::stores::Stores;
 use crate::write::{Committed, SliceStream, Uploads};
 use bytes::{Bytes, BytesMut};
-use farshore_types::{ChunkRange, CrowdedChunk, ErrorKind, ExtentView, Merge, Op, Query, QueryReply, Reply};
+use farshore_types::{ChunkRange, CrowdedChunk, ErrorKind, ExtentView, Ino, Merge, Op, Query, QueryReply, Reply, SliceId};
 use futures::{StreamExt, TryStreamExt};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
 /// Pause after the cluster has named no chunk, or a merge has failed.
 const POLL_EVERY: Duration = Duration::from_secs(10);
+/// How long a client leaves a slice alone of which it could save nothing.
+const SALVAGE_AGAIN_AFTER: Duration = Duration::from_secs(600);
 /// Most blocks read at once; a merge of many blocks reads small ones. A limit below a writer's upload concurrency would let
 /// merging fall behind.
 const PARALLEL_MAX: usize = 64;
 
 /// Merges until `stop` is true or the volume is gone.
 pub(super) async fn run(volume: Weak<Volume>, mut stop: watch::Receiver<bool>) {
-    let mut uploads = None;
+    let (mut uploader, mut tried, mut tried_since) = (Uploader::default(), BTreeSet::new(), Instant::now());
+    let mut salvaged: Option<Instant> = None;
     loop {
         let Some(volume) = volume.upgrade() else { return };
+        if tried_since.elapsed() >= SALVAGE_AGAIN_AFTER {
+            (tried, tried_since) = (BTreeSet::new(), Instant::now());
+        }
+        let round = async {
+            if salvaged.is_none_or(|last| last.elapsed() >= POLL_EVERY) {
+                if let Err(error) = volume.salvage_all(&mut uploader, &mut tried).await {
+                    tracing::debug!("slices were not salvaged: {error}");
+                }
+                salvaged = Some(Instant::now());
+            }
+            volume.merge_next(&mut uploader).await
+        };
         let merged = tokio::select! {
             _ = stop.wait_for(|stop| *stop) => return,
-            merged = volume.merge_next(&mut uploads) => merged,
+            merged = round => merged,
         };
         drop(volume);
         match merged {
             Ok(true) => continue,
             Ok(false) => {}
-            Err(error) => tracing::debug!("small extents were not merged: {error}"),
+            Err(error) => tracing::debug!("extents were not merged: {error}"),
         }
         tokio::select! {
             _ = stop.wait_for(|stop| *stop) => return,
@@ -60,21 +77,45 @@ struct CopyRange {
     inside: usize,
 }
 
-impl Volume {
-    /// Asks for a crowded chunk, and merges some of its extents. Returns whether it did.
-    async fn merge_next(&self, uploads: &mut Option<Arc<Uploads>>) -> Result<bool, FsError> {
-        let context = || "merge extents".to_owned();
-        let chunk = match self.ask(Query::NextMerge, context).await? {
-            QueryReply::Merge(Some(chunk)) => chunk,
-            QueryReply::Merge(None) => return Ok(false),
-            other => return Err(unexpected(&other, context())),
-        };
-        let uploads = match uploads {
+/// The uploads of merges and salvages. Their connections are opened when the first one needs them.
+#[derive(Default)]
+struct Uploader(Option<Arc<Uploads>>);
+
+impl Uploader {
+    async fn get(&mut self, volume: &Volume) -> Result<Arc<Uploads>, FsError> {
+        let uploads = match &mut self.0 {
             Some(uploads) => uploads.clone(),
-            none => none.insert(self.uploads_behind_others().await.map_err(|error| FsError::io(error.to_string()))?).clone(),
+            none => none.insert(volume.uploads_behind_others().await.map_err(|error| FsError::io(error.to_string()))?).clone(),
         };
-        uploads.follow_first(&self.uploads).await;
-        self.merge(chunk, uploads).await
+        uploads.follow_first(&volume.uploads).await;
+        Ok(uploads)
+    }
+}
+
+impl Volume {
+    /// Salvages now what mounts would salvage in the background. Returns the number of bytes that it has saved.
+    pub async fn salvage_slices(&self) -> Result<u64, FsError> {
+        self.salvage_all(&mut Uploader::default(), &mut BTreeSet::new()).await
+    }
+
+    /// Merges now what mounts would merge in the background, until no chunk is left or a writer comes in between. Returns the number
+    /// of merges.
+    pub async fn merge_chunks(&self) -> Result<u64, FsError> {
+        let (mut uploader, mut merges) = (Uploader::default(), 0);
+        while self.merge_next(&mut uploader).await? {
+            merges += 1;
+        }
+        Ok(merges)
+    }
+
+    /// Asks for a crowded chunk, and merges some of its extents. Returns whether it did.
+    async fn merge_next(&self, uploader: &mut Uploader) -> Result<bool, FsError> {
+        let context = || "merge extents".to_owned();
+        match self.ask(Query::NextMerge, context).await? {
+            QueryReply::Merge(Some(chunk)) => self.merge(chunk, uploader.get(self).await?).await,
+            QueryReply::Merge(None) => Ok(false),
+            other => Err(unexpected(&other, context())),
+        }
     }
 
     async fn uploads_behind_others(&self) -> Result<Arc<Uploads>, ConnectError> {
@@ -102,14 +143,34 @@ impl Volume {
         let (first, last) = (views[run.start].order, last.order);
         let mut stream = SliceStream::new(uploads);
         for block in blocks(&ranges, self.record.block_size) {
-            stream.push(self.visible(&views[..run.end], &block).await.map_err(|error| FsError::io(error.to_string()))?).await?;
+            match self.visible(&views[..run.end], &block).await {
+                Ok(data) => stream.push(data).await?,
+                Err(error) => {
+                    stream.withdraw().await;
+                    return Err(FsError::io(format!("{}: {error}", context())));
+                }
+            }
         }
+        let op = |id, checksums| Op::Merge(Merge { ino, chunk, since, first, last, id, ranges, checksums });
+        let is_merged = self.commit_copy(ino, stream, op, context).await?;
+        if is_merged {
+            tracing::debug!(%ino, chunk, extents = run.len(), "merged");
+            self.counters.merged(run.len());
+        }
+        Ok(is_merged)
+    }
+
+    /// Commits the slice of a merge or a salvage. Returns false if the slice is empty, or if the file has changed meanwhile.
+    async fn commit_copy(
+        &self,
+        ino: Ino,
+        stream: SliceStream,
+        op: impl FnOnce(SliceId, Vec<u32>) -> Op,
+        context: impl Fn() -> String,
+    ) -> Result<bool, FsError> {
         let Some((issued, checksums)) = stream.finish() else { return Ok(false) };
-        let merge = Merge { ino, chunk, since, first, last, id: issued.id, ranges, checksums };
-        match self.session.call(Op::Merge(merge)).await {
+        match self.session.call(op(issued.id, checksums)).await {
             Ok((Reply::Attr(attr), index)) => {
-                tracing::debug!(%ino, chunk, extents = run.len(), "merged");
-                self.counters.merged(run.len());
                 if let Some(inode) = self.open.get(ino) {
                     inode.committed(attr, index);
                 }

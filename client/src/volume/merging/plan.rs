@@ -4,18 +4,16 @@
 //! four times as long after each merge: a byte of a log, whose slices have 64 KiB or more, is uploaded again five times at most.
 //!
 //! Writes over earlier content leave that content alone, and only the new bytes are gathered. But a reader then fetches both. So
-//! once a quarter of the fetched bytes is hidden, everything is merged, the earlier content too. The test below has the sums:
+//! once the hidden bytes exceed a quarter of the visible ones, everything is merged, the earlier content too. The test below has the sums:
 //! small writes all over a chunk of 64 MiB are uploaded again eight times on average, and a reader never fetches more than 1.3
 //! times what it reads.
 
 use crate::layout::{LayoutError, segments};
-use farshore_types::{ChunkRange, ExtentView, SliceId};
+use farshore_types::{ChunkRange, ExtentView, is_wasteful};
 use std::ops::Range;
 
 /// The longest extent has at most `1 / GROWTH` of the merged bytes.
 const GROWTH: u64 = 4;
-/// Everything is merged once the hidden bytes reach `1 / HIDDEN` of the visible bytes.
-const HIDDEN: u64 = 4;
 /// Most extents of one merge. The cluster takes no more.
 const EXTENTS_MAX: usize = 1024;
 /// Bytes between two ranges that are uploaded again rather than kept apart.
@@ -32,11 +30,7 @@ pub(super) fn neighbours(views: &[ExtentView]) -> Range<usize> {
         return if run.len() < 2 { start..start + EXTENTS_MAX } else { start + run.start..start + run.end };
     }
     let all = 0..views.len();
-    let data = || views.iter().filter(|view| view.slice.id != SliceId::HOLE);
-    let visible: u64 =
-        joined(data().flat_map(|view| view.ranges.clone()).collect(), 0).iter().map(|range| u64::from(range.length)).sum();
-    let hidden = data().map(ExtentView::length).sum::<u64>() - visible;
-    let run = if hidden * HIDDEN >= visible { all.clone() } else { longest_run(views) };
+    let run = if is_wasteful(views, 0) { all.clone() } else { longest_run(views) };
     if run.len() < 2 { all } else { run }
 }
 
@@ -67,7 +61,7 @@ fn longest_run(views: &[ExtentView]) -> Range<usize> {
 }
 
 /// Joins ranges that are at most `gap` bytes apart. Returns them in order.
-fn joined(mut ranges: Vec<ChunkRange>, gap: u32) -> Vec<ChunkRange> {
+pub(super) fn joined(mut ranges: Vec<ChunkRange>, gap: u32) -> Vec<ChunkRange> {
     ranges.sort_unstable_by_key(|range| range.position);
     let mut apart: Vec<ChunkRange> = Vec::new();
     for range in ranges {
@@ -102,7 +96,7 @@ pub(super) fn ranges(views: &[ExtentView], run: &Range<usize>, block_size: u32) 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use farshore_types::{CHUNK_SIZE, CROWDED, ExtentOrder, LogIndex, Slice};
+    use farshore_types::{CHUNK_SIZE, CROWDED, ExtentOrder, LogIndex, Slice, SliceId};
 
     /// The cluster's bound.
     const RANGES_MAX: u64 = 8192;
