@@ -43,6 +43,8 @@ pub trait Witness: std::fmt::Debug + Send + Sync {
 pub struct WitnessConfig {
     pub object: Arc<dyn Witness>,
     pub automatic: AutomaticFailover,
+    /// Where an automatic failover continues the history.
+    pub at: At,
 }
 
 /// The witness object's content, as JSON.
@@ -217,7 +219,10 @@ async fn round(node: &Node, clusters: &Clusters, witness: &WitnessConfig, watch:
     if plan != IfVacant::Nothing && is_vacant(node, clusters, witness, &here, watch).await {
         if plan == IfVacant::TakeOver {
             tracing::warn!("no primary has renewed its leases: this cluster takes over");
-            node.observations.handover().promotion.get_or_insert(Failover { at: At::Metadata, above: rank });
+            node.observations
+                .handover()
+                .promotion
+                .get_or_insert(Failover { at: steps::automatic_at(witness.at, &here), above: rank });
         } else {
             notice = Some("would take over now, if automatic_failover were \"on\"".to_owned());
         }
@@ -279,7 +284,7 @@ async fn is_vacant(node: &Node, clusters: &Clusters, witness: &WitnessConfig, he
     watch.counter =
         record.map(|record| watch.counter.filter(|(seen, _)| *seen == record.counter).unwrap_or((record.counter, now)));
     let is_witness_idle = watch.counter.is_some_and(|(_, since)| asked >= since + LEASE_US);
-    steps::is_vacant(here, &standings, is_witness_idle, voters(node, clusters).1)
+    steps::is_vacant_at(witness.at, here, &standings, is_witness_idle, voters(node, clusters).1)
 }
 
 #[cfg(test)]

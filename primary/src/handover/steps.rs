@@ -112,10 +112,20 @@ pub fn promotion(
 /// Whether the cluster `here` takes over by itself: a `majority` of the voters has given no lease for as long as one lasts, and no cluster
 /// that answers would be a better primary. `voters` are the answers of the clusters, including this one.
 pub fn is_vacant(here: &Standing, voters: &[Standing], is_witness_idle: bool, majority: usize) -> bool {
+    is_vacant_at(At::Metadata, here, voters, is_witness_idle, majority)
+}
+
+/// Like [`is_vacant`], for a failover at this point. A cluster that cannot be promoted there does not take over.
+pub fn is_vacant_at(at: At, here: &Standing, voters: &[Standing], is_witness_idle: bool, majority: usize) -> bool {
     let idle = voters.iter().filter(|voter| voter.leader.as_ref().is_some_and(|leader| !leader.leasing)).count();
-    let merit = |of: &Standing| (of.keeps(&here.newest, At::Metadata), of.role.is_primary(), of.cluster);
+    let merit = |of: &Standing| (of.keeps(&here.newest, automatic_at(at, of)), of.role.is_primary(), of.cluster);
     let mut others = voters.iter().filter(|other| other.cluster != here.cluster && other.role != Role::Fenced);
-    idle + usize::from(is_witness_idle) >= majority && here.obstacle().is_none() && others.all(|other| merit(other) < merit(here))
+    idle + usize::from(is_witness_idle) >= majority && merit(here).0.is_some() && others.all(|other| merit(other) < merit(here))
+}
+
+/// Where a cluster continues if automatic failovers are set to `at`. A primary that takes over from itself is never rewound.
+pub fn automatic_at(at: At, of: &Standing) -> At {
+    if of.role.is_primary() { At::Metadata } else { at }
 }
 
 /// How an epoch begins.

@@ -4,6 +4,8 @@ use super::error::{TopologyError, TopologyErrorKind as Kind};
 use super::section::{Section, echo};
 use super::{BucketSpec, bucket};
 
+const AT: &str = "automatic_failover_at";
+
 /// Whether a mirror takes over by itself when no primary renews its leases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AutomaticFailover {
@@ -19,6 +21,8 @@ pub struct WitnessSpec {
     /// Never embedded, and no region's bucket.
     pub bucket: BucketSpec,
     pub automatic_failover: AutomaticFailover,
+    /// Whether an automatic failover goes back to `recoverable`, as `failover --at data` does.
+    pub fails_over_at_data: bool,
 }
 
 /// Whether the table's `fencing` is "witness"; `None` if it has no such key.
@@ -45,8 +49,20 @@ pub(super) fn witness(volume: &Section, by_default: bool) -> Result<Option<Witne
             return Err(volume.error(Kind::BadValue, "automatic_failover", rule, "write \"off\", \"dry-run\" or \"on\""));
         }
     };
+    let fails_over_at_data = match volume.text(AT)? {
+        Some("metadata" | "data") if automatic_failover == AutomaticFailover::Off => {
+            let mend = "write automatic_failover = \"on\" or \"dry-run\", or remove it";
+            return Err(volume.error(Kind::BadValue, AT, "has no effect while automatic_failover is \"off\"", mend));
+        }
+        None | Some("metadata") => false,
+        Some("data") => true,
+        Some(other) => {
+            let rule = format!("has a wrong value{}", echo(other));
+            return Err(volume.error(Kind::BadValue, AT, rule, "write \"metadata\" or \"data\""));
+        }
+    };
     if is_by_witness(volume)?.unwrap_or(by_default) {
-        return Ok(Some(WitnessSpec { bucket: bucket::of_witness(volume)?, automatic_failover }));
+        return Ok(Some(WitnessSpec { bucket: bucket::of_witness(volume)?, automatic_failover, fails_over_at_data }));
     }
     if volume.has("witness") {
         let mend = "write fencing = \"witness\", or remove it";

@@ -38,6 +38,7 @@ const VOLUME: Keys = Keys {
         "fencing",
         "witness",
         "automatic_failover",
+        "automatic_failover_at",
         "backup",
         "audit",
     ],

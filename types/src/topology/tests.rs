@@ -438,6 +438,12 @@ fn a_witness_is_honoured_or_refused_by_name() {
         let topology = more(&[FENCING, WITNESS, &format!("automatic_failover = {word:?}")]).unwrap();
         assert_eq!(topology.witness().unwrap().automatic_failover, meant);
     }
+    let at = |on: &str, word: &str| {
+        more(&[FENCING, WITNESS, &format!("automatic_failover = {on:?}\nautomatic_failover_at = {word:?}")])
+    };
+    assert_eq!(["metadata", "data"].map(|word| at("on", word).unwrap().witness().unwrap().fails_over_at_data), [false, true]);
+    refused(at("on", "newest"), Kind::BadValue, "volume.demo.automatic_failover_at");
+    refused(at("off", "data"), Kind::BadValue, "volume.demo.automatic_failover_at");
     let by_default = parse(&(DEFAULT.replace("\"operator\"", "\"witness\"") + WITNESS)).unwrap();
     assert_eq!(by_default.witness().unwrap().bucket.url.to_string(), "file:///third");
     refused(more(&[FENCING]), Kind::MissingKey, "volume.demo.witness");

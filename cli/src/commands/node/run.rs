@@ -14,6 +14,7 @@ use farshore_primary::{MACHINE_VERSION, NodeConfig};
 use farshore_types::NodeId;
 use farshore_types::topology::{NodeInRegion, nearest};
 use farshore_wire::admin::Health;
+use farshore_wire::handover::At;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -96,6 +97,7 @@ fn config_of(world: &World, this_node: NodeInRegion<'_>, id: NodeId) -> Result<R
     let witness = volume.witness.as_ref().map(|spec| WitnessConfig {
         object: Arc::new(BucketWitness::new(world.clone(), spec.bucket.clone(), node.listen.to_string())),
         automatic: spec.automatic_failover,
+        at: if spec.fails_over_at_data { At::Data } else { At::Metadata },
     });
     let mirror = MirrorConfig { others: others.filter_map(|other| Some((other.cluster?, addresses(other)))).collect(), witness };
     let config = NodeConfig {

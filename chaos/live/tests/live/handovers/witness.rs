@@ -105,3 +105,20 @@ fn outbid_a_lost_candidate(world: &World, witness: &Path) {
     assert_eq!(run(world, PRIMARY, "failover demo --to us-east --confirm-dead eu-west")["changed"], true);
     put(world, PRIMARY, "outbid");
 }
+
+#[test]
+fn law_20_an_automatic_failover_at_data_leaves_no_file_without_its_blocks() {
+    let witness = tempfile::tempdir().unwrap();
+    let world = World::start_with(SINGLE, &(keys(witness.path(), "on") + "automatic_failover_at = \"data\"\n"));
+    world.worker(MIRROR);
+    put(&world, PRIMARY, "copied");
+    world.wait_recoverable();
+    world.stop_workers();
+    put(&world, PRIMARY, "owed");
+    wait_follows(&world, MIRROR, PRIMARY);
+    world.kill_region(PRIMARY);
+    wait_role(&world, MIRROR, Role::Primary);
+    assert_has(&world, MIRROR, "copied");
+    assert!(!world.operate(MIRROR, "ls demo:/owed").status.success());
+    assert!(paths(&run(&world, MIRROR, "manifest show demo")["lines"]).contains("owed"));
+}
