@@ -59,6 +59,8 @@ impl World {
             Some(Fault::DeletionWithoutFloors) => here.applied,
             _ => farshore_syncer::deletion_horizon(kv, &here.lineage, &here.roster)?.min(losses::deletion_limit(kv)?),
         };
+        let kept = farshore_meta::blocks_kept_from(kv)?.filter(|_| self.fault != Some(Fault::BackupsIgnored));
+        let horizon = kept.unwrap_or(horizon).min(horizon).min(self.sources_limit(kv)?);
         for op in self.work(at, kv, horizon)? {
             self.propose(at, Proposal::Local(op));
         }
@@ -78,7 +80,8 @@ impl World {
         if farshore_syncer::is_identity_due(ledger)? {
             ops.push(LocalOp::Identified { incarnation });
         }
-        for (_, block, row) in farshore_syncer::owed_from(ledger, (LogIndex(0), None), usize::MAX)? {
+        let is_paused = !self.is_calm && farshore_syncer::pause(ledger)?.is_some();
+        for (_, block, row) in farshore_syncer::owed_from(ledger, (LogIndex(0), None), if is_paused { 0 } else { usize::MAX })? {
             if (self.is_calm || self.dice.chance(850)) && self.fetch(region, block, row.unverified)? {
                 let task = TaskId::default();
                 completions.push(Completion { task, block, length: block.size, crc32c: checksum(block), incarnation });

@@ -42,6 +42,10 @@ impl World {
     pub fn check(&mut self) -> Checked<Manifest> {
         self.check_deletions()?;
         self.check_synced()?;
+        if self.is_mixed {
+            self.check_upkeep()?;
+            self.check_restore()?;
+        }
         let primary = self.oracle.winner.author();
         let (manifest, lost) = (self.manifest(primary)?, self.oracle.lost(&self.oracle.winner));
         let (lines, unread, clusters) = (manifest.operations.len(), manifest.unread_entries, &manifest.unread_clusters);

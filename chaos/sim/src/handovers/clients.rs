@@ -4,6 +4,7 @@
 use super::Checked;
 use super::blocks::checksum;
 use super::oracle::Entry;
+use super::upkeep::PAGE;
 use super::world::{BLOCK_SIZE, REGIONS, World};
 use farshore_meta::kv::KvRead;
 use farshore_types::{
@@ -161,6 +162,13 @@ impl World {
             (0, _) => make(Ino::ROOT, format!("d{number}").into_bytes(), NewNode::Directory),
             (1..3, _) => Op::Unlink { parent, name },
             (3..6, _) => Op::Rename { parent, name, new_parent, new_name, mode: RenameMode::Replace },
+            (6..8, Some(ino)) if self.is_mixed => Op::Truncate { ino, size: self.dice.below(8) * u64::from(PAGE) },
+            (8..19, Some(ino))
+                if self.is_mixed
+                    && let Some(id) = client.ids.next() =>
+            {
+                self.write_pages(region, kv, ino, SliceId(id))?
+            }
             (6..8, Some(ino)) => Op::Truncate { ino, size: self.dice.below(2) * 1500 },
             (8..16, Some(ino)) if !client.ids.is_empty() => self.write(region, kv, ino, &mut client.ids)?,
             _ => make(parent, name, NewNode::File),
@@ -186,7 +194,7 @@ impl World {
         Ok(Op::CommitSlices { ino, slices, clear_set_id: false })
     }
 
-    fn upload(&mut self, region: usize, id: SliceId, (chunk, position): (u32, u32), size: u32) -> NewSlice {
+    pub fn upload(&mut self, region: usize, id: SliceId, (chunk, position): (u32, u32), size: u32) -> NewSlice {
         self.buckets[region].objects.extend(blocks_of(id, size, BLOCK_SIZE));
         NewSlice { chunk, position, id, size, checksums: blocks_of(id, size, BLOCK_SIZE).map(checksum).collect() }
     }

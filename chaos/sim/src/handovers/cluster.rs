@@ -9,7 +9,7 @@ use farshore_meta::kv::{KvRead, Memory, StorageError, Store};
 use farshore_primary::raft::types::Response;
 use farshore_primary::{ApplyContext, Effect, MACHINE_VERSION, Proposal, local};
 use farshore_syncer::LocalOp;
-use farshore_types::{Control, LogIndex, RaftIndex, Rank, Role, SharedBody, SharedEntry};
+use farshore_types::{Control, LogIndex, Op, Outcome, RaftIndex, Rank, Role, SharedBody, SharedEntry};
 use std::collections::VecDeque;
 use std::rc::Rc;
 
@@ -136,6 +136,7 @@ impl World {
             let parent = &self.clusters[at].log[applied.index.0 as usize - 1];
             let entry = self.oracle.commit(parent, &shared, outcomes, &applied.changes)?;
             self.note_entry(&entry, &shared.body);
+            self.note_upkeep(&shared.body, outcomes);
             self.check_entry(&entry, &proposal)?;
             self.answer(&entry, &shared.body, outcomes);
         }
@@ -193,9 +194,21 @@ impl World {
             Control::Freeze(_) => "freeze",
             Control::Expire { .. } => "session expires",
             Control::DismissLosses => "dismissal",
+            Control::ForgetSources { .. } => "sources forgotten",
+            Control::RevokeToken { .. } => "token revoked",
             _ => return,
         };
         self.report.note(at, event);
+    }
+
+    fn note_upkeep(&mut self, body: &SharedBody, outcomes: &[Outcome]) {
+        let SharedBody::Batch(requests) = body else { return };
+        let done = requests.iter().zip(outcomes).filter(|(_, outcome)| outcome.is_ok());
+        self.report.events.extend(done.filter_map(|(request, _)| match request.op {
+            Op::Merge(_) => Some("merge"),
+            Op::Salvage(_) => Some("salvage"),
+            _ => None,
+        }));
     }
 
     /// Makes the list of entries that of the state, after an entry, a rewind or a snapshot.

@@ -16,6 +16,8 @@ mod expiry;
 mod leader;
 mod operator;
 mod oracle;
+mod steering;
+mod upkeep;
 mod world;
 
 pub use expiry::repeat_and_expire;
@@ -41,6 +43,12 @@ pub enum Fault {
     RepeatsListed,
     /// The first records of a cluster's part do not reach the manifest (22).
     PageDropped,
+    /// A reader does not fall back on the sources of a slice (32).
+    SourcesIgnored,
+    /// Sources are deleted although a region without a cluster lacks their copy (32).
+    SourcesDeleted,
+    /// Deletions do not wait for backups (14).
+    BackupsIgnored,
 }
 
 /// The trace and the events of one simulated world.
@@ -65,7 +73,19 @@ impl Report {
 
 /// Runs the world of a seed.
 pub fn run(seed: u64, fault: Option<Fault>) -> Result<Report, Box<Failure>> {
+    run_world(World::new(seed, fault), seed)
+}
+
+/// Runs the mixed world of a seed. It has the newest version, and adds merges, salvages, backups, tokens, pauses, and a region that
+/// comes and goes.
+pub fn run_mixed(seed: u64, fault: Option<Fault>) -> Result<Report, Box<Failure>> {
     let mut world = World::new(seed, fault);
+    world.is_mixed = true;
+    run_world(world, seed)
+}
+
+fn run_world(mut world: World, seed: u64) -> Result<Report, Box<Failure>> {
+    let fault = world.fault;
     farshore_primary::plant::set_fence_ignored(fault == Some(Fault::FenceIgnored));
     panics::watch();
     let lived = catch_unwind(AssertUnwindSafe(|| world.live())).unwrap_or_else(|_| Err(panics::take().join("; ").into()));

@@ -50,6 +50,10 @@ pub struct Entry {
     pub paths: BTreeMap<Ino, String>,
     /// Each with the index that added it.
     pub live: BTreeMap<BlockKey, LogIndex>,
+    /// The slices that this entry has added.
+    pub added: Vec<SliceId>,
+    /// Whether a backup keeps this moment.
+    pub is_kept: bool,
     /// Entries that were lost when this history dismissed its losses. Its manifest does not have to name them.
     pub dismissed: Rc<BTreeSet<Chain>>,
 }
@@ -139,6 +143,8 @@ impl Oracle {
             sequences: parent.sequences.clone(),
             paths: parent.paths.clone(),
             live: parent.live.clone(),
+            added: changes.added.iter().map(|slice| slice.id).collect(),
+            is_kept: parent.is_kept,
             dismissed: parent.dismissed.clone(),
         };
         for slice in &changes.added {
@@ -152,6 +158,8 @@ impl Oracle {
                 entry.unplanned = if epoch.planned { parent.unplanned } else { epoch.id };
             }
             SharedBody::Control(Control::DismissLosses) => entry.dismissed = Rc::new(self.dismissible(parent)),
+            // A later hold replaces the earlier one, and ends its moments.
+            SharedBody::Control(Control::KeepBlocks { from }) => entry.is_kept = from.is_some() && !parent.is_kept,
             SharedBody::Control(_) => {}
             SharedBody::Batch(requests) => {
                 for (request, outcome) in requests.iter().zip(outcomes) {

@@ -4,6 +4,7 @@ use super::blocks::Bucket;
 use super::clients::Client;
 use super::cluster::Cluster;
 use super::oracle::Oracle;
+use super::upkeep::Contents;
 use super::{Checked, Fault, Report};
 use crate::dice::Dice;
 use farshore_meta::kv::{KvRead, Store};
@@ -40,6 +41,9 @@ pub struct World {
     pub oracle: Oracle,
     /// Whether faults are off, and everybody does all that is due at once.
     pub is_calm: bool,
+    /// Whether this is a world of [`super::run_mixed`].
+    pub is_mixed: bool,
+    pub contents: Contents,
     /// Pairs of regions without a line, the lower one first.
     cuts: BTreeSet<(usize, usize)>,
 }
@@ -77,6 +81,8 @@ impl World {
             clients: Default::default(),
             oracle: Oracle::default(),
             is_calm: true,
+            is_mixed: false,
+            contents: Contents::new(),
             cuts: BTreeSet::new(),
         }
     }
@@ -85,7 +91,7 @@ impl World {
         self.format()?;
         self.is_calm = false;
         let (has_failovers, has_purges) = (self.dice.chance(800), self.dice.chance(150));
-        for _ in 0..STEPS {
+        for _ in 0..if self.is_mixed { 2 * STEPS } else { STEPS } {
             self.now.0 += STEP_US;
             self.step(has_failovers, has_purges)?;
             (0..CLUSTERS).try_for_each(|at| self.advance(at))?;
@@ -111,6 +117,9 @@ impl World {
         let start = self.clusters[0].read(|kv| steps::start(kv, id(0), how, self.now))?;
         self.propose(0, start.ok_or("the first epoch cannot start")?);
         self.commit_all(0)?;
+        if self.is_mixed {
+            self.propose_control(0, Control::Version(farshore_types::MACHINE_VERSION));
+        }
         self.propose_control(0, Control::Format(volume()));
         for at in 1..CLUSTERS {
             self.propose_control(0, Control::RosterAdd { cluster: id(at) });
@@ -134,7 +143,10 @@ impl World {
 
     fn step(&mut self, has_failovers: bool, has_purges: bool) -> Checked {
         let at = self.dice.below(CLUSTERS as u64) as usize;
-        match self.dice.below(100) {
+        match self.dice.below(if self.is_mixed { 130 } else { 100 }) {
+            100..112 => self.act_as(Role::Primary, World::serve)?,
+            112..124 => self.act_as(Role::Primary, World::steer)?,
+            124..126 => self.pause_cluster(at),
             0..24 => self.act_as(Role::Primary, World::serve)?,
             24..42 => self.act_as(Role::Mirror, World::tail)?,
             42..56 => self.act(at, World::keep_buckets)?,

@@ -11,4 +11,5 @@ mod plants;
 mod rotting;
 mod spec;
 mod upgrade;
+mod upkeep;
 mod worlds;

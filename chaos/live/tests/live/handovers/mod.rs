@@ -3,12 +3,14 @@
 mod apart;
 mod lost;
 mod older_copy;
+mod mixed;
 mod paused;
 mod removed;
 mod revoked;
 mod series;
 mod shared_slices;
 mod third;
+mod upkeep;
 mod witness;
 
 use farshore_live::load::write_durably;

@@ -1,0 +1,109 @@
+//! Merges and appends replace slices that the mirror has by slices that it lacks, and then the primary's region is lost (law 32).
+
+use super::*;
+use farshore_live::{Random, fuse};
+use serde_json::json;
+use std::fs::{self, File};
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
+
+const PIECES: usize = 40;
+/// The log has so many records before the pause. The next one takes them all in.
+const RECORDS: usize = 63;
+const RECORD: usize = 512;
+/// The page that is overwritten during the pause.
+const CHANGED: std::ops::Range<usize> = 3 * BLOCK..3 * BLOCK + 4096;
+
+fn write_in_pieces(path: &Path, content: &[u8], piece: usize) {
+    let mut file = File::options().create(true).append(true).open(path).unwrap();
+    content.chunks(piece).for_each(|piece| file.write_all(piece).and_then(|()| file.sync_all()).unwrap());
+}
+
+/// Reads past the kernel's cache, which would fail the whole page around an unreadable byte.
+fn read_direct(path: &Path, range: std::ops::Range<usize>) -> Result<Vec<u8>, Option<i32>> {
+    let (file, mut read) = (File::options().read(true).custom_flags(libc::O_DIRECT).open(path).unwrap(), vec![0; range.len()]);
+    file.read_exact_at(&mut read, range.start as u64).map(|()| read).map_err(|error| error.raw_os_error())
+}
+
+fn only_changed_bytes_fail(mount: &Mount, content: &[u8]) {
+    assert!(fs::read(mount.join("merged")).unwrap() == content, "nobody has changed this file");
+    let (changed, log) = (mount.join("changed"), mount.join("log"));
+    for (path, range) in [(&changed, 0..CHANGED.start), (&changed, CHANGED.end..content.len()), (&log, 0..RECORDS * RECORD)] {
+        assert!(read_direct(path, range.clone()).as_deref() == Ok(&content[range.clone()]), "{range:?} of {path:?}");
+    }
+    assert_eq!(read_direct(&changed, CHANGED), Err(Some(libc::EIO)));
+    assert_eq!(read_direct(&log, RECORDS * RECORD..(RECORDS + 1) * RECORD), Err(Some(libc::EIO)));
+}
+
+fn assert_absent(files: &Value) {
+    let ranges = |name: &str| &files.as_array().unwrap().iter().find(|file| file["path"] == name).unwrap()["ranges"];
+    assert_eq!(paths(files), BTreeSet::from(["changed", "log"]), "{files}");
+    assert_eq!(*ranges("/changed"), json!([{ "offset": CHANGED.start, "length": CHANGED.len() }]));
+    assert_eq!(*ranges("/log"), json!([{ "offset": RECORDS * RECORD, "length": RECORD }]));
+}
+
+#[test]
+fn law_32_what_the_mirror_had_is_read_after_merges_appends_and_a_failover() {
+    fuse::require_fuse();
+    let world = World::start_with(SINGLE, "[clients]\nsession_lease = \"2s\"\n");
+    let content = Random::new(1).bytes(PIECES * BLOCK);
+    let quiet = |name| {
+        world.mount(MountSpec { name, region: None, flags: &["--no-bgjob", "--cache-size", "0"], within: Some(15 * SOON) })
+    };
+    let near = quiet("near");
+    write_in_pieces(&near.join("merged"), &content, BLOCK);
+    write_in_pieces(&near.join("changed"), &content, BLOCK);
+    write_in_pieces(&near.join("log"), &content[..RECORDS * RECORD], RECORD);
+    world.worker(MIRROR);
+    world.wait_recoverable();
+    run(&world, PRIMARY, "replication pause demo");
+    write_in_pieces(&near.join("log"), &[1; RECORD], RECORD);
+    let changed = File::options().write(true).open(near.join("changed")).unwrap();
+    changed.write_all_at(&[2; 4096], CHANGED.start as u64).and_then(|()| changed.sync_all()).unwrap();
+    drop(changed);
+    near.unmount();
+    let (before, merger) = (world.blocks(PRIMARY).len(), mount_near(&world, "merger"));
+    let owed = || world.lag_of(MIRROR)["blocks_behind"].as_u64();
+    wait_until("both files to be merged", owed, |owed| *owed == Some(2 * PIECES as u64 + 1));
+    assert!(world.blocks(PRIMARY).len() >= before + 2 * PIECES);
+    merger.unmount();
+    wait_follows(&world, MIRROR, PRIMARY);
+    world.kill_region(PRIMARY);
+
+    assert_absent(&run(&world, MIRROR, "failover demo --to eu-west --dry-run")["metadata"]["absent"]);
+    assert_absent(&run(&world, MIRROR, FAILOVER)["absent"]);
+    only_changed_bytes_fail(&quiet("reader"), &content);
+
+    run(&world, MIRROR, "replication resume demo --target eu-west");
+    let write_off =
+        |name: &str| world.operate(MIRROR, &format!("replication write-off demo --target eu-west --file /{name} --reason lost"));
+    wait_until("a write-off to be refused", || write_off("log").stderr, |said| said.contains("`farshore heal` salvages"));
+    // It ends with 1, because the lost region cannot be synced.
+    let healed = world.operate(MIRROR, "heal demo");
+    assert!(healed.stderr.contains("salvaged"), "{}", healed.stderr);
+    let left = || {
+        ["changed", "log"].into_iter().for_each(|name| drop(write_off(name).done()));
+        world.standing(MIRROR)
+    };
+    wait_until("nothing to be owed", left, |standing| standing.recoverable == Some(standing.applied));
+    only_changed_bytes_fail(&quiet("later"), &content);
+}
+
+#[test]
+fn space_that_is_cut_off_or_overwritten_comes_back() {
+    fuse::require_fuse();
+    let world = World::start_with(SINGLE, "[clients]\nsession_lease = \"2s\"\n");
+    let (mount, mut content) = (mount_near(&world, "near"), Random::new(2).bytes(PIECES * BLOCK));
+    let [cut, overwritten] = ["cut", "overwritten"].map(|name| {
+        write_durably(&mount.join(name), &content).unwrap();
+        File::options().write(true).open(mount.join(name)).unwrap()
+    });
+    cut.set_len(1000).unwrap();
+    content[4096..].reverse();
+    overwritten.write_all_at(&content[4096..], 4096).and_then(|()| overwritten.sync_all()).unwrap();
+    let most = (content.len() as u64 + 1000) * 5 / 4 + 2 * BLOCK as u64;
+    let stored = |region| world.blocks(region).keys().filter_map(|name| farshore_live::blocks::size_of(name)).sum::<u64>();
+    wait_until("the space to come back", || [PRIMARY, MIRROR].map(stored), |all| all.iter().all(|bytes| *bytes <= most));
+    world.wait_recoverable();
+    let fresh = mount_near(&world, "fresh");
+    assert!(fs::read(fresh.join("overwritten")).unwrap() == content && fs::read(fresh.join("cut")).unwrap() == content[..1000]);
+}

@@ -1,0 +1,61 @@
+//! Worlds that mix handovers with merges, appends, salvages, backups, restores, tokens, pauses, and a region that comes and goes.
+//! `FARSHORE_SEEDS` and `FARSHORE_SEED` work as in `handovers.rs`.
+
+use crate::worlds;
+use farshore_sim::handovers::{Fault, run_mixed};
+use std::collections::BTreeMap;
+
+/// The number of seeds in an ordinary run, and within which a planted fault must be found.
+const SEEDS: u64 = 300;
+
+/// An ordinary run must show all of these. Otherwise some check has had nothing to look at.
+const EVENTS: &[&str] = &[
+    "merge",
+    "salvage",
+    "page from a source",
+    "page from a source in the data region",
+    "changed page unreadable",
+    "sources forgotten",
+    "file restored",
+    "token revoked",
+    "region removed",
+    "switchover",
+    "failover that rewinds",
+    "block deleted",
+];
+
+#[test]
+fn law_32_mixed_worlds_hold() {
+    let count = worlds::seeds(SEEDS);
+    let mut seen = BTreeMap::<&str, u64>::new();
+    for seed in worlds::from_env("FARSHORE_SEED").map_or(0..count, |seed| seed..seed + 1) {
+        let report = run_mixed(seed, None).unwrap_or_else(|failure| panic!("{failure}"));
+        report.events.into_iter().for_each(|event| *seen.entry(event).or_default() += 1);
+    }
+    println!("worlds with each event: {seen:#?}");
+    let missing: Vec<_> = EVENTS.iter().filter(|event| !seen.contains_key(**event)).collect();
+    let is_ordinary = count >= SEEDS && worlds::from_env("FARSHORE_SEED").is_none();
+    assert!(missing.is_empty() || !is_ordinary, "no world had {missing:?}");
+}
+
+/// Some world must fail with this symptom, and hold without the fault.
+fn finds(fault: Fault, symptom: &str) {
+    let shows = |seed: &u64| run_mixed(*seed, Some(fault)).is_err_and(|failure| failure.what.contains(symptom));
+    let seed = (0..SEEDS).find(|seed| shows(seed) && run_mixed(*seed, None).is_ok());
+    println!("{fault:?}: seed {}", seed.unwrap_or_else(|| panic!("no world with {fault:?} says `{symptom}`")));
+}
+
+#[test]
+fn law_32_a_reader_that_ignores_sources_is_found() {
+    finds(Fault::SourcesIgnored, "and unreadable");
+}
+
+#[test]
+fn law_32_sources_that_are_deleted_too_early_are_found() {
+    finds(Fault::SourcesDeleted, "and unreadable");
+}
+
+#[test]
+fn law_14_a_deletion_that_ignores_backups_is_found() {
+    finds(Fault::BackupsIgnored, "the backup of");
+}
