@@ -149,7 +149,10 @@ async fn upkeep(config: ClientConfig) -> Result<(), CliError> {
         Ok(0) => {}
         Ok(saved) => note(&format!("salvaged {} from older blocks", bytes(saved))),
         Err(error) => {
-            return Err(CliError::failed(format!("the salvage failed: {error}"), "see `farshore status`, and repeat the command"));
+            return Err(CliError::failed(
+                format!("the salvage failed: {error}"),
+                "see `farshore status`, and repeat the command",
+            ));
         }
     }
     Ok(())

@@ -2,8 +2,8 @@
 
 mod apart;
 mod lost;
-mod older_copy;
 mod mixed;
+mod older_copy;
 mod paused;
 mod removed;
 mod revoked;
