@@ -11,7 +11,7 @@ const EVERY_KEY: &str = include_str!("../../interface/topology.toml");
 /// The tables whose keys are names that the operator chooses.
 const NAMED: [&str; 4] = ["region", "volume", "volume.*.mirrors", "volume.*.targets"];
 /// Verbs that only say that they are not available yet.
-const LATER: [&str; 2] = ["farshore node recover", "farshore node compact"];
+const LATER: [&str; 1] = ["farshore node compact"];
 
 /// Every command that works, with each spelling of the words that lead to it.
 fn commands(words: String, command: &Command) -> Vec<(String, &Command)> {

@@ -18,7 +18,8 @@ const ASSETS: &[(&str, &str)] = files! {
 /// By their paths in the repository, which is how verdicts name them.
 const RUNBOOKS: &[(&str, &str)] = files! {
     "../../": "runbooks/block-failing.md" "runbooks/bucket-lost.md" "runbooks/bucket-moved.md" "runbooks/bucket-replaced.md"
-    "runbooks/come-back.md" "runbooks/heal.md" "runbooks/lag-growing.md" "runbooks/node-lost.md" "runbooks/planned-move.md"
+    "runbooks/come-back.md" "runbooks/heal.md" "runbooks/lag-growing.md" "runbooks/majority-lost.md"
+    "runbooks/node-lost.md" "runbooks/planned-move.md"
     "runbooks/older-copy.md" "runbooks/region-lost.md" "runbooks/replication-stuck.md" "runbooks/two-primaries.md"
     "docs/MONITORING.md" "docs/SECURITY.md"
 };

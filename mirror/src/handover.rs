@@ -5,6 +5,7 @@ use crate::clusters::{Clusters, hears_primary, running};
 use crate::witness;
 use farshore_primary::handover::losses::Recorder;
 use farshore_primary::handover::steps::{self, Promotion, Step, StepInputs};
+use farshore_primary::handover::unfinished_recovery;
 use farshore_primary::raft::types::Response;
 use farshore_primary::{Node, Proposal, ProposeError, newest_lineage};
 use farshore_types::loss::LossRecord;
@@ -57,6 +58,7 @@ pub async fn run(node: Weak<Node>, clusters: Arc<Clusters>) {
 
 async fn round(node: &Node, clusters: &Clusters, frozen: &mut Frozen) -> Result<(), ProposeError> {
     commit_news(node).await?;
+    order_end_of_recovery(node).await?;
     let order = node.observations.handover().promotion;
     if let Some(order) = order {
         let refusal = promote(node, clusters, order).await;
@@ -84,6 +86,19 @@ async fn round(node: &Node, clusters: &Clusters, frozen: &mut Frozen) -> Result<
         Some(step) => execute(node, step).await.map(drop),
         None => Ok(()),
     }
+}
+
+/// Orders the failover with which a recovered cluster starts its epoch, if it has not done so (decision 0099).
+async fn order_end_of_recovery(node: &Node) -> Result<(), ProposeError> {
+    let order = || node.state.read(|kv| unfinished_recovery(kv, node.config.cluster, node.consensus.generation()));
+    if order()?.is_some() {
+        // A new leader may not have applied the start of that epoch yet.
+        node.consensus.confirm_lead().await?;
+        if let Some(order) = order()? {
+            node.observations.handover().promotion = Some(order);
+        }
+    }
+    Ok(())
 }
 
 /// Commits the newest lineage that this node has heard of. On a primary that is the fence.

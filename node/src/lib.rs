@@ -118,6 +118,7 @@ async fn serve(config: RunConfig, shutdown: BoxFuture<'static, ()>) -> Result<()
         host: Arc::new(OsHost),
     };
     let node = start(parts).await?;
+    node.peers.ask_on_return(&node.host);
     if let Some(examiner) = examiner {
         node.set_examiner(examiner);
     }

@@ -2,8 +2,10 @@
 
 mod files;
 mod handover;
+mod recovery;
 mod regions;
 mod replication;
+mod sample;
 mod sessions;
 mod steering;
 #[cfg(test)]
@@ -109,6 +111,8 @@ pub struct Admin {
     pub(crate) log: Arc<dyn crate::raft::log::RaftLog>,
     /// The last calls that changed something.
     pub(crate) calls: Mutex<VecDeque<CallView>>,
+    /// Held while a call of `farshore node recover` is answered.
+    pub(crate) recovering: tokio::sync::Mutex<()>,
 }
 
 impl Admin {
@@ -164,6 +168,8 @@ impl Admin {
                 Ok(AdminAnswer::Audit(page.map_err(|error| Failure::Message(format!("cannot read the audit log: {error}")))?))
             }
             AdminCall::Handover { step: HandoverCall::Standing { heard } } => self.tell_standing(heard).await,
+            AdminCall::Survivor => Ok(AdminAnswer::Survivor(Box::new(self.survivor().await?))),
+            AdminCall::Recover { generation } => self.recover(generation).await,
             call => self.lead(call).await,
         }
     }
@@ -186,7 +192,10 @@ impl Admin {
             | AdminCall::Initialize { .. }
             | AdminCall::Clock
             | AdminCall::Examine
+            | AdminCall::Survivor
+            | AdminCall::Recover { .. }
             | AdminCall::Audit { .. } => Ok(AdminAnswer::Done),
+            AdminCall::Sample => self.sample(),
             AdminCall::Members => Ok(AdminAnswer::Members(self.members.view()?)),
             AdminCall::MemberAdd { member, instead_of } => {
                 self.members.add(&member, instead_of).await?;

@@ -40,8 +40,8 @@ pub enum BootError {
     #[error(transparent)]
     Log(#[from] DiskLogError),
     #[error(
-        "{0}: a cluster of one node has no peer to recover from; put back a copy of the whole directory, or begin anew in an \
-         empty one"
+        "{0}: a cluster of one node has no peer to recover from; fail over to a mirror or restore a backup, and read the runbook \
+         node-lost before you put back a copy of its directory"
     )]
     Damaged(String),
     #[error(transparent)]

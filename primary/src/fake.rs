@@ -219,6 +219,14 @@ impl Consensus for FakeConsensus {
         Ok(())
     }
 
+    fn generation(&self) -> u32 {
+        0
+    }
+
+    async fn force_sole_member(&self, _: u32, _: crate::raft::types::LogId, _: Member) -> Result<(), String> {
+        Err("the fake has no log".to_owned())
+    }
+
     async fn transfer_leader(&self, _: u64) -> Result<(), String> {
         Ok(())
     }

@@ -150,6 +150,15 @@ impl Healing {
         Ok(())
     }
 
+    /// Ends the healing of a node that an operator has made the only member of its cluster: nobody can refill it any more.
+    pub(crate) fn give_up(&self) -> Result<(), LogFailure> {
+        if self.voting_state() == VotingState::Member {
+            return Ok(());
+        }
+        self.log.forget_failure()?;
+        self.enter(VotingState::Member)
+    }
+
     fn is_blank(&self) -> Result<bool, LogFailure> {
         let unapplied = self.consensus.progress().applied.is_none();
         Ok(unapplied && self.log.last().0 == 0 && vote_of(&*self.log)?.is_none())
@@ -176,7 +185,7 @@ impl Healing {
         Ok(reply)
     }
 
-    fn last_log_id(&self) -> Result<Option<LogId>, LogFailure> {
+    pub(crate) fn last_log_id(&self) -> Result<Option<LogId>, LogFailure> {
         let last = self.log.last();
         if last.0 == 0 {
             return Ok(self.consensus.progress().applied);

@@ -114,6 +114,8 @@ impl Members {
         if known < needed {
             return Err(MemberError::TooOld { name: new.name.clone(), known, needed });
         }
+        // The question to the new node took time; see `change`.
+        self.consensus.confirm_lead().await?;
         tracing::info!(name = %new.name, address = %new.address, "a node joins as a learner");
         Ok(self.consensus.add_learner(new.id, Member::new(&new.name, &new.address)).await?)
     }
@@ -152,6 +154,9 @@ impl Members {
             self.transfer_leadership().await.map_err(MemberError::Indeterminate)?;
             return Err(MemberError::NotLeader { leader: self.consensus.leader_address().await });
         }
+        // This node may have lost and regained the leadership while it asked the members. A leader must not change the members before an
+        // entry of its own term is committed, and openraft does not check that (decision 0001).
+        self.consensus.confirm_lead().await?;
         tracing::info!(?add, ?remove, "the members change");
         Ok(self.consensus.change_members(&steps).await?)
     }
@@ -225,6 +230,15 @@ mod tests {
         *consensus.members.lock().unwrap() = vec![voter(OWN), voter(2)];
         node.members.change(None, Some(2)).await.unwrap();
         assert_eq!(*consensus.steps.lock().unwrap(), [MembershipStep::RemoveVoter(2)]);
+    }
+
+    #[tokio::test]
+    async fn the_leadership_is_confirmed_again_before_the_members_change() {
+        let (node, consensus) = fake::node(0);
+        *consensus.members.lock().unwrap() = vec![voter(OWN), voter(2)];
+        consensus.leads.store(false, std::sync::atomic::Ordering::Relaxed);
+        assert!(matches!(node.members.change(None, Some(2)).await, Err(MemberError::NotLeader { .. })));
+        assert_eq!(*consensus.steps.lock().unwrap(), []);
     }
 
     #[test]

@@ -146,6 +146,7 @@ impl Node {
             audit: Default::default(),
             log: deps.log.clone(),
             calls: Default::default(),
+            recovering: Default::default(),
         };
         let NodeDeps { config, consensus, state, log, checkpoints, host, registry, .. } = deps;
         let (ingress, queues) = Ingress::new();
@@ -237,7 +238,8 @@ impl Node {
 
     /// Why this node must not answer as the primary of this epoch now; `None` if it may (law 19).
     pub(crate) fn closed(&self, epoch: Rank) -> Option<&'static str> {
-        self.observations.handover().gate.closed(self.host.boot_us(), epoch)
+        let now = self.host.boot_us();
+        self.peers.closed(now, epoch).or_else(|| self.observations.handover().gate.closed(now, epoch))
     }
 
     /// Streams a snapshot to a mirror that needs one.

@@ -2,18 +2,21 @@
 //!
 //! The leader regularly asks all members which version of the state machine they know, and announces the lowest (law 4). A node
 //! that hears no leader for a while asks the others whether it is still a member, because it may have been removed while it was
-//! away.
+//! away. If its cluster was recovered without it, any answer of the new generation removes it, even while it leads (decision 0099).
 
+use crate::host::SharedHost;
 use crate::local;
 use crate::node::NodeDeps;
 use crate::raft::log::RaftLog;
-use crate::raft::{Consensus, PeerCall, PeerError, PeerTransport, stored};
+use crate::raft::{Consensus, PeerCall, PeerError, PeerTransport, generation_of_term, stored};
 use crate::state::{State, Stopped};
-use farshore_types::{LocalTime, Locked, NodeId, RaftIndex};
+use crate::voting::vote_of;
+use farshore_types::{LocalTime, Locked, NodeId, RaftIndex, Rank};
 use farshore_wire::admin::MemberView;
+use farshore_wire::recovery::first_epoch;
 use farshore_wire::v1::{self, standing::Member as Belongs};
 use prost::Message;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -24,6 +27,12 @@ const ASK: Duration = Duration::from_millis(500);
 const ASK_EVERY_US: u64 = 1_000_000;
 /// After so long without a leader, a node asks whether it is still a member.
 const ORPHANED_US: u64 = 3_000_000;
+/// A node that did not run for so long asks its peers before it serves again.
+const AWAY_US: u64 = 5_000_000;
+/// How long the peers may take to answer such a node, which has to connect first.
+const ASK_ON_RETURN: Duration = Duration::from_secs(2);
+/// Pause between two records that this node runs.
+const AWAKE_EVERY: Duration = Duration::from_millis(500);
 /// How long a member's answer is valid.
 const VERSION_VALID_US: u64 = 10_000_000;
 /// Largest answer with entries, in bytes (law 27).
@@ -36,6 +45,8 @@ pub struct Peers {
     own: NodeId,
     /// The highest version of the state machine that this node knows (law 4).
     machine: u32,
+    /// Addresses of the peers in the topology.
+    topology: Vec<String>,
     consensus: Arc<dyn Consensus>,
     state: State,
     log: Arc<dyn RaftLog>,
@@ -43,6 +54,8 @@ pub struct Peers {
     /// When a leader was heard last, on this node's boot clock.
     heard_us: AtomicU64,
     asked_us: AtomicU64,
+    /// From this time on the node counts as having been away.
+    away_us: AtomicU64,
     /// The version that each member knows, and when it answered.
     versions: Mutex<BTreeMap<u64, (u32, LocalTime)>>,
     stopping: AtomicBool,
@@ -60,12 +73,14 @@ impl Peers {
         Peers {
             own: deps.config.id,
             machine: deps.config.machine,
+            topology: deps.config.peers.clone(),
             consensus: deps.consensus.clone(),
             state: deps.state.clone(),
             log: deps.log.clone(),
             transport: deps.transport.clone(),
             heard_us: AtomicU64::new(deps.host.boot_us()),
             asked_us: AtomicU64::new(0),
+            away_us: AtomicU64::new(u64::MAX),
             versions: Mutex::default(),
             stopping: AtomicBool::new(false),
             removed: AtomicBool::new(false),
@@ -104,7 +119,8 @@ impl Peers {
             false => Belongs::Unknown,
         };
         let stopping = self.stopping.load(Ordering::Relaxed);
-        Ok(v1::Standing { member: member.into(), stopping, machine: self.machine }.encode_to_vec())
+        let generation = self.consensus.generation();
+        Ok(v1::Standing { member: member.into(), stopping, machine: self.machine, generation }.encode_to_vec())
     }
 
     /// Returns entries of this node's log, but only applied ones, because others may still be truncated.
@@ -119,8 +135,12 @@ impl Peers {
 
     /// Asks the node with this id and address for its standing, and whether it knows this node as a member.
     pub async fn standing_at(&self, id: u64, address: &str) -> Result<v1::Standing, PeerError> {
+        self.standing_within(id, address, ASK).await
+    }
+
+    async fn standing_within(&self, id: u64, address: &str, within: Duration) -> Result<v1::Standing, PeerError> {
         let body = v1::StandingAsk { node: self.own.0 }.encode_to_vec();
-        let answer = self.transport.call(id, address, PeerCall::Standing, body, ASK).await?;
+        let answer = self.transport.call(id, address, PeerCall::Standing, body, within).await?;
         v1::Standing::decode(&answer[..]).map_err(|error| PeerError(format!("the answer cannot be decoded: {error}")))
     }
 
@@ -160,10 +180,56 @@ impl Peers {
             let mut versions = self.versions.locked();
             versions.insert(id, (standing.machine, now));
             drop(versions);
-            if standing.member() == Belongs::Removed && !leads {
+            if self.is_removed_by(&standing, leads) {
                 return self.record_removed();
             }
         }
+    }
+
+    /// Whether a peer's answer says that this node is no member any more.
+    fn is_removed_by(&self, standing: &v1::Standing, leads: bool) -> bool {
+        // A node without a term is new, or has lost its directory. It belongs to no generation yet.
+        let term = || vote_of(&*self.log).ok().flatten().map(|vote| vote.leader_id.term).filter(|term| *term > 0);
+        let is_superseded = standing.generation > 0 && term().is_some_and(|term| generation_of_term(term) < standing.generation);
+        is_superseded || (standing.member() == Belongs::Removed && !leads)
+    }
+
+    /// From now on this node asks its peers before it serves: at once, and after each pause of its process. Otherwise two nodes that
+    /// return together would serve beside the cluster that was recovered without them.
+    pub fn ask_on_return(self: &Arc<Self>, host: &SharedHost) {
+        self.away_us.store(0, Ordering::Relaxed);
+        let (peers, clock) = (Arc::downgrade(self), host.clone());
+        host.spawn(async move {
+            while let Some(peers) = peers.upgrade().filter(|peers| !peers.is_removed()) {
+                let now = clock.boot_us();
+                // A node without members is not covered by `poll_members`.
+                if now >= peers.away_us.load(Ordering::Relaxed) || peers.consensus.members().is_empty() {
+                    peers.ask_all_addresses().await;
+                }
+                peers.away_us.store(now + AWAY_US, Ordering::Relaxed);
+                drop(peers);
+                clock.sleep(AWAKE_EVERY).await;
+            }
+        });
+    }
+
+    /// Asks whichever node has a peer's address now, because the recovered cluster may have replaced all nodes that this one knows.
+    async fn ask_all_addresses(&self) {
+        let members = self.consensus.other_members().into_iter().map(|member| member.address);
+        let addresses: BTreeSet<String> = members.chain(self.topology.iter().cloned()).collect();
+        let answers = addresses.iter().map(|address| self.standing_within(0, address, ASK_ON_RETURN));
+        let answers = futures::future::join_all(answers).await;
+        if answers.iter().flatten().any(|standing| self.is_removed_by(standing, self.consensus.is_leader())) {
+            self.record_removed();
+        }
+    }
+
+    /// Why this node must not answer as the primary of this epoch now, as far as its own cluster is concerned; `None` if it may.
+    pub(crate) fn closed(&self, now: LocalTime, epoch: Rank) -> Option<&'static str> {
+        if self.is_removed() || now >= self.away_us.load(Ordering::Relaxed) {
+            return Some("it was away, and asks its peers whether it is still a member");
+        }
+        (epoch.epoch.number < first_epoch(self.consensus.generation())).then_some("its recovery has not started an epoch yet")
     }
 
     /// Asks the other members which version they know. Returns their names, each with `None` if it does not answer.

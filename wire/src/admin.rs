@@ -36,6 +36,15 @@ pub enum AdminCall {
         add: Option<u64>,
         remove: Option<u64>,
     },
+    /// Asks a node what a recovery from it would keep. Any node answers.
+    Survivor,
+    /// Makes the called node the only member of its cluster, and the volume's primary. The caller has claimed the generation in the
+    /// buckets. Answers `NotYet` until the new epoch has begun; repeating it is no error.
+    Recover {
+        generation: u32,
+    },
+    /// Draws some blocks that the ledger believes to be in the cluster's own bucket.
+    Sample,
     /// Writes the first entry of a volume, at its initial primary; repeating it with the same uuid is no error.
     Format {
         volume: VolumeRecord,
@@ -364,6 +373,10 @@ pub enum AdminAnswer {
     Health(Health),
     Status(ClusterStatus),
     Members(MembersView),
+    Survivor(Box<crate::recovery::Survivor>),
+    Sample {
+        blocks: Vec<BlockKey>,
+    },
     Lag(crate::view::LagView),
     Replication(ReplicationView),
     FullSync(FullSyncView),

@@ -20,6 +20,7 @@ pub mod listen;
 pub mod manifest;
 pub mod parts;
 pub mod primary;
+pub mod recovery;
 pub mod roles;
 mod silence;
 pub mod tls;

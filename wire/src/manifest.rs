@@ -4,6 +4,7 @@
 //! module merges the records into one list, and says whether it is complete.
 
 use crate::handover::Standing;
+use crate::recovery::is_recovery;
 use farshore_types::loss::{LossRecord, LostBranch, LostChange, LostChunk, LostOperation, LostTail};
 use farshore_types::{ClusterId, EpochId, Lineage, LogIndex, Sequence, SessionId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -149,5 +150,8 @@ fn unread_clusters(primary: &Standing, tails: &[&LostTail], parts: &[Part]) -> V
     for read in parts.iter().map(|part| &part.standing).filter(is_read) {
         unread.remove(&read.cluster);
     }
+    // A recovery has read the log of one node, and not those of a majority.
+    let recoveries = primary.lineage.0.iter().filter(|epoch| is_recovery(epoch) && epoch.rank() > primary.dismissed);
+    unread.extend(recoveries.map(|epoch| epoch.id.cluster));
     unread.into_iter().collect()
 }

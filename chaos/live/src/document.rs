@@ -62,6 +62,8 @@ pub enum WorldEvent {
     Pause,
     Resume,
     KillLeader(String),
+    /// Kills a node, and removes its directory.
+    LoseNode(String),
     KillBucket(String),
     /// Kills the bucket's server, and removes its objects.
     LoseBucket(String),
@@ -306,6 +308,7 @@ fn world_event(words: &str) -> Option<WorldEvent> {
         ["restore-disks", region] => Some(WorldEvent::RestoreDisks(region.to_owned())),
         ["kill-region", region] => Some(WorldEvent::KillRegion(region.to_owned())),
         ["kill-leader", region] => Some(WorldEvent::KillLeader(region.to_owned())),
+        ["lose-node", node] => Some(WorldEvent::LoseNode(node.to_owned())),
         ["kill-bucket", region] => Some(WorldEvent::KillBucket(region.to_owned())),
         ["lose-blocks", region] => Some(WorldEvent::LoseBlocks(region.to_owned())),
         ["lose-bucket", region] => Some(WorldEvent::LoseBucket(region.to_owned())),

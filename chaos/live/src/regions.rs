@@ -38,6 +38,12 @@ impl World {
         self.signal_region(region, libc::SIGKILL).into_iter().for_each(|pid| process::wait_gone(pid, SOON));
     }
 
+    /// Kills a node, and removes its directory.
+    pub fn lose_node(&self, name: &str) {
+        self.kill_node(name);
+        std::fs::remove_dir_all(self.dir().join("nodes").join(name)).expect("a node has a directory");
+    }
+
     pub fn pause_region(&self, region: &str) {
         self.signal_region(region, libc::SIGSTOP);
     }

@@ -53,7 +53,7 @@ fn verbs_of_a_later_version_say_so_with_exit_code_2() {
         refused(&[verb, "demo", "--to", "eu-west", "--dry-run"], 2, &["error:", verb, "not available yet"]);
     }
     refused(&["replication", "policy", "demo"], 2, &["not available yet"]);
-    refused(&["node", "recover", "--from-survivor"], 2, &["not available yet"]);
+    refused(&["node", "compact", "use-a"], 2, &["not available yet"]);
 }
 
 #[test]

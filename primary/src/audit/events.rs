@@ -126,6 +126,7 @@ pub fn of_call(call: &AdminCall) -> Option<AuditEvent> {
         A::Initialize { .. } => ("initialize", String::new()),
         A::MemberAdd { member, .. } => ("node add", member.name.clone()),
         A::MemberChange { add, remove } => ("node change", member_change(*add, *remove)),
+        A::Recover { generation } => ("node recover", format!("generation {generation}")),
         A::Format { .. } => ("format", String::new()),
         A::Follow { .. } => ("follow", String::new()),
         A::RosterAdd { cluster } => ("mirror add", format!("cluster {cluster}")),
@@ -165,6 +166,8 @@ pub fn of_call(call: &AdminCall) -> Option<AuditEvent> {
         | A::FullSyncStart { .. }
         | A::Health
         | A::Members
+        | A::Survivor
+        | A::Sample
         | A::Status
         | A::Lag
         | A::ReplicationStatus { .. }

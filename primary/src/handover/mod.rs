@@ -8,6 +8,7 @@ pub mod history;
 pub(crate) mod lacking;
 pub mod losses;
 pub(crate) mod notices;
+pub(crate) mod slots;
 pub mod steps;
 
 pub use gate::{Gate, LEASE_US};
@@ -15,7 +16,8 @@ pub use gate::{Gate, LEASE_US};
 use crate::{dispatch, local};
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{ClusterId, EpochId, Lineage, LocalTime, LogIndex, Rank};
-use farshore_wire::handover::{Failover, Standing};
+use farshore_wire::handover::{At, Failover, Standing};
+use farshore_wire::recovery::first_epoch;
 use std::collections::BTreeMap;
 
 /// Why a voter refuses a lease.
@@ -60,6 +62,16 @@ pub fn is_news(kv: &dyn KvRead, own: ClusterId, heard: &Lineage) -> Result<bool,
         && heard.is_related_to(&newest)
         && primary != own
         && local::known_volume(kv)?.is_some_and(|volume| !volume.is_retired(primary)))
+}
+
+/// The failover with which the cluster `own` ends its recovery in this generation; `None` if it has done so, or had no recovery.
+pub fn unfinished_recovery(kv: &dyn KvRead, own: ClusterId, generation: u32) -> Result<Option<Failover>, StorageError> {
+    if local::counters(kv)?.heard >= first_epoch(generation) {
+        return Ok(None);
+    }
+    let number = first_epoch(generation) - 1;
+    let failovers = crate::newest_lineage(kv)?.rank().failovers.max(u32::try_from(number).unwrap_or(u32::MAX));
+    Ok(Some(Failover { at: At::Metadata, above: Rank { failovers, epoch: EpochId { number, cluster: own } } }))
 }
 
 /// The standing of the cluster `own` according to its state. `nodes` and `leader` stay empty.

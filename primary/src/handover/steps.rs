@@ -1,12 +1,12 @@
 //! The next step of a cluster in a handover, as a function of its state and of what its leader has seen. Apply checks each entry again,
 //! so a step may be proposed late or twice.
 
-use super::{fork, history, losses, standing};
+use super::{fork, history, losses, slots, standing};
 use crate::local;
 use crate::proposal::Proposal;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::counted;
-use farshore_types::{ClusterId, Control, Epoch, EpochId, LogIndex, LogTime, Role, SLOT_STRIPES, SharedBody, SharedEntry, Slot};
+use farshore_types::{ClusterId, Control, Epoch, EpochId, LogIndex, LogTime, Role, SharedBody, SharedEntry};
 use farshore_wire::handover::{At, Failover, Standing};
 use farshore_wire::view::RegionFigures;
 
@@ -147,15 +147,9 @@ pub fn start(kv: &dyn KvRead, own: ClusterId, how: Start, time: LogTime) -> Resu
         Start::Planned => (header.index, header.lineage.rank().failovers, 0),
         Start::Unplanned { after, failovers, above } => (after, failovers, above),
     };
-    // An older copy of the disks does not know the epochs that began after it was made. Each of them may have taken one more slot.
-    let forgotten = if history::halted(kv)?.is_some() { above.saturating_sub(counters.heard) } else { 0 };
-    let skipped = u16::try_from(forgotten).unwrap_or(u16::MAX);
-    // Slots grow along a lineage, because a session closes its ids in ascending order.
-    let unused = (counters.starts.max(header.slot.0 / SLOT_STRIPES).saturating_add(skipped)..=u16::MAX)
-        .map_while(|start| Slot::of(own, start));
-    let slot = unused.take(2).find(|slot| header.slots.is_empty() || *slot > header.slot);
-    let (Some(slot), Some(chain)) = (slot, farshore_meta::chain_at(kv, start)?) else { return Ok(None) };
     let id = EpochId { number: counters.heard.max(above) + 1, cluster: own };
+    let slot = slots::next(&header, counters, own, id.number, history::halted(kv)?.is_some());
+    let (Some(slot), Some(chain)) = (slot, farshore_meta::chain_at(kv, start)?) else { return Ok(None) };
     let parent = header.lineage.at(start).map(|parent| parent.id).unwrap_or_default();
     let epoch = Epoch { id, parent, start, chain, planned: matches!(how, Start::Planned), failovers };
     let entry = SharedEntry { epoch: id, time, body: SharedBody::Control(Control::Start { epoch, slot }) };

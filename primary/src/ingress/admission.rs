@@ -12,8 +12,8 @@ use std::time::Duration;
 /// Polling interval while a writer waits for this cluster's epoch.
 const POLL: Duration = Duration::from_millis(10);
 /// Most failovers by which a client's claim may exceed this cluster's count. The next failover here counts on from that claim, so a false
-/// claim must not exhaust the counter.
-const FAILOVERS_BELIEVED: u32 = 1024;
+/// claim must not exhaust the counter. A true claim may come from a recovery that this cluster has missed.
+const FAILOVERS_BELIEVED: u32 = farshore_wire::recovery::GENERATION_EPOCHS + 1024;
 
 /// Returns the tenure in which a client is served. `seen` is the newest epoch that the client knows.
 pub async fn admit(node: &Node, kind: Kind, seen: Rank) -> Result<Tenure, Refused> {

@@ -2,26 +2,27 @@
 
 use super::interface::{Consensus, MembershipStep, Pending, Progress, ProposeError};
 use super::log::{LogFailure, RaftLog};
-use super::read_index::QuorumCheck;
-use super::read_index::is_quorum;
+use super::read_index::{ConfirmAsk, QuorumCheck, is_quorum};
 use super::snapshot::{Checkpoints, Meta};
 use super::types::{LogId, Payload, Types, Vote};
-use super::{LogStore, Machine, Member, Network, PeerCall, PeerError, PeerTransport};
+use super::{LogStore, Machine, Member, Network, PeerCall, PeerError, PeerTransport, generation_of_term};
 use crate::host::SharedHost;
 use crate::node::NodeConfig;
 use crate::proposal::Proposal;
 use crate::state::State;
+use crate::voting::vote_of;
 use farshore_types::NodeId;
 use farshore_wire::admin::MemberView;
 use openraft::alias::{InstantOf, SnapshotOf, VoteOf};
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::impls::ProgressResponder;
-use openraft::raft::VoteRequest;
+use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest};
 use openraft::{AsyncRuntime, ChangeMembers, Config, Instant, Raft, ReadPolicy, ServerState, Snapshot, SnapshotPolicy};
 use serde::{Serialize, de::DeserializeOwned};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 use tonic::async_trait;
 
@@ -64,6 +65,8 @@ pub struct OpenRaft<R: AsyncRuntime> {
     pub(super) transport: Arc<dyn PeerTransport>,
     pub(super) host: SharedHost,
     pub(super) quorum_check: QuorumCheck,
+    /// The term with which this node started, or that of a recovery since.
+    pub(super) lowest_term: AtomicU64,
 }
 
 fn raft_config(node: &NodeConfig, elects: bool) -> Result<Arc<Config>, StartError> {
@@ -93,11 +96,12 @@ impl<R: AsyncRuntime> OpenRaft<R> {
     /// Starts consensus. `elects` is false for a node without a vote, because it must not ask for votes either (law 24).
     pub async fn start(config: &NodeConfig, elects: bool, parts: ConsensusParts<R>) -> Result<Self, StartError> {
         let ConsensusParts { log_store, machine, state, log, transport, host } = parts;
+        let lowest_term = AtomicU64::new(vote_of(&*log)?.map_or(0, |vote| vote.leader_id.term));
         let network = Network::<R>::new(transport.clone());
         let raft = Raft::new(config.id.0, raft_config(config, elects)?, network, log_store, machine).await;
         let raft = raft.map_err(|error| StartError::Raft(error.to_string()))?;
         let (own, election_max) = (config.id, config.election.1);
-        Ok(OpenRaft { raft, own, state, election_max, log, transport, host, quorum_check: QuorumCheck::default() })
+        Ok(OpenRaft { raft, own, state, election_max, log, transport, host, quorum_check: QuorumCheck::default(), lowest_term })
     }
 
     /// openraft's metrics as they are now.
@@ -138,6 +142,7 @@ impl<R: AsyncRuntime> Consensus for OpenRaft<R> {
 
     async fn submit(&self, proposal: &Proposal) -> Result<Pending, ProposeError> {
         self.state.check_version(proposal.since())?;
+        self.check_epoch(proposal)?;
         let payload = proposal.encode();
         // The log would also refuse so large an entry, and Raft would treat that as a broken disk.
         if payload.len() > farshore_changelog::MAX_ENTRY_BYTES - ENVELOPE_BYTES {
@@ -214,6 +219,7 @@ impl<R: AsyncRuntime> Consensus for OpenRaft<R> {
         if !self.is_in_joint_config() {
             return Ok(());
         }
+        self.confirm_lead().await?;
         changed(self.raft.change_membership(ChangeMembers::AddVoterIds(BTreeSet::new()), false).await)
     }
 
@@ -231,6 +237,14 @@ impl<R: AsyncRuntime> Consensus for OpenRaft<R> {
         changed(self.raft.change_membership(batch, false).await)
     }
 
+    fn generation(&self) -> u32 {
+        generation_of_term(self.term())
+    }
+
+    async fn force_sole_member(&self, generation: u32, kept: LogId, own: Member) -> Result<(), String> {
+        self.append_sole_membership(generation, kept, own).await
+    }
+
     async fn transfer_leader(&self, to: u64) -> Result<(), String> {
         self.raft.trigger().transfer_leader(to).await.map_err(|error| error.to_string())
     }
@@ -245,14 +259,32 @@ impl<R: AsyncRuntime> Consensus for OpenRaft<R> {
 
     async fn answer(&self, call: PeerCall, body: &[u8]) -> Result<Vec<u8>, PeerError> {
         match call {
-            PeerCall::Append => encode_answer(self.raft.append_entries(decode_call(body)?).await),
-            PeerCall::Vote => encode_answer(self.raft.vote(decode_call(body)?).await),
-            PeerCall::PreVote => encode_answer(self.raft.pre_vote(decode_call(body)?).await),
-            PeerCall::TransferLeader => {
-                let taken = self.raft.handle_transfer_leader(decode_call(body)?).await;
-                encode_answer(taken.map_err(RaftError::<Types<R>>::Fatal))
+            PeerCall::Append => {
+                let request: AppendEntriesRequest<Types<R>> = decode_call(body)?;
+                let sender = request.vote.leader_id;
+                self.within_generation(sender, async { encode_answer(self.raft.append_entries(request).await) }).await
             }
-            PeerCall::Confirm => encode_answer(Ok::<_, PeerError>(self.permits(decode_call(body)?))),
+            PeerCall::Vote | PeerCall::PreVote => {
+                let request: VoteRequest<Types<R>> = decode_call(body)?;
+                let sender = request.vote.leader_id;
+                let answer = async {
+                    match call {
+                        PeerCall::Vote => encode_answer(self.raft.vote(request).await),
+                        _ => encode_answer(self.raft.pre_vote(request).await),
+                    }
+                };
+                self.within_generation(sender, answer).await
+            }
+            PeerCall::TransferLeader => {
+                let request: TransferLeaderRequest<Types<R>> = decode_call(body)?;
+                let sender = request.from_leader().leader_id;
+                let taken = async { self.raft.handle_transfer_leader(request).await.map_err(RaftError::<Types<R>>::Fatal) };
+                self.within_generation(sender, async { encode_answer(taken.await) }).await
+            }
+            PeerCall::Confirm => {
+                let ask: ConfirmAsk = decode_call(body)?;
+                self.within_generation(ask.leader, async { encode_answer(Ok::<_, PeerError>(self.permits(ask))) }).await
+            }
             other => Err(PeerError(format!("{other:?} is no call of Raft"))),
         }
     }
@@ -264,14 +296,17 @@ impl<R: AsyncRuntime> Consensus for OpenRaft<R> {
         mut from: Box<dyn Read + Send>,
     ) -> Result<Vec<u8>, PeerError> {
         let (vote, meta): (VoteOf<Types<R>>, Meta) = decode_call(meta)?;
-        tracing::info!(at = ?meta.last_log_id, "receiving a snapshot from the leader");
-        let (done, received) = tokio::sync::oneshot::channel();
-        let (checkpoints, of) = (checkpoints.clone(), meta.clone());
-        self.host.run(Box::new(move || drop(done.send(checkpoints.receive(&of, &mut *from)))));
-        let received = received.await.map_err(|_| PeerError("the thread that receives snapshots died".to_owned()))?;
-        let snapshot = received.map_err(|error| PeerError(error.to_string()))?;
-        let snapshot: SnapshotOf<Types<R>, _> = Snapshot { meta, snapshot };
-        encode_answer(self.raft.install_full_snapshot(vote, snapshot).await.map_err(RaftError::<Types<R>>::Fatal))
+        let install = async move {
+            tracing::info!(at = ?meta.last_log_id, "receiving a snapshot from the leader");
+            let (done, received) = tokio::sync::oneshot::channel();
+            let (checkpoints, of) = (checkpoints.clone(), meta.clone());
+            self.host.run(Box::new(move || drop(done.send(checkpoints.receive(&of, &mut *from)))));
+            let received = received.await.map_err(|_| PeerError("the thread that receives snapshots died".to_owned()))?;
+            let snapshot = received.map_err(|error| PeerError(error.to_string()))?;
+            let snapshot: SnapshotOf<Types<R>, _> = Snapshot { meta, snapshot };
+            encode_answer(self.raft.install_full_snapshot(vote, snapshot).await.map_err(RaftError::<Types<R>>::Fatal))
+        };
+        self.within_generation(vote.leader_id, install).await
     }
 
     async fn checkpoint(&self) -> Result<(), ProposeError> {

@@ -129,6 +129,12 @@ pub trait Consensus: Send + Sync {
     /// Carries out all steps in one joint change.
     async fn change_members(&self, steps: &[MembershipStep]) -> Result<(), ProposeError>;
 
+    /// The generation of this cluster's last recovery; 0 if it had none (decision 0099).
+    fn generation(&self) -> u32;
+
+    /// Makes this node the only member, without a quorum, in a term of this generation. Drops the entries after `kept`.
+    async fn force_sole_member(&self, generation: u32, kept: LogId, own: Member) -> Result<(), String>;
+
     /// Asks a voter to take over the leadership; it may decline.
     async fn transfer_leader(&self, to: u64) -> Result<(), String>;
 

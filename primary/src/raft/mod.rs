@@ -3,6 +3,7 @@
 mod appends;
 mod applier;
 mod consensus;
+mod generation;
 mod interface;
 pub mod log;
 mod log_disk;
@@ -20,6 +21,7 @@ pub mod types;
 pub use appends::UNDER_WAY as APPENDS_UNDER_WAY;
 pub use applier::Committed;
 pub use consensus::{ConsensusParts, OpenRaft, StartError, decode_call, encode_answer};
+pub use generation::generation_of_term;
 pub use interface::{Consensus, MembershipStep, Pending, Progress, ProposeError};
 pub use log_disk::{DiskLog, DiskLogError, LogContents};
 pub use log_memory::MemoryLog;

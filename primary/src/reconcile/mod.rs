@@ -4,6 +4,7 @@
 mod disk;
 mod plan;
 mod regions;
+mod sight;
 #[cfg(test)]
 mod tests;
 
@@ -111,16 +112,12 @@ async fn round(node: &Arc<Node>, memory: &mut LoopState) -> Result<(), ProposeEr
     }
     // Sessions' leases count from the start of the epoch (law 11).
     let tenure = node.state.tenure()?;
-    if memory.lead.take_if(|lead| lead.tenure != tenure).is_some() {
+    let mut plan = plan::PlanState::new(now);
+    if let Some(before) = memory.lead.take_if(|lead| lead.tenure != tenure) {
         node.observations.begin(tenure);
+        plan.sight = before.plan.sight.after(before.tenure, tenure, node.state.header()?.lineage.head());
     }
-    let begins = || LeaderState {
-        tenure,
-        plan: plan::PlanState::new(now),
-        regions: BTreeMap::new(),
-        announced: None,
-        required: Features::NONE,
-    };
+    let begins = || LeaderState { tenure, plan, regions: BTreeMap::new(), announced: None, required: Features::NONE };
     lead(node, memory.lead.get_or_insert_with(begins), now).await
 }
 
@@ -137,12 +134,16 @@ async fn lead(node: &Arc<Node>, lead: &mut LeaderState, now: LocalTime) -> Resul
     }
     let kept = node.state.read(|kv| node.ledgers.regions(kv))?;
     let Some((own, others)) = kept.split_first() else { return Ok(()) };
+    let volume = node.state.read(local::known_volume)?;
+    let reports = volume.map(|volume| node.observations.clients.summary(&volume, now).0).unwrap_or_default();
+    lead.plan.sight.observe(reports.iter().filter(|report| report.bucket == own.name), now);
     run_reconcilers(node, own, &plan::REGION, &mut lead.plan, now).await?;
     if node.registry.take_rewound() {
         node.dispatch.rewound();
     }
     for region in others {
         let memory = lead.regions.entry(region.id).or_insert_with(|| plan::PlanState::new(now));
+        memory.sight.observe(reports.iter().filter(|report| report.bucket == region.name), now);
         run_reconcilers(node, region, &regions::DATA_REGION, memory, now).await?;
     }
     for region in &kept {

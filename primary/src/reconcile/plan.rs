@@ -107,6 +107,7 @@ pub struct PlanState {
     pub recalled: BTreeSet<SessionId>,
     /// Since when this leader has seen the cluster in a joint configuration.
     joint_since: Option<LocalTime>,
+    pub(super) sight: super::sight::Sight,
 }
 
 impl PlanState {
@@ -136,6 +137,7 @@ impl PlanState {
             orphan_hint: false,
             recalled: BTreeSet::new(),
             joint_since: None,
+            sight: Default::default(),
         }
     }
 }
@@ -203,9 +205,9 @@ pub fn trim(kv: &dyn KvRead, _: &Observed<'_>, _: &mut PlanState) -> Result<Vec<
     Ok(below.into_iter().map(|below| Command::Propose(Proposal::Trim { below })).collect())
 }
 
-/// Schedules full syncs, and starts a run that is due (law 18). A run whose comparison was lost with an earlier leader ends as partial
-/// and starts again.
-pub fn full_sync(kv: &dyn KvRead, observed: &Observed<'_>, _: &mut PlanState) -> Result<Vec<Command>, StorageError> {
+/// Schedules full syncs, and starts a run that is due (law 18), also because the bucket was out of sight. A run whose
+/// comparison was lost with an earlier leader ends as partial and starts again.
+pub fn full_sync(kv: &dyn KvRead, observed: &Observed<'_>, memory: &mut PlanState) -> Result<Vec<Command>, StorageError> {
     let (state, interval) = (fullsync::fullsync(kv)?, observed.full_sync_every);
     if state.interval != interval || state.next.is_none() {
         return Ok(vec![Command::Ledger(LocalOp::FullSyncSchedule { interval })]);
@@ -216,7 +218,8 @@ pub fn full_sync(kv: &dyn KvRead, observed: &Observed<'_>, _: &mut PlanState) ->
         let lost = LocalOp::FullSyncFinish { run, listed: 0, partial: true };
         return Ok(if observed.full_sync == Some(run) { vec![] } else { vec![Command::Ledger(lost), start] });
     }
-    let due = begin > LogIndex(0) && fullsync::is_due(kv, farshore_syncer::control_time(kv)?)?;
+    let was_out_of_sight = observed.full_sync.is_none() && std::mem::take(&mut memory.sight.needs_listing);
+    let due = begin > LogIndex(0) && (was_out_of_sight || fullsync::is_due(kv, farshore_syncer::control_time(kv)?)?);
     Ok(if due && observed.full_sync.is_none() { vec![start] } else { vec![] })
 }
 

@@ -19,7 +19,7 @@ use std::time::Duration;
 const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(120);
 const PRIMARY: &str = "us-east";
 /// Every page in `runbooks` must have a test below and its name in this list.
-const RUNBOOKS: [&str; 13] = [
+const RUNBOOKS: [&str; 14] = [
     "block-failing",
     "bucket-lost",
     "bucket-moved",
@@ -27,6 +27,7 @@ const RUNBOOKS: [&str; 13] = [
     "come-back",
     "heal",
     "lag-growing",
+    "majority-lost",
     "node-lost",
     "older-copy",
     "planned-move",
@@ -97,6 +98,7 @@ impl Environment for WorldEnvironment {
             WorldEvent::Pause => drop(self.world.cli(&["replication", "pause", "demo"]).done()),
             WorldEvent::Resume => drop(self.world.cli(&["replication", "resume", "demo"]).done()),
             WorldEvent::KillLeader(region) => self.world.kill_node(&self.world.wait_leader(region)),
+            WorldEvent::LoseNode(node) => self.world.lose_node(node),
             WorldEvent::KillBucket(region) => self.world.kill_bucket(region),
             WorldEvent::LoseBucket(region) => {
                 self.world.kill_bucket(region);
@@ -247,6 +249,12 @@ fn the_runbook_heal_works() {
 #[test]
 fn the_runbook_lag_growing_works() {
     rehearse("lag-growing");
+}
+
+#[test]
+fn the_runbook_majority_lost_works() {
+    let environment = rehearse("majority-lost");
+    assert_eq!(environment.world.cli(&["cat", "demo:/old"]).done().stdout, b"kept\n");
 }
 
 #[test]

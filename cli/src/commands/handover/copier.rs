@@ -23,7 +23,14 @@ impl Copier {
         let answer = clusters.ask(region, &AdminCall::ReplicationStatus { limit: 0, region: None }).await;
         let Ok(AdminAnswer::Replication(view)) = answer else { return };
         let has_work = view.figures.blocks_behind + view.figures.blocks_damaged > 0 || view.figures.recoverable.is_none();
-        if view.figures.workers > 0 || !has_work {
+        if view.figures.workers == 0 && has_work {
+            self.start(clusters, region);
+        }
+    }
+
+    /// Starts the worker, unless it runs.
+    pub fn start(&mut self, clusters: &Clusters, region: &RegionSpec) {
+        if self.running.is_some() {
             return;
         }
         remark(&format!("nobody copies blocks to {}, so this command does", region.name));

@@ -4,6 +4,7 @@ use super::buckets::Buckets;
 use super::clusters::{Clusters, NEEDED, USUAL, step};
 use super::copier::Copier;
 use super::export::Outputs;
+use super::inspection::Inspection;
 use super::lines::Summary;
 use super::losses::{Losses, Reading, has_recorded};
 use super::survey::Survey;
@@ -19,8 +20,9 @@ use std::time::{Duration, Instant};
 const POLL_EVERY: Duration = Duration::from_millis(200);
 
 pub const HELP: &str = "\
-The region records what only it has, goes back to the last common entry, copies the difference, and takes over by a switchover. What it gives \
-up stays in `farshore manifest` until that is dismissed. The command can be interrupted and repeated.";
+The region records what only it has, goes back to the last common entry, copies the difference and whatever a listing shows its \
+bucket to have lost, and takes over by a switchover. What it gives up stays in `farshore manifest` until that is dismissed. The command \
+can be interrupted and repeated.";
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -53,6 +55,8 @@ struct Report {
     /// The bytes that the region's bucket lacked at the start, plus those that became owed to it until it had caught up. A dry run does not know them.
     bytes_diverged: Option<u64>,
     bytes_moved: u64,
+    /// The blocks that the region's bucket had lost, and that were copied again.
+    blocks_repaired: u64,
     manifest: Summary,
     switchover: Option<switchover::Report>,
 }
@@ -123,6 +127,7 @@ impl Failback<'_> {
             entries_undone: fenced.applied.0 - common_index.0,
             bytes_diverged: (!args.dry_run).then_some(0),
             bytes_moved: 0,
+            blocks_repaired: 0,
             manifest: losses.summary(),
             switchover: None,
         };
@@ -139,16 +144,7 @@ impl Failback<'_> {
         let exported = args.outputs.write(&losses, &buckets).await?;
         crate::wait::next_step();
         if primary != *to {
-            clusters.ask_with_retry(self.to, &step(HandoverCall::Rejoin), NEEDED).await?;
-            self.print_step(&format!(
-                "{to} follows {primary} from entry {common_index}; entries undone: {}\n",
-                report.entries_undone
-            ));
-            let after = self.catch_up(goal, copier).await?;
-            let diverged = before.bytes_behind + after.owed_bytes_total.saturating_sub(before.owed_bytes_total);
-            let moved = after.copied_bytes_total.saturating_sub(before.copied_bytes_total);
-            (report.bytes_diverged, report.bytes_moved) = (Some(diverged), moved);
-            self.print_step(&format!("{to} has caught up: {} moved for a difference of {}\n", bytes(moved), bytes(diverged)));
+            self.rejoin(before, goal, copier, &mut report).await?;
         }
         if !args.stay_mirror {
             let options = switchover::Options { dry_run: false, allow_behind: false, timeout: args.timeout };
@@ -164,6 +160,29 @@ impl Failback<'_> {
         }
         self.print_step(&manifest::advice(&losses, exported));
         Ok(report)
+    }
+
+    /// Makes the region a mirror whose bucket has every block up to the entry `goal`. `before` is its standing when the command began.
+    async fn rejoin(&self, before: &Standing, goal: LogIndex, copier: &mut Copier, report: &mut Report) -> Result<(), CliError> {
+        let (to, primary) = (&self.args.to, self.survey.primary());
+        let inspection = Inspection::begin(self.clusters, self.to).await?;
+        self.clusters.ask_with_retry(self.to, &step(HandoverCall::Rejoin), NEEDED).await?;
+        let Report { common_index, entries_undone, .. } = *report;
+        self.print_step(&format!("{to} follows {primary} from entry {common_index}; entries undone: {entries_undone}\n"));
+        self.catch_up(goal, copier).await?;
+        crate::wait::next_step();
+        report.blocks_repaired = inspection.repair(self.args.timeout, copier).await?;
+        let after = self.catch_up(goal, copier).await?;
+        let moved = after.copied_bytes_total.saturating_sub(before.copied_bytes_total);
+        let mut diverged = before.bytes_behind + after.owed_bytes_total.saturating_sub(before.owed_bytes_total);
+        if report.blocks_repaired > 0 {
+            self.print_step(&format!("blocks that the bucket of {to} had lost, and has again: {}\n", report.blocks_repaired));
+            // Damaged blocks are never counted as owed.
+            diverged = diverged.max(moved);
+        }
+        (report.bytes_diverged, report.bytes_moved) = (Some(diverged), moved);
+        self.print_step(&format!("{to} has caught up: {} moved for a difference of {}\n", bytes(moved), bytes(diverged)));
+        Ok(())
     }
 
     /// Announces the newest epoch to the region, and waits until the region has recorded its tail.

@@ -12,6 +12,7 @@ mod export_dir;
 mod failback;
 mod failover;
 mod fence;
+mod inspection;
 mod lines;
 mod losses;
 mod manifest;

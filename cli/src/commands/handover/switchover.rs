@@ -3,6 +3,7 @@
 use super::absent::{self, Gaps};
 use super::clusters::{Clusters, Mount, NEEDED, USUAL, render_mounts, step};
 use super::copier::Copier;
+use super::inspection::{self, Inspection};
 use super::survey::Survey;
 use super::{Common, remark, spinner};
 use crate::error::CliError;
@@ -98,9 +99,15 @@ pub async fn execute(clusters: &Clusters, to: &RegionSpec, options: Options, cop
     };
     let switchover = Switchover { clusters, to, options, end: Instant::now() + wait::limit(options.timeout) };
     let mut through = LogIndex(u64::MAX);
+    let trusts_bucket = !options.allow_behind && next(&survey, &to.name)? == Next::Freeze;
+    let lost = if trusts_bucket { inspection::sample(clusters, to).await } else { None };
     if options.dry_run {
-        report.waits_for = switchover.waits_for(&survey).await?;
+        report.waits_for = switchover.waits_for(&survey).await?.or(lost);
     } else {
+        if let Some(lost) = lost {
+            remark(&format!("{lost}; it is listed and repaired first"));
+            Box::pin(Inspection::begin(clusters, to).await?.repair(options.timeout, copier)).await?;
+        }
         let newest = Box::pin(switchover.make(survey, copier, &mut report)).await?;
         report.epoch = newest.head_id().number;
         report.changed = report.from != report.to || report.attempts > 0;

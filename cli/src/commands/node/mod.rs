@@ -4,7 +4,9 @@
 //! verbs then reconcile the cluster with it. They choose each step by the present state, so they can be interrupted and repeated.
 
 pub mod change;
+mod majority;
 mod plan;
+mod recover;
 pub mod restart;
 mod run;
 mod witness;
@@ -36,9 +38,9 @@ enum Verb {
     Replace(ReplaceArgs),
     /// Restart nodes of this machine one after another; each hands over leadership first
     Restart(RestartArgs),
-    /// (not available yet) make a cluster of the nodes that survived
-    #[command(hide = true)]
-    Recover(LaterArgs),
+    /// Make a cluster from one node, after a majority of its nodes is lost for good
+    #[command(after_help = recover::HELP)]
+    Recover(recover::Args),
     /// (not available yet) free a node's disk
     #[command(hide = true)]
     Compact(LaterArgs),
@@ -123,11 +125,17 @@ impl Args {
 pub async fn run(args: Args) -> Done {
     match args.verb {
         Some(Verb::Run(RunArgs { name, world })) => run::run(&name, &world).await,
-        Some(Verb::Add(AddArgs { name, change })) => change::add(&name, &change).await?.print(change.json),
-        Some(Verb::Remove(RemoveArgs { name, change })) => change::remove(&name, &change).await?.print(change.json),
-        Some(Verb::Replace(ReplaceArgs { old, new, change })) => change::replace(&old, &new, &change).await?.print(change.json),
+        Some(Verb::Add(AddArgs { name, change })) => {
+            majority::needed(&change.world, &name, change::add(&name, &change)).await?.print(change.json)
+        }
+        Some(Verb::Remove(RemoveArgs { name, change })) => {
+            majority::needed(&change.world, &name, change::remove(&name, &change)).await?.print(change.json)
+        }
+        Some(Verb::Replace(ReplaceArgs { old, new, change })) => {
+            majority::needed(&change.world, &new, change::replace(&old, &new, &change)).await?.print(change.json)
+        }
         Some(Verb::Restart(args)) => restart::run(&args).await,
-        Some(Verb::Recover(_)) => Err(CliError::not_yet("node recover")),
+        Some(Verb::Recover(args)) => recover::run(args).await,
         Some(Verb::Compact(_)) => Err(CliError::not_yet("node compact")),
         None => match (args.name, args.rest.first()) {
             (Some(name), None) => run::run(&name, &args.world).await,

@@ -1,10 +1,12 @@
 //! The volume changes hands: planned, unplanned and back (laws 19 to 22). This file has what the scenarios share.
 
 mod apart;
+mod emptied;
 mod lost;
 mod mixed;
 mod older_copy;
 mod paused;
+mod recovered;
 mod removed;
 mod revoked;
 mod series;

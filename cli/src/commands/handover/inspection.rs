@@ -1,0 +1,127 @@
+//! Looks at a bucket before a handover trusts it. The ledger only knows what was copied there once, and a bucket that was out of sight
+//! may have lost objects since.
+
+use super::clusters::{Clusters, NEEDED, USUAL};
+use super::copier::Copier;
+use super::{remark, spinner};
+use crate::error::CliError;
+use crate::world::begin::{bucket_error, open_bucket};
+use farshore_objects::BucketError;
+use farshore_types::BlockKey;
+use farshore_types::topology::RegionSpec;
+use farshore_wire::admin::{AdminAnswer, AdminCall};
+use farshore_wire::admin_client::unexpected;
+use farshore_wire::view::ReplicationView;
+use futures::{StreamExt, TryStreamExt};
+use std::time::Duration;
+use tokio::time::{Instant, sleep, timeout};
+
+/// Requests of a sample that run at once.
+const HEADS: usize = 16;
+const POLL_EVERY: Duration = Duration::from_millis(200);
+
+pub struct Inspection<'a> {
+    clusters: &'a Clusters,
+    region: &'a RegionSpec,
+    /// The full syncs that had begun before this inspection. They may have seen an earlier state of the bucket.
+    runs_before: u64,
+    /// Whether the last of them was still running, so that its findings are news.
+    was_running: bool,
+}
+
+async fn view(clusters: &Clusters, region: &RegionSpec) -> Result<ReplicationView, CliError> {
+    match clusters.ask_with_retry(region, &AdminCall::ReplicationStatus { limit: 0, region: None }, NEEDED).await? {
+        AdminAnswer::Replication(view) => Ok(view),
+        other => Err(unexpected(&region.name, &other).into()),
+    }
+}
+
+/// Asks the region's bucket for some blocks that it should have. Returns a sentence if it lacks any. If the bucket cannot be asked from
+/// this machine, the command says so and goes on.
+pub async fn sample(clusters: &Clusters, region: &RegionSpec) -> Option<String> {
+    let silent = |_| Err(CliError::failed("it does not answer in time", ""));
+    let counted = timeout(USUAL, Box::pin(count_missing(clusters, region))).await.unwrap_or_else(silent);
+    let unsampled = |error: &CliError| remark(&format!("the bucket of {} was not sampled: {}", region.name, error.what));
+    let (missing, of) = counted.inspect_err(unsampled).ok()?;
+    (missing > 0).then(|| format!("the bucket of {} has lost blocks: {missing} of a sample of {of}", region.name))
+}
+
+async fn count_missing(clusters: &Clusters, region: &RegionSpec) -> Result<(usize, usize), CliError> {
+    let blocks = match clusters.ask(region, &AdminCall::Sample).await? {
+        AdminAnswer::Sample { blocks } => blocks,
+        other => return Err(unexpected(&region.name, &other).into()),
+    };
+    let bucket = &open_bucket(&clusters.world.dir, &clusters.world.topology, region).await?;
+    let is_missing = |block: BlockKey| async move {
+        match bucket.head(&format!("{}/{}", clusters.volume, block.object_name())).await {
+            Ok(found) => Ok(found.size != u64::from(block.size)),
+            Err(BucketError::NotFound { .. } | BucketError::Corrupt { .. } | BucketError::Damaged { .. }) => Ok(true),
+            Err(error) => Err(bucket_error(region, &error)),
+        }
+    };
+    let answers: Vec<bool> = futures::stream::iter(blocks).map(is_missing).buffer_unordered(HEADS).try_collect().await?;
+    Ok((answers.iter().filter(|is_missing| **is_missing).count(), answers.len()))
+}
+
+impl<'a> Inspection<'a> {
+    pub async fn begin(clusters: &'a Clusters, region: &'a RegionSpec) -> Result<Inspection<'a>, CliError> {
+        let sync = view(clusters, region).await?.full_sync;
+        Ok(Inspection { clusters, region, runs_before: sync.runs, was_running: sync.running })
+    }
+
+    /// Waits for a full sync that began after [`Inspection::begin`], and for its repairs. Returns the most blocks that the bucket was
+    /// seen to lack.
+    pub async fn repair(&self, within: Duration, copier: &mut Copier) -> Result<u64, CliError> {
+        let Inspection { clusters, region, runs_before, was_running } = *self;
+        let (name, end) = (&region.name, Instant::now() + crate::wait::limit(within));
+        let progress = spinner(&format!("listing the bucket of {name}"));
+        let mut lost = 0;
+        loop {
+            let ReplicationView { figures, full_sync: sync, .. } = view(clusters, region).await?;
+            let is_listed = !sync.running && sync.runs > runs_before && sync.last_finished_us.is_some();
+            let damaged = figures.blocks_damaged;
+            let found = if was_running || sync.runs > runs_before { sync.missing + sync.damaged } else { 0 };
+            lost = found.max(damaged).max(lost);
+            if is_listed && damaged == 0 {
+                return Ok(lost);
+            }
+            if is_listed && sync.unrepairable >= damaged {
+                let mend = "`farshore replication status --failing` names their files; remove those, or write them off, and repeat the \
+                            command\n`farshore switchover --allow-behind` does not wait for blocks";
+                return Err(CliError::failed(
+                    format!("the bucket of {name} has lost blocks that no bucket has: {damaged}"),
+                    mend,
+                ));
+            }
+            if !is_listed && !sync.running {
+                clusters.ask_with_retry(region, &AdminCall::FullSyncStart { dry_run: false, region: None }, NEEDED).await?;
+            }
+            if figures.paused {
+                return self.while_paused(damaged).await.map(|()| 0);
+            }
+            if figures.workers == 0 {
+                copier.start(clusters, region);
+            }
+            progress.set_message(&format!("objects listed: {}; blocks to copy again: {damaged}", sync.listed));
+            if Instant::now() >= end {
+                let what = format!("the bucket of {name} is not listed and repaired yet: {}", progress.message());
+                let mend = "the full sync goes on, and `farshore replication status` shows it; repeat the command to wait longer";
+                return Err(CliError::failed(what, mend));
+            }
+            sleep(POLL_EVERY).await;
+        }
+    }
+
+    /// A pause also stops listings, so a sample has to do.
+    async fn while_paused(&self, damaged: u64) -> Result<(), CliError> {
+        let Inspection { clusters, region, .. } = *self;
+        let known = (damaged > 0).then(|| format!("the bucket of {} has lost blocks: {damaged}", region.name));
+        if let Some(lost) = known.or(sample(clusters, region).await) {
+            let mend =
+                format!("run `farshore replication resume {} --target {}`, and repeat the command", clusters.volume, region.name);
+            return Err(CliError::failed(format!("{lost}; copying is paused"), mend));
+        }
+        remark(&format!("copying to {} is paused, so its bucket is listed only when that ends", region.name));
+        Ok(())
+    }
+}
