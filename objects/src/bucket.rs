@@ -1,7 +1,7 @@
 //! The trait that every bucket implements, and the types that its methods return.
 
 use crate::parts::PartSums;
-use crate::{BucketError, LifecycleRule};
+use crate::{BucketError, LifecycleRule, OldVersions};
 use async_trait::async_trait;
 use bytes::Bytes;
 use std::fmt::Debug;
@@ -85,6 +85,11 @@ pub trait Bucket: Send + Sync + 'static + Debug {
     /// The enabled rules by which the service deletes or archives current objects below the bucket's URL. `None` if the service cannot
     /// tell. Keys without the right to read the rules get [`BucketError::Denied`].
     async fn lifecycle_rules(&self) -> Result<Option<Vec<LifecycleRule>>, BucketError>;
+
+    /// What becomes of the objects in the directory of `name` when they are deleted or replaced. `name` must have been written just now.
+    async fn old_versions(&self, _name: &str) -> Result<OldVersions, BucketError> {
+        Ok(OldVersions::Unknown)
+    }
 
     /// The bucket's URL, safe to print (law 31).
     fn url(&self) -> &str;

@@ -29,6 +29,18 @@ const PAGE: usize = 97;
 /// Damages the named object behind the bucket's back: changes its bytes and keeps its checksum.
 pub type Rot<'a> = &'a (dyn Fn(&str) + Send + Sync);
 
+/// The ways in which a service is known to differ from Amazon's S3, and which Farshore can live with.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Departures {
+    /// Names are paths: no part is empty or `..`, and no name is also a directory. Farshore's names are such paths.
+    pub names_are_paths: bool,
+    /// Listings go directory by directory. Their order or their pages are wrong where a name continues that of a directory with a
+    /// character below `/`, which none of Farshore's does.
+    pub lists_by_directory: bool,
+    /// A conditional replacement of an absent object creates it. Only the witness replaces conditionally, and reads the object first.
+    pub replaces_absent: bool,
+}
+
 /// Runs all checks.
 pub async fn all(bucket: Arc<dyn Bucket>, rot: Rot<'_>) {
     all_listing(bucket, rot, LISTED_OBJECTS).await;
@@ -36,6 +48,11 @@ pub async fn all(bucket: Arc<dyn Bucket>, rot: Rot<'_>) {
 
 /// Runs all checks with another number of objects in the largest listing, for a service that is slow. It must be above 100.
 pub async fn all_listing(bucket: Arc<dyn Bucket>, rot: Rot<'_>, listed: usize) {
+    all_except(bucket, rot, listed, Departures::default()).await;
+}
+
+/// As [`all_listing`], for a service with known departures.
+pub async fn all_except(bucket: Arc<dyn Bucket>, rot: Rot<'_>, listed: usize, departures: Departures) {
     round_trip(&*bucket).await;
     large_object(&*bucket).await;
     ranges(&*bucket).await;
@@ -43,13 +60,13 @@ pub async fn all_listing(bucket: Arc<dyn Bucket>, rot: Rot<'_>, listed: usize) {
     absence(&*bucket).await;
     existing_objects(&*bucket).await;
     replacement(&*bucket).await;
-    conditional_replacement(&*bucket).await;
+    swaps(&*bucket, departures).await;
     race_of_replacements(&bucket).await;
     wrong_checksum_is_not_stored(&*bucket).await;
     race_of_different_contents(&bucket).await;
     race_of_equal_contents(&bucket).await;
-    odd_names(&*bucket).await;
-    listing(&bucket, listed).await;
+    names(&*bucket, departures).await;
+    pages(&bucket, listed, departures).await;
     rot_is_noticed(&*bucket, rot).await;
 }
 
@@ -185,6 +202,10 @@ async fn tag_of(bucket: &dyn Bucket, name: &str) -> Tag {
 
 /// A version is replaced once. A writer that knows only an older version changes nothing.
 pub async fn conditional_replacement(bucket: &dyn Bucket) {
+    swaps(bucket, Departures::default()).await;
+}
+
+async fn swaps(bucket: &dyn Bucket, departures: Departures) {
     let [one, two, three] = [1, 2, 3].map(|seed| pattern(100, seed));
     create(bucket, "swapped", &one).await;
     let first = tag_of(bucket, "swapped").await;
@@ -200,7 +221,12 @@ pub async fn conditional_replacement(bucket: &dyn Bucket) {
     assert_eq!(again, Some(second), "an attempt whose answer was lost can be repeated");
     bucket.delete("swapped").await.expect("it is deleted");
     let gone = bucket.put_if_same("swapped", three, &first).await.expect("the answer is no error");
-    assert!(gone.is_none() && matches!(bucket.head("swapped").await, Err(BucketError::NotFound { .. })), "nothing is created");
+    let is_absent = matches!(bucket.head("swapped").await, Err(BucketError::NotFound { .. }));
+    assert_eq!(
+        [gone.is_none(), is_absent],
+        [!departures.replaces_absent; 2],
+        "nothing is created, unless that is a known departure"
+    );
 }
 
 /// Of ten writers that replace the same version, exactly one succeeds, and its content stays.
@@ -292,18 +318,24 @@ const ODD_NAMES: [&str; 18] = [
 
 /// Odd names are stored, read and listed unchanged, even when one name is a directory of another.
 pub async fn odd_names(bucket: &dyn Bucket) {
-    for (seed, name) in ODD_NAMES.into_iter().enumerate() {
+    names(bucket, Departures::default()).await;
+}
+
+async fn names(bucket: &dyn Bucket, departures: Departures) {
+    let is_path = |name: &str| name != "odd/a" && name.split('/').all(|part| !matches!(part, "" | ".."));
+    let odd: Vec<&str> = ODD_NAMES.into_iter().filter(|name| !departures.names_are_paths || is_path(name)).collect();
+    for (seed, name) in odd.iter().enumerate() {
         create(bucket, name, &pattern(20, seed as u8)).await;
     }
-    for (seed, name) in ODD_NAMES.into_iter().enumerate() {
+    for (seed, name) in odd.iter().enumerate() {
         let (found, _) = bucket.get(name).await.unwrap_or_else(|error| panic!("{name} is read: {error}"));
         assert!(found == pattern(20, seed as u8), "{name} has its own content");
     }
     let page = bucket.list("odd/", None, 100).await.expect("odd names are listed");
-    let names: Vec<&str> = page.objects.iter().map(|object| object.name.as_str()).collect();
-    assert_eq!(names, ODD_NAMES);
+    let listed: Vec<&str> = page.objects.iter().map(|object| object.name.as_str()).collect();
+    assert_eq!(listed, odd);
     assert!(!page.more);
-    for name in ODD_NAMES {
+    for name in odd {
         bucket.delete(name).await.unwrap_or_else(|error| panic!("{name} is deleted: {error}"));
     }
     let page = bucket.list("odd/", None, 100).await.expect("an empty prefix is listed");
@@ -312,11 +344,16 @@ pub async fn odd_names(bucket: &dyn Bucket) {
 
 /// Listings are complete and in byte order, whatever the page size.
 pub async fn listing(bucket: &Arc<dyn Bucket>, objects: usize) {
+    pages(bucket, objects, Departures::default()).await;
+}
+
+async fn pages(bucket: &Arc<dyn Bucket>, objects: usize, departures: Departures) {
+    let next = if departures.lists_by_directory { '0' } else { '-' };
     let names: BTreeSet<String> = (0..objects)
         .map(|number| match number % 3 {
             0 => format!("list/chunks/0/{}/{number}_0_1", number % 7),
             1 => format!("list/chunks/{}/x-{number}", number % 5),
-            _ => format!("list/chunks-{number:04}"),
+            _ => format!("list/chunks{next}{number:04}"),
         })
         .collect();
     let mut unwritten = names.iter().cloned();
@@ -333,7 +370,7 @@ pub async fn listing(bucket: &Arc<dyn Bucket>, objects: usize) {
             None => break,
         }
     }
-    create(&**bucket, "list", &pattern(1, 1)).await;
+    create(&**bucket, if departures.names_are_paths { "liss" } else { "list" }, &pattern(1, 1)).await;
     create(&**bucket, "lisu", &pattern(1, 1)).await;
 
     let whole = bucket.list("list/", None, objects + 10).await.expect("all is listed");

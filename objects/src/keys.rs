@@ -96,7 +96,12 @@ impl Keys {
             Ok(found) => {
                 present.last_error = None;
                 if found != *present.credentials {
-                    tracing::info!(file = %file.display(), "the keys in this file have changed, and the new ones are used from now on");
+                    match found.ignored() {
+                        Some(ignored) => tracing::warn!(file = %file.display(), "this file of keys has changed, and {ignored}"),
+                        None => {
+                            tracing::info!(file = %file.display(), "the keys in this file have changed, and the new ones are used from now on")
+                        }
+                    }
                     present.credentials = Arc::new(found);
                 }
             }

@@ -37,11 +37,11 @@ pub mod store;
 mod transfer;
 
 pub use bucket::{Bucket, ListPage, ObjectMeta, PutOutcome, Tag};
-pub use credentials::{Credentials, CredentialsError, KeyKind};
+pub use credentials::{Credentials, CredentialsError, KeyKind, key_file};
 pub use error::BucketError;
 pub use farshore_types::{BucketUrl, BucketUrlError};
 pub use keys::Keys;
-pub use lifecycle::LifecycleRule;
+pub use lifecycle::{LifecycleRule, OldVersions};
 pub use limited::limited;
 pub use local::LocalBucket;
 pub use memory::MemoryBucket;

@@ -6,7 +6,9 @@
 use crate::bucket::{compare_existing, part_sums, resolve_version_mismatch};
 use crate::parts::PartSums;
 use crate::store::{Condition, ListRequest, Listed, ObjectInfo, Published, Sharing, Store, StoreError};
-use crate::{Bucket, BucketError, BucketUrl, BucketUrlError, LifecycleRule, ListPage, ObjectMeta, PutOutcome, Tag, Transfer};
+use crate::{
+    Bucket, BucketError, BucketUrl, BucketUrlError, LifecycleRule, ListPage, ObjectMeta, OldVersions, PutOutcome, Tag, Transfer,
+};
 use async_trait::async_trait;
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -175,6 +177,10 @@ impl Bucket for LocalBucket {
 
     async fn lifecycle_rules(&self) -> Result<Option<Vec<LifecycleRule>>, BucketError> {
         Ok(Some(Vec::new()))
+    }
+
+    async fn old_versions(&self, _: &str) -> Result<OldVersions, BucketError> {
+        Ok(OldVersions::Dropped)
     }
 
     fn url(&self) -> &str {

@@ -2,7 +2,7 @@
 
 use crate::bucket::{check_data, compare_existing, part_sums, resolve_version_mismatch};
 use crate::parts::PartSums;
-use crate::{Bucket, BucketError, LifecycleRule, ListPage, ObjectMeta, PutOutcome, Tag};
+use crate::{Bucket, BucketError, LifecycleRule, ListPage, ObjectMeta, OldVersions, PutOutcome, Tag};
 use async_trait::async_trait;
 use bytes::Bytes;
 use farshore_types::Locked;
@@ -147,6 +147,10 @@ impl Bucket for MemoryBucket {
 
     async fn lifecycle_rules(&self) -> Result<Option<Vec<LifecycleRule>>, BucketError> {
         Ok(Some(Vec::new()))
+    }
+
+    async fn old_versions(&self, _: &str) -> Result<OldVersions, BucketError> {
+        Ok(OldVersions::Dropped)
     }
 
     fn url(&self) -> &str {

@@ -129,7 +129,9 @@ impl World {
             clusters.push(ClusterEndpoints { region: region.name.clone(), nodes: self.nodes(&region.name) });
             let keys = match &region.bucket.credentials {
                 topology::Credentials::Generated => Credentials::from_file(&secret(&self.dir, &region.name)),
-                topology::Credentials::File(path) => Credentials::from_file(&self.topology.base_dir().join(path)),
+                topology::Credentials::File(path) => {
+                    Credentials::from_file(&farshore_objects::key_file(self.topology.base_dir(), path))
+                }
                 topology::Credentials::Env(prefix) => Credentials::from_env(prefix),
                 topology::Credentials::Chain | topology::Credentials::Token(_) | topology::Credentials::None => {
                     Ok(Credentials::chain())

@@ -1,6 +1,7 @@
-//! Imitations of three clouds, for tests: moto for Amazon, Azurite for Azure, and a fake of our own for Google.
+//! Imitations of three clouds, for tests: moto for Amazon, Azurite for Azure, and a fake of our own for Google. Also two real
+//! servers that speak S3: MinIO and SeaweedFS.
 //!
-//! Each [`Cloud`] listens on a free port of loopback, has the empty bucket `shore`, and keeps its objects in memory. It ends when it is
+//! Each [`Cloud`] listens on a free port of loopback, has the empty bucket `shore`, and keeps no object beyond its end. It ends when it is
 //! dropped, or with the process that started it. This crate links no SDK, and its callers need no runtime.
 
 mod google;
@@ -10,7 +11,7 @@ use google::Fake;
 use process::Process;
 use std::collections::HashMap;
 use std::fmt::Display;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 
@@ -47,6 +48,29 @@ impl Cloud {
     pub fn azure_with_entra(amazon: &Cloud) -> Cloud {
         let form = format!("az+https://HOST/farshore/PATH?ca={}", amazon.file("own.pem").display());
         Cloud::azurite(&[&amazon.file("own-server.pem"), &amazon.file("own-server.key")], &form)
+    }
+
+    /// Starts MinIO. Panics on a machine without it. Of the files of keys it has `owner.keys` and `wrong.keys`, and it has no
+    /// [`Cloud::rot`].
+    pub fn minio() -> Cloud {
+        Cloud::s3_server("minio", 1)
+    }
+
+    /// Starts SeaweedFS, as [`Cloud::minio`] does.
+    pub fn seaweedfs() -> Cloud {
+        Cloud::s3_server("weed", 8)
+    }
+
+    fn s3_server(program: &str, ports: usize) -> Cloud {
+        // Neither server can choose its own ports and tell them.
+        let free: Vec<TcpListener> =
+            (0..ports).map(|_| TcpListener::bind("127.0.0.1:0").expect("tests can listen on loopback")).collect();
+        let ports: Vec<String> =
+            free.into_iter().map(|free| free.local_addr().expect("it is bound").port().to_string()).collect();
+        let arguments: Vec<&Path> = std::iter::once(Path::new(program)).chain(ports.iter().map(Path::new)).collect();
+        Cloud::script("bash", "serve_s3.sh", &arguments, "s3+http://HOST/PATH").unwrap_or_else(|why| {
+            panic!("this test needs `{program}` ({why}): run `.ci/setup servers`, which installs it, and `. .ci/env`; `./verify --all servers` does both")
+        })
     }
 
     /// Starts the fake of Google, on a thread of this process.

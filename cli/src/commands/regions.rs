@@ -187,7 +187,8 @@ impl NewBucket {
         let mut bucket = InlineTable::from_iter([("url", url)]);
         bucket.extend(self.listen.as_ref().map(|listen| ("listen", listen)));
         if let Some((kind, location)) = &self.credentials {
-            let file = std::path::absolute(location).ok().filter(|_| kind == "file");
+            let file =
+                std::path::absolute(farshore_objects::key_file("".as_ref(), location.as_ref())).ok().filter(|_| kind == "file");
             let location = file.map_or_else(|| location.clone(), |file| file.display().to_string());
             bucket.insert("credentials", InlineTable::from_iter([(kind, location)]).into());
         }

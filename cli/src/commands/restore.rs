@@ -365,7 +365,7 @@ fn bucket_table(world: &World, region: &RegionSpec) -> Result<InlineTable, CliEr
     let mut table = declared["region"][&region.name]["bucket"].clone().into_table().unwrap_or_default();
     let keys = match &region.bucket.credentials {
         Credentials::Generated => world.dir.secret(&region.name),
-        Credentials::File(path) => world.topology.base_dir().join(path),
+        Credentials::File(path) => farshore_objects::key_file(world.topology.base_dir(), path),
         _ => return Ok(table.into_inline_table()),
     };
     if region.bucket.embedded.is_some() {

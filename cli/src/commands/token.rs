@@ -205,7 +205,8 @@ fn bucket_keys(world: &World, args: &CreateArgs) -> Result<Vec<BucketKeys>, CliE
     for word in &args.keys {
         let wrong = || CliError::usage(format!("--keys: {word:?} names no region"), "write REGION=FILE or REGION=chain");
         let (region, source) = word.split_once('=').ok_or_else(wrong)?;
-        let keys = if source == "chain" { Ok(Credentials::chain()) } else { Credentials::from_file(source.as_ref()) };
+        let file = farshore_objects::key_file("".as_ref(), source.as_ref());
+        let keys = if source == "chain" { Ok(Credentials::chain()) } else { Credentials::from_file(&file) };
         given.push((&world.region(region)?.name, keys.map_err(|error| CliError::usage(error.to_string(), ""))?));
     }
     let of_region = |region: &RegionSpec| {

@@ -3,7 +3,7 @@
 use super::dir::WorldDir;
 use crate::error::{CliError, io_error};
 use farshore_disk::write_durably;
-use farshore_objects::{BucketUrl, Credentials};
+use farshore_objects::{BucketUrl, Credentials, key_file};
 use farshore_types::topology::{self, BucketSpec, RegionSpec, Topology};
 use farshore_wire::token::TokenFile;
 use rand::Rng;
@@ -31,7 +31,7 @@ pub fn of_region(dir: &WorldDir, topology: &Topology, region: &RegionSpec) -> Re
 pub fn of_bucket(dir: &WorldDir, topology: &Topology, owner: &str, bucket: &BucketSpec) -> Result<Credentials, CliError> {
     let read = match &bucket.credentials {
         topology::Credentials::Generated => Credentials::from_file(&dir.secret(owner)),
-        topology::Credentials::File(path) => Credentials::from_file(&topology.base_dir().join(path)),
+        topology::Credentials::File(path) => Credentials::from_file(&key_file(topology.base_dir(), path)),
         topology::Credentials::Env(prefix) => Credentials::from_env(prefix),
         topology::Credentials::Token(file) => return super::token_keys::following(file, &bucket.url),
         // A bucket that is a directory ignores the keys.
@@ -54,7 +54,7 @@ pub fn of_token(file: &Path, url: &BucketUrl) -> Result<Credentials, CliError> {
     let found = buckets.into_iter().find(|bucket| BucketUrl::parse(&bucket.url).is_ok_and(|named| named.has_location_of(url)));
     let mend = "make a new token, which has the keys of the present buckets, and put it into the same file";
     match found.ok_or_else(|| CliError::failed(format!("{} has no keys for {url}", file.display()), mend))?.keys {
-        Some(text) => Credentials::parse(&text, file).map_err(|error| CliError::failed(error.to_string(), mend)),
+        Some(text) => Credentials::from_text(&text, file).map_err(|error| CliError::failed(error.to_string(), mend)),
         None => Ok(Credentials::chain()),
     }
 }

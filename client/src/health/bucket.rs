@@ -4,7 +4,7 @@ use super::{EMPTIED, Purpose};
 use crate::counters::Counters;
 use async_trait::async_trait;
 use bytes::Bytes;
-use farshore_objects::{Bucket, BucketError, LifecycleRule, ListPage, ObjectMeta, PutOutcome, Tag};
+use farshore_objects::{Bucket, BucketError, LifecycleRule, ListPage, ObjectMeta, OldVersions, PutOutcome, Tag};
 use farshore_types::BucketIdentity;
 use std::future::Future;
 use std::ops::Range;
@@ -111,6 +111,10 @@ impl Bucket for ObservedBucket {
     async fn lifecycle_rules(&self) -> Result<Option<Vec<LifecycleRule>>, BucketError> {
         // Not counted: keys may lack the right to read the rules, which says nothing about the bucket's health.
         self.bucket.lifecycle_rules().await
+    }
+
+    async fn old_versions(&self, name: &str) -> Result<OldVersions, BucketError> {
+        self.bucket.old_versions(name).await
     }
 
     fn url(&self) -> &str {

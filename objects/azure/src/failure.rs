@@ -18,6 +18,7 @@ pub(crate) fn of(target: Target<'_>, error: &Error, has_expired: bool) -> Failur
             match (status, code) {
                 (_, "ContainerNotFound" | "ContainerBeingDeleted") => target.no_bucket(),
                 (404, "BlobNotFound") => target.no_object(),
+                (_, "BlobArchived" | "BlobBeingRehydrated") => target.archived(&detail, "set its tier to Hot, Cool or Cold"),
                 (_, "BlobAlreadyExists" | "ConditionNotMet") => Failure::Unmet(target.other(detail)),
                 // Any other 412, such as for another client's lease, does not mean that the request's own condition failed.
                 (412, _) => Failure::Final(target.other(detail)),

@@ -21,7 +21,7 @@ use bytes::Bytes;
 use farshore_objects::remote::{
     self, Condition, Failure, Http, Listed, Listing, Service, SumNames, Target, Upload, size_of_whole,
 };
-use farshore_objects::{BucketUrl, Credentials, LifecycleRule, ObjectMeta, Tag};
+use farshore_objects::{BucketUrl, Credentials, LifecycleRule, ObjectMeta, OldVersions, Tag};
 use farshore_types::BucketKind;
 use futures::TryStreamExt;
 use identity::Identity;
@@ -139,6 +139,12 @@ impl Service for Azure {
         let page = page.into_model().map_err(self.failed(target))?;
         let next = page.next_marker.filter(|marker| !marker.is_empty());
         Ok(Listed { objects: page.blob_items.into_iter().map(listed).collect(), next })
+    }
+
+    async fn old_versions(&self, target: Target<'_>) -> Result<OldVersions, Failure> {
+        let answer = self.blob(target).get_properties(None).await.map_err(self.failed(target))?;
+        let version = answer.headers().get_optional_str(&HeaderName::from_static("x-ms-version-id"));
+        Ok(if OldVersions::is_version(version) { OldVersions::KeptUnlessRule } else { OldVersions::Dropped })
     }
 
     /// Azure keeps lifecycle rules in its Resource Manager, which a container's keys cannot access.

@@ -14,7 +14,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use failure::failed;
 use farshore_objects::remote::{self, Condition, Download, Failure, Listed, Listing, Service, SumNames, Target, Upload, causes};
-use farshore_objects::{BucketError, BucketUrl, Credentials, LifecycleRule, ObjectMeta, Tag};
+use farshore_objects::{BucketError, BucketUrl, Credentials, LifecycleRule, ObjectMeta, OldVersions, Tag};
 use farshore_types::{BucketKind, Locked};
 use google_cloud_auth::credentials::Credentials as Identity;
 use google_cloud_gax::retry_policy::NeverRetry;
@@ -183,6 +183,14 @@ impl Service for Google {
     async fn lifecycle_rules(&self, target: Target<'_>) -> Result<Option<Vec<LifecycleRule>>, Failure> {
         let bucket = self.control(target).await?.get_bucket().set_name(&self.bucket).send().await.map_err(failed(target))?;
         Ok(Some(lifecycle::harmful(bucket.lifecycle.unwrap_or_default(), target.prefix)))
+    }
+
+    async fn old_versions(&self, target: Target<'_>) -> Result<OldVersions, Failure> {
+        let bucket = self.control(target).await?.get_bucket().set_name(&self.bucket).send().await.map_err(failed(target))?;
+        if bucket.versioning.is_none_or(|versioning| !versioning.enabled) {
+            return Ok(OldVersions::Dropped);
+        }
+        Ok(lifecycle::old_versions(bucket.lifecycle.unwrap_or_default(), &target.directory()))
     }
 
     fn fell_silent(&self) {

@@ -1,6 +1,6 @@
 //! Finds the lifecycle rules that delete live objects. All of Google's classes can be read at once, so a change of class does no harm.
 
-use farshore_objects::LifecycleRule;
+use farshore_objects::{LifecycleRule, OldVersions};
 use google_cloud_storage::model::bucket::Lifecycle;
 use google_cloud_storage::model::bucket::lifecycle::rule::Condition;
 
@@ -18,6 +18,19 @@ pub(crate) fn harmful(lifecycle: Lifecycle, own: &str) -> Vec<LifecycleRule> {
         );
     }
     found
+}
+
+/// What the rules of a bucket with versioning do to the old versions of all keys that begin with `directory`.
+pub(crate) fn old_versions(lifecycle: Lifecycle, directory: &str) -> OldVersions {
+    let deleting = lifecycle.rule.into_iter().filter(|rule| rule.action.as_ref().is_some_and(|action| action.r#type == "Delete"));
+    let covers = |when: &Condition| {
+        let has_prefix = when.matches_prefix.is_empty() || when.matches_prefix.iter().any(|prefix| directory.starts_with(prefix));
+        // A deleted block has no newer version.
+        has_prefix && when.matches_suffix.is_empty() && when.num_newer_versions.unwrap_or(0) == 0
+    };
+    let days =
+        |when: Condition| when.days_since_noncurrent_time.or((when.is_live == Some(false)).then_some(when.age_days.unwrap_or(0)));
+    OldVersions::expiring(deleting.filter_map(|rule| rule.condition).filter(covers).filter_map(days))
 }
 
 /// Whether the condition holds only for old versions, or for objects with a custom time, which Farshore never sets.

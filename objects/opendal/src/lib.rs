@@ -3,6 +3,7 @@
 //! A service is taken only if OpenDAL advertises that it creates objects conditionally. OpenDAL builds and signs the requests
 //! and reads the listings. This crate takes attributes and errors from the raw HTTP response, because OpenDAL reports too little of it.
 
+mod alibaba;
 mod path;
 mod services;
 mod transport;
@@ -12,7 +13,7 @@ use bytes::Bytes;
 use farshore_objects::remote::{
     self, Condition, Failure, Http, Listed, Listing, Service, SumNames, Target, Upload, size_of_whole,
 };
-use farshore_objects::{BucketUrl, Credentials, LifecycleRule, ObjectMeta, Tag};
+use farshore_objects::{BucketUrl, Credentials, LifecycleRule, ObjectMeta, OldVersions, Tag};
 use farshore_types::BucketKind;
 use futures::TryStreamExt;
 use http::HeaderMap;
@@ -45,7 +46,8 @@ struct Store {
 
 impl Store {
     fn connect(url: &BucketUrl, credentials: &Credentials, http: Http) -> Result<Arc<dyn Service>, String> {
-        let operator = services::operator(url, credentials)?.with_context(transport::context(http.clone()));
+        let context = transport::context(http.clone(), alibaba::Signer::of(url, credentials));
+        let operator = services::operator(url, credentials)?.with_context(context);
         check_capabilities(url.namespace(), operator.info().capability())?;
         Ok(Arc::new(Store { operator, http, url: url.clone() }))
     }
@@ -110,6 +112,14 @@ impl Service for Store {
 
     async fn list(&self, target: Target<'_>, listing: Listing<'_>) -> Result<Listed, Failure> {
         outcome_of(target, self.page(&target.key(), listing.token.or(listing.after), listing.limit)).await
+    }
+
+    async fn old_versions(&self, target: Target<'_>) -> Result<OldVersions, Failure> {
+        let answer = answer_of(target, self.operator.stat(&path::of_object(target)?)).await?;
+        // Each service has its own name for this header, such as `x-oss-version-id`.
+        let version = answer.headers().iter().find(|(name, _)| name.as_str().ends_with("-version-id"));
+        let is_versioned = OldVersions::is_version(version.and_then(|(_, id)| id.to_str().ok()));
+        Ok(if is_versioned { OldVersions::KeptUnlessRule } else { OldVersions::Dropped })
     }
 
     /// OpenDAL has no request for such rules.

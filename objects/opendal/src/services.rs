@@ -29,7 +29,11 @@ pub(crate) fn operator(url: &BucketUrl, credentials: &Credentials) -> Result<Ope
     let settings = |names, has_region| settings(url, credentials, names, has_region);
     let operator = match service {
         "cos" => Operator::from_iter::<Cos>(settings(["secret_id", "secret_key", "security_token"], false)?),
-        "oss" => Operator::from_iter::<Oss>(settings(["access_key_id", "access_key_secret", "security_token"], false)?),
+        // The region is optional here, and chooses the version of the signature.
+        "oss" => {
+            let names = ["access_key_id", "access_key_secret", "security_token"];
+            Operator::from_iter::<Oss>(settings(names, url.options().region.is_some())?)
+        }
         "s3" => Operator::from_iter::<S3>(settings(["access_key_id", "secret_access_key", "session_token"], true)?),
         "tos" => Operator::from_iter::<Tos>(settings(["access_key_id", "secret_access_key", "security_token"], true)?),
         _ => {
@@ -64,9 +68,16 @@ fn settings(
         (names[0], Some(credentials.access_key().ok_or("the service has no chain of keys: give access_key and secret_key")?)),
         (names[1], credentials.secret_key()),
         (names[2], credentials.session_token()),
+        // No bucket's name can stand before an IP address.
+        ("addressing_style", url.endpoint().filter(|endpoint| is_ip_address(endpoint)).map(|_| "path")),
         ("checksum_algorithm", Some("crc32c")),
         ("disable_config_load", Some("true")),
         ("disable_ec2_metadata", Some("true")),
     ];
     Ok(all.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?.to_owned()))).collect())
+}
+
+fn is_ip_address(endpoint: &str) -> bool {
+    let is_ip = |host: &str| host.trim_matches(['[', ']']).parse::<std::net::IpAddr>().is_ok();
+    endpoint.parse::<http::Uri>().is_ok_and(|uri| uri.host().is_some_and(is_ip))
 }

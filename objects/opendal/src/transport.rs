@@ -3,6 +3,7 @@
 //! OpenDAL's errors have neither the status nor the code of an answer, and their text quotes whole requests. Its reads drop an object's
 //! metadata for most services, and fail for a range that reaches beyond the object's end.
 
+use crate::alibaba::{self, Signer};
 use bytes::Bytes;
 use farshore_objects::remote::{Failure, Http, Target, xml_text};
 use http::{Request, Response};
@@ -15,15 +16,30 @@ tokio::task_local! {
     static LAST: Cell<Option<Result<Answer, Box<dyn std::error::Error + Send + Sync>>>>;
 }
 
-pub(crate) fn context(http: Http) -> OperationContext {
-    OperationContext::new().with_http_transport(HttpTransporter::new(Transport(http)))
+pub(crate) fn context(http: Http, signer: Option<Signer>) -> OperationContext {
+    OperationContext::new().with_http_transport(HttpTransporter::new(Transport { http, signer }))
 }
 
-struct Transport(Http);
+struct Transport {
+    http: Http,
+    signer: Option<Signer>,
+}
+
+/// Marks the answer to a request with version 1 of Alibaba's signature.
+#[derive(Clone)]
+struct OldSignature;
 
 impl HttpTransport for Transport {
     async fn fetch(&self, request: Request<Buffer>) -> opendal::Result<Response<HttpBody>> {
-        let answer = self.0.send(request.map(|body| body.to_bytes())).await;
+        let (mut head, body) = request.into_parts();
+        if let Some(signer) = &self.signer {
+            signer.sign(&mut head).await?;
+        }
+        let is_old = alibaba::has_version_1(&head);
+        let mut answer = self.http.send(Request::from_parts(head, body.to_bytes())).await;
+        if is_old && let Ok(answer) = &mut answer {
+            answer.extensions_mut().insert(OldSignature);
+        }
         let copy = answer.as_ref().ok().cloned();
         LAST.try_with(|last| last.set(Some(answer))).map_err(|_| Error::new(ErrorKind::Unexpected, "a request left its task"))?;
         let copy = copy.ok_or_else(|| Error::new(ErrorKind::Unexpected, "no answer came"))?;
@@ -74,5 +90,9 @@ fn refusal(target: Target<'_>, answer: &Answer, is_unmet: bool) -> Failure {
         return Failure::Unmet(target.other(format!("{status} {code}")));
     }
     let region = answer.headers().get("x-amz-bucket-region").and_then(|region| region.to_str().ok());
-    target.s3_answer(status, &code, &text("Message"), region)
+    let mut message = text("Message");
+    if matches!(status, 400 | 403) && answer.extensions().get::<OldSignature>().is_some() {
+        message = format!("{message}; {}", alibaba::USE_VERSION_4);
+    }
+    target.s3_answer(status, &code, &message, region)
 }

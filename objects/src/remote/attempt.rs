@@ -79,6 +79,17 @@ impl Target<'_> {
         format!("{}{}", self.prefix, self.object)
     }
 
+    /// The object's key up to its last slash.
+    pub fn directory(self) -> String {
+        self.key().trim_end_matches(|c| c != '/').to_owned()
+    }
+
+    /// The error for an object that must be brought back from an archive before it can be read. `restore` says how.
+    pub fn archived(self, detail: &str, restore: &str) -> Failure {
+        let mend = format!("{restore}, and remove the setting of the bucket that archives objects");
+        Failure::Final(self.other(format!("the service has archived it, so it cannot be read ({detail}): {mend}")))
+    }
+
     /// The error after a silence.
     pub(super) fn silent(self, silence: Duration) -> Failure {
         Failure::Silent(self.unreachable(format!("nothing moved on its connection for {silence:?}")))
@@ -126,6 +137,10 @@ impl Target<'_> {
     pub fn status(self, status: u16, detail: String) -> Failure {
         let (bucket, object) = (self.bucket.to_owned(), self.object.to_owned());
         match status {
+            301 | 302 | 307 | 308 => Failure::Final(self.other(format!(
+                "the service redirects to another address ({detail}), and a signed request cannot follow: write the bucket's own \
+                 address and region into its URL, with https if the service wants that"
+            ))),
             401 | 403 => self.denied(detail, Refusal::Keys),
             404 => Failure::Bare404(self.unreachable(format!("a 404 that does not say that the object is absent: {detail}"))),
             412 => Failure::Unmet(self.other(detail)),

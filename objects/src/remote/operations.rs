@@ -5,11 +5,14 @@ use super::watch::Watch;
 use super::{Condition, Failure, Listing, Service, Target, Upload, attempt};
 use crate::bucket::{check_data, compare_existing, part_sums, resolve_version_mismatch};
 use crate::parts::PartSums;
-use crate::{Bucket, BucketError, BucketUrl, Connections, Credentials, LifecycleRule, ListPage, ObjectMeta, PutOutcome, Tag};
+use crate::{
+    Bucket, BucketError, BucketUrl, Connections, Credentials, LifecycleRule, ListPage, ObjectMeta, OldVersions, PutOutcome, Tag,
+};
 use async_trait::async_trait;
 use bytes::Bytes;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// Most keys that are asked for at once. S3 lists no more in one answer.
@@ -26,7 +29,8 @@ pub fn bucket(
 ) -> Result<Arc<dyn Bucket>, BucketError> {
     let (url, prefix) = (url.to_string(), url.prefix().to_owned());
     let service = service.map_err(|why| Target { bucket: &url, prefix: "", object: "" }.other(why))?;
-    Ok(Arc::new(RemoteBucket { access: Access::new(service, credentials), prefix, url, silence: connections.silence }))
+    let (access, silence) = (Access::new(service, credentials), connections.silence);
+    Ok(Arc::new(RemoteBucket { access, prefix, url, silence, wants_bare_tags: AtomicBool::new(false) }))
 }
 
 struct RemoteBucket {
@@ -34,6 +38,8 @@ struct RemoteBucket {
     prefix: String,
     url: String,
     silence: Duration,
+    /// Whether the last conditional replacement that succeeded had its tag without quotes.
+    wants_bare_tags: AtomicBool,
 }
 
 impl std::fmt::Debug for RemoteBucket {
@@ -147,13 +153,33 @@ impl Bucket for RemoteBucket {
         self.put(name, data, &parts, Condition::Any).await.map(|_| ())
     }
 
+    /// Some services compare `If-Match` with a tag that lacks its quotes, and so refuse the very tag that they have issued. If the version
+    /// is unchanged after a refusal, the other spelling is tried. Each attempt is conditional.
     async fn put_if_same(&self, name: &str, data: Bytes, was: &Tag) -> Result<Option<Tag>, BucketError> {
         let (parts, size) = (PartSums::of(&data), data.len() as u64);
-        match self.put(name, data, &parts, Condition::Same(was)).await {
-            Ok(None) => resolve_version_mismatch(self.head(name).await, size, parts.crc32c()),
-            Err(BucketError::NotFound { .. }) => Ok(None),
-            stored => stored,
+        let mut spellings = vec![was.clone(), Tag(was.0.trim_matches('"').to_owned())];
+        spellings.dedup();
+        if self.wants_bare_tags.load(Ordering::Relaxed) {
+            spellings.reverse();
         }
+        for tag in &spellings {
+            match self.put(name, data.clone(), &parts, Condition::Same(tag)).await {
+                Ok(None) => {}
+                Err(BucketError::NotFound { .. }) => break,
+                Err(error) => return Err(error),
+                stored => {
+                    self.wants_bare_tags.store(tag != was, Ordering::Relaxed);
+                    return stored;
+                }
+            }
+            let found = self.head(name).await;
+            let is_unchanged = found.as_ref().is_ok_and(|found| found.tag.as_ref() == Some(was));
+            match resolve_version_mismatch(found, size, parts.crc32c()) {
+                Ok(None) if is_unchanged => {}
+                resolved => return resolved,
+            }
+        }
+        Ok(None)
     }
 
     async fn delete(&self, name: &str) -> Result<(), BucketError> {
@@ -191,6 +217,11 @@ impl Bucket for RemoteBucket {
     async fn lifecycle_rules(&self) -> Result<Option<Vec<LifecycleRule>>, BucketError> {
         let target = self.target(LifecycleRule::SUBJECT);
         self.send(target, |service| async move { service.lifecycle_rules(target).await }).await
+    }
+
+    async fn old_versions(&self, name: &str) -> Result<OldVersions, BucketError> {
+        let target = self.target(name);
+        self.send(target, |service| async move { service.old_versions(target).await }).await
     }
 
     fn url(&self) -> &str {

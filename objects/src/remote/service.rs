@@ -2,7 +2,7 @@
 
 use super::{Failure, Target};
 use crate::parts::PartSums;
-use crate::{Credentials, LifecycleRule, ObjectMeta, Tag};
+use crate::{Credentials, LifecycleRule, ObjectMeta, OldVersions, Tag};
 use async_trait::async_trait;
 use bytes::Bytes;
 use std::collections::HashMap;
@@ -30,6 +30,11 @@ pub trait Service: Send + Sync + 'static {
 
     /// See [`crate::Bucket::lifecycle_rules`].
     async fn lifecycle_rules(&self, target: Target<'_>) -> Result<Option<Vec<LifecycleRule>>, Failure>;
+
+    /// See [`crate::Bucket::old_versions`].
+    async fn old_versions(&self, _target: Target<'_>) -> Result<OldVersions, Failure> {
+        Ok(OldVersions::Unknown)
+    }
 
     /// Tells the client that a request ended in silence. A client whose requests share a connection gives that connection up.
     fn fell_silent(&self) {}

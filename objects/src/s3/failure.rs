@@ -1,5 +1,6 @@
 //! Classifies the errors of Amazon's SDK, and the codes of S3 and of the services that imitate it.
 
+use super::checksum::MISMATCHES;
 use crate::BucketError;
 use crate::remote::{Failure, Refusal, Target, causes};
 use aws_sdk_s3::config::http::HttpResponse;
@@ -13,6 +14,10 @@ const CODE_CORRUPT: &str = "ObjectCorrupt";
 
 /// Suffixes of the error codes for a full bucket. Some services send them with status 400 or 403.
 const FULL: [&str; 2] = ["QuotaExceeded", "StorageFull"];
+
+const KMS_THROTTLED: &str = "KMS.ThrottlingException";
+const KMS_MEND: &str = "the key for encryption must be enabled, lie in the bucket's region, and allow kms:GenerateDataKey and kms:Decrypt. \
+                        Amazon looks for an alias in the caller's own account, so write the key's full ARN as `kms_key`";
 
 impl Target<'_> {
     pub(super) fn failure<E>(self, error: &SdkError<E, HttpResponse>) -> Failure
@@ -43,7 +48,8 @@ impl Target<'_> {
     fn elsewhere(self, status: u16, code: &str, message: &str, header: Option<&str>) -> Option<Failure> {
         match code {
             "PermanentRedirect" | "AuthorizationHeaderMalformed" | "IllegalLocationConstraintException" => {}
-            "" if matches!(status, 301 | 400) && header.is_some() => {}
+            // Amazon answers 307 for a new bucket that is called by the name of another region.
+            "" | "TemporaryRedirect" if matches!(status, 301 | 307 | 400) && header.is_some() => {}
             _ => return None,
         }
         // "the region 'us-east-1' is wrong; expecting 'eu-west-1'"
@@ -71,11 +77,13 @@ impl Target<'_> {
             // Amazon answers 400 to a HEAD whose keys have expired.
             (400 | 401 | 403, "") => self.denied(detail, Refusal::Unspecified),
             (_, "InvalidToken") => self.denied(detail, Refusal::Keys),
-            (_, "SlowDown") => Failure::Busy(BucketError::Throttled { bucket, object }),
-            // The content was changed on its way.
-            (400, "BadDigest" | "XAmzContentChecksumMismatch") => {
-                Failure::Again(BucketError::Unreachable { bucket, object, detail })
+            (_, "InvalidObjectState") => self.archived(&detail, "restore it with `aws s3api restore-object`"),
+            (400 | 403, code) if code.starts_with("KMS.") && code != KMS_THROTTLED || message.contains("kms:") => {
+                Failure::Refused(BucketError::Denied { bucket, object, detail: format!("{detail}; {KMS_MEND}") }, Refusal::Keys)
             }
+            (_, "SlowDown" | KMS_THROTTLED) => Failure::Busy(BucketError::Throttled { bucket, object }),
+            // The content was changed on its way.
+            (400, code) if MISMATCHES.contains(&code) => Failure::Again(BucketError::Unreachable { bucket, object, detail }),
             // S3 answers 409 when it has seen two concurrent conditional writes of one key and decided neither.
             (409, _) | (_, "RequestTimeout") => Failure::Again(BucketError::Throttled { bucket, object }),
             _ => self.status(status, detail),

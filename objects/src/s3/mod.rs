@@ -1,12 +1,13 @@
 //! Buckets in S3 and compatible services, through Amazon's own SDK.
 //!
 //! An object's checksum is in its metadata as `farshore-crc32c`, and those of its parts as `farshore-crc32c-parts`. An upload also sends
-//! the first as `x-amz-checksum-crc32c`, so that the service verifies what it receives.
+//! the first as `x-amz-checksum-crc32c`, or an MD5 (see `checksum`), so that the service verifies what it receives.
 //!
 //! The signature of an upload covers this checksum, and no SHA-256 of the content. That hash would be another and slower pass over the
 //! data. It would only stop somebody on the line who changes the content so that its CRC stays the same. `https` excludes that. Over
 //! `http` such a person could forge the answers to reads as well, which no signature covers, so that line must be trusted anyway.
 
+mod checksum;
 mod client;
 mod failure;
 mod lifecycle;
@@ -14,16 +15,25 @@ mod transport;
 
 use crate::remote::paced::Paced;
 use crate::remote::{self, Condition, Download, Failure, Listed, Listing, Service, SumNames, Target, Upload, size_of_whole};
-use crate::{Bucket, BucketError, BucketUrl, Connections, Credentials, LifecycleRule, ObjectMeta, Tag, Transfer, percent};
+use crate::{
+    Bucket, BucketError, BucketUrl, Connections, Credentials, LifecycleRule, ObjectMeta, OldVersions, Tag, Transfer, percent,
+};
 use async_trait::async_trait;
 use aws_sdk_s3::Client;
 use aws_sdk_s3::config::Region;
+use aws_sdk_s3::config::http::HttpResponse;
+use aws_sdk_s3::error::SdkError;
+use aws_sdk_s3::operation::put_object::{PutObjectError, PutObjectOutput};
 use aws_sdk_s3::primitives::{ByteStream, DateTime, SdkBody};
 use aws_sdk_s3::types::{EncodingType, ServerSideEncryption, StorageClass};
 use bytes::Bytes;
+use checksum::Checksums;
 use std::collections::HashMap;
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
+
+/// The end of the name of each of Amazon's directory buckets.
+const DIRECTORY_BUCKET: &str = "--x-s3";
 
 /// Prepares the bucket without a request to it. With [`Credentials::chain`], the SDK looks for credentials at the first request.
 pub(crate) async fn open(
@@ -39,6 +49,8 @@ struct S3 {
     client: Client,
     url: BucketUrl,
     connections: Connections,
+    /// What the service verifies; unset until an upload has shown it.
+    checksums: OnceLock<Checksums>,
 }
 
 impl S3 {
@@ -50,7 +62,33 @@ impl S3 {
     ) -> Result<Arc<dyn Service>, String> {
         credentials.require_pair()?;
         let client = client::build(url, credentials, connections, region).await.map_err(|error| format!("TLS: {error}"))?;
-        Ok(Arc::new(S3 { client, url: url.clone(), connections }))
+        Ok(Arc::new(S3 { client, url: url.clone(), connections, checksums: OnceLock::new() }))
+    }
+
+    async fn upload(
+        &self,
+        target: Target<'_>,
+        upload: Upload<'_>,
+        checksums: Checksums,
+    ) -> Result<PutObjectOutput, SdkError<PutObjectError, HttpResponse>> {
+        let options = self.url.options();
+        let request = self
+            .client
+            .put_object()
+            .bucket(self.url.bucket())
+            .key(target.key())
+            .set_if_none_match((upload.condition == Condition::Absent).then(|| "*".to_owned()))
+            .set_if_match(if let Condition::Same(tag) = upload.condition { Some(tag.0.clone()) } else { None })
+            .set_storage_class(options.storage_class.as_deref().map(StorageClass::from))
+            .set_server_side_encryption(options.kms_key.is_some().then_some(ServerSideEncryption::AwsKms))
+            .set_ssekms_key_id(options.kms_key.clone())
+            // Otherwise each block would cost a request to the service that has the key.
+            .set_bucket_key_enabled(options.kms_key.is_some().then_some(true))
+            .set_checksum_crc32_c(checksums.crc32c(upload.parts.crc32c()))
+            .set_content_md5(checksums.md5(upload.data))
+            .set_metadata(Some(SumNames::USUAL.metadata(upload.parts)))
+            .body(body(upload.data.clone()));
+        request.customize().disable_payload_signing().send().await
     }
 }
 
@@ -63,7 +101,8 @@ impl Service for S3 {
             return S3::connect(&self.url, credentials, self.connections, self.client.config().region().cloned()).await;
         }
         credentials.require_pair()?;
-        Ok(Arc::new(S3 { client: client::rekey(&self.client, credentials), url: self.url.clone(), ..*self }))
+        let (client, checksums) = (client::rekey(&self.client, credentials), self.checksums.clone());
+        Ok(Arc::new(S3 { client, url: self.url.clone(), checksums, ..*self }))
     }
 
     async fn fetch(&self, target: Target<'_>, range: Option<Range<u64>>) -> Result<(Bytes, ObjectMeta), Failure> {
@@ -87,23 +126,16 @@ impl Service for S3 {
     }
 
     async fn put(&self, target: Target<'_>, upload: Upload<'_>) -> Result<Tag, Failure> {
-        let options = self.url.options();
-        let request = self
-            .client
-            .put_object()
-            .bucket(self.url.bucket())
-            .key(target.key())
-            .set_if_none_match((upload.condition == Condition::Absent).then(|| "*".to_owned()))
-            .set_if_match(if let Condition::Same(tag) = upload.condition { Some(tag.0.clone()) } else { None })
-            .set_storage_class(options.storage_class.as_deref().map(StorageClass::from))
-            .set_server_side_encryption(options.kms_key.is_some().then_some(ServerSideEncryption::AwsKms))
-            .set_ssekms_key_id(options.kms_key.clone())
-            // Otherwise each block would cost a request to the service that has the key.
-            .set_bucket_key_enabled(options.kms_key.is_some().then_some(true))
-            .checksum_crc32_c(base64_of_crc(upload.parts.crc32c()))
-            .set_metadata(Some(SumNames::USUAL.metadata(upload.parts)))
-            .body(body(upload.data.clone()));
-        let stored = request.customize().disable_payload_signing().send().await.map_err(|error| target.failure(&error))?;
+        let checksums = self.checksums.get().copied().unwrap_or(Checksums::Both);
+        let stored = match self.upload(target, upload, checksums).await {
+            Err(error) if checksums == Checksums::Both && checksum::may_be_refused(&error) => {
+                self.upload(target, upload, Checksums::Md5).await
+            }
+            stored => stored,
+        };
+        let stored = stored.map_err(|error| target.failure(&error))?;
+        // A service that has verified the CRC repeats it in its answer.
+        self.checksums.get_or_init(|| if stored.checksum_crc32_c().is_some() { Checksums::Crc32c } else { Checksums::Md5 });
         Ok(Tag(stored.e_tag().unwrap_or_default().to_owned()))
     }
 
@@ -114,6 +146,11 @@ impl Service for S3 {
 
     /// A page may be empty and still not the last one, for example where it holds only markers of deleted objects.
     async fn list(&self, target: Target<'_>, listing: Listing<'_>) -> Result<Listed, Failure> {
+        if self.url.is_cloud() && self.url.bucket().ends_with(DIRECTORY_BUCKET) {
+            let detail = "a directory bucket (S3 Express One Zone) lists its objects in no order and cannot begin at a name, but full \
+                          syncs and backups need both: use a general purpose bucket";
+            return Err(Failure::Final(target.other(detail)));
+        }
         let list = self.client.list_objects_v2().bucket(self.url.bucket()).prefix(target.key());
         let list = list.set_continuation_token(listing.token.map(str::to_owned));
         let list = list.set_start_after(listing.start().map(str::to_owned)).max_keys(listing.limit as i32);
@@ -135,7 +172,17 @@ impl Service for S3 {
     }
 
     async fn lifecycle_rules(&self, target: Target<'_>) -> Result<Option<Vec<LifecycleRule>>, Failure> {
-        lifecycle::rules(self.client.clone(), self.url.bucket(), target.prefix).await.map_err(|error| target.failure(&error))
+        lifecycle::rules(&self.client, &self.url, target).await
+    }
+
+    /// The object's own version tells of versioning without the right to read the bucket's settings.
+    async fn old_versions(&self, target: Target<'_>) -> Result<OldVersions, Failure> {
+        let request = self.client.head_object().bucket(self.url.bucket()).key(target.key());
+        let answer = request.send().await.map_err(|error| target.failure(&error))?;
+        if !OldVersions::is_version(answer.version_id()) {
+            return Ok(OldVersions::Dropped);
+        }
+        Ok(lifecycle::old_versions(&self.client, self.url.bucket(), target).await)
     }
 }
 
@@ -156,25 +203,4 @@ fn meta(
 ) -> ObjectMeta {
     let plain = ObjectMeta::plain(name, size, modified.map(DateTime::secs), tag);
     SumNames::USUAL.read(plain, |name| metadata?.get(name).map(String::as_str))
-}
-
-/// A CRC as the header `x-amz-checksum-crc32c` wants it: its four bytes, big-endian, in base64.
-fn base64_of_crc(crc32c: u32) -> String {
-    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    // 32 bits are six digits of 6 bits, the last one padded with zeros, and two `=` for the missing bytes.
-    let bits = u64::from(crc32c) << 4;
-    let digits = (0..6).rev().map(|digit| char::from(ALPHABET[(bits >> (digit * 6) & 63) as usize]));
-    digits.chain("==".chars()).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn checksums_are_spelled_as_s3_does() {
-        // The CRC-32C of "123456789" (the usual check value) and that of no bytes.
-        assert_eq!(base64_of_crc(0xe306_9283), "4waSgw==");
-        assert_eq!(base64_of_crc(0), "AAAAAA==");
-    }
 }

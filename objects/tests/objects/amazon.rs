@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 /// A bucket whose service answers each request with this status, headers and body.
-async fn answering(status: &'static str, headers: &'static str, body: &'static str) -> Arc<dyn Bucket> {
+pub async fn answering(status: &'static str, headers: &'static str, body: &'static str) -> Arc<dyn Bucket> {
     replying(move |_| answer(status, headers, body)).await
 }
 
-async fn replying(reply: impl Fn(&str) -> String + Send + Sync + 'static) -> Arc<dyn Bucket> {
+pub async fn replying(reply: impl Fn(&str) -> String + Send + Sync + 'static) -> Arc<dyn Bucket> {
     let address = serve(reply).await;
     let url = BucketUrl::parse(&format!("s3+http://{address}/shore")).unwrap();
     open(&url, Some(Credentials::new("ASIAEXPIRED", "canary-secret"))).await.unwrap()

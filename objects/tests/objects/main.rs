@@ -9,3 +9,5 @@ mod conformance;
 mod directory;
 mod lines;
 mod moto;
+mod quirks;
+mod servers;

@@ -25,11 +25,12 @@ fn moto() -> &'static Cloud {
 }
 
 /// Amazon's own client.
-fn client(moto: &Cloud) -> Client {
+pub fn client(moto: &Cloud) -> Client {
+    let keys = Credentials::from_file(&moto.keys_file()).unwrap();
     let config = Builder::new()
         .behavior_version(BehaviorVersion::latest())
         .http_client(aws_smithy_http_client::Builder::new().build_http())
-        .credentials_provider(Keys::new("any", "key", None, None, "test"))
+        .credentials_provider(Keys::new(keys.access_key().unwrap(), keys.secret_key().unwrap(), None, None, "test"))
         .region(Region::new("us-east-1"))
         .endpoint_url(format!("http://{}", moto.address()))
         .force_path_style(true);

@@ -42,8 +42,9 @@ pub(super) fn of_witness(volume: &Section) -> Result<BucketSpec, TopologyError> 
         BucketKind::File => directory(&section, declared)?,
         _ => remote(&section, declared)?,
     };
-    if matches!(&spec.credentials, Credentials::File(path) if path.is_relative()) {
-        let mend = "write an absolute path: the nodes run on a copy of the topology in another directory";
+    if matches!(&spec.credentials, Credentials::File(path) if path.is_relative() && !path.starts_with("~")) {
+        let mend =
+            "write an absolute path, or one that begins with ~/: the nodes run on a copy of the topology in another directory";
         return Err(section.error(Kind::BadValue, "credentials", "names its file by a relative path", mend));
     }
     Ok(spec)

@@ -28,6 +28,8 @@ async fn azurite_takes_a_sas_and_says_what_it_refuses() {
     conformance::odd_names(&*bucket).await;
     conformance::conditional_replacement(&*bucket).await;
     assert_eq!(bucket.lifecycle_rules().await, Ok(None));
+    bucket.put_replace("version", "1".into()).await.unwrap();
+    assert_eq!(bucket.old_versions("version").await, Ok(farshore_objects::OldVersions::Dropped));
     site.tells_refusals().await;
     refusals::expired_keys(&*site.refused("expired").await).await;
 }

@@ -6,7 +6,7 @@ use farshore_bucket::{BucketConfig, Server};
 use farshore_clouds::Cloud;
 use farshore_objects::conformance::canned::{answer, serve};
 use farshore_objects::conformance::{self, faults, refusals};
-use farshore_objects::{Connections, Credentials, Tag};
+use farshore_objects::{Connections, Credentials, OldVersions, Tag};
 use std::net::SocketAddr;
 
 /// Objects of the largest listing.
@@ -84,4 +84,28 @@ async fn expired_keys_another_region_and_a_bare_404_are_told_apart() {
     let moved = answering(answer("301 Moved Permanently", "x-amz-bucket-region: eu-west-1\r\n", body)).await;
     refusals::wrong_region(&*moved).await;
     assert!(moved.get("x").await.unwrap_err().to_string().contains("eu-west-1"));
+}
+
+/// The server imitates a new bucket of Alibaba's. It looks at the form of a signature, and does not verify it.
+#[tokio::test(flavor = "multi_thread")]
+async fn alibaba_gets_version_4_of_its_signature_when_the_advice_to_name_the_region_is_followed() {
+    let address = serve(|head| {
+        let parts =
+            ["authorization: OSS4-HMAC-SHA256 Credential=access/", "/eu-central-1/oss/aliyun_v4_request", "host, Signature="];
+        let is_conditional = !head.starts_with("PUT") || head.contains("x-oss-forbid-overwrite: true");
+        if parts.iter().all(|part| head.contains(part)) && head.contains("x-oss-date: ") && is_conditional {
+            answer("200 OK", "x-oss-version-id: 7\r\n", "")
+        } else {
+            answer("403 Forbidden", "", "<Error><Code>AccessDenied</Code></Error>")
+        }
+    })
+    .await;
+    let url = format!("opendal://oss/shore?endpoint=http://{address}");
+    let error = open(&url, keys(), Connections::default()).await.unwrap().get("x").await.unwrap_err().to_string();
+    assert!(error.contains("such as `region=eu-central-1`"), "{error}");
+    for region in ["eu-central-1", "oss-eu-central-1"] {
+        let bucket = open(&format!("{url}&region={region}"), keys(), Connections::default()).await.unwrap();
+        bucket.put_new("x", Bytes::new(), 0).await.unwrap();
+        assert_eq!(bucket.old_versions("x").await, Ok(OldVersions::KeptUnlessRule));
+    }
 }

@@ -2,7 +2,16 @@
 //!
 //! A secret leaves this module only through [`Credentials::secret_key`]; it is never part of a message.
 
+mod fields;
+mod file;
+mod line;
+#[cfg(test)]
+mod spellings;
+
+pub use file::key_file;
+
 use crate::keys::Reader;
+use fields::{ACCESS, Field, SECRET, TOKEN};
 use std::fmt;
 use std::path::{Path, PathBuf};
 
@@ -10,12 +19,6 @@ use std::path::{Path, PathBuf};
 const ENV_ACCESS: &str = "_ACCESS_KEY";
 const ENV_SECRET: &str = "_SECRET_KEY";
 const ENV_TOKEN: &str = "_SESSION_TOKEN";
-/// Largest file that is read as credentials, in bytes.
-const FILE_BYTES_MAX: u64 = 64 << 10;
-/// Names of the keys in files: first ours, then those of common tools.
-const ACCESS_NAMES: [&str; 3] = ["access_key", "aws_access_key_id", "AccessKeyId"];
-const SECRET_NAMES: [&str; 3] = ["secret_key", "aws_secret_access_key", "SecretAccessKey"];
-const TOKEN_NAMES: [&str; 3] = ["session_token", "aws_session_token", "SessionToken"];
 
 /// The kind of a secret.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,6 +35,19 @@ pub enum KeyKind {
     GoogleFile,
 }
 
+impl KeyKind {
+    /// The keys of a file that make up such a secret.
+    fn keys(&self) -> &'static [&'static str] {
+        match self {
+            KeyKind::Pair => &[ACCESS, SECRET, TOKEN],
+            KeyKind::Sas => &["sas"],
+            KeyKind::Entra { .. } => &["tenant_id", "client_id", "client_secret", "authority_host"],
+            KeyKind::Token => &["access_token"],
+            KeyKind::GoogleFile => &[],
+        }
+    }
+}
+
 /// How a client authenticates to a bucket.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Credentials {
@@ -43,6 +59,8 @@ pub struct Credentials {
     pub(crate) file: Option<PathBuf>,
     /// Finds the keys in that file, if it is not a file of keys.
     pub(crate) reader: Option<Reader>,
+    /// See [`Credentials::ignored`].
+    ignored: Option<String>,
 }
 
 /// Why credentials could not be read. Never contains a key.
@@ -52,7 +70,7 @@ pub enum CredentialsError {
     NotSet(String),
     #[error("cannot read credentials from {}: {reason}", .path.display())]
     File { path: PathBuf, reason: String },
-    #[error("{} has no `{key}`: give access_key and secret_key, as lines `key=value` or as JSON; docs/BUCKETS.md has the keys of Azure and Google", .path.display())]
+    #[error("{} has no `{key}`: give access_key and secret_key, as lines `key=value` or as JSON; docs/BUCKETS.md has other forms, and the keys of Azure and Google", .path.display())]
     Missing { path: PathBuf, key: &'static str },
 }
 
@@ -64,7 +82,7 @@ impl Credentials {
 
     /// The chain of the cloud's own SDK: its environment variables, its profile files, the machine's role.
     pub fn chain() -> Credentials {
-        Credentials { keys: None, kind: KeyKind::Pair, session_token: None, file: None, reader: None }
+        Credentials { keys: None, kind: KeyKind::Pair, session_token: None, file: None, reader: None, ignored: None }
     }
 
     /// Whether the cloud SDK's own credential chain is used.
@@ -105,6 +123,11 @@ impl Credentials {
         self.file.as_deref()
     }
 
+    /// Says which value of the file is not used because the file has its key twice. Holds no secret.
+    pub fn ignored(&self) -> Option<&str> {
+        self.ignored.as_deref()
+    }
+
     /// From `PREFIX_ACCESS_KEY`, `PREFIX_SECRET_KEY` and perhaps `PREFIX_SESSION_TOKEN`, or from the other names of a file, such as `PREFIX_SAS`.
     pub fn from_env(prefix: &str) -> Result<Credentials, CredentialsError> {
         Credentials::from_variables(prefix, |name| std::env::var(name).ok())
@@ -124,14 +147,9 @@ impl Credentials {
         Ok(Credentials { session_token: read(ENV_TOKEN).ok(), ..Credentials::new(read(ENV_ACCESS)?, read(ENV_SECRET)?) })
     }
 
-    /// From a file: lines `key=value`, or one JSON object.
+    /// From a file in one of the forms that docs/BUCKETS.md lists: lines, JSON or a table.
     pub fn from_file(path: &Path) -> Result<Credentials, CredentialsError> {
-        let failed = |reason: String| CredentialsError::File { path: path.to_owned(), reason };
-        let length = std::fs::metadata(path).map_err(|error| failed(error.to_string()))?.len();
-        if length > FILE_BYTES_MAX {
-            return Err(failed("it is larger than 64 KiB".to_owned()));
-        }
-        let text = std::fs::read_to_string(path).map_err(|error| failed(error.to_string()))?;
+        let text = file::text(path).map_err(|reason| CredentialsError::File { path: path.to_owned(), reason })?;
         Ok(Credentials { file: Some(path.to_owned()), ..Credentials::parse(&text, path)? })
     }
 
@@ -167,33 +185,68 @@ impl Credentials {
 
     /// From the text of such a file. `path` names it in errors.
     pub fn parse(text: &str, path: &Path) -> Result<Credentials, CredentialsError> {
-        let pairs: Vec<(String, String)> = if text.trim_start().starts_with('{') {
-            // The parser's own message may quote the file, so it is not passed on.
-            let json: serde_json::Map<String, serde_json::Value> =
-                serde_json::from_str(text).map_err(|error| CredentialsError::File {
-                    path: path.to_owned(),
-                    reason: format!("it is no JSON object, from line {} on", error.line()),
-                })?;
-            json.into_iter().filter_map(|(key, value)| Some((key, value.as_str()?.to_owned()))).collect()
-        } else if text.lines().filter(|line| line.trim_start().starts_with('[')).count() > 1 {
-            let reason = "it has several profiles: give a file with one, or use the chain and set AWS_PROFILE".to_owned();
-            return Err(CredentialsError::File { path: path.to_owned(), reason });
-        } else {
-            let lines = text.lines().filter_map(|line| line.split_once('='));
-            lines.map(|(key, value)| (key.trim().to_owned(), value.trim().trim_matches('"').to_owned())).collect()
+        let failed = |reason| CredentialsError::File { path: path.to_owned(), reason };
+        let text = text.trim_start_matches('\u{feff}');
+        let Some(json) = fields::json(text).map_err(failed)? else {
+            return Credentials::of_fields(&fields::of_text(text).map_err(failed)?, path);
         };
-        let value = |name: &str| pairs.iter().find(|(key, _)| key == name).map(|(_, value)| value.clone());
-        let find = |names: [&'static str; 3]| names.iter().find_map(|name| value(name).filter(|value| !value.is_empty()));
-        if find(ACCESS_NAMES).is_none() {
-            if let Some(name) = value("type").map(|kind| value("private_key_id").unwrap_or(kind)) {
-                return Ok(Credentials { kind: KeyKind::GoogleFile, ..Credentials::new(name, text) });
+        let fields = fields::of_json(&json, true);
+        match json["type"].as_str().filter(|_| fields.iter().all(|field| field.key != ACCESS)) {
+            Some(kind) => {
+                let name = json["private_key_id"].as_str().unwrap_or(kind);
+                Ok(Credentials { kind: KeyKind::GoogleFile, ..Credentials::new(name, text) })
             }
-            if let Some(other) = Credentials::other(|name| value(name).filter(|value| !value.is_empty())) {
-                return Ok(other);
+            None => Credentials::of_fields(&fields, path),
+        }
+    }
+
+    /// From the result of [`Credentials::text`], which has no comments, so that a secret may look like one.
+    pub fn from_text(text: &str, path: &Path) -> Result<Credentials, CredentialsError> {
+        if text.trim_start().starts_with('{') {
+            Credentials::parse(text, path)
+        } else {
+            Credentials::of_fields(&fields::verbatim(text), path)
+        }
+    }
+
+    /// Keys under their exact names decide if they are complete, and the first value of each counts. Otherwise all spellings count, and
+    /// a key must have one value.
+    fn of_fields(all: &[Field], path: &Path) -> Result<Credentials, CredentialsError> {
+        let failed = |reason| CredentialsError::File { path: path.to_owned(), reason };
+        // A session token belongs to the exact keys unless the file has other ones.
+        let has_others = all.iter().any(|field| field.key == ACCESS && field.rank.is_none());
+        let mut used: Vec<&Field> =
+            all.iter().filter(|field| field.rank.is_some() || field.key == TOKEN && !has_others).collect();
+        used.sort_by_key(|field| field.rank.unwrap_or(usize::MAX));
+        let first = |used: &[&Field], key: &str| {
+            used.iter().find(|field| field.key == key).map(|field| field.value.clone().unwrap_or_default())
+        };
+        let is_exact = Credentials::of_values(|key| first(&used, key)).is_ok();
+        if !is_exact {
+            used = all.iter().collect();
+        }
+        let found = Credentials::of_values(|key| first(&used, key));
+        let found = found.map_err(|key| CredentialsError::Missing { path: path.to_owned(), key })?;
+        let mut ignored = None;
+        for field in found.kind.keys().iter().filter_map(|key| used.iter().find(|field| field.key == *key)) {
+            if let Err(fault) = field.value {
+                return Err(failed(format!("{} {fault}", field.named())));
+            }
+            match all.iter().find(|other| other.key == field.key && other.value != field.value) {
+                Some(other) if is_exact => {
+                    ignored.get_or_insert_with(|| format!("{} is ignored, because {} counts", other.named(), field.named()));
+                }
+                Some(other) => return Err(failed(format!("{} and {} differ: keep one of them", field.named(), other.named()))),
+                None => {}
             }
         }
-        let read = |names| find(names).ok_or(CredentialsError::Missing { path: path.to_owned(), key: names[0] });
-        Ok(Credentials { session_token: find(TOKEN_NAMES), ..Credentials::new(read(ACCESS_NAMES)?, read(SECRET_NAMES)?) })
+        Ok(Credentials { ignored, ..found })
+    }
+
+    /// The error is the name of a key that is missing.
+    fn of_values(value: impl Fn(&str) -> Option<String>) -> Result<Credentials, &'static str> {
+        let Some(access) = value(ACCESS) else { return Credentials::other(value).ok_or(ACCESS) };
+        Ok(Credentials { session_token: value(TOKEN), ..Credentials::new(access, value(SECRET).ok_or(SECRET)?) })
     }
 }
 

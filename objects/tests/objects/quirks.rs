@@ -1,0 +1,183 @@
+//! Services that depart from S3, and rare answers of Amazon. Each is an imitation, written from reports and documentation.
+
+use crate::amazon::{answering, replying};
+use farshore_objects::conformance::canned::{answer, serve};
+use farshore_objects::{BucketError, BucketUrl, Credentials, OldVersions, Tag, check_conditions, open};
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Mutex};
+
+fn header<'a>(head: &'a str, name: &str) -> Option<&'a str> {
+    head.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
+}
+
+fn error(status: &str, code: &str, message: &str) -> String {
+    answer(status, "", &format!("<Error><Code>{code}</Code><Message>{message}</Message></Error>"))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_service_that_refuses_a_quoted_tag_replaces_each_version_once() {
+    let state = Arc::new(Mutex::new((1, 0)));
+    let shared = state.clone();
+    let bucket = replying(move |head| {
+        let (version, refusals) = &mut *shared.lock().unwrap();
+        if head.starts_with("PUT") {
+            if header(head, "if-match") != Some(&version.to_string()) {
+                *refusals += 1;
+                return error("412 Precondition Failed", "PreconditionFailed", "");
+            }
+            *version += 1;
+        }
+        answer("200 OK", &format!("etag: \"{version}\"\r\n"), "")
+    })
+    .await;
+    let tag = |version: u32| Tag(format!("\"{version}\""));
+    for version in 1..4 {
+        assert_eq!(bucket.put_if_same("x", "new".into(), &tag(version)).await, Ok(Some(tag(version + 1))));
+    }
+    assert_eq!(*state.lock().unwrap(), (4, 1), "the spelling that works is kept");
+    assert_eq!(bucket.put_if_same("x", "late".into(), &tag(3)).await, Ok(None));
+    assert_eq!(*state.lock().unwrap(), (4, 2), "a writer that has lost does not try again");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn uploads_carry_the_checksum_that_the_service_verifies() {
+    let (both, crc, md5) = ((true, true), (true, false), (false, true));
+    let services = [
+        (answer("200 OK", "x-amz-checksum-crc32c: 4waSgw==\r\n", ""), vec![both, crc]),
+        (answer("200 OK", "", ""), vec![both, md5]),
+        (error("400 Bad Request", "InvalidArgument", "Unsupported header 'x-amz-checksum-crc32c'"), vec![both, md5, md5]),
+        (error("501 Not Implemented", "NotImplemented", ""), vec![both, md5, md5]),
+    ];
+    for (to_crc, expected) in services {
+        let seen = Arc::new(Mutex::new(Vec::new()));
+        let record = seen.clone();
+        let bucket = replying(move |head| {
+            let has_crc = header(head, "x-amz-checksum-crc32c") == Some("4waSgw==");
+            record.lock().unwrap().push((has_crc, header(head, "content-md5") == Some("JfnnlDI7RTiF9RgfG2JNCw==")));
+            if has_crc { to_crc.clone() } else { answer("200 OK", "", "") }
+        })
+        .await;
+        for name in ["first", "second"] {
+            bucket.put_replace(name, "123456789".into()).await.unwrap();
+        }
+        assert_eq!(*seen.lock().unwrap(), expected);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_writer_of_the_probe_that_gets_no_answer_tries_again_alone() {
+    let (puts, unlucky) = (AtomicU32::new(0), Mutex::new(None));
+    let deletes = Arc::new(AtomicU32::new(0));
+    let counted = deletes.clone();
+    let bucket = replying(move |head| {
+        if !head.starts_with("PUT") {
+            counted.fetch_add(head.starts_with("DELETE").into(), Ordering::Relaxed);
+            return answer("200 OK", "", "");
+        }
+        // All four attempts of the first writer to arrive end without an answer. Writers differ in their checksums.
+        let writer = header(head, "x-amz-meta-farshore-crc32c").unwrap().to_owned();
+        let mut unlucky = unlucky.lock().unwrap();
+        let (first, attempts) = unlucky.get_or_insert((writer.clone(), 0));
+        if *first == writer && *attempts < 4 {
+            *attempts += 1;
+            return String::new();
+        }
+        answer(if puts.fetch_add(1, Ordering::Relaxed) == 0 { "200 OK" } else { "412 Precondition Failed" }, "", "")
+    })
+    .await;
+    assert_eq!(check_conditions(&bucket, "demo/probe").await, Ok(()));
+    assert_eq!(deletes.load(Ordering::Relaxed), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_probe_that_meets_a_stall_is_repeated_and_both_objects_are_removed() {
+    let (puts, deleted) = (AtomicU32::new(0), Arc::new(Mutex::new(Vec::new())));
+    let record = deleted.clone();
+    let bucket = replying(move |head| match head.split([' ', '?']).collect::<Vec<_>>()[..2] {
+        ["PUT", "/shore/probe"] => String::new(),
+        ["PUT", _] if puts.fetch_add(1, Ordering::Relaxed) > 0 => answer("412 Precondition Failed", "", ""),
+        ["DELETE", path] => {
+            record.lock().unwrap().push(path.to_owned());
+            answer("204 No Content", "", "")
+        }
+        _ => answer("200 OK", "", ""),
+    })
+    .await;
+    assert_eq!(check_conditions(&bucket, "probe").await, Ok(()));
+    assert_eq!(*deleted.lock().unwrap(), ["/shore/probe", "/shore/probe_again", "/shore/probe"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rare_refusals_name_their_cause_and_the_way_round() {
+    let refused = async |status, code, message| replying(move |_| error(status, code, message)).await.get("x").await.unwrap_err();
+    let archived = refused("403 Forbidden", "InvalidObjectState", "not valid for the object's access tier").await;
+    assert!(matches!(&archived, BucketError::Other { detail, .. } if detail.contains("restore-object")), "{archived:?}");
+    let absent_key = refused("400 Bad Request", "KMS.NotFoundException", "Alias alias/farshore is not found.").await;
+    for key in [absent_key, refused("403 Forbidden", "AccessDenied", "not authorized to perform: kms:Decrypt").await] {
+        assert!(matches!(&key, BucketError::Denied { detail, .. } if detail.contains("full ARN")), "{key:?}");
+    }
+    assert!(refused("400 Bad Request", "KMS.ThrottlingException", "").await.is_transient());
+    let redirected = refused("307 Temporary Redirect", "TemporaryRedirect", "").await;
+    assert!(redirected.to_string().contains("write the bucket's own address and region"), "{redirected}");
+    let body = "<Error><Code>TemporaryRedirect</Code></Error>";
+    let young = answering("307 Temporary Redirect", "x-amz-bucket-region: eu-west-1\r\n", body).await;
+    for error in [young.get("x").await.unwrap_err(), young.head("x").await.unwrap_err()] {
+        assert!(matches!(&error, BucketError::WrongRegion { region: Some(region), .. } if region == "eu-west-1"), "{error:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_directory_bucket_is_not_listed() {
+    let address = serve(|_| answer("200 OK", "", "<ListBucketResult></ListBucketResult>")).await;
+    let url = BucketUrl::parse(&format!("s3://shore--use1-az4--x-s3?endpoint=http://{address}")).unwrap();
+    let error = open(&url, Some(Credentials::new("a", "b"))).await.unwrap().list("demo/", None, 1).await.unwrap_err();
+    assert!(error.to_string().contains("use a general purpose bucket"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn archive_tiers_are_a_harmful_rule_for_objects_that_come_into_intelligent_tiering() {
+    let address = serve(|head| {
+        let tiering =
+            "<Id>cold</Id><Status>Enabled</Status><Tiering><AccessTier>ARCHIVE_ACCESS</AccessTier><Days>90</Days></Tiering>";
+        let list = "ListBucketIntelligentTieringConfigurationsOutput";
+        if head.contains("?intelligent-tiering") {
+            answer(
+                "200 OK",
+                "",
+                &format!("<{list}><IntelligentTieringConfiguration>{tiering}</IntelligentTieringConfiguration></{list}>"),
+            )
+        } else {
+            error("404 Not Found", "NoSuchLifecycleConfiguration", "")
+        }
+    })
+    .await;
+    let effects = async |class: &str| {
+        let url = BucketUrl::parse(&format!("s3+http://{address}/shore?storage_class={class}")).unwrap();
+        let rules = open(&url, Some(Credentials::new("a", "b"))).await.unwrap().lifecycle_rules().await.unwrap().unwrap();
+        rules.into_iter().map(|rule| rule.effect).collect::<Vec<_>>()
+    };
+    assert_eq!(
+        effects("INTELLIGENT_TIERING").await,
+        ["of Intelligent-Tiering archives objects that nobody has read for 90 days"]
+    );
+    assert!(effects("STANDARD").await.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn old_versions_expire_only_by_a_rule_that_covers_all_of_them() {
+    let found = async |version: &'static str, prefix: &'static str, more: &'static str| {
+        let end = format!("<NoncurrentVersionExpiration><NoncurrentDays>3</NoncurrentDays>{more}</NoncurrentVersionExpiration>");
+        let rule = format!("<Rule><Status>Enabled</Status><Filter><Prefix>{prefix}</Prefix></Filter>{end}</Rule>");
+        let bucket = replying(move |head| match head.starts_with("HEAD") {
+            true => answer("200 OK", &format!("x-amz-version-id: {version}\r\n"), ""),
+            false if prefix == "secret" => error("403 Forbidden", "AccessDenied", ""),
+            false => answer("200 OK", "", &format!("<LifecycleConfiguration>{rule}</LifecycleConfiguration>")),
+        });
+        bucket.await.old_versions("demo/probe").await.unwrap()
+    };
+    assert_eq!(found("null", "", "").await, OldVersions::Dropped);
+    assert_eq!(found("7", "demo/", "").await, OldVersions::Expire { days: 3 });
+    assert_eq!(found("7", "demo/pro", "").await, OldVersions::Kept);
+    assert_eq!(found("7", "", "<NewerNoncurrentVersions>1</NewerNoncurrentVersions>").await, OldVersions::Kept);
+    assert_eq!(found("7", "secret", "").await, OldVersions::KeptUnlessRule);
+}
