@@ -1,9 +1,9 @@
 //! Checks a bucket by doing what clients do, with an object of its own outside the volume's blocks.
 
-use super::Report;
+use super::{Report, leftovers, versions};
 use crate::topology_file::World;
-use crate::world::begin;
 use crate::world::record::WorldRecord;
+use crate::world::{begin, secrets};
 use bytes::Bytes;
 use farshore_objects::{Bucket, BucketError, LifecycleRule, check_conditions, patiently};
 use farshore_types::topology::{BucketSpec, RegionSpec};
@@ -16,6 +16,8 @@ pub const KEYS: &str = "keys";
 const SWAP: &str = "conditional replacement";
 /// How long one check may take.
 const ANSWER_MAX: Duration = Duration::from_secs(15);
+/// How long a check with racing writers may take. They may wait for each other, and their object is removed only at the end.
+const RACE_MAX: Duration = Duration::from_secs(60);
 /// Most seconds by which a bucket's clock may differ without a warning. S3 and Azure refuse signatures from 900 on.
 const SKEW_MAX: u64 = 60;
 const CONTENT: &[u8] = b"farshore doctor wrote this, and removes it again\n";
@@ -30,6 +32,7 @@ pub async fn examine(world: &World, record: Option<&WorldRecord>, region: &Regio
             return report.findings;
         }
     };
+    check_key_file(&mut report, world, &region.name, &region.bucket);
     let volume = world.topology.volumes()[0].name.as_str();
     let mut checker = BucketCheck { bucket: &bucket, volume, report };
     let uuid = record.and_then(|record| record.ids(volume)).map(|(uuid, _)| uuid);
@@ -58,6 +61,7 @@ pub async fn examine_witness(world: &World, spec: &BucketSpec) -> Vec<Finding> {
     let (mut report, volume) = (Report::about("witness".to_owned()), world.topology.volumes()[0].name.as_str());
     match begin::open_witness(&world.dir, &world.topology, spec).await {
         Ok(bucket) => {
+            check_key_file(&mut report, world, "the witness", spec);
             let mut checker = BucketCheck { bucket: &bucket, volume, report };
             checker.swaps().await;
             checker.report.findings
@@ -70,14 +74,23 @@ pub async fn examine_witness(world: &World, spec: &BucketSpec) -> Vec<Finding> {
     }
 }
 
-/// Lets two writers replace one version of a new object. Returns whether exactly one did.
-async fn has_one_winner(bucket: &Arc<dyn Bucket>, name: &str) -> Result<bool, BucketError> {
+/// Warns of a file that has a key twice, as after new keys were appended to it.
+fn check_key_file(report: &mut Report, world: &World, owner: &str, spec: &BucketSpec) {
+    if let Ok(keys) = secrets::of_bucket(&world.dir, &world.topology, owner, spec)
+        && let Some((file, ignored)) = keys.file().zip(keys.ignored())
+    {
+        let found = format!("{}: {ignored}", file.display());
+        report.add("file of keys", Severity::Warning, found, "remove the keys that are not to be used");
+    }
+}
+
+/// Lets two writers replace one version of a new object at the same time, and a third one afterwards. Returns how many did.
+async fn winners(bucket: &Arc<dyn Bucket>, name: &str) -> Result<usize, BucketError> {
     bucket.put_new(name, Bytes::from_static(CONTENT), crc32c::crc32c(CONTENT)).await?;
-    let Some(tag) = bucket.get(name).await?.1.tag else { return Ok(false) };
-    let one = patiently(|| bucket.put_if_same(name, Bytes::from_static(b"one"), &tag));
-    let other = patiently(|| bucket.put_if_same(name, Bytes::from_static(b"other"), &tag));
-    let (one, other) = futures::future::join(one, other).await;
-    Ok(one?.is_some() != other?.is_some())
+    let Some(tag) = &bucket.get(name).await?.1.tag else { return Ok(0) };
+    let replace = |content: &'static str| patiently(move || bucket.put_if_same(name, content.into(), tag));
+    let (one, other) = futures::future::join(replace("one"), replace("other")).await;
+    Ok([one?, other?, replace("late").await?].iter().flatten().count())
 }
 
 struct BucketCheck<'a> {
@@ -87,16 +100,26 @@ struct BucketCheck<'a> {
 }
 
 impl BucketCheck<'_> {
-    async fn bounded<T>(&self, request: impl Future<Output = Result<T, BucketError>>) -> Result<T, BucketError> {
-        tokio::time::timeout(ANSWER_MAX, request).await.unwrap_or_else(|_| {
+    async fn bounded<T>(&self, limit: Duration, request: impl Future<Output = Result<T, BucketError>>) -> Result<T, BucketError> {
+        tokio::time::timeout(limit, request).await.unwrap_or_else(|_| {
             let (bucket, object) = (self.bucket.url().to_owned(), format!("{}/", self.volume));
-            Err(BucketError::Unreachable { bucket, object, detail: format!("none within {} s", ANSWER_MAX.as_secs()) })
+            Err(BucketError::Unreachable { bucket, object, detail: format!("none within {} s", limit.as_secs()) })
         })
     }
 
     /// Makes a request that needs the permission `right`, and records the outcome.
     async fn attempt<T>(&mut self, check: &str, right: &str, request: impl Future<Output = Result<T, BucketError>>) -> Option<T> {
-        let result = self.bounded(request).await;
+        let result = self.bounded(ANSWER_MAX, request).await;
+        self.record(check, right, result)
+    }
+
+    /// As [`BucketCheck::attempt`], for writers that race.
+    async fn race<T>(&mut self, check: &str, right: &str, writers: impl Future<Output = Result<T, BucketError>>) -> Option<T> {
+        let result = self.bounded(RACE_MAX, writers).await;
+        self.record(check, right, result)
+    }
+
+    fn record<T>(&mut self, check: &str, right: &str, result: Result<T, BucketError>) -> Option<T> {
         let Err(error) = &result else {
             self.report.ok(check);
             return result.ok();
@@ -116,7 +139,7 @@ impl BucketCheck<'_> {
     }
 
     async fn rights(&mut self) {
-        let (bucket, name) = (self.bucket, format!("{}/farshore_doctor_{:016x}", self.volume, rand::random::<u64>()));
+        let (bucket, name) = (self.bucket, leftovers::new_probe(self.volume));
         let put = bucket.put_new(&name, Bytes::from_static(CONTENT), crc32c::crc32c(CONTENT));
         if self.attempt("write", "write objects", put).await.is_none() {
             return;
@@ -129,18 +152,21 @@ impl BucketCheck<'_> {
         } else if read.is_some() {
             self.report.add("clock", Severity::Unknown, "the service does not tell its time", super::machine::SET_CLOCKS);
         }
-        self.attempt("list", "list objects", bucket.list(&name, None, 1)).await;
+        if self.attempt("list", "list objects", bucket.list(&name, None, 1)).await.is_some() {
+            self.tidy(&name).await;
+        }
+        self.versions(&name, versions::Holds::Blocks).await;
         if self.attempt("delete", "delete objects", patiently(|| bucket.delete(&name))).await.is_some() {
             // Google throttles the changes of one name.
             let fresh = format!("{name}_race");
-            self.attempt("conditional writes", "write objects", check_conditions(bucket, &fresh)).await;
+            self.race("conditional writes", "write objects", check_conditions(bucket, &fresh)).await;
         }
     }
 
     async fn swaps(&mut self) {
-        let (bucket, name) = (self.bucket, format!("{}/farshore_doctor_{:016x}", self.volume, rand::random::<u64>()));
+        let (bucket, name) = (self.bucket, leftovers::new_probe(self.volume));
         let fresh = format!("{name}_race");
-        if self.attempt("conditional writes", "write and delete objects", check_conditions(bucket, &fresh)).await.is_some() {
+        if self.race("conditional writes", "write and delete objects", check_conditions(bucket, &fresh)).await.is_some() {
             self.replacement(&name).await;
             self.lifecycle().await;
         }
@@ -148,19 +174,41 @@ impl BucketCheck<'_> {
 
     async fn replacement(&mut self, name: &str) {
         let bucket = self.bucket;
-        match self.attempt("replace", "read and replace objects", has_one_winner(bucket, name)).await {
-            Some(true) => self.report.ok(SWAP),
-            Some(false) => {
+        let won = self.race("replace", "read and replace objects", winners(bucket, name)).await;
+        match won {
+            Some(0) => {
+                let found = "the service replaces no object under the condition `If-Match`, with or without quotes, so no cluster could get its vote";
+                self.report.add(SWAP, Severity::Failed, found, "use another service for the witness");
+            }
+            Some(1) => self.report.ok(SWAP),
+            Some(_) => {
                 let found = "the service does not keep the condition `If-Match`, so two clusters could get its vote";
                 self.report.add(SWAP, Severity::Danger, found, "use another service");
             }
             None => {}
         }
+        if won.is_some() {
+            self.versions(name, versions::Holds::Witness).await;
+            self.tidy(name).await;
+        }
         self.attempt("delete", "delete objects", patiently(|| bucket.delete(name))).await;
     }
 
+    /// Checks what becomes of removed objects. `name` is a probe that was just written.
+    async fn versions(&mut self, name: &str, holds: versions::Holds) {
+        let found = self.bounded(ANSWER_MAX, self.bucket.old_versions(name)).await;
+        versions::check(&mut self.report, self.bucket.url(), self.volume, holds, found);
+    }
+
+    /// Removes the probes of earlier runs. The other checks report missing rights, and the next run goes on where this one fails.
+    async fn tidy(&self, probe: &str) {
+        if let Err(error) = self.bounded(ANSWER_MAX, leftovers::remove(&**self.bucket, self.volume, probe)).await {
+            tracing::debug!("the probes of earlier runs were not removed: {error}");
+        }
+    }
+
     async fn lifecycle(&mut self) {
-        let rules = self.bounded(self.bucket.lifecycle_rules()).await;
+        let rules = self.bounded(ANSWER_MAX, self.bucket.lifecycle_rules()).await;
         check_rules(&mut self.report, self.volume, rules);
     }
 }
@@ -224,12 +272,20 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_witness_that_lets_two_writers_replace_one_version_is_a_danger() {
-        let address = serve(|_| answer("200 OK", "etag: \"1\"\r\n", "")).await;
-        let url = BucketUrl::parse(&format!("s3+http://{address}/shore")).unwrap();
-        let careless = open(&url, Some(Credentials::new("a", "b"))).await.unwrap();
+    async fn a_witness_with_two_winners_is_a_danger_and_one_with_none_has_failed() {
+        // Imitates a service that refuses each request whose head has this text, and ignores all other conditions.
+        let refusing = async |text: &'static str| {
+            let status = move |head: &str| if head.contains(text) { "412 Precondition Failed" } else { "200 OK" };
+            let address = serve(move |head| answer(status(head), "etag: \"1\"\r\n", "")).await;
+            let url = BucketUrl::parse(&format!("s3+http://{address}/shore")).unwrap();
+            open(&url, Some(Credentials::new("a", "b"))).await.unwrap()
+        };
+        let (careless, half, stubborn) =
+            (refusing("nothing").await, refusing("if-match: \"").await, refusing("if-match: ").await);
         let careful: Arc<dyn Bucket> = Arc::new(farshore_objects::MemoryBucket::new("third"));
-        for (bucket, expected) in [(careless, Severity::Danger), (careful, Severity::Ok)] {
+        let cases =
+            [(careless, Severity::Danger), (half, Severity::Danger), (stubborn, Severity::Failed), (careful, Severity::Ok)];
+        for (bucket, expected) in cases {
             let mut checker = BucketCheck { bucket: &bucket, volume: "demo", report: Report::about(String::new()) };
             checker.replacement("demo/probe").await;
             let findings = checker.report.findings;

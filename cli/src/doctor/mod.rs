@@ -1,8 +1,12 @@
 //! The checks of `farshore doctor`. Each is made from the machine that this process runs on, and leaves nothing behind.
 
 pub mod bucket;
+mod leftovers;
 pub mod machine;
+mod versions;
 pub mod volume;
+
+pub use leftovers::new_probe;
 
 use crate::error::CliError;
 use crate::output::note;

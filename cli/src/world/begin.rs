@@ -150,7 +150,7 @@ pub async fn mark_bucket(
     let mark = async || {
         // The embedded server is known to keep conditions.
         if region.bucket.embedded.is_none() {
-            farshore_objects::check_conditions(&bucket, &format!("{object}_probe_{:x}", rand::random::<u64>())).await?;
+            farshore_objects::check_conditions(&bucket, &crate::doctor::new_probe(volume)).await?;
         }
         match bucket.put_new(&object, bytes.clone(), crc32c::crc32c(&bytes)).await {
             Err(BucketError::Conflict { .. }) => {}

@@ -19,7 +19,7 @@ fn each_region_checks_each_bucket_and_node_and_a_missing_right_or_a_cut_line_is_
     let (code, ok) = found(&world, PRIMARY, "ok");
     assert_eq!(code, Some(0));
     for (node, other, region) in [("use-a", "euw-a", MIRROR), ("euw-a", "use-a", PRIMARY)] {
-        for check in ["identity", "write", "read", "list", "delete", "conditional writes", "lifecycle"] {
+        for check in ["identity", "write", "read", "list", "delete", "conditional writes", "lifecycle", "versioning"] {
             assert!(ok.contains(&format!("{node}: bucket {region}, {check}")), "{check}: {ok:?}");
         }
         assert!(ok.contains(&format!("{node}: node {other}, clock")), "{ok:?}");

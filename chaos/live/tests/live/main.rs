@@ -44,6 +44,7 @@ mod rewind;
 mod rolling_upgrade;
 mod sample_5e5fe75;
 mod sample_7dc3be6;
+mod servers;
 mod sessions;
 mod small_writes;
 mod snapshots;
