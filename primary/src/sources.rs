@@ -105,13 +105,13 @@ pub fn unbacked(
     Ok(lacking)
 }
 
-/// Whether a file shows bytes of this block that a salvage would save. A write-off would let their sources be deleted.
+/// Whether a file shows bytes of this owed block that a salvage would save. A write-off would let their sources be deleted.
 pub(crate) fn can_be_salvaged(kv: &dyn KvRead, block: BlockKey) -> Result<bool, StorageError> {
-    let Some(record) = farshore_meta::slice_record(kv, block.slice)? else { return Ok(false) };
+    let Some((added, _)) = farshore_syncer::owed(kv, block)? else { return Ok(false) };
     let length = |all: &[Range<u32>]| all.iter().map(Range::len).sum::<usize>();
     for owner in farshore_meta::slice_owners(kv, block.slice)? {
         let shown: Vec<_> = crate::handover::lacking::shown(kv, owner, block)?.into_iter().map(|(_, bytes)| bytes).collect();
-        if length(&shown) > length(&unbacked(kv, (block.slice, record.added), shown.clone())?) {
+        if length(&shown) > length(&unbacked(kv, (block.slice, added), shown.clone())?) {
             return Ok(true);
         }
     }

@@ -110,7 +110,9 @@ pub async fn list(args: ListArgs) -> Done {
     let (mut table, mut json) = (Table::new(&["BUCKET", "FROM", "LAST CHANGE", "SIZE OF ALL"]), vec![]);
     for RegionBackup { region, catalogue, .. } in &found {
         for window in listed(&region.name, catalogue) {
-            table.row(vec![region.name.clone(), rfc3339(window.from_us), rfc3339(window.until_us), bytes(catalogue.bytes)]);
+            // Rounded up to the second, so that `--at` with a printed time includes the change at that time.
+            let [from, until] = [window.from_us, window.until_us].map(|us| rfc3339(us.next_multiple_of(1_000_000)));
+            table.row(vec![region.name.clone(), from, until, bytes(catalogue.bytes)]);
             json.push(serde_json::json!({ "region": region.name, "from_us": window.from_us, "until_us": window.until_us }));
         }
     }

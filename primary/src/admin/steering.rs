@@ -121,8 +121,7 @@ impl Admin {
         let (mut after, mut has_more) = (None, is_own && self.state.role()?.is_primary());
         while has_more {
             let page = self.files(path, after)?;
-            let blocks: Vec<BlockKey> = page.files.into_iter().flat_map(|file| file.blocks).collect();
-            for block in self.state.read(|kv| self.meant(kv, region, &blocks, false))? {
+            for block in page.files.into_iter().flat_map(|file| file.blocks) {
                 if self.state.read(|kv| crate::sources::can_be_salvaged(kv, block))? {
                     return Err(Failure::Message(format!(
                         "a write-off would lose bytes of {} that older blocks still have; `farshore heal` salvages them",

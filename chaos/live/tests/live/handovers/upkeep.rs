@@ -76,7 +76,7 @@ fn law_32_what_the_mirror_had_is_read_after_merges_appends_and_a_failover() {
     run(&world, MIRROR, "replication resume demo --target eu-west");
     let write_off =
         |name: &str| world.operate(MIRROR, &format!("replication write-off demo --target eu-west --file /{name} --reason lost"));
-    wait_until("a write-off to be refused", || write_off("log").stderr, |said| said.contains("`farshore heal` salvages"));
+    wait_until("a write-off to be refused", || write_off("log").text(), |said| said.contains("`farshore heal` salvages"));
     // It ends with 1, because the lost region cannot be synced.
     let healed = world.operate(MIRROR, "heal demo");
     assert!(healed.stderr.contains("salvaged"), "{}", healed.stderr);
