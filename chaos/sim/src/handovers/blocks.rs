@@ -51,6 +51,11 @@ impl World {
                 self.propose(at, Proposal::Trim { below });
             }
         }
+        if here.role == Role::Primary
+            && let Some(through) = farshore_primary::sources::forgettable(kv, &here.roster)?
+        {
+            self.propose_control(at, Control::ForgetSources { through });
+        }
         // Such a cluster admits no workers.
         if handover::fork(kv)?.is_some() {
             return Ok(());
@@ -80,9 +85,11 @@ impl World {
         if farshore_syncer::is_identity_due(ledger)? {
             ops.push(LocalOp::Identified { incarnation });
         }
+        // A data region that is far behind the clusters is the one whose sources no floor holds (law 32).
+        let luck = if self.has_slow_data_region && region == DATA_REGION { 100 } else { 850 };
         let is_paused = !self.is_calm && farshore_syncer::pause(ledger)?.is_some();
         for (_, block, row) in farshore_syncer::owed_from(ledger, (LogIndex(0), None), if is_paused { 0 } else { usize::MAX })? {
-            if (self.is_calm || self.dice.chance(850)) && self.fetch(region, block, row.unverified)? {
+            if (self.is_calm || self.dice.chance(luck)) && self.fetch(region, block, row.unverified)? {
                 let task = TaskId::default();
                 completions.push(Completion { task, block, length: block.size, crc32c: checksum(block), incarnation });
             }

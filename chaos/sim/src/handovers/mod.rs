@@ -80,7 +80,7 @@ pub fn run(seed: u64, fault: Option<Fault>) -> Result<Report, Box<Failure>> {
 /// comes and goes.
 pub fn run_mixed(seed: u64, fault: Option<Fault>) -> Result<Report, Box<Failure>> {
     let mut world = World::new(seed, fault);
-    world.is_mixed = true;
+    (world.is_mixed, world.has_slow_data_region) = (true, seed.is_multiple_of(2));
     run_world(world, seed)
 }
 

@@ -18,8 +18,8 @@ impl World {
     /// One command at the primary.
     pub fn steer(&mut self, at: usize, kv: &dyn KvRead) -> Checked {
         let here = handover::standing(kv, id(at))?;
-        let control = match self.dice.below(8) {
-            0 => Some(Control::KeepBlocks { from: self.dice.chance(600).then_some(here.applied) }),
+        let control = match self.dice.below(7) {
+            0 => Some(Control::KeepBlocks { from: self.dice.chance(400).then_some(here.applied) }),
             1 => {
                 let (id, grant) = (TokenId(self.dice.next().to_be_bytes()), Grant::ALL);
                 Some(Control::AddToken(Token {
@@ -34,7 +34,6 @@ impl World {
             }
             2 => self.dice.pick(&farshore_meta::tokens(kv)?).map(|token| Control::RevokeToken { id: token.id }),
             3 => Some(Control::Ledger { region: RegionId(DATA_REGION as u8), op: self.pause_or_resume().encode() }),
-            4 => farshore_primary::sources::forgettable(kv, &here.roster)?.map(|through| Control::ForgetSources { through }),
             _ => self.next_for_guest(kv, here.applied)?,
         };
         control.into_iter().for_each(|control| self.propose_control(at, control));
@@ -48,7 +47,7 @@ impl World {
 
     fn pause_or_resume(&self) -> LocalOp {
         let pause = LocalOp::Pause { until: ControlTime(u64::MAX), reason: String::new(), by: String::new() };
-        if self.dice.chance(500) { pause } else { LocalOp::Resume }
+        if self.dice.chance(250) { pause } else { LocalOp::Resume }
     }
 
     /// The next step in the life of the guest region: it is added, filled, released, removed and swept.

@@ -43,6 +43,7 @@ pub struct World {
     pub is_calm: bool,
     /// Whether this is a world of [`super::run_mixed`].
     pub is_mixed: bool,
+    pub has_slow_data_region: bool,
     pub contents: Contents,
     /// Pairs of regions without a line, the lower one first.
     cuts: BTreeSet<(usize, usize)>,
@@ -82,6 +83,7 @@ impl World {
             oracle: Oracle::default(),
             is_calm: true,
             is_mixed: false,
+            has_slow_data_region: false,
             contents: Contents::new(),
             cuts: BTreeSet::new(),
         }
@@ -143,10 +145,12 @@ impl World {
 
     fn step(&mut self, has_failovers: bool, has_purges: bool) -> Checked {
         let at = self.dice.below(CLUSTERS as u64) as usize;
-        match self.dice.below(if self.is_mixed { 130 } else { 100 }) {
+        match self.dice.below(if self.is_mixed { 137 } else { 100 }) {
             100..112 => self.act_as(Role::Primary, World::serve)?,
             112..124 => self.act_as(Role::Primary, World::steer)?,
             124..126 => self.pause_cluster(at),
+            // Floors pass only if all clusters catch up now and then.
+            126..134 => self.catch_up()?,
             0..24 => self.act_as(Role::Primary, World::serve)?,
             24..42 => self.act_as(Role::Mirror, World::tail)?,
             42..56 => self.act(at, World::keep_buckets)?,
@@ -164,6 +168,17 @@ impl World {
             90..94 => self.act_as(Role::Fenced, World::rejoin)?,
             94..96 if has_purges => self.purge_log(at),
             _ => self.inspect()?,
+        }
+        Ok(())
+    }
+
+    fn catch_up(&mut self) -> Checked {
+        let round: [Action; 3] = [World::tail, World::keep_buckets, World::gossip];
+        for action in round {
+            for at in 0..CLUSTERS {
+                self.act(at, action)?;
+                self.commit_all(at)?;
+            }
         }
         Ok(())
     }
