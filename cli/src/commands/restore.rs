@@ -10,6 +10,7 @@ use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED, io_error, io_failed};
 use crate::output::{Table, bytes, note, print, print_json};
 use crate::progress::{Progress, Unit};
 use crate::topology_file::{World, WorldArgs};
+use crate::wait::{self, Wait};
 use crate::world::begin::{bucket_error, open_bucket};
 use crate::world::dir::DEFAULT_DIR;
 use crate::world::{WorldDir, ports};
@@ -23,7 +24,7 @@ use futures::future::join_all;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use toml_edit::{DocumentMut, InlineTable, value};
 
 /// How long a bucket may take for its first answer. The bucket of a lost region never answers.
@@ -87,7 +88,7 @@ async fn find<'a>(world: &'a World, volume: &str, region: Option<&str>) -> Resul
     let open_backup = async |region: &'a RegionSpec| {
         let bucket = open_bucket(&world.dir, &world.topology, region).await?;
         let silent = |_| CliError::failed(format!("the bucket of {} does not answer", region.name), "");
-        let first = tokio::time::timeout(crate::wait::patience(PATIENCE), bucket.list(&format!("{volume}/backup/"), None, 1))
+        let first = tokio::time::timeout(wait::patience(PATIENCE), bucket.list(&format!("{volume}/backup/"), None, 1))
             .await
             .map_err(silent)?;
         first.map_err(|error| bucket_error(region, &error))?;
@@ -346,9 +347,12 @@ async fn start_beside(name: &str, topology: &Topology) -> Result<World, CliError
             std::fs::create_dir_all(name).and_then(|()| farshore_disk::write_durably(&file, topology.text.as_bytes(), 0o644));
         made.map_err(|error| io_error("make", &file, &error))?;
     }
-    let end = Instant::now() + EARLIER_UP_MAX;
-    while dir.root().exists() && dir.lock().is_err() && Instant::now() < end {
-        tokio::time::sleep(LOOK_EVERY).await;
+    let wait = Wait::new(format!("the world in ./{name}"), wait::limit(EARLIER_UP_MAX));
+    // When the time is over, `up` names the process that holds the lock.
+    while dir.root().exists() && dir.lock().is_err() {
+        if wait.pause("an earlier `farshore up` still runs there", LOOK_EVERY).await.is_err() {
+            break;
+        }
     }
     let mut up = Command::new(std::env::current_exe().map_err(|error| io_failed("find this program", &error))?);
     up.arg("up").current_dir(name).env_remove("FARSHORE_TOPOLOGY").env_remove("FARSHORE_DIR").env_remove("FARSHORE_TOKEN");
