@@ -11,21 +11,27 @@ use crate::state::{State, Stopped};
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_syncer::LocalOp;
 use farshore_syncer::fullsync::{self, CompareError, Comparer, FINDINGS_MAX, Finding, FindingKind, Report};
-use farshore_types::{ControlTime, LocalTime, LogIndex, Reason, RegionId, RegionRecord, SessionId, TaskId};
+use farshore_types::{BlockKey, ControlTime, LocalTime, LogIndex, Reason, RegionId, RegionRecord, SessionId, TaskId};
 use farshore_wire::admin::AdminAnswer;
 use farshore_wire::v1;
 use farshore_wire::view::FullSyncView;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Most directories without any object that one round checks.
 const SWEEP: usize = 256;
 /// Most findings in one view.
 const SHOWN: usize = 1000;
+/// Most owed blocks that a run remembers. They are the oldest, which are copied first. A later one that arrives during the listing may be
+/// reported as missing, and is then repaired without need.
+const OWED_MAX: usize = 65_536;
 
 /// A run that this leader drives.
 struct Active {
     run: u64,
     comparer: Comparer,
+    /// The blocks that were owed when the run began. One that arrives after its page was listed is not missing.
+    owed: BTreeSet<BlockKey>,
     /// The lease whose pages are accepted.
     task: Option<TaskId>,
     /// Run and object name after which a listing was last requested.
@@ -52,11 +58,12 @@ impl Listings {
     }
 }
 
-fn begin(run: u64, at: LogIndex, block_size: u32, dry: bool) -> Active {
+fn begin(run: u64, at: LogIndex, (block_size, owed): (u32, BTreeSet<BlockKey>), dry: bool) -> Active {
     let dry = dry.then(|| Report { run, begin: at, ..Report::default() });
     Active {
         run,
         comparer: Comparer::new(at, block_size),
+        owed,
         task: None,
         wanted: None,
         ended: false,
@@ -109,16 +116,19 @@ impl FullSync {
         self.state.read(|kv| Ok(ledgers::read(kv, region, reader)?.unwrap_or_default()))
     }
 
-    fn block_size(&self, region: RegionId) -> Result<u32, ProposeError> {
+    /// The block size, and the blocks that the region is owed now.
+    fn outset(&self, region: RegionId) -> Result<(u32, BTreeSet<BlockKey>), ProposeError> {
         let home = self.read(region, farshore_syncer::home)?;
-        home.map(|home| home.block_size).ok_or_else(|| ProposeError::Unknown("the cluster has no volume yet".to_owned()))
+        let home = home.ok_or_else(|| ProposeError::Unknown("the cluster has no volume yet".to_owned()))?;
+        let owed = self.read(region, |ledger| farshore_syncer::owed_from(ledger, (LogIndex(0), None), OWED_MAX))?;
+        Ok((home.block_size, owed.into_iter().map(|(_, block, _)| block).collect()))
     }
 
     /// Starts a run that looks for the blocks that were added up to `at`, unless the region's ledger has an active one.
     pub(crate) async fn begin_run(&self, region: &RegionRecord, at: LogIndex) -> Result<(), ProposeError> {
-        let block_size = self.block_size(region.id)?;
+        let outset = self.outset(region.id)?;
         if let Some(run) = self.ledgers.propose(region.id, LocalOp::FullSyncStart { begin: at }).await?.run {
-            let listings = Listings { active: Some(begin(run, at, block_size, false)), last_dry: None };
+            let listings = Listings { active: Some(begin(run, at, outset, false)), last_dry: None };
             self.dispatch.inner().scheduler(region).listings = listings;
         }
         Ok(())
@@ -231,8 +241,8 @@ impl FullSync {
         if self.active_run(region.id).is_none() {
             let index = self.state.header().map_err(|error| error.to_string())?.index;
             if dry_run {
-                let block_size = self.block_size(region.id).map_err(|error| error.to_string())?;
-                self.dispatch.inner().scheduler(region).listings.active = Some(begin(0, index, block_size, true));
+                let outset = self.outset(region.id).map_err(|error| error.to_string())?;
+                self.dispatch.inner().scheduler(region).listings.active = Some(begin(0, index, outset, true));
             } else {
                 self.begin_run(region, index).await.map_err(|error| error.to_string())?;
             }
@@ -317,7 +327,8 @@ fn fill(report: &Report, (wall_us, now): (u64, ControlTime), view: &mut FullSync
 
 impl Active {
     /// Turns findings into entries, or into lines of a dry run's report.
-    fn record_findings(&mut self, findings: Vec<Finding>) -> Vec<LocalOp> {
+    fn record_findings(&mut self, mut findings: Vec<Finding>) -> Vec<LocalOp> {
+        findings.retain(|finding| !matches!(finding, Finding::Missing(block) if self.owed.contains(block)));
         if let Some(report) = &mut self.dry {
             for finding in &findings {
                 let (kind, line) = describe(finding);

@@ -34,8 +34,9 @@ impl Admin {
         let voters = others.iter().filter(|other| other.voter);
         let answering = voters.clone().filter(|other| other.answers == Some(true)).count() + usize::from(votes && has_vote);
         let has_majority = 2 * answering > voters.count() + usize::from(votes);
-        // A cluster that works applies its log by itself, and must not wait for a replay.
-        let through = if has_majority { RaftIndex(0) } else { stored(self.kept_entry()?.index) };
+        // A cluster that works applies its log by itself, and must not wait for a replay. A sole member may have just started
+        // in the middle of its recovery, and not have applied anything yet.
+        let through = if has_majority && !others.is_empty() { RaftIndex(0) } else { stored(self.kept_entry()?.index) };
         let (store, log, generation) = (self.state.store().clone(), self.log.clone(), self.consensus.generation());
         let own = ApplyContext { cluster: self.config.cluster, machine: self.config.machine };
         let (done, replayed) = tokio::sync::oneshot::channel();
