@@ -70,7 +70,7 @@ fn what_cannot_be_measured_is_refused_with_its_mend() {
         (&["mdtest", dir, "--dirs", "1000", "--depth", "9"], 2, "is too much"),
         (&["mdtest", dir, "--threads", "0"], 2, "--threads"),
         (&["bench", dir, "--block-size", "0"], 2, "--block-size"),
-        (&["bench", dir, "--big-file-size", "1GB"], 2, "is no size"),
+        (&["bench", dir, "--big-file-size", "1XB"], 2, "is no size"),
     ];
     for (args, code, says) in cases {
         let output = farshore(args);

@@ -7,13 +7,17 @@ use std::time::Duration;
 
 const SOON: Duration = Duration::from_secs(60);
 
-/// An object's file ends with the time at which it was written and a checksum over that.
-const TIME_BYTES: usize = 16;
+/// An object's file ends with a footer. These bytes of it are the lengths and the CRC. The rest has the time of the upload, and an MD5
+/// that only a client's first upload carries.
+const FOOTER_BYTES: usize = 64;
+const OF_CONTENT: std::ops::Range<usize> = 12..28;
 
 /// Whether the file has the data, headers and checksums of the removed one.
 fn same(path: &Path, content: &[u8]) -> bool {
-    let of_time = content.len() - TIME_BYTES;
-    fs::read(path).is_ok_and(|found| found.len() == content.len() && found[..of_time] == content[..of_time])
+    let footer = content.len() - FOOTER_BYTES;
+    let is_same =
+        |found: &[u8]| found[..footer] == content[..footer] && found[footer..][OF_CONTENT] == content[footer..][OF_CONTENT];
+    fs::read(path).is_ok_and(|found| found.len() == content.len() && is_same(&found))
 }
 
 #[test]

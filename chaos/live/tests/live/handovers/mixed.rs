@@ -86,7 +86,7 @@ impl Life<'_> {
     fn revoke(&mut self, name: &str) -> impl FnOnce(&Life) + use<> {
         let id = self.run(&format!("token create demo --read-write --out {name}.token"))["id"].as_str().unwrap().to_owned();
         self.revoked.push(name.to_owned());
-        move |life| drop(life.run(&format!("token revoke demo {id}")))
+        move |life| drop(life.world.operate(life.regions[0], &format!("token revoke demo {id}")).done())
     }
 
     fn fail_over(&mut self, at: &str, during_the_pause: impl FnOnce(&mut Life)) {

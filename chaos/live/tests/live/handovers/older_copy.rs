@@ -148,12 +148,17 @@ fn law_19_the_witness_halts_an_older_copy() {
 
 #[test]
 fn law_19_a_backup_halts_an_older_copy() {
-    let world = World::start_with(SINGLE, &format!("[volume.demo.backup]\nevery = \"2s\"\nkeep = \"1d\"\nto = [\"{MIRROR}\"]\n"));
-    wait_until("the first backup", || crate::keeping::windows(&world), |windows| !windows.is_empty());
+    // The mirror's bucket would list no new moment, because nobody copies blocks there while its node is down.
+    let world =
+        World::start_with(SINGLE, &format!("[volume.demo.backup]\nevery = \"2s\"\nkeep = \"1d\"\nto = [\"{PRIMARY}\"]\n"));
+    let last_change = || {
+        let listed: Vec<Value> = serde_json::from_slice(&world.operate(PRIMARY, "backup --json").stdout).unwrap_or_default();
+        listed.iter().filter_map(|window| window["until_us"].as_u64()).max()
+    };
+    wait_until("the first backup", last_change, Option::is_some);
     halts_without_a_mirror(&world, "a backup has", |_| {
         let since = farshore_wire::wall_us();
         put(&world, PRIMARY, "old2");
-        let is_later = |windows: &Vec<(u64, u64)>| windows.last().is_some_and(|(_, until)| *until > since);
-        wait_until("the backup to have the file", || crate::keeping::windows(&world), is_later);
+        wait_until("the backup to have the file", last_change, |until| *until > Some(since));
     });
 }
