@@ -42,6 +42,13 @@ pub fn made(options: WorldOptions) -> String {
     text
 }
 
+/// Like [`made`], with the primary's region alone.
+pub fn without_mirror(options: WorldOptions) -> String {
+    let text = made(options).replace(&format!("mirrors = {{ {MIRROR} = {{ }} }}\n"), "");
+    let (before, rest) = text.split_once(&format!("[region.{MIRROR}]")).expect("it has a mirror");
+    format!("{before}{}", &rest[rest.find(RAFT).expect("it follows the regions")..])
+}
+
 /// Sections at the end of a topology, for a region that has only a bucket. Clients of both other regions copy into it.
 pub fn data_region() -> String {
     let bucket = format!("{{ url = \"embedded://{DATA}\", listen = \"127.0.0.1:{}\" }}", free_port());

@@ -115,7 +115,7 @@ impl World {
     /// Starts a world with additional sections, which traces all file operations of one node.
     pub fn start_traced(options: WorldOptions, sections: &str, node: &str) -> World {
         let trace = |root: &Path| Preloaded::Trace(Trace::build(root, root.join("world/nodes").join(node)));
-        World::begin(|| topology::made(options) + sections, trace)
+        World::begin(|| topology::without_mirror(options) + sections, trace)
     }
 
     /// Starts the world of the shipped `topology.toml`, which the documentation uses, with 1 or 3 metadata nodes per region.

@@ -136,7 +136,7 @@ fn law_24_a_power_cut_after_any_write_of_a_node_loses_nothing_that_was_acknowled
     let world = World::start_traced(WorldOptions { nodes: 1, block_size: "64KiB" }, SHORT, NODE);
     let (known, traces) = live(&world);
     let address = world.address(NODE).unwrap();
-    // The mirror stays, because each start would wait for its word (law 19).
+    // A traced world has no mirror. It would show each earlier disk to be an older copy, and halt the node (law 19).
     world.kill_node(NODE);
     // A single node need not wait long for others. It reads the copy of the topology that `up` made.
     let copy = world.dir().join("topology.toml");
