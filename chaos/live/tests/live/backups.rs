@@ -1,6 +1,6 @@
 //! What a backup promises: each listed moment comes back from its bucket alone, and a restore can be broken off.
 
-use crate::keeping::{Beside, now};
+use crate::keeping::{Beside, now, windows};
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
 use farshore_live::{MountSpec, World, WorldOptions, fuse, tree, wait_for};
 use serde_json::Value;
@@ -80,19 +80,18 @@ fn every_listed_moment_comes_back_from_its_bucket_alone() {
     world.operate(PRIMARY, "replication resume demo").done();
     wait_busy(&world, "both moments to be listed", || is_listed(&world, at_us) && is_listed(&world, kept_us));
 
-    // While no bucket has the block of a removed file, only the moments after its removal are complete.
+    // While no bucket has the block of a removed file, only the moments after its purge are complete.
     world.operate(PRIMARY, "replication pause demo").done();
     let (_, hidden_us) = write(&world, "hidden");
     world.operate(PRIMARY, "rm demo:/hidden").done();
     let (_, removed_us) = now();
     wait_logged(&world, removed_us);
-    wait_logged(&world, now().1);
-    let (_, later_us) = now();
     let block = world.blocks(PRIMARY).into_iter().find(|(name, _)| name.ends_with("_6")).unwrap().1;
     let aside = world.scratch("aside").join("block");
     fs::rename(&block, &aside).unwrap();
     world.operate(PRIMARY, "replication resume demo").done();
-    wait_busy(&world, "a moment after the gap to be listed", || is_listed(&world, later_us));
+    wait_busy(&world, "a moment after the gap to be listed", || windows(&world).iter().any(|(from_us, _)| *from_us > hidden_us));
+    eprintln!("DEBUG {:?} {hidden_us} {removed_us}", windows(&world));
     let is_listed_without_block = is_listed(&world, hidden_us);
     fs::rename(&aside, &block).unwrap();
     wait_busy(&world, "the gap to be closed", || is_listed(&world, hidden_us));

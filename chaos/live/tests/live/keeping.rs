@@ -252,11 +252,13 @@ fn blocks_stay_as_long_as_a_backup_needs_them_and_status_says_when_it_fails() {
     wait_for("the backup to work again", SOON, || (!fails()).then_some(()));
 
     assert_eq!([PRIMARY, MIRROR].map(|region| world.blocks(region).len()), [1, 1]);
-    let (first, _) = windows(&world)[0];
+    // The log arrives before its blocks are confirmed, and until then it is not known which moments the first checkpoint covers.
+    let first_moment = || windows(&world).first().map(|(from_us, _)| *from_us);
+    let first = wait_for("the first moment", SOON, first_moment);
     world.edit_topology(|text| text.replace("\"1d\"", "\"1s\""));
     world.operate(PRIMARY, "apply").done();
     wait_for("the block to be deleted", SOON, || {
         [PRIMARY, MIRROR].iter().all(|region| world.blocks(region).is_empty()).then_some(())
     });
-    assert!(windows(&world)[0].0 > first);
+    assert!(wait_for("a moment that is kept", SOON, first_moment) > first);
 }
