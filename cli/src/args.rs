@@ -1,14 +1,14 @@
 //! The command line as clap parses it, including the verbs of later versions.
 
 use crate::commands::{self, later};
-use crate::wait;
+use crate::{terminal, timeout};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use std::ffi::OsString;
 
 /// One POSIX file system on every shore: multi-region replication and mirroring.
 #[derive(Debug, Parser)]
 #[command(name = "farshore", version, subcommand_required = true, arg_required_else_help = true)]
-#[command(mut_subcommands = wait::flag::offer)]
+#[command(mut_subcommands = timeout::offer)]
 pub struct Cli {
     #[command(subcommand)]
     pub command: Command,
@@ -185,8 +185,8 @@ pub fn parse_from(mut words: Vec<OsString>) -> Result<Invocation, clap::Error> {
         cli = cli.subcommand(later::command(name, about));
     }
     let matches = cli.try_get_matches_from(words)?;
-    if let Some(timeout) = wait::flag::read(&matches) {
-        wait::set_timeout(timeout);
+    if let Some(timeout) = timeout::read(&matches) {
+        terminal::set_timeout(timeout);
     }
     Ok(match matches.subcommand_name() {
         Some(name) if later::is_later(name) => Invocation::Later(name.to_owned()),

@@ -2,8 +2,8 @@
 
 use crate::error::CliError;
 use crate::output::{bytes, note};
-use crate::topology_file::World;
 use farshore_client::{ClientConfig, FreeSpace};
+use farshore_control::Deployment;
 use farshore_types::topology::units;
 use std::ffi::{CString, OsStr, OsString};
 use std::fs::{self, File};
@@ -37,7 +37,7 @@ impl CacheArgs {
     }
 
     /// Sets up the client's cache. Without `--cache-dir` all clients of this machine share one directory, if it can be written.
-    pub fn apply(&self, world: &World, config: &mut ClientConfig) -> Result<(), CliError> {
+    pub fn apply(&self, world: &Deployment, config: &mut ClientConfig) -> Result<(), CliError> {
         if let Some(text) = &self.cache_size {
             let wrong = || CliError::usage(format!("--cache-size: {text:?} is not a size"), "write for example 10GiB");
             config.cache_size = units::parse_size(text).ok_or_else(wrong)?.0;
@@ -61,7 +61,7 @@ impl CacheArgs {
     }
 }
 
-fn default_dir(world: &World) -> PathBuf {
+fn default_dir(world: &Deployment) -> PathBuf {
     if world.dir.exists() { world.dir.cache() } else { PathBuf::from(SYSTEM_DIR) }
 }
 
@@ -142,7 +142,7 @@ fn matching(above: &Path, pattern: &OsStr) -> Vec<PathBuf> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::topology_file::WorldArgs;
+    use crate::deployment_args::DeploymentArgs;
 
     #[test]
     fn free_space_is_a_part_or_a_size() {
@@ -176,8 +176,8 @@ mod tests {
         }
     }
 
-    fn world(root: &Path) -> World {
-        let world = WorldArgs { topology: None, dir: Some(root.to_owned()), token: None }.declared().unwrap();
+    fn world(root: &Path) -> Deployment {
+        let world = DeploymentArgs { topology: None, dir: Some(root.to_owned()), token: None }.location().declared().unwrap();
         world.dir.create().unwrap();
         fs::write(world.dir.record(), "").unwrap();
         world

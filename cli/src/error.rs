@@ -1,11 +1,9 @@
 //! The one error of the command line, and the one place that prints errors.
 
 use crate::output::note;
-use farshore_types::name::{printable, quoted};
-use farshore_types::topology::TopologyError;
-use farshore_wire::admin_client::AdminError;
+use farshore_control::ErrorKind;
+use farshore_types::name::printable;
 use std::fmt;
-use std::os::unix::ffi::OsStrExt;
 
 /// Exit codes that scripts rely on.
 pub const EXIT_DONE: u8 = 0;
@@ -70,38 +68,19 @@ impl fmt::Display for CliError {
     }
 }
 
-impl From<TopologyError> for CliError {
-    fn from(error: TopologyError) -> CliError {
-        CliError::usage(error.what(), error.mend)
-    }
-}
-
-impl From<AdminError> for CliError {
-    fn from(error: AdminError) -> CliError {
-        let mend = match &error {
-            AdminError::Failed { .. } => "",
-            AdminError::Malformed { .. } => "`farshore status` shows all nodes",
-            AdminError::NotYet { .. } => {
-                "see `farshore status`; is the world up (`farshore up`), and is this its topology? If so, repeat the command"
-            }
-            _ => "see `farshore status`; is the world up (`farshore up`), and is this its topology?",
-        };
-        CliError::failed(error.to_string(), mend)
+impl<E: Into<farshore_control::Error>> From<E> for CliError {
+    fn from(error: E) -> CliError {
+        let farshore_control::Error { kind, what, fix } = error.into();
+        CliError { exit: if kind == ErrorKind::Invalid { EXIT_USAGE } else { EXIT_FAILED }, what, mend: fix }
     }
 }
 
 /// A failed file operation, with its path.
 pub fn io_error(doing: &str, path: &std::path::Path, error: &std::io::Error) -> CliError {
-    io_failed(&format!("{doing} {}", quoted(path.as_os_str().as_bytes())), error)
+    farshore_control::io_error(doing, path, error).into()
 }
 
 /// A failed operation of the system, for example `start the mount`.
 pub fn io_failed(doing: &str, error: &std::io::Error) -> CliError {
-    let mend = match error.kind() {
-        std::io::ErrorKind::PermissionDenied => "change its permissions, or name another path",
-        std::io::ErrorKind::StorageFull => "make room on the disk",
-        std::io::ErrorKind::NotFound => "is the path right?",
-        _ => "",
-    };
-    CliError::failed(format!("cannot {doing}: {error}"), mend)
+    farshore_control::io_failed(doing, error).into()
 }

@@ -4,16 +4,12 @@ mod args;
 mod backup;
 mod cache;
 mod commands;
-mod connect;
 mod demo;
-mod doctor;
+mod deployment_args;
 mod error;
 mod exporter;
-#[cfg(test)]
-mod fake_nodes;
 mod files;
 mod fstab;
-mod input;
 #[cfg(test)]
 mod interface;
 mod log_file;
@@ -23,12 +19,10 @@ mod mounting;
 mod open_files;
 mod output;
 mod progress;
-mod remote;
 mod render;
 mod shutdown;
-mod silence;
-mod topology_file;
-mod wait;
+mod terminal;
+mod timeout;
 mod world;
 
 use args::{Command, Invocation};

@@ -1,6 +1,8 @@
 //! The progress of long work, on stderr: a bar on a terminal, elsewhere a line now and then, so that a log shows that the work
 //! goes on.
 
+pub use farshore_control::progress::Unit;
+
 use crate::error::CliError;
 use crate::output::{bytes, seconds};
 use farshore_types::name::printable;
@@ -13,15 +15,6 @@ use std::time::Duration;
 const LINE_EVERY: Duration = Duration::from_secs(15);
 /// How often a bar is drawn while nothing happens, so that its rate falls.
 const DRAW_EVERY: Duration = Duration::from_millis(200);
-
-/// The unit that a bar counts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unit {
-    Steps,
-    Bytes,
-    /// Nothing: the work only says what it does.
-    Nothing,
-}
 
 /// One bar. Work that has several phases shows them one after the other.
 pub struct Progress {

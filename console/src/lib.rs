@@ -14,10 +14,10 @@ mod history;
 pub mod http;
 mod login;
 mod metrics;
-pub mod observe;
 mod poller;
 mod webhook;
 
+pub use farshore_control::observe;
 pub use http::{ConsoleConfig, TopologyEditor, serve, serve_with_editor};
 pub use login::{LINK_PATH, Login, OPERATOR_CODE};
 pub use poller::last_poll_us;

@@ -6,11 +6,11 @@
 
 use super::spans::{Span, Spans, joined};
 use super::upload::{Failure, LOG_EVERY, Marks, POLL_EVERY};
-use crate::connect;
-use crate::topology_file::World;
-use crate::world::begin::{identity_of, read_identity};
-use crate::world::steps::is_at;
 use bytes::Bytes;
+use farshore_control::Deployment;
+use farshore_control::connect;
+use farshore_control::deployment::bootstrap::{identity_of, read_identity};
+use farshore_control::deployment::steps::is_at;
 use farshore_objects::{Bucket, BucketError};
 use farshore_primary::Node;
 use farshore_types::topology::RegionSpec;
@@ -30,7 +30,7 @@ const COPIES_AT_ONCE: usize = 4;
 const GAPS_EVERY: Duration = Duration::from_secs(60);
 
 pub struct Confirmer<'a> {
-    pub world: &'a World,
+    pub world: &'a Deployment,
     pub node: &'a Node,
     pub region: &'a RegionSpec,
     pub bucket: &'a dyn Bucket,

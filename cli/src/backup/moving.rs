@@ -5,8 +5,8 @@ use super::spans::Spans;
 use crate::error::CliError;
 use crate::output::{bytes, note};
 use crate::progress::Progress;
-use crate::topology_file::World;
-use crate::world::begin::{bucket_error, open_bucket, read_identity};
+use farshore_control::Deployment;
+use farshore_control::deployment::bootstrap::{bucket_error, open_bucket, read_identity};
 use farshore_objects::{Bucket, BucketError};
 use farshore_types::topology::{RegionSpec, Topology};
 use futures::future::try_join_all;
@@ -16,7 +16,7 @@ const BLOCKS_AT_ONCE: usize = 16;
 
 /// Copies the backup from the bucket that a region has in `before` into its declared one, with every block that this one lacks. The
 /// nodes go on writing to the old bucket meanwhile, but confirm nothing there any more. It can be interrupted and repeated.
-pub async fn move_backup(world: &World, before: &Topology, name: &str, progress: &Progress) -> Result<(), CliError> {
+pub async fn move_backup(world: &Deployment, before: &Topology, name: &str, progress: &Progress) -> Result<(), CliError> {
     let (region, volume) = (world.region(name)?, &world.volume(None)?.name);
     let former = before.region(name).expect("the step is about a region that has a backup");
     let failed = |why: String| {
@@ -89,15 +89,15 @@ async fn copy(from: &dyn Bucket, to: &dyn Bucket, name: String) -> Result<u64, B
 }
 
 /// Withdraws the confirmed moments in a region's declared bucket, if it has any. Its metadata stays.
-pub async fn withdraw_moments(world: &World, region: &RegionSpec) -> Result<(), CliError> {
+pub async fn withdraw_moments(world: &Deployment, region: &RegionSpec) -> Result<(), CliError> {
     let (volume, bucket) = (&world.volume(None)?.name, open_bucket(&world.dir, &world.topology, region).await?);
     let spans = Spans::of(&*bucket, volume).await.map_err(|error| bucket_error(region, &error))?;
-    spans.replace(&*bucket, volume, &[]).await.map_err(|error| bucket_error(region, &error))
+    Ok(spans.replace(&*bucket, volume, &[]).await.map_err(|error| bucket_error(region, &error))?)
 }
 
 /// Withdraws the moments in the buckets that had a backup in `before` and get none any more, because their blocks are no longer kept.
 /// A bucket that fails does not hold the change up: it may be the reason for it.
-pub async fn withdraw_ended(world: &World, before: &Topology) {
+pub async fn withdraw_ended(world: &Deployment, before: &Topology) {
     let has_backup = |topology: &Topology, name: &String| topology.backup().is_some_and(|(spec, _)| spec.to.contains(name));
     for region in world.topology.regions() {
         if has_backup(before, &region.name)

@@ -5,9 +5,9 @@ use super::catalogue::{Catalogue, Checkpoint, Segment};
 use super::confirm::Confirmer;
 use super::segment::Entries;
 use super::spans::Spans;
-use crate::topology_file::World;
-use crate::world::begin::open_bucket;
 use bytes::Bytes;
+use farshore_control::Deployment;
+use farshore_control::deployment::bootstrap::open_bucket;
 use farshore_objects::Bucket;
 use farshore_primary::Node;
 use farshore_primary::raft::snapshot::SnapshotBody;
@@ -34,7 +34,7 @@ const READ_ENTRIES: u64 = 4096;
 pub(super) type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 /// Never returns.
-pub async fn run(world: World, node: Arc<Node>) {
+pub async fn run(world: Deployment, node: Arc<Node>) {
     let spec = world.topology.volumes().first().and_then(|volume| volume.backup.clone());
     loop {
         sleep(POLL_EVERY).await;
@@ -94,7 +94,7 @@ async fn keep_blocks(
 }
 
 struct Backup<'a> {
-    world: &'a World,
+    world: &'a Deployment,
     node: &'a Arc<Node>,
     spec: &'a BackupSpec,
     failovers: u32,

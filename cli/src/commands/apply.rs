@@ -4,18 +4,23 @@
 use super::node::{ChangeArgs, change, restart};
 use super::{console, up};
 use crate::backup::moving::{move_backup, withdraw_ended, withdraw_moments};
-use crate::doctor::Preflight;
+use crate::deployment_args::DeploymentArgs;
+use crate::deployment_args::PreflightArgs;
 use crate::error::{CliError, Done, EXIT_DONE, io_error};
 use crate::output::{note, print, print_json};
 use crate::progress::{Progress, Unit};
-use crate::topology_file::{World, WorldArgs};
-use crate::wait::{self, Wait};
-use crate::world::dir::WorldLock;
-use crate::world::record::WorldRecord;
-use crate::world::running::Running;
-use crate::world::steps::{Step, is_at, relied_on};
-use crate::world::{begin, filling, hosts, ports, process, secrets};
-use farshore_console::observe::addresses;
+use crate::world::ports;
+use crate::world::process;
+use farshore_control::Deployment;
+use farshore_control::deployment::bootstrap;
+use farshore_control::deployment::dir::DirectoryLock;
+use farshore_control::deployment::filling;
+use farshore_control::deployment::hosts;
+use farshore_control::deployment::record::Record;
+use farshore_control::deployment::running::Running;
+use farshore_control::deployment::secrets;
+use farshore_control::deployment::steps::{Step, is_at, relied_on};
+use farshore_control::observe::addresses;
 use farshore_types::topology::{RegionSpec, bucket_process};
 use farshore_types::{BucketIdentity, RegionChange, RegionId, RegionRecord, Uuid};
 use farshore_wire::admin::AdminCall;
@@ -29,7 +34,7 @@ const RETIRE_WITHIN: Duration = Duration::from_secs(20);
 #[derive(Clone, Debug, clap::Args)]
 pub struct Options {
     #[command(flatten)]
-    pub world: WorldArgs,
+    pub world: DeploymentArgs,
     /// Return only when each region that was added, or got another bucket, has a copy of all data
     #[arg(long)]
     pub wait: bool,
@@ -37,7 +42,7 @@ pub struct Options {
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = crate::moment::duration)]
     pub timeout: Duration,
     #[command(flatten)]
-    pub preflight: Preflight,
+    pub preflight: PreflightArgs,
     /// Print JSON
     #[arg(long)]
     pub json: bool,
@@ -60,12 +65,12 @@ pub const HELP: &str = "\
 interrupted and repeated. On nodes that run on their own hosts and have no volume yet, it founds the world.";
 
 pub async fn run(args: Args) -> Done {
-    let mut world = args.options.world.declared()?;
+    let mut world = args.options.world.location().declared()?;
     if hosts::adopt(&mut world).await? {
         return Change::plan(world, &args).await?.make().await;
     }
-    args.options.preflight.run(&world, &world.regions(None)?, &[]).await?;
-    hosts::found(&world).await?;
+    args.options.preflight.get().run(&world, &world.regions(None)?, &[]).await?;
+    hosts::bootstrap(&world).await?;
     let volume = &world.volume(None)?.name;
     if args.options.json {
         print_json(&serde_json::json!({ "founded": volume, "done": [] }));
@@ -79,18 +84,18 @@ pub async fn run(args: Args) -> Done {
 
 /// The change from what runs to what is declared.
 pub struct Change<'a> {
-    world: World,
+    world: Deployment,
     running: Running,
     pub steps: Vec<Step>,
     progress: Progress,
     args: &'a Args,
     /// The lock on changes, held from planning until the steps are done.
-    lock: Option<WorldLock>,
+    lock: Option<DirectoryLock>,
 }
 
 impl<'a> Change<'a> {
     /// Finds the steps, and checks all that they depend on. Changes nothing.
-    pub async fn plan(world: World, args: &'a Args) -> Result<Change<'a>, CliError> {
+    pub async fn plan(world: Deployment, args: &'a Args) -> Result<Change<'a>, CliError> {
         let lock = world.dir.exists().then(|| world.dir.lock_for_change()).transpose()?;
         let running = Running::load(&world).await?;
         running.check_not_frozen().await?;
@@ -104,7 +109,7 @@ impl<'a> Change<'a> {
         }
         // The floors do not reflect that a bucket was emptied, so its identity is checked (law 12).
         for region in relied_on(&steps, &running.primary) {
-            let wait = Wait::new(format!("the bucket of {region}"), wait::patience(Duration::MAX));
+            let wait = world.context.wait(format!("the bucket of {region}"), world.context.patience(Duration::MAX));
             let why = match wait.attempt(running.has_present_bucket(&world.dir, &running.topology, region)).await? {
                 Ok(true) => continue,
                 Ok(false) => "it has lost its identity".to_owned(),
@@ -114,7 +119,7 @@ impl<'a> Change<'a> {
             return Err(CliError::failed(what, "mend or replace that bucket first, as runbooks/bucket-replaced.md says"));
         }
         let fresh: Vec<&str> = steps.iter().filter(|step| step.copies_everything()).filter_map(Step::region).collect();
-        args.options.preflight.run(&world, &world.regions(None)?, &fresh).await?;
+        args.options.preflight.get().run(&world, &world.regions(None)?, &fresh).await?;
         let known = running.topology.listeners();
         let is_known = |name: &str| running.record.has_hosts() || known.iter().any(|listener| listener.process == name);
         ports::check_free(&world.topology, |name| is_known(name) || process::alive(&world.dir, name).is_some())?;
@@ -137,7 +142,7 @@ impl<'a> Change<'a> {
             self.execute(step).await?;
             self.tidy(&steps[done + 1..])?;
             self.progress.finish();
-            wait::next_step();
+            self.world.context.next_step();
             print_step(format!("done: {step}"));
         }
         withdraw_ended(&self.world, &self.running.topology).await;
@@ -149,12 +154,12 @@ impl<'a> Change<'a> {
         self.lock = None;
         let changed: Vec<&str> = steps.iter().filter(|step| step.copies_everything()).filter_map(Step::region).collect();
         if wait {
-            for region in filling::wait(&self.world, &mut self.running, &changed, timeout, &self.progress).await? {
+            for region in filling::wait(&self.world, &mut self.running, &changed, timeout).await? {
                 print_step(format!("{region} has a copy of all data"));
             }
             // Another command may have changed the world meanwhile, and then tidies up itself.
             if let Ok(_lock) = self.world.dir.lock_for_change()
-                && WorldRecord::load(&self.world.dir)?.as_ref() == Some(&self.running.record)
+                && Record::load(&self.world.dir)?.as_ref() == Some(&self.running.record)
             {
                 self.tidy(&[])?;
             }
@@ -173,7 +178,7 @@ impl<'a> Change<'a> {
 
     /// Records the declared topology, which new processes read. Draws the ids of new buckets before anything is started.
     fn begin(&mut self, steps: &[Step]) -> Result<(), CliError> {
-        let World { topology, dir, .. } = &self.world;
+        let Deployment { topology, dir, .. } = &self.world;
         let _lock = dir.lock()?;
         let replaced = steps.iter().filter(|step| matches!(step, Step::ReplaceBucket { .. })).filter_map(Step::region);
         let volume = &self.running.volume;
@@ -216,7 +221,7 @@ impl<'a> Change<'a> {
                 let runs = |region: &String| self.running.record.is_founded(region) && !self.args.destroyed.contains(region);
                 let members: Vec<_> = self.world.topology.nodes().filter(|member| runs(&member.region.name)).collect();
                 if self.running.record.has_hosts() {
-                    return hosts::check_restarted(&self.world, &members).await;
+                    return Ok(hosts::check_restarted(&self.world, &members).await?);
                 }
                 for member in members {
                     self.progress.set_message(&member.node.name);
@@ -240,7 +245,7 @@ impl<'a> Change<'a> {
 
     async fn change_region(&mut self, change: RegionChange) -> Result<(), CliError> {
         self.running.call(&AdminCall::Region { change }).await?;
-        self.running.refresh().await
+        Ok(self.running.refresh().await?)
     }
 
     /// The identity of the bucket that a region gets, with the uuid that was drawn for it.
@@ -252,10 +257,9 @@ impl<'a> Change<'a> {
     }
 
     async fn mark(&mut self, region: &RegionSpec, identity: &BucketIdentity) -> Result<(), CliError> {
-        let of = (self.running.volume.name.as_str(), identity);
-        begin::mark_bucket(&self.world.dir, &self.world.topology, region, of).await?;
+        bootstrap::mark_bucket(&self.world, region, &self.running.volume.name, identity).await?;
         self.running.record.set_marked(region);
-        self.running.record.save(&self.world.dir)
+        Ok(self.running.record.save(&self.world.dir)?)
     }
 
     async fn add_region(&mut self, name: &str) -> Result<(), CliError> {
@@ -279,14 +283,14 @@ impl<'a> Change<'a> {
         let region = self.region(name).clone();
         up::start_region(&self.world, &region).await?;
         if !self.running.record.is_marked(&region) {
-            self.mark(&region, &begin::identity_of(&self.running.volume, name)).await?;
+            self.mark(&region, &bootstrap::identity_of(&self.running.volume, name)).await?;
         }
-        let Running { client, record, volume, .. } = &mut self.running;
-        begin::initialize(client, &region, record.is_founded(name)).await?;
-        begin::follow(client, &self.world.topology, name, volume).await?;
-        begin::ready(client, &region).await?;
+        let Running { record, volume, .. } = &mut self.running;
+        bootstrap::initialize(&self.world, &region, record.is_founded(name)).await?;
+        bootstrap::follow(&self.world, name, volume).await?;
+        bootstrap::ready(&self.world, &region).await?;
         record.found(&[&region]);
-        record.save(&self.world.dir)
+        Ok(record.save(&self.world.dir)?)
     }
 
     /// Takes a mirror off the roster after it has committed that it is out, or on the operator's word that it is destroyed (law 14).
@@ -297,7 +301,7 @@ impl<'a> Change<'a> {
         if !self.args.destroyed.iter().any(|destroyed| destroyed == name) {
             let nodes = self.running.topology.clusters().find(|region| region.name == name).map_or(nodes, addresses);
             let call = AdminCall::Retire { cluster: cluster.0 };
-            let wait = Wait::new(format!("the cluster of {name}"), wait::limit(RETIRE_WITHIN));
+            let wait = self.world.context.wait(format!("the cluster of {name}"), self.world.context.limit(RETIRE_WITHIN));
             wait.retry(|| self.running.client.call_leader(&nodes, &call)).await.map_err(|error| {
                 let what = format!("{name} has not confirmed its removal, so deletions still wait for it: {error}");
                 let mend = format!(
@@ -317,7 +321,7 @@ impl<'a> Change<'a> {
             process::stop_one(&self.world.dir, &bucket_process(name))?;
         }
         up::start_bucket(&self.world, &region).await?;
-        let (address, present) = (region.bucket.url.to_string(), begin::identity_of(&self.running.volume, name));
+        let (address, present) = (region.bucket.url.to_string(), bootstrap::identity_of(&self.running.volume, name));
         let is_in_place = self.running.volume.region(name).is_some_and(|record| is_at(record, &region.bucket.url));
         if is_in_place && self.running.has_present_bucket(&self.world.dir, &self.world.topology, name).await? {
             note(&format!(
@@ -333,16 +337,17 @@ impl<'a> Change<'a> {
         withdraw_moments(&self.world, &region).await?;
         let region = name.to_owned();
         self.running.call(&AdminCall::ReplaceBucket { region, bucket: identity.bucket, address }).await?;
-        self.running.refresh().await
+        Ok(self.running.refresh().await?)
     }
 
     async fn remove_region(&mut self, name: &str) -> Result<(), CliError> {
         let call = AdminCall::RegionRemove { region: name.to_owned() };
         let ask = || async { self.running.ask(&call).await.inspect_err(|error| self.progress.set_message(&error.to_string())) };
-        let wait = Wait::new("the primary to let it go", wait::limit(self.args.options.timeout)).quiet();
+        let wait =
+            self.world.context.wait("the primary to let it go", self.world.context.limit(self.args.options.timeout)).quiet();
         let unfinished = |error| CliError::failed(format!("{name} is not removed yet: {error}"), "repeat the command to go on");
         wait.retry(ask).await.map_err(unfinished)?;
-        self.running.refresh().await
+        Ok(self.running.refresh().await?)
     }
 
     /// Ends the processes on this machine that the volume no longer needs: nodes of retired clusters, and servers of embedded buckets

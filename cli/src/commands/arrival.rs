@@ -2,13 +2,13 @@
 //!
 //! These commands ask the ledgers, not the buckets. `farshore heal` compares the two.
 
+use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE, EXIT_LATE, EXIT_UNKNOWN};
 use crate::moment;
 use crate::output::{Table, bytes, known, note, print, print_bytes, print_json};
-use crate::silence::{self, Silence};
-use crate::topology_file::WorldArgs;
-use crate::wait::Wait;
-use farshore_console::observe::Observer;
+use farshore_control::observe::Observer;
+use farshore_control::silence::{self, Silence};
+use farshore_control::wait::Wait;
 use farshore_types::counted;
 use farshore_types::name::{printable, text};
 use farshore_types::topology::RegionSpec;
@@ -47,7 +47,7 @@ pub struct InfoArgs {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
-    world: WorldArgs,
+    world: DeploymentArgs,
 }
 
 #[derive(Debug, clap::Args)]
@@ -67,7 +67,7 @@ pub struct WaitArgs {
     #[arg(long, value_name = "DURATION", value_parser = moment::duration)]
     timeout: Option<Duration>,
     #[command(flatten)]
-    world: WorldArgs,
+    world: DeploymentArgs,
 }
 
 #[derive(Debug, clap::Args)]
@@ -84,7 +84,7 @@ pub struct LocateArgs {
     #[arg(long, short = '0')]
     null: bool,
     #[command(flatten)]
-    world: WorldArgs,
+    world: DeploymentArgs,
 }
 
 /// Reads the files below a path from one cluster, and asks the ledgers about their blocks.
@@ -100,7 +100,7 @@ impl<'a> Walk<'a> {
     /// Reads from the primary. If the primary does not answer, reads from a mirror and prints a note.
     async fn begin(observer: &'a Observer, path: &'a [u8]) -> Result<Walk<'a>, CliError> {
         let view = observer.poll_lag().await;
-        let Some(source) = observer.topology().region(&view.observer) else { return Err(silence::cause(observer).await) };
+        let Some(source) = observer.topology().region(&view.observer) else { return Err(silence::cause(observer).await.into()) };
         let silent = BTreeSet::from_iter(view.stale.then(|| view.primary.clone()).filter(|primary| *primary != source.name));
         if view.stale {
             note(&format!("the primary is not heard: these are the files that {} knows", source.name));
@@ -177,7 +177,7 @@ const COUNTED: [Presence; 4] = [Presence::Present, Presence::Owed, Presence::Dam
 
 pub async fn info(args: InfoArgs) -> Done {
     let (remote, world) = crate::mounting::path::resolve(&args.path, args.world.clone()).await?;
-    let (observer, inside) = (world.running()?.observer(Some(&remote.volume))?, remote.inside());
+    let (observer, inside) = (world.location().running()?.observer(Some(&remote.volume))?, remote.inside());
     let (walk, regions) = (Walk::begin(&observer, &inside).await?, Vec::from_iter(observer.topology().regions()));
     let zeros = |region: &&RegionSpec| (region.name.clone(), Some(COUNTED.map(|it| (word(it), 0)).into()));
     let mut info = Info { path: text(&remote.whole()), regions: regions.iter().map(zeros).collect(), ..Info::default() };
@@ -243,7 +243,7 @@ fn render(info: &Info) -> String {
 }
 
 pub async fn locate(args: LocateArgs) -> Done {
-    let world = args.world.running()?;
+    let world = args.world.location().running()?;
     let (only, observer) = (world.region(&args.only_in)?, world.observer(args.volume.as_deref())?);
     let others: Vec<_> = world.topology.regions().iter().filter(|region| region.name != only.name).collect();
     let (walk, mut cursor, mut last) = (Walk::begin(&observer, args.path.as_bytes()).await?, Some(None), None);
@@ -276,13 +276,13 @@ struct Waiter<'a> {
 }
 
 pub async fn wait(args: WaitArgs) -> Done {
-    let world = args.world.running()?;
+    let world = args.world.location().running()?;
     let (region, observer) = (world.region(&args.region)?, world.observer(Some(&args.volume))?);
     if region.nodes.is_empty() && !args.data {
         return Err(CliError::usage(format!("{} has only a bucket, and gets no metadata", region.name), "add --data"));
     }
     let within = args.timeout.unwrap_or(Duration::MAX);
-    let waiter = Waiter { observer: &observer, region, wait: Wait::new(&region.name, within) };
+    let waiter = Waiter { observer: &observer, region, wait: world.context.wait(&region.name, within) };
     let arrived = waiter.run(args.path.as_deref().map(OsStrExt::as_bytes), args.data);
     let Ok(index) = tokio::time::timeout(within, waiter.wait.noting(arrived)).await else {
         let what = waiter.wait.expired().to_string();
@@ -325,7 +325,7 @@ impl Waiter<'_> {
             match committed.zip(self.observer.topology().region(&view.primary)) {
                 Some((committed, source)) => break (view, source, committed),
                 None => match Silence::of(self.observer).await {
-                    Some(silence) if silence.is_final() => return Err(silence.error()),
+                    Some(silence) if silence.is_final() => return Err(silence.error().into()),
                     Some(silence) => self.pause(silence.error().what).await,
                     None => self.pause("the primary does not answer".to_owned()).await,
                 },

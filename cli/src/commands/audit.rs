@@ -1,9 +1,9 @@
 //! `farshore audit`: who has done what, from the logs of all nodes in the order of time.
 
+use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED};
 use crate::moment;
 use crate::output::{note, print, print_json_line};
-use crate::topology_file::WorldArgs;
 use farshore_types::name::printable;
 use farshore_types::rfc3339;
 use farshore_wire::admin::{AdminAnswer, AdminCall};
@@ -37,7 +37,7 @@ pub struct LogArgs {
     #[arg(long)]
     pub json: bool,
     #[command(flatten)]
-    pub world: WorldArgs,
+    pub world: DeploymentArgs,
 }
 
 #[derive(Debug, clap::Args)]
@@ -81,7 +81,7 @@ impl Source {
 }
 
 pub async fn run(args: Args) -> Done {
-    let world = args.log.world.running()?;
+    let world = args.log.world.location().running()?;
     if world.volume(args.log.volume.as_deref())?.audit.is_none() {
         return Err(CliError::usage(
             "the volume has no audit log",

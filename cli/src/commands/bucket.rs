@@ -1,20 +1,21 @@
 //! `farshore bucket REGION`: the server of a region's embedded bucket.
 
+use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE};
-use crate::topology_file::WorldArgs;
-use crate::{shutdown, world::secrets};
+use crate::shutdown;
 use farshore_bucket::BucketConfig;
+use farshore_control::deployment::secrets;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// The region whose bucket is served
     pub region: String,
     #[command(flatten)]
-    pub world: WorldArgs,
+    pub world: DeploymentArgs,
 }
 
 pub async fn run(args: Args) -> Done {
-    let world = args.world.running()?;
+    let world = args.world.location().running()?;
     let region = world.region(&args.region)?;
     let Some(embedded) = &region.bucket.embedded else {
         let what = format!("the bucket of {} is not embedded: {}", region.name, region.bucket.declared);

@@ -1,10 +1,10 @@
 //! `farshore certificate init | node | client`: an authority and its certificates, for operators who have none.
 
+use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE};
 use crate::moment::positive_duration;
 use crate::output::print;
-use crate::topology_file::WorldArgs;
-use crate::world::tls;
+use farshore_control::deployment::tls;
 use farshore_types::rfc3339;
 use farshore_wire::tls::{Holder, Identity};
 use farshore_wire::token::TokenFile;
@@ -20,7 +20,7 @@ pub enum Action {
     /// Make an authority and an operator's token in the world's directory; one that is there stays
     Init {
         #[command(flatten)]
-        world: WorldArgs,
+        world: DeploymentArgs,
     },
     /// Write ca.pem, node.pem and node.key for the host of a node
     Node(IssueArgs),
@@ -45,13 +45,13 @@ pub struct IssueArgs {
     #[arg(long, default_value = "730d", value_name = "DURATION", value_parser = positive_duration)]
     expires: Duration,
     #[command(flatten)]
-    world: WorldArgs,
+    world: DeploymentArgs,
 }
 
 pub fn run(action: Action) -> Done {
     match action {
         Action::Init { world } => {
-            let world = world.declared()?;
+            let world = world.location().declared()?;
             world.dir.check_not_foreign()?;
             let state = if tls::ensure_authority(&world.dir, &world.topology.name)? { "made" } else { "there already" };
             print(&format!("the authority of {} is {state}, in {}\n", world.topology.name, world.dir.tls().display()));
@@ -63,7 +63,7 @@ pub fn run(action: Action) -> Done {
 }
 
 fn issue(IssueArgs { name, out, expires, world }: &IssueArgs, holder: Holder) -> Done {
-    let world = world.declared()?;
+    let world = world.location().declared()?;
     let material = tls::issue(&world.dir, &world.topology.name, holder, name, *expires)?;
     let until = Identity::fixed(material.clone()).map_err(|why| CliError::failed(why, ""))?.expires();
     if holder == Holder::Operator {

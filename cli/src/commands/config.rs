@@ -1,9 +1,9 @@
 //! `farshore config`: the settings of a volume that runs, and to whose bucket the clients of a region write.
 
+use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE};
 use crate::output::{Table, bytes, print, print_json};
-use crate::topology_file::WorldArgs;
-use crate::world::running::Running;
+use farshore_control::deployment::running::Running;
 use farshore_types::{BucketUrl, RegionChange, RegionRecord, RegionState, VolumeRecord};
 use farshore_wire::admin::AdminCall;
 
@@ -15,7 +15,7 @@ pub struct Args {
     #[arg(long, value_name = "REGION=BUCKET")]
     pub bucket: Option<String>,
     #[command(flatten)]
-    pub world: WorldArgs,
+    pub world: DeploymentArgs,
     /// Print JSON
     #[arg(long)]
     pub json: bool,
@@ -25,7 +25,7 @@ pub const HELP: &str = "\
 With --bucket, mounts change while programs write, and nobody remounts. It does not concern those that were mounted with a --bucket of their own.";
 
 pub async fn run(args: Args) -> Done {
-    let world = args.world.running()?;
+    let world = args.world.location().running()?;
     world.volume(args.volume.as_deref())?;
     let mut running = Running::load(&world).await?;
     if let Some(asked) = &args.bucket {

@@ -1,12 +1,15 @@
 //! `farshore console`: the operator's pages, their API, and `/metrics`.
 
+use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE, io_error, io_failed};
 use crate::output::{print, seconds};
-use crate::topology_file::{World, WorldArgs};
-use crate::world::{WorldDir, secrets, tls};
 use crate::{shutdown, world::process};
 use axum::http::Request;
 use farshore_console::{ConsoleConfig, LINK_PATH, Login, OPERATOR_CODE, Post, TopologyEditor, last_poll_us};
+use farshore_control::Deployment;
+use farshore_control::deployment::Directory;
+use farshore_control::deployment::secrets;
+use farshore_control::deployment::tls;
 use farshore_objects::remote::{Http, causes};
 use farshore_types::topology::CONSOLE_PROCESS;
 use farshore_wire::parts::STOPPED_SECONDS;
@@ -30,11 +33,11 @@ pub struct Args {
     #[command(flatten)]
     pub metrics: crate::exporter::MetricsArgs,
     #[command(flatten)]
-    pub world: WorldArgs,
+    pub world: DeploymentArgs,
 }
 
 /// Restarts the console of a world on this machine, if it runs.
-pub async fn restart(world: &World) -> Result<(), CliError> {
+pub async fn restart(world: &Deployment) -> Result<(), CliError> {
     if process::alive(&world.dir, CONSOLE_PROCESS).is_some() {
         process::stop_one(&world.dir, CONSOLE_PROCESS)?;
         record_origin(world)?;
@@ -44,30 +47,30 @@ pub async fn restart(world: &World) -> Result<(), CliError> {
 }
 
 /// Whether the world's console has started this command. It then reads the topology by itself, and must not be restarted.
-pub fn is_parent(world: &World) -> bool {
+pub fn is_parent(world: &Deployment) -> bool {
     process::alive(&world.dir, CONSOLE_PROCESS).is_some_and(|console| console.pid == std::os::unix::process::parent_id())
 }
 
 /// Records the path of the topology's file before a console starts on the world's copy of it.
-pub fn record_origin(world: &World) -> Result<(), CliError> {
+pub fn record_origin(world: &Deployment) -> Result<(), CliError> {
     let (origin, note) = (std::path::absolute(&world.topology.origin).ok(), world.dir.console_origin());
     let Some(origin) = origin.filter(|origin| origin.is_file() && *origin != world.dir.topology()) else { return Ok(()) };
     farshore_disk::write_durably(&note, origin.as_os_str().as_bytes(), 0o600).map_err(|error| io_error("write", &note, &error))
 }
 
 /// Changes of the regions go to the operator's own file. If they went to the world's copy, the next `apply` would undo them.
-fn editor(given: &WorldArgs, world: &World) -> Result<TopologyEditor, CliError> {
+fn editor(given: &DeploymentArgs, world: &Deployment) -> Result<TopologyEditor, CliError> {
     let is_on_copy = given.topology.as_ref() == Some(&world.dir.topology());
     let origin = std::fs::read(world.dir.console_origin()).ok().filter(|_| is_on_copy);
     let topology = origin.map(|path| PathBuf::from(OsString::from_vec(path))).or(given.topology.clone());
-    let (_, arguments) = command(&WorldArgs { topology, ..given.clone() }, world)?;
+    let (_, arguments) = command(&DeploymentArgs { topology, ..given.clone() }, world)?;
     let given = given.clone();
-    let load = Box::new(move || given.running().map(|world| world.topology).map_err(|error| error.what));
+    let load = Box::new(move || given.location().running().map(|world| world.topology).map_err(|error| error.what));
     Ok(TopologyEditor { arguments, load })
 }
 
 pub async fn run(args: Args) -> Done {
-    let world = args.world.running()?;
+    let world = args.world.location().running()?;
     let Some(address) = world.topology.console else {
         return Err(CliError::usage("the topology has no console", "add [console] listen = \"127.0.0.1:7400\""));
     };
@@ -98,7 +101,7 @@ pub async fn run(args: Args) -> Done {
 }
 
 /// The program and the arguments by which the page's actions reach the same world as this process.
-fn command(given: &WorldArgs, world: &World) -> Result<(PathBuf, Vec<OsString>), CliError> {
+fn command(given: &DeploymentArgs, world: &Deployment) -> Result<(PathBuf, Vec<OsString>), CliError> {
     let program = std::env::current_exe().map_err(|error| io_failed("find this program", &error))?;
     let options = [("--topology", given.topology.as_deref()), ("--token", given.token.as_deref())];
     // Passes `--dir` only if it was given. On its own it selects the recorded topology, not the file that this process has found.
@@ -114,8 +117,9 @@ fn webhook(file: PathBuf) -> Result<Post, CliError> {
         let (http, file) = (http.clone(), file.clone());
         Box::pin(async move {
             let path = file.clone();
-            let url =
-                tokio::task::spawn_blocking(move || crate::input::text(&path)).await.unwrap_or_else(|error| Err(error.into()));
+            let url = tokio::task::spawn_blocking(move || farshore_control::input::text(&path))
+                .await
+                .unwrap_or_else(|error| Err(error.into()));
             let url = url.map_err(|error| format!("cannot read {}: {error}", file.display()))?;
             let request =
                 Request::post(url.trim()).header("content-type", "application/json").header("content-length", body.len());
@@ -127,7 +131,7 @@ fn webhook(file: PathBuf) -> Result<Post, CliError> {
 }
 
 /// Returns a warning if a console has run on this machine and has stopped polling.
-pub fn silence(world: &World) -> Option<String> {
+pub fn silence(world: &Deployment) -> Option<String> {
     let polled_us = last_poll_us(&world.dir.console()).filter(|_| world.topology.console.is_some())?;
     let age = wall_us().saturating_sub(polled_us) as f64 / 1e6;
     let started = std::fs::metadata(world.dir.pid_file(CONSOLE_PROCESS)).and_then(|file| file.modified());
@@ -137,14 +141,14 @@ pub fn silence(world: &World) -> Option<String> {
 }
 
 /// Makes the link with which a browser gets the console's cookie, and an operator also the key for actions.
-pub fn link(dir: &WorldDir, address: SocketAddr, is_operator: bool) -> Result<String, CliError> {
+pub fn link(dir: &Directory, address: SocketAddr, is_operator: bool) -> Result<String, CliError> {
     let code = [if is_operator { OPERATOR_CODE } else { "" }, &secrets::draw_code()].concat();
     tls::write(&dir.console_secret("link"), &code)?;
     Ok(format!("http://{address}{LINK_PATH}{code}"))
 }
 
 /// The cookie outlives the process, because `apply` restarts the console. Removing its file and restarting the console ends all logins.
-fn login(dir: &WorldDir, address: SocketAddr) -> Result<Login, CliError> {
+fn login(dir: &Directory, address: SocketAddr) -> Result<Login, CliError> {
     let (file, link) = (dir.console_secret("cookie"), dir.console_secret("link"));
     let value = std::fs::read_to_string(&file).ok().filter(|value| !value.is_empty()).unwrap_or_else(secrets::draw_code);
     tls::write(&file, &value)?;

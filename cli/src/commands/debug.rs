@@ -2,9 +2,9 @@
 //!
 //! The bundle has only what this file lists, and no secrets: topologies must not have any, and views and logs have none (law 31).
 
+use crate::deployment_args::DeploymentArgs;
 use crate::error::{Done, EXIT_DONE, io_error};
 use crate::output::{json, note, print};
-use crate::topology_file::WorldArgs;
 use crate::world::process;
 use farshore_console::events;
 use farshore_wire::wall_us;
@@ -29,13 +29,13 @@ pub enum Action {
         #[arg(long, value_name = "FILE")]
         output: Option<PathBuf>,
         #[command(flatten)]
-        world: WorldArgs,
+        world: DeploymentArgs,
     },
 }
 
 /// Writes the bundle. If a cluster does not answer or a log cannot be read, the bundle has the error instead.
 pub async fn run(Action::Bundle { volume, output, world }: Action) -> Done {
-    let world = world.running()?;
+    let world = world.location().running()?;
     let observer = world.observer(volume.as_deref())?;
     let status = observer.status(|name| process::alive(&world.dir, name).map(|file| file.pid));
     let (status, replication, sessions) = tokio::join!(status, observer.replication(BLOCKS_MAX), observer.sessions());

@@ -1,8 +1,9 @@
 //! `farshore demo`: shows replication at work, step by step in a world of its own. The exit code says whether all steps passed.
 
+use crate::demo;
 use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED};
 use crate::measure::Stop;
-use crate::{demo, shutdown};
+use crate::shutdown;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

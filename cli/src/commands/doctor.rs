@@ -3,11 +3,12 @@
 //! A node runs this command as a process of its own, with the topology and the keys of its machine. So no caller can make it send keys
 //! to another address, and the node itself never talks to a region's bucket.
 
-use crate::doctor::{Report, bucket, machine, volume};
+use crate::deployment_args::DeploymentArgs;
 use crate::error::{Done, EXIT_DONE, EXIT_FAILED};
 use crate::output::{Table, print, print_json};
-use crate::topology_file::{World, WorldArgs};
-use crate::world::record::WorldRecord;
+use farshore_control::Deployment;
+use farshore_control::deployment::record::Record;
+use farshore_control::doctor::{Report, bucket, machine, volume};
 use farshore_primary::admin::Examiner;
 use farshore_types::name::printable;
 use farshore_types::topology::{NodeInRegion, RegionSpec};
@@ -30,7 +31,7 @@ pub struct Args {
     #[arg(long, value_name = "REGION")]
     pub bucket: Option<String>,
     #[command(flatten)]
-    pub world: WorldArgs,
+    pub world: DeploymentArgs,
     /// Print JSON
     #[arg(long)]
     pub json: bool,
@@ -52,12 +53,12 @@ struct SourcedFinding {
 }
 
 pub async fn run(args: Args) -> Done {
-    let world = args.world.declared()?;
+    let world = args.world.location().declared()?;
     let only = args.bucket.as_deref().map(|name| world.region(name)).transpose()?.map(|region| format!("bucket {}", region.name));
-    let record = WorldRecord::load(&world.dir)?;
+    let record = Record::load(&world.dir)?;
     let running = match &record {
         Some(record) if !record.has_hosts() => Some(record.running(&world.dir)?),
-        _ => crate::world::hosts::has_hosts(&world)?.then(|| world.topology.clone()),
+        _ => farshore_control::deployment::hosts::has_hosts(&world)?.then(|| world.topology.clone()),
     };
     let nodes: Vec<NodeInRegion<'_>> = running.iter().flat_map(|running| running.nodes()).collect();
     // A world that does not run yet has no certificates.
@@ -93,7 +94,7 @@ pub async fn run(args: Args) -> Done {
 }
 
 /// Whether the world was founded. Before that, its nodes have no leader and need none.
-async fn has_volume(client: Option<&AdminClient>, record: Option<&WorldRecord>, nodes: &[NodeInRegion<'_>]) -> bool {
+async fn has_volume(client: Option<&AdminClient>, record: Option<&Record>, nodes: &[NodeInRegion<'_>]) -> bool {
     if record.is_some_and(|record| nodes.iter().any(|member| record.is_founded(&member.region.name))) {
         return true;
     }
@@ -103,7 +104,7 @@ async fn has_volume(client: Option<&AdminClient>, record: Option<&WorldRecord>, 
 }
 
 /// Checks all buckets but the embedded ones that were never started.
-async fn buckets(world: &World, record: Option<&WorldRecord>) -> Vec<Finding> {
+async fn buckets(world: &Deployment, record: Option<&Record>) -> Vec<Finding> {
     let exists = |region: &&RegionSpec| region.bucket.embedded.is_none() || world.dir.secret(&region.name).exists();
     let examine = |region| bucket::examine(world, record, region, record.is_some_and(|record| record.is_marked(region)));
     let mut findings = join_all(world.topology.regions().iter().filter(exists).map(examine)).await.concat();
@@ -133,7 +134,7 @@ async fn ask(client: &AdminClient, member: NodeInRegion<'_>) -> Vec<SourcedFindi
 }
 
 /// Returns the function by which a node runs the checks, one run at a time.
-pub fn examiner(world: &World, node: &str) -> Examiner {
+pub fn examiner(world: &Deployment, node: &str) -> Examiner {
     // This path still leads to the running program after an upgrade has replaced its file.
     let mut command = tokio::process::Command::new("/proc/self/exe");
     command.args(["doctor", "--for-node", node, "--dir"]).arg(world.dir.root()).kill_on_drop(true);

@@ -1,15 +1,15 @@
 //! `farshore down`: stops what `up` started, and keeps the data.
 
 use super::up::processes;
-use crate::connect::hostname;
+use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE};
 use crate::output::{print, print_json};
-use crate::topology_file::WorldArgs;
-use crate::world::WorldDir;
 use crate::world::mounts;
 use crate::world::process::{self, ProcessSpec};
-use crate::world::record::WorldRecord;
 use farshore_client::fuse;
+use farshore_control::connect::hostname;
+use farshore_control::deployment::Directory;
+use farshore_control::deployment::record::Record;
 use farshore_types::counted;
 use farshore_types::name::quoted;
 use serde::Serialize;
@@ -25,7 +25,7 @@ const PROBE_MAX: Duration = Duration::from_secs(2);
 #[derive(Debug, clap::Args)]
 pub struct Args {
     #[command(flatten)]
-    pub world: WorldArgs,
+    pub world: DeploymentArgs,
     /// Stop only the processes of this region
     #[arg(long, conflicts_with = "purge")]
     pub region: Option<String>,
@@ -53,13 +53,13 @@ pub struct Report {
 }
 
 pub async fn run(args: Args) -> Done {
-    let dir = args.world.directory()?;
+    let dir = args.world.location().directory()?;
     if !dir.exists() {
         let mend = "name the world's directory with --dir or $FARSHORE_DIR";
         return Err(CliError::usage(format!("no world lives in {}", dir.root().display()), mend));
     }
     let only = args.region.as_ref().map(|region| {
-        let world = args.world.running()?;
+        let world = args.world.location().running()?;
         Ok::<_, CliError>(processes(&world.topology, &[world.region(region)?]))
     });
     let only = only.transpose()?;
@@ -83,7 +83,7 @@ pub async fn run(args: Args) -> Done {
     Ok(EXIT_DONE)
 }
 
-fn summary(dir: &WorldDir, report: &Report, purge: bool) -> String {
+fn summary(dir: &Directory, report: &Report, purge: bool) -> String {
     let Report { processes, unmounted, killed_mounts, still_mounted } = report;
     let killed = match processes.killed.len() {
         0 => String::new(),
@@ -108,11 +108,11 @@ fn summary(dir: &WorldDir, report: &Report, purge: bool) -> String {
 /// Stops the processes in `only`, or all. With `purge`, also removes the directory, which must have a world's record. Refuses to stop all
 /// while the world is mounted on this machine, because programs would hang, unless `force` unmounts first. Stopping one region is allowed,
 /// since a mount can work without it.
-pub fn stop(dir: &WorldDir, only: Option<&[ProcessSpec]>, force: bool, purge: bool) -> Result<Report, CliError> {
+pub fn stop(dir: &Directory, only: Option<&[ProcessSpec]>, force: bool, purge: bool) -> Result<Report, CliError> {
     let lock = dir.lock()?;
     if purge {
         // Loads the record, which verifies its checksum, so that only the directory of a world is ever removed.
-        WorldRecord::load_any(dir)?.ok_or_else(|| CliError::usage("the directory carries no world.json", "remove it by hand"))?;
+        Record::load_any(dir)?.ok_or_else(|| CliError::usage("the directory carries no world.json", "remove it by hand"))?;
         dir.check_removable()?;
     }
     let mounts = if only.is_some() && !force { vec![] } else { mounts::live(dir) };
@@ -163,9 +163,9 @@ async fn is_dead(point: &Path) -> bool {
 }
 
 /// Asks the clusters where the volume is mounted. Returns nothing if they do not answer.
-pub async fn unrecorded(args: &WorldArgs, dir: &WorldDir) -> Unrecorded {
+pub async fn unrecorded(args: &DeploymentArgs, dir: &Directory) -> Unrecorded {
     let mut found = Unrecorded::default();
-    let Ok(observer) = args.running().and_then(|world| world.observer(None)) else { return found };
+    let Ok(observer) = args.location().running().and_then(|world| world.observer(None)) else { return found };
     let Ok(view) = tokio::time::timeout(ASK_MAX, observer.status(|_| None)).await else { return found };
     let (host, recorded) = (hostname(), mounts::live(dir));
     for session in view.sessions.iter().filter(|session| !session.mount.is_empty()) {
@@ -192,7 +192,7 @@ mod tests {
     fn a_mount_that_was_killed_is_named_with_what_becomes_of_its_data() {
         let (unmounted, killed_mounts) = (vec!["/a".to_owned(), "/b".to_owned()], vec!["/b".to_owned()]);
         let report = Report { unmounted, killed_mounts, ..Report::default() };
-        let text = summary(&WorldDir::new("/w"), &report, false);
+        let text = summary(&Directory::new("/w"), &report, false);
         let killed: Vec<&str> = text.lines().filter(|line| line.contains("killed")).collect();
         assert!(matches!(killed[..], [line] if line.starts_with("/b ") && line.contains("farshore staged upload")), "{text}");
     }

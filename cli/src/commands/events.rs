@@ -33,7 +33,7 @@ impl Args {
 }
 
 pub async fn run(args: Args) -> Done {
-    let world = args.log.world.running()?;
+    let world = args.log.world.location().running()?;
     world.volume(args.log.volume.as_deref())?;
     let (directory, mut last, mut was_silent) = (world.dir.console(), None, false);
     loop {

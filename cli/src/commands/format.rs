@@ -1,30 +1,30 @@
 //! `farshore format VOLUME`: creates a declared volume in a running world, as `up` does.
 
-use crate::doctor::Preflight;
+use crate::deployment_args::DeploymentArgs;
+use crate::deployment_args::PreflightArgs;
 use crate::error::{CliError, Done, EXIT_DONE};
 use crate::output::{print, print_json};
-use crate::topology_file::WorldArgs;
-use crate::world::begin;
-use crate::world::record::WorldRecord;
-use crate::world::running::Running;
+use farshore_control::deployment::bootstrap;
+use farshore_control::deployment::record::Record;
+use farshore_control::deployment::running::Running;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// A volume of the topology
     pub volume: String,
     #[command(flatten)]
-    pub world: WorldArgs,
+    pub world: DeploymentArgs,
     #[command(flatten)]
-    pub preflight: Preflight,
+    pub preflight: PreflightArgs,
     /// Print JSON
     #[arg(long)]
     pub json: bool,
 }
 
 pub async fn run(args: Args) -> Done {
-    let world = args.world.running()?;
+    let world = args.world.location().running()?;
     let volume = world.volume(Some(&args.volume))?.name.clone();
-    let mut record = WorldRecord::load(&world.dir)?.ok_or_else(|| {
+    let mut record = Record::load(&world.dir)?.ok_or_else(|| {
         let what = format!("no world lives in {}", world.dir.root().display());
         CliError::usage(what, "`farshore up` makes it; name its directory with --dir or $FARSHORE_DIR")
     })?;
@@ -33,8 +33,8 @@ pub async fn run(args: Args) -> Done {
         return Err(CliError::failed("an `apply` was interrupted", "repeat `farshore apply` to finish it"));
     }
     let regions = world.regions(None)?;
-    args.preflight.run(&world, &regions, &[]).await?;
-    begin::begin(&world, &mut record, &regions).await?;
+    args.preflight.get().run(&world, &regions, &[]).await?;
+    bootstrap::bootstrap(&world, &mut record, &regions).await?;
     let made = Running::load(&world).await?.volume;
     if args.json {
         print_json(&made);

@@ -1,16 +1,17 @@
 //! `farshore heal`: a full sync of every region's bucket against the metadata, now, with progress, and the repairs that follow
 //! from it. It also does the upkeep that mounts do in the background, so that a volume without a mount gets it too.
 
-use crate::connect::{self, ClientOptions};
+use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED};
 use crate::output::{bytes, note, print, print_json};
 use crate::progress::{self, Progress, Unit};
-use crate::topology_file::{World, WorldArgs};
-use crate::wait::{self, Wait};
-use crate::world::secrets;
-use crate::{render, shutdown};
+use crate::render;
+use crate::shutdown;
 use farshore_client::{ClientConfig, Worker, WorkerOptions};
-use farshore_console::observe::Observer;
+use farshore_control::Deployment;
+use farshore_control::connect::{self, ClientOptions};
+use farshore_control::deployment::secrets;
+use farshore_control::observe::Observer;
 use farshore_types::topology::RegionSpec;
 use farshore_types::{counted, counted_with};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
@@ -39,7 +40,7 @@ pub struct Args {
     #[arg(long)]
     pub dry_run: bool,
     #[command(flatten)]
-    pub world: WorldArgs,
+    pub world: DeploymentArgs,
     /// Print JSON
     #[arg(long)]
     pub json: bool,
@@ -50,7 +51,7 @@ The exit code is 0 when everything that was missing is repaired, and 1 when some
 full sync that was broken off goes on by itself.";
 
 pub async fn run(args: Args) -> Done {
-    let world = args.world.running()?;
+    let world = args.world.location().running()?;
     let observer = world.observer(args.volume.as_deref())?;
     let bars = MultiProgress::with_draw_target(progress::target(args.json));
     // Clients list and repair the buckets. These workers make sure that there is at least one for each.
@@ -66,7 +67,11 @@ pub async fn run(args: Args) -> Done {
         progress.begin(&region.name, None);
         let sync = Sync { world: &world, observer: &observer, region, progress };
         async move {
-            let wait = Wait::new(format!("the full sync of {}", region.name), wait::limit(Duration::MAX)).quiet();
+            let wait = sync
+                .world
+                .context
+                .wait(format!("the full sync of {}", region.name), sync.world.context.limit(Duration::MAX))
+                .quiet();
             wait.attempt(sync.run(args.dry_run)).await.unwrap_or_else(|_| {
                 wait.set_reason(Some(sync.progress.message()).filter(|why| !why.is_empty()).unwrap_or("it has not begun".into()));
                 Err(wait.expired().into())
@@ -130,7 +135,7 @@ fn summary(report: &FullSyncView, dry_run: bool) -> String {
 
 /// The configurations of the workers that run as long as this command. Each region that has only a bucket gets its own worker, because the
 /// region may accept no copies from other regions' workers.
-fn helpers(world: &World, config: &ClientConfig) -> Vec<ClientConfig> {
+fn helpers(world: &Deployment, config: &ClientConfig) -> Vec<ClientConfig> {
     let alone = world.topology.regions().iter().filter(|region| region.nodes.is_empty());
     let near = alone.map(|region| ClientConfig { region: region.name.clone(), ..config.clone() });
     near.chain([config.clone()]).collect()
@@ -138,7 +143,7 @@ fn helpers(world: &World, config: &ClientConfig) -> Vec<ClientConfig> {
 
 /// Salvages the slices that no bucket has (law 32), and merges the chunks that are crowded or wasteful.
 async fn upkeep(config: ClientConfig) -> Result<(), CliError> {
-    let volume = connect::connect(ClientConfig { background_jobs: false, ..config }).await?;
+    let volume = connect::connect(&crate::terminal::context(false), ClientConfig { background_jobs: false, ..config }).await?;
     let saved = volume.salvage_slices().await;
     match volume.merge_chunks().await {
         Ok(0) => {}
@@ -160,7 +165,7 @@ async fn upkeep(config: ClientConfig) -> Result<(), CliError> {
 
 /// The full sync of one region.
 struct Sync<'a> {
-    world: &'a World,
+    world: &'a Deployment,
     observer: &'a Observer,
     region: &'a RegionSpec,
     progress: Progress,
@@ -252,7 +257,10 @@ impl Sync<'_> {
 
     /// Asks again while nobody answers, usually for [`SILENT_MAX`].
     async fn patiently<T, F: Future<Output = Result<T, AdminError>>>(&self, ask: impl Fn() -> F) -> Result<T, CliError> {
-        let wait = Wait::new(format!("the cluster that keeps the ledger of {}", self.region.name), wait::patience(SILENT_MAX));
+        let wait = self
+            .world
+            .context
+            .wait(format!("the cluster that keeps the ledger of {}", self.region.name), self.world.context.patience(SILENT_MAX));
         wait.retry(ask).await.map_err(|error| {
             let what = format!("the full sync of {} cannot be followed: {error}", self.region.name);
             CliError::failed(what, "it may go on by itself; `farshore replication status` shows it")

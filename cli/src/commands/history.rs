@@ -6,10 +6,11 @@
 //! callers in each. A third of the clients only read. If an answer does not come in time, the operation is recorded without one,
 //! because it may still take effect later (law 10). The created names stay in the root directory, so use a volume made for this.
 
-use crate::connect;
+use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE, io_error};
-use crate::topology_file::{World, WorldArgs};
 use farshore_client::{ClientConfig, DEFAULT_CALL_TIMEOUT, OpError, Session, Volume};
+use farshore_control::Deployment;
+use farshore_control::connect;
 use farshore_history::{Answer, Arena, Call, Record, Request, answer_of_op, answer_of_query, lines};
 use farshore_types::{Locked, LogIndex};
 use rand::rngs::StdRng;
@@ -42,7 +43,7 @@ pub struct Args {
     #[arg(long)]
     pub out: PathBuf,
     #[command(flatten)]
-    pub world: WorldArgs,
+    pub world: DeploymentArgs,
 }
 
 /// The state that all clients share.
@@ -54,7 +55,7 @@ struct Load {
 }
 
 pub async fn run(args: Args) -> Done {
-    let world = args.world.running()?;
+    let world = args.world.location().running()?;
     // Asked once for all clients, because each would wait for nodes that are paused.
     let primary = connect::primary(&world, world.volume(Some(&args.volume))?, DEFAULT_CALL_TIMEOUT).await?;
     let began = Instant::now();
@@ -82,7 +83,7 @@ pub async fn run(args: Args) -> Done {
     Ok(EXIT_DONE)
 }
 
-fn config(world: &World, args: &Args, primary: &str, number: u64) -> Result<ClientConfig, CliError> {
+fn config(world: &Deployment, args: &Args, primary: &str, number: u64) -> Result<ClientConfig, CliError> {
     let mut config = connect::beside(world, world.volume(Some(&args.volume))?, primary)?;
     config.read_only = asks_only(number);
     config.options = format!("history {number}");

@@ -1,10 +1,10 @@
 //! `farshore lag`: all watermarks of all regions.
 
+use crate::deployment_args::DeploymentArgs;
 use crate::error::{Done, EXIT_DONE, EXIT_FAILED, EXIT_LATE, EXIT_UNKNOWN};
 use crate::output::{CLEAR, print, print_json};
 use crate::render;
-use crate::topology_file::WorldArgs;
-use farshore_console::observe::{overall, why_not_serving};
+use farshore_control::observe::{overall, why_not_serving};
 use farshore_wire::health::Level;
 use farshore_wire::view::LagView;
 use std::time::Duration;
@@ -17,7 +17,7 @@ pub struct Args {
     /// The volume [default: the topology's only one]
     pub volume: Option<String>,
     #[command(flatten)]
-    pub world: WorldArgs,
+    pub world: DeploymentArgs,
     /// Refresh every second until Ctrl-C
     #[arg(long, conflicts_with = "check")]
     pub watch: bool,
@@ -30,9 +30,9 @@ pub struct Args {
 }
 
 pub async fn run(args: Args) -> Done {
-    let world = args.world.running()?;
+    let world = args.world.location().running()?;
     let observer = world.observer(args.volume.as_deref())?;
-    crate::silence::note_refused_token(&world, &observer).await;
+    farshore_control::silence::note_refused_token(&world, &observer).await;
     loop {
         let view = observer.poll_lag().await;
         match (args.json, args.watch) {

@@ -2,19 +2,21 @@
 
 use crate::cache::CacheArgs;
 use crate::commands::staged;
-use crate::connect::{self, ClientOptions, GivenBucket};
+use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE, io_error, io_failed};
 use crate::exporter::MetricsArgs;
+use crate::fstab;
+use crate::log_file;
 use crate::mounting::socket::{Description, Socket};
 use crate::mounting::{self, ROOT, remount};
 use crate::output::{note, print, try_print};
 use crate::shutdown;
-use crate::topology_file::{World, WorldArgs};
 use crate::world::mounts;
 use crate::world::process::{self, spawn_apart, tail_from};
-use crate::{fstab, log_file};
 use farshore_client::fuse::{self, MountFlags, MountOptions, Mounted};
 use farshore_client::{DEFAULT_CALL_TIMEOUT, Durable, HARD, Volume};
+use farshore_control::Deployment;
+use farshore_control::connect::{self, ClientOptions, GivenBucket};
 use farshore_objects::Credentials;
 use farshore_types::name::{printable, quoted};
 use farshore_types::{Access, Ino};
@@ -101,7 +103,7 @@ pub struct Args {
     #[command(flatten)]
     pub metrics: MetricsArgs,
     #[command(flatten)]
-    pub world: WorldArgs,
+    pub world: DeploymentArgs,
 }
 
 /// `--durable`.
@@ -125,7 +127,7 @@ pub async fn run(args: Args) -> Done {
     if args.generic.iter().any(|option| option == mounting::options::REMOUNT) {
         return remount::run(dir, args.flags(), &fstab::given(&[])).await;
     }
-    let (world, name) = args.world.of_client(&args.volume, DEFAULT_CALL_TIMEOUT).await?;
+    let (world, name) = args.world.location().of_client(&args.volume, DEFAULT_CALL_TIMEOUT).await?;
     match clear_mount_point(&world, dir) {
         // `mount -a` does not recognise a mount whose source is spelled otherwise than in /etc/fstab.
         Err(_) if fstab::is_helper() && is_served(&world, dir, &name) => return Ok(EXIT_DONE),
@@ -211,7 +213,7 @@ fn note_other_users(args: &Args) {
 /// Returns when the cluster has admitted the session. From then on `status` and `down` know of the mount.
 async fn connect_with_session(config: farshore_client::ClientConfig) -> Result<Arc<Volume>, CliError> {
     mounting::bucket::check_keys(&config).await?;
-    let volume = connect::connect(config).await?;
+    let volume = connect::connect(&crate::terminal::context(false), config).await?;
     if let Err(error) = volume.getattr(Ino::ROOT).await {
         let _ = volume.shutdown().await;
         return Err(CliError::failed(format!("cannot read the root directory: {error}"), "see `farshore status`"));
@@ -220,12 +222,12 @@ async fn connect_with_session(config: farshore_client::ClientConfig) -> Result<A
 }
 
 /// The options for `/etc/fstab` and for other commands. They name the world's files explicitly, because a mount at boot runs in another directory.
-fn given_options(world: &World) -> Vec<String> {
+fn given_options(world: &Deployment) -> Vec<String> {
     let found = [("dir", world.dir.root()), ("topology", &world.topology.origin)];
     fstab::given(&found.into_iter().filter(|(_, path)| !world.topology.text.is_empty() && path.exists()).collect::<Vec<_>>())
 }
 
-async fn config(world: &World, name: &str, args: &Args) -> Result<farshore_client::ClientConfig, CliError> {
+async fn config(world: &Deployment, name: &str, args: &Args) -> Result<farshore_client::ClientConfig, CliError> {
     let volume = world.volume(Some(name))?;
     let token = world.token_file()?.unwrap_or_default();
     let given = |url: &Option<String>, keys: [&Option<String>; 2], names: [&str; 2]| match keys {
@@ -286,7 +288,7 @@ fn mounted_message(volume: &str, point: &Path, more: &str) -> String {
 }
 
 /// Refuses a directory on which Farshore is mounted. Clears a mount whose process has died.
-fn clear_mount_point(world: &World, dir: &Path) -> Result<(), CliError> {
+fn clear_mount_point(world: &Deployment, dir: &Path) -> Result<(), CliError> {
     let Some(point) = fuse::mount_point(dir).ok().filter(|point| fuse::is_mounted(point)) else { return Ok(()) };
     let shown = quoted(point.as_os_str().as_bytes());
     if lives(world, &point) {
@@ -299,12 +301,12 @@ fn clear_mount_point(world: &World, dir: &Path) -> Result<(), CliError> {
 }
 
 /// Whether the process of the mount on `point` runs. A mount that has a record is not touched, because it may hang.
-fn lives(world: &World, point: &Path) -> bool {
+fn lives(world: &Deployment, point: &Path) -> bool {
     mounts::live(&world.dir).iter().any(|mount| mount.point == point) || !fuse::is_dead(point)
 }
 
 /// Whether a running process serves this volume on the directory.
-fn is_served(world: &World, dir: &Path, volume: &str) -> bool {
+fn is_served(world: &Deployment, dir: &Path, volume: &str) -> bool {
     fuse::mount_on(dir).is_some_and(|mount| mount.volume() == volume && lives(world, &mount.point))
 }
 
@@ -333,7 +335,7 @@ fn leave_stdout() {
 }
 
 /// Starts the same command detached from the terminal. Returns when that process has mounted the directory.
-async fn background(world: &World, args: &Args) -> Done {
+async fn background(world: &Deployment, args: &Args) -> Done {
     let point = real_path(&args.dir_to_mount_on);
     let interrupted = shutdown::interrupted();
     let mut command = same_in_foreground(args)?;
@@ -408,7 +410,7 @@ fn same_in_foreground(args: &Args) -> Result<Command, CliError> {
 }
 
 /// The mount's log: in the world's directory if there is one, else among this user's logs.
-fn log_path(world: &World, point: &Path) -> std::io::Result<PathBuf> {
+fn log_path(world: &Deployment, point: &Path) -> std::io::Result<PathBuf> {
     let name = log_name(point);
     Ok(if world.dir.exists() { world.dir.log(&name) } else { log_file::own_dir()?.join(format!("{name}.log")) })
 }

@@ -1,13 +1,13 @@
 //! `farshore ls | rm | stat`, and what they have in common with `cp` and `cat`: a client without a mount.
 
-use crate::connect::{self, ClientOptions};
+use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE};
 use crate::files::{self, Drafts, ENTRIES_AT_ONCE, Remote, Tally};
 use crate::output::{Table, print, print_bytes, print_json, print_json_line};
 use crate::progress::{Progress, Unit};
 use crate::shutdown;
-use crate::topology_file::WorldArgs;
 use farshore_client::{Durable, Volume};
+use farshore_control::connect::{self, ClientOptions};
 use farshore_types::name::{quoted, text};
 use farshore_types::{Attr, NodeKind, rfc3339};
 use std::ffi::OsString;
@@ -25,7 +25,7 @@ pub struct Where {
     #[arg(long)]
     pub region: Option<String>,
     #[command(flatten)]
-    pub world: WorldArgs,
+    pub world: DeploymentArgs,
 }
 
 pub const LS_HELP: &str =
@@ -118,14 +118,14 @@ pub async fn with_client<T>(
 }
 
 async fn connect(at: &Where, volume: &str, writes: bool) -> Result<Arc<Volume>, CliError> {
-    let (world, _) = at.world.of_client(volume, farshore_client::DEFAULT_CALL_TIMEOUT).await?;
+    let (world, _) = at.world.location().of_client(volume, farshore_client::DEFAULT_CALL_TIMEOUT).await?;
     let volume = world.volume(Some(volume))?;
     let client_options = ClientOptions { region: at.region.clone(), read_only: !writes, ..ClientOptions::default() };
     let mut config = connect::config(&world, volume, &client_options).await?;
     config.background_jobs = false;
     // A copy counts a file as done only at its close, so the file need not be durable earlier.
     config.durable = Durable::AtClose;
-    connect::connect(config).await
+    Ok(connect::connect(&world.context, config).await?)
 }
 
 /// Parses paths, which must be in one volume. Returns its name with them.

@@ -1,12 +1,13 @@
 //! `farshore plan`: what must change so that the running world is as declared, and what that takes.
 
+use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE};
 use crate::output::{bytes, note, print, print_json, seconds};
-use crate::topology_file::{World, WorldArgs};
-use crate::world::hosts;
-use crate::world::record::WorldRecord;
-use crate::world::running::Running;
-use crate::world::steps::Step;
+use farshore_control::Deployment;
+use farshore_control::deployment::hosts;
+use farshore_control::deployment::record::Record;
+use farshore_control::deployment::running::Running;
+use farshore_control::deployment::steps::Step;
 use farshore_types::counted;
 use farshore_types::topology::Topology;
 use farshore_wire::view::{SessionView, VolumeView};
@@ -16,7 +17,7 @@ use std::num::NonZeroU32;
 #[derive(Debug, clap::Args)]
 pub struct Args {
     #[command(flatten)]
-    pub world: WorldArgs,
+    pub world: DeploymentArgs,
     /// Only check the topology file, and ask no node
     #[arg(long, conflicts_with = "lost")]
     pub check: bool,
@@ -92,7 +93,7 @@ struct Plan {
 
 pub async fn run(args: Args) -> Done {
     let rate = super::worker::rate("--rate", &args.rate)?;
-    let mut world = args.world.declared()?;
+    let mut world = args.world.location().declared()?;
     if args.check {
         return Ok(valid(&world, None, args.json));
     }
@@ -120,8 +121,8 @@ pub async fn run(args: Args) -> Done {
 }
 
 /// Why there is no world to compare the topology with; `None` if there is one.
-async fn absence(world: &mut World) -> Result<Option<String>, CliError> {
-    let (is_known, dir) = (WorldRecord::load(&world.dir)?.is_some(), world.dir.root().display().to_string());
+async fn absence(world: &mut Deployment) -> Result<Option<String>, CliError> {
+    let (is_known, dir) = (Record::load(&world.dir)?.is_some(), world.dir.root().display().to_string());
     Ok(if !is_known && !hosts::has_hosts(world)? {
         Some(format!("no world lives in {dir}; `farshore up` makes it, and --dir names another directory"))
     } else if !is_known && world.token.is_none() && world.identity().is_err() {
@@ -134,7 +135,7 @@ async fn absence(world: &mut World) -> Result<Option<String>, CliError> {
 }
 
 /// Says that the topology was read without an error. The JSON has no `steps`, so that no script takes it for a world that is as declared.
-fn valid(world: &World, uncompared: Option<&str>, json: bool) -> u8 {
+fn valid(world: &Deployment, uncompared: Option<&str>, json: bool) -> u8 {
     let topology = &world.topology;
     let (file, regions, nodes) = (topology.origin.display().to_string(), topology.regions().len(), topology.nodes().count());
     if json {
@@ -149,7 +150,7 @@ fn valid(world: &World, uncompared: Option<&str>, json: bool) -> u8 {
 }
 
 /// Shows the steps of a change that is not in the topology's file yet, with their costs at the default rates.
-pub async fn preview(declared: &World, steps: &[Step], json: bool) -> Done {
+pub async fn preview(declared: &Deployment, steps: &[Step], json: bool) -> Done {
     const EXPECTED: (u64, NonZeroU32) = (100 << 20, NonZeroU32::new(1000).expect("it is not 0"));
     let volume = Running::load(declared).await?.status().await?.volume;
     let cost = |step: &Step| Cost::of(step, &declared.topology, volume.as_ref()?, EXPECTED);
@@ -198,7 +199,7 @@ fn text(plan: &Plan, initial_primary: &str, rate: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::topology_file::DEFAULT_TOPOLOGY;
+    use farshore_control::deployment::DEFAULT_TOPOLOGY;
 
     /// For 400 MiB in so many files. The bucket of `eu-west` is limited.
     fn cost(step: Step, used_inodes: u64) -> Option<Cost> {

@@ -2,13 +2,14 @@
 //! file remains the source of truth.
 
 use super::apply::{self, Change, Options};
+use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE, io_error};
 use crate::output::{Table, known, note, print, print_json};
-use crate::topology_file::{World, WorldArgs};
-use crate::world::edit::Edit;
-use crate::world::running::Running;
-use crate::world::steps::Step;
-use farshore_console::observe::{addresses, why_not_serving};
+use farshore_control::Deployment;
+use farshore_control::deployment::edit::Edit;
+use farshore_control::deployment::running::Running;
+use farshore_control::deployment::steps::Step;
+use farshore_control::observe::{addresses, why_not_serving};
 use farshore_types::BucketUrl;
 use std::os::unix::fs::PermissionsExt;
 use toml_edit::InlineTable;
@@ -89,7 +90,7 @@ pub struct List {
     /// The volume [default: the topology's only one]
     volume: Option<String>,
     #[command(flatten)]
-    world: WorldArgs,
+    world: DeploymentArgs,
     /// Print JSON
     #[arg(long)]
     json: bool,
@@ -122,14 +123,14 @@ fn pair(text: &str) -> Result<(String, String), &'static str> {
 pub async fn mirror(action: Mirror) -> Done {
     match action {
         Mirror::Add(Add { subject, nodes, bucket, rpo_metadata }) => {
-            let add = |world: &World, edit: &mut Edit<'_>| {
+            let add = |world: &Deployment, edit: &mut Edit<'_>| {
                 edit.make_mirror(&nodes, rpo_metadata.as_deref(), bucket.rpo_data.as_deref());
                 bucket.declare(world, &subject.region, edit)
             };
             subject.change(None, false, add).await
         }
         Mirror::Remove(Remove { subject, keep_bucket, destroyed }) => {
-            let remove = |world: &World, edit: &mut Edit<'_>| {
+            let remove = |world: &Deployment, edit: &mut Edit<'_>| {
                 if keep_bucket {
                     world.region(&subject.region)?;
                     edit.make_target(&[], None);
@@ -146,7 +147,7 @@ pub async fn mirror(action: Mirror) -> Done {
 }
 
 pub async fn enable(Enable { subject, bucket, workers_from }: Enable) -> Done {
-    let enable = |world: &World, edit: &mut Edit<'_>| {
+    let enable = |world: &Deployment, edit: &mut Edit<'_>| {
         subject.check_kind(world, false)?;
         bucket.declare(world, &subject.region, edit)?;
         edit.make_target(&workers_from, bucket.rpo_data.as_deref());
@@ -156,7 +157,7 @@ pub async fn enable(Enable { subject, bucket, workers_from }: Enable) -> Done {
 }
 
 pub async fn disable(Disable { subject, hand_to }: Disable) -> Done {
-    let disable = |world: &World, edit: &mut Edit<'_>| {
+    let disable = |world: &Deployment, edit: &mut Edit<'_>| {
         subject.check_kind(world, false)?;
         if let Some(heir) = &hand_to {
             world.region(heir)?;
@@ -172,7 +173,7 @@ pub async fn disable(Disable { subject, hand_to }: Disable) -> Done {
 
 impl NewBucket {
     /// Gives a new region its bucket. An existing region keeps its bucket.
-    fn declare(&self, world: &World, region: &str, edit: &mut Edit<'_>) -> Result<(), CliError> {
+    fn declare(&self, world: &Deployment, region: &str, edit: &mut Edit<'_>) -> Result<(), CliError> {
         let url = match (&self.bucket, world.topology.region(region)) {
             (Some(url), None) => url,
             (None, None) => {
@@ -199,7 +200,7 @@ impl NewBucket {
 
 impl Subject {
     /// Refuses a declared region of the other kind.
-    fn check_kind(&self, world: &World, has_nodes: bool) -> Result<(), CliError> {
+    fn check_kind(&self, world: &Deployment, has_nodes: bool) -> Result<(), CliError> {
         let (is, command) = if has_nodes { ("has only a bucket", "replication") } else { ("has nodes", "mirror") };
         match world.topology.region(&self.region) {
             Some(region) if region.nodes.is_empty() == has_nodes => {
@@ -215,9 +216,9 @@ impl Subject {
         &self,
         heir: Option<&str>,
         is_destroyed: bool,
-        change: impl FnOnce(&World, &mut Edit<'_>) -> Result<(), CliError>,
+        change: impl FnOnce(&Deployment, &mut Edit<'_>) -> Result<(), CliError>,
     ) -> Done {
-        let before = self.options.world.to_change().await?;
+        let before = self.options.world.location().to_change().await?;
         let mut edit = Edit::of(&before.topology, &before.volume(self.volume.as_deref())?.name, &self.region);
         change(&before, &mut edit)?;
         let Running { primary, volume, record, topology: running, .. } = Running::load(&before).await?;
@@ -237,7 +238,7 @@ impl Subject {
         let has_same_backup = running.backup().map(|(spec, _)| spec) == topology.backup().map(|(spec, _)| spec);
         let (text, destroyed) = (topology.text.clone(), Vec::from_iter(is_destroyed.then(|| self.region.clone())));
         let args = apply::Args { lost: vec![], destroyed, options: self.options.clone() };
-        let declared = World::new(topology, before.dir.clone(), before.token.clone());
+        let declared = Deployment::new(topology, before.dir.clone(), before.token.clone());
         let mut change = Change::plan(declared.clone(), &args).await?;
         change.steps.retain(|step| *step != Step::RestartConsole || !super::console::is_parent(&declared));
         let is_asked_for = |step: &Step| match step {
@@ -252,7 +253,7 @@ impl Subject {
         if self.dry_run {
             return super::plan::preview(&declared, &change.steps, self.options.json).await;
         }
-        if let Some(file) = self.options.world.file().filter(|_| text != before.topology.text) {
+        if let Some(file) = self.options.world.location().file().filter(|_| text != before.topology.text) {
             let write =
                 || farshore_disk::write_durably(&file.canonicalize()?, text.as_bytes(), file.metadata()?.permissions().mode());
             write().map_err(|error| io_error("write", &file, &error))?;
@@ -264,9 +265,9 @@ impl Subject {
 
 /// Needs no primary, so that it works from any region that is left.
 async fn list(args: List) -> Done {
-    let world = args.world.running()?;
+    let world = args.world.location().running()?;
     let observer = world.observer(args.volume.as_deref())?;
-    crate::silence::note_refused_token(&world, &observer).await;
+    farshore_control::silence::note_refused_token(&world, &observer).await;
     let lag = observer.poll_lag().await;
     let (mut table, mut all) = (Table::new(&["REGION", "ROLE", "NODES", "BUCKET", "ENTRIES BEHIND", "BLOCKS BEHIND"]), vec![]);
     for line in lag.regions.iter().filter(|line| line.role != farshore_types::Role::Primary) {

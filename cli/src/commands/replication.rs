@@ -1,11 +1,11 @@
 //! `farshore replication status|pause|resume|limit|retry|write-off`.
 
 use super::regions;
+use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED};
 use crate::output::{bytes, note, print, print_json};
 use crate::render;
-use crate::topology_file::WorldArgs;
-use farshore_console::observe::{Observer, RegionReplication};
+use farshore_control::observe::{Observer, RegionReplication};
 use farshore_types::counted;
 use farshore_types::topology::{RegionSpec, nearest, units};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
@@ -111,7 +111,7 @@ pub struct Args {
     #[arg(long, value_name = "REGION")]
     pub target: Option<String>,
     #[command(flatten)]
-    pub world: WorldArgs,
+    pub world: DeploymentArgs,
     /// Print JSON
     #[arg(long)]
     pub json: bool,
@@ -222,11 +222,11 @@ pub async fn run(action: Action) -> Done {
 
 impl Args {
     fn observer(&self) -> Result<Observer, CliError> {
-        let world = self.world.running()?;
+        let world = self.world.location().running()?;
         if let Some(target) = &self.target {
             world.region(target)?;
         }
-        world.observer(self.volume.as_deref())
+        Ok(world.observer(self.volume.as_deref())?)
     }
 
     fn targets<'a>(&self, observer: &'a Observer) -> impl Iterator<Item = &'a RegionSpec> {
@@ -318,8 +318,9 @@ async fn change(args: &Args, observer: &Observer, done: &str, call: impl Fn(Opti
 mod tests {
     use super::*;
     use crate::fake_nodes;
-    use crate::topology_file::{DATA_REGION, DEFAULT_TOPOLOGY};
     use clap::Parser;
+    use farshore_control::deployment::DATA_REGION;
+    use farshore_control::deployment::DEFAULT_TOPOLOGY;
     use farshore_types::topology::Topology;
 
     #[derive(clap::Parser)]

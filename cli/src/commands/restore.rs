@@ -5,17 +5,20 @@ use crate::backup::copy::{Counts, TreeCopy, ask};
 use crate::backup::journal::{Journal, Plan, Request};
 use crate::backup::replay::{self, Moment, Until};
 use crate::backup::{Catalogue, Window};
-use crate::connect::{self, ClientOptions};
+use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED, io_error, io_failed};
+use crate::files;
+use crate::moment;
 use crate::output::{Table, bytes, note, print, print_json};
 use crate::progress::{Progress, Unit};
-use crate::topology_file::{World, WorldArgs};
-use crate::wait::{self, Wait};
-use crate::world::begin::{bucket_error, open_bucket};
-use crate::world::dir::DEFAULT_DIR;
-use crate::world::{WorldDir, ports};
-use crate::{files, moment, shutdown};
+use crate::shutdown;
+use crate::world::ports;
 use farshore_client::Durable;
+use farshore_control::Deployment;
+use farshore_control::connect::{self, ClientOptions};
+use farshore_control::deployment::Directory;
+use farshore_control::deployment::bootstrap::{bucket_error, open_bucket};
+use farshore_control::deployment::dir::DEFAULT_DIR;
 use farshore_meta::kv::Store;
 use farshore_objects::Bucket;
 use farshore_types::topology::{Credentials, RegionSpec, Topology};
@@ -48,7 +51,7 @@ pub struct ListArgs {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
-    world: WorldArgs,
+    world: DeploymentArgs,
 }
 
 #[derive(Debug, clap::Args)]
@@ -68,7 +71,7 @@ pub struct Args {
     #[arg(long, value_name = "REGION")]
     from: Option<String>,
     #[command(flatten)]
-    world: WorldArgs,
+    world: DeploymentArgs,
 }
 
 /// A moment as it was typed, and in microseconds.
@@ -84,11 +87,11 @@ struct RegionBackup<'a> {
 }
 
 /// The backups of a volume, and whether every bucket has answered. Prints a note for each bucket that has not.
-async fn find<'a>(world: &'a World, volume: &str, region: Option<&str>) -> Result<(Vec<RegionBackup<'a>>, bool), CliError> {
+async fn find<'a>(world: &'a Deployment, volume: &str, region: Option<&str>) -> Result<(Vec<RegionBackup<'a>>, bool), CliError> {
     let open_backup = async |region: &'a RegionSpec| {
         let bucket = open_bucket(&world.dir, &world.topology, region).await?;
         let silent = |_| CliError::failed(format!("the bucket of {} does not answer", region.name), "");
-        let first = tokio::time::timeout(wait::patience(PATIENCE), bucket.list(&format!("{volume}/backup/"), None, 1))
+        let first = tokio::time::timeout(world.context.patience(PATIENCE), bucket.list(&format!("{volume}/backup/"), None, 1))
             .await
             .map_err(silent)?;
         first.map_err(|error| bucket_error(region, &error))?;
@@ -106,7 +109,7 @@ async fn find<'a>(world: &'a World, volume: &str, region: Option<&str>) -> Resul
 }
 
 pub async fn list(args: ListArgs) -> Done {
-    let world = args.world.running()?;
+    let world = args.world.location().running()?;
     let (found, is_all) = find(&world, args.volume.as_ref().unwrap_or(&world.volume(None)?.name), None).await?;
     let (mut table, mut json) = (Table::new(&["BUCKET", "FROM", "LAST CHANGE", "SIZE OF ALL"]), vec![]);
     for RegionBackup { region, catalogue, .. } in &found {
@@ -152,7 +155,7 @@ async fn restore(args: &Args) -> Done {
     if args.name == args.volume {
         return Err(CliError::usage("--as names the volume itself, whose blocks are in the way", "choose another name"));
     }
-    let (world, name) = (args.world.running()?, &args.name);
+    let (world, name) = (args.world.location().running()?, &args.name);
     let mut journal = Journal::open(Path::new(".").join(format!("{name}.restore")))?;
     let request = Request { volume: args.volume.clone(), path: args.path.clone(), at: args.at.clone().map(|(typed, _)| typed) };
     let until = until(args, &request, &journal)?;
@@ -300,12 +303,12 @@ async fn copy(
     buckets: &Buckets<'_>,
     journal: &Journal,
     (path, top): (&str, Attr),
-    target: &World,
+    target: &Deployment,
 ) -> Result<Counts, CliError> {
     let spec = target.volume(None)?;
     let mut config = connect::config(target, spec, &ClientOptions::default()).await?;
     (config.background_jobs, config.durable) = (false, Durable::AtClose);
-    let (volume, root) = (connect::connect(config).await?, format!("{}:/", spec.name));
+    let (volume, root) = (connect::connect(&crate::terminal::context(false), config).await?, format!("{}:/", spec.name));
     let progress = Progress::new(Unit::Bytes, false);
     progress.begin("restoring", None);
     let (uuid, counts) = (volume.record().uuid, Counts::default());
@@ -329,7 +332,7 @@ async fn copy(
 }
 
 /// A world of one node, whose volume has its blocks in this region's bucket.
-fn topology_beside(world: &World, region: &RegionSpec, name: &str, like: &VolumeRecord) -> Result<Topology, CliError> {
+fn topology_beside(world: &Deployment, region: &RegionSpec, name: &str, like: &VolumeRecord) -> Result<Topology, CliError> {
     let (at, bucket, size) = (&region.name, bucket_table(world, region)?, like.block_size);
     let text = format!(
         "format = 1\nname = {name:?}\n[region.{at:?}]\nnodes = [{{ name = \"node\", listen = \"127.0.0.1:7411\" }}]\nbucket = {bucket}\n\
@@ -340,14 +343,15 @@ fn topology_beside(world: &World, region: &RegionSpec, name: &str, like: &Volume
 }
 
 /// Starts that world in `./NAME`. What an earlier run has made there stays.
-async fn start_beside(name: &str, topology: &Topology) -> Result<World, CliError> {
-    let (file, dir) = (Path::new(name).join("topology.toml"), WorldDir::new(Path::new(name).join(DEFAULT_DIR)));
+async fn start_beside(name: &str, topology: &Topology) -> Result<Deployment, CliError> {
+    let (file, dir) = (Path::new(name).join("topology.toml"), Directory::new(Path::new(name).join(DEFAULT_DIR)));
     if !file.exists() {
         let made =
             std::fs::create_dir_all(name).and_then(|()| farshore_disk::write_durably(&file, topology.text.as_bytes(), 0o644));
         made.map_err(|error| io_error("make", &file, &error))?;
     }
-    let wait = Wait::new(format!("the world in ./{name}"), wait::limit(EARLIER_UP_MAX));
+    let context = crate::terminal::context(false);
+    let wait = context.wait(format!("the world in ./{name}"), context.limit(EARLIER_UP_MAX));
     // When the time is over, `up` names the process that holds the lock.
     while dir.root().exists() && dir.lock().is_err() {
         if wait.pause("an earlier `farshore up` still runs there", LOOK_EVERY).await.is_err() {
@@ -362,11 +366,11 @@ async fn start_beside(name: &str, topology: &Topology) -> Result<World, CliError
             "correct the error that `up` printed, and repeat the command",
         ));
     }
-    WorldArgs { topology: Some(file), dir: Some(dir.root().to_owned()), token: None }.running()
+    Ok(DeploymentArgs { topology: Some(file), dir: Some(dir.root().to_owned()), token: None }.location().running()?)
 }
 
 /// A region's `bucket`, as a topology in another directory must write it.
-fn bucket_table(world: &World, region: &RegionSpec) -> Result<InlineTable, CliError> {
+fn bucket_table(world: &Deployment, region: &RegionSpec) -> Result<InlineTable, CliError> {
     let declared: DocumentMut = world.topology.text.parse().expect("the text was parsed before");
     let mut table = declared["region"][&region.name]["bucket"].clone().into_table().unwrap_or_default();
     let keys = match &region.bucket.credentials {

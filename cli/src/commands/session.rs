@@ -1,9 +1,9 @@
 //! `farshore session list|evict`.
 
+use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED};
 use crate::output::{Table, known, note, or_dash, print, print_json, seconds};
-use crate::topology_file::WorldArgs;
-use farshore_console::observe::Observer;
+use farshore_control::observe::Observer;
 use farshore_types::SessionId;
 use farshore_types::topology::RegionSpec;
 use farshore_wire::admin::AdminCall;
@@ -28,7 +28,7 @@ pub struct ListArgs {
     /// The volume [default: the topology's only one]
     pub volume: Option<String>,
     #[command(flatten)]
-    pub world: WorldArgs,
+    pub world: DeploymentArgs,
     /// Print JSON
     #[arg(long)]
     pub json: bool,
@@ -42,7 +42,7 @@ pub struct OneArgs {
     /// HOST:PID, or the id of a session, as `list` shows them
     pub name: String,
     #[command(flatten)]
-    pub world: WorldArgs,
+    pub world: DeploymentArgs,
 }
 
 /// A session, with the region of the cluster that has it.
@@ -93,7 +93,7 @@ pub async fn run(action: Action) -> Done {
 }
 
 async fn list(args: ListArgs) -> Done {
-    let observer = args.world.running()?.observer(args.volume.as_deref())?;
+    let observer = args.world.location().running()?.observer(args.volume.as_deref())?;
     let (all, is_complete) = all(&observer).await;
     if args.json {
         print_json(&all.iter().map(|(_, session)| session).collect::<Vec<_>>());
@@ -111,7 +111,7 @@ async fn list(args: ListArgs) -> Done {
 }
 
 async fn evict(args: OneArgs) -> Done {
-    let observer = args.world.running()?.observer(args.volume.as_deref())?;
+    let observer = args.world.location().running()?.observer(args.volume.as_deref())?;
     let (all, _) = all(&observer).await;
     for (cluster, found) in named(&all, &args.name, "farshore session list")? {
         let session = id(found)?;

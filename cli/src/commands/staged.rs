@@ -1,12 +1,13 @@
 //! `farshore staged list|upload|export|dismiss`: data that clients could not commit for a while.
 
-use crate::connect::{self, ClientOptions};
+use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED};
 use crate::output::{bytes, print, print_json};
 use crate::render;
-use crate::silence;
-use crate::topology_file::{World, WorldArgs};
 use farshore_client::{Export, Exported, Recovered, export_staged, list_staged};
+use farshore_control::Deployment;
+use farshore_control::connect::{self, ClientOptions};
+use farshore_control::silence;
 use farshore_types::counted;
 use farshore_types::{Op, Uuid};
 use farshore_wire::view::StagedView;
@@ -32,7 +33,7 @@ pub enum Action {
         #[arg(long, value_name = "DIR")]
         cache_dir: Option<PathBuf>,
         #[command(flatten)]
-        world: WorldArgs,
+        world: DeploymentArgs,
         /// Print JSON
         #[arg(long)]
         json: bool,
@@ -45,7 +46,7 @@ pub enum Action {
         #[arg(long, value_name = "DIR")]
         cache_dir: Option<PathBuf>,
         #[command(flatten)]
-        world: WorldArgs,
+        world: DeploymentArgs,
     },
     /// Write what is kept in a cache directory of this machine to ordinary files, for example after a failover
     Export {
@@ -55,7 +56,7 @@ pub enum Action {
         #[arg(long, value_name = "DIR")]
         cache_dir: Option<PathBuf>,
         #[command(flatten)]
-        world: WorldArgs,
+        world: DeploymentArgs,
     },
     /// Do not list a client's data any more, for example because its disk is lost. Nothing is removed on the client's machine
     Dismiss {
@@ -64,40 +65,40 @@ pub enum Action {
         /// The first digits of the id that `list` shows
         id: String,
         #[command(flatten)]
-        world: WorldArgs,
+        world: DeploymentArgs,
     },
 }
 
 pub async fn run(args: Args) -> Done {
     match args.action {
         Action::List { cache_dir: Some(directory), json, .. } => list_here(&directory, json),
-        Action::List { volume, world, json, .. } => list(&world.running()?, volume.as_deref(), json).await,
+        Action::List { volume, world, json, .. } => list(&world.location().running()?, volume.as_deref(), json).await,
         Action::Upload { volume, cache_dir, world } => {
-            let (world, name) = world.of_client(&volume, farshore_client::DEFAULT_CALL_TIMEOUT).await?;
+            let (world, name) = world.location().of_client(&volume, farshore_client::DEFAULT_CALL_TIMEOUT).await?;
             upload(&world, &name, cache_dir).await
         }
         Action::Export { to, cache_dir: Some(directory), .. } => export(&directory, &to),
-        Action::Export { to, world, .. } => export(&default_dir(&world.running()?), &to),
-        Action::Dismiss { volume, id, world } => dismiss(&world.running()?, &volume, &id).await,
+        Action::Export { to, world, .. } => export(&default_dir(&world.location().running()?), &to),
+        Action::Dismiss { volume, id, world } => dismiss(&world.location().running()?, &volume, &id).await,
     }
 }
 
 /// Where a mount without `--cache-dir` keeps staged data.
-pub fn default_dir(world: &World) -> PathBuf {
+pub fn default_dir(world: &Deployment) -> PathBuf {
     if world.dir.exists() { world.dir.root().join("mounts") } else { PathBuf::from(SYSTEM_DIR) }
 }
 
-async fn reports(world: &World, volume: Option<&str>) -> Result<Vec<StagedView>, CliError> {
+async fn reports(world: &Deployment, volume: Option<&str>) -> Result<Vec<StagedView>, CliError> {
     let observer = world.observer(volume)?;
     let status = observer.status(|_| None).await;
     if status.volumes.is_empty() {
         let cause = silence::cause(&observer).await;
-        return Err(CliError { what: format!("it is not known what clients hold: {}", cause.what), ..cause });
+        return Err(CliError { what: format!("it is not known what clients hold: {}", cause.what), ..cause.into() });
     }
     Ok(status.staged)
 }
 
-async fn list(world: &World, volume: Option<&str>, json: bool) -> Done {
+async fn list(world: &Deployment, volume: Option<&str>, json: bool) -> Done {
     let reports = reports(world, volume).await?;
     if json {
         print_json(&reports);
@@ -143,12 +144,12 @@ fn export(directory: &Path, to: &Path) -> Done {
     Ok(EXIT_DONE)
 }
 
-async fn upload(world: &World, name: &str, directory: Option<PathBuf>) -> Done {
+async fn upload(world: &Deployment, name: &str, directory: Option<PathBuf>) -> Done {
     let volume = world.volume(Some(name))?;
     let directory = directory.unwrap_or_else(|| default_dir(world));
     let mut config = connect::config(world, volume, &ClientOptions::default()).await?;
     config.background_jobs = false;
-    let client = connect::connect(config).await?;
+    let client = connect::connect(&world.context, config).await?;
     let uploaded = client.upload_staged(&directory).await;
     let ended = client.shutdown().await;
     let mend = "what could not be uploaded is still there; repeat the command";
@@ -161,7 +162,7 @@ async fn upload(world: &World, name: &str, directory: Option<PathBuf>) -> Done {
     Ok(EXIT_DONE)
 }
 
-async fn dismiss(world: &World, name: &str, id: &str) -> Done {
+async fn dismiss(world: &Deployment, name: &str, id: &str) -> Done {
     let reports = reports(world, Some(name)).await?;
     let mut matching = reports.iter().filter(|report| !id.is_empty() && report.id.starts_with(id));
     let (Some(report), None) = (matching.next(), matching.next()) else {
@@ -170,7 +171,7 @@ async fn dismiss(world: &World, name: &str, id: &str) -> Done {
     let staging = Uuid::parse(&report.id).ok_or_else(|| CliError::failed(format!("{:?} is no id", report.id), ""))?;
     let mut config = connect::config(world, world.volume(Some(name))?, &ClientOptions::default()).await?;
     config.background_jobs = false;
-    let client = connect::connect(config).await?;
+    let client = connect::connect(&world.context, config).await?;
     let dismissed = client.session().call(Op::ReportStaged { staging, data: None }).await;
     let ended = client.shutdown().await;
     if let Err(error) = dismissed {

@@ -1,11 +1,11 @@
 //! `farshore status`.
 
+use crate::deployment_args::DeploymentArgs;
 use crate::error::{Done, EXIT_DONE, EXIT_FAILED, EXIT_LATE};
 use crate::output::{print, print_json};
 use crate::render;
-use crate::topology_file::WorldArgs;
 use crate::world::process;
-use farshore_console::observe::{is_broken, overall, why_not_serving};
+use farshore_control::observe::{is_broken, overall, why_not_serving};
 use farshore_wire::parts::{Part, stopped};
 use farshore_wire::roles::NodeRole;
 use farshore_wire::view::NodeView;
@@ -15,7 +15,7 @@ pub struct Args {
     /// The volume [default: the topology's only one]
     pub volume: Option<String>,
     #[command(flatten)]
-    pub world: WorldArgs,
+    pub world: DeploymentArgs,
     /// Exit with 0 when all is well, 3 when something is broken or late, 4 when something is not known
     #[arg(long)]
     pub check: bool,
@@ -31,9 +31,9 @@ A region that is only late or waits for workers does not count, nor does a conso
 
 /// Prints all that is known, even if something is broken.
 pub async fn run(args: Args) -> Done {
-    let world = args.world.running()?;
+    let world = args.world.location().running()?;
     let observer = world.observer(args.volume.as_deref())?;
-    crate::silence::note_refused_token(&world, &observer).await;
+    farshore_control::silence::note_refused_token(&world, &observer).await;
     let mut view = observer.status(|name| process::alive(&world.dir, name).map(|file| file.pid)).await;
     for node in view.nodes.iter_mut().filter(|node| node.role == NodeRole::Down) {
         node.trouble = process::end_of(&world.dir, &node.name);

@@ -1,12 +1,14 @@
 //! `farshore token create | list | revoke`: who may do what in a volume.
 
+use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE};
 use crate::moment::positive_duration;
 use crate::output::{Table, note, print, print_json, seconds};
-use crate::topology_file::{World, WorldArgs};
-use crate::world::running::call_primary;
-use crate::world::{secrets, tls};
-use farshore_console::observe::{CALL_DEADLINE, addresses};
+use farshore_control::Deployment;
+use farshore_control::deployment::running::call_primary;
+use farshore_control::deployment::secrets;
+use farshore_control::deployment::tls;
+use farshore_control::observe::{CALL_DEADLINE, addresses};
 use farshore_objects::Credentials;
 use farshore_types::topology::RegionSpec;
 use farshore_types::{Access, Grant, Ino, LogTime, Token, TokenId, rfc3339};
@@ -43,7 +45,7 @@ pub enum Action {
         #[arg(long)]
         json: bool,
         #[command(flatten)]
-        world: WorldArgs,
+        world: DeploymentArgs,
     },
     /// End a token; its clients get "permission denied" from now on
     Revoke {
@@ -51,7 +53,7 @@ pub enum Action {
         /// The id that `list` shows
         id: String,
         #[command(flatten)]
-        world: WorldArgs,
+        world: DeploymentArgs,
     },
 }
 
@@ -103,22 +105,22 @@ pub struct CreateArgs {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
-    world: WorldArgs,
+    world: DeploymentArgs,
 }
 
 pub async fn run(action: Action) -> Done {
     match action {
         Action::Create(args) => create(&args).await?,
         Action::List { volume, region, json, world } => {
-            list(&world.running()?, volume.as_deref(), region.as_deref(), json).await?
+            list(&world.location().running()?, volume.as_deref(), region.as_deref(), json).await?
         }
-        Action::Revoke { volume, id, world } => revoke(&world.running()?, &volume, &id).await?,
+        Action::Revoke { volume, id, world } => revoke(&world.location().running()?, &volume, &id).await?,
     }
     Ok(EXIT_DONE)
 }
 
 async fn create(args: &CreateArgs) -> Result<(), CliError> {
-    let world = args.world.running()?;
+    let world = args.world.location().running()?;
     world.volume(Some(&args.volume))?;
     if args.out.exists() && !TokenFile::read(&args.out).is_ok_and(|file| file.has_secret()) {
         return Err(CliError::usage(
@@ -133,12 +135,11 @@ async fn create(args: &CreateArgs) -> Result<(), CliError> {
     file.nodes = world.topology.clusters().flat_map(addresses).collect();
     (file.access, file.background_jobs) = (Some(token.grant.access), Some(token.grant.background_jobs));
     file.buckets = bucket_keys(&world, args)?;
-    let client = world.admin(CALL_DEADLINE)?;
-    call_primary(&client, &world.topology, &AdminCall::TokenAdd { token: token.clone() }).await?;
+    call_primary(&world, &AdminCall::TokenAdd { token: token.clone() }).await?;
     if let Err(error) = tls::write(&args.out, &file.text()) {
         // Nobody has the token's secret, so a failed revocation does no harm.
-        let _ = call_primary(&client, &world.topology, &AdminCall::TokenRevoke { id }).await;
-        return Err(error);
+        let _ = call_primary(&world, &AdminCall::TokenRevoke { id }).await;
+        return Err(error.into());
     }
     for region in mirrors_behind(&world, id, true).await {
         note(&format!("{region} does not know the token yet, and denies it until it has caught up"));
@@ -182,13 +183,14 @@ fn now() -> LogTime {
     LogTime(farshore_wire::wall_us())
 }
 
-fn certificate(world: &World, args: &CreateArgs, name: &str) -> Result<Material, CliError> {
+fn certificate(world: &Deployment, args: &CreateArgs, name: &str) -> Result<Material, CliError> {
     let (Some(certificate), Some(key)) = (&args.certificate, &args.key) else {
         let lifetime = args.expires.map_or(LIFETIME_MAX, |lifetime| lifetime.saturating_add(CERTIFICATE_SPARE));
         let issued = tls::issue(&world.dir, &world.topology.name, Holder::Client, name, lifetime);
-        return issued.map_err(|error| CliError { mend: format!("{}; or give --certificate and --key", error.mend), ..error });
+        return issued
+            .map_err(|error| CliError { mend: format!("{}; or give --certificate and --key", error.fix), ..error.into() });
     };
-    let read = |path: &Path| crate::input::text(path).map_err(|error| crate::error::io_error("read", path, &error));
+    let read = |path: &Path| farshore_control::input::text(path).map_err(|error| crate::error::io_error("read", path, &error));
     let material = Material { certificate: read(certificate)?, key: read(key)?, ..world.identity()?.material() };
     // Any other certificate would have all rights without the token.
     match Identity::fixed(material.clone()).map(|identity| identity.holder()) {
@@ -200,7 +202,7 @@ fn certificate(world: &World, args: &CreateArgs, name: &str) -> Result<Material,
     }
 }
 
-fn bucket_keys(world: &World, args: &CreateArgs) -> Result<Vec<BucketKeys>, CliError> {
+fn bucket_keys(world: &Deployment, args: &CreateArgs) -> Result<Vec<BucketKeys>, CliError> {
     let mut given = vec![];
     for word in &args.keys {
         let wrong = || CliError::usage(format!("--keys: {word:?} names no region"), "write REGION=FILE or REGION=chain");
@@ -227,11 +229,11 @@ fn bucket_keys(world: &World, args: &CreateArgs) -> Result<Vec<BucketKeys>, CliE
 }
 
 /// The tokens of a cluster, and how old that list may be.
-async fn tokens(world: &World, region: Option<&str>) -> Result<(Vec<Token>, Option<f64>), CliError> {
+async fn tokens(world: &Deployment, region: Option<&str>) -> Result<(Vec<Token>, Option<f64>), CliError> {
     let client = world.admin(CALL_DEADLINE)?;
     let answer = match region {
         Some(name) => client.call_leader(&addresses(world.region(name)?), &AdminCall::Tokens).await?.1,
-        None => call_primary(&client, &world.topology, &AdminCall::Tokens).await?,
+        None => call_primary(world, &AdminCall::Tokens).await?,
     };
     match answer {
         AdminAnswer::Tokens { tokens, age_seconds } => Ok((tokens, age_seconds)),
@@ -247,7 +249,7 @@ fn view(token: &Token) -> serde_json::Value {
     })
 }
 
-async fn list(world: &World, volume: Option<&str>, region: Option<&str>, json: bool) -> Result<(), CliError> {
+async fn list(world: &Deployment, volume: Option<&str>, region: Option<&str>, json: bool) -> Result<(), CliError> {
     world.volume(volume)?;
     let (tokens, age) = tokens(world, region).await?;
     if json {
@@ -272,14 +274,14 @@ async fn list(world: &World, volume: Option<&str>, region: Option<&str>, json: b
     Ok(())
 }
 
-async fn revoke(world: &World, volume: &str, text: &str) -> Result<(), CliError> {
+async fn revoke(world: &Deployment, volume: &str, text: &str) -> Result<(), CliError> {
     world.volume(Some(volume))?;
     let (known, _) = tokens(world, None).await?;
     let Some(id) = TokenId::parse(text).filter(|id| known.iter().any(|token| token.id == *id)) else {
         // The error omits the argument, which may be a secret that was pasted by mistake.
         return Err(CliError::failed(format!("{volume} has no token with this id"), "`farshore token list` shows the ids"));
     };
-    call_primary(&world.admin(CALL_DEADLINE)?, &world.topology, &AdminCall::TokenRevoke { id }).await?;
+    call_primary(world, &AdminCall::TokenRevoke { id }).await?;
     print(&format!("token {id} is revoked; the bucket keys in its file work until you change them\n"));
     for region in mirrors_behind(world, id, false).await {
         note(&format!(
@@ -290,7 +292,7 @@ async fn revoke(world: &World, volume: &str, text: &str) -> Result<(), CliError>
 }
 
 /// Waits briefly until every cluster has the token (`has`) or has dropped it. Returns the regions that have not confirmed that.
-async fn mirrors_behind(world: &World, id: TokenId, has: bool) -> Vec<&str> {
+async fn mirrors_behind(world: &Deployment, id: TokenId, has: bool) -> Vec<&str> {
     let is_behind = async |region: &str| {
         let agreed = async {
             while !tokens(world, Some(region)).await.is_ok_and(|(known, _)| known.iter().any(|token| token.id == id) == has) {

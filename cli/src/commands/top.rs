@@ -2,9 +2,9 @@
 
 use super::session;
 use super::stats::Repeat;
+use crate::deployment_args::DeploymentArgs;
 use crate::error::{Done, EXIT_DONE, EXIT_FAILED};
 use crate::output::{Table, bytes, known, or_dash, print_json_line};
-use crate::topology_file::WorldArgs;
 use farshore_wire::usage::Activity;
 use farshore_wire::view::SessionView;
 use serde::Serialize;
@@ -21,7 +21,7 @@ pub struct Args {
     #[command(flatten)]
     repeat: Repeat,
     #[command(flatten)]
-    world: WorldArgs,
+    world: DeploymentArgs,
 }
 
 /// A client's rates per second.
@@ -52,7 +52,7 @@ fn rates<'a>(session: &'a SessionView, before: Activity, seconds: f64) -> Option
 }
 
 pub async fn run(args: Args) -> Done {
-    let observer = args.world.running()?.observer(args.volume.as_deref())?;
+    let observer = args.world.location().running()?.observer(args.volume.as_deref())?;
     let (mut before, mut is_complete) = session::all(&observer).await;
     let mut since = Instant::now();
     for _ in args.repeat.rounds() {

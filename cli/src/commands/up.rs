@@ -2,17 +2,22 @@
 //!
 //! Everything is checked before anything is started. Repeating the command is no error and starts only what is missing.
 
-use crate::doctor::Preflight;
+use crate::deployment_args::DeploymentArgs;
+use crate::deployment_args::PreflightArgs;
 use crate::error::{CliError, Done, EXIT_DONE};
 use crate::output::{note, print, print_json, try_print};
 use crate::progress::{Progress, Unit};
 use crate::shutdown;
-use crate::topology_file::{World, WorldArgs};
-use crate::wait::{self, Wait};
+use crate::world::ports;
 use crate::world::process::{self, ProcessSpec};
-use crate::world::record::{Change, WorldRecord};
-use crate::world::{WorldDir, begin, hosts, ports, secrets, tls};
-use farshore_console::observe::why_not_serving;
+use farshore_control::Deployment;
+use farshore_control::deployment::Directory;
+use farshore_control::deployment::bootstrap;
+use farshore_control::deployment::hosts;
+use farshore_control::deployment::record::{Change, Record};
+use farshore_control::deployment::secrets;
+use farshore_control::deployment::tls;
+use farshore_control::observe::why_not_serving;
 use farshore_types::Uuid;
 use farshore_types::counted;
 use farshore_types::name::quoted;
@@ -33,7 +38,7 @@ const PROBE_DEADLINE: Duration = Duration::from_secs(2);
 #[derive(Debug, clap::Args)]
 pub struct Args {
     #[command(flatten)]
-    pub world: WorldArgs,
+    pub world: DeploymentArgs,
     /// Start only the processes of this region; first that of the primary, which a new mirror asks
     #[arg(long)]
     pub region: Option<String>,
@@ -41,7 +46,7 @@ pub struct Args {
     #[arg(long)]
     pub foreground: bool,
     #[command(flatten)]
-    pub preflight: Preflight,
+    pub preflight: PreflightArgs,
     /// Print what runs as JSON
     #[arg(long)]
     pub json: bool,
@@ -59,14 +64,14 @@ pub struct Report {
 }
 
 pub async fn run(args: Args) -> Done {
-    let world = args.world.declared()?;
+    let world = args.world.location().declared()?;
     let mut regions = world.regions(args.region.as_deref())?;
-    if let Some(record) = WorldRecord::load(&world.dir)?.filter(WorldRecord::is_changing) {
+    if let Some(record) = Record::load(&world.dir)?.filter(Record::is_changing) {
         note("an `apply` was interrupted: repeat `farshore apply` to finish it");
         // A new cluster gets its number only from `apply`, so `up` skips it.
         regions.retain(|region| region.nodes.is_empty() || record.is_founded(&region.name));
     }
-    args.preflight.run(&world, &regions, &[]).await?;
+    args.preflight.get().run(&world, &regions, &[]).await?;
     let only = args.region.as_ref().map(|_| processes(&world.topology, &regions));
     // Taken before anything starts, so that an early Ctrl-C is not lost.
     let mut interrupted = std::pin::pin!(shutdown::interrupted());
@@ -108,7 +113,7 @@ pub async fn run(args: Args) -> Done {
 }
 
 /// Why the volume does not serve; `None` if it does.
-async fn outage(world: &World) -> Option<String> {
+async fn outage(world: &Deployment) -> Option<String> {
     why_not_serving(&world.observer(None).ok()?.poll_lag().await)
 }
 
@@ -134,13 +139,13 @@ fn summary(report: &Report, dir: Option<&Path>) -> String {
 }
 
 /// Starts what is missing of these regions, waits until it is healthy, and initialises them.
-pub async fn bring_up(world: &World, regions: &[&RegionSpec], progress: &Progress) -> Result<Report, CliError> {
-    let World { topology, dir, .. } = world;
+pub async fn bring_up(world: &Deployment, regions: &[&RegionSpec], progress: &Progress) -> Result<Report, CliError> {
+    let Deployment { topology, dir, .. } = world;
     let specs = processes(topology, regions);
     let is_ours = |name: &str| specs.iter().any(|spec| spec.name == name);
     dir.check_not_foreign()?;
-    let known = WorldRecord::load(dir)?;
-    if known.as_ref().is_some_and(WorldRecord::has_hosts) {
+    let known = Record::load(dir)?;
+    if known.as_ref().is_some_and(Record::has_hosts) {
         return Err(CliError::usage("the nodes of this world run on their own hosts", "start them there with `systemctl`"));
     }
     let change = known.as_ref().map(|record| record.change(dir, topology)).transpose()?;
@@ -155,7 +160,7 @@ pub async fn bring_up(world: &World, regions: &[&RegionSpec], progress: &Progres
             record
         }
         None => {
-            let record = WorldRecord::draw(topology, || Uuid(rand::rng().random()));
+            let record = Record::draw(topology, || Uuid(rand::rng().random()));
             // The record comes first: a directory with anything else in it belongs to somebody else.
             record.save(dir)?;
             record
@@ -175,10 +180,10 @@ pub async fn bring_up(world: &World, regions: &[&RegionSpec], progress: &Progres
         progress.advance(1);
     }
     progress.set_message("the clusters");
-    if let Err(error) = begin::begin(world, &mut record, regions).await {
+    if let Err(error) = bootstrap::bootstrap(world, &mut record, regions).await {
         let was_founded = topology.clusters().any(|region| record.is_founded(&region.name));
         let why = if was_founded { outage(world).await } else { None };
-        return Err(CliError { mend: why.into_iter().chain([error.mend]).collect::<Vec<_>>().join("\n"), ..error });
+        return Err(CliError { mend: why.into_iter().chain([error.fix.clone()]).collect::<Vec<_>>().join("\n"), ..error.into() });
     }
     if record.found(regions) {
         record.save(dir)?;
@@ -219,10 +224,10 @@ pub fn node_process(name: &str) -> ProcessSpec {
 
 /// Starts a node that the topology declares, unless it runs, and waits until it answers. The topology may have changed its nodes
 /// since the world was created.
-pub async fn start_node(world: &World, name: &str) -> Result<(), CliError> {
-    let World { topology, dir, .. } = world;
+pub async fn start_node(world: &Deployment, name: &str) -> Result<(), CliError> {
+    let Deployment { topology, dir, .. } = world;
     let lock = dir.lock()?;
-    if let Some(mut record) = WorldRecord::load(dir)?
+    if let Some(mut record) = Record::load(dir)?
         && record.change(dir, topology)? == Change::Nodes
     {
         record.declare(topology);
@@ -244,7 +249,7 @@ pub async fn start_node(world: &World, name: &str) -> Result<(), CliError> {
 type Children = Vec<(String, Child)>;
 
 /// Starts the processes of one region that do not run yet, and waits until they answer.
-pub async fn start_region(world: &World, region: &RegionSpec) -> Result<(), CliError> {
+pub async fn start_region(world: &Deployment, region: &RegionSpec) -> Result<(), CliError> {
     if hosts::has_hosts(world)? {
         for node in &region.nodes {
             hosts::await_node(world, NodeInRegion { region, node }).await?;
@@ -256,17 +261,17 @@ pub async fn start_region(world: &World, region: &RegionSpec) -> Result<(), CliE
 }
 
 /// Like [`start_region`], but only for the server of an embedded bucket.
-pub async fn start_bucket(world: &World, region: &RegionSpec) -> Result<(), CliError> {
+pub async fn start_bucket(world: &Deployment, region: &RegionSpec) -> Result<(), CliError> {
     start_region(world, &RegionSpec { nodes: vec![], ..region.clone() }).await
 }
 
 /// Starts the console unless it runs, and waits until it answers.
-pub async fn start_console(world: &World) -> Result<(), CliError> {
+pub async fn start_console(world: &Deployment) -> Result<(), CliError> {
     start(world, vec![console_process()]).await
 }
 
-async fn start(world: &World, specs: Vec<ProcessSpec>) -> Result<(), CliError> {
-    let World { topology, dir, .. } = world;
+async fn start(world: &Deployment, specs: Vec<ProcessSpec>) -> Result<(), CliError> {
+    let Deployment { topology, dir, .. } = world;
     ports::check_free(topology, |name| !specs.iter().any(|spec| spec.name == name) || process::alive(dir, name).is_some())?;
     let (_, mut children) = start_missing(dir, &specs)?;
     for spec in &specs {
@@ -276,7 +281,7 @@ async fn start(world: &World, specs: Vec<ProcessSpec>) -> Result<(), CliError> {
     Ok(())
 }
 
-fn start_missing(dir: &WorldDir, specs: &[ProcessSpec]) -> Result<(Report, Children), CliError> {
+fn start_missing(dir: &Directory, specs: &[ProcessSpec]) -> Result<(Report, Children), CliError> {
     let mut report = Report::default();
     let mut children = Vec::new();
     for spec in specs {
@@ -291,9 +296,9 @@ fn start_missing(dir: &WorldDir, specs: &[ProcessSpec]) -> Result<(Report, Child
 }
 
 /// Waits until a process answers. If it does not, the error names it and shows the end of its log.
-async fn healthy(world: &World, spec: &ProcessSpec, mut child: Option<&mut Child>) -> Result<(), CliError> {
+async fn healthy(world: &Deployment, spec: &ProcessSpec, mut child: Option<&mut Child>) -> Result<(), CliError> {
     let dir = &world.dir;
-    let wait = Wait::new(format!("{} to start", spec.name), wait::patience(HEALTHY_MAX));
+    let wait = world.context.wait(format!("{} to start", spec.name), world.context.patience(HEALTHY_MAX));
     loop {
         let Some(why) = silence(world, spec).await? else { return Ok(()) };
         // `try_wait` also reaps a child that has ended.
@@ -315,7 +320,7 @@ async fn healthy(world: &World, spec: &ProcessSpec, mut child: Option<&mut Child
 }
 
 /// Why a process does not answer; `None` if it does. A node must report its health; any other process must accept a connection.
-async fn silence(world: &World, spec: &ProcessSpec) -> Result<Option<String>, CliError> {
+async fn silence(world: &Deployment, spec: &ProcessSpec) -> Result<Option<String>, CliError> {
     if let Some(member) = world.topology.node(&spec.name) {
         return Ok(match world.admin(PROBE_DEADLINE)?.health(&member.node.address()).await {
             Ok(health) => (health.name != spec.name).then(|| format!("{} answers at its address", health.name)),
@@ -345,14 +350,14 @@ mod tests {
 
     #[test]
     fn a_world_of_two_regions_is_nine_processes() {
-        let topology = Topology::parse(crate::topology_file::DEFAULT_TOPOLOGY, "t").unwrap();
+        let topology = Topology::parse(farshore_control::deployment::DEFAULT_TOPOLOGY, "t").unwrap();
         let regions: Vec<&RegionSpec> = topology.regions().iter().collect();
         let names = |regions| processes(&topology, regions).into_iter().map(|spec| spec.name).collect::<Vec<_>>();
         let all = ["bucket-us-east", "bucket-eu-west", "use-a", "use-b", "use-c", "euw-a", "euw-b", "euw-c", "console"];
         assert_eq!(names(&regions), all);
         assert_eq!(names(&regions[..1]), ["bucket-us-east", "use-a", "use-b", "use-c", "console"]);
         assert_eq!(names(&regions[1..]), ["bucket-eu-west", "euw-a", "euw-b", "euw-c"]);
-        let text = format!("{}{}", crate::topology_file::DEFAULT_TOPOLOGY, crate::topology_file::DATA_REGION);
+        let text = format!("{}{}", farshore_control::deployment::DEFAULT_TOPOLOGY, farshore_control::deployment::DATA_REGION);
         let topology = Topology::parse(&text, "t").unwrap();
         let third = processes(&topology, &[topology.region("gcp-us").unwrap()]);
         assert_eq!(third.iter().map(|spec| spec.name.as_str()).collect::<Vec<_>>(), ["bucket-gcp-us"]);

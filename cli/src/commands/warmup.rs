@@ -2,15 +2,15 @@
 
 use super::paths::{Where, parse_all, with_client};
 use crate::cache::CacheArgs;
-use crate::connect::{self, ClientOptions};
 use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED, io_error};
 use crate::files::{self, Drafts};
-use crate::input;
 use crate::output::{bytes, print, print_json};
 use crate::progress::{Progress, Unit};
 use crate::shutdown;
 use farshore_client::fuse::{ControlError, MountControl};
 use farshore_client::{CacheAction, CacheFigures, CacheReport, CacheRequest, CacheStart, CacheTarget, CacheWork, Volume};
+use farshore_control::connect::{self, ClientOptions};
+use farshore_control::input;
 use farshore_types::counted;
 use farshore_types::name::text;
 use std::ffi::{OsStr, OsString};
@@ -245,12 +245,12 @@ async fn in_volume(args: &Args, paths: &[OsString], progress: &Progress) -> Resu
     }
     let (volume, paths) = parse_all(paths)?;
     let connecting = async {
-        let (world, _) = args.at.world.of_client(&volume, farshore_client::DEFAULT_CALL_TIMEOUT).await?;
+        let (world, _) = args.at.world.location().of_client(&volume, farshore_client::DEFAULT_CALL_TIMEOUT).await?;
         let client_options = ClientOptions { region: args.at.region.clone(), read_only: true, ..ClientOptions::default() };
         let mut config = connect::config(&world, world.volume(Some(&volume))?, &client_options).await?;
         config.background_jobs = false;
         args.cache.apply(&world, &mut config)?;
-        connect::connect(config).await
+        Ok::<_, CliError>(connect::connect(&world.context, config).await?)
     };
     let work = async |client: &Arc<Volume>| {
         let (mut targets, mut missing) = (vec![], 0);

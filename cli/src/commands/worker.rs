@@ -1,14 +1,15 @@
 //! `farshore worker VOLUME`: a client that only copies blocks. `list` and `drain` are about all workers, also those in mounts.
 
 use super::session;
+use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED};
 use crate::exporter::MetricsArgs;
 use crate::output::{bytes, note, print, print_json};
+use crate::render;
 use crate::shutdown;
-use crate::topology_file::WorldArgs;
-use crate::{connect, render};
 use farshore_client::{DEFAULT_SLOTS, Worker, WorkerOptions};
-use farshore_console::observe::RegionReplication;
+use farshore_control::connect;
+use farshore_control::observe::RegionReplication;
 use farshore_types::topology::units;
 use farshore_wire::admin::AdminCall;
 use std::collections::BTreeMap;
@@ -37,7 +38,7 @@ pub struct Args {
     #[command(flatten)]
     pub metrics: MetricsArgs,
     #[command(flatten)]
-    pub world: WorldArgs,
+    pub world: DeploymentArgs,
 }
 
 #[derive(Debug, clap::Subcommand)]
@@ -55,7 +56,7 @@ impl Args {
 }
 
 async fn list(args: session::ListArgs) -> Done {
-    let status = args.world.running()?.observer(args.volume.as_deref())?.replication(1).await;
+    let status = args.world.location().running()?.observer(args.volume.as_deref())?.replication(1).await;
     let known = || status.regions.iter().filter_map(RegionReplication::known);
     if args.json {
         print_json(&known().map(|view| (&view.region, &view.workers)).collect::<BTreeMap<_, _>>());
@@ -72,7 +73,7 @@ async fn list(args: session::ListArgs) -> Done {
 
 /// A worker has a session with each cluster for which it copies.
 async fn drain(args: session::OneArgs) -> Done {
-    let observer = args.world.running()?.observer(args.volume.as_deref())?;
+    let observer = args.world.location().running()?.observer(args.volume.as_deref())?;
     let (mut all, is_complete) = session::all(&observer).await;
     all.retain(|(_, it)| it.kind == "worker");
     let name = session::name(&session::named(&all, &args.name, "farshore worker list")?[0].1);
@@ -109,7 +110,7 @@ pub async fn run(args: Args) -> Done {
     }
     let bandwidth = args.bandwidth.as_deref().map(|text| rate("--bandwidth", text)).transpose()?;
     let (world, name) =
-        args.world.of_client(args.volume.as_deref().expect("clap requires it without a verb"), Duration::MAX).await?;
+        args.world.location().of_client(args.volume.as_deref().expect("clap requires it without a verb"), Duration::MAX).await?;
     if world.token_file()?.is_some_and(|file| file.background_jobs == Some(false)) {
         return Err(CliError::usage(
             "the token allows no background jobs",

@@ -5,9 +5,11 @@ use super::steps::Failed;
 use crate::error::{CliError, io_error, io_failed};
 use crate::measure::Stop;
 use crate::progress::{Progress, Unit};
-use crate::topology_file::DEFAULT_TOPOLOGY;
-use crate::world::{WorldDir, ports, process};
+use crate::world::ports;
+use crate::world::process;
 use farshore_client::fuse::is_mounted;
+use farshore_control::deployment::DEFAULT_TOPOLOGY;
+use farshore_control::deployment::Directory;
 use farshore_types::topology::{Topology, bucket_process};
 use farshore_wire::view::{LagView, RegionLag, StatusView};
 use serde::de::DeserializeOwned;
@@ -184,7 +186,7 @@ impl DemoWorld {
 
     /// Kills the nodes and the bucket's server of a region, and waits until they are gone. Returns their number.
     pub fn kill_region(&self, region: &str) -> Result<usize, Failed> {
-        let dir = WorldDir::new(self.dir.join("world"));
+        let dir = Directory::new(self.dir.join("world"));
         let nodes = self.status()?.nodes.into_iter().filter(|node| node.region == region);
         let names = nodes.map(|node| node.name).chain([bucket_process(region)]);
         let running: Vec<_> = names.filter_map(|name| process::alive(&dir, &name).map(|file| (name, file))).collect();
@@ -223,7 +225,7 @@ impl DemoWorld {
         }
         if self.dir.join("world/world.json").exists() {
             let down = match self.stop.is_asked() {
-                true => process::stop_soon(&WorldDir::new(self.dir.join("world")), &[]).is_ok(),
+                true => process::stop_soon(&Directory::new(self.dir.join("world")), &[]).is_ok(),
                 false => self.command(&["down"]).stdout(Stdio::null()).status().is_ok_and(|status| status.success()),
             };
             if !down {

@@ -6,11 +6,11 @@ use super::local::Local;
 use super::remote::Session;
 use super::thread_pool::{Stop, THREADS_MAX, ThreadPool};
 use crate::commands::paths::Where;
-use crate::connect::{self, ClientOptions};
 use crate::error::CliError;
 use crate::files::{self, Remote};
 use crate::shutdown;
 use farshore_client::Volume;
+use farshore_control::connect::{self, ClientOptions};
 use farshore_types::{NodeKind, name};
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
@@ -100,11 +100,11 @@ async fn on_volume<W: Workload>(
 
 /// Connects a client that copies no blocks in the background.
 async fn open(target: &TargetArgs, path: &Remote) -> Result<Arc<Volume>, CliError> {
-    let (world, _) = target.at.world.of_client(&path.volume, farshore_client::DEFAULT_CALL_TIMEOUT).await?;
+    let (world, _) = target.at.world.location().of_client(&path.volume, farshore_client::DEFAULT_CALL_TIMEOUT).await?;
     let client_options = ClientOptions { region: target.at.region.clone(), ..ClientOptions::default() };
     let mut config = connect::config(&world, world.volume(Some(&path.volume))?, &client_options).await?;
     config.background_jobs = false;
-    connect::connect(config).await
+    Ok(connect::connect(&world.context, config).await?)
 }
 
 /// Creates the load's directory, runs the load there on threads of its own, and removes the directory.

@@ -1,9 +1,9 @@
 //! Finds the volume, the path in it and the world for a path in a mount.
 
 use super::socket;
+use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, io_error};
 use crate::files::{self, Remote};
-use crate::topology_file::WorldArgs;
 use farshore_client::fuse;
 use farshore_types::name::quoted;
 use std::ffi::{OsStr, OsString};
@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 const MEND: &str = "write VOLUME:/PATH, for example demo:/home";
 
 /// Takes `VOLUME:/PATH`, or a path in a mount. For the latter, the world is that of the mount, unless `world` names one.
-pub async fn resolve(word: &OsStr, mut world: WorldArgs) -> Result<(Remote, WorldArgs), CliError> {
+pub async fn resolve(word: &OsStr, mut world: DeploymentArgs) -> Result<(Remote, DeploymentArgs), CliError> {
     if files::is_remote(word) {
         return Ok((files::parse(word)?, world));
     }

@@ -2,7 +2,7 @@
 
 use super::verdicts;
 use crate::output::{Table, bytes, known, seconds};
-use farshore_console::observe::HEARD_SECONDS_MAX;
+use farshore_control::observe::HEARD_SECONDS_MAX;
 use farshore_types::{counted, rfc3339};
 use farshore_wire::roles::RegionRole;
 use farshore_wire::view::{LagView, RegionLag};

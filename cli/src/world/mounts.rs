@@ -1,10 +1,10 @@
 //! The mounts of this world on this machine. `farshore mount` leaves a record as long as it runs, so that `down` finds the mounts
 //! under which programs would hang.
 
-use super::dir::WorldDir;
 use super::process::{self, PidFile, Stopped};
 use crate::error::CliError;
 use farshore_client::fuse;
+use farshore_control::Directory;
 use farshore_disk::write_durably;
 use farshore_types::name::quoted;
 use serde::{Deserialize, Serialize};
@@ -42,7 +42,7 @@ pub struct LiveMount {
 }
 
 /// Records the mount of this process, if the world's directory is on this machine.
-pub fn register(dir: &WorldDir, point: &Path) -> Option<Registered> {
+pub fn register(dir: &Directory, point: &Path) -> Option<Registered> {
     if !dir.exists() {
         return None;
     }
@@ -58,7 +58,7 @@ pub fn register(dir: &WorldDir, point: &Path) -> Option<Registered> {
     Some(Registered(path))
 }
 
-fn records(dir: &WorldDir) -> Vec<(PathBuf, LiveMount)> {
+fn records(dir: &Directory) -> Vec<(PathBuf, LiveMount)> {
     let entries = fs::read_dir(dir.mounts()).into_iter().flatten().flatten();
     let mut found: Vec<_> = entries
         .filter_map(|entry| {
@@ -71,17 +71,17 @@ fn records(dir: &WorldDir) -> Vec<(PathBuf, LiveMount)> {
 }
 
 /// The mounts whose processes run.
-pub fn live(dir: &WorldDir) -> Vec<LiveMount> {
+pub fn live(dir: &Directory) -> Vec<LiveMount> {
     running(dir).into_iter().filter(|mount| fuse::is_mounted(&mount.point)).collect()
 }
 
-fn running(dir: &WorldDir) -> Vec<LiveMount> {
+fn running(dir: &Directory) -> Vec<LiveMount> {
     records(dir).into_iter().map(|(_, mount)| mount).filter(|mount| mount.process.is_alive()).collect()
 }
 
 /// Ends `mounts`. Their processes write what is buffered, as do those of mounts that were unmounted a moment ago. Kills processes that do
 /// not end, and returns their mount points. Clears the mounts of processes that have died.
-pub fn unmount(dir: &WorldDir, mounts: &[LiveMount]) -> Result<Vec<String>, CliError> {
+pub fn unmount(dir: &Directory, mounts: &[LiveMount]) -> Result<Vec<String>, CliError> {
     let named = |mount: &LiveMount| (quoted(mount.point.as_os_str().as_bytes()), mount.process.clone());
     let Stopped { killed, .. } = process::end(&mounts.iter().map(named).collect::<Vec<_>>(), UNMOUNT_MAX)?;
     process::wait_gone(&running(dir).iter().map(named).collect::<Vec<_>>(), UNMOUNT_MAX);
@@ -104,7 +104,7 @@ mod tests {
     #[test]
     fn the_record_of_a_mount_lives_as_long_as_its_process() {
         let temp = tempfile::tempdir().unwrap();
-        let dir = WorldDir::new(temp.path());
+        let dir = Directory::new(temp.path());
         assert!(register(&dir, Path::new("/m")).is_none(), "there is no world");
         fs::write(dir.record(), "{}").unwrap();
         let registered = register(&dir, Path::new("/m")).unwrap();

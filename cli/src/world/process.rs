@@ -3,9 +3,9 @@
 //! A pid file holds a pid, the start time and the boot id. A process is ours only if the start time and the command line of that
 //! pid match and the machine has not rebooted since. So a recycled pid is never killed.
 
-use super::dir::WorldDir;
 use crate::error::{CliError, io_error, io_failed};
 use crate::log_file;
+use farshore_control::Directory;
 use farshore_disk::write_durably;
 use serde::{Deserialize, Serialize};
 use std::fs;
@@ -48,7 +48,7 @@ pub struct PidFile {
 }
 
 /// Starts a process in a session of its own, its output appended to its log.
-pub fn start(dir: &WorldDir, spec: &ProcessSpec) -> Result<Child, CliError> {
+pub fn start(dir: &Directory, spec: &ProcessSpec) -> Result<Child, CliError> {
     let exe = std::env::current_exe().map_err(|error| io_failed("find this program", &error))?;
     let log_path = dir.log(&spec.name);
     let mut command = Command::new(exe);
@@ -117,25 +117,25 @@ impl PidFile {
 
 /// Records why this process ends. The note is in the world's directory, because the disk of the node's own directory may be what
 /// failed.
-pub fn record_end(dir: &WorldDir, name: &str, why: &str) {
+pub fn record_end(dir: &Directory, name: &str, why: &str) {
     if let Err(error) = fs::write(dir.end_file(name), why) {
         tracing::warn!(%error, "cannot record why this process ends");
     }
 }
 
 /// Why the last process of this name ended, if it has recorded that.
-pub fn end_of(dir: &WorldDir, name: &str) -> Option<String> {
+pub fn end_of(dir: &Directory, name: &str) -> Option<String> {
     fs::read_to_string(dir.end_file(name)).ok().filter(|why| !why.is_empty())
 }
 
 /// The running process of this name.
-pub fn alive(dir: &WorldDir, name: &str) -> Option<PidFile> {
+pub fn alive(dir: &Directory, name: &str) -> Option<PidFile> {
     let bytes = fs::read(dir.pid_file(name)).ok()?;
     serde_json::from_slice::<PidFile>(&bytes).ok().filter(PidFile::is_alive)
 }
 
 /// All processes with a pid file: the name, and the process if it runs.
-pub fn all(dir: &WorldDir) -> Vec<(String, Option<PidFile>)> {
+pub fn all(dir: &Directory) -> Vec<(String, Option<PidFile>)> {
     let entries = fs::read_dir(dir.pids()).into_iter().flatten().flatten();
     let names = entries.filter_map(|entry| entry.file_name().to_str()?.strip_suffix(".json").map(str::to_owned));
     let mut all: Vec<_> = names.map(|name| (name.clone(), alive(dir, &name))).collect();
@@ -152,31 +152,31 @@ pub struct Stopped {
 }
 
 /// Asks all processes to end, waits, and kills the rest. Removes all pid files.
-pub fn stop_all(dir: &WorldDir) -> Result<Stopped, CliError> {
+pub fn stop_all(dir: &Directory) -> Result<Stopped, CliError> {
     stop(dir, all(dir), TERM_MAX)
 }
 
 /// Like [`stop_all`], for some processes.
-pub fn stop_some(dir: &WorldDir, specs: &[ProcessSpec]) -> Result<Stopped, CliError> {
+pub fn stop_some(dir: &Directory, specs: &[ProcessSpec]) -> Result<Stopped, CliError> {
     stop(dir, specs.iter().map(|spec| (spec.name.clone(), alive(dir, &spec.name))).collect(), TERM_MAX)
 }
 
 /// Like [`stop_all`], for one process.
-pub fn stop_one(dir: &WorldDir, name: &str) -> Result<Stopped, CliError> {
+pub fn stop_one(dir: &Directory, name: &str) -> Result<Stopped, CliError> {
     stop(dir, vec![(name.to_owned(), alive(dir, name))], TERM_MAX)
 }
 
 /// Stops all processes but `spared`, in about a second. A process that is killed recovers when it is started again.
-pub fn stop_soon(dir: &WorldDir, spared: &[String]) -> Result<Stopped, CliError> {
+pub fn stop_soon(dir: &Directory, spared: &[String]) -> Result<Stopped, CliError> {
     stop(dir, all(dir).into_iter().filter(|(name, _)| !spared.contains(name)).collect(), SOON)
 }
 
 /// Names of the running processes.
-pub fn running(dir: &WorldDir) -> Vec<String> {
+pub fn running(dir: &Directory) -> Vec<String> {
     all(dir).into_iter().filter(|(_, process)| process.is_some()).map(|(name, _)| name).collect()
 }
 
-fn stop(dir: &WorldDir, processes: Vec<(String, Option<PidFile>)>, within: Duration) -> Result<Stopped, CliError> {
+fn stop(dir: &Directory, processes: Vec<(String, Option<PidFile>)>, within: Duration) -> Result<Stopped, CliError> {
     let mut living = Vec::new();
     for (name, process) in processes {
         match process {
@@ -230,7 +230,7 @@ pub fn end_child(child: &mut Child, within: Duration) -> std::io::Result<()> {
 }
 
 /// Waits until the process of this name has ended by itself. Returns whether it has, and then removes its pid file.
-pub fn has_ended(dir: &WorldDir, name: &str, at_most: Duration) -> bool {
+pub fn has_ended(dir: &Directory, name: &str, at_most: Duration) -> bool {
     let Some(process) = alive(dir, name) else {
         forget(dir, name);
         return true;
@@ -259,7 +259,7 @@ fn signal(process: &PidFile, signal: i32) {
     }
 }
 
-fn forget(dir: &WorldDir, name: &str) {
+fn forget(dir: &Directory, name: &str) {
     // A pid file of a dead process is harmless; the next start overwrites it.
     let _ = fs::remove_file(dir.pid_file(name));
 }
@@ -356,7 +356,7 @@ mod tests {
     #[test]
     fn stopping_ends_ours_and_spares_a_stranger_behind_a_recycled_pid() {
         let dir = tempfile::tempdir().unwrap();
-        let world = WorldDir::new(dir.path());
+        let world = Directory::new(dir.path());
         world.create().unwrap();
         let (mut ours, file) = sleeper();
         let (mut stranger, other) = sleeper();

@@ -91,7 +91,6 @@ fn every_listed_moment_comes_back_from_its_bucket_alone() {
     fs::rename(&block, &aside).unwrap();
     world.operate(PRIMARY, "replication resume demo").done();
     wait_busy(&world, "a moment after the gap to be listed", || windows(&world).iter().any(|(from_us, _)| *from_us > hidden_us));
-    eprintln!("DEBUG {:?} {hidden_us} {removed_us}", windows(&world));
     let is_listed_without_block = is_listed(&world, hidden_us);
     fs::rename(&aside, &block).unwrap();
     wait_busy(&world, "the gap to be closed", || is_listed(&world, hidden_us));

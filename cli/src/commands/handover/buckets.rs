@@ -2,10 +2,10 @@
 
 use super::clusters::{NEEDED, USUAL};
 use super::remark;
-use crate::connect;
-use crate::topology_file::World;
 use bytes::Bytes;
 use farshore_client::RegionBucket;
+use farshore_control::Deployment;
+use farshore_control::connect;
 use farshore_objects::{Bucket, BucketError, BucketUrl};
 use farshore_types::{BlockKey, BucketIdentity, VolumeRecord};
 use futures::future::join_all;
@@ -18,7 +18,7 @@ use tokio::sync::OnceCell;
 const TRIES: usize = 3;
 
 pub struct Buckets<'a> {
-    world: &'a World,
+    world: &'a Deployment,
     pub record: &'a VolumeRecord,
     /// Opened lazily, since most runs need no block.
     sources: OnceCell<Vec<Source>>,
@@ -40,7 +40,7 @@ struct Source {
 }
 
 impl<'a> Buckets<'a> {
-    pub fn new(world: &'a World, record: &'a VolumeRecord) -> Buckets<'a> {
+    pub fn new(world: &'a Deployment, record: &'a VolumeRecord) -> Buckets<'a> {
         Buckets { world, record, sources: OnceCell::new(), patience: USUAL, lacks_source: Cell::new(false) }
     }
 

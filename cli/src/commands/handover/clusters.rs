@@ -3,9 +3,8 @@
 use super::survey::{RegionStatus, Survey};
 use super::{Common, bounded, remark};
 use crate::error::CliError;
-use crate::topology_file::World;
-use crate::wait::{self, Wait};
-use farshore_console::observe::addresses;
+use farshore_control::Deployment;
+use farshore_control::observe::addresses;
 use farshore_types::Lineage;
 use farshore_types::topology::RegionSpec;
 use farshore_wire::admin::{AdminAnswer, AdminCall};
@@ -31,7 +30,7 @@ const CALL_DEADLINE: Duration = Duration::from_secs(10);
 pub const ASK_EVERY: Duration = Duration::from_millis(50);
 
 pub struct Clusters {
-    pub world: World,
+    pub world: Deployment,
     pub volume: String,
     client: AdminClient,
     /// The address at which each region's leader has answered last.
@@ -53,7 +52,7 @@ pub fn step(step: HandoverCall) -> AdminCall {
 
 impl Clusters {
     pub(super) fn of(args: &Common) -> Result<Clusters, CliError> {
-        let world = args.world.running()?;
+        let world = args.world.location().running()?;
         let volume = world.volume(args.volume.as_deref())?.name.clone();
         Ok(Clusters { client: world.admin(CALL_DEADLINE)?, world, volume, leaders: RefCell::default() })
     }
@@ -130,15 +129,19 @@ impl Clusters {
                 }
             }
         };
-        tokio::time::timeout(wait::at_most(within), polls).await.ok()
+        tokio::time::timeout(self.world.context.at_most(within), polls).await.ok()
     }
 
     /// Asks all clusters at once, and changes nothing. All but the `needed` one may be silent for `patience`.
     pub async fn survey(&self, needed: Option<&RegionSpec>, patience: Duration) -> Result<Survey, CliError> {
         let clusters = self.world.topology.clusters();
         let polls = clusters.map(|region| async move {
-            let within = if needed == Some(region) { wait::at_most(NEEDED) } else { patience };
-            Wait::new(format!("the leader of {}", region.name), within).noting(self.poll_region(region, None, within)).await
+            let within = if needed == Some(region) { self.world.context.at_most(NEEDED) } else { patience };
+            self.world
+                .context
+                .wait(format!("the leader of {}", region.name), within)
+                .noting(self.poll_region(region, None, within))
+                .await
         });
         let regions = join_all(polls).await;
         regions.iter().filter(|status| status.leader().is_none()).for_each(|status| remark(&status.silence()));
@@ -181,7 +184,11 @@ impl Clusters {
         call: &AdminCall,
         within: Duration,
     ) -> Result<AdminAnswer, AdminError> {
-        Wait::new(format!("the cluster of {}", region.name), wait::at_most(within)).retry(|| self.ask(region, call)).await
+        self.world
+            .context
+            .wait(format!("the cluster of {}", region.name), self.world.context.at_most(within))
+            .retry(|| self.ask(region, call))
+            .await
     }
 
     /// Collects the mounts from all leaders that answer. A mount that copies blocks is connected to every cluster. Any other writer is

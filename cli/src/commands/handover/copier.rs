@@ -2,8 +2,8 @@
 
 use super::clusters::{Clusters, USUAL};
 use super::remark;
-use crate::connect;
 use farshore_client::{ClientConfig, Worker, WorkerOptions};
+use farshore_control::connect;
 use farshore_types::topology::RegionSpec;
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use tokio::sync::watch;

@@ -142,13 +142,13 @@ impl Failback<'_> {
             ));
         }
         let exported = args.outputs.write(&losses, &buckets).await?;
-        crate::wait::next_step();
+        clusters.world.context.next_step();
         if primary != *to {
             self.rejoin(before, goal, copier, &mut report).await?;
         }
         if !args.stay_mirror {
             let options = switchover::Options { dry_run: false, allow_behind: false, timeout: args.timeout };
-            crate::wait::next_step();
+            clusters.world.context.next_step();
             let done = switchover::execute(clusters, self.to, options, copier).await?;
             self.print_step(&switchover::render(&done));
             report.epoch = done.epoch;
@@ -170,7 +170,7 @@ impl Failback<'_> {
         let Report { common_index, entries_undone, .. } = *report;
         self.print_step(&format!("{to} follows {primary} from entry {common_index}; entries undone: {entries_undone}\n"));
         self.catch_up(goal, copier).await?;
-        crate::wait::next_step();
+        self.clusters.world.context.next_step();
         report.blocks_repaired = inspection.repair(self.args.timeout, copier).await?;
         let after = self.catch_up(goal, copier).await?;
         let moved = after.copied_bytes_total.saturating_sub(before.copied_bytes_total);

@@ -81,7 +81,7 @@ pub async fn run(Args { order, dry_run, patience, outputs, common }: Args) -> Re
         }
         survey.newest = promote(&clusters, target, Failover { at, above: survey.newest.rank() }).await?;
     }
-    crate::wait::next_step();
+    clusters.world.context.next_step();
     let (epoch, took) = (survey.epoch(), began.elapsed().as_secs_f64());
     let when = if changed { format!("after {}", seconds(took)) } else { "already".to_owned() };
     let done = format!("{to} is the primary of {volume} {when}, in epoch {epoch}");
@@ -123,7 +123,9 @@ async fn promote(clusters: &Clusters, target: &RegionSpec, order: Failover) -> R
         let what = format!("it is not known whether {} is the primary: {why}", target.name);
         CliError::failed(what, "see `farshore status`, and repeat the command")
     };
-    let answer = clusters.ask_with_retry(target, &step(HandoverCall::Promote(order)), crate::wait::patience(PROMOTION_MAX)).await;
+    let answer = clusters
+        .ask_with_retry(target, &step(HandoverCall::Promote(order)), clusters.world.context.patience(PROMOTION_MAX))
+        .await;
     answer.map_err(|error| if error.is_transient() { unknown(&error.to_string()) } else { error.into() })?;
     let promoted = clusters.watch(target, None, NEEDED, |now| now.newest.rank() > order.above).await;
     let promoted = promoted.filter(|now| now.role.is_primary());

@@ -5,7 +5,7 @@ use super::clusters::{Clusters, NEEDED, USUAL};
 use super::copier::Copier;
 use super::{remark, spinner};
 use crate::error::CliError;
-use crate::world::begin::{bucket_error, open_bucket};
+use farshore_control::deployment::bootstrap::{bucket_error, open_bucket};
 use farshore_objects::BucketError;
 use farshore_types::BlockKey;
 use farshore_types::topology::RegionSpec;
@@ -73,7 +73,7 @@ impl<'a> Inspection<'a> {
     /// seen to lack.
     pub async fn repair(&self, within: Duration, copier: &mut Copier) -> Result<u64, CliError> {
         let Inspection { clusters, region, runs_before, was_running } = *self;
-        let (name, end) = (&region.name, Instant::now() + crate::wait::limit(within));
+        let (name, end) = (&region.name, Instant::now() + clusters.world.context.limit(within));
         let progress = spinner(&format!("listing the bucket of {name}"));
         let mut lost = 0;
         loop {

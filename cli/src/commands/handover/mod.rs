@@ -23,11 +23,11 @@ mod switchover;
 
 pub use buckets::Buckets;
 
+use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE};
 use crate::output::{Table, note};
 use crate::progress::{Progress, Unit};
 use crate::shutdown;
-use crate::topology_file::WorldArgs;
 use farshore_types::name::printable;
 use futures::FutureExt;
 
@@ -57,7 +57,7 @@ struct Common {
     /// The volume [default: the topology's only one]
     volume: Option<String>,
     #[command(flatten)]
-    world: WorldArgs,
+    world: DeploymentArgs,
     /// Print JSON
     #[arg(long)]
     json: bool,

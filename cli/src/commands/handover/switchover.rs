@@ -8,7 +8,6 @@ use super::survey::Survey;
 use super::{Common, remark, spinner};
 use crate::error::CliError;
 use crate::output::{print, print_json, seconds};
-use crate::wait;
 use farshore_types::topology::RegionSpec;
 use farshore_types::{Freeze, Lineage, LogIndex, Role};
 use farshore_wire::admin::AdminCall;
@@ -97,7 +96,7 @@ pub async fn execute(clusters: &Clusters, to: &RegionSpec, options: Options, cop
         allow_behind: options.allow_behind,
         ..Report::default()
     };
-    let switchover = Switchover { clusters, to, options, end: Instant::now() + wait::limit(options.timeout) };
+    let switchover = Switchover { clusters, to, options, end: Instant::now() + clusters.world.context.limit(options.timeout) };
     let mut through = LogIndex(u64::MAX);
     let trusts_bucket = !options.allow_behind && next(&survey, &to.name)? == Next::Freeze;
     let lost = if trusts_bucket { inspection::sample(clusters, to).await } else { None };
@@ -273,7 +272,9 @@ impl Switchover<'_> {
                     last_answer = Instant::now();
                 }
                 Err(error) if !error.is_transient() => return Err(error.into()),
-                Err(error) if last_answer.elapsed() < wait::at_most(NEEDED) => progress.set_message(&error.to_string()),
+                Err(error) if last_answer.elapsed() < self.clusters.world.context.at_most(NEEDED) => {
+                    progress.set_message(&error.to_string())
+                }
                 Err(error) => {
                     let what = format!("it is not known whether {} is frozen: {error}", from.name);
                     return Err(CliError::failed(what, "see `farshore status`, and repeat the command"));
@@ -287,7 +288,7 @@ impl Switchover<'_> {
     async fn decision(&self, from: &RegionSpec, decider: &RegionSpec, frozen: &Lineage) -> Result<Lineage, CliError> {
         let _progress = spinner(&format!("{} is frozen until {} decides", from.name, decider.name));
         // The wait for the target must not use up the time for the decision, since writers stall until then.
-        wait::next_step();
+        self.clusters.world.context.next_step();
         let is_later = |standing: &Standing| standing.newest.rank() > frozen.rank();
         let decided = tokio::select! {
             standing = self.clusters.watch(from, None, NEEDED, is_later) => standing,

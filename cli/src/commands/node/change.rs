@@ -6,10 +6,10 @@ use crate::commands::up;
 use crate::error::{CliError, Done, EXIT_DONE};
 use crate::output::{print, print_json};
 use crate::progress::{Progress, Unit};
-use crate::topology_file::World;
-use crate::wait::{self, Wait};
-use crate::world::{hosts, process};
-use farshore_console::observe::addresses;
+use crate::world::process;
+use farshore_control::Deployment;
+use farshore_control::deployment::hosts;
+use farshore_control::observe::addresses;
 use farshore_types::counted;
 use farshore_types::topology::{NodeInRegion, RegionSpec, nearest};
 use farshore_wire::admin::{AdminAnswer, AdminCall, MembersView, NewMember};
@@ -50,7 +50,7 @@ impl Report {
 }
 
 pub async fn add(name: &str, args: &ChangeArgs) -> Result<Report, CliError> {
-    let world = args.world.to_change().await?;
+    let world = args.world.location().to_change().await?;
     let new_node = declared(&world, name)?;
     let cluster = Cluster::of(&world, new_node.region)?;
     let change = MemberChange { add: Some(arrival(&world, new_node, &cluster.client).await?), remove: None };
@@ -58,13 +58,13 @@ pub async fn add(name: &str, args: &ChangeArgs) -> Result<Report, CliError> {
 }
 
 pub async fn remove(name: &str, args: &ChangeArgs) -> Result<Report, CliError> {
-    let world = args.world.to_change().await?;
+    let world = args.world.location().to_change().await?;
     let (cluster, id) = Cluster::with_member(&world, name).await?;
     cluster.execute(&MemberChange { add: None, remove: Some(id) }, (None, Some(name)), args).await
 }
 
 pub async fn replace(old: &str, new: &str, args: &ChangeArgs) -> Result<Report, CliError> {
-    let world = args.world.to_change().await?;
+    let world = args.world.location().to_change().await?;
     let new_node = declared(&world, new)?;
     let cluster = Cluster::of(&world, new_node.region)?;
     let arrives = arrival(&world, new_node, &cluster.client).await?;
@@ -77,7 +77,7 @@ pub async fn replace(old: &str, new: &str, args: &ChangeArgs) -> Result<Report, 
 }
 
 /// Finds the node in the topology. If the node is missing, the error says what to add.
-fn declared<'w>(world: &'w World, name: &str) -> Result<NodeInRegion<'w>, CliError> {
+fn declared<'w>(world: &'w Deployment, name: &str) -> Result<NodeInRegion<'w>, CliError> {
     world.topology.node(name).ok_or_else(|| {
         let what = format!("{} declares no node {name:?}", world.topology.origin.display());
         let region = world.topology.clusters().next().map_or("REGION", |region| region.name.as_str());
@@ -92,7 +92,7 @@ fn declared<'w>(world: &'w World, name: &str) -> Result<NodeInRegion<'w>, CliErr
 }
 
 /// Asks the new node for its id. If this machine has the world, the node is started first.
-async fn arrival(world: &World, new_node: NodeInRegion<'_>, client: &AdminClient) -> Result<NewMember, CliError> {
+async fn arrival(world: &Deployment, new_node: NodeInRegion<'_>, client: &AdminClient) -> Result<NewMember, CliError> {
     let (name, address) = (&new_node.node.name, new_node.node.address());
     if hosts::has_hosts(world)? {
         hosts::await_node(world, new_node).await?;
@@ -121,18 +121,18 @@ fn unknown_member(name: &str, members: &MembersView) -> CliError {
 
 /// A region's cluster, and the client that calls it.
 struct Cluster<'w> {
-    world: &'w World,
+    world: &'w Deployment,
     region: &'w RegionSpec,
     client: AdminClient,
 }
 
 impl<'w> Cluster<'w> {
-    fn of(world: &'w World, region: &'w RegionSpec) -> Result<Cluster<'w>, CliError> {
+    fn of(world: &'w Deployment, region: &'w RegionSpec) -> Result<Cluster<'w>, CliError> {
         Ok(Cluster { world, region, client: world.admin(CALL_DEADLINE)? })
     }
 
     /// Finds the cluster with a member of this name, even if the topology no longer declares the node.
-    async fn with_member(world: &'w World, name: &str) -> Result<(Cluster<'w>, u64), CliError> {
+    async fn with_member(world: &'w Deployment, name: &str) -> Result<(Cluster<'w>, u64), CliError> {
         let mut known = MembersView::default();
         for region in world.topology.clusters() {
             let cluster = Cluster::of(world, region)?;
@@ -147,7 +147,8 @@ impl<'w> Cluster<'w> {
 
     /// Asks the leader for the members. Waits for a leader.
     async fn members(&self) -> Result<MembersView, CliError> {
-        let wait = Wait::new(format!("the leader of {}", self.region.name), wait::patience(SILENT_MAX));
+        let wait =
+            self.world.context.wait(format!("the leader of {}", self.region.name), self.world.context.patience(SILENT_MAX));
         Ok(wait.retry(|| self.ask_members()).await?)
     }
 
@@ -167,7 +168,11 @@ impl<'w> Cluster<'w> {
     ) -> Result<Report, CliError> {
         let progress = Progress::new(Unit::Nothing, args.json);
         progress.begin("changing the nodes", None);
-        let wait = Wait::new(format!("the nodes of {} to change", self.region.name), wait::limit(args.timeout)).quiet();
+        let wait = self
+            .world
+            .context
+            .wait(format!("the nodes of {} to change", self.region.name), self.world.context.limit(args.timeout))
+            .quiet();
         let members = loop {
             let stepped = wait.attempt(self.step(change, &progress)).await?;
             match stepped {
@@ -216,7 +221,7 @@ impl<'w> Cluster<'w> {
         if !self.world.dir.exists() || hosts::has_hosts(self.world).unwrap_or(true) {
             return format!("{old} ends by itself when it learns of its removal");
         }
-        match process::has_ended(&self.world.dir, old, wait::at_most(ENDS_WITHIN)) {
+        match process::has_ended(&self.world.dir, old, self.world.context.at_most(ENDS_WITHIN)) {
             true => format!("{old} has ended; {} can be removed", self.world.dir.node(old).display()),
             false => format!("{old} still runs; it ends by itself when it learns of its removal"),
         }

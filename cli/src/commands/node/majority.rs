@@ -1,8 +1,9 @@
 //! Notices that a cluster has no majority, so that a change of its members does not wait for a leader that cannot come.
 
+use crate::deployment_args::DeploymentArgs;
 use crate::error::CliError;
-use crate::topology_file::{World, WorldArgs};
-use farshore_console::observe::addresses;
+use farshore_control::Deployment;
+use farshore_control::observe::addresses;
 use farshore_types::topology::RegionSpec;
 use farshore_wire::admin::Health;
 use farshore_wire::admin_client::AdminClient;
@@ -18,7 +19,11 @@ const MISSING_MAX: Duration = Duration::from_secs(5);
 const POLL_EVERY: Duration = Duration::from_secs(1);
 
 /// Runs a change of the cluster that has or declares the node `name`, and ends it if that cluster has no majority.
-pub async fn needed<T>(world: &WorldArgs, name: &str, change: impl Future<Output = Result<T, CliError>>) -> Result<T, CliError> {
+pub async fn needed<T>(
+    world: &DeploymentArgs,
+    name: &str,
+    change: impl Future<Output = Result<T, CliError>>,
+) -> Result<T, CliError> {
     tokio::select! {
         biased;
         done = change => done,
@@ -27,8 +32,8 @@ pub async fn needed<T>(world: &WorldArgs, name: &str, change: impl Future<Output
     }
 }
 
-async fn missing(world: &WorldArgs, name: &str) -> Option<CliError> {
-    let world = world.declared().ok()?;
+async fn missing(world: &DeploymentArgs, name: &str) -> Option<CliError> {
+    let world = world.location().declared().ok()?;
     let (client, mut since) = (world.admin(CALL_DEADLINE).ok()?, None);
     loop {
         let asked = Instant::now();
@@ -43,7 +48,7 @@ async fn missing(world: &WorldArgs, name: &str) -> Option<CliError> {
 }
 
 /// The error, if this is the node's cluster, and some of its voters answer but no majority.
-async fn lack(world: &World, client: &AdminClient, region: &RegionSpec, name: &str) -> Option<CliError> {
+async fn lack(world: &Deployment, client: &AdminClient, region: &RegionSpec, name: &str) -> Option<CliError> {
     let declared: Vec<Health> = client.health_of_all(&addresses(region)).await.into_iter().flatten().collect();
     let best = declared.iter().filter(|node| !node.members.is_empty()).max_by_key(|node| (node.failovers, node.applied))?;
     let is_declared = world.topology.node(name).is_some_and(|node| node.region.name == region.name);

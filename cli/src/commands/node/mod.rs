@@ -11,8 +11,8 @@ pub mod restart;
 mod run;
 mod witness;
 
+use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done};
-use crate::topology_file::WorldArgs;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -21,7 +21,7 @@ pub struct Args {
     /// Run this node of the topology; the same as `node run NAME`
     name: Option<String>,
     #[command(flatten)]
-    world: WorldArgs,
+    world: DeploymentArgs,
     #[arg(hide = true)]
     rest: Vec<String>,
 }
@@ -51,14 +51,14 @@ struct RunArgs {
     /// The node's name in the topology
     name: String,
     #[command(flatten)]
-    world: WorldArgs,
+    world: DeploymentArgs,
 }
 
 /// The common arguments of the verbs that change a cluster.
 #[derive(Debug, clap::Args)]
 pub struct ChangeArgs {
     #[command(flatten)]
-    pub world: WorldArgs,
+    pub world: DeploymentArgs,
     /// Longest wait for the node to catch up; repeat the command to wait longer
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = crate::moment::duration)]
     pub timeout: std::time::Duration,
@@ -103,7 +103,7 @@ pub struct RestartArgs {
     #[arg(long, conflicts_with = "names")]
     all: bool,
     #[command(flatten)]
-    world: WorldArgs,
+    world: DeploymentArgs,
     /// Print what was done as JSON
     #[arg(long)]
     json: bool,

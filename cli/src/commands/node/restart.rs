@@ -5,10 +5,10 @@ use super::RestartArgs;
 use crate::commands::up;
 use crate::error::{CliError, Done, EXIT_DONE};
 use crate::output::{print, print_json};
-use crate::topology_file::World;
-use crate::wait::{self, Wait};
-use crate::world::{hosts, process};
-use farshore_console::observe::addresses;
+use crate::world::process;
+use farshore_control::Deployment;
+use farshore_control::deployment::hosts;
+use farshore_control::observe::addresses;
 use farshore_types::topology::NodeInRegion;
 use farshore_wire::admin::{AdminAnswer, AdminCall, MembersView};
 use serde::Serialize;
@@ -27,7 +27,7 @@ struct Restarted {
 }
 
 pub async fn run(args: &RestartArgs) -> Done {
-    let world = args.world.running()?;
+    let world = args.world.location().running()?;
     if hosts::has_hosts(&world)? {
         let mend = "run `systemctl restart farshore-node@NAME` on one host after another: a node hands over its leadership first";
         return Err(CliError::usage("the nodes of this world run on their own hosts", mend));
@@ -66,7 +66,7 @@ pub async fn run(args: &RestartArgs) -> Done {
 }
 
 /// Restarts one node, once the other voters are healthy, and waits until the node has caught up.
-pub async fn restart(world: &World, member: NodeInRegion<'_>) -> Result<(), CliError> {
+pub async fn restart(world: &Deployment, member: NodeInRegion<'_>) -> Result<(), CliError> {
     // If the node is already down, restarting it cannot cost the quorum.
     if process::alive(&world.dir, &member.node.name).is_some() {
         await_voters(world, member, Phase::Before).await?;
@@ -74,7 +74,7 @@ pub async fn restart(world: &World, member: NodeInRegion<'_>) -> Result<(), CliE
     process::stop_one(&world.dir, &member.node.name)?;
     up::start_node(world, &member.node.name).await?;
     await_voters(world, member, Phase::After).await?;
-    wait::next_step();
+    world.context.next_step();
     Ok(())
 }
 
@@ -94,12 +94,12 @@ fn missing(view: &MembersView, node: &str, when: Phase) -> Vec<String> {
 
 /// Waits until the voters of the node's cluster answer and have caught up. Otherwise stopping one node could cost the cluster its
 /// quorum.
-async fn await_voters(world: &World, member: NodeInRegion<'_>, when: Phase) -> Result<(), CliError> {
+async fn await_voters(world: &Deployment, member: NodeInRegion<'_>, when: Phase) -> Result<(), CliError> {
     let client = world.admin(CALL_DEADLINE)?;
     let addresses = addresses(member.region);
     let phase = if when == Phase::Before { "before" } else { "after" };
     let what = format!("the nodes of {} {phase} the restart of {}", member.region.name, member.node.name);
-    let wait = Wait::new(what, wait::patience(CAUGHT_UP_WITHIN));
+    let wait = world.context.wait(what, world.context.patience(CAUGHT_UP_WITHIN));
     loop {
         let answer = wait.attempt(client.call_leader(&addresses, &AdminCall::Members)).await?;
         let missing = match answer {

@@ -1,12 +1,15 @@
 //! `farshore node run NAME`: one metadata node, as systemd runs it.
 
 use super::witness::BucketWitness;
+use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE};
 use crate::shutdown;
-use crate::topology_file::{World, WorldArgs};
-use crate::world::record::WorldRecord;
-use crate::world::{hosts, process, tls};
-use farshore_console::observe::addresses;
+use crate::world::process;
+use farshore_control::Deployment;
+use farshore_control::deployment::hosts;
+use farshore_control::deployment::record::Record;
+use farshore_control::deployment::tls;
+use farshore_control::observe::addresses;
 use farshore_node::witness::WitnessConfig;
 use farshore_node::{BackgroundTask, MirrorConfig, RunConfig};
 use farshore_primary::boot::IDENTITY;
@@ -26,8 +29,8 @@ const FORMER_EVERY: Duration = Duration::from_millis(100);
 const FORMER_WITHIN: Duration = Duration::from_secs(5);
 
 /// Runs the node until it is asked to stop, or until its cluster has taken it out.
-pub async fn run(name: &str, world: &WorldArgs) -> Done {
-    let world = world.running()?;
+pub async fn run(name: &str, world: &DeploymentArgs) -> Done {
+    let world = world.location().running()?;
     let Some(this_node) = world.topology.node(name) else {
         let mend = match nearest(name, world.topology.nodes().map(|member| member.node.name.as_str())) {
             Some(near) => format!("did you mean {near:?}?"),
@@ -61,13 +64,13 @@ pub async fn run(name: &str, world: &WorldArgs) -> Done {
 
 /// Asks the other nodes for the id that a node without a directory had in its cluster. With this id, the node recovers what it
 /// lost (law 24). Returns 0 if the node has a directory, or if no other node knows the id; the node then draws a new one.
-async fn former(world: &World, this_node: NodeInRegion<'_>) -> Result<NodeId, CliError> {
+async fn former(world: &Deployment, this_node: NodeInRegion<'_>) -> Result<NodeId, CliError> {
     let name = &this_node.node.name;
     let others: Vec<String> =
         this_node.region.nodes.iter().filter(|other| other.name != *name).map(|other| other.address()).collect();
     // A cluster that `up` has not created yet has no members.
     let unfounded =
-        WorldRecord::load(&world.dir)?.is_some_and(|record| !record.has_hosts() && !record.is_founded(&this_node.region.name));
+        Record::load(&world.dir)?.is_some_and(|record| !record.has_hosts() && !record.is_founded(&this_node.region.name));
     if others.is_empty() || unfounded || world.dir.node(name).join(IDENTITY).exists() {
         return Ok(NodeId(0));
     }
@@ -87,11 +90,11 @@ async fn former(world: &World, this_node: NodeInRegion<'_>) -> Result<NodeId, Cl
 }
 
 /// The configuration of one node, from the topology.
-fn config_of(world: &World, this_node: NodeInRegion<'_>, id: NodeId) -> Result<RunConfig, CliError> {
+fn config_of(world: &Deployment, this_node: NodeInRegion<'_>, id: NodeId) -> Result<RunConfig, CliError> {
     let volume = world.volume(None)?;
     let (region, node) = (this_node.region, this_node.node);
     // The file on a host may have a mirror that was not added yet.
-    let record = WorldRecord::load(&world.dir)?.filter(WorldRecord::has_hosts);
+    let record = Record::load(&world.dir)?.filter(Record::has_hosts);
     let is_numbered = |name: &str| record.as_ref().is_none_or(|record| record.cluster_of(name).is_some());
     let others = world.topology.clusters().filter(|other| other.name != region.name && is_numbered(&other.name));
     let witness = volume.witness.as_ref().map(|spec| WitnessConfig {

@@ -3,9 +3,9 @@
 //! Its name has the uuid that the node's cluster has committed, so all voters use the same object, and a new volume inherits no promise.
 //! Nothing is opened before the first request, so a witness that does not work keeps no node from starting.
 
-use crate::topology_file::World;
-use crate::world::begin;
 use bytes::Bytes;
+use farshore_control::Deployment;
+use farshore_control::deployment::bootstrap;
 use farshore_node::witness::Witness;
 use farshore_objects::{Bucket, BucketError, Tag};
 use farshore_types::topology::BucketSpec;
@@ -22,7 +22,7 @@ const CALL_DEADLINE: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 pub struct BucketWitness {
-    world: World,
+    world: Deployment,
     spec: BucketSpec,
     /// The address of this node. Only a leader uses the witness.
     node: String,
@@ -33,14 +33,14 @@ pub struct BucketWitness {
 }
 
 impl BucketWitness {
-    pub fn new(world: World, spec: BucketSpec, node: String) -> BucketWitness {
+    pub fn new(world: Deployment, spec: BucketSpec, node: String) -> BucketWitness {
         BucketWitness { world, spec, node, bucket: OnceCell::new(), name: OnceCell::new(), last_read: Mutex::default() }
     }
 
     /// The bucket, and the object's name in it.
     async fn location(&self) -> Result<(Arc<dyn Bucket>, String), String> {
         let bucket =
-            self.bucket.get_or_try_init(|| begin::open_witness(&self.world.dir, &self.world.topology, &self.spec)).await?;
+            self.bucket.get_or_try_init(|| bootstrap::open_witness(&self.world.dir, &self.world.topology, &self.spec)).await?;
         let name = self.name.get_or_try_init(|| self.ask_name()).await?;
         Ok((bucket.clone(), name.clone()))
     }
@@ -106,15 +106,15 @@ impl Witness for BucketWitness {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::topology_file::DEFAULT_TOPOLOGY;
-    use crate::world::WorldDir;
+    use farshore_control::deployment::DEFAULT_TOPOLOGY;
+    use farshore_control::deployment::Directory;
     use farshore_types::topology::Topology;
 
     fn witness(bucket: &str) -> BucketWitness {
         let text = format!("{DEFAULT_TOPOLOGY}fencing = \"witness\"\nwitness = {{ {bucket} }}\n");
         let topology = Topology::parse(&text, "t").unwrap();
         let spec = topology.witness().unwrap().bucket.clone();
-        let witness = BucketWitness::new(World::new(topology, WorldDir::new("/w"), None), spec, String::new());
+        let witness = BucketWitness::new(Deployment::new(topology, Directory::new("/w"), None), spec, String::new());
         witness.name.set("demo/witness".to_owned()).unwrap();
         witness
     }

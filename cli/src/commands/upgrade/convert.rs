@@ -7,12 +7,13 @@
 use super::Args;
 use crate::error::{CliError, Done, EXIT_DONE, io_error};
 use crate::output::{bytes, note, print, print_json};
-use crate::topology_file::World;
-use crate::world::dir::WorldDir;
-use crate::world::record::WorldRecord;
-use crate::world::{process, tls};
+use crate::world::process;
+use farshore_control::Deployment;
+use farshore_control::deployment::dir::Directory;
+use farshore_control::deployment::record::Record;
+use farshore_control::deployment::tls;
 use farshore_disk::{sync_directory, write_durably};
-use farshore_legacy::{Deployment, Error, RELEASE, Summary};
+use farshore_legacy::{Error, RELEASE, Summary};
 use farshore_types::NodeId;
 use farshore_types::counted;
 use farshore_types::topology::Topology;
@@ -42,16 +43,16 @@ struct Report {
 }
 
 /// Whether the directory is one of the release, or its conversion is not finished.
-pub fn is_due(dir: &WorldDir) -> Result<bool, CliError> {
-    Ok(WorldRecord::load_any(dir)?.is_some_and(|record| record.needs_conversion(dir)))
+pub fn is_due(dir: &Directory) -> Result<bool, CliError> {
+    Ok(Record::load_any(dir)?.is_some_and(|record| record.needs_conversion(dir)))
 }
 
-pub fn run(args: &Args, dir: &WorldDir) -> Done {
+pub fn run(args: &Args, dir: &Directory) -> Done {
     check_owner(dir)?;
     let _lock = dir.lock()?;
     let gone = || CliError::failed(format!("{} was removed", dir.root().display()), "");
-    let mut record = WorldRecord::load_any(dir)?.ok_or_else(gone)?;
-    let world = World::new(record.declared(dir)?, dir.clone(), None);
+    let mut record = Record::load_any(dir)?.ok_or_else(gone)?;
+    let world = Deployment::new(record.declared(dir)?, dir.clone(), None);
     world.volume(args.volume.as_deref())?;
     check_stopped(dir, &world.topology)?;
     let mut report = Report { dir: dir.root().display().to_string(), from: RELEASE, version: 1, ..Report::default() };
@@ -82,7 +83,7 @@ pub fn run(args: &Args, dir: &WorldDir) -> Done {
 }
 
 /// New files belong to the user who converts, and the nodes must be able to write them.
-fn check_owner(dir: &WorldDir) -> Result<(), CliError> {
+fn check_owner(dir: &Directory) -> Result<(), CliError> {
     let owner = fs::metadata(dir.record()).map_err(|error| io_error("read", &dir.record(), &error))?.uid();
     // SAFETY: the call has no arguments and cannot fail.
     if owner == unsafe { libc::geteuid() } {
@@ -92,7 +93,7 @@ fn check_owner(dir: &WorldDir) -> Result<(), CliError> {
     Err(CliError::failed(what, "run the command as that user, so that the nodes can write the new files"))
 }
 
-fn check_stopped(dir: &WorldDir, topology: &Topology) -> Result<(), CliError> {
+fn check_stopped(dir: &Directory, topology: &Topology) -> Result<(), CliError> {
     let mut running = process::running(dir);
     // A node that `up` has not started has no pid file, but LMDB locks a file while the node's state is open.
     let names = topology.nodes().map(|member| member.node.name.clone());
@@ -118,11 +119,12 @@ fn is_locked(path: &Path) -> bool {
 }
 
 /// Writes and verifies the nodes' new files beside the old ones.
-fn prepare(dir: &WorldDir, record: &WorldRecord, topology: &Topology) -> Result<Summary, CliError> {
+fn prepare(dir: &Directory, record: &Record, topology: &Topology) -> Result<Summary, CliError> {
     let scratch = dir.root().join("converting.tmp");
     // An id has 53 bits, so that every reader of JSON keeps it exact.
     let draw = || NodeId(rand::random_range(1..1 << 53));
-    let deployment = Deployment { topology, nodes: &dir.nodes(), scratch: &scratch, is_founded: record.was_founded(), draw };
+    let deployment =
+        farshore_legacy::Deployment { topology, nodes: &dir.nodes(), scratch: &scratch, is_founded: record.was_founded(), draw };
     let prepared = farshore_legacy::prepare(&deployment);
     if scratch.exists() {
         fs::remove_dir_all(&scratch).map_err(|error| io_error("remove", &scratch, &error))?;
@@ -143,21 +145,21 @@ fn failed(error: Error) -> CliError {
 }
 
 /// Copies the release's record and topology, and marks the directory as being converted.
-fn keep_record(dir: &WorldDir, record: &WorldRecord) -> Result<(), CliError> {
-    let original = WorldDir::new(dir.root().join(RELEASE));
+fn keep_record(dir: &Directory, record: &Record) -> Result<(), CliError> {
+    let original = Directory::new(dir.root().join(RELEASE));
     original.create_root()?;
     record.save(&original)?;
     write_durably(&dir.converting(), b"", 0o600).map_err(|error| io_error("write", &dir.converting(), &error))
 }
 
 /// Does everything that follows the commit. Each step can be repeated.
-fn finish(args: &Args, dir: &WorldDir, record: &WorldRecord, report: &mut Report) -> Result<(), CliError> {
+fn finish(args: &Args, dir: &Directory, record: &Record, report: &mut Report) -> Result<(), CliError> {
     report.originals = farshore_legacy::swap(&dir.nodes()).map_err(failed)?;
     report.originals.insert(0, dir.root().join(RELEASE));
     let topology = record.declared(dir)?;
     tls::ensure(dir, &topology)?;
     if topology.console.is_some() {
-        match args.world.file().map(|file| edit_topology(&file, &record.name).map(|edited| edited.then_some(file))) {
+        match args.world.location().file().map(|file| edit_topology(&file, &record.name).map(|edited| edited.then_some(file))) {
             Some(Ok(edited)) => report.edited_topology = edited,
             failed => {
                 failed.and_then(Result::err).inspect(|error| note(&error.what));
@@ -175,7 +177,7 @@ fn finish(args: &Args, dir: &WorldDir, record: &WorldRecord, report: &mut Report
 /// the file.
 fn edit_topology(file: &Path, name: &str) -> Result<bool, CliError> {
     let failed = |error| io_error("edit", file, &error);
-    let text = crate::input::text(file).map_err(failed)?;
+    let text = farshore_control::input::text(file).map_err(failed)?;
     if Topology::parse(&text, file)?.name != name {
         return Err(CliError::failed(format!("{} declares another deployment, and stays as it is", file.display()), ""));
     }

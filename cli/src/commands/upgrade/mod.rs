@@ -4,12 +4,11 @@ pub mod convert;
 mod features;
 mod raise;
 
+use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, io_failed};
 use crate::output::note;
-use crate::silence;
-use crate::topology_file::WorldArgs;
-use crate::wait::{self, Wait};
-use farshore_console::observe::Observer;
+use farshore_control::observe::Observer;
+use farshore_control::silence;
 use farshore_types::Features;
 use farshore_wire::admin::AdminCall;
 use farshore_wire::view::{StatusView, VolumeView};
@@ -46,7 +45,7 @@ pub struct Args {
     #[arg(long)]
     pub json: bool,
     #[command(flatten)]
-    pub world: WorldArgs,
+    pub world: DeploymentArgs,
 }
 
 /// A running deployment, as the command found it.
@@ -57,13 +56,13 @@ struct Deployment {
 }
 
 pub async fn run(args: Args) -> Done {
-    let (dir, feature) = (args.world.directory()?, args.require.or(args.unrequire));
+    let (dir, feature) = (args.world.location().directory()?, args.require.or(args.unrequire));
     if feature.is_none() && convert::is_due(&dir)? {
         return convert::run(&args, &dir);
     }
-    let observer = args.world.running()?.observer(args.volume.as_deref())?;
+    let observer = args.world.location().running()?.observer(args.volume.as_deref())?;
     let status = observer.status(|_| None).await;
-    let Some(volume) = status.volumes.first().cloned() else { return Err(silence::cause(&observer).await) };
+    let Some(volume) = status.volumes.first().cloned() else { return Err(silence::cause(&observer).await.into()) };
     let deployment = Deployment { volume, observer, status };
     match feature {
         Some(feature) => features::run(&args, &deployment, feature, args.require.is_some()).await,
@@ -74,9 +73,10 @@ pub async fn run(args: Args) -> Done {
 impl Deployment {
     async fn ask_primary(&self, call: &AdminCall) -> Result<(), CliError> {
         // The time that the operator took to confirm does not count.
-        wait::next_step();
+        let context = crate::terminal::context(false);
+        context.next_step();
         let ask = || async { self.observer.ask_keeper(self.observer.primary().await?, |_| call.clone()).await };
-        Wait::new("the primary", wait::patience(PATIENCE)).retry(ask).await?;
+        context.wait_for_answer("the primary", PATIENCE).retry(ask).await?;
         Ok(())
     }
 }

@@ -4,9 +4,9 @@
 use super::PATIENCE;
 use crate::error::CliError;
 use crate::output::note;
-use crate::topology_file::World;
-use crate::world::begin::{bucket_error, open_bucket};
 use bytes::Bytes;
+use farshore_control::Deployment;
+use farshore_control::deployment::bootstrap::{bucket_error, open_bucket};
 use farshore_objects::{Bucket, BucketError};
 use farshore_types::Uuid;
 use farshore_types::topology::RegionSpec;
@@ -28,7 +28,7 @@ pub struct Claims {
 
 impl Claims {
     /// Reads the claims in all buckets, and prints why a bucket does not answer.
-    pub async fn read(world: &World, volume: &str) -> Claims {
+    pub async fn read(world: &Deployment, volume: &str) -> Claims {
         let prefix = format!("{volume}/recoveries/");
         let list = async |region: &RegionSpec| {
             let bucket = open_bucket(&world.dir, &world.topology, region).await?;

@@ -6,14 +6,16 @@ mod claims;
 mod plan;
 
 use crate::commands::up;
+use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE};
 use crate::output::{note, print, print_json};
 use crate::progress::{Progress, Unit};
 use crate::shutdown;
-use crate::topology_file::{World, WorldArgs};
-use crate::world::{hosts, process};
+use crate::world::process;
 use claims::Claims;
-use farshore_console::observe::addresses;
+use farshore_control::Deployment;
+use farshore_control::deployment::hosts;
+use farshore_control::observe::addresses;
 use farshore_types::topology::{NodeInRegion, RegionSpec, nearest};
 use farshore_types::{LogIndex, rfc3339};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
@@ -52,7 +54,7 @@ pub struct Args {
     #[arg(long, default_value = "10m", value_name = "DURATION", value_parser = crate::moment::duration)]
     timeout: Duration,
     #[command(flatten)]
-    world: WorldArgs,
+    world: DeploymentArgs,
     /// Print JSON
     #[arg(long)]
     json: bool,
@@ -87,7 +89,7 @@ pub async fn run(args: Args) -> Done {
 }
 
 async fn recover(args: &Args) -> Result<(), CliError> {
-    let world = args.world.running()?;
+    let world = args.world.location().running()?;
     let node = world.topology.node(&args.name).ok_or_else(|| {
         let near = nearest(&args.name, world.topology.nodes().map(|member| member.node.name.as_str()));
         let mend = near.map_or_else(|| "`farshore status` shows the nodes".to_owned(), |near| format!("did you mean {near:?}?"));
@@ -138,7 +140,7 @@ fn show(args: &Args, report: &Report, text: &str) {
 }
 
 /// Starts the node and its region's embedded bucket, if they belong to this machine. `farshore up` would start the lost nodes too.
-async fn start_here(world: &World, node: NodeInRegion<'_>) -> Result<(), CliError> {
+async fn start_here(world: &Deployment, node: NodeInRegion<'_>) -> Result<(), CliError> {
     let name = &node.node.name;
     let has_directory = world.dir.node(name).join(farshore_primary::boot::IDENTITY).exists();
     if hosts::has_hosts(world)? || !has_directory || process::alive(&world.dir, name).is_some() {
@@ -179,7 +181,12 @@ impl Nodes {
     }
 
     /// Asks the survivor's peers, the other clusters and all buckets at once. Changes nothing.
-    async fn look(&self, world: &World, node: NodeInRegion<'_>, survivor: Survivor) -> Result<(Situation, Claims), CliError> {
+    async fn look(
+        &self,
+        world: &Deployment,
+        node: NodeInRegion<'_>,
+        survivor: Survivor,
+    ) -> Result<(Situation, Claims), CliError> {
         let answering = survivor.others.iter().filter(|other| other.answers == Some(true));
         let peers = answering.map(|peer| async { Some((peer.name.clone(), self.survivor(&peer.address).await.ok()?.standing)) });
         let others = world.topology.clusters().filter(|region| region.name != node.region.name);

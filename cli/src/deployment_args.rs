@@ -1,0 +1,47 @@
+//! The flags that say where a deployment is.
+
+use crate::terminal;
+use farshore_control::Location;
+use farshore_control::doctor::Preflight;
+use std::path::PathBuf;
+
+/// `--topology`, `--dir` and `--token`, on every verb that needs a deployment.
+#[derive(Clone, Debug, Default, clap::Args)]
+pub struct DeploymentArgs {
+    /// The file that declares regions, nodes and buckets [default: ./topology.toml, /etc/farshore/topology.toml, a built-in one]
+    #[arg(long, env = "FARSHORE_TOPOLOGY", value_name = "FILE")]
+    pub topology: Option<PathBuf>,
+    /// The directory with the data and logs of all local processes [default: `data_dir` of the topology, ./.farshore]
+    #[arg(long, env = "FARSHORE_DIR", value_name = "DIR")]
+    pub dir: Option<PathBuf>,
+    /// The file of `farshore token create`, or an operator's [default: the operator's in that directory]
+    #[arg(long, env = "FARSHORE_TOKEN", value_name = "FILE", hide_env_values = true)]
+    pub token: Option<PathBuf>,
+}
+
+impl DeploymentArgs {
+    /// The location, whose operations show their progress on the terminal.
+    pub fn location(&self) -> Location {
+        self.location_for(false)
+    }
+
+    /// With `json`, operations show neither their tasks nor their steps, because a program reads the output.
+    pub fn location_for(&self, json: bool) -> Location {
+        let DeploymentArgs { topology, dir, token } = self.clone();
+        Location { topology, dir, token, context: terminal::context(json) }
+    }
+}
+
+/// `--no-doctor`.
+#[derive(Clone, Copy, Debug, clap::Args)]
+pub struct PreflightArgs {
+    /// Do not check the buckets first, as `farshore doctor` does
+    #[arg(long)]
+    no_doctor: bool,
+}
+
+impl PreflightArgs {
+    pub fn get(self) -> Preflight {
+        if self.no_doctor { Preflight::Skip } else { Preflight::Run }
+    }
+}

@@ -1,0 +1,380 @@
+//! Bootstraps a deployment: creates clusters, marks buckets, formats volumes, and adds mirrors.
+//!
+//! Every step can be repeated and leaves alone what exists already. No step ever moves a primary (law 23).
+
+use super::dir::Directory;
+use super::record::Record;
+use super::secrets;
+use crate::deployment::Deployment;
+use crate::observe::{self, addresses};
+use crate::{Error, ErrorKind};
+use bytes::Bytes;
+use farshore_objects::{Bucket, BucketError};
+use farshore_types::topology::{BucketSpec, RegionSpec, Topology, VolumeSpec};
+use farshore_types::{BucketIdentity, BucketKind, ClusterId, Role, Uuid, VolumeRecord};
+use farshore_wire::admin::{AdminAnswer, AdminCall, Health, NewMember};
+use farshore_wire::admin_client::{AdminClient, AdminError};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long a step may take, for example until a new cluster has a leader.
+const STEP_MAX: Duration = Duration::from_secs(60);
+const TRY_EVERY: Duration = Duration::from_millis(100);
+/// How long one node may take; formatting waits for a majority's disks.
+const CALL_DEADLINE: Duration = Duration::from_secs(5);
+
+/// Runs all steps for these regions that are not done yet. Returns when their clusters are ready. For a region that has only a bucket, the
+/// only step is to mark the bucket.
+pub async fn bootstrap(deployment: &Deployment, record: &mut Record, regions: &[&RegionSpec]) -> Result<(), Error> {
+    let Deployment { topology, dir, .. } = deployment;
+    let begins = |name: &str| regions.iter().any(|region| region.name == name);
+    let clusters = || regions.iter().filter(|region| !region.nodes.is_empty());
+    for volume in topology.volumes() {
+        for region in clusters() {
+            initialize(deployment, region, record.is_founded(&region.name)).await?;
+        }
+        let volume_record = record_of(topology, record, &volume.name)?;
+        for region in regions {
+            // If an `apply` was interrupted, its repetition marks the new buckets.
+            if !record.is_marked(region) && !record.is_changing() {
+                mark_bucket(deployment, region, &volume.name, &identity_of(&volume_record, &region.name)).await?;
+                record.set_marked(region);
+                record.save(dir)?;
+            }
+        }
+        // Once any cluster has begun, the volume exists, and any of them may be its primary.
+        if begins(&volume.initial_primary) && !topology.clusters().any(|region| record.is_founded(&region.name)) {
+            format(deployment, volume, &volume_record).await?;
+        }
+        // A mirror that has begun once needs no answer from its primary.
+        for mirror in volume.mirrors.iter().filter(|mirror| begins(&mirror.region) && !record.is_founded(&mirror.region)) {
+            follow(deployment, &mirror.region, &volume_record).await?;
+        }
+        for region in clusters() {
+            ready(deployment, region).await?;
+        }
+        // A primary may need the answers of clusters that begin only after it.
+        if topology.clusters().all(|region| begins(&region.name) || record.is_founded(&region.name)) {
+            for region in clusters() {
+                serving(deployment, region).await?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The record that `format` writes, with the ids that were drawn for this deployment.
+fn record_of(topology: &Topology, record: &Record, volume: &str) -> Result<VolumeRecord, Error> {
+    let damaged = || Error::failed(format!("world.json has no ids for volume {volume:?}"), "begin anew in another --dir");
+    let (uuid, buckets) = record.ids(volume).ok_or_else(damaged)?;
+    if let Some(region) = topology.regions().iter().find(|region| !buckets.contains_key(region.name.as_str())) {
+        return Err(Error::failed(
+            format!("world.json has no bucket id for region {:?}", region.name),
+            "begin anew in another --dir",
+        ));
+    }
+    topology.record(volume, uuid, |region| buckets[region.name.as_str()]).ok_or_else(damaged)
+}
+
+/// The identity of a region's present bucket.
+pub fn identity_of(volume: &VolumeRecord, region: &str) -> BucketIdentity {
+    let recorded = volume.region(region).expect("the record was made of this topology");
+    BucketIdentity {
+        volume: volume.uuid,
+        region: region.to_owned(),
+        incarnation: recorded.incarnation.0,
+        bucket: recorded.bucket,
+    }
+}
+
+/// Creates the cluster from the region's nodes, and waits for a leader. Refuses to create a cluster a second time: if all its
+/// nodes are new, the old ones have the metadata.
+pub async fn initialize(deployment: &Deployment, region: &RegionSpec, founded: bool) -> Result<(), Error> {
+    let client = &deployment.admin(CALL_DEADLINE)?;
+    let addresses = addresses(region);
+    let first = addresses.first().expect("a cluster has nodes").clone();
+    let what = format!("the cluster of {} to form", region.name);
+    retry(deployment, &what, || async {
+        let health = client.health_of_all(&addresses).await;
+        if health.iter().flatten().any(|health| health.initialized) {
+            return leader_health(client, &addresses).await.map(|_| ());
+        }
+        // All nodes must answer, because the cluster needs the id that each has drawn.
+        let health = health.into_iter().collect::<Result<Vec<Health>, _>>()?;
+        if founded {
+            let message =
+                "it was made before, and none of these nodes belongs to it: bring its own nodes or their directories back";
+            return Err(AdminError::Failed { address: first.clone(), message: message.to_owned() });
+        }
+        if let Some(other) =
+            health.iter().find(|node| node.region != region.name || Some(ClusterId(node.cluster)) != region.cluster)
+        {
+            let message = format!("{} has started on another topology: give it this one, and an empty directory", other.name);
+            return Err(AdminError::Failed { address: first.clone(), message });
+        }
+        let members = health.into_iter().zip(&addresses);
+        let members = members.map(|(health, address)| NewMember { id: health.node, name: health.name, address: address.clone() });
+        client.call(&first, &AdminCall::Initialize { members: members.collect() }).await?;
+        leader_health(client, &addresses).await.map(|_| ())
+    })
+    .await
+}
+
+/// Opens the bucket that is declared for a region.
+pub async fn open_bucket(dir: &Directory, topology: &Topology, region: &RegionSpec) -> Result<Arc<dyn Bucket>, Error> {
+    let keys = secrets::of_region(dir, topology, region)?;
+    farshore_objects::open(&region.bucket.url, Some(keys)).await.map_err(|error| bucket_error(region, &error))
+}
+
+/// Opens the bucket of the witness, without a request to it.
+pub async fn open_witness(dir: &Directory, topology: &Topology, bucket: &BucketSpec) -> Result<Arc<dyn Bucket>, String> {
+    let keys = secrets::of_bucket(dir, topology, "the witness", bucket).map_err(|error| error.what)?;
+    farshore_objects::open(&bucket.url, Some(keys)).await.map_err(|error| error.to_string())
+}
+
+pub fn bucket_error(region: &RegionSpec, error: &BucketError) -> Error {
+    let kind = if error.is_transient() { ErrorKind::Unavailable } else { ErrorKind::Failed };
+    Error::new(kind, format!("cannot use the bucket of {}: {error}", region.name), "`farshore doctor` examines it")
+}
+
+/// Gives the region's bucket this identity object (law 12). Refuses a bucket that belongs to somebody else.
+pub async fn mark_bucket(
+    deployment: &Deployment,
+    region: &RegionSpec,
+    volume: &str,
+    identity: &BucketIdentity,
+) -> Result<(), Error> {
+    let Deployment { topology, dir, context, .. } = deployment;
+    let bucket = open_bucket(dir, topology, region).await?;
+    let object = BucketIdentity::object_of(volume);
+    let bytes = Bytes::from(serde_json::to_vec(identity).expect("plain data always serialises"));
+    let mark = async || {
+        // The embedded server is known to keep conditions.
+        if region.bucket.embedded.is_none() {
+            farshore_objects::check_conditions(&bucket, &crate::doctor::new_probe(volume)).await?;
+        }
+        match bucket.put_new(&object, bytes.clone(), crc32c::crc32c(&bytes)).await {
+            Err(BucketError::Conflict { .. }) => {}
+            put => return put.map(|_| Ok(())),
+        }
+        let found = read_identity(&*bucket, region, volume).await?;
+        match found.map_or(Ok(()), |found| check_owner(topology, region, volume, Some(identity.volume), &found)) {
+            Ok(()) => bucket.put_replace(&object, bytes.clone()).await.map(Ok),
+            refused => Ok(refused),
+        }
+    };
+    let wait = context.wait_for_answer(format!("the bucket of {}", region.name), STEP_MAX);
+    loop {
+        match wait.attempt(mark()).await? {
+            Err(error) if error.is_transient() => {
+                wait.pause(&error, TRY_EVERY).await.map_err(|_| bucket_error(region, &error))?;
+            }
+            marked => return marked.map_err(|error| bucket_error(region, &error))?,
+        }
+    }
+}
+
+/// The identity that a region's bucket carries; `None` if it has none.
+pub async fn read_identity(
+    bucket: &dyn Bucket,
+    region: &RegionSpec,
+    volume: &str,
+) -> Result<Option<BucketIdentity>, BucketError> {
+    let object = BucketIdentity::object_of(volume);
+    match bucket.get(&object).await {
+        Ok((bytes, _)) => serde_json::from_slice(&bytes).map(Some).map_err(|error| BucketError::Damaged {
+            bucket: bucket.url().to_owned(),
+            object,
+            detail: error.to_string(),
+        }),
+        Err(BucketError::NotFound { .. }) => Ok(None),
+        // A directory becomes a bucket with its first object.
+        Err(BucketError::NoBucket { .. }) if region.bucket.url.kind() == BucketKind::File => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// Refuses a bucket whose identity names another volume, or another region that is still declared. A volume that is not made yet has
+/// no uuid.
+pub fn check_owner(
+    topology: &Topology,
+    region: &RegionSpec,
+    volume: &str,
+    uuid: Option<Uuid>,
+    found: &BucketIdentity,
+) -> Result<(), Error> {
+    let is_ours = Some(found.volume) == uuid;
+    if is_ours && (found.region == region.name || topology.region(&found.region).is_none()) {
+        return Ok(());
+    }
+    let whose = if is_ours { "this" } else { "another" };
+    let what = format!("the bucket of {} belongs to region {} of {whose} volume ({})", region.name, found.region, found.volume);
+    let mut fix = format!("give `region.{}.bucket.url` a bucket of its own", region.name);
+    if !is_ours {
+        fix += &format!(", or, if that volume was purged, remove all objects below `{volume}/` from it");
+    }
+    Err(Error::refused(what, fix))
+}
+
+/// Writes the first entry of the volume. Leaves a cluster alone that already has one (law 23).
+pub async fn format(deployment: &Deployment, volume: &VolumeSpec, record: &VolumeRecord) -> Result<(), Error> {
+    let (client, topology) = (&deployment.admin(CALL_DEADLINE)?, &deployment.topology);
+    let primary = topology.region(&volume.initial_primary).expect("the topology was checked");
+    let addresses = addresses(primary);
+    retry(deployment, &format!("volume {} to be formatted", volume.name), || async {
+        let health = leader_health(client, &addresses).await?;
+        if health.formatted {
+            return Ok(());
+        }
+        client.call_leader(&addresses, &AdminCall::Format { volume: record.clone() }).await.map(|_| ())
+    })
+    .await
+}
+
+/// Makes the mirror follow the volume, and adds it to the present primary's roster, so that deletions wait for it (law 14).
+pub async fn follow(deployment: &Deployment, region: &str, record: &VolumeRecord) -> Result<(), Error> {
+    let (client, topology) = (&deployment.admin(CALL_DEADLINE)?, &deployment.topology);
+    let mirror = topology.region(region).expect("the topology was checked");
+    let (cluster, mirrors) = (mirror.cluster.expect("a mirror has nodes").0, addresses(mirror));
+    retry(deployment, &format!("{region} to follow volume {}", record.name), || async {
+        let health = leader_health(client, &mirrors).await?;
+        if health.role == Role::Mirror || health.formatted {
+            return Ok(());
+        }
+        client.call_leader(&mirrors, &AdminCall::Follow { volume: record.clone() }).await.map(|_| ())
+    })
+    .await?;
+    let nodes: Vec<String> = topology.nodes().map(|member| member.node.address()).collect();
+    retry(deployment, &format!("the primary to add {region} to the roster"), || async {
+        // Another cluster than the initial primary may keep the roster now.
+        let primary = observe::primary(client, topology, &nodes).await?;
+        client.call_leader(&addresses(primary), &AdminCall::RosterAdd { cluster }).await.map(|_| ())
+    })
+    .await
+}
+
+pub async fn ready(deployment: &Deployment, region: &RegionSpec) -> Result<(), Error> {
+    let client = &deployment.admin(CALL_DEADLINE)?;
+    let addresses = addresses(region);
+    retry(deployment, &format!("{} to serve", region.name), || async {
+        let health = leader_health(client, &addresses).await?;
+        if health.ready {
+            return Ok(());
+        }
+        let detail = format!("its leader {} is not ready yet", health.name);
+        Err(AdminError::NoLeader { asked: addresses.join(", "), detail })
+    })
+    .await
+}
+
+/// Waits until a cluster that takes itself for the primary serves, or has learned that it was replaced (law 19).
+async fn serving(deployment: &Deployment, region: &RegionSpec) -> Result<(), Error> {
+    let client = &deployment.admin(CALL_DEADLINE)?;
+    let addresses = addresses(region);
+    retry(deployment, &format!("{} to serve", region.name), || async {
+        match client.call_leader(&addresses, &AdminCall::Lag).await? {
+            (address, AdminAnswer::Lag(view)) => match view.regions.into_iter().find_map(|line| line.closed) {
+                Some(message) => Err(AdminError::NotYet { address, message }),
+                None => Ok(()),
+            },
+            (address, other) => Err(farshore_wire::admin_client::unexpected(&address, &other)),
+        }
+    })
+    .await
+}
+
+async fn leader_health(client: &AdminClient, addresses: &[String]) -> Result<Health, AdminError> {
+    match client.call_leader(addresses, &AdminCall::Health).await? {
+        (_, AdminAnswer::Health(health)) if health.is_leader => Ok(health),
+        (address, AdminAnswer::Health(health)) => Err(AdminError::NotLeader { address, leader: health.leader_address }),
+        (address, other) => Err(farshore_wire::admin_client::unexpected(&address, &other)),
+    }
+}
+
+/// Repeats a step while it may still succeed, usually for [`STEP_MAX`]. `what` completes "waiting for".
+async fn retry<F: Future<Output = Result<(), AdminError>>>(
+    deployment: &Deployment,
+    what: &str,
+    step: impl Fn() -> F,
+) -> Result<(), Error> {
+    let fix = "see `farshore status` and the logs in the deployment's directory, then repeat the command";
+    deployment.context.wait_for_answer(what, STEP_MAX).retry(step).await.map_err(|error| match error.is_transient() {
+        true => Error::timed_out(error.to_string(), fix),
+        false => Error::refused(format!("cannot get {what}: {error}"), fix),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::deployment::DEFAULT_TOPOLOGY;
+    use crate::fake_nodes;
+    use farshore_objects::conformance::faults::{body_length, read_head};
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    const THIRD_REGION: &str = r#"
+[region.ap-south]
+nodes = [{ name = "aps-a", listen = "127.0.0.1:7451" }]
+bucket = { url = "embedded://ap-south", listen = "127.0.0.1:7461" }
+"#;
+
+    /// Marks the bucket of `us-east`, which is declared as `bucket`.
+    async fn marked(dir: &std::path::Path, bucket: &str, volume: &VolumeRecord) -> Result<(), Error> {
+        let embedded = "bucket = { url = \"embedded://us-east\", listen = \"127.0.0.1:7421\" }";
+        let topology = Topology::parse(&DEFAULT_TOPOLOGY.replace(embedded, bucket), "topology.toml").unwrap();
+        let identity = identity_of(volume, "us-east");
+        mark_bucket(&Directory::new(dir), &topology, topology.region("us-east").unwrap(), ("demo", &identity)).await
+    }
+
+    #[tokio::test]
+    async fn law_12_a_directory_is_marked_for_one_volume() {
+        let temp = tempfile::tempdir().unwrap();
+        let bucket = format!("bucket = {{ url = \"file://{}/blocks\" }}", temp.path().display());
+        let ours = VolumeRecord::sample("demo", &["us-east", "eu-west"]);
+        marked(temp.path(), &bucket, &ours).await.unwrap();
+        marked(temp.path(), &bucket, &ours).await.unwrap();
+        assert_eq!(std::fs::read_dir(temp.path().join("blocks/demo")).unwrap().count(), 1, "nothing but the identity stays");
+        let theirs = VolumeRecord { uuid: farshore_types::Uuid([8; 16]), ..ours };
+        let error = marked(temp.path(), &bucket, &theirs).await.unwrap_err();
+        assert!(error.what.contains("another volume") && error.fix.contains("remove all objects below `demo/`"), "{error}");
+    }
+
+    /// Answers that there is no object, and that everything was stored.
+    async fn careless(listener: tokio::net::TcpListener) {
+        while let Ok((mut stream, _)) = listener.accept().await {
+            tokio::spawn(async move {
+                let head = read_head(&mut stream).await.unwrap();
+                stream.read_exact(&mut vec![0; body_length(&head)]).await.unwrap();
+                let status = if head.starts_with(b"HEAD") { "404 Not Found" } else { "200 OK" };
+                let answer = format!("HTTP/1.1 {status}\r\ncontent-length: 0\r\nconnection: close\r\n\r\n");
+                stream.write_all(answer.as_bytes()).await.unwrap();
+            });
+        }
+    }
+
+    #[tokio::test]
+    async fn law_16_a_service_that_lets_two_writers_create_one_object_is_refused() {
+        let temp = tempfile::tempdir().unwrap();
+        let keys = temp.path().join("keys");
+        std::fs::write(&keys, "access_key=a\nsecret_key=b\n").unwrap();
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (address, keys) = (listener.local_addr().unwrap(), keys.display());
+        tokio::spawn(careless(listener));
+        let bucket = format!("bucket = {{ url = \"s3+http://{address}/mine\", credentials = {{ file = \"{keys}\" }} }}");
+        let error = marked(temp.path(), &bucket, &VolumeRecord::sample("demo", &["us-east", "eu-west"])).await.unwrap_err();
+        assert!(error.what.contains("us-east") && error.what.contains("If-None-Match"), "{error}");
+    }
+
+    #[tokio::test]
+    async fn law_14_a_late_mirror_gets_on_the_roster_of_the_present_primary() {
+        let text = DEFAULT_TOPOLOGY.replace("mirrors = {", "mirrors = { ap-south = {},") + THIRD_REGION;
+        let declared = Topology::parse(&text, "topology.toml").unwrap();
+        assert_eq!(declared.volumes()[0].initial_primary, "us-east", "which is a mirror now");
+        let (topology, calls) = fake_nodes::start(&declared, |_| (2, "eu-west")).await;
+        let client = AdminClient::new(fake_nodes::operator(), "demo", CALL_DEADLINE);
+        let record = VolumeRecord::sample("demo", &["us-east", "eu-west", "ap-south"]);
+        follow(&client, &topology, "ap-south", &record).await.unwrap();
+        let cluster = topology.region("ap-south").unwrap().cluster.unwrap().0;
+        assert_eq!(*calls.lock().unwrap(), [("eu-west".to_owned(), AdminCall::RosterAdd { cluster })]);
+    }
+}

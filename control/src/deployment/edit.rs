@@ -1,0 +1,172 @@
+//! Changes the text of a topology, as an operator would with an editor: comments and the order of the rest stay. Pure.
+//!
+//! Each edit can be repeated. [`Edit::finish`] checks the result like any other topology.
+
+use crate::error::Error;
+use farshore_types::topology::Topology;
+use toml_edit::{Array, DocumentMut, InlineTable, Item, Table, TableLike, Value, value};
+
+pub struct Edit<'a> {
+    before: &'a Topology,
+    document: DocumentMut,
+    volume: &'a str,
+    region: &'a str,
+}
+
+impl<'a> Edit<'a> {
+    /// Begins to change one region of a volume.
+    pub fn of(before: &'a Topology, volume: &'a str, region: &'a str) -> Edit<'a> {
+        Edit { before, document: before.text.parse().expect("the text is that of a checked topology"), volume, region }
+    }
+
+    /// The table at this path, which is made if it is missing.
+    fn table(&mut self, path: &[&str]) -> &mut dyn TableLike {
+        let mut item = self.document.as_item_mut();
+        for (depth, key) in path.iter().enumerate() {
+            let mut section = Table::new();
+            section.set_implicit(depth + 1 < path.len());
+            let new = if item.is_inline_table() { value(InlineTable::new()) } else { Item::Table(section) };
+            item = item.as_table_like_mut().expect("a checked topology has a table here").entry(key).or_insert(new);
+        }
+        item.as_table_like_mut().expect("a checked topology has a table here")
+    }
+
+    fn region(&mut self) -> &mut dyn TableLike {
+        self.table(&["region", self.region])
+    }
+
+    /// Takes the region out of the volume's `mirrors` or `targets`.
+    fn unlist(&mut self, list: &str) {
+        let region = self.region;
+        if let Some(list) = self.table(&["volume", self.volume]).get_mut(list).and_then(Item::as_table_like_mut) {
+            list.remove(region);
+        }
+    }
+
+    /// Lists the region there, with those objectives that are given.
+    fn list(&mut self, list: &str, objectives: &[(&str, Option<&str>)]) {
+        let entry = self.table(&["volume", self.volume, list, self.region]);
+        for (key, objective) in objectives.iter().filter_map(|(key, objective)| Some((key, (*objective)?))) {
+            entry.insert(key, value(objective));
+        }
+    }
+
+    pub fn set_bucket(&mut self, bucket: InlineTable) {
+        self.region().insert("bucket", value(bucket));
+    }
+
+    /// Makes the region a mirror on these nodes, each a name and an address.
+    pub fn make_mirror(&mut self, nodes: &[(String, String)], rpo_metadata: Option<&str>, rpo_data: Option<&str>) {
+        let node = |(name, listen): &(String, String)| {
+            Value::from(InlineTable::from_iter([("name", name), ("listen", listen)])).decorated("\n  ", "")
+        };
+        let mut nodes: Array = nodes.iter().map(node).collect();
+        nodes.set_trailing_comma(true);
+        nodes.set_trailing("\n");
+        self.region().insert("nodes", value(nodes));
+        self.region().remove("workers_from");
+        self.unlist("targets");
+        self.list("mirrors", &[("rpo_metadata", rpo_metadata), ("rpo_data", rpo_data)]);
+    }
+
+    /// Makes it a region that has only a bucket. Without `workers_from` it keeps its workers, or gets those of all other clusters.
+    pub fn make_target(&mut self, workers_from: &[String], rpo_data: Option<&str>) {
+        self.region().remove("nodes");
+        if !workers_from.is_empty() || !self.region().contains_key("workers_from") {
+            self.set_workers(self.region, workers_from.iter().collect());
+        }
+        self.unlist("mirrors");
+        self.list("targets", &[("rpo_data", rpo_data)]);
+    }
+
+    fn set_workers(&mut self, of: &str, from: Array) {
+        let others = self.before.clusters().map(|region| &region.name).filter(|name| *name != self.region);
+        let from = if from.is_empty() { others.collect() } else { from };
+        self.table(&["region", of]).insert("workers_from", value(from));
+    }
+
+    /// Removes the region. `heir` gets its bucket in place of its own.
+    pub fn remove(&mut self, heir: Option<&str>) {
+        let region = self.region;
+        let mut removed = self.table(&["region"]).remove(region);
+        let bucket = removed.as_mut().and_then(|removed| removed.as_table_like_mut()?.remove("bucket")?.into_value().ok());
+        if let Some((heir, bucket)) = heir.zip(bucket) {
+            self.table(&["region", heir]).insert("bucket", value(bucket));
+        }
+        self.unlist("mirrors");
+        self.unlist("targets");
+        for other in self.before.regions().iter().filter(|other| other.workers_from.iter().any(|from| from == region)) {
+            self.set_workers(&other.name, other.workers_from.iter().filter(|from| *from != region).collect());
+        }
+    }
+
+    /// If the region is the initial primary, names the present one in its place: the file must name a region with nodes there, and
+    /// none of its mirrors. That moves nothing (law 23).
+    pub fn yield_to(&mut self, primary: &str) {
+        let region = self.region;
+        let volume = self.table(&["volume", self.volume]);
+        let initial = volume.get_mut("initial_primary").and_then(Item::as_value_mut);
+        let Some(initial) = initial.filter(|initial| initial.as_str() == Some(region)) else { return };
+        let comment = initial.decor().clone();
+        *initial = Value::from(primary);
+        *initial.decor_mut() = comment;
+        if let Some(mirrors) = volume.get_mut("mirrors").and_then(Item::as_table_like_mut) {
+            mirrors.remove(primary);
+        }
+    }
+
+    pub fn finish(self) -> Result<Topology, Error> {
+        Ok(Topology::parse(&self.document.to_string(), &self.before.origin)?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::deployment::{DATA_REGION, DEFAULT_TOPOLOGY};
+
+    /// Also checks that the edit changes nothing the second time.
+    fn edited(before: &Topology, region: &str, change: impl Fn(&mut Edit<'_>)) -> Topology {
+        let once = |before: &Topology| {
+            let mut edit = Edit::of(before, "demo", region);
+            change(&mut edit);
+            edit.finish().unwrap()
+        };
+        let after = once(before);
+        assert_eq!(once(&after).text, after.text);
+        after
+    }
+
+    #[test]
+    fn a_region_comes_gets_nodes_and_goes_and_the_file_is_as_it_was() {
+        let plain = Topology::parse(DEFAULT_TOPOLOGY, "t").unwrap();
+        let data = edited(&plain, "ap", |edit| {
+            edit.set_bucket(InlineTable::from_iter([("url", "file:///ap")]));
+            edit.make_target(&[], Some("1h"));
+        });
+        assert_eq!(data.region("ap").unwrap().workers_from, ["us-east", "eu-west"]);
+        assert_eq!(data.volumes()[0].objectives("ap").data.unwrap().as_secs(), 3600);
+        let mirror = edited(&data, "ap", |edit| edit.make_mirror(&[("ap-a".into(), "127.0.0.1:7461".into())], None, None));
+        assert_eq!((mirror.volumes()[0].mirrors.len(), mirror.volumes()[0].targets.len()), (2, 0));
+        assert_eq!(edited(&mirror, "ap", |edit| edit.remove(None)).text, DEFAULT_TOPOLOGY);
+        let inherited = edited(&data, "ap", |edit| edit.remove(Some("us-east")));
+        assert_eq!(inherited.region("us-east").unwrap().bucket.url.to_string(), "file:///ap");
+    }
+
+    #[test]
+    fn a_removed_region_copies_for_nobody() {
+        let three = Topology::parse(&format!("{DEFAULT_TOPOLOGY}{DATA_REGION}"), "t").unwrap();
+        assert_eq!(edited(&three, "eu-west", |edit| edit.remove(None)).region("gcp-us").unwrap().workers_from, ["us-east"]);
+    }
+
+    #[test]
+    fn law_23_the_initial_primary_can_leave_after_a_handover() {
+        let plain = Topology::parse(DEFAULT_TOPOLOGY, "t").unwrap();
+        let left = edited(&plain, "us-east", |edit| {
+            edit.remove(None);
+            edit.yield_to("eu-west");
+        });
+        assert_eq!((left.volumes()[0].initial_primary.as_str(), left.regions().len()), ("eu-west", 1));
+        assert_eq!(edited(&plain, "ap", |edit| edit.yield_to("eu-west")).text, DEFAULT_TOPOLOGY);
+    }
+}

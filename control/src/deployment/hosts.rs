@@ -1,0 +1,196 @@
+//! A deployment whose nodes run on several hosts, under systemd (decision 0093).
+//!
+//! No command starts or stops a process there, and no host's directory is the deployment's. The volume keeps the topology that was applied last,
+//! and each command that changes the deployment first derives this host's `world.json` from it.
+
+use super::record::{Change, Record};
+use super::running::{self, call_primary};
+use super::{Directory, bootstrap};
+use crate::deployment::Deployment;
+use crate::error::Error;
+use farshore_types::topology::{NodeInRegion, Topology};
+use farshore_types::{Uuid, VolumeRecord};
+use farshore_wire::admin::{AdminAnswer, AdminCall};
+use farshore_wire::admin_client::{AdminClient, AdminError, unexpected};
+use futures::future::select_ok;
+use std::time::Duration;
+
+/// How long one node may take to answer.
+const CALL_DEADLINE: Duration = Duration::from_secs(5);
+/// How long a command waits for a node that an operator starts.
+const START_MAX: Duration = Duration::from_secs(60);
+/// Pause between two polls by a node whose cluster has no number yet.
+const ASK_EVERY: Duration = Duration::from_secs(1);
+
+/// Whether the deployment has several hosts. A deployment that `up` has made never counts as such, wherever its nodes listen.
+pub fn has_hosts(deployment: &Deployment) -> Result<bool, Error> {
+    Ok(Record::load(&deployment.dir)?.map_or_else(|| deployment.topology.is_off_loopback(), |record| record.has_hosts()))
+}
+
+/// Updates this host's record from the running deployment. Returns `false` if the deployment is not founded yet.
+pub async fn adopt(deployment: &mut Deployment) -> Result<bool, Error> {
+    let known = Record::load(&deployment.dir)?;
+    if !has_hosts(deployment)? || known.as_ref().is_some_and(Record::is_changing) {
+        return Ok(true);
+    }
+    let client = deployment.admin(CALL_DEADLINE)?;
+    let was_founded = known.as_ref().is_some_and(Record::was_founded);
+    if !was_founded
+        && client.health_of_all(&addresses(&deployment.topology)).await.iter().flatten().all(|node| node.volume.is_none())
+    {
+        return Ok(false);
+    }
+    let (_, volume) = running::patiently(&deployment.context, || running::volume(&client, &deployment.topology)).await?;
+    let is_ours = known.as_ref().and_then(|record| record.ids(&volume.name)).is_some_and(|(uuid, _)| uuid == volume.uuid);
+    if was_founded && !is_ours {
+        let what =
+            format!("{} belongs to another volume than {} ({})", deployment.dir.root().display(), volume.name, volume.uuid);
+        return Err(Error::invalid(what, "name another directory with --dir"));
+    }
+    let text = match call_primary(deployment, &AdminCall::Topology).await? {
+        AdminAnswer::Topology { text: Some(text) } => text,
+        AdminAnswer::Topology { text: None } if is_ours => return Ok(false),
+        AdminAnswer::Topology { text: None } => {
+            let fix = "run the command on the machine where `farshore up` or the first `farshore apply` was run";
+            return Err(Error::failed(format!("no topology was applied to {} yet", volume.name), fix));
+        }
+        other => return Err(unexpected("the primary", &other).into()),
+    };
+    let record = Record::of_volume(&Topology::parse(&text, "the applied topology")?, &volume, known);
+    save(&record, &deployment.dir)?;
+    record.number(&mut deployment.topology);
+    Ok(true)
+}
+
+/// Creates the clusters and the volume on nodes that run already. It can be repeated on the same machine.
+pub async fn bootstrap(deployment: &Deployment) -> Result<(), Error> {
+    let regions = deployment.regions(None)?;
+    // Ids that are in a bucket already must stay.
+    let begun = Record::load(&deployment.dir)?.filter(|record| regions.iter().any(|region| record.is_marked(region)));
+    let mut record = begun.unwrap_or_else(|| draw(&deployment.topology));
+    record.change(&deployment.dir, &deployment.topology)?;
+    save(&record, &deployment.dir)?;
+    bootstrap::bootstrap(deployment, &mut record, &regions).await?;
+    publish(deployment).await?;
+    record.found(&regions);
+    record.declare(&deployment.topology);
+    record.save(&deployment.dir)
+}
+
+/// Stores the topology in the volume as the last applied one.
+pub async fn publish(deployment: &Deployment) -> Result<(), Error> {
+    let call = AdminCall::TopologyApplied { text: deployment.topology.text.clone() };
+    call_primary(deployment, &call).await.map(drop)
+}
+
+/// Publishes the topology after a command has changed a cluster's nodes, if the topology has no other change.
+pub async fn publish_nodes(deployment: &Deployment) -> Result<(), Error> {
+    let record = Record::load(&deployment.dir)?.filter(|record| record.has_hosts() && !record.is_changing());
+    match record.map(|record| record.change(&deployment.dir, &deployment.topology)) {
+        Some(Ok(Change::Nodes)) => publish(deployment).await,
+        _ => Ok(()),
+    }
+}
+
+/// Gives the clusters their numbers before a node starts (law 23): those of this host's record, else of the volume, and in a deployment that is
+/// not founded yet those of the file. A new mirror's node waits until `farshore apply` has added its cluster.
+pub async fn number_clusters(deployment: &mut Deployment, region: &str) -> Result<(), Error> {
+    let known = Record::load(&deployment.dir)?;
+    let has_own = known.as_ref().is_some_and(|record| record.cluster_of(region).is_some());
+    let has_all =
+        known.as_ref().is_some_and(|record| deployment.topology.clusters().all(|it| record.cluster_of(&it.name).is_some()));
+    if has_all {
+        return Ok(());
+    }
+    let (client, nodes) = (deployment.admin(CALL_DEADLINE)?, addresses(&deployment.topology));
+    let mut is_waiting = false;
+    let volume = loop {
+        match any_volume(&client, &nodes).await {
+            Ok((_, volume)) if has_own || volume.region(region).is_some_and(|own| own.cluster.is_some()) => break Some(volume),
+            Err(_) if has_own => return Ok(()),
+            Err(_)
+                if known.is_none()
+                    && !is_waiting
+                    && client.health_of_all(&nodes).await.iter().flatten().all(|node| node.volume.is_none()) =>
+            {
+                break None;
+            }
+            _ if std::mem::replace(&mut is_waiting, true) => {}
+            Ok(_) => {
+                tracing::info!("waiting until a cluster says which number {region} has; `farshore apply` gives a new mirror one")
+            }
+            Err(error) => tracing::info!("waiting until a cluster says which number {region} has: {error}"),
+        }
+        tokio::time::sleep(ASK_EVERY).await;
+    };
+    let mut record = known.unwrap_or_else(|| draw(&deployment.topology));
+    if let Some(volume) = volume {
+        record.take_clusters(&volume);
+    }
+    record.number(&mut deployment.topology);
+    save(&record, &deployment.dir)
+}
+
+/// Returns the address of the first leader that is found through these nodes, and that leader's record of the volume.
+pub async fn any_volume(client: &AdminClient, nodes: &[String]) -> Result<(String, VolumeRecord), AdminError> {
+    let ask = async |node: &String| match client.call_leader(std::slice::from_ref(node), &AdminCall::Volume).await? {
+        (address, AdminAnswer::Volume { volume }) => Ok((address, volume)),
+        (address, other) => Err(unexpected(&address, &other)),
+    };
+    // Prefers a refusal as the error, because it explains more than an unreachable node.
+    let refusal = std::sync::Mutex::new(None);
+    let keep_refusal = |error: &AdminError| {
+        if let (false, Ok(mut refusal)) = (error.is_transient(), refusal.lock()) {
+            *refusal = Some(error.clone());
+        }
+    };
+    let found = select_ok(nodes.iter().map(|node| Box::pin(async { ask(node).await.inspect_err(keep_refusal) })))
+        .await
+        .map(|(found, _)| found);
+    found.map_err(|last| refusal.into_inner().ok().flatten().unwrap_or(last))
+}
+
+/// Waits until a node answers. An operator has to start the node on its host.
+pub async fn await_node(deployment: &Deployment, member: NodeInRegion<'_>) -> Result<(), Error> {
+    let (client, name, address) = (deployment.admin(CALL_DEADLINE)?, &member.node.name, member.node.address());
+    let answered =
+        deployment.context.wait_for_answer(format!("{name} to start"), START_MAX).retry(|| client.health(&address)).await;
+    let fix = format!("start it on its host with `systemctl enable --now farshore-node@{name}`, then repeat the command");
+    answered.map(drop).map_err(|error| Error::unavailable(format!("{name} does not answer: {error}"), fix))
+}
+
+/// A digest of what nodes read only when they start.
+pub fn settings(topology: &Topology) -> String {
+    let of_volumes: Vec<_> = topology.volumes().iter().map(|volume| (volume.full_sync_every, volume.audit)).collect();
+    let text = format!("{:?}", (topology.raft, topology.log, topology.witness(), of_volumes, topology.backup()));
+    blake3::hash(text.as_bytes()).to_hex()[..16].to_owned()
+}
+
+/// Fails unless these nodes run with the declared settings.
+pub async fn check_restarted(deployment: &Deployment, members: &[NodeInRegion<'_>]) -> Result<(), Error> {
+    let nodes: Vec<String> = members.iter().map(|member| member.node.address()).collect();
+    let (health, wanted) = (deployment.admin(CALL_DEADLINE)?.health_of_all(&nodes).await, settings(&deployment.topology));
+    let behind = members.iter().zip(health).filter(|(_, health)| !health.as_ref().is_ok_and(|health| health.settings == wanted));
+    let cause = |health: Result<_, AdminError>| health.err().map(|error| format!(" ({error})")).unwrap_or_default();
+    let behind: Vec<String> = behind.map(|(member, health)| format!("{}{}", member.node.name, cause(health))).collect();
+    if behind.is_empty() {
+        return Ok(());
+    }
+    let fix = "copy the topology to their hosts, run `systemctl restart farshore-node@NAME` on one after another, and repeat the command";
+    Err(Error::failed(format!("these nodes do not run with the declared settings: {}", behind.join(", ")), fix))
+}
+
+fn addresses(topology: &Topology) -> Vec<String> {
+    topology.nodes().map(|member| member.node.address()).collect()
+}
+
+fn draw(topology: &Topology) -> Record {
+    Record::draw(topology, || Uuid(rand::random())).on_hosts()
+}
+
+fn save(record: &Record, dir: &Directory) -> Result<(), Error> {
+    dir.check_not_foreign()?;
+    dir.create_root()?;
+    record.save(dir)?;
+    dir.create()
+}

@@ -1,0 +1,127 @@
+//! A deployment: its topology, its directory on this machine, and the identity with which this process talks to its nodes.
+
+pub mod bootstrap;
+pub mod dir;
+pub mod edit;
+pub mod filling;
+pub mod hosts;
+mod location;
+pub mod record;
+mod remote;
+pub mod running;
+pub mod secrets;
+pub mod steps;
+pub mod tls;
+pub mod token_keys;
+
+pub use dir::Directory;
+pub use location::Location;
+pub use remote::SCHEME;
+
+use crate::observe::Observer;
+use crate::{Context, Error};
+use farshore_types::topology::{RegionSpec, Topology, VolumeSpec, nearest};
+use farshore_wire::admin_client::AdminClient;
+use farshore_wire::tls::Identity;
+use farshore_wire::token::TokenFile;
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+/// Two regions on one machine: the repository's own topology.
+pub const DEFAULT_TOPOLOGY: &str = include_str!("../../../topology.toml");
+/// A third region for tests, which has only a bucket.
+#[cfg(test)]
+pub const DATA_REGION: &str = include_str!("../../../types/src/topology/data-region.toml");
+
+/// A deployment as one caller sees it. Its methods are the operations of this library. A clone is cheap enough to make one for each operation.
+#[derive(Clone, Debug)]
+pub struct Deployment {
+    pub topology: Topology,
+    pub dir: Directory,
+    /// The token file that the caller has named.
+    pub token: Option<PathBuf>,
+    pub context: Context,
+    /// Read when it is first needed, because `up` may have to make it.
+    identity: Arc<OnceLock<Identity>>,
+}
+
+impl Deployment {
+    pub fn new(topology: Topology, dir: Directory, token: Option<PathBuf>) -> Deployment {
+        Deployment { topology, dir, token, context: Context::default(), identity: Arc::default() }
+    }
+
+    /// The same deployment, for operations with another timeout or callback.
+    pub fn with_context(self, context: Context) -> Deployment {
+        Deployment { context, ..self }
+    }
+
+    pub fn with_identity(self, identity: Identity) -> Deployment {
+        Deployment { identity: Arc::new(identity.into()), ..self }
+    }
+
+    /// Returns the identity that this process presents to nodes.
+    pub fn identity(&self) -> Result<Identity, Error> {
+        if let Some(identity) = self.identity.get() {
+            return Ok(identity.clone());
+        }
+        let identity = tls::of_command(&self.dir, &self.topology, self.token.as_deref())?;
+        Ok(self.identity.get_or_init(|| identity).clone())
+    }
+
+    /// The file of `--token`, as it is now.
+    pub fn token_file(&self) -> Result<Option<TokenFile>, Error> {
+        self.token.as_deref().map(TokenFile::read).transpose().map_err(tls::unusable_token)
+    }
+
+    /// A client for operators' calls, each of which may take as long as `deadline`.
+    pub fn admin(&self, deadline: Duration) -> Result<AdminClient, Error> {
+        Ok(AdminClient::new(self.identity()?, self.volume(None)?.name.clone(), deadline))
+    }
+
+    /// The volume of this name; `None` means the only one.
+    pub fn volume(&self, name: Option<&str>) -> Result<&VolumeSpec, Error> {
+        let volumes = self.topology.volumes();
+        let Some(name) = name else { return Ok(volumes.first().expect("every topology has a volume")) };
+        if name.starts_with(SCHEME) {
+            return Err(Error::invalid(
+                "only `mount` and `worker` take a volume's URL",
+                "name the volume, and the topology with --topology",
+            ));
+        }
+        self.topology.volume(name).ok_or_else(|| {
+            let names: Vec<&str> = volumes.iter().map(|volume| volume.name.as_str()).collect();
+            unknown("volume", name, &names, &self.topology)
+        })
+    }
+
+    /// An observer that asks the nodes about the volume of this name; `None` means the only one.
+    pub fn observer(&self, volume: Option<&str>) -> Result<Observer, Error> {
+        let volume = self.volume(volume)?.name.clone();
+        Ok(Observer::new(self.identity()?, self.topology.clone(), volume))
+    }
+
+    /// Refuses a region that is not declared.
+    pub fn region(&self, name: &str) -> Result<&RegionSpec, Error> {
+        self.topology.region(name).ok_or_else(|| {
+            let names: Vec<&str> = self.topology.regions().iter().map(|region| region.name.as_str()).collect();
+            unknown("region", name, &names, &self.topology)
+        })
+    }
+
+    /// The region of this name; `None` means all.
+    pub fn regions(&self, name: Option<&str>) -> Result<Vec<&RegionSpec>, Error> {
+        match name {
+            Some(name) => Ok(vec![self.region(name)?]),
+            None => Ok(self.topology.regions().iter().collect()),
+        }
+    }
+}
+
+fn unknown(kind: &str, name: &str, names: &[&str], topology: &Topology) -> Error {
+    let fix = match nearest(name, names.iter().copied()) {
+        Some(near) => format!("did you mean {near:?}?"),
+        None => format!("it declares: {}", names.join(", ")),
+    };
+    Error::invalid(format!("{} declares no {kind} {name:?}", topology.origin.display()), fix)
+}

@@ -1,0 +1,149 @@
+//! A running deployment, as `plan` and `apply` see it: the topology that its processes run on, and the volume's record.
+
+use super::record::Record;
+use super::steps::{Present, Step, steps};
+use super::{Directory, bootstrap};
+use crate::deployment::Deployment;
+use crate::observe::{self, addresses};
+use crate::{Context, Error};
+use farshore_types::topology::{RegionSpec, Topology};
+use farshore_types::{Role, VolumeRecord};
+use farshore_wire::admin::{AdminAnswer, AdminCall, ClusterStatus};
+use farshore_wire::admin_client::{AdminClient, AdminError, unexpected};
+use std::time::Duration;
+
+/// How long one node may take; a change waits for a majority's disks.
+const CALL_DEADLINE: Duration = Duration::from_secs(5);
+/// How long the volume may be without a primary that answers; an election takes much less.
+const SILENT_MAX: Duration = Duration::from_secs(60);
+
+pub struct Running {
+    pub record: Record,
+    pub topology: Topology,
+    pub volume: VolumeRecord,
+    /// The region that is primary now.
+    pub primary: String,
+    pub client: AdminClient,
+    context: Context,
+    /// See [`Present::retired`].
+    retired: Vec<String>,
+}
+
+impl Running {
+    /// Reads the record in the declared deployment's directory, and asks the primary for the volume's record.
+    pub async fn load(declared: &Deployment) -> Result<Running, Error> {
+        let dir = &declared.dir;
+        let record = Record::load(dir)?.ok_or_else(|| {
+            let what = format!("no deployment lives in {}", dir.root().display());
+            Error::invalid(what, "`farshore up` makes it; name its directory with --dir or $FARSHORE_DIR")
+        })?;
+        record.check_name(dir, &declared.topology)?;
+        let topology = record.running(dir)?;
+        let client = declared.admin(CALL_DEADLINE)?;
+        let (primary, volume) = patiently(&declared.context, || volume(&client, &topology)).await?;
+        let mut retired = vec![];
+        // Only an interrupted change leaves a retired cluster in the volume's record.
+        for region in
+            topology.clusters().filter(|region| record.is_changing() && declared.topology.region(&region.name).is_some())
+        {
+            if let Ok((_, AdminAnswer::Lag(lag))) = client.call_leader(&addresses(region), &AdminCall::Lag).await {
+                let lines = lag.regions.into_iter().filter(|line| line.role == Role::Retired);
+                retired.extend(lines.map(|line| line.region));
+            }
+        }
+        Ok(Running { record, topology, volume, primary, client, context: declared.context.clone(), retired })
+    }
+
+    /// Reads the volume's record again.
+    pub async fn refresh(&mut self) -> Result<(), Error> {
+        (self.primary, self.volume) = patiently(&self.context, || volume(&self.client, &self.topology)).await?;
+        Ok(())
+    }
+
+    /// Returns the steps that bring the deployment to its declared state. The buckets of the regions in `lost` begin anew.
+    pub fn steps(&self, declared: &Deployment, lost: &[String]) -> Result<Vec<Step>, Error> {
+        lost.iter().try_for_each(|region| declared.region(region).map(drop))?;
+        let names = declared.topology.clusters().map(|region| region.name.clone());
+        let unfounded: Vec<String> = names.filter(|name| !self.record.is_founded(name) && *name != self.primary).collect();
+        let Running { topology, volume, primary, retired, .. } = self;
+        let mut steps = steps(Present { topology, volume, primary, unfounded: &unfounded, retired, lost }, &declared.topology)?;
+        // Only `up` starts consoles.
+        steps.retain(|step| *step != Step::RestartConsole || !self.record.has_hosts());
+        Ok(steps)
+    }
+
+    /// Whether the bucket that `topology` names for a region of the volume carries the region's present identity.
+    pub async fn has_present_bucket(&self, dir: &Directory, topology: &Topology, name: &str) -> Result<bool, Error> {
+        let Some(region) = topology.region(name) else { return Ok(false) };
+        let found =
+            bootstrap::read_identity(&*bootstrap::open_bucket(dir, topology, region).await?, region, &self.volume.name).await;
+        Ok(found.map_err(|error| bootstrap::bucket_error(region, &error))? == Some(bootstrap::identity_of(&self.volume, name)))
+    }
+
+    /// Makes a call to the primary once.
+    pub async fn ask(&self, call: &AdminCall) -> Result<AdminAnswer, AdminError> {
+        ask_primary(&self.client, &self.topology, call).await
+    }
+
+    /// Sends an idempotent call to the primary, and retries until it is answered.
+    pub async fn call(&self, call: &AdminCall) -> Result<AdminAnswer, Error> {
+        patiently(&self.context, || self.ask(call)).await
+    }
+
+    /// Refuses while a switchover is not decided (law 21).
+    pub async fn check_not_frozen(&self) -> Result<(), Error> {
+        match self.call(&AdminCall::Health).await? {
+            AdminAnswer::Health(health) if health.role == Role::Frozen => {
+                let what = format!("{} is frozen, and nothing changes until its switchover is decided", health.region);
+                Err(Error::refused(what, "see `farshore status` and runbooks/planned-move.md, then repeat the command"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Asks the primary's leader for the status of the volume and its clients.
+    pub async fn status(&self) -> Result<ClusterStatus, Error> {
+        match self.call(&AdminCall::Status).await? {
+            AdminAnswer::Status(status) => Ok(status),
+            other => Err(unexpected(&self.primary, &other).into()),
+        }
+    }
+}
+
+async fn ask_primary(client: &AdminClient, topology: &Topology, call: &AdminCall) -> Result<AdminAnswer, AdminError> {
+    client.call_leader(&addresses(primary(client, topology).await?), call).await.map(|(_, answer)| answer)
+}
+
+/// Sends an idempotent call to the present primary, and retries until it is answered.
+pub async fn call_primary(deployment: &Deployment, call: &AdminCall) -> Result<AdminAnswer, Error> {
+    let client = deployment.admin(CALL_DEADLINE)?;
+    patiently(&deployment.context, || ask_primary(&client, &deployment.topology, call)).await
+}
+
+async fn primary<'t>(client: &AdminClient, topology: &'t Topology) -> Result<&'t RegionSpec, AdminError> {
+    let nodes: Vec<String> = topology.nodes().map(|member| member.node.address()).collect();
+    observe::primary(client, topology, &nodes).await
+}
+
+/// The primary's region, and the volume's record there.
+pub async fn volume(client: &AdminClient, topology: &Topology) -> Result<(String, VolumeRecord), AdminError> {
+    let primary = primary(client, topology).await?;
+    match client.call_leader(&addresses(primary), &AdminCall::Volume).await? {
+        (_, AdminAnswer::Volume { volume }) => Ok((primary.name.clone(), volume)),
+        (address, other) => Err(unexpected(&address, &other)),
+    }
+}
+
+/// Asks again while the deployment has no primary that answers, usually for [`SILENT_MAX`].
+pub async fn patiently<T, F: Future<Output = Result<T, AdminError>>>(context: &Context, ask: impl Fn() -> F) -> Result<T, Error> {
+    Ok(context.wait_for_answer("the primary", SILENT_MAX).retry(ask).await?)
+}
+
+/// Asks again while the same call may still succeed, for `patience` or until the timeout.
+pub async fn ask_for<T, F: Future<Output = Result<T, AdminError>>>(
+    context: &Context,
+    patience: Duration,
+    ask: impl Fn() -> F,
+) -> Result<T, Error> {
+    Ok(context.wait_for_answer("a cluster to answer", patience).retry(ask).await?)
+}

@@ -1,0 +1,496 @@
+//! Decides what must be done so that a running deployment is as declared. Pure.
+//!
+//! The volume's record says which regions there are. The rest is compared with the topology that the processes run on. No step moves a
+//! primary (law 23).
+
+use crate::error::Error;
+use farshore_types::topology::{NodeSpec, RegionSpec, Topology, VolumeSpec};
+use farshore_types::{BucketUrl, RegionRecord, RegionState, VolumeRecord};
+use serde::Serialize;
+use std::collections::BTreeSet;
+use std::fmt;
+
+/// A step that removes one difference between the running deployment and the declared one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(tag = "step", rename_all = "snake_case")]
+pub enum Step {
+    /// A region that has only a bucket joins, and gets a copy of all data.
+    AddRegion {
+        region: String,
+    },
+    /// A region with nodes joins as a mirror.
+    AddMirror {
+        region: String,
+    },
+    /// A region that is there gets its cluster, and becomes a mirror.
+    AddCluster {
+        region: String,
+    },
+    /// A mirror's cluster leaves. The region keeps its bucket.
+    RemoveCluster {
+        region: String,
+    },
+    /// Clients open the same bucket with other options, such as limits.
+    SetBucketOptions {
+        region: String,
+        to: String,
+    },
+    /// A region gets another bucket in place of its present one.
+    ReplaceBucket {
+        region: String,
+        from: String,
+        to: String,
+    },
+    /// Workers of these regions copy into a region's bucket.
+    SetWorkers {
+        region: String,
+        from: Vec<String>,
+    },
+    AddNode {
+        region: String,
+        node: String,
+    },
+    RemoveNode {
+        region: String,
+        node: String,
+    },
+    /// The backup in a region's earlier bucket is copied into its present one, with the blocks that only it needs.
+    MoveBackup {
+        region: String,
+    },
+    /// The nodes restart one after another, since they read these settings when they start.
+    RestartNodes {
+        settings: Vec<String>,
+    },
+    /// The console reads the topology when it starts.
+    RestartConsole,
+    /// A region that has only a bucket leaves. Its objects stay.
+    RemoveRegion {
+        region: String,
+    },
+}
+
+impl Step {
+    /// The region that the step is about.
+    pub fn region(&self) -> Option<&str> {
+        match self {
+            Step::AddRegion { region }
+            | Step::AddMirror { region }
+            | Step::AddCluster { region }
+            | Step::RemoveCluster { region }
+            | Step::SetBucketOptions { region, .. }
+            | Step::ReplaceBucket { region, .. }
+            | Step::SetWorkers { region, .. }
+            | Step::MoveBackup { region }
+            | Step::AddNode { region, .. }
+            | Step::RemoveNode { region, .. }
+            | Step::RemoveRegion { region } => Some(region),
+            Step::RestartNodes { .. } | Step::RestartConsole => None,
+        }
+    }
+
+    /// Whether the step calls for a copy of all data.
+    pub fn copies_everything(&self) -> bool {
+        matches!(self, Step::AddRegion { .. } | Step::AddMirror { .. } | Step::ReplaceBucket { .. })
+    }
+}
+
+impl fmt::Display for Step {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Step::AddRegion { region } => write!(f, "add region {region}: its bucket gets a copy of all data"),
+            Step::AddMirror { region } => {
+                write!(f, "add mirror {region}: its nodes get all metadata, its bucket a copy of all data")
+            }
+            Step::AddCluster { region } => {
+                write!(f, "make {region} a mirror: its nodes get all metadata, its blocks are verified")
+            }
+            Step::RemoveCluster { region } => {
+                write!(f, "remove the cluster of {region}: it commits that it is out, and its mounts go on with the primary")
+            }
+            Step::SetBucketOptions { region, to } => write!(f, "change the options of the bucket of {region}: {to}"),
+            Step::ReplaceBucket { region, from, to } if from == to => {
+                write!(
+                    f,
+                    "begin the lost bucket of {region} anew: {to} gets a copy of all data, unless it still has its identity"
+                )
+            }
+            Step::ReplaceBucket { region, from, to } => {
+                let then = "it gets all data that it lacks, and the old one is read until then";
+                write!(f, "replace the bucket of {region}: {to} instead of {from}; {then}")
+            }
+            Step::SetWorkers { region, from } => write!(f, "clients of {} copy to {region}", from.join(", ")),
+            Step::MoveBackup { region } => {
+                write!(f, "move the backup of {region}: this machine copies it, and the blocks that it needs")
+            }
+            Step::AddNode { region, node } => write!(f, "add node {node} to {region}"),
+            Step::RemoveNode { region, node } => write!(f, "remove node {node} from {region}"),
+            Step::RestartNodes { settings } => write!(f, "restart the nodes one after another, for: {}", settings.join(", ")),
+            Step::RestartConsole => f.write_str("restart the console, which reads the topology when it starts"),
+            Step::RemoveRegion { region } => {
+                write!(f, "remove region {region}, once nobody writes there and all its blocks are elsewhere; its objects stay")
+            }
+        }
+    }
+}
+
+/// The present state of the running deployment.
+#[derive(Clone, Copy)]
+pub struct Present<'a> {
+    pub topology: &'a Topology,
+    pub volume: &'a VolumeRecord,
+    pub primary: &'a str,
+    /// Regions whose cluster was not created yet, although the record may have its number.
+    pub unfounded: &'a [String],
+    /// Regions whose cluster has committed that it is out, although the record still has it.
+    pub retired: &'a [String],
+    /// Regions whose bucket has lost its content, as the operator says.
+    pub lost: &'a [String],
+}
+
+/// The steps from what runs to what is declared, in order. Empty if there is nothing to do. Fails if the difference cannot be removed
+/// while the deployment runs.
+pub fn steps(present: Present<'_>, declared: &Topology) -> Result<Vec<Step>, Error> {
+    let Present { topology: running, volume, .. } = present;
+    check_settings(running, declared)?;
+    let gone = || volume.present().filter(|record| declared.region(&record.name).is_none());
+    let (mut steps, mut after_removals) = (vec![], vec![]);
+    for region in declared.regions() {
+        // A bucket serves one region at a time.
+        let inherits = gone().any(|record| is_at(record, &region.bucket.url));
+        if inherits { &mut after_removals } else { &mut steps }.extend(region_steps(present, region)?);
+    }
+    let settings = changed_settings(running, declared);
+    // The nodes write the backup into a new bucket only when it has the earlier moments.
+    let moves = backup_moves(present, declared);
+    let restart_among = if moves.is_empty() { &mut steps } else { &mut after_removals };
+    restart_among.extend(moves);
+    if !settings.is_empty() {
+        restart_among.push(Step::RestartNodes { settings });
+    }
+    // All clusters leave first: a bucket is let go only when each cluster that stays has its blocks.
+    for record in gone().filter(|record| record.cluster.is_some()) {
+        steps.push(cluster_removal(record, present.primary)?);
+    }
+    steps.extend(gone().map(|record| Step::RemoveRegion { region: record.name.clone() }));
+    steps.extend(after_removals);
+    steps.extend(declared.regions().iter().filter_map(|region| workers_step(volume, region)));
+    if declared.console.is_some() && (!steps.is_empty() || !are_alike(running, declared)) {
+        steps.push(Step::RestartConsole);
+    }
+    check_voters(running, declared, &steps)?;
+    Ok(steps)
+}
+
+/// A backup moves with its region's bucket, unless the old one is lost. An embedded bucket keeps its objects at a new address.
+fn backup_moves(present: Present<'_>, declared: &Topology) -> Vec<Step> {
+    let (Some((before, _)), Some((after, _))) = (present.topology.backup(), declared.backup()) else { return vec![] };
+    let has_moved = |name: &str| {
+        present.topology.region(name).zip(declared.region(name)).is_some_and(|(old, new)| {
+            !old.bucket.url.has_location_of(&new.bucket.url) && (old.bucket.embedded.is_none() || new.bucket.embedded.is_none())
+        })
+    };
+    let moved = after.to.iter().filter(|name| before.to.contains(name) && !present.lost.contains(name) && has_moved(name));
+    moved.map(|name| Step::MoveBackup { region: name.clone() }).collect()
+}
+
+/// Refuses to change who votes under a witness: majorities of two different sets need not intersect (decision 0090).
+fn check_voters(running: &Topology, declared: &Topology, steps: &[Step]) -> Result<(), Error> {
+    let of_cluster = |step: &Step| matches!(step, Step::AddMirror { .. } | Step::AddCluster { .. } | Step::RemoveCluster { .. });
+    let what = match (running.witness(), declared.witness()) {
+        (None, None) => return Ok(()),
+        (Some(old), Some(new)) if !old.bucket.url.has_location_of(&new.bucket.url) => "the witness cannot move",
+        _ if steps.iter().any(of_cluster) => "no cluster can be added or removed",
+        _ => return Ok(()),
+    };
+    let fix = "run `farshore apply` for each in turn: fencing = \"operator\" (with --destroyed REGION if one is lost), \
+                this change, fencing = \"witness\"";
+    Err(Error::invalid(format!("{what} under fencing = \"witness\", because the voters are fixed"), fix))
+}
+
+/// The regions whose present buckets must hold everything when these steps remove another: the primary, unless it gets a new bucket before,
+/// and each region that takes over a bucket afterwards.
+pub fn relied_on<'a>(steps: &'a [Step], primary: &'a str) -> BTreeSet<&'a str> {
+    let Some(removal) = steps.iter().position(|step| matches!(step, Step::RemoveRegion { .. })) else { return BTreeSet::new() };
+    let replaced =
+        |steps: &'a [Step]| steps.iter().filter(|step| matches!(step, Step::ReplaceBucket { .. })).filter_map(Step::region);
+    let stays = replaced(&steps[..removal]).all(|region| region != primary);
+    replaced(&steps[removal..]).chain(stays.then_some(primary)).collect()
+}
+
+/// Refuses to change what is fixed for as long as the deployment runs.
+fn check_settings(running: &Topology, declared: &Topology) -> Result<(), Error> {
+    if running.session_lease != declared.session_lease {
+        return Err(not_yet("`clients.session_lease` of a running deployment"));
+    }
+    for spec in declared.volumes() {
+        let Some(now) = running.volume(&spec.name) else { return Err(not_yet(&format!("another volume ({})", spec.name))) };
+        let fixed = |spec: &VolumeSpec| (spec.block_size, spec.compression, spec.trash_days);
+        if fixed(now) != fixed(spec) {
+            let what =
+                format!("`volume.{}`: block_size, compression and trash_days are fixed when the volume is made", spec.name);
+            return Err(Error::invalid(what, "bring them back; a new volume can have others"));
+        }
+    }
+    match running.volumes().iter().find(|volume| declared.volume(&volume.name).is_none()) {
+        Some(volume) => Err(not_yet(&format!("removing the volume {}", volume.name))),
+        None => Ok(()),
+    }
+}
+
+fn not_yet(what: &str) -> Error {
+    let fix = "bring the file back, or begin anew (`farshore down --purge`)";
+    Error::invalid(format!("changing {what}: not available yet"), fix)
+}
+
+/// Names the changed settings among those that the nodes read when they start.
+fn changed_settings(running: &Topology, declared: &Topology) -> Vec<String> {
+    let full_sync = |topology: &Topology| topology.volumes().iter().map(|volume| volume.full_sync_every).collect::<Vec<_>>();
+    let audit = |topology: &Topology| topology.volumes().first().and_then(|volume| volume.audit);
+    let changed = [
+        ("raft", running.raft != declared.raft),
+        ("log", running.log != declared.log),
+        ("fencing", running.witness() != declared.witness()),
+        ("full_sync", full_sync(running) != full_sync(declared)),
+        ("backup", running.backup() != declared.backup()),
+        ("audit", audit(running) != audit(declared)),
+    ];
+    changed.into_iter().filter(|(_, changed)| *changed).map(|(name, _)| name.to_owned()).collect()
+}
+
+/// Whether two topologies mean the same to a reader of their regions and objectives.
+fn are_alike(running: &Topology, declared: &Topology) -> bool {
+    let by_name = |topology: &Topology| {
+        let mut regions = topology.regions().to_vec();
+        regions.sort_by(|one, other| one.name.cmp(&other.name));
+        regions
+    };
+    (running.console, running.anonymous_api, &running.webhook) == (declared.console, declared.anonymous_api, &declared.webhook)
+        && running.volumes() == declared.volumes()
+        && by_name(running) == by_name(declared)
+}
+
+/// Whether the region's present bucket is at this URL, whatever its options.
+pub fn is_at(record: &RegionRecord, url: &BucketUrl) -> bool {
+    BucketUrl::parse(&record.address).is_ok_and(|present| present.has_location_of(url))
+}
+
+fn region_steps(present: Present<'_>, region: &RegionSpec) -> Result<Vec<Step>, Error> {
+    let (name, has_nodes) = (&region.name, !region.nodes.is_empty());
+    let Some(record) = present.volume.region(name) else {
+        let region = name.clone();
+        return Ok(vec![if has_nodes { Step::AddMirror { region } } else { Step::AddRegion { region } }]);
+    };
+    if let RegionState::Leaving { .. } = record.state {
+        let what = format!("{name} is being removed, and cannot come back under the same name before that is done");
+        return Err(Error::invalid(what, "remove it from the file, `farshore apply`, and add it again"));
+    }
+    let mut steps = vec![];
+    let (from, to) = (record.address.clone(), region.bucket.url.to_string());
+    if !is_at(record, &region.bucket.url) || present.lost.contains(name) {
+        steps.push(Step::ReplaceBucket { region: name.clone(), from, to });
+    } else if from != to {
+        steps.push(Step::SetBucketOptions { region: name.clone(), to });
+    }
+    match (record.cluster, has_nodes) {
+        (None, false) => {}
+        (Some(_), false) => steps.push(cluster_removal(record, present.primary)?),
+        // The cluster's removal was interrupted and taken back. A retired cluster never follows again, so a new cluster replaces it.
+        (Some(_), true) if present.retired.contains(name) => {
+            steps.extend([Step::RemoveCluster { region: name.clone() }, Step::AddCluster { region: name.clone() }]);
+        }
+        (Some(_), true) if !present.unfounded.contains(name) => steps.extend(node_steps(present.topology.region(name), region)?),
+        (_, true) => steps.push(Step::AddCluster { region: name.clone() }),
+    }
+    Ok(steps)
+}
+
+/// A new region begins with the workers of those regions that are there before it.
+fn workers_step(volume: &VolumeRecord, region: &RegionSpec) -> Option<Step> {
+    let wanted: Option<Vec<_>> = region.workers_from.iter().map(|name| Some(volume.region(name)?.id)).collect();
+    let is_so = wanted.is_some_and(|wanted| volume.region(&region.name).is_none_or(|record| record.workers_from == wanted));
+    (!is_so && region.nodes.is_empty())
+        .then(|| Step::SetWorkers { region: region.name.clone(), from: region.workers_from.clone() })
+}
+
+fn node_steps(running: Option<&RegionSpec>, declared: &RegionSpec) -> Result<Vec<Step>, Error> {
+    let (name, now) = (&declared.name, running.map_or(&[][..], |region| &region.nodes));
+    // An `apply` that was interrupted has made this cluster.
+    if now.is_empty() {
+        return Ok(vec![]);
+    }
+    let named = |nodes: &[NodeSpec], node: &NodeSpec| nodes.iter().find(|other| other.name == node.name).cloned();
+    if let Some(moved) = declared.nodes.iter().find(|node| named(now, node).is_some_and(|old| old != **node)) {
+        let what = format!("node {} of {name} has other addresses than the one that runs", moved.name);
+        return Err(Error::invalid(what, "bring them back, or give it another name: then a new node takes its place"));
+    }
+    let new: Vec<&NodeSpec> = declared.nodes.iter().filter(|node| named(now, node).is_none()).collect();
+    if new.len() == declared.nodes.len() {
+        let what = format!("no node of {name} stays");
+        return Err(Error::invalid(
+            what,
+            "replace them in two steps, so that those that stay can tell the new ones what they know",
+        ));
+    }
+    let gone = now.iter().filter(|node| named(&declared.nodes, node).is_none());
+    let add = new.into_iter().map(|node| Step::AddNode { region: name.clone(), node: node.name.clone() });
+    Ok(add.chain(gone.map(|node| Step::RemoveNode { region: name.clone(), node: node.name.clone() })).collect())
+}
+
+fn cluster_removal(record: &RegionRecord, primary: &str) -> Result<Step, Error> {
+    if record.name == primary {
+        let what = format!("{primary} is the primary, and cannot be removed");
+        return Err(Error::invalid(what, "bring it back into the file, and first move the primary with `farshore switchover`"));
+    }
+    Ok(Step::RemoveCluster { region: record.name.clone() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::deployment::{DATA_REGION, DEFAULT_TOPOLOGY};
+    use farshore_types::{LogIndex, Uuid};
+
+    const MIRROR: &str = "
+[region.ap-south]
+nodes = [{ name = \"aps-a\", listen = \"127.0.0.1:7461\" }]
+bucket = { url = \"embedded://ap-south\", listen = \"127.0.0.1:7471\" }
+";
+
+    fn parse(edits: &[(&str, &str)], more: &str) -> Topology {
+        let text = edits.iter().fold(DEFAULT_TOPOLOGY.to_owned(), |text, (old, new)| {
+            assert!(text.contains(old), "{old}");
+            text.replace(old, new)
+        });
+        Topology::parse(&(text + more), "t").unwrap()
+    }
+
+    fn record(topology: &Topology) -> VolumeRecord {
+        topology.record("demo", Uuid([1; 16]), |_| Uuid([2; 16])).unwrap()
+    }
+
+    fn steps(topology: &Topology, volume: &VolumeRecord, primary: &str, declared: &Topology) -> Result<Vec<Step>, Error> {
+        super::steps(Present { topology, volume, primary, unfounded: &[], retired: &[], lost: &[] }, declared)
+    }
+
+    /// The steps from one topology to another, as sentences.
+    fn between(running: &Topology, declared: &Topology) -> Result<Vec<String>, Error> {
+        let steps = steps(running, &record(running), "us-east", declared)?;
+        Ok(steps.iter().map(|step| step.to_string().split(':').next().unwrap().to_owned()).collect())
+    }
+
+    #[test]
+    fn each_difference_has_its_steps_and_none_has_none() {
+        let (plain, data) = (parse(&[], ""), parse(&[], DATA_REGION));
+        const CONSOLE: &str = "restart the console, which reads the topology when it starts";
+        let from_one = DATA_REGION.replace("\"us-east\", ", "");
+        let table: [(&Topology, Topology, &[&str]); 9] = [
+            (&plain, parse(&[("# Two regions", "# 2 regions")], ""), &[]),
+            (
+                &plain,
+                parse(
+                    &[
+                        ("initial_primary = \"us-east\"", "initial_primary = \"eu-west\""),
+                        ("mirrors = { eu-west", "mirrors = { us-east"),
+                    ],
+                    "",
+                ),
+                &[CONSOLE],
+            ),
+            (&plain, parse(&[("[console]", "[console]\nanonymous_api = true")], ""), &[CONSOLE]),
+            (&plain, data.clone(), &["add region gcp-us", CONSOLE]),
+            (
+                &data,
+                plain.clone(),
+                &["remove region gcp-us, once nobody writes there and all its blocks are elsewhere; its objects stay", CONSOLE],
+            ),
+            (&data, parse(&[], &from_one), &["clients of eu-west copy to gcp-us", CONSOLE]),
+            (&plain, parse(&[("rpo_data = \"10s\"", "rpo_data = \"20s\"")], ""), &[CONSOLE]),
+            (&plain, parse(&[("every = \"7d\"", "every = \"1d\"")], ""), &["restart the nodes one after another, for", CONSOLE]),
+            (&plain, parse(&[("127.0.0.1:7441", "127.0.0.1:7449")], ""), &["replace the bucket of eu-west", CONSOLE]),
+        ];
+        for (running, declared, expected) in table {
+            assert_eq!(between(running, &declared).unwrap(), expected);
+        }
+        let mirror = parse(&[("mirrors = {", "mirrors = { ap-south = {},")], MIRROR);
+        assert_eq!(between(&plain, &mirror).unwrap()[0], "add mirror ap-south");
+        let (b, d) = ("\"use-b\", listen = \"127.0.0.1:7412\"", "\"use-d\", listen = \"127.0.0.1:7414\"");
+        assert_eq!(
+            between(&plain, &parse(&[(b, d)], "")).unwrap()[..2],
+            ["add node use-d to us-east", "remove node use-b from us-east"]
+        );
+    }
+
+    #[test]
+    fn a_mirror_leaves_in_two_steps_and_one_that_was_half_added_is_finished() {
+        let (plain, mirror) = (parse(&[], ""), parse(&[("mirrors = {", "mirrors = { ap-south = {},")], MIRROR));
+        let (volume, region) = (record(&mirror), || "ap-south".to_owned());
+        let leaves = [Step::RemoveCluster { region: region() }, Step::RemoveRegion { region: region() }, Step::RestartConsole];
+        assert_eq!(steps(&mirror, &volume, "us-east", &plain).unwrap(), leaves);
+        assert!(steps(&mirror, &volume, "ap-south", &plain).unwrap_err().what.contains("is the primary"));
+        let half =
+            Present { topology: &plain, volume: &volume, primary: "us-east", unfounded: &[region()], retired: &[], lost: &[] };
+        assert_eq!(super::steps(half, &mirror).unwrap(), [Step::AddCluster { region: region() }, Step::RestartConsole]);
+        assert_eq!(steps(&plain, &volume, "us-east", &mirror).unwrap(), [Step::RestartConsole]);
+    }
+
+    #[test]
+    fn a_bucket_changes_its_options_in_place_and_its_region_only_after_a_removal() {
+        let limited = parse(&[(":7441\"", ":7441\", limits = { in_flight = 8 }")], "");
+        assert_eq!(between(&parse(&[], ""), &limited).unwrap()[0], "change the options of the bucket of eu-west");
+        let data = DATA_REGION.replace("embedded://gcp-us\", listen = \"127.0.0.1:7451", "file:///new");
+        let inherited = parse(&[("embedded://us-east\", listen = \"127.0.0.1:7421", "file:///new")], "");
+        let steps = between(&parse(&[], &data), &inherited).unwrap();
+        assert!(steps[0].starts_with("remove region gcp-us") && steps[1] == "replace the bucket of us-east", "{steps:?}");
+    }
+
+    #[test]
+    fn a_backup_moves_after_its_bucket_and_before_the_nodes_restart_unless_the_old_bucket_is_lost() {
+        const BACKUP: &str = "backup = { every = \"1h\", keep = \"1d\", to = [\"us-east\"] }\n";
+        let before = parse(&[], BACKUP);
+        let after = parse(&[("embedded://us-east\", listen = \"127.0.0.1:7421", "file:///new")], BACKUP);
+        let expected =
+            ["replace the bucket of us-east", "move the backup of us-east", "restart the nodes one after another, for"];
+        assert_eq!(between(&before, &after).unwrap()[..3], expected);
+        let (volume, lost) = (record(&before), ["us-east".to_owned()]);
+        let lost = Present { topology: &before, volume: &volume, primary: "us-east", unfounded: &[], retired: &[], lost: &lost };
+        assert_eq!(backup_moves(lost, &after), []);
+    }
+
+    #[test]
+    fn what_cannot_change_while_the_world_runs_is_refused_with_a_way_out() {
+        let plain = parse(&[], "");
+        let lease = parse(&[("[raft]", "[clients]\nsession_lease = \"30s\"\n\n[raft]")], "");
+        let blocks = parse(&[("full_sync =", "block_size = \"1MiB\"\nfull_sync =")], "");
+        let moved = parse(&[("127.0.0.1:7412", "127.0.0.1:7414")], "");
+        for (declared, says) in [(lease, "session_lease"), (blocks, "block_size"), (moved, "use-b")] {
+            let error = between(&plain, &declared).unwrap_err();
+            assert!(error.what.contains(says) && !error.fix.is_empty(), "{error}");
+        }
+        let mut leaving = record(&parse(&[], DATA_REGION));
+        leaving.regions[2].state = RegionState::Leaving { since: LogIndex(9) };
+        let error = steps(&plain, &leaving, "us-east", &parse(&[], DATA_REGION)).unwrap_err();
+        assert!(error.what.contains("gcp-us is being removed"), "{error}");
+        assert_eq!(steps(&plain, &leaving, "us-east", &plain).unwrap().len(), 2, "a removal that was interrupted goes on");
+        let error = steps(&plain, &record(&plain), "eu-west", &parse(&[], "")).map(drop);
+        assert_eq!(error, Ok(()), "law 23: the primary has moved, and stays where it is");
+    }
+
+    #[test]
+    fn fencing_changes_by_a_restart_and_the_voters_only_without_a_witness() {
+        const WITNESS: &str = "fencing = \"witness\"\nwitness = { url = \"file:///third\" }\n";
+        let (plain, witness) = (parse(&[], ""), parse(&[], WITNESS));
+        let automatic = parse(&[], &format!("{WITNESS}automatic_failover = \"on\""));
+        for (running, declared) in [(&plain, &witness), (&witness, &plain), (&witness, &automatic)] {
+            let steps = steps(running, &record(running), "us-east", declared).unwrap();
+            assert_eq!(steps[0], Step::RestartNodes { settings: vec!["fencing".into()] });
+        }
+        let three = parse(&[("mirrors = {", "mirrors = { ap-south = {},")], &format!("{WITNESS}{MIRROR}"));
+        let moved = parse(&[], &WITNESS.replace("third", "fourth"));
+        for (running, declared) in [(&witness, &three), (&plain, &three), (&three, &plain), (&witness, &moved)] {
+            assert!(between(running, declared).unwrap_err().what.contains("the voters are fixed"));
+        }
+        assert_eq!(between(&witness, &parse(&[], &format!("{WITNESS}{DATA_REGION}"))).unwrap()[0], "add region gcp-us");
+        assert!(steps(&witness, &record(&witness), "eu-west", &witness).unwrap().is_empty(), "a handover is no difference");
+    }
+}

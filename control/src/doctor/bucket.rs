@@ -1,0 +1,295 @@
+//! Checks a bucket by doing what clients do, with an object of its own outside the volume's blocks.
+
+use super::{Report, leftovers, versions};
+use crate::deployment::Deployment;
+use crate::deployment::record::Record;
+use crate::deployment::{bootstrap, secrets};
+use bytes::Bytes;
+use farshore_objects::{Bucket, BucketError, LifecycleRule, check_conditions, patiently};
+use farshore_types::topology::{BucketSpec, RegionSpec};
+use farshore_wire::doctor::{Finding, Severity};
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
+
+/// Name of the check that finds the keys. Nodes need none, so on their machines it may fail.
+pub const KEYS: &str = "keys";
+const SWAP: &str = "conditional replacement";
+/// How long one check may take.
+const ANSWER_MAX: Duration = Duration::from_secs(15);
+/// How long a check with racing writers may take. They may wait for each other, and their object is removed only at the end.
+const RACE_MAX: Duration = Duration::from_secs(60);
+/// Most seconds by which a bucket's clock may differ without a warning. S3 and Azure refuse signatures from 900 on.
+const SKEW_MAX: u64 = 60;
+const CONTENT: &[u8] = b"farshore doctor wrote this, and removes it again\n";
+
+/// `is_in_use`: the bucket must carry the volume's identity object.
+pub async fn examine(deployment: &Deployment, record: Option<&Record>, region: &RegionSpec, is_in_use: bool) -> Vec<Finding> {
+    let mut report = Report::about(format!("bucket {}", region.name));
+    let bucket = match bootstrap::open_bucket(&deployment.dir, &deployment.topology, region).await {
+        Ok(bucket) => bucket,
+        Err(error) => {
+            report.add(KEYS, Severity::Failed, error.what, &format!("see `region.{}.bucket` in the topology", region.name));
+            return report.findings;
+        }
+    };
+    check_key_file(&mut report, deployment, &region.name, &region.bucket);
+    let volume = deployment.topology.volumes()[0].name.as_str();
+    let mut checker = BucketCheck { bucket: &bucket, volume, report };
+    let uuid = record.and_then(|record| record.ids(volume)).map(|(uuid, _)| uuid);
+    // S3 reports a missing object only to callers that may list.
+    let Some(found) = checker.attempt("reach", "read and list objects", bootstrap::read_identity(&*bucket, region, volume)).await
+    else {
+        return checker.report.findings;
+    };
+    match found.map(|found| bootstrap::check_owner(&deployment.topology, region, volume, uuid, &found)) {
+        Some(Err(refused)) => checker.report.add("identity", Severity::Danger, refused.what, &refused.fix),
+        None if is_in_use => {
+            let fix = format!("mount it, if it is a directory; if its content is lost: `farshore apply --lost {}`", region.name);
+            checker.report.add("identity", Severity::Failed, format!("{} has lost its identity object", bucket.url()), &fix);
+        }
+        _ => {
+            checker.report.ok("identity");
+            checker.rights().await;
+            checker.lifecycle().await;
+        }
+    }
+    checker.report.findings
+}
+
+/// Checks what the nodes do with the witness's bucket.
+pub async fn examine_witness(deployment: &Deployment, spec: &BucketSpec) -> Vec<Finding> {
+    let (mut report, volume) = (Report::about("witness".to_owned()), deployment.topology.volumes()[0].name.as_str());
+    match bootstrap::open_witness(&deployment.dir, &deployment.topology, spec).await {
+        Ok(bucket) => {
+            check_key_file(&mut report, deployment, "the witness", spec);
+            let mut checker = BucketCheck { bucket: &bucket, volume, report };
+            checker.swaps().await;
+            checker.report.findings
+        }
+        Err(why) => {
+            let fix = format!("see `volume.{volume}.witness` in the topology; every node needs its keys");
+            report.add("open", Severity::Failed, why, &fix);
+            report.findings
+        }
+    }
+}
+
+/// Warns of a file that has a key twice, as after new keys were appended to it.
+fn check_key_file(report: &mut Report, deployment: &Deployment, owner: &str, spec: &BucketSpec) {
+    if let Ok(keys) = secrets::of_bucket(&deployment.dir, &deployment.topology, owner, spec)
+        && let Some((file, ignored)) = keys.file().zip(keys.ignored())
+    {
+        let found = format!("{}: {ignored}", file.display());
+        report.add("file of keys", Severity::Warning, found, "remove the keys that are not to be used");
+    }
+}
+
+/// Lets two writers replace one version of a new object at the same time, and a third one afterwards. Returns how many did.
+async fn winners(bucket: &Arc<dyn Bucket>, name: &str) -> Result<usize, BucketError> {
+    bucket.put_new(name, Bytes::from_static(CONTENT), crc32c::crc32c(CONTENT)).await?;
+    let Some(tag) = &bucket.get(name).await?.1.tag else { return Ok(0) };
+    let replace = |content: &'static str| patiently(move || bucket.put_if_same(name, content.into(), tag));
+    let (one, other) = futures::future::join(replace("one"), replace("other")).await;
+    Ok([one?, other?, replace("late").await?].iter().flatten().count())
+}
+
+struct BucketCheck<'a> {
+    bucket: &'a Arc<dyn Bucket>,
+    volume: &'a str,
+    report: Report,
+}
+
+impl BucketCheck<'_> {
+    async fn bounded<T>(&self, limit: Duration, request: impl Future<Output = Result<T, BucketError>>) -> Result<T, BucketError> {
+        tokio::time::timeout(limit, request).await.unwrap_or_else(|_| {
+            let (bucket, object) = (self.bucket.url().to_owned(), format!("{}/", self.volume));
+            Err(BucketError::Unreachable { bucket, object, detail: format!("none within {} s", limit.as_secs()) })
+        })
+    }
+
+    /// Makes a request that needs the permission `right`, and records the outcome.
+    async fn attempt<T>(&mut self, check: &str, right: &str, request: impl Future<Output = Result<T, BucketError>>) -> Option<T> {
+        let result = self.bounded(ANSWER_MAX, request).await;
+        self.record(check, right, result)
+    }
+
+    /// As [`BucketCheck::attempt`], for writers that race.
+    async fn race<T>(&mut self, check: &str, right: &str, writers: impl Future<Output = Result<T, BucketError>>) -> Option<T> {
+        let result = self.bounded(RACE_MAX, writers).await;
+        self.record(check, right, result)
+    }
+
+    fn record<T>(&mut self, check: &str, right: &str, result: Result<T, BucketError>) -> Option<T> {
+        let Err(error) = &result else {
+            self.report.ok(check);
+            return result.ok();
+        };
+        let (severity, fix) = match error {
+            BucketError::Denied { .. } => (Severity::Failed, format!("use valid keys that may {right} below `{}/`", self.volume)),
+            BucketError::Unconditional { .. } | BucketError::Corrupt { .. } => {
+                (Severity::Danger, "use another service".to_owned())
+            }
+            error if error.is_transient() => {
+                (Severity::Failed, "check its server, its URL, and the network from here".to_owned())
+            }
+            _ => (Severity::Failed, "fix that, and run `farshore doctor` again".to_owned()),
+        };
+        self.report.add(check, severity, error, &fix);
+        None
+    }
+
+    async fn rights(&mut self) {
+        let (bucket, name) = (self.bucket, leftovers::new_probe(self.volume));
+        let put = bucket.put_new(&name, Bytes::from_static(CONTENT), crc32c::crc32c(CONTENT));
+        if self.attempt("write", "write objects", put).await.is_none() {
+            return;
+        }
+        let written = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+        let read = self.attempt("read", "read objects", bucket.get(&name)).await;
+        if let Some(skew) = read.as_ref().and_then(|(_, meta)| meta.modified_unix_seconds).map(|theirs| theirs.abs_diff(written))
+        {
+            self.report.warn_if("clock", skew > SKEW_MAX, format!("{skew} s from this machine's"), super::machine::SET_CLOCKS);
+        } else if read.is_some() {
+            self.report.add("clock", Severity::Unknown, "the service does not tell its time", super::machine::SET_CLOCKS);
+        }
+        if self.attempt("list", "list objects", bucket.list(&name, None, 1)).await.is_some() {
+            self.tidy(&name).await;
+        }
+        self.versions(&name, versions::Holds::Blocks).await;
+        if self.attempt("delete", "delete objects", patiently(|| bucket.delete(&name))).await.is_some() {
+            // Google throttles the changes of one name.
+            let fresh = format!("{name}_race");
+            self.race("conditional writes", "write objects", check_conditions(bucket, &fresh)).await;
+        }
+    }
+
+    async fn swaps(&mut self) {
+        let (bucket, name) = (self.bucket, leftovers::new_probe(self.volume));
+        let fresh = format!("{name}_race");
+        if self.race("conditional writes", "write and delete objects", check_conditions(bucket, &fresh)).await.is_some() {
+            self.replacement(&name).await;
+            self.lifecycle().await;
+        }
+    }
+
+    async fn replacement(&mut self, name: &str) {
+        let bucket = self.bucket;
+        let won = self.race("replace", "read and replace objects", winners(bucket, name)).await;
+        match won {
+            Some(0) => {
+                let found = "the service replaces no object under the condition `If-Match`, with or without quotes, so no cluster could get its vote";
+                self.report.add(SWAP, Severity::Failed, found, "use another service for the witness");
+            }
+            Some(1) => self.report.ok(SWAP),
+            Some(_) => {
+                let found = "the service does not keep the condition `If-Match`, so two clusters could get its vote";
+                self.report.add(SWAP, Severity::Danger, found, "use another service");
+            }
+            None => {}
+        }
+        if won.is_some() {
+            self.versions(name, versions::Holds::Witness).await;
+            self.tidy(name).await;
+        }
+        self.attempt("delete", "delete objects", patiently(|| bucket.delete(name))).await;
+    }
+
+    /// Checks what becomes of removed objects. `name` is a probe that was just written.
+    async fn versions(&mut self, name: &str, holds: versions::Holds) {
+        let found = self.bounded(ANSWER_MAX, self.bucket.old_versions(name)).await;
+        versions::check(&mut self.report, self.bucket.url(), self.volume, holds, found);
+    }
+
+    /// Removes the probes of earlier runs. The other checks report missing rights, and the next run goes on where this one fails.
+    async fn tidy(&self, probe: &str) {
+        if let Err(error) = self.bounded(ANSWER_MAX, leftovers::remove(&**self.bucket, self.volume, probe)).await {
+            tracing::debug!("the probes of earlier runs were not removed: {error}");
+        }
+    }
+
+    async fn lifecycle(&mut self) {
+        let rules = self.bounded(ANSWER_MAX, self.bucket.lifecycle_rules()).await;
+        check_rules(&mut self.report, self.volume, rules);
+    }
+}
+
+fn check_rules(report: &mut Report, volume: &str, rules: Result<Option<Vec<LifecycleRule>>, BucketError>) {
+    const CHECK: &str = "lifecycle";
+    let below = format!("{volume}/");
+    let by_hand = format!("make sure that no rule deletes or archives objects below `{below}`");
+    match rules {
+        Ok(Some(mut rules)) => {
+            rules.retain(|rule| below.starts_with(&rule.prefix) || rule.prefix.starts_with(&below));
+            if rules.is_empty() {
+                report.ok(CHECK);
+            }
+            for LifecycleRule { id, effect, .. } in rules {
+                let fix =
+                    format!("remove the rule, or give it a prefix that leaves out `{below}`: old blocks are parts of live files");
+                report.add(CHECK, Severity::Danger, format!("the rule {id:?} {effect}"), &fix);
+            }
+        }
+        Ok(None) => report.add(CHECK, Severity::Unknown, "the service does not tell its rules", &by_hand),
+        Err(error) => report.add(CHECK, Severity::Unknown, error, &by_hand),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use farshore_objects::conformance::canned::{answer, serve};
+    use farshore_objects::{BucketUrl, Credentials, open};
+    use std::sync::atomic::{AtomicU32, Ordering};
+
+    #[test]
+    fn only_rules_that_reach_the_volume_are_a_danger_and_unknown_ones_are_not_ok() {
+        let judged = |prefix: Option<&str>| {
+            let mut report = Report::about(String::new());
+            let rule = |prefix: &str| LifecycleRule { id: "old".into(), prefix: prefix.into(), effect: "deletes".into() };
+            check_rules(&mut report, "demo", Ok(prefix.map(|prefix| vec![rule(prefix)])));
+            report.findings[0].severity
+        };
+        assert_eq!(["", "de", "demo/", "demo/chunks/0/"].map(Some).map(judged), [Severity::Danger; 4]);
+        assert_eq!([Some("logs/"), Some("demo2/"), None].map(judged), [Severity::Ok, Severity::Ok, Severity::Unknown]);
+    }
+
+    #[tokio::test]
+    async fn law_16_ignored_conditions_are_a_danger_but_throttling_and_a_missing_time_are_not() {
+        let deletes = AtomicU32::new(0);
+        let address = serve(move |head| {
+            // Each deletion makes four quick attempts by itself.
+            let is_early = head.starts_with("DELETE") && deletes.fetch_add(1, Ordering::Relaxed) < 4;
+            let is_reused = head.starts_with("PUT") && deletes.load(Ordering::Relaxed) > 0 && !head.contains("_race");
+            answer(if is_early || is_reused { "429 Too Many Requests" } else { "200 OK" }, "", "")
+        })
+        .await;
+        let url = BucketUrl::parse(&format!("s3+http://{address}/shore")).unwrap();
+        let bucket = open(&url, Some(Credentials::new("a", "b"))).await.unwrap();
+        let mut checker = BucketCheck { bucket: &bucket, volume: "demo", report: Report::about(String::new()) };
+        checker.rights().await;
+        let severity = |check: &str| checker.report.findings.iter().find(|finding| finding.check == check).unwrap().severity;
+        assert_eq!(["delete", "clock", "conditional writes"].map(severity), [Severity::Ok, Severity::Unknown, Severity::Danger]);
+    }
+
+    #[tokio::test]
+    async fn a_witness_with_two_winners_is_a_danger_and_one_with_none_has_failed() {
+        // Imitates a service that refuses each request whose head has this text, and ignores all other conditions.
+        let refusing = async |text: &'static str| {
+            let status = move |head: &str| if head.contains(text) { "412 Precondition Failed" } else { "200 OK" };
+            let address = serve(move |head| answer(status(head), "etag: \"1\"\r\n", "")).await;
+            let url = BucketUrl::parse(&format!("s3+http://{address}/shore")).unwrap();
+            open(&url, Some(Credentials::new("a", "b"))).await.unwrap()
+        };
+        let (careless, half, stubborn) =
+            (refusing("nothing").await, refusing("if-match: \"").await, refusing("if-match: ").await);
+        let careful: Arc<dyn Bucket> = Arc::new(farshore_objects::MemoryBucket::new("third"));
+        let cases =
+            [(careless, Severity::Danger), (half, Severity::Danger), (stubborn, Severity::Failed), (careful, Severity::Ok)];
+        for (bucket, expected) in cases {
+            let mut checker = BucketCheck { bucket: &bucket, volume: "demo", report: Report::about(String::new()) };
+            checker.replacement("demo/probe").await;
+            let findings = checker.report.findings;
+            assert!(findings.iter().any(|finding| finding.check == SWAP && finding.severity == expected), "{findings:?}");
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! Finds out why an observer has no figures. Its views only say that they are unknown, also when every cluster answers with a refusal.
+
+use crate::deployment::Deployment;
+use crate::error::Error;
+use crate::observe::Observer;
+use farshore_types::name::printable;
+use farshore_wire::admin::AdminCall;
+use farshore_wire::admin_client::AdminError;
+use futures::stream::{FuturesUnordered, StreamExt};
+
+/// The error of each cluster.
+pub struct Silence(Vec<(String, AdminError)>);
+
+impl Silence {
+    /// Asks all clusters. `None` as soon as one answers.
+    pub async fn of(observer: &Observer) -> Option<Silence> {
+        let clusters = observer.topology().clusters();
+        let mut asked: FuturesUnordered<_> =
+            clusters.map(|region| async move { (region.name.clone(), observer.ask(region, &AdminCall::Lag).await) }).collect();
+        let mut errors = vec![];
+        while let Some((region, answer)) = asked.next().await {
+            errors.push((region, answer.err()?));
+        }
+        errors.sort_by(|one, other| one.0.cmp(&other.0));
+        Some(Silence(errors))
+    }
+
+    /// Whether no cluster will answer, however long the command waits.
+    pub fn is_final(&self) -> bool {
+        self.0.iter().all(|(_, error)| !error.is_transient())
+    }
+
+    /// The first refusal by a cluster that has answered.
+    fn refusal(&self) -> Option<String> {
+        let (region, error) = self.0.iter().find(|(_, error)| matches!(error, AdminError::Failed { .. }))?;
+        Some(format!("{region} refuses this command: {error}"))
+    }
+
+    pub fn error(&self) -> Error {
+        let causes: Vec<String> = self.0.iter().map(|(region, error)| format!("{region}: {error}")).collect();
+        match self.refusal() {
+            Some(refusal) => Error::refused(refusal, ""),
+            None => Error::unavailable(format!("no cluster answers; {}", causes.join("; ")), crate::error::IS_IT_UP),
+        }
+    }
+}
+
+/// The error for a command that cannot do without figures, and has got none.
+pub async fn cause(observer: &Observer) -> Error {
+    let passed =
+        || Error::unavailable("no cluster had figures of the volume a moment ago", "repeat the command; see `farshore status`");
+    Silence::of(observer).await.map_or_else(passed, |silence| silence.error())
+}
+
+/// For a command that prints also what is unknown: reports a note if the clusters refuse the token that it was given.
+pub async fn note_refused_token(deployment: &Deployment, observer: &Observer) {
+    if deployment.token_file().is_ok_and(|file| file.is_some_and(|file| file.has_secret()))
+        && let Some(refusal) = Silence::of(observer).await.and_then(|silence| silence.refusal())
+    {
+        deployment.context.note(&printable(&refusal));
+    }
+}
