@@ -195,13 +195,13 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "The certificate of {{ $labels.node }} ends within a month."
-          runbook: docs/SECURITY.md
+          runbook: runbooks/certificate-expired.md
       - alert: FarshoreKeysExpireToday
         expr: farshore_tls_certificate_expiry_timestamp_seconds - time() < 86400
         labels: { severity: page }
         annotations:
           summary: "The certificate of {{ $labels.node }} ends within a day."
-          runbook: docs/SECURITY.md
+          runbook: runbooks/certificate-expired.md
       - alert: FarshoreDiskLow
         expr: |
           farshore_disk_free_bytes < 0.1 * farshore_disk_size_bytes
@@ -210,7 +210,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "The disk of {{ $labels.node }} is nearly full, or will be in six hours."
-          runbook: docs/MONITORING.md
+          runbook: runbooks/disk-full.md
       - alert: FarshoreClockOffset
         expr: abs(farshore_clock_offset_seconds) > 0.25
         for: 5m

@@ -89,12 +89,13 @@ function factsOfNodes(view, regions) {
   const ill = nodes.filter(node => node.role === "down" || node.trouble);
   return [
     expired.length > 0 && {
-      kind: "outage", tone: "bad", headline: `The certificate of ${some(expired)} has expired`, runbook: "docs/SECURITY.md",
+      kind: "outage", tone: "bad", headline: `The certificate of ${some(expired)} has expired`, runbook: "runbooks/certificate-expired.md",
       cause: `It ended at ${moment(expired[0].certificate_expires * 1e6)}. Open connections go on, and every new one is refused.`,
     },
     ...ill.map(node => ({
       kind: "node", tone: "late", headline: `The node ${node.name} in ${node.region} ${node.role === "down" ? "does not answer" : "has no vote"}`,
-      cause: `${sentence(node.trouble ?? node.error ?? "it gives no answer")} Its cluster goes on while a majority runs.`, runbook: "runbooks/node-lost.md",
+      cause: `${sentence(node.trouble ?? node.error ?? "it gives no answer")} Its cluster goes on while a majority runs.`,
+      runbook: /no space left/i.test(node.trouble ?? "") ? "runbooks/disk-full.md" : "runbooks/node-lost.md",
     })),
   ].filter(Boolean);
 }

@@ -19,7 +19,7 @@ const ASSETS: &[(&str, &str)] = files! {
 const RUNBOOKS: &[(&str, &str)] = files! {
     "../../": "runbooks/block-failing.md" "runbooks/bucket-lost.md" "runbooks/bucket-moved.md" "runbooks/bucket-replaced.md"
     "runbooks/come-back.md" "runbooks/heal.md" "runbooks/lag-growing.md" "runbooks/majority-lost.md"
-    "runbooks/node-lost.md" "runbooks/planned-move.md"
+    "runbooks/node-lost.md" "runbooks/planned-move.md" "runbooks/certificate-expired.md" "runbooks/disk-full.md"
     "runbooks/older-copy.md" "runbooks/region-lost.md" "runbooks/replication-stuck.md" "runbooks/two-primaries.md"
     "docs/MONITORING.md" "docs/SECURITY.md"
 };

@@ -163,7 +163,8 @@ fn unheard(line: &RegionLag, is_primary: bool, found: &mut Concerns) {
         Some((OutageKind::Unreachable, cause)) => format!("{when} ({cause}){if_lost}"),
         Some((OutageKind::Refused, cause)) => format!("refuses the question: {cause}"),
         Some((OutageKind::Untrusted, cause)) => {
-            found.push((Concern::Untrusted, format!("runs, but its nodes are not trusted ({cause}): see docs/SECURITY.md")));
+            let text = format!("runs, but its nodes are not trusted ({cause}): see runbooks/certificate-expired.md");
+            found.push((Concern::Untrusted, text));
             when
         }
         Some((OutageKind::NoLeader, cause)) => {

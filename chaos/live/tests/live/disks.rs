@@ -204,22 +204,30 @@ fn another_boot_starts_from_the_checkpoint_and_ends_equal_also_when_that_is_dama
 
 /// Moves a follower of the world to a small disk of its own, and waits until the node is refilled there.
 fn on_small_disk(world: &World) -> (&'static str, LoopDisk) {
-    on_disk(world, |point| LoopDisk::new(&world.scratch("disks").join("image"), SMALL_DISK_MIB, point))
+    on_disk(world, |point| small_disk(world, point))
+}
+
+pub fn small_disk(world: &World, point: &Path) -> LoopDisk {
+    LoopDisk::new(&world.scratch("disks").join("image"), SMALL_DISK_MIB, point)
 }
 
 fn on_disk(world: &World, disk: impl FnOnce(&Path) -> LoopDisk) -> (&'static str, LoopDisk) {
     let node = follower(world);
+    (node, move_to_disk(world, node, disk))
+}
+
+pub fn move_to_disk(world: &World, node: &str, disk: impl FnOnce(&Path) -> LoopDisk) -> LoopDisk {
     world.kill_node(node);
     fs::remove_dir_all(directory(world, node)).unwrap();
     fs::create_dir(directory(world, node)).unwrap();
     let disk = disk(&directory(world, node));
     world.up();
     wait_equal(world);
-    (node, disk)
+    disk
 }
 
 /// Writes until the node has stopped by itself. Returns its entry in `status`.
-fn write_until_stopped(world: &World, node: &str) -> String {
+pub fn write_until_stopped(world: &World, node: &str) -> String {
     let end = Instant::now() + SOON;
     for round in 0.. {
         put(world, &format!("round{round}"), b"acknowledged by the others");

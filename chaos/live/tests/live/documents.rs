@@ -2,6 +2,8 @@
 //!
 //! Each example runs in a world of its own with an empty volume. A runbook uses one world from its drill to its last line.
 
+mod faults;
+
 use crate::backups::{backup_to, is_listed, wait_busy, write};
 use crate::keeping::Beside;
 use farshore_live::document::{self, MountLine, Statement, Step, WorldEvent};
@@ -18,13 +20,15 @@ use std::time::Duration;
 /// The longest wait until the other region has caught up.
 const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(120);
 const PRIMARY: &str = "us-east";
-/// Every page in `runbooks` must have a test below and its name in this list.
-const RUNBOOKS: [&str; 14] = [
+/// Every page in `runbooks` must have a test below or in `faults`, and its name in this list.
+const RUNBOOKS: [&str; 16] = [
     "block-failing",
     "bucket-lost",
     "bucket-moved",
     "bucket-replaced",
+    "certificate-expired",
     "come-back",
+    "disk-full",
     "heal",
     "lag-growing",
     "majority-lost",

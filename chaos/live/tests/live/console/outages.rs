@@ -72,7 +72,7 @@ fn nodes_whose_certificates_have_expired_say_so_and_serve_again_with_new_ones() 
     assert_fails(&world, "lag", 1, &cause);
     assert_fails(&world, "doctor", 1, &cause[2..]);
     assert!(world.node("euw-a").unwrap()["error"].as_str().unwrap().contains("its certificate expired"));
-    assert_banner(&mut page, "certificates", "bad", &["certificate", "expired", "Guide: security"]);
+    assert_banner(&mut page, "certificates", "bad", &["certificate", "expired", "Runbook: certificate-expired"]);
     renew("100d");
     wait_for("`status` to be content", SOON, || world.cli(&["status"]).status.success().then_some(()));
 }
