@@ -1,5 +1,5 @@
 //! Checks the repository itself: dependencies between crates (`arrows`), forbidden text and other rules for files (`tidy`),
-//! citations of laws (`laws`), and tests that nobody runs (`unrun`).
+//! citations of laws (`laws`), the pages of topology keys and metrics (`reference`), and tests that nobody runs (`unrun`).
 //!
 //! Each check is a function from file contents to a list of violations, so that a test can plant a violation and see that the
 //! check finds it. A violation is one sentence: the place, the broken rule and the correction.
@@ -7,6 +7,7 @@
 mod arrows;
 mod graph;
 mod laws;
+mod reference;
 mod tidy;
 mod tree;
 mod unrun;
