@@ -138,7 +138,7 @@ pub enum Command {
 }
 
 /// The verbs as `--help` lists them.
-const GROUPS: [(&str, &str); 7] = [
+pub const GROUPS: [(&str, &str); 7] = [
     ("Set up", "demo up down plan apply upgrade format config mirror node console completions"),
     ("Use files", "mount umount ls cat cp rm stat warmup staged"),
     ("Watch", "status lag events info wait locate top stats profile"),

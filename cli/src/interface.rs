@@ -1,5 +1,7 @@
 //! Compares the verbs, flags and topology keys that the parsers take with their lists in `interface/`.
 
+mod page;
+
 use crate::args::Cli;
 use clap::{Arg, Command, CommandFactory};
 use farshore_live::interface::{self, Entries};
