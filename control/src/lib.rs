@@ -6,10 +6,12 @@
 //! The clusters make and store all decisions. So a caller may drop an operation at any point, and repeat it to go on.
 
 mod bucket_name;
+pub mod buckets;
 pub mod connect;
 mod context;
 pub mod deployment;
 pub mod doctor;
+pub mod drafts;
 mod error;
 #[cfg(test)]
 mod fake_nodes;

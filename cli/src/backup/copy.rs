@@ -4,12 +4,12 @@
 //! replaces the others.
 
 use super::journal::Journal;
-use crate::commands::handover::Buckets;
 use crate::error::CliError;
 use crate::files::{ENTRIES_AT_ONCE, failed};
 use crate::output::note;
 use crate::progress::Progress;
 use farshore_client::{FileHandle, FsError, OpenFlags, SetAttr, Volume, chunk_fragments};
+use farshore_control::buckets::Buckets;
 use farshore_meta::kv::{Lmdb, Store};
 use farshore_types::name::quoted;
 use farshore_types::{Attr, CHUNK_SIZE, DirEntry, ErrorKind, Ino, NewNode, NodeKind, Query, QueryReply, TimeChange};

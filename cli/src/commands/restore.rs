@@ -1,6 +1,5 @@
 //! `farshore backup` lists the moments that the buckets can restore. `farshore restore` restores one as a new volume.
 
-use super::handover::Buckets;
 use crate::backup::copy::{Counts, TreeCopy, ask};
 use crate::backup::journal::{Journal, Plan, Request};
 use crate::backup::replay::{self, Moment, Until};
@@ -15,6 +14,7 @@ use crate::shutdown;
 use crate::world::ports;
 use farshore_client::Durable;
 use farshore_control::Deployment;
+use farshore_control::buckets::Buckets;
 use farshore_control::connect::{self, ClientOptions};
 use farshore_control::deployment::Directory;
 use farshore_control::deployment::bootstrap::{bucket_error, open_bucket};

@@ -1,10 +1,10 @@
 //! Trees of this machine, as source and as target of a copy.
 
 use super::copy::{About, Entry, MODE_KEPT, Sink, Source, Target};
-use super::drafts::{DRAFT, Drafts, draft_name, is_abandoned};
 use super::{Failure, IO_SIZE};
 use crate::error::CliError;
 use bytes::Bytes;
+use farshore_control::drafts::{DRAFT, Drafts, draft_name, is_abandoned};
 use farshore_types::name::quoted;
 use farshore_types::{Ino, NodeKind, Timestamp};
 use futures::stream::{self, Stream};

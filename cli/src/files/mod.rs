@@ -3,13 +3,12 @@
 //! One entry that cannot be handled never ends the work on the others: [`Tally`] prints its error and counts it.
 
 pub mod copy;
-pub mod drafts;
 mod local;
 mod path;
 mod tally;
 mod volume;
 
-pub use drafts::Drafts;
+pub use farshore_control::drafts::Drafts;
 pub use local::{LocalTree, OutputFile, about as about_local, base_name, copy_to_sink, standard};
 pub use path::{Remote, is_remote, parent_of, parse, remove, resolve, resolve_followed};
 pub use tally::Tally;

@@ -1,11 +1,11 @@
 //! Trees of a volume, as source and as target of a copy.
 
 use super::copy::{About, Entry, MODE_KEPT, Sink, Source, Target, is_hole};
-use super::drafts::{DRAFT, Drafts, draft_name, is_abandoned};
 use super::{ENTRIES_AT_ONCE, Failure, IO_SIZE};
 use crate::error::CliError;
 use bytes::Bytes;
 use farshore_client::{FileHandle, FsError, OpenFlags, SetAttr, Volume};
+use farshore_control::drafts::{DRAFT, Drafts, draft_name, is_abandoned};
 use farshore_types::name::quoted;
 use farshore_types::{Attr, DirEntry, ErrorKind, Ino, NewNode, NodeKind, RenameMode, TimeChange};
 use futures::stream::{self, Stream, TryStreamExt};

@@ -1,9 +1,9 @@
 //! Lists the files whose blocks a region's bucket lacks. Such a block is absent if no bucket that answers has it (law 22).
 
-use super::buckets::Buckets;
 use super::clusters::{Clusters, NEEDED, step};
 use super::{bounded, remark, spinner};
 use crate::output::{bytes, known};
+use farshore_control::buckets::Buckets;
 use farshore_types::loss::ByteRange;
 use farshore_types::topology::RegionSpec;
 use farshore_types::{Ino, LogIndex, counted, name};

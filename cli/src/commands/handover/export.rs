@@ -2,13 +2,13 @@
 //! output, because it has data of all users of the volume.
 
 use super::absent::{joined, render_ranges};
-use super::buckets::Buckets;
 use super::export_dir::{Draft, ExportDir};
 use super::losses::Losses;
 use super::{manifest_file, remark, spinner};
 use crate::error::{CliError, io_error};
 use crate::output::json;
 use farshore_client::chunk_fragments;
+use farshore_control::buckets::Buckets;
 use farshore_types::loss::{ByteRange, LostChunk};
 use farshore_types::name::quoted;
 use farshore_types::{CHUNK_SIZE, counted_with};

@@ -1,6 +1,5 @@
 //! `farshore failback`: an old primary records its tail, rewinds, catches up by the difference, and leads again (laws 20, 22).
 
-use super::buckets::Buckets;
 use super::clusters::{Clusters, NEEDED, USUAL, step};
 use super::copier::Copier;
 use super::export::Outputs;
@@ -11,6 +10,7 @@ use super::survey::Survey;
 use super::{Common, manifest, spinner, switchover};
 use crate::error::CliError;
 use crate::output::{bytes, print, print_json};
+use farshore_control::buckets::Buckets;
 use farshore_types::topology::RegionSpec;
 use farshore_types::{Lineage, LogIndex, counted};
 use farshore_wire::handover::{HandoverCall, Standing};

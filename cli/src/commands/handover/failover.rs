@@ -1,7 +1,6 @@
 //! `farshore failover`: promotes a cluster without its primary (law 22). Writers wait for the promotion, so all slow work is done
 //! afterwards.
 
-use super::buckets::Buckets;
 use super::clusters::{Clusters, NEEDED, USUAL, step};
 use super::export::Outputs;
 use super::losses::{Losses, Reading};
@@ -10,6 +9,7 @@ use super::{Common, preview, remark, spinner};
 use crate::error::CliError;
 use crate::output::{print, print_json, seconds};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
+use farshore_control::buckets::Buckets;
 use farshore_types::topology::RegionSpec;
 use farshore_types::{Lineage, Role};
 use farshore_wire::handover::{At, Failover, HandoverCall, Standing};

@@ -1,13 +1,13 @@
 //! Reads the loss manifest from all clusters that answer (decision 0089), and shows it to people.
 
 use super::absent::{self, Gaps, render_ranges};
-use super::buckets::Buckets;
 use super::clusters::{Clusters, NEEDED, USUAL, step};
 use super::lines::{Summary, verb};
 use super::survey::Survey;
 use super::{bounded, changes, remark, spinner};
 use crate::error::CliError;
 use crate::output::{bytes, known};
+use farshore_control::buckets::Buckets;
 use farshore_types::name::quoted;
 use farshore_types::topology::RegionSpec;
 use farshore_types::{ClusterId, Lineage, MACHINE_VERSION, Role, rfc3339};

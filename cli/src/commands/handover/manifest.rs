@@ -2,7 +2,6 @@
 
 use super::Common;
 use super::absent::Gaps;
-use super::buckets::Buckets;
 use super::changes::Change;
 use super::clusters::{Clusters, NEEDED, USUAL, step};
 use super::export::{Exported, Outputs};
@@ -10,6 +9,7 @@ use super::lines::{Line, Summary};
 use super::losses::{Losses, Reading};
 use crate::error::CliError;
 use crate::output::{print, print_json, print_json_line};
+use farshore_control::buckets::Buckets;
 use farshore_wire::handover::HandoverCall;
 use serde::Serialize;
 

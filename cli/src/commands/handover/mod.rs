@@ -3,7 +3,6 @@
 //! The clusters make and store all decisions. A command only asks and waits, so it may end at any step and be repeated.
 
 mod absent;
-mod buckets;
 mod changes;
 mod clusters;
 mod copier;
@@ -20,8 +19,6 @@ mod manifest_file;
 mod preview;
 mod survey;
 mod switchover;
-
-pub use buckets::Buckets;
 
 use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE};

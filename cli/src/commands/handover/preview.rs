@@ -1,7 +1,6 @@
 //! `farshore failover --dry-run`: both choices of `--at`, side by side. The dry run changes nothing, and announces no lineage.
 
 use super::absent::{self, Gaps};
-use super::buckets::Buckets;
 use super::changes::{self, Change};
 use super::clusters::{Clusters, Mount, NEEDED, render_mounts, step};
 use super::failover::{objection, rivals};
@@ -9,6 +8,7 @@ use super::remark;
 use super::survey::Survey;
 use crate::error::CliError;
 use crate::output::{Table, bytes, known, print, print_json, seconds};
+use farshore_control::buckets::Buckets;
 use farshore_types::LogIndex;
 use farshore_types::topology::RegionSpec;
 use farshore_wire::admin::AdminAnswer;

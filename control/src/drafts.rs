@@ -5,11 +5,10 @@
 //! copies into the same directory.
 
 use farshore_client::Volume;
-use farshore_types::{Ino, Timestamp};
-use std::cell::RefCell;
+use farshore_types::{Ino, Locked, Timestamp};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
+use std::sync::{Mutex, OnceLock};
 
 /// How the names of all drafts begin.
 pub const DRAFT: &str = ".farshore-cp-";
@@ -19,8 +18,8 @@ const ABANDONED_SECONDS: i64 = 24 * 3600;
 /// The unfinished files of one command.
 #[derive(Debug, Default)]
 pub struct Drafts {
-    here: RefCell<BTreeSet<PathBuf>>,
-    there: RefCell<BTreeSet<(Ino, Vec<u8>)>>,
+    here: Mutex<BTreeSet<PathBuf>>,
+    there: Mutex<BTreeSet<(Ino, Vec<u8>)>>,
 }
 
 /// A new name for an unfinished file. It says which process writes the file, and is random besides, because that process may copy
@@ -53,27 +52,28 @@ pub fn is_abandoned(name: &[u8], changed: Timestamp) -> bool {
 
 impl Drafts {
     pub fn begin_here(&self, path: PathBuf) {
-        self.here.borrow_mut().insert(path);
+        self.here.locked().insert(path);
     }
 
     pub fn end_here(&self, path: &Path) {
-        self.here.borrow_mut().remove(path);
+        self.here.locked().remove(path);
     }
 
     pub fn begin_there(&self, parent: Ino, name: Vec<u8>) {
-        self.there.borrow_mut().insert((parent, name));
+        self.there.locked().insert((parent, name));
     }
 
     pub fn end_there(&self, parent: Ino, name: &[u8]) {
-        self.there.borrow_mut().remove(&(parent, name.to_vec()));
+        self.there.locked().remove(&(parent, name.to_vec()));
     }
 
     /// Removes all drafts, at the end of a command that failed or was interrupted.
     pub async fn remove(&self, volume: &Volume) {
-        for path in self.here.take() {
+        let here = std::mem::take(&mut *self.here.locked());
+        for path in here {
             let _ = std::fs::remove_file(path);
         }
-        let there = self.there.take();
+        let there = std::mem::take(&mut *self.there.locked());
         let removals = there.iter().map(|(parent, name)| volume.unlink(*parent, name));
         futures::future::join_all(removals).await;
     }

@@ -1,65 +1,69 @@
 //! Searches all buckets of a volume for blocks, including former buckets. An unresponsive bucket is reported once, then skipped.
 
-use super::clusters::{NEEDED, USUAL};
-use super::remark;
+use crate::{Context, Deployment, connect};
 use bytes::Bytes;
 use farshore_client::RegionBucket;
-use farshore_control::Deployment;
-use farshore_control::connect;
 use farshore_objects::{Bucket, BucketError, BucketUrl};
+use farshore_types::name::printable;
 use farshore_types::{BlockKey, BucketIdentity, VolumeRecord};
 use futures::future::join_all;
-use std::cell::Cell;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::sync::OnceCell;
 
 /// Attempts of one request, as long as the bucket still answers probes.
 const TRIES: usize = 3;
+/// How long a bucket may be silent: usually, and for [`Buckets::patient`].
+const USUAL: Duration = Duration::from_secs(5);
+const PATIENT: Duration = Duration::from_secs(15);
 
+/// The buckets in which a block of a volume may be.
 pub struct Buckets<'a> {
-    world: &'a Deployment,
+    deployment: &'a Deployment,
     pub record: &'a VolumeRecord,
     /// Opened lazily, since most runs need no block.
     sources: OnceCell<Vec<Source>>,
     /// How long a bucket may be silent.
     patience: Duration,
     /// Whether a bucket could not be opened.
-    lacks_source: Cell<bool>,
+    lacks_source: AtomicBool,
 }
 
 struct Source {
+    context: Context,
     region: String,
     bucket: Arc<dyn Bucket>,
     /// The name of an object that the bucket must have.
     identity: String,
     patience: Duration,
-    given_up: Cell<bool>,
+    given_up: AtomicBool,
     /// Whether some request has failed in all its attempts.
-    failed: Cell<bool>,
+    failed: AtomicBool,
 }
 
 impl<'a> Buckets<'a> {
-    pub fn new(world: &'a Deployment, record: &'a VolumeRecord) -> Buckets<'a> {
-        Buckets { world, record, sources: OnceCell::new(), patience: USUAL, lacks_source: Cell::new(false) }
+    pub fn new(deployment: &'a Deployment, record: &'a VolumeRecord) -> Buckets<'a> {
+        Buckets { deployment, record, sources: OnceCell::new(), patience: USUAL, lacks_source: false.into() }
     }
 
     /// The same buckets for an export, which asks all of them anew and waits longer.
     pub fn patient(&self) -> Buckets<'a> {
-        Buckets { patience: NEEDED, ..Buckets::new(self.world, self.record) }
+        Buckets { patience: PATIENT, ..Buckets::new(self.deployment, self.record) }
     }
 
     /// Whether a block that was not found may be in a bucket all the same.
     pub fn may_have_more(&self) -> bool {
         let mut sources = self.sources.get().into_iter().flatten();
-        self.lacks_source.get() || sources.any(|source| source.given_up.get() || source.failed.get())
+        self.lacks_source.load(Relaxed) || sources.any(|source| source.given_up.load(Relaxed) || source.failed.load(Relaxed))
     }
 
     fn do_without(&self, region: &str, why: &str) {
-        self.lacks_source.set(true);
-        left_out(region, why);
+        self.lacks_source.store(true, Relaxed);
+        left_out(&self.deployment.context, region, why);
     }
 
+    /// Whether some bucket has an object with the name and the size of this block.
     pub async fn has(&self, block: BlockKey) -> bool {
         let name = self.object(&block.object_name());
         for source in self.sources().await {
@@ -100,15 +104,16 @@ impl<'a> Buckets<'a> {
         let opened = farshore_objects::open(&url, credentials).await;
         let bucket = opened.inspect_err(|error| self.do_without(&region, &error.to_string())).ok()?;
         let (identity, patience) = (self.object(BucketIdentity::OBJECT), self.patience);
-        let source = Source { region, bucket, identity, patience, given_up: Cell::new(false), failed: Cell::new(false) };
+        let context = self.deployment.context.clone();
+        let source = Source { context, region, bucket, identity, patience, given_up: false.into(), failed: false.into() };
         source.probe().await;
         Some(source)
     }
 
-    /// The buckets of the topology and of the volume's record whose keys this machine has.
+    /// The buckets of the topology and of the volume's record whose credentials this machine has.
     fn with_keys(&self) -> Vec<RegionBucket> {
-        let (volume, mut regions) = (self.world.topology.volumes().first(), self.world.topology.regions().iter());
-        let config = regions.find_map(|region| connect::beside(self.world, volume?, &region.name).ok());
+        let (volume, mut regions) = (self.deployment.topology.volumes().first(), self.deployment.topology.regions().iter());
+        let config = regions.find_map(|region| connect::beside(self.deployment, volume?, &region.name).ok());
         let mut found = config.as_ref().map(|config| config.buckets.clone()).unwrap_or_default();
         for region in self.record.present() {
             let addresses = region.former.iter().map(|former| &former.address).chain([&region.address]);
@@ -117,7 +122,7 @@ impl<'a> Buckets<'a> {
                     continue;
                 }
                 match config.as_ref().and_then(|config| config.keys.keys(&url)) {
-                    None => self.do_without(&region.name, &format!("this machine has no keys for {url}")),
+                    None => self.do_without(&region.name, &format!("this machine has no credentials for {url}")),
                     credentials => found.push(RegionBucket { region: region.name.clone(), url, credentials }),
                 }
             }
@@ -130,7 +135,7 @@ impl Source {
     /// Returns `None` if the object is missing or damaged, if all attempts fail, or if the bucket was given up.
     async fn request<T, F: Future<Output = Result<T, BucketError>>>(&self, request: impl Fn() -> F) -> Option<T> {
         for attempt in 1..=TRIES {
-            if self.given_up.get() {
+            if self.given_up.load(Relaxed) {
                 break;
             }
             // A request ends by itself when nothing moves on its connection.
@@ -138,8 +143,8 @@ impl Source {
                 Ok(found) => return Some(found),
                 Err(BucketError::NotFound { .. } | BucketError::Corrupt { .. } | BucketError::Damaged { .. }) => break,
                 Err(error) if attempt == TRIES => {
-                    self.failed.set(true);
-                    remark(&error.to_string());
+                    self.failed.store(true, Relaxed);
+                    self.context.note(&printable(&error.to_string()));
                 }
                 Err(_) => self.probe().await,
             }
@@ -154,12 +159,13 @@ impl Source {
             Ok(Err(error)) => error.to_string(),
             Err(_) => format!("{} does not answer", self.bucket.url()),
         };
-        if !self.given_up.replace(true) {
-            left_out(&self.region, &why);
+        if !self.given_up.swap(true, Relaxed) {
+            left_out(&self.context, &self.region, &why);
         }
     }
 }
 
-fn left_out(region: &str, why: &str) {
-    remark(&format!("a bucket of {region} is not searched, and may have blocks that are called absent here: {why}"));
+fn left_out(context: &Context, region: &str, why: &str) {
+    let why = printable(why);
+    context.note(&format!("a bucket of {region} is not searched, and may have blocks that are called absent here: {why}"));
 }
