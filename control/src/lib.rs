@@ -5,6 +5,7 @@
 //!
 //! The clusters make and store all decisions. So a caller may drop an operation at any point, and repeat it to go on.
 
+pub mod backup;
 mod bucket_name;
 pub mod buckets;
 pub mod connect;

@@ -4,9 +4,9 @@
 //! was dropped in between. No ledger owes a dropped block, so this module looks for each in the bucket, and copies it if it is missing.
 //! A block that cannot be had leaves a gap between two spans, which is tried again later.
 
-use super::spans::{Span, Spans, joined};
 use super::upload::{Failure, LOG_EVERY, Marks, POLL_EVERY};
 use bytes::Bytes;
+use farshore_backup::{Span, Spans, joined};
 use farshore_control::Deployment;
 use farshore_control::connect;
 use farshore_control::deployment::bootstrap::{identity_of, read_identity};

@@ -1,8 +1,8 @@
 //! Compares the end of a bucket's backup with the primary's history. A primary that runs on an older copy of its disks lacks that entry,
 //! and must neither serve nor continue or prune the backup (law 19).
 
-use super::catalogue::Catalogue;
-use super::segment::Entries;
+use farshore_backup::Catalogue;
+use farshore_backup::Entries;
 use farshore_changelog::extend;
 use farshore_objects::Bucket;
 use farshore_primary::Node;

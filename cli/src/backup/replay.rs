@@ -1,9 +1,9 @@
 //! Rebuilds the metadata of a past moment on this machine: loads the last checkpoint before that moment, and replays the log.
 
-use super::catalogue::{Catalogue, Checkpoint};
-use super::segment::Entries;
 use crate::error::CliError;
 use bytes::Bytes;
+use farshore_backup::Entries;
+use farshore_backup::{Catalogue, Checkpoint};
 use farshore_changelog::extend;
 use farshore_meta::kv::{KvWrite, Lmdb, Store};
 use farshore_meta::{Header, Stamped};

@@ -1,11 +1,11 @@
 //! Writes the backups. The task runs in every node's process, and works while that node leads the primary. All its progress is in the
 //! buckets' listings and in the state machine, so the next leader continues where the last one stopped.
 
-use super::catalogue::{Catalogue, Checkpoint, Segment};
 use super::confirm::Confirmer;
-use super::segment::Entries;
-use super::spans::Spans;
 use bytes::Bytes;
+use farshore_backup::Entries;
+use farshore_backup::Spans;
+use farshore_backup::{Catalogue, Checkpoint, Segment};
 use farshore_control::Deployment;
 use farshore_control::deployment::bootstrap::open_bucket;
 use farshore_objects::Bucket;

@@ -3,7 +3,6 @@
 
 use super::node::{ChangeArgs, change, restart};
 use super::{console, up};
-use crate::backup::moving::{move_backup, withdraw_ended, withdraw_moments};
 use crate::deployment_args::DeploymentArgs;
 use crate::deployment_args::PreflightArgs;
 use crate::error::{CliError, Done, EXIT_DONE, io_error};
@@ -12,6 +11,7 @@ use crate::progress::{Progress, Unit};
 use crate::world::ports;
 use crate::world::process;
 use farshore_control::Deployment;
+use farshore_control::backup::moving::{move_backup, withdraw_ended, withdraw_moments};
 use farshore_control::deployment::bootstrap;
 use farshore_control::deployment::dir::DirectoryLock;
 use farshore_control::deployment::filling;
@@ -214,7 +214,7 @@ impl<'a> Change<'a> {
                 let from = from.iter().map(|name| self.id_of(name)).collect::<Result<_, _>>()?;
                 self.change_region(RegionChange::Workers { region, from }).await
             }
-            Step::MoveBackup { region } => move_backup(&self.world, &self.running.topology, region, &self.progress).await,
+            Step::MoveBackup { region } => Ok(move_backup(&self.world, &self.running.topology, region).await?),
             Step::AddNode { node, .. } => change::add(node, &of_nodes).await.map(drop),
             Step::RemoveNode { node, .. } => change::remove(node, &of_nodes).await.map(drop),
             Step::RestartNodes { .. } => {

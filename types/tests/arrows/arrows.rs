@@ -40,7 +40,11 @@ const TABLE: &[(&str, &[&str])] = &[
         ],
     ),
     ("farshore-client", &["farshore-wire", "farshore-objects", "farshore-disk", "farshore-types"]),
-    ("farshore-control", &["farshore-client", "farshore-objects", "farshore-wire", "farshore-disk", "farshore-types"]),
+    ("farshore-backup", &["farshore-changelog", "farshore-objects", "farshore-types"]),
+    (
+        "farshore-control",
+        &["farshore-backup", "farshore-client", "farshore-objects", "farshore-wire", "farshore-disk", "farshore-types"],
+    ),
     ("farshore-console", &["farshore-control", "farshore-wire", "farshore-disk", "farshore-types"]),
     ("farshore-history", &["farshore-types"]),
     (
@@ -102,6 +106,7 @@ const ALL: &[&str] = &[
     "farshore-mirror",
     "farshore-node",
     "farshore-client",
+    "farshore-backup",
     "farshore-control",
     "farshore-console",
     "farshore-history",

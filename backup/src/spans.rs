@@ -1,7 +1,7 @@
 //! The confirmed spans of a backup: the indexes at which its bucket has every block of the volume. Like the catalogue, they consist of
 //! the names of objects alone. A span is a fact, so two writers cannot spoil each other's.
 
-use super::listing::Listing;
+use crate::listing::Listing;
 use farshore_objects::{Bucket, BucketError};
 use std::collections::BTreeSet;
 

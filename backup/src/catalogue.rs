@@ -1,7 +1,7 @@
 //! The catalogue of a volume's backup in one bucket, built from the names of its objects alone.
 
-use super::listing::Listing;
-use super::spans::{Span, Spans, joined};
+use crate::listing::Listing;
+use crate::spans::{Span, Spans, joined};
 use farshore_objects::{Bucket, BucketError};
 use std::collections::BTreeSet;
 
