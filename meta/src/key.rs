@@ -81,6 +81,8 @@ pub(crate) const SOURCES_TAG: u8 = b'p';
 
 /// The byte that stands for [`JobId::Reclaim`] in a job's key.
 const RECLAIM: u8 = 0;
+/// The same for [`JobId::MarkWaste`].
+const MARK_WASTE: u8 = 1;
 
 /// The version that introduced the kind of row that has this key.
 pub(crate) fn since(key: &[u8]) -> u32 {
@@ -176,6 +178,13 @@ pub(crate) fn chunk(ino: Ino, chunk: u32) -> Key {
     extents(ino).with_id(chunk.into())
 }
 
+/// The file and the chunk in the key of an extent.
+pub(crate) fn chunk_of(key: &[u8]) -> Result<(Ino, u32), StorageError> {
+    let mut ids = Unpack(key.get(1..).unwrap_or_default());
+    let found = ids.id().map(Ino).zip(ids.id().and_then(|chunk| u32::try_from(chunk).ok()));
+    found.ok_or_else(|| StorageError::damaged(Space::Shared, key, "the key of an extent names no chunk"))
+}
+
 pub(crate) fn extent(ino: Ino, at: u32, order: ExtentOrder) -> Key {
     chunk(ino, at).with_id(order.index.0).with_id(order.sub.into())
 }
@@ -228,6 +237,7 @@ pub(crate) fn sources(added: LogIndex, slice: SliceId) -> Key {
 pub(crate) fn job(job: JobId) -> Key {
     match job {
         JobId::Reclaim(ino) => Key::tag(JOB_TAG).with(&[RECLAIM]).with_id(ino.0),
+        JobId::MarkWaste => Key::tag(JOB_TAG).with(&[MARK_WASTE]),
     }
 }
 
@@ -235,6 +245,7 @@ pub(crate) fn job(job: JobId) -> Key {
 pub(crate) fn job_of(key: &[u8]) -> Result<JobId, StorageError> {
     let job = match key {
         [JOB_TAG, RECLAIM, ino @ ..] => Unpack(ino).id().map(|ino| JobId::Reclaim(Ino(ino))),
+        [JOB_TAG, MARK_WASTE] => Some(JobId::MarkWaste),
         _ => None,
     };
     job.ok_or_else(|| StorageError::damaged(Space::Shared, key, "the key names no job that this build knows"))

@@ -450,6 +450,7 @@ mod tests {
         mutate::<LogIndex>("1007");
         // The progress of a job.
         mutate::<crate::slice_index::ExtentKey>("10020d01");
+        mutate::<(farshore_types::Ino, u32)>("100200");
     }
 
     /// No operation of this version commits such a slice, so the golden history has none.

@@ -143,6 +143,8 @@ pub enum SessionField {
 pub enum JobId {
     /// Removes the extents that a truncation or a purge has cut off this file.
     Reclaim(Ino),
+    /// Marks the chunks that were wasteful before the volume was raised to version 2.
+    MarkWaste,
 }
 
 /// The payload of a shared entry.

@@ -111,7 +111,7 @@ impl JobId {
     /// The version that introduced this kind of job.
     pub fn since(self) -> u32 {
         match self {
-            JobId::Reclaim(_) => 2,
+            JobId::Reclaim(_) | JobId::MarkWaste => 2,
         }
     }
 }

@@ -111,7 +111,11 @@ impl Apply<'_> {
         if version <= self.header.version {
             return Err(ErrorKind::InvalidArgument.into());
         }
+        let had_waste_marks = self.keeps_sources();
         self.header.version = version;
+        if !had_waste_marks {
+            self.begin_marking_waste()?;
+        }
         Ok(())
     }
 

@@ -33,6 +33,7 @@ impl Apply<'_> {
         {
             match job {
                 JobId::Reclaim(ino) => self.reclaim(ino)?,
+                JobId::MarkWaste => self.mark_waste()?,
             }
             self.spend(1);
             from = key::job(job).end();

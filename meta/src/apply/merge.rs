@@ -131,7 +131,7 @@ impl Apply<'_> {
     pub(super) fn mark_crowded(&mut self) -> Result<(), StorageError> {
         for ((ino, chunk), invalidates_merges) in std::mem::take(&mut self.changed_chunks) {
             let (all, mark) = (key::chunk(ino, chunk), key::crowded(ino, chunk));
-            let rows = self.txn.rows(&all, &all.end())?.take(CROWDED).try_fold(0, |count, row| row.map(|_| count + 1))?;
+            let rows = self.count_extents(ino, chunk)?;
             let is_marked = self.txn.bytes(&mark)?.is_some();
             // Bytes become hidden only by an overwrite or a truncation, so other entries need not read the list.
             let may_waste = is_marked || invalidates_merges || self.overwritten_chunks.contains(&(ino, chunk));
@@ -149,8 +149,14 @@ impl Apply<'_> {
         Ok(())
     }
 
+    /// The number of a chunk's rows of extents, up to [`CROWDED`].
+    pub(super) fn count_extents(&self, ino: Ino, chunk: u32) -> Result<usize, StorageError> {
+        let all = key::chunk(ino, chunk);
+        self.txn.rows(&all, &all.end())?.take(CROWDED).try_fold(0, |count, row| row.map(|_| count + 1))
+    }
+
     /// A file may hide a block more, in its first chunk, so that small files are never uploaded again.
-    fn is_wasteful(&self, ino: Ino, chunk: u32) -> Result<bool, StorageError> {
+    pub(super) fn is_wasteful(&self, ino: Ino, chunk: u32) -> Result<bool, StorageError> {
         let Some(volume) = self.volume.as_ref().filter(|_| self.keeps_sources()) else { return Ok(false) };
         let Some(inode) = self.txn.row::<Inode>(&key::inode(ino))? else { return Ok(false) };
         Ok(is_wasteful(&chunk_views(&self.txn, ino, &inode, chunk)?, if chunk == 0 { volume.block_size } else { 0 }))

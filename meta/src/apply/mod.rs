@@ -25,6 +25,7 @@ mod staged;
 mod tokens;
 mod tree;
 mod truncate;
+mod waste;
 
 use crate::change::{Applied, Changes, Event, Touched};
 use crate::header::{Header, header};

@@ -1,8 +1,9 @@
 //! What version 2 adds to merges and appends: sources (law 32), salvages, and merges that free space.
 
+use crate::rewind::check_rewind;
 use crate::support::*;
-use farshore_meta::kv::{Memory, Store};
-use farshore_meta::{first_with_sources, query_within};
+use farshore_meta::kv::{Memory, Space, Store};
+use farshore_meta::{WORK_BUDGET, first_with_sources, query_within};
 use farshore_types::*;
 
 /// A file whose slice of 15 bytes has replaced one of 10, with these two slices and the next free id.
@@ -74,4 +75,34 @@ fn a_chunk_is_marked_while_it_hides_more_than_a_quarter_and_a_block() {
     assert_eq!([6 * BLOCK, 6 * BLOCK + 1].map(overwritten), [0, 1]);
     let cut = |ino, _| Op::Truncate { ino, size: 1000 };
     assert_eq!([History::in_memory(), History::newest()].map(|h| marked(h, &cut)), [0, 1]);
+}
+
+#[test]
+fn law_27_chunks_that_were_wasteful_in_version_1_are_marked_by_a_job_after_the_raise() {
+    const CHUNKS: u32 = 500;
+    let mut h = History::in_memory();
+    let ino = h.make(Ino::ROOT, "f", NewNode::File);
+    // The second slice hides most of each even chunk, and one byte of each odd one.
+    for first in (0..CHUNKS).step_by(100) {
+        let id = h.alloc(ALICE, 200).0;
+        let below = (0..100).map(|n| slice(SliceId(id + u64::from(n)), first + n, 0, 4 * BLOCK));
+        h.op(commit(ino, below.collect())).unwrap();
+        let above = (0..100).map(|n| slice(SliceId(id + u64::from(100 + n)), first + n, 1, [3 * BLOCK, 1][n as usize % 2]));
+        h.op(commit(ino, above.collect())).unwrap();
+    }
+    let (before, rows) = (h.log.len(), h.rows(Space::Shared).len());
+    h.raise();
+    assert_eq!((h.crowded().len(), h.rows(Space::Shared).len()), (0, rows + 1), "the raise only records the job");
+    let job = h.rows(Space::Shared).into_iter().find(|(key, _)| key[0] == b'j');
+    assert_eq!(job, Some((b"j\x01".to_vec(), vec![0x10, 2, 0])), "golden bytes: the job goes on at chunk 0 of inode 2");
+
+    h.run_jobs().unwrap();
+    assert!((1..=WORK_BUDGET / 5).contains(&h.crowded().len()), "an entry examines no more rows than its budget allows");
+    h.run_jobs().unwrap();
+    assert!(h.run_jobs().is_none());
+    let marked: Vec<_> = h.crowded().iter().map(|of| (of.ino, of.chunk, of.bucket)).collect();
+    assert_eq!(marked, (0..CHUNKS).step_by(2).map(|chunk| (ino, chunk, None)).collect::<Vec<_>>());
+    for at in before..h.log.len() {
+        check_rewind(Memory::new(), &h.log, at);
+    }
 }
