@@ -34,7 +34,7 @@ impl SliceStream {
         Some((self.upload.issued()?, self.checksums.clone()))
     }
 
-    /// Deletes the blocks, because the cluster has refused the slice.
+    /// Deletes the blocks, because the cluster has refused the slice, or no commit of it was ever sent (law 17).
     pub async fn withdraw(self) {
         let Some(slice) = self.upload.id() else { return };
         for (index, size) in (0..).zip(self.lengths) {

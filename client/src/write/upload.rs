@@ -406,7 +406,7 @@ impl Uploads {
         }
     }
 
-    /// Deletes a block whose commit the cluster has refused: nobody else knows its id. The block stays if the bucket does not answer.
+    /// Deletes a block whose commit was refused or never sent: nobody else knows its id. The block stays if the bucket does not answer.
     pub async fn withdraw(&self, block: &BlockKey) {
         if let Err(error) = self.stores.first().delete(block).await {
             tracing::debug!(%block, "an object that no file names stays in the bucket: {error}");

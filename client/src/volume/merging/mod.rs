@@ -7,6 +7,7 @@
 //! others.
 
 mod plan;
+mod quota;
 mod salvage;
 
 use super::Volume;
@@ -22,14 +23,16 @@ use crate::write::{Committed, SliceStream, Uploads};
 use bytes::{Bytes, BytesMut};
 use farshore_types::{ChunkRange, CrowdedChunk, ErrorKind, ExtentView, Ino, Merge, Op, Query, QueryReply, Reply, SliceId};
 use futures::{StreamExt, TryStreamExt};
-use std::collections::{BTreeMap, BTreeSet};
+use quota::Quota;
+use salvage::Attempts;
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
 /// Pause after the cluster has named no chunk, or a merge has failed.
 const POLL_EVERY: Duration = Duration::from_secs(10);
-/// How long a client leaves a slice alone of which it could save nothing.
+/// How long a client leaves a slice alone of which it could save nothing. It also warns of failed salvages once in this time.
 const SALVAGE_AGAIN_AFTER: Duration = Duration::from_secs(600);
 /// Most blocks read at once; a merge of many blocks reads small ones. A limit below a writer's upload concurrency would let
 /// merging fall behind.
@@ -37,21 +40,26 @@ const PARALLEL_MAX: usize = 64;
 
 /// Merges until `stop` is true or the volume is gone.
 pub(super) async fn run(volume: Weak<Volume>, mut stop: watch::Receiver<bool>) {
-    let (mut uploader, mut tried, mut tried_since) = (Uploader::default(), BTreeSet::new(), Instant::now());
+    let (mut uploader, mut attempts, mut attempts_since) = (Uploader::default(), Attempts::default(), Instant::now());
     let mut salvaged: Option<Instant> = None;
     loop {
         let Some(volume) = volume.upgrade() else { return };
-        if tried_since.elapsed() >= SALVAGE_AGAIN_AFTER {
-            (tried, tried_since) = (BTreeSet::new(), Instant::now());
+        if attempts_since.elapsed() >= SALVAGE_AGAIN_AFTER {
+            (attempts, attempts_since) = (Attempts::default(), Instant::now());
         }
         let round = async {
             if salvaged.is_none_or(|last| last.elapsed() >= POLL_EVERY) {
-                if let Err(error) = volume.salvage_all(&mut uploader, &mut tried).await {
-                    tracing::debug!("slices were not salvaged: {error}");
+                if let Err(error) = volume.salvage_all(&mut uploader, &mut attempts).await
+                    && attempts.is_first_failure()
+                {
+                    tracing::warn!("a salvage has failed, and is tried again; `farshore heal` tries it at once: {error}");
                 }
                 salvaged = Some(Instant::now());
             }
-            volume.merge_next(&mut uploader).await
+            match volume.next_merge().await? {
+                Some(chunk) => volume.merge(chunk, uploader.get(&volume).await?).await,
+                None => Ok(false),
+            }
         };
         let merged = tokio::select! {
             _ = stop.wait_for(|stop| *stop) => return,
@@ -95,25 +103,28 @@ impl Uploader {
 impl Volume {
     /// Salvages now what mounts would salvage in the background. Returns the number of bytes that it has saved.
     pub async fn salvage_slices(&self) -> Result<u64, FsError> {
-        self.salvage_all(&mut Uploader::default(), &mut BTreeSet::new()).await
+        self.salvage_all(&mut Uploader::default(), &mut Attempts::default()).await
     }
 
-    /// Merges now what mounts would merge in the background, until no chunk is left or a writer comes in between. Returns the number
-    /// of merges.
+    /// Merges now what mounts would merge in the background, until no chunk is left or a writer comes in between. It also ends while
+    /// writers keep making new work, which is then left to the mounts. Returns the number of merges.
     pub async fn merge_chunks(&self) -> Result<u64, FsError> {
-        let (mut uploader, mut merges) = (Uploader::default(), 0);
-        while self.merge_next(&mut uploader).await? {
+        let (mut uploader, mut merges, mut quota) = (Uploader::default(), 0, None);
+        while let Some(chunk) = self.next_merge().await? {
+            let quota = quota.get_or_insert_with(|| Quota::new(self.session.highest_index()));
+            if !quota.admits(chunk.since) || !self.merge(chunk, uploader.get(self).await?).await? {
+                break;
+            }
             merges += 1;
         }
         Ok(merges)
     }
 
-    /// Asks for a crowded chunk, and merges some of its extents. Returns whether it did.
-    async fn merge_next(&self, uploader: &mut Uploader) -> Result<bool, FsError> {
+    /// Asks the cluster for a chunk to merge.
+    async fn next_merge(&self) -> Result<Option<CrowdedChunk>, FsError> {
         let context = || "merge extents".to_owned();
         match self.ask(Query::NextMerge, context).await? {
-            QueryReply::Merge(Some(chunk)) => self.merge(chunk, uploader.get(self).await?).await,
-            QueryReply::Merge(None) => Ok(false),
+            QueryReply::Merge(chunk) => Ok(chunk),
             other => Err(unexpected(&other, context())),
         }
     }
@@ -129,6 +140,7 @@ impl Volume {
         Ok(self.uploads.beside(stores, options))
     }
 
+    /// Merges some of the chunk's extents. Returns whether it did.
     async fn merge(&self, of: CrowdedChunk, uploads: Arc<Uploads>) -> Result<bool, FsError> {
         let CrowdedChunk { ino, chunk, since, .. } = of;
         let context = || format!("merge extents of chunk {chunk} of inode {ino}");
@@ -146,6 +158,7 @@ impl Volume {
             match self.visible(&views[..run.end], &block).await {
                 Ok(data) => stream.push(data).await?,
                 Err(error) => {
+                    // No request has named this slice, and none will (law 17).
                     stream.withdraw().await;
                     return Err(FsError::io(format!("{}: {error}", context())));
                 }

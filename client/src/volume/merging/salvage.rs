@@ -17,15 +17,33 @@ use std::ops::Range;
 
 /// Most ranges of one salvage. The cluster takes no more, and lists the slice again for the rest.
 const RANGES_MAX: usize = 8192;
+/// Most slices that a client remembers to have tried in vain. Further ones are tried again in each round.
+const TRIED_MAX: usize = 65_536;
+
+/// What a client remembers of its recent salvages.
+#[derive(Default)]
+pub(super) struct Attempts {
+    /// The slices of which nothing could be saved or had to be.
+    tried: BTreeSet<EndangeredSlice>,
+    has_failed: bool,
+}
+
+impl Attempts {
+    /// Records that a salvage has failed. Returns whether none has failed before.
+    pub fn is_first_failure(&mut self) -> bool {
+        !std::mem::replace(&mut self.has_failed, true)
+    }
+
+    fn remember(&mut self, slice: EndangeredSlice) {
+        if self.tried.len() < TRIED_MAX {
+            self.tried.insert(slice);
+        }
+    }
+}
 
 impl Volume {
-    /// Salvages all endangered slices but those in `tried`, and adds those to it of which nothing could be saved or had to be. Returns the
-    /// number of bytes that it has saved.
-    pub(super) async fn salvage_all(
-        &self,
-        uploader: &mut Uploader,
-        tried: &mut BTreeSet<EndangeredSlice>,
-    ) -> Result<u64, FsError> {
+    /// Salvages all endangered slices that were not tried in vain before. Returns the number of bytes that it has saved.
+    pub(super) async fn salvage_all(&self, uploader: &mut Uploader, attempts: &mut Attempts) -> Result<u64, FsError> {
         let context = || "look for slices to salvage".to_owned();
         let (mut from, mut saved) = (None, 0);
         // An older volume keeps no sources.
@@ -38,9 +56,11 @@ impl Volume {
                 other => return Err(unexpected(&other, context())),
             };
             for slice in slices {
-                if !tried.contains(&slice) {
+                if !attempts.tried.contains(&slice) {
                     let bytes = self.salvage(slice, uploader).await?;
-                    tried.extend((bytes == 0).then_some(slice));
+                    if bytes == 0 {
+                        attempts.remember(slice);
+                    }
                     saved += bytes;
                 }
             }
@@ -108,6 +128,15 @@ fn without(spans: &[Span], mut lost: Vec<Range<u32>>) -> Vec<ChunkRange> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use farshore_types::{Ino, SliceId};
+
+    #[test]
+    fn law_27_the_memory_of_attempts_is_bounded_and_only_the_first_failure_is_news() {
+        let mut attempts = Attempts::default();
+        (0..=TRIED_MAX as u64).for_each(|id| attempts.remember(EndangeredSlice { ino: Ino(2), chunk: 0, slice: SliceId(id) }));
+        assert_eq!(attempts.tried.len(), TRIED_MAX);
+        assert_eq!([attempts.is_first_failure(), attempts.is_first_failure()], [true, false]);
+    }
 
     #[test]
     fn lost_bytes_are_left_out_and_neighbours_are_joined() {
