@@ -9,7 +9,7 @@ use farshore_primary::handover::history::{Evidence, Mark, contradicts};
 use farshore_primary::handover::{LEASE_US, OUTBID, standing, steps};
 use farshore_primary::{Node, Stopped};
 use farshore_types::topology::AutomaticFailover;
-use farshore_types::{ClusterId, LocalTime, Role};
+use farshore_types::{ClusterId, LocalTime, LogIndex, Role};
 use farshore_wire::admin::AdminAnswer;
 use farshore_wire::handover::{At, Ballot, Failover, HandoverCall, Standing};
 use futures::FutureExt;
@@ -188,6 +188,16 @@ enum IfVacant {
     TakeOver,
 }
 
+/// The notice of a mirror that hears no primary, and that cannot take over at the point which the topology names (law 28).
+fn cannot_take_over(plan: IfVacant, at: At, recoverable: Option<LogIndex>, (volume, region): (&str, &str)) -> Option<String> {
+    (plan != IfVacant::Nothing && at == At::Data && recoverable.is_none()).then(|| {
+        format!(
+            "hears no primary and cannot take over, because automatic_failover_at is \"data\" and it has no `recoverable`; \
+             if the primary is lost: `farshore failover {volume} --to {region} --at metadata --confirm-dead REGION`"
+        )
+    })
+}
+
 fn if_vacant(own: Candidacy, automatic: AutomaticFailover) -> IfVacant {
     // A primary is a candidate too: its switchover's target may be lost. An outbid primary still gives itself leases, so it takes over
     // only if a majority without it is idle. Otherwise it could outbid a winner that is still waiting out the old leases.
@@ -216,13 +226,12 @@ async fn round(node: &Node, clusters: &Clusters, witness: &WitnessConfig, watch:
     let is_unheard = here.role == Role::Mirror && !hears_primary(node);
     let is_promoted = node.observations.handover().promotion.is_some();
     let plan = if_vacant(Candidacy { role: here.role, is_closed, is_unheard, is_promoted }, witness.automatic);
+    let (at, names) = (steps::automatic_at(witness.at, &here), (node.config.volume.as_str(), node.config.region.as_str()));
+    notice = notice.or_else(|| cannot_take_over(plan, at, here.recoverable, names));
     if plan != IfVacant::Nothing && is_vacant(node, clusters, witness, &here, watch).await {
         if plan == IfVacant::TakeOver {
             tracing::warn!("no primary has renewed its leases: this cluster takes over");
-            node.observations
-                .handover()
-                .promotion
-                .get_or_insert(Failover { at: steps::automatic_at(witness.at, &here), above: rank });
+            node.observations.handover().promotion.get_or_insert(Failover { at, above: rank });
         } else {
             notice = Some("would take over now, if automatic_failover were \"on\"".to_owned());
         }
@@ -289,7 +298,17 @@ async fn is_vacant(node: &Node, clusters: &Clusters, witness: &WitnessConfig, he
 
 #[cfg(test)]
 mod tests {
-    use super::{AutomaticFailover, Candidacy, IfVacant, Role, if_vacant};
+    use super::{At, AutomaticFailover, Candidacy, IfVacant, LogIndex, Role, cannot_take_over, if_vacant};
+
+    #[test]
+    fn law_28_a_candidate_at_data_without_a_recoverable_says_why_it_stays_a_mirror() {
+        let notice = |plan, at, recoverable| cannot_take_over(plan, at, recoverable, ("demo", "eu"));
+        for plan in [IfVacant::Notify, IfVacant::TakeOver] {
+            assert!(notice(plan, At::Data, None).unwrap().contains("`farshore failover demo --to eu --at metadata"));
+            assert_eq!([notice(plan, At::Data, Some(LogIndex(7))), notice(plan, At::Metadata, None)], [None, None]);
+        }
+        assert_eq!(notice(IfVacant::Nothing, At::Data, None), None);
+    }
 
     #[test]
     fn only_a_candidate_without_a_promotion_takes_over_and_only_if_the_topology_allows_it() {
