@@ -11,27 +11,21 @@ use crate::state::{State, Stopped};
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_syncer::LocalOp;
 use farshore_syncer::fullsync::{self, CompareError, Comparer, FINDINGS_MAX, Finding, FindingKind, Report};
-use farshore_types::{BlockKey, ControlTime, LocalTime, LogIndex, Reason, RegionId, RegionRecord, SessionId, TaskId};
+use farshore_types::{ControlTime, LocalTime, LogIndex, Reason, RegionId, RegionRecord, SessionId, TaskId};
 use farshore_wire::admin::AdminAnswer;
 use farshore_wire::v1;
 use farshore_wire::view::FullSyncView;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Most directories without any object that one round checks.
 const SWEEP: usize = 256;
 /// Most findings in one view.
 const SHOWN: usize = 1000;
-/// Most owed blocks that a run remembers. They are the oldest, which are copied first. A later one that arrives during the listing may be
-/// reported as missing, and is then repaired without need.
-const OWED_MAX: usize = 65_536;
 
 /// A run that this leader drives.
 struct Active {
     run: u64,
     comparer: Comparer,
-    /// The blocks that were owed when the run began. One that arrives after its page was listed is not missing.
-    owed: BTreeSet<BlockKey>,
     /// The lease whose pages are accepted.
     task: Option<TaskId>,
     /// Run and object name after which a listing was last requested.
@@ -58,19 +52,9 @@ impl Listings {
     }
 }
 
-fn begin(run: u64, at: LogIndex, (block_size, owed): (u32, BTreeSet<BlockKey>), dry: bool) -> Active {
+fn begin(run: u64, at: LogIndex, comparer: Comparer, dry: bool) -> Active {
     let dry = dry.then(|| Report { run, begin: at, ..Report::default() });
-    Active {
-        run,
-        comparer: Comparer::new(at, block_size),
-        owed,
-        task: None,
-        wanted: None,
-        ended: false,
-        failures: Default::default(),
-        dry,
-        found: vec![],
-    }
+    Active { run, comparer, task: None, wanted: None, ended: false, failures: Default::default(), dry, found: vec![] }
 }
 
 fn describe(finding: &Finding) -> (FindingKind, String) {
@@ -116,19 +100,19 @@ impl FullSync {
         self.state.read(|kv| Ok(ledgers::read(kv, region, reader)?.unwrap_or_default()))
     }
 
-    /// The block size, and the blocks that the region is owed now.
-    fn outset(&self, region: RegionId) -> Result<(u32, BTreeSet<BlockKey>), ProposeError> {
-        let home = self.read(region, farshore_syncer::home)?;
-        let home = home.ok_or_else(|| ProposeError::Unknown("the cluster has no volume yet".to_owned()))?;
-        let owed = self.read(region, |ledger| farshore_syncer::owed_from(ledger, (LogIndex(0), None), OWED_MAX))?;
-        Ok((home.block_size, owed.into_iter().map(|(_, block, _)| block).collect()))
+    /// The comparer of a run that begins now, at the index `at`.
+    fn comparer(&self, region: RegionId, at: LogIndex) -> Result<Comparer, ProposeError> {
+        let of_ledger = |ledger: &dyn KvRead| {
+            farshore_syncer::home(ledger)?.map(|home| Comparer::new(at, home.block_size).excusing_owed(ledger)).transpose()
+        };
+        self.read(region, of_ledger)?.ok_or_else(|| ProposeError::Unknown("the cluster has no volume yet".to_owned()))
     }
 
     /// Starts a run that looks for the blocks that were added up to `at`, unless the region's ledger has an active one.
     pub(crate) async fn begin_run(&self, region: &RegionRecord, at: LogIndex) -> Result<(), ProposeError> {
-        let outset = self.outset(region.id)?;
+        let comparer = self.comparer(region.id, at)?;
         if let Some(run) = self.ledgers.propose(region.id, LocalOp::FullSyncStart { begin: at }).await?.run {
-            let listings = Listings { active: Some(begin(run, at, outset, false)), last_dry: None };
+            let listings = Listings { active: Some(begin(run, at, comparer, false)), last_dry: None };
             self.dispatch.inner().scheduler(region).listings = listings;
         }
         Ok(())
@@ -241,8 +225,8 @@ impl FullSync {
         if self.active_run(region.id).is_none() {
             let index = self.state.header().map_err(|error| error.to_string())?.index;
             if dry_run {
-                let outset = self.outset(region.id).map_err(|error| error.to_string())?;
-                self.dispatch.inner().scheduler(region).listings.active = Some(begin(0, index, outset, true));
+                let comparer = self.comparer(region.id, index).map_err(|error| error.to_string())?;
+                self.dispatch.inner().scheduler(region).listings.active = Some(begin(0, index, comparer, true));
             } else {
                 self.begin_run(region, index).await.map_err(|error| error.to_string())?;
             }
@@ -327,8 +311,7 @@ fn fill(report: &Report, (wall_us, now): (u64, ControlTime), view: &mut FullSync
 
 impl Active {
     /// Turns findings into entries, or into lines of a dry run's report.
-    fn record_findings(&mut self, mut findings: Vec<Finding>) -> Vec<LocalOp> {
-        findings.retain(|finding| !matches!(finding, Finding::Missing(block) if self.owed.contains(block)));
+    fn record_findings(&mut self, findings: Vec<Finding>) -> Vec<LocalOp> {
         if let Some(report) = &mut self.dry {
             for finding in &findings {
                 let (kind, line) = describe(finding);

@@ -7,17 +7,17 @@
 //! directories as ranges. Live slices outside of the ranges have no object at all, and [`Comparer::sweep`] finds them
 //! afterwards.
 //!
-//! Memory holds one directory, the ranges and one page, each with a bound. If a bound is exceeded, the run is partial, and
+//! Memory holds one directory, the ranges, the owed blocks and one page, each with a bound. If a bound is exceeded, the run is partial, and
 //! nothing beyond the bound is reported as missing.
 
 use super::state::Finding;
 use crate::ledger::history::history;
-use crate::ledger::owed::owed_since;
+use crate::ledger::owed::{owed_from, owed_since};
 use crate::ledger::writeoff::is_written_off;
 use crate::slices::{self, LiveSlice};
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{BlockKey, BucketIdentity, LogIndex, SliceId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Slice ids per directory.
 pub const GROUP_SLICES: u64 = 1000;
@@ -27,6 +27,9 @@ pub const GROUP_OBJECTS_MAX: usize = 1000 * 1024;
 pub const PAGE_NAMES_MAX: usize = 10_000;
 /// The most ranges of finished directories. Beyond it the comparer does not look for directories without objects.
 pub const RANGES_MAX: usize = 1 << 20;
+/// The most owed blocks that a run remembers. They are the oldest, which are copied first. A later one that arrives during the listing may
+/// be reported as missing, and is then repaired without need.
+const OWED_MAX: usize = 65_536;
 
 /// One object of a listing.
 pub type Listed = (String, u64);
@@ -54,6 +57,8 @@ struct Group {
 pub struct Comparer {
     begin: LogIndex,
     block_size: u32,
+    /// The blocks that were owed when the run began.
+    owed: BTreeSet<BlockKey>,
     last: Option<String>,
     group: Option<Group>,
     /// Finished directories: first -> last, inclusive. The ranges are disjoint.
@@ -72,6 +77,7 @@ impl Comparer {
         Comparer {
             begin,
             block_size,
+            owed: BTreeSet::new(),
             last: None,
             group: None,
             finished: BTreeMap::new(),
@@ -80,6 +86,13 @@ impl Comparer {
             ended: false,
             sweep_from: Some(SliceId(0)),
         }
+    }
+
+    /// Remembers the blocks that the ledger is owed now, before the listing begins. Such a block may arrive after its page was listed and
+    /// before that page is compared, so it is never reported as missing.
+    pub fn excusing_owed(self, kv: &dyn KvRead) -> Result<Comparer, StorageError> {
+        let owed = owed_from(kv, (LogIndex(0), None), OWED_MAX)?;
+        Ok(Comparer { owed: owed.into_iter().map(|(_, block, _)| block).collect(), ..self })
     }
 
     /// The name after which another worker continues the listing if the first one is lost.
@@ -217,7 +230,8 @@ impl Comparer {
 
     /// Whether an unlisted block should be in the bucket. Apply checks this again ([`crate::LocalOp::FullSyncFindings`]).
     fn is_missing(&self, kv: &dyn KvRead, slice: &LiveSlice, block: BlockKey) -> Result<bool, StorageError> {
-        let expected = slice.added <= self.begin && owed_since(kv, block)?.is_none() && !is_written_off(kv, block)?;
+        let was_due = slice.added <= self.begin && !self.owed.contains(&block);
+        let expected = was_due && owed_since(kv, block)?.is_none() && !is_written_off(kv, block)?;
         Ok(expected && !history(kv)?.hides(slice.id, slice.added))
     }
 

@@ -90,6 +90,20 @@ fn what_is_owed_or_was_added_after_the_begin_is_not_missing() {
 }
 
 #[test]
+fn a_block_that_arrives_between_the_listing_and_its_comparison_is_not_missing() {
+    let mut shore = Shore::new();
+    let (lost, arriving) = (shore.add(HERE, 1), shore.add(THERE, 1));
+    let comparer = Comparer::new(shore.applied(), BLOCK);
+    let mut comparer = shore.read(|kv| comparer.excusing_owed(kv)).unwrap();
+    shore.copy(&arriving);
+    shore.read(|kv| {
+        assert_eq!(comparer.page(kv, &[], true).unwrap(), []);
+        assert_eq!(comparer.sweep(kv, 1).unwrap(), Some(vec![Finding::Missing(lost[0])]));
+    });
+    assert_eq!(compare(&shore, shore.applied(), &[], 1).len(), 2, "a run that begins after the copy expects the block");
+}
+
+#[test]
 fn law_17_unknown_and_foreign_objects_are_reported_and_those_that_wait_for_deletion_are_not() {
     let mut shore = Shore::new();
     let (live, dropped) = (shore.add(HERE, 5), shore.add(HERE, 6));
