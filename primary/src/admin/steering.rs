@@ -89,10 +89,9 @@ impl Admin {
         if !undo {
             self.check_salvaged(region, path)?;
         }
-        let (mut after, mut count) = (None, 0);
-        loop {
-            let page = self.files(path, after)?;
-            let blocks: Vec<BlockKey> = page.files.into_iter().flat_map(|file| file.blocks).collect();
+        let mut count = 0;
+        for page in self.pages_of_blocks(path) {
+            let blocks = page?;
             let meant = self.state.read(|kv| ledgers::read(kv, region, |ledger| self.meant(ledger, region, &blocks, undo)))?;
             for part in meant.unwrap_or_default().chunks(AT_ONCE) {
                 let propose = |&block: &BlockKey| {
@@ -108,20 +107,29 @@ impl Admin {
                     answer.lowest_owed.into_iter().for_each(|lowest| self.dispatch.owed_again(region, lowest));
                 }
             }
-            after = page.next;
-            if after.is_none() {
-                return Ok(AdminAnswer::Count { count });
-            }
         }
+        Ok(AdminAnswer::Count { count })
+    }
+
+    /// The blocks of the files at a path. Each page is read only when it is needed, and an error is the last item.
+    fn pages_of_blocks(&self, path: &[u8]) -> impl Iterator<Item = Result<Vec<BlockKey>, Failure>> {
+        let mut next = Some(None);
+        std::iter::from_fn(move || {
+            Some(self.files(path, next.take()?).map(|page| {
+                next = page.next.map(Some);
+                page.files.into_iter().flat_map(|file| file.blocks).collect()
+            }))
+        })
     }
 
     /// Refuses a write-off in the primary's bucket that would give up bytes which the bucket has in older slices (law 32).
     fn check_salvaged(&self, region: RegionId, path: &[u8]) -> Result<(), Failure> {
         let is_own = self.state.read(farshore_syncer::home)?.is_some_and(|home| home.region == region);
-        let (mut after, mut has_more) = (None, is_own && self.state.role()?.is_primary());
-        while has_more {
-            let page = self.files(path, after)?;
-            for block in page.files.into_iter().flat_map(|file| file.blocks) {
+        if !is_own || !self.state.role()?.is_primary() {
+            return Ok(());
+        }
+        for page in self.pages_of_blocks(path) {
+            for block in page? {
                 if self.state.read(|kv| crate::sources::can_be_salvaged(kv, block))? {
                     return Err(Failure::Message(format!(
                         "a write-off would lose bytes of {} that older blocks still have; `farshore heal` salvages them",
@@ -129,8 +137,6 @@ impl Admin {
                     )));
                 }
             }
-            has_more = page.next.is_some();
-            after = page.next;
         }
         Ok(())
     }
