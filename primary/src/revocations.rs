@@ -65,6 +65,6 @@ pub(crate) fn remember_skipped(kv: &mut dyn KvWrite, before: &[Token]) -> Result
 }
 
 /// A token of the shared state, unless this cluster knows that it was revoked.
-pub(crate) fn unrevoked(kv: &dyn KvRead, id: TokenId) -> Result<Option<Token>, StorageError> {
+pub fn unrevoked(kv: &dyn KvRead, id: TokenId) -> Result<Option<Token>, StorageError> {
     if is_revoked(kv, id)? { Ok(None) } else { farshore_meta::token(kv, id) }
 }

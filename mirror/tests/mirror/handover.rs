@@ -231,3 +231,33 @@ async fn law_22_a_mirror_ahead_of_the_new_primary_records_its_tail_and_takes_a_s
         assert_eq!((is_named, is_counted), (!is_trimmed, is_trimmed), "{records:?}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn law_20_a_revocation_that_came_by_a_snapshot_is_repeated_at_a_new_primary_that_lacks_it() {
+    let [us, eu, ap] = three_sites().await;
+    let (revoked, kept) = (TokenId([1; 8]), TokenId([2; 8]));
+    for id in [revoked, kept] {
+        let (name, subdir) = (String::new(), "/".into());
+        let token = Token { id, hash: [0; 32], name, grant: Grant::ALL, subdir, from: vec![], expires: None };
+        us.node.propose_shared(SharedBody::Control(Control::AddToken(token))).await.unwrap();
+    }
+    for mirror in [&eu, &ap] {
+        until_equal(&us.node, &mirror.node).await;
+        mirror.cut_off(true);
+    }
+    us.node.propose_shared(SharedBody::Control(Control::RevokeToken { id: revoked })).await.unwrap();
+    request(&us.node, 1, vec![make("lost")]).await;
+    us.trim().await;
+    ap.cut_off(false);
+    until_equal(&us.node, &ap.node).await;
+    assert!(ap.took_snapshot.load(Ordering::SeqCst));
+
+    us.cut_off(true);
+    eu.promote().await;
+    let tokens = |site: &Site| site.node.state.read(farshore_meta::tokens).unwrap().iter().map(|it| it.id).collect::<Vec<_>>();
+    assert_eq!(tokens(&eu), [revoked, kept]);
+    eu.cut_off(false);
+    until("the revocation to be repeated", || tokens(&eu) == [kept]).await;
+    until_equal(&eu.node, &ap.node).await;
+    assert_eq!((ap.has("lost"), tokens(&ap)), (false, vec![kept]));
+}

@@ -9,8 +9,8 @@ use farshore_meta::kv::{KvRead, Memory, StorageError, Store};
 use farshore_primary::raft::types::Response;
 use farshore_primary::{ApplyContext, Effect, MACHINE_VERSION, Proposal, local};
 use farshore_syncer::LocalOp;
-use farshore_types::{Control, LogIndex, Op, Outcome, RaftIndex, Rank, Role, SharedBody, SharedEntry};
-use std::collections::VecDeque;
+use farshore_types::{Control, LogIndex, Op, Outcome, RaftIndex, Rank, Role, SharedBody, SharedEntry, TokenId};
+use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
 
 pub struct Cluster {
@@ -21,6 +21,8 @@ pub struct Cluster {
     /// The highest rank in anything that it has committed.
     pub knows: Rank,
     pub leader: Leader,
+    /// The tokens whose revocation it has ever applied.
+    pub revoked: BTreeSet<TokenId>,
     /// Its Raft log lacks the entries up to here (inclusive).
     pub purged: RaftIndex,
     committed: RaftIndex,
@@ -36,6 +38,7 @@ impl Cluster {
             role: Role::Unassigned,
             knows: Rank::default(),
             leader: Leader::default(),
+            revoked: BTreeSet::new(),
             purged: RaftIndex(0),
             committed: RaftIndex(0),
             queue: VecDeque::new(),
@@ -142,6 +145,7 @@ impl World {
         }
         if applied.is_some() {
             self.update_log(at)?;
+            self.check_revocations(at, &proposal)?;
         }
         if !matches!(proposal, Proposal::Local(_)) {
             self.clusters[at].role = self.clusters[at].read(|kv| farshore_primary::role(kv, id(at)))?;

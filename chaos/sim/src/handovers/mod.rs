@@ -49,6 +49,8 @@ pub enum Fault {
     SourcesDeleted,
     /// Deletions do not wait for backups (14).
     BackupsIgnored,
+    /// A cluster judges a token by its shared state alone, so a rewind makes a revoked token valid again (20).
+    RevocationsRewound,
 }
 
 /// The trace and the events of one simulated world.

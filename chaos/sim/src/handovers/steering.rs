@@ -2,13 +2,13 @@
 //! region. Each is a real entry, so rewinds, snapshots and digests meet all of them.
 
 use super::world::{BLOCK_SIZE, DATA_REGION, World, id};
-use super::{Checked, blocks::checksum};
+use super::{Checked, Fault, blocks::checksum};
 use farshore_meta::kv::{KvRead, Memory, Store};
-use farshore_primary::{Proposal, handover};
+use farshore_primary::{Proposal, handover, revocations};
 use farshore_syncer::{Completion, HISTORY_PAGE_MAX, LocalOp};
 use farshore_types::{
-    Control, ControlTime, Grant, Incarnation, LogIndex, RegionChange, RegionId, RegionState, SliceId, TaskId, Token, TokenId,
-    Uuid,
+    Control, ControlTime, Grant, Incarnation, LogIndex, RegionChange, RegionId, RegionState, SharedBody, SliceId, TaskId, Token,
+    TokenId, Uuid,
 };
 
 /// The region that comes and goes. It has only a bucket, and no client.
@@ -37,6 +37,30 @@ impl World {
             _ => self.next_for_guest(kv, here.applied)?,
         };
         control.into_iter().for_each(|control| self.propose_control(at, control));
+        Ok(())
+    }
+
+    /// After each proposal that has moved a cluster's state. It must refuse every token whose revocation it has ever applied.
+    pub fn check_revocations(&mut self, at: usize, proposal: &Proposal) -> Checked {
+        let cluster = &mut self.clusters[at];
+        if self.is_mixed
+            && let Proposal::Shared(canonical) | Proposal::Mirrored { canonical, .. } = proposal
+            && *canonical == cluster.head().canonical
+            && let SharedBody::Control(Control::RevokeToken { id }) = farshore_meta::decode_entry(canonical)?.body
+        {
+            cluster.revoked.insert(id);
+        }
+        for &id in &cluster.revoked {
+            let Some(token) = cluster.read(|kv| farshore_meta::token(kv, id))? else { continue };
+            self.report.events.insert("revocation rewound");
+            let accepted = match self.fault {
+                Some(Fault::RevocationsRewound) => Some(token),
+                _ => cluster.read(|kv| revocations::unrevoked(kv, id))?,
+            };
+            if accepted.is_some() {
+                return Err(format!("law 20: @{at} accepts the revoked token {id} at {}", cluster.head()).into());
+            }
+        }
         Ok(())
     }
 

@@ -18,6 +18,7 @@ const EVENTS: &[&str] = &[
     "sources forgotten",
     "file restored",
     "token revoked",
+    "revocation rewound",
     "region removed",
     "switchover",
     "failover that rewinds",
@@ -58,4 +59,9 @@ fn law_32_sources_that_are_deleted_too_early_are_found() {
 #[test]
 fn law_14_a_deletion_that_ignores_backups_is_found() {
     finds(Fault::BackupsIgnored, "the backup of");
+}
+
+#[test]
+fn law_20_a_revocation_that_a_rewind_undoes_is_found() {
+    finds(Fault::RevocationsRewound, "accepts the revoked token");
 }
