@@ -1,14 +1,16 @@
 //! Worlds on MinIO and SeaweedFS. These are the real servers, each as one process on loopback.
 
+use crate::backups::{backup_to, is_listed, wait_busy, write};
+use crate::keeping::Beside;
 use farshore_clouds::Cloud;
-use farshore_live::world::{MIRROR, SOON};
+use farshore_live::world::{MIRROR, PRIMARY, SOON};
 use farshore_live::{World, WorldOptions, process, topology};
 use farshore_objects::{BucketUrl, Credentials, open};
 use serde_json::Value;
 use std::process::Command;
 
-/// A world whose mirror and witness have their objects on this server.
-fn world_on(server: &Cloud) -> World {
+/// A world whose mirror and witness have their objects on this server. `sections` are added to its topology.
+fn world_on(server: &Cloud, sections: &str) -> World {
     let bucket = |path| {
         format!("{{ url = {:?}, credentials = {{ file = {:?} }} }}", server.url_at(server.address(), path), server.keys_file())
     };
@@ -16,7 +18,7 @@ fn world_on(server: &Cloud) -> World {
         let made = topology::made(WorldOptions { nodes: 1, block_size: "64KiB" });
         let embedded = made.lines().find(|line| line.contains(&format!("embedded://{MIRROR}"))).unwrap();
         let witness = format!("fencing = \"witness\"\nwitness = {}\n", bucket("shore/witness"));
-        made.replace(embedded, &format!("bucket = {}", bucket("shore/blocks"))) + &witness
+        made.replace(embedded, &format!("bucket = {}", bucket("shore/blocks"))) + &witness + sections
     })
 }
 
@@ -33,7 +35,7 @@ fn complaints(world: &World) -> Vec<Value> {
 #[ignore = "needs MinIO, which `./verify --all servers` installs"]
 fn doctor_warns_of_a_versioned_bucket_until_its_advice_is_followed() {
     let minio = Cloud::minio();
-    let world = world_on(&minio);
+    let world = world_on(&minio, "");
     let shell = |line: &str| {
         let mut command = Command::new("sh");
         command.args(["-ec", line]).env("MC_CONFIG_DIR", minio.file("mc")).env("MC_UPDATE", "off");
@@ -59,7 +61,7 @@ fn doctor_warns_of_a_versioned_bucket_until_its_advice_is_followed() {
 #[ignore = "needs SeaweedFS, which `./verify --all servers` installs"]
 fn a_world_starts_on_seaweedfs_and_doctors_that_run_at_once_pass_and_leave_nothing() {
     let seaweedfs = Cloud::seaweedfs();
-    let world = world_on(&seaweedfs);
+    let world = world_on(&seaweedfs, "");
     std::thread::scope(|scope| {
         for _ in 0..3 {
             scope.spawn(|| assert_eq!(complaints(&world), [Value::Null; 0]));
@@ -71,4 +73,37 @@ fn a_world_starts_on_seaweedfs_and_doctors_that_run_at_once_pass_and_leave_nothi
     });
     let names: Vec<&str> = listed.objects.iter().map(|object| object.name.as_str()).collect();
     assert!(names.contains(&"blocks/demo/farshore_identity") && !names.iter().any(|name| name.contains("doctor")), "{names:?}");
+}
+
+/// Takes a backup into the server's bucket, compares that bucket's listing with the metadata, and restores from that bucket alone.
+fn back_up_and_restore(server: &Cloud) {
+    let world = world_on(server, &backup_to(MIRROR));
+    world.worker(MIRROR);
+    wait_busy(&world, "the first moment", || world.operate(PRIMARY, "backup").status.success());
+    let (at, at_us) = write(&world, "brief");
+    world.operate(PRIMARY, "rm demo:/brief").done();
+    let (_, kept_us) = write(&world, "kept");
+    wait_busy(&world, "both moments to be listed", || is_listed(&world, at_us) && is_listed(&world, kept_us));
+    let compared = world.operate(PRIMARY, "heal demo --dry-run --json").done().json();
+    let mirror = compared["regions"].as_array().unwrap().iter().find(|sync| sync["region"] == MIRROR).unwrap();
+    assert!(mirror["missing"] == 0 && mirror["listed"].as_u64() >= Some(2), "{compared}");
+
+    world.kill_region(PRIMARY);
+    for (name, moment, file) in [("old", format!("--at {at}"), "brief"), ("last", String::new(), "kept")] {
+        let restored = Beside(&world, world.scratch("").join(name));
+        world.operate(MIRROR, &format!("restore demo --as {name} {moment}")).done();
+        assert_eq!(restored.run(&format!("cat {name}:/{file}")).stdout, file.as_bytes());
+    }
+}
+
+#[test]
+#[ignore = "needs MinIO, which `./verify --all servers` installs"]
+fn a_backup_on_minio_is_restored() {
+    back_up_and_restore(&Cloud::minio());
+}
+
+#[test]
+#[ignore = "needs SeaweedFS, which `./verify --all servers` installs"]
+fn a_backup_on_seaweedfs_is_restored() {
+    back_up_and_restore(&Cloud::seaweedfs());
 }

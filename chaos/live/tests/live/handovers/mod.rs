@@ -1,6 +1,7 @@
 //! The volume changes hands: planned, unplanned and back (laws 19 to 22). This file has what the scenarios share.
 
 mod apart;
+mod bare_tags;
 mod emptied;
 mod lost;
 mod mixed;

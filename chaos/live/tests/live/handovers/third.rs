@@ -62,3 +62,35 @@ fn law_22_a_target_behind_another_needs_force_and_the_other_regions_follow_it() 
     assert!(!world.pids().contains_key("use-a"));
     assert_has(&world, MIRROR, "owed");
 }
+
+#[test]
+fn law_20_a_third_region_keeps_a_revocation_when_a_failover_at_data_rewinds_it() {
+    let world = World::start_from(four_regions);
+    let [revoked, kept] = ["revoked", "kept"].map(|name| {
+        let made = run(&world, PRIMARY, &format!("token create demo --read-write --out {name}.token"));
+        made["id"].as_str().unwrap().to_owned()
+    });
+    // Nobody copies, so `--at data` goes back to before this file.
+    put(&world, PRIMARY, "uncopied");
+    wait_follows(&world, MIRROR, PRIMARY);
+    // Of the clusters that survive, only the third one gets the revocation.
+    world.kill_node("euw-a");
+    world.operate(PRIMARY, &format!("token revoke demo {revoked}")).done();
+    wait_follows(&world, THIRD, PRIMARY);
+    world.kill_node("use-a");
+    world.start_region(MIRROR);
+
+    run(&world, MIRROR, "failover demo --to eu-west --at data --confirm-dead us-east --force");
+    wait_follows(&world, THIRD, MIRROR);
+    refused(&world, "ls demo:/uncopied --region ap-south", 1);
+    let lists = |region: &str, name: &str| world.operate(region, &format!("ls demo:/ --region {region} --token {name}.token"));
+    let assert_denied = |region: &str| {
+        let denied = lists(region, "revoked");
+        assert!(!denied.status.success() && denied.stderr.contains("revoked"), "{region}: {}", denied.stderr);
+        lists(region, "kept").done();
+    };
+    assert_denied(THIRD);
+    let listed = || world.operate(MIRROR, "token list demo --region eu-west").done().text();
+    wait_until("the third region to repeat the revocation", listed, |list| !list.contains(&revoked) && list.contains(&kept));
+    assert_denied(MIRROR);
+}

@@ -1,10 +1,13 @@
 //! Merges and appends replace slices that the mirror has by slices that it lacks, and then the primary's region is lost (law 32).
 
 use super::*;
-use farshore_live::{Random, fuse};
+use crate::backups::{backup_to, is_listed, wait_busy};
+use crate::keeping::{Beside, now};
+use farshore_live::{LineSpec, Random, fuse};
 use serde_json::json;
 use std::fs::{self, File};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::time::Duration;
 
 const PIECES: usize = 40;
 /// The log has so many records before the pause. The next one takes them all in.
@@ -86,6 +89,41 @@ fn law_32_what_the_mirror_had_is_read_after_merges_appends_and_a_failover() {
     };
     wait_until("nothing to be owed", left, |standing| standing.recoverable == Some(standing.applied));
     only_changed_bytes_fail(&quiet("later"), &content);
+}
+
+#[test]
+fn law_32_over_a_slow_link_a_merged_file_is_restored_and_is_read_after_a_failover() {
+    fuse::require_fuse();
+    let link = LineSpec { bytes_per_second: Some(1 << 20), delay: Duration::from_millis(40) };
+    let world = World::start_apart_with(SINGLE, &backup_to(MIRROR), link);
+    let content = Random::new(3).bytes(PIECES * BLOCK);
+    let quiet = |name, region| {
+        world.mount(MountSpec { name, region, flags: &["--no-bgjob", "--cache-size", "0"], within: Some(15 * SOON) })
+    };
+    wait_busy(&world, "the first moment", || world.operate(PRIMARY, "backup").status.success());
+    let near = quiet("near", None);
+    write_in_pieces(&near.join("merged"), &content, BLOCK);
+    near.unmount();
+    let (at, at_us) = now();
+    world.worker(MIRROR);
+    wait_busy(&world, "the moment to be listed", || is_listed(&world, at_us));
+    run(&world, PRIMARY, "replication pause demo");
+    let merger = mount_near(&world, "merger");
+    let owed = || world.lag_of(MIRROR)["blocks_behind"].as_u64();
+    wait_until("the file to be merged", owed, |owed| *owed == Some(PIECES as u64));
+    merger.unmount();
+
+    // The command runs in the primary's region, so the backup and all blocks cross the link.
+    let (old, before) = (Beside(&world, world.scratch("").join("old")), world.line().carried_from(MIRROR));
+    world.operate(PRIMARY, &format!("restore demo --at {at} --as old")).done();
+    assert!(old.run("cat old:/merged").stdout == content, "the restored file differs");
+    assert!(world.line().carried_from(MIRROR) - before >= content.len() as u64);
+    drop(old);
+
+    wait_follows(&world, MIRROR, PRIMARY);
+    world.kill_region(PRIMARY);
+    assert_eq!(paths(&run(&world, MIRROR, FAILOVER)["absent"]), BTreeSet::new());
+    assert!(fs::read(quiet("reader", Some(MIRROR)).join("merged")).unwrap() == content, "nobody has changed this file");
 }
 
 #[test]
