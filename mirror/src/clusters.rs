@@ -2,19 +2,25 @@
 
 use crate::{MirrorConfig, Upstream};
 use farshore_primary::{Node, SILENT_US, local};
-use farshore_types::ClusterId;
+use farshore_types::{ClusterId, LocalTime, Locked};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::handover::{HandoverCall, Standing};
 use futures::future::select_all;
-use std::sync::{Arc, Weak};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 /// The longest wait for the answer of another cluster or of the witness.
 pub const ANSWER: Duration = Duration::from_secs(4);
+/// For how many microseconds an answer counts against a promotion. While the primary is silent, a cluster that can be reached at all
+/// answers within this time, even over a slow link. One that was lost must not hold up a failover for longer.
+const RECENT_US: u64 = 5_000_000;
 
 pub struct Clusters {
     pub upstream: Arc<dyn Upstream>,
     pub config: MirrorConfig,
+    /// The last standing of each cluster's leader (`true`) and of its other nodes, with the time of the answer.
+    standings: Mutex<BTreeMap<(ClusterId, bool), (LocalTime, Standing)>>,
 }
 
 /// The node, unless it was dropped or has stopped.
@@ -28,6 +34,16 @@ pub fn hears_primary(node: &Node) -> bool {
 }
 
 impl Clusters {
+    pub fn new(upstream: Arc<dyn Upstream>, config: MirrorConfig) -> Clusters {
+        Clusters { upstream, config, standings: Mutex::default() }
+    }
+
+    /// What [`Clusters::standing`] has heard lately. A cluster without a leader is included, because it has at least what its nodes report.
+    pub fn recent_standings(&self, node: &Node) -> Vec<Standing> {
+        let (now, standings) = (node.host.boot_us(), self.standings.locked());
+        standings.values().filter(|(at, _)| now < at + RECENT_US).map(|(_, standing)| standing.clone()).collect()
+    }
+
     /// Addresses of a cluster's nodes: first those that it last reported, then those in the topology, or else in the volume's record.
     pub fn addresses(&self, node: &Node, cluster: ClusterId) -> Vec<String> {
         // The read fails only while the node is stopping.
@@ -86,6 +102,9 @@ impl Clusters {
             let AdminAnswer::Standing(standing) = answer else { return None };
             if node.state.read(|kv| farshore_primary::handover::is_news(kv, node.config.cluster, &standing.newest)).ok()? {
                 node.observations.handover().gate.record_lineage(&standing.newest);
+            }
+            if standing.cluster == cluster {
+                self.standings.locked().insert((cluster, standing.leader.is_some()), (node.host.boot_us(), (*standing).clone()));
             }
             (standing.cluster == cluster && standing.leader.is_some()).then_some(*standing)
         };

@@ -2,10 +2,10 @@
 //! round, also for the next leader.
 
 use crate::clusters::{Clusters, hears_primary, running};
-use crate::witness;
+use crate::{comparison, witness};
 use farshore_primary::handover::losses::Recorder;
 use farshore_primary::handover::steps::{self, Promotion, Step, StepInputs};
-use farshore_primary::handover::unfinished_recovery;
+use farshore_primary::handover::{FailoverRequest, unfinished_recovery};
 use farshore_primary::raft::types::Response;
 use farshore_primary::{Node, Proposal, ProposeError, newest_lineage};
 use farshore_types::loss::LossRecord;
@@ -48,6 +48,7 @@ pub async fn run(node: Weak<Node>, clusters: Arc<Clusters>) {
         } else {
             let mut memory = node.observations.handover();
             (memory.promotion, memory.leased_us) = (None, node.host.boot_us());
+            *node.observations.failover_request() = FailoverRequest::None;
             FOLLOWER_ROUND
         };
         let pause = node.host.sleep(pause);
@@ -59,6 +60,11 @@ pub async fn run(node: Weak<Node>, clusters: Arc<Clusters>) {
 async fn round(node: &Node, clusters: &Clusters, frozen: &mut Frozen) -> Result<(), ProposeError> {
     commit_news(node).await?;
     order_end_of_recovery(node).await?;
+    if node.observations.failover_request().pending().is_some() {
+        comparison::ask_others(node, clusters).await?;
+        commit_news(node).await?;
+        comparison::decide(node, clusters)?;
+    }
     let order = node.observations.handover().promotion;
     if let Some(order) = order {
         let refusal = promote(node, clusters, order).await;

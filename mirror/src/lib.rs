@@ -3,6 +3,7 @@
 
 mod acknowledge;
 mod clusters;
+mod comparison;
 mod gossip;
 mod handover;
 mod history;
@@ -36,7 +37,7 @@ pub fn spawn(node: &Arc<Node>, upstream: Arc<dyn Upstream>, config: MirrorConfig
     let mut others = gossip::roster(node).unwrap_or_default();
     others.extend(config.others.iter().map(|(cluster, _)| *cluster));
     node.observations.handover().gate = Gate::new(node.host.boot_us(), others, config.witness.is_some());
-    let clusters = Arc::new(Clusters { upstream, config });
+    let clusters = Arc::new(Clusters::new(upstream, config));
     node.host.spawn(tail::run(Arc::downgrade(node), clusters.clone()));
     node.host.spawn(gossip::run(Arc::downgrade(node), clusters.clone()));
     node.host.spawn(handover::run(Arc::downgrade(node), clusters.clone()));

@@ -63,6 +63,7 @@ pub struct Observations {
     catch_up: Mutex<Option<CatchUpView>>,
     ages: Mutex<EntryAges>,
     handover: Mutex<crate::handover::HandoverState>,
+    failover_request: Mutex<crate::handover::FailoverRequest>,
     backup_troubles: Mutex<BTreeMap<String, String>>,
     usage: Mutex<Option<Measured>>,
     pub clients: ClientReports,
@@ -88,6 +89,11 @@ impl Observations {
 
     pub fn handover(&self) -> MutexGuard<'_, crate::handover::HandoverState> {
         self.handover.lock().expect("no one panics while holding the observations")
+    }
+
+    /// Whoever also needs [`Observations::handover`] takes that lock first.
+    pub fn failover_request(&self) -> MutexGuard<'_, crate::handover::FailoverRequest> {
+        self.failover_request.lock().expect("no one panics while holding the observations")
     }
 
     /// Why backups fail, as sentences for `status`, by the regions of their buckets.

@@ -13,6 +13,9 @@ use std::time::Duration;
 /// How often a call follows `NotLeader` before it gives up.
 pub const HOPS_MAX: usize = 3;
 
+/// How a node's refusal of a call that it cannot decode begins. It is the same in all releases.
+pub const UNKNOWN_CALL: &str = "this node does not know the call";
+
 /// How long other nodes may take to contradict a node that claims to lead. So a hung node does not stall the call.
 const CONTRADICTION: Duration = Duration::from_millis(500);
 
@@ -43,6 +46,11 @@ pub enum AdminError {
 }
 
 impl AdminError {
+    /// Whether the node is of a release that does not have the call.
+    pub fn is_unknown_call(&self) -> bool {
+        matches!(self, AdminError::Failed { message, .. } if message.starts_with(UNKNOWN_CALL))
+    }
+
     /// Whether the same call may succeed later, unchanged.
     pub fn is_transient(&self) -> bool {
         use AdminError::{NoLeader, NoPrimary, NotLeader, NotYet, Unreachable};

@@ -1,7 +1,7 @@
 //! The messages between operators and clusters during a switchover, failover or failback (laws 19 to 22; decisions 0088 to 0090).
 
 use farshore_types::loss::{ByteRange, LostChange};
-use farshore_types::{BlockKey, Chain, ClusterId, EpochId, Freeze, Ino, Lineage, LogIndex, LogTime, Rank, Role};
+use farshore_types::{BlockKey, Chain, ClusterId, EpochId, Freeze, Ino, Lineage, LogIndex, LogTime, Rank, Role, counted};
 use serde::{Deserialize, Serialize};
 
 /// Where a failover continues the history.
@@ -50,7 +50,9 @@ pub enum HandoverCall {
     /// Lets the primary of `epoch` begin a switchover. Answers `NotYet` with the reason while the target is too far behind. After `Done`
     /// the two clusters finish by themselves: the next epoch is the target's, or the old primary's if the attempt was void.
     Freeze { epoch: EpochId, freeze: Freeze, dry_run: bool },
-    /// Answers `NotYet` until the cluster has started its epoch.
+    /// Answers `NotYet` until the cluster has started its epoch. The leader refuses if it has a [`Standing::objection`], or if it runs on an
+    /// older copy of its disks. Nodes of release 5e5fe75 check neither. Commands of that release send this call also with `--force`, which a
+    /// node cannot see, so it refuses them too.
     Promote(Failover),
     /// Counts the operations that a failover to this cluster would lose `--at data`, and not `--at metadata`. Answers `Preview`.
     Preview,
@@ -77,6 +79,9 @@ pub enum HandoverCall {
     Vote(Ballot),
     /// Asks the primary of `epoch` for its chain at an index, on behalf of the cluster `asker`. Answers `Chain`.
     Chain { epoch: EpochId, index: LogIndex, asker: ClusterId },
+    /// Like [`HandoverCall::Promote`], but accepts the losses for which that call is refused. Nodes of release 5e5fe75 do not know this
+    /// call, and treat `Promote` in this way.
+    ForcePromote(Failover),
 }
 
 /// A cluster's position in the volume's history, by the committed state of one node.
@@ -169,6 +174,25 @@ impl Standing {
     pub fn is_behind<'a>(&self, others: &'a [Standing], newest: &Lineage, at: At) -> Option<&'a Standing> {
         let candidates = others.iter().filter(|other| ![self.cluster, newest.head_id().cluster].contains(&other.cluster));
         candidates.max_by_key(|other| other.keeps(newest, at)).filter(|other| other.keeps(newest, at) > self.keeps(newest, at))
+    }
+
+    /// Whether the cluster is fenced, or will be when it learns `newest`. A cluster that a failback has begun to rewind counts as fenced
+    /// until its own entries are gone.
+    pub fn is_fenced(&self, newest: &Lineage) -> bool {
+        let has_own_branch = self.common.is_some() && self.lineage.head_id().cluster == self.cluster;
+        has_own_branch || newest.cuts_off(self.cluster, self.applied, &self.lineage)
+    }
+
+    /// Why a failover to this cluster would lose more than it must, and so needs force (law 22). The cluster's leader and the dry run both
+    /// decide by this. `name` gives the region of a cluster.
+    pub fn objection(&self, others: &[Standing], newest: &Lineage, at: At, name: impl Fn(ClusterId) -> String) -> Option<String> {
+        if self.is_fenced(newest) {
+            let primary = name(newest.head_id().cluster);
+            return Some(format!("it is fenced, and all that {primary} wrote would be lost; use `farshore failback`, or --force"));
+        }
+        let ahead = self.is_behind(others, newest, at)?;
+        let (name, more) = (name(ahead.cluster), ahead.keeps(newest, at)?.0 - self.keeps(newest, at)?.0);
+        Some(format!("it is behind {name}, which would keep {} more; use --to {name}, or --force", counted(more, "entry")))
     }
 }
 

@@ -72,6 +72,22 @@ impl Site {
         panic!("waited in vain for a new primary: {answer:?}");
     }
 
+    /// Repeats a call until the answer is final.
+    async fn answer(&self, step: HandoverCall) -> AdminAnswer {
+        for _ in 0..1200 {
+            match self.node.admin(AdminCall::Handover { step: step.clone() }).await {
+                AdminAnswer::NotYet { .. } => tokio::time::sleep(Duration::from_millis(25)).await,
+                answer => return answer,
+            }
+        }
+        panic!("waited in vain for the answer to {step:?}");
+    }
+
+    async fn assert_refuses(&self, step: HandoverCall, why: &str) {
+        let answer = self.answer(step).await;
+        assert!(matches!(&answer, AdminAnswer::Failed { message } if message.contains(why)), "{answer:?}");
+    }
+
     async fn promote(&self) {
         let order = Failover { at: At::Metadata, above: self.lineage().rank() };
         self.call_until_primary(self, || HandoverCall::Promote(order)).await;
@@ -260,4 +276,41 @@ async fn law_20_a_revocation_that_came_by_a_snapshot_is_repeated_at_a_new_primar
     until("the revocation to be repeated", || tokens(&eu) == [kept]).await;
     until_equal(&eu.node, &ap.node).await;
     assert_eq!((ap.has("lost"), tokens(&ap)), (false, vec![kept]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn law_22_a_mirror_that_is_behind_another_one_refuses_its_promotion_unless_it_is_forced() {
+    let [us, eu, ap] = three_sites().await;
+    eu.cut_off(true);
+    request(&us.node, 1, vec![make("lost")]).await;
+    until_equal(&us.node, &ap.node).await;
+    us.cut_off(true);
+    eu.cut_off(false);
+    let order = Failover { at: At::Metadata, above: eu.lineage().rank() };
+    for _ in 0..2 {
+        eu.assert_refuses(HandoverCall::Promote(order), "it is behind ap").await;
+        assert_eq!((eu.role(), eu.lineage().rank()), (Role::Mirror, order.above));
+    }
+    assert_eq!(eu.answer(HandoverCall::ForcePromote(order)).await, AdminAnswer::Done);
+    let promoted = eu.lineage();
+    for repeated in [HandoverCall::Promote(order), HandoverCall::ForcePromote(order)] {
+        assert_eq!(eu.answer(repeated).await, AdminAnswer::Done);
+    }
+    assert_eq!((eu.role(), eu.lineage(), eu.has("lost")), (Role::Primary, promoted, false));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn law_22_a_fenced_cluster_refuses_its_promotion_unless_it_is_forced_and_a_primary_is_never_rewound() {
+    let [us, eu, _ap] = three_sites().await;
+    us.cut_off(true);
+    request(&us.node, 1, vec![make("own")]).await;
+    eu.promote().await;
+    us.cut_off(false);
+    until("the old primary to be fenced", || us.role() == Role::Fenced).await;
+    let order = Failover { at: At::Metadata, above: eu.lineage().rank() };
+    eu.assert_refuses(HandoverCall::ForcePromote(Failover { at: At::Data, ..order }), "use --at metadata").await;
+    us.assert_refuses(HandoverCall::Promote(order), "it is fenced").await;
+    assert_eq!(us.role(), Role::Fenced);
+    assert_eq!(us.answer(HandoverCall::ForcePromote(order)).await, AdminAnswer::Done);
+    assert_eq!((us.role(), us.has("own")), (Role::Primary, true));
 }

@@ -4,7 +4,7 @@ use super::sessions::recorded;
 use super::{Admin, Failure, accepted};
 use crate::handover::losses::{self, Recorder};
 use crate::handover::steps::{self, Promotion};
-use crate::handover::{self, LEASE_US, history, lacking, notices};
+use crate::handover::{self, FailoverRequest, LEASE_US, history, lacking, notices};
 use crate::observe::SILENT_US;
 use crate::proposal::Proposal;
 use farshore_types::loss::LossRecord;
@@ -12,7 +12,7 @@ use farshore_types::{
     ClusterId, Control, EpochId, FIRST_VERSION, Freeze, Lineage, LogIndex, LogTime, Role, SharedBody, SharedEntry, VolumeRecord,
 };
 use farshore_wire::admin::{AdminAnswer, ClusterStatus, SESSIONS_SHOWN};
-use farshore_wire::handover::{Failover, HandoverCall, LeaderStanding, Preview, Standing};
+use farshore_wire::handover::{At, Failover, HandoverCall, LeaderStanding, Preview, Standing};
 use std::time::Duration;
 
 /// Time limit of a preview, in microseconds. After it the counts are lower bounds.
@@ -28,7 +28,8 @@ impl Admin {
         match call {
             HandoverCall::Standing { heard } => self.tell_standing(heard).await,
             HandoverCall::Freeze { epoch, freeze, dry_run } => self.freeze(epoch, freeze, dry_run).await,
-            HandoverCall::Promote(order) => self.promote(order),
+            HandoverCall::Promote(order) => self.promote(order, false),
+            HandoverCall::ForcePromote(order) => self.promote(order, true),
             HandoverCall::Preview => Ok(AdminAnswer::Preview(self.preview().await?)),
             HandoverCall::Rejoin => self.rejoin().await,
             HandoverCall::Losses { from, machine } => {
@@ -167,20 +168,34 @@ impl Admin {
     }
 
     /// Hands the failover to the node's background task, because it may take longer than a call.
-    fn promote(&self, order: Failover) -> Result<AdminAnswer, Failure> {
+    fn promote(&self, order: Failover, force: bool) -> Result<AdminAnswer, Failure> {
+        let (region, here) = (&self.config.region, self.standing()?);
+        let refused = |why: &str| Err(Failure::Message(format!("{region} was not promoted: {why}")));
         let failovers = order.above.failovers.saturating_add(1);
         let state = self.state.read(|kv| steps::promotion(kv, self.config.cluster, order, failovers, LogTime(0)))?;
-        let mut memory = self.observations.handover();
+        let (mut memory, mut request) = (self.observations.handover(), self.observations.failover_request());
         match (state, memory.refusal.take().filter(|(refused, _)| *refused == order)) {
-            (Promotion::Done, _) => Ok(AdminAnswer::Done),
-            (Promotion::Refused(why), _) | (_, Some((_, why))) => {
-                Err(Failure::Message(format!("{} was not promoted: {why}", self.config.region)))
-            }
-            _ if *memory.promotion.get_or_insert(order) != order => {
-                Err(Failure::Message(format!("another failover to {} is under way; see `farshore status`", self.config.region)))
-            }
-            _ => Err(Failure::NotYet(format!("{} is being promoted", self.config.region))),
+            (Promotion::Done, _) => return Ok(AdminAnswer::Done),
+            (Promotion::Refused(why), _) | (_, Some((_, why))) => return refused(&why),
+            _ => {}
         }
+        // An old primary may not know the epoch that the order names.
+        let is_primary = here.role.is_primary() && here.newest.rank() == order.above;
+        if is_primary && order.at == At::Data {
+            return refused("it is the primary, which keeps all its entries; use --at metadata");
+        }
+        if is_primary && here.role == Role::Primary && here.halted && !force {
+            return refused("it runs on an older copy of its disks; promote a mirror, or use --force");
+        }
+        if memory.promotion.or(request.pending()).is_some_and(|other| other != order) {
+            return Err(Failure::Message(format!("another failover to {region} is under way; see `farshore status`")));
+        }
+        match std::mem::take(&mut *request) {
+            _ if force || memory.promotion.is_some() => memory.promotion = Some(order),
+            FailoverRequest::Refused(earlier, why) if earlier == order => return refused(&why),
+            _ => *request = FailoverRequest::Pending(order),
+        }
+        Err(Failure::NotYet(format!("{region} is being promoted")))
     }
 
     async fn preview(&self) -> Result<Preview, Failure> {

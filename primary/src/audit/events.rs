@@ -160,6 +160,7 @@ pub fn of_call(call: &AdminCall) -> Option<AuditEvent> {
         A::RequireFeature { feature, required: false } => ("feature unrequire", feature.clone()),
         A::Handover { step: H::Freeze { freeze, dry_run: false, .. } } => ("switchover", format!("to cluster {}", freeze.to)),
         A::Handover { step: H::Promote(_) } => ("failover", String::new()),
+        A::Handover { step: H::ForcePromote(_) } => ("failover", "forced".to_owned()),
         A::Handover { step: H::Rejoin } => ("failback", String::new()),
         A::Handover { step: H::Dismiss { .. } } => ("manifest dismiss", String::new()),
         A::Handover { .. }

@@ -4,6 +4,7 @@ use crate::node::Node;
 use crate::raft::{APPENDS_UNDER_WAY, PeerCall};
 use crate::{access, audit};
 use farshore_types::LogTime;
+use farshore_wire::admin_client::UNKNOWN_CALL;
 use farshore_wire::accept::Caller;
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::audit::{Actor, AuditEvent};
@@ -246,7 +247,7 @@ impl admin_server::Admin for NodeService {
         check_header(request.header.as_ref(), &self.node.config.volume, volume.map_or(0, |volume| volume.group.0))
             .map_err(|error| Status::failed_precondition(error.to_string()))?;
         let call: AdminCall = serde_json::from_slice(&request.call)
-            .map_err(|error| Status::invalid_argument(format!("this node does not know the call: {error}")))?;
+            .map_err(|error| Status::invalid_argument(format!("{UNKNOWN_CALL}: {error}")))?;
         let (secret, now) = (request.header.unwrap_or_default().token, LogTime(self.node.host.wall_us()));
         let principal = self.node.state.read(|kv| access::authenticate(kv, caller, &secret, now));
         let denied = access::objection(principal.map_err(|stopped| Status::unavailable(stopped.to_string()))?, &call);

@@ -47,6 +47,23 @@ pub struct HandoverState {
     pub witness_notice: Option<String>,
 }
 
+/// A failover that a caller has asked for without force. It becomes the [`HandoverState::promotion`] once the leader has compared its
+/// cluster with the others. Until then the cluster goes on following its primary.
+#[derive(Debug, Default)]
+pub enum FailoverRequest {
+    #[default]
+    None,
+    Pending(Failover),
+    /// With the reason, which is kept until a call has returned it.
+    Refused(Failover, String),
+}
+
+impl FailoverRequest {
+    pub fn pending(&self) -> Option<Failover> {
+        if let FailoverRequest::Pending(order) = self { Some(*order) } else { None }
+    }
+}
+
 /// The last index that this cluster shares with the newest lineage, if it has entries after that.
 pub fn fork(kv: &dyn KvRead) -> Result<Option<LogIndex>, StorageError> {
     let header = farshore_meta::header(kv)?;
