@@ -21,8 +21,15 @@ pub fn set_timeout(timeout: Duration) {
 
 /// The context of a command's operations. `quiet`: shows only notes and waits, because a program reads the output.
 pub fn context(quiet: bool) -> Context {
-    let terminal = Terminal { quiet, bars: MultiProgress::with_draw_target(progress::target(quiet)), tasks: Mutex::default() };
+    let terminal = Terminal::new(quiet);
     TIMED.get().cloned().unwrap_or_default().with_progress(move |event| terminal.show(event))
+}
+
+/// A context that shows finished steps on stderr too, because a program reads stdout.
+pub fn context_with_steps_as_notes() -> Context {
+    let terminal = Terminal::new(false);
+    context(false)
+        .with_progress(move |event| terminal.show(if let Event::Done(step) = event { Event::Note(step) } else { event }))
 }
 
 struct Terminal {
@@ -32,6 +39,10 @@ struct Terminal {
 }
 
 impl Terminal {
+    fn new(quiet: bool) -> Terminal {
+        Terminal { quiet, bars: MultiProgress::with_draw_target(progress::target(quiet)), tasks: Mutex::default() }
+    }
+
     fn show(&self, event: Event<'_>) {
         match event {
             Event::Note(text) => self.bars.suspend(|| note(&text.lines().map(printable).collect::<Vec<_>>().join("\n"))),

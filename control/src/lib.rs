@@ -16,6 +16,7 @@ pub mod drafts;
 mod error;
 #[cfg(test)]
 mod fake_nodes;
+pub mod handover;
 pub mod input;
 pub mod observe;
 pub mod progress;

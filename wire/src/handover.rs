@@ -188,7 +188,9 @@ impl Standing {
     pub fn objection(&self, others: &[Standing], newest: &Lineage, at: At, name: impl Fn(ClusterId) -> String) -> Option<String> {
         if self.is_fenced(newest) {
             let primary = name(newest.head_id().cluster);
-            return Some(format!("it is fenced, and all that {primary} wrote would be lost; use `farshore failback`, or --force"));
+            return Some(format!(
+                "it is fenced, and all that {primary} wrote would be lost; use `farshore failback`, or --force"
+            ));
         }
         let ahead = self.is_behind(others, newest, at)?;
         let (name, more) = (name(ahead.cluster), ahead.keeps(newest, at)?.0 - self.keeps(newest, at)?.0);

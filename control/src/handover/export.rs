@@ -4,11 +4,12 @@
 use super::absent::{joined, render_ranges};
 use super::export_dir::{Draft, ExportDir};
 use super::losses::Losses;
-use super::{manifest_file, remark, spinner};
-use crate::error::{CliError, io_error};
-use crate::output::json;
+use super::{manifest_file, remark};
+use crate::buckets::Buckets;
+use crate::progress::Unit;
+use crate::text::json;
+use crate::{Context, Error, io_error};
 use farshore_client::chunk_fragments;
-use farshore_control::buckets::Buckets;
 use farshore_types::loss::{ByteRange, LostChunk};
 use farshore_types::name::quoted;
 use farshore_types::{CHUNK_SIZE, counted_with};
@@ -19,13 +20,12 @@ use std::path::{Path, PathBuf};
 /// Most files that are exported at once. Each has one block in memory.
 const AT_ONCE: usize = 8;
 
-#[derive(Debug, clap::Args)]
+/// Where a loss manifest and the lost files are saved. The default saves nothing.
+#[derive(Clone, Debug, Default)]
 pub struct Outputs {
-    /// Write the loss manifest to this file, as JSON lines; an earlier manifest that differs is kept as FILE.N
-    #[arg(long, value_name = "FILE")]
+    /// The file for the loss manifest, as JSON lines. An earlier manifest that differs is kept as `FILE.N`.
     pub manifest: Option<PathBuf>,
-    /// Write the contents of the lost files to DIR/epoch-N/PATH; one that lacks blocks ends in .partial
-    #[arg(long, value_name = "DIR")]
+    /// The directory for the contents of the lost files, as `DIR/epoch-N/PATH`. A file that lacks blocks ends in `.partial`.
     pub export: Option<PathBuf>,
 }
 
@@ -41,7 +41,7 @@ pub enum Exported {
 
 impl Outputs {
     /// Fails unless the manifest and the export can be written. Commands call this before a step that cannot be undone.
-    pub fn check(&self) -> Result<(), CliError> {
+    pub(super) fn check(&self) -> Result<(), Error> {
         if let Some(path) = &self.export {
             ExportDir::open(path).and_then(|dir| dir.draft().map(drop)).map_err(|error| io_error("export to", path, &error))?;
         }
@@ -51,26 +51,26 @@ impl Outputs {
         Ok(())
     }
 
-    pub async fn write(&self, losses: &Losses<'_>, buckets: &Buckets<'_>) -> Result<Exported, CliError> {
+    pub(super) async fn write(&self, context: &Context, losses: &Losses, buckets: &Buckets<'_>) -> Result<Exported, Error> {
         if let Some(path) = &self.manifest {
             let text: String = losses.lines().map(|line| json(&line, false) + "\n").collect();
-            manifest_file::write(path, &text).map_err(|error| io_error("write the manifest to", path, &error))?;
-            remark(&format!("the manifest is in {}", path.display()));
+            manifest_file::write(context, path, &text).map_err(|error| io_error("write the manifest to", path, &error))?;
+            remark(context, &format!("the manifest is in {}", path.display()));
         }
         match &self.export {
-            Some(path) => export(path, &losses.manifest.chunks, &buckets.patient()).await,
+            Some(path) => export(context, path, &losses.manifest.chunks, &buckets.patient()).await,
             None => Ok(Exported::No),
         }
     }
 }
 
 /// Exports all files that it can, and fails afterwards if one could not be written.
-async fn export(path: &Path, chunks: &[LostChunk], buckets: &Buckets<'_>) -> Result<Exported, CliError> {
+async fn export(context: &Context, path: &Path, chunks: &[LostChunk], buckets: &Buckets<'_>) -> Result<Exported, Error> {
     let dir = &ExportDir::open(path).map_err(|error| io_error("export to", path, &error))?;
     let files = chunks.chunk_by(|one, next| (one.end, one.attr.ino) == (next.end, next.attr.ino));
-    let exports = files.map(|file| async move { (&file[0], export_file(dir, file, buckets).await) });
-    let mut exports = stream::iter(exports).buffer_unordered(AT_ONCE);
-    let progress = spinner("exporting lost files");
+    let exports = files.map(|file| async move { (&file[0], export_file(context, dir, file, buckets).await) });
+    let mut exports = stream::iter(exports).buffer_unordered(AT_ONCE).boxed();
+    let progress = context.task("exporting lost files", Unit::Nothing, None);
     let (mut whole, mut partial, mut failed) = (0_u64, 0_u64, 0_u64);
     while let Some((file, done)) = exports.next().await {
         match done {
@@ -78,19 +78,19 @@ async fn export(path: &Path, chunks: &[LostChunk], buckets: &Buckets<'_>) -> Res
             Ok(false) => partial += 1,
             Err(error) => {
                 failed += 1;
-                remark(&format!("{} is not exported: {error}", title(file)));
+                remark(context, &format!("{} is not exported: {error}", title(file)));
             }
         }
         progress.set_message(&format!("{} so far", whole + partial));
     }
     drop(progress);
-    remark(&format!("lost files in {}: {whole} whole, {partial} partial", path.display()));
+    remark(context, &format!("lost files in {}: {whole} whole, {partial} partial", path.display()));
     if failed > 0 {
-        let mend = "their blocks are kept until the manifest is dismissed; repeat the command with another --export, or without";
-        return Err(CliError::failed(format!("{} not exported", counted_with(failed, "lost file", ["is", "are"])), mend));
+        let fix = "their blocks are kept until the manifest is dismissed; repeat the command with another --export, or without";
+        return Err(Error::failed(format!("{} not exported", counted_with(failed, "lost file", ["is", "are"])), fix));
     }
     if partial > 0 && buckets.may_have_more() {
-        remark("warning: a bucket may still have what the partial files lack; keep the manifest, and export again");
+        remark(context, "warning: a bucket may still have what the partial files lack; keep the manifest, and export again");
         return Ok(Exported::Doubtful);
     }
     Ok(Exported::Yes)
@@ -101,7 +101,7 @@ fn title(file: &LostChunk) -> String {
 }
 
 /// Writes the file that has these chunks. Returns whether it is whole.
-async fn export_file(dir: &ExportDir, chunks: &[LostChunk], buckets: &Buckets<'_>) -> io::Result<bool> {
+async fn export_file(context: &Context, dir: &ExportDir, chunks: &[LostChunk], buckets: &Buckets<'_>) -> io::Result<bool> {
     let (file, mut draft, mut missing) = (&chunks[0], dir.draft()?, vec![]);
     for chunk in chunks {
         missing.extend(fill(&mut draft, chunk, buckets).await?);
@@ -115,12 +115,12 @@ async fn export_file(dir: &ExportDir, chunks: &[LostChunk], buckets: &Buckets<'_
         _ => draft.persist(format!("{epoch}-inode-{}{suffix}", file.attr.ino).as_bytes())?,
     };
     if usual.as_ref() != Some(&name) {
-        remark(&format!("{} is exported as {}, because its own name is taken or unusable", title(file), quoted(&name)));
+        remark(context, &format!("{} is exported as {}, because its own name is taken or unusable", title(file), quoted(&name)));
     }
     if missing.is_empty() {
         return Ok(true);
     }
-    remark(&format!("{} has holes where blocks are absent: {}", quoted(&name), render_ranges(&joined(missing))));
+    remark(context, &format!("{} has holes where blocks are absent: {}", quoted(&name), render_ranges(&joined(missing))));
     Ok(false)
 }
 

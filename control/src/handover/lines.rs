@@ -10,7 +10,9 @@ use serde::Serialize;
 /// How a file with a manifest begins.
 pub const BEGINNING: &str = r#"{"kind":"summary""#;
 
+/// The counts of a loss manifest. They are lower bounds unless it is `complete`.
 #[derive(Debug, Serialize)]
+#[non_exhaustive]
 pub struct Summary {
     pub complete: bool,
     pub operations: usize,
@@ -23,7 +25,9 @@ pub struct Summary {
     pub control_changes: usize,
 }
 
+/// One line of an exported loss manifest.
 #[derive(Debug, Serialize)]
+#[non_exhaustive]
 #[serde(tag = "kind", rename_all = "lowercase")]
 pub enum Line<'a> {
     Summary(Summary),
@@ -50,7 +54,8 @@ pub fn verb(op: &LostOperation) -> String {
     format!("{:?}", op.verb).to_lowercase()
 }
 
-impl Losses<'_> {
+impl Losses {
+    /// The counts.
     pub fn summary(&self) -> Summary {
         let operations = &self.manifest.operations;
         let acknowledged = operations.iter().filter(|op| op.acknowledged).count();
@@ -66,6 +71,7 @@ impl Losses<'_> {
         }
     }
 
+    /// The lost operations.
     pub fn operations(&self) -> impl Iterator<Item = Line<'_>> {
         self.manifest.operations.iter().map(move |op| Line::Operation {
             epoch: op.epoch.number,
@@ -84,6 +90,7 @@ impl Losses<'_> {
         })
     }
 
+    /// The lost changes of regions, tokens and settings.
     pub fn changes(&self) -> Vec<Change> {
         self.manifest.changes.iter().map(Change::from).collect()
     }

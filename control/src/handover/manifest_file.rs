@@ -2,6 +2,7 @@
 
 use super::lines::BEGINNING;
 use super::remark;
+use crate::Context;
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::os::unix::fs::OpenOptionsExt;
@@ -18,10 +19,10 @@ pub fn check(path: &Path) -> io::Result<()> {
     fs::remove_file(probe)
 }
 
-pub fn write(path: &Path, text: &str) -> io::Result<()> {
+pub fn write(context: &Context, path: &Path, text: &str) -> io::Result<()> {
     let earlier = earlier(path, text.len() + 1)?;
     let differs = !earlier.is_empty() && earlier != text.as_bytes();
-    farshore_disk::write_durably_with(path, text.as_bytes(), 0o600, || if differs { keep(path) } else { Ok(()) })
+    farshore_disk::write_durably_with(path, text.as_bytes(), 0o600, || if differs { keep(context, path) } else { Ok(()) })
 }
 
 /// The first bytes of the manifest that is there, if any. Fails if something else is there.
@@ -46,12 +47,12 @@ fn suffixed(path: &Path, suffix: &str) -> PathBuf {
     name.into()
 }
 
-fn keep(path: &Path) -> io::Result<()> {
+fn keep(context: &Context, path: &Path) -> io::Result<()> {
     let mut names = (1..=EARLIER_MAX).map(|number| suffixed(path, &format!(".{number}")));
     let free = names.find(|name| name.symlink_metadata().is_err_and(|error| error.kind() == io::ErrorKind::NotFound));
     let free = free.ok_or_else(|| io::Error::other("too many earlier manifests have this name; name another file"))?;
     fs::rename(path, &free)?;
-    remark(&format!("the earlier manifest differs, and is kept as {}", free.display()));
+    remark(context, &format!("the earlier manifest differs, and is kept as {}", free.display()));
     Ok(())
 }
 
@@ -66,11 +67,11 @@ mod tests {
         let read = |name: &str| fs::read_to_string(temp.path().join(name)).unwrap();
         for end in ["ab", "ab", "a", "c"] {
             check(&path).unwrap();
-            write(&path, &text(end)).unwrap();
+            write(&Context::default(), &path, &text(end)).unwrap();
         }
         assert_eq!(["loss.1", "loss.2", "loss"].map(read), ["ab", "a", "c"].map(text));
         fs::write(&path, "a thesis").unwrap();
-        assert!(check(&path).is_err() && write(&path, BEGINNING).is_err());
+        assert!(check(&path).is_err() && write(&Context::default(), &path, BEGINNING).is_err());
         assert_eq!(read("loss"), "a thesis");
         assert_eq!(temp.path().read_dir().unwrap().count(), 3, "no draft is left");
     }

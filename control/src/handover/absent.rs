@@ -1,9 +1,9 @@
 //! Lists the files whose blocks a region's bucket lacks. Such a block is absent if no bucket that answers has it (law 22).
 
+use super::bounded;
 use super::clusters::{Clusters, NEEDED, step};
-use super::{bounded, remark, spinner};
-use crate::output::{bytes, known};
-use farshore_control::buckets::Buckets;
+use crate::buckets::Buckets;
+use crate::text::{bytes, known};
 use farshore_types::loss::ByteRange;
 use farshore_types::topology::RegionSpec;
 use farshore_types::{Ino, LogIndex, counted, name};
@@ -20,13 +20,14 @@ const AT_ONCE: usize = 32;
 const RANGES_SHOWN: usize = 3;
 
 /// The bytes that one file lacks.
-#[derive(Debug, Default, Serialize)]
+#[derive(Clone, Debug, Default, Serialize)]
+#[non_exhaustive]
 pub struct Gaps {
     /// `None` if the file lies too deep for a path.
-    path: Option<String>,
-    inode: Ino,
-    bytes: u64,
-    ranges: Vec<ByteRange>,
+    pub path: Option<String>,
+    pub inode: Ino,
+    pub bytes: u64,
+    pub ranges: Vec<ByteRange>,
 }
 
 /// The files with blocks that were added up to the entry `through` (inclusive), and are neither in the region's bucket nor `elsewhere`.
@@ -48,7 +49,7 @@ pub async fn blocks(
     elsewhere: Option<&Buckets<'_>>,
 ) -> Option<Vec<LackingBlock>> {
     let found = Box::pin(search(clusters, region, through, elsewhere)).await;
-    found.inspect_err(|error| remark(&format!("it is not known which files lack blocks: {error}"))).ok()
+    found.inspect_err(|error| clusters.remark(&format!("it is not known which files lack blocks: {error}"))).ok()
 }
 
 async fn search(
@@ -57,7 +58,7 @@ async fn search(
     through: LogIndex,
     elsewhere: Option<&Buckets<'_>>,
 ) -> Result<Vec<LackingBlock>, AdminError> {
-    let progress = spinner(&format!("looking for the blocks that {} lacks", region.name));
+    let progress = clusters.spinner(&format!("looking for the blocks that {} lacks", region.name));
     let (mut from, mut checked, mut lacking) = (None, 0, vec![]);
     loop {
         let (blocks, next) = match clusters.ask_with_retry(region, &step(HandoverCall::Lacking { from }), NEEDED).await? {
@@ -76,7 +77,7 @@ async fn search(
         };
         checked += blocks.len();
         let checks = blocks.into_iter().filter(|block| block.added <= through).map(check);
-        let page: Vec<_> = stream::iter(checks).buffer_unordered(AT_ONCE).collect().await;
+        let page: Vec<_> = stream::iter(checks).buffer_unordered(AT_ONCE).boxed().collect().await;
         lacking.extend(page.into_iter().flatten());
         progress.set_message(&format!("{} so far", counted(checked, "block")));
         if next.is_none() {

@@ -1,7 +1,7 @@
 //! The directory of an export. The volume's users chose the file names, and the command usually runs as root. So the export walks from one
 //! open directory to the next and follows no symbolic link. A file appears when it is finished, and replaces nothing.
 
-use farshore_control::drafts::{draft_name, is_abandoned};
+use crate::drafts::{draft_name, is_abandoned};
 use farshore_types::Timestamp;
 use std::ffi::{CString, OsStr};
 use std::fs::{DirBuilder, File};

@@ -1,92 +1,99 @@
-//! `farshore failover --dry-run`: both choices of `--at`, side by side. The dry run changes nothing, and announces no lineage.
+//! The dry run of a failover: both choices of `--at`, side by side. The dry run changes nothing, and announces no lineage.
 
 use super::absent::{self, Gaps};
 use super::changes::{self, Change};
-use super::clusters::{Clusters, Mount, NEEDED, render_mounts, step};
-use super::failover::{objection, rivals};
-use super::remark;
+use super::clusters::{Clusters, Mount, NEEDED, USUAL, render_mounts, step};
+use super::failover::{FailoverOptions, objection, rivals};
 use super::survey::Survey;
-use crate::error::CliError;
-use crate::output::{Table, bytes, known, print, print_json, seconds};
-use farshore_control::buckets::Buckets;
+use crate::buckets::Buckets;
+use crate::text::{Table, bytes, known, seconds};
+use crate::{Deployment, Error};
 use farshore_types::LogIndex;
-use farshore_types::topology::RegionSpec;
 use farshore_wire::admin::AdminAnswer;
 use farshore_wire::admin_client::unexpected;
 use farshore_wire::handover::{At, HandoverCall, Standing};
 use serde::Serialize;
+use std::fmt;
 
+/// The outcome of [`Deployment::preview_failover`].
 #[derive(Debug, Serialize)]
-struct Report {
-    volume: String,
-    from: String,
-    to: String,
-    dry_run: bool,
-    old_primary: &'static str,
+#[non_exhaustive]
+pub struct FailoverPreview {
+    pub volume: String,
+    pub from: String,
+    pub to: String,
+    pub dry_run: bool,
+    /// `answers`, `refuses connections` or `silent`.
+    pub old_primary: &'static str,
     /// Seconds since the target last heard from the primary.
-    knowledge_age_seconds: Option<f64>,
-    mounts: Vec<Mount>,
-    metadata: Choice,
-    data: Choice,
+    pub knowledge_age_seconds: Option<f64>,
+    pub mounts: Vec<Mount>,
+    pub metadata: Choice,
+    pub data: Choice,
+    #[serde(skip)]
+    advice: String,
 }
 
-/// A figure is `None` if it is not known (law 28).
+/// What a failover would do at one value of [`At`]. A figure is `None` if it is not known (law 28).
 #[derive(Debug, Serialize)]
-struct Choice {
-    possible: bool,
-    why_not: Option<String>,
-    index: Option<LogIndex>,
+#[non_exhaustive]
+pub struct Choice {
+    pub possible: bool,
+    pub why_not: Option<String>,
+    pub index: Option<LogIndex>,
     /// Operations that the target has applied and this choice discards.
-    operations_lost: Option<u64>,
-    bytes_lost: Option<u64>,
+    pub operations_lost: Option<u64>,
+    pub bytes_lost: Option<u64>,
     /// Whether `operations_lost` and `bytes_lost` are lower bounds, because the target counts for only a second.
-    lost_at_least: bool,
+    pub lost_at_least: bool,
     /// Entries that are known to exist, and that the target never got.
-    unread_entries_at_least: u64,
-    absent: Option<Vec<Gaps>>,
+    pub unread_entries_at_least: u64,
+    pub absent: Option<Vec<Gaps>>,
     /// The changes of regions, tokens and settings that the target has applied and this choice undoes.
-    changes_undone: Option<Vec<Change>>,
+    pub changes_undone: Option<Vec<Change>>,
 }
 
-pub async fn run(
-    clusters: &Clusters,
-    to: &RegionSpec,
-    force: bool,
-    patience: std::time::Duration,
-    json: bool,
-) -> Result<(), CliError> {
-    let survey = clusters.survey(Some(to), patience).await?;
-    let target = survey.needed(&to.name)?;
-    let mut report = Report { mounts: clusters.mounts(&survey).await, ..outline(&survey, target, force) };
-    if target.recoverable.is_some() {
-        match clusters.ask_with_retry(to, &step(HandoverCall::Preview), NEEDED).await {
-            Ok(AdminAnswer::Preview(lost)) => {
-                (report.data.operations_lost, report.data.bytes_lost) = (Some(lost.operations), Some(lost.bytes));
-                report.data.lost_at_least = lost.at_least;
-                report.data.changes_undone = Some(lost.changes.iter().map(Change::from).collect());
+impl fmt::Display for FailoverPreview {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}\n{}", render(self), self.advice)
+    }
+}
+
+impl Deployment {
+    /// Shows what a failover would lose at each value of [`At`], and changes nothing. Of the options it uses only `volume`, `to`, `force` and
+    /// `patience`.
+    pub async fn preview_failover(&self, options: &FailoverOptions) -> Result<FailoverPreview, Error> {
+        let (clusters, force) = (&Clusters::of(self, options.volume.as_deref())?, options.force);
+        let to = clusters.region(&options.to)?;
+        let survey = clusters.survey(Some(to), options.patience.max(USUAL)).await?;
+        let target = survey.needed(&to.name)?;
+        let mut report = FailoverPreview { mounts: clusters.mounts(&survey).await, ..outline(&survey, target, force) };
+        if target.recoverable.is_some() {
+            match clusters.ask_with_retry(to, &step(HandoverCall::Preview), NEEDED).await {
+                Ok(AdminAnswer::Preview(lost)) => {
+                    (report.data.operations_lost, report.data.bytes_lost) = (Some(lost.operations), Some(lost.bytes));
+                    report.data.lost_at_least = lost.at_least;
+                    report.data.changes_undone = Some(lost.changes.iter().map(Change::from).collect());
+                }
+                Ok(other) => return Err(unexpected(&to.name, &other).into()),
+                Err(error) => clusters.remark(&format!("it is not known what --at data loses: {error}")),
             }
-            Ok(other) => return Err(unexpected(&to.name, &other).into()),
-            Err(error) => remark(&format!("it is not known what --at data loses: {error}")),
         }
+        let buckets = Buckets::new(&clusters.deployment, &survey.record);
+        let lacking = absent::blocks(clusters, to, target.applied, Some(&buckets)).await;
+        if let Some(index) = target.recoverable {
+            // Damaged blocks, and those that are written off, do not hold `recoverable` back.
+            let older = lacking.as_ref().map(|all| all.iter().filter(|block| block.added <= index).cloned().collect());
+            report.data.absent = older.map(absent::by_file);
+        }
+        report.metadata.absent = lacking.map(absent::by_file);
+        report.advice = advice(&report, &survey, force);
+        Ok(report)
     }
-    let buckets = Buckets::new(&clusters.world, &survey.record);
-    let lacking = absent::blocks(clusters, to, target.applied, Some(&buckets)).await;
-    if let Some(index) = target.recoverable {
-        // Damaged blocks, and those that are written off, do not hold `recoverable` back.
-        let older = lacking.as_ref().map(|all| all.iter().filter(|block| block.added <= index).cloned().collect());
-        report.data.absent = older.map(absent::by_file);
-    }
-    report.metadata.absent = lacking.map(absent::by_file);
-    if json {
-        print_json(&report);
-    } else {
-        print(&format!("{}\n{}", render(&report), advice(&report, &survey, force)));
-    }
-    Ok(())
 }
 
 /// Builds the report from the survey alone.
-fn outline(survey: &Survey, target: &Standing, force: bool) -> Report {
+fn outline(survey: &Survey, target: &Standing, force: bool) -> FailoverPreview {
     let reach = |standing: &Standing| {
         // A primary's `heard` index dates from its time as a mirror.
         let heard = standing.leader.as_ref().and_then(|leader| leader.heard).filter(|_| !standing.role.is_primary());
@@ -107,7 +114,7 @@ fn outline(survey: &Survey, target: &Standing, force: bool) -> Report {
             changes_undone: lost.map(|_| vec![]),
         }
     };
-    Report {
+    FailoverPreview {
         volume: survey.record.name.clone(),
         from: survey.primary(),
         to: survey.name(target.cluster),
@@ -121,11 +128,12 @@ fn outline(survey: &Survey, target: &Standing, force: bool) -> Report {
         mounts: vec![],
         metadata: choice(At::Metadata, Some(target.applied), Some(0)),
         data: choice(At::Data, target.recoverable, None),
+        advice: String::new(),
     }
 }
 
-fn render(report: &Report) -> String {
-    let Report { volume, from, to, metadata, data, .. } = report;
+fn render(report: &FailoverPreview) -> String {
+    let FailoverPreview { volume, from, to, metadata, data, .. } = report;
     let mut text = format!("{volume}: dry run of a failover from {from} to {to}\n");
     text += &match report.old_primary {
         "answers" => format!("{from} answers: it is not dead\n"),
@@ -158,8 +166,8 @@ fn counted(choice: &Choice, figure: String) -> String {
 }
 
 /// The commands among which the operator chooses.
-fn advice(report: &Report, survey: &Survey, force: bool) -> String {
-    let Report { volume, to, .. } = report;
+fn advice(report: &FailoverPreview, survey: &Survey, force: bool) -> String {
+    let FailoverPreview { volume, to, .. } = report;
     let rivals = rivals(survey, to);
     if rivals.is_empty() && survey.has_halted() {
         return format!(

@@ -4,10 +4,10 @@ use super::absent::{self, Gaps, render_ranges};
 use super::clusters::{Clusters, NEEDED, USUAL, step};
 use super::lines::{Summary, verb};
 use super::survey::Survey;
-use super::{bounded, changes, remark, spinner};
-use crate::error::CliError;
-use crate::output::{bytes, known};
-use farshore_control::buckets::Buckets;
+use super::{bounded, changes};
+use crate::Error;
+use crate::buckets::Buckets;
+use crate::text::{bytes, known};
 use farshore_types::name::quoted;
 use farshore_types::topology::RegionSpec;
 use farshore_types::{ClusterId, Lineage, MACHINE_VERSION, Role, rfc3339};
@@ -17,6 +17,7 @@ use farshore_wire::handover::{HandoverCall, Standing};
 use farshore_wire::manifest::{Manifest, Part};
 use futures::future::join_all;
 use std::collections::BTreeSet;
+use std::fmt;
 use std::time::Duration;
 
 #[derive(Clone, Copy, Debug)]
@@ -31,37 +32,34 @@ impl Reading {
     pub const USUAL: Reading = Reading { announces_lineage: true, patience: USUAL };
 }
 
-pub struct Losses<'a> {
-    pub survey: &'a Survey,
-    pub manifest: Manifest,
+/// The loss manifest: what failovers have lost, as far as the clusters that answer know. It displays as a summary in sentences.
+#[derive(Debug)]
+pub struct Losses {
+    pub(super) survey: Survey,
+    pub(super) manifest: Manifest,
     /// The clusters that have given all their records.
-    pub answered: Vec<ClusterId>,
+    pub(super) answered: Vec<ClusterId>,
     /// Whether there was a failover, or a loss, that is not dismissed.
     pub is_open: bool,
     /// The files with absent blocks; `None` if the primary cannot list them.
     pub absent: Option<Vec<Gaps>>,
 }
 
-impl<'a> Losses<'a> {
-    pub async fn read(
-        clusters: &Clusters,
-        survey: &'a Survey,
-        buckets: &Buckets<'_>,
-        how: Reading,
-    ) -> Result<Losses<'a>, CliError> {
+impl Losses {
+    pub(super) async fn read(clusters: &Clusters, survey: &Survey, buckets: &Buckets<'_>, how: Reading) -> Result<Losses, Error> {
         let primary = clusters.region(&survey.primary())?;
-        let progress = spinner("reading the loss manifest");
-        let parts = clusters.world.topology.clusters().map(|region| async move {
+        let progress = clusters.spinner("reading the loss manifest");
+        let parts = clusters.deployment.topology.clusters().map(|region| async move {
             let patience = if region == primary { NEEDED } else { how.patience };
             let standing = recorded(clusters, region, how.announces_lineage.then_some(&survey.newest), patience).await?;
             let part = part(clusters, region, standing).await;
-            part.inspect_err(|error| remark(&format!("the losses of {} cannot be read: {error}", region.name))).ok()
+            part.inspect_err(|error| clusters.remark(&format!("the losses of {} cannot be read: {error}", region.name))).ok()
         });
         let parts: Vec<Part> = join_all(parts).await.into_iter().flatten().collect();
-        let mut standings = parts.iter().map(|part| &part.standing);
-        let Some(standing) = standings.find(|standing| standing.role.is_primary() && standing.lineage == survey.newest) else {
+        let of_primary = parts.iter().find(|part| part.standing.role.is_primary() && part.standing.lineage == survey.newest);
+        let Some(Part { standing, .. }) = of_primary else {
             let what = format!("the loss manifest cannot be read: {} does not answer as the primary", primary.name);
-            return Err(CliError::failed(what, "see `farshore status`, and repeat the command"));
+            return Err(Error::unavailable(what, "see `farshore status`, and repeat the command"));
         };
         let manifest = match clusters.ask_with_retry(primary, &step(HandoverCall::LastSequences), NEEDED).await? {
             AdminAnswer::LastSequences { sessions } => Manifest::merge(standing, &sessions, &parts),
@@ -75,11 +73,11 @@ impl<'a> Losses<'a> {
         };
         let answered = parts.iter().map(|part| part.standing.cluster).collect();
         let is_open = failover.is_some() || manifest != Manifest::default();
-        Ok(Losses { survey, is_open, manifest, answered, absent }.with_silent(&standing.roster))
+        Ok(Losses { survey: survey.clone(), is_open, manifest, answered, absent }.with_silent(&standing.roster))
     }
 
     /// Counts each silent cluster as unread, because it may have been promoted without the other clusters' knowledge.
-    fn with_silent(mut self, roster: &[ClusterId]) -> Losses<'a> {
+    fn with_silent(mut self, roster: &[ClusterId]) -> Losses {
         let silent = roster.iter().filter(|cluster| !self.answered.contains(cluster));
         let unread: BTreeSet<ClusterId> = silent.chain(&self.manifest.unread_clusters).copied().collect();
         self.manifest.unread_clusters = unread.into_iter().collect();
@@ -87,7 +85,7 @@ impl<'a> Losses<'a> {
     }
 
     /// Keeps only the operations of epochs with this number, and their files.
-    pub fn only(&mut self, epoch: u64) {
+    pub(super) fn only(&mut self, epoch: u64) {
         self.manifest.operations.retain(|op| op.epoch.number == epoch);
         self.manifest.changes.retain(|change| change.epoch.number == epoch);
         let files: BTreeSet<_> = self.manifest.operations.iter().filter_map(|op| op.ino).collect();
@@ -95,7 +93,7 @@ impl<'a> Losses<'a> {
     }
 
     /// The summary, in sentences.
-    pub fn render(&self) -> String {
+    pub(super) fn render(&self) -> String {
         if !self.is_open && self.manifest.is_complete() {
             return "no loss manifest is open\n".to_owned();
         }
@@ -122,6 +120,7 @@ impl<'a> Losses<'a> {
         format!("{text}files with absent blocks, whose reads give EIO: {}\n", absent::count(self.absent.as_deref()))
     }
 
+    /// A table of the first lost operations; empty if there are none.
     pub fn operations_table(&self) -> String {
         let head = ["EPOCH", "TIME", "HOST", "STATUS", "OPERATION", "OFFSET+LENGTH", "PATH"];
         bounded(&head, &self.manifest.operations, &self.lister(), |op| {
@@ -139,16 +138,24 @@ impl<'a> Losses<'a> {
         })
     }
 
+    /// A table of the first lost changes of regions, tokens and settings; empty if there are none.
     pub fn changes_table(&self) -> String {
         changes::table("undone", &self.changes(), &self.lister())
     }
 
+    /// A table of the first files with absent blocks; empty if there are none.
     pub fn absent_table(&self) -> String {
         absent::table(self.absent.as_deref(), &self.lister())
     }
 
     fn lister(&self) -> String {
         format!("`farshore manifest export {}`", self.survey.record.name)
+    }
+}
+
+impl fmt::Display for Losses {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.render())
     }
 }
 
@@ -185,13 +192,13 @@ async fn part(clusters: &Clusters, region: &RegionSpec, standing: Standing) -> R
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::commands::handover::lines::BEGINNING;
+    use crate::handover::lines::BEGINNING;
 
     #[test]
     fn law_22_a_manifest_with_an_unread_region_never_says_that_nothing_is_lost() {
         let survey = Survey::sample([None, Some(9), None]);
         let manifest = Manifest { unread_clusters: vec![ClusterId(0)], ..Manifest::default() };
-        let losses = Losses { survey: &survey, manifest, answered: vec![], is_open: true, absent: None };
+        let losses = Losses { survey, manifest, answered: vec![], is_open: true, absent: None };
         let text = losses.render();
         assert!(text.contains("at least 0") && text.contains("may be known in us") && text.contains("EIO: unknown"), "{text}");
         let first = serde_json::to_string(&losses.lines().next().unwrap()).unwrap();
@@ -202,7 +209,7 @@ mod tests {
     fn law_22_a_silent_cluster_is_unread_also_if_no_failover_is_known() {
         let survey = Survey::sample([Some(9), None, None]);
         let (manifest, answered) = (Manifest::default(), vec![ClusterId(0)]);
-        let alone = Losses { survey: &survey, manifest, answered, is_open: false, absent: None }.with_silent(&[ClusterId(0)]);
+        let alone = Losses { survey, manifest, answered, is_open: false, absent: None }.with_silent(&[ClusterId(0)]);
         assert!(alone.summary().complete);
         let cut_off = alone.with_silent(&[ClusterId(0), ClusterId(1)]);
         assert!(!cut_off.summary().complete && cut_off.render().ends_with("may be known in eu\n"));

@@ -3,9 +3,8 @@
 
 use super::clusters::{Clusters, NEEDED, USUAL};
 use super::copier::Copier;
-use super::{remark, spinner};
-use crate::error::CliError;
-use farshore_control::deployment::bootstrap::{bucket_error, open_bucket};
+use crate::Error;
+use crate::deployment::bootstrap::{bucket_error, open_bucket};
 use farshore_objects::BucketError;
 use farshore_types::BlockKey;
 use farshore_types::topology::RegionSpec;
@@ -14,7 +13,7 @@ use farshore_wire::admin_client::unexpected;
 use farshore_wire::view::ReplicationView;
 use futures::{StreamExt, TryStreamExt};
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::timeout;
 
 /// Requests of a sample that run at once.
 const HEADS: usize = 16;
@@ -29,7 +28,7 @@ pub struct Inspection<'a> {
     was_running: bool,
 }
 
-async fn view(clusters: &Clusters, region: &RegionSpec) -> Result<ReplicationView, CliError> {
+async fn view(clusters: &Clusters, region: &RegionSpec) -> Result<ReplicationView, Error> {
     match clusters.ask_with_retry(region, &AdminCall::ReplicationStatus { limit: 0, region: None }, NEEDED).await? {
         AdminAnswer::Replication(view) => Ok(view),
         other => Err(unexpected(&region.name, &other).into()),
@@ -39,19 +38,19 @@ async fn view(clusters: &Clusters, region: &RegionSpec) -> Result<ReplicationVie
 /// Asks the region's bucket for some blocks that it should have. Returns a sentence if it lacks any. If the bucket cannot be asked from
 /// this machine, the command says so and goes on.
 pub async fn sample(clusters: &Clusters, region: &RegionSpec) -> Option<String> {
-    let silent = |_| Err(CliError::failed("it does not answer in time", ""));
+    let silent = |_| Err(Error::unavailable("it does not answer in time", ""));
     let counted = timeout(USUAL, Box::pin(count_missing(clusters, region))).await.unwrap_or_else(silent);
-    let unsampled = |error: &CliError| remark(&format!("the bucket of {} was not sampled: {}", region.name, error.what));
+    let unsampled = |error: &Error| clusters.remark(&format!("the bucket of {} was not sampled: {}", region.name, error.what));
     let (missing, of) = counted.inspect_err(unsampled).ok()?;
     (missing > 0).then(|| format!("the bucket of {} has lost blocks: {missing} of a sample of {of}", region.name))
 }
 
-async fn count_missing(clusters: &Clusters, region: &RegionSpec) -> Result<(usize, usize), CliError> {
+async fn count_missing(clusters: &Clusters, region: &RegionSpec) -> Result<(usize, usize), Error> {
     let blocks = match clusters.ask(region, &AdminCall::Sample).await? {
         AdminAnswer::Sample { blocks } => blocks,
         other => return Err(unexpected(&region.name, &other).into()),
     };
-    let bucket = &open_bucket(&clusters.world.dir, &clusters.world.topology, region).await?;
+    let bucket = &open_bucket(&clusters.deployment.dir, &clusters.deployment.topology, region).await?;
     let is_missing = |block: BlockKey| async move {
         match bucket.head(&format!("{}/{}", clusters.volume, block.object_name())).await {
             Ok(found) => Ok(found.size != u64::from(block.size)),
@@ -59,22 +58,23 @@ async fn count_missing(clusters: &Clusters, region: &RegionSpec) -> Result<(usiz
             Err(error) => Err(bucket_error(region, &error)),
         }
     };
-    let answers: Vec<bool> = futures::stream::iter(blocks).map(is_missing).buffer_unordered(HEADS).try_collect().await?;
+    let answers: Vec<bool> = futures::stream::iter(blocks).map(is_missing).buffer_unordered(HEADS).boxed().try_collect().await?;
     Ok((answers.iter().filter(|is_missing| **is_missing).count(), answers.len()))
 }
 
 impl<'a> Inspection<'a> {
-    pub async fn begin(clusters: &'a Clusters, region: &'a RegionSpec) -> Result<Inspection<'a>, CliError> {
+    pub async fn begin(clusters: &'a Clusters, region: &'a RegionSpec) -> Result<Inspection<'a>, Error> {
         let sync = view(clusters, region).await?.full_sync;
         Ok(Inspection { clusters, region, runs_before: sync.runs, was_running: sync.running })
     }
 
     /// Waits for a full sync that began after [`Inspection::begin`], and for its repairs. Returns the most blocks that the bucket was
     /// seen to lack.
-    pub async fn repair(&self, within: Duration, copier: &mut Copier) -> Result<u64, CliError> {
+    pub async fn repair(&self, within: Duration, copier: &mut Copier) -> Result<u64, Error> {
         let Inspection { clusters, region, runs_before, was_running } = *self;
-        let (name, end) = (&region.name, Instant::now() + clusters.world.context.limit(within));
-        let progress = spinner(&format!("listing the bucket of {name}"));
+        let (name, context) = (&region.name, &clusters.deployment.context);
+        let wait = context.wait(format!("the bucket of {name} to be listed and repaired"), context.limit(within));
+        let progress = clusters.spinner(&format!("listing the bucket of {name}"));
         let mut lost = 0;
         loop {
             let ReplicationView { figures, full_sync: sync, .. } = view(clusters, region).await?;
@@ -86,12 +86,9 @@ impl<'a> Inspection<'a> {
                 return Ok(lost);
             }
             if is_listed && sync.unrepairable >= damaged {
-                let mend = "`farshore replication status --failing` names their files; remove those, or write them off, and repeat the \
+                let fix = "`farshore replication status --failing` names their files; remove those, or write them off, and repeat the \
                             command\n`farshore switchover --allow-behind` does not wait for blocks";
-                return Err(CliError::failed(
-                    format!("the bucket of {name} has lost blocks that no bucket has: {damaged}"),
-                    mend,
-                ));
+                return Err(Error::refused(format!("the bucket of {name} has lost blocks that no bucket has: {damaged}"), fix));
             }
             if !is_listed && !sync.running {
                 clusters.ask_with_retry(region, &AdminCall::FullSyncStart { dry_run: false, region: None }, NEEDED).await?;
@@ -102,26 +99,23 @@ impl<'a> Inspection<'a> {
             if figures.workers == 0 {
                 copier.start(clusters, region);
             }
-            progress.set_message(&format!("objects listed: {}; blocks to copy again: {damaged}", sync.listed));
-            if Instant::now() >= end {
-                let what = format!("the bucket of {name} is not listed and repaired yet: {}", progress.message());
-                let mend = "the full sync goes on, and `farshore replication status` shows it; repeat the command to wait longer";
-                return Err(CliError::failed(what, mend));
-            }
-            sleep(POLL_EVERY).await;
+            let state = format!("objects listed: {}; blocks to copy again: {damaged}", sync.listed);
+            progress.set_message(&state);
+            let fix = "the full sync goes on, and `farshore replication status` shows it; repeat the command to wait longer";
+            wait.pause(state, POLL_EVERY).await.map_err(|expired| Error::timed_out(expired.to_string(), fix))?;
         }
     }
 
     /// A pause also stops listings, so a sample has to do.
-    async fn while_paused(&self, damaged: u64) -> Result<(), CliError> {
+    async fn while_paused(&self, damaged: u64) -> Result<(), Error> {
         let Inspection { clusters, region, .. } = *self;
         let known = (damaged > 0).then(|| format!("the bucket of {} has lost blocks: {damaged}", region.name));
         if let Some(lost) = known.or(sample(clusters, region).await) {
-            let mend =
+            let fix =
                 format!("run `farshore replication resume {} --target {}`, and repeat the command", clusters.volume, region.name);
-            return Err(CliError::failed(format!("{lost}; copying is paused"), mend));
+            return Err(Error::refused(format!("{lost}; copying is paused"), fix));
         }
-        remark(&format!("copying to {} is paused, so its bucket is listed only when that ends", region.name));
+        clusters.remark(&format!("copying to {} is paused, so its bucket is listed only when that ends", region.name));
         Ok(())
     }
 }

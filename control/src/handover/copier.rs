@@ -1,9 +1,9 @@
-//! A worker that runs inside a command, if the command waits for blocks that nobody copies.
+//! A worker that runs inside an operation, if the operation waits for blocks that nobody copies.
 
 use super::clusters::{Clusters, USUAL};
 use super::remark;
+use crate::connect;
 use farshore_client::{ClientConfig, Worker, WorkerOptions};
-use farshore_control::connect;
 use farshore_types::topology::RegionSpec;
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use tokio::sync::watch;
@@ -33,10 +33,12 @@ impl Copier {
         if self.running.is_some() {
             return;
         }
-        remark(&format!("nobody copies blocks to {}, so this command does", region.name));
-        let world = &clusters.world;
-        let config = world.volume(Some(&clusters.volume)).and_then(|volume| connect::beside(world, volume, &region.name));
+        clusters.remark(&format!("nobody copies blocks to {}, so this command does", region.name));
+        let deployment = &clusters.deployment;
+        let config =
+            deployment.volume(Some(&clusters.volume)).and_then(|volume| connect::beside(deployment, volume, &region.name));
         let (stop, stopped) = watch::channel(false);
+        let context = deployment.context.clone();
         let task = tokio::spawn(async move {
             let done = match config {
                 Ok(config) => {
@@ -46,7 +48,7 @@ impl Copier {
                 Err(error) => Err(error.what),
             };
             if let Err(why) = done {
-                remark(&format!("this command cannot copy blocks: {why}; start `farshore worker` on another machine"));
+                remark(&context, &format!("this command cannot copy blocks: {why}; start `farshore worker` on another machine"));
             }
         });
         self.running = Some((stop, task));

@@ -6,14 +6,15 @@ use farshore_types::name::printable;
 use farshore_types::{LogIndex, rfc3339};
 use serde::Serialize;
 
-/// A change as JSON. Scripts rely on these names.
+/// A change of regions, tokens or settings that a failover undoes. Scripts rely on these names.
 #[derive(Debug, Serialize)]
+#[non_exhaustive]
 pub struct Change {
-    epoch: u64,
-    index: LogIndex,
-    time: String,
-    action: String,
-    detail: String,
+    pub epoch: u64,
+    pub index: LogIndex,
+    pub time: String,
+    pub action: String,
+    pub detail: String,
 }
 
 impl From<&LostChange> for Change {

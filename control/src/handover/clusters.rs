@@ -1,12 +1,13 @@
 //! Calls the clusters of a volume. A node that hangs never delays another node's answer.
 
 use super::survey::{RegionStatus, Survey};
-use super::{Common, bounded, remark};
-use crate::error::CliError;
-use farshore_control::Deployment;
-use farshore_control::observe::addresses;
-use farshore_types::Lineage;
+use super::{bounded, remark};
+use crate::error::IS_IT_UP;
+use crate::observe::addresses;
+use crate::progress::{Task, Unit};
+use crate::{Deployment, Error};
 use farshore_types::topology::RegionSpec;
+use farshore_types::{Lineage, Locked};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::{AdminClient, AdminError, unexpected};
 use farshore_wire::dial::Obstacle;
@@ -15,8 +16,8 @@ use farshore_wire::view::SessionView;
 use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt};
 use serde::Serialize;
-use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Mutex;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -25,25 +26,27 @@ pub const USUAL: Duration = Duration::from_secs(5);
 pub const NEEDED: Duration = Duration::from_secs(15);
 /// Extra time to elect a leader, for a cluster whose nodes answer.
 const ELECTION: Duration = Duration::from_millis(500);
-/// Bounds one call. A page of losses may have to cross a slow line.
+/// Bounds one call. A page of losses may have to cross a slow link.
 const CALL_DEADLINE: Duration = Duration::from_secs(10);
 pub const ASK_EVERY: Duration = Duration::from_millis(50);
 
 pub struct Clusters {
-    pub world: Deployment,
+    pub deployment: Deployment,
     pub volume: String,
     client: AdminClient,
     /// The address at which each region's leader has answered last.
-    leaders: RefCell<BTreeMap<String, String>>,
+    leaders: Mutex<BTreeMap<String, String>>,
 }
 
+/// A mount of the volume. It follows a new primary by itself.
 #[derive(Debug, Serialize)]
+#[non_exhaustive]
 pub struct Mount {
-    host: String,
-    mount: String,
-    region: String,
+    pub host: String,
+    pub mount: String,
+    pub region: String,
     /// Whether it is connected to a leader that answers.
-    in_contact: bool,
+    pub in_contact: bool,
 }
 
 pub fn step(step: HandoverCall) -> AdminCall {
@@ -51,18 +54,26 @@ pub fn step(step: HandoverCall) -> AdminCall {
 }
 
 impl Clusters {
-    pub(super) fn of(args: &Common) -> Result<Clusters, CliError> {
-        let world = args.world.location().running()?;
-        let volume = world.volume(args.volume.as_deref())?.name.clone();
-        Ok(Clusters { client: world.admin(CALL_DEADLINE)?, world, volume, leaders: RefCell::default() })
+    pub fn of(deployment: &Deployment, volume: Option<&str>) -> Result<Clusters, Error> {
+        let (volume, client) = (deployment.volume(volume)?.name.clone(), deployment.admin(CALL_DEADLINE)?);
+        Ok(Clusters { deployment: deployment.clone(), volume, client, leaders: Mutex::default() })
+    }
+
+    pub fn remark(&self, line: &str) {
+        remark(&self.deployment.context, line);
+    }
+
+    /// Begins a task that counts nothing. It lasts until the result is dropped.
+    pub fn spinner(&self, what: &str) -> Task {
+        self.deployment.context.task(what, Unit::Nothing, None)
     }
 
     /// Refuses a region without a cluster.
-    pub fn region(&self, name: &str) -> Result<&RegionSpec, CliError> {
-        let region = self.world.region(name)?;
+    pub fn region(&self, name: &str) -> Result<&RegionSpec, Error> {
+        let region = self.deployment.region(name)?;
         if region.nodes.is_empty() {
             let what = format!("{name} has only a bucket, so it is never the primary");
-            return Err(CliError::usage(what, "name a region with nodes; see `farshore mirror list`"));
+            return Err(Error::invalid(what, "name a region with nodes; see `farshore mirror list`"));
         }
         Ok(region)
     }
@@ -92,7 +103,7 @@ impl Clusters {
             match answer {
                 Ok(AdminAnswer::Standing(standing)) => {
                     if standing.leader.is_some() {
-                        self.leaders.borrow_mut().insert(region.name.clone(), address.clone());
+                        self.leaders.locked().insert(region.name.clone(), address.clone());
                     }
                     let both = status.standing.take().into_iter().chain([*standing]);
                     status.standing = both.max_by_key(|node| (node.leader.is_some(), node.newest.rank(), node.applied));
@@ -129,29 +140,28 @@ impl Clusters {
                 }
             }
         };
-        tokio::time::timeout(self.world.context.at_most(within), polls).await.ok()
+        tokio::time::timeout(self.deployment.context.at_most(within), polls).await.ok()
     }
 
     /// Asks all clusters at once, and changes nothing. All but the `needed` one may be silent for `patience`.
-    pub async fn survey(&self, needed: Option<&RegionSpec>, patience: Duration) -> Result<Survey, CliError> {
-        let clusters = self.world.topology.clusters();
+    pub async fn survey(&self, needed: Option<&RegionSpec>, patience: Duration) -> Result<Survey, Error> {
+        let clusters = self.deployment.topology.clusters();
         let polls = clusters.map(|region| async move {
-            let within = if needed == Some(region) { self.world.context.at_most(NEEDED) } else { patience };
-            self.world
+            let within = if needed == Some(region) { self.deployment.context.at_most(NEEDED) } else { patience };
+            self.deployment
                 .context
                 .wait(format!("the leader of {}", region.name), within)
                 .noting(self.poll_region(region, None, within))
                 .await
         });
         let regions = join_all(polls).await;
-        regions.iter().filter(|status| status.leader().is_none()).for_each(|status| remark(&status.silence()));
+        regions.iter().filter(|status| status.leader().is_none()).for_each(|status| self.remark(&status.silence()));
         let leaders = regions.iter().filter_map(|status| Some((status, status.leader()?)));
         let Some((best, _)) = leaders.max_by_key(|(_, leader)| (leader.lineage.rank(), leader.applied)) else {
             if let Some(status) = regions.iter().find(|status| status.rejects) {
-                return Err(CliError::failed(status.silence(), ""));
+                return Err(Error::refused(status.silence(), ""));
             }
-            let mend = "see `farshore status`; is the world up (`farshore up`), and is this its topology?";
-            return Err(CliError::failed(format!("no cluster of {} answers", self.volume), mend));
+            return Err(Error::unavailable(format!("no cluster of {} answers", self.volume), IS_IT_UP));
         };
         let best = self.region(&best.region)?;
         match self.ask_with_retry(best, &AdminCall::Volume, NEEDED).await? {
@@ -162,7 +172,7 @@ impl Clusters {
 
     /// Makes one call to a region's leader.
     pub async fn ask(&self, region: &RegionSpec, call: &AdminCall) -> Result<AdminAnswer, AdminError> {
-        let known = || self.leaders.borrow().get(&region.name).cloned();
+        let known = || self.leaders.locked().get(&region.name).cloned();
         let address = match known() {
             Some(address) => address,
             None => {
@@ -172,7 +182,7 @@ impl Clusters {
         };
         let answer = Box::pin(self.client.call(&address, call)).await;
         if matches!(answer, Err(AdminError::Unreachable { .. } | AdminError::NotLeader { .. })) {
-            self.leaders.borrow_mut().remove(&region.name);
+            self.leaders.locked().remove(&region.name);
         }
         answer
     }
@@ -184,9 +194,9 @@ impl Clusters {
         call: &AdminCall,
         within: Duration,
     ) -> Result<AdminAnswer, AdminError> {
-        self.world
+        self.deployment
             .context
-            .wait(format!("the cluster of {}", region.name), self.world.context.at_most(within))
+            .wait(format!("the cluster of {}", region.name), self.deployment.context.at_most(within))
             .retry(|| self.ask(region, call))
             .await
     }
@@ -196,7 +206,7 @@ impl Clusters {
     pub async fn mounts(&self, survey: &Survey) -> Vec<Mount> {
         let mut mounts = BTreeMap::new();
         for (call, in_contact) in [(step(HandoverCall::Writers), false), (AdminCall::Status, true)] {
-            let regions = self.world.topology.clusters().filter(|region| survey.leader(&region.name).is_some());
+            let regions = self.deployment.topology.clusters().filter(|region| survey.leader(&region.name).is_some());
             for answer in join_all(regions.map(|region| self.ask(region, &call))).await {
                 let Ok(AdminAnswer::Status(status)) = answer else { continue };
                 for SessionView { host, mount, region, .. } in status.sessions.into_iter().filter(|it| !it.mount.is_empty()) {

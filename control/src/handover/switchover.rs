@@ -1,19 +1,19 @@
-//! `farshore switchover`: asks the primary to freeze, and watches the two clusters decide (law 21).
+//! A switchover asks the primary to freeze, and watches the two clusters decide (law 21).
 
 use super::absent::{self, Gaps};
 use super::clusters::{Clusters, Mount, NEEDED, USUAL, render_mounts, step};
 use super::copier::Copier;
 use super::inspection::{self, Inspection};
 use super::survey::Survey;
-use super::{Common, remark, spinner};
-use crate::error::CliError;
-use crate::output::{print, print_json, seconds};
+use crate::text::seconds;
+use crate::{Deployment, Error};
 use farshore_types::topology::RegionSpec;
 use farshore_types::{Freeze, Lineage, LogIndex, Role};
 use farshore_wire::admin::AdminCall;
 use farshore_wire::admin_client::AdminError;
 use farshore_wire::handover::{HandoverCall, Standing};
 use serde::Serialize;
+use std::fmt;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -22,70 +22,76 @@ const ATTEMPTS_MAX: u32 = 8;
 /// Pause after a void attempt, so that writers can recover.
 const AFTER_VOID: Duration = Duration::from_secs(2);
 const FREEZE_EVERY: Duration = Duration::from_millis(100);
+/// The default of [`SwitchoverOptions::timeout`].
+const TIMEOUT: Duration = Duration::from_secs(300);
 
-pub const HELP: &str = "\
-The primary freezes only when the target can have the rest in about a second. If that is not so within --timeout, the command fails and \
-nothing is frozen. Mounts follow by themselves. The command can be interrupted and repeated.";
-
-#[derive(Debug, clap::Args)]
-pub struct Args {
-    /// The mirror that becomes the primary
-    #[arg(long, value_name = "REGION")]
-    to: String,
-    #[command(flatten)]
-    options: Options,
-    #[command(flatten)]
-    common: Common,
-}
-
-#[derive(Clone, Copy, Debug, clap::Args)]
-pub struct Options {
-    /// Only say what would happen
-    #[arg(long)]
+/// The options of [`Deployment::switchover`].
+#[derive(Clone, Debug)]
+pub struct SwitchoverOptions {
+    /// `None` means the only volume of the topology.
+    pub volume: Option<String>,
+    /// The mirror that becomes the primary.
+    pub to: String,
+    /// Changes nothing, and only reports whether the target is ready.
     pub dry_run: bool,
-    /// Do not wait for blocks; the target reads them from other buckets until they are copied
-    #[arg(long)]
+    /// Does not wait for blocks. The target reads them from other buckets until they are copied.
     pub allow_behind: bool,
-    /// Longest wait until the target is near enough
-    #[arg(long, default_value = "5m", value_name = "DURATION", value_parser = crate::moment::duration)]
+    /// The longest wait until the target is near enough, unless the context has a timeout.
     pub timeout: Duration,
 }
 
+impl SwitchoverOptions {
+    /// The defaults, for a switchover to this region.
+    pub fn new(to: impl Into<String>) -> SwitchoverOptions {
+        SwitchoverOptions { volume: None, to: to.into(), dry_run: false, allow_behind: false, timeout: TIMEOUT }
+    }
+}
+
+/// The outcome of [`Deployment::switchover`].
 #[derive(Debug, Default, Serialize)]
-pub struct Report {
-    volume: String,
-    from: String,
-    to: String,
+#[non_exhaustive]
+pub struct Switchover {
+    pub volume: String,
+    pub from: String,
+    pub to: String,
     pub epoch: u64,
-    dry_run: bool,
-    changed: bool,
-    ready: bool,
-    waits_for: Option<String>,
-    attempts: u32,
+    pub dry_run: bool,
+    pub changed: bool,
+    pub ready: bool,
+    /// Why a switchover would wait now. Only a dry run has this.
+    pub waits_for: Option<String>,
+    pub attempts: u32,
     /// From the call that froze the primary until this command saw the next epoch.
-    stall_seconds: Option<f64>,
-    skipped: Option<Vec<Gaps>>,
-    mounts: Vec<Mount>,
+    pub stall_seconds: Option<f64>,
+    /// The files whose blocks the target still lacks; `None` if they could not be listed.
+    pub skipped: Option<Vec<Gaps>>,
+    pub mounts: Vec<Mount>,
     #[serde(skip)]
     allow_behind: bool,
 }
 
-pub async fn run(args: Args) -> Result<(), CliError> {
-    let clusters = Clusters::of(&args.common)?;
-    let mut copier = Copier::default();
-    let report = execute(&clusters, clusters.region(&args.to)?, args.options, &mut copier).await;
-    copier.stop().await;
-    if args.common.json {
-        print_json(&report?);
-    } else {
-        print(&render(&report?));
+impl fmt::Display for Switchover {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&render(self))
     }
-    Ok(())
 }
 
-pub async fn execute(clusters: &Clusters, to: &RegionSpec, options: Options, copier: &mut Copier) -> Result<Report, CliError> {
+impl Deployment {
+    /// Makes a mirror the primary without losing anything. The primary freezes only when the target can have the rest in about a second.
+    /// If nobody copies blocks to the target, a worker runs in this process meanwhile.
+    pub async fn switchover(&self, options: &SwitchoverOptions) -> Result<Switchover, Error> {
+        let clusters = Clusters::of(self, options.volume.as_deref())?;
+        let mut copier = Copier::default();
+        let outcome = Box::pin(execute(&clusters, options, &mut copier)).await;
+        copier.stop().await;
+        outcome
+    }
+}
+
+pub(super) async fn execute(clusters: &Clusters, options: &SwitchoverOptions, copier: &mut Copier) -> Result<Switchover, Error> {
+    let to = clusters.region(&options.to)?;
     let survey = clusters.survey(Some(to), USUAL).await?;
-    let mut report = Report {
+    let mut report = Switchover {
         volume: clusters.volume.clone(),
         from: survey.primary(),
         to: to.name.clone(),
@@ -94,9 +100,9 @@ pub async fn execute(clusters: &Clusters, to: &RegionSpec, options: Options, cop
         skipped: Some(vec![]),
         mounts: clusters.mounts(&survey).await,
         allow_behind: options.allow_behind,
-        ..Report::default()
+        ..Switchover::default()
     };
-    let switchover = Switchover { clusters, to, options, end: Instant::now() + clusters.world.context.limit(options.timeout) };
+    let switchover = Run { clusters, to, options, end: Instant::now() + clusters.deployment.context.limit(options.timeout) };
     let mut through = LogIndex(u64::MAX);
     let trusts_bucket = !options.allow_behind && next(&survey, &to.name)? == Next::Freeze;
     let lost = if trusts_bucket { inspection::sample(clusters, to).await } else { None };
@@ -104,7 +110,7 @@ pub async fn execute(clusters: &Clusters, to: &RegionSpec, options: Options, cop
         report.waits_for = switchover.waits_for(&survey).await?.or(lost);
     } else {
         if let Some(lost) = lost {
-            remark(&format!("{lost}; it is listed and repaired first"));
+            clusters.remark(&format!("{lost}; it is listed and repaired first"));
             Box::pin(Inspection::begin(clusters, to).await?.repair(options.timeout, copier)).await?;
         }
         let newest = Box::pin(switchover.make(survey, copier, &mut report)).await?;
@@ -127,7 +133,7 @@ enum Next {
     WaitFor(String),
 }
 
-fn next(survey: &Survey, to: &str) -> Result<Next, CliError> {
+fn next(survey: &Survey, to: &str) -> Result<Next, Error> {
     let (volume, from) = (&survey.record.name, survey.primary());
     if let Some(decider) = survey.decider() {
         let answers = survey.leader(&decider).is_some();
@@ -138,40 +144,40 @@ fn next(survey: &Survey, to: &str) -> Result<Next, CliError> {
         return Ok(Next::Nothing);
     }
     if survey.leader(&from).is_none() {
-        let mend = format!("a switchover needs it; if it is lost: `farshore failover {volume} --to {to} --dry-run`");
-        return Err(CliError::failed(format!("the primary {from} does not answer"), mend));
+        let fix = format!("a switchover needs it; if it is lost: `farshore failover {volume} --to {to} --dry-run`");
+        return Err(Error::unavailable(format!("the primary {from} does not answer"), fix));
     }
-    if survey.fences(target) {
-        let mend = format!("`farshore failback {volume} --to {to}` brings it back");
-        return Err(CliError::failed(format!("{to} is fenced: it has entries that {from} lacks"), mend));
+    if target.is_fenced(&survey.newest) {
+        let fix = format!("`farshore failback {volume} --to {to}` brings it back");
+        return Err(Error::refused(format!("{to} is fenced: it has entries that {from} lacks"), fix));
     }
     // A new mirror only has to catch up, and the command waits for that.
     match target.obstacle().filter(|_| target.diverged || target.role == Role::Retired) {
-        Some(why) => Err(CliError::failed(format!("{to} cannot become the primary: {why}"), "see `farshore status`")),
+        Some(why) => Err(Error::refused(format!("{to} cannot become the primary: {why}"), "see `farshore status`")),
         None => Ok(Next::Freeze),
     }
 }
 
-fn undecided(volume: &str, from: &str, decider: &str) -> CliError {
-    let mend = format!(
+fn undecided(volume: &str, from: &str, decider: &str) -> Error {
+    let fix = format!(
         "it goes on by itself when the two regions reach each other; see `farshore status`\n\
          if {decider} is lost: `farshore failover {volume} --to {from} --confirm-dead {decider}`\n\
          if {from} is lost: `farshore failover {volume} --to {decider} --dry-run`"
     );
-    CliError::failed(format!("{from} is frozen, and nobody can write until it has heard the decision of {decider}"), mend)
+    Error::unavailable(format!("{from} is frozen, and nobody can write until it has heard the decision of {decider}"), fix)
 }
 
 /// Fails if there was a failover since the survey. Then the command must not say that nothing is lost.
-fn check_planned(before: &Survey, newest: &Lineage) -> Result<(), CliError> {
+fn check_planned(before: &Survey, newest: &Lineage) -> Result<(), Error> {
     if newest.rank().failovers <= before.newest.rank().failovers {
         return Ok(());
     }
     let what = format!("there was a failover meanwhile, and {} is the primary", before.name(newest.head_id().cluster));
-    Err(CliError::failed(what, format!("it may have lost operations: see `farshore manifest show {}`", before.record.name)))
+    Err(Error::failed(what, format!("it may have lost operations: see `farshore manifest show {}`", before.record.name)))
 }
 
 /// A call whose answer was lost may have frozen the primary. Returns `error` only if the primary's leader confirms that it is not frozen.
-fn check_frozen(before: &Survey, now: &Survey, error: CliError) -> Result<(), CliError> {
+fn check_frozen(before: &Survey, now: &Survey, error: Error) -> Result<(), Error> {
     let from = before.primary();
     if now.newest.rank() > before.newest.rank() || now.decider().is_some() {
         return Ok(());
@@ -180,24 +186,24 @@ fn check_frozen(before: &Survey, now: &Survey, error: CliError) -> Result<(), Cl
         return Err(error);
     }
     let what = format!("it is not known whether {from} is frozen: it does not answer any more");
-    Err(CliError::failed(what, "see `farshore status`, and repeat the command"))
+    Err(Error::unavailable(what, "see `farshore status`, and repeat the command"))
 }
 
-struct Switchover<'a> {
+struct Run<'a> {
     clusters: &'a Clusters,
     to: &'a RegionSpec,
-    options: Options,
+    options: &'a SwitchoverOptions,
     end: Instant,
 }
 
-impl Switchover<'_> {
-    fn call(&self, survey: &Survey) -> Result<AdminCall, CliError> {
+impl Run<'_> {
+    fn call(&self, survey: &Survey) -> Result<AdminCall, Error> {
         let freeze = Freeze { to: survey.needed(&self.to.name)?.cluster, allow_behind: self.options.allow_behind };
         Ok(step(HandoverCall::Freeze { epoch: survey.newest.head_id(), freeze, dry_run: self.options.dry_run }))
     }
 
     /// The dry run: why the primary would not freeze now.
-    async fn waits_for(&self, survey: &Survey) -> Result<Option<String>, CliError> {
+    async fn waits_for(&self, survey: &Survey) -> Result<Option<String>, Error> {
         match next(survey, &self.to.name)? {
             Next::Nothing => Ok(None),
             Next::WaitFor(decider) => Ok(Some(format!("a switchover to {decider} is being decided"))),
@@ -210,7 +216,7 @@ impl Switchover<'_> {
     }
 
     /// Returns the lineage in which the target is the primary.
-    async fn make(&self, mut survey: Survey, copier: &mut Copier, report: &mut Report) -> Result<Lineage, CliError> {
+    async fn make(&self, mut survey: Survey, copier: &mut Copier, report: &mut Switchover) -> Result<Lineage, Error> {
         let to = &self.to.name;
         loop {
             let (decider, frozen) = match next(&survey, to)? {
@@ -236,7 +242,7 @@ impl Switchover<'_> {
                 report.stall_seconds = frozen.map(|frozen| frozen.elapsed().as_secs_f64());
                 let follows = |old: &Standing| old.lineage.rank() >= newest.rank();
                 if self.clusters.watch(from, Some(&newest), USUAL, follows).await.is_none() {
-                    remark(&format!("{} does not follow {to} yet; see `farshore status`", from.name));
+                    self.clusters.remark(&format!("{} does not follow {to} yet; see `farshore status`", from.name));
                 }
                 return Ok(newest);
             }
@@ -244,7 +250,7 @@ impl Switchover<'_> {
             if report.attempts >= ATTEMPTS_MAX || Instant::now() + AFTER_VOID >= self.end {
                 return Err(self.too_far(what));
             }
-            remark(&format!("{what}; trying again"));
+            self.clusters.remark(&format!("{what}; trying again"));
             sleep(AFTER_VOID).await;
             let now = self.clusters.survey(Some(self.to), USUAL).await?;
             check_planned(&survey, &now.newest)?;
@@ -253,9 +259,9 @@ impl Switchover<'_> {
     }
 
     /// Asks the primary until it freezes. Returns the time of the last request.
-    async fn freeze(&self, survey: &Survey, copier: &mut Copier) -> Result<Instant, CliError> {
+    async fn freeze(&self, survey: &Survey, copier: &mut Copier) -> Result<Instant, Error> {
         let (from, to, call) = (self.clusters.region(&survey.primary())?, &self.to.name, self.call(survey)?);
-        let progress = spinner(&format!("waiting for {to}"));
+        let progress = self.clusters.spinner(&format!("waiting for {to}"));
         let mut last_answer = Instant::now();
         loop {
             if !self.options.allow_behind {
@@ -272,12 +278,12 @@ impl Switchover<'_> {
                     last_answer = Instant::now();
                 }
                 Err(error) if !error.is_transient() => return Err(error.into()),
-                Err(error) if last_answer.elapsed() < self.clusters.world.context.at_most(NEEDED) => {
+                Err(error) if last_answer.elapsed() < self.clusters.deployment.context.at_most(NEEDED) => {
                     progress.set_message(&error.to_string())
                 }
                 Err(error) => {
                     let what = format!("it is not known whether {} is frozen: {error}", from.name);
-                    return Err(CliError::failed(what, "see `farshore status`, and repeat the command"));
+                    return Err(Error::unavailable(what, "see `farshore status`, and repeat the command"));
                 }
             }
             sleep(FREEZE_EVERY).await;
@@ -285,10 +291,10 @@ impl Switchover<'_> {
     }
 
     /// Waits until one of the two clusters knows an epoch after the frozen one.
-    async fn decision(&self, from: &RegionSpec, decider: &RegionSpec, frozen: &Lineage) -> Result<Lineage, CliError> {
-        let _progress = spinner(&format!("{} is frozen until {} decides", from.name, decider.name));
+    async fn decision(&self, from: &RegionSpec, decider: &RegionSpec, frozen: &Lineage) -> Result<Lineage, Error> {
+        let _progress = self.clusters.spinner(&format!("{} is frozen until {} decides", from.name, decider.name));
         // The wait for the target must not use up the time for the decision, since writers stall until then.
-        self.clusters.world.context.next_step();
+        self.clusters.deployment.context.next_step();
         let is_later = |standing: &Standing| standing.newest.rank() > frozen.rank();
         let decided = tokio::select! {
             standing = self.clusters.watch(from, None, NEEDED, is_later) => standing,
@@ -297,18 +303,18 @@ impl Switchover<'_> {
         decided.map(|standing| standing.newest).ok_or_else(|| undecided(&self.clusters.volume, &from.name, &decider.name))
     }
 
-    fn too_far(&self, what: String) -> CliError {
-        let mend = format!(
+    fn too_far(&self, what: String) -> Error {
+        let fix = format!(
             "nothing is frozen, and nothing is lost; see `farshore lag {}`\n\
              repeat the command with a longer --timeout or with fewer writes; --allow-behind does not wait for blocks",
             self.clusters.volume
         );
-        CliError::failed(what, mend)
+        Error::timed_out(what, fix)
     }
 }
 
-pub fn render(report: &Report) -> String {
-    let Report { volume, from, to, epoch, .. } = report;
+fn render(report: &Switchover) -> String {
+    let Switchover { volume, from, to, epoch, .. } = report;
     let mut text = match &report.waits_for {
         Some(why) => format!("{volume}: a switchover from {from} to {to} would wait: {why}\n"),
         None if from == to && !report.changed => return format!("{to} is the primary of {volume} already, in epoch {epoch}\n"),
@@ -340,7 +346,7 @@ mod tests {
         let survey = Survey::sample([Some(9), Some(9), None]);
         assert_eq!([next(&survey, "us"), next(&survey, "eu")], [Ok(Next::Nothing), Ok(Next::Freeze)]);
         assert!(next(&survey, "ap").unwrap_err().what.contains("ap does not answer"));
-        assert!(next(&Survey::sample([None, Some(9), None]), "eu").unwrap_err().mend.contains("failover demo --to eu --dry-run"));
+        assert!(next(&Survey::sample([None, Some(9), None]), "eu").unwrap_err().fix.contains("failover demo --to eu --dry-run"));
     }
 
     #[test]
@@ -349,7 +355,7 @@ mod tests {
         survey.regions[0].standing.as_mut().unwrap().frozen = Some(Freeze { to: ClusterId(1), allow_behind: false });
         assert_eq!(next(&survey, "us"), Ok(Next::WaitFor("eu".into())));
         survey.regions[1].standing = None;
-        assert!(next(&survey, "eu").unwrap_err().mend.contains("failover demo --to us --confirm-dead eu"));
+        assert!(next(&survey, "eu").unwrap_err().fix.contains("failover demo --to us --confirm-dead eu"));
     }
 
     #[test]
@@ -357,12 +363,12 @@ mod tests {
         let (survey, id) = (Survey::sample([Some(9); 3]), EpochId { number: 2, cluster: ClusterId(1) });
         let after = |failovers: u32| Lineage(vec![survey.newest.0[0], Epoch { id, failovers, ..Epoch::default() }]);
         assert_eq!(check_planned(&survey, &after(0)), Ok(()));
-        assert!(check_planned(&survey, &after(1)).unwrap_err().mend.contains("manifest show demo"));
+        assert!(check_planned(&survey, &after(1)).unwrap_err().fix.contains("manifest show demo"));
     }
 
     #[test]
     fn only_the_primary_can_say_that_nothing_is_frozen() {
-        let (before, error) = (Survey::sample([Some(9); 3]), CliError::failed("too far", "nothing is frozen"));
+        let (before, error) = (Survey::sample([Some(9); 3]), Error::timed_out("too far", "nothing is frozen"));
         assert_eq!(check_frozen(&before, &before, error.clone()), Err(error.clone()));
         let mut now = Survey::sample([None, Some(9), None]);
         assert!(check_frozen(&before, &now, error.clone()).unwrap_err().what.contains("not known"));

@@ -1,6 +1,6 @@
 //! The clusters' answers at one moment. The lineage with the highest rank says who is the primary (law 8).
 
-use crate::error::CliError;
+use crate::Error;
 use farshore_types::{ClusterId, Lineage, VolumeRecord};
 use farshore_wire::handover::Standing;
 
@@ -14,7 +14,7 @@ pub struct RegionStatus {
     pub last_error: String,
     /// Whether all nodes' addresses refuse connections.
     pub refuses: bool,
-    /// Whether all nodes answer with an error that no retry mends, for example about the token.
+    /// Whether all nodes answer with an error that no retry fixes, for example about the token.
     pub rejects: bool,
     /// Whether a majority of its nodes has answered. Polling stops at the leader's answer, so this may be false then.
     pub has_majority: bool,
@@ -83,23 +83,16 @@ impl Survey {
     }
 
     /// Returns the standing of a region's leader, or an error if no leader has answered.
-    pub fn needed(&self, region: &str) -> Result<&Standing, CliError> {
-        let mend = "start a majority of its nodes and repeat the command; `farshore status` shows them";
+    pub fn needed(&self, region: &str) -> Result<&Standing, Error> {
+        let fix = "start a majority of its nodes and repeat the command; `farshore status` shows them";
         let why = || self.status_of(region).map(|status| format!(": {}", status.silence())).unwrap_or_default();
-        self.leader(region).ok_or_else(|| CliError::failed(format!("the cluster of {region} does not answer{}", why()), mend))
+        self.leader(region).ok_or_else(|| Error::unavailable(format!("the cluster of {region} does not answer{}", why()), fix))
     }
 
     /// The region that has to decide a switchover, if the newest epoch is frozen.
     pub fn decider(&self) -> Option<String> {
         let mut current = self.standings().filter(|standing| standing.lineage == self.newest);
         current.find_map(|standing| standing.frozen).map(|freeze| self.name(freeze.to))
-    }
-
-    /// Whether a cluster is fenced, or will be when it learns the newest epoch. A cluster that a failback has begun to rewind counts as
-    /// fenced until its own entries are gone.
-    pub fn fences(&self, standing: &Standing) -> bool {
-        let has_own_branch = standing.common.is_some() && standing.lineage.head_id().cluster == standing.cluster;
-        has_own_branch || self.newest.cuts_off(standing.cluster, standing.applied, &standing.lineage)
     }
 
     /// Whether the primary has stopped because it runs on an older copy of its disks.

@@ -1,0 +1,87 @@
+//! Moves a volume's primary to another region (laws 19 to 22; decisions 0088 to 0090).
+//!
+//! The operations are [`Deployment::switchover`], [`Deployment::failover`] with [`Deployment::preview_failover`], [`Deployment::failback`]
+//! and [`Deployment::fence`]. What failovers have lost is handled by [`Deployment::losses`], [`Deployment::export_losses`] and
+//! [`Deployment::dismiss_losses`].
+//!
+//! The clusters make and store all decisions. An operation only asks and waits, so it may end at any step and be repeated.
+//!
+//! An outcome serializes to the JSON of its command. It displays as the text that follows the steps which the operation has reported as done.
+
+mod absent;
+mod changes;
+mod clusters;
+mod copier;
+mod export;
+mod export_dir;
+mod failback;
+mod failover;
+mod fence;
+mod inspection;
+mod lines;
+mod losses;
+mod manifest;
+mod manifest_file;
+mod preview;
+mod survey;
+mod switchover;
+
+pub use absent::Gaps;
+pub use changes::Change;
+pub use clusters::Mount;
+pub use export::{Exported, Outputs};
+pub use failback::{Failback, FailbackOptions};
+pub use failover::{Failover, FailoverOptions};
+pub use farshore_wire::handover::At;
+pub use fence::{Fence, FenceOptions};
+pub use lines::{Line, Summary};
+pub use losses::Losses;
+pub use manifest::{DismissOptions, Dismissal, Export, ManifestOptions};
+pub use preview::{Choice, FailoverPreview};
+pub use switchover::{Switchover, SwitchoverOptions};
+
+use crate::Context;
+#[cfg(doc)]
+use crate::Deployment;
+use crate::text::Table;
+use farshore_types::name::printable;
+
+/// Most rows of a table. JSON has all.
+const ROWS_MAX: usize = 40;
+
+/// Reports a note of one line. Escapes control characters, because the line may have untrusted text.
+fn remark(context: &Context, line: &str) {
+    context.note(&printable(line));
+}
+
+/// Renders a table of the first items. `all` names the command or option that lists all of them.
+fn bounded<T>(head: &[&str], items: &[T], all: &str, row: impl Fn(&T) -> Vec<String>) -> String {
+    let mut table = Table::new(head);
+    items.iter().take(ROWS_MAX).for_each(|item| table.row(row(item)));
+    match items.len() {
+        0 => String::new(),
+        1..=ROWS_MAX => table.render(),
+        count => format!("{}... and {} more; {all} lists all\n", table.render(), count - ROWS_MAX),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Location;
+
+    #[test]
+    fn every_operation_can_be_spawned() {
+        fn is_send(_: impl Send) {}
+        let temp = tempfile::tempdir().unwrap();
+        let deployment = Location { dir: Some(temp.path().to_owned()), ..Location::default() }.declared().unwrap();
+        is_send(deployment.switchover(&SwitchoverOptions::new("eu-west")));
+        is_send(deployment.failover(&FailoverOptions::new("eu-west")));
+        is_send(deployment.preview_failover(&FailoverOptions::new("eu-west")));
+        is_send(deployment.failback(&FailbackOptions::new("eu-west")));
+        is_send(deployment.fence(&FenceOptions::default()));
+        is_send(deployment.losses(&ManifestOptions::default()));
+        is_send(deployment.export_losses(&ManifestOptions::default(), &Outputs::default()));
+        is_send(deployment.dismiss_losses(&DismissOptions::default()));
+    }
+}
