@@ -301,14 +301,15 @@ async fn law_22_a_mirror_that_is_behind_another_one_refuses_its_promotion_unless
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn law_22_a_fenced_cluster_refuses_its_promotion_unless_it_is_forced_and_a_primary_is_never_rewound() {
-    let [us, eu, _ap] = three_sites().await;
+    let [us, eu, ap] = three_sites().await;
+    ap.cut_off(true);
     us.cut_off(true);
     request(&us.node, 1, vec![make("own")]).await;
     eu.promote().await;
     us.cut_off(false);
     until("the old primary to be fenced", || us.role() == Role::Fenced).await;
     let order = Failover { at: At::Metadata, above: eu.lineage().rank() };
-    eu.assert_refuses(HandoverCall::ForcePromote(Failover { at: At::Data, ..order }), "use --at metadata").await;
+    eu.assert_refuses(HandoverCall::ForcePromote(Failover { at: At::Data, ..order }), "it is the primary").await;
     us.assert_refuses(HandoverCall::Promote(order), "it is fenced").await;
     assert_eq!(us.role(), Role::Fenced);
     assert_eq!(us.answer(HandoverCall::ForcePromote(order)).await, AdminAnswer::Done);

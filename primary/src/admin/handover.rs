@@ -171,14 +171,6 @@ impl Admin {
     fn promote(&self, order: Failover, force: bool) -> Result<AdminAnswer, Failure> {
         let (region, here) = (&self.config.region, self.standing()?);
         let refused = |why: &str| Err(Failure::Message(format!("{region} was not promoted: {why}")));
-        let failovers = order.above.failovers.saturating_add(1);
-        let state = self.state.read(|kv| steps::promotion(kv, self.config.cluster, order, failovers, LogTime(0)))?;
-        let (mut memory, mut request) = (self.observations.handover(), self.observations.failover_request());
-        match (state, memory.refusal.take().filter(|(refused, _)| *refused == order)) {
-            (Promotion::Done, _) => return Ok(AdminAnswer::Done),
-            (Promotion::Refused(why), _) | (_, Some((_, why))) => return refused(&why),
-            _ => {}
-        }
         // An old primary may not know the epoch that the order names.
         let is_primary = here.role.is_primary() && here.newest.rank() == order.above;
         if is_primary && order.at == At::Data {
@@ -186,6 +178,14 @@ impl Admin {
         }
         if is_primary && here.role == Role::Primary && here.halted && !force {
             return refused("it runs on an older copy of its disks; promote a mirror, or use --force");
+        }
+        let failovers = order.above.failovers.saturating_add(1);
+        let state = self.state.read(|kv| steps::promotion(kv, self.config.cluster, order, failovers, LogTime(0)))?;
+        let (mut memory, mut request) = (self.observations.handover(), self.observations.failover_request());
+        match (state, memory.refusal.take().filter(|(refused, _)| *refused == order)) {
+            (Promotion::Done, _) => return Ok(AdminAnswer::Done),
+            (Promotion::Refused(why), _) | (_, Some((_, why))) => return refused(&why),
+            _ => {}
         }
         if memory.promotion.or(request.pending()).is_some_and(|other| other != order) {
             return Err(Failure::Message(format!("another failover to {region} is under way; see `farshore status`")));
