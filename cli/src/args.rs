@@ -20,10 +20,10 @@ pub enum Command {
     Up(commands::up::Args),
     /// Stop what `up` started; the data stays
     Down(commands::down::Args),
-    /// Show what must change so that the running world is as declared
+    /// Show what must change so that the running deployment is as declared
     #[command(after_help = commands::plan::HELP)]
     Plan(commands::plan::Args),
-    /// Change the running world so that it is as declared
+    /// Change the running deployment so that it is as declared
     #[command(after_help = commands::apply::HELP)]
     Apply(commands::apply::Args),
     /// Bring what an earlier release has stored to the newest format

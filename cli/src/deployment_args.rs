@@ -1,6 +1,7 @@
 //! The flags that say where a deployment is.
 
 use crate::terminal;
+use crate::world::supervisor;
 use farshore_control::Location;
 use farshore_control::doctor::Preflight;
 use std::path::PathBuf;
@@ -28,7 +29,7 @@ impl DeploymentArgs {
     /// With `json`, operations show neither their tasks nor their steps, because a program reads the output.
     pub fn location_for(&self, json: bool) -> Location {
         let DeploymentArgs { topology, dir, token } = self.clone();
-        Location { topology, dir, token, context: terminal::context(json) }
+        Location { topology, dir, token, context: terminal::context(json), supervisor: Some(supervisor::local()) }
     }
 }
 

@@ -55,6 +55,11 @@ pub fn print_json(value: &impl Serialize) {
     print_bytes((json(value, true) + "\n").as_bytes());
 }
 
+/// Prints the outcome of an operation, as JSON or as text.
+pub fn print_outcome(outcome: &(impl Serialize + std::fmt::Display), json: bool) {
+    if json { print_json(outcome) } else { print(&outcome.to_string()) }
+}
+
 /// Prints one value as a line of JSON.
 pub fn print_json_line(value: &impl Serialize) {
     print_bytes((json(value, false) + "\n").as_bytes());

@@ -5,9 +5,11 @@
 //!
 //! The clusters make and store all decisions. So a caller may drop an operation at any point, and repeat it to go on.
 
+pub mod apply;
 pub mod backup;
 mod bucket_name;
 pub mod buckets;
+mod config;
 pub mod connect;
 mod context;
 pub mod deployment;
@@ -18,10 +20,15 @@ mod error;
 mod fake_nodes;
 pub mod handover;
 pub mod input;
+pub mod members;
 pub mod observe;
+pub mod plan;
 pub mod progress;
+pub mod regions;
 pub mod silence;
+pub mod supervisor;
 pub mod text;
+pub mod upgrade;
 pub mod wait;
 
 pub use context::Context;

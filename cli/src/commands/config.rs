@@ -3,9 +3,7 @@
 use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE};
 use crate::output::{Table, bytes, print, print_json};
-use farshore_control::deployment::running::Running;
-use farshore_types::{BucketUrl, RegionChange, RegionRecord, RegionState, VolumeRecord};
-use farshore_wire::admin::AdminCall;
+use farshore_types::{RegionState, VolumeRecord};
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -25,41 +23,22 @@ pub const HELP: &str = "\
 With --bucket, mounts change while programs write, and nobody remounts. It does not concern those that were mounted with a --bucket of their own.";
 
 pub async fn run(args: Args) -> Done {
-    let world = args.world.location().running()?;
-    world.volume(args.volume.as_deref())?;
-    let mut running = Running::load(&world).await?;
-    if let Some(asked) = &args.bucket {
-        let (from, to) = parse(&running.volume, asked)?;
-        let change = RegionChange::WriteTo { region: from.id, to: Some(to.id) };
-        running.call(&AdminCall::Region { change }).await?;
-        running.refresh().await?;
-    }
+    let deployment = args.world.location().running()?;
+    deployment.volume(args.volume.as_deref())?;
+    let volume = match args.bucket.as_deref().map(split).transpose()? {
+        Some((region, bucket)) => deployment.set_write_bucket(region, bucket).await?,
+        None => deployment.volume_record().await?,
+    };
     if args.json {
-        print_json(&running.volume);
+        print_json(&volume);
     } else {
-        print(&text(&running.volume));
+        print(&text(&volume));
     }
     Ok(EXIT_DONE)
 }
 
-/// The regions in `REGION=BUCKET`: whose clients write, and to whose bucket.
-fn parse<'v>(volume: &'v VolumeRecord, asked: &str) -> Result<(&'v RegionRecord, &'v RegionRecord), CliError> {
-    let known = || volume.present().map(|region| region.name.as_str()).collect::<Vec<_>>().join(", ");
-    let unknown = |what: String| CliError::usage(what, format!("the volume's regions are {}", known()));
-    let Some((from, to)) = asked.split_once('=') else {
-        return Err(CliError::usage(format!("--bucket: {asked:?} names no region"), "write REGION=BUCKET"));
-    };
-    let from = volume.region(from).ok_or_else(|| unknown(format!("--bucket: the volume has no region {from:?}")))?;
-    let is_at = |region: &&RegionRecord| {
-        let urls = BucketUrl::parse(to).ok().zip(BucketUrl::parse(&region.address).ok());
-        urls.is_some_and(|(asked, known)| asked.has_location_of(&known))
-    };
-    let found = volume.region(to).or_else(|| volume.present().find(is_at));
-    let to = found.ok_or_else(|| unknown(format!("--bucket: {to:?} is no region of the volume, and no bucket of one")))?;
-    if to.state != RegionState::Active {
-        return Err(CliError::usage(format!("--bucket: {} is being removed", to.name), "name another region"));
-    }
-    Ok((from, to))
+fn split(asked: &str) -> Result<(&str, &str), CliError> {
+    asked.split_once('=').ok_or_else(|| CliError::usage(format!("--bucket: {asked:?} names no region"), "write REGION=BUCKET"))
 }
 
 fn text(volume: &VolumeRecord) -> String {
@@ -85,18 +64,17 @@ mod tests {
     use farshore_types::{FormerBucket, Incarnation, LogIndex};
 
     #[test]
-    fn a_region_is_named_by_its_name_or_the_url_of_its_bucket() {
+    fn a_bucket_without_a_region_is_refused() {
+        assert!(split("us").unwrap_err().what.contains("names no region"));
+    }
+
+    #[test]
+    fn the_table_shows_where_clients_write_and_former_buckets_and_regions_that_leave() {
         let mut volume = VolumeRecord::sample("demo", &["us", "eu", "ap"]);
         for region in &mut volume.regions {
             region.address = format!("file:///{}", region.name);
         }
         volume.regions[2].state = RegionState::Leaving { since: LogIndex(1) };
-        let pair = |asked| parse(&volume, asked).map(|(from, to)| (from.name.clone(), to.name.clone()));
-        let found = Ok(("us".to_owned(), "eu".to_owned()));
-        assert_eq!((pair("us=eu"), pair("us=file:///eu")), (found.clone(), found));
-        for (asked, says) in [("us", "names no region"), ("mars=eu", "mars"), ("us=file:///mars", "mars"), ("us=ap", "removed")] {
-            assert!(pair(asked).unwrap_err().what.contains(says), "{asked}");
-        }
         volume.regions[0].writes_to = Some(volume.regions[1].id);
         let former = FormerBucket { incarnation: Incarnation(0), address: "file:///old".into(), since: LogIndex(4) };
         volume.regions[0].former.push(former);

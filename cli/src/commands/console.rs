@@ -36,21 +36,6 @@ pub struct Args {
     pub world: DeploymentArgs,
 }
 
-/// Restarts the console of a world on this machine, if it runs.
-pub async fn restart(world: &Deployment) -> Result<(), CliError> {
-    if process::alive(&world.dir, CONSOLE_PROCESS).is_some() {
-        process::stop_one(&world.dir, CONSOLE_PROCESS)?;
-        record_origin(world)?;
-        super::up::start_console(world).await?;
-    }
-    Ok(())
-}
-
-/// Whether the world's console has started this command. It then reads the topology by itself, and must not be restarted.
-pub fn is_parent(world: &Deployment) -> bool {
-    process::alive(&world.dir, CONSOLE_PROCESS).is_some_and(|console| console.pid == std::os::unix::process::parent_id())
-}
-
 /// Records the path of the topology's file before a console starts on the world's copy of it.
 pub fn record_origin(world: &Deployment) -> Result<(), CliError> {
     let (origin, note) = (std::path::absolute(&world.topology.origin).ok(), world.dir.console_origin());

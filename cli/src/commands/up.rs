@@ -13,15 +13,15 @@ use crate::world::process::{self, ProcessSpec};
 use farshore_control::Deployment;
 use farshore_control::deployment::Directory;
 use farshore_control::deployment::bootstrap;
-use farshore_control::deployment::hosts;
 use farshore_control::deployment::record::{Change, Record};
 use farshore_control::deployment::secrets;
 use farshore_control::deployment::tls;
 use farshore_control::observe::why_not_serving;
+use farshore_control::supervisor::Process;
 use farshore_types::Uuid;
 use farshore_types::counted;
 use farshore_types::name::quoted;
-use farshore_types::topology::{CONSOLE_PROCESS, NodeInRegion, RegionSpec, Topology, bucket_process};
+use farshore_types::topology::{CONSOLE_PROCESS, RegionSpec, Topology};
 use rand::Rng;
 use serde::Serialize;
 use std::net::SocketAddr;
@@ -39,7 +39,7 @@ const PROBE_DEADLINE: Duration = Duration::from_secs(2);
 pub struct Args {
     #[command(flatten)]
     pub world: DeploymentArgs,
-    /// Start only the processes of this region; first that of the primary, which a new mirror asks
+    /// Start only the processes of this region, and the primary's region first. The exit code is 0 once this region's cluster runs, even if the volume does not serve yet; a note then says why
     #[arg(long)]
     pub region: Option<String>,
     /// Stay in the foreground, and stop everything on Ctrl-C
@@ -96,7 +96,7 @@ pub async fn run(args: Args) -> Done {
         let named = args.world.dir.is_some() || args.world.topology.is_some();
         print(&summary(&report, named.then(|| world.dir.root())));
     }
-    // One region can be started while the primary's is down, so this is no failure.
+    // One region can be started while the primary's is down, so this is no failure. `bring_up` has seen that its own cluster is ready.
     if args.region.is_some()
         && let Some(why) = outage(&world).await
     {
@@ -120,7 +120,7 @@ async fn outage(world: &Deployment) -> Option<String> {
 /// `dir`: the world's directory, if other commands do not find it by themselves.
 fn summary(report: &Report, dir: Option<&Path>) -> String {
     let mut text = format!(
-        "world {}: {} started, {} running already; in {}\n",
+        "deployment {}: {} started, {} running already; in {}\n",
         report.world,
         counted(report.started.len(), "process"),
         report.running.len(),
@@ -146,7 +146,7 @@ pub async fn bring_up(world: &Deployment, regions: &[&RegionSpec], progress: &Pr
     dir.check_not_foreign()?;
     let known = Record::load(dir)?;
     if known.as_ref().is_some_and(Record::has_hosts) {
-        return Err(CliError::usage("the nodes of this world run on their own hosts", "start them there with `systemctl`"));
+        return Err(CliError::usage("the nodes of this deployment run on their own hosts", "start them there with `systemctl`"));
     }
     let change = known.as_ref().map(|record| record.change(dir, topology)).transpose()?;
     let lock = dir.lock()?;
@@ -204,81 +204,43 @@ pub async fn bring_up(world: &Deployment, regions: &[&RegionSpec], progress: &Pr
 pub fn processes(topology: &Topology, regions: &[&RegionSpec]) -> Vec<ProcessSpec> {
     let mut all = Vec::new();
     for region in regions.iter().filter(|region| region.bucket.embedded.is_some()) {
-        all.push(ProcessSpec { name: bucket_process(&region.name), verb: vec!["bucket".into(), region.name.clone()] });
+        all.push(Process::Bucket(region.name.clone()));
     }
-    all.extend(regions.iter().flat_map(|region| &region.nodes).map(|node| node_process(&node.name)));
+    all.extend(regions.iter().flat_map(|region| &region.nodes).map(|node| Process::Node(node.name.clone())));
     if topology.console.is_some() && regions.first().copied() == topology.regions().first() {
-        all.push(console_process());
+        all.push(Process::Console);
     }
-    all
+    all.iter().map(spec_of).collect()
 }
 
-fn console_process() -> ProcessSpec {
-    ProcessSpec { name: CONSOLE_PROCESS.into(), verb: vec!["console".into()] }
-}
-
-/// The process of a metadata node.
-pub fn node_process(name: &str) -> ProcessSpec {
-    ProcessSpec { name: name.to_owned(), verb: vec!["node".into(), "run".into(), name.to_owned()] }
-}
-
-/// Starts a node that the topology declares, unless it runs, and waits until it answers. The topology may have changed its nodes
-/// since the world was created.
-pub async fn start_node(world: &Deployment, name: &str) -> Result<(), CliError> {
-    let Deployment { topology, dir, .. } = world;
-    let lock = dir.lock()?;
-    if let Some(mut record) = Record::load(dir)?
-        && record.change(dir, topology)? == Change::Nodes
-    {
-        record.declare(topology);
-        record.save(dir)?;
-    }
-    let spec = node_process(name);
-    let mut child = match process::alive(dir, name) {
-        Some(_) => None,
-        None => {
-            ports::check_free(topology, |process| process != name)?;
-            Some(process::start(dir, &spec)?)
-        }
+/// The name of a process, and the verb that it runs.
+pub fn spec_of(process: &Process) -> ProcessSpec {
+    let verb = match process {
+        Process::Node(name) => vec!["node".into(), "run".into(), name.clone()],
+        Process::Bucket(region) => vec!["bucket".into(), region.clone()],
+        Process::Console => vec!["console".into()],
     };
-    healthy(world, &spec, child.as_mut()).await?;
-    drop(lock);
-    Ok(())
+    ProcessSpec { name: process.name(), verb }
 }
 
 type Children = Vec<(String, Child)>;
 
-/// Starts the processes of one region that do not run yet, and waits until they answer.
-pub async fn start_region(world: &Deployment, region: &RegionSpec) -> Result<(), CliError> {
-    if hosts::has_hosts(world)? {
-        for node in &region.nodes {
-            hosts::await_node(world, NodeInRegion { region, node }).await?;
-        }
-        return Ok(());
-    }
-    let specs = processes(&world.topology, &[region]);
-    start(world, specs.into_iter().filter(|spec| spec.name != CONSOLE_PROCESS).collect()).await
-}
-
-/// Like [`start_region`], but only for the server of an embedded bucket.
-pub async fn start_bucket(world: &Deployment, region: &RegionSpec) -> Result<(), CliError> {
-    start_region(world, &RegionSpec { nodes: vec![], ..region.clone() }).await
-}
-
-/// Starts the console unless it runs, and waits until it answers.
-pub async fn start_console(world: &Deployment) -> Result<(), CliError> {
-    start(world, vec![console_process()]).await
-}
-
-async fn start(world: &Deployment, specs: Vec<ProcessSpec>) -> Result<(), CliError> {
-    let Deployment { topology, dir, .. } = world;
-    ports::check_free(topology, |name| !specs.iter().any(|spec| spec.name == name) || process::alive(dir, name).is_some())?;
-    let (_, mut children) = start_missing(dir, &specs)?;
-    for spec in &specs {
+/// Starts those of the processes that do not run, and waits until all of them answer.
+pub async fn start(world: &Deployment, specs: &[ProcessSpec]) -> Result<(), CliError> {
+    let (_, mut children) = start_missing(&world.dir, specs)?;
+    let mut outcome = Ok(());
+    for spec in specs {
         let child = children.iter_mut().find(|(name, _)| *name == spec.name).map(|(_, child)| child);
-        healthy(world, spec, child).await?;
+        outcome = healthy(world, spec, child).await;
+        if outcome.is_err() {
+            break;
+        }
     }
-    Ok(())
+    // The caller may be the console, which outlives these processes. They would remain as zombies if nobody waited for them.
+    for (_, mut child) in children {
+        std::thread::spawn(move || child.wait());
+    }
+    outcome
 }
 
 fn start_missing(dir: &Directory, specs: &[ProcessSpec]) -> Result<(Report, Children), CliError> {
@@ -311,7 +273,7 @@ async fn healthy(world: &Deployment, spec: &ProcessSpec, mut child: Option<&mut 
                 None => format!("does not answer: {}", wait.expired()),
             };
             let mend = format!(
-                "mend that and repeat the command; `farshore down` stops the rest\n{}",
+                "fix that and repeat the command; `farshore down` stops the rest\n{}",
                 process::tail(&dir.log(&spec.name))
             );
             return Err(CliError::failed(format!("{} {how}", spec.name), mend));

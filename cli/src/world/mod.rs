@@ -3,3 +3,4 @@
 pub mod mounts;
 pub mod ports;
 pub mod process;
+pub mod supervisor;

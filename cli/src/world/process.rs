@@ -11,8 +11,9 @@ use serde::{Deserialize, Serialize};
 use std::fs;
 use std::io::{Read, Seek, SeekFrom};
 use std::os::unix::process::CommandExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 /// Passes a started process the path of its pid file.
@@ -29,6 +30,9 @@ const POLL_EVERY: Duration = Duration::from_millis(20);
 /// How much of a log's end an error shows.
 const TAIL_LINES_MAX: usize = 12;
 const TAIL_BYTES_MAX: u64 = 8 << 10;
+
+/// The path of this program. It is read early and kept, because the kernel no longer reports it once an upgrade has replaced the file.
+pub static PROGRAM: LazyLock<std::io::Result<PathBuf>> = LazyLock::new(std::env::current_exe);
 
 /// One process of the world: its name, and the hidden verb that it runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,7 +53,7 @@ pub struct PidFile {
 
 /// Starts a process in a session of its own, its output appended to its log.
 pub fn start(dir: &Directory, spec: &ProcessSpec) -> Result<Child, CliError> {
-    let exe = std::env::current_exe().map_err(|error| io_failed("find this program", &error))?;
+    let exe = PROGRAM.as_ref().map_err(|error| io_failed("find this program", error))?;
     let log_path = dir.log(&spec.name);
     let mut command = Command::new(exe);
     let log = log_file::open(&log_path, &mut command).map_err(|error| io_error("write", &log_path, &error))?;

@@ -287,7 +287,7 @@ fn plan_checks_a_file_without_a_world() {
     let (file, dir) = (temp.path().join("t.toml"), temp.path().join("world"));
     let args = ["plan", "--topology", file.to_str().unwrap(), "--dir", dir.to_str().unwrap()];
     std::fs::write(&file, TOPOLOGY.replace("\"7d\"", "\"1 week\"").replace("\"10s\"", "\"1m30s\"")).unwrap();
-    refused(&args, 0, &["no world lives in", "farshore up"]);
+    refused(&args, 0, &["no deployment lives in", "farshore up"]);
     let checked = farshore(&[&args[..], &["--check"]].concat());
     assert!(checked.status.success() && checked.stdout.ends_with(b"t.toml is valid: 2 regions, 6 nodes\n"), "{checked:?}");
     std::fs::write(&file, TOPOLOGY.replace("\"7d\"", "\"1 month\"")).unwrap();

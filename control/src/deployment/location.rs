@@ -2,10 +2,12 @@
 
 use super::dir::DEFAULT_DIR;
 use super::record::Record;
-use super::{DEFAULT_TOPOLOGY, Deployment, Directory, hosts};
+use super::{DEFAULT_TOPOLOGY, Deployment, Directory};
+use crate::supervisor::Supervisor;
 use crate::{Context, Error, io_error};
 use farshore_types::topology::Topology;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 const HERE: &str = "topology.toml";
 const SYSTEM: &str = "/etc/farshore/topology.toml";
@@ -21,6 +23,8 @@ pub struct Location {
     pub token: Option<PathBuf>,
     /// The context of the deployments that are found here.
     pub context: Context,
+    /// Their supervisor, if the caller can start and stop processes on this machine.
+    pub supervisor: Option<Arc<dyn Supervisor>>,
 }
 
 impl Location {
@@ -37,24 +41,18 @@ impl Location {
             (None, Some(record)) => record.declared(&dir)?,
             (None, None) => Topology::parse(DEFAULT_TOPOLOGY, "built-in topology")?,
         };
-        Ok(self.open(topology, dir))
+        Ok(Deployment { file: self.file(), ..self.open(topology, dir) })
     }
 
     /// The declared topology for a command that changes a running deployment. With several hosts, first reads the deployment's state from its
     /// clusters.
     pub async fn to_change(&self) -> Result<Deployment, Error> {
-        let mut deployment = self.declared()?;
-        if hosts::adopt(&mut deployment).await? {
-            return Ok(deployment);
-        }
-        Err(Error::refused(
-            "no node has a volume yet",
-            "start the nodes on their hosts; `farshore apply` then bootstraps the deployment",
-        ))
+        self.declared()?.adopted().await
     }
 
     pub(super) fn open(&self, topology: Topology, dir: Directory) -> Deployment {
-        Deployment::new(topology, dir, self.token.clone()).with_context(self.context.clone())
+        let (context, supervisor) = (self.context.clone(), self.supervisor.clone());
+        Deployment { context, supervisor, ..Deployment::new(topology, dir, self.token.clone()) }
     }
 
     /// The topology file, if there is one, and the directory of its deployment.

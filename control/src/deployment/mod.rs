@@ -19,6 +19,7 @@ pub use location::Location;
 pub use remote::SCHEME;
 
 use crate::observe::Observer;
+use crate::supervisor::Supervisor;
 use crate::{Context, Error};
 use farshore_types::topology::{RegionSpec, Topology, VolumeSpec, nearest};
 use farshore_wire::admin_client::AdminClient;
@@ -42,13 +43,17 @@ pub struct Deployment {
     /// The token file that the caller has named.
     pub token: Option<PathBuf>,
     pub context: Context,
+    /// Starts and stops the processes on this machine. Without one, an operation that needs to do so is refused.
+    pub supervisor: Option<Arc<dyn Supervisor>>,
+    /// The file from which [`Location::declared`] has read the topology. A change of the regions is written to it.
+    pub(crate) file: Option<PathBuf>,
     /// Read when it is first needed, because `up` may have to make it.
     identity: Arc<OnceLock<Identity>>,
 }
 
 impl Deployment {
     pub fn new(topology: Topology, dir: Directory, token: Option<PathBuf>) -> Deployment {
-        Deployment { topology, dir, token, context: Context::default(), identity: Arc::default() }
+        Deployment { topology, dir, token, context: Context::default(), supervisor: None, file: None, identity: Arc::default() }
     }
 
     /// The same deployment, for operations with another timeout or callback.
@@ -58,6 +63,18 @@ impl Deployment {
 
     pub fn with_identity(self, identity: Identity) -> Deployment {
         Deployment { identity: Arc::new(identity.into()), ..self }
+    }
+
+    /// The same deployment, ready for a change. With several hosts, this host's record is first brought up to date from the clusters.
+    pub(crate) async fn adopted(&self) -> Result<Deployment, Error> {
+        let mut deployment = self.clone();
+        if hosts::adopt(&mut deployment).await? {
+            return Ok(deployment);
+        }
+        Err(Error::refused(
+            "no node has a volume yet",
+            "start the nodes on their hosts; `farshore apply` then bootstraps the deployment",
+        ))
     }
 
     /// Returns the identity that this process presents to nodes.

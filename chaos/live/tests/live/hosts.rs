@@ -85,7 +85,7 @@ fn the_readme_founds_a_world_on_hosts_which_outlives_a_cut_and_a_lost_host_and_g
     let hosts = Hosts::start(&HOSTS, LineSpec { bytes_per_second: None, delay: Duration::from_millis(80) });
     hosts.run("office", &(buckets(&hosts) + &readme() + "echo one >near/one"));
     let near = fuse::Watchdog::over(fuse::mounted_on(&hosts.dir("office").join("near")).unwrap().connection, 15 * SOON);
-    assert_eq!(hosts.run("office", "farshore apply"), "the world is as declared\n");
+    assert_eq!(hosts.run("office", "farshore apply"), "the deployment is as declared\n");
     let status = json(&hosts, "office", "status");
     assert!(status["nodes"].as_array().unwrap().iter().all(|node| node["certificate_expires"].is_u64()), "{status}");
 

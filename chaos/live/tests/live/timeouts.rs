@@ -41,6 +41,35 @@ fn with_a_region_dead_each_command_ends_at_its_timeout_and_names_what_it_waited_
 }
 
 #[test]
+fn without_a_primary_upgrade_fails_and_up_succeeds_only_for_a_region_whose_own_cluster_runs() {
+    let world = World::start(SINGLE);
+    world.operate(PRIMARY, "upgrade --dry-run").done();
+    world.kill_region(PRIMARY);
+    std::thread::scope(|scope| {
+        for verb in ["upgrade --yes", "upgrade --dry-run --json", "upgrade --unrequire shared-slices"] {
+            let (world, line) = (&world, format!("{verb} --timeout 1"));
+            scope.spawn(move || fails(world, &line, 1, &["the volume does not serve", PRIMARY]));
+        }
+    });
+    world.kill_region(MIRROR);
+    let started = world.try_start_region(MIRROR).done();
+    assert!(started.stderr.contains("the region runs, but the volume does not serve"), "{}", started.stderr);
+    world.lose_node("euw-a");
+    let said = fails(&world, "up --region eu-west --timeout 1", 1, &[MIRROR]);
+    assert!(!said.contains("the region runs"), "{said}");
+}
+
+#[test]
+fn without_a_majority_a_change_of_the_members_says_what_it_waits_for_and_ends() {
+    let world = World::start(WorldOptions { nodes: 3, ..SINGLE });
+    ["use-b", "use-c"].iter().for_each(|name| world.kill_node(name));
+    let refusal = "us-east has no majority, so its members cannot change";
+    fails(&world, "node remove use-c", 1, &["waiting for a majority of the nodes of us-east: missing: ", refusal]);
+    let said = fails(&world, "node remove use-c --timeout 0s", 1, &[refusal, "farshore node recover use-a"]);
+    assert!(!said.contains("waiting for a majority"), "it has waited beyond its timeout: {said}");
+}
+
+#[test]
 fn with_a_client_s_token_an_operator_s_command_says_why_it_is_refused() {
     let world = World::start(SINGLE);
     world.operate(PRIMARY, "token create demo --read-write --out client.token").done();

@@ -1,18 +1,14 @@
 //! `farshore node`: runs one metadata node, and changes which nodes a region's cluster has.
-//!
-//! The topology declares the nodes, and the membership is the cluster's own state. The operator edits the topology first. These
-//! verbs then reconcile the cluster with it. They choose each step by the present state, so they can be interrupted and repeated.
 
-pub mod change;
-mod majority;
-mod plan;
 mod recover;
-pub mod restart;
 mod run;
 mod witness;
 
 use crate::deployment_args::DeploymentArgs;
-use crate::error::{CliError, Done};
+use crate::error::{CliError, Done, EXIT_DONE};
+use crate::output::{print_json, print_outcome};
+use farshore_control::Deployment;
+use farshore_control::members::MembersChanged;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -56,15 +52,15 @@ struct RunArgs {
 
 /// The common arguments of the verbs that change a cluster.
 #[derive(Debug, clap::Args)]
-pub struct ChangeArgs {
+struct ChangeArgs {
     #[command(flatten)]
-    pub world: DeploymentArgs,
+    world: DeploymentArgs,
     /// Longest wait for the node to catch up; repeat the command to wait longer
-    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = crate::moment::duration)]
-    pub timeout: std::time::Duration,
+    #[arg(id = "timeout", long = "timeout", value_name = "DURATION", default_value = "1h", value_parser = crate::moment::duration)]
+    _timeout: std::time::Duration,
     /// Print what was done as JSON
     #[arg(long)]
-    pub json: bool,
+    json: bool,
 }
 
 #[derive(Debug, clap::Args)]
@@ -95,7 +91,7 @@ struct ReplaceArgs {
 }
 
 #[derive(Debug, clap::Args)]
-pub struct RestartArgs {
+struct RestartArgs {
     /// The nodes to restart, in this order
     #[arg(required_unless_present = "all")]
     names: Vec<String>,
@@ -122,19 +118,35 @@ impl Args {
     }
 }
 
+impl ChangeArgs {
+    fn deployment(&self) -> Result<Deployment, CliError> {
+        Ok(self.world.location_for(self.json).declared()?)
+    }
+
+    fn show(&self, changed: &MembersChanged) -> Done {
+        print_outcome(changed, self.json);
+        Ok(EXIT_DONE)
+    }
+}
+
+async fn restart(args: &RestartArgs) -> Done {
+    let deployment = args.world.location_for(args.json).running()?;
+    let restarts = deployment.restart_nodes((!args.all).then_some(&args.names[..])).await?;
+    if args.json {
+        print_json(&restarts);
+    }
+    Ok(EXIT_DONE)
+}
+
 pub async fn run(args: Args) -> Done {
     match args.verb {
         Some(Verb::Run(RunArgs { name, world })) => run::run(&name, &world).await,
-        Some(Verb::Add(AddArgs { name, change })) => {
-            majority::needed(&change.world, &name, change::add(&name, &change)).await?.print(change.json)
-        }
-        Some(Verb::Remove(RemoveArgs { name, change })) => {
-            majority::needed(&change.world, &name, change::remove(&name, &change)).await?.print(change.json)
-        }
+        Some(Verb::Add(AddArgs { name, change })) => change.show(&change.deployment()?.add_node(&name).await?),
+        Some(Verb::Remove(RemoveArgs { name, change })) => change.show(&change.deployment()?.remove_node(&name).await?),
         Some(Verb::Replace(ReplaceArgs { old, new, change })) => {
-            majority::needed(&change.world, &new, change::replace(&old, &new, &change)).await?.print(change.json)
+            change.show(&change.deployment()?.replace_node(&old, &new).await?)
         }
-        Some(Verb::Restart(args)) => restart::run(&args).await,
+        Some(Verb::Restart(args)) => restart(&args).await,
         Some(Verb::Recover(args)) => recover::run(args).await,
         Some(Verb::Compact(_)) => Err(CliError::not_yet("node compact")),
         None => match (args.name, args.rest.first()) {

@@ -7,16 +7,8 @@ mod raise;
 use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, io_failed};
 use crate::output::note;
-use farshore_control::observe::Observer;
-use farshore_control::silence;
 use farshore_types::Features;
-use farshore_wire::admin::AdminCall;
-use farshore_wire::view::{StatusView, VolumeView};
 use std::io::IsTerminal;
-use std::time::Duration;
-
-/// How long the primary may take to hear that all nodes are upgraded, or to elect a leader.
-const PATIENCE: Duration = Duration::from_secs(20);
 
 pub const HELP: &str = "\
 A running volume is raised to the newest version, once all its nodes run this program. Until then each node can go back to its old program; \
@@ -48,36 +40,15 @@ pub struct Args {
     pub world: DeploymentArgs,
 }
 
-/// A running deployment, as the command found it.
-struct Deployment {
-    observer: Observer,
-    status: StatusView,
-    volume: VolumeView,
-}
-
 pub async fn run(args: Args) -> Done {
     let (dir, feature) = (args.world.location().directory()?, args.require.or(args.unrequire));
     if feature.is_none() && convert::is_due(&dir)? {
         return convert::run(&args, &dir);
     }
-    let observer = args.world.location().running()?.observer(args.volume.as_deref())?;
-    let status = observer.status(|_| None).await;
-    let Some(volume) = status.volumes.first().cloned() else { return Err(silence::cause(&observer).await.into()) };
-    let deployment = Deployment { volume, observer, status };
+    let deployment = args.world.location().running()?;
     match feature {
         Some(feature) => features::run(&args, &deployment, feature, args.require.is_some()).await,
         None => raise::run(&args, &deployment).await,
-    }
-}
-
-impl Deployment {
-    async fn ask_primary(&self, call: &AdminCall) -> Result<(), CliError> {
-        // The time that the operator took to confirm does not count.
-        let context = crate::terminal::context(false);
-        context.next_step();
-        let ask = || async { self.observer.ask_keeper(self.observer.primary().await?, |_| call.clone()).await };
-        context.wait_for_answer("the primary", PATIENCE).retry(ask).await?;
-        Ok(())
     }
 }
 

@@ -36,7 +36,7 @@ fn a_target_is_added_and_removed_on_the_page_after_its_plan() {
     page.shows("#outcome", &["Done."]);
     page.press("Escape");
     assert!(declared().contains("[region.far]"), "the operator's own file has the change");
-    assert!(world.operate(PRIMARY, "plan").done().text().starts_with("the world is as declared\n"));
+    assert!(world.operate(PRIMARY, "plan").done().text().starts_with("the deployment is as declared\n"));
     page.shows("#promote .answer.ok", &["Yes: every block is in far."]);
     assert_banner(&mut page, "only-a-target", "ok", &["far is within its objectives"]);
     assert!(blocks::blocks(&bucket).keys().eq(world.blocks(PRIMARY).keys()));

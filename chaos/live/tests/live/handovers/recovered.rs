@@ -78,7 +78,8 @@ fn law_7_a_survivor_that_missed_epochs_becomes_a_cluster_with_unused_ids_and_fen
     }
     assert!(refused(&world, "node recover use-a --confirm-dead use-b", 2).contains("needs --confirm-dead"));
     // The command gives up after its first step, and the node dies. The repetition finishes that same recovery.
-    assert!(refused(&world, &format!("{command} --timeout 0s"), 1).contains("not finished"));
+    let said = refused(&world, &format!("{command} --timeout 0s"), 1);
+    assert!(said.contains("not finished") && said.contains("of waiting for use-a to start its epoch"), "{said}");
     world.kill_node("use-a");
     assert_eq!(run(&world, PRIMARY, command)["epoch"], 100_000);
     wait_until("the recovery to be done", || run(&world, PRIMARY, command), |report| report["changed"] == false);

@@ -1,6 +1,6 @@
 //! Decides from the answers of all nodes whether a recovery is the right way out, and what the operator has to confirm. Pure.
 
-use crate::error::CliError;
+use crate::error::Error;
 use farshore_types::topology::bucket_process;
 use farshore_types::{Lineage, LogIndex};
 use farshore_wire::handover::Standing;
@@ -21,6 +21,7 @@ pub struct Situation {
 
 /// Another node or region that has entries which the survivor lacks.
 #[derive(Debug, Serialize)]
+#[non_exhaustive]
 pub struct Ahead {
     pub name: String,
     pub entries: u64,
@@ -53,12 +54,12 @@ impl Situation {
     }
 
     /// Refuses a recovery that is not needed, or that would lose more than another way out.
-    pub fn check(&self, force: bool) -> Result<(), CliError> {
+    pub fn check(&self, force: bool) -> Result<(), Error> {
         let Situation { node, region, survivor, .. } = self;
         let volume = &survivor.volume.name;
         if survivor.has_majority {
-            let mend = "it needs no recovery; `farshore node replace` puts a new node in the place of a lost one";
-            return Err(CliError::failed(format!("a majority of the nodes of {region} answers"), mend));
+            let fix = "it needs no recovery; `farshore node replace` puts a new node in the place of a lost one";
+            return Err(Error::refused(format!("a majority of the nodes of {region} answers"), fix));
         }
         let rebuild = format!(
             "stop the nodes of {region}, and make it a mirror again, with its bucket:\n\
@@ -66,14 +67,14 @@ impl Situation {
              farshore mirror add {volume} --region {region} --node NAME=IP:PORT ..."
         );
         if let Some(why) = survivor.standing.obstacle() {
-            return Err(CliError::failed(format!("{region} cannot become the primary: {why}"), rebuild));
+            return Err(Error::refused(format!("{region} cannot become the primary: {why}"), rebuild));
         }
         if force {
             return Ok(());
         }
         let primary = self.newest().head_id().cluster;
         if let Some((name, _)) = self.others().find(|(name, other)| other.cluster == primary && self.leader(name).is_some()) {
-            return Err(CliError::failed(format!("{name} is the primary and answers, so {region} needs no recovery"), rebuild));
+            return Err(Error::refused(format!("{name} is the primary and answers, so {region} needs no recovery"), rebuild));
         }
         let Some(Ahead { name, entries }) = self.ahead().into_iter().next() else { return Ok(()) };
         let better = match self.leader(&name) {
@@ -82,16 +83,16 @@ impl Situation {
             None => format!("a recovery from a node of {name} keeps them"),
         };
         let what = format!("{name} is ahead of {node}; entries that only it has: {entries}");
-        Err(CliError::failed(what, format!("{better}\n--force recovers from {node} all the same, and gives them up")))
+        Err(Error::refused(what, format!("{better}\n--force recovers from {node} all the same, and gives them up")))
     }
 
     /// The generation of the recovery: above all that any node knows, and above the highest claim.
-    pub fn generation(&self, claimed: u32) -> Result<u32, CliError> {
+    pub fn generation(&self, claimed: u32) -> Result<u32, Error> {
         let heard = self.others().flat_map(|(_, other)| &other.newest.0).map(|epoch| generation_of_epoch(epoch.id.number));
         let highest = heard.fold(self.survivor.highest_generation.max(claimed), u32::max);
         if highest >= GENERATION_MAX {
             let what = format!("the volume has had {GENERATION_MAX} recoveries, and has no unused ids for another one");
-            return Err(CliError::failed(what, "`farshore failover` to a mirror and `farshore restore` still work"));
+            return Err(Error::refused(what, "`farshore failover` to a mirror and `farshore restore` still work"));
         }
         Ok(highest + 1)
     }
@@ -106,18 +107,18 @@ impl Situation {
     }
 
     /// Requires that the operator has named exactly what is silent.
-    pub fn check_confirmed(&self, confirmed: &[String]) -> Result<(), CliError> {
+    pub fn check_confirmed(&self, confirmed: &[String]) -> Result<(), Error> {
         let (silent, node) = (self.silent(), &self.node);
         let all = silent.join(",");
         if let Some(wrong) = confirmed.iter().find(|name| !silent.contains(name)) {
             let what = format!("--confirm-dead {wrong}: it answers, or has no part in this recovery; silent are {all}");
-            return Err(CliError::failed(what, format!("see `farshore node recover {node} --dry-run`")));
+            return Err(Error::refused(what, format!("see `farshore node recover {node} --dry-run`")));
         }
         if silent.iter().any(|name| !confirmed.contains(name)) {
-            let mend = format!(
+            let fix = format!(
                 "what they take from now on is lost, so start them instead if you can; see `farshore node recover {node} --dry-run`"
             );
-            return Err(CliError::usage(format!("a recovery needs --confirm-dead {all}"), mend));
+            return Err(Error::invalid(format!("a recovery needs --confirm-dead {all}"), fix));
         }
         Ok(())
     }

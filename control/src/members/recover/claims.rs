@@ -2,11 +2,10 @@
 //! those of two survivors, or of two copies of one directory (law 7).
 
 use super::PATIENCE;
-use crate::error::CliError;
-use crate::output::note;
+use crate::Deployment;
+use crate::deployment::bootstrap::{bucket_error, open_bucket};
+use crate::error::Error;
 use bytes::Bytes;
-use farshore_control::Deployment;
-use farshore_control::deployment::bootstrap::{bucket_error, open_bucket};
 use farshore_objects::{Bucket, BucketError};
 use farshore_types::Uuid;
 use farshore_types::topology::RegionSpec;
@@ -27,19 +26,11 @@ pub struct Claims {
 }
 
 impl Claims {
-    /// Reads the claims in all buckets, and prints why a bucket does not answer.
-    pub async fn read(world: &Deployment, volume: &str) -> Claims {
+    /// Reads the claims in all buckets, and reports why a bucket does not answer.
+    pub async fn read(deployment: &Deployment, volume: &str) -> Claims {
         let prefix = format!("{volume}/recoveries/");
-        let list = async |region: &RegionSpec| {
-            let bucket = open_bucket(&world.dir, &world.topology, region).await?;
-            let silent = |_| CliError::failed(format!("the bucket of {} does not answer", region.name), "");
-            let page = tokio::time::timeout(PATIENCE, bucket.list(&prefix, None, LISTED_MAX)).await.map_err(silent)?;
-            let objects = page.map_err(|error| bucket_error(region, &error))?.objects;
-            let highest = objects.iter().filter_map(|object| object.name.strip_prefix(&prefix)?.parse::<u32>().ok()).max();
-            Ok::<_, CliError>((bucket, highest.unwrap_or(0)))
-        };
-        let regions = world.topology.regions();
-        let listed = join_all(regions.iter().map(list)).await;
+        let regions = deployment.topology.regions();
+        let listed = join_all(regions.iter().map(|region| list(deployment, region, &prefix))).await;
         let mut claims = Claims { prefix: prefix.clone(), buckets: vec![], silent: vec![], highest: 0 };
         for (region, listed) in regions.iter().zip(listed) {
             match listed {
@@ -48,7 +39,7 @@ impl Claims {
                     claims.highest = claims.highest.max(highest);
                 }
                 Err(error) => {
-                    note(&error.what);
+                    deployment.context.note(&error.what);
                     claims.silent.push(region.name.clone());
                 }
             }
@@ -57,16 +48,15 @@ impl Claims {
     }
 
     /// Claims a generation in every bucket that has answered. The content is unique, so that of two claims at most one succeeds.
-    pub async fn claim(&self, generation: u32, node: &str) -> Result<(), CliError> {
+    pub async fn claim(&self, generation: u32, node: &str) -> Result<(), Error> {
         let name = format!("{}{generation}", self.prefix);
         let content = Bytes::from(format!("recovery {} from node {node}\n", Uuid(rand::random())));
         for (region, bucket) in &self.buckets {
             bucket.put_new(&name, content.clone(), crc32c::crc32c(&content)).await.map_err(|error| match error {
-                BucketError::Conflict { .. } => CliError::failed(
-                    "another recovery of this volume has just begun",
-                    "no node was changed; see `farshore status`",
-                ),
-                error => CliError::failed(
+                BucketError::Conflict { .. } => {
+                    Error::failed("another recovery of this volume has just begun", "no node was changed; see `farshore status`")
+                }
+                error => Error::failed(
                     format!("the recovery cannot be recorded in the bucket of {region}: {error}"),
                     "no node was changed; `farshore doctor` examines the bucket",
                 ),
@@ -74,4 +64,14 @@ impl Claims {
         }
         Ok(())
     }
+}
+
+/// Opens a region's bucket, and returns it with the highest generation that is claimed there.
+async fn list(deployment: &Deployment, region: &RegionSpec, prefix: &str) -> Result<(Arc<dyn Bucket>, u32), Error> {
+    let bucket = open_bucket(&deployment.dir, &deployment.topology, region).await?;
+    let silent = |_| Error::failed(format!("the bucket of {} does not answer", region.name), "");
+    let page = tokio::time::timeout(PATIENCE, bucket.list(prefix, None, LISTED_MAX)).await.map_err(silent)?;
+    let objects = page.map_err(|error| bucket_error(region, &error))?.objects;
+    let highest = objects.iter().filter_map(|object| object.name.strip_prefix(prefix)?.parse::<u32>().ok()).max();
+    Ok((bucket, highest.unwrap_or(0)))
 }

@@ -1,0 +1,83 @@
+//! `farshore node recover`: makes a cluster from one node whose peers are lost.
+
+use crate::deployment_args::DeploymentArgs;
+use crate::error::{CliError, Done, EXIT_DONE};
+use crate::output::{print, print_json};
+use crate::shutdown;
+use farshore_control::members::{Ahead, RecoverOptions, Recovery};
+use std::time::Duration;
+
+pub const HELP: &str = "\
+Begin with --dry-run: it shows what the node has and what may be lost, and prints the command. A recovery cannot be undone. The node becomes \
+the only member of its cluster and the volume's primary; `farshore node add` then makes it three again. The command can be interrupted and \
+repeated.";
+
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// The node that has survived
+    name: String,
+    /// Only say what would be kept, and what may be lost
+    #[arg(long)]
+    dry_run: bool,
+    /// A silent node, region or bucket (`bucket-REGION`) of which you know that it serves nobody; each one must be named
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    confirm_dead: Vec<String>,
+    /// Go on although another region is the primary, or another node or region has more entries
+    #[arg(long)]
+    force: bool,
+    /// Longest wait for the node; repeat the command to wait longer
+    #[arg(id = "timeout", long = "timeout", default_value = "10m", value_name = "DURATION", value_parser = crate::moment::duration)]
+    _timeout: Duration,
+    #[command(flatten)]
+    world: DeploymentArgs,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+pub async fn run(args: Args) -> Done {
+    let deployment = args.world.location_for(args.json).running()?;
+    let options = RecoverOptions { node: args.name, dry_run: args.dry_run, confirm_dead: args.confirm_dead, force: args.force };
+    let mend = "the node finishes what it has begun; see `farshore status`, or repeat the command".to_owned();
+    let report = tokio::select! {
+        report = Box::pin(deployment.recover(&options)) => report?,
+        interrupted = shutdown::interrupted() => return Err(CliError { mend, ..interrupted }),
+    };
+    if args.json {
+        print_json(&report);
+    } else if report.was_recovered {
+        print(&format!("{} is recovered already, since epoch {}\n{}", report.node, report.epoch, next_steps(&report)));
+    } else {
+        print(&render(&report, options.force));
+    }
+    Ok(EXIT_DONE)
+}
+
+fn render(report: &Recovery, force: bool) -> String {
+    let Recovery { volume, region, node, epoch, last_index, last_time, .. } = report;
+    let (is, are) = if report.dry_run { ("would be", "would be") } else { ("is", "are") };
+    let mut text = format!("{node} {is} the only node of {region}, and the primary of {volume} in epoch {epoch}\n");
+    if !report.removed.is_empty() {
+        text += &format!("these nodes {are} taken out for good: {}\n", report.removed.join(", "));
+    }
+    text += &format!(
+        "kept: all entries up to {last_index}, of {last_time}\n\
+         may be lost: whatever the other nodes committed after that, also revocations of tokens; files that they removed \
+         come back, and may lack blocks\n"
+    );
+    for Ahead { name, entries, .. } in &report.ahead {
+        text += &format!("lost for certain: the further entries that {name} has, at least {entries}\n");
+    }
+    if !report.dry_run {
+        return text + &next_steps(report);
+    }
+    let confirm = if report.silent.is_empty() { String::new() } else { format!(" --confirm-dead {}", report.silent.join(",")) };
+    format!("{text}nothing was changed; next: farshore node recover {node}{confirm}{}\n", if force { " --force" } else { "" })
+}
+
+fn next_steps(Recovery { volume, .. }: &Recovery) -> String {
+    format!(
+        "next: give two nodes of the topology empty directories, and run `farshore node add NAME` for each\n\
+         then: farshore heal {volume}; farshore token list; farshore manifest show {volume}\n"
+    )
+}

@@ -1,0 +1,249 @@
+//! Changes a cluster's members step by step, as the leader's view requires.
+
+use super::majority;
+use super::plan::{self, MemberChange, Step};
+use crate::deployment::hosts;
+use crate::observe::addresses;
+use crate::progress::{Task, Unit};
+use crate::supervisor::Process;
+use crate::{Deployment, Error};
+use farshore_types::counted;
+use farshore_types::topology::{NodeInRegion, RegionSpec, nearest};
+use farshore_wire::admin::{AdminAnswer, AdminCall, MembersView, NewMember};
+use farshore_wire::admin_client::{AdminClient, AdminError, unexpected};
+use serde::Serialize;
+use std::fmt;
+use std::time::Duration;
+
+/// How long a new node may usually take to catch up.
+const CHANGE_WITHIN: Duration = Duration::from_secs(3600);
+const POLL_EVERY: Duration = Duration::from_millis(200);
+/// How long one node may take to answer; a change of the voters waits for a majority's disks, twice.
+const CALL_DEADLINE: Duration = Duration::from_secs(10);
+/// How long a cluster may be without a leader; an election takes much less.
+const SILENT_MAX: Duration = Duration::from_secs(60);
+/// How long a removed node of this machine may take to end by itself.
+const ENDS_WITHIN: Duration = Duration::from_secs(20);
+
+/// The result of a membership change.
+#[derive(Debug, Serialize)]
+pub struct MembersChanged {
+    pub region: String,
+    pub added: Option<String>,
+    pub removed: Option<String>,
+    /// The members afterwards.
+    pub members: MembersView,
+    /// A sentence that says whether the removed node's process has ended.
+    #[serde(skip)]
+    ended: Option<String>,
+}
+
+impl Deployment {
+    /// Adds a node that the topology declares to its region's cluster, and returns when it votes.
+    pub async fn add_node(&self, name: &str) -> Result<MembersChanged, Error> {
+        majority::needed(self, name, async { add(&self.adopted().await?, name).await }).await
+    }
+
+    /// Removes a node from its cluster for good. The topology need not declare it any more.
+    pub async fn remove_node(&self, name: &str) -> Result<MembersChanged, Error> {
+        majority::needed(self, name, async { remove(&self.adopted().await?, name).await }).await
+    }
+
+    /// Puts the declared node `new` in the place of `old`. A node that has lost its directory replaces itself.
+    pub async fn replace_node(&self, old: &str, new: &str) -> Result<MembersChanged, Error> {
+        majority::needed(self, new, async { replace(&self.adopted().await?, old, new).await }).await
+    }
+}
+
+pub(crate) async fn add(deployment: &Deployment, name: &str) -> Result<MembersChanged, Error> {
+    let new_node = declared(deployment, name)?;
+    let cluster = Cluster::of(deployment, new_node.region)?;
+    let change = MemberChange { add: Some(arrival(deployment, new_node, &cluster.client).await?), remove: None };
+    cluster.execute(&change, None).await
+}
+
+pub(crate) async fn remove(deployment: &Deployment, name: &str) -> Result<MembersChanged, Error> {
+    let (cluster, id) = Cluster::with_member(deployment, name).await?;
+    cluster.execute(&MemberChange { add: None, remove: Some(id) }, Some(name)).await
+}
+
+async fn replace(deployment: &Deployment, old: &str, new: &str) -> Result<MembersChanged, Error> {
+    let new_node = declared(deployment, new)?;
+    let cluster = Cluster::of(deployment, new_node.region)?;
+    let arrives = arrival(deployment, new_node, &cluster.client).await?;
+    let members = cluster.members().await?;
+    let goes = members.members.iter().find(|member| member.name == old && member.id != arrives.id).map(|member| member.id);
+    if goes.is_none() && !members.members.iter().any(|member| member.id == arrives.id) {
+        return Err(unknown_member(old, &members));
+    }
+    cluster.execute(&MemberChange { add: Some(arrives), remove: goes }, Some(old)).await
+}
+
+/// Finds the node in the topology. If the node is missing, the error says what to add.
+fn declared<'w>(deployment: &'w Deployment, name: &str) -> Result<NodeInRegion<'w>, Error> {
+    deployment.topology.node(name).ok_or_else(|| {
+        let what = format!("{} declares no node {name:?}", deployment.topology.origin.display());
+        let region = deployment.topology.clusters().next().map_or("REGION", |region| region.name.as_str());
+        let near = nearest(name, deployment.topology.nodes().map(|member| member.node.name.as_str()));
+        let near = near.map(|near| format!("did you mean {near:?}? Else ")).unwrap_or_default();
+        let line = format!("{{ name = {name:?}, listen = \"HOST:PORT\" }}");
+        Error::invalid(
+            what,
+            format!("{near}add {line} to the nodes of its region, for example [region.{region}], and repeat the command"),
+        )
+    })
+}
+
+/// Asks the new node for its id. If this machine has the deployment, the node is started first.
+async fn arrival(deployment: &Deployment, new_node: NodeInRegion<'_>, client: &AdminClient) -> Result<NewMember, Error> {
+    let (name, address) = (&new_node.node.name, new_node.node.address());
+    if hosts::has_hosts(deployment)? {
+        hosts::await_node(deployment, new_node).await?;
+    } else if deployment.dir.exists() {
+        deployment.start_node(name).await?;
+    }
+    let health = client.health(&address).await.map_err(|error| {
+        let fix = format!("start it there with `farshore node run {name}`, then repeat the command");
+        Error::unavailable(format!("{name} does not answer: {error}"), fix)
+    })?;
+    if health.name != *name || new_node.region.cluster.is_none_or(|cluster| cluster.0 != health.cluster) {
+        let what = format!("{address} is node {} of {}, not {name} of {}", health.name, health.region, new_node.region.name);
+        return Err(Error::failed(what, "give each node an address of its own in the topology"));
+    }
+    Ok(NewMember { id: health.node, name: name.clone(), address })
+}
+
+fn unknown_member(name: &str, members: &MembersView) -> Error {
+    let names: Vec<&str> = members.members.iter().map(|member| member.name.as_str()).collect();
+    let fix = match nearest(name, names.iter().copied()) {
+        Some(near) => format!("did you mean {near:?}?"),
+        None => format!("its nodes are {}", names.join(", ")),
+    };
+    Error::invalid(format!("the cluster has no node {name:?}"), fix)
+}
+
+/// A region's cluster, and the client that calls it.
+struct Cluster<'w> {
+    deployment: &'w Deployment,
+    region: &'w RegionSpec,
+    client: AdminClient,
+}
+
+impl<'w> Cluster<'w> {
+    fn of(deployment: &'w Deployment, region: &'w RegionSpec) -> Result<Cluster<'w>, Error> {
+        Ok(Cluster { deployment, region, client: deployment.admin(CALL_DEADLINE)? })
+    }
+
+    /// Finds the cluster with a member of this name, even if the topology no longer declares the node.
+    async fn with_member(deployment: &'w Deployment, name: &str) -> Result<(Cluster<'w>, u64), Error> {
+        let mut known = MembersView::default();
+        for region in deployment.topology.clusters() {
+            let cluster = Cluster::of(deployment, region)?;
+            let view = cluster.members().await?;
+            if let Some(member) = view.members.iter().find(|member| member.name == name) {
+                return Ok((cluster, member.id));
+            }
+            known.members.extend(view.members);
+        }
+        Err(unknown_member(name, &known))
+    }
+
+    /// Asks the leader for the members. Waits for a leader.
+    async fn members(&self) -> Result<MembersView, Error> {
+        let wait = self
+            .deployment
+            .context
+            .wait(format!("the leader of {}", self.region.name), self.deployment.context.patience(SILENT_MAX));
+        Ok(wait.retry(|| self.ask_members()).await?)
+    }
+
+    async fn ask_members(&self) -> Result<MembersView, AdminError> {
+        match self.client.call_leader(&addresses(self.region), &AdminCall::Members).await? {
+            (_, AdminAnswer::Members(view)) => Ok(view),
+            (address, other) => Err(unexpected(&address, &other)),
+        }
+    }
+
+    /// Takes steps until the change is complete. `old` is the name of the node that leaves.
+    async fn execute(&self, change: &MemberChange, old: Option<&str>) -> Result<MembersChanged, Error> {
+        let new = change.add.as_ref().map(|new| new.name.as_str());
+        let task = self.deployment.context.task("changing the nodes", Unit::Nothing, None);
+        let wait = self
+            .deployment
+            .context
+            .wait(format!("the nodes of {} to change", self.region.name), self.deployment.context.limit(CHANGE_WITHIN))
+            .quiet();
+        let members = loop {
+            let stepped = wait.attempt(self.step(change, &task)).await?;
+            match stepped {
+                Ok(Some(members)) => break members,
+                Ok(None) => {}
+                Err(error) if error.is_transient() => task.set_message(&error.to_string()),
+                Err(error) => return Err(error.into()),
+            }
+            wait.pause(task.message(), POLL_EVERY).await?;
+        };
+        drop(task);
+        hosts::publish_nodes(self.deployment).await?;
+        let ended = match old {
+            Some(old) if new != Some(old) => Some(self.removed_process_state(old).await),
+            _ => None,
+        };
+        Ok(MembersChanged {
+            region: self.region.name.clone(),
+            added: new.map(str::to_owned),
+            removed: old.map(str::to_owned),
+            members,
+            ended,
+        })
+    }
+
+    /// Reads the members and takes the next step. Returns the members when no step is left.
+    async fn step(&self, change: &MemberChange, task: &Task) -> Result<Option<MembersView>, AdminError> {
+        let view = self.ask_members().await?;
+        let call = match plan::next(&view, change) {
+            Step::Done => return Ok(Some(view)),
+            Step::CatchUp(behind) => {
+                let entries = behind.map(|behind| format!(": {}", counted(behind, "entry"))).unwrap_or_default();
+                task.set_message(&format!("the new node receives what it lacks{entries}"));
+                return Ok(None);
+            }
+            Step::TakeIn => AdminCall::MemberAdd {
+                member: change.add.clone().expect("only a wish with a new node takes one in"),
+                instead_of: change.remove,
+            },
+            Step::Change => AdminCall::MemberChange { add: change.add.as_ref().map(|new| new.id), remove: change.remove },
+        };
+        self.client.call_leader(&addresses(self.region), &call).await?;
+        task.set_message("a step is done");
+        Ok(None)
+    }
+
+    /// Says whether a removed node's process has ended. A node ends by itself when it learns that it was removed.
+    async fn removed_process_state(&self, old: &str) -> String {
+        let Deployment { dir, context, supervisor, .. } = self.deployment;
+        let is_here = dir.exists() && !hosts::has_hosts(self.deployment).unwrap_or(true);
+        let Some(supervisor) = supervisor.as_ref().filter(|_| is_here) else {
+            return format!("{old} ends by itself when it learns of its removal");
+        };
+        match supervisor.await_end(dir, &Process::Node(old.to_owned()), context.at_most(ENDS_WITHIN)).await {
+            true => format!("{old} has ended; {} can be removed", dir.node(old).display()),
+            false => format!("{old} still runs; it ends by itself when it learns of its removal"),
+        }
+    }
+}
+
+impl fmt::Display for MembersChanged {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let voters: Vec<&str> =
+            self.members.members.iter().filter(|member| member.voter).map(|member| member.name.as_str()).collect();
+        let did = match (&self.added, &self.removed) {
+            (Some(new), Some(old)) => format!("{new} votes in {} in place of {old}", self.region),
+            (Some(new), None) => format!("{new} votes in {}", self.region),
+            (None, Some(old)) => format!("{old} was taken out of {}", self.region),
+            (None, None) => String::new(),
+        };
+        let ended = self.ended.as_ref().map(|ended| format!("{ended}\n")).unwrap_or_default();
+        write!(f, "{did}; its voters are {}\n{ended}", voters.join(", "))
+    }
+}

@@ -1,0 +1,208 @@
+//! Makes a cluster from one node whose peers are lost, and starts an epoch there (decision 0099).
+//!
+//! The operation looks at all nodes and buckets, claims a generation in the buckets, and gives it to the node, which does the rest by itself.
+
+mod claims;
+mod plan;
+
+pub use plan::Ahead;
+
+use crate::deployment::hosts;
+use crate::observe::addresses;
+use crate::progress::Unit;
+use crate::supervisor::Process;
+use crate::{Context, Deployment, Error};
+use claims::Claims;
+use farshore_types::topology::{NodeInRegion, RegionSpec, nearest};
+use farshore_types::{LogIndex, rfc3339};
+use farshore_wire::admin::{AdminAnswer, AdminCall};
+use farshore_wire::admin_client::{AdminClient, unexpected};
+use farshore_wire::handover::{HandoverCall, Standing};
+use farshore_wire::recovery::{Survivor, first_epoch};
+use futures::future::join_all;
+use plan::Situation;
+use serde::Serialize;
+use std::time::Duration;
+
+/// How long a node or a bucket may take to answer before it counts as silent.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// How long the node may usually take to read its log, and to start its epoch.
+const RECOVER_WITHIN: Duration = Duration::from_secs(600);
+/// The file in a node's directory that has the node's identity.
+const NODE_IDENTITY: &str = "node.json";
+
+/// The options of [`Deployment::recover`].
+#[derive(Clone, Debug, Default)]
+pub struct RecoverOptions {
+    /// The node that has survived.
+    pub node: String,
+    /// Only find out what would be kept, and what may be lost.
+    pub dry_run: bool,
+    /// The silent nodes, regions and buckets (`bucket-REGION`) of which the operator knows that they serve nobody. Each must be named.
+    pub confirm_dead: Vec<String>,
+    /// Go on although another region is the primary, or another node or region has more entries.
+    pub force: bool,
+}
+
+/// The outcome of a recovery, or of its dry run.
+#[derive(Debug, Serialize)]
+#[non_exhaustive]
+pub struct Recovery {
+    pub volume: String,
+    pub region: String,
+    pub node: String,
+    pub dry_run: bool,
+    /// Whether this operation has recovered the cluster, or finished its recovery.
+    pub changed: bool,
+    /// The epoch of the recovery.
+    pub epoch: u64,
+    /// The last entry that the node had when the operation began, and its time.
+    pub last_index: LogIndex,
+    pub last_time: String,
+    /// The members that the recovery takes out.
+    pub removed: Vec<String>,
+    /// The names that [`RecoverOptions::confirm_dead`] must have.
+    pub silent: Vec<String>,
+    pub ahead: Vec<Ahead>,
+    /// Whether an earlier recovery was complete, so that there was nothing to do.
+    #[serde(skip)]
+    pub was_recovered: bool,
+}
+
+impl Deployment {
+    /// Makes a node the only member of its cluster, and its region the primary. This cannot be undone, so begin with a dry run. Even a dry
+    /// run starts the node, if it belongs to this machine and there is a supervisor.
+    pub async fn recover(&self, options: &RecoverOptions) -> Result<Recovery, Error> {
+        recover(self, options).await
+    }
+}
+
+async fn recover(deployment: &Deployment, options: &RecoverOptions) -> Result<Recovery, Error> {
+    let node = deployment.topology.node(&options.node).ok_or_else(|| {
+        let near = nearest(&options.node, deployment.topology.nodes().map(|member| member.node.name.as_str()));
+        let fix = near.map_or_else(|| "`farshore status` shows the nodes".to_owned(), |near| format!("did you mean {near:?}?"));
+        Error::invalid(format!("the topology has no node {:?}", options.node), fix)
+    })?;
+    start_here(deployment, node).await?;
+    let nodes = Nodes {
+        quick: deployment.admin(PATIENCE)?,
+        patient: deployment.admin(deployment.context.for_each_call(RECOVER_WITHIN))?,
+    };
+    let survivor = nodes.survivor(&node.node.address()).await?;
+    let mut report = Recovery {
+        volume: survivor.volume.name.clone(),
+        region: node.region.name.clone(),
+        node: options.node.clone(),
+        dry_run: options.dry_run,
+        changed: false,
+        epoch: first_epoch(survivor.generation),
+        last_index: survivor.standing.applied,
+        last_time: rfc3339(survivor.time.0),
+        removed: survivor.others.iter().map(|other| other.name.clone()).collect(),
+        silent: vec![],
+        ahead: vec![],
+        was_recovered: survivor.generation > 0 && survivor.others.is_empty() && !survivor.is_unfinished,
+    };
+    if report.was_recovered {
+        return Ok(report);
+    }
+    let mut generation = survivor.generation;
+    if !survivor.is_unfinished {
+        let (situation, claims) = nodes.look(deployment, node, survivor).await?;
+        situation.check(options.force)?;
+        generation = situation.generation(claims.highest)?;
+        (report.epoch, report.silent, report.ahead) = (first_epoch(generation), situation.silent(), situation.ahead());
+        if !options.dry_run {
+            situation.check_confirmed(&options.confirm_dead)?;
+            claims.claim(generation, &options.node).await?;
+        }
+    }
+    if !options.dry_run {
+        nodes.order(&deployment.context, node, generation).await?;
+        report.changed = true;
+    }
+    Ok(report)
+}
+
+/// Starts the node and its region's embedded bucket, if they belong to this machine. `farshore up` would start the lost nodes too.
+async fn start_here(deployment: &Deployment, node: NodeInRegion<'_>) -> Result<(), Error> {
+    let name = &node.node.name;
+    let has_directory = deployment.dir.node(name).join(NODE_IDENTITY).exists();
+    let is_down = deployment.supervisor.as_ref().is_some_and(|it| !it.runs(&deployment.dir, &Process::Node(name.clone())));
+    if hosts::has_hosts(deployment)? || !has_directory || !is_down {
+        return Ok(());
+    }
+    deployment.context.note(&format!("{name} does not run, so this command starts it"));
+    deployment.start_bucket(node.region).await?;
+    deployment.start_node(name).await
+}
+
+/// Calls nodes, whether their clusters have a leader or not.
+struct Nodes {
+    quick: AdminClient,
+    /// For the calls in which a node reads its log.
+    patient: AdminClient,
+}
+
+impl Nodes {
+    async fn survivor(&self, address: &str) -> Result<Survivor, Error> {
+        let fix = "name a node that has its directory, and start it on its host; `farshore status` shows the nodes";
+        self.quick.health(address).await.map_err(|error| Error::failed(error.to_string(), fix))?;
+        match self.patient.call(address, &AdminCall::Survivor).await {
+            Ok(AdminAnswer::Survivor(survivor)) => Ok(*survivor),
+            Ok(other) => Err(unexpected(address, &other).into()),
+            Err(error) => Err(Error::failed(error.to_string(), "the node must have its directory, and run this version")),
+        }
+    }
+
+    /// The standing of a region's leader, or else that of its most up-to-date node.
+    async fn standing(&self, region: &RegionSpec) -> Option<Standing> {
+        let (call, addresses) = (AdminCall::Handover { step: HandoverCall::Standing { heard: None } }, addresses(region));
+        let answers = join_all(addresses.iter().map(|address| self.quick.call(address, &call))).await;
+        let standings = answers.into_iter().filter_map(|answer| match answer {
+            Ok(AdminAnswer::Standing(standing)) => Some(*standing),
+            _ => None,
+        });
+        standings.max_by_key(|node| (node.leader.is_some(), node.newest.rank(), node.applied))
+    }
+
+    /// Asks the survivor's peers, the other clusters and all buckets at once. Changes nothing.
+    async fn look(
+        &self,
+        deployment: &Deployment,
+        node: NodeInRegion<'_>,
+        survivor: Survivor,
+    ) -> Result<(Situation, Claims), Error> {
+        let answering = survivor.others.iter().filter(|other| other.answers == Some(true));
+        let peers = answering.map(|peer| async { Some((peer.name.clone(), self.survivor(&peer.address).await.ok()?.standing)) });
+        let others = deployment.topology.clusters().filter(|region| region.name != node.region.name);
+        let regions = others.map(|region| async { (region.name.clone(), self.standing(region).await) });
+        let (peers, regions, claims) =
+            tokio::join!(join_all(peers), join_all(regions), Claims::read(deployment, &survivor.volume.name));
+        let situation = Situation {
+            node: node.node.name.clone(),
+            region: node.region.name.clone(),
+            peers: peers.into_iter().flatten().collect(),
+            regions,
+            silent_buckets: claims.silent.clone(),
+            survivor,
+        };
+        Ok((situation, claims))
+    }
+
+    /// Repeats the order until the node has started its epoch.
+    async fn order(&self, context: &Context, node: NodeInRegion<'_>, generation: u32) -> Result<(), Error> {
+        let (name, address, call) = (&node.node.name, node.node.address(), AdminCall::Recover { generation });
+        let task = context.task(format!("recovering {name}"), Unit::Nothing, None);
+        let wait = context.wait(format!("{name} to start its epoch"), context.limit(RECOVER_WITHIN));
+        let ask = || async { self.patient.call(&address, &call).await.inspect_err(|error| task.set_message(&error.to_string())) };
+        match wait.retry(ask).await {
+            Ok(_) => Ok(()),
+            Err(error) if error.is_transient() => {
+                let what = format!("the recovery is not finished: {error}");
+                Err(Error::timed_out(what, "the node goes on by itself; repeat the command to wait for it"))
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! Restarts nodes of this machine one after another. Each node hands over leadership before it stops, and must catch up before the next
+//! node stops, so that no call fails.
+
+use crate::deployment::hosts;
+use crate::observe::addresses;
+use crate::supervisor::Process;
+use crate::{Deployment, Error};
+use farshore_types::topology::NodeInRegion;
+use farshore_wire::admin::{AdminAnswer, AdminCall, MembersView};
+use serde::Serialize;
+use std::fmt;
+use std::time::Duration;
+use tokio::time::Instant;
+
+const POLL_EVERY: Duration = Duration::from_millis(100);
+const CALL_DEADLINE: Duration = Duration::from_secs(5);
+/// How long a restarted node may take to catch up.
+const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(600);
+
+/// The outcome of [`Deployment::restart_nodes`].
+#[derive(Debug, Serialize)]
+#[non_exhaustive]
+pub struct Restarts {
+    pub restarted: Vec<Restarted>,
+}
+
+/// A node that has restarted and caught up.
+#[derive(Debug, Serialize)]
+#[non_exhaustive]
+pub struct Restarted {
+    pub name: String,
+    pub seconds: f64,
+}
+
+impl fmt::Display for Restarted {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} restarted in {:.1} s", self.name, self.seconds)
+    }
+}
+
+impl Deployment {
+    /// Restarts the nodes with these names in this order; `None` means all. Each restart is reported as a step that is done.
+    pub async fn restart_nodes(&self, names: Option<&[String]>) -> Result<Restarts, Error> {
+        if hosts::has_hosts(self)? {
+            let fix =
+                "run `systemctl restart farshore-node@NAME` on one host after another: a node hands over its leadership first";
+            return Err(Error::invalid("the nodes of this deployment run on their own hosts", fix));
+        }
+        if !self.dir.exists() {
+            let what = format!("no deployment lives in {}", self.dir.root().display());
+            let fix =
+                "name the deployment's directory with --dir; elsewhere, `systemctl restart` does it: a node hands over first";
+            return Err(Error::invalid(what, fix));
+        }
+        let unknown = |name: &str| Error::invalid(format!("the topology has no node {name:?}"), "see `farshore status`");
+        let members: Vec<NodeInRegion<'_>> = match names {
+            Some(names) => {
+                names.iter().map(|name| self.topology.node(name).ok_or_else(|| unknown(name))).collect::<Result<_, _>>()?
+            }
+            None => self.topology.nodes().collect(),
+        };
+        let mut restarted = Vec::new();
+        for member in members {
+            let began = Instant::now();
+            restart(self, member).await?;
+            let done = Restarted { name: member.node.name.clone(), seconds: began.elapsed().as_secs_f64() };
+            self.context.done(&done.to_string());
+            restarted.push(done);
+        }
+        Ok(Restarts { restarted })
+    }
+}
+
+/// Restarts one node, once the other voters are healthy, and waits until the node has caught up.
+pub(crate) async fn restart(deployment: &Deployment, member: NodeInRegion<'_>) -> Result<(), Error> {
+    let name = &member.node.name;
+    let (supervisor, process) = (deployment.supervisor_to(&format!("restart {name}"))?, Process::Node(name.clone()));
+    // If the node is already down, restarting it cannot cost the quorum.
+    if supervisor.runs(&deployment.dir, &process) {
+        await_voters(deployment, member, Phase::Before).await?;
+    }
+    supervisor.stop(&deployment.dir, &process).await?;
+    deployment.start_node(name).await?;
+    await_voters(deployment, member, Phase::After).await?;
+    deployment.context.next_step();
+    Ok(())
+}
+
+/// Before a node is stopped, or after it was started again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    Before,
+    After,
+}
+
+/// Names of the unhealthy voters that the command must wait for: all other voters before the node stops, and the node itself after its
+/// start.
+fn missing(view: &MembersView, node: &str, when: Phase) -> Vec<String> {
+    let names = view.unhealthy_voters().map(|member| member.name.clone());
+    names.filter(|name| (name == node) == (when == Phase::After)).collect()
+}
+
+/// Waits until the voters of the node's cluster answer and have caught up. Otherwise stopping one node could cost the cluster its
+/// quorum.
+async fn await_voters(deployment: &Deployment, member: NodeInRegion<'_>, when: Phase) -> Result<(), Error> {
+    let client = deployment.admin(CALL_DEADLINE)?;
+    let addresses = addresses(member.region);
+    let phase = if when == Phase::Before { "before" } else { "after" };
+    let what = format!("the nodes of {} {phase} the restart of {}", member.region.name, member.node.name);
+    let wait = deployment.context.wait(what, deployment.context.patience(CAUGHT_UP_WITHIN));
+    loop {
+        let answer = wait.attempt(client.call_leader(&addresses, &AdminCall::Members)).await?;
+        let missing = match answer {
+            Ok((_, AdminAnswer::Members(view))) => missing(&view, &member.node.name, when),
+            Ok((address, other)) => return Err(farshore_wire::admin_client::unexpected(&address, &other).into()),
+            Err(error) if error.is_transient() => vec![error.to_string()],
+            Err(error) => return Err(error.into()),
+        };
+        if missing.is_empty() {
+            return Ok(());
+        }
+        wait.pause(format!("missing or behind: {}", missing.join(", ")), POLL_EVERY).await?;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use farshore_wire::admin::MemberView;
+
+    #[test]
+    fn a_node_waits_for_each_of_the_others_and_then_for_itself() {
+        let member = |name: &str, answers| MemberView {
+            name: name.into(),
+            voter: true,
+            behind: Some(0),
+            answers: Some(answers),
+            ..MemberView::default()
+        };
+        let view =
+            MembersView { members: vec![member("a", false), member("b", true), member("c", false)], ..MembersView::default() };
+        assert_eq!(missing(&view, "a", Phase::Before), ["c"], "with two of three down, the third must stay up");
+        assert_eq!(missing(&view, "b", Phase::Before), ["a", "c"]);
+        assert_eq!(missing(&view, "a", Phase::After), ["a"]);
+    }
+}

@@ -1,0 +1,157 @@
+//! How operations start and stop the processes of a deployment that runs on one machine.
+//!
+//! This library starts no process itself. The command line implements [`Supervisor`], and attaches it to a [`crate::Location`]. On several
+//! hosts no supervisor is needed, because the operator starts the nodes there and the operation waits for them.
+
+use crate::deployment::hosts;
+use crate::deployment::record::{Change, Record};
+use crate::{Deployment, Directory, Error};
+use farshore_types::topology::{CONSOLE_PROCESS, NodeInRegion, RegionSpec, Topology, bucket_process};
+use futures::future::BoxFuture;
+use std::fmt;
+use std::time::Duration;
+
+/// A process of a deployment.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Process {
+    /// The metadata node of this name.
+    Node(String),
+    /// The server of the embedded bucket of this region.
+    Bucket(String),
+    Console,
+}
+
+impl Process {
+    /// The name that the process has in `farshore status`, and in the names of its log and its pid file.
+    pub fn name(&self) -> String {
+        match self {
+            Process::Node(name) => name.clone(),
+            Process::Bucket(region) => bucket_process(region),
+            Process::Console => CONSOLE_PROCESS.to_owned(),
+        }
+    }
+}
+
+/// Runs the processes of a deployment on this machine. No method may block its thread for long.
+pub trait Supervisor: fmt::Debug + Send + Sync {
+    /// Whether the process runs.
+    fn runs(&self, dir: &Directory, process: &Process) -> bool;
+
+    /// Whether the console is the caller of the operation. It is then not restarted, and must read the changed topology by itself.
+    fn is_called_by_console(&self, dir: &Directory) -> bool;
+
+    /// Fails if one of the processes with these names does not run, and could not listen at its address.
+    fn check_addresses(&self, dir: &Directory, topology: &Topology, names: &[String]) -> Result<(), Error>;
+
+    /// Starts those of the processes that do not run, and waits until all of them answer.
+    fn start<'a>(&'a self, deployment: &'a Deployment, processes: &'a [Process]) -> BoxFuture<'a, Result<(), Error>>;
+
+    /// Stops the process if it runs, and waits until it has ended.
+    fn stop<'a>(&'a self, dir: &'a Directory, process: &'a Process) -> BoxFuture<'a, Result<(), Error>>;
+
+    /// Waits until the process has ended by itself, at most for `within`. Returns whether it has.
+    fn await_end<'a>(&'a self, dir: &'a Directory, process: &'a Process, within: Duration) -> BoxFuture<'a, bool>;
+}
+
+impl Deployment {
+    /// Refuses if there is no supervisor. `purpose` completes "cannot".
+    pub(crate) fn supervisor_to(&self, purpose: &str) -> Result<&dyn Supervisor, Error> {
+        self.supervisor.as_deref().ok_or_else(|| {
+            let what = format!("this program cannot {purpose}, because it does not manage the processes on this machine");
+            Error::refused(what, format!("use the `farshore` command with --dir {}", self.dir.root().display()))
+        })
+    }
+
+    /// Starts a node that the topology declares, unless it runs, and waits until it answers. The topology may have changed its nodes
+    /// since the deployment was created.
+    pub(crate) async fn start_node(&self, name: &str) -> Result<(), Error> {
+        let supervisor = self.supervisor_to(&format!("start {name}"))?;
+        let _lock = self.dir.lock()?;
+        if let Some(mut record) = Record::load(&self.dir)?
+            && record.change(&self.dir, &self.topology)? == Change::Nodes
+        {
+            record.declare(&self.topology);
+            record.save(&self.dir)?;
+        }
+        supervisor.start(self, &[Process::Node(name.to_owned())]).await
+    }
+
+    /// Starts the processes of one region that do not run yet, and waits until they answer. On several hosts it only waits.
+    pub(crate) async fn start_region(&self, region: &RegionSpec) -> Result<(), Error> {
+        if hosts::has_hosts(self)? {
+            for node in &region.nodes {
+                hosts::await_node(self, NodeInRegion { region, node }).await?;
+            }
+            return Ok(());
+        }
+        let bucket = region.bucket.embedded.is_some().then(|| Process::Bucket(region.name.clone()));
+        let processes: Vec<Process> =
+            bucket.into_iter().chain(region.nodes.iter().map(|node| Process::Node(node.name.clone()))).collect();
+        if processes.is_empty() {
+            return Ok(());
+        }
+        self.supervisor_to(&format!("start the processes of {}", region.name))?.start(self, &processes).await
+    }
+
+    /// Like [`Deployment::start_region`], but only for the server of an embedded bucket.
+    pub(crate) async fn start_bucket(&self, region: &RegionSpec) -> Result<(), Error> {
+        self.start_region(&RegionSpec { nodes: vec![], ..region.clone() }).await
+    }
+
+    /// Stops a process of this machine. On several hosts there need be no supervisor, and the operator stops it.
+    pub(crate) async fn stop_process(&self, process: &Process) -> Result<(), Error> {
+        if self.supervisor.is_none() && hosts::has_hosts(self)? {
+            return Ok(());
+        }
+        self.supervisor_to(&format!("stop {}", process.name()))?.stop(&self.dir, process).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ErrorKind;
+    use crate::apply::ApplyOptions;
+    use crate::deployment::DEFAULT_TOPOLOGY;
+    use crate::doctor::Preflight;
+    use crate::members::RecoverOptions;
+    use crate::plan::PlanOptions;
+    use crate::regions::RegionRequest;
+    use crate::upgrade::{Requirement, Upgrade};
+    use farshore_types::Features;
+
+    fn is_send(_: impl Send) {}
+
+    /// The compiler makes this check, so the function is never called.
+    fn _operations_are_send(
+        it: &Deployment,
+        request: &RegionRequest,
+        mut upgrade: Upgrade,
+        mut requirement: Requirement,
+        feature: Features,
+    ) {
+        is_send(it.plan(&PlanOptions::default()));
+        is_send(it.apply(&ApplyOptions::default()));
+        is_send((it.preview_region_change(request), it.change_region(request), it.mirrors(None)));
+        is_send((it.volume_record(), it.set_write_bucket("a", "b"), it.create_volume("v", Preflight::Run)));
+        is_send((it.add_node("a"), it.remove_node("a"), it.replace_node("a", "b"), it.restart_nodes(None)));
+        is_send(it.recover(&RecoverOptions::default()));
+        is_send((it.plan_upgrade(None), it.upgrade(&mut upgrade)));
+        is_send((it.plan_requirement(None, feature, true), it.set_requirement(&mut requirement)));
+    }
+
+    #[tokio::test]
+    async fn without_a_supervisor_no_node_is_restarted_or_started_and_the_record_stays() {
+        let temp = tempfile::tempdir().unwrap();
+        let dir = Directory::new(temp.path());
+        Record::draw(&Topology::parse(DEFAULT_TOPOLOGY, "t").unwrap(), Default::default).save(&dir).unwrap();
+        let before = Record::load(&dir).unwrap();
+        let renamed = Topology::parse(&DEFAULT_TOPOLOGY.replace("use-c", "use-d"), "t").unwrap();
+        let deployment = Deployment::new(renamed, dir.clone(), None);
+        for refused in [deployment.restart_nodes(None).await.unwrap_err(), deployment.start_node("use-d").await.unwrap_err()] {
+            assert_eq!(refused.kind, ErrorKind::Refused);
+            assert!(refused.what.contains("does not manage the processes") && refused.fix.contains("--dir"), "{refused}");
+        }
+        assert_eq!(Record::load(&dir).unwrap(), before);
+    }
+}
