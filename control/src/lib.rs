@@ -19,12 +19,14 @@ mod error;
 #[cfg(test)]
 mod fake_nodes;
 pub mod handover;
+pub mod heal;
 pub mod input;
 pub mod members;
 pub mod observe;
 pub mod plan;
 pub mod progress;
 pub mod regions;
+pub mod replication;
 pub mod silence;
 pub mod supervisor;
 pub mod text;

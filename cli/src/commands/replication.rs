@@ -3,24 +3,20 @@
 use super::regions;
 use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED};
-use crate::output::{bytes, note, print, print_json};
-use crate::render;
+use crate::output::{note, print, print_json};
+use crate::{render, terminal};
 use farshore_control::observe::{Observer, RegionReplication};
-use farshore_types::counted;
-use farshore_types::topology::{RegionSpec, nearest, units};
+use farshore_control::replication::{self, Steering};
+use farshore_types::topology::{RegionSpec, nearest};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::unexpected;
-use serde::Serialize;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
-use std::time::Duration;
 
 /// Owed blocks listed for each region.
 const LIMIT: u32 = 20;
-/// The default length of a pause or a limit. A forgotten pause does more harm than a pause that ends too early.
-const LENGTH: Duration = Duration::from_secs(3600);
 const KNOWN: [&str; 8] = ["status", "pause", "resume", "limit", "retry", "write-off", "enable", "disable"];
 const LATER: [&str; 1] = ["policy"];
 const WRITE_OFF_HELP: &str = "\
@@ -119,7 +115,7 @@ pub struct Args {
 
 #[derive(Debug, Default, clap::Args)]
 pub struct Terms {
-    /// How long it lasts, such as 30m; then it ends by itself [default: 1h]
+    /// How long it lasts, such as 30m; then it expires [default: 1h]
     #[arg(long = "for", value_name = "DURATION")]
     length: Option<String>,
     /// Why; it is shown with it
@@ -169,16 +165,6 @@ pub fn put_action_first(verb: &clap::Command, words: &mut [OsString]) {
     }
 }
 
-#[derive(Serialize)]
-struct Change {
-    region: String,
-    done: bool,
-    error: Option<String>,
-    /// The number of blocks that a retry or a write-off has affected.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    blocks: Option<u64>,
-}
-
 pub async fn run(action: Action) -> Done {
     for option in action.unused_options() {
         note(&format!("warning: {option} has no effect on this action"));
@@ -186,27 +172,15 @@ pub async fn run(action: Action) -> Done {
     match action {
         Action::Status { limit, failing: false, args, .. } => status(&args, &args.observer()?, limit).await,
         Action::Status { limit, failing: true, args, .. } => failing(&args, &args.observer()?, limit).await,
-        Action::Pause { terms, args, .. } => change(&args, &args.observer()?, "paused", pause(terms)?).await,
+        Action::Pause { terms, args, .. } => steer(&args, Steering::Pause(terms.read()?)).await,
         Action::Limit { bandwidth, terms, args } => {
-            let bytes_per_second = (bandwidth != "none").then(|| super::worker::rate("--bandwidth", &bandwidth)).transpose()?;
-            let (seconds, reason) = terms.read()?;
-            let call =
-                |region| AdminCall::ReplicationLimit { bytes_per_second, seconds, reason: reason.clone(), by: user(), region };
-            let done = bytes_per_second.map_or("freed of its limit".to_owned(), |rate| format!("limited to {}/s", bytes(rate)));
-            change(&args, &args.observer()?, &done, call).await
+            steer(&args, Steering::limit(&terminal::context(false), &bandwidth, terms.read()?)?).await
         }
-        Action::Retry { reason, args } => {
-            change(&args, &args.observer()?, "retried", |region| AdminCall::ReplicationRetry { reason: reason.clone(), region })
-                .await
-        }
+        Action::Retry { reason, args } => steer(&args, Steering::Retry { reason }).await,
         Action::WriteOff { file, reason, undo, args } => {
-            let (path, reason) = (file.into_vec(), reason.unwrap_or_default());
-            let call = |region| AdminCall::WriteOff { path: path.clone(), undo, reason: reason.clone(), by: user(), region };
-            change(&args, &args.observer()?, if undo { "owed again" } else { "written off" }, call).await
+            steer(&args, Steering::WriteOff { path: file.into_vec(), undo, reason: reason.unwrap_or_default(), by: user() }).await
         }
-        Action::Resume { args, .. } => {
-            change(&args, &args.observer()?, "resumed", |region| AdminCall::ReplicationResume { region }).await
-        }
+        Action::Resume { args, .. } => steer(&args, Steering::Resume).await,
         Action::Enable(args) => regions::enable(args).await,
         Action::Disable(args) => regions::disable(args).await,
         Action::Other(words) if LATER.contains(&words[0].as_str()) => {
@@ -271,15 +245,8 @@ async fn failing(args: &Args, observer: &Observer, limit: u32) -> Done {
 }
 
 impl Terms {
-    /// The seconds and the reason.
-    fn read(self) -> Result<(Option<u64>, String), CliError> {
-        let length = match self.length.as_deref() {
-            None => LENGTH,
-            Some(text) => units::parse_duration(text).filter(|length| length.as_secs() > 0).ok_or_else(|| {
-                CliError::usage(format!("--for: {text:?} is not a duration of a second or more"), "write for example 30m")
-            })?,
-        };
-        Ok((Some(length.as_secs()), self.reason.unwrap_or_default()))
+    fn read(self) -> Result<replication::Terms, CliError> {
+        Ok(replication::Terms::parse(self.length.as_deref(), self.reason.unwrap_or_default(), user())?)
     }
 }
 
@@ -287,47 +254,19 @@ fn user() -> String {
     std::env::var("USER").unwrap_or_else(|_| "operator".to_owned())
 }
 
-/// The call that pauses the copying into the bucket of a region.
-fn pause(terms: Terms) -> Result<impl Fn(Option<String>) -> AdminCall, CliError> {
-    let (seconds, reason) = terms.read()?;
-    Ok(move |region| AdminCall::ReplicationPause { seconds, reason: reason.clone(), by: user(), region })
-}
-
-/// Makes the call for each selected region. `done` is the word that the output uses for success.
-async fn change(args: &Args, observer: &Observer, done: &str, call: impl Fn(Option<String>) -> AdminCall) -> Done {
-    let mut changes = Vec::new();
-    for region in args.targets(observer) {
-        let answer = observer.ask_keeper(region, &call).await;
-        let blocks = if let Ok(AdminAnswer::Count { count }) = answer { Some(count) } else { None };
-        let error = answer.err().map(|error| error.to_string());
-        changes.push(Change { region: region.name.clone(), done: error.is_none(), error, blocks });
-    }
+async fn steer(args: &Args, steering: Steering) -> Done {
+    let outcomes = args.world.location().running()?.steer(args.volume.as_deref(), args.target.as_deref(), &steering).await?;
     if args.json {
-        print_json(&changes);
+        print_json(&outcomes);
     } else {
-        for Change { region, error, blocks, .. } in &changes {
-            let blocks = blocks.map(|count| counted(count, "block") + " ").unwrap_or_default();
-            let outcome = error.as_ref().map_or_else(|| blocks + done, |error| format!("not {done}: {error}"));
-            print(&format!("{region}  {outcome}\n"));
-        }
+        outcomes.iter().for_each(|outcome| print(&format!("{outcome}\n")));
     }
-    Ok(if changes.iter().all(|change| change.done) { EXIT_DONE } else { EXIT_FAILED })
+    Ok(if outcomes.iter().all(|outcome| outcome.done) { EXIT_DONE } else { EXIT_FAILED })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fake_nodes;
-    use clap::Parser;
-    use farshore_control::deployment::DATA_REGION;
-    use farshore_control::deployment::DEFAULT_TOPOLOGY;
-    use farshore_types::topology::Topology;
-
-    #[derive(clap::Parser)]
-    struct Line {
-        #[command(flatten)]
-        args: Args,
-    }
 
     fn parsed(line: &str) -> Action {
         let words = ["farshore", "replication"].into_iter().chain(line.split(' ')).map(OsString::from);
@@ -363,31 +302,5 @@ mod tests {
         assert_eq!(unused("pause"), ["--limit"]);
         assert_eq!(unused("resume"), ["--limit", "--for", "--reason"]);
         assert!(parsed("resume").unused_options().is_empty());
-    }
-
-    #[tokio::test]
-    async fn the_present_primary_steers_copies_to_a_region_that_has_only_a_bucket() {
-        let declared = Topology::parse(&format!("{DEFAULT_TOPOLOGY}{DATA_REGION}"), "t").unwrap();
-        let (topology, calls) = fake_nodes::start(&declared, |_| (2, "eu-west")).await;
-        let observer =
-            Observer::new(farshore_wire::tls::Identity::sample(farshore_wire::tls::Holder::Operator), topology, "demo");
-        let args = Line::parse_from(["pause", "--target", "gcp-us"]).args;
-        assert_eq!(change(&args, &observer, "paused", pause(Terms::default()).unwrap()).await.unwrap(), EXIT_DONE);
-        let args = Line::parse_from(["resume"]).args;
-        assert_eq!(
-            change(&args, &observer, "resumed", |region| AdminCall::ReplicationResume { region }).await.unwrap(),
-            EXIT_DONE
-        );
-        let calls = calls.lock().unwrap().clone();
-        let named: Vec<_> = calls
-            .iter()
-            .map(|(asked, call)| match call {
-                AdminCall::ReplicationPause { region, .. } | AdminCall::ReplicationResume { region } => {
-                    (asked.as_str(), region.as_deref())
-                }
-                other => panic!("{other:?}"),
-            })
-            .collect();
-        assert_eq!(named, [("eu-west", Some("gcp-us")), ("us-east", None), ("eu-west", None), ("eu-west", Some("gcp-us"))]);
     }
 }

@@ -7,6 +7,7 @@ use crate::render;
 use farshore_client::{Export, Exported, Recovered, export_staged, list_staged};
 use farshore_control::Deployment;
 use farshore_control::connect::{self, ClientOptions};
+use farshore_control::observe::why_not_serving;
 use farshore_control::silence;
 use farshore_types::counted;
 use farshore_types::{Op, Uuid};
@@ -105,7 +106,9 @@ async fn list(world: &Deployment, volume: Option<&str>, json: bool) -> Done {
     } else {
         print(&render::staged(&reports));
     }
-    Ok(EXIT_DONE)
+    // Writers report to the primary, so the list may be incomplete without it.
+    let outage = why_not_serving(&world.observer(volume)?.poll_lag().await);
+    outage.map_or(Ok(EXIT_DONE), |why| Err(CliError::failed(format!("the volume does not serve: {why}"), "")))
 }
 
 fn list_here(directory: &Path, json: bool) -> Done {

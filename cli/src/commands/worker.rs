@@ -4,13 +4,13 @@ use super::session;
 use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED};
 use crate::exporter::MetricsArgs;
-use crate::output::{bytes, note, print, print_json};
+use crate::output::{note, print, print_json};
 use crate::render;
 use crate::shutdown;
 use farshore_client::{DEFAULT_SLOTS, Worker, WorkerOptions};
 use farshore_control::connect;
 use farshore_control::observe::RegionReplication;
-use farshore_types::topology::units;
+use farshore_control::replication::parse_rate;
 use farshore_wire::admin::AdminCall;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -85,20 +85,6 @@ async fn drain(args: session::OneArgs) -> Done {
     Ok(if is_complete { EXIT_DONE } else { EXIT_FAILED })
 }
 
-/// Reads an option's bytes a second, such as `50MiB/s` or `400Mbps`. Warns of a bare number, which other tools take for Mbit/s.
-pub fn rate(option: &str, text: &str) -> Result<u64, CliError> {
-    let mend = "write for example 50MiB/s or 50MB/s for bytes, or 400Mbit/s for bits";
-    let rate = units::parse_rate(text).map(|rate| rate.0).filter(|rate| *rate > 0);
-    let rate = rate.ok_or_else(|| CliError::usage(format!("{option}: {text:?} is not a rate above 0"), mend))?;
-    if !text.trim_end_matches("/s").contains(char::is_alphabetic) {
-        note(&format!(
-            "warning: {option} {rate} has no unit, and means {}/s; did you mean {rate}MiB/s or {rate}Mbit/s?",
-            bytes(rate)
-        ));
-    }
-    Ok(rate)
-}
-
 pub async fn run(args: Args) -> Done {
     match args.verb {
         Some(Verb::List(args)) => return list(args).await,
@@ -108,7 +94,8 @@ pub async fn run(args: Args) -> Done {
     if args.slots == 0 || args.slots > SLOTS_MAX {
         return Err(CliError::usage(format!("--slots: {} is out of bounds", args.slots), format!("write 1 to {SLOTS_MAX}")));
     }
-    let bandwidth = args.bandwidth.as_deref().map(|text| rate("--bandwidth", text)).transpose()?;
+    let bandwidth =
+        args.bandwidth.as_deref().map(|text| parse_rate(&crate::terminal::context(false), "--bandwidth", text)).transpose()?;
     let (world, name) =
         args.world.location().of_client(args.volume.as_deref().expect("clap requires it without a verb"), Duration::MAX).await?;
     if world.token_file()?.is_some_and(|file| file.background_jobs == Some(false)) {

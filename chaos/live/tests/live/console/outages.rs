@@ -44,8 +44,15 @@ fn law_28_no_command_is_content_with_a_primary_whose_directories_were_emptied() 
     let mut up = world.command(&["up"]);
     let mut up = Running(up.stdout(Stdio::null()).stderr(fs::File::create(&log).unwrap()).spawn().unwrap());
     let cause = ["us-east", "has no leader", "1 of 3 nodes can vote", "use-a", "use-b", ": its directory was empty", "node-lost"];
-    for (line, code) in [("status", 1), ("status --check", 4), ("lag", 1), ("lag --check", 4), ("mirror list", 1), ("doctor", 1)]
-    {
+    for (line, code) in [
+        ("status", 1),
+        ("status --check", 4),
+        ("lag", 1),
+        ("lag --check", 4),
+        ("mirror list", 1),
+        ("doctor", 1),
+        ("staged list", 1),
+    ] {
         assert_fails(&world, line, code, &cause);
     }
     assert_banner(&mut page, "no-leader", "bad", &cause);
