@@ -11,10 +11,12 @@
 
 mod catalogue;
 mod listing;
+mod schedule;
 mod segment;
 mod spans;
 
 pub use catalogue::{Catalogue, Checkpoint, Segment, Window};
 pub use listing::Listing;
+pub use schedule::is_checkpoint_due;
 pub use segment::Entries;
 pub use spans::{Span, Spans, joined};

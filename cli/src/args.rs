@@ -82,7 +82,7 @@ pub enum Command {
     /// Make, list and revoke the tokens of clients
     #[command(subcommand, after_help = commands::token::HELP)]
     Token(commands::token::Action),
-    /// Make an authority and certificates for a world of several hosts
+    /// Make a CA and certificates for a deployment of several hosts
     #[command(subcommand, after_help = commands::certificate::HELP)]
     Certificate(commands::certificate::Action),
     /// Show who has changed what, when and from where

@@ -1,7 +1,6 @@
 //! The one binary. Parses, runs one verb, prints the error if there is one, and exits: 0 done, 1 failed, 2 bad usage.
 
 mod args;
-mod backup;
 mod cache;
 mod commands;
 mod demo;

@@ -6,9 +6,11 @@
 //! The clusters make and store all decisions. So a caller may drop an operation at any point, and repeat it to go on.
 
 pub mod apply;
+pub mod audit;
 pub mod backup;
 mod bucket_name;
 pub mod buckets;
+pub mod certificate;
 mod config;
 pub mod connect;
 mod context;
@@ -30,9 +32,12 @@ pub mod replication;
 pub mod silence;
 pub mod supervisor;
 pub mod text;
+pub mod token;
 pub mod upgrade;
+mod volume_error;
 pub mod wait;
 
 pub use context::Context;
 pub use deployment::{Deployment, Directory, Location};
 pub use error::{Error, ErrorKind, io_error, io_failed};
+pub use volume_error::volume_error;

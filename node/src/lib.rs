@@ -1,6 +1,14 @@
 //! Runs one node of a metadata cluster as a process: its directory, consensus, mirror tail and listener. Every node has all of
 //! them, because the cluster's role comes from its state (law 23).
+//!
+//! To run a whole node of a topology, find the [`Deployment`] by a [`Location`], and give the result of [`configure`] to [`run`].
 
+mod backup;
+mod bucket_witness;
+mod declared;
+
+pub use declared::{configure, find_node};
+pub use farshore_control::{Deployment, Directory, Error, ErrorKind, Location};
 pub use farshore_mirror::{MirrorConfig, witness};
 
 use farshore_mirror::GrpcUpstream;
@@ -46,7 +54,8 @@ pub struct RunConfig {
     pub companion: Option<BackgroundTask>,
 }
 
-/// A task that runs as long as the node, for work on buckets: this crate and its dependencies have no bucket access.
+/// A task that runs as long as the node, for work on buckets, which consensus cannot reach. [`configure`] makes the one that
+/// writes the backups.
 pub type BackgroundTask = Arc<dyn Fn(Arc<Node>) -> BoxFuture<'static, ()> + Send + Sync>;
 
 /// The node did not start, or stopped by itself.

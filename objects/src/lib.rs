@@ -28,6 +28,7 @@ mod open;
 pub mod parts;
 pub mod percent;
 mod probe;
+mod read_only;
 #[cfg(feature = "s3")]
 pub mod remote;
 #[cfg(feature = "s3")]
@@ -47,4 +48,5 @@ pub use local::LocalBucket;
 pub use memory::MemoryBucket;
 pub use open::{Connections, Opener, Opening, open, open_with, register};
 pub use probe::{check_conditions, patiently};
+pub use read_only::{READ_ONLY_SUFFIX, read_only_keys};
 pub use transfer::{Bandwidth, Pace, Transfer};

@@ -1,30 +1,28 @@
-//! `farshore certificate init | node | client`: an authority and its certificates, for operators who have none.
+//! `farshore certificate init | node | client`: a CA and its certificates, for operators who have none.
 
 use crate::deployment_args::DeploymentArgs;
-use crate::error::{CliError, Done, EXIT_DONE};
+use crate::error::{Done, EXIT_DONE};
 use crate::moment::positive_duration;
 use crate::output::print;
-use farshore_control::deployment::tls;
+use farshore_control::certificate::{CertificateOptions, Holder};
 use farshore_types::rfc3339;
-use farshore_wire::tls::{Holder, Identity};
-use farshore_wire::token::TokenFile;
 use std::path::PathBuf;
 use std::time::Duration;
 
 pub const HELP: &str = "\
 `farshore up` does this by itself. A running process uses new files within a second. docs/SECURITY.md says what certificates of your own \
-authority must have.";
+CA must have.";
 
 #[derive(Debug, clap::Subcommand)]
 pub enum Action {
-    /// Make an authority and an operator's token in the world's directory; one that is there stays
+    /// Make a CA and an operator's token in the deployment's directory; one that is there stays
     Init {
         #[command(flatten)]
         world: DeploymentArgs,
     },
     /// Write ca.pem, node.pem and node.key for the host of a node
     Node(IssueArgs),
-    /// Write ca.pem, client.pem and client.key, for `token create --certificate` on a machine without the authority's key
+    /// Write ca.pem, client.pem and client.key, for `token create --certificate` on a machine without the CA's key
     Client {
         #[command(flatten)]
         issue: IssueArgs,
@@ -52,9 +50,8 @@ pub fn run(action: Action) -> Done {
     match action {
         Action::Init { world } => {
             let world = world.location().declared()?;
-            world.dir.check_not_foreign()?;
-            let state = if tls::ensure_authority(&world.dir, &world.topology.name)? { "made" } else { "there already" };
-            print(&format!("the authority of {} is {state}, in {}\n", world.topology.name, world.dir.tls().display()));
+            let state = if world.ensure_ca()? { "made" } else { "there already" };
+            print(&format!("the CA of {} is {state}, in {}\n", world.topology.name, world.dir.tls().display()));
             Ok(EXIT_DONE)
         }
         Action::Node(args) => issue(&args, Holder::Node),
@@ -64,14 +61,8 @@ pub fn run(action: Action) -> Done {
 
 fn issue(IssueArgs { name, out, expires, world }: &IssueArgs, holder: Holder) -> Done {
     let world = world.location().declared()?;
-    let material = tls::issue(&world.dir, &world.topology.name, holder, name, *expires)?;
-    let until = Identity::fixed(material.clone()).map_err(|why| CliError::failed(why, ""))?.expires();
-    if holder == Holder::Operator {
-        tls::write(&out.join(tls::OPERATOR), &TokenFile::of(material).text())?;
-    } else {
-        tls::write(&out.join(tls::AUTHORITY), &material.authority)?;
-        tls::write_pair(out, if holder == Holder::Node { "node" } else { "client" }, &material)?;
-    }
-    print(&format!("the certificate of {name} is in {}, valid until {}\n", out.display(), rfc3339(until * 1_000_000)));
+    let options = CertificateOptions { holder, name: name.clone(), out: out.clone(), lifetime: *expires };
+    let issued = world.issue_certificate(&options)?;
+    print(&format!("the certificate of {name} is in {}, valid until {}\n", out.display(), rfc3339(issued.expires_us)));
     Ok(EXIT_DONE)
 }

@@ -17,7 +17,6 @@ pub use volume::{InodePath, VolumeTree};
 use crate::error::{CliError, io_error};
 use farshore_client::FsError;
 use farshore_client::paths::PathError;
-use farshore_types::ErrorKind;
 use farshore_types::name::quoted;
 use std::io;
 use std::path::Path;
@@ -72,12 +71,5 @@ impl From<PathError> for Failure {
 
 /// The error of a failed operation, with its path as it is to be shown.
 pub fn failed(path: &str, error: &FsError) -> CliError {
-    let mend = if error.is(ErrorKind::NotFound) {
-        "is the path right? `farshore ls` shows what is there"
-    } else if error.is(ErrorKind::ReadOnly) {
-        "write at the primary, or from here with `farshore mount --flip`"
-    } else {
-        ""
-    };
-    CliError::failed(format!("{path}: {error}"), mend)
+    farshore_control::volume_error(path, error).into()
 }

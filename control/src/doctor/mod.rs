@@ -1,11 +1,13 @@
 //! The checks of `farshore doctor`. Each is made from the machine that this process runs on, and leaves nothing behind.
 
 pub mod bucket;
+mod diagnosis;
 mod leftovers;
 pub mod machine;
 mod versions;
 pub mod volume;
 
+pub use diagnosis::{Diagnosis, DoctorOptions, SourcedFinding};
 pub use leftovers::new_probe;
 
 use crate::deployment::Deployment;

@@ -1,24 +1,11 @@
 //! The bucket's key pair, and the read-only pair derived from it. If the keys came from a file, the server accepts new keys as soon as the
 //! file has them.
 
-use farshore_objects::{Credentials, Keys};
+use farshore_objects::{Credentials, Keys, READ_ONLY_SUFFIX, read_only_keys};
 use hyper::Method;
 use s3s::access::{S3Access, S3AccessContext};
 use s3s::auth::{S3Auth, SecretKey};
 use s3s::{S3Result, s3_error};
-
-/// Suffix of a read-only access key.
-const READ_ONLY: &str = "-read-only";
-
-/// Derives the read-only key pair from the bucket's keys. The result does not reveal the original secret.
-pub fn read_only_keys(keys: &Credentials) -> Credentials {
-    let secret = blake3::derive_key("farshore embedded bucket, read-only keys", keys.secret_key().unwrap_or_default().as_bytes());
-    Credentials::new(
-        format!("{}{READ_ONLY}", keys.access_key().unwrap_or_default()),
-        &blake3::Hash::from_bytes(secret).to_hex()[..40],
-    )
-}
-
 pub(crate) struct BucketKeys(Keys);
 
 impl BucketKeys {
@@ -30,7 +17,7 @@ impl BucketKeys {
 #[async_trait::async_trait]
 impl S3Auth for BucketKeys {
     async fn get_secret_key(&self, access_key: &str) -> S3Result<SecretKey> {
-        let own = access_key.strip_suffix(READ_ONLY).unwrap_or(access_key);
+        let own = access_key.strip_suffix(READ_ONLY_SUFFIX).unwrap_or(access_key);
         let mut present = self.0.present().await;
         if present.access_key() != Some(own) {
             present = self.0.reload().await;
@@ -51,7 +38,7 @@ impl S3Access for Rights {
     async fn check(&self, context: &mut S3AccessContext<'_>) -> S3Result<()> {
         let reads = [Method::GET, Method::HEAD].contains(context.method());
         match context.credentials() {
-            Some(signed) if reads || !signed.access_key.ends_with(READ_ONLY) => Ok(()),
+            Some(signed) if reads || !signed.access_key.ends_with(READ_ONLY_SUFFIX) => Ok(()),
             Some(_) => Err(s3_error!(AccessDenied, "these keys can only read")),
             None => Err(s3_error!(AccessDenied, "Signature is required")),
         }

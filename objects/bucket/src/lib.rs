@@ -17,5 +17,5 @@ mod server;
 mod service;
 
 pub use error::ServeError;
-pub use keys::read_only_keys;
+pub use farshore_objects::read_only_keys;
 pub use server::{BucketConfig, Server, serve};

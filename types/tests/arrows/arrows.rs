@@ -30,6 +30,9 @@ const TABLE: &[(&str, &[&str])] = &[
     (
         "farshore-node",
         &[
+            "farshore-control",
+            "farshore-backup",
+            "farshore-objects",
             "farshore-mirror",
             "farshore-primary",
             "farshore-syncer",
@@ -43,7 +46,16 @@ const TABLE: &[(&str, &[&str])] = &[
     ("farshore-backup", &["farshore-changelog", "farshore-objects", "farshore-types"]),
     (
         "farshore-control",
-        &["farshore-backup", "farshore-client", "farshore-objects", "farshore-wire", "farshore-disk", "farshore-types"],
+        &[
+            "farshore-backup",
+            "farshore-meta",
+            "farshore-changelog",
+            "farshore-client",
+            "farshore-objects",
+            "farshore-wire",
+            "farshore-disk",
+            "farshore-types",
+        ],
     ),
     ("farshore-console", &["farshore-control", "farshore-wire", "farshore-disk", "farshore-types"]),
     ("farshore-history", &["farshore-types"]),

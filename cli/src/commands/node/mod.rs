@@ -2,7 +2,6 @@
 
 mod recover;
 mod run;
-mod witness;
 
 use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE};

@@ -1,15 +1,13 @@
 //! Compares the end of a bucket's backup with the primary's history. A primary that runs on an older copy of its disks lacks that entry,
 //! and must neither serve nor continue or prune the backup (law 19).
 
-use farshore_backup::Catalogue;
-use farshore_backup::Entries;
+use super::upload::Failure;
+use farshore_backup::{Catalogue, Entries};
 use farshore_changelog::extend;
 use farshore_objects::Bucket;
 use farshore_primary::Node;
 use farshore_primary::handover::history::{Evidence, Mark};
 use farshore_types::Rank;
-
-type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 /// Fails if the primary has halted, now or before.
 pub async fn check(node: &Node, bucket: &dyn Bucket, catalogue: &Catalogue, failovers: u32) -> Result<(), Failure> {

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use farshore_control::Deployment;
 use farshore_control::deployment::bootstrap;
-use farshore_node::witness::Witness;
+use farshore_mirror::witness::Witness;
 use farshore_objects::{Bucket, BucketError, Tag};
 use farshore_types::topology::BucketSpec;
 use farshore_types::{BucketKind, Locked};
@@ -22,31 +22,33 @@ const CALL_DEADLINE: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 pub struct BucketWitness {
-    world: Deployment,
+    deployment: Deployment,
     spec: BucketSpec,
     /// The address of this node. Only a leader uses the witness.
     node: String,
     bucket: OnceCell<Arc<dyn Bucket>>,
-    name: OnceCell<String>,
+    pub(crate) name: OnceCell<String>,
     /// The version that was read last.
     last_read: Mutex<Option<(Bytes, Tag)>>,
 }
 
 impl BucketWitness {
-    pub fn new(world: Deployment, spec: BucketSpec, node: String) -> BucketWitness {
-        BucketWitness { world, spec, node, bucket: OnceCell::new(), name: OnceCell::new(), last_read: Mutex::default() }
+    pub fn new(deployment: Deployment, spec: BucketSpec, node: String) -> BucketWitness {
+        BucketWitness { deployment, spec, node, bucket: OnceCell::new(), name: OnceCell::new(), last_read: Mutex::default() }
     }
 
     /// The bucket, and the object's name in it.
-    async fn location(&self) -> Result<(Arc<dyn Bucket>, String), String> {
-        let bucket =
-            self.bucket.get_or_try_init(|| bootstrap::open_witness(&self.world.dir, &self.world.topology, &self.spec)).await?;
+    pub(crate) async fn location(&self) -> Result<(Arc<dyn Bucket>, String), String> {
+        let bucket = self
+            .bucket
+            .get_or_try_init(|| bootstrap::open_witness(&self.deployment.dir, &self.deployment.topology, &self.spec))
+            .await?;
         let name = self.name.get_or_try_init(|| self.ask_name()).await?;
         Ok((bucket.clone(), name.clone()))
     }
 
     async fn ask_name(&self) -> Result<String, String> {
-        let client = self.world.admin(CALL_DEADLINE).map_err(|error| error.what)?;
+        let client = self.deployment.admin(CALL_DEADLINE).map_err(|error| error.what)?;
         match client.call(&self.node, &AdminCall::Volume).await.map_err(|error| error.to_string())? {
             AdminAnswer::Volume { volume } => Ok(format!("{}/farshore_witness_{}", volume.name, volume.uuid)),
             other => Err(unexpected(&self.node, &other).to_string()),
@@ -100,45 +102,5 @@ impl Witness for BucketWitness {
                 swapped => swapped.map_err(|error| error.to_string()),
             }
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use farshore_control::deployment::DEFAULT_TOPOLOGY;
-    use farshore_control::deployment::Directory;
-    use farshore_types::topology::Topology;
-
-    fn witness(bucket: &str) -> BucketWitness {
-        let text = format!("{DEFAULT_TOPOLOGY}fencing = \"witness\"\nwitness = {{ {bucket} }}\n");
-        let topology = Topology::parse(&text, "t").unwrap();
-        let spec = topology.witness().unwrap().bucket.clone();
-        let witness = BucketWitness::new(Deployment::new(topology, Directory::new("/w"), None), spec, String::new());
-        witness.name.set("demo/witness".to_owned()).unwrap();
-        witness
-    }
-
-    #[tokio::test]
-    async fn of_two_nodes_that_swap_one_version_one_wins_and_a_lost_object_is_no_new_one() {
-        let temp = tempfile::tempdir().unwrap();
-        let url = format!("url = \"file://{}/third\"", temp.path().display());
-        let (us, eu) = (witness(&url), witness(&url));
-        for (old, new) in [(None, 1), (Some(vec![1]), 2)] {
-            assert_eq!((us.read().await, eu.read().await), (Ok(old.clone()), Ok(old.clone())));
-            assert_eq!(us.swap(old.clone(), vec![new]).await, Ok(true));
-            assert_eq!(eu.swap(old, vec![9]).await, Ok(false));
-        }
-        assert_eq!(eu.read().await, Ok(Some(vec![2])));
-        assert_eq!(eu.swap(Some(vec![1]), vec![9]).await, Ok(false), "the newer tag is not that of the old bytes");
-        let (bucket, name) = us.location().await.unwrap();
-        bucket.delete(&name).await.unwrap();
-        assert!(eu.read().await.unwrap_err().contains("has lost"));
-    }
-
-    #[tokio::test]
-    async fn missing_keys_fail_requests_and_not_the_start() {
-        let witness = witness("url = \"s3://third\", credentials = { file = \"/nonexistent/keys\" }");
-        assert!(witness.read().await.unwrap_err().contains("no keys"));
     }
 }

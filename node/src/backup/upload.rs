@@ -3,9 +3,7 @@
 
 use super::confirm::Confirmer;
 use bytes::Bytes;
-use farshore_backup::Entries;
-use farshore_backup::Spans;
-use farshore_backup::{Catalogue, Checkpoint, Segment};
+use farshore_backup::{Catalogue, Checkpoint, Entries, Segment, Spans, is_checkpoint_due};
 use farshore_control::Deployment;
 use farshore_control::deployment::bootstrap::open_bucket;
 use farshore_objects::Bucket;
@@ -34,8 +32,8 @@ const READ_ENTRIES: u64 = 4096;
 pub(super) type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 /// Never returns.
-pub async fn run(world: Deployment, node: Arc<Node>) {
-    let spec = world.topology.volumes().first().and_then(|volume| volume.backup.clone());
+pub async fn run(deployment: Deployment, node: Arc<Node>) {
+    let spec = deployment.topology.volumes().first().and_then(|volume| volume.backup.clone());
     loop {
         sleep(POLL_EVERY).await;
         let Some(failovers) = leads(&node) else { continue };
@@ -45,7 +43,7 @@ pub async fn run(world: Deployment, node: Arc<Node>) {
             continue;
         };
         let backup = Backup {
-            world: &world,
+            deployment: &deployment,
             node: &node,
             spec,
             failovers,
@@ -94,7 +92,7 @@ async fn keep_blocks(
 }
 
 struct Backup<'a> {
-    world: &'a Deployment,
+    deployment: &'a Deployment,
     node: &'a Arc<Node>,
     spec: &'a BackupSpec,
     failovers: u32,
@@ -113,11 +111,6 @@ pub(super) struct Marks {
     needed: AtomicU64,
     /// An index that the bucket has, and the time up to which it includes all changes.
     pub backed_up: Mutex<Option<(u64, u64)>>,
-}
-
-/// Whether a bucket whose newest checkpoint is `newest` needs a new one. `needed` is from [`Marks`]; `applied` is the state's index.
-fn is_upload_due(newest: Option<Checkpoint>, needed: u64, applied: u64, every_us: u64, now_us: u64) -> bool {
-    needed > 0 || newest.is_none_or(|newest| newest.index < applied && newest.time_us + every_us <= now_us)
 }
 
 impl Backup<'_> {
@@ -147,8 +140,8 @@ impl Backup<'_> {
         let now = self.node.state.header()?.index;
         let kept_from =
             keep_blocks(self.node, |before| before.or(Some(now))).await?.ok_or("the cluster keeps no blocks for it")?;
-        let region = self.world.region(&self.spec.to[target]).map_err(|error| error.what)?;
-        let bucket = open_bucket(&self.world.dir, &self.world.topology, region).await.map_err(|error| error.what)?;
+        let region = self.deployment.region(&self.spec.to[target]).map_err(|error| error.what)?;
+        let bucket = open_bucket(&self.deployment.dir, &self.deployment.topology, region).await.map_err(|error| error.what)?;
         let catalogue = Catalogue::of(&*bucket, self.volume()).await?;
         super::older_copy::check(self.node, &*bucket, &catalogue, self.failovers).await?;
         // Pruning frees space in a full bucket. The probe fails before a checkpoint is taken for a bucket that refuses writes.
@@ -160,10 +153,10 @@ impl Backup<'_> {
         let newest = catalogue.checkpoints.last().copied().filter(|_| end.is_some());
         let needed = if end.is_some() { 0 } else { now.0 };
         let marks = &Marks { uploaded: end.unwrap_or(now.0).into(), needed: needed.into(), backed_up: Mutex::default() };
-        let Backup { world, node, failovers, .. } = *self;
+        let Backup { deployment, node, failovers, .. } = *self;
         let oldest = catalogue.checkpoints.iter().find(|checkpoint| checkpoint.failovers == failovers);
         let (oldest, every) = (oldest.map_or(now.0, |oldest| oldest.index), self.spec.every);
-        let confirmer = Confirmer { world, node, region, bucket: &*bucket, every, failovers, oldest };
+        let confirmer = Confirmer { deployment, node, region, bucket: &*bucket, every, failovers, oldest };
         let log = self.upload_log(&*bucket, &region.name, marks);
         Ok(try_join3(log, self.upload_checkpoints(&*bucket, target, newest, marks), confirmer.run(marks)).await?.0)
     }
@@ -232,7 +225,7 @@ impl Backup<'_> {
         let (every_us, mut pruned_us) = (self.spec.every.as_micros() as u64, wall_us());
         loop {
             let (least, applied) = (marks.needed.load(Relaxed), self.node.state.header()?.index.0);
-            if is_upload_due(newest, least, applied, every_us, wall_us()) {
+            if is_checkpoint_due(newest, least, applied, every_us, wall_us()) {
                 let least = least.max(newest.map_or(0, |newest| newest.index + 1));
                 if let Some(uploaded) = self.upload_checkpoint(bucket, least, marks).await? {
                     let _ = marks.needed.fetch_update(Relaxed, Relaxed, |needed| (needed <= uploaded.index).then_some(0));
@@ -295,25 +288,5 @@ impl Backup<'_> {
         self.lowest()[target] = Some(lowest);
         let of_all = self.lowest().iter().copied().min().flatten().map(LogIndex);
         keep_blocks(self.node, |before| before.max(of_all)).await.map(drop)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_checkpoint_is_uploaded_at_first_after_a_gap_and_in_time_after_a_change() {
-        let last = Some(Checkpoint { failovers: 0, index: 7, time_us: 100 });
-        let cases = [
-            (None, 0, 7, 0, true),
-            (last, 7, 7, 100, true),
-            (last, 0, 8, 109, false),
-            (last, 0, 8, 110, true),
-            (last, 0, 7, 999, false),
-        ];
-        for (newest, needed, applied, now_us, is_due) in cases {
-            assert_eq!(is_upload_due(newest, needed, applied, 10, now_us), is_due, "{newest:?} {needed} {applied} {now_us}");
-        }
     }
 }

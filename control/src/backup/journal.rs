@@ -1,10 +1,10 @@
-//! The journal of a restore, `./NAME.restore`. It exists from before the first change until the restore is done, and lets a repeated
+//! The journal of a restore, `NAME.restore` in its directory. It exists from before the first change until the restore is done, and lets a repeated
 //! command go on with the same moment. Its lock keeps a second restore out.
 //!
 //! The file only grows. Each line has the magic with the version, the CRC-32C of a record, and that record as JSON. A last line
 //! without its end was cut off by a crash, and what it announces has not begun.
 
-use crate::error::{CliError, io_error};
+use crate::{Error, io_error};
 use farshore_types::{Ino, Uuid};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -67,7 +67,7 @@ pub struct Journal {
 
 impl Journal {
     /// Reads the journal at this path, if there is one.
-    pub fn open(path: PathBuf) -> Result<Journal, CliError> {
+    pub fn open(path: PathBuf) -> Result<Journal, Error> {
         let mut journal = Journal { path, ..Journal::default() };
         let mut file = match OpenOptions::new().read(true).append(true).open(&journal.path) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(journal),
@@ -83,7 +83,7 @@ impl Journal {
                 None if !line.ends_with(b"\n") && line.iter().zip(MAGIC.as_bytes()).all(|(one, other)| one == other) => break,
                 None => {
                     let what = format!("{} is damaged, or is not the journal of a restore", journal.path.display());
-                    return Err(CliError::failed(what, "move it away, or choose another name with --as"));
+                    return Err(Error::failed(what, "move it away, or choose another name with --as"));
                 }
             }
             length += line.len() as u64;
@@ -92,12 +92,12 @@ impl Journal {
         Ok(Journal { file: Some(file), ..journal })
     }
 
-    fn locked(&self, opened: io::Result<File>) -> Result<File, CliError> {
+    fn locked(&self, opened: io::Result<File>) -> Result<File, Error> {
         let file = opened.map_err(|error| io_error("open", &self.path, &error))?;
         match file.try_lock() {
             Ok(()) => Ok(file),
             Err(TryLockError::WouldBlock) => {
-                Err(CliError::failed(format!("another restore is at work on {}", self.path.display()), "wait until it has ended"))
+                Err(Error::failed(format!("another restore is at work on {}", self.path.display()), "wait until it has ended"))
             }
             Err(TryLockError::Error(error)) => Err(io_error("lock", &self.path, &error)),
         }
@@ -108,7 +108,7 @@ impl Journal {
     }
 
     /// Records the plan, unless an earlier run has. Returns `false` if the directory takes no files; the restore then has no journal.
-    pub fn begin(&mut self, plan: Plan) -> Result<bool, CliError> {
+    pub fn begin(&mut self, plan: Plan) -> Result<bool, Error> {
         if self.file.is_none() {
             self.file = match OpenOptions::new().create_new(true).append(true).open(&self.path) {
                 Err(error) if matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem) => {
@@ -125,7 +125,7 @@ impl Journal {
         Ok(true)
     }
 
-    fn append(&self, record: &Record) -> Result<(), CliError> {
+    fn append(&self, record: &Record) -> Result<(), Error> {
         let Some(mut file) = self.file.as_ref() else { return Ok(()) };
         let written = file.write_all(record.line().as_bytes()).and_then(|()| file.sync_data());
         written.map_err(|error| io_error("write", &self.path, &error))
@@ -136,7 +136,7 @@ impl Journal {
         self.target == Some(volume.to_string())
     }
 
-    pub fn set_target(&self, volume: Uuid) -> Result<(), CliError> {
+    pub fn set_target(&self, volume: Uuid) -> Result<(), Error> {
         self.append(&Record::Target(volume.to_string()))
     }
 
@@ -145,12 +145,12 @@ impl Journal {
         self.holes.contains(&ino.0)
     }
 
-    pub fn add_holes(&self, ino: Ino) -> Result<(), CliError> {
+    pub fn add_holes(&self, ino: Ino) -> Result<(), Error> {
         if self.has_holes(ino) { Ok(()) } else { self.append(&Record::Holes(ino.0)) }
     }
 
     /// Removes the journal, after which the restore cannot be continued.
-    pub fn end(&self) -> Result<(), CliError> {
+    pub fn end(&self) -> Result<(), Error> {
         let removed = self.file.as_ref().map_or(Ok(()), |_| std::fs::remove_file(&self.path));
         removed.map_err(|error| io_error("remove", &self.path, &error))
     }

@@ -30,7 +30,7 @@ const COPIES_AT_ONCE: usize = 4;
 const GAPS_EVERY: Duration = Duration::from_secs(60);
 
 pub struct Confirmer<'a> {
-    pub world: &'a Deployment,
+    pub deployment: &'a Deployment,
     pub node: &'a Node,
     pub region: &'a RegionSpec,
     pub bucket: &'a dyn Bucket,
@@ -228,7 +228,7 @@ impl Confirmer<'_> {
 
     /// The volume's other buckets, with the former ones.
     async fn sources(&self) -> Result<Vec<Source>, Failure> {
-        let config = self.world.volume(None).and_then(|volume| connect::beside(self.world, volume, &self.region.name));
+        let config = self.deployment.volume(None).and_then(|volume| connect::beside(self.deployment, volume, &self.region.name));
         let keys = config.map_err(|error| error.what)?.keys;
         let mut addresses = vec![];
         for region in self.record()?.present() {
@@ -242,7 +242,9 @@ impl Confirmer<'_> {
                 continue;
             }
             let opened = match keys.keys(&url) {
-                None => Err(format!("the host of {} has no keys for {url}, which has their blocks", self.node.config.name)),
+                None => {
+                    Err(format!("the host of {} has no credentials for {url}, which has their blocks", self.node.config.name))
+                }
                 keys => farshore_objects::open(&url, keys).await.map_err(|error| error.to_string()),
             };
             sources.push(match opened {

@@ -4,32 +4,32 @@
 //! replaces the others.
 
 use super::journal::Journal;
-use crate::error::CliError;
-use crate::files::{ENTRIES_AT_ONCE, failed};
-use crate::output::note;
-use crate::progress::Progress;
+use crate::buckets::Buckets;
+use crate::progress::Task;
+use crate::{Context, Error, volume_error};
 use farshore_client::{FileHandle, FsError, OpenFlags, SetAttr, Volume, chunk_fragments};
-use farshore_control::buckets::Buckets;
 use farshore_meta::kv::{Lmdb, Store};
 use farshore_types::name::quoted;
 use farshore_types::{Attr, CHUNK_SIZE, DirEntry, ErrorKind, Ino, NewNode, NodeKind, Query, QueryReply, TimeChange};
 use futures::stream::{self, StreamExt, TryStreamExt};
-use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// Most files that are copied at once. Each has one block in memory.
 const AT_ONCE: usize = 16;
+/// Entries of a directory that are read from the restored state at once.
+const ENTRIES_AT_ONCE: u32 = 1000;
 
 /// The counts of copied names and bytes.
 #[derive(Debug, Default)]
 pub struct Counts {
     /// Names of all kinds.
-    pub names: Cell<u64>,
-    pub bytes: Cell<u64>,
+    pub names: AtomicU64,
+    pub bytes: AtomicU64,
     /// Files with holes where no bucket has a block.
-    pub partial: Cell<u64>,
+    pub partial: AtomicU64,
     /// Bytes of the files that an earlier run has finished.
-    pub kept_bytes: Cell<u64>,
+    pub kept_bytes: AtomicU64,
 }
 
 pub struct TreeCopy<'a> {
@@ -39,7 +39,8 @@ pub struct TreeCopy<'a> {
     /// Whether an earlier run has copied a part of the tree.
     pub is_resumed: bool,
     pub to: &'a Volume,
-    pub progress: &'a Progress,
+    pub context: &'a Context,
+    pub progress: Task,
     pub counts: Counts,
 }
 
@@ -51,15 +52,15 @@ struct Directory {
 }
 
 /// Runs a query on the restored state. `path` is for error messages.
-pub fn ask(store: &Lmdb, path: &[u8], query: &Query) -> Result<QueryReply, CliError> {
-    let broken = |error: String| CliError::failed(format!("{} in the backup: {error}", quoted(path)), "");
+pub fn ask(store: &Lmdb, path: &[u8], query: &Query) -> Result<QueryReply, Error> {
+    let broken = |error: String| Error::failed(format!("{} in the backup: {error}", quoted(path)), "");
     let answer = store.read().and_then(|kv| farshore_meta::query(&*kv, query)).map_err(|error| broken(error.to_string()))?;
     answer.map_err(|kind| broken(kind.to_string()))
 }
 
 impl TreeCopy<'_> {
     /// Makes the volume's root a copy of the directory `top`, which is at `path`.
-    pub async fn run(&self, path: &[u8], top: Attr) -> Result<(), CliError> {
+    pub async fn run(&self, path: &[u8], top: Attr) -> Result<(), Error> {
         let mut pending = vec![Directory { path: path.strip_suffix(b"/").unwrap_or(path).to_vec(), attr: top, copy: Ino::ROOT }];
         let mut linked = BTreeMap::new();
         while let Some(directory) = pending.pop() {
@@ -75,7 +76,7 @@ impl TreeCopy<'_> {
             }
             self.set_attributes(directory.copy, &directory.attr)
                 .await
-                .map_err(|error| failed(&quoted(&directory.path), &error))?;
+                .map_err(|error| volume_error(&quoted(&directory.path), &error))?;
         }
         Ok(())
     }
@@ -87,28 +88,29 @@ impl TreeCopy<'_> {
         directory: &Directory,
         entries: &[DirEntry],
         linked: &mut BTreeMap<Ino, Ino>,
-    ) -> Result<Vec<Directory>, CliError> {
+    ) -> Result<Vec<Directory>, Error> {
         let path = |entry: &DirEntry| [&directory.path[..], b"/", &entry.name].concat();
         let (shared, single): (Vec<_>, Vec<_>) =
             entries.iter().partition(|entry| entry.attr.kind != NodeKind::Directory && entry.attr.nlink > 1);
         for entry in shared {
             if let Some(copy) = linked.get(&entry.attr.ino) {
-                self.link(*copy, directory.copy, &entry.name).await.map_err(|error| failed(&quoted(&path(entry)), &error))?;
+                self.link(*copy, directory.copy, &entry.name)
+                    .await
+                    .map_err(|error| volume_error(&quoted(&path(entry)), &error))?;
             } else {
                 linked.insert(entry.attr.ino, self.node(directory.copy, entry, &path(entry)).await?);
             }
         }
-        let copies = stream::iter(single).map(async |entry| {
-            let copy = self.node(directory.copy, entry, &path(entry)).await?;
-            Ok::<_, CliError>((entry.attr.kind == NodeKind::Directory).then(|| Directory {
-                path: path(entry),
-                attr: entry.attr.clone(),
-                copy,
-            }))
-        });
-        let made: Vec<_> = copies.buffer_unordered(AT_ONCE).try_collect().await?;
-        self.counts.names.update(|names| names + entries.len() as u64);
+        let copies: Vec<_> = single.into_iter().map(|entry| self.child(directory.copy, entry, path(entry))).collect();
+        let made: Vec<_> = stream::iter(copies).buffer_unordered(AT_ONCE).try_collect().await?;
+        self.counts.names.fetch_add(entries.len() as u64, Relaxed);
         Ok(made.into_iter().flatten().collect())
+    }
+
+    /// Copies an entry that has no other name. Returns it if it is a directory.
+    async fn child(&self, parent: Ino, entry: &DirEntry, path: Vec<u8>) -> Result<Option<Directory>, Error> {
+        let copy = self.node(parent, entry, &path).await?;
+        Ok((entry.attr.kind == NodeKind::Directory).then(|| Directory { path, attr: entry.attr.clone(), copy }))
     }
 
     /// What an earlier run has made under this name, if it `is_finished`. Otherwise the name is free afterwards.
@@ -132,8 +134,8 @@ impl TreeCopy<'_> {
     }
 
     /// Makes the copy of an inode under its name, and returns its number.
-    async fn node(&self, parent: Ino, DirEntry { name, attr }: &DirEntry, path: &[u8]) -> Result<Ino, CliError> {
-        let refused = |error: FsError| failed(&quoted(path), &error);
+    async fn node(&self, parent: Ino, DirEntry { name, attr }: &DirEntry, path: &[u8]) -> Result<Ino, Error> {
+        let refused = |error: FsError| volume_error(&quoted(path), &error);
         let node = match attr.kind {
             NodeKind::File => NewNode::File,
             NodeKind::Directory => NewNode::Directory,
@@ -151,7 +153,7 @@ impl TreeCopy<'_> {
         let is_finished = |found: &Attr| found.kind == attr.kind && (attr.kind != NodeKind::File || has_content(found));
         let copy = if let Some(found) = self.earlier(parent, name, is_finished).await.map_err(refused)? {
             if found.kind == NodeKind::File {
-                self.counts.kept_bytes.update(|bytes| bytes + found.size);
+                self.counts.kept_bytes.fetch_add(found.size, Relaxed);
                 return Ok(found.ino);
             }
             found.ino
@@ -168,8 +170,8 @@ impl TreeCopy<'_> {
         Ok(copy)
     }
 
-    async fn fill(&self, file: &FileHandle, attr: &Attr, path: &[u8]) -> Result<(), CliError> {
-        let (refused, mut missing, mut end) = (|error: FsError| failed(&quoted(path), &error), 0, 0);
+    async fn fill(&self, file: &FileHandle, attr: &Attr, path: &[u8]) -> Result<(), Error> {
+        let (refused, mut missing, mut end) = (|error: FsError| volume_error(&quoted(path), &error), 0, 0);
         for chunk in 0..attr.size.div_ceil(CHUNK_SIZE) {
             let (start, query) = (chunk * CHUNK_SIZE, Query::Slices { ino: attr.ino, chunk: chunk as u32 });
             let length = (attr.size - start).min(CHUNK_SIZE);
@@ -189,15 +191,15 @@ impl TreeCopy<'_> {
                     };
                     self.to.write(file, offset, block.slice(inside..inside + length as usize)).await.map_err(refused)?;
                     end = end.max(offset + length);
-                    self.counts.bytes.update(|bytes| bytes + length);
+                    self.counts.bytes.fetch_add(length, Relaxed);
                     self.progress.advance(length);
                 }
             }
         }
         if missing > 0 {
             self.journal.add_holes(attr.ino)?;
-            self.counts.partial.update(|partial| partial + 1);
-            note(&format!("{} has holes: no bucket has {missing} of its bytes", quoted(path)));
+            self.counts.partial.fetch_add(1, Relaxed);
+            self.context.note(&format!("{} has holes: no bucket has {missing} of its bytes", quoted(path)));
         }
         if end < attr.size { self.to.extend(file, attr.size).await.map_err(refused) } else { Ok(()) }
     }

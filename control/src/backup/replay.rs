@@ -1,9 +1,8 @@
 //! Rebuilds the metadata of a past moment on this machine: loads the last checkpoint before that moment, and replays the log.
 
-use crate::error::CliError;
+use crate::Error;
 use bytes::Bytes;
-use farshore_backup::Entries;
-use farshore_backup::{Catalogue, Checkpoint};
+use farshore_backup::{Catalogue, Checkpoint, Entries};
 use farshore_changelog::extend;
 use farshore_meta::kv::{KvWrite, Lmdb, Store};
 use farshore_meta::{Header, Stamped};
@@ -11,7 +10,7 @@ use farshore_objects::Bucket;
 use farshore_types::{MACHINE_VERSION, rfc3339};
 use std::io::{BufReader, Seek, Write};
 
-type Failure = Box<dyn std::error::Error>;
+type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 /// The metadata of a moment, in temporary files.
 pub struct Moment {
@@ -47,9 +46,9 @@ impl Until {
     }
 }
 
-pub async fn moment(bucket: &dyn Bucket, catalogue: &Catalogue, volume: &str, until: Until) -> Result<Moment, CliError> {
+pub async fn moment(bucket: &dyn Bucket, catalogue: &Catalogue, volume: &str, until: Until) -> Result<Moment, Error> {
     let at_us = until.time_us();
-    let failed = |what: String| CliError::failed(what, "`farshore backup` shows which times each bucket has");
+    let failed = |what: String| Error::failed(what, "`farshore backup` shows which times each bucket has");
     let none = || {
         failed(format!(
             "{} has no backup of {volume} from {} or before",

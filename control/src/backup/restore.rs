@@ -1,0 +1,294 @@
+//! Restores a moment of a backup as a new volume.
+
+use super::beside::{self, Launcher};
+use super::copy::{Counts, TreeCopy, ask};
+use super::journal::{Journal, Plan, Request};
+use super::list::{RegionBackup, find};
+use super::replay::{self, Moment, Until};
+use crate::buckets::Buckets;
+use crate::connect::{self, ClientOptions};
+use crate::progress::Unit;
+use crate::{Context, Deployment, Error, volume_error};
+use farshore_backup::{Catalogue, Window};
+use farshore_client::Durable;
+use farshore_meta::kv::{StorageError, Store};
+use farshore_types::{Attr, BlockKey, Ino, NodeKind, Query, QueryReply, SliceId, VolumeRecord, blocks_of, rfc3339};
+use futures::future::join_all;
+use std::path::PathBuf;
+
+/// Unconfirmed blocks that are looked for at once.
+const LOOKUPS_AT_ONCE: usize = 32;
+
+/// The options of [`Deployment::restore`].
+#[derive(Clone, Debug)]
+pub struct RestoreOptions {
+    /// The volume whose backup is read. The topology need not declare it.
+    pub volume: String,
+    /// The new volume. If the topology declares it, it must be empty. Otherwise it gets a deployment of one node.
+    pub name: String,
+    /// `None` means the last moment whose blocks the buckets have.
+    pub at: Option<RestoreTime>,
+    /// The directory of the backup that becomes the new root, such as `/`.
+    pub path: String,
+    /// The region whose bucket is read. `None` means the one whose backup reaches furthest.
+    pub from: Option<String>,
+    /// The directory of this machine that gets the journal `NAME.restore`, and the directory `NAME` of a new deployment.
+    pub directory: PathBuf,
+}
+
+/// The moment that a restore is asked for.
+#[derive(Clone, Debug)]
+pub struct RestoreTime {
+    /// The moment as the operator has named it. An unfinished restore is continued if this is the same, although `2h` is a later
+    /// moment by then.
+    pub text: String,
+    /// In microseconds since 1970.
+    pub time_us: u64,
+}
+
+/// The outcome of [`Deployment::restore`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+#[must_use = "files may lack blocks"]
+pub struct Restored {
+    /// The time of the last change that the new volume has, in microseconds since 1970.
+    pub time_us: u64,
+    /// The number of restored names of all kinds.
+    pub names: u64,
+    pub bytes: u64,
+    /// The directory of the new deployment, if the volume has got one.
+    pub directory: Option<PathBuf>,
+    /// The number of files that have holes where no bucket had a block. A note names each of them.
+    pub partial_files: u64,
+    /// The journal, if it stays because a bucket that has not answered may have those blocks. A repeated restore then asks for them again.
+    pub unfinished: Option<PathBuf>,
+}
+
+/// The metadata that is restored, and the backup that it comes from.
+struct Chosen<'a> {
+    from: &'a RegionBackup<'a>,
+    moment: Moment,
+}
+
+impl Deployment {
+    /// Restores a moment of a backup as a new volume, and copies every block. It reads only buckets, and changes nothing of the old
+    /// volume. After a break, a call with the same options goes on.
+    pub async fn restore(&self, options: &RestoreOptions, launcher: &dyn Launcher) -> Result<Restored, Error> {
+        let RestoreOptions { volume, name, path, .. } = options;
+        if name == volume {
+            return Err(Error::invalid("--as names the volume itself, whose blocks are in the way", "choose another name"));
+        }
+        let mut journal = Journal::open(options.directory.join(format!("{name}.restore")))?;
+        let request = Request { volume: volume.clone(), path: path.clone(), at: options.at.as_ref().map(|at| at.text.clone()) };
+        let until = until(&self.context, options, &request, &journal)?;
+        let (found, _) = find(self, volume, options.from.as_deref()).await?;
+        let replayed = Chosen::replay(furthest(&found, until.time_us()), volume, until).await;
+        let mut chosen =
+            replayed.map_err(|error| if journal.plan.is_some() { begin_anew(error.what, &journal) } else { error })?;
+        let record = record_of(&chosen.moment)?;
+        let buckets = Buckets::new(self, &record).patient();
+        if options.at.is_none()
+            && journal.plan.is_none()
+            && let Some((other, window)) = last_confirmed(&found)
+            && !has_blocks(&chosen.moment, &chosen.from.catalogue, &buckets).await?
+        {
+            self.context.note(&format!(
+                "the changes up to {} lack blocks, so the last complete moment is restored; `--at 0s` takes them, with holes",
+                rfc3339(chosen.moment.header.time.0)
+            ));
+            chosen = Chosen::replay(other, volume, Until::Time(window.until_us)).await?;
+        }
+        let Chosen { from, moment } = chosen;
+        let (top, time_us) = (directory(&moment, path)?, moment.header.time.0);
+        if options.at.is_some() && !moment.is_exact {
+            let time = rfc3339(time_us);
+            self.context.note(&format!("the backup ends with the change of {time}; if there were later ones, it lacks them"));
+        }
+        let (home, is_beside) = (options.directory.join(name), self.topology.volume(name).is_none());
+        let topology = is_beside.then(|| launcher.place(&beside::topology(self, from.region, name, &record)?)).transpose()?;
+        if is_beside && journal.plan.is_none() && home.symlink_metadata().is_ok() {
+            let what = format!("{} exists, and is no unfinished restore", home.display());
+            return Err(Error::refused(what, "choose another name with --as"));
+        }
+        begin(&self.context, &mut journal, request, &moment)?;
+        let target = match &topology {
+            Some(topology) => beside::start(&self.context, launcher, &home, topology).await?,
+            None => self.clone(),
+        };
+        let counts = copy(&moment, &buckets, &journal, Top { path, attr: top }, &target).await?;
+        let partial_files = counts.partial.into_inner();
+        let unfinished = (partial_files > 0 && buckets.may_have_more()).then(|| journal.path().to_owned());
+        if unfinished.is_none() {
+            journal.end()?;
+        }
+        let (names, bytes) = (counts.names.into_inner(), counts.bytes.into_inner() + counts.kept_bytes.into_inner());
+        Ok(Restored { time_us, names, bytes, directory: is_beside.then_some(home), partial_files, unfinished })
+    }
+}
+
+impl<'a> Chosen<'a> {
+    async fn replay(from: &'a RegionBackup<'a>, volume: &str, until: Until) -> Result<Chosen<'a>, Error> {
+        Ok(Chosen { from, moment: replay::moment(&*from.bucket, &from.catalogue, volume, until).await? })
+    }
+}
+
+fn record_of(moment: &Moment) -> Result<VolumeRecord, Error> {
+    let record = moment.store.read().and_then(|kv| farshore_meta::volume(&*kv)).map_err(unreadable)?;
+    record.ok_or_else(|| Error::failed("the backup has no record of its volume", ""))
+}
+
+fn unreadable(error: StorageError) -> Error {
+    Error::failed(format!("the backup's state cannot be read: {error}"), "")
+}
+
+fn begin_anew(what: String, journal: &Journal) -> Error {
+    let journal = journal.path().display();
+    Error::failed(what, format!("to begin anew, choose another name with --as, or remove {journal} and what it has restored"))
+}
+
+/// Where the replay ends: at the moment of an unfinished restore, or else at the one that is asked for.
+fn until(context: &Context, options: &RestoreOptions, request: &Request, journal: &Journal) -> Result<Until, Error> {
+    let Some(plan) = &journal.plan else { return Ok(Until::Time(options.at.as_ref().map_or(u64::MAX, |at| at.time_us))) };
+    if plan.request != *request {
+        let Request { volume, path, at } = &plan.request;
+        let at = at.as_ref().map(|at| format!(" --at {at:?}")).unwrap_or_default();
+        let command = format!("farshore restore {volume}{at} --path {path:?} --as {}", options.name);
+        return Err(begin_anew(format!("another restore is unfinished, which `{command}` continues"), journal));
+    }
+    context.note("this continues a restore that was broken off");
+    Ok(Until::Entry { checkpoint_us: plan.checkpoint_us, index: plan.index })
+}
+
+/// The backup whose log reaches furthest after a moment, in the latest history. A primary that was cut off may have gone on with its own
+/// bucket's backup after a failover.
+fn furthest<'a, 'w>(found: &'a [RegionBackup<'w>], at_us: u64) -> &'a RegionBackup<'w> {
+    let reach = |RegionBackup { catalogue, .. }: &&RegionBackup| {
+        let until = catalogue.windows().iter().filter(|window| window.from_us <= at_us).map(|window| window.until_us).max();
+        (catalogue.before(at_us).map(|checkpoint| checkpoint.failovers), until)
+    };
+    found.iter().max_by_key(reach).expect("there is at least one")
+}
+
+/// The latest window that some bucket can restore by itself.
+fn last_confirmed<'a, 'w>(found: &'a [RegionBackup<'w>]) -> Option<(&'a RegionBackup<'w>, Window)> {
+    let windows = found.iter().filter_map(|backup| Some((backup, backup.catalogue.confirmed().pop()?)));
+    windows.max_by_key(|(_, window)| (window.failovers, window.until_us))
+}
+
+/// Whether the buckets have those blocks of a backup's last moment that were added after its last confirmed one.
+async fn has_blocks(moment: &Moment, catalogue: &Catalogue, buckets: &Buckets<'_>) -> Result<bool, Error> {
+    let confirmed = catalogue.confirmed_until(moment.checkpoint.failovers).unwrap_or_default();
+    let mut after = None;
+    loop {
+        let blocks = next_blocks(moment, confirmed, buckets.record, &mut after).map_err(unreadable)?;
+        if blocks.is_empty() {
+            return Ok(true);
+        }
+        for batch in blocks.chunks(LOOKUPS_AT_ONCE) {
+            let lookups: Vec<_> = batch.iter().map(|block| buckets.has(*block)).collect();
+            if join_all(lookups).await.contains(&false) {
+                return Ok(false);
+            }
+        }
+    }
+}
+
+/// The blocks of the next slices that were added after the index `confirmed`. Moves `after` to the last of these slices. A transaction
+/// belongs to its thread, so none stays open while the buckets are asked.
+fn next_blocks(
+    moment: &Moment,
+    confirmed: u64,
+    record: &VolumeRecord,
+    after: &mut Option<SliceId>,
+) -> Result<Vec<BlockKey>, StorageError> {
+    let (kv, mut blocks) = (moment.store.read()?, vec![]);
+    for slice in farshore_meta::live_slices(&*kv, after.unwrap_or(SliceId(0)), None)? {
+        let (id, slice) = slice?;
+        if Some(id) > *after && slice.added.0 > confirmed {
+            blocks.extend(blocks_of(id, slice.size, record.block_size));
+            *after = Some(id);
+        }
+        if blocks.len() >= LOOKUPS_AT_ONCE {
+            break;
+        }
+    }
+    Ok(blocks)
+}
+
+/// Records the moment in the journal, or checks that it is the one which the journal has.
+fn begin(context: &Context, journal: &mut Journal, request: Request, moment: &Moment) -> Result<(), Error> {
+    let chain = blake3::Hash::from_bytes(moment.header.chain.0).to_hex().to_string();
+    if journal.plan.as_ref().is_some_and(|plan| plan.chain != chain) {
+        return Err(begin_anew("no bucket that answers has the moment of the unfinished restore".to_owned(), journal));
+    }
+    if !journal.begin(Plan { request, checkpoint_us: moment.checkpoint.time_us, index: moment.header.index.0, chain })? {
+        context.note(&format!("{} cannot be written, so this restore cannot go on after a break", journal.path().display()));
+    }
+    Ok(())
+}
+
+/// The directory at a path of the moment.
+fn directory(moment: &Moment, path: &str) -> Result<Attr, Error> {
+    let attr = |query: Query| match ask(&moment.store, path.as_bytes(), &query)? {
+        QueryReply::Attr(attr) if attr.kind == NodeKind::Directory => Ok(attr),
+        _ => Err(Error::invalid(format!("--path: {path} was no directory then"), "name the directory that has it")),
+    };
+    let mut names = path.split('/').filter(|name| !name.is_empty());
+    names.try_fold(attr(Query::GetAttr { ino: Ino::ROOT })?, |parent, name| {
+        attr(Query::Lookup { parent: parent.ino, name: name.into() })
+    })
+}
+
+/// The directory of the backup that becomes the new root.
+struct Top<'a> {
+    path: &'a str,
+    attr: Attr,
+}
+
+async fn copy(
+    moment: &Moment,
+    buckets: &Buckets<'_>,
+    journal: &Journal,
+    top: Top<'_>,
+    target: &Deployment,
+) -> Result<Counts, Error> {
+    let spec = target.volume(None)?;
+    let mut config = connect::config(target, spec, &ClientOptions::default()).await?;
+    (config.background_jobs, config.durable) = (false, Durable::AtClose);
+    let (volume, root) = (connect::connect(&target.context, config).await?, format!("{}:/", spec.name));
+    let (context, progress) = (&target.context, target.context.task("restoring", Unit::Bytes, None));
+    let (uuid, counts) = (volume.record().uuid, Counts::default());
+    let is_resumed = journal.has_target(uuid);
+    let tree = TreeCopy { store: &moment.store, buckets, journal, is_resumed, to: &volume, context, progress, counts };
+    let copy = async {
+        if !is_resumed {
+            if !volume.readdir(Ino::ROOT, None, 1).await.map_err(|error| volume_error(&root, &error))?.0.is_empty() {
+                journal.end()?;
+                let what = format!("{root} is not empty, and no restore into it is unfinished in this directory");
+                return Err(Error::refused(what, "empty it, or choose another name with --as"));
+            }
+            journal.set_target(uuid)?;
+        }
+        tree.run(top.path.as_bytes(), top.attr).await
+    };
+    let copied = copy.await;
+    drop(tree.progress);
+    copied.and(volume.shutdown().await.map_err(|error| volume_error(&root, &error)))?;
+    Ok(tree.counts)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn is_send(_: impl Send) {}
+
+    /// The compiler makes this check.
+    #[test]
+    fn the_operations_can_be_spawned() {
+        let _ = |deployment: &Deployment, options: &RestoreOptions, launcher: &dyn Launcher| {
+            is_send(deployment.backups(None));
+            is_send(deployment.restore(options, launcher));
+        };
+    }
+}

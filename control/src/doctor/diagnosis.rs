@@ -1,0 +1,171 @@
+//! Runs all checks: from this machine, and by each running node from its own.
+
+use super::{Report, bucket, machine, volume};
+use crate::deployment::hosts;
+use crate::deployment::record::Record;
+use crate::{Deployment, Error};
+use farshore_types::topology::{NodeInRegion, Topology};
+use farshore_wire::admin::{AdminAnswer, AdminCall};
+use farshore_wire::admin_client::{AdminClient, unexpected};
+use farshore_wire::doctor::{Finding, Severity};
+use futures::future::join_all;
+use serde::Serialize;
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// How long a node may take to report its clock, and to run all checks.
+const ANSWER_MAX: Duration = Duration::from_secs(5);
+const EXAMINATION_MAX: Duration = Duration::from_secs(120);
+
+/// The options of [`Deployment::doctor`].
+#[derive(Clone, Debug, Default)]
+pub struct DoctorOptions {
+    /// Keep only the findings about the bucket of this region.
+    pub bucket: Option<String>,
+}
+
+/// The outcome of [`Deployment::doctor`].
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct Diagnosis {
+    pub findings: Vec<SourcedFinding>,
+    /// Whether everything works, and nothing would lose data.
+    pub passed: bool,
+}
+
+/// A finding, and the machine from which it was made.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct SourcedFinding {
+    /// `here`, or the name of a node.
+    pub from: String,
+    #[serde(flatten)]
+    pub finding: Finding,
+}
+
+/// The findings of this machine, and the nodes that have answered it.
+struct Local<'a> {
+    findings: Vec<Finding>,
+    answering: Vec<NodeInRegion<'a>>,
+}
+
+impl Deployment {
+    /// Checks the buckets, the nodes, the disks and the volume. What does not run yet is checked from this machine alone.
+    pub async fn doctor(&self, options: &DoctorOptions) -> Result<Diagnosis, Error> {
+        let only = options.bucket.as_deref().map(|name| self.region(name)).transpose()?;
+        let only = only.map(|region| format!("bucket {}", region.name));
+        let record = Record::load(&self.dir)?;
+        let running = running(self, record.as_ref())?;
+        let Local { findings: mut here, answering } =
+            examine_here(self, record.as_ref(), running.as_ref(), self.dir.root().to_owned()).await?;
+        if let (Some(running), None) = (&running, &only)
+            && has_volume(self, record.as_ref(), running).await?
+        {
+            here.extend(volume::examine(self, running).await?);
+        }
+        let mut findings: Vec<_> = here.into_iter().map(|finding| SourcedFinding { from: "here".to_owned(), finding }).collect();
+        if !answering.is_empty() {
+            let client = self.admin(EXAMINATION_MAX)?;
+            let asked: Vec<_> = answering.into_iter().map(|member| ask(&client, member)).collect();
+            findings.extend(join_all(asked).await.into_iter().flatten());
+        }
+        findings.retain(|one| only.as_ref().is_none_or(|only| one.finding.subject == *only));
+        Ok(Diagnosis { passed: findings.iter().all(|one| one.finding.severity < Severity::Failed), findings })
+    }
+
+    /// Makes the checks with which a node answers [`Deployment::doctor`]. It must be called on the machine of that node.
+    pub async fn examine_machine(&self, node: &str) -> Result<Vec<Finding>, Error> {
+        let record = Record::load(&self.dir)?;
+        let running = running(self, record.as_ref())?;
+        Ok(examine_here(self, record.as_ref(), running.as_ref(), self.dir.node(node)).await?.findings)
+    }
+}
+
+/// The topology whose nodes should answer. `None` if the deployment does not run yet; it has no certificates then.
+fn running(deployment: &Deployment, record: Option<&Record>) -> Result<Option<Topology>, Error> {
+    Ok(match record {
+        Some(record) if !record.has_hosts() => Some(record.running(&deployment.dir)?),
+        _ => hosts::has_hosts(deployment)?.then(|| deployment.topology.clone()),
+    })
+}
+
+/// Checks the buckets, the way to each node, and the disk of `directory`.
+async fn examine_here<'a>(
+    deployment: &Deployment,
+    record: Option<&Record>,
+    running: Option<&'a Topology>,
+    directory: PathBuf,
+) -> Result<Local<'a>, Error> {
+    let nodes: Vec<NodeInRegion<'a>> = running.into_iter().flat_map(Topology::nodes).collect();
+    let mut reached = vec![];
+    if !nodes.is_empty() {
+        let client = deployment.admin(ANSWER_MAX)?;
+        let asked: Vec<_> = nodes.iter().map(|member| machine::node(&client, member.node)).collect();
+        reached = join_all(asked).await;
+    }
+    let buckets = buckets(deployment, record).await;
+    let disk = tokio::task::spawn_blocking(move || machine::disk(&directory)).await;
+    let disk = disk.map_err(|error| Error::failed(format!("the check of the disk has not ended: {error}"), ""))?;
+    let answering =
+        nodes.into_iter().zip(&reached).filter(|(_, found)| found.iter().all(|finding| finding.severity < Severity::Failed));
+    Ok(Local { answering: answering.map(|(member, _)| member).collect(), findings: [buckets, reached.concat(), disk].concat() })
+}
+
+/// Whether the deployment was bootstrapped. Before that, its nodes have no leader and need none.
+async fn has_volume(deployment: &Deployment, record: Option<&Record>, running: &Topology) -> Result<bool, Error> {
+    if record.is_some_and(|record| running.nodes().any(|member| record.is_founded(&member.region.name))) {
+        return Ok(true);
+    }
+    let addresses: Vec<String> = running.nodes().map(|member| member.node.address()).collect();
+    Ok(deployment.admin(ANSWER_MAX)?.health_of_all(&addresses).await.iter().flatten().any(|node| node.volume.is_some()))
+}
+
+/// Checks all buckets but the embedded ones that were never started.
+async fn buckets(deployment: &Deployment, record: Option<&Record>) -> Vec<Finding> {
+    let mut checks = vec![];
+    for region in deployment.topology.regions() {
+        if region.bucket.embedded.is_none() || deployment.dir.secret(&region.name).exists() {
+            checks.push(bucket::examine(deployment, record, region, record.is_some_and(|record| record.is_marked(region))));
+        }
+    }
+    let mut findings = join_all(checks).await.concat();
+    if let Some(witness) = deployment.topology.witness() {
+        findings.extend(bucket::examine_witness(deployment, &witness.bucket).await);
+    }
+    findings
+}
+
+/// Asks a node to examine its machine, and returns its findings.
+async fn ask(client: &AdminClient, member: NodeInRegion<'_>) -> Vec<SourcedFinding> {
+    let (name, address) = (&member.node.name, member.node.address());
+    let mut report = Report::about(format!("node {name}"));
+    match client.call(&address, &AdminCall::Examine).await {
+        Ok(AdminAnswer::Examined { findings }) => report.findings = findings,
+        other => {
+            let error = other.map_or_else(|error| error, |answer| unexpected(&address, &answer));
+            report.add("checks", Severity::Unknown, error, "run `farshore doctor` on its machine");
+        }
+    }
+    for finding in report.findings.iter_mut().filter(|finding| finding.check == bucket::KEYS) {
+        finding.severity = Severity::Unknown;
+        finding.mend =
+            format!("a node needs no credentials; run `farshore doctor` on a machine in {} that has them", member.region.name);
+    }
+    report.findings.into_iter().map(|finding| SourcedFinding { from: name.clone(), finding }).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn is_send(_: impl Send) {}
+
+    /// The compiler makes this check.
+    #[test]
+    fn the_operations_can_be_spawned() {
+        let _ = |deployment: &Deployment, options: &DoctorOptions| {
+            is_send(deployment.doctor(options));
+            is_send(deployment.examine_machine(""));
+        };
+    }
+}

@@ -1,0 +1,288 @@
+//! Tokens, which say who may do what in a volume.
+
+use crate::deployment::running::call_primary;
+use crate::deployment::{secrets, tls};
+use crate::observe::{CALL_DEADLINE, addresses};
+use crate::{Deployment, Error, io_error};
+use farshore_objects::Credentials;
+use farshore_types::topology::RegionSpec;
+use farshore_types::{Access, Grant, Ino, LogTime, Token, TokenId, rfc3339};
+use farshore_wire::admin::{AdminAnswer, AdminCall};
+use farshore_wire::admin_client::unexpected;
+use farshore_wire::authority::LIFETIME_MAX;
+use farshore_wire::tls::{Holder, Identity, Material};
+use farshore_wire::token::{self, BucketKeys, TokenFile};
+use futures::future::join_all;
+use serde::Serialize;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// A token's certificate outlives the token by this much, so that the client can still connect and learn that its token has expired.
+const CERTIFICATE_SPARE: Duration = Duration::from_secs(7 * 86_400);
+/// How long an operation waits for the mirrors to apply its change, and the pause between two queries.
+const MIRROR_WAIT: Duration = Duration::from_secs(5);
+const MIRROR_POLL: Duration = Duration::from_millis(50);
+
+/// The options of [`Deployment::create_token`]. [`TokenOptions::new`] gives the defaults.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct TokenOptions {
+    pub volume: String,
+    pub access: Access,
+    /// The file that is written. Only a client's token file is replaced.
+    pub out: PathBuf,
+    /// Whether it also makes operators' calls. Such a token reads and writes the whole volume.
+    pub is_operator: bool,
+    /// The directory that its clients see as the root.
+    pub subdir: String,
+    /// The networks from which it may be used, such as `10.1.0.0/16`. An empty list means all.
+    pub from: Vec<String>,
+    /// How long it is valid. `None` means until it is revoked.
+    pub expires: Option<Duration>,
+    /// Whether its clients copy blocks and merge small writes. Only those of a read-write token can.
+    pub background_jobs: bool,
+    /// Its purpose. The default is the name of its file.
+    pub name: Option<String>,
+    /// Credentials for the buckets of some regions, by the region's name, instead of the topology's.
+    pub credentials: Vec<(String, Credentials)>,
+    /// The client's certificate, if this machine lacks the CA's key.
+    pub certificate: Option<CertificateFiles>,
+}
+
+impl TokenOptions {
+    /// A token for the whole volume and for any network, which does not expire.
+    pub fn new(volume: impl Into<String>, access: Access, out: impl Into<PathBuf>) -> TokenOptions {
+        TokenOptions {
+            volume: volume.into(),
+            access,
+            out: out.into(),
+            is_operator: false,
+            subdir: "/".to_owned(),
+            from: vec![],
+            expires: None,
+            background_jobs: true,
+            name: None,
+            credentials: vec![],
+            certificate: None,
+        }
+    }
+}
+
+/// The files of a certificate and of its key.
+#[derive(Clone, Debug)]
+pub struct CertificateFiles {
+    pub certificate: PathBuf,
+    pub key: PathBuf,
+}
+
+/// A token without its secret. The fields mean what those of [`TokenOptions`] do.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct TokenInfo {
+    pub id: String,
+    pub name: String,
+    pub access: Access,
+    pub operator: bool,
+    pub subdir: String,
+    pub from: Vec<String>,
+    pub background_jobs: bool,
+    /// When it expires, as RFC 3339 writes it.
+    pub expires: Option<String>,
+    pub expired: bool,
+}
+
+impl TokenInfo {
+    fn of(token: Token) -> TokenInfo {
+        TokenInfo {
+            expired: token.has_expired(now()),
+            id: token.id.to_string(),
+            name: token.name,
+            access: token.grant.access,
+            operator: token.grant.is_operator,
+            subdir: token.subdir,
+            from: token.from,
+            background_jobs: token.grant.background_jobs,
+            expires: token.expires.map(|at| rfc3339(at.0)),
+        }
+    }
+}
+
+/// The tokens that one cluster knows.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct TokenList {
+    pub tokens: Vec<TokenInfo>,
+    /// How old a mirror's list may be. `None` if it does not hear its primary.
+    pub age_seconds: Option<f64>,
+}
+
+/// The outcome of [`Deployment::create_token`] and [`Deployment::revoke_token`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct TokenChange {
+    pub token: TokenInfo,
+    /// The regions whose clusters have not confirmed the change yet. It takes effect there when they have caught up.
+    pub unconfirmed: Vec<String>,
+}
+
+impl Deployment {
+    /// Makes a token, and writes the file that has all that its clients need.
+    pub async fn create_token(&self, options: &TokenOptions) -> Result<TokenChange, Error> {
+        self.volume(Some(&options.volume))?;
+        if options.out.exists() && !TokenFile::read(&options.out).is_ok_and(|file| file.has_secret()) {
+            return Err(Error::invalid(
+                format!("--out: {} exists, but is not a client's token file", options.out.display()),
+                "name another file",
+            ));
+        }
+        let id = TokenId(rand::random());
+        let secret = token::secret(id, rand::random());
+        let token = describe(options, id, &secret)?;
+        let mut file = TokenFile::of(Material { token: secret, ..certificate(self, options, &token.name)? });
+        file.nodes = self.topology.clusters().flat_map(addresses).collect();
+        (file.access, file.background_jobs) = (Some(token.grant.access), Some(token.grant.background_jobs));
+        file.buckets = bucket_keys(self, options)?;
+        call_primary(self, &AdminCall::TokenAdd { token: token.clone() }).await?;
+        if let Err(error) = tls::write(&options.out, &file.text()) {
+            // Nobody has the token's secret, so a failed revocation does no harm.
+            let _ = call_primary(self, &AdminCall::TokenRevoke { id }).await;
+            return Err(error);
+        }
+        Ok(TokenChange { token: TokenInfo::of(token), unconfirmed: mirrors_behind(self, id, true).await })
+    }
+
+    /// The tokens that the cluster of a region knows. `None` means the only volume, and the primary.
+    pub async fn tokens(&self, volume: Option<&str>, region: Option<&str>) -> Result<TokenList, Error> {
+        self.volume(volume)?;
+        let (tokens, age_seconds) = tokens(self, region).await?;
+        Ok(TokenList { tokens: tokens.into_iter().map(TokenInfo::of).collect(), age_seconds })
+    }
+
+    /// Revokes the token with this id. The credentials of buckets in its file work until the operator changes them.
+    pub async fn revoke_token(&self, volume: &str, id: &str) -> Result<TokenChange, Error> {
+        self.volume(Some(volume))?;
+        let (known, _) = tokens(self, None).await?;
+        let Some(token) = TokenId::parse(id).and_then(|id| known.into_iter().find(|token| token.id == id)) else {
+            // The error omits the argument, which may be a secret that was pasted by mistake.
+            return Err(Error::refused(format!("{volume} has no token with this id"), "`farshore token list` shows the ids"));
+        };
+        call_primary(self, &AdminCall::TokenRevoke { id: token.id }).await?;
+        let unconfirmed = mirrors_behind(self, token.id, false).await;
+        Ok(TokenChange { token: TokenInfo::of(token), unconfirmed })
+    }
+}
+
+/// Builds the token's record for the clusters. The primary resolves `subdir` to the root inode.
+fn describe(options: &TokenOptions, id: TokenId, secret: &str) -> Result<Token, Error> {
+    if let Some(wrong) = options.from.iter().find(|text| token::network(text).is_none()) {
+        return Err(Error::invalid(format!("--from: {wrong:?} is no network"), "write for example 10.1.0.0/16"));
+    }
+    if !options.subdir.starts_with('/') {
+        return Err(Error::invalid(format!("--subdir: {:?} is not absolute", options.subdir), "write for example /projects/ada"));
+    }
+    let access = options.access;
+    if options.is_operator && (access != Access::ReadWrite || options.subdir != "/") {
+        return Err(Error::invalid("an operator's token cannot be restricted", "give it read-write access to the whole volume"));
+    }
+    let background_jobs = options.background_jobs && access == Access::ReadWrite;
+    let expiry = |lifetime: Duration| LogTime(now().0.saturating_add(lifetime.min(LIFETIME_MAX).as_micros() as u64));
+    Ok(Token {
+        id,
+        hash: token::hash(secret.as_bytes()),
+        name: options.name.clone().unwrap_or_else(|| options.out.file_stem().unwrap_or_default().to_string_lossy().into_owned()),
+        grant: Grant { access, root: Ino::ROOT, background_jobs, is_operator: options.is_operator },
+        subdir: options.subdir.clone(),
+        from: options.from.clone(),
+        expires: options.expires.map(expiry),
+    })
+}
+
+fn now() -> LogTime {
+    LogTime(farshore_wire::wall_us())
+}
+
+fn certificate(deployment: &Deployment, options: &TokenOptions, name: &str) -> Result<Material, Error> {
+    let Some(CertificateFiles { certificate, key }) = &options.certificate else {
+        let lifetime = options.expires.map_or(LIFETIME_MAX, |lifetime| lifetime.saturating_add(CERTIFICATE_SPARE));
+        let issued = tls::issue(&deployment.dir, &deployment.topology.name, Holder::Client, name, lifetime);
+        return issued.map_err(|error| Error { fix: format!("{}; or give --certificate and --key", error.fix), ..error });
+    };
+    let read = |path: &Path| crate::input::text(path).map_err(|error| io_error("read", path, &error));
+    let material = Material { certificate: read(certificate)?, key: read(key)?, ..deployment.identity()?.material() };
+    // Any other certificate would have all rights without the token.
+    match Identity::fixed(material.clone()).map(|identity| identity.holder()) {
+        Ok(Holder::Client) => Ok(material),
+        other => {
+            let why = other.err().unwrap_or_else(|| format!("it is not for {}", Holder::Client.name(&deployment.topology.name)));
+            Err(Error::invalid(format!("--certificate: {why}"), "see docs/SECURITY.md"))
+        }
+    }
+}
+
+fn bucket_keys(deployment: &Deployment, options: &TokenOptions) -> Result<Vec<BucketKeys>, Error> {
+    for (region, _) in &options.credentials {
+        deployment.region(region)?;
+    }
+    let of_region = |region: &RegionSpec| {
+        if let Some((_, keys)) = options.credentials.iter().find(|(name, _)| *name == region.name) {
+            return Ok(keys.clone());
+        }
+        let own = secrets::of_region(&deployment.dir, &deployment.topology, region)?;
+        if options.access != Access::ReadOnly || own.is_chain() {
+            return Ok(own);
+        }
+        region.bucket.embedded.as_ref().map(|_| farshore_objects::read_only_keys(&own)).ok_or_else(|| {
+            let what =
+                format!("the topology's credentials for the bucket of {} can write, and the token is read-only", region.name);
+            Error::invalid(what, format!("give credentials that can only read with --keys {}=FILE", region.name))
+        })
+    };
+    let entry = |region: &RegionSpec| Ok(BucketKeys { url: region.bucket.url.to_string(), keys: of_region(region)?.text() });
+    deployment.topology.regions().iter().map(entry).collect()
+}
+
+/// The tokens of a cluster, and how old that list may be.
+async fn tokens(deployment: &Deployment, region: Option<&str>) -> Result<(Vec<Token>, Option<f64>), Error> {
+    let client = deployment.admin(CALL_DEADLINE)?;
+    let answer = match region {
+        Some(name) => client.call_leader(&addresses(deployment.region(name)?), &AdminCall::Tokens).await?.1,
+        None => call_primary(deployment, &AdminCall::Tokens).await?,
+    };
+    match answer {
+        AdminAnswer::Tokens { tokens, age_seconds } => Ok((tokens, age_seconds)),
+        other => Err(unexpected(region.unwrap_or("the primary"), &other).into()),
+    }
+}
+
+/// Waits briefly until every cluster has the token (`has`) or has dropped it. Returns the regions that have not confirmed that.
+async fn mirrors_behind(deployment: &Deployment, id: TokenId, has: bool) -> Vec<String> {
+    let asked: Vec<_> = deployment.topology.clusters().map(|region| if_behind(deployment, &region.name, id, has)).collect();
+    join_all(asked).await.into_iter().flatten().collect()
+}
+
+/// Returns the region's name unless its cluster confirms the change in time.
+async fn if_behind(deployment: &Deployment, region: &str, id: TokenId, has: bool) -> Option<String> {
+    let agreed = async {
+        while !tokens(deployment, Some(region)).await.is_ok_and(|(known, _)| known.iter().any(|token| token.id == id) == has) {
+            tokio::time::sleep(MIRROR_POLL).await;
+        }
+    };
+    tokio::time::timeout(MIRROR_WAIT, agreed).await.is_err().then(|| region.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn is_send(_: impl Send) {}
+
+    /// The compiler makes this check.
+    #[test]
+    fn the_operations_can_be_spawned() {
+        let _ = |deployment: &Deployment, options: &TokenOptions| {
+            is_send(deployment.create_token(options));
+            is_send(deployment.tokens(None, None));
+            is_send(deployment.revoke_token("", ""));
+        };
+    }
+}

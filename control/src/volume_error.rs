@@ -1,0 +1,17 @@
+//! Turns the failure of an operation on a volume's file into an [`Error`].
+
+use crate::Error;
+use farshore_client::FsError;
+use farshore_types::ErrorKind;
+
+/// The error of a failed operation, with its path as it is to be shown.
+pub fn volume_error(path: &str, error: &FsError) -> Error {
+    let fix = if error.is(ErrorKind::NotFound) {
+        "is the path right? `farshore ls` shows what is there"
+    } else if error.is(ErrorKind::ReadOnly) {
+        "write at the primary, or from here with `farshore mount --flip`"
+    } else {
+        ""
+    };
+    Error::failed(format!("{path}: {error}"), fix)
+}

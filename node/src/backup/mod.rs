@@ -1,0 +1,5 @@
+//! Backs up a volume's metadata to buckets (decision 0095). The crate `farshore-backup` has the formats.
+
+mod confirm;
+mod older_copy;
+pub mod upload;
