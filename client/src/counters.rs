@@ -1,5 +1,6 @@
 //! Counters of a client: exported to `/metrics` under the names that operators know, and readable by tests.
 
+use crate::error::errno_name;
 use crate::health::{Health, WaitingWrite};
 use farshore_types::BlockKey;
 use metrics::{Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
@@ -53,6 +54,21 @@ pub fn describe_metrics() {
         "Size of all blocks in a cache directory, also those of other mounts."
     );
     describe_gauge!("farshore_cache_usable", Unit::Count, "1, or 0 while a cache directory fails or has no room.");
+    describe_counter!(
+        "farshore_fuse_failures_total",
+        Unit::Count,
+        "Requests of the kernel that a mount has answered with an error, by operation and errno."
+    );
+    describe_counter!(
+        "farshore_library_failures_total",
+        Unit::Count,
+        "Calls of the client library on paths and files that have failed, by operation and errno."
+    );
+}
+
+/// Counts a failed call on a path or a file.
+pub(crate) fn call_failed(operation: &'static str, errno: i32) {
+    counter!("farshore_library_failures_total", "operation" => operation, "errno" => errno_name(errno)).increment(1);
 }
 
 /// Counters of one client.

@@ -1,5 +1,6 @@
 //! Errors of file system operations, and the errno value of each.
 
+use crate::fs::Cause;
 use crate::session::OpError;
 use farshore_types::ErrorKind;
 use std::fmt;
@@ -92,6 +93,34 @@ impl FsError {
             FsErrorKind::Closed => libc::ESHUTDOWN,
         }
     }
+}
+
+impl Cause {
+    /// The errno value that a program would get from a mount.
+    pub fn errno(&self) -> i32 {
+        match self {
+            Cause::Volume(error) => error.errno(),
+            Cause::PermissionDenied(_) => libc::EACCES,
+            Cause::NotPermitted(_) => libc::EPERM,
+            Cause::TooManyLinks => libc::ELOOP,
+        }
+    }
+}
+
+/// The name of an errno value that this crate returns, for the labels of metrics.
+pub(crate) fn errno_name(errno: i32) -> &'static str {
+    macro_rules! names {
+        ($($name:ident)*) => {
+            match errno {
+                $(libc::$name => stringify!($name),)*
+                _ => "other",
+            }
+        };
+    }
+    names!(
+        EACCES EBADF EBUSY EEXIST EFBIG EINTR EINVAL EIO EISDIR ELOOP EMLINK ENAMETOOLONG ENFILE ENOENT ENOMEM ENOSPC ENOSYS ENOTDIR
+        ENOTEMPTY ENOTTY EOPNOTSUPP EPERM EROFS ESHUTDOWN ESTALE
+    )
 }
 
 fn errno_of(kind: ErrorKind) -> i32 {

@@ -54,7 +54,7 @@ pub struct MountStats {
 
 impl MountStats {
     /// Collects all statistics except those of the kernel's requests.
-    pub(crate) fn of(volume: &Volume) -> MountStats {
+    pub fn of(volume: &Volume) -> MountStats {
         let counters = volume.counters();
         MountStats {
             cpu_seconds: usage::cpu_seconds(),

@@ -426,7 +426,7 @@ fn recorded(record: &VolumeRecord) -> Vec<Recorded> {
 impl Opener {
     async fn open(&self, of: &Recorded, counters: &Arc<Counters>) -> Result<Site, String> {
         let url = BucketUrl::parse(&of.address).map_err(|error| format!("{}: {}", error.url, error.rule))?;
-        let keys = self.keys.keys(&url).ok_or("this machine has no keys for it")?;
+        let keys = self.keys.keys(&url).ok_or("this machine has no credentials for it")?;
         let bucket = open_bucket(&url, Some(keys), self.connections).await.map_err(|error| error.to_string())?;
         Ok(Site::new(&of.name, bucket, &self.volume, counters.clone()))
     }

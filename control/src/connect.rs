@@ -4,9 +4,11 @@
 use crate::bucket_name::url_of;
 use crate::deployment::Deployment;
 use crate::deployment::record::Record;
-use crate::deployment::{Directory, secrets, token_keys};
+use crate::deployment::{Directory, secrets};
 use crate::observe::{CALL_DEADLINE, addresses};
 use crate::{Context, Error};
+pub use farshore_client::connecting::hostname;
+use farshore_client::connecting::{self, responsive_first, token_credentials};
 use farshore_client::{ClientConfig, ClusterEndpoints, DEFAULT_CALL_TIMEOUT, KeySource, MetadataChoice, RegionBucket, Volume};
 use farshore_objects::{BucketUrl, Credentials};
 use farshore_types::BucketKind;
@@ -49,14 +51,6 @@ pub async fn config(deployment: &Deployment, volume: &VolumeSpec, options: &Clie
         config.rank = found.rank;
     }
     Ok(config)
-}
-
-/// Puts the primary and the responsive nodes first. A client tries the nodes in order, and each node that hangs costs a timeout.
-fn responsive_first(clusters: &mut [ClusterEndpoints], found: &Discovery) {
-    clusters.sort_by_key(|cluster| cluster.region != found.primary);
-    for cluster in clusters {
-        cluster.nodes.sort_by_key(|node| !found.responsive.contains(node));
-    }
 }
 
 /// `--bucket` alone names the bucket that is used first. Together with `--bucket2` it names the primary's, as in JuiceFS, and `--region` or
@@ -153,7 +147,7 @@ impl KeySource for DeploymentKeys {
         if let Some(given) = self.given.iter().find(|given| given.url.has_location_of(url)) {
             return given.credentials.clone();
         }
-        if let Some(keys) = self.token.as_ref().and_then(|file| token_keys::following(file, url).ok()) {
+        if let Some(keys) = self.token.as_ref().and_then(|file| token_credentials(file, url).ok()) {
             return Some(keys);
         }
         let file = crate::input::text(&self.origin).ok().and_then(|text| Topology::parse(&text, &self.origin).ok());
@@ -229,16 +223,13 @@ fn choose_placement(
         (None, false) => primary.to_owned(),
         (None, true) => only_other(deployment, primary, "--flip")?,
     };
-    // A region that has only a bucket has no metadata of its own, so its clients use the primary's, and may write.
     let has_cluster = !deployment.region(&region)?.nodes.is_empty();
-    // A reader that names the primary's region stays there after a switchover.
-    let stays = options.read_only && options.region.is_some();
-    let reads_mirror = has_cluster && !options.flip && (region != primary || stays);
-    let metadata = if reads_mirror { MetadataChoice::Mirror { region: region.clone() } } else { MetadataChoice::Primary };
-    if reads_mirror && !options.read_only {
+    let (is_named, read_only, flip) = (options.region.is_some(), options.read_only, options.flip);
+    let wanted = connecting::Placement { region: &region, is_named, has_cluster, read_only, flip };
+    let Some(metadata) = wanted.metadata(primary) else {
         let fix = format!("read there with --read-only, or write from there with --flip (the primary is {primary})");
         return Err(Error::invalid(format!("{region} is a mirror of {}, which is read-only", volume.name), fix));
-    }
+    };
     Ok(Placement { region, metadata })
 }
 
@@ -278,11 +269,6 @@ fn named_bucket(
         }
         (None, keys) => Ok((url, keys.cloned())),
     }
-}
-
-/// This machine's name, for operators.
-pub fn hostname() -> String {
-    std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default().trim().to_owned()
 }
 
 #[cfg(test)]
@@ -430,16 +416,6 @@ mod tests {
         assert_eq!(configured(options(Some("us-east"), true, false)).await.unwrap(), ("us-east".into(), mirror));
         let refused = configured(options(Some("us-east"), false, false)).await.unwrap_err();
         assert!(refused.kind == crate::ErrorKind::Invalid && refused.fix.contains("the primary is eu-west"), "{refused}");
-    }
-
-    #[test]
-    fn a_client_tries_the_responsive_nodes_of_the_primary_first() {
-        let cluster =
-            |region: &str| ClusterEndpoints { region: region.into(), nodes: vec![format!("{region}1"), format!("{region}2")] };
-        let mut clusters = ["a", "b"].map(cluster);
-        let responsive = vec!["a1".into(), "b2".into()];
-        responsive_first(&mut clusters, &Discovery { primary: "b".into(), rank: Default::default(), responsive });
-        assert_eq!(clusters.map(|cluster| cluster.nodes).concat(), ["b2", "b1", "a1", "a2"]);
     }
 
     #[tokio::test]

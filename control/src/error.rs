@@ -1,5 +1,6 @@
 //! The error of every operation: a kind for programs, and a cause with its fix for people (law 30).
 
+use farshore_client::AccessError;
 use farshore_types::name::quoted;
 use farshore_types::topology::TopologyError;
 use farshore_wire::admin_client::AdminError;
@@ -87,6 +88,20 @@ impl From<AdminError> for Error {
             AdminError::NotYet { .. } => Error::unavailable(what, format!("{IS_IT_UP} If so, repeat the command")),
             _ if error.is_transient() => Error::unavailable(what, IS_IT_UP),
             _ => Error::refused(what, IS_IT_UP),
+        }
+    }
+}
+
+impl From<AccessError> for Error {
+    fn from(error: AccessError) -> Error {
+        let (what, fix) = (error.cause(), error.fix());
+        match error {
+            AccessError::Url { .. } | AccessError::SecretInUrl | AccessError::NoNodes { .. } => Error::invalid(what, fix),
+            AccessError::TokenFile { path: None, .. } => Error::failed(
+                what,
+                "--token and $FARSHORE_TOKEN take the path of the file that `farshore token create` writes, not the token in it",
+            ),
+            _ => Error::failed(what, fix),
         }
     }
 }

@@ -1,9 +1,9 @@
-//! A running world, found by its directory: the topology that it uses, and the keys of its buckets.
+//! A running world, found by its directory. The libraries read its topology and connect to it.
 
 use crate::error::BenchError;
-use farshore_client::{ClientConfig, ClusterEndpoints, RegionBucket, Volume};
-use farshore_objects::Credentials;
-use farshore_types::topology::{self, Topology, VolumeSpec};
+use farshore_client::Volume;
+use farshore_control::{Deployment, Location, connect};
+use farshore_types::topology::VolumeSpec;
 use farshore_types::{Attr, Ino, LogIndex, NewNode, Op, Reply};
 use farshore_wire::admin_client::AdminClient;
 use farshore_wire::tls::Identity;
@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// The longest wait for a node to report the primary.
+/// How long the nodes are asked again if none reports the primary.
 const DEADLINE: Duration = Duration::from_secs(2);
 
 /// Options that select the world, for every command that needs one.
@@ -27,8 +27,7 @@ pub struct WorldArgs {
 
 pub struct World {
     identity: Identity,
-    dir: PathBuf,
-    topology: Topology,
+    deployment: Deployment,
     volume: VolumeSpec,
     /// The region that was primary when the world was opened.
     primary: String,
@@ -44,32 +43,26 @@ struct PidFile {
 impl WorldArgs {
     /// Opens a running world and asks its nodes which region is primary.
     pub async fn open(&self) -> Result<World, BenchError> {
-        let (topology, volume) = self.declared()?;
-        let nodes: Vec<String> = topology.nodes().map(|place| place.node.address()).collect();
-        let identity = Identity::of_token_file(&self.dir.join("tls/operator.token"));
-        let identity = identity.map_err(|error| BenchError::new("read the token", error))?;
-        let primary = AdminClient::new(identity.clone(), volume.name.clone(), DEADLINE).primary(&nodes, None).await;
+        let (deployment, volume) = self.declared()?;
+        let identity = deployment.identity().map_err(|error| BenchError::new("read the token", error))?;
+        let primary = connect::primary(&deployment, &volume, DEADLINE).await;
         let primary = primary.map_err(|error| BenchError::new("find the primary", error))?;
-        Ok(World { identity, dir: self.dir.clone(), topology, volume, primary })
+        Ok(World { identity, deployment, volume, primary })
     }
 
-    fn declared(&self) -> Result<(Topology, VolumeSpec), BenchError> {
-        let path = self.dir.join("topology.toml");
-        let failed = |why: String| BenchError::new(format!("read {}", path.display()), why);
-        let text = std::fs::read_to_string(&path).map_err(|error| failed(error.to_string()))?;
-        let topology = Topology::parse(&text, &path).map_err(|error| failed(error.to_string()))?;
-        let volume = match &self.volume {
-            Some(name) => topology.volume(name),
-            None => topology.volumes().first(),
-        };
-        let volume = volume.ok_or_else(|| failed("it declares no such volume".to_owned()))?.clone();
-        Ok((topology, volume))
+    fn declared(&self) -> Result<(Deployment, VolumeSpec), BenchError> {
+        let location =
+            Location { topology: Some(self.dir.join("topology.toml")), dir: Some(self.dir.clone()), ..Location::default() };
+        let failed = |error| BenchError::new(format!("open {}", self.dir.display()), error);
+        let deployment = location.declared().map_err(failed)?;
+        let volume = deployment.volume(self.volume.as_deref()).map_err(failed)?.clone();
+        Ok((deployment, volume))
     }
 }
 
 impl World {
     pub fn dir(&self) -> &Path {
-        &self.dir
+        self.deployment.dir.root()
     }
 
     /// A client whose calls may each take as long as `deadline`.
@@ -88,19 +81,19 @@ impl World {
 
     /// The addresses at which the primary's nodes serve metrics.
     pub fn primary_metrics(&self) -> Vec<String> {
-        let region = self.topology.region(&self.primary);
+        let region = self.deployment.topology.region(&self.primary);
         let nodes = region.into_iter().flat_map(|region| &region.nodes);
         nodes.filter_map(|node| node.metrics.map(|address| address.to_string())).collect()
     }
 
     /// The metadata nodes of every region.
     pub fn all_nodes(&self) -> Vec<String> {
-        self.topology.regions().iter().flat_map(|region| self.nodes(&region.name)).collect()
+        self.deployment.topology.regions().iter().flat_map(|region| self.nodes(&region.name)).collect()
     }
 
     /// The world's processes on this machine: their roles and pids.
     pub fn processes(&self) -> Vec<(String, u32)> {
-        let files = std::fs::read_dir(self.dir.join("pids")).into_iter().flatten().flatten();
+        let files = std::fs::read_dir(self.dir().join("pids")).into_iter().flatten().flatten();
         let read = |path: PathBuf| {
             let text = std::fs::read_to_string(path).ok()?;
             let PidFile { pid, verb } = serde_json::from_str(&text).ok()?;
@@ -111,44 +104,27 @@ impl World {
 
     /// The first mirror's region and its metadata nodes.
     pub fn mirror(&self) -> Result<(String, Vec<String>), BenchError> {
-        let mirror = self.topology.clusters().find(|region| region.name != self.primary);
+        let mirror = self.deployment.topology.clusters().find(|region| region.name != self.primary);
         let mirror = mirror.ok_or_else(|| BenchError::new("find the mirror", "the volume has none"))?;
         Ok((mirror.name.clone(), self.nodes(&mirror.name)))
     }
 
     fn nodes(&self, region: &str) -> Vec<String> {
-        self.topology.region(region).map(|region| region.nodes.iter().map(|node| node.address()).collect()).unwrap_or_default()
+        self.deployment
+            .topology
+            .region(region)
+            .map(|region| region.nodes.iter().map(|node| node.address()).collect())
+            .unwrap_or_default()
     }
 
     /// Connects a client to the primary. It does not copy blocks.
     pub async fn connect(&self) -> Result<Arc<Volume>, BenchError> {
-        let failed = |why: String| BenchError::new(format!("connect to {}", self.volume.name), why);
-        let mut clusters = Vec::new();
-        let mut buckets = Vec::new();
-        for region in self.topology.regions() {
-            clusters.push(ClusterEndpoints { region: region.name.clone(), nodes: self.nodes(&region.name) });
-            let keys = match &region.bucket.credentials {
-                topology::Credentials::Generated => Credentials::from_file(&secret(&self.dir, &region.name)),
-                topology::Credentials::File(path) => {
-                    Credentials::from_file(&farshore_objects::key_file(self.topology.base_dir(), path))
-                }
-                topology::Credentials::Env(prefix) => Credentials::from_env(prefix),
-                topology::Credentials::Chain | topology::Credentials::Token(_) | topology::Credentials::None => {
-                    Ok(Credentials::chain())
-                }
-            };
-            let keys = keys.map_err(|error| failed(error.to_string()))?;
-            buckets.push(RegionBucket { region: region.name.clone(), url: region.bucket.url.clone(), credentials: Some(keys) });
-        }
-        let mut config = ClientConfig::new(self.identity.clone(), &self.volume.name, &self.primary, clusters, buckets);
+        let failed = |error| BenchError::new(format!("connect to {}", self.volume.name), error);
+        let mut config = connect::beside(&self.deployment, &self.volume, &self.primary).map_err(failed)?;
         config.background_jobs = false;
         config.options = "bench".to_owned();
-        Volume::connect(config).await.map_err(|error| failed(error.to_string()))
+        connect::connect(&self.deployment.context, config).await.map_err(failed)
     }
-}
-
-fn secret(dir: &Path, region: &str) -> PathBuf {
-    dir.join("secrets").join(format!("{region}.json"))
 }
 
 /// Creates a file or directory. Returns its attributes and the index of its entry.
@@ -180,11 +156,10 @@ mod tests {
         let args = |volume: Option<&str>| WorldArgs { dir: temp.path().to_owned(), volume: volume.map(str::to_owned) };
         assert!(args(None).declared().is_err(), "no world is no world");
         std::fs::write(temp.path().join("topology.toml"), include_str!("../../../topology.toml")).unwrap();
-        let (topology, volume) = args(None).declared().unwrap();
+        let (deployment, volume) = args(None).declared().unwrap();
         let world = World {
             identity: Identity::sample(farshore_wire::tls::Holder::Operator),
-            dir: temp.path().to_owned(),
-            topology,
+            deployment,
             volume,
             primary: "us-east".to_owned(),
         };

@@ -3,8 +3,8 @@
 
 use super::attr::{Changes, ino};
 use super::control;
-use super::profile::Operation;
-use super::shared::Shared;
+use super::profile::{Operation, trace};
+use super::shared::{Answer, Shared};
 use fuser::{
     BsdFileFlags, CopyFileRangeFlags, Errno, FileHandle, Filesystem, INodeNo, InitFlags, IoctlFlags, KernelConfig, LockOwner,
     OpenFlags, PollEvents, PollFlags, PollNotifier, RenameFlags, Request, TimeOrNow, WriteFlags,
@@ -41,8 +41,8 @@ pub(super) struct Adapter {
 }
 
 impl Adapter {
-    fn timed(&self, operation: Operation, handler: impl FnOnce()) {
-        self.shared.profile.time(operation, handler);
+    fn timed(&self, operation: Operation, request: &Request, inode: INodeNo, handler: impl FnOnce()) {
+        self.shared.profile.time(operation, request, inode, handler);
     }
 }
 
@@ -67,17 +67,19 @@ impl Filesystem for Adapter {
     }
 
     fn lookup(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
-        self.timed(Operation::Lookup, || self.shared.lookup(request, ino(parent), bytes(name), reply));
+        self.timed(Operation::Lookup, request, parent, || self.shared.lookup(request, ino(parent), bytes(name), reply));
     }
 
-    fn forget(&self, _: &Request, number: INodeNo, _: u64) {
-        // The kernel uses the volume's own inode numbers, so the mount keeps no table of them, except of those without a name. The
-        // kernel forgets such an inode in one step.
-        self.shared.removed.forget(ino(number));
+    fn forget(&self, request: &Request, number: INodeNo, _: u64) {
+        trace("forget", request, number, || {
+            // The kernel uses the volume's own inode numbers, so the mount keeps no table of them, except of those without a name. The
+            // kernel forgets such an inode in one step.
+            self.shared.removed.forget(ino(number));
+        });
     }
 
     fn getattr(&self, request: &Request, number: INodeNo, _: Option<FileHandle>, reply: ReplyAttr) {
-        self.timed(Operation::Getattr, || self.shared.getattr(request, ino(number), reply));
+        self.timed(Operation::Getattr, request, number, || self.shared.getattr(request, ino(number), reply));
     }
 
     fn setattr(
@@ -98,33 +100,33 @@ impl Filesystem for Adapter {
         _flags: Option<BsdFileFlags>,
         reply: ReplyAttr,
     ) {
-        self.timed(Operation::Setattr, || {
+        self.timed(Operation::Setattr, request, number, || {
             self.shared.setattr(request, ino(number), handle, size, Changes::from_kernel(mode, uid, gid, atime, mtime), reply)
         });
     }
 
     fn readlink(&self, request: &Request, number: INodeNo, reply: ReplyData) {
-        self.timed(Operation::Readlink, || self.shared.readlink(request, ino(number), reply));
+        self.timed(Operation::Readlink, request, number, || self.shared.readlink(request, ino(number), reply));
     }
 
     fn mknod(&self, request: &Request, parent: INodeNo, name: &OsStr, mode: u32, _umask: u32, rdev: u32, reply: ReplyEntry) {
-        self.timed(Operation::Mknod, || self.shared.mknod(request, ino(parent), bytes(name), mode, rdev, reply));
+        self.timed(Operation::Mknod, request, parent, || self.shared.mknod(request, ino(parent), bytes(name), mode, rdev, reply));
     }
 
     fn mkdir(&self, request: &Request, parent: INodeNo, name: &OsStr, mode: u32, _umask: u32, reply: ReplyEntry) {
-        self.timed(Operation::Mkdir, || self.shared.mkdir(request, ino(parent), bytes(name), mode, reply));
+        self.timed(Operation::Mkdir, request, parent, || self.shared.mkdir(request, ino(parent), bytes(name), mode, reply));
     }
 
     fn unlink(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        self.timed(Operation::Unlink, || self.shared.unlink(request, ino(parent), bytes(name), reply));
+        self.timed(Operation::Unlink, request, parent, || self.shared.unlink(request, ino(parent), bytes(name), reply));
     }
 
     fn rmdir(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        self.timed(Operation::Rmdir, || self.shared.rmdir(request, ino(parent), bytes(name), reply));
+        self.timed(Operation::Rmdir, request, parent, || self.shared.rmdir(request, ino(parent), bytes(name), reply));
     }
 
     fn symlink(&self, request: &Request, parent: INodeNo, name: &OsStr, target: &Path, reply: ReplyEntry) {
-        self.timed(Operation::Symlink, || {
+        self.timed(Operation::Symlink, request, parent, || {
             self.shared.symlink(request, ino(parent), bytes(name), bytes(target.as_os_str()), reply)
         });
     }
@@ -139,27 +141,31 @@ impl Filesystem for Adapter {
         flags: RenameFlags,
         reply: ReplyEmpty,
     ) {
-        self.timed(Operation::Rename, || {
+        self.timed(Operation::Rename, request, parent, || {
             self.shared.rename(request, (ino(parent), bytes(name)), (ino(new_parent), bytes(new_name)), flags, reply)
         });
     }
 
     fn link(&self, request: &Request, number: INodeNo, new_parent: INodeNo, new_name: &OsStr, reply: ReplyEntry) {
-        self.timed(Operation::Link, || self.shared.link(request, ino(number), ino(new_parent), bytes(new_name), reply));
+        self.timed(Operation::Link, request, number, || {
+            self.shared.link(request, ino(number), ino(new_parent), bytes(new_name), reply)
+        });
     }
 
     fn open(&self, request: &Request, number: INodeNo, flags: OpenFlags, reply: ReplyOpen) {
-        self.timed(Operation::Open, || self.shared.open(request, ino(number), flags, reply));
+        self.timed(Operation::Open, request, number, || self.shared.open(request, ino(number), flags, reply));
     }
 
     fn create(&self, request: &Request, parent: INodeNo, name: &OsStr, mode: u32, _umask: u32, flags: i32, reply: ReplyCreate) {
-        self.timed(Operation::Create, || self.shared.create(request, ino(parent), bytes(name), mode, OpenFlags(flags), reply));
+        self.timed(Operation::Create, request, parent, || {
+            self.shared.create(request, ino(parent), bytes(name), mode, OpenFlags(flags), reply)
+        });
     }
 
     fn read(
         &self,
         request: &Request,
-        _: INodeNo,
+        number: INodeNo,
         handle: FileHandle,
         offset: u64,
         size: u32,
@@ -167,13 +173,13 @@ impl Filesystem for Adapter {
         _owner: Option<LockOwner>,
         reply: ReplyData,
     ) {
-        self.timed(Operation::Read, || self.shared.read(request, handle, offset, size, reply));
+        self.timed(Operation::Read, request, number, || self.shared.read(request, handle, offset, size, reply));
     }
 
     fn write(
         &self,
         request: &Request,
-        _: INodeNo,
+        number: INodeNo,
         handle: FileHandle,
         offset: u64,
         data: &[u8],
@@ -183,96 +189,98 @@ impl Filesystem for Adapter {
         reply: ReplyWrite,
     ) {
         self.shared.profile.wrote(data.len());
-        self.timed(Operation::Write, || self.shared.write(request, handle, offset, data, write_flags, reply));
+        self.timed(Operation::Write, request, number, || self.shared.write(request, handle, offset, data, write_flags, reply));
     }
 
-    fn flush(&self, request: &Request, _: INodeNo, handle: FileHandle, _owner: LockOwner, reply: ReplyEmpty) {
-        self.timed(Operation::Flush, || self.shared.flush(request, handle, reply));
+    fn flush(&self, request: &Request, number: INodeNo, handle: FileHandle, _owner: LockOwner, reply: ReplyEmpty) {
+        self.timed(Operation::Flush, request, number, || self.shared.flush(request, handle, reply));
     }
 
     fn release(
         &self,
-        _: &Request,
-        _: INodeNo,
+        request: &Request,
+        number: INodeNo,
         handle: FileHandle,
         _flags: OpenFlags,
         _owner: Option<LockOwner>,
         _flush: bool,
         reply: ReplyEmpty,
     ) {
-        self.timed(Operation::Release, || self.shared.release(handle, reply));
+        self.timed(Operation::Release, request, number, || self.shared.release(handle, reply));
     }
 
-    fn fsync(&self, request: &Request, _: INodeNo, handle: FileHandle, _datasync: bool, reply: ReplyEmpty) {
-        self.timed(Operation::Fsync, || self.shared.fsync(request, handle, reply));
+    fn fsync(&self, request: &Request, number: INodeNo, handle: FileHandle, _datasync: bool, reply: ReplyEmpty) {
+        self.timed(Operation::Fsync, request, number, || self.shared.fsync(request, handle, reply));
     }
 
-    fn opendir(&self, _: &Request, _: INodeNo, _flags: OpenFlags, reply: ReplyOpen) {
-        self.timed(Operation::Opendir, || self.shared.opendir(reply));
+    fn opendir(&self, request: &Request, number: INodeNo, _flags: OpenFlags, reply: ReplyOpen) {
+        self.timed(Operation::Opendir, request, number, || self.shared.opendir(reply));
     }
 
     fn readdir(&self, request: &Request, number: INodeNo, handle: FileHandle, offset: u64, reply: ReplyDirectory) {
-        self.timed(Operation::Readdir, || self.shared.readdir(request, ino(number), handle, offset, reply));
+        self.timed(Operation::Readdir, request, number, || self.shared.readdir(request, ino(number), handle, offset, reply));
     }
 
     fn readdirplus(&self, request: &Request, number: INodeNo, handle: FileHandle, offset: u64, reply: ReplyDirectoryPlus) {
-        self.timed(Operation::Readdir, || self.shared.readdir(request, ino(number), handle, offset, reply));
+        self.timed(Operation::Readdir, request, number, || self.shared.readdir(request, ino(number), handle, offset, reply));
     }
 
-    fn releasedir(&self, _: &Request, _: INodeNo, handle: FileHandle, _flags: OpenFlags, reply: ReplyEmpty) {
-        self.shared.dirs.remove(handle.0);
-        self.shared.controls.end(handle);
-        reply.ok();
+    fn releasedir(&self, request: &Request, number: INodeNo, handle: FileHandle, _flags: OpenFlags, reply: ReplyEmpty) {
+        trace("releasedir", request, number, || {
+            self.shared.dirs.remove(handle.0);
+            self.shared.controls.end(handle);
+            reply.ok();
+        });
     }
 
     fn fsyncdir(&self, request: &Request, dir: INodeNo, _: FileHandle, _datasync: bool, reply: ReplyEmpty) {
-        self.timed(Operation::Fsyncdir, || self.shared.fsyncdir(request, ino(dir), reply));
+        self.timed(Operation::Fsyncdir, request, dir, || self.shared.fsyncdir(request, ino(dir), reply));
     }
 
-    fn statfs(&self, request: &Request, _: INodeNo, reply: ReplyStatfs) {
-        self.timed(Operation::Statfs, || self.shared.statfs(request, reply));
+    fn statfs(&self, request: &Request, number: INodeNo, reply: ReplyStatfs) {
+        self.timed(Operation::Statfs, request, number, || self.shared.statfs(request, reply));
     }
 
     fn fallocate(
         &self,
         request: &Request,
-        _: INodeNo,
+        number: INodeNo,
         handle: FileHandle,
         offset: u64,
         length: u64,
         mode: i32,
         reply: ReplyEmpty,
     ) {
-        self.timed(Operation::Fallocate, || self.shared.fallocate(request, handle, offset, length, mode, reply));
+        self.timed(Operation::Fallocate, request, number, || self.shared.fallocate(request, handle, offset, length, mode, reply));
     }
 
     // After the first ENOSYS, the kernel no longer sends these requests. It does seek and copy itself, and refuses
     // extended attributes.
 
-    fn setxattr(&self, _: &Request, _: INodeNo, _: &OsStr, _: &[u8], _flags: i32, _position: u32, reply: ReplyEmpty) {
-        reply.error(Errno::ENOSYS);
+    fn setxattr(&self, request: &Request, number: INodeNo, _: &OsStr, _: &[u8], _flags: i32, _position: u32, reply: ReplyEmpty) {
+        trace("setxattr", request, number, || reply.fail(Errno::ENOSYS));
     }
 
-    fn getxattr(&self, _: &Request, _: INodeNo, _: &OsStr, _size: u32, reply: ReplyXattr) {
-        reply.error(Errno::ENOSYS);
+    fn getxattr(&self, request: &Request, number: INodeNo, _: &OsStr, _size: u32, reply: ReplyXattr) {
+        trace("getxattr", request, number, || reply.fail(Errno::ENOSYS));
     }
 
-    fn listxattr(&self, _: &Request, _: INodeNo, _size: u32, reply: ReplyXattr) {
-        reply.error(Errno::ENOSYS);
+    fn listxattr(&self, request: &Request, number: INodeNo, _size: u32, reply: ReplyXattr) {
+        trace("listxattr", request, number, || reply.fail(Errno::ENOSYS));
     }
 
-    fn removexattr(&self, _: &Request, _: INodeNo, _: &OsStr, reply: ReplyEmpty) {
-        reply.error(Errno::ENOSYS);
+    fn removexattr(&self, request: &Request, number: INodeNo, _: &OsStr, reply: ReplyEmpty) {
+        trace("removexattr", request, number, || reply.fail(Errno::ENOSYS));
     }
 
-    fn lseek(&self, _: &Request, _: INodeNo, _: FileHandle, _offset: i64, _whence: i32, reply: ReplyLseek) {
-        reply.error(Errno::ENOSYS);
+    fn lseek(&self, request: &Request, number: INodeNo, _: FileHandle, _offset: i64, _whence: i32, reply: ReplyLseek) {
+        trace("lseek", request, number, || reply.fail(Errno::ENOSYS));
     }
 
     fn ioctl(
         &self,
         request: &Request,
-        _: INodeNo,
+        number: INodeNo,
         handle: FileHandle,
         flags: IoctlFlags,
         command: u32,
@@ -280,31 +288,33 @@ impl Filesystem for Adapter {
         _out: u32,
         reply: ReplyIoctl,
     ) {
-        let is_ours = flags.contains(IoctlFlags::FUSE_IOCTL_DIR) && control::is_ours(command);
-        match is_ours.then(|| self.shared.control(request, handle, command, data)) {
-            Some(Ok(answer)) => reply.ioctl(answer.len() as i32, &answer),
-            Some(Err(errno)) => reply.error(errno),
-            None => reply.error(Errno::ENOTTY),
-        }
+        trace("ioctl", request, number, || {
+            let is_ours = flags.contains(IoctlFlags::FUSE_IOCTL_DIR) && control::is_ours(command);
+            match is_ours.then(|| self.shared.control(request, handle, command, data)) {
+                Some(Ok(answer)) => reply.ioctl(answer.len() as i32, &answer),
+                Some(Err(errno)) => reply.fail(errno),
+                None => reply.fail(Errno::ENOTTY),
+            }
+        });
     }
 
     fn poll(
         &self,
-        _: &Request,
-        _: INodeNo,
+        request: &Request,
+        number: INodeNo,
         _: FileHandle,
         _: PollNotifier,
         _events: PollEvents,
         _flags: PollFlags,
         reply: ReplyPoll,
     ) {
-        reply.error(Errno::ENOSYS);
+        trace("poll", request, number, || reply.fail(Errno::ENOSYS));
     }
 
     fn copy_file_range(
         &self,
-        _: &Request,
-        _: INodeNo,
+        request: &Request,
+        number: INodeNo,
         _: FileHandle,
         _offset_in: u64,
         _: INodeNo,
@@ -314,6 +324,6 @@ impl Filesystem for Adapter {
         _flags: CopyFileRangeFlags,
         reply: ReplyWrite,
     ) {
-        reply.error(Errno::ENOSYS);
+        trace("copy_file_range", request, number, || reply.fail(Errno::ENOSYS));
     }
 }

@@ -8,7 +8,8 @@
 use super::kernel::is_our_device;
 use super::shared::Shared;
 use crate::stats::MountStats;
-use crate::warmup::{CacheReport, CacheRequest, CacheTarget, CacheWork, ERROR_BYTES_MAX, REPORTED_MAX};
+use crate::warmup::job::{ERROR_BYTES_MAX, REPORTED_MAX};
+use crate::warmup::{CacheReport, CacheRequest, CacheTarget, CacheWork};
 use farshore_types::Locked;
 use farshore_types::name::text;
 use fuser::{Errno, FileHandle, Request};

@@ -3,9 +3,9 @@
 use super::attr::{GENERATION, file_attr, file_type};
 use super::caller::Caller;
 use super::cursor::{At, Cursor, DOTS, PageRequest};
+use super::kernel_cache::KERNEL_TTL;
 use super::shared::{Answer, Shared, errno_of_names};
 use crate::Volume;
-use crate::volume::KERNEL_TTL;
 use farshore_types::{Attr, DirEntry, Ino, NodeKind};
 use fuser::{Errno, FileHandle, FopenFlags, INodeNo, ReplyDirectory, ReplyDirectoryPlus, ReplyOpen, Request};
 use std::ffi::OsStr;
@@ -66,7 +66,7 @@ impl Shared {
     pub(super) fn opendir(self: &Arc<Self>, reply: ReplyOpen) {
         match self.dirs.insert(Mutex::new(Cursor::default())) {
             Ok(number) => reply.opened(FileHandle(number), FopenFlags::empty()),
-            Err(_) => reply.error(Errno::ENFILE),
+            Err(_) => reply.fail(Errno::ENFILE),
         }
     }
 

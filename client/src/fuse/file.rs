@@ -9,8 +9,8 @@
 
 use super::attr::{GENERATION, MODE_BITS, file_attr};
 use super::caller::{Caller, Writers};
+use super::kernel_cache::KERNEL_TTL;
 use super::shared::{Answer, Shared, errno, errno_of_names};
-use crate::volume::KERNEL_TTL;
 use bytes::Bytes;
 use farshore_types::{Attr, ErrorKind, Ino, Locked};
 use fuser::{
@@ -185,13 +185,13 @@ impl Shared {
         let written = |length: usize| u32::try_from(length).expect("a write request has at most 1 MiB");
         let file = match self.file(handle) {
             Ok(file) => file,
-            Err(errno) => return reply.error(errno),
+            Err(errno) => return reply.fail(errno),
         };
         let caller = Caller::of(request);
         let is_of_cache = flags.contains(WriteFlags::FUSE_WRITE_CACHE);
         if !is_of_cache {
             if self.ending.has_begun() {
-                return reply.error(Errno::EIO);
+                return reply.fail(Errno::EIO);
             }
             file.writers.add(caller);
         }
@@ -240,7 +240,7 @@ impl Shared {
         let end = match mode {
             0 => offset.saturating_add(length),
             libc::FALLOC_FL_KEEP_SIZE => 0,
-            _ => return reply.error(Errno::ENOTSUP),
+            _ => return reply.fail(Errno::ENOTSUP),
         };
         let shared = self.clone();
         let work = async move {
@@ -288,7 +288,7 @@ impl Shared {
     }
 
     pub(super) fn release(self: &Arc<Self>, handle: FileHandle, reply: ReplyEmpty) {
-        let Some(file) = self.files.remove(handle.0) else { return reply.error(Errno::EBADF) };
+        let Some(file) = self.files.remove(handle.0) else { return reply.fail(Errno::EBADF) };
         self.kernel.close(file.handle.ino());
         self.admit(reply, move |shared, reply| async move {
             // Nobody waits for the answer, since close(2) returns the result of flush. But the kernel lets only a few such

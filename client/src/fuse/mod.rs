@@ -27,8 +27,8 @@
 //! | `namespace`, `removed` | names: lookup, make, remove, rename, link; inodes that have lost their names |
 //! | `file`, `handles`, `read` | open files; the read paths |
 //! | `dir`, `cursor` | open directories |
-//! | `notify` | invalidations |
-//! | `profile` | how many requests of each kind there were, and how long they took |
+//! | `kernel_cache`, `notify` | what the kernel may have cached; invalidations |
+//! | `profile` | the span of each request; how many of each kind there were, how long they took, and how many failed |
 //! | `control` | commands of the mount's owner |
 
 mod adapter;
@@ -43,6 +43,7 @@ mod file;
 mod flags;
 mod handles;
 mod kernel;
+mod kernel_cache;
 mod mount;
 mod namespace;
 mod notify;

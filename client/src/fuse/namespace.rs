@@ -2,9 +2,9 @@
 
 use super::attr::{Changes, GENERATION, MODE_BITS, file_attr};
 use super::file::gone;
+use super::kernel_cache::KERNEL_TTL;
 use super::removed::Removed;
-use super::shared::{Shared, errno, errno_of_names};
-use crate::volume::KERNEL_TTL;
+use super::shared::{Answer, Shared, errno, errno_of_names};
 use crate::{FsError, SetAttr};
 use farshore_types::{Attr, Ino, MAX_NAME, NewNode, Op, RenameMode};
 use fuser::{Errno, FileHandle, RenameFlags, ReplyAttr, ReplyData, ReplyEmpty, ReplyEntry, ReplyStatfs, Request};
@@ -77,7 +77,7 @@ impl Shared {
 
     pub(super) fn lookup(self: &Arc<Self>, request: &Request, parent: Ino, name: Vec<u8>, reply: ReplyEntry) {
         if name.len() > MAX_NAME {
-            return reply.error(Errno::ENAMETOOLONG);
+            return reply.fail(Errno::ENAMETOOLONG);
         }
         let volume = self.volume.clone();
         self.entry(request, reply, async move { volume.lookup(parent, &name).await.map_err(errno_of_names) });
@@ -162,7 +162,7 @@ impl Shared {
     ) {
         match node_of(mode, rdev) {
             Some(node) => self.make(request, parent, name, node, mode, reply),
-            None => reply.error(Errno::EINVAL),
+            None => reply.fail(Errno::EINVAL),
         }
     }
 
@@ -202,7 +202,7 @@ impl Shared {
         flags: RenameFlags,
         reply: ReplyEmpty,
     ) {
-        let Some(mode) = rename_mode(flags) else { return reply.error(Errno::EINVAL) };
+        let Some(mode) = rename_mode(flags) else { return reply.fail(Errno::EINVAL) };
         self.change_names(request, Op::Rename { parent, name, new_parent, new_name, mode }, reply);
     }
 

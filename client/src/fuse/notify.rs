@@ -8,8 +8,8 @@
 //! - `farshore-attrs` invalidates only attributes, which never blocks on a request. An open waits for it if the leader
 //!   has newer attributes than the kernel was sent. So a read after that open sees the new size (close-to-open).
 
+use super::kernel_cache::KernelCache;
 use crate::Invalidation;
-use crate::volume::KernelCache;
 use farshore_types::{Ino, Locked};
 use fuser::{INodeNo, Notifier};
 use std::collections::{BTreeSet, VecDeque};

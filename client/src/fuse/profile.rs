@@ -1,55 +1,115 @@
-//! Counts the kernel's requests by their kind, and measures the time until each is answered.
+//! Gives each of the kernel's requests a span, counts the requests and their failures by kind, and measures the time until each is answered.
+//!
+//! The spans have the level `debug`. While that is off, a span costs one comparison.
 
+use crate::error::errno_name;
 use crate::stats::{Timed, Timer};
-use std::cell::Cell;
+use fuser::{Errno, INodeNo, Request};
+use metrics::counter;
+use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
+use tracing::{Instrument, Span};
 
 macro_rules! operations {
-    ($($name:ident)*) => {
+    ($($variant:ident $name:literal)*) => {
         #[derive(Clone, Copy, Debug)]
-        pub(super) enum Operation { $($name),* }
-        const ALL: &[Operation] = &[$(Operation::$name),*];
+        pub(super) enum Operation { $($variant),* }
+        /// The name of each operation in the kernel's protocol.
+        const NAMES: &[&str] = &[$($name),*];
     };
 }
-operations!(Lookup Getattr Setattr Readlink Mknod Mkdir Unlink Rmdir Symlink Rename Link Open Create Read Write Flush Release Fsync Opendir Readdir Fsyncdir Statfs Fallocate);
+operations!(
+    Lookup "lookup" Getattr "getattr" Setattr "setattr" Readlink "readlink" Mknod "mknod" Mkdir "mkdir"
+    Unlink "unlink" Rmdir "rmdir" Symlink "symlink" Rename "rename" Link "link" Open "open"
+    Create "create" Read "read" Write "write" Flush "flush" Release "release" Fsync "fsync"
+    Opendir "opendir" Readdir "readdir" Fsyncdir "fsyncdir" Statfs "statfs" Fallocate "fallocate"
+);
 
 thread_local! {
     /// The timing of the request whose handler runs on this thread.
-    static CURRENT: Cell<Option<Timing>> = const { Cell::new(None) };
+    static CURRENT: RefCell<Option<Timing>> = const { RefCell::new(None) };
+}
+
+tokio::task_local! {
+    /// The name of the request that this task answers.
+    static ANSWERING: &'static str;
 }
 
 #[derive(Default)]
 pub(super) struct Profile {
-    timers: [Arc<Timer>; ALL.len()],
+    timers: [Arc<Timer>; NAMES.len()],
     pub read_bytes: AtomicU64,
     pub written_bytes: AtomicU64,
 }
 
-/// Measures a request until it is dropped.
-pub(super) struct Timing(Arc<Timer>, Instant);
+/// Measures a request, and keeps its span open, until it is dropped.
+pub(super) struct Timing {
+    name: &'static str,
+    span: Span,
+    /// `None` for the kinds of requests that the profile does not show.
+    timer: Option<(Arc<Timer>, Instant)>,
+}
 
 impl Timing {
+    fn begin(name: &'static str, request: &Request, inode: INodeNo, timer: Option<&Arc<Timer>>) -> Timing {
+        let span =
+            tracing::debug_span!("fuse", operation = name, request = request.unique().0, inode = inode.0, pid = request.pid());
+        Timing { name, span, timer: timer.map(|timer| (timer.clone(), Instant::now())) }
+    }
+
     /// Takes over the timing of the request whose handler calls this, because the answer comes later.
     pub fn keep() -> Option<Timing> {
         CURRENT.take()
+    }
+
+    /// Runs a handler of the request on this thread. The request counts as answered when that returns, unless it calls [`Timing::keep`].
+    pub fn during(timing: Option<Timing>, handler: impl FnOnce()) {
+        let _entered = timing.as_ref().map(|timing| timing.span.clone().entered());
+        CURRENT.set(timing);
+        handler();
+        CURRENT.take();
+    }
+
+    /// Runs the rest of the request in this task. The work is pinned by the caller, so that a large future is not copied.
+    pub async fn finish(timing: Option<Timing>, work: Pin<&mut impl Future<Output = ()>>) {
+        match &timing {
+            Some(timing) => ANSWERING.scope(timing.name, work).instrument(timing.span.clone()).await,
+            None => work.await,
+        }
     }
 }
 
 impl Drop for Timing {
     fn drop(&mut self) {
-        self.0.record(self.1);
+        if let Some((timer, began)) = &self.timer {
+            timer.record(*began);
+        }
     }
 }
 
+/// Counts a failure of the request that this thread or task answers.
+pub(super) fn failed(errno: Errno) {
+    let of_thread = CURRENT.with_borrow(|timing| timing.as_ref().map(|timing| timing.name));
+    let operation = of_thread.or_else(|| ANSWERING.try_with(|name| *name).ok()).unwrap_or("other");
+    let errno = errno_name(errno.code());
+    counter!("farshore_fuse_failures_total", "operation" => operation, "errno" => errno).increment(1);
+    tracing::debug!(errno, "the request has failed");
+}
+
+/// Runs the handler of a request that the profile does not show, in its span.
+pub(super) fn trace(name: &'static str, request: &Request, inode: INodeNo, handler: impl FnOnce()) {
+    Timing::during(Some(Timing::begin(name, request, inode, None)), handler);
+}
+
 impl Profile {
-    /// Runs a request's handler. The request counts as answered when that returns, unless it calls [`Timing::keep`].
-    pub fn time(&self, operation: Operation, handler: impl FnOnce()) {
-        CURRENT.set(Some(Timing(self.timers[operation as usize].clone(), Instant::now())));
-        handler();
-        CURRENT.take();
+    /// Runs a request's handler in its span, and measures it; see [`Timing::during`].
+    pub fn time(&self, operation: Operation, request: &Request, inode: INodeNo, handler: impl FnOnce()) {
+        let (name, timer) = (NAMES[operation as usize], &self.timers[operation as usize]);
+        Timing::during(Some(Timing::begin(name, request, inode, Some(timer))), handler);
     }
 
     pub fn read(&self, bytes: usize) {
@@ -62,6 +122,6 @@ impl Profile {
 
     /// The totals of each kind, by its name in the kernel's protocol.
     pub fn totals(&self) -> BTreeMap<String, Timed> {
-        ALL.iter().zip(&self.timers).map(|(operation, timer)| (format!("{operation:?}").to_lowercase(), timer.total())).collect()
+        NAMES.iter().zip(&self.timers).map(|(name, timer)| ((*name).to_owned(), timer.total())).collect()
     }
 }

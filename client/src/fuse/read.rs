@@ -75,9 +75,9 @@ impl<T> PendingReads<T> {
 impl Shared {
     pub(super) fn read(self: &Arc<Self>, request: &Request, handle: FileHandle, offset: u64, size: u32, reply: ReplyData) {
         let file = match self.file(handle) {
-            Ok(_) if self.ending.has_begun() => return reply.error(fuser::Errno::EIO),
+            Ok(_) if self.ending.has_begun() => return reply.fail(fuser::Errno::EIO),
             Ok(file) => file,
-            Err(errno) => return reply.error(errno),
+            Err(errno) => return reply.fail(errno),
         };
         // Reading ahead starts tasks.
         let runtime = self.runtime.enter();
@@ -117,15 +117,15 @@ impl Shared {
     /// The third path: reads in a task, which may wait for buckets and the cluster.
     fn read_anywhere(self: &Arc<Self>, read: Read) {
         let Read { caller, file, offset, size, reply, timing } = read;
-        self.admit(reply, move |shared, reply| async move {
+        let run = move |shared: Arc<Shared>, reply: ReplyData| async move {
             let read = shared.wait_for(caller, shared.volume.read(&file.handle, offset, size));
             match shared.ending.unless_begun(read).await {
                 Ok(Ok(data)) => shared.send(reply, &data),
                 Ok(Err(error)) => reply.fail(errno(error)),
                 Err(errno) => reply.fail(errno),
             }
-            drop(timing);
-        });
+        };
+        Timing::during(timing, || self.admit(reply, run));
     }
 
     fn send(&self, reply: ReplyData, data: &[u8]) {

@@ -15,17 +15,17 @@ use super::cursor::Cursor;
 use super::ending::Ending;
 use super::file::{OpenFile, Reopens};
 use super::handles::Table;
+use super::kernel_cache::KernelCache;
 use super::notify::Attributes;
-use super::profile::{Profile, Timing};
+use super::profile::{self, Profile, Timing};
 use super::read::{PendingReads, Read};
 use super::removed::Removed;
-use crate::volume::KernelCache;
 use crate::{FsError, FsErrorKind, Volume};
 use farshore_types::ErrorKind;
 use fuser::Errno;
 use fuser::{
-    ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyDirectoryPlus, ReplyEmpty, ReplyEntry, ReplyOpen, ReplyStatfs,
-    ReplyWrite, Request,
+    ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyDirectoryPlus, ReplyEmpty, ReplyEntry, ReplyIoctl, ReplyLseek,
+    ReplyOpen, ReplyPoll, ReplyStatfs, ReplyWrite, ReplyXattr, Request,
 };
 use std::future::Future;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -82,7 +82,7 @@ impl Drop for Late<'_> {
     }
 }
 
-/// A reply that can carry an error.
+/// A reply that can carry an error. Every error goes through here, so that it is counted.
 pub(super) trait Answer: Send + 'static {
     fn fail(self, errno: Errno);
 }
@@ -91,6 +91,7 @@ macro_rules! answers {
     ($($reply:ty),*) => {
         $(impl Answer for $reply {
             fn fail(self, errno: Errno) {
+                profile::failed(errno);
                 self.error(errno);
             }
         })*
@@ -104,9 +105,13 @@ answers!(
     ReplyDirectoryPlus,
     ReplyEmpty,
     ReplyEntry,
+    ReplyIoctl,
+    ReplyLseek,
     ReplyOpen,
+    ReplyPoll,
     ReplyStatfs,
-    ReplyWrite
+    ReplyWrite,
+    ReplyXattr
 );
 
 /// Converts an error for the kernel. Logs errors that a person must look at.
@@ -210,8 +215,7 @@ impl Shared {
         }
         let (shared, timing) = (self.clone(), Timing::keep());
         self.runtime.spawn(async move {
-            run(shared.clone(), reply).await;
-            drop(timing);
+            Timing::finish(timing, std::pin::pin!(run(shared.clone(), reply))).await;
             shared.admitted.fetch_sub(1, Ordering::Relaxed);
         });
     }

@@ -158,8 +158,8 @@ struct HealthStats {
 impl HealthStats {
     fn problems(&self) -> String {
         let lacking = self.lacking.join(", ");
-        let lacking =
-            (!lacking.is_empty()).then(|| format!("no keys for the bucket of {lacking}: this client copies no blocks to it"));
+        let lacking = (!lacking.is_empty())
+            .then(|| format!("no credentials for the bucket of {lacking}: this client copies no blocks to it"));
         lacking.into_iter().chain(Some(self.problem.clone()).filter(|text| !text.is_empty())).collect::<Vec<_>>().join("; ")
     }
 }

@@ -108,7 +108,7 @@ impl Remote {
                 // A block is not known to be absent while a bucket could not be asked.
                 missed
                     .failures
-                    .extend(self.stores.unopened().iter().map(|name| format!("{name}: this client has no keys for it")));
+                    .extend(self.stores.unopened().iter().map(|name| format!("{name}: this client has no credentials for it")));
                 return Err(missed);
             };
             match answer {

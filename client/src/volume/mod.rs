@@ -31,7 +31,7 @@ mod table;
 
 pub use at_once::{ReadBuffer, ReadData};
 pub use attributes::SetAttr;
-pub(crate) use cache::{KERNEL_TTL, KernelCache};
+pub use cache::ATTRIBUTE_TTL;
 pub use content::READ_MAX;
 pub use files::{FileHandle, OpenFlags};
 pub use namespace::StatFs;

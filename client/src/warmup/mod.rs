@@ -1,14 +1,13 @@
 //! Fills, checks or empties the disk cache, for files and whole trees.
 //!
-//! A command sends [`CacheRequest`]s and shows the [`CacheReport`]s: to a mount ([`crate::fuse::MountControl`]), or to a [`CacheWork`] in its own
+//! A command sends [`CacheRequest`]s and shows the [`CacheReport`]s: to a mount (`MountControl`), or to a [`CacheWork`] in its own
 //! process. Command and mount may be of different versions, so messages are JSON, and new fields have defaults.
 
-mod job;
+pub(crate) mod job;
 mod walk;
 
 use crate::Volume;
 use job::Job;
-pub(crate) use job::{ERROR_BYTES_MAX, REPORTED_MAX};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 

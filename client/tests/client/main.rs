@@ -4,6 +4,7 @@
 mod appends;
 mod faults;
 mod files;
+mod fs;
 mod handovers;
 mod keys;
 mod lines;
@@ -11,6 +12,7 @@ mod local_creates;
 mod lookups;
 mod merging;
 mod paths;
+mod permissions;
 mod regions;
 mod server;
 mod staged;

@@ -8,11 +8,11 @@ use super::running::{self, call_primary};
 use super::{Directory, bootstrap};
 use crate::deployment::Deployment;
 use crate::error::Error;
+use farshore_client::connecting::any_volume;
+use farshore_types::Uuid;
 use farshore_types::topology::{NodeInRegion, Topology};
-use farshore_types::{Uuid, VolumeRecord};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
-use farshore_wire::admin_client::{AdminClient, AdminError, unexpected};
-use futures::future::select_ok;
+use farshore_wire::admin_client::{AdminError, unexpected};
 use std::time::Duration;
 
 /// How long one node may take to answer.
@@ -129,25 +129,6 @@ pub async fn number_clusters(deployment: &mut Deployment, region: &str) -> Resul
     }
     record.number(&mut deployment.topology);
     save(&record, &deployment.dir)
-}
-
-/// Returns the address of the first leader that is found through these nodes, and that leader's record of the volume.
-pub async fn any_volume(client: &AdminClient, nodes: &[String]) -> Result<(String, VolumeRecord), AdminError> {
-    let ask = async |node: &String| match client.call_leader(std::slice::from_ref(node), &AdminCall::Volume).await? {
-        (address, AdminAnswer::Volume { volume }) => Ok((address, volume)),
-        (address, other) => Err(unexpected(&address, &other)),
-    };
-    // Prefers a refusal as the error, because it explains more than an unreachable node.
-    let refusal = std::sync::Mutex::new(None);
-    let keep_refusal = |error: &AdminError| {
-        if let (false, Ok(mut refusal)) = (error.is_transient(), refusal.lock()) {
-            *refusal = Some(error.clone());
-        }
-    };
-    let found = select_ok(nodes.iter().map(|node| Box::pin(async { ask(node).await.inspect_err(keep_refusal) })))
-        .await
-        .map(|(found, _)| found);
-    found.map_err(|last| refusal.into_inner().ok().flatten().unwrap_or(last))
 }
 
 /// Waits until a node answers. An operator has to start the node on its host.

@@ -12,11 +12,10 @@ pub mod running;
 pub mod secrets;
 pub mod steps;
 pub mod tls;
-pub mod token_keys;
 
 pub use dir::Directory;
+pub use farshore_client::connecting::SCHEME;
 pub use location::Location;
-pub use remote::SCHEME;
 
 use crate::observe::Observer;
 use crate::supervisor::Supervisor;

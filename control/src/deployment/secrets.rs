@@ -2,12 +2,11 @@
 
 use super::dir::Directory;
 use crate::error::{Error, io_error};
+use farshore_client::connecting::token_credentials;
 use farshore_disk::write_durably;
-use farshore_objects::{BucketUrl, Credentials, key_file};
+use farshore_objects::{Credentials, key_file};
 use farshore_types::topology::{self, BucketSpec, RegionSpec, Topology};
-use farshore_wire::token::TokenFile;
 use rand::Rng;
-use std::path::Path;
 
 const ACCESS_LENGTH: usize = 20;
 const SECRET_LENGTH: usize = 40;
@@ -33,7 +32,7 @@ pub fn of_bucket(dir: &Directory, topology: &Topology, owner: &str, bucket: &Buc
         topology::Credentials::Generated => Credentials::from_file(&dir.secret(owner)),
         topology::Credentials::File(path) => Credentials::from_file(&key_file(topology.base_dir(), path)),
         topology::Credentials::Env(prefix) => Credentials::from_env(prefix),
-        topology::Credentials::Token(file) => return super::token_keys::following(file, &bucket.url),
+        topology::Credentials::Token(file) => return Ok(token_credentials(file, &bucket.url)?),
         // A bucket that is a directory ignores the keys.
         topology::Credentials::Chain | topology::Credentials::None => Ok(Credentials::chain()),
     };
@@ -46,17 +45,6 @@ pub fn of_bucket(dir: &Directory, topology: &Topology, owner: &str, bucket: &Buc
         };
         Error::failed(format!("no keys for the bucket of {owner}: {error}"), fix)
     })
-}
-
-/// The keys that a token file has for the bucket at this URL.
-pub fn of_token(file: &Path, url: &BucketUrl) -> Result<Credentials, Error> {
-    let buckets = TokenFile::read(file).map_err(super::tls::unusable_token)?.buckets;
-    let found = buckets.into_iter().find(|bucket| BucketUrl::parse(&bucket.url).is_ok_and(|named| named.has_location_of(url)));
-    let fix = "make a new token, which has the keys of the present buckets, and put it into the same file";
-    match found.ok_or_else(|| Error::failed(format!("{} has no keys for {url}", file.display()), fix))?.keys {
-        Some(text) => Credentials::from_text(&text, file).map_err(|error| Error::failed(error.to_string(), fix)),
-        None => Ok(Credentials::chain()),
-    }
 }
 
 /// A secret of the console, with as many random bits as a bucket's.

@@ -124,12 +124,5 @@ pub fn of_command(dir: &Directory, topology: &Topology, token: Option<&Path>) ->
 
 /// Repeats the file's name only if it is surely a path, because the token itself is often given in its place (law 31).
 pub fn unusable_token(error: IdentityError) -> Error {
-    let is_in_directory = error.file.parent().is_some_and(Path::is_dir);
-    if !is_in_directory && error.file.symlink_metadata().is_err() {
-        let what = format!("cannot use the token file: {}; its name is not repeated, because it may be a secret", error.why);
-        let fix =
-            "--token and $FARSHORE_TOKEN take the path of the file that `farshore token create` writes, not the token in it";
-        return Error::failed(what, fix);
-    }
-    Error::failed(format!("cannot use the token file {error}"), "`farshore token create` makes a new one")
+    farshore_client::AccessError::from(error).into()
 }

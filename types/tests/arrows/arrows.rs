@@ -85,7 +85,7 @@ const TABLE: &[(&str, &[&str])] = &[
     ("farshore-mutate", &[]),
     ("farshore-ceiling", &[]),
     // Is a client like any other.
-    ("farshore-bench", &["farshore-client", "farshore-wire", "farshore-objects", "farshore-types"]),
+    ("farshore-bench", &["farshore-control", "farshore-client", "farshore-wire", "farshore-types"]),
     // Runs a node without its network.
     (
         "farshore-engine",

@@ -1,5 +1,5 @@
-//! Checks that nothing looks like a test and is never run, or passes without having run. `./verify` runs no examples in comments, since
-//! there are none.
+//! Checks that nothing looks like a test and is never run, or passes without having run. `./verify` runs no examples in comments. So
+//! the only ones allowed are files in a folder `examples` that the comment includes, and that a test runs.
 
 use crate::tree::{self, File};
 use crate::{none_of, root};
@@ -52,6 +52,30 @@ fn examples(files: &[File]) -> Vec<String> {
                 ));
             }
             is_open = !is_open;
+        }
+    }
+    found
+}
+
+/// Attributes that put an example into rustdoc other than by including a file of `examples`, and such files that no test runs.
+fn included_examples(files: &[File]) -> Vec<String> {
+    let mut found = vec![];
+    for file in files.iter().filter(|file| file.path.ends_with(".rs")) {
+        for (number, line) in file.text.lines().map(str::trim_start).enumerate() {
+            let is_doc = line.starts_with("#[doc =") || line.starts_with("#![doc =");
+            if is_doc && !line.contains("include_str!(\"../examples/") {
+                found.push(format!(
+                    "{}:{}: may have an example that nobody runs: include a file of `examples`",
+                    file.path,
+                    number + 1
+                ));
+            }
+        }
+        let Some(name) = file.path.split_once("/examples/").and_then(|(_, name)| name.strip_suffix(".rs")) else { continue };
+        let (module, call) = (format!("/{}\"]\nmod {name};", file.path), format!("{name}::run("));
+        if !files.iter().any(|test| test.path.contains("/tests/") && test.text.contains(&module) && test.text.contains(&call)) {
+            found
+                .push(format!("{}:1: is an example that nobody runs: make it a module of a test, and call its `run`", file.path));
         }
     }
     found
@@ -117,6 +141,7 @@ fn ignored(files: &[File]) -> Vec<String> {
 fn every_test_is_run() {
     let files = tree::files(&root());
     none_of([forgotten(&files), switched_off(&files), examples(&files), early_returns(&files), ignored(&files)].concat());
+    none_of(included_examples(&files));
 }
 
 fn file(path: &str, text: impl Into<String>) -> File {
@@ -144,6 +169,19 @@ fn a_planted_example_is_found() {
         |language: &str| file("a.rs", format!("/// Adds.\n/// ```{language}\n/// assert!(true);\n/// ```\nfn add() {{}}\n"));
     assert_eq!(examples(&[example("text")]), Vec::<String>::new());
     assert_eq!(examples(&[example("")]), ["a.rs:2: is an example that nobody runs: make it a test, or mark it as text"]);
+}
+
+#[test]
+fn a_planted_included_example_that_no_test_runs_is_found() {
+    let found = |included: &str, test: &str| {
+        let manual = file("a/src/lib.rs", format!("#![doc = include_str!(\"{included}\")]\n"));
+        included_examples(&[manual, file("a/examples/b.rs", ""), file("c/tests/d.rs", test)]).len()
+    };
+    let module = "#[path = \"../../a/examples/b.rs\"]\nmod b;\n";
+    assert_eq!(found("../examples/b.rs", &format!("{module}b::run();")), 0);
+    assert_eq!(found("../README.md", &format!("{module}b::run();")), 1);
+    assert_eq!(found("../examples/b.rs", module), 1);
+    assert_eq!(found("../examples/b.rs", "b::run();"), 1);
 }
 
 #[test]

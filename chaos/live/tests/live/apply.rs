@@ -202,7 +202,7 @@ fn law_31_a_mount_without_the_keys_of_a_new_bucket_goes_on_and_is_named_and_limi
     assert!(enabled.status.success(), "{}", enabled.stderr);
     for verb in ["status", "plan"] {
         wait_for("the mount to be named", SOON, || {
-            world.cli(&[verb]).text().contains("no keys for the bucket of more").then_some(())
+            world.cli(&[verb]).text().contains("no credentials for the bucket of more").then_some(())
         });
     }
     load.wait_for_more(3, SOON);
@@ -218,7 +218,7 @@ fn law_31_a_mount_without_the_keys_of_a_new_bucket_goes_on_and_is_named_and_limi
     world.cli(&["replication", "pause"]).done();
     fs::write(far.join("only-there"), "for those with keys").unwrap();
     assert_eq!(fs::read(near.join("only-there")).unwrap_err().raw_os_error(), Some(libc::EIO));
-    assert!(world.client_logs().contains("more: this client has no keys for it"), "and the block does not count as lost");
+    assert!(world.client_logs().contains("more: this client has no credentials for it"), "and the block does not count as lost");
 }
 
 #[test]

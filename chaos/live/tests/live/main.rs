@@ -26,6 +26,7 @@ mod keeping;
 mod kills;
 mod lag;
 mod leases;
+mod library;
 mod linear;
 mod lines;
 mod local;

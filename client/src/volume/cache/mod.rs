@@ -10,7 +10,7 @@
 //! There is one rule of freshness: **an answer may be used until the client learns of a later change**. Each query to
 //! the cluster records a [`ChangeSeq`], and the cache does not rely on an answer that crossed a change. An answer that is *shown*
 //! to programs is also at most [`AGE_MAX`] old: the cache shows it only if a message from the cluster arrived within
-//! [`CONTACT_AGE_MAX`], and the kernel keeps it for [`KERNEL_TTL`]. After a silence of a session lease nothing may be used
+//! [`CONTACT_AGE_MAX`], and the kernel keeps it for [`ATTRIBUTE_TTL`]. After a silence of a session lease nothing may be used
 //! (law 11).
 //!
 //! | question | answered without the cluster if |
@@ -22,8 +22,8 @@
 //! | slices of a chunk | the same, and this client committed nothing to the inode since the query; or the inode has the version that they were asked for at an earlier open, and the chunk needed no merge then |
 //! | whether a name is missing | a message from the cluster arrived within `CONTACT_AGE_MAX`; this client created the directory, no other client has touched it, no operation of this client there has failed, and this client has never tried to create the name |
 //! | whether a file may be created locally | the name is missing; this client has a lease on the directory, and the connection has lasted since |
-//! | the kernel's names and attributes | for `KERNEL_TTL`; an open drops attributes of another version ([`KernelCache`]) |
-//! | the kernel's pages | the file has the same version as at its last open ([`KernelCache`]) |
+//! | the kernel's names and attributes | for `ATTRIBUTE_TTL`; an open drops attributes of another version (`KernelCache`) |
+//! | the kernel's pages | the file has the same version as at its last open (`KernelCache`) |
 //!
 //! | event | open inodes | directories, names | leases | kernel |
 //! |---|---|---|---|---|
@@ -43,7 +43,6 @@ mod attributes;
 mod changes;
 mod directories;
 mod inode;
-mod kernel;
 mod leases;
 mod listed;
 mod lists;
@@ -51,7 +50,6 @@ mod lists;
 mod tests;
 
 pub(crate) use changes::ChangeSeq;
-pub(crate) use kernel::{KERNEL_TTL, KernelCache};
 
 use super::namespace::names_of;
 use crate::invalidation::Invalidation;
@@ -72,6 +70,10 @@ const AGE_MAX: Duration = Duration::from_secs(1);
 /// The cache shows something only if a message from the cluster arrived within this time. Invalidations for all earlier
 /// changes arrived before that message.
 const CONTACT_AGE_MAX: Duration = Duration::from_millis(100);
+
+/// How long a kernel or another cache above a [`Volume`](crate::Volume) may use the attributes and names that it returns, so that programs
+/// see none that are older than a second.
+pub const ATTRIBUTE_TTL: Duration = AGE_MAX.saturating_sub(CONTACT_AGE_MAX);
 
 /// The time of a call to the cache, and what the session had received by then.
 #[derive(Clone, Copy, Debug)]

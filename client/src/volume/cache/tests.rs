@@ -334,7 +334,7 @@ fn what_others_did_while_the_directory_was_being_made_counts() {
     let before = begin_mkdir(&cache);
     cache.invalidated(&entry(DIR));
     end_mkdir(&cache, before);
-    assert!(!lacks(&cache, b"a"), "touched between the question and its answer");
+    assert!(!lacks(&cache, b"a"), "touched between the query and its answer");
     end_mkdir(&cache, begin_mkdir(&cache));
     assert!(lacks(&cache, b"a"));
     let before = begin_mkdir(&cache);

@@ -3,15 +3,14 @@
 //! The kernel keeps names and attributes for [`KERNEL_TTL`], and pages until they are invalidated. An open compares the
 //! leader's version of the file with the versions that the kernel was sent (close-to-open).
 
-use super::{AGE_MAX, CONTACT_AGE_MAX};
 use farshore_types::{Attr, Ino, Locked, LogIndex};
 use quick_cache::sync::Cache;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-/// How long the kernel may use attributes and names. Those from the metadata cache may already be [`CONTACT_AGE_MAX`] old.
-pub(crate) const KERNEL_TTL: Duration = AGE_MAX.saturating_sub(CONTACT_AGE_MAX);
+/// How long the kernel may use attributes and names.
+pub(super) const KERNEL_TTL: Duration = crate::ATTRIBUTE_TTL;
 
 /// Most inodes whose page version is remembered. At the limit closed files are forgotten, and the kernel drops their
 /// pages at their next open.
@@ -28,7 +27,7 @@ struct Pages {
 
 /// The kernel's caches, as far as this client has filled them.
 #[derive(Debug)]
-pub(crate) struct KernelCache {
+pub(super) struct KernelCache {
     /// The version of each file from which the kernel's pages may come.
     pages: Mutex<BTreeMap<Ino, Pages>>,
     /// The attributes that the kernel was sent last. Entries may be evicted.
@@ -156,10 +155,5 @@ mod tests {
         assert_eq!(kernel.last_attributes(Ino(7)), Some(attr(7, 2)));
         (0..2 * ATTRIBUTES_MAX as u64).for_each(|ino| kernel.attributes_sent(&attr(ino, 1)));
         assert!(kernel.attributes.len() <= ATTRIBUTES_MAX);
-    }
-
-    #[test]
-    fn what_a_program_is_shown_is_a_second_old_at_most() {
-        assert_eq!((KERNEL_TTL, KERNEL_TTL + CONTACT_AGE_MAX), (Duration::from_millis(900), Duration::from_secs(1)));
     }
 }

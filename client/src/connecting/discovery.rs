@@ -1,0 +1,98 @@
+//! Asks nodes for a volume's regions, and decides which cluster and which nodes a client uses.
+
+use crate::config::{ClusterEndpoints, MetadataChoice};
+use farshore_types::VolumeRecord;
+use farshore_wire::admin::{AdminAnswer, AdminCall};
+use farshore_wire::admin_client::{AdminClient, AdminError, unexpected};
+use farshore_wire::primary::Discovery;
+use futures::stream::{FuturesUnordered, StreamExt};
+
+/// Returns the address of the first leader that is found through these nodes, and that leader's record of the volume.
+pub async fn any_volume(client: &AdminClient, nodes: &[String]) -> Result<(String, VolumeRecord), AdminError> {
+    let mut answers: FuturesUnordered<_> = nodes.iter().map(|node| volume_through(client, node)).collect();
+    let mut failure = AdminError::NoLeader { asked: "the nodes".to_owned(), detail: "no node was named".to_owned() };
+    while let Some(answer) = answers.next().await {
+        match answer {
+            Ok(found) => return Ok(found),
+            // A refusal explains more than an unreachable node.
+            Err(error) if failure.is_transient() || !error.is_transient() => failure = error,
+            Err(_) => {}
+        }
+    }
+    Err(failure)
+}
+
+async fn volume_through(client: &AdminClient, node: &str) -> Result<(String, VolumeRecord), AdminError> {
+    match client.call_leader(&[node.to_owned()], &AdminCall::Volume).await? {
+        (address, AdminAnswer::Volume { volume }) => Ok((address, volume)),
+        (address, other) => Err(unexpected(&address, &other)),
+    }
+}
+
+/// The volume's record, as [`any_volume`] finds it. A record lists the nodes with which each cluster began, so those of the cluster that
+/// has answered are replaced by its present members.
+pub async fn volume_record(client: &AdminClient, nodes: &[String]) -> Result<VolumeRecord, AdminError> {
+    let (leader, mut record) = any_volume(client, nodes).await?;
+    if let Ok(health) = client.health(&leader).await
+        && let Some(region) = record.regions.iter_mut().find(|region| region.is_there() && region.name == health.region)
+    {
+        region.nodes = health.members.into_iter().map(|member| member.address).collect();
+    }
+    Ok(record)
+}
+
+/// Puts the primary and the responsive nodes first. A client tries the nodes in order, and each node that hangs costs a timeout.
+pub fn responsive_first(clusters: &mut [ClusterEndpoints], found: &Discovery) {
+    clusters.sort_by_key(|cluster| cluster.region != found.primary);
+    for cluster in clusters {
+        cluster.nodes.sort_by_key(|node| !found.responsive.contains(node));
+    }
+}
+
+/// Where a client is, and what it wants to do there.
+#[derive(Clone, Copy, Debug)]
+pub struct Placement<'a> {
+    /// The region whose bucket the client uses first.
+    pub region: &'a str,
+    /// Whether the user has named the region. Otherwise it was derived from the present primary.
+    pub is_named: bool,
+    /// Whether the region has metadata nodes, and not only a bucket.
+    pub has_cluster: bool,
+    /// Whether the client only reads.
+    pub read_only: bool,
+    /// Whether the client uses the primary's metadata wherever it is, as `farshore mount --flip` does.
+    pub flip: bool,
+}
+
+impl Placement<'_> {
+    /// The cluster that the client asks for metadata while `primary` is primary. `None` if it would have to write to a mirror.
+    pub fn metadata(&self, primary: &str) -> Option<MetadataChoice> {
+        // A reader that names the primary's region stays there after a switchover.
+        let stays = self.read_only && self.is_named;
+        // A region that has only a bucket has no metadata of its own, so its clients use the primary's, and may write.
+        if self.has_cluster && !self.flip && (self.region != primary || stays) {
+            return self.read_only.then(|| MetadataChoice::Mirror { region: self.region.to_owned() });
+        }
+        Some(MetadataChoice::Primary)
+    }
+}
+
+/// This machine's name, for operators.
+pub fn hostname() -> String {
+    std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default().trim().to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_client_tries_the_responsive_nodes_of_the_primary_first() {
+        let cluster =
+            |region: &str| ClusterEndpoints { region: region.into(), nodes: vec![format!("{region}1"), format!("{region}2")] };
+        let mut clusters = ["a", "b"].map(cluster);
+        let responsive = vec!["a1".into(), "b2".into()];
+        responsive_first(&mut clusters, &Discovery { primary: "b".into(), rank: Default::default(), responsive });
+        assert_eq!(clusters.map(|cluster| cluster.nodes).concat(), ["b2", "b1", "a1", "a2"]);
+    }
+}

@@ -1,0 +1,35 @@
+//! Connects to a volume with nothing but its URL and a token file.
+//!
+//! A token file is what `farshore token create` writes. It has the client's certificate, the token's secret, the credentials of the
+//! buckets, and usually the addresses of some nodes. Connecting takes four steps:
+//!
+//! 1. Any node that answers names its leader, which has the volume's record with all regions ([`volume_record`]).
+//! 2. The nodes of all regions say which region is primary now (law 23).
+//! 3. The buckets are opened with the credentials in the token file ([`token_credentials`]). No cluster has them (law 31).
+//! 4. The client opens a session. From then on it follows new leaders and new primaries by itself.
+//!
+//! A program calls [`connect`] or [`ConnectOptions::connect`]. The single steps are public for tools that also know a topology file.
+#![warn(missing_docs)]
+
+mod discovery;
+mod error;
+mod options;
+mod token;
+mod url;
+
+pub use discovery::{Placement, any_volume, hostname, responsive_first, volume_record};
+pub use error::AccessError;
+pub use options::ConnectOptions;
+pub use token::{TokenAccess, token_credentials};
+pub use url::{SCHEME, VolumeUrl};
+
+use crate::fs::FileSystem;
+use std::path::Path;
+
+/// Connects to the volume at `url`, in the region that is primary now, with the default [`ConnectOptions`].
+///
+/// `url` is `farshore://HOST:PORT,HOST:PORT/VOLUME`, or only the volume's name if the token file names nodes. `token` is the path of
+/// the token file. It must be called in a tokio runtime, on which the client's background tasks then run.
+pub async fn connect(url: &str, token: impl AsRef<Path>) -> Result<FileSystem, AccessError> {
+    ConnectOptions::new().connect(url, token).await
+}
