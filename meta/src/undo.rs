@@ -3,7 +3,7 @@
 
 use crate::kv::{KvRead, KvWrite, Space, StorageError};
 use farshore_types::LogIndex;
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 
 /// Version of an undo row's encoding.
 const UNDO_VERSION: u8 = 1;
@@ -13,28 +13,10 @@ pub const MAX_TRIM: usize = 4096;
 /// A shared key with its value before an entry; `None` if it was absent.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct BeforeImage<'a> {
-    #[serde(borrow, serialize_with = "as_bytes")]
+    #[serde(borrow, with = "serde_bytes")]
     pub key: &'a [u8],
-    #[serde(borrow, serialize_with = "as_maybe_bytes")]
+    #[serde(borrow, with = "serde_bytes")]
     pub value: Option<&'a [u8]>,
-}
-
-// By default serde would serialise a slice byte by byte.
-fn as_bytes<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.serialize_bytes(bytes)
-}
-
-fn as_maybe_bytes<S: Serializer>(bytes: &Option<&[u8]>, serializer: S) -> Result<S::Ok, S::Error> {
-    struct Bytes<'a>(&'a [u8]);
-    impl Serialize for Bytes<'_> {
-        fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-            serializer.serialize_bytes(self.0)
-        }
-    }
-    match bytes {
-        Some(bytes) => serializer.serialize_some(&Bytes(bytes)),
-        None => serializer.serialize_none(),
-    }
 }
 
 pub(crate) fn undo_key(index: LogIndex) -> [u8; 8] {

@@ -19,13 +19,13 @@ const RESET_COMMIT: u8 = 8;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Proposal {
     /// A shared entry of this cluster as primary: canonical bytes. Its index and chain are assigned in apply (law 1).
-    Shared(#[serde(with = "bytes")] Vec<u8>),
+    Shared(#[serde(with = "serde_bytes")] Vec<u8>),
     /// A shared entry of the followed primary, which the judge checks in apply (law 3).
     Mirrored {
         index: LogIndex,
         previous: Chain,
         epoch: EpochId,
-        #[serde(with = "bytes")]
+        #[serde(with = "serde_bytes")]
         canonical: Vec<u8>,
     },
     /// The lineage that this cluster follows from now on, unless it knows a newer one. It fences a primary (laws 8, 19).
@@ -120,29 +120,6 @@ impl Proposal {
             Some((&VERSION, rest)) => postcard::from_bytes(rest).map_err(ProposalError::Malformed),
             Some((&version, _)) => Err(ProposalError::Version(version)),
         }
-    }
-}
-
-/// Byte strings as length and bytes.
-mod bytes {
-    use serde::{Deserializer, Serializer};
-
-    pub fn serialize<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_bytes(bytes)
-    }
-
-    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<u8>, D::Error> {
-        struct Visitor;
-        impl serde::de::Visitor<'_> for Visitor {
-            type Value = Vec<u8>;
-            fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                f.write_str("bytes")
-            }
-            fn visit_bytes<E: serde::de::Error>(self, bytes: &[u8]) -> Result<Vec<u8>, E> {
-                Ok(bytes.to_vec())
-            }
-        }
-        deserializer.deserialize_bytes(Visitor)
     }
 }
 

@@ -18,7 +18,7 @@ pub const MAX_SYMLINK: usize = 4096;
 pub enum NewNode {
     File,
     Directory,
-    Symlink(#[serde(with = "serde_bytes_vec")] Vec<u8>),
+    Symlink(#[serde(with = "serde_bytes")] Vec<u8>),
     Fifo,
     Socket,
     CharDevice(u32),
@@ -76,7 +76,7 @@ pub enum Op {
     /// Creates a name. `mode` holds permission, set-id and sticky bits, with the umask already applied.
     Make {
         parent: Ino,
-        #[serde(with = "serde_bytes_vec")]
+        #[serde(with = "serde_bytes")]
         name: Vec<u8>,
         node: NewNode,
         mode: u16,
@@ -85,27 +85,27 @@ pub enum Op {
     },
     Unlink {
         parent: Ino,
-        #[serde(with = "serde_bytes_vec")]
+        #[serde(with = "serde_bytes")]
         name: Vec<u8>,
     },
     Rmdir {
         parent: Ino,
-        #[serde(with = "serde_bytes_vec")]
+        #[serde(with = "serde_bytes")]
         name: Vec<u8>,
     },
     Rename {
         parent: Ino,
-        #[serde(with = "serde_bytes_vec")]
+        #[serde(with = "serde_bytes")]
         name: Vec<u8>,
         new_parent: Ino,
-        #[serde(with = "serde_bytes_vec")]
+        #[serde(with = "serde_bytes")]
         new_name: Vec<u8>,
         mode: RenameMode,
     },
     Link {
         ino: Ino,
         new_parent: Ino,
-        #[serde(with = "serde_bytes_vec")]
+        #[serde(with = "serde_bytes")]
         new_name: Vec<u8>,
     },
     /// Changes attributes; `None` leaves one as it is.
@@ -130,7 +130,7 @@ pub enum Op {
     /// session the lease on the new directory.
     MakeAs {
         parent: Ino,
-        #[serde(with = "serde_bytes_vec")]
+        #[serde(with = "serde_bytes")]
         name: Vec<u8>,
         node: NewNode,
         mode: u16,
@@ -148,7 +148,7 @@ pub enum Op {
     /// lease that the holder has not released; a client sets it one second after the answer to its first recall.
     Recall {
         dir: Ino,
-        #[serde(with = "serde_bytes_vec")]
+        #[serde(with = "serde_bytes")]
         name: Vec<u8>,
         take: bool,
     },
@@ -243,7 +243,7 @@ pub type Outcome = Result<Reply, ErrorKind>;
 pub enum Query {
     Lookup {
         parent: Ino,
-        #[serde(with = "serde_bytes_vec")]
+        #[serde(with = "serde_bytes")]
         name: Vec<u8>,
     },
     GetAttr {
@@ -296,7 +296,7 @@ pub enum Query {
 /// One entry of a directory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DirEntry {
-    #[serde(with = "serde_bytes_vec")]
+    #[serde(with = "serde_bytes")]
     pub name: Vec<u8>,
     pub attr: Attr,
 }
@@ -306,7 +306,7 @@ pub struct DirEntry {
 pub enum QueryReply {
     Done,
     Attr(Attr),
-    Target(#[serde(with = "serde_bytes_vec")] Vec<u8>),
+    Target(#[serde(with = "serde_bytes")] Vec<u8>),
     /// `more`: whether entries follow the last one.
     Entries {
         entries: Vec<DirEntry>,
@@ -327,38 +327,4 @@ pub enum QueryReply {
         slices: Vec<crate::EndangeredSlice>,
         next: Option<crate::EndangeredCursor>,
     },
-}
-
-/// Serialises a byte string as its length and bytes, not as a sequence of numbers.
-mod serde_bytes_vec {
-    use serde::de::{Error, SeqAccess, Visitor};
-    use serde::{Deserializer, Serializer};
-
-    pub fn serialize<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_bytes(bytes)
-    }
-
-    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<u8>, D::Error> {
-        struct Bytes;
-        impl<'de> Visitor<'de> for Bytes {
-            type Value = Vec<u8>;
-            fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                f.write_str("bytes")
-            }
-            fn visit_bytes<E: Error>(self, bytes: &[u8]) -> Result<Vec<u8>, E> {
-                Ok(bytes.to_vec())
-            }
-            fn visit_byte_buf<E: Error>(self, bytes: Vec<u8>) -> Result<Vec<u8>, E> {
-                Ok(bytes)
-            }
-            fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Vec<u8>, A::Error> {
-                let mut bytes = Vec::new();
-                while let Some(byte) = seq.next_element()? {
-                    bytes.push(byte);
-                }
-                Ok(bytes)
-            }
-        }
-        deserializer.deserialize_byte_buf(Bytes)
-    }
 }

@@ -1,26 +1,15 @@
 //! Formats times for people.
 
-const SECONDS_OF_A_DAY: u64 = 86_400;
+use jiff::SignedDuration;
+use jiff::civil::{DateTime, date};
 
-/// Microseconds since 1970 in UTC, to the second: `2026-11-20T14:02:31Z`.
+/// A civil time, since jiff's timestamps stop a day before the year 9999 does. A certificate that never expires has its last second.
+const UNIX_EPOCH: DateTime = date(1970, 1, 1).at(0, 0, 0, 0);
+
+/// Microseconds since 1970 in UTC, to the second: `2026-11-20T14:02:31Z`. A time after the year 9999 is printed as that year's last second.
 pub fn rfc3339(us: u64) -> String {
-    let seconds = us / 1_000_000;
-    let (year, month, day) = date_of(seconds / SECONDS_OF_A_DAY);
-    let time = seconds % SECONDS_OF_A_DAY;
-    format!("{year:04}-{month:02}-{day:02}T{:02}:{:02}:{:02}Z", time / 3600, time / 60 % 60, time % 60)
-}
-
-/// Year, month and day of a number of days since 1970, in the Gregorian calendar: Howard Hinnant, "chrono-Compatible Low-Level
-/// Date Algorithms", `civil_from_days`, which counts eras of 400 years from 1 March.
-fn date_of(days: u64) -> (u64, u64, u64) {
-    let days = days + 719_468;
-    let (era, day_of_era) = (days / 146_097, days % 146_097);
-    let year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let shifted = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * shifted + 2) / 5 + 1;
-    let month = if shifted < 10 { shifted + 3 } else { shifted - 9 };
-    (year_of_era + era * 400 + u64::from(month <= 2), month, day)
+    let since = SignedDuration::from_secs((us / 1_000_000).cast_signed());
+    UNIX_EPOCH.saturating_add(since).strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
 }
 
 #[cfg(test)]
@@ -36,5 +25,7 @@ mod tests {
         assert_eq!(rfc3339(1_795_183_351_000_000), "2026-11-20T14:02:31Z");
         assert_eq!(rfc3339(1_795_183_351_999_999), "2026-11-20T14:02:31Z");
         assert_eq!(rfc3339(4_107_542_399_000_000), "2100-02-28T23:59:59Z");
+        assert_eq!(rfc3339(253_402_300_798_000_000), "9999-12-31T23:59:58Z");
+        assert_eq!(rfc3339(u64::MAX), "9999-12-31T23:59:59Z");
     }
 }

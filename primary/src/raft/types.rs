@@ -4,6 +4,7 @@ use super::member::Member;
 use farshore_types::{LogIndex, Outcome, TaskId};
 use openraft::{AsyncRuntime, RaftTypeConfig, impls};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::fmt;
 use std::marker::PhantomData;
@@ -106,17 +107,7 @@ impl Serialize for Payload {
 
 impl<'de> Deserialize<'de> for Payload {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Visitor;
-        impl serde::de::Visitor<'_> for Visitor {
-            type Value = Payload;
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("bytes")
-            }
-            fn visit_bytes<E: serde::de::Error>(self, bytes: &[u8]) -> Result<Payload, E> {
-                Ok(Payload(bytes.into()))
-            }
-        }
-        deserializer.deserialize_bytes(Visitor)
+        serde_bytes::deserialize::<Cow<[u8]>, D>(deserializer).map(|bytes| Payload(bytes.into()))
     }
 }
 
