@@ -12,15 +12,13 @@ use toml::{Table, Value};
 const EVERY_KEY: &str = include_str!("../../interface/topology.toml");
 /// The tables whose keys are names that the operator chooses.
 const NAMED: [&str; 4] = ["region", "volume", "volume.*.mirrors", "volume.*.targets"];
-/// Verbs that only say that they are not available yet.
-const LATER: [&str; 1] = ["farshore node compact"];
 
-/// Every command that works, with each spelling of the words that lead to it.
+/// Every command, with each spelling of the words that lead to it.
 fn commands(words: String, command: &Command) -> Vec<(String, &Command)> {
     let below =
         command.get_subcommands().flat_map(|verb| verb.get_all_aliases().chain([verb.get_name()]).map(move |name| (name, verb)));
     let below = below.flat_map(|(name, verb)| commands(format!("{words} {name}"), verb));
-    below.chain([(words.clone(), command)]).filter(|(words, _)| !LATER.contains(&words.as_str())).collect()
+    below.chain([(words.clone(), command)]).collect()
 }
 
 /// The ways to write an argument. `name` is that of a positional one.

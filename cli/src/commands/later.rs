@@ -3,13 +3,10 @@
 use clap::{Arg, ArgAction, Command};
 
 /// The verb, and what it will do.
-pub const LATER: [(&str, &str); 9] = [
+pub const LATER: [(&str, &str); 6] = [
     ("destroy", "destroy a volume"),
     ("fsck", "check a volume"),
     ("gc", "collect objects that nothing names"),
-    ("drill", "a throw-away fork of a mirror"),
-    ("unfence", "let a fenced region write again"),
-    ("credentials", "list and rotate keys"),
     ("quota", "limits of directories"),
     ("sync", "copy between object stores"),
     ("clone", "a copy of a tree without copying blocks"),

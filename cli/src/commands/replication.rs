@@ -18,7 +18,6 @@ use std::os::unix::ffi::OsStringExt;
 /// Owed blocks listed for each region.
 const LIMIT: u32 = 20;
 const KNOWN: [&str; 8] = ["status", "pause", "resume", "limit", "retry", "write-off", "enable", "disable"];
-const LATER: [&str; 1] = ["policy"];
 const WRITE_OFF_HELP: &str = "\
 Only blocks whose copy has failed, or that are damaged, are written off. `recoverable` then no longer waits for them. They stay in \
 `farshore info`, and in the dry run and the manifest of a failover to that region.";
@@ -183,9 +182,6 @@ pub async fn run(action: Action) -> Done {
         Action::Resume { args, .. } => steer(&args, Steering::Resume).await,
         Action::Enable(args) => regions::enable(args).await,
         Action::Disable(args) => regions::disable(args).await,
-        Action::Other(words) if LATER.contains(&words[0].as_str()) => {
-            Err(CliError::not_yet(&format!("replication {}", words[0])))
-        }
         Action::Other(words) => {
             let mend = nearest(&words[0], KNOWN)
                 .map_or(format!("write one of {}", KNOWN.join(", ")), |near| format!("did you mean {near:?}?"));

@@ -48,12 +48,16 @@ fn topology_on_free_ports(dir: &Path) -> (String, Vec<u16>) {
 
 #[test]
 fn verbs_of_a_later_version_say_so_with_exit_code_2() {
-    let verbs = ["destroy", "fsck", "gc", "drill", "unfence"];
+    let verbs = ["destroy", "fsck", "gc", "quota", "sync", "clone"];
     for verb in verbs {
         refused(&[verb, "demo", "--to", "eu-west", "--dry-run"], 2, &["error:", verb, "not available yet"]);
     }
-    refused(&["replication", "policy", "demo"], 2, &["not available yet"]);
-    refused(&["node", "compact", "use-a"], 2, &["not available yet"]);
+}
+
+#[test]
+fn unknown_verbs_are_refused_with_exit_code_2() {
+    refused(&["replication", "policy", "demo"], 2, &["has no action \"policy\""]);
+    refused(&["node", "compact", "use-a"], 2, &["takes one name"]);
 }
 
 #[test]

@@ -9,9 +9,9 @@ use std::path::PathBuf;
 
 const BUCKET: Keys = Keys {
     known: &["url", "listen", "credentials", "aws_region", "prefix", "ca", "kms_key", "storage_class", "limits"],
-    later: &["endpoint_from"],
+    later: &[],
 };
-const LIMITS: Keys = Keys { known: &["requests_per_second", "in_flight"], later: &["timeout"] };
+const LIMITS: Keys = Keys { known: &["requests_per_second", "in_flight"], later: &[] };
 const CREDENTIALS: Keys = Keys { known: &["file", "env", "chain"], later: &[] };
 /// Keys that are options of the bucket's URL, with the names that they have there.
 const OPTIONS: [(&str, &str); 4] =

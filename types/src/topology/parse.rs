@@ -13,19 +13,19 @@ use toml::{Table, Value};
 
 const TOP: Keys = Keys {
     known: &["format", "name", "data_dir", "console", "alerts", "tls", "defaults", "raft", "log", "clients", "region", "volume"],
-    later: &["limits", "full_sync"],
+    later: &[],
 };
 const CONSOLE: Keys = Keys { known: &["listen", "anonymous_api"], later: &[] };
 const ALERTS: Keys = Keys { known: &["webhook"], later: &[] };
 const WEBHOOK: Keys = Keys { known: &["url_file"], later: &[] };
-const TLS: Keys = Keys { known: &["ca", "cert", "key"], later: &["client_names"] };
-const DEFAULTS: Keys = Keys { known: &["trash_days", "fencing"], later: &["retention"] };
+const TLS: Keys = Keys { known: &["ca", "cert", "key"], later: &[] };
+const DEFAULTS: Keys = Keys { known: &["trash_days", "fencing"], later: &[] };
 const RAFT: Keys = Keys { known: &["heartbeat", "election_timeout"], later: &[] };
-const LOG: Keys = Keys { known: &["checkpoint_entries", "retention"], later: &["format", "level"] };
-const CLIENTS: Keys = Keys { known: &["session_lease"], later: &["bootstrap", "min_version"] };
+const LOG: Keys = Keys { known: &["checkpoint_entries", "retention"], later: &[] };
+const CLIENTS: Keys = Keys { known: &["session_lease"], later: &[] };
 const ELECTION: Keys = Keys { known: &["min", "max"], later: &[] };
-const REGION: Keys = Keys { known: &["nodes", "bucket", "workers_from"], later: &["provider", "console"] };
-const NODE: Keys = Keys { known: &["name", "listen", "advertise", "metrics"], later: &["failure_domain"] };
+const REGION: Keys = Keys { known: &["nodes", "bucket", "workers_from"], later: &[] };
+const NODE: Keys = Keys { known: &["name", "listen", "advertise", "metrics"], later: &[] };
 const VOLUME: Keys = Keys {
     known: &[
         "initial_primary",
@@ -42,11 +42,11 @@ const VOLUME: Keys = Keys {
         "backup",
         "audit",
     ],
-    later: &["delete_protection", "encryption", "retention"],
+    later: &["delete_protection", "encryption"],
 };
-const MIRROR: Keys = Keys { known: &["rpo_metadata", "rpo_data"], later: &["at_breach", "on_divergence", "apply_delay"] };
-const TARGET: Keys = Keys { known: &["rpo_data"], later: &["history", "exclude"] };
-const FULL_SYNC: Keys = Keys { known: &["every"], later: &["start", "timezone", "window", "listing", "budget"] };
+const MIRROR: Keys = Keys { known: &["rpo_metadata", "rpo_data"], later: &[] };
+const TARGET: Keys = Keys { known: &["rpo_data"], later: &[] };
+const FULL_SYNC: Keys = Keys { known: &["every"], later: &[] };
 
 /// Default interval between two full syncs: a week.
 pub(super) const FULL_SYNC_EVERY: Duration = Duration::from_secs(7 * 86_400);

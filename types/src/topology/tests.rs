@@ -79,35 +79,34 @@ fn law_31_a_webhook_has_its_url_in_a_file() {
 
 #[test]
 fn what_comes_later_is_refused_and_never_ignored() {
-    let top = ["[[limits]]\nto = \"eu-west\"", "[full_sync]\n"];
-    for text in top {
-        let key = text.trim_matches(['[', '\n']).split(']').next().unwrap();
-        refused(with("[raft]", &format!("{text}\n[raft]")), Kind::NotAvailableYet, key);
-    }
     let volume = [
         ("delete_protection = true", "delete_protection"),
         ("encryption = { key_file = \"/k\" }", "encryption"),
         ("compression = \"zstd\"", "compression"),
         ("trash_days = 7", "trash_days"),
-        ("retention = { max_log_age = \"72h\" }", "retention"),
     ];
     for (line, key) in volume {
         refused(with("[volume.demo]", &format!("[volume.demo]\n{line}")), Kind::NotAvailableYet, &format!("volume.demo.{key}"));
     }
     refused(with("trash_days = 0", "trash_days = 1"), Kind::NotAvailableYet, "defaults.trash_days");
-    refused(with("[raft]", "[clients]\nbootstrap = []\n[raft]"), Kind::NotAvailableYet, "clients.bootstrap");
-    refused(with("rpo_data", "apply_delay = \"1h\", rpo_data"), Kind::NotAvailableYet, "volume.demo.mirrors.eu-west.apply_delay");
-    refused(with("every = \"7d\"", "every = \"7d\", window = \"1h\""), Kind::NotAvailableYet, "volume.demo.full_sync.window");
-    refused(with("[region.us-east]", "[region.us-east]\nprovider = \"aws\""), Kind::NotAvailableYet, "region.us-east.provider");
+    refused(parse(&format!("{DEFAULT}\n[volume.more]\ninitial_primary = \"us-east\"")), Kind::NotAvailableYet, "volume.more");
+}
+
+#[test]
+fn an_unknown_key_is_refused_in_every_table() {
+    refused(with("[raft]", "[[limits]]\nto = \"eu-west\"\n[raft]"), Kind::UnknownKey, "limits");
+    refused(with("[raft]", "[clients]\nbootstrap = []\n[raft]"), Kind::UnknownKey, "clients.bootstrap");
+    refused(with("rpo_data", "apply_delay = \"1h\", rpo_data"), Kind::UnknownKey, "volume.demo.mirrors.eu-west.apply_delay");
+    refused(with("every = \"7d\"", "every = \"7d\", window = \"1h\""), Kind::UnknownKey, "volume.demo.full_sync.window");
+    refused(with("[region.us-east]", "[region.us-east]\nprovider = \"aws\""), Kind::UnknownKey, "region.us-east.provider");
     refused(
         with("metrics = \"127.0.0.1:7511\"", "failure_domain = \"a\""),
-        Kind::NotAvailableYet,
+        Kind::UnknownKey,
         "region.us-east.nodes[0].failure_domain",
     );
-    refused(parse(&format!("{DEFAULT}\n[volume.more]\ninitial_primary = \"us-east\"")), Kind::NotAvailableYet, "volume.more");
-    for later in ["history = \"newest-first\"", "exclude = [\"/tmp\"]"] {
-        let key = format!("volume.demo.targets.gcp-us.{}", later.split(' ').next().unwrap());
-        refused(with_data_region(|text| text.replace("rpo_data = \"1h\"", later)), Kind::NotAvailableYet, &key);
+    for line in ["history = \"newest-first\"", "exclude = [\"/tmp\"]"] {
+        let key = format!("volume.demo.targets.gcp-us.{}", line.split(' ').next().unwrap());
+        refused(with_data_region(|text| text.replace("rpo_data = \"1h\"", line)), Kind::UnknownKey, &key);
     }
 }
 
@@ -301,8 +300,8 @@ fn what_a_bucket_cannot_have_is_refused_by_its_key() {
     for (bucket, key) in cases {
         refused(with_bucket(&format!("{bucket}, {keys}")), Kind::BadValue, &format!("region.us-east.bucket.{key}"));
     }
-    let later = with_bucket("url = \"s3://example\", endpoint_from = {}");
-    refused(later, Kind::NotAvailableYet, "region.us-east.bucket.endpoint_from");
+    let unknown = with_bucket("url = \"s3://example\", endpoint_from = {}");
+    refused(unknown, Kind::UnknownKey, "region.us-east.bucket.endpoint_from");
     // Options make no other bucket.
     let shared = DEFAULT
         .replace("embedded://us-east\", listen = \"127.0.0.1:7421\"", "s3://example\", credentials = { chain = \"aws\" }")
@@ -416,7 +415,7 @@ fn the_log_has_limits_with_defaults() {
     let own = with("[raft]", "[log]\ncheckpoint_entries = 200\nretention = \"1MiB\"\n[raft]").unwrap().log;
     assert_eq!((own.checkpoint_entries, own.retention.0), (200, 1 << 20));
     refused(with("[raft]", "[log]\ncheckpoint_entries = 7\n[raft]"), Kind::BadValue, "log.checkpoint_entries");
-    refused(with("[raft]", "[log]\nformat = \"json\"\n[raft]"), Kind::NotAvailableYet, "log.format");
+    refused(with("[raft]", "[log]\nformat = \"json\"\n[raft]"), Kind::UnknownKey, "log.format");
 }
 
 #[test]

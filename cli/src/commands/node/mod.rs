@@ -36,9 +36,6 @@ enum Verb {
     /// Make a cluster from one node, after a majority of its nodes is lost for good
     #[command(after_help = recover::HELP)]
     Recover(recover::Args),
-    /// (not available yet) free a node's disk
-    #[command(hide = true)]
-    Compact(LaterArgs),
 }
 
 #[derive(Debug, clap::Args)]
@@ -104,12 +101,6 @@ struct RestartArgs {
     json: bool,
 }
 
-#[derive(Debug, clap::Args)]
-struct LaterArgs {
-    #[arg(hide = true, num_args = 0.., trailing_var_arg = true, allow_hyphen_values = true)]
-    rest: Vec<String>,
-}
-
 impl Args {
     /// Whether this runs a service, which logs at info.
     pub fn is_service(&self) -> bool {
@@ -147,7 +138,6 @@ pub async fn run(args: Args) -> Done {
         }
         Some(Verb::Restart(args)) => restart(&args).await,
         Some(Verb::Recover(args)) => recover::run(args).await,
-        Some(Verb::Compact(_)) => Err(CliError::not_yet("node compact")),
         None => match (args.name, args.rest.first()) {
             (Some(name), None) => run::run(&name, &args.world).await,
             (Some(_), Some(extra)) => {
