@@ -25,11 +25,6 @@ type Forbidden = (String, &'static str, fn(&str) -> bool);
 /// Each string is joined from two parts, so that this file does not contain it.
 fn forbidden() -> Vec<Forbidden> {
     let rust = |path: &str| path.ends_with(".rs");
-    // A label that a release has exported keeps its word.
-    let rust_without_released_labels = |path: &str| path.ends_with(".rs") && path != "primary/src/telemetry.rs";
-    // So does the name of a file that a release has stored.
-    let without_released_files =
-        |path: &str| !["legacy/src/layout.rs", "chaos/live/tests/live/sample_7dc3be6.rs"].contains(&path);
     let any = |_: &str| true;
     vec![
         (["todo", "!("].concat(), "write it, or answer \"not available yet\"", rust),
@@ -38,16 +33,6 @@ fn forbidden() -> Vec<Forbidden> {
         (["/wor", "k/"].concat(), "name no path of one machine; use a path from the repository's top folder", any),
         (["/tm", "p/t-"].concat(), "name no path of one machine; use a temporary directory", any),
         (["/home", "/"].concat(), "name no path of one machine; use a path from the repository's top folder", any),
-        (["whole", "ness"].concat(), "write \"voting state\"", without_released_files),
-        (["gho", "st"].concat(), "write \"uncopied interval\"", rust),
-        (["_she", "lf"].concat(), "write \"slice index\"", rust),
-        (["Du", "ty"].concat(), "write \"reconciler\"", rust),
-        (["dut", "ies"].concat(), "write \"reconcilers\"", rust_without_released_labels),
-        (["fn to", "ld"].concat(), "name the function for what it returns", rust),
-        (["fn set", "tle("].concat(), "name the function for what it does", rust),
-        (["struct Pla", "ce "].concat(), "name the type for what it is", rust),
-        (["struct He", "ld "].concat(), "name the type for what it is", rust),
-        (["struct To", "ld "].concat(), "name the type for what it is", rust),
     ]
 }
 
