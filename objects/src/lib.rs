@@ -4,7 +4,7 @@
 //! crate, because they move data. Metadata nodes never do; the program hands them their witness behind a trait.
 //!
 //! - [`Bucket`] is the trait. [`open`] creates one from a [`BucketUrl`] and [`Credentials`], without network access.
-//! - The modules `remote`, `local` and `memory` implement it. All pass `conformance`.
+//! - The modules `remote`, `local` and `memory` implement it. All pass `conformance`. `memory` and `conformance` need the feature `test-support`.
 //! - `remote` needs an SDK. `s3` has Amazon's. The others are crates of their own, which a program adds with [`register`].
 //! - [`store`] keeps objects in a directory, for `local` and for the embedded S3 server.
 //! - [`Keys`] are the keys that a bucket has at this moment. They may change while it is used.
@@ -16,6 +16,7 @@
 //! [`parts`], with which a reader verifies what it reads by range.
 
 mod bucket;
+#[cfg(feature = "test-support")]
 pub mod conformance;
 mod credentials;
 mod error;
@@ -23,6 +24,7 @@ mod keys;
 mod lifecycle;
 mod limited;
 mod local;
+#[cfg(feature = "test-support")]
 mod memory;
 mod open;
 pub mod parts;
@@ -33,6 +35,7 @@ mod read_only;
 pub mod remote;
 #[cfg(feature = "s3")]
 mod s3;
+#[cfg(feature = "test-support")]
 pub mod slow_line;
 pub mod store;
 mod transfer;
@@ -45,6 +48,7 @@ pub use keys::Keys;
 pub use lifecycle::{LifecycleRule, OldVersions};
 pub use limited::limited;
 pub use local::LocalBucket;
+#[cfg(feature = "test-support")]
 pub use memory::MemoryBucket;
 pub use open::{Connections, Opener, Opening, open, open_with, register};
 pub use probe::{check_conditions, patiently};

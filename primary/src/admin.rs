@@ -5,6 +5,8 @@ mod handover;
 mod recovery;
 mod regions;
 mod replication;
+#[cfg(feature = "planted-faults")]
+mod rewind;
 mod sample;
 mod sessions;
 mod steering;
@@ -32,7 +34,7 @@ use crate::shared_log::SharedLog;
 use crate::state::{State, Stopped};
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{
-    BucketIdentity, ClusterId, Control, Locked, LogIndex, NodeId, Query, QueryReply, Role, SharedBody, SliceId, StagedData,
+    BucketIdentity, ClusterId, Control, Locked, LogIndex, NodeId, Query, QueryReply, SharedBody, SliceId, StagedData,
     VolumeRecord, rfc3339,
 };
 use farshore_wire::admin::{AdminAnswer, AdminCall, CallView, ClusterStatus, Health, MemberView, NewMember};
@@ -250,23 +252,9 @@ impl Admin {
             }
             AdminCall::Upgrade { to } => self.upgrade(to).await,
             AdminCall::RequireFeature { feature, required } => self.require_feature(&feature, required).await,
+            #[cfg(feature = "planted-faults")]
             AdminCall::Rewind { to } => self.rewind(LogIndex(to)).await,
         }
-    }
-
-    /// Rewinds a mirror (law 20). Refuses on a primary: mirrors follow its history, which goes back only as a part of a failback.
-    async fn rewind(&self, to: LogIndex) -> Result<AdminAnswer, Failure> {
-        if self.state.role()? != Role::Mirror {
-            return Err(Failure::Message("only a mirror can be rewound; this cluster is the primary".to_owned()));
-        }
-        let (header, lowest) = self.state.read(|kv| Ok((farshore_meta::header(kv)?, farshore_meta::lowest_reachable(kv)?)))?;
-        if !(lowest..=header.index).contains(&to) {
-            return Err(Failure::Message(format!(
-                "this cluster can be rewound to an index from {lowest} to {}, not to {to}",
-                header.index
-            )));
-        }
-        accepted(self.consensus.propose(&Proposal::Rewind { to, lineage: header.lineage }).await?)
     }
 
     async fn health(&self) -> Result<Health, Failure> {

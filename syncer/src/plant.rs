@@ -1,6 +1,6 @@
 //! Planted faults: a test breaks one law at a time, to show that the checks find it.
 //!
-//! In builds without debug assertions, as all releases are, [`is`] is always `false`.
+//! Without the feature `planted-faults` nothing can be planted, and [`is`] is always `false`.
 
 /// One broken rule, or one plausible misreading of it. The names are those of the formal model of the laws.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,17 +65,22 @@ impl Plant {
     ];
 }
 
+/// Whether this build has planted faults. It takes debug assertions too, because a release that is built together with the simulator gets
+/// the simulator's features.
+const ENABLED: bool = cfg!(all(feature = "planted-faults", debug_assertions));
+
 thread_local! {
     static PLANTED: std::cell::Cell<Option<Plant>> = const { std::cell::Cell::new(None) };
 }
 
-/// Breaks one rule on this thread; `None` restores all rules. Panics in a build without planted faults.
+/// Breaks one rule on this thread; `None` restores all rules. Panics in a build without debug assertions.
+#[cfg(feature = "planted-faults")]
 pub fn set(plant: Option<Plant>) {
-    assert!(plant.is_none() || cfg!(debug_assertions), "only builds with debug assertions have planted faults");
+    assert!(plant.is_none() || ENABLED, "only builds with debug assertions have planted faults");
     PLANTED.with(|cell| cell.set(plant));
 }
 
 /// Whether this rule is broken on this thread.
 pub fn is(plant: Plant) -> bool {
-    cfg!(debug_assertions) && PLANTED.with(|cell| cell.get()) == Some(plant)
+    ENABLED && PLANTED.with(|cell| cell.get()) == Some(plant)
 }

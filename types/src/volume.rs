@@ -149,6 +149,7 @@ pub struct VolumeRecord {
 impl VolumeRecord {
     /// The record of a volume for tests and measurements: plain blocks of 4 MiB, and in each of `regions` a cluster and a first
     /// bucket, numbered in order. The record that `format` writes comes from a topology.
+    #[cfg(feature = "test-support")]
     pub fn sample(name: &str, regions: &[&str]) -> VolumeRecord {
         let region = |(id, name): (u8, &&str)| RegionRecord::first(RegionId(id), name, Some(ClusterId(id)), Uuid([id + 1; 16]));
         VolumeRecord {

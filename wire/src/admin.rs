@@ -150,6 +150,7 @@ pub enum AdminCall {
     /// Transfers leadership to another node, before a planned stop.
     StepDown,
     /// Rewinds a mirror to an index that its before-images still cover. The mirror then follows the primary from there.
+    #[cfg(feature = "planted-faults")]
     Rewind {
         to: u64,
     },

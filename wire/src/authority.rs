@@ -1,10 +1,13 @@
 //! A certificate authority for a world whose operator has none. Keys are ECDSA on P-256.
 
-use crate::tls::{Holder, Identity, Material};
+#[cfg(feature = "test-support")]
+use crate::tls::Identity;
+use crate::tls::{Holder, Material};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
 };
+#[cfg(feature = "test-support")]
 use std::sync::LazyLock;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -65,6 +68,7 @@ fn dated(mut params: CertificateParams, name: &str, lifetime: Duration) -> Certi
     params
 }
 
+#[cfg(feature = "test-support")]
 impl Identity {
     /// An identity for tests within one process, all of one authority that exists only in its memory.
     pub fn sample(holder: Holder) -> Identity {

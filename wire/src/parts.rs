@@ -60,10 +60,11 @@ impl Part {
         }
     }
 
-    /// Whether a test has stopped this part of this process, by the file `stop-PID-PART` in the directory `$FAULTS`. Builds without debug
-    /// assertions, as all releases are, never check the file.
+    /// Whether a test has stopped this part of this process, by the file `stop-PID-PART` in the directory `$FAULTS`. Only a build with the
+    /// feature `planted-faults` and with debug assertions looks for the file.
     pub fn is_stopped_by_test(self) -> bool {
-        let directory = cfg!(debug_assertions).then(|| std::env::var_os("FAULTS")).flatten().map(std::path::PathBuf::from);
+        let can_be_stopped = cfg!(all(feature = "planted-faults", debug_assertions));
+        let directory = can_be_stopped.then(|| std::env::var_os("FAULTS")).flatten().map(std::path::PathBuf::from);
         directory.is_some_and(|directory| directory.join(format!("stop-{}-{}", std::process::id(), self.label())).exists())
     }
 }

@@ -1,5 +1,5 @@
 //! The ordered key-value store under the state: a small trait with two implementations, LMDB ([`Lmdb`]) for nodes and
-//! [`Memory`] for the simulator and the models.
+//! `Memory`, with the feature `test-support`, for the simulator and the models.
 //!
 //! One store has three spaces (law 2): `Shared`, a function of shared entries alone; `Undo`, before-images of shared
 //! keys by LogIndex; `Local`, this cluster's own. One write transaction spans all three and there is at most one at a
@@ -7,6 +7,7 @@
 //! are durable instead. Keys have 1 to [`MAX_KEY_LENGTH`] bytes; the store refuses to put others, and finds none.
 
 mod lmdb;
+#[cfg(feature = "test-support")]
 mod memory;
 mod overlay;
 mod readahead;
@@ -16,6 +17,7 @@ mod writeback;
 mod writer;
 
 pub use lmdb::{Lmdb, Pages};
+#[cfg(feature = "test-support")]
 pub use memory::Memory;
 pub(crate) use overlay::merged;
 

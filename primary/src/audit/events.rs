@@ -146,6 +146,7 @@ pub fn of_call(call: &AdminCall) -> Option<AuditEvent> {
         A::WorkerDrain { session } => ("worker drain", session.to_string()),
         A::FullSyncStart { dry_run: false, .. } => ("heal", String::new()),
         A::StepDown => ("step down", String::new()),
+        #[cfg(feature = "planted-faults")]
         A::Rewind { to } => ("rewind", format!("to {to}")),
         A::Region { change } => ("region change", region_change(change)),
         A::ReplaceBucket { region, address, .. } => ("bucket replace", format!("{region}: {address}")),

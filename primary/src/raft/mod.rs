@@ -7,6 +7,7 @@ mod generation;
 mod interface;
 pub mod log;
 mod log_disk;
+#[cfg(feature = "test-support")]
 mod log_memory;
 mod log_store;
 mod machine;
@@ -24,6 +25,7 @@ pub use consensus::{ConsensusParts, OpenRaft, StartError, decode_call, encode_an
 pub use generation::generation_of_term;
 pub use interface::{Consensus, MembershipStep, Pending, Progress, ProposeError};
 pub use log_disk::{DiskLog, DiskLogError, LogContents};
+#[cfg(feature = "test-support")]
 pub use log_memory::MemoryLog;
 pub use log_store::{LogStore, stored};
 pub use machine::{Machine, MachineLog, Observer};

@@ -151,9 +151,14 @@ pub struct Checkpoints {
 
 impl Checkpoints {
     /// Keeps checkpoints only in memory, for the simulator.
+    #[cfg(feature = "test-support")]
     pub fn in_memory() -> Self {
+        Checkpoints::empty(None)
+    }
+
+    fn empty(directory: Option<PathBuf>) -> Self {
         Checkpoints {
-            directory: None,
+            directory,
             memory: Mutex::default(),
             replaced: Mutex::default(),
             lost: AtomicBool::new(false),
@@ -174,7 +179,7 @@ impl Checkpoints {
             }
         }
         names.sort();
-        let checkpoints = Checkpoints { directory: Some(directory.to_owned()), ..Checkpoints::in_memory() };
+        let checkpoints = Checkpoints::empty(Some(directory.to_owned()));
         for body in names.into_iter().map(SnapshotBody::from) {
             match read_meta(&body) {
                 Ok(meta) => checkpoints.kept().push(StoredCheckpoint { meta, body, proof: Proof::Unread }),

@@ -195,6 +195,7 @@ fn only_the_program_reaches_the_optional_sdks() {
 
 /// The tests compile the whole workspace at once, which turns on every feature that any crate asks for. If the program had other
 /// features in the hands of its users, no test would show that it compiles there, and `cargo run` would compile dependencies again.
+/// Our own features for tests are the exception, so `./verify` has a step that checks the program without them.
 #[test]
 fn the_tests_compile_the_program_with_the_features_that_its_users_get() {
     // Build scripts and macros get their dependencies with features of their own, which could hide a difference in the program's.
@@ -216,7 +217,34 @@ fn a_feature_that_only_tests_turn_on_is_found() {
     );
 }
 
-/// Faults are planted in builds with debug assertions only, and no user may have them.
+/// The package `farshore` alone, with every feature of its own, is what `packaging/deb` builds.
+#[test]
+fn the_program_has_no_test_support_and_no_planted_faults() {
+    let of = |edges| graph::features(&graph::tree_here(&root(), &["-p", "farshore", "--all-features", "-e", edges]));
+    none_of(graph::test_features(&of("normal,build")));
+    // Its tests do have both, which shows that the check sees these features in cargo's output.
+    let of_tests = graph::test_features(&of("normal,build,dev")).join("\n");
+    for expected in ["`test-support` of farshore-wire ", "`planted-faults` of farshore-syncer "] {
+        assert!(of_tests.contains(expected), "{of_tests}");
+    }
+}
+
+#[test]
+fn a_feature_for_tests_is_found_in_the_program_and_allowed_in_its_tests() {
+    let users = graph::features("farshore-a v1 (/path)|s3\nother v2|\n");
+    let more = graph::features("farshore-a v1 (/path)|planted-faults,s3\nother v2|test-support\n");
+    assert_eq!(graph::test_features(&users), Vec::<String>::new());
+    assert_eq!(
+        graph::test_features(&more),
+        ["the program has `planted-faults` of farshore-a v1: ask for it only in [dev-dependencies]"]
+    );
+    assert_eq!(
+        graph::more_features(&users, &more),
+        ["only tests turn on `test-support` of other v2: let every crate ask for it, or none"]
+    );
+}
+
+/// A build of the whole workspace gives the program the simulator's features. Even then, faults are planted only with debug assertions.
 #[test]
 fn no_release_has_debug_assertions() {
     let manifest = std::fs::read_to_string(root().join("Cargo.toml")).expect("the workspace has a manifest");

@@ -45,10 +45,26 @@ pub fn features(tree: &str) -> BTreeMap<String, BTreeSet<String>> {
     all
 }
 
-/// Returns a complaint for each feature that `tests` turns on beyond those that the same packages have for `users`.
+/// The features of our own crates that only tests, the simulator and the benchmarks may turn on.
+const FOR_TESTS: [&str; 2] = ["test-support", "planted-faults"];
+
+fn is_for_tests(package: &str, feature: &str) -> bool {
+    package.starts_with("farshore") && FOR_TESTS.contains(&feature)
+}
+
+/// Returns a complaint for each feature for tests that a package has in the build for `users`.
+pub fn test_features(users: &BTreeMap<String, BTreeSet<String>>) -> Vec<String> {
+    let all = users.iter().flat_map(|(package, own)| own.iter().map(move |name| (package, name)));
+    let found = all.filter(|(package, name)| is_for_tests(package, name));
+    found.map(|(package, name)| format!("the program has `{name}` of {package}: ask for it only in [dev-dependencies]")).collect()
+}
+
+/// Returns a complaint for each feature that `tests` turns on beyond those that the same packages have for `users`, except for our own
+/// features for tests.
 pub fn more_features(users: &BTreeMap<String, BTreeSet<String>>, tests: &BTreeMap<String, BTreeSet<String>>) -> Vec<String> {
     let more = |package: &String, own: &BTreeSet<String>| -> Vec<String> {
-        let found = tests.get(package).into_iter().flat_map(|all| all.difference(own));
+        let found =
+            tests.get(package).into_iter().flat_map(|all| all.difference(own)).filter(|name| !is_for_tests(package, name));
         found.map(|name| format!("only tests turn on `{name}` of {package}: let every crate ask for it, or none")).collect()
     };
     users.iter().flat_map(|(package, own)| more(package, own)).collect()
