@@ -12,7 +12,7 @@ groups:
         for: 10s
         labels: { severity: page }
         annotations:
-          summary: "The part {{ $labels.component }} has stopped {{ $labels.region }} {{ $labels.node }}."
+          summary: "The component {{ $labels.component }} has stopped {{ $labels.region }} {{ $labels.node }}."
           runbook: runbooks/replication-stuck.md
       - alert: FarshoreViewLost
         expr: |
@@ -194,13 +194,13 @@ groups:
         for: 1h
         labels: { severity: ticket }
         annotations:
-          summary: "The certificate of {{ $labels.node }} ends within a month."
+          summary: "The certificate of {{ $labels.node }} expires within a month."
           runbook: runbooks/certificate-expired.md
       - alert: FarshoreKeysExpireToday
         expr: farshore_tls_certificate_expiry_timestamp_seconds - time() < 86400
         labels: { severity: page }
         annotations:
-          summary: "The certificate of {{ $labels.node }} ends within a day."
+          summary: "The certificate of {{ $labels.node }} expires within a day."
           runbook: runbooks/certificate-expired.md
       - alert: FarshoreDiskLow
         expr: |

@@ -1,7 +1,7 @@
-# Scrapes the world of topology.toml. On several hosts, name the addresses of the nodes' `metrics` keys, and those that the console,
+# Scrapes the deployment of topology.toml. On several hosts, name the addresses of the nodes' `metrics` keys, and those that the console,
 # mounts and workers are given with `--metrics`.
 global:
-  # A stopped part pages within 30 s only at this interval: 15 s of silence, a scrape, and 10 s of `for`.
+  # A stopped component pages within 30 s only at this interval: 15 s of silence, a scrape, and 10 s of `for`.
   scrape_interval: 5s
   scrape_timeout: 4s
 rule_files: [alerts.yml]

@@ -25,7 +25,7 @@ const ACTIONS = {
       { name: "region", label: "Name of the region", example: "gcp-us" },
       { name: "bucket", label: "URL of its bucket", example: "s3://name, gs://name, az://account/name or file:///path" },
       {
-        name: "credentials", label: "Where its keys are, on this machine and on those of the clients. Never type the keys themselves",
+        name: "credentials", label: "Where its credentials are, on this machine and on those of the clients. Never type the credentials themselves",
         example: "file=/etc/farshore/keys or chain=aws", optional: true,
       },
       { name: "rpo_data", label: "How far its data may be behind", example: "15m", optional: true },

@@ -76,7 +76,7 @@ function factOfConcern(region, it, regions, notices) {
     : /^(was|has|is|takes|does|runs|refuses) /.test(text) ? `It ${text}.` : sentence(text);
   return {
     kind, tone: ["outage", "silence"].includes(kind) && it.concern !== "frozen" ? "bad" : toneOfConcern(it),
-    headline: `${region.isPrimary ? "The primary " : ""}${region.name} ${advice.says ?? (named === STUCK ? "has a part that has stopped" : "needs attention")}`,
+    headline: `${region.isPrimary ? "The primary " : ""}${region.name} ${advice.says ?? (named === STUCK ? "has a component that has stopped" : "needs attention")}`,
     cause: `${cause} ${consequence(region, it, regions)}`, actions: actionsFor(region, it, regions),
     runbook: named ?? (it.concern === "closed" ? runbookOfNotice(region, notices) : null) ?? advice.runbook,
   };
@@ -90,7 +90,7 @@ function factsOfNodes(view, regions) {
   return [
     expired.length > 0 && {
       kind: "outage", tone: "bad", headline: `The certificate of ${some(expired)} has expired`, runbook: "runbooks/certificate-expired.md",
-      cause: `It ended at ${moment(expired[0].certificate_expires * 1e6)}. Open connections go on, and every new one is refused.`,
+      cause: `It expired at ${moment(expired[0].certificate_expires * 1e6)}. Open connections go on, and every new one is refused.`,
     },
     ...ill.map(node => ({
       kind: "node", tone: "late", headline: `The node ${node.name} in ${node.region} ${node.role === "down" ? "does not answer" : "has no vote"}`,

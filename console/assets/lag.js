@@ -85,7 +85,7 @@ function lost(view, { name, line, verdict, isPrimary, isHeard, replication }) {
   return section("lost", isPrimary || line.role === "data" ? `What does ${name} lack?` : `What would ${name} lose?`, verbs.map(action => button(view, { action, region: name })),
     h("div", { class: !isHeard && "stale" },
       h("p", null, verdict.outlook[0].toUpperCase() + verdict.outlook.slice(1) + "."),
-      table(["Pointer", "Behind the primary", "Distance", "Index"], pointers.map(rung)),
+      table(["Watermark", "Behind the primary", "Distance", "Index"], pointers.map(rung)),
       facts([
         ["Owed", owed || figure(line.blocks_behind, x => plural(x, "block"))],
         line.damaged_blocks > 0 && ["Damaged", toned("bad", plural(line.damaged_blocks, "block"))],
@@ -140,7 +140,7 @@ function stuck(view, { name, line, verdict, nodes, replication, isHeard }, detai
     h("div", { class: "columns" + (isHeard ? "" : " stale") },
       h("div", null,
         problems.length ? h("ul", null, problems.map(([tone, what]) => h("li", { class: tone }, prose(what)))) : h("p", { class: "answer ok" }, "Nobody."),
-        h("h3", null, "Parts, and how long each has done nothing"), partList(parts, view.stopped_seconds), state),
+        h("h3", null, "Components, and how long each has done nothing"), partList(parts, view.stopped_seconds), state),
       h("div", null, lists)));
 }
 

@@ -68,7 +68,7 @@ export function clustersPage(view) {
     figure(usage?.log_bytes, log => `${bytes(log)} of ${bytes(usage.log_limit_bytes)}`), figure(offset, it => `${it.toFixed(3)} s`),
     figure(expires, it => moment(it * 1e6).slice(0, 10)), [partList(parts, view.stopped_seconds), toned("bad", text(trouble ?? error ?? ""))],
   ];
-  const headings = ["Node", "Role", "Address", "Version", "Applied", "CPU", "Memory", "Disk free", "Log", "Clock", "Certificate until", "Parts"];
+  const headings = ["Node", "Role", "Address", "Version", "Applied", "CPU", "Memory", "Disk free", "Log", "Clock", "Certificate until", "Components"];
   const up = view.nodes.filter(node => node.role !== "down").length;
   const clusters = Object.entries(Object.groupBy(view.nodes, node => node.region));
   return { sections: [

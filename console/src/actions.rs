@@ -100,7 +100,7 @@ impl NewTarget {
             Some(("chain", cloud)) => ["aws", "google", "azure"].contains(&cloud),
             _ => self.credentials.is_empty(),
         };
-        let rule = "say where the keys are, and never the keys themselves: file=/PATH of a file on the console's machine, or \
+        let rule = "say where the credentials are, and never the credentials themselves: file=/PATH of a file on the console's machine, or \
                     chain=aws, chain=google or chain=azure";
         if is_location { Ok(()) } else { Err(rule.to_owned()) }
     }

@@ -16,7 +16,7 @@ pub enum BucketError {
     Unreachable { bucket: String, object: String, detail: String },
     #[error("{bucket}: access to `{object}` was denied: {detail}; check the credentials and the bucket's policy")]
     Denied { bucket: String, object: String, detail: String },
-    #[error("{bucket}: the keys have expired: {detail}; renew them at their source")]
+    #[error("{bucket}: the credentials have expired: {detail}; renew them at their source")]
     Expired { bucket: String, detail: String },
     #[error("{bucket}: this bucket does not exist: create it, or correct the URL")]
     NoBucket { bucket: String },

@@ -97,16 +97,18 @@ impl Keys {
                 present.last_error = None;
                 if found != *present.credentials {
                     match found.ignored() {
-                        Some(ignored) => tracing::warn!(file = %file.display(), "this file of keys has changed, and {ignored}"),
+                        Some(ignored) => {
+                            tracing::warn!(file = %file.display(), "this credentials file has changed, and {ignored}")
+                        }
                         None => {
-                            tracing::info!(file = %file.display(), "the keys in this file have changed, and the new ones are used from now on")
+                            tracing::info!(file = %file.display(), "the credentials in this file have changed, and the new ones are used from now on")
                         }
                     }
                     present.credentials = Arc::new(found);
                 }
             }
             Err(error) if present.last_error.as_ref() != Some(&error) => {
-                tracing::warn!("the keys that were there before stay in use: {error}");
+                tracing::warn!("the previous credentials stay in use: {error}");
                 present.last_error = Some(error);
             }
             Err(_) => {}

@@ -214,7 +214,9 @@ impl Healing {
         let others: Vec<(u64, String)> = others.map(|member| (member.id, member.address.clone())).collect();
         for (reply, (_, address)) in self.ask(&others).await.iter().zip(&others) {
             match reply {
-                None => return Err(format!("the node at {address} does not answer: founding a cluster needs all its nodes")),
+                None => {
+                    return Err(format!("the node at {address} does not answer: bootstrapping a cluster needs all its nodes"));
+                }
                 Some(reply) if !reply.blank => {
                     return Err(format!("the node at {address} belongs to a cluster already: this node joins it by itself"));
                 }

@@ -104,7 +104,7 @@ impl Peers {
 
     /// Answers a query of another node of this cluster.
     pub fn answer(&self, call: PeerCall, body: &[u8]) -> Result<Vec<u8>, PeerError> {
-        let malformed = |error: prost::DecodeError| PeerError(format!("a question cannot be decoded: {error}"));
+        let malformed = |error: prost::DecodeError| PeerError(format!("a query cannot be decoded: {error}"));
         match call {
             PeerCall::Entries => self.entries_for(v1::EntriesAsk::decode(body).map_err(malformed)?),
             _ => self.standing_for(v1::StandingAsk::decode(body).map_err(malformed)?),

@@ -18,7 +18,7 @@ pub fn describe_metrics() {
         "Time until requests were committed and applied."
     );
     describe_counter!("farshore_raft_leader_changes_total", Unit::Count, "How often this node began to lead.");
-    describe_gauge!("farshore_component_heartbeat_timestamp_seconds", Unit::Seconds, "When each part was alive last.");
+    describe_gauge!("farshore_component_heartbeat_timestamp_seconds", Unit::Seconds, "When each component was alive last.");
     describe_counter!(
         "farshore_changelog_sent_bytes_total",
         Unit::Bytes,
@@ -48,7 +48,7 @@ pub fn describe_metrics() {
     describe_gauge!("farshore_volume_fenced", Unit::Count, "1 while this cluster takes no writes, because another one may.");
     describe_gauge!("farshore_node_has_vote", Unit::Count, "0 while this node has no vote, because it lacks part of its log.");
     describe_gauge!("farshore_node_leads", Unit::Count, "1 while this node leads its cluster.");
-    describe_gauge!("farshore_tls_certificate_expiry_timestamp_seconds", Unit::Seconds, "When this node's certificate ends.");
+    describe_gauge!("farshore_tls_certificate_expiry_timestamp_seconds", Unit::Seconds, "When this node's certificate expires.");
     describe_gauge!(
         "farshore_backup_last_success_timestamp_seconds",
         Unit::Seconds,

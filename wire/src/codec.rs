@@ -22,7 +22,7 @@ pub enum CodecError {
     #[error("the peer means volume `{theirs}`, this is volume `{ours}`: check the topology")]
     Volume { theirs: String, ours: String },
     #[error(
-        "the peer's volume has the same name but is another one (group {theirs:#x}, here {ours:#x}): it was formatted again, or a directory is another world's"
+        "the peer's volume has the same name but is another one (group {theirs:#x}, here {ours:#x}): it was formatted again, or a directory belongs to another deployment"
     )]
     Group { theirs: u64, ours: u64 },
     #[error("the message lacks its header")]

@@ -90,7 +90,9 @@ fn distrust(why: &rustls::CertificateError) -> String {
         rustls::CertificateError::NotValidYetContext { not_before, .. } => {
             format!("its certificate is valid only from {}; check the clock of this machine", date(not_before))
         }
-        why => format!("it is not trusted as a node of this world ({why}); is the token or the authority that of another world?"),
+        why => format!(
+            "it is not trusted as a node of this deployment ({why}); does the token or the CA belong to another deployment?"
+        ),
     }
 }
 

@@ -239,7 +239,7 @@ mod tests {
         let client = Material { authority: ours.certificate.clone() + &neighbour.certificate, ..issue(&ours, Holder::Client) };
         for impostor in [issue(&theirs, Holder::Node), issue(&neighbour, Holder::Node), issue(&ours, Holder::Client)] {
             let refused = dial::session(&identity(client.clone()), &echo(identity(impostor)).await, PING).await.unwrap_err();
-            assert!(refused.to_string().contains("it is not trusted as a node of this world"), "{refused}");
+            assert!(refused.to_string().contains("it is not trusted as a node of this deployment"), "{refused}");
         }
     }
 

@@ -86,8 +86,8 @@ impl Loaded {
     fn of(material: Material) -> Result<Loaded, String> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let mut roots = RootCertStore::empty();
-        for authority in certificates(&material.authority, "the authority")? {
-            roots.add(authority).map_err(|error| format!("the authority's certificate cannot be used: {error}"))?;
+        for authority in certificates(&material.authority, "the CA")? {
+            roots.add(authority).map_err(|error| format!("the CA's certificate cannot be used: {error}"))?;
         }
         let (roots, chain) = (Arc::new(roots), certificates(&material.certificate, "the certificate")?);
         // The parser's own message may quote the key.
@@ -95,7 +95,7 @@ impl Loaded {
         let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone());
         let verifier = verifier.build().map_err(|error| error.to_string())?;
         let verify = |at: UnixTime| verifier.verify_client_cert(&chain[0], &chain[1..], at);
-        verify(UnixTime::now()).map_err(|error| format!("the authority does not vouch for the certificate now: {error}"))?;
+        verify(UnixTime::now()).map_err(|error| format!("the CA does not vouch for the certificate now: {error}"))?;
         // The verifier reports the expiry time when it refuses an expired certificate, which saves a second parser of X.509.
         let mut expires = END_OF_TIME;
         while let Err(rustls::Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. })) =

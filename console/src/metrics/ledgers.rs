@@ -18,7 +18,7 @@ const FAMILIES: [(&str, &str, Figure); 9] = [
     ("farshore_replication_oldest_pending_timestamp_seconds", "When the oldest owed block was committed.", |view, _| {
         Some(view.figures.oldest_owed_us? as f64 / 1e6)
     }),
-    ("farshore_leases_expired_total", "Leases that ended without an answer, under the present leader.", |_, it| {
+    ("farshore_leases_expired_total", "Leases that expired without an answer, under the present leader.", |_, it| {
         Some(it.expired_leases_total as f64)
     }),
     ("farshore_completions_rejected_total", "Copies whose length or checksum contradicted the metadata.", |_, it| {

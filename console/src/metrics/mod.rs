@@ -161,7 +161,7 @@ fn problems(text: &mut Text, view: &LagView) {
     text.family("farshore_client_troubled_uploads", "Uploads of written data that wait for a bucket or failed lately.", &writes);
     text.family("farshore_client_absent_reads", "Reads that failed lately because no bucket has a block.", &reads);
     text.family("farshore_replication_pause_info", "Who has paused copying to the region, and why.", &pauses);
-    text.family("farshore_replication_pause_expires_timestamp_seconds", "When the pause ends by itself.", &ends);
+    text.family("farshore_replication_pause_expires_timestamp_seconds", "When the pause expires.", &ends);
 }
 
 /// When each part last got something done, or had nothing to do.
@@ -181,7 +181,7 @@ fn heartbeats(text: &mut Text, observer: &Observer, snapshot: &Snapshot) {
         let parts = view.ledger.iter().flat_map(|ledger| &ledger.parts);
         samples.extend(parts.map(|(part, age)| (labels(part, &view.region, ""), polled - age)));
     }
-    text.family("farshore_component_heartbeat_timestamp_seconds", "When each part was alive last.", &samples);
+    text.family("farshore_component_heartbeat_timestamp_seconds", "When each component was alive last.", &samples);
 }
 
 fn targets(text: &mut Text, topology: &Topology, primary: &str) {

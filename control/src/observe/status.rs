@@ -87,7 +87,7 @@ pub(super) fn ending_certificates(nodes: &[NodeView], now: u64) -> Vec<String> {
     let notice = |node: &NodeView| {
         let expires = node.certificate_expires.filter(|expires| expires.saturating_sub(now) < SOON)?;
         let end = match expires.checked_sub(now) {
-            Some(left) => format!("ends in {}", counted(left / 86_400, "day")),
+            Some(left) => format!("expires in {}", counted(left / 86_400, "day")),
             None => format!("expired at {}", rfc3339(expires * 1_000_000)),
         };
         Some(format!("the certificate of {} {end}; replace its files, for example by `farshore certificate node`", node.name))

@@ -264,7 +264,7 @@ fn a_certificate_is_named_in_its_last_month() {
     let nodes = [node("late", Some(130 * DAY)), node("soon", Some(130 * DAY - 1)), node("over", Some(DAY)), node("down", None)];
     let notices = super::status::ending_certificates(&nodes, 100 * DAY);
     let said: Vec<_> = notices.iter().map(|notice| notice.split_once(';').unwrap().0).collect();
-    assert_eq!(said, ["the certificate of soon ends in 29 days", "the certificate of over expired at 1970-01-02T00:00:00Z"]);
+    assert_eq!(said, ["the certificate of soon expires in 29 days", "the certificate of over expired at 1970-01-02T00:00:00Z"]);
 }
 
 #[test]

@@ -161,7 +161,7 @@ fn unheard(line: &RegionLag, is_primary: bool, found: &mut Concerns) {
     let text = match line.outage.as_ref().map(|outage| (outage.kind, &outage.cause)) {
         None => format!("{when}{if_lost}"),
         Some((OutageKind::Unreachable, cause)) => format!("{when} ({cause}){if_lost}"),
-        Some((OutageKind::Refused, cause)) => format!("refuses the question: {cause}"),
+        Some((OutageKind::Refused, cause)) => format!("refuses the query: {cause}"),
         Some((OutageKind::Untrusted, cause)) => {
             let text = format!("runs, but its nodes are not trusted ({cause}): see runbooks/certificate-expired.md");
             found.push((Concern::Untrusted, text));
@@ -311,7 +311,7 @@ fn describe_failures(observation: &BucketObservation) -> String {
 /// Explains a reason code from the clients' reports. The other reasons are plain words already.
 fn meaning(reason: &str) -> &str {
     match reason {
-        "denied" => "it refuses their keys",
+        "denied" => "it refuses their credentials",
         "no_bucket" => "it does not exist",
         "full" => "it is full",
         plain => plain,

@@ -47,7 +47,7 @@ impl Identity {
                 application(tenant, name, secret, options).map(Identity::Entra).map_err(|error| error.to_string())
             }
             KeyKind::GoogleFile => {
-                Err("these keys are for Google: give an account's key, a `sas` or a `client_secret`".to_owned())
+                Err("these credentials are for Google: give an account's key, a `sas` or a `client_secret`".to_owned())
             }
         }
     }

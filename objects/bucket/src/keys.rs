@@ -39,7 +39,7 @@ impl S3Access for Rights {
         let reads = [Method::GET, Method::HEAD].contains(context.method());
         match context.credentials() {
             Some(signed) if reads || !signed.access_key.ends_with(READ_ONLY_SUFFIX) => Ok(()),
-            Some(_) => Err(s3_error!(AccessDenied, "these keys can only read")),
+            Some(_) => Err(s3_error!(AccessDenied, "these credentials can only read")),
             None => Err(s3_error!(AccessDenied, "Signature is required")),
         }
     }

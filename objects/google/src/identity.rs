@@ -19,7 +19,7 @@ pub(crate) fn of(credentials: &Credentials, endpoint: &str) -> Result<Identity, 
         (KeyKind::GoogleFile, Some(text)) => file(text)
             .ok_or("the file is no whole service_account, external_account or authorized_user: get it from Google again"),
         (KeyKind::Token, Some(text)) => token(text).ok_or("the `access_token` has letters that no token has"),
-        _ => Err("Google takes no such keys: give the JSON file of a service account, or an `access_token`"),
+        _ => Err("Google takes no such credentials: give the JSON file of a service account, or an `access_token`"),
     };
     identity.map_err(str::to_owned)
 }

@@ -42,7 +42,7 @@ impl Signer {
             request.headers.insert(HOST, host);
         }
         let signed = self.signer.sign_request(&Context::new(), request, Some(&self.keys), None).await;
-        signed.map_err(|_| Error::new(ErrorKind::ConfigInvalid, "a request cannot be signed with these keys"))
+        signed.map_err(|_| Error::new(ErrorKind::ConfigInvalid, "a request cannot be signed with these credentials"))
     }
 }
 

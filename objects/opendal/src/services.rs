@@ -65,7 +65,7 @@ fn settings(
         ("bucket", Some(url.bucket())),
         ("endpoint", Some(url.endpoint().ok_or("the service needs its address: add `endpoint=https://HOST` to the URL")?)),
         ("region", region),
-        (names[0], Some(credentials.access_key().ok_or("the service has no chain of keys: give access_key and secret_key")?)),
+        (names[0], Some(credentials.access_key().ok_or("the service has no credential chain: give access_key and secret_key")?)),
         (names[1], credentials.secret_key()),
         (names[2], credentials.session_token()),
         // No bucket's name can stand before an IP address.

@@ -18,7 +18,7 @@ pub fn key_file(base: &Path, path: &Path) -> PathBuf {
 
 /// The text of a file, or the reason why there is none.
 pub(super) fn text(path: &Path) -> Result<String, String> {
-    let too_large = || format!("it is larger than {} KiB, so it is no file of keys", BYTES_MAX >> 10);
+    let too_large = || format!("it is larger than {} KiB, so it is not a credentials file", BYTES_MAX >> 10);
     if std::fs::metadata(path).map_err(|error| error.to_string())?.len() > BYTES_MAX {
         return Err(too_large());
     }

@@ -70,7 +70,7 @@ pub enum CredentialsError {
     NotSet(String),
     #[error("cannot read credentials from {}: {reason}", .path.display())]
     File { path: PathBuf, reason: String },
-    #[error("{} has no `{key}`: give access_key and secret_key, as lines `key=value` or as JSON; docs/BUCKETS.md has other forms, and the keys of Azure and Google", .path.display())]
+    #[error("{} has no `{key}`: give access_key and secret_key, as lines `key=value` or as JSON; docs/BUCKETS.md has other forms, and the credentials of Azure and Google", .path.display())]
     Missing { path: PathBuf, key: &'static str },
 }
 
@@ -109,7 +109,7 @@ impl Credentials {
         if self.kind == KeyKind::Pair {
             Ok(())
         } else {
-            Err("these keys are for another cloud: give access_key and secret_key".to_owned())
+            Err("these credentials are for another cloud: give access_key and secret_key".to_owned())
         }
     }
 

@@ -71,7 +71,10 @@ impl Access {
                     let is_served = matches!(ended, Ok(_) | Err(Failure::Final(BucketError::NotFound { .. })));
                     if is_served && self.lock().accepted(&signer, !refusals.is_empty(), Instant::now()) {
                         let file = signer.credentials.file();
-                        tracing::warn!(?file, "the bucket refuses the new keys in this file, so the previous ones stay in use");
+                        tracing::warn!(
+                            ?file,
+                            "the bucket refuses the new credentials in this file, so the previous ones stay in use"
+                        );
                     }
                     return ended;
                 }
@@ -96,7 +99,7 @@ impl Access {
         let present = self.lock().present().service.clone();
         match present.with_keys(&credentials).await {
             Ok(service) => self.lock().rotate(Signer { service, credentials, made: Instant::now() }),
-            Err(why) => tracing::warn!(file = ?credentials.file(), "the keys that were there before stay in use: {why}"),
+            Err(why) => tracing::warn!(file = ?credentials.file(), "the previous credentials stay in use: {why}"),
         }
     }
 

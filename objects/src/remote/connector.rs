@@ -87,7 +87,7 @@ fn with_ring() -> io::Result<ConfigBuilder<ClientConfig, WantsVerifier>> {
 pub(crate) fn trusting(ca: Option<&Path>) -> io::Result<ClientConfig> {
     let config = with_ring()?;
     let Some(ca) = ca else { return Ok(config.with_native_roots()?.with_no_client_auth()) };
-    let failed = |why: &dyn fmt::Display| io::Error::other(format!("no authority can be read from {}: {why}", ca.display()));
+    let failed = |why: &dyn fmt::Display| io::Error::other(format!("no CA certificate can be read from {}: {why}", ca.display()));
     let mut roots = RootCertStore::empty();
     for certificate in CertificateDer::pem_file_iter(ca).map_err(|error| failed(&error))? {
         roots.add(certificate.map_err(|error| failed(&error))?).map_err(|error| failed(&error))?;

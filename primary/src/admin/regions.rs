@@ -64,7 +64,7 @@ impl Admin {
         }
         if let Some(writer) = self.writers_of(region.id).await? {
             return Err(Failure::NotYet(format!(
-                "{writer} still writes to the bucket of {name} first. It goes elsewhere by itself, unless its machine has no keys for another \
+                "{writer} still writes to the bucket of {name} first. It goes elsewhere by itself, unless its machine has no credentials for another \
                  bucket or it was mounted with --bucket"
             )));
         }

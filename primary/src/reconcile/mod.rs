@@ -205,7 +205,7 @@ async fn execute(node: &Arc<Node>, region: &RegionRecord, command: Command) -> R
         Command::Control(control) => propose_control(node, control).await?,
         Command::Expire { session, heard } => {
             if node.registry.last_heard(session).is_none_or(|last| last <= heard) {
-                tracing::info!(%session, "a session that was silent for longer than a lease ends");
+                tracing::info!(%session, "a session that was silent for longer than a lease expires");
                 propose_control(node, Control::Expire { session }).await?;
             }
         }

@@ -65,7 +65,7 @@ fn embedded(section: &Section, declared: BucketUrl) -> Result<BucketSpec, Topolo
     let name = declared.bucket();
     section.check_name("url", name)?;
     for key in ["credentials", "aws_region", "prefix", "ca", "kms_key", "storage_class"] {
-        refuse(section, key, "is not for an embedded bucket", "remove it: `up` makes the bucket and its keys")?;
+        refuse(section, key, "is not for an embedded bucket", "remove it: `up` makes the bucket and its credentials")?;
     }
     let listen = section.required_listener("listen")?;
     let url = BucketUrl::parse(&format!("s3+http://{listen}/{name}")).expect("the address and the name were checked");

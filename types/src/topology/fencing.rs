@@ -69,7 +69,7 @@ pub(super) fn witness(volume: &Section, by_default: bool) -> Result<Option<Witne
         return Err(volume.error(Kind::BadValue, "witness", "has no effect under fencing = \"operator\"", mend));
     }
     if automatic_failover != AutomaticFailover::Off {
-        let rule = "needs a witness: without one, a cut line would leave two primaries";
+        let rule = "needs a witness: without one, a cut link would leave two primaries";
         let mend = "write fencing = \"witness\" and name a `witness`, or remove it";
         return Err(volume.error(Kind::BadValue, "automatic_failover", rule, mend));
     }

@@ -105,7 +105,7 @@ fn syntax(origin: &str, text: &str, error: &toml::de::Error) -> TopologyError {
     let line = error.span().map(|span| text.as_bytes()[..span.start.min(text.len())].iter().filter(|b| **b == b'\n').count() + 1);
     let at = line.map(|line| format!("line {line}: ")).unwrap_or_default();
     let first = error.message().lines().next().unwrap_or("no TOML").to_owned();
-    error_at(origin, Kind::Syntax, "", format!("{at}{first}"), "mend the TOML syntax there")
+    error_at(origin, Kind::Syntax, "", format!("{at}{first}"), "fix the TOML syntax there")
 }
 
 fn check_format(top: &Section) -> Result<(), TopologyError> {
@@ -300,7 +300,7 @@ fn volumes(top: &Section, defaults: Defaults) -> Result<Vec<VolumeSpec>, Topolog
             Kind::NotAvailableYet,
             second,
             "is a second volume, which is not available yet",
-            "declare one volume a world",
+            "declare only one volume in a deployment",
         )),
     }
 }

@@ -50,7 +50,7 @@ fn writers_wait_for_a_bucket_that_refuses_their_keys_or_is_full_and_status_says_
     // The limit also holds for every call to the cluster.
     let soft = world.mount(MountSpec { name: "soft", flags: &["--soft", "10s"], ..MountSpec::default() });
     let cases = [
-        (403, "it refuses their keys", "refuses the key", "Input/output error"),
+        (403, "it refuses their credentials", "refuses the key", "Input/output error"),
         (503, "throttled", "throttles requests", "Input/output error"),
         (507, "it is full", "no room", "No space left on device"),
     ];

@@ -166,7 +166,7 @@ fn the_concerns_say_what_why_and_where() {
         us.bucket = bucket(BucketState::Failing);
         us.bucket.seen[0].failed = [("denied".to_owned(), 5), ("full".to_owned(), 5)].into();
     });
-    let told = "its bucket fails some requests: it refuses their keys, it is full, for all clients in us-east";
+    let told = "its bucket fails some requests: it refuses their credentials, it is full, for all clients in us-east";
     assert_eq!(refused[0].concerns[0].text, told);
     let [pause] = verdicts[1].concerns.as_slice() else { panic!("{verdicts:?}") };
     assert_eq!(pause.text, "copying is paused by root until 1970-01-01T01:00:00Z: \"link\"");
