@@ -34,7 +34,10 @@ Changes nothing. `farshore apply` carries out the steps. No step ever moves a pr
 the topology file.";
 
 pub async fn run(args: Args) -> Done {
-    let rates = Rates { bytes_per_second: farshore_control::replication::parse_rate(&crate::terminal::context(args.json), "--rate", &args.rate)?, requests_per_second: args.requests };
+    let rates = Rates {
+        bytes_per_second: farshore_control::replication::parse_rate(&crate::terminal::context(args.json), "--rate", &args.rate)?,
+        requests_per_second: args.requests,
+    };
     let deployment = args.world.location_for(args.json).declared()?;
     if args.check {
         return Ok(valid(&deployment, None, args.json));
