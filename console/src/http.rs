@@ -1,7 +1,7 @@
 //! The HTTP server. Most requests get what the poller has found last. Lists that can be long are fetched from the clusters for each
 //! request: blocks with their files, workers, sessions and directories.
 
-use crate::actions::{Action, Jobs};
+use crate::actions::{Action, Jobs, Operations, Performer, Program};
 use crate::assets::asset;
 use crate::bearer::Tokens;
 use crate::history::History;
@@ -15,6 +15,7 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get, post};
 use axum::{Extension, Json, Router};
+use farshore_control::{Error, Location, io_failed};
 use farshore_types::Locked;
 use farshore_types::name::text;
 use farshore_types::topology::{RegionSpec, Topology};
@@ -42,7 +43,7 @@ const DRAIN_MAX: Duration = Duration::from_secs(2);
 /// Returns the process id of a local process by its name; `None` if it does not run.
 pub type PidOf = Arc<dyn Fn(&str) -> Option<u32> + Send + Sync>;
 
-/// The console's configuration: the volume that it shows, and the resources that it uses.
+/// The configuration of [`serve`]: the volume that the console shows, and the resources that it uses.
 pub struct ConsoleConfig {
     pub identity: Identity,
     pub login: Login,
@@ -51,17 +52,20 @@ pub struct ConsoleConfig {
     pub pid_of: PidOf,
     /// For its history and events. It is made if it is missing.
     pub directory: PathBuf,
-    /// The command line's program, and the arguments by which a command finds this world.
+    /// The command line's program, and the arguments by which a command finds the deployment.
     pub command: (PathBuf, Vec<OsString>),
     pub webhook: Option<Post>,
 }
 
-/// What a console needs to add and remove regions.
-pub struct TopologyEditor {
-    /// The arguments by which a command finds this world and the topology's file that it is to edit.
-    pub arguments: Vec<OsString>,
-    /// Reads the topology after such a command.
-    pub load: Box<dyn Fn() -> Result<Topology, String> + Send + Sync>,
+/// The configuration of [`serve_deployment`].
+pub struct ConsoleOptions {
+    /// The deployment. Restarts of nodes, and regions with an embedded bucket, need its supervisor.
+    pub location: Location,
+    /// The topology file to which changes of the regions are written, if the location names only a copy of it.
+    pub topology_to_edit: Option<PathBuf>,
+    pub login: Login,
+    pub pid_of: PidOf,
+    pub webhook: Option<Post>,
 }
 
 struct Console {
@@ -76,26 +80,35 @@ struct Console {
 type Shared = State<Arc<Console>>;
 type Answer = Result<Json<serde_json::Value>, (StatusCode, String)>;
 
-/// Serves until `shutdown` resolves. Such a console adds and removes no regions.
-pub async fn serve(config: ConsoleConfig, listener: TcpListener, shutdown: impl Future<Output = ()>) -> std::io::Result<()> {
-    serve_with_editor(config, None, listener, shutdown).await
+/// Serves the console of a deployment until `shutdown` resolves.
+pub async fn serve_deployment(
+    options: ConsoleOptions,
+    listener: TcpListener,
+    shutdown: impl Future<Output = ()>,
+) -> Result<(), Error> {
+    let ConsoleOptions { location, topology_to_edit, login, pid_of, webhook } = options;
+    let deployment = location.running()?;
+    let (identity, volume) = (deployment.identity()?, deployment.volume(None)?.name.clone());
+    let jobs = Jobs::new(Performer::Library(Operations { location, topology_to_edit }), volume.clone());
+    let poller = Poller::new(Observer::new(identity, deployment.topology, volume), deployment.dir.console(), pid_of);
+    let served = run(Console::new(poller, login, jobs), webhook, listener, shutdown).await;
+    served.map_err(|error| io_failed("serve the console", &error))
 }
 
-/// Serves until `shutdown` resolves.
-pub async fn serve_with_editor(
-    config: ConsoleConfig,
-    editor: Option<TopologyEditor>,
+/// Like [`serve_deployment`], but each action runs the program that `config` names. Such a console adds and removes no regions.
+pub async fn serve(config: ConsoleConfig, listener: TcpListener, shutdown: impl Future<Output = ()>) -> std::io::Result<()> {
+    let (path, arguments) = config.command;
+    let jobs = Jobs::new(Performer::Program(Program { path, arguments }), config.volume.clone());
+    let poller = Poller::new(Observer::new(config.identity, config.topology, config.volume), config.directory, config.pid_of);
+    run(Console::new(poller, config.login, jobs), config.webhook, listener, shutdown).await
+}
+
+async fn run(
+    console: Arc<Console>,
+    webhook: Option<Post>,
     listener: TcpListener,
     shutdown: impl Future<Output = ()>,
 ) -> std::io::Result<()> {
-    let editing = editor.as_ref().map(|editor| editor.arguments.clone());
-    let jobs = Jobs::new(config.command.0, config.command.1, editing, config.volume.clone());
-    let authenticator =
-        Authenticator { login: config.login, anonymous_api: config.topology.anonymous_api, keys: Default::default() };
-    let poller = Poller::new(Observer::new(config.identity, config.topology, config.volume), config.directory, config.pid_of);
-    let poller = Mutex::new(Arc::new(poller));
-    let console =
-        Arc::new(Console { poller, authenticator, tokens: Tokens::default(), jobs, asking: Semaphore::new(ASKING_MAX) });
     let (stop, mut stopped) = watch::channel(false);
     let router = routes().into_iter().fold(Router::new(), |router, (path, handler)| router.route(path, handler));
     let router = router.with_state(console.clone()).layer(from_fn_with_state(console.clone(), guard));
@@ -107,7 +120,7 @@ pub async fn serve_with_editor(
     let mut server = std::pin::pin!(server.into_future());
     tokio::select! {
         result = &mut server => return result,
-        () = console.poll(config.webhook.as_ref(), editor.as_ref()) => unreachable!("the poller never ends"),
+        () = console.poll(webhook.as_ref()) => unreachable!("the poller never ends"),
         () = shutdown => {}
     }
     let _ = stop.send(true);
@@ -170,13 +183,20 @@ fn unavailable(why: impl ToString) -> (StatusCode, String) {
 }
 
 impl Console {
+    fn new(poller: Poller, login: Login, jobs: Arc<Jobs>) -> Arc<Console> {
+        let anonymous_api = poller.observer.topology().anonymous_api;
+        let authenticator = Authenticator { login, anonymous_api, keys: Default::default() };
+        let poller = Mutex::new(Arc::new(poller));
+        Arc::new(Console { poller, authenticator, tokens: Tokens::default(), jobs, asking: Semaphore::new(ASKING_MAX) })
+    }
+
     fn poller(&self) -> Arc<Poller> {
         self.poller.locked().clone()
     }
 
     /// Polls, and goes on with the new topology when an action has changed the regions. A restart would end the operator's key, and lose
     /// the output of that action. Never ends.
-    async fn poll(&self, post: Option<&Post>, editor: Option<&TopologyEditor>) {
+    async fn poll(&self, post: Option<&Post>) {
         loop {
             let poller = self.poller();
             let sender = futures::future::OptionFuture::from(post.map(|post| webhook::run(&poller, post)));
@@ -184,8 +204,9 @@ impl Console {
                 _ = futures::future::join(sender, poller.run()) => {}
                 () = self.jobs.regions_changed.notified() => {}
             }
-            let Some(editor) = editor else { continue };
-            let loaded = (editor.load)().map_err(|why| format!("the console shows the regions of an earlier topology: {why}"));
+            let Performer::Library(operations) = &self.jobs.performer else { continue };
+            let loaded = operations.location.running().map(|deployment| deployment.topology);
+            let loaded = loaded.map_err(|error| format!("the console shows the regions of an earlier topology: {}", error.what));
             poller.record_result("topology", loaded.as_ref().map(drop).map_err(String::clone));
             if let Ok(topology) = loaded {
                 *self.poller.locked() = Arc::new(poller.with_topology(topology));

@@ -3,7 +3,7 @@
 //! Merges the clusters' answers into one view ([`observe`]), which the command line shows as well. Every figure has an observer and an
 //! age. An unknown figure is `null` in JSON, an absent series in `/metrics` and a grey cell on the page, never 0 (law 28).
 //!
-//! The console itself changes nothing in a cluster: an operator's action runs the command line. Decision 0096 has the reasons.
+//! An operator's action calls the same operation of `farshore-control` as its command does (decision 0096).
 
 mod actions;
 mod assets;
@@ -18,7 +18,7 @@ mod poller;
 mod webhook;
 
 pub use farshore_control::observe;
-pub use http::{ConsoleConfig, TopologyEditor, serve, serve_with_editor};
+pub use http::{ConsoleConfig, ConsoleOptions, serve, serve_deployment};
 pub use login::{LINK_PATH, Login, OPERATOR_CODE};
 pub use poller::last_poll_us;
 pub use webhook::Post;

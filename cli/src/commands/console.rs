@@ -1,11 +1,11 @@
 //! `farshore console`: the operator's pages, their API, and `/metrics`.
 
 use crate::deployment_args::DeploymentArgs;
-use crate::error::{CliError, Done, EXIT_DONE, io_error, io_failed};
+use crate::error::{CliError, Done, EXIT_DONE, io_error};
 use crate::output::{print, seconds};
 use crate::{shutdown, world::process};
 use axum::http::Request;
-use farshore_console::{ConsoleConfig, LINK_PATH, Login, OPERATOR_CODE, Post, TopologyEditor, last_poll_us};
+use farshore_console::{ConsoleOptions, LINK_PATH, Login, OPERATOR_CODE, Post, last_poll_us};
 use farshore_control::Deployment;
 use farshore_control::deployment::Directory;
 use farshore_control::deployment::secrets;
@@ -43,15 +43,11 @@ pub fn record_origin(world: &Deployment) -> Result<(), CliError> {
     farshore_disk::write_durably(&note, origin.as_os_str().as_bytes(), 0o600).map_err(|error| io_error("write", &note, &error))
 }
 
-/// Changes of the regions go to the operator's own file. If they went to the world's copy, the next `apply` would undo them.
-fn editor(given: &DeploymentArgs, world: &Deployment) -> Result<TopologyEditor, CliError> {
+/// Changes of the regions go to the operator's own file. If they went to the deployment's copy, the next `apply` would undo them.
+fn origin(given: &DeploymentArgs, world: &Deployment) -> Option<PathBuf> {
     let is_on_copy = given.topology.as_ref() == Some(&world.dir.topology());
     let origin = std::fs::read(world.dir.console_origin()).ok().filter(|_| is_on_copy);
-    let topology = origin.map(|path| PathBuf::from(OsString::from_vec(path))).or(given.topology.clone());
-    let (_, arguments) = command(&DeploymentArgs { topology, ..given.clone() }, world)?;
-    let given = given.clone();
-    let load = Box::new(move || given.location().running().map(|world| world.topology).map_err(|error| error.what));
-    Ok(TopologyEditor { arguments, load })
+    origin.map(|path| PathBuf::from(OsString::from_vec(path)))
 }
 
 pub async fn run(args: Args) -> Done {
@@ -73,26 +69,14 @@ pub async fn run(args: Args) -> Done {
     let listener = TcpListener::bind(address).await.map_err(failed)?;
     args.metrics.relay(address).await?;
     let dir = world.dir.clone();
-    let volume = world.volume(None)?.name.clone();
     let pid_of = Arc::new(move |name: &str| process::alive(&dir, name).map(|file| file.pid));
-    let (identity, login) = (world.identity()?, login(&world.dir, address)?);
+    let login = login(&world.dir, address)?;
     let webhook = world.topology.webhook.as_ref().map(|file| webhook(world.topology.base_dir().join(file))).transpose()?;
-    let (directory, command) = (world.dir.console(), command(&args.world, &world)?);
-    let editor = Some(editor(&args.world, &world)?);
-    let config = ConsoleConfig { identity, login, topology: world.topology, volume, pid_of, directory, command, webhook };
+    let (location, topology_to_edit) = (args.world.location(), origin(&args.world, &world));
+    let options = ConsoleOptions { location, topology_to_edit, login, pid_of, webhook };
     tracing::info!(%address, "the console listens");
-    farshore_console::serve_with_editor(config, editor, listener, shutdown::requested()).await.map_err(failed)?;
+    farshore_console::serve_deployment(options, listener, shutdown::requested()).await?;
     Ok(EXIT_DONE)
-}
-
-/// The program and the arguments by which the page's actions reach the same world as this process.
-fn command(given: &DeploymentArgs, world: &Deployment) -> Result<(PathBuf, Vec<OsString>), CliError> {
-    let program = std::env::current_exe().map_err(|error| io_failed("find this program", &error))?;
-    let options = [("--topology", given.topology.as_deref()), ("--token", given.token.as_deref())];
-    // Passes `--dir` only if it was given. On its own it selects the recorded topology, not the file that this process has found.
-    let dir = ("--dir", given.dir.as_ref().map(|_| world.dir.root()));
-    let words = options.into_iter().chain([dir]).filter_map(|(option, path)| Some([option.into(), path?.into()]));
-    Ok((program, words.flatten().collect()))
 }
 
 /// Reads the URL from the file for each post. Errors never include the URL, which may be a secret (law 31).

@@ -2,7 +2,7 @@
 
 use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE};
-use crate::output::{print, print_json, print_json_line};
+use crate::output::{print, print_json, print_json_line, print_outcome};
 use crate::{shutdown, terminal};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use farshore_control::handover::{
@@ -11,7 +11,6 @@ use farshore_control::handover::{
 };
 use futures::FutureExt;
 use serde::Serialize;
-use std::fmt::Display;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -227,10 +226,6 @@ pub async fn run(verb: Verb) -> Done {
         done = work => done.map(|()| EXIT_DONE),
         interrupted = shutdown::interrupted() => Err(CliError { mend, ..interrupted }),
     }
-}
-
-fn print_outcome(outcome: &(impl Serialize + Display), json: bool) {
-    if json { print_json(outcome) } else { print(&outcome.to_string()) }
 }
 
 async fn switchover(SwitchoverArgs { to, dry_run, allow_behind, timeout, common }: SwitchoverArgs) -> Result<(), CliError> {

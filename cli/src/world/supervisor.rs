@@ -25,8 +25,7 @@ impl Supervisor for Local {
     }
 
     fn is_called_by_console(&self, dir: &Directory) -> bool {
-        let callers = [std::process::id(), std::os::unix::process::parent_id()];
-        process::alive(dir, CONSOLE_PROCESS).is_some_and(|console| callers.contains(&console.pid))
+        process::alive(dir, CONSOLE_PROCESS).is_some_and(|console| console.pid == std::process::id())
     }
 
     fn check_addresses(&self, dir: &Directory, topology: &Topology, names: &[String]) -> Result<(), Error> {

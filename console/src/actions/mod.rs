@@ -1,0 +1,170 @@
+//! The operator's actions on the page. Each is an operation of `farshore-control`, so it has the checks and the text of its command.
+//!
+//! A handover, and a change of the regions, runs only after its dry run has succeeded a short while ago.
+
+mod jobs;
+mod operations;
+mod program;
+
+pub(crate) use jobs::{Jobs, Performer};
+pub(crate) use operations::Operations;
+pub(crate) use program::Program;
+
+use farshore_types::BucketUrl;
+use serde::Deserialize;
+use std::path::Path;
+
+/// Pauses, limits and write-offs name this user.
+const USER: &str = "console";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Handover {
+    Switchover,
+    Failover,
+    Failback,
+}
+
+/// The values are those of the command line's options.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(tag = "action", rename_all = "snake_case", deny_unknown_fields)]
+pub enum Action {
+    Pause {
+        region: String,
+        length: String,
+        reason: String,
+    },
+    Resume {
+        region: String,
+    },
+    Limit {
+        region: String,
+        bandwidth: String,
+        length: String,
+        reason: String,
+    },
+    Retry {
+        region: String,
+    },
+    WriteOff {
+        region: String,
+        file: String,
+        reason: String,
+    },
+    Restart {},
+    DryRun {
+        verb: Handover,
+        region: String,
+    },
+    Switchover {
+        region: String,
+    },
+    Failover {
+        region: String,
+        at: String,
+        dead: String,
+    },
+    Failback {
+        region: String,
+    },
+    AddTarget(NewTarget),
+    RemoveTarget {
+        region: String,
+        #[serde(default)]
+        dry_run: bool,
+    },
+}
+
+/// A region that has only a bucket. An empty value leaves its option out.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct NewTarget {
+    region: String,
+    bucket: String,
+    credentials: String,
+    listen: String,
+    rpo_data: String,
+    dry_run: bool,
+}
+
+impl NewTarget {
+    /// An action's words go to the log, so values that could be credentials are refused, and not quoted (law 31).
+    fn check(&self) -> Result<(), String> {
+        BucketUrl::parse(&self.bucket).map_err(|error| format!("the bucket's URL is wrong: {}; {}", error.rule, error.fix))?;
+        let is_location = match self.credentials.split_once('=') {
+            Some(("file", path)) => Path::new(path).is_absolute() && Path::new(path).is_file(),
+            Some(("chain", cloud)) => ["aws", "google", "azure"].contains(&cloud),
+            _ => self.credentials.is_empty(),
+        };
+        let rule = "say where the credentials are, and never the credentials themselves: file=/PATH of a file on the console's machine, or \
+                    chain=aws, chain=google or chain=azure";
+        if is_location { Ok(()) } else { Err(rule.to_owned()) }
+    }
+}
+
+impl Action {
+    fn is_dry_run(&self) -> bool {
+        matches!(
+            self,
+            Action::DryRun { .. }
+                | Action::AddTarget(NewTarget { dry_run: true, .. })
+                | Action::RemoveTarget { dry_run: true, .. }
+        )
+    }
+
+    fn is_about_regions(&self) -> bool {
+        matches!(self, Action::AddTarget(_) | Action::RemoveTarget { .. })
+    }
+
+    /// The words of the command that does the same. Each value is joined to its option, so that none can be taken for an option itself.
+    fn words(&self, volume: &str) -> Vec<String> {
+        let (verb, options): (&str, Vec<(&str, &String)>) = match self {
+            Action::Pause { region, length, reason } => {
+                ("replication pause", vec![("target", region), ("for", length), ("reason", reason)])
+            }
+            Action::Resume { region } => ("replication resume", vec![("target", region)]),
+            Action::Limit { region, bandwidth, length, reason } => {
+                ("replication limit", vec![("target", region), ("bandwidth", bandwidth), ("for", length), ("reason", reason)])
+            }
+            Action::Retry { region } => ("replication retry", vec![("target", region)]),
+            Action::WriteOff { region, file, reason } => {
+                ("replication write-off", vec![("target", region), ("file", file), ("reason", reason)])
+            }
+            Action::Restart {} => return ["node", "restart", "--all"].map(str::to_owned).into(),
+            Action::DryRun { verb: Handover::Switchover, region } | Action::Switchover { region } => {
+                ("switchover", vec![("to", region)])
+            }
+            Action::DryRun { verb: Handover::Failback, region } | Action::Failback { region } => {
+                ("failback", vec![("to", region)])
+            }
+            Action::DryRun { verb: Handover::Failover, region } => ("failover", vec![("to", region)]),
+            Action::Failover { region, at, dead } => ("failover", vec![("to", region), ("at", at), ("confirm-dead", dead)]),
+            Action::AddTarget(NewTarget { region, bucket, credentials, listen, rpo_data, .. }) => {
+                let optional = [("credentials", credentials), ("listen", listen), ("rpo-data", rpo_data)];
+                let given = optional.into_iter().filter(|(_, value)| !value.is_empty());
+                ("replication enable", [("target", region), ("bucket", bucket)].into_iter().chain(given).collect())
+            }
+            Action::RemoveTarget { region, .. } => ("replication disable", vec![("target", region)]),
+        };
+        let options = options.into_iter().map(|(option, value)| format!("--{option}={value}"));
+        let dry_run = self.is_dry_run().then(|| "--dry-run".to_owned());
+        verb.split(' ').chain([volume]).map(str::to_owned).chain(options).chain(dry_run).collect()
+    }
+
+    /// The dry run that must come first.
+    fn needs(&self) -> Option<Action> {
+        let (verb, region) = match self {
+            Action::Switchover { region } => (Handover::Switchover, region),
+            Action::Failover { region, .. } => (Handover::Failover, region),
+            Action::Failback { region } => (Handover::Failback, region),
+            Action::AddTarget(target) if !target.dry_run => {
+                return Some(Action::AddTarget(NewTarget { dry_run: true, ..target.clone() }));
+            }
+            Action::RemoveTarget { region, dry_run: false } => {
+                return Some(Action::RemoveTarget { region: region.clone(), dry_run: true });
+            }
+            _ => return None,
+        };
+        Some(Action::DryRun { verb, region: region.clone() })
+    }
+}

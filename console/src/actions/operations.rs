@@ -1,0 +1,156 @@
+//! Carries out actions by the operations of `farshore-control`.
+
+use super::jobs::Output;
+use super::{Action, Handover, NewTarget, USER};
+use farshore_control::doctor::Preflight;
+use farshore_control::handover::{At, FailbackOptions, FailoverOptions, SwitchoverOptions};
+use farshore_control::progress::Event;
+use farshore_control::regions::{BucketOptions, RegionEdit, RegionRequest};
+use farshore_control::replication::{Steering, Terms};
+use farshore_control::{Context, Error, ErrorKind, Location};
+use farshore_types::name::printable;
+use std::path::PathBuf;
+
+/// The exit codes of the command line, which a job reports.
+const EXIT_DONE: i32 = 0;
+const EXIT_FAILED: i32 = 1;
+const EXIT_USAGE: i32 = 2;
+
+pub(crate) struct Operations {
+    /// It is read again for each action, so that the action sees the present topology and token.
+    pub location: Location,
+    /// The file to which changes of the regions are written, if that is not the location's.
+    pub topology_to_edit: Option<PathBuf>,
+}
+
+/// What one action needs.
+struct Request<'a> {
+    location: Location,
+    topology_to_edit: Option<PathBuf>,
+    volume: &'a str,
+}
+
+impl Operations {
+    /// Writes the operation's progress and its outcome to `output`, and returns the exit code that its command would have.
+    pub(super) async fn perform(&self, volume: &str, action: Action, output: Output) -> i32 {
+        let progress = output.clone();
+        let context = Context::default().with_progress(move |event| match event {
+            Event::Note(text) | Event::Done(text) => write(&progress, text),
+            Event::Waiting { what, why } => write(&progress, &format!("waiting for {what}: {why}")),
+            _ => {}
+        });
+        let location = Location { context, ..self.location.clone() };
+        let request = Request { location, topology_to_edit: self.topology_to_edit.clone(), volume };
+        match request.perform(action).await {
+            Ok(outcome) => {
+                write(&output, &outcome);
+                EXIT_DONE
+            }
+            Err(error) => {
+                write(&output, &format!("error: {error}"));
+                if error.kind == ErrorKind::Invalid { EXIT_USAGE } else { EXIT_FAILED }
+            }
+        }
+    }
+}
+
+fn write(output: &Output, text: &str) {
+    text.lines().for_each(|line| output.append(format!("{}\n", printable(line)).as_bytes()));
+}
+
+impl Request<'_> {
+    /// Returns the text of the outcome.
+    async fn perform(&self, action: Action) -> Result<String, Error> {
+        let terms = |length: &str, reason: String| Terms::parse(Some(length), reason, USER.to_owned());
+        match action {
+            Action::Pause { region, length, reason } => self.steer(&region, Steering::Pause(terms(&length, reason)?)).await,
+            Action::Resume { region } => self.steer(&region, Steering::Resume).await,
+            Action::Limit { region, bandwidth, length, reason } => {
+                self.steer(&region, Steering::limit(&self.location.context, &bandwidth, terms(&length, reason)?)?).await
+            }
+            Action::Retry { region } => self.steer(&region, Steering::Retry { reason: None }).await,
+            Action::WriteOff { region, file, reason } => {
+                self.steer(&region, Steering::WriteOff { path: file.into_bytes(), undo: false, reason, by: USER.to_owned() })
+                    .await
+            }
+            // Each restart is reported as a step.
+            Action::Restart {} => self.location.running()?.restart_nodes(None).await.map(|_| String::new()),
+            Action::DryRun { verb: Handover::Switchover, region } => self.switchover(region, true).await,
+            Action::Switchover { region } => self.switchover(region, false).await,
+            Action::DryRun { verb: Handover::Failback, region } => self.failback(region, true).await,
+            Action::Failback { region } => self.failback(region, false).await,
+            Action::DryRun { verb: Handover::Failover, region } => {
+                Ok(self.location.running()?.preview_failover(&self.failover_to(region)).await?.to_string())
+            }
+            Action::Failover { region, at, dead } => {
+                let options = FailoverOptions { at: Some(parse_at(&at)?), confirm_dead: vec![dead], ..self.failover_to(region) };
+                Ok(self.location.running()?.failover(&options).await?.to_string())
+            }
+            Action::AddTarget(target) => {
+                let edit = RegionEdit::AddTarget { bucket: target.bucket_options(), workers_from: vec![] };
+                self.change_region(target.region, edit, target.dry_run).await
+            }
+            Action::RemoveTarget { region, dry_run } => {
+                self.change_region(region, RegionEdit::RemoveTarget { hand_to: None }, dry_run).await
+            }
+        }
+    }
+
+    fn volume(&self) -> Option<String> {
+        Some(self.volume.to_owned())
+    }
+
+    async fn steer(&self, region: &str, steering: Steering) -> Result<String, Error> {
+        let outcomes = self.location.running()?.steer(Some(self.volume), Some(region), &steering).await?;
+        let text = outcomes.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n");
+        if outcomes.iter().all(|outcome| outcome.done) { Ok(text) } else { Err(Error::failed(text, "")) }
+    }
+
+    async fn switchover(&self, to: String, dry_run: bool) -> Result<String, Error> {
+        let options = SwitchoverOptions { volume: self.volume(), dry_run, ..SwitchoverOptions::new(to) };
+        Ok(self.location.running()?.switchover(&options).await?.to_string())
+    }
+
+    fn failover_to(&self, to: String) -> FailoverOptions {
+        FailoverOptions { volume: self.volume(), ..FailoverOptions::new(to) }
+    }
+
+    async fn failback(&self, to: String, dry_run: bool) -> Result<String, Error> {
+        let options = FailbackOptions { volume: self.volume(), dry_run, ..FailbackOptions::new(to) };
+        Ok(self.location.running()?.failback(&options).await?.to_string())
+    }
+
+    async fn change_region(&self, region: String, edit: RegionEdit, dry_run: bool) -> Result<String, Error> {
+        let topology = self.topology_to_edit.clone().or_else(|| self.location.topology.clone());
+        let deployment = Location { topology, ..self.location.clone() }.declared()?;
+        let request = RegionRequest { volume: self.volume(), region, edit, wait: false, preflight: Preflight::Run };
+        if dry_run {
+            Ok(deployment.preview_region_change(&request).await?.to_string())
+        } else {
+            Ok(deployment.change_region(&request).await?.to_string())
+        }
+    }
+}
+
+fn parse_at(word: &str) -> Result<At, Error> {
+    match word {
+        "metadata" => Ok(At::Metadata),
+        "data" => Ok(At::Data),
+        _ => Err(Error::invalid(
+            format!("`at`: {word:?} is neither metadata nor data"),
+            "the dry run shows what each of them loses",
+        )),
+    }
+}
+
+impl NewTarget {
+    fn bucket_options(&self) -> BucketOptions {
+        let given = |value: &str| (!value.is_empty()).then(|| value.to_owned());
+        BucketOptions {
+            url: Some(self.bucket.clone()),
+            credentials: self.credentials.split_once('=').map(|(kind, location)| (kind.to_owned(), location.to_owned())),
+            listen: given(&self.listen),
+            rpo_data: given(&self.rpo_data),
+        }
+    }
+}
