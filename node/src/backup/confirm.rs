@@ -1,7 +1,7 @@
 //! Confirms the moments of a backup: makes sure that its bucket has their blocks, and records that as spans.
 //!
-//! A block that lives at some index either still lives at a later `data_synced` of the region, and is then in the bucket (law 13), or
-//! was dropped in between. No ledger owes a dropped block, so this module looks for each in the bucket, and copies it if it is missing.
+//! A block that lived at an index up to the region's `data_synced` either still lives, and is then in the bucket (law 13), or has been
+//! dropped since. No ledger owes a dropped block, so this module looks for each in the bucket, and copies it if it is missing.
 //! A block that cannot be had leaves a gap between two spans, which is tried again later.
 
 use super::upload::{Failure, LOG_EVERY, Marks, POLL_EVERY};
@@ -48,8 +48,20 @@ struct Source {
     failure: OnceLock<String>,
 }
 
+/// The drops after the last span that earlier rounds have searched. They are many while `data_synced` stands still.
+#[derive(Clone, Copy, Default)]
+struct Searched {
+    until: u64,
+    /// The last drop whose block could not be had, or else the index at which the search began.
+    complete_after: u64,
+}
+
 /// What the searches of one round share.
 struct Round {
+    /// The region's `data_synced`.
+    synced: u64,
+    /// The index at which the region's ledger had that watermark.
+    applied: u64,
     is_paused: bool,
     /// Opened when the first block is missing.
     sources: Option<Vec<Source>>,
@@ -87,7 +99,7 @@ impl Confirmer<'_> {
         // Figures from before this index may be about an earlier bucket.
         let began = self.node.state.header()?.index.0;
         let (pace, mut reached, mut awaited) = (self.every.min(LOG_EVERY), None, None);
-        let (mut next_round, mut next_gaps) = (Instant::now(), Instant::now());
+        let (mut next_round, mut next_gaps, mut searched) = (Instant::now(), Instant::now(), Searched::default());
         loop {
             sleep(POLL_EVERY).await;
             let record = self.record()?.region(&self.region.name).cloned();
@@ -107,14 +119,19 @@ impl Confirmer<'_> {
             }
             let figures =
                 self.node.figures_of(&record)?.filter(|figures| figures.applied >= began && figures.blocks_damaged == 0);
-            let Some((synced, is_paused)) = figures.and_then(|figures| Some((figures.data_synced?, figures.paused))) else {
+            let Some((synced, figures)) = figures.and_then(|figures| Some((figures.data_synced?, figures))) else { continue };
+            // The watermark does not wait for such blocks, although their files exist.
+            if figures.blocks_written_off > 0 {
+                let why = "their files have blocks that are written off; remove or replace these files, or undo the write-off";
+                self.report(Some(why.to_owned()));
+                next_gaps = now;
                 continue;
-            };
+            }
             if !(with_gaps || synced >= uploaded || (now >= next_round && reached < Some(synced))) {
                 continue;
             }
-            let mut round = Round { is_paused, sources: None, obstacle: None };
-            let confirmed = self.confirm(&mut round, synced, with_gaps).await;
+            let mut round = Round { synced, applied: figures.applied, is_paused: figures.paused, sources: None, obstacle: None };
+            let confirmed = self.confirm(&mut round, &mut searched, with_gaps).await;
             next_round = Instant::now() + pace;
             match confirmed {
                 Ok(last) => {
@@ -135,8 +152,8 @@ impl Confirmer<'_> {
         }
     }
 
-    /// Extends the spans up to `synced`, and tries the gaps between them if asked to. Returns the last confirmed index.
-    async fn confirm(&self, round: &mut Round, synced: u64, with_gaps: bool) -> Result<Option<u64>, Failure> {
+    /// Extends the spans up to the watermark, and tries the gaps between them if asked to. Returns the last confirmed index.
+    async fn confirm(&self, round: &mut Round, searched: &mut Searched, with_gaps: bool) -> Result<Option<u64>, Failure> {
         // The figures do not show that a bucket was emptied (law 12).
         let record = self.record()?;
         let present = record.region(&self.region.name).map(|region| identity_of(&record, &region.name));
@@ -149,8 +166,8 @@ impl Confirmer<'_> {
         let first = self.first()?;
         let mut found = vec![];
         let after = own.last().map_or(first, |span| span.last.max(first));
-        if after <= synced {
-            found.push((self.fill(round, after, synced, false).await?, synced));
+        if after <= round.synced {
+            found.push((self.search_on(round, searched, after).await?, round.synced));
         }
         let mut after = first;
         for span in own {
@@ -168,6 +185,18 @@ impl Confirmer<'_> {
         let spans = joined(spans, kept_from.0);
         before.replace(self.bucket, self.volume(), &spans).await?;
         Ok(spans.iter().rfind(|span| span.failovers == self.failovers).map(|span| span.last))
+    }
+
+    /// Like [`Confirmer::fill`] for all drops after `after` that the region's ledger knows of, without those that were searched before.
+    async fn search_on(&self, round: &mut Round, searched: &mut Searched, after: u64) -> Result<u64, Failure> {
+        if searched.until < after {
+            *searched = Searched { until: after, complete_after: after };
+        }
+        let (from, until) = (searched.until, round.applied.max(searched.until));
+        let complete_after = self.fill(round, from, until, false).await?;
+        *searched =
+            Searched { until, complete_after: if complete_after > from { complete_after } else { searched.complete_after } };
+        Ok(searched.complete_after.max(after))
     }
 
     /// The lowest index that can be confirmed now.

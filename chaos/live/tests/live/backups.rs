@@ -86,13 +86,11 @@ fn every_listed_moment_comes_back_from_its_bucket_alone() {
     world.operate(PRIMARY, "rm demo:/hidden").done();
     let (_, removed_us) = now();
     wait_logged(&world, removed_us);
-    let block = world.blocks(PRIMARY).into_iter().find(|(name, _)| name.ends_with("_6")).unwrap().1;
-    let aside = world.scratch("aside").join("block");
-    fs::rename(&block, &aside).unwrap();
+    let put_back = hide_block(&world, "hidden".len());
     world.operate(PRIMARY, "replication resume demo").done();
     wait_busy(&world, "a moment after the gap to be listed", || windows(&world).iter().any(|(from_us, _)| *from_us > hidden_us));
     let is_listed_without_block = is_listed(&world, hidden_us);
-    fs::rename(&aside, &block).unwrap();
+    put_back();
     wait_busy(&world, "the gap to be closed", || is_listed(&world, hidden_us));
 
     world.operate(PRIMARY, "replication pause demo").done();
@@ -125,6 +123,45 @@ fn every_listed_moment_comes_back_from_its_bucket_alone() {
     world.edit_topology(|text| text.replace(&backup_to(MIRROR), ""));
     world.operate(PRIMARY, "apply").done();
     assert!(!is_listed(&world, at_us), "nothing keeps its blocks any more");
+}
+
+/// Takes the only block of this length out of the primary's bucket. The result puts it back.
+fn hide_block(world: &World, length: usize) -> impl FnOnce() + use<> {
+    let block = world.blocks(PRIMARY).into_iter().find(|(name, _)| name.ends_with(&format!("_{length}"))).unwrap().1;
+    let aside = world.scratch("aside").join(length.to_string());
+    fs::rename(&block, &aside).unwrap();
+    move || fs::rename(aside, block).unwrap()
+}
+
+#[test]
+fn a_moment_is_not_listed_without_blocks_for_which_the_watermark_does_not_wait() {
+    let world = World::start_with(SINGLE, &backup_to(MIRROR));
+    let run = |line: &str| world.operate(PRIMARY, line);
+    world.worker(MIRROR);
+    wait_busy(&world, "the first moment", || run("backup").status.success());
+
+    // The watermark stands before a failing block, and an earlier file is purged after that block's commit.
+    run("replication pause demo").done();
+    let (_, brief_us) = write(&world, "brief");
+    run("cp source/empty demo:/after").done();
+    let (_, failing_us) = write(&world, "failing");
+    run("rm demo:/brief").done();
+    let behind = || run("lag --json").json()["regions"].as_array().unwrap().iter().any(|region| region["blocks_behind"] == 1);
+    wait_busy(&world, "the removed file to be purged", behind);
+    let put_back = hide_block(&world, "failing".len());
+    run("replication resume demo").done();
+    wait_busy(&world, "the moment before the failing block", || is_listed(&world, brief_us));
+    assert!(world.blocks(MIRROR).keys().any(|name| name.ends_with("_5")), "the bucket has the block of the removed file");
+
+    let write_off = "replication write-off demo --target eu-west --file /failing";
+    wait_busy(&world, "the write-off", || run(&format!("{write_off} --reason lost")).text().contains("1 block written off"));
+    wait_busy(&world, "the backup to complain", || run("status").text().contains("blocks that are written off"));
+    wait_logged(&world, now().1);
+    assert!(!is_listed(&world, failing_us));
+    put_back();
+    run(&format!("{write_off} --undo")).done();
+    wait_busy(&world, "the moment to be listed", || is_listed(&world, failing_us));
+    wait_busy(&world, "the complaint to end", || !run("status").text().contains("lacks some moments"));
 }
 
 /// Starts a restore, and kills it when it has come so far.
