@@ -19,7 +19,7 @@ const BARE_BYTES_MIN: u64 = 1 << 24;
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct CacheArgs {
     /// Cache blocks on disk in these directories, separated by colons; patterns such as /disk*/cache stand for what is there [default: `cache`
-    /// in the world's directory, else /var/cache/farshore]. The first one also keeps data that cannot be uploaded for a while
+    /// in the deployment's directory, else /var/cache/farshore]. The first one also keeps data that cannot be uploaded for a while
     #[arg(long, value_name = "DIRS")]
     pub cache_dir: Option<OsString>,
     /// Largest size of the cache on disk, in all its directories together; 0: cache in memory only [default: 10GiB]

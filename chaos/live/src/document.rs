@@ -248,7 +248,7 @@ impl Page<'_> {
         if let Some(rest) = line.text.strip_prefix("mount ") {
             return mount_line(rest).map(Step::Mount).ok_or_else(unknown);
         }
-        if let Some(rest) = line.text.strip_prefix("world: ") {
+        if let Some(rest) = line.text.strip_prefix("deployment: ") {
             return world_event(rest).map(Step::World).ok_or_else(unknown);
         }
         command(&line.text).ok_or_else(unknown)
@@ -302,7 +302,7 @@ fn world_event(words: &str) -> Option<WorldEvent> {
         ["load"] => Some(WorldEvent::Load),
         ["resume"] => Some(WorldEvent::Resume),
         ["cut"] => Some(WorldEvent::Cut),
-        ["mend"] => Some(WorldEvent::Mend),
+        ["reconnect"] => Some(WorldEvent::Mend),
         ["promote", region] => Some(WorldEvent::Promote(region.to_owned())),
         ["copy-disks", region] => Some(WorldEvent::CopyDisks(region.to_owned())),
         ["restore-disks", region] => Some(WorldEvent::RestoreDisks(region.to_owned())),
@@ -338,7 +338,7 @@ fn command(text: &str) -> Option<Step> {
 mod tests {
     use super::*;
 
-    const PAGE: &str = "# A page\n```sh\nnot ours\n```\n\n```farshore-example\nmount A us-east flip bucket=eu-west\n\nA$ cat x\n= one\n=  two\nA! EIO cat y\nA? ls\nworld: kill-leader us-east\n```\n";
+    const PAGE: &str = "# A page\n```sh\nnot ours\n```\n\n```farshore-example\nmount A us-east flip bucket=eu-west\n\nA$ cat x\n= one\n=  two\nA! EIO cat y\nA? ls\ndeployment: kill-leader us-east\n```\n";
 
     fn read(text: &str) -> Result<Examples, Failure> {
         examples(Path::new("page.md"), text)
@@ -364,7 +364,7 @@ mod tests {
 
     #[test]
     fn a_runbook_is_read_with_its_drill_and_its_codes() {
-        let text = "# Page\n<!-- drill: mount A us-east; world: pause -->\n1. Do\n\n   ```farshore-runbook\n   farshore up\n   farshore lag   # exit 0 3\n   ```\n";
+        let text = "# Page\n<!-- drill: mount A us-east; deployment: pause -->\n1. Do\n\n   ```farshore-runbook\n   farshore up\n   farshore lag   # exit 0 3\n   ```\n";
         let page = runbook(Path::new("page.md"), text).unwrap();
         assert_eq!(page.drill.len(), 2);
         assert_eq!(page.drill[1].step, Step::World(WorldEvent::Pause));
@@ -392,8 +392,8 @@ mod tests {
             "mount AB us-east",
             "mount A",
             "mount A us-east fast",
-            "world: explode",
-            "world: kill-leader",
+            "deployment: explode",
+            "deployment: kill-leader",
             "A% ls",
             "A!EIO cat",
             "A! ENONSENSE cat",

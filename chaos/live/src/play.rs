@@ -200,7 +200,10 @@ mod tests {
         assert!(play("A$ echo more\n= m").is_err(), "other output");
         assert!(play("A$ exit 0").unwrap_err().found.contains("the shell ended"));
         assert!(play("B$ true").unwrap_err().found.contains("B is not mounted"));
-        assert!(play("world: pause").unwrap_err().found.contains("Pause"), "what the harness gives up about has a place too");
+        assert!(
+            play("deployment: pause").unwrap_err().found.contains("Pause"),
+            "what the harness gives up about has a place too"
+        );
     }
 
     #[test]

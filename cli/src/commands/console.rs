@@ -24,7 +24,7 @@ use tokio::net::TcpListener;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Only print a link to the running console; it works once, and ends the link before
+    /// Only print a link to the running console; it works once, and the previous link expires
     #[arg(long)]
     pub link: bool,
     /// Allow actions to everyone who has the link: pause, limit, restart, change the primary or the target regions

@@ -21,7 +21,7 @@ const BLOCKS_MAX: u32 = 100;
 
 #[derive(Debug, clap::Subcommand)]
 pub enum Action {
-    /// Write the topology, the state of all clusters, and the events and logs in the world's directory into an archive
+    /// Write the topology, the state of all clusters, and the events and logs in the deployment's directory into an archive
     Bundle {
         /// The volume [default: the topology's only one]
         volume: Option<String>,
@@ -64,7 +64,7 @@ pub async fn run(Action::Bundle { volume, output, world }: Action) -> Done {
     let path = output.unwrap_or_else(|| format!("farshore-debug-{}.tar.gz", wall_us() / 1_000_000).into());
     let members = texts.into_iter().map(|(name, text)| (name.into(), text.into_bytes())).chain(files);
     write(&path, members).map_err(|error| io_error("write", &path, &error))?;
-    print(&format!("{}\nIt has no keys and no tokens. It does have names of hosts, buckets and files.\n", path.display()));
+    print(&format!("{}\nIt has no credentials and no tokens. It does have names of hosts, buckets and files.\n", path.display()));
     Ok(EXIT_DONE)
 }
 

@@ -32,7 +32,7 @@ pub struct Args {
     /// First unmount what is mounted on this machine; files that are open there then answer with an error
     #[arg(long)]
     pub force: bool,
-    /// Also delete the world's directory, with all data
+    /// Also delete the deployment's directory, with all data
     #[arg(long)]
     pub purge: bool,
     /// Print what was stopped as JSON
@@ -48,15 +48,15 @@ pub struct Report {
     pub unmounted: Vec<String>,
     /// The mounts that had not written everything in time, and were killed.
     pub killed_mounts: Vec<String>,
-    /// Mounts that wait until the world runs again, as `HOST:DIR`.
+    /// Mounts that wait until the deployment runs again, as `HOST:DIR`.
     pub still_mounted: Vec<String>,
 }
 
 pub async fn run(args: Args) -> Done {
     let dir = args.world.location().directory()?;
     if !dir.exists() {
-        let mend = "name the world's directory with --dir or $FARSHORE_DIR";
-        return Err(CliError::usage(format!("no world lives in {}", dir.root().display()), mend));
+        let mend = "name the deployment's directory with --dir or $FARSHORE_DIR";
+        return Err(CliError::usage(format!("no deployment lives in {}", dir.root().display()), mend));
     }
     let only = args.region.as_ref().map(|region| {
         let world = args.world.location().running()?;
@@ -100,7 +100,7 @@ fn summary(dir: &Directory, report: &Report, purge: bool) -> String {
     }
     text += &format!("{} stopped{killed}; {} is {fate}\n", counted(count, "process"), dir.root().display());
     if !still_mounted.is_empty() {
-        text += &format!("still mounted, and waiting until the world runs again: {}\n", still_mounted.join(", "));
+        text += &format!("still mounted, and waiting until the deployment runs again: {}\n", still_mounted.join(", "));
     }
     text
 }
@@ -137,12 +137,12 @@ fn shown(point: &Path) -> String {
 }
 
 fn still_mounted(points: &[String]) -> CliError {
-    let what = format!("this world is still mounted on {}", points.join(", "));
+    let what = format!("this deployment is still mounted on {}", points.join(", "));
     let mend = "programs there would hang: unmount it with `farshore umount DIR`, or repeat the command with --force, which does that first";
     CliError::failed(what, mend)
 }
 
-/// Mounts that have no record in the world's directory, for example because their user may not write there.
+/// Mounts that have no record in the deployment's directory, for example because their user may not write there.
 #[derive(Debug, Default)]
 pub struct Unrecorded {
     /// On this machine.

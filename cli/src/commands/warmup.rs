@@ -36,7 +36,7 @@ pub struct Args {
     /// Take paths from this file as well, one a line; `-` is standard input
     #[arg(long, short = 'f', value_name = "FILE")]
     pub file: Option<PathBuf>,
-    /// Most blocks at once; fewer are fetched if the line gives no more
+    /// Most blocks at once; fewer are fetched if the link carries no more
     #[arg(long, short = 'p', value_name = "COUNT", default_value_t = 32, value_parser = clap::value_parser!(u32).range(1..=1024))]
     pub threads: u32,
     /// Return at once; the mount goes on, and its log has the result

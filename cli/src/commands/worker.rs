@@ -29,7 +29,7 @@ pub struct Args {
     /// The region in which this worker runs [default: the primary region]
     #[arg(long)]
     pub region: Option<String>,
-    /// Most blocks copied to a bucket at the same time; a line gets as many as it is worth
+    /// Most blocks copied to a bucket at the same time; fewer are copied if the link carries no more
     #[arg(long, default_value_t = DEFAULT_SLOTS)]
     pub slots: u32,
     /// Copy at most this much a second, such as 50MiB/s or 400Mbit/s

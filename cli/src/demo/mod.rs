@@ -40,7 +40,7 @@ pub fn run(json: bool, keep: bool, stop: Stop) -> Result<bool, CliError> {
     let began = std::time::Instant::now();
     let mut world = DemoWorld::set(json, keep, stop.clone())?;
     if !json {
-        print(&format!("A world of two regions, in {}\n", world.dir().display()));
+        print(&format!("A deployment of two regions, in {}\n", world.dir().display()));
         if !world.fuse {
             print("This machine has no usable FUSE (/dev/fuse): files go in and out by `farshore cp`, without a mount.\n");
         }

@@ -20,7 +20,7 @@ pub async fn check_keys(config: &ClientConfig) -> Result<(), CliError> {
         if tokio::time::timeout(SEARCH_MAX, lacks_keys(url)).await == Ok(true) {
             let mend = "set FARSHORE_ACCESS_KEY and FARSHORE_SECRET_KEY (for --bucket2: FARSHORE_ACCESS_KEY2 and \
                 FARSHORE_SECRET_KEY2), or name a region, whose keys the topology has";
-            return Err(CliError::failed(format!("no keys for this URL: {url}"), mend));
+            return Err(CliError::failed(format!("no credentials for this URL: {url}"), mend));
         }
     }
     Ok(())

@@ -39,11 +39,11 @@ pub fn of_bucket(dir: &Directory, topology: &Topology, owner: &str, bucket: &Buc
     read.map_err(|error| {
         let fix = match &bucket.credentials {
             topology::Credentials::Generated => {
-                "name the deployment's directory with --dir or $FARSHORE_DIR; `farshore up` makes the keys"
+                "name the deployment's directory with --dir or $FARSHORE_DIR; `farshore up` makes the credentials"
             }
             _ => "see `credentials` of the bucket in the topology",
         };
-        Error::failed(format!("no keys for the bucket of {owner}: {error}"), fix)
+        Error::failed(format!("no credentials for the bucket of {owner}: {error}"), fix)
     })
 }
 

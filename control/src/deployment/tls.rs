@@ -21,7 +21,7 @@ pub const AUTHORITY: &str = "ca.pem";
 const AUTHORITY_KEY: &str = "ca.key";
 pub const OPERATOR: &str = "operator.token";
 
-/// Makes the authority and an operator's token file, unless they are there. Returns whether it has made the authority.
+/// Makes the CA and an operator's token file, unless they are there. Returns whether it has made the CA.
 pub fn ensure_authority(dir: &Directory, deployment: &str) -> Result<bool, Error> {
     let tls = dir.tls();
     let is_new = !tls.join(AUTHORITY).exists();
@@ -53,18 +53,18 @@ pub fn ensure(dir: &Directory, topology: &Topology) -> Result<(), Error> {
     Ok(())
 }
 
-/// Makes a key and its certificate by the authority in the deployment's directory.
+/// Makes a key and its certificate by the CA in the deployment's directory.
 pub fn issue(dir: &Directory, deployment: &str, holder: Holder, name: &str, lifetime: Duration) -> Result<Material, Error> {
     let read = |file: &str| {
         let path = dir.tls().join(file);
         std::fs::read_to_string(&path).map_err(|error| {
             let fix = "run this where `farshore certificate init` was run, or name that directory with --dir";
-            Error::failed(io_error("read the authority's", &path, &error).what, fix)
+            Error::failed(io_error("read the CA's", &path, &error).what, fix)
         })
     };
     let authority = Authority { world: deployment.to_owned(), certificate: read(AUTHORITY)?, key: read(AUTHORITY_KEY)? };
     let material = authority.issue(holder, name, lifetime).map_err(unmade)?;
-    let foreign = |why| Error::failed(format!("the authority in {} is not that of {deployment}: {why}", dir.tls().display()), "");
+    let foreign = |why| Error::failed(format!("the CA in {} is not that of {deployment}: {why}", dir.tls().display()), "");
     Identity::fixed(material.clone()).map_err(foreign)?;
     Ok(material)
 }
@@ -85,7 +85,7 @@ fn unmade(error: impl std::fmt::Display) -> Error {
     Error::failed(format!("cannot make a certificate: {error}"), "")
 }
 
-/// The files of the authority, the certificate and the key of this machine's nodes.
+/// The files of the CA, the certificate and the key of this machine's nodes.
 fn node_files(dir: &Directory, topology: &Topology) -> [PathBuf; 3] {
     match &topology.tls {
         Some(files) => [&files.ca, &files.cert, &files.key].map(|file| topology.base_dir().join(file)),

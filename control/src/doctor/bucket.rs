@@ -67,7 +67,7 @@ pub async fn examine_witness(deployment: &Deployment, spec: &BucketSpec) -> Vec<
             checker.report.findings
         }
         Err(why) => {
-            let fix = format!("see `volume.{volume}.witness` in the topology; every node needs its keys");
+            let fix = format!("see `volume.{volume}.witness` in the topology; every node needs its credentials");
             report.add("open", Severity::Failed, why, &fix);
             report.findings
         }
@@ -80,7 +80,7 @@ fn check_key_file(report: &mut Report, deployment: &Deployment, owner: &str, spe
         && let Some((file, ignored)) = keys.file().zip(keys.ignored())
     {
         let found = format!("{}: {ignored}", file.display());
-        report.add("file of keys", Severity::Warning, found, "remove the keys that are not to be used");
+        report.add("file of credentials", Severity::Warning, found, "remove the credentials that are not to be used");
     }
 }
 
@@ -125,7 +125,9 @@ impl BucketCheck<'_> {
             return result.ok();
         };
         let (severity, fix) = match error {
-            BucketError::Denied { .. } => (Severity::Failed, format!("use valid keys that may {right} below `{}/`", self.volume)),
+            BucketError::Denied { .. } => {
+                (Severity::Failed, format!("use valid credentials that may {right} below `{}/`", self.volume))
+            }
             BucketError::Unconditional { .. } | BucketError::Corrupt { .. } => {
                 (Severity::Danger, "use another service".to_owned())
             }

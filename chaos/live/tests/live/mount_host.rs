@@ -65,10 +65,10 @@ fn mount_8_checks_mounts_and_remounts_a_line_of_fstab_on_a_bind_mount() {
 }
 
 const TYPED: &str = r#"url=$(sed -n 's#.*embedded://eu-west", listen = "\(.*\)".*#http://\1#p' "$FARSHORE_TOPOLOGY")
-says 'no keys for this URL' farshore mount demo new/files -d --bucket "$url/other"
+says 'no credentials for this URL' farshore mount demo new/files -d --bucket "$url/other"
 mkdir full && touch full/file
 says 'not empty' farshore mount demo full -d
-says 'no keys for this URL' farshore mount demo full -d --bucket "$url/other"
+says 'no credentials for this URL' farshore mount demo full -d --bucket "$url/other"
 [ "$(grep -c 'not empty' said)" = 0 ]
 
 farshore mount demo new/files -d -o no-bgjob,noexec --bucket "$url/eu-west" 2>said

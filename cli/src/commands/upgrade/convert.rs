@@ -138,7 +138,7 @@ fn prepare(dir: &Directory, record: &Record, topology: &Topology) -> Result<Summ
 fn failed(error: Error) -> CliError {
     let mend = match error {
         Error::Unreadable(_) => "bring the files back from a copy, or run the old program until `status` shows all nodes healthy",
-        Error::Unwritable(_) => "make room on the disk, or mend what the error names, and repeat the command",
+        Error::Unwritable(_) => "make room on the disk, or fix what the error names, and repeat the command",
         Error::Mismatch(_) => "this is a defect of the program: report it, and go on with the old program",
     };
     CliError::failed(error.to_string(), mend)
