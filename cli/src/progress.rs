@@ -88,10 +88,6 @@ impl Progress {
         self.bar.set_message(printable(message));
     }
 
-    pub fn message(&self) -> String {
-        self.bar.message()
-    }
-
     /// Prints an error above the bar.
     pub fn print_error(&self, error: &CliError) {
         self.bar.suspend(|| error.print());

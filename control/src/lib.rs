@@ -4,24 +4,28 @@
 //! returns a typed result or an [`Error`], and tells the callback of its [`Context`] how far it is.
 //!
 //! The clusters make and store all decisions. So a caller may drop an operation at any point, and repeat it to go on.
+//!
+//! Modules that this manual does not show are shared with the command line and the node, and may change in any release.
 
 pub mod apply;
 pub mod audit;
 pub mod backup;
 mod bucket_name;
-pub mod buckets;
+mod buckets;
 pub mod certificate;
 mod config;
 pub mod connect;
 mod context;
 pub mod deployment;
 pub mod doctor;
+#[doc(hidden)]
 pub mod drafts;
 mod error;
 #[cfg(test)]
 mod fake_nodes;
 pub mod handover;
 pub mod heal;
+#[doc(hidden)]
 pub mod input;
 pub mod members;
 pub mod observe;
@@ -29,8 +33,10 @@ pub mod plan;
 pub mod progress;
 pub mod regions;
 pub mod replication;
+#[doc(hidden)]
 pub mod silence;
 pub mod supervisor;
+#[doc(hidden)]
 pub mod text;
 pub mod token;
 pub mod upgrade;

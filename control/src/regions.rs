@@ -10,6 +10,7 @@ use crate::observe::{addresses, why_not_serving};
 use crate::plan::Preview;
 use crate::{Deployment, Error, io_error, silence};
 use farshore_types::{BucketUrl, ClusterId, Role};
+use farshore_wire::roles::RegionRole;
 use serde::Serialize;
 use std::os::unix::fs::PermissionsExt;
 use toml_edit::InlineTable;
@@ -83,7 +84,7 @@ pub struct Mirrors {
 #[non_exhaustive]
 pub struct Mirror {
     pub region: String,
-    pub role: Role,
+    pub role: RegionRole,
     pub cluster: Option<ClusterId>,
     /// The addresses of its nodes.
     pub nodes: Vec<String>,

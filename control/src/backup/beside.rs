@@ -55,7 +55,7 @@ pub async fn start(
         }
     }
     launcher.start(directory).await?;
-    Location { topology: Some(file), dir: Some(dir.root().to_owned()), token: None, context: context.clone() }.running()
+    Location { topology: Some(file), dir: Some(dir.root().to_owned()), context: context.clone(), ..Location::default() }.running()
 }
 
 /// A region's `bucket`, as a topology in another directory must write it.

@@ -323,7 +323,8 @@ bucket = { url = "embedded://ap-south", listen = "127.0.0.1:7461" }
         let embedded = "bucket = { url = \"embedded://us-east\", listen = \"127.0.0.1:7421\" }";
         let topology = Topology::parse(&DEFAULT_TOPOLOGY.replace(embedded, bucket), "topology.toml").unwrap();
         let identity = identity_of(volume, "us-east");
-        mark_bucket(&Directory::new(dir), &topology, topology.region("us-east").unwrap(), ("demo", &identity)).await
+        let deployment = Deployment::new(topology, Directory::new(dir), None);
+        mark_bucket(&deployment, deployment.region("us-east").unwrap(), "demo", &identity).await
     }
 
     #[tokio::test]
@@ -371,10 +372,10 @@ bucket = { url = "embedded://ap-south", listen = "127.0.0.1:7461" }
         let declared = Topology::parse(&text, "topology.toml").unwrap();
         assert_eq!(declared.volumes()[0].initial_primary, "us-east", "which is a mirror now");
         let (topology, calls) = fake_nodes::start(&declared, |_| (2, "eu-west")).await;
-        let client = AdminClient::new(fake_nodes::operator(), "demo", CALL_DEADLINE);
+        let deployment = Deployment::new(topology, Directory::new("unused"), None).with_identity(fake_nodes::operator());
         let record = VolumeRecord::sample("demo", &["us-east", "eu-west", "ap-south"]);
-        follow(&client, &topology, "ap-south", &record).await.unwrap();
-        let cluster = topology.region("ap-south").unwrap().cluster.unwrap().0;
+        follow(&deployment, "ap-south", &record).await.unwrap();
+        let cluster = deployment.topology.region("ap-south").unwrap().cluster.unwrap().0;
         assert_eq!(*calls.lock().unwrap(), [("eu-west".to_owned(), AdminCall::RosterAdd { cluster })]);
     }
 }

@@ -1,16 +1,21 @@
 //! A deployment: its topology, its directory on this machine, and the identity with which this process talks to its nodes.
 
+#[doc(hidden)]
 pub mod bootstrap;
 pub mod dir;
-pub mod edit;
-pub mod filling;
+pub(crate) mod edit;
+pub(crate) mod filling;
+#[doc(hidden)]
 pub mod hosts;
 mod location;
+#[doc(hidden)]
 pub mod record;
 mod remote;
-pub mod running;
+pub(crate) mod running;
+#[doc(hidden)]
 pub mod secrets;
 pub mod steps;
+#[doc(hidden)]
 pub mod tls;
 
 pub use dir::Directory;

@@ -66,7 +66,7 @@ mod tests {
             for found in [Dropped, Expire { days: 1 }, Kept, KeptUnlessRule, Unknown] {
                 check(&mut report, "s3://shore/prod", "demo", holds, Ok(found));
             }
-            assert!(report.findings[2].fix.ends_with("noncurrent versions below `prod/demo/`"), "{:?}", report.findings);
+            assert!(report.findings[2].mend.ends_with("noncurrent versions below `prod/demo/`"), "{:?}", report.findings);
             report.findings.iter().map(|finding| finding.severity).collect::<Vec<_>>()
         };
         assert_eq!(judged(Holds::Blocks), [Severity::Ok, Severity::Ok, Warning, Severity::Unknown, Severity::Unknown]);
