@@ -52,7 +52,7 @@ mod tests {
 
     #[test]
     fn every_runbook_that_a_verdict_or_the_banner_names_is_served() {
-        let sources = [include_str!("observe/verdict.rs"), include_str!("../assets/banner.js")].concat();
+        let sources = [include_str!("../../control/src/observe/verdict.rs"), include_str!("../assets/banner.js")].concat();
         let words = sources.split(|letter: char| !letter.is_ascii_alphanumeric() && !"/-.".contains(letter));
         let named: Vec<&str> = words.filter(|word| word.ends_with(".md") && word.contains('/')).collect();
         assert!(named.contains(&"runbooks/region-lost.md"), "{named:?}");

@@ -120,16 +120,16 @@ mod tests {
     use crate::upgrade::{Requirement, Upgrade};
     use farshore_types::Features;
 
-    fn is_send(_: impl Send) {}
-
     /// The compiler makes this check, so the function is never called.
-    fn _operations_are_send(
+    #[allow(dead_code)]
+    fn operations_are_send(
         it: &Deployment,
         request: &RegionRequest,
         mut upgrade: Upgrade,
         mut requirement: Requirement,
         feature: Features,
     ) {
+        fn is_send(_: impl Send) {}
         is_send(it.plan(&PlanOptions::default()));
         is_send(it.apply(&ApplyOptions::default()));
         is_send((it.preview_region_change(request), it.change_region(request), it.mirrors(None)));

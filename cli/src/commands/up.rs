@@ -319,7 +319,8 @@ mod tests {
         assert_eq!(names(&regions), all);
         assert_eq!(names(&regions[..1]), ["bucket-us-east", "use-a", "use-b", "use-c", "console"]);
         assert_eq!(names(&regions[1..]), ["bucket-eu-west", "euw-a", "euw-b", "euw-c"]);
-        let text = format!("{}{}", farshore_control::deployment::DEFAULT_TOPOLOGY, farshore_control::deployment::DATA_REGION);
+        let data_region = include_str!("../../../types/src/topology/data-region.toml");
+        let text = [farshore_control::deployment::DEFAULT_TOPOLOGY, data_region].concat();
         let topology = Topology::parse(&text, "t").unwrap();
         let third = processes(&topology, &[topology.region("gcp-us").unwrap()]);
         assert_eq!(third.iter().map(|spec| spec.name.as_str()).collect::<Vec<_>>(), ["bucket-gcp-us"]);
