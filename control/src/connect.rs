@@ -392,7 +392,7 @@ mod tests {
         Record::draw(&deployment.topology, || farshore_types::Uuid([1; 16])).save(&deployment.dir).unwrap();
         std::fs::remove_file(deployment.dir.secret("eu-west")).unwrap();
         let volume = deployment.volume(None).unwrap();
-        assert!(beside(&deployment, volume, "eu-west").unwrap_err().what.contains("no keys"));
+        assert!(beside(&deployment, volume, "eu-west").unwrap_err().what.contains("no credentials"));
         let config = beside(&deployment, volume, "us-east").unwrap();
         assert_eq!(config.buckets.len(), 1);
         assert!(config.keys.keys(&config.buckets[0].url).is_some());

@@ -169,7 +169,7 @@ fn up_in_a_directory_with_other_files_or_another_world() {
     std::fs::create_dir(&dir).unwrap();
     std::fs::write(dir.join("thesis.txt"), "x").unwrap();
     let args = ["up", "--topology", &topology, "--dir", dir.to_str().unwrap()];
-    refused(&args, 2, &["holds files, and no world"]);
+    refused(&args, 2, &["holds files, and no deployment"]);
     refused(&["down", "--purge", "--dir", dir.to_str().unwrap()], 2, &["no deployment lives in"]);
     assert!(dir.join("thesis.txt").exists());
 }

@@ -286,7 +286,7 @@ fn a_control_room_that_moves_data_is_found_however_far_away() {
         let chain = format!("{room}/Cargo.toml: the control plane reaches data by");
         assert!(found.iter().any(|line| line.starts_with(&chain)), "{room}: {found:?}");
     }
-    assert!(planted("farshore-console", "aws-sdk-s3")[0].contains("farshore-console -> aws-sdk-s3;"));
+    assert!(planted("farshore-mirror", "aws-sdk-s3")[0].contains("farshore-mirror -> aws-sdk-s3;"));
 }
 
 #[test]

@@ -63,7 +63,7 @@ async fn law_16_only_services_with_a_conditional_write_are_taken() {
         assert!(refusal(&url(service), keys()).await.contains("does not advertise an atomic conditional write"));
     }
     assert!(refusal(&url("dropbox"), keys()).await.contains("cos, oss, s3 or tos"));
-    assert!(refusal(&url("oss"), Credentials::chain()).await.contains("no chain"));
+    assert!(refusal(&url("oss"), Credentials::chain()).await.contains("no credential chain"));
     open(&format!("{}&region=cn-beijing", url("tos")), keys(), Connections::default()).await.unwrap();
     for service in ["cos", "oss"] {
         let bucket = open(&url(service), keys(), Connections::default()).await.unwrap();
