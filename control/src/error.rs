@@ -1,5 +1,6 @@
 //! The error of every operation: a kind for programs, and a cause with its fix for people (law 30).
 
+use crate::deployment::tls::OPERATOR;
 use farshore_client::AccessError;
 use farshore_types::name::quoted;
 use farshore_types::topology::TopologyError;
@@ -101,6 +102,9 @@ impl From<AccessError> for Error {
                 what,
                 "--token and $FARSHORE_TOKEN take the path of the file that `farshore token create` writes, not the token in it",
             ),
+            AccessError::TokenFile { path: Some(path), .. } if path.ends_with(OPERATOR) => {
+                Error::failed(what, "`farshore certificate client NAME --operator --out DIR` makes a new one")
+            }
             _ => Error::failed(what, fix),
         }
     }

@@ -143,7 +143,7 @@ fn a_moment_is_not_listed_without_blocks_for_which_the_watermark_does_not_wait()
     // The watermark stands before a failing block, and an earlier file is purged after that block's commit.
     run("replication pause demo").done();
     let (_, brief_us) = write(&world, "brief");
-    run("cp source/empty demo:/after").done();
+    wait_logged(&world, brief_us);
     let (_, failing_us) = write(&world, "failing");
     run("rm demo:/brief").done();
     let behind = || run("lag --json").json()["regions"].as_array().unwrap().iter().any(|region| region["blocks_behind"] == 1);

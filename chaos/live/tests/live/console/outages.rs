@@ -82,4 +82,9 @@ fn nodes_whose_certificates_have_expired_say_so_and_serve_again_with_new_ones() 
     assert_banner(&mut page, "certificates", "bad", &["certificate", "expired", "Runbook: certificate-expired"]);
     renew("100d");
     wait_for("`status` to be content", SOON, || world.cli(&["status"]).status.success().then_some(()));
+
+    world.operate(PRIMARY, "certificate client me --operator --out mine --expires 2s").done();
+    assert_fails(&world, "status --token mine/operator.token", 1, &["expired", "certificate client NAME --operator --out DIR"]);
+    world.operate(PRIMARY, "certificate client me --operator --out mine").done();
+    world.operate(PRIMARY, "token list --token mine/operator.token").done();
 }
