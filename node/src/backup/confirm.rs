@@ -188,6 +188,7 @@ impl Confirmer<'_> {
     }
 
     /// Like [`Confirmer::fill`] for all drops after `after` that the region's ledger knows of, without those that were searched before.
+    /// The search goes beyond the watermark, because that may have passed a block which was written off, and has been dropped since.
     async fn search_on(&self, round: &mut Round, searched: &mut Searched, after: u64) -> Result<u64, Failure> {
         if searched.until < after {
             *searched = Searched { until: after, complete_after: after };

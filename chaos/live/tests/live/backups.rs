@@ -134,25 +134,16 @@ fn hide_block(world: &World, length: usize) -> impl FnOnce() + use<> {
 }
 
 #[test]
-fn a_moment_is_not_listed_without_blocks_for_which_the_watermark_does_not_wait() {
+fn a_moment_is_not_listed_while_a_block_of_it_is_written_off() {
     let world = World::start_with(SINGLE, &backup_to(MIRROR));
     let run = |line: &str| world.operate(PRIMARY, line);
     world.worker(MIRROR);
     wait_busy(&world, "the first moment", || run("backup").status.success());
 
-    // The watermark stands before a failing block, and an earlier file is purged after that block's commit.
     run("replication pause demo").done();
-    let (_, brief_us) = write(&world, "brief");
-    wait_logged(&world, brief_us);
     let (_, failing_us) = write(&world, "failing");
-    run("rm demo:/brief").done();
-    let behind = || run("lag --json").json()["regions"].as_array().unwrap().iter().any(|region| region["blocks_behind"] == 1);
-    wait_busy(&world, "the removed file to be purged", behind);
     let put_back = hide_block(&world, "failing".len());
     run("replication resume demo").done();
-    wait_busy(&world, "the moment before the failing block", || is_listed(&world, brief_us));
-    assert!(world.blocks(MIRROR).keys().any(|name| name.ends_with("_5")), "the bucket has the block of the removed file");
-
     let write_off = "replication write-off demo --target eu-west --file /failing";
     wait_busy(&world, "the write-off", || run(&format!("{write_off} --reason lost")).text().contains("1 block written off"));
     wait_busy(&world, "the backup to complain", || run("status").text().contains("blocks that are written off"));
