@@ -82,6 +82,8 @@ impl Deployment {
         let specs: Vec<_> = HOSTS.into_iter().filter(|(name, ..)| !["va4", "ap1"].contains(name)).collect();
         let hosts = Hosts::start(&specs, LineSpec::default());
         specs.iter().for_each(|(name, ..)| hosts.install(name, &old_program));
+        // The old program does not create a mount's directory.
+        hosts.run("office", "mkdir near");
         hosts.run("office", &(buckets(&hosts) + &readme().replace("--background", "--background --no-bgjob")));
         hosts.run("office", "cp app.token ../branch");
         for (host, region) in [("office", "virginia"), ("branch", "europe")] {
