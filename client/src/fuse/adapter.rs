@@ -7,7 +7,7 @@ use super::profile::{Operation, trace};
 use super::shared::{Answer, Shared};
 use fuser::{
     BsdFileFlags, CopyFileRangeFlags, Errno, FileHandle, Filesystem, INodeNo, InitFlags, IoctlFlags, KernelConfig, LockOwner,
-    OpenFlags, PollEvents, PollFlags, PollNotifier, RenameFlags, Request, TimeOrNow, WriteFlags,
+    OpenFlags, Owner, PollEvents, PollFlags, PollNotifier, RenameFlags, Request, TimeOrNow, WriteFlags,
 };
 use fuser::{
     ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyDirectoryPlus, ReplyEmpty, ReplyEntry, ReplyIoctl, ReplyLseek,
@@ -62,7 +62,7 @@ impl Filesystem for Adapter {
         Ok(())
     }
 
-    fn destroy(&mut self) {
+    fn destroy(&self) {
         self.shared.end_all_files();
     }
 
@@ -98,6 +98,7 @@ impl Filesystem for Adapter {
         _chgtime: Option<SystemTime>,
         _bkuptime: Option<SystemTime>,
         _flags: Option<BsdFileFlags>,
+        _clears_set_id: bool,
         reply: ReplyAttr,
     ) {
         self.timed(Operation::Setattr, request, number, || {
@@ -109,11 +110,21 @@ impl Filesystem for Adapter {
         self.timed(Operation::Readlink, request, number, || self.shared.readlink(request, ino(number), reply));
     }
 
-    fn mknod(&self, request: &Request, parent: INodeNo, name: &OsStr, mode: u32, _umask: u32, rdev: u32, reply: ReplyEntry) {
+    fn mknod(
+        &self,
+        request: &Request,
+        parent: INodeNo,
+        name: &OsStr,
+        mode: u32,
+        _umask: u32,
+        rdev: u32,
+        _: Owner,
+        reply: ReplyEntry,
+    ) {
         self.timed(Operation::Mknod, request, parent, || self.shared.mknod(request, ino(parent), bytes(name), mode, rdev, reply));
     }
 
-    fn mkdir(&self, request: &Request, parent: INodeNo, name: &OsStr, mode: u32, _umask: u32, reply: ReplyEntry) {
+    fn mkdir(&self, request: &Request, parent: INodeNo, name: &OsStr, mode: u32, _umask: u32, _: Owner, reply: ReplyEntry) {
         self.timed(Operation::Mkdir, request, parent, || self.shared.mkdir(request, ino(parent), bytes(name), mode, reply));
     }
 
@@ -125,7 +136,7 @@ impl Filesystem for Adapter {
         self.timed(Operation::Rmdir, request, parent, || self.shared.rmdir(request, ino(parent), bytes(name), reply));
     }
 
-    fn symlink(&self, request: &Request, parent: INodeNo, name: &OsStr, target: &Path, reply: ReplyEntry) {
+    fn symlink(&self, request: &Request, parent: INodeNo, name: &OsStr, target: &Path, _: Owner, reply: ReplyEntry) {
         self.timed(Operation::Symlink, request, parent, || {
             self.shared.symlink(request, ino(parent), bytes(name), bytes(target.as_os_str()), reply)
         });
@@ -139,6 +150,7 @@ impl Filesystem for Adapter {
         new_parent: INodeNo,
         new_name: &OsStr,
         flags: RenameFlags,
+        _: Option<Owner>,
         reply: ReplyEmpty,
     ) {
         self.timed(Operation::Rename, request, parent, || {
@@ -152,11 +164,22 @@ impl Filesystem for Adapter {
         });
     }
 
-    fn open(&self, request: &Request, number: INodeNo, flags: OpenFlags, reply: ReplyOpen) {
+    fn open(&self, request: &Request, number: INodeNo, flags: OpenFlags, _clears_set_id: bool, reply: ReplyOpen) {
         self.timed(Operation::Open, request, number, || self.shared.open(request, ino(number), flags, reply));
     }
 
-    fn create(&self, request: &Request, parent: INodeNo, name: &OsStr, mode: u32, _umask: u32, flags: i32, reply: ReplyCreate) {
+    fn create(
+        &self,
+        request: &Request,
+        parent: INodeNo,
+        name: &OsStr,
+        mode: u32,
+        _umask: u32,
+        flags: i32,
+        _clears_set_id: bool,
+        _: Owner,
+        reply: ReplyCreate,
+    ) {
         self.timed(Operation::Create, request, parent, || {
             self.shared.create(request, ino(parent), bytes(name), mode, OpenFlags(flags), reply)
         });

@@ -31,6 +31,14 @@ const END_SIGNALS: [libc::c_int; 4] = [libc::SIGHUP, libc::SIGINT, libc::SIGQUIT
 /// Most threads that are remembered as writers of one open file. With more, no process is a bystander.
 const WRITERS_MAX: usize = 64;
 
+/// The id of the user and of the group `nobody`.
+const NOBODY: u32 = 65534;
+
+/// The user and the group of a request's caller. The kernel leaves them out only on a mount with mapped ids, which this one never asks for.
+pub(super) fn ids(request: &Request) -> (u32, u32) {
+    (request.uid().unwrap_or(NOBODY), request.gid().unwrap_or(NOBODY))
+}
+
 /// The threads that have written through one open file. An entry beyond [`WRITERS_MAX`] marks the list as incomplete.
 #[derive(Debug, Default)]
 pub(super) struct Writers(Mutex<Vec<Caller>>);

@@ -56,7 +56,7 @@ impl Shared {
     pub(super) fn control(&self, request: &Request, handle: FileHandle, command: u32, data: &[u8]) -> Result<Vec<u8>, Errno> {
         // SAFETY: geteuid has no preconditions and cannot fail.
         let owner = unsafe { libc::geteuid() };
-        if request.uid() != owner && request.uid() != 0 {
+        if ![Some(owner), Some(0)].contains(&request.uid()) {
             return Err(Errno::EPERM);
         }
         if command == STATS {

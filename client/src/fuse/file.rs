@@ -112,7 +112,7 @@ impl Shared {
 
     pub(super) fn open(self: &Arc<Self>, request: &Request, ino: Ino, flags: OpenFlags, reply: ReplyOpen) {
         let shared = self.clone();
-        let (wanted, appends_here) = open_flags(flags, request.uid());
+        let (wanted, appends_here) = open_flags(flags, super::caller::ids(request).0);
         let caller = Caller::of(request);
         let work = async move {
             let (handle, attr) = shared.volume.open(ino, wanted).await.map_err(gone)?;
@@ -151,7 +151,7 @@ impl Shared {
         reply: ReplyCreate,
     ) {
         let shared = self.clone();
-        let (uid, gid) = (request.uid(), request.gid());
+        let (uid, gid) = super::caller::ids(request);
         let (wanted, appends_here) = open_flags(flags, uid);
         let work = async move {
             let mode = (mode & MODE_BITS) as u16;

@@ -147,7 +147,7 @@ impl Shared {
     fn make(self: &Arc<Self>, request: &Request, parent: Ino, name: Vec<u8>, node: NewNode, mode: u32, reply: ReplyEntry) {
         let volume = self.volume.clone();
         // The kernel has already applied the umask.
-        let (mode, uid, gid) = ((mode & MODE_BITS) as u16, request.uid(), request.gid());
+        let (mode, (uid, gid)) = ((mode & MODE_BITS) as u16, super::caller::ids(request));
         self.entry(request, reply, async move { volume.make(parent, &name, node, mode, uid, gid).await.map_err(errno_of_names) });
     }
 

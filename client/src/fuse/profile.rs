@@ -56,8 +56,13 @@ pub(super) struct Timing {
 
 impl Timing {
     fn begin(name: &'static str, request: &Request, inode: INodeNo, timer: Option<&Arc<Timer>>) -> Timing {
-        let span =
-            tracing::debug_span!("fuse", operation = name, request = request.unique().0, inode = inode.0, pid = request.pid());
+        let span = tracing::debug_span!(
+            "fuse",
+            operation = name,
+            request = request.request_id().0,
+            inode = inode.0,
+            pid = request.pid()
+        );
         Timing { name, span, timer: timer.map(|timer| (timer.clone(), Instant::now())) }
     }
 
