@@ -84,6 +84,9 @@ pub struct Attr {
     pub nlink: u32,
     /// Length in bytes. For a symbolic link, the length of its target; for a directory, always 4096.
     pub size: u64,
+    /// Bytes of a file that are known to lie in holes. It is never too high. A merge may lower it and keep the `version`.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub holes: u64,
     /// Device number of a device node, else 0.
     pub rdev: u32,
     pub atime: Timestamp,
@@ -95,7 +98,16 @@ pub struct Attr {
     pub flags: InodeFlags,
 }
 
+fn is_zero(number: &u64) -> bool {
+    *number == 0
+}
+
 impl Attr {
+    /// The bytes that are not known to lie in holes. `st_blocks` shows them.
+    pub fn allocated(&self) -> u64 {
+        self.size.saturating_sub(self.holes)
+    }
+
     /// Attributes with one link and zero in every other field.
     pub fn zero(ino: Ino, kind: NodeKind) -> Attr {
         let time = Timestamp::default();
@@ -107,6 +119,7 @@ impl Attr {
             gid: 0,
             nlink: 1,
             size: 0,
+            holes: 0,
             rdev: 0,
             atime: time,
             mtime: time,

@@ -3,7 +3,7 @@
 
 use crate::{Attr, Capabilities, ErrorKind, Features, InodeFlags, Outcome, Query, QueryReply, Reply};
 
-/// The version that introduced [`Attr::flags`].
+/// The version that introduced [`Attr::flags`] and [`Attr::holes`].
 const FLAGS_SINCE: u32 = 2;
 
 impl Capabilities {
@@ -37,6 +37,7 @@ impl Capabilities {
     fn downgrade_attr(self, attr: &mut Attr) {
         if self.version < FLAGS_SINCE {
             attr.flags = InodeFlags::NONE;
+            attr.holes = 0;
         }
     }
 
@@ -94,6 +95,15 @@ mod tests {
         assert_eq!(old.downgrade_answer(&Query::GetAttr { ino }, found.clone()), Ok(QueryReply::Attr(plain)));
         assert_eq!(old.downgrade_answer(&Query::Open { ino }, found.clone()), Err(ErrorKind::Unsupported));
         assert_eq!(Capabilities::CURRENT.downgrade_answer(&Query::Open { ino }, found.clone()), found);
+    }
+
+    #[test]
+    fn law_26_holes_have_golden_bytes_and_an_old_client_sees_a_dense_file() {
+        let dense = Attr { size: 7, ..Attr::zero(Ino(5), NodeKind::File) };
+        let sparse = Attr { holes: 3, ..dense.clone() };
+        assert_eq!(postcard::to_stdvec(&sparse).unwrap(), [5, 7, 0, 1, 1, 3, 0, 0, 0, 1, 7, 0, 0, 0, 0, 0, 0, 0, 0]);
+        assert_eq!(recode::<Attr>(&sparse), Some(sparse.clone()));
+        assert_eq!(Capabilities::OLDEST.downgrade_outcome(Ok(Reply::Attr(sparse))), Ok(Reply::Attr(dense)));
     }
 
     #[test]

@@ -13,6 +13,7 @@ use std::borrow::Cow;
 #[derive(Serialize, Deserialize)]
 enum AttrField {
     Flags(InodeFlags),
+    Holes(u64),
 }
 
 /// The variants of [`NodeKind`], and then the one with fields.
@@ -63,8 +64,9 @@ impl Serialize for Attr {
             // This is the derived function, which names the members.
             return Attr::serialize(self, serializer);
         }
-        let Attr { ino, kind, mode, uid, gid, nlink, size, rdev, atime, mtime, ctime, version, flags } = *self;
-        let kind = Kind::join(kind, Vec::from_iter((!flags.is_empty()).then_some(AttrField::Flags(flags))));
+        let Attr { ino, kind, mode, uid, gid, nlink, size, holes, rdev, atime, mtime, ctime, version, flags } = *self;
+        let fields = [(!flags.is_empty()).then_some(AttrField::Flags(flags)), (holes > 0).then_some(AttrField::Holes(holes))];
+        let kind = Kind::join(kind, fields.into_iter().flatten().collect());
         (ino, kind, mode, uid, gid, nlink, size, rdev, atime, mtime, ctime, version).serialize(serializer)
     }
 }
@@ -81,6 +83,7 @@ impl<'de> Deserialize<'de> for Attr {
         for field in fields {
             match field {
                 AttrField::Flags(flags) => attr.flags = flags,
+                AttrField::Holes(holes) => attr.holes = holes,
             }
         }
         Ok(attr)

@@ -46,6 +46,20 @@ pub enum RenameMode {
     Replace,
     NoReplace,
     Exchange,
+    /// Like `Replace`, or without `replace` like `NoReplace`. In the same step the old name becomes a whiteout with this owner: a
+    /// character device with the number 0, which hides the name in the lower layers of an overlay.
+    Whiteout {
+        replace: bool,
+        uid: u32,
+        gid: u32,
+    },
+}
+
+impl RenameMode {
+    /// Whether the rename fails if the new name exists.
+    pub fn keeps_target(self) -> bool {
+        matches!(self, RenameMode::NoReplace | RenameMode::Whiteout { replace: false, .. })
+    }
 }
 
 /// A new value of a file time.
@@ -176,11 +190,16 @@ pub enum Op {
     /// Adds an extent that shows the same bytes as a slice does, and drops that slice if nothing else of it shows. The file keeps its
     /// attributes and its version. Fails with [`ErrorKind::Changed`] unless all the ranges still show that slice.
     Salvage(crate::Salvage),
+    /// Makes `length` bytes (at least 1) from `offset` on a hole. With `extend`, a file that ends before them grows to their end.
+    Punch { ino: Ino, offset: u64, length: u64, extend: bool, clear_set_id: bool },
+    /// Creates a file without a name, as `O_TMPFILE` does in the directory `parent`. It is freed once no session holds it open, unless
+    /// [`Op::Link`] has given it a name.
+    MakeUnnamed { parent: Ino, mode: u16, uid: u32, gid: u32 },
 }
 
 impl Op {
     /// Number of operations.
-    pub const VERBS: usize = 22;
+    pub const VERBS: usize = 24;
 
     /// The operation's number: 0 to [`Op::VERBS`] (exclusive), in the order of the variants. Raise [`Op::VERBS`] when a variant
     /// is added, so that code which covers all operations notices it.
@@ -208,6 +227,8 @@ impl Op {
             Op::UseBucket { .. } => 19,
             Op::ShareSlices { .. } => 20,
             Op::Salvage(_) => 21,
+            Op::Punch { .. } => 22,
+            Op::MakeUnnamed { .. } => 23,
         }
     }
 }
@@ -218,7 +239,7 @@ pub enum Reply {
     Done,
     /// The inode after the operation (of [`Op::Make`], [`Op::MakeAs`], [`Op::Link`], [`Op::SetAttr`], [`Op::Truncate`],
     /// [`Op::CommitSlices`], [`Op::CommitStaged`], [`Op::CommitAppend`], [`Op::Merge`], [`Op::Extend`],
-    /// [`Op::ShareSlices`], [`Op::Salvage`]).
+    /// [`Op::Punch`], [`Op::MakeUnnamed`], [`Op::ShareSlices`], [`Op::Salvage`]).
     Attr(Attr),
     /// The issued ids: `count` of them, from `first` on.
     Slices {
@@ -291,6 +312,12 @@ pub enum Query {
     Endangered {
         from: Option<crate::EndangeredCursor>,
     },
+    /// The first byte of committed data, or of a hole, at or after `offset`.
+    Seek {
+        ino: Ino,
+        offset: u64,
+        target: crate::SeekTarget,
+    },
 }
 
 /// One entry of a directory.
@@ -327,4 +354,5 @@ pub enum QueryReply {
         slices: Vec<crate::EndangeredSlice>,
         next: Option<crate::EndangeredCursor>,
     },
+    Seek(crate::SeekResult),
 }

@@ -110,10 +110,12 @@ macro_rules! subjects {
         match $op {
             Op::Make { parent: ino, .. }
             | Op::MakeAs { parent: ino, .. }
+            | Op::MakeUnnamed { parent: ino, .. }
             | Op::Unlink { parent: ino, .. }
             | Op::Rmdir { parent: ino, .. }
             | Op::SetAttr { ino, .. }
             | Op::Truncate { ino, .. }
+            | Op::Punch { ino, .. }
             | Op::CommitSlices { ino, .. }
             | Op::CommitStaged { ino, .. }
             | Op::CommitAppend { ino, .. }
@@ -144,6 +146,7 @@ macro_rules! subject {
             | Query::ReadLink { ino }
             | Query::ReadDir { ino, .. }
             | Query::Slices { ino, .. }
+            | Query::Seek { ino, .. }
             | Query::Sources { ino, .. }
             | Query::Parent { ino }
             | Query::PathOf { ino } => Some(ino),

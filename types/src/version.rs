@@ -31,6 +31,7 @@ impl Op {
     /// The version that introduced this operation.
     pub fn since(&self) -> u32 {
         match self {
+            Op::Punch { .. } | Op::MakeUnnamed { .. } | Op::Rename { mode: crate::RenameMode::Whiteout { .. }, .. } => 2,
             Op::Make { .. }
             | Op::Unlink { .. }
             | Op::Rmdir { .. }
@@ -120,6 +121,7 @@ impl Query {
     /// The version that introduced this query.
     pub fn since(&self) -> u32 {
         match self {
+            Query::Seek { .. } => 2,
             Query::Lookup { .. }
             | Query::GetAttr { .. }
             | Query::Open { .. }

@@ -118,6 +118,7 @@ mod tests {
             gid,
             nlink,
             size,
+            holes: 0,
             rdev,
             atime: time,
             mtime: time,

@@ -313,6 +313,7 @@ mod tests {
             gid: 2,
             nlink: 3,
             size: 4096,
+            holes: 0,
             rdev: 0,
             atime: time,
             mtime: time,

@@ -118,6 +118,7 @@ mod tests {
             gid: 2,
             nlink: 3,
             size: 1025,
+            holes: 0,
             rdev: 0,
             atime: Timestamp { secs: 5, nanos: 6 },
             mtime: Timestamp { secs: -2, nanos: 800_000_000 },

@@ -382,5 +382,5 @@ fn new_file(ino: Ino, (mode, uid, gid): (u16, u32, u32), at: LogTime) -> Attr {
     let time = Timestamp::from_log_time(at);
     let (kind, nlink, size, rdev) = (NodeKind::File, 1, 0, 0);
     let (atime, mtime, ctime, version) = (time, time, time, LogIndex(0));
-    Attr { ino, kind, mode, uid, gid, nlink, size, rdev, atime, mtime, ctime, version, flags: Default::default() }
+    Attr { ino, kind, mode, uid, gid, nlink, size, holes: 0, rdev, atime, mtime, ctime, version, flags: Default::default() }
 }

@@ -169,6 +169,7 @@ mod tests {
             gid: 7,
             nlink: 2,
             size: 0,
+            holes: 0,
             rdev: 0,
             atime,
             mtime,
