@@ -118,7 +118,7 @@ pub(crate) fn errno_name(errno: i32) -> &'static str {
         };
     }
     names!(
-        EACCES EBADF EBUSY EEXIST EFBIG EINTR EINVAL EIO EISDIR ELOOP EMLINK ENAMETOOLONG ENFILE ENOENT ENOMEM ENOSPC ENOSYS ENOTDIR
+        EACCES EAGAIN EBADF EBUSY EEXIST EFBIG EINTR EINVAL EIO EISDIR ELOOP EMLINK ENAMETOOLONG ENFILE ENOENT ENOLCK ENOMEM ENOSPC ENOSYS ENOTDIR
         ENOTEMPTY ENOTTY EOPNOTSUPP EPERM EROFS ESHUTDOWN ESTALE
     )
 }
@@ -133,6 +133,7 @@ fn errno_of(kind: ErrorKind) -> i32 {
         ErrorKind::InvalidArgument => libc::EINVAL,
         ErrorKind::NameTooLong => libc::ENAMETOOLONG,
         ErrorKind::TooManyLinks => libc::EMLINK,
+        ErrorKind::TooManyLocks => libc::ENOLCK,
         ErrorKind::NotPermitted => libc::EPERM,
         ErrorKind::Denied => libc::EACCES,
         ErrorKind::FileTooLarge => libc::EFBIG,

@@ -34,13 +34,15 @@ pub enum Touched {
     Entry { parent: Ino, name: Vec<u8> },
     /// A merge changed the file's slices, but not its attributes or content.
     Slices(Ino),
+    /// The turn of a waiting request for a lock on the file has come. Only the waiter gets this, after [`Event::LockReady`].
+    Locks(Ino),
 }
 
 impl Touched {
     /// The inode, or the directory of the entry.
     pub fn ino(&self) -> Ino {
         match self {
-            Touched::Inode(ino) | Touched::Slices(ino) | Touched::Entry { parent: ino, .. } => *ino,
+            Touched::Inode(ino) | Touched::Slices(ino) | Touched::Locks(ino) | Touched::Entry { parent: ino, .. } => *ino,
         }
     }
 }
@@ -72,6 +74,15 @@ pub enum Event {
     LedgerMoved(farshore_types::RegionId),
     BucketReplaced(farshore_types::RegionId),
     TokenRevoked,
+    /// A lock of this session, or its place in a queue, was in the way of another session.
+    LockContended {
+        holder: SessionId,
+    },
+    /// The turn of this session's request for a lock has come.
+    LockReady {
+        waiter: SessionId,
+        ino: Ino,
+    },
 }
 
 /// Everything that one entry changed. After a rewind, `added` has the slices that are live again, and `removed` those whose

@@ -24,6 +24,9 @@
 //! | `S` session | description of a session |
 //! | `A` session | the token by which it was opened, if any |
 //! | `W` session | its window of sequences |
+//! | `H` session | the number of files on which it holds or awaits locks |
+//! | `H` session ino | one of these files |
+//! | `F` ino | the locks of a file, and the requests that wait for them |
 //! | `I` session last | a range of slice ids issued to it and not committed yet |
 //! | `N` session | inode numbers issued to it and not used yet |
 //! | `R` session last | kept replies of one entry, up to the request `last` |
@@ -73,6 +76,8 @@ pub(crate) const SURVIVOR_TAG: u8 = b'K';
 pub(crate) const EXPIRED_TAG: u8 = b'E';
 pub(crate) const STAGED_TAG: u8 = b'D';
 pub(crate) const LEDGER_TAG: u8 = b'B';
+const LOCKS_TAG: u8 = b'F';
+const LOCKED_FILES_TAG: u8 = b'H';
 const SETTINGS_TAG: u8 = b'g';
 const REFERENCE_TAG: u8 = b'y';
 pub(crate) const DETACHED_TAG: u8 = b'z';
@@ -87,6 +92,7 @@ const MARK_WASTE: u8 = 1;
 /// The version that introduced the kind of row that has this key.
 pub(crate) fn since(key: &[u8]) -> u32 {
     match key.first() {
+        Some(&(LOCKS_TAG | LOCKED_FILES_TAG)) => 2,
         Some(&(SETTINGS_TAG | REFERENCE_TAG | DETACHED_TAG | JOB_TAG | SOURCES_TAG)) => 2,
         _ => FIRST_VERSION,
     }
@@ -265,6 +271,18 @@ pub(crate) fn token(id: TokenId) -> Key {
 
 pub(crate) fn window(id: SessionId) -> Key {
     Key::tag(WINDOW_TAG).with(&id.0)
+}
+
+pub(crate) fn locks(ino: Ino) -> Key {
+    Key::tag(LOCKS_TAG).with_id(ino.0)
+}
+
+pub(crate) fn locked_files(id: SessionId) -> Key {
+    Key::tag(LOCKED_FILES_TAG).with(&id.0)
+}
+
+pub(crate) fn locked_file(id: SessionId, ino: Ino) -> Key {
+    locked_files(id).with_id(ino.0)
 }
 
 pub(crate) fn survivor(id: SessionId) -> Key {

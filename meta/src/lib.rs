@@ -18,6 +18,7 @@ mod inode;
 mod jobs;
 mod key;
 pub mod kv;
+mod locks;
 mod packed;
 mod paths;
 mod query;
@@ -35,9 +36,9 @@ pub use access::{applied_topology, is_within, token, token_of, tokens};
 pub use admit::{MAX_ENTRY_REQUESTS, Refusal, admissible, admissible_to, decode_entry, encode_entry, epoch_of_entry};
 pub use apply::{
     IssuedSlices, MAX_ALLOC_INOS, MAX_ALLOC_SLICES, MAX_COMMIT_SLICES, MAX_CUTS, MAX_FORMER, MAX_ISSUED_RANGES, MAX_LINKS,
-    MAX_LISTED_CONFLICTS, MAX_MERGED, MAX_RANGES, MAX_REFERENCES, MAX_RELEASED_LEASES, MAX_REPLACED, MAX_SESSION_TEXT,
-    MAX_SESSIONS, MAX_STAGED_REPORTS, MAX_SWEPT, MAX_TOKENS, MAX_TOPOLOGY_BYTES, MAX_UNACKNOWLEDGED, SharedLedgers, Stamped,
-    WORK_BUDGET, apply_shared, apply_shared_with, dismissal, dismissed, last_sequences,
+    MAX_LISTED_CONFLICTS, MAX_LOCKED_FILES, MAX_MERGED, MAX_RANGES, MAX_REFERENCES, MAX_RELEASED_LEASES, MAX_REPLACED,
+    MAX_SESSION_TEXT, MAX_SESSIONS, MAX_STAGED_REPORTS, MAX_SWEPT, MAX_TOKENS, MAX_TOPOLOGY_BYTES, MAX_UNACKNOWLEDGED,
+    SharedLedgers, Stamped, WORK_BUDGET, apply_shared, apply_shared_with, dismissal, dismissed, last_sequences,
 };
 pub use change::{Applied, Changes, Event, SliceAdded, SliceDropped, Touched};
 pub use crowded::{CROWDED, can_merge, crowded_chunks};
@@ -45,6 +46,7 @@ pub use digest::digest_of;
 pub use dump::{DumpError, DumpHeader, load_into, read_dump, read_dump_header, verify_dump, write_dump};
 pub use header::{Header, RosterMember, blocks_kept_from, chain_at, digest, header, roster, volume};
 pub use jobs::next_job;
+pub use locks::{locked_files, locks_of};
 pub use paths::{Paths, paths_of};
 pub use query::{
     MAX_PATH_DEPTH, MAX_PATH_NAMES, MAX_READ_DIR, SessionRecord, StagedReport, next_chunk, orphans, path_of, query, query_within,

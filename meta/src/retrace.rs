@@ -82,6 +82,11 @@ impl ReverseReplay {
                     let Some(Ok(reply)) = replies.remove(&(request.session, request.sequence)) else { continue };
                     let Some(mut operation) = self.describe(kv, entry, request, &reply)? else { continue };
                     operation.ranges = ranges(&request.op, &sizes);
+                    if let (Op::AppendSlices { .. }, Reply::Attr(attr)) = (&request.op, &reply) {
+                        // The cluster has chosen the place: the bytes are the file's last ones.
+                        let length = operation.ranges.iter().map(|range| range.length).sum();
+                        operation.ranges = vec![ByteRange { offset: attr.size.saturating_sub(length), length }];
+                    }
                     if let (Verb::Create | Verb::Write | Verb::Truncate, Some(ino)) = (operation.verb, operation.ino) {
                         records.extend(self.chunks(kv, ino)?.into_iter().map(LossRecord::Chunk));
                     }
@@ -221,12 +226,14 @@ fn subject(op: &Op) -> Option<(Verb, Ino, &[u8])> {
         Op::CommitSlices { ino, .. }
         | Op::CommitStaged { ino, .. }
         | Op::CommitAppend { ino, .. }
+        | Op::AppendSlices { ino, .. }
         | Op::ShareSlices { ino, .. } => (Verb::Write, *ino, b""),
         Op::AllocSlices { .. }
         | Op::CloseSlices { .. }
         | Op::AllocInos { .. }
         | Op::ReleaseLeases { .. }
         | Op::Recall { .. }
+        | Op::Lock { .. }
         | Op::ReportStaged { .. }
         | Op::Merge(_)
         | Op::Salvage(_)
@@ -236,7 +243,7 @@ fn subject(op: &Op) -> Option<(Verb, Ino, &[u8])> {
 
 fn slices(op: &Op) -> &[NewSlice] {
     match op {
-        Op::CommitSlices { slices, .. } | Op::CommitStaged { slices, .. } => slices,
+        Op::CommitSlices { slices, .. } | Op::CommitStaged { slices, .. } | Op::AppendSlices { slices, .. } => slices,
         Op::CommitAppend { slice, .. } => std::slice::from_ref(slice),
         _ => &[],
     }

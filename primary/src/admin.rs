@@ -2,6 +2,7 @@
 
 mod files;
 mod handover;
+mod locks;
 mod recovery;
 mod regions;
 mod replication;

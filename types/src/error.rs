@@ -59,6 +59,8 @@ pub enum ErrorKind {
     Changed,
     #[error("the token does not allow this, or is not valid any more")]
     Denied,
+    #[error("the file has too many locks, or the client has locks on too many files")]
+    TooManyLocks,
 }
 
 impl ErrorKind {

@@ -15,6 +15,7 @@ mod epoch;
 mod error;
 mod extent;
 mod feature;
+mod file_lock;
 mod holes;
 pub mod host;
 mod ids;
@@ -47,11 +48,17 @@ pub use epoch::{Chain, Epoch, EpochId, Freeze, Lineage, Rank};
 pub use error::ErrorKind;
 pub use extent::{CROWDED, ChunkRange, CrowdedChunk, ExtentOrder, ExtentView, Merge, SharedRange};
 pub use feature::{Capabilities, Features, UnsupportedFeature};
+pub use file_lock::{
+    FileLock, LOCK_TO_END, LockAction, LockFamily, LockMode, LockTable, MAX_FILE_LOCKS, MAX_LOCK_WAITERS, SessionLock,
+};
 pub use holes::{SeekResult, SeekTarget};
 pub use ids::*;
 pub use limit::{AdaptiveLimit, TRANSFER_COST};
 pub use locked::Locked;
-pub use op::{DirEntry, MAX_NAME, MAX_SYMLINK, NewNode, NewSlice, Op, Outcome, Query, QueryReply, RenameMode, Reply, TimeChange};
+pub use op::{
+    DirEntry, MAX_APPENDED_SLICES, MAX_NAME, MAX_SYMLINK, NewNode, NewSlice, Op, Outcome, Query, QueryReply, RenameMode, Reply,
+    TimeChange,
+};
 pub use plural::{counted, counted_with};
 pub use reason::Reason;
 pub use role::Role;

@@ -12,6 +12,8 @@ use serde::{Deserialize, Serialize};
 pub const MAX_NAME: usize = 255;
 /// Longest target of a symbolic link in bytes, inclusive.
 pub const MAX_SYMLINK: usize = 4096;
+/// Most slices of one [`Op::AppendSlices`], inclusive.
+pub const MAX_APPENDED_SLICES: usize = 127;
 
 /// The kind of node that [`Op::Make`] creates.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -195,11 +197,17 @@ pub enum Op {
     /// Creates a file without a name, as `O_TMPFILE` does in the directory `parent`. It is freed once no session holds it open, unless
     /// [`Op::Link`] has given it a name.
     MakeUnnamed { parent: Ino, mode: u16, uid: u32, gid: u32 },
+    /// Takes, tests or gives up a lock on a file (law 33). A lock that was taken is answered with the file's attributes, and one that
+    /// another is in the way of with [`Reply::Locked`].
+    Lock { ino: Ino, lock: crate::FileLock, action: crate::LockAction },
+    /// Like [`Op::CommitSlices`], but adds the slices one after another at the file's end, wherever that is by now. Their `chunk` and
+    /// `position` say where the client expects them.
+    AppendSlices { ino: Ino, slices: Vec<NewSlice>, clear_set_id: bool },
 }
 
 impl Op {
     /// Number of operations.
-    pub const VERBS: usize = 24;
+    pub const VERBS: usize = 26;
 
     /// The operation's number: 0 to [`Op::VERBS`] (exclusive), in the order of the variants. Raise [`Op::VERBS`] when a variant
     /// is added, so that code which covers all operations notices it.
@@ -229,6 +237,8 @@ impl Op {
             Op::Salvage(_) => 21,
             Op::Punch { .. } => 22,
             Op::MakeUnnamed { .. } => 23,
+            Op::Lock { .. } => 24,
+            Op::AppendSlices { .. } => 25,
         }
     }
 }
@@ -254,6 +264,8 @@ pub enum Reply {
     /// The inode that lost a name, after the operation (of [`Op::Unlink`], [`Op::Rmdir`], and of an [`Op::Rename`] that replaces
     /// one).
     Removed(Attr),
+    /// A lock that is in the way of an [`Op::Lock`]. Its owner and process are 0 if it is another session's.
+    Locked(crate::FileLock),
 }
 
 /// The answer to an [`Op`].

@@ -108,6 +108,8 @@ impl Token {
 macro_rules! subjects {
     ($op:expr) => {
         match $op {
+            // A session may give up a lock also after the file has left its directory.
+            Op::Lock { action: crate::LockAction::Unlock | crate::LockAction::Cancel, .. } => [None, None],
             Op::Make { parent: ino, .. }
             | Op::MakeAs { parent: ino, .. }
             | Op::MakeUnnamed { parent: ino, .. }
@@ -119,6 +121,8 @@ macro_rules! subjects {
             | Op::CommitSlices { ino, .. }
             | Op::CommitStaged { ino, .. }
             | Op::CommitAppend { ino, .. }
+            | Op::AppendSlices { ino, .. }
+            | Op::Lock { ino, .. }
             | Op::Extend { ino, .. }
             | Op::Recall { dir: ino, .. }
             | Op::Salvage(crate::Salvage { ino, .. })

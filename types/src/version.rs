@@ -52,6 +52,7 @@ impl Op {
             | Op::Merge(_)
             | Op::Extend { .. }
             | Op::UseBucket { .. } => 1,
+            Op::Lock { .. } | Op::AppendSlices { .. } => 2,
             Op::ShareSlices { .. } | Op::Salvage(_) => 2,
         }
     }
@@ -168,6 +169,7 @@ impl ErrorKind {
             | ErrorKind::Leased
             | ErrorKind::Changed
             | ErrorKind::Denied => 1,
+            ErrorKind::TooManyLocks => 2,
         }
     }
 }

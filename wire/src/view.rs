@@ -260,6 +260,30 @@ pub struct SessionView {
     /// The features that the client is known to have.
     #[serde(default)]
     pub features: Vec<String>,
+    /// The locks that the session holds or waits for. Only the list of sessions has them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub locks: Vec<LockView>,
+    /// Whether the session has locks that are not listed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub more_locks: bool,
+}
+
+/// A lock on a file that a session holds or waits for.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct LockView {
+    pub inode: u64,
+    /// One path of the file; `null` if it has no name, or the search for it would take long.
+    pub path: Option<String>,
+    /// `flock` or `fcntl`.
+    pub kind: String,
+    pub exclusive: bool,
+    /// The first and the last byte, both inclusive. `end` is `null` for a lock that reaches to the end of the file.
+    pub start: u64,
+    pub end: Option<u64>,
+    /// The process that asked, on the client's machine; 0 if it is not known.
+    pub pid: u32,
+    /// The request's place in the file's queue, from 1; `null` if the lock is held.
+    pub waiting: Option<u32>,
 }
 
 /// Data that a client could not commit for a while. It is shown also after the client's session has ended.

@@ -7,16 +7,16 @@ use farshore_control::observe::Observer;
 use farshore_types::SessionId;
 use farshore_types::topology::RegionSpec;
 use farshore_wire::admin::AdminCall;
-use farshore_wire::view::SessionView;
+use farshore_wire::view::{LockView, SessionView};
 
 /// How many digits of a session's id the lists show, and the shortest prefix that selects a session.
 const ID_DIGITS: usize = 8;
 const EVICT_HELP: &str = "\
-The client loses its leases, and files that only it has kept open. One that still runs begins a new session: to keep it out, revoke its token.";
+The client loses its leases, its locks, and files that only it has kept open. One that still runs begins a new session: to keep it out, revoke its token.";
 
 #[derive(Debug, clap::Subcommand)]
 pub enum Action {
-    /// List the sessions of all clusters, also those whose clients are away
+    /// List the sessions of all clusters, also those whose clients are away, and the locks that they hold or wait for
     List(ListArgs),
     /// End a session now, without waiting for its lease to run out
     #[command(after_help = EVICT_HELP)]
@@ -106,8 +106,34 @@ async fn list(args: ListArgs) -> Done {
             table.row([short_id(it), client, cluster.name.clone(), seen].into_iter().chain(cells).collect());
         }
         print(&table.render());
+        print_locks(&all);
     }
     Ok(if is_complete { EXIT_DONE } else { EXIT_FAILED })
+}
+
+/// Prints the locks of each file: those that are held, and then its queue.
+fn print_locks(all: &[RegionSession<'_>]) {
+    let mut locks: Vec<(&SessionView, &LockView)> =
+        all.iter().flat_map(|(_, session)| session.locks.iter().map(move |lock| (session, lock))).collect();
+    locks.sort_by_key(|(_, lock)| (lock.inode, lock.waiting, lock.start));
+    let mut table = Table::new(&["SESSION", "HOST", "PID", "STATE", "LOCK", "BYTES", "FILE"]);
+    for (session, lock) in &locks {
+        table.row(vec![
+            short_id(session),
+            session.host.clone(),
+            lock.pid.to_string(),
+            lock.waiting.map_or_else(|| "holds".to_owned(), |place| format!("waits ({place})")),
+            format!("{} {}", if lock.exclusive { "exclusive" } else { "shared" }, lock.kind),
+            format!("{}-{}", lock.start, lock.end.map_or_else(|| "end".to_owned(), |end| end.to_string())),
+            lock.path.clone().unwrap_or_else(|| format!("inode {}", lock.inode)),
+        ]);
+    }
+    if !locks.is_empty() {
+        print(&format!("\n{}", table.render()));
+    }
+    for (_, session) in all.iter().filter(|(_, session)| session.more_locks) {
+        note(&format!("session {} has more locks than are listed", short_id(session)));
+    }
 }
 
 async fn evict(args: OneArgs) -> Done {

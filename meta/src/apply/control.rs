@@ -144,7 +144,7 @@ impl Apply<'_> {
         Ok(())
     }
 
-    /// Ends a session in the same way for `CloseSession` and `Expire` (law 11). The work is bounded by its window and ranges.
+    /// Ends a session in the same way for `CloseSession` and `Expire` (law 11). The work is bounded by its window, ranges and locks.
     pub(super) fn end_session(&mut self, session: SessionId) -> Result<(), Fail> {
         let SessionRow { info, .. } = self.txn.row(&key::session(session))?.ok_or(ErrorKind::SessionLost)?;
         self.leave_bucket(info.bucket)?;
@@ -157,6 +157,7 @@ impl Apply<'_> {
         self.delete_all(key::replies(session))?;
         self.delete_all(key::issued_all(session))?;
         self.txn.delete(&key::ino_range(session))?;
+        self.release_locks(session)?;
         self.header.sessions -= 1;
         self.event(Event::SessionEnded(session));
         Ok(())

@@ -4,6 +4,7 @@
 //! Every operation makes all its checks before its first write, so a failed operation changes nothing. After a storage error the
 //! transaction is incomplete: the caller drops it and stops the node (law 5).
 
+mod at_end;
 mod content;
 mod control;
 mod handover;
@@ -12,6 +13,7 @@ mod jobs;
 mod lease;
 #[cfg(test)]
 mod limits;
+mod locks;
 mod merge;
 mod op;
 mod region;
@@ -46,6 +48,7 @@ pub use handover::{dismissal, dismissed, last_sequences};
 pub use issue::{IssuedSlices, MAX_ALLOC_SLICES};
 pub use jobs::WORK_BUDGET;
 pub use lease::{MAX_ALLOC_INOS, MAX_RELEASED_LEASES};
+pub use locks::MAX_LOCKED_FILES;
 pub use merge::{MAX_MERGED, MAX_RANGES, MAX_REPLACED};
 pub use op::MAX_LINKS;
 use region::NoLedgers;

@@ -52,6 +52,8 @@ impl Apply<'_> {
             Op::CommitAppend { ino, slice, replaced, clear_set_id } => {
                 self.commit_slices(session, window, (*ino, Precondition::Newest(replaced)), from_ref(slice), *clear_set_id)
             }
+            Op::AppendSlices { ino, slices, clear_set_id } => self.append_slices(session, window, *ino, slices, *clear_set_id),
+            Op::Lock { ino, lock, action } => self.lock(session, *ino, *lock, *action),
             Op::Merge(merge) => self.merge(session, window, merge),
             Op::Salvage(salvage) => self.salvage(session, window, salvage),
             Op::Extend { ino, size } => self.extend(*ino, *size),

@@ -120,6 +120,8 @@ impl Apply<'_> {
             | Op::Extend { .. }
             | Op::CommitSlices { .. }
             | Op::CommitStaged { .. }
+            | Op::AppendSlices { .. }
+            | Op::Lock { .. }
             | Op::ShareSlices { .. }
             | Op::AllocSlices { .. }
             | Op::CloseSlices { .. }

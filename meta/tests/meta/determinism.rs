@@ -50,7 +50,7 @@ fn random_histories_are_worth_their_while() {
             dropped += applied.changes.dropped.len();
             for outcome in applied.outcomes {
                 match outcome {
-                    Ok(Reply::Attr(_) | Reply::Removed(_) | Reply::Slices { .. } | Reply::Inos { .. } | Reply::Done) => done += 1,
+                    Ok(_) => done += 1,
                     Err(ErrorKind::SessionLost | ErrorKind::SequenceGap) => other += 1,
                     Err(_) => refused += 1,
                 }

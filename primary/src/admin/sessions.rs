@@ -101,6 +101,7 @@ impl Admin {
         }
         self.registry.each(|id, client| sessions.extend((sessions.len() < LISTED_MAX).then(|| self.connected(id, client))));
         sessions.truncate(LISTED_MAX);
+        self.state.read(|kv| super::locks::add_locks(kv, &mut sessions))?;
         Ok(AdminAnswer::Sessions { sessions })
     }
 

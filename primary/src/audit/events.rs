@@ -75,6 +75,7 @@ impl Intent {
             Op::CommitSlices { ino, .. } | Op::CommitStaged { ino, .. } | Op::CommitAppend { ino, .. } => {
                 ("write", inode(ino), None, String::new())
             }
+            Op::AppendSlices { ino, .. } => ("write", inode(ino), None, String::new()),
             Op::ShareSlices { source, ino, .. } => ("write", inode(ino), None, format!("slices of inode {source}")),
             // The cluster cannot check that a merge keeps the file's bytes.
             Op::Merge(merge) => ("write", inode(&merge.ino), None, "merge of small writes".to_owned()),
@@ -84,6 +85,7 @@ impl Intent {
             | Op::AllocInos { .. }
             | Op::ReleaseLeases { .. }
             | Op::Recall { .. }
+            | Op::Lock { .. }
             | Op::ReportStaged { .. }
             | Op::UseBucket { .. } => return None,
         };

@@ -76,6 +76,7 @@ impl Client {
             match touched {
                 Touched::Inode(ino) => message.inodes.push(ino.0),
                 Touched::Slices(ino) => message.slices.push(ino.0),
+                Touched::Locks(ino) => message.locks.push(ino.0),
                 Touched::Entry { parent, name } => {
                     message.entries.push(v1::TouchedEntry { parent: parent.0, name: name.into() });
                 }

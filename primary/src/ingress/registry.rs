@@ -29,7 +29,7 @@ struct Inner {
     cache_tracker: CacheTracker,
     /// Whether something was unlinked or closed since the last search for unlinked inodes.
     orphan_hint: bool,
-    /// Sessions whose leases on directories others have recalled.
+    /// Sessions whose leases on directories others have recalled, or whose locks others have asked for.
     recalled: BTreeSet<SessionId>,
     connections: u64,
     rewound: bool,
@@ -91,6 +91,14 @@ impl Inner {
                     }
                     if let Some(client) = self.clients.get_mut(holder) {
                         client.touched(Touched::Inode(*directory), applied.index);
+                    }
+                }
+                Event::LockContended { holder } if self.recalled.len() < RECALLED_MAX => {
+                    self.recalled.insert(*holder);
+                }
+                Event::LockReady { waiter, ino } => {
+                    if let Some(client) = self.clients.get_mut(waiter) {
+                        client.touched(Touched::Locks(*ino), applied.index);
                     }
                 }
                 Event::Orphaned(ino) => self.unpin_unlinked(*ino),
@@ -330,7 +338,7 @@ impl ClientRegistry {
         holders
     }
 
-    /// The sessions whose leases on directories were recalled since the last call.
+    /// The sessions whose leases on directories were recalled, or whose locks were in the way, since the last call.
     pub fn take_recalled(&self) -> BTreeSet<SessionId> {
         std::mem::take(&mut self.inner().recalled)
     }

@@ -408,7 +408,9 @@ async fn queue_requests(node: &Arc<Node>, client: &Admitted, requests: v1::Reque
 
 fn written_bytes(op: &Op) -> u64 {
     match op {
-        Op::CommitSlices { slices, .. } | Op::CommitStaged { slices, .. } => slices.iter().map(|new| u64::from(new.size)).sum(),
+        Op::CommitSlices { slices, .. } | Op::CommitStaged { slices, .. } | Op::AppendSlices { slices, .. } => {
+            slices.iter().map(|new| u64::from(new.size)).sum()
+        }
         Op::CommitAppend { slice, .. } => u64::from(slice.size),
         _ => 0,
     }

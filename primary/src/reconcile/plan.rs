@@ -103,7 +103,7 @@ pub struct PlanState {
     pub(super) ends: [Option<ControlTime>; 2],
     /// Whether something was unlinked or closed since the last search for unlinked inodes.
     pub orphan_hint: bool,
-    /// The sessions whose directory leases were recalled since the last round.
+    /// The sessions whose directory leases were recalled, or whose locks were in the way, since the last round.
     pub recalled: BTreeSet<SessionId>,
     /// Since when this leader has seen the cluster in a joint configuration.
     joint_since: Option<LocalTime>,
@@ -295,8 +295,8 @@ pub fn sweep_ledgers(kv: &dyn KvRead, _: &Observed<'_>, _: &mut PlanState) -> Re
     Ok(gone.map(|region| Command::Control(Control::Region(RegionChange::Sweep { region: region.id }))).collect())
 }
 
-/// Ends silent sessions: those whose directory leases were recalled, those beyond [`SILENT_MAX`], and those silent for a day. All others
-/// stay, since their clients may come back. Only an entry ends a session (law 11).
+/// Ends silent sessions: those whose directory leases or locks others need, those beyond [`SILENT_MAX`], and those silent for a day. All
+/// others stay, since their clients may come back. Only an entry ends a session (law 11).
 pub fn expire_sessions(kv: &dyn KvRead, observed: &Observed<'_>, memory: &mut PlanState) -> Result<Vec<Command>, StorageError> {
     let sessions: BTreeSet<SessionId> = farshore_meta::session_ids(kv)?.into_iter().collect();
     memory.heard.retain(|session, _| sessions.contains(session));

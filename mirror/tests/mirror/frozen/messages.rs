@@ -115,6 +115,7 @@ pub fn server() -> Named {
                 entries: vec![touched],
                 reset: true,
                 slices: vec![],
+                locks: vec![],
             }),
         ),
         ("leases", Frame::Leases(v1::Leases { leases: vec![lease] })),
