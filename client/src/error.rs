@@ -119,7 +119,7 @@ pub(crate) fn errno_name(errno: i32) -> &'static str {
     }
     names!(
         EACCES EAGAIN EBADF EBUSY EEXIST EFBIG EINTR EINVAL EIO EISDIR ELOOP EMLINK ENAMETOOLONG ENFILE ENOENT ENOLCK ENOMEM ENOSPC ENOSYS ENOTDIR
-        ENOTEMPTY ENOTTY EOPNOTSUPP EPERM EROFS ESHUTDOWN ESTALE
+        ENOTEMPTY ENOTTY EOPNOTSUPP EPERM EROFS ESHUTDOWN ESTALE E2BIG ENODATA ERANGE
     )
 }
 
@@ -134,13 +134,15 @@ fn errno_of(kind: ErrorKind) -> i32 {
         ErrorKind::NameTooLong => libc::ENAMETOOLONG,
         ErrorKind::TooManyLinks => libc::EMLINK,
         ErrorKind::TooManyLocks => libc::ENOLCK,
-        ErrorKind::NotPermitted => libc::EPERM,
+        ErrorKind::NotPermitted | ErrorKind::Protected => libc::EPERM,
+        ErrorKind::NoXattr => libc::ENODATA,
+        ErrorKind::XattrTooLarge => libc::E2BIG,
         ErrorKind::Denied => libc::EACCES,
         ErrorKind::FileTooLarge => libc::EFBIG,
         ErrorKind::ReadOnly => libc::EROFS,
         // `Changed` is an answer to staged data, which no program waits for.
         ErrorKind::Stale | ErrorKind::Changed => libc::ESTALE,
-        ErrorKind::NoSpace => libc::ENOSPC,
+        ErrorKind::NoSpace | ErrorKind::XattrsFull => libc::ENOSPC,
         ErrorKind::Unsupported => libc::EOPNOTSUPP,
         // `Leased`: another client still held a lease on the directory at the caller's deadline.
         ErrorKind::Busy | ErrorKind::Leased => libc::EBUSY,

@@ -26,6 +26,10 @@ pub(crate) enum Field {
     Sharing(u8, Sharing),
     /// Of a session.
     Session(SessionField),
+    /// Of an inode whose birth time is its atime, as it is until a program sets that.
+    BornAtAtime,
+    /// Of any other inode with a birth time: the microseconds from it to the ctime.
+    BornBeforeCtime(u64),
 }
 
 impl Field {
@@ -34,6 +38,7 @@ impl Field {
         match self {
             Field::Flags(_) | Field::Cuts(_) | Field::StoredLengths(_) | Field::Reference(_) | Field::Sharing(..) => 2,
             Field::Session(field) => field.since(),
+            Field::BornAtAtime | Field::BornBeforeCtime(_) => farshore_types::xattr::XATTRS_SINCE,
         }
     }
 }

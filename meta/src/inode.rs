@@ -5,7 +5,7 @@ use crate::field::Field;
 use crate::packed::{self, BASE, Unpack, put_number, put_time};
 use crate::row::{Extent, KINDS, StoredSlice, Value, kind_number, put_checksums, put_origin, read_checksums, read_origin};
 use crate::slice_index::ExtentKey;
-use farshore_types::{Attr, Ino, InodeFlags, LogIndex, NodeKind, SessionId, SliceId, Timestamp};
+use farshore_types::{Attr, Ino, InodeFlags, LogIndex, LogTime, NodeKind, SessionId, SliceId, Timestamp};
 
 /// Size that `stat` shows for a directory.
 const DIRECTORY_SIZE: u64 = 4096;
@@ -57,6 +57,8 @@ pub(crate) struct Inode {
     pub mtime: Option<Timestamp>,
     /// `None`: equal to `ctime`.
     pub atime: Option<Timestamp>,
+    /// `None` for an inode that was made in version 1. It is a time of the log, as `ctime` is, and not after that.
+    pub btime: Option<Timestamp>,
     pub flags: InodeFlags,
     /// The truncations of a file that wait for its job, by growing length.
     pub cuts: Vec<Cut>,
@@ -140,6 +142,7 @@ impl Inode {
             ctime: self.ctime,
             version: self.version,
             flags: self.flags,
+            btime: self.btime,
         }
     }
 }
@@ -240,12 +243,16 @@ impl Value for Inode {
         let flags = (!self.flags.is_empty()).then_some(Field::Flags(self.flags));
         let cuts = (!self.cuts.is_empty()).then(|| Field::Cuts(self.cuts.clone()));
         let of_slice = if let Body::File { inline: Some(inline), .. } = &self.body { inline.slice.field() } else { None };
-        flags.into_iter().chain(cuts).chain(of_slice).collect()
+        flags.into_iter().chain(cuts).chain(of_slice).chain(self.birth_field()).collect()
     }
 
     fn set(&mut self, field: Field) -> Option<()> {
         match (field, &mut self.body) {
             (Field::Flags(flags), _) => self.flags = flags,
+            (Field::BornAtAtime, _) => self.btime = Some(self.atime()),
+            (Field::BornBeforeCtime(micros), _) => {
+                self.btime = Some(Timestamp::from_log_time(LogTime(self.ctime.to_log_time()?.0.checked_sub(micros)?)));
+            }
             (Field::Cuts(cuts), Body::File { .. }) => self.cuts = cuts,
             (Field::StoredLengths(lengths), Body::File { inline: Some(inline), .. }) => {
                 inline.slice.set_stored_lengths(lengths)?
@@ -343,6 +350,7 @@ impl Value for Inode {
             ctime,
             mtime,
             atime,
+            btime: None,
             flags: InodeFlags::NONE,
             cuts: Vec::new(),
         })
@@ -350,6 +358,14 @@ impl Value for Inode {
 }
 
 impl Inode {
+    fn birth_field(&self) -> Option<Field> {
+        let btime = self.btime?;
+        if btime == self.atime() {
+            return Some(Field::BornAtAtime);
+        }
+        Some(Field::BornBeforeCtime(self.ctime.to_log_time()?.0.checked_sub(btime.to_log_time()?.0)?))
+    }
+
     /// Appends the slice's id; its length, entry and time, each only if it differs from the file's; its origin and checksums.
     fn write_inline(&self, to: &mut Vec<u8>, flags: &mut u8, size: u64, inline: &InlineExtent) {
         let InlineExtent { length, added, slice } = inline;

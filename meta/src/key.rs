@@ -13,6 +13,7 @@
 //! | `i` ino | inode |
 //! | `e` parent name | directory entry |
 //! | `l` ino parent | how many names an inode of several links has in one directory |
+//! | `a` ino name | extended attribute |
 //! | `o` ino | unlinked inode that waits for a purge |
 //! | `c` ino chunk index sub | extent of a chunk, except a file's inline extent, which is in the inode |
 //! | `m` ino chunk | mark of a chunk with many extents or many hidden bytes, which should be merged |
@@ -42,6 +43,7 @@
 use crate::kv::{Space, StorageError};
 use crate::packed::{self, MAX_ID, Unpack};
 use crate::slice_index::ExtentKey;
+use farshore_types::xattr::{MAX_XATTR_NAME, XATTRS_SINCE};
 use farshore_types::{
     ClusterId, ExtentOrder, FIRST_VERSION, Ino, JobId, LogIndex, MAX_NAME, RegionId, Sequence, SessionId, SliceId, TokenId, Uuid,
 };
@@ -61,6 +63,7 @@ pub(crate) const ROSTER_TAG: u8 = b'r';
 pub(crate) const INODE_TAG: u8 = b'i';
 pub(crate) const ENTRY_TAG: u8 = b'e';
 pub(crate) const LINK_TAG: u8 = b'l';
+const XATTR_TAG: u8 = b'a';
 pub(crate) const ORPHAN_TAG: u8 = b'o';
 pub(crate) const EXTENT_TAG: u8 = b'c';
 pub(crate) const CROWDED_TAG: u8 = b'm';
@@ -94,13 +97,14 @@ pub(crate) fn since(key: &[u8]) -> u32 {
     match key.first() {
         Some(&(LOCKS_TAG | LOCKED_FILES_TAG)) => 2,
         Some(&(SETTINGS_TAG | REFERENCE_TAG | DETACHED_TAG | JOB_TAG | SOURCES_TAG)) => 2,
+        Some(&XATTR_TAG) => XATTRS_SINCE,
         _ => FIRST_VERSION,
     }
 }
 
 /// Longest key: a directory entry's.
 const MAX_KEY: usize = 1 + MAX_ID + MAX_NAME;
-const _: () = assert!(MAX_KEY <= crate::kv::MAX_KEY_LENGTH);
+const _: () = assert!(MAX_KEY <= crate::kv::MAX_KEY_LENGTH && MAX_XATTR_NAME <= MAX_NAME);
 
 /// A key on the stack, since apply builds several for each operation.
 #[derive(Clone, Copy)]
@@ -170,6 +174,15 @@ pub(crate) fn links(ino: Ino) -> Key {
 
 pub(crate) fn link(ino: Ino, parent: Ino) -> Key {
     links(ino).with_id(parent.0)
+}
+
+pub(crate) fn xattrs(ino: Ino) -> Key {
+    Key::tag(XATTR_TAG).with_id(ino.0)
+}
+
+/// `name` has at most [`MAX_XATTR_NAME`] bytes; the caller checks that.
+pub(crate) fn xattr(ino: Ino, name: &[u8]) -> Key {
+    xattrs(ino).with(name)
 }
 
 pub(crate) fn orphan(ino: Ino) -> Key {

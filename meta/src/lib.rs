@@ -31,6 +31,7 @@ mod slice_index;
 mod sources;
 mod txn;
 mod undo;
+mod xattrs;
 
 pub use access::{applied_topology, is_within, token, token_of, tokens};
 pub use admit::{MAX_ENTRY_REQUESTS, Refusal, admissible, admissible_to, decode_entry, encode_entry, epoch_of_entry};

@@ -47,6 +47,10 @@ fn answer(kv: &dyn KvRead, query: &Query, root: Ino) -> Result<QueryReply, Fail>
             Body::Symlink { target } => Ok(QueryReply::Target(target)),
             _ => Err(ErrorKind::InvalidArgument.into()),
         },
+        Query::Xattrs { ino } => {
+            let inode = inode(kv, *ino)?;
+            Ok(QueryReply::Xattrs { version: inode.version, xattrs: crate::xattrs::all(&kv, *ino, &inode)? })
+        }
         Query::ReadDir { ino, after, limit } => read_dir(kv, *ino, after.as_deref(), *limit),
         Query::Slices { ino, chunk } => slices(kv, *ino, *chunk),
         Query::StatFs => {

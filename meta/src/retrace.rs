@@ -11,7 +11,7 @@ use crate::query::session_id;
 use crate::row::{Dentry, SessionRow, Window, decode, extent_key, key_id, key_number};
 use crate::txn::SharedRead;
 use crate::undo::{BeforeImage, images_of};
-use farshore_types::loss::{ByteRange, LossRecord, LostChunk, LostOperation, Verb};
+use farshore_types::loss::{ByteRange, LossRecord, LostChunk, LostOperation, LostXattrs, Verb};
 use farshore_types::{
     CHUNK_SIZE, Control, Ino, LogIndex, NewNode, NewSlice, NodeKind, Op, Outcome, Query, QueryReply, Rank, Reply, Sequence,
     SessionId, SessionRequest, SharedBody, SharedEntry, SharedRange, SliceId,
@@ -36,6 +36,8 @@ pub struct ReverseReplay {
     paths: Paths,
     /// The files whose chunks were already returned.
     files: BTreeSet<Ino>,
+    /// The inodes whose extended attributes were already returned.
+    with_xattrs: BTreeSet<Ino>,
 }
 
 impl ReverseReplay {
@@ -50,6 +52,7 @@ impl ReverseReplay {
             former: Names::new(),
             paths: Paths::default(),
             files: BTreeSet::new(),
+            with_xattrs: BTreeSet::new(),
         }
     }
 
@@ -89,6 +92,9 @@ impl ReverseReplay {
                     }
                     if let (Verb::Create | Verb::Write | Verb::Truncate, Some(ino)) = (operation.verb, operation.ino) {
                         records.extend(self.chunks(kv, ino)?.into_iter().map(LossRecord::Chunk));
+                    }
+                    if let Some(ino) = operation.ino {
+                        records.extend(self.xattrs(kv, ino)?.map(LossRecord::Xattrs));
                     }
                     records.push(LossRecord::Operation(operation));
                 }
@@ -157,6 +163,8 @@ impl ReverseReplay {
         }
         let to = match &request.op {
             Op::Rename { new_parent, new_name, .. } => self.path(kv, *new_parent, new_name)?,
+            Op::SetXattr { name, .. } => Some(name.clone()),
+            Op::SetFlags { flags, .. } => Some(flags.letters().into_bytes()),
             Op::Make { node: NewNode::Symlink(target), .. } | Op::MakeAs { node: NewNode::Symlink(target), .. } => {
                 Some(target.clone())
             }
@@ -184,6 +192,14 @@ impl ReverseReplay {
     fn path(&mut self, kv: &dyn KvRead, at: Ino, name: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
         let slash: &[u8] = if at == Ino::ROOT || name.is_empty() { b"" } else { b"/" };
         Ok(self.paths.with(kv, &self.former, at)?.map(|path| [&path, slash, name].concat()))
+    }
+
+    /// The extended attributes of an inode that still has a name, unless it has none or they were returned before.
+    fn xattrs(&mut self, kv: &dyn KvRead, ino: Ino) -> Result<Option<LostXattrs>, StorageError> {
+        let inode = kv.row::<Inode>(&key::inode(ino))?.filter(|inode| inode.nlink > 0);
+        let has_some = |inode: &Inode| inode.flags.has_any(farshore_types::InodeFlags::XATTRS);
+        let Some(inode) = inode.filter(|inode| has_some(inode) && self.with_xattrs.insert(ino)) else { return Ok(None) };
+        Ok(Some(LostXattrs { end: self.end, ino, path: self.paths.of(kv, ino)?, xattrs: crate::xattrs::all(&kv, ino, &inode)? }))
     }
 
     /// The chunks of a file that still has a name, unless they were returned before.
@@ -222,6 +238,9 @@ fn subject(op: &Op) -> Option<(Verb, Ino, &[u8])> {
         Op::Rename { parent, name, .. } => (Verb::Rename, *parent, name),
         Op::Link { new_parent, new_name, .. } => (Verb::Link, *new_parent, new_name),
         Op::SetAttr { ino, .. } => (Verb::SetAttr, *ino, b""),
+        Op::SetXattr { ino, value: Some(_), .. } => (Verb::SetXattr, *ino, b""),
+        Op::SetXattr { ino, value: None, .. } => (Verb::RemoveXattr, *ino, b""),
+        Op::SetFlags { ino, .. } => (Verb::SetFlags, *ino, b""),
         Op::Truncate { ino, .. } | Op::Extend { ino, .. } => (Verb::Truncate, *ino, b""),
         Op::CommitSlices { ino, .. }
         | Op::CommitStaged { ino, .. }

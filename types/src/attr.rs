@@ -55,6 +55,49 @@ impl InodeFlags {
     pub const NONE: InodeFlags = InodeFlags(0);
     /// The file was given an extent that shows only a part of its slice, and has not been empty since.
     pub const PARTIAL_SLICES: InodeFlags = InodeFlags(1 << 0);
+    /// Nothing of the inode may change, except these two flags (`chattr +i`).
+    pub const IMMUTABLE: InodeFlags = InodeFlags(1 << 1);
+    /// A file may only grow at its end, and a directory may only get more names (`chattr +a`).
+    pub const APPEND_ONLY: InodeFlags = InodeFlags(1 << 2);
+    /// The inode has an access ACL that says more than its mode. This flag and the next three spare clients the query for extended
+    /// attributes that an inode lacks.
+    pub const ACCESS_ACL: InodeFlags = InodeFlags(1 << 3);
+    /// The directory has a default ACL.
+    pub const DEFAULT_ACL: InodeFlags = InodeFlags(1 << 4);
+    /// The inode has file capabilities.
+    pub const CAPABILITY: InodeFlags = InodeFlags(1 << 5);
+    /// The inode has another extended attribute than those three.
+    pub const OTHER_XATTRS: InodeFlags = InodeFlags(1 << 6);
+    /// The flags that programs can set.
+    pub const PROTECTIONS: InodeFlags = InodeFlags::IMMUTABLE.with(InodeFlags::APPEND_ONLY);
+    /// The flags of all extended attributes.
+    pub const XATTRS: InodeFlags =
+        InodeFlags::ACCESS_ACL.with(InodeFlags::DEFAULT_ACL).with(InodeFlags::CAPABILITY).with(InodeFlags::OTHER_XATTRS);
+
+    pub const fn with(self, other: InodeFlags) -> InodeFlags {
+        InodeFlags(self.0 | other.0)
+    }
+
+    /// Whether any of these flags is set.
+    pub fn has_any(self, flags: InodeFlags) -> bool {
+        self.0 & flags.0 != 0
+    }
+
+    /// Those of the flags that programs can set.
+    pub fn protections(self) -> InodeFlags {
+        InodeFlags(self.0 & InodeFlags::PROTECTIONS.0)
+    }
+
+    /// The protections as an argument of chattr(1), such as `=ai`.
+    pub fn letters(self) -> String {
+        let letter = |flag, letter| if self.has_any(flag) { letter } else { "" };
+        format!("={}{}", letter(InodeFlags::APPEND_ONLY, "a"), letter(InodeFlags::IMMUTABLE, "i"))
+    }
+
+    /// Whether the flags let a program write to the file. `appends`: it writes only at the end.
+    pub fn allow_write(self, appends: bool) -> bool {
+        !self.has_any(if appends { InodeFlags::IMMUTABLE } else { InodeFlags::PROTECTIONS })
+    }
 
     pub fn is_empty(&self) -> bool {
         *self == InodeFlags::NONE
@@ -96,6 +139,9 @@ pub struct Attr {
     pub version: LogIndex,
     #[serde(default, skip_serializing_if = "InodeFlags::is_empty")]
     pub flags: InodeFlags,
+    /// When the inode was created; `None` if the volume was at version 1 then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub btime: Option<Timestamp>,
 }
 
 fn is_zero(number: &u64) -> bool {
@@ -126,6 +172,7 @@ impl Attr {
             ctime: time,
             version: LogIndex(0),
             flags: InodeFlags::NONE,
+            btime: None,
         }
     }
 }

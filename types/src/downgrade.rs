@@ -36,8 +36,13 @@ impl Capabilities {
 
     fn downgrade_attr(self, attr: &mut Attr) {
         if self.version < FLAGS_SINCE {
+            // The client checks only the mode, which may allow more than the ACL does. So it lets only the owner in.
+            if attr.flags.has_any(InodeFlags::ACCESS_ACL) {
+                attr.mode &= !0o077;
+            }
             attr.flags = InodeFlags::NONE;
             attr.holes = 0;
+            attr.btime = None;
         }
     }
 
@@ -104,6 +109,16 @@ mod tests {
         assert_eq!(postcard::to_stdvec(&sparse).unwrap(), [5, 7, 0, 1, 1, 3, 0, 0, 0, 1, 7, 0, 0, 0, 0, 0, 0, 0, 0]);
         assert_eq!(recode::<Attr>(&sparse), Some(sparse.clone()));
         assert_eq!(Capabilities::OLDEST.downgrade_outcome(Ok(Reply::Attr(sparse))), Ok(Reply::Attr(dense)));
+    }
+
+    #[test]
+    fn law_26_an_old_client_gets_no_birth_time_and_no_mode_that_allows_more_than_the_acl() {
+        let btime = Some(Timestamp { secs: 1, nanos: 3 });
+        let attr = Attr { mode: 0o2664, flags: InodeFlags::ACCESS_ACL, btime, ..Attr::zero(Ino(5), NodeKind::File) };
+        assert_eq!(postcard::to_stdvec(&attr).unwrap()[..9], [5, 7, 0, 2, 0, 8, 2, 2, 3]);
+        assert_eq!(recode::<Attr>(&attr).as_ref(), Some(&attr));
+        let old = Capabilities::OLDEST.downgrade_outcome(Ok(Reply::Attr(attr)));
+        assert_eq!(old, Ok(Reply::Attr(Attr { mode: 0o2600, ..Attr::zero(Ino(5), NodeKind::File) })));
     }
 
     #[test]

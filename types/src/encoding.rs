@@ -5,7 +5,7 @@
 //!
 //! The order of all variants here is part of the persisted and wire formats: append, never reorder.
 
-use crate::{Attr, BucketId, ChunkRange, ExtentOrder, ExtentView, InodeFlags, NodeKind, Slice};
+use crate::{Attr, BucketId, ChunkRange, ExtentOrder, ExtentView, InodeFlags, NodeKind, Slice, Timestamp};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::borrow::Cow;
@@ -14,6 +14,7 @@ use std::borrow::Cow;
 enum AttrField {
     Flags(InodeFlags),
     Holes(u64),
+    Birth(Timestamp),
 }
 
 /// The variants of [`NodeKind`], and then the one with fields.
@@ -64,8 +65,12 @@ impl Serialize for Attr {
             // This is the derived function, which names the members.
             return Attr::serialize(self, serializer);
         }
-        let Attr { ino, kind, mode, uid, gid, nlink, size, holes, rdev, atime, mtime, ctime, version, flags } = *self;
-        let fields = [(!flags.is_empty()).then_some(AttrField::Flags(flags)), (holes > 0).then_some(AttrField::Holes(holes))];
+        let Attr { ino, kind, mode, uid, gid, nlink, size, holes, rdev, atime, mtime, ctime, version, flags, btime } = *self;
+        let fields = [
+            (!flags.is_empty()).then_some(AttrField::Flags(flags)),
+            (holes > 0).then_some(AttrField::Holes(holes)),
+            btime.map(AttrField::Birth),
+        ];
         let kind = Kind::join(kind, fields.into_iter().flatten().collect());
         (ino, kind, mode, uid, gid, nlink, size, rdev, atime, mtime, ctime, version).serialize(serializer)
     }
@@ -84,6 +89,7 @@ impl<'de> Deserialize<'de> for Attr {
             match field {
                 AttrField::Flags(flags) => attr.flags = flags,
                 AttrField::Holes(holes) => attr.holes = holes,
+                AttrField::Birth(btime) => attr.btime = Some(btime),
             }
         }
         Ok(attr)

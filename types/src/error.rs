@@ -61,6 +61,14 @@ pub enum ErrorKind {
     Denied,
     #[error("the file has too many locks, or the client has locks on too many files")]
     TooManyLocks,
+    #[error("no such extended attribute")]
+    NoXattr,
+    #[error("the value is too long: an extended attribute has at most 64 KiB, and an ACL 511 entries")]
+    XattrTooLarge,
+    #[error("an inode has at most 256 extended attributes, with 256 KiB in all; remove some")]
+    XattrsFull,
+    #[error("the file or its directory is immutable or append-only; `chattr -ia` allows changes again")]
+    Protected,
 }
 
 impl ErrorKind {

@@ -4,6 +4,7 @@
 //! This crate only parses, formats and computes. Every other crate may use it, so it has few dependencies and does no I/O.
 //! Every position in a history that leaves a cluster is a [`LogIndex`] (law 1).
 
+mod acl;
 mod attr;
 mod block;
 mod bucket_options;
@@ -36,7 +37,9 @@ pub mod topology;
 mod version;
 mod visible;
 mod volume;
+pub mod xattr;
 
+pub use acl::{Acl, AclTag, MAX_ACL_BYTES};
 pub use attr::{Attr, InodeFlags, NodeKind, SET_GID, Timestamp};
 pub use block::{
     BlockKey, BlockKeyError, CHUNK_SIZE, MAX_BLOCK_SIZE, MAX_FILE_SIZE, MIN_BLOCK_SIZE, ParseRegion, Presence, Slice, blocks_of,
@@ -70,3 +73,4 @@ pub use token::{Access, Grant, Token, TokenId};
 pub use version::{FIRST_VERSION, MACHINE_VERSION, changes_of};
 pub use visible::{Span, is_wasteful, visible_spans};
 pub use volume::{BucketIdentity, Compression, FormerBucket, RegionChange, RegionRecord, RegionState, VolumeRecord};
+pub use xattr::{Xattr, XattrMode};

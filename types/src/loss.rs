@@ -2,7 +2,7 @@
 //!
 //! The order of variants and fields is part of the persisted format: append, never reorder.
 
-use crate::{Attr, ClusterId, EpochId, ExtentView, Ino, Lineage, LogIndex, LogTime, Rank, Sequence, SessionId};
+use crate::{Attr, ClusterId, EpochId, ExtentView, Ino, Lineage, LogIndex, LogTime, Rank, Sequence, SessionId, Xattr};
 use serde::{Deserialize, Serialize};
 
 /// Some bytes of a file.
@@ -28,6 +28,10 @@ pub enum Verb {
     SetAttr,
     Truncate,
     Write,
+    SetXattr,
+    RemoveXattr,
+    /// Changed the immutable or the append-only flag.
+    SetFlags,
 }
 
 /// A committed operation that changed names, attributes or content.
@@ -48,7 +52,7 @@ pub struct LostOperation {
     pub ino: Option<Ino>,
     /// A path at that time, or the last one that the inode had; `None` if it is not known.
     pub path: Option<Vec<u8>>,
-    /// The new path of a rename, or the target of a symbolic link.
+    /// The new path of a rename, the target of a symbolic link, the name of an extended attribute, or the new flags in chattr's letters.
     pub to: Option<Vec<u8>>,
     /// The bytes of a write.
     pub ranges: Vec<ByteRange>,
@@ -71,6 +75,16 @@ pub struct LostChunk {
     pub path: Option<Vec<u8>>,
     pub chunk: u32,
     pub extents: Vec<ExtentView>,
+}
+
+/// The extended attributes of an inode that a tail has made or changed, as they were at the tail's end.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LostXattrs {
+    /// The tail's last epoch and index.
+    pub end: (Rank, LogIndex),
+    pub ino: Ino,
+    pub path: Option<Vec<u8>>,
+    pub xattrs: Vec<Xattr>,
 }
 
 /// The last entries of a history. It is recorded after its operations and chunks.
@@ -118,6 +132,7 @@ pub enum LossRecord {
     Tail(LostTail),
     Change(LostChange),
     Branch(LostBranch),
+    Xattrs(LostXattrs),
 }
 
 impl LossRecord {
@@ -125,7 +140,7 @@ impl LossRecord {
     pub fn since(&self) -> u32 {
         match self {
             LossRecord::Operation(_) | LossRecord::Chunk(_) | LossRecord::Tail(_) => 1,
-            LossRecord::Change(_) | LossRecord::Branch(_) => 2,
+            LossRecord::Change(_) | LossRecord::Branch(_) | LossRecord::Xattrs(_) => 2,
         }
     }
 }

@@ -203,11 +203,24 @@ pub enum Op {
     /// Like [`Op::CommitSlices`], but adds the slices one after another at the file's end, wherever that is by now. Their `chunk` and
     /// `position` say where the client expects them.
     AppendSlices { ino: Ino, slices: Vec<NewSlice>, clear_set_id: bool },
+    /// Sets an extended attribute, or with `None` removes it, and answers with the inode. An access ACL also sets the mode, which loses its
+    /// set-group-id bit if `clear_set_gid` says so.
+    SetXattr {
+        ino: Ino,
+        #[serde(with = "serde_bytes")]
+        name: Vec<u8>,
+        #[serde(with = "serde_bytes")]
+        value: Option<Vec<u8>>,
+        mode: crate::XattrMode,
+        clear_set_gid: bool,
+    },
+    /// Replaces the [`crate::InodeFlags::PROTECTIONS`] of a file or a directory, and answers with the inode.
+    SetFlags { ino: Ino, flags: crate::InodeFlags },
 }
 
 impl Op {
     /// Number of operations.
-    pub const VERBS: usize = 26;
+    pub const VERBS: usize = 28;
 
     /// The operation's number: 0 to [`Op::VERBS`] (exclusive), in the order of the variants. Raise [`Op::VERBS`] when a variant
     /// is added, so that code which covers all operations notices it.
@@ -239,6 +252,8 @@ impl Op {
             Op::MakeUnnamed { .. } => 23,
             Op::Lock { .. } => 24,
             Op::AppendSlices { .. } => 25,
+            Op::SetXattr { .. } => 26,
+            Op::SetFlags { .. } => 27,
         }
     }
 }
@@ -330,6 +345,10 @@ pub enum Query {
         offset: u64,
         target: crate::SeekTarget,
     },
+    /// All extended attributes of an inode.
+    Xattrs {
+        ino: Ino,
+    },
 }
 
 /// One entry of a directory.
@@ -367,4 +386,9 @@ pub enum QueryReply {
         next: Option<crate::EndangeredCursor>,
     },
     Seek(crate::SeekResult),
+    /// The attributes in byte order of names, and the version of the inode that has them.
+    Xattrs {
+        version: LogIndex,
+        xattrs: Vec<crate::Xattr>,
+    },
 }

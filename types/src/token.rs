@@ -116,6 +116,8 @@ macro_rules! subjects {
             | Op::Unlink { parent: ino, .. }
             | Op::Rmdir { parent: ino, .. }
             | Op::SetAttr { ino, .. }
+            | Op::SetXattr { ino, .. }
+            | Op::SetFlags { ino, .. }
             | Op::Truncate { ino, .. }
             | Op::Punch { ino, .. }
             | Op::CommitSlices { ino, .. }
@@ -148,6 +150,7 @@ macro_rules! subject {
             | Query::GetAttr { ino }
             | Query::Open { ino }
             | Query::ReadLink { ino }
+            | Query::Xattrs { ino }
             | Query::ReadDir { ino, .. }
             | Query::Slices { ino, .. }
             | Query::Seek { ino, .. }

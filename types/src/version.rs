@@ -9,6 +9,7 @@
 //! in the crates `syncer`, `primary` and `meta`. The first addition after a release raises [`MACHINE_VERSION`], and gets a line in
 //! [`changes_of`].
 
+use crate::xattr::XATTRS_SINCE;
 use crate::{Control, ErrorKind, JobId, Op, Query, SessionField, Setting};
 
 /// The version of the empty history, and the oldest one that a node reads.
@@ -21,6 +22,7 @@ pub fn changes_of(version: u32) -> Option<&'static str> {
     match version {
         2 => Some(
             "Large files are removed and truncated in the background, files can share slices, and features can be required. \
+             Files have extended attributes, ACLs, birth times, and the flags of chattr. \
              Merges and appends lose no copied data at a failover, and space that is cut off or overwritten comes back.",
         ),
         _ => None,
@@ -54,6 +56,7 @@ impl Op {
             | Op::UseBucket { .. } => 1,
             Op::Lock { .. } | Op::AppendSlices { .. } => 2,
             Op::ShareSlices { .. } | Op::Salvage(_) => 2,
+            Op::SetXattr { .. } | Op::SetFlags { .. } => XATTRS_SINCE,
         }
     }
 }
@@ -135,6 +138,7 @@ impl Query {
             | Query::PathOf { .. }
             | Query::NextMerge => 1,
             Query::Sources { .. } | Query::Endangered { .. } => 2,
+            Query::Xattrs { .. } => XATTRS_SINCE,
         }
     }
 }
@@ -170,6 +174,7 @@ impl ErrorKind {
             | ErrorKind::Changed
             | ErrorKind::Denied => 1,
             ErrorKind::TooManyLocks => 2,
+            ErrorKind::NoXattr | ErrorKind::XattrTooLarge | ErrorKind::XattrsFull | ErrorKind::Protected => XATTRS_SINCE,
         }
     }
 }

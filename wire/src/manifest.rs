@@ -5,8 +5,8 @@
 
 use crate::handover::Standing;
 use crate::recovery::is_recovery;
-use farshore_types::loss::{LossRecord, LostBranch, LostChange, LostChunk, LostOperation, LostTail};
-use farshore_types::{ClusterId, EpochId, Lineage, LogIndex, Sequence, SessionId};
+use farshore_types::loss::{LossRecord, LostBranch, LostChange, LostChunk, LostOperation, LostTail, LostXattrs};
+use farshore_types::{ClusterId, EpochId, Ino, Lineage, LogIndex, Rank, Sequence, SessionId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// One cluster's part: its leader's standing, and all records that it gave afterwards.
@@ -33,6 +33,8 @@ pub struct Manifest {
     pub changes: Vec<LostChange>,
     /// The last content of the files that these operations have made or changed: by the tail's last epoch, inode and chunk.
     pub chunks: Vec<LostChunk>,
+    /// The last extended attributes of the inodes that these operations have made or changed: by the tail's last epoch, and inode.
+    pub xattrs: Vec<LostXattrs>,
     /// A lower bound on the lost entries that no cluster has recorded. An entry has up to 256 operations, or none.
     pub unread_entries: u64,
     /// The clusters that may know of more losses.
@@ -47,7 +49,7 @@ impl Manifest {
         let tails: Vec<&LostTail> = tails.filter(|tail| tail.lineage.rank() >= primary.dismissed).collect();
         let last: BTreeMap<_, _> = last_sequences.iter().copied().collect();
         let mut operations: BTreeMap<(SessionId, Sequence), LostOperation> = BTreeMap::new();
-        let (mut changes, mut chunks, mut all_branches) = (BTreeMap::new(), vec![], vec![]);
+        let (mut changes, mut chunks, mut xattrs, mut all_branches) = (BTreeMap::new(), vec![], vec![], vec![]);
         for part in parts {
             let branches = part.branches();
             let is_lost = |epoch: EpochId, index: LogIndex| {
@@ -70,6 +72,7 @@ impl Manifest {
                         changes.insert((change.epoch, change.index, change.time), change.clone());
                     }
                     LossRecord::Chunk(chunk) if is_lost(chunk.end.0.epoch, chunk.end.1) => chunks.push(chunk),
+                    LossRecord::Xattrs(of) if is_lost(of.end.0.epoch, of.end.1) => xattrs.push(of),
                     _ => {}
                 }
             }
@@ -82,7 +85,8 @@ impl Manifest {
         let (branched, others): (Vec<&LostTail>, Vec<&LostTail>) = tails.iter().copied().partition(is_branch);
         let unread_of_branches = branched.iter().map(|tail| tail.read_after.0 - tail.after.0).max().unwrap_or(0);
         Manifest {
-            chunks: last_chunks(chunks, (&others, &branched), &operations),
+            chunks: last_of(chunks, |chunk| (chunk.end, chunk.attr.ino, chunk.chunk), (&others, &branched), &operations),
+            xattrs: last_of(xattrs, |of| (of.end, of.ino, 0), (&others, &branched), &operations),
             operations,
             changes: changes.into_values().collect(),
             unread_entries: unread_entries(&primary.lineage, &others) + unread_of_branches,
@@ -96,17 +100,19 @@ impl Manifest {
     }
 }
 
-/// The chunks of files with lost operations, from the longest tail of each epoch, and from its longest branch.
-fn last_chunks(
-    all: Vec<&LostChunk>,
+/// The records of inodes with lost operations, from the longest tail of each epoch, and from its longest branch. `key` gives a record's
+/// tail, its inode, and its number among the records of that inode.
+fn last_of<T: Clone>(
+    all: Vec<&T>,
+    key: impl Fn(&T) -> ((Rank, LogIndex), Ino, u32),
     (tails, branches): (&[&LostTail], &[&LostTail]),
     operations: &[LostOperation],
-) -> Vec<LostChunk> {
+) -> Vec<T> {
     let files: BTreeSet<_> = operations.iter().filter_map(|op| op.ino).collect();
     let end = |of: &[&LostTail], rank| of.iter().filter(|tail| tail.lineage.rank() == rank).map(|tail| tail.through).max();
-    let is_last = |chunk: &LostChunk| [tails, branches].into_iter().any(|of| end(of, chunk.end.0) == Some(chunk.end.1));
-    let wanted = all.into_iter().filter(|chunk| files.contains(&chunk.attr.ino) && is_last(chunk));
-    let unique: BTreeMap<_, _> = wanted.map(|chunk| ((chunk.end, chunk.attr.ino, chunk.chunk), chunk)).collect();
+    let is_last = |(rank, index): (Rank, LogIndex)| [tails, branches].into_iter().any(|of| end(of, rank) == Some(index));
+    let keyed = all.into_iter().map(|record| (key(record), record));
+    let unique: BTreeMap<_, _> = keyed.filter(|((tail, ino, _), _)| files.contains(ino) && is_last(*tail)).collect();
     unique.into_values().cloned().collect()
 }
 

@@ -320,6 +320,7 @@ mod tests {
             ctime: time,
             version: LogIndex(1),
             flags: Default::default(),
+            btime: None,
         }
     }
 

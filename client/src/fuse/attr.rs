@@ -125,6 +125,7 @@ mod tests {
             ctime: Timestamp { secs: 0, nanos: 0 },
             version: LogIndex(9),
             flags: Default::default(),
+            btime: None,
         }
     }
 

@@ -54,9 +54,14 @@ impl Apply<'_> {
         (atime, mtime): (Option<TimeChange>, Option<TimeChange>),
     ) -> Result<Reply, Fail> {
         let mut inode = self.inode(ino)?;
+        let sets_a_time = [atime, mtime].iter().any(|time| matches!(time, Some(TimeChange::At(_))));
+        inode.check_change(mode.is_none() && uid.is_none() && gid.is_none() && !sets_a_time)?;
         let now = inode.time_of_change(self.now);
         let atime = changed_time(atime, inode.atime(), now)?;
         let mtime = changed_time(mtime, inode.mtime(), now)?;
+        if (uid.is_some() || gid.is_some()) && !inode.is_directory() {
+            self.clear_capability(ino, &mut inode)?;
+        }
         inode.mode = mode.map_or(inode.mode, |mode| mode & MODE_BITS);
         inode.uid = uid.unwrap_or(inode.uid);
         inode.gid = gid.unwrap_or(inode.gid);
@@ -97,6 +102,7 @@ impl Apply<'_> {
         if !holds {
             return Err(ErrorKind::Changed.into());
         }
+        self.check_commit(&inode, size, &new, condition)?;
         let origin = self.origin(session)?;
         if let Precondition::Newest(replaced) = condition
             && self.keeps_sources()
@@ -137,6 +143,7 @@ impl Apply<'_> {
         if clear_set_id {
             clear_set_id_bits(&mut inode);
         }
+        self.clear_capability(ino, &mut inode)?;
         inode.modified(self.now, self.index);
         self.put_inode(ino, &inode)?;
         self.touch(Touched::Inode(ino));

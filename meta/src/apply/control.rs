@@ -97,6 +97,7 @@ impl Apply<'_> {
             ctime: self.now,
             mtime: None,
             atime: None,
+            btime: self.birth_time(),
             flags: InodeFlags::NONE,
             cuts: Vec::new(),
         };

@@ -29,6 +29,7 @@ fn inode(body: Body, nlink: u32) -> Inode {
         ctime,
         mtime: None,
         atime: None,
+        btime: None,
         flags: InodeFlags::NONE,
         cuts: Vec::new(),
     }

@@ -16,6 +16,7 @@ mod limits;
 mod locks;
 mod merge;
 mod op;
+mod protect;
 mod region;
 mod regions;
 mod remove;
@@ -28,6 +29,7 @@ mod tokens;
 mod tree;
 mod truncate;
 mod waste;
+mod xattrs;
 
 use crate::change::{Applied, Changes, Event, Touched};
 use crate::header::{Header, header};

@@ -36,7 +36,11 @@ impl Apply<'_> {
             }
             Op::Link { ino, new_parent, new_name } => self.link(*ino, *new_parent, new_name),
             Op::SetAttr { ino, mode, uid, gid, atime, mtime } => self.set_attr(*ino, *mode, (*uid, *gid), (*atime, *mtime)),
-            Op::Truncate { ino, size } => self.truncate(*ino, *size),
+            Op::SetXattr { ino, name, value, mode, clear_set_gid } => {
+                self.set_xattr(*ino, (name, value.as_deref()), *mode, *clear_set_gid)
+            }
+            Op::SetFlags { ino, flags } => self.set_flags(*ino, *flags),
+            Op::Truncate { ino, size } => self.check_unprotected(*ino).and_then(|()| self.truncate(*ino, *size)),
             Op::CommitSlices { ino, slices, clear_set_id } => {
                 self.commit_slices(session, window, (*ino, Precondition::Always), slices, *clear_set_id)
             }
@@ -71,6 +75,7 @@ impl Apply<'_> {
         if inode.nlink == 0 {
             return Err(ErrorKind::NotFound.into());
         }
+        inode.check_change(true)?;
         self.check_holder(&mut inode)?;
         Ok(inode)
     }

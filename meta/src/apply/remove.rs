@@ -61,6 +61,7 @@ impl Apply<'_> {
         }
         let inode = self.named_inode(ino)?;
         assert_eq!(inode.nlink, 0, "an orphan has no name");
+        self.purge_xattrs(ino, inode.flags)?;
         if let Body::File { mut inline, .. } = inode.body {
             self.cut(ino, 0, &mut inline, &mut Vec::new())?;
         }

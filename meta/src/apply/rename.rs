@@ -32,10 +32,15 @@ impl Apply<'_> {
         check_name(new.1)?;
         let from = self.directory(old.0)?;
         let to = if old.0 == new.0 { None } else { Some(self.directory(new.0)?) };
-        let parents = Parents { from, to };
+        let mut parents = Parents { from, to };
         let source = self.dentry(old.0, old.1)?.ok_or(ErrorKind::NotFound)?;
         self.check_not_below(source, old.0, new.0)?;
-        match (mode, self.dentry(new.0, new.1)?) {
+        let target = self.dentry(new.0, new.1)?;
+        self.check_removable(&parents.from, source)?;
+        if let Some(target) = target.filter(|_| !mode.keeps_target()) {
+            self.check_removable(parents.to(), target)?;
+        }
+        match (mode, target) {
             (RenameMode::NoReplace, Some(_)) => Err(ErrorKind::Exists.into()),
             (RenameMode::Exchange, None) => Err(ErrorKind::NotFound.into()),
             // Both names refer to one inode: POSIX requires that rename does nothing.

@@ -36,6 +36,7 @@ impl Apply<'_> {
         if self.grant.is_some_and(|grant| grant.access == Access::Append) && ranges.iter().any(|it| start_of(it) < size) {
             return Err(ErrorKind::Denied.into());
         }
+        inode.check_change(ranges.iter().all(|it| start_of(it) >= size))?;
         if self.check_ranges(source, ranges)? {
             inode.flags.set(InodeFlags::PARTIAL_SLICES, true);
         }

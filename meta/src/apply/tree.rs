@@ -56,7 +56,7 @@ impl Apply<'_> {
             NewNode::Directory if inherits => mode & MODE_BITS | SET_GID,
             _ => mode & MODE_BITS,
         };
-        let inode = Inode {
+        let mut inode = Inode {
             body,
             mode,
             uid,
@@ -67,9 +67,11 @@ impl Apply<'_> {
             ctime: self.now,
             mtime: None,
             atime: None,
+            btime: self.birth_time(),
             flags: InodeFlags::NONE,
             cuts: Vec::new(),
         };
+        self.inherit_acls((parent, &dir), ino, &mut inode)?;
         self.put_new_inode(ino, &inode)?;
         dir.nlink += u32::from(is_directory);
         self.put_modified(parent, dir)?;
@@ -81,6 +83,7 @@ impl Apply<'_> {
         check_name(name)?;
         let dir = self.directory(parent)?;
         let dentry = self.dentry(parent, name)?.ok_or(ErrorKind::NotFound)?;
+        self.check_removable(&dir, dentry)?;
         if dentry.kind == NodeKind::Directory {
             return Err(ErrorKind::IsDirectory.into());
         }
@@ -94,6 +97,7 @@ impl Apply<'_> {
         check_name(name)?;
         let mut dir = self.directory(parent)?;
         let dentry = self.dentry(parent, name)?.ok_or(ErrorKind::NotFound)?;
+        self.check_removable(&dir, dentry)?;
         if dentry.kind != NodeKind::Directory {
             return Err(ErrorKind::NotDirectory.into());
         }
@@ -115,6 +119,7 @@ impl Apply<'_> {
         if self.dentry(new_parent, new_name)?.is_some() {
             return Err(ErrorKind::Exists.into());
         }
+        inode.check_change(false)?;
         if inode.nlink == 0 {
             // The leader may have proposed a purge already, so a new name must not revive the inode.
             return Err(ErrorKind::NotFound.into());

@@ -32,6 +32,7 @@ impl Apply<'_> {
     pub(super) fn truncate(&mut self, ino: Ino, size: u64) -> Result<Reply, Fail> {
         let mut inode = self.inode(ino)?;
         let (old_size, mut inline) = take_content(&mut inode)?;
+        inode.check_change(true)?;
         if size > MAX_FILE_SIZE {
             return Err(ErrorKind::FileTooLarge.into());
         }
@@ -42,6 +43,7 @@ impl Apply<'_> {
             inode.flags.set(InodeFlags::PARTIAL_SLICES, false);
         }
         inode.body = Body::File { size, inline };
+        self.clear_capability(ino, &mut inode)?;
         inode.modified(self.now, self.index);
         self.put_inode(ino, &inode)?;
         self.touch(Touched::Inode(ino));
@@ -108,11 +110,14 @@ impl Apply<'_> {
         }
     }
 
-    /// Goes on with the job that removes a file's cut extents.
+    /// Goes on with the job that removes a file's cut extents, and the extended attributes of a purged inode.
     pub(super) fn reclaim(&mut self, ino: Ino) -> Result<(), StorageError> {
         let job = key::job(JobId::Reclaim(ino));
         let Some(from) = self.txn.row::<ExtentKey>(&job)? else { return Ok(()) };
         let inode: Option<Inode> = self.txn.row(&key::inode(ino))?;
+        if inode.is_none() && !self.remove_xattrs(ino)? {
+            return Ok(());
+        }
         let goes = |key, extent: &Extent| inode.as_ref().is_none_or(|inode| inode.has_cut_off(key, extent));
         // A later truncation may have done the job's work.
         let is_done = inode.as_ref().is_some_and(|inode| inode.cuts.is_empty());

@@ -71,6 +71,12 @@ impl Intent {
                 ];
                 ("setattr", inode(ino), None, parts.into_iter().flatten().collect::<Vec<_>>().join(", "))
             }
+            Op::SetXattr { ino, name, value, .. } => {
+                let action = if value.is_some() { "setxattr" } else { "removexattr" };
+                // The value is left out, because it may be a secret.
+                (action, inode(ino), None, farshore_types::name::text(&name[..name.len().min(MAX_NAME + 1)]))
+            }
+            Op::SetFlags { ino, flags } => ("setflags", inode(ino), None, flags.letters()),
             Op::Truncate { ino, size } | Op::Extend { ino, size } => ("truncate", inode(ino), None, format!("{size} bytes")),
             Op::CommitSlices { ino, .. } | Op::CommitStaged { ino, .. } | Op::CommitAppend { ino, .. } => {
                 ("write", inode(ino), None, String::new())

@@ -14,6 +14,7 @@ use farshore_types::{LogIndex, Rank, SharedEntry};
 const CHUNKS: &[u8] = b"Plc";
 const CHANGES: &[u8] = b"Pld";
 const BRANCHES: &[u8] = b"Ple";
+const XATTRS: &[u8] = b"Plf";
 const OPERATIONS: &[u8] = b"Plo";
 const TAILS: &[u8] = b"Plt";
 const END: &[u8] = b"Pm";
@@ -36,6 +37,7 @@ pub(crate) fn store(kv: &mut dyn KvWrite, end: (Rank, LogIndex), records: &[Loss
             LossRecord::Tail(tail) => [&key(TAILS, end)[..], &tail.after.0.to_be_bytes()].concat(),
             LossRecord::Change(change) => [&key(CHANGES, end)[..], &change.index.0.to_be_bytes()].concat(),
             LossRecord::Branch(_) => key(BRANCHES, end),
+            LossRecord::Xattrs(of) => [&key(XATTRS, end)[..], &of.ino.0.to_be_bytes()].concat(),
         };
         save(kv, &key, record)?;
     }
@@ -96,7 +98,7 @@ pub fn deletion_limit(kv: &dyn KvRead) -> Result<LogIndex, StorageError> {
 fn dismissed_keys(kv: &dyn KvRead, limit: usize) -> Result<Vec<Vec<u8>>, StorageError> {
     let end = (farshore_meta::dismissed(kv)?, LogIndex(0));
     let mut keys = vec![];
-    for kind in [CHUNKS, CHANGES, BRANCHES, OPERATIONS, TAILS] {
+    for kind in [CHUNKS, CHANGES, BRANCHES, XATTRS, OPERATIONS, TAILS] {
         for row in kv.scan(Space::Local, kind, Some(&key(kind, end)))?.take(limit) {
             keys.push(row?.0.to_vec());
         }

@@ -176,6 +176,7 @@ mod tests {
             ctime,
             version,
             flags: Default::default(),
+            btime: None,
         }
     }
 
