@@ -6,6 +6,7 @@
 use crate::cut::Cut;
 use crate::row::Reference;
 use crate::slice_index::Sharing;
+use crate::unnamed::Unnamed;
 use farshore_types::{InodeFlags, SessionField};
 use serde::{Deserialize, Serialize};
 
@@ -30,6 +31,10 @@ pub(crate) enum Field {
     BornAtAtime,
     /// Of any other inode with a birth time: the microseconds from it to the ctime.
     BornBeforeCtime(u64),
+    /// Of a file: the bytes in its holes.
+    Holes(u64),
+    /// Of a file.
+    Unnamed(Unnamed),
 }
 
 impl Field {
@@ -37,6 +42,7 @@ impl Field {
     pub fn since(&self) -> u32 {
         match self {
             Field::Flags(_) | Field::Cuts(_) | Field::StoredLengths(_) | Field::Reference(_) | Field::Sharing(..) => 2,
+            Field::Holes(_) | Field::Unnamed(_) => 2,
             Field::Session(field) => field.since(),
             Field::BornAtAtime | Field::BornBeforeCtime(_) => farshore_types::xattr::XATTRS_SINCE,
         }

@@ -5,6 +5,7 @@ use crate::field::Field;
 use crate::packed::{self, BASE, Unpack, put_number, put_time};
 use crate::row::{Extent, KINDS, StoredSlice, Value, kind_number, put_checksums, put_origin, read_checksums, read_origin};
 use crate::slice_index::ExtentKey;
+use crate::unnamed::Unnamed;
 use farshore_types::{Attr, Ino, InodeFlags, LogIndex, LogTime, NodeKind, SessionId, SliceId, Timestamp};
 
 /// Size that `stat` shows for a directory.
@@ -60,12 +61,16 @@ pub(crate) struct Inode {
     /// `None` for an inode that was made in version 1. It is a time of the log, as `ctime` is, and not after that.
     pub btime: Option<Timestamp>,
     pub flags: InodeFlags,
-    /// The truncations of a file that wait for its job, by growing length.
+    /// The truncations and punches of a file that wait for its job.
     pub cuts: Vec<Cut>,
+    /// Bytes of a file that are known to lie in holes; at most its length.
+    pub holes: u64,
+    /// Set until a file that was created without a name gets one.
+    pub unnamed: Option<Unnamed>,
 }
 
 impl Inode {
-    /// Whether a truncation has cut this extent off the file, although it still has its row.
+    /// Whether a truncation or a punch has cut this extent off the file, although it still has its row.
     pub fn has_cut_off(&self, key: ExtentKey, extent: &Extent) -> bool {
         self.cuts.iter().any(|cut| cut.removes(key, extent.position))
     }
@@ -80,6 +85,11 @@ impl Inode {
             Body::CharDevice { .. } => NodeKind::CharDevice,
             Body::BlockDevice { .. } => NodeKind::BlockDevice,
         }
+    }
+
+    /// The length of a file; 0 for other kinds.
+    pub fn size(&self) -> u64 {
+        if let Body::File { size, .. } = self.body { size } else { 0 }
     }
 
     pub fn is_directory(&self) -> bool {
@@ -136,6 +146,7 @@ impl Inode {
             gid: self.gid,
             nlink: self.nlink,
             size,
+            holes: self.holes,
             rdev,
             atime: self.atime(),
             mtime: self.mtime(),
@@ -243,7 +254,8 @@ impl Value for Inode {
         let flags = (!self.flags.is_empty()).then_some(Field::Flags(self.flags));
         let cuts = (!self.cuts.is_empty()).then(|| Field::Cuts(self.cuts.clone()));
         let of_slice = if let Body::File { inline: Some(inline), .. } = &self.body { inline.slice.field() } else { None };
-        flags.into_iter().chain(cuts).chain(of_slice).chain(self.birth_field()).collect()
+        let of_space = (self.holes > 0).then_some(Field::Holes(self.holes)).into_iter().chain(self.unnamed.map(Field::Unnamed));
+        flags.into_iter().chain(cuts).chain(of_space).chain(of_slice).chain(self.birth_field()).collect()
     }
 
     fn set(&mut self, field: Field) -> Option<()> {
@@ -254,6 +266,8 @@ impl Value for Inode {
                 self.btime = Some(Timestamp::from_log_time(LogTime(self.ctime.to_log_time()?.0.checked_sub(micros)?)));
             }
             (Field::Cuts(cuts), Body::File { .. }) => self.cuts = cuts,
+            (Field::Holes(holes), Body::File { size, .. }) if holes <= *size => self.holes = holes,
+            (Field::Unnamed(unnamed), Body::File { .. }) => self.unnamed = Some(unnamed),
             (Field::StoredLengths(lengths), Body::File { inline: Some(inline), .. }) => {
                 inline.slice.set_stored_lengths(lengths)?
             }
@@ -353,6 +367,8 @@ impl Value for Inode {
             btime: None,
             flags: InodeFlags::NONE,
             cuts: Vec::new(),
+            holes: 0,
+            unnamed: None,
         })
     }
 }

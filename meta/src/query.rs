@@ -53,6 +53,11 @@ fn answer(kv: &dyn KvRead, query: &Query, root: Ino) -> Result<QueryReply, Fail>
         }
         Query::ReadDir { ino, after, limit } => read_dir(kv, *ino, after.as_deref(), *limit),
         Query::Slices { ino, chunk } => slices(kv, *ino, *chunk),
+        Query::Seek { ino, offset, target } => {
+            let inode = inode(kv, *ino)?;
+            let (size, _) = take_content(&mut inode.clone())?;
+            Ok(QueryReply::Seek(crate::holes::seek(&kv, (*ino, &inode), *offset..size, *target)?))
+        }
         Query::StatFs => {
             let volume = volume(kv)?.ok_or(ErrorKind::NotFound)?;
             let usage: Usage = kv.row(key::USAGE)?.unwrap_or_default();

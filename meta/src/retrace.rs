@@ -84,13 +84,16 @@ impl ReverseReplay {
                 for request in requests {
                     let Some(Ok(reply)) = replies.remove(&(request.session, request.sequence)) else { continue };
                     let Some(mut operation) = self.describe(kv, entry, request, &reply)? else { continue };
-                    operation.ranges = ranges(&request.op, &sizes);
+                    operation.ranges = ranges(&request.op, &reply, &sizes);
                     if let (Op::AppendSlices { .. }, Reply::Attr(attr)) = (&request.op, &reply) {
                         // The cluster has chosen the place: the bytes are the file's last ones.
                         let length = operation.ranges.iter().map(|range| range.length).sum();
                         operation.ranges = vec![ByteRange { offset: attr.size.saturating_sub(length), length }];
                     }
-                    if let (Verb::Create | Verb::Write | Verb::Truncate, Some(ino)) = (operation.verb, operation.ino) {
+                    // The first name of a file that was created without one brings all its content into view.
+                    let is_first_name = operation.verb == Verb::Link && matches!(&reply, Reply::Attr(attr) if attr.nlink == 1);
+                    let has_content = is_first_name || matches!(operation.verb, Verb::Create | Verb::Write | Verb::Truncate);
+                    if let Some(ino) = operation.ino.filter(|_| has_content) {
                         records.extend(self.chunks(kv, ino)?.into_iter().map(LossRecord::Chunk));
                     }
                     if let Some(ino) = operation.ino {
@@ -246,9 +249,11 @@ fn subject(op: &Op) -> Option<(Verb, Ino, &[u8])> {
         | Op::CommitStaged { ino, .. }
         | Op::CommitAppend { ino, .. }
         | Op::AppendSlices { ino, .. }
+        | Op::Punch { ino, .. }
         | Op::ShareSlices { ino, .. } => (Verb::Write, *ino, b""),
         Op::AllocSlices { .. }
         | Op::CloseSlices { .. }
+        | Op::MakeUnnamed { .. }
         | Op::AllocInos { .. }
         | Op::ReleaseLeases { .. }
         | Op::Recall { .. }
@@ -278,8 +283,12 @@ fn slice_sizes(images: &[BeforeImage<'_>], requests: &[SessionRequest]) -> Resul
     Ok(sizes)
 }
 
-/// The bytes that an operation wrote. An append begins with bytes that the file had before.
-fn ranges(op: &Op, sizes: &BTreeMap<SliceId, u32>) -> Vec<ByteRange> {
+/// The bytes that an operation wrote. An append begins with bytes that the file had before. A punch counts as a write of zeros.
+fn ranges(op: &Op, reply: &Reply, sizes: &BTreeMap<SliceId, u32>) -> Vec<ByteRange> {
+    if let (&Op::Punch { offset, length, .. }, Reply::Attr(attr)) = (op, reply) {
+        let length = length.min(attr.size.saturating_sub(offset));
+        return Vec::from_iter((length > 0).then_some(ByteRange { offset, length }));
+    }
     if let Op::ShareSlices { ranges, .. } = op {
         let in_file = |shared: &SharedRange| ByteRange {
             offset: u64::from(shared.chunk) * CHUNK_SIZE + u64::from(shared.range.position),

@@ -5,6 +5,8 @@
 //! trees: kinds, modes, owners, links, lengths, contents, targets, and times that were set. It does not compare what a file
 //! system may choose: sizes of directories, inode numbers, and times that were not set.
 
+mod space;
+
 use crate::{Random, tree};
 use std::ffi::CString;
 use std::fs::{self, File, OpenOptions};
@@ -33,6 +35,7 @@ enum Operation {
     Write { at: usize, offset: u64, data: Vec<u8> },
     SetLength { at: usize, length: u64 },
     Sync { at: usize },
+    Space(space::Call),
     Truncate { path: PathBuf, length: u64 },
     Make { path: PathBuf, mode: u32 },
     Fifo { path: PathBuf },
@@ -60,6 +63,9 @@ fn random_path(random: &mut Random) -> PathBuf {
 fn random_operation(random: &mut Random, open: usize) -> Operation {
     let path = random_path(random);
     let at = if open == 0 { 0 } else { random.below(open as u64) as usize };
+    if random.below(10) == 0 {
+        return Operation::Space(space::random_call(random, (open > 0).then_some(at)));
+    }
     let kind = random.below(100);
     let needs_file = (20..52).contains(&kind);
     if needs_file && open == 0 {
@@ -164,6 +170,7 @@ impl Side<'_> {
             }
             Operation::Write { at, offset, data } => self.open[*at].write_all_at(data, *offset).map(nothing),
             Operation::SetLength { at, length } => self.open[*at].set_len(*length).map(nothing),
+            Operation::Space(call) => self.attempt_space(call),
             Operation::Sync { at } => self.open[*at].sync_all().map(nothing),
             Operation::Truncate { path, length } => {
                 let path = c_path(&at(path));

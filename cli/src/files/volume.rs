@@ -82,9 +82,22 @@ impl Source for VolumeTree<'_> {
     async fn read(&self, file: &InodePath, to: &mut impl Sink) -> Result<(), Failure> {
         let failed = |error: FsError| Failure::in_volume(&file.path, &error);
         let flags = OpenFlags { read: true, ..OpenFlags::default() };
-        let (handle, _) = self.volume.open(file.ino, flags).await.map_err(failed)?;
+        let (handle, attr) = self.volume.open(file.ino, flags).await.map_err(failed)?;
         let mut offset = 0;
         let read = loop {
+            // A large hole is skipped without being read. The last byte is always read, which shows where the file ends.
+            if attr.holes > 0 && offset < attr.size {
+                let next = match self.volume.seek(&handle, offset, farshore_types::SeekTarget::Data).await {
+                    Ok(next) => next.unwrap_or(u64::MAX).min(attr.size - 1),
+                    Err(error) => break Err(failed(error)),
+                };
+                if next > offset
+                    && let Err(failure) = to.skip(next - offset).await
+                {
+                    break Err(failure);
+                }
+                offset = next;
+            }
             match self.volume.read(&handle, offset, IO_SIZE as u32).await.map_err(failed) {
                 Ok(buf) if buf.is_empty() => break Ok(()),
                 Ok(buf) => {

@@ -5,6 +5,7 @@ use super::{Cause, FileStream, FileSystem, Metadata, Result};
 use crate::error::{FsError, FsErrorKind};
 use crate::volume::FileHandle;
 use bytes::Bytes;
+use farshore_types::SeekTarget;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -64,6 +65,24 @@ impl File {
             Ok(())
         });
         resized.await
+    }
+
+    /// Makes `len` bytes from `offset` on a hole, which reads as zeros and takes no space. The file keeps its length, and must be open for
+    /// writing. Earlier writes are committed first. Fails with `EOPNOTSUPP` on a volume of version 1.
+    pub async fn punch_hole(&self, offset: u64, len: u64) -> Result<()> {
+        let file = self.clone();
+        let punch = async move { Ok(file.0.fs.volume.punch(file.handle(), offset, len, false).await?) };
+        self.0.fs.calls.spawn_write(self.call("punch_hole"), punch).await
+    }
+
+    /// The first byte of data at or after `offset`, as `SEEK_DATA` of lseek(2) finds it; `None` if only holes follow.
+    pub async fn seek_data(&self, offset: u64) -> Result<Option<u64>> {
+        self.call("seek_data").run(async { Ok(self.0.fs.volume.seek(self.handle(), offset, SeekTarget::Data).await?) }).await
+    }
+
+    /// The first byte of a hole at or after `offset`, or else the end of the file; `None` if `offset` is not inside the file.
+    pub async fn seek_hole(&self, offset: u64) -> Result<Option<u64>> {
+        self.call("seek_hole").run(async { Ok(self.0.fs.volume.seek(self.handle(), offset, SeekTarget::Hole).await?) }).await
     }
 
     /// Uploads and commits all written data, as fsync(2) does. It is durable when this returns `Ok`.

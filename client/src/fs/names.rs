@@ -77,19 +77,26 @@ impl FileSystem {
         self.rename_with(from, to, RenameMode::Replace).await
     }
 
-    /// As [`rename`](Self::rename), but it can also refuse to replace, or exchange the two names, as renameat2(2) does.
+    /// As [`rename`](Self::rename), but it can also refuse to replace, exchange the two names, or leave a whiteout, as renameat2(2) does.
+    /// Only root may give the whiteout another owner than the caller.
     pub async fn rename_with(&self, from: impl AsRef<Path>, to: impl AsRef<Path>, mode: RenameMode) -> Result<()> {
         let to = to.as_ref().to_owned();
         self.on_path("rename", from.as_ref(), |fs, from| async move { fs.move_name(&from, &to, mode).await }).await
     }
 
     async fn move_name(&self, from: &Path, to: &Path, mode: RenameMode) -> Step<()> {
+        if let RenameMode::Whiteout { uid, gid, .. } = mode
+            && self.caller.uid() != 0
+            && (uid, gid) != (self.caller.uid(), self.caller.gid())
+        {
+            return Err(Cause::NotPermitted("only root may give a whiteout another owner"));
+        }
         let (old, moved) = self.removable(from).await?;
         let (new, replaced) = self.entry(to).await?;
         if names_directory(to) && moved.kind != NodeKind::Directory && mode != RenameMode::Exchange {
             return Err(Cause::refused(ErrorKind::NotDirectory, "the new path ends in a slash"));
         }
-        let replaced = replaced.ok().filter(|_| mode != RenameMode::NoReplace);
+        let replaced = replaced.ok().filter(|_| !mode.keeps_target());
         match &replaced {
             Some(replaced) => self.caller.check_remove(&new.directory, replaced)?,
             None => self.caller.check_create(&new.directory)?,

@@ -181,7 +181,23 @@ impl Filesystem for Adapter {
         reply: ReplyCreate,
     ) {
         self.timed(Operation::Create, request, parent, || {
-            self.shared.create(request, ino(parent), bytes(name), mode, OpenFlags(flags), reply)
+            self.shared.create(request, ino(parent), Some(bytes(name)), mode, OpenFlags(flags), reply)
+        });
+    }
+
+    fn tmpfile(
+        &self,
+        request: &Request,
+        parent: INodeNo,
+        mode: u32,
+        _umask: u32,
+        flags: i32,
+        _: bool,
+        _: Owner,
+        reply: ReplyCreate,
+    ) {
+        self.timed(Operation::Create, request, parent, || {
+            self.shared.create(request, ino(parent), None, mode, OpenFlags(flags), reply)
         });
     }
 
@@ -264,6 +280,10 @@ impl Filesystem for Adapter {
         self.timed(Operation::Statfs, request, number, || self.shared.statfs(request, reply));
     }
 
+    fn lseek(&self, request: &Request, number: INodeNo, handle: FileHandle, offset: i64, whence: i32, reply: ReplyLseek) {
+        trace("lseek", request, number, || self.shared.lseek(request, handle, offset, whence, reply));
+    }
+
     fn fallocate(
         &self,
         request: &Request,
@@ -277,7 +297,7 @@ impl Filesystem for Adapter {
         self.timed(Operation::Fallocate, request, number, || self.shared.fallocate(request, handle, offset, length, mode, reply));
     }
 
-    // After the first ENOSYS, the kernel no longer sends these requests. It does seek and copy itself, and refuses
+    // After the first ENOSYS, the kernel no longer sends these requests. It copies by itself, and refuses
     // extended attributes.
 
     fn setxattr(&self, request: &Request, number: INodeNo, _: &OsStr, _: &[u8], _flags: i32, _position: u32, reply: ReplyEmpty) {
@@ -294,10 +314,6 @@ impl Filesystem for Adapter {
 
     fn removexattr(&self, request: &Request, number: INodeNo, _: &OsStr, reply: ReplyEmpty) {
         trace("removexattr", request, number, || reply.fail(Errno::ENOSYS));
-    }
-
-    fn lseek(&self, request: &Request, number: INodeNo, _: FileHandle, _offset: i64, _whence: i32, reply: ReplyLseek) {
-        trace("lseek", request, number, || reply.fail(Errno::ENOSYS));
     }
 
     fn ioctl(

@@ -64,7 +64,7 @@ pub(super) fn file_attr(attr: &Attr) -> FileAttr {
     FileAttr {
         ino: INodeNo(attr.ino.0),
         size: attr.size,
-        blocks: attr.size.div_ceil(STAT_BLOCK),
+        blocks: attr.allocated().div_ceil(STAT_BLOCK),
         atime: system_time(attr.atime),
         mtime: system_time(attr.mtime),
         ctime,

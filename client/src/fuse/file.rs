@@ -141,11 +141,12 @@ impl Shared {
         self.answer_or(request, reply, work, done, move |(number, _)| shared.release_abandoned(number));
     }
 
+    /// Without a name, it creates a file for `O_TMPFILE`.
     pub(super) fn create(
         self: &Arc<Self>,
         request: &Request,
         parent: Ino,
-        name: Vec<u8>,
+        name: Option<Vec<u8>>,
         mode: u32,
         flags: OpenFlags,
         reply: ReplyCreate,
@@ -155,7 +156,10 @@ impl Shared {
         let (wanted, appends_here) = open_flags(flags, uid);
         let work = async move {
             let mode = (mode & MODE_BITS) as u16;
-            let made = shared.volume.create(parent, &name, mode, (uid, gid), wanted).await;
+            let made = match name {
+                Some(name) => shared.volume.create(parent, &name, mode, (uid, gid), wanted).await,
+                None => shared.volume.create_unnamed(parent, mode, (uid, gid), wanted).await,
+            };
             let (handle, attr) = made.map_err(|error| {
                 // Another client created the name after the kernel had looked it up. Without O_EXCL the kernel must
                 // look it up again and open the existing file, with the permission checks that this needs.
@@ -224,30 +228,6 @@ impl Shared {
                 Err(errno) => reply.fail(errno),
             }
         });
-    }
-
-    /// Makes a file longer, or with `FALLOC_FL_KEEP_SIZE` does nothing, since there is nothing to reserve. If this were refused, the C
-    /// library would write a byte into every 4 KiB instead.
-    pub(super) fn fallocate(
-        self: &Arc<Self>,
-        request: &Request,
-        handle: FileHandle,
-        offset: u64,
-        length: u64,
-        mode: i32,
-        reply: ReplyEmpty,
-    ) {
-        let end = match mode {
-            0 => offset.saturating_add(length),
-            libc::FALLOC_FL_KEEP_SIZE => 0,
-            _ => return reply.fail(Errno::ENOTSUP),
-        };
-        let shared = self.clone();
-        let work = async move {
-            let file = shared.file(handle)?;
-            shared.volume.extend(&file.handle, end).await.map_err(errno)
-        };
-        self.answer(request, reply, work, |reply, ()| reply.ok());
     }
 
     /// Waits for new files that the mount has not sent yet. All other changes of names were durable before they were

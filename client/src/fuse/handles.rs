@@ -40,6 +40,10 @@ impl<T> Table<T> {
         self.open.locked().get(&number).cloned()
     }
 
+    pub fn any(&self, is_wanted: impl Fn(&T) -> bool) -> bool {
+        self.open.locked().values().any(|thing| is_wanted(thing))
+    }
+
     pub fn remove(&self, number: u64) -> Option<Arc<T>> {
         self.open.locked().remove(&number)
     }

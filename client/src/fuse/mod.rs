@@ -42,6 +42,7 @@ mod ending;
 mod file;
 mod flags;
 mod handles;
+mod holes;
 mod kernel;
 mod kernel_cache;
 mod mount;

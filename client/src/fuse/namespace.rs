@@ -31,11 +31,14 @@ fn node_of(mode: u32, rdev: u32) -> Option<NewNode> {
 }
 
 /// Converts the flags of renameat2; `None` for unknown or contradictory flags.
-fn rename_mode(flags: RenameFlags) -> Option<RenameMode> {
+fn rename_mode(flags: RenameFlags, (uid, gid): (u32, u32)) -> Option<RenameMode> {
+    const KEEPING_WHITEOUT: u32 = libc::RENAME_WHITEOUT | libc::RENAME_NOREPLACE;
     match flags.bits() {
         0 => Some(RenameMode::Replace),
         libc::RENAME_NOREPLACE => Some(RenameMode::NoReplace),
         libc::RENAME_EXCHANGE => Some(RenameMode::Exchange),
+        libc::RENAME_WHITEOUT => Some(RenameMode::Whiteout { replace: true, uid, gid }),
+        KEEPING_WHITEOUT => Some(RenameMode::Whiteout { replace: false, uid, gid }),
         _ => None,
     }
 }
@@ -202,8 +205,13 @@ impl Shared {
         flags: RenameFlags,
         reply: ReplyEmpty,
     ) {
-        let Some(mode) = rename_mode(flags) else { return reply.fail(Errno::EINVAL) };
-        self.change_names(request, Op::Rename { parent, name, new_parent, new_name, mode }, reply);
+        let Some(mode) = rename_mode(flags, super::caller::ids(request)) else { return reply.fail(Errno::EINVAL) };
+        let op = Op::Rename { parent, name, new_parent, new_name, mode };
+        // A file system that lacks a flag answers EINVAL, and an overlay relies on that.
+        if op.since() > farshore_types::FIRST_VERSION && !self.volume.session().knows(op.since()) {
+            return reply.fail(Errno::EINVAL);
+        }
+        self.change_names(request, op, reply);
     }
 
     pub(super) fn link(self: &Arc<Self>, request: &Request, ino: Ino, new_parent: Ino, new_name: Vec<u8>, reply: ReplyEntry) {
@@ -239,11 +247,13 @@ mod tests {
 
     #[test]
     fn rename_flags_are_honoured_or_refused() {
+        let rename_mode = |flags| rename_mode(flags, (1, 2));
         assert_eq!(rename_mode(RenameFlags::empty()), Some(RenameMode::Replace));
         assert_eq!(rename_mode(RenameFlags::RENAME_NOREPLACE), Some(RenameMode::NoReplace));
         assert_eq!(rename_mode(RenameFlags::RENAME_EXCHANGE), Some(RenameMode::Exchange));
         assert_eq!(rename_mode(RenameFlags::RENAME_NOREPLACE | RenameFlags::RENAME_EXCHANGE), None);
-        assert_eq!(rename_mode(RenameFlags::RENAME_WHITEOUT), None);
+        assert_eq!(rename_mode(RenameFlags::RENAME_WHITEOUT), Some(RenameMode::Whiteout { replace: true, uid: 1, gid: 2 }));
+        assert_eq!(rename_mode(RenameFlags::RENAME_WHITEOUT | RenameFlags::RENAME_EXCHANGE), None);
     }
 
     #[test]

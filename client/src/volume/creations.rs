@@ -297,6 +297,7 @@ impl Creations {
             Query::Open { ino } | Query::Slices { ino, .. } | Query::PathOf { ino } | Query::ReadLink { ino } => {
                 creation.inode.ino == *ino
             }
+            Query::Seek { ino, .. } => creation.inode.ino == *ino,
             Query::Close { .. } | Query::StatFs | Query::NextMerge | Query::Sources { .. } | Query::Endangered { .. } => false,
         };
         let _ = self.wait_where(concerns).await;

@@ -10,7 +10,7 @@ use crate::error::{FsError, FsErrorKind};
 use crate::read::Readahead;
 use crate::write::{Committed, WriteOffset};
 use bytes::Bytes;
-use farshore_types::{Attr, ErrorKind, Ino, MAX_FILE_SIZE, NewNode, NodeKind, Op, Query, Timestamp};
+use farshore_types::{Attr, ErrorKind, Ino, MAX_FILE_SIZE, NewNode, NodeKind, Op, Query, SeekTarget, Timestamp};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -48,7 +48,7 @@ struct HandleInner {
 }
 
 impl FileHandle {
-    fn new(inode: Arc<OpenInode>, flags: OpenFlags, history: u64) -> FileHandle {
+    pub(super) fn new(inode: Arc<OpenInode>, flags: OpenFlags, history: u64) -> FileHandle {
         let (ahead, in_flight, released) = Default::default();
         if flags.write {
             inode.add_writable_handle();
@@ -201,7 +201,7 @@ impl Volume {
     }
 
     /// Fails if so many bytes cannot be written through this handle.
-    fn check_write(&self, handle: &FileHandle, offset: u64, length: usize) -> Result<(), FsError> {
+    pub(super) fn check_write(&self, handle: &FileHandle, offset: u64, length: usize) -> Result<(), FsError> {
         let context = || format!("write to {}", handle.ino());
         self.writable(context)?;
         self.valid(handle)?;
@@ -224,8 +224,8 @@ impl Volume {
         }
     }
 
-    /// Changes the length of an open inode, after earlier writes were committed.
-    async fn resize(&self, inode: &OpenInode, op: Op, context: impl Fn() -> String) -> Result<Attr, FsError> {
+    /// Changes the length or the holes of an open inode, after earlier writes were committed.
+    pub(super) async fn resize(&self, inode: &OpenInode, op: Op, context: impl Fn() -> String) -> Result<Attr, FsError> {
         let change = async {
             inode.begin().await?;
             let answer = self.session.call(op).await;
@@ -330,12 +330,17 @@ impl Volume {
         }
         let Some(inode) = self.open.get(attr.ino) else { return attr };
         let (end, (modified, is_dirty), dirty) = (inode.writer.dirty_end(), inode.writer.modified(), inode.dirty_attributes());
+        let buffered = inode.writer.uncommitted_bytes();
         // A commit may have taken data out of the buffer after the cluster had answered. The cache then has the newer attributes.
         if let Some(committed) = self.cache().last_known(attr.ino).filter(|known| known.version > attr.version) {
             attr = committed;
         }
         if is_dirty {
+            // Buffered bytes count as new data, since only the cluster knows which of them lie over older ones.
+            let allocated = attr.allocated() + buffered;
             attr.size = attr.size.max(end);
+            let counts_holes = self.session.knows(Query::Seek { ino: attr.ino, offset: 0, target: SeekTarget::Hole }.since());
+            attr.holes = if counts_holes { attr.size.saturating_sub(allocated) } else { 0 };
             attr.ctime = attr.ctime.max(Timestamp::from_log_time(modified));
             attr.mtime = attr.ctime;
         }

@@ -19,6 +19,7 @@ mod content;
 mod creations;
 mod files;
 mod flusher;
+mod holes;
 mod home;
 mod merging;
 mod namespace;
@@ -28,6 +29,7 @@ mod sources;
 mod stall_monitor;
 mod stranded;
 mod table;
+mod unnamed;
 
 pub use at_once::{ReadBuffer, ReadData};
 pub use attributes::SetAttr;

@@ -174,6 +174,7 @@ impl Volume {
     pub async fn link(&self, ino: Ino, new_parent: Ino, new_name: &[u8]) -> Result<Attr, FsError> {
         let context = || format!("link {ino} as {} in {new_parent}", Named(new_name));
         self.writable(context)?;
+        self.commit_unnamed(ino).await?;
         self.change_attr(Op::Link { ino, new_parent, new_name: new_name.to_vec() }, context).await
     }
 

@@ -15,6 +15,7 @@ mod paths;
 mod permissions;
 mod regions;
 mod server;
+mod space;
 mod staged;
 mod steps;
 mod times;

@@ -111,6 +111,7 @@ impl Apply<'_> {
         }
         // A slice's time that equals the file's mtime takes no space in the inode's row.
         let time = self.now.to_log_time().unwrap_or(self.header.time);
+        let tally = self.tally_commit(ino, size, inode.holes, &new)?;
         let mut lists = Lists::new();
         for slice in new {
             self.consume_slice(session, window, slice.id)?;
@@ -135,6 +136,7 @@ impl Apply<'_> {
             size = size.max(start + u64::from(slice.size));
         }
         inode.body = Body::File { size, inline };
+        self.recount(ino, &mut inode, tally)?;
         self.put_written(ino, inode, clear_set_id)
     }
 

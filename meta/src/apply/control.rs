@@ -100,6 +100,8 @@ impl Apply<'_> {
             btime: self.birth_time(),
             flags: InodeFlags::NONE,
             cuts: Vec::new(),
+            holes: 0,
+            unnamed: None,
         };
         self.put_inode(Ino::ROOT, &root)?;
         self.charge(0, 1)?;

@@ -32,6 +32,8 @@ fn inode(body: Body, nlink: u32) -> Inode {
         btime: None,
         flags: InodeFlags::NONE,
         cuts: Vec::new(),
+        holes: 0,
+        unnamed: None,
     }
 }
 

@@ -94,6 +94,8 @@ impl Apply<'_> {
             _ => return Err(ErrorKind::InvalidArgument.into()),
         }
         let origin = self.origin(session)?;
+        // A merge may store zeros in place of small holes.
+        let tally = if inode.holes > 0 { self.tally(ino, [chunk])? } else { None };
         self.consume_slice(session, window, slice.id)?;
         if let Some(views) = views {
             self.record_copy((ino, slice.id), &merge.ranges, &views, last)?;
@@ -109,6 +111,7 @@ impl Apply<'_> {
         self.extents_changed(ino, chunk, true);
         self.add_slice(&slice, origin, SliceLocation::new(ino, Some(ExtentKey { chunk, order: last })))?;
         inode.body = Body::File { size, inline };
+        self.recount(ino, &mut inode, tally)?;
         self.put_inode(ino, &inode)?;
         self.touch(Touched::Slices(ino));
         Ok(Reply::Attr(inode.attr(ino)))

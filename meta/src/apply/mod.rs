@@ -8,6 +8,7 @@ mod at_end;
 mod content;
 mod control;
 mod handover;
+mod holes;
 mod issue;
 mod jobs;
 mod lease;

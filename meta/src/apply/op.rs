@@ -8,7 +8,8 @@ use crate::key;
 use crate::kv::StorageError;
 use crate::row::{Dentry, Window};
 use crate::txn::SharedRead;
-use farshore_types::{ErrorKind, Ino, MAX_NAME, Op, Reply, SessionId};
+use crate::unnamed::Unnamed;
+use farshore_types::{ErrorKind, Ino, MAX_NAME, NewNode, Op, Reply, Sequence, SessionId};
 use std::slice::from_ref;
 
 /// Most links to one inode, inclusive. A directory has 2, and one more for each subdirectory.
@@ -60,6 +61,13 @@ impl Apply<'_> {
             Op::Lock { ino, lock, action } => self.lock(session, *ino, *lock, *action),
             Op::Merge(merge) => self.merge(session, window, merge),
             Op::Salvage(salvage) => self.salvage(session, window, salvage),
+            Op::Punch { ino, offset, length, extend, clear_set_id } => {
+                self.punch(*ino, (*offset, *length), *extend, *clear_set_id)
+            }
+            Op::MakeUnnamed { parent, mode, uid, gid } => {
+                let new = NewInode { node: &NewNode::File, mode: *mode, uid: *uid, gid: *gid, number: None, holder: None };
+                self.make_unnamed(*parent, &new, Unnamed { session, sequence: Sequence(window.high.0 + 1) })
+            }
             Op::Extend { ino, size } => self.extend(*ino, *size),
             Op::UseBucket { bucket } => self.use_bucket(session, window, *bucket),
             Op::ShareSlices { source, ino, ranges, clear_set_id } => self.share_slices(*source, *ino, ranges, *clear_set_id),

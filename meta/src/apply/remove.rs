@@ -44,9 +44,9 @@ impl Apply<'_> {
         Ok(inode.attr(ino))
     }
 
-    /// Marks an inode that lost its last name as an orphan. It keeps its content until a purge, since only the leader knows
+    /// Marks an inode that has no name as an orphan. It keeps its content until a purge, since only the leader knows
     /// which sessions have it open.
-    fn orphan(&mut self, ino: Ino) -> Result<(), StorageError> {
+    pub(super) fn orphan(&mut self, ino: Ino) -> Result<(), StorageError> {
         self.txn.put(&key::orphan(ino), encode(&()))?;
         self.event(Event::Orphaned(ino));
         Ok(())
@@ -63,7 +63,7 @@ impl Apply<'_> {
         assert_eq!(inode.nlink, 0, "an orphan has no name");
         self.purge_xattrs(ino, inode.flags)?;
         if let Body::File { mut inline, .. } = inode.body {
-            self.cut(ino, 0, &mut inline, &mut Vec::new())?;
+            self.cut(ino, (0, None), &mut inline, &mut Vec::new())?;
         }
         self.txn.delete(&orphan)?;
         self.txn.delete(&key::inode(ino))?;

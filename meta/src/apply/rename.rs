@@ -1,12 +1,13 @@
-//! Rename, with the modes of renameat2: replace, no-replace and exchange.
+//! Rename, with the modes of renameat2: replace, no-replace, exchange and whiteout.
 
 use super::op::{MAX_LINKS, check_name};
+use super::tree::NewInode;
 use super::{Apply, Fail};
 use crate::change::Touched;
 use crate::inode::Inode;
 use crate::kv::{Space, StorageError};
 use crate::row::Dentry;
-use farshore_types::{ErrorKind, Ino, NodeKind, RenameMode, Reply};
+use farshore_types::{ErrorKind, Ino, NewNode, NodeKind, RenameMode, Reply};
 
 /// Most ancestors that a rename checks. Moving a directory to a deeper parent fails.
 pub const MAX_DEPTH: usize = 65_536;
@@ -41,11 +42,18 @@ impl Apply<'_> {
             self.check_removable(parents.to(), target)?;
         }
         match (mode, target) {
-            (RenameMode::NoReplace, Some(_)) => Err(ErrorKind::Exists.into()),
+            (_, Some(_)) if mode.keeps_target() => Err(ErrorKind::Exists.into()),
             (RenameMode::Exchange, None) => Err(ErrorKind::NotFound.into()),
             // Both names refer to one inode: POSIX requires that rename does nothing.
             (_, Some(target)) if target.ino == source.ino => Ok(Reply::Done),
             (RenameMode::Exchange, Some(target)) => self.exchange(old, new, source, target, parents),
+            (RenameMode::Whiteout { uid, gid, .. }, target) => {
+                // With a free inode number, nothing can refuse the whiteout once the name has moved.
+                self.first_id(self.header.next_ino, 1, 1)?;
+                let reply = self.replace(old, new, source, target, parents)?;
+                let whiteout = NewInode { node: &NewNode::CharDevice(0), mode: 0, uid, gid, number: None, holder: None };
+                self.make(old.0, old.1, &whiteout).map(|_| reply)
+            }
             (_, target) => self.replace(old, new, source, target, parents),
         }
     }

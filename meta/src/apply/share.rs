@@ -40,6 +40,7 @@ impl Apply<'_> {
         if self.check_ranges(source, ranges)? {
             inode.flags.set(InodeFlags::PARTIAL_SLICES, true);
         }
+        let tally = self.tally(ino, ranges.iter().map(|shared| shared.chunk))?;
         // All references count before any extent is removed, because one range may cover the extent whose slice another one shares.
         let first = self.next_order();
         for (shared, sub) in ranges.iter().zip(first.sub..).filter(|(shared, _)| shared.slice != SliceId::HOLE) {
@@ -62,6 +63,7 @@ impl Apply<'_> {
             size = size.max(start_of(shared) + u64::from(range.length));
         }
         inode.body = Body::File { size, inline };
+        self.recount(ino, &mut inode, tally)?;
         self.put_written(ino, inode, clear_set_id)
     }
 

@@ -106,6 +106,7 @@ impl Apply<'_> {
             Op::Unlink { .. }
             | Op::Rmdir { .. }
             | Op::Rename { .. }
+            | Op::Punch { .. }
             | Op::CommitAppend { .. }
             | Op::Merge(_)
             | Op::Salvage(_) => false,
@@ -117,6 +118,7 @@ impl Apply<'_> {
             Op::Truncate { ino, size } => !matches!(self.inode(*ino)?.body, Body::File { size: now, .. } if now > *size),
             Op::Make { .. }
             | Op::MakeAs { .. }
+            | Op::MakeUnnamed { .. }
             | Op::Link { .. }
             | Op::Extend { .. }
             | Op::CommitSlices { .. }

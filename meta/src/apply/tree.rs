@@ -9,6 +9,7 @@ use crate::key;
 use crate::kv::{Space, StorageError};
 use crate::row::{Dentry, encode, key_id};
 use crate::txn::SharedRead;
+use crate::unnamed::Unnamed;
 use farshore_types::{ErrorKind, Ino, InodeFlags, MAX_SYMLINK, NewNode, NodeKind, Reply, SET_GID, SessionId};
 
 /// All bits that a mode may have.
@@ -30,7 +31,7 @@ pub(super) struct NewInode<'a> {
 
 impl Apply<'_> {
     pub(super) fn make(&mut self, parent: Ino, name: &[u8], new: &NewInode) -> Result<Reply, Fail> {
-        let NewInode { node, mode, uid, gid, number, holder } = *new;
+        let NewInode { node, number, holder, .. } = *new;
         check_name(name)?;
         let body = new_body(node, holder)?;
         let mut dir = self.directory(parent)?;
@@ -50,18 +51,52 @@ impl Apply<'_> {
             Some((session, ino_range)) => self.txn.put(&key::ino_range(session), encode(&ino_range))?,
             None => self.header.next_ino += 1,
         }
+        let mut inode = self.new_inode((parent, &dir), new, body);
+        self.inherit_acls((parent, &dir), ino, &mut inode)?;
+        self.put_new_inode(ino, &inode)?;
+        dir.nlink += u32::from(is_directory);
+        self.put_modified(parent, dir)?;
+        self.charge(0, 1)?;
+        Ok(Reply::Attr(inode.attr(ino)))
+    }
+
+    /// Creates a file without a name. The directory does not change, so another session's lease on it is no obstacle.
+    pub(super) fn make_unnamed(&mut self, parent: Ino, new: &NewInode, unnamed: Unnamed) -> Result<Reply, Fail> {
+        let dir = self.inode(parent)?;
+        if !dir.is_directory() {
+            return Err(ErrorKind::NotDirectory.into());
+        }
+        if dir.nlink == 0 {
+            return Err(ErrorKind::NotFound.into());
+        }
+        let ino = Ino(self.first_id(self.header.next_ino, 1, 1)?);
+        self.header.next_ino += 1;
+        // The directory may be purged while the file is open, and the file must stay inside the client's root.
+        let home = self.grant.filter(|grant| grant.is_confined()).map_or(parent, |grant| grant.root);
+        let named = self.new_inode((home, &dir), new, Body::File { size: 0, inline: None });
+        let mut inode = Inode { nlink: 0, unnamed: Some(unnamed), ..named };
+        self.inherit_acls((parent, &dir), ino, &mut inode)?;
+        self.put_new_inode(ino, &inode)?;
+        self.orphan(ino)?;
+        self.charge(0, 1)?;
+        Ok(Reply::Attr(inode.attr(ino)))
+    }
+
+    /// A new inode, with what it inherits from its directory.
+    fn new_inode(&self, (parent, dir): (Ino, &Inode), new: &NewInode, body: Body) -> Inode {
+        let NewInode { node, mode, uid, gid, .. } = *new;
         let inherits = dir.mode & SET_GID != 0;
         let mode = match node {
             NewNode::Symlink(_) => SYMLINK_MODE,
             NewNode::Directory if inherits => mode & MODE_BITS | SET_GID,
             _ => mode & MODE_BITS,
         };
-        let mut inode = Inode {
+        Inode {
             body,
             mode,
             uid,
             gid: if inherits { dir.gid } else { gid },
-            nlink: if is_directory { 2 } else { 1 },
+            nlink: if *node == NewNode::Directory { 2 } else { 1 },
             parent,
             version: self.index,
             ctime: self.now,
@@ -70,13 +105,9 @@ impl Apply<'_> {
             btime: self.birth_time(),
             flags: InodeFlags::NONE,
             cuts: Vec::new(),
-        };
-        self.inherit_acls((parent, &dir), ino, &mut inode)?;
-        self.put_new_inode(ino, &inode)?;
-        dir.nlink += u32::from(is_directory);
-        self.put_modified(parent, dir)?;
-        self.charge(0, 1)?;
-        Ok(Reply::Attr(inode.attr(ino)))
+            holes: 0,
+            unnamed: None,
+        }
     }
 
     pub(super) fn unlink(&mut self, parent: Ino, name: &[u8]) -> Result<Reply, Fail> {
@@ -120,8 +151,8 @@ impl Apply<'_> {
             return Err(ErrorKind::Exists.into());
         }
         inode.check_change(false)?;
-        if inode.nlink == 0 {
-            // The leader may have proposed a purge already, so a new name must not revive the inode.
+        if inode.nlink == 0 && inode.unnamed.is_none() {
+            // As on a local disk, a file that has lost its last name gets no new one.
             return Err(ErrorKind::NotFound.into());
         }
         if inode.nlink >= MAX_LINKS {
@@ -130,7 +161,13 @@ impl Apply<'_> {
         if inode.nlink == 1 {
             self.count_link(ino, inode.parent, true)?;
         }
-        self.count_link(ino, new_parent, true)?;
+        if inode.unnamed.take().is_some() {
+            // A purge that the leader has proposed already ignores an inode that is no orphan.
+            self.txn.delete(&key::orphan(ino))?;
+            inode.parent = new_parent;
+        } else {
+            self.count_link(ino, new_parent, true)?;
+        }
         inode.nlink += 1;
         inode.changed(self.now, self.index);
         self.put_inode(ino, &inode)?;

@@ -1,4 +1,4 @@
-//! Changes a file's length, and removes the extents that a truncation or a purge cuts off.
+//! Changes a file's length, and removes the extents that a truncation, a punch or a purge cuts off.
 //!
 //! An entry removes as many as its budget allows. If some are left, the inode records the [`Cut`], which hides them, and the job
 //! [`JobId::Reclaim`] removes them. The extents of a purged file need no cut, since it has no inode through which to read them.
@@ -15,8 +15,8 @@ use crate::slice_index::ExtentKey;
 use crate::txn::SharedRead;
 use farshore_types::{CHUNK_SIZE, ErrorKind, ExtentOrder, Ino, InodeFlags, JobId, MAX_FILE_SIZE, Reply};
 
-/// Most cuts of one file that wait for its job. A cut replaces those at the same or a greater length, so only truncations to growing
-/// lengths add up. At this bound a truncation removes all its extents at once.
+/// Most cuts of one file that wait for its job. A cut replaces those that it includes, so only punches of different ranges and
+/// truncations to growing lengths add up. At this bound a cut removes all its extents at once.
 pub const MAX_CUTS: usize = 64;
 
 impl Apply<'_> {
@@ -31,18 +31,22 @@ impl Apply<'_> {
 
     pub(super) fn truncate(&mut self, ino: Ino, size: u64) -> Result<Reply, Fail> {
         let mut inode = self.inode(ino)?;
-        let (old_size, mut inline) = take_content(&mut inode)?;
+        let (old_size, _) = take_content(&mut inode.clone())?;
         inode.check_change(true)?;
         if size > MAX_FILE_SIZE {
             return Err(ErrorKind::FileTooLarge.into());
         }
         if size < old_size {
-            self.cut(ino, size, &mut inline, &mut inode.cuts)?;
+            let from = self.before_cut(ino, &mut inode, size)?;
+            let (_, mut inline) = take_content(&mut inode)?;
+            self.cut(ino, (from, None), &mut inline, &mut inode.cuts)?;
+            inode.body = Body::File { size, inline };
+        } else {
+            self.grow(ino, &mut inode, size)?;
         }
         if size == 0 {
             inode.flags.set(InodeFlags::PARTIAL_SLICES, false);
         }
-        inode.body = Body::File { size, inline };
         self.clear_capability(ino, &mut inode)?;
         inode.modified(self.now, self.index);
         self.put_inode(ino, &inode)?;
@@ -51,17 +55,17 @@ impl Apply<'_> {
     }
 
     /// Cuts off the extents that lie wholly beyond `size`, and puts a hole over the rest of those that reach beyond it. The hole
-    /// makes the cut bytes read as zeros if the file grows again.
+    /// makes the cut bytes read as zeros if the file grows again. With `end`, it cuts off only the chunks below that one.
     pub(super) fn cut(
         &mut self,
         ino: Ino,
-        size: u64,
+        (size, end): (u64, Option<u32>),
         inline: &mut Option<InlineExtent>,
         cuts: &mut Vec<Cut>,
     ) -> Result<(), StorageError> {
         let chunk = u32::try_from(size / CHUNK_SIZE).expect("bounded by MAX_FILE_SIZE");
         let position = u32::try_from(size % CHUNK_SIZE).expect("bounded by CHUNK_SIZE");
-        cuts.retain(|earlier| earlier.size < size);
+        cuts.retain(|earlier| !Cut { size, before: earlier.before, end }.includes(earlier));
         let is_full = cuts.len() == MAX_CUTS;
         if is_full {
             self.budget = usize::MAX;
@@ -70,8 +74,8 @@ impl Apply<'_> {
             self.cut_inline(ino, inline)?;
         }
         let mut reach = inline.as_ref().filter(|_| chunk == 0).map_or(0, |inline| inline.length);
-        let cut = Cut { size, before: self.next_order() };
-        let rest = self.remove_extents(ino, ExtentKey { chunk, order: ExtentOrder::INLINE }, |key, extent| {
+        let cut = Cut { size, before: self.next_order(), end };
+        let rest = self.remove_extents(ino, (ExtentKey { chunk, order: ExtentOrder::INLINE }, end), |key, extent| {
             let goes = cut.removes(key, extent.position);
             if !goes && !extent.is_hole() {
                 reach = reach.max(extent.position + extent.length);
@@ -121,7 +125,7 @@ impl Apply<'_> {
         let goes = |key, extent: &Extent| inode.as_ref().is_none_or(|inode| inode.has_cut_off(key, extent));
         // A later truncation may have done the job's work.
         let is_done = inode.as_ref().is_some_and(|inode| inode.cuts.is_empty());
-        if !is_done && let Some(rest) = self.remove_extents(ino, from, goes)? {
+        if !is_done && let Some(rest) = self.remove_extents(ino, (from, None), goes)? {
             return self.txn.put(&job, encode(&rest));
         }
         self.txn.delete(&job)?;
@@ -129,15 +133,16 @@ impl Apply<'_> {
     }
 
     /// Removes those of a file's extents from the key `from` on for which `goes` is true, until the budget is spent. Returns the key at
-    /// which to go on, or `None` at the file's end.
+    /// which to go on, or `None` at the chunk `end` or the file's end.
     fn remove_extents(
         &mut self,
         ino: Ino,
-        from: ExtentKey,
+        (from, end): (ExtentKey, Option<u32>),
         mut goes: impl FnMut(ExtentKey, &Extent) -> bool,
     ) -> Result<Option<ExtentKey>, StorageError> {
         let (mut page, mut rest, mut left) = (Vec::new(), None, self.budget);
-        for row in self.txn.rows(&key::extent(ino, from.chunk, from.order), &key::extents(ino).end())? {
+        let to = end.map_or(key::extents(ino).end(), |end| key::chunk(ino, end));
+        for row in self.txn.rows(&key::extent(ino, from.chunk, from.order), &to)? {
             let (key, value) = row?;
             let (chunk, order) = extent_key(key)?;
             let at = ExtentKey { chunk, order };

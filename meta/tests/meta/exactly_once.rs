@@ -54,6 +54,8 @@ fn every_verb(h: &mut History<Memory>) -> Vec<Op> {
         Op::ReportStaged { staging: Uuid([9; 16]), data: Some(staged_data()) },
         append(grown, slice(SliceId(id.0 + 9), 0, 0, 15), SliceId(id.0 + 8)),
         Op::Merge(merge),
+        punch(file, 2, 3),
+        make_unnamed(dir),
         Op::Extend { ino: file, size: 500 },
         share(grown, file, vec![shared(500, 5, SliceId(id.0 + 9), 1)]),
         Op::Salvage(Salvage { ino: grown, chunk: 0, of: SliceId(id.0 + 9), id: SliceId(id.0 + 51), ranges, checksums: vec![7] }),

@@ -14,7 +14,7 @@ const CHUNK: u32 = CHUNK_SIZE as u32;
 const CHUNK_BLOCKS: usize = (CHUNK / BLOCK) as usize;
 
 /// Makes a file of slices, each given by its chunk, position and size.
-fn file_of(h: &mut History<Memory>, name: &str, shapes: impl Iterator<Item = (u32, u32, u32)>) -> Ino {
+pub fn file_of(h: &mut History<Memory>, name: &str, shapes: impl Iterator<Item = (u32, u32, u32)>) -> Ino {
     let (ino, shapes) = (h.make(Ino::ROOT, name, NewNode::File), shapes.collect::<Vec<_>>());
     for some in shapes.chunks(255) {
         let ids = h.alloc(ALICE, some.len() as u32).0..;
@@ -24,7 +24,7 @@ fn file_of(h: &mut History<Memory>, name: &str, shapes: impl Iterator<Item = (u3
     ino
 }
 
-fn full_chunks(h: &mut History<Memory>, name: &str, chunks: u32) -> Ino {
+pub fn full_chunks(h: &mut History<Memory>, name: &str, chunks: u32) -> Ino {
     file_of(h, name, (0..chunks).map(|chunk| (chunk, 0, CHUNK)))
 }
 
@@ -33,7 +33,7 @@ fn blocks_dropped(applied: &Applied) -> usize {
 }
 
 /// The blocks that an entry and the jobs after it drop, entry by entry.
-fn to_the_end(h: &mut History<Memory>, first: &Applied) -> Vec<usize> {
+pub fn to_the_end(h: &mut History<Memory>, first: &Applied) -> Vec<usize> {
     std::iter::once(blocks_dropped(first)).chain(std::iter::from_fn(|| h.run_jobs().as_ref().map(blocks_dropped))).collect()
 }
 
@@ -50,7 +50,7 @@ fn truncate(h: &mut History<Memory>, ino: Ino, size: u64) -> Applied {
     applied
 }
 
-fn assert_no_content(h: &History<Memory>) {
+pub fn assert_no_content(h: &History<Memory>) {
     let left: String =
         h.rows(Space::Shared).iter().map(|(key, _)| char::from(key[0])).filter(|tag| "cjmsyz".contains(*tag)).collect();
     assert_eq!(left, "", "the kinds of rows that are left");
@@ -104,7 +104,7 @@ fn a_truncated_file_shows_none_of_its_old_bytes_while_the_job_runs_and_keeps_its
         [ChunkRange { position: 100, length: CHUNK - 100 }],
         "a hole hides the rest of chunk 0"
     );
-    assert!(h.rows(Space::Shared).iter().all(|(key, value)| key[0] != b'i' || value[0] >> 4 == 1), "the inode has no cut left");
+    assert!(can_merge(&*h.store.read().unwrap(), ino, Features::SUPPORTED).unwrap(), "the inode has no cut left");
 }
 
 #[test]

@@ -20,6 +20,7 @@ mod retrace;
 mod rewind;
 mod sharing;
 mod slices;
+mod space;
 mod staged;
 mod support;
 mod tokens;

@@ -1,6 +1,8 @@
 //! Compares the namespace and file content with a simple reference model. In it, names are maps, link counts are counted from the
 //! names, and content is a map of bytes.
 
+mod space;
+
 use crate::support::random::{RandomOp, random_op, to_op, vary, version_of};
 use crate::support::{ALICE, BLOCK, History, Rows};
 use farshore_meta::kv::{Memory, Space, Store};
@@ -23,6 +25,8 @@ enum Node {
 #[derive(Clone, Debug, Default)]
 struct Model {
     nodes: BTreeMap<Ino, Node>,
+    /// The files that have never had a name.
+    unnamed: BTreeSet<Ino>,
 }
 
 /// For each position that was written: the slice, and the offset in it.
@@ -32,7 +36,7 @@ type Verdict = Result<(), ErrorKind>;
 
 impl Model {
     fn new() -> Model {
-        Model { nodes: [(Ino::ROOT, Node::Directory(Names::new()))].into() }
+        Model { nodes: [(Ino::ROOT, Node::Directory(Names::new()))].into(), ..Model::default() }
     }
 
     fn parents_of(&self, ino: Ino) -> Vec<Ino> {
@@ -123,7 +127,7 @@ impl Model {
                 if self.names(*new_parent)?.contains_key(new_name) {
                     return Err(ErrorKind::Exists);
                 }
-                if self.nlink(*ino) == 0 {
+                if self.nlink(*ino) == 0 && !self.unnamed.remove(ino) {
                     return Err(ErrorKind::NotFound);
                 }
                 self.set(*new_parent, new_name, Some(*ino));
@@ -141,6 +145,8 @@ impl Model {
             Op::CommitSlices { ino, slices, .. } | Op::CommitStaged { ino, slices, .. } => self.commit(*ino, slices)?,
             Op::CommitAppend { ino, slice, .. } => self.commit(*ino, std::slice::from_ref(slice))?,
             Op::ShareSlices { ino, ranges, .. } => self.share(*ino, ranges)?,
+            Op::Punch { ino, offset, length, extend, .. } => self.punch(*ino, *offset..offset + length, *extend)?,
+            Op::MakeUnnamed { parent, .. } => self.make_unnamed(*parent, made)?,
             Op::Merge(_) => unreachable!("`merge` does it"),
             Op::Salvage(_) => unreachable!("the model of `merge.rs` has salvages"),
             Op::AllocSlices { .. }
@@ -225,7 +231,7 @@ impl Model {
                 return Err(ErrorKind::InvalidArgument);
             }
             RenameMode::Exchange => self.set(old.0, old.1, Some(target)),
-            RenameMode::Replace => {
+            RenameMode::Replace | RenameMode::Whiteout { .. } => {
                 match (self.is_directory(source), self.is_directory(target)) {
                     (true, false) => return Err(ErrorKind::NotDirectory),
                     (false, true) => return Err(ErrorKind::IsDirectory),
@@ -280,6 +286,7 @@ fn compare_node(h: &History<Memory>, model: &Model, ino: Ino, node: &Node) {
         Node::File(size, bytes) => {
             assert_eq!((attr.kind, attr.size), (NodeKind::File, *size), "file {ino}");
             assert!(content(h, ino, *size) == *bytes, "content of {ino}");
+            assert!(attr.allocated() >= bytes.len() as u64, "`st_blocks` of {ino} is too low");
         }
         Node::Other(kind) => assert_eq!(attr.kind, *kind),
     }
@@ -363,6 +370,9 @@ fn play(h: &mut History<Memory>, model: &mut Model, live: &mut BTreeSet<SliceId>
     let expected = match &op {
         _ if is_changed => Err(ErrorKind::Changed),
         Op::Merge(merge) => model.merge(merge, &views),
+        Op::Rename { parent, name, new_parent, new_name, mode: RenameMode::Whiteout { replace, .. } } => {
+            model.whiteout(h, (*parent, name), (*new_parent, new_name), *replace)
+        }
         op => model.apply(op, made),
     };
     assert_eq!(outcome.as_ref().map(|_| ()).map_err(|kind| *kind), expected, "{op:?}");
@@ -439,6 +449,6 @@ fn random_operations_reach_every_verb() {
     }
     assert_eq!(
         done.into_iter().collect::<Vec<_>>().join(" "),
-        "CommitAppend CommitSlices CommitStaged Extend Link Make MakeAs Merge(Merge Recall Rename Rmdir SetAttr ShareSlices Truncate Unlink"
+        "CommitAppend CommitSlices CommitStaged Extend Link Make MakeAs MakeUnnamed Merge(Merge Punch Recall Rename Rmdir SetAttr ShareSlices Truncate Unlink"
     );
 }

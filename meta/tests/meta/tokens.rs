@@ -63,6 +63,8 @@ fn operations(Tree { dir, file, slice: old }: Tree, own: Tree, id: SliceId) -> V
         (set(Some(0o777), None), false),
         (Op::Truncate { ino: file, size: 100 }, true),
         (Op::Truncate { ino: file, size: 99 }, false),
+        (punch(file, 0, 1), false),
+        (make_unnamed(dir), true),
         (Op::Extend { ino: file, size: 200 }, true),
         (commit(file, vec![slice(id, 0, 100, 10)]), true),
         (commit(file, vec![slice(id, 0, 99, 10)]), false),

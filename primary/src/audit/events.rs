@@ -58,8 +58,11 @@ impl Intent {
             }
             Op::Unlink { parent, name } => ("unlink", entry(parent, name), None, String::new()),
             Op::Rmdir { parent, name } => ("rmdir", entry(parent, name), None, String::new()),
-            Op::Rename { parent, name, new_parent, new_name, .. } => {
-                ("rename", entry(parent, name), Some(entry(new_parent, new_name)), String::new())
+            Op::MakeUnnamed { parent, uid, .. } => ("create", inode(parent), None, format!("a file without a name, uid {uid}")),
+            Op::Punch { ino, offset, length, .. } => ("write", inode(ino), None, format!("a hole of {length} bytes at {offset}")),
+            Op::Rename { parent, name, new_parent, new_name, mode } => {
+                let detail = if matches!(mode, farshore_types::RenameMode::Whiteout { .. }) { "leaves a whiteout" } else { "" };
+                ("rename", entry(parent, name), Some(entry(new_parent, new_name)), detail.to_owned())
             }
             Op::Link { ino, new_parent, new_name } => ("link", inode(ino), Some(entry(new_parent, new_name)), String::new()),
             Op::SetAttr { ino, mode, uid, gid, atime, mtime } => {

@@ -334,10 +334,10 @@ fn reply(node: &Arc<Node>, waiters: &[Waiter], index: LogIndex, outcomes: &[Outc
     }
 }
 
-/// Whether an inode that was just made still has a name.
+/// Whether an inode that was just made still has a name, or never had one.
 fn is_there(kv: &dyn KvRead, ino: Ino) -> Result<bool, StorageError> {
     let attr = farshore_meta::query(kv, &Query::GetAttr { ino })?;
-    Ok(matches!(attr, Ok(QueryReply::Attr(attr)) if attr.nlink > 0))
+    Ok(matches!(attr, Ok(QueryReply::Attr(attr)) if attr.nlink > 0) || farshore_meta::awaits_its_creator(kv, ino)?)
 }
 
 #[cfg(test)]

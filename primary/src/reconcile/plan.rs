@@ -343,6 +343,7 @@ pub fn purge_orphans(kv: &dyn KvRead, observed: &Observed<'_>, memory: &mut Plan
         let of = holders.get(&ino).into_iter().flatten().map(heard);
         // The session of a reader is not in the state. Its open inodes are kept until it has been silent for a lease.
         match of.filter(|(heard, session)| sessions.contains(session) || !observed.is_silent(*heard)).max() {
+            None if farshore_meta::awaits_its_creator(kv, ino)? => {}
             None => free.push(ino),
             Some((heard, session)) if observed.is_silent(heard) => pinned.push((heard, session)),
             Some(_) => {}

@@ -49,6 +49,7 @@ mod servers;
 mod sessions;
 mod small_writes;
 mod snapshots;
+mod space;
 mod timeouts;
 mod waits;
 mod warmup;

@@ -101,6 +101,8 @@ fn every_verb(caller: &mut Caller) -> Vec<Op> {
         Op::ReportStaged { staging: Uuid([3; 16]), data: Some(StagedData::default()) },
         Op::CommitAppend { ino: grown, slice: slice(7, 0, 15), replaced: vec![SliceId(first.0 + 6)], clear_set_id: false },
         Op::Merge(merge),
+        Op::Punch { ino: file, offset: 2, length: 3, extend: false, clear_set_id: false },
+        Op::MakeUnnamed { parent: dir, mode: 0o644, uid: 0, gid: 0 },
         Op::Extend { ino: file, size: 500 },
         Op::ShareSlices { source: grown, ino: file, ranges: vec![shared], clear_set_id: false },
         Op::Salvage(Salvage { ino: grown, chunk: 0, of: shared.slice, id: SliceId(first.0 + 51), ranges, checksums: vec![7] }),

@@ -162,6 +162,10 @@ impl World {
             (0, _) => make(Ino::ROOT, format!("d{number}").into_bytes(), NewNode::Directory),
             (1..3, _) => Op::Unlink { parent, name },
             (3..6, _) => Op::Rename { parent, name, new_parent, new_name, mode: RenameMode::Replace },
+            (7, Some(ino)) if self.is_mixed => {
+                let [offset, length] = [self.dice.below(8), self.dice.between(1, 4)].map(|pages| pages * u64::from(PAGE));
+                Op::Punch { ino, offset, length, extend: true, clear_set_id: false }
+            }
             (6..8, Some(ino)) if self.is_mixed => Op::Truncate { ino, size: self.dice.below(8) * u64::from(PAGE) },
             (8..19, Some(ino))
                 if self.is_mixed

@@ -228,6 +228,9 @@ impl Oracle {
                 Operation { ino: None, to, ..plain(Verb::Rename, Some(before.path(*parent, name))) }
             }
             Op::Truncate { ino, .. } => of_file(Verb::Truncate, ino),
+            Op::Punch { ino, offset, length, .. } => {
+                Operation { ranges: vec![ByteRange { offset: *offset, length: *length }], ..of_file(Verb::Write, ino) }
+            }
             Op::CommitSlices { ino, slices, .. } => {
                 Operation { ranges: slices.iter().map(|slice| written(slice, 0)).collect(), ..of_file(Verb::Write, ino) }
             }

@@ -405,7 +405,7 @@ impl State {
             }
             Op::Rename { parent, name, new_parent, new_name, mode } => {
                 self.directories.add_name(*new_parent, new_name);
-                if *mode == RenameMode::Exchange {
+                if matches!(mode, RenameMode::Exchange | RenameMode::Whiteout { .. }) {
                     self.directories.add_name(*parent, name);
                 }
                 self.leases.moved(*parent, name);

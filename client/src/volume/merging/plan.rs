@@ -9,7 +9,7 @@
 //! times what it reads.
 
 use crate::layout::{LayoutError, segments};
-use farshore_types::{ChunkRange, ExtentView, is_wasteful};
+use farshore_types::{ChunkRange, ExtentView, SliceId, is_wasteful, visible_spans};
 use std::ops::Range;
 
 /// The longest extent has at most `1 / GROWTH` of the merged bytes.
@@ -31,7 +31,13 @@ pub(super) fn neighbours(views: &[ExtentView]) -> Range<usize> {
     }
     let all = 0..views.len();
     let run = if is_wasteful(views, 0) { all.clone() } else { longest_run(views) };
-    if run.len() < 2 { all } else { run }
+    if run.len() < 2 || shows_a_hole(views, &run) { all } else { run }
+}
+
+/// Whether a hole in the run shows more than [`GAP`] bytes in a row. Only a merge from the bottom of the list keeps it a hole.
+fn shows_a_hole(views: &[ExtentView], run: &Range<usize>) -> bool {
+    let is_hole = |at: usize| run.contains(&at) && views[at].slice.id == SliceId::HOLE;
+    run.start > 0 && visible_spans(views).iter().any(|span| is_hole(span.extent) && span.range.length > GAP)
 }
 
 /// The start of the run of [`EXTENTS_MAX`] adjacent extents with the fewest bytes. The list must be at least that long.
@@ -96,7 +102,7 @@ pub(super) fn ranges(views: &[ExtentView], run: &Range<usize>, block_size: u32) 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use farshore_types::{CHUNK_SIZE, CROWDED, ExtentOrder, LogIndex, Slice, SliceId};
+    use farshore_types::{CHUNK_SIZE, CROWDED, ExtentOrder, LogIndex, Slice};
 
     /// The cluster's bound.
     const RANGES_MAX: u64 = 8192;
@@ -194,6 +200,15 @@ mod tests {
         let views = [one(0, 40 << 20), hole(1 << 20, 39 << 20), one(1 << 20, 5)];
         assert_eq!(ranges(&views, &(0..3), 4 << 20).unwrap(), [ChunkRange { position: 0, length: (1 << 20) + 5 }]);
         assert_eq!(ranges(&views, &(1..3), 4 << 20).unwrap(), [ChunkRange { position: 1 << 20, length: 39 << 20 }]);
+    }
+
+    #[test]
+    fn punched_holes_are_merged_with_the_content_below_them_unless_they_are_small() {
+        let punched = |length| [one(0, CHUNK_SIZE as u32)].into_iter().chain((1..40).map(move |n| hole(n << 20, length)));
+        let views: Vec<ExtentView> = punched(GAP + 1).collect();
+        assert_eq!(neighbours(&views), 0..40);
+        assert_eq!(ranges(&views, &(0..40), 4 << 20).unwrap().len(), 40);
+        assert_eq!(neighbours(&punched(GAP).collect::<Vec<_>>()), 1..40);
     }
 
     #[test]

@@ -4,7 +4,8 @@ use super::Writer;
 use crate::write::pending::PendingSlice;
 use crate::write::upload::SliceUpload;
 use bytes::Bytes;
-use farshore_types::{LogTime, SliceId};
+use farshore_types::{CHUNK_SIZE, LogTime, SliceId};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -52,6 +53,17 @@ impl Writer {
     pub fn touches(&self, from: u64, to: u64) -> (bool, u64) {
         let buffer = self.lock();
         (buffer.pending.touches(from, to), buffer.pending.end())
+    }
+
+    /// The ranges of the file that have uncommitted bytes, in the order of their starts. They may overlap.
+    pub fn dirty_ranges(&self) -> Vec<Range<u64>> {
+        let range = |slice: &PendingSlice<Arc<SliceUpload>>| {
+            let start = u64::from(slice.chunk) * CHUNK_SIZE + u64::from(slice.position);
+            start..start + u64::from(slice.length())
+        };
+        let mut ranges: Vec<Range<u64>> = self.lock().pending.slices().map(range).collect();
+        ranges.sort_unstable_by_key(|range| range.start);
+        ranges
     }
 
     /// Whether everything is committed.

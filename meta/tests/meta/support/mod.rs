@@ -364,3 +364,11 @@ pub fn rmdir(parent: Ino, name: &str) -> Op {
 pub fn link(ino: Ino, new_parent: Ino, new_name: &str) -> Op {
     Op::Link { ino, new_parent, new_name: new_name.into() }
 }
+
+pub fn punch(ino: Ino, offset: u64, length: u64) -> Op {
+    Op::Punch { ino, offset, length, extend: false, clear_set_id: false }
+}
+
+pub fn make_unnamed(parent: Ino) -> Op {
+    Op::MakeUnnamed { parent, mode: 0o644, uid: 10, gid: 20 }
+}

@@ -128,6 +128,7 @@ pub fn version_of<S: Store>(h: &History<S>, ino: Ino) -> Option<LogIndex> {
 /// or to an earlier one; one of many slices; an append that takes in the newest slice; a merge of neighbours; or, from version 2
 /// on, one that shares slices.
 pub fn vary<S: Store>(h: &History<S>, random: &RandomOp, op: Op, ids: &mut SliceId) -> Op {
+    let op = if h.header().version >= 2 { vary_space(random, op) } else { op };
     let Op::CommitSlices { ino, slices, clear_set_id } = op else { return op };
     let Some(now) = version_of(h, ino) else { return Op::CommitSlices { ino, slices, clear_set_id } };
     let mut id = || {
@@ -167,6 +168,23 @@ pub fn vary<S: Store>(h: &History<S>, random: &RandomOp, op: Op, ids: &mut Slice
         _ => {}
     }
     Op::CommitSlices { ino, slices, clear_set_id }
+}
+
+/// Sometimes punches instead of a write or a truncation, creates a file without a name, or lets a rename leave a whiteout.
+fn vary_space(random: &RandomOp, op: Op) -> Op {
+    let &RandomOp { b, c, d, .. } = random;
+    match (op, d / 64 % 4) {
+        (Op::Truncate { ino, .. } | Op::CommitSlices { ino, .. }, 0) => {
+            let length = 1 + if c.is_multiple_of(4) { position(c / 4) } else { c / 4 % SPAN };
+            Op::Punch { ino, offset: position(b), length, extend: (d / 256).is_multiple_of(4), clear_set_id: false }
+        }
+        (Op::Make { parent, node: NewNode::File, mode, uid, gid, .. }, 0) => Op::MakeUnnamed { parent, mode, uid, gid },
+        (Op::Rename { parent, name, new_parent, new_name, mode }, 0) if mode != RenameMode::Exchange => {
+            let mode = RenameMode::Whiteout { replace: mode == RenameMode::Replace, uid: 1, gid: 2 };
+            Op::Rename { parent, name, new_parent, new_name, mode }
+        }
+        (op, _) => op,
+    }
 }
 
 /// Shares a part of a live slice where `new` would have been written, then a hole, and then the whole slice at the file's start.
@@ -219,7 +237,7 @@ impl<S: Store> Play<S> {
 
     fn learn(&mut self, request: &SessionRequest, outcome: &Outcome) {
         match outcome {
-            Ok(Reply::Attr(attr)) if matches!(request.op, Op::Make { .. } | Op::MakeAs { .. }) => {
+            Ok(Reply::Attr(attr)) if matches!(request.op, Op::Make { .. } | Op::MakeAs { .. } | Op::MakeUnnamed { .. }) => {
                 self.inos.truncate(MAX_INOS - 1);
                 self.inos.insert(0, attr.ino);
             }
