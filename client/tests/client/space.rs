@@ -3,6 +3,13 @@
 use crate::fs::{as_root, errno};
 use crate::world::*;
 use farshore_client::fs::{Caller, File, OpenOptions, RenameMode};
+use farshore_types::{Control, MACHINE_VERSION, SharedBody};
+
+async fn newest() -> World {
+    let world = World::start().await;
+    world.cluster.state.apply(SharedBody::Control(Control::Version(MACHINE_VERSION)));
+    world
+}
 
 /// The ranges of data, as pairs of start and end.
 async fn data_of(file: &File) -> Vec<(u64, u64)> {
@@ -16,7 +23,7 @@ async fn data_of(file: &File) -> Vec<(u64, u64)> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn seeks_and_the_allocated_bytes_follow_buffered_writes_commits_and_punches() {
-    let world = World::start().await;
+    let world = newest().await;
     let (fs, other) = (as_root(&world).await, as_root(&world).await);
     let file = fs.open_with("/f", OpenOptions::new().read(true).write(true).create(true)).await.unwrap();
     file.write_at(100, vec![1; 100]).await.unwrap();
@@ -40,7 +47,7 @@ async fn seeks_and_the_allocated_bytes_follow_buffered_writes_commits_and_punche
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_user_leaves_only_whiteouts_of_their_own() {
-    let world = World::start().await;
+    let world = newest().await;
     let root = as_root(&world).await;
     root.set_permissions("/", 0o777).await.unwrap();
     let user = root.as_caller(Caller::new(7, 8));

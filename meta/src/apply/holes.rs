@@ -98,6 +98,7 @@ impl Apply<'_> {
     ) -> Result<Reply, Fail> {
         let mut inode = self.inode(ino)?;
         let (size, _) = take_content(&mut inode.clone())?;
+        inode.check_change(false)?;
         let end = offset.saturating_add(length);
         if length == 0 {
             return Err(ErrorKind::InvalidArgument.into());

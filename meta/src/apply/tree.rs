@@ -69,6 +69,7 @@ impl Apply<'_> {
         if dir.nlink == 0 {
             return Err(ErrorKind::NotFound.into());
         }
+        dir.check_change(true)?;
         let ino = Ino(self.first_id(self.header.next_ino, 1, 1)?);
         self.header.next_ino += 1;
         // The directory may be purged while the file is open, and the file must stay inside the client's root.

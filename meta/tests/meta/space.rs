@@ -119,6 +119,8 @@ fn law_4_version_1_counts_no_holes_and_its_files_count_too_much_data_afterwards(
     assert_eq!(h.op(punch(ino, 0, 0)), Err(ErrorKind::InvalidArgument));
     let too_far = Op::Punch { ino, offset: MAX_FILE_SIZE, length: 1, extend: true, clear_set_id: false };
     assert_eq!(h.op(too_far), Err(ErrorKind::FileTooLarge));
+    h.op(Op::SetFlags { ino, flags: InodeFlags::APPEND_ONLY }).unwrap();
+    assert_eq!(h.op(punch(ino, 0, 1)), Err(ErrorKind::Protected));
 }
 
 #[test]
