@@ -214,7 +214,8 @@ impl File {
                 let before = self.h.attr(self.ino);
                 match self.h.op(Op::Merge(merge)) {
                     Ok(reply) => {
-                        assert_eq!(reply, Reply::Attr(before), "a merge changes nothing that a program sees");
+                        let holes = self.h.attr(self.ino).holes.min(before.holes);
+                        assert_eq!(reply, Reply::Attr(Attr { holes, ..before }), "a merge may only fill small holes");
                         self.merged += 1;
                     }
                     Err(ErrorKind::Changed) => self.refused += 1,

@@ -27,11 +27,17 @@ pub(super) fn neighbours(views: &[ExtentView]) -> Range<usize> {
     if views.len() > EXTENTS_MAX {
         let start = lightest(views);
         let run = longest_run(&views[start..start + EXTENTS_MAX]);
-        return if run.len() < 2 { start..start + EXTENTS_MAX } else { start + run.start..start + run.end };
+        let run = if run.len() < 2 { start..start + EXTENTS_MAX } else { start + run.start..start + run.end };
+        return if gives_no_slice(views, &run) { 1..run.end + 1 } else { run };
     }
     let all = 0..views.len();
     let run = if is_wasteful(views, 0) { all.clone() } else { longest_run(views) };
-    if run.len() < 2 || shows_a_hole(views, &run) { all } else { run }
+    if run.len() < 2 || shows_a_hole(views, &run) || gives_no_slice(views, &run) { all } else { run }
+}
+
+/// Whether the run is at the bottom of the list and shows only holes, so that its merge would have nothing to commit.
+fn gives_no_slice(views: &[ExtentView], run: &Range<usize>) -> bool {
+    run.start == 0 && visible_spans(&views[run.clone()]).iter().all(|span| views[span.extent].slice.id == SliceId::HOLE)
 }
 
 /// Whether a hole in the run shows more than [`GAP`] bytes in a row. Only a merge from the bottom of the list keeps it a hole.
@@ -209,6 +215,8 @@ mod tests {
         assert_eq!(neighbours(&views), 0..40);
         assert_eq!(ranges(&views, &(0..40), 4 << 20).unwrap().len(), 40);
         assert_eq!(neighbours(&punched(GAP).collect::<Vec<_>>()), 1..40);
+        let emptied: Vec<ExtentView> = (0..39).map(|n| hole(n * PAGE, PAGE)).chain([one(1 << 20, 1 << 20)]).collect();
+        assert_eq!(neighbours(&emptied), 0..40, "holes alone give no slice");
     }
 
     #[test]
