@@ -254,6 +254,7 @@ fn subject(op: &Op) -> Option<(Verb, Ino, &[u8])> {
         Op::AllocSlices { .. }
         | Op::CloseSlices { .. }
         | Op::MakeUnnamed { .. }
+        | Op::SetAtime { .. }
         | Op::AllocInos { .. }
         | Op::ReleaseLeases { .. }
         | Op::Recall { .. }

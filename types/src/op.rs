@@ -216,11 +216,13 @@ pub enum Op {
     },
     /// Replaces the [`crate::InodeFlags::PROTECTIONS`] of a file or a directory, and answers with the inode.
     SetFlags { ino: Ino, flags: crate::InodeFlags },
+    /// Sets the access time to the time of the request, and answers with the inode. The inode keeps its other times and its version.
+    SetAtime { ino: Ino },
 }
 
 impl Op {
     /// Number of operations.
-    pub const VERBS: usize = 28;
+    pub const VERBS: usize = 29;
 
     /// The operation's number: 0 to [`Op::VERBS`] (exclusive), in the order of the variants. Raise [`Op::VERBS`] when a variant
     /// is added, so that code which covers all operations notices it.
@@ -254,6 +256,7 @@ impl Op {
             Op::AppendSlices { .. } => 25,
             Op::SetXattr { .. } => 26,
             Op::SetFlags { .. } => 27,
+            Op::SetAtime { .. } => 28,
         }
     }
 }

@@ -116,6 +116,7 @@ macro_rules! subjects {
             | Op::Unlink { parent: ino, .. }
             | Op::Rmdir { parent: ino, .. }
             | Op::SetAttr { ino, .. }
+            | Op::SetAtime { ino }
             | Op::SetXattr { ino, .. }
             | Op::SetFlags { ino, .. }
             | Op::Truncate { ino, .. }

@@ -54,6 +54,7 @@ impl Op {
             | Op::Merge(_)
             | Op::Extend { .. }
             | Op::UseBucket { .. } => 1,
+            Op::SetAtime { .. } => 2,
             Op::Lock { .. } | Op::AppendSlices { .. } => 2,
             Op::ShareSlices { .. } | Op::Salvage(_) => 2,
             Op::SetXattr { .. } | Op::SetFlags { .. } => XATTRS_SINCE,

@@ -5,6 +5,7 @@
 //! transaction is incomplete: the caller drops it and stops the node (law 5).
 
 mod at_end;
+mod atime;
 mod content;
 mod control;
 mod handover;

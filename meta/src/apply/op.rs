@@ -41,6 +41,7 @@ impl Apply<'_> {
                 self.set_xattr(*ino, (name, value.as_deref()), *mode, *clear_set_gid)
             }
             Op::SetFlags { ino, flags } => self.set_flags(*ino, *flags),
+            Op::SetAtime { ino } => self.set_atime(*ino),
             Op::Truncate { ino, size } => self.check_unprotected(*ino).and_then(|()| self.truncate(*ino, *size)),
             Op::CommitSlices { ino, slices, clear_set_id } => {
                 self.commit_slices(session, window, (*ino, Precondition::Always), slices, *clear_set_id)

@@ -128,6 +128,7 @@ impl Apply<'_> {
             | Op::ShareSlices { .. }
             | Op::AllocSlices { .. }
             | Op::CloseSlices { .. }
+            | Op::SetAtime { .. }
             | Op::AllocInos { .. }
             | Op::ReleaseLeases { .. }
             | Op::Recall { .. }

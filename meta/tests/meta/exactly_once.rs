@@ -42,6 +42,7 @@ fn every_verb(h: &mut History<Memory>) -> Vec<Op> {
         rename(Ino::ROOT, "file", dir, "moved", RenameMode::NoReplace),
         link(file, Ino::ROOT, "second"),
         Op::SetAttr { ino: file, mode: Some(0o600), uid: None, gid: None, atime: Some(TimeChange::Now), mtime: None },
+        Op::SetAtime { ino: dir },
         commit(file, vec![slice(id, 0, 0, 70_000)]),
         Op::Truncate { ino: file, size: 10 },
         Op::AllocSlices { count: 3 },

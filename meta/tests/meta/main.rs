@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::panic, reason = "these are tests")]
 
 mod admission;
+mod atime;
 mod determinism;
 mod dump;
 mod exactly_once;

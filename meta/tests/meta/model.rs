@@ -132,7 +132,7 @@ impl Model {
                 }
                 self.set(*new_parent, new_name, Some(*ino));
             }
-            Op::SetAttr { ino, .. } => drop(self.nodes.get(ino).ok_or(ErrorKind::Stale)?),
+            Op::SetAttr { ino, .. } | Op::SetAtime { ino } => drop(self.nodes.get(ino).ok_or(ErrorKind::Stale)?),
             Op::Truncate { ino, size } => {
                 let (length, bytes) = self.file(*ino)?;
                 bytes.retain(|at, _| at < size);

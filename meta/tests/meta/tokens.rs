@@ -61,6 +61,7 @@ fn operations(Tree { dir, file, slice: old }: Tree, own: Tree, id: SliceId) -> V
         (set(None, Some(TimeChange::Now)), true),
         (set(None, Some(TimeChange::At(Timestamp::default()))), false),
         (set(Some(0o777), None), false),
+        (Op::SetAtime { ino: file }, true),
         (Op::Truncate { ino: file, size: 100 }, true),
         (Op::Truncate { ino: file, size: 99 }, false),
         (punch(file, 0, 1), false),

@@ -42,7 +42,7 @@ pub struct Intent {
 }
 
 impl Intent {
-    /// `None` for an operation that changes nothing which a program can see.
+    /// `None` for an operation that changes nothing which a program can see, or only an access time.
     pub fn of(op: &Op) -> Option<Intent> {
         let inode = |ino: &Ino| Subject { ino: *ino, name: None, path: None };
         let entry = |parent, name: &[u8]| Subject { name: Some(name[..name.len().min(MAX_NAME + 1)].to_vec()), ..inode(parent) };
@@ -91,6 +91,7 @@ impl Intent {
             Op::Salvage(salvage) => ("write", inode(&salvage.ino), None, "salvage from older slices".to_owned()),
             Op::AllocSlices { .. }
             | Op::CloseSlices { .. }
+            | Op::SetAtime { .. }
             | Op::AllocInos { .. }
             | Op::ReleaseLeases { .. }
             | Op::Recall { .. }

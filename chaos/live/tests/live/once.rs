@@ -89,6 +89,7 @@ fn every_verb(caller: &mut Caller) -> Vec<Op> {
         Op::Rename { parent: Ino::ROOT, name: b"file".to_vec(), new_parent, new_name, mode: RenameMode::NoReplace },
         Op::Link { ino: file, new_parent: Ino::ROOT, new_name: b"second".to_vec() },
         Op::SetAttr { ino: file, mode: Some(0o600), uid: None, gid: None, atime: Some(TimeChange::Now), mtime: None },
+        Op::SetAtime { ino: dir },
         Op::CommitSlices { ino: file, slices: vec![content], clear_set_id: false },
         Op::Truncate { ino: file, size: 10 },
         Op::AllocSlices { count: 3 },

@@ -1,0 +1,13 @@
+//! The access time. A read is no change: it keeps `ctime` and the version, and invalidates no client's caches.
+
+use super::{Apply, Fail};
+use farshore_types::{Ino, Reply};
+
+impl Apply<'_> {
+    pub(super) fn set_atime(&mut self, ino: Ino) -> Result<Reply, Fail> {
+        let mut inode = self.inode(ino)?;
+        inode.set_times(self.now, inode.mtime(), inode.ctime);
+        self.put_inode(ino, &inode)?;
+        Ok(Reply::Attr(inode.attr(ino)))
+    }
+}
