@@ -121,6 +121,10 @@ pub(crate) struct Slot {
 }
 
 impl Slot {
+    pub fn transfer(&self) -> &Transfer {
+        &self.transfer
+    }
+
     /// Bytes that the other end has acknowledged of all attempts in this slot.
     pub fn acknowledged(&self) -> u64 {
         self.transfer.acknowledged()

@@ -12,6 +12,7 @@ use crate::config::{ClientConfig, KeySource, RegionBucket};
 use crate::counters::Counters;
 use crate::error::ConnectError;
 use crate::health::{Reports, Watched};
+use crate::limits::Limiter;
 use crate::site::{Site, check_identity, read_identity};
 use farshore_objects::{Bucket, BucketUrl, Connections, Credentials};
 use farshore_types::{BucketId, FormerBucket, Rank, RegionId, RegionRecord, RegionState, VolumeRecord};
@@ -76,6 +77,7 @@ pub(crate) struct Stores {
     is_registered: AtomicBool,
     /// Signals a new record.
     pub changed: Notify,
+    pub limiter: Limiter,
     counters: Arc<Counters>,
     /// Held while buckets are opened, so that each is opened once.
     opener: tokio::sync::Mutex<Opener>,
@@ -123,6 +125,7 @@ impl Stores {
             home,
             is_registered: AtomicBool::new(false),
             changed: Notify::new(),
+            limiter: Limiter::default(),
             counters: counters.clone(),
             opener: opener.into(),
         }
@@ -152,6 +155,11 @@ impl Stores {
             sites.push(Site::new(region, bucket, &config.volume, counters.clone()));
         }
         Ok(Stores::with(sites, counters, config))
+    }
+
+    /// These stores, with limits on the blocks that are read from them and written to them.
+    pub fn limited(self, limiter: Limiter) -> Stores {
+        Stores { limiter, ..self }
     }
 
     fn known(&self) -> RwLockReadGuard<'_, BucketSet> {

@@ -179,8 +179,19 @@ async fn discover(
 
 /// Connects; the error says what to look at.
 pub async fn connect(context: &Context, config: ClientConfig) -> Result<Arc<Volume>, Error> {
+    connect_with(context, config, farshore_client::TransferLimits::default()).await
+}
+
+/// As [`connect`], with limits on the traffic with the buckets.
+pub async fn connect_with(
+    context: &Context,
+    config: ClientConfig,
+    limits: farshore_client::TransferLimits,
+) -> Result<Arc<Volume>, Error> {
     let wait = context.wait(format!("a session with the cluster of {}", config.volume), config.call_timeout);
-    wait.noting(Volume::connect(config)).await.map_err(|error| Error::unavailable(error.to_string(), crate::error::IS_IT_UP))
+    wait.noting(Volume::connect_with(config, limits))
+        .await
+        .map_err(|error| Error::unavailable(error.to_string(), crate::error::IS_IT_UP))
 }
 
 impl ClientOptions {

@@ -84,9 +84,21 @@ impl LocalBucket {
         result
     }
 
+    /// Runs a read, and keeps to the bandwidth of the caller's transfer.
+    async fn read(
+        &self,
+        name: &str,
+        work: impl FnOnce(&Store, &str) -> Result<(Bytes, ObjectMeta), StoreError> + Send + 'static,
+    ) -> Result<(Bytes, ObjectMeta), BucketError> {
+        let (data, meta) = self.run(name, work).await?;
+        Transfer::current().pass_down(data.len()).await;
+        Ok((data, meta))
+    }
+
     /// Returns the tag of the new object; `None` if the condition did not hold.
     async fn put(&self, name: &str, data: Bytes, parts: &PartSums, condition: Condition) -> Result<Option<Tag>, BucketError> {
         self.store(name, true).await?;
+        Transfer::current().pass_up(data.len()).await;
         let headers = BTreeMap::from_iter(parts.to_text().map(|text| (PARTS_HEADER.to_owned(), text)));
         self.run(name, move |store, key| {
             let mut writer = store.write()?;
@@ -101,7 +113,7 @@ impl LocalBucket {
 #[async_trait]
 impl Bucket for LocalBucket {
     async fn get(&self, name: &str) -> Result<(Bytes, ObjectMeta), BucketError> {
-        self.run(name, |store, key| {
+        self.read(name, |store, key| {
             let reader = store.read(key)?;
             let data = reader.all()?;
             Ok((Bytes::from(data), meta(key, reader.info())))
@@ -110,7 +122,7 @@ impl Bucket for LocalBucket {
     }
 
     async fn get_range(&self, name: &str, range: Range<u64>) -> Result<(Bytes, ObjectMeta), BucketError> {
-        self.run(name, move |store, key| {
+        self.read(name, move |store, key| {
             let reader = store.read(key)?;
             let data = reader.range(range)?;
             Ok((Bytes::from(data), meta(key, reader.info())))

@@ -1,11 +1,11 @@
 //! Counts the bytes that the requests of one task move, and limits their rate.
 //!
 //! A task runs its requests inside [`Transfer::run`], and they find the transfer in a task-local variable. Requests to remote
-//! buckets count what they move while they run. A directory only counts its answers.
+//! buckets count what they move while they run. A directory only counts its answers, and keeps to a rate by whole objects.
 
 use std::future::Future;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
@@ -42,16 +42,22 @@ impl Pace {
     }
 }
 
-/// The bandwidth that transfers share: as much in each direction.
+/// The bandwidth that transfers share.
 #[derive(Debug)]
 pub struct Bandwidth {
-    down: Pace,
-    up: Pace,
+    down: Option<Pace>,
+    up: Option<Pace>,
 }
 
 impl Bandwidth {
+    /// As much in each direction.
     pub fn new(bytes_per_second: u64) -> Bandwidth {
-        Bandwidth { down: Pace::new(bytes_per_second), up: Pace::new(bytes_per_second) }
+        Bandwidth::by_direction(Some(bytes_per_second), Some(bytes_per_second))
+    }
+
+    /// Bytes a second for each direction; `None` leaves a direction unlimited.
+    pub fn by_direction(down: Option<u64>, up: Option<u64>) -> Bandwidth {
+        Bandwidth { down: down.map(Pace::new), up: up.map(Pace::new) }
     }
 }
 
@@ -63,7 +69,7 @@ pub struct Transfer {
     answers: AtomicU64,
     /// Number of current waits for local limits. During a wait, silence says nothing about the other end.
     waits: AtomicU32,
-    bandwidth: Option<Arc<Bandwidth>>,
+    bandwidth: OnceLock<Arc<Bandwidth>>,
 }
 
 /// One wait; it ends when this is dropped.
@@ -77,7 +83,12 @@ impl Drop for Wait<'_> {
 
 impl Transfer {
     pub fn new(bandwidth: Option<Arc<Bandwidth>>) -> Arc<Transfer> {
-        Arc::new(Transfer { bandwidth, ..Transfer::default() })
+        Arc::new(Transfer { bandwidth: bandwidth.map(OnceLock::from).unwrap_or_default(), ..Transfer::default() })
+    }
+
+    /// Limits the further requests of this transfer, unless it has a limit already.
+    pub fn limit(&self, bandwidth: &Arc<Bandwidth>) {
+        self.bandwidth.get_or_init(|| bandwidth.clone());
     }
 
     /// Runs a task whose requests belong to this transfer.
@@ -121,6 +132,20 @@ impl Transfer {
         let _wait = Wait(self);
         bound.await
     }
+
+    /// Waits until as many bytes may be received.
+    pub(crate) async fn pass_down(&self, bytes: usize) {
+        if let Some(pace) = self.bandwidth.get().and_then(|bandwidth| bandwidth.down.as_ref()) {
+            self.hold(pace.pass(bytes)).await;
+        }
+    }
+
+    /// Waits until as many bytes may be sent.
+    pub async fn pass_up(&self, bytes: usize) {
+        if let Some(pace) = self.bandwidth.get().and_then(|bandwidth| bandwidth.up.as_ref()) {
+            self.hold(pace.pass(bytes)).await;
+        }
+    }
 }
 
 #[cfg(feature = "s3")]
@@ -130,23 +155,9 @@ impl Transfer {
         self.acknowledged.fetch_add(acknowledged, Ordering::Relaxed);
     }
 
-    /// Whether there is a bandwidth limit for [`Transfer::pass_down`] and [`Transfer::pass_up`] to enforce.
+    /// Whether there is a bandwidth limit for [`Transfer::pass_up`] to enforce.
     pub(crate) fn is_paced(&self) -> bool {
-        self.bandwidth.is_some()
-    }
-
-    /// Waits until as many bytes may be received.
-    pub(crate) async fn pass_down(&self, bytes: usize) {
-        if let Some(bandwidth) = &self.bandwidth {
-            self.hold(bandwidth.down.pass(bytes)).await;
-        }
-    }
-
-    /// Waits until as many bytes may be sent.
-    pub async fn pass_up(&self, bytes: usize) {
-        if let Some(bandwidth) = &self.bandwidth {
-            self.hold(bandwidth.up.pass(bytes)).await;
-        }
+        self.bandwidth.get().is_some_and(|bandwidth| bandwidth.up.is_some())
     }
 }
 

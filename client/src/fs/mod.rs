@@ -32,6 +32,8 @@ mod file;
 mod listing;
 mod metadata;
 mod names;
+#[cfg(feature = "fuse")]
+mod need;
 mod open;
 mod stream;
 
@@ -41,6 +43,8 @@ pub use farshore_types::{Attr, NodeKind, RenameMode, TimeChange, Timestamp};
 pub use file::File;
 pub use listing::{DirEntry, ReadDir};
 pub use metadata::Metadata;
+#[cfg(feature = "fuse")]
+pub(crate) use need::Need;
 pub use open::OpenOptions;
 pub use stream::FileStream;
 

@@ -1,10 +1,12 @@
 //! Receives the kernel's requests from fuser and passes each to its handler, which runs on tokio unless it can answer at once. Copies
 //! the names that a request only borrows.
 
-use super::attr::{Changes, ino};
+use super::attr::Changes;
 use super::control;
 use super::profile::{Operation, trace};
+use super::root::Root;
 use super::shared::{Answer, Shared};
+use farshore_types::Ino;
 use fuser::{
     BsdFileFlags, CopyFileRangeFlags, Errno, FileHandle, Filesystem, INodeNo, InitFlags, IoctlFlags, KernelConfig, LockOwner,
     OpenFlags, Owner, PollEvents, PollFlags, PollNotifier, RenameFlags, Request, TimeOrNow, WriteFlags,
@@ -41,6 +43,10 @@ pub(super) struct Adapter {
 }
 
 impl Adapter {
+    fn ino(&self, node: INodeNo) -> Ino {
+        Root(self.shared.settings.root).ino(node)
+    }
+
     fn timed(&self, operation: Operation, request: &Request, inode: INodeNo, handler: impl FnOnce()) {
         self.shared.profile.time(operation, request, inode, handler);
     }
@@ -67,19 +73,19 @@ impl Filesystem for Adapter {
     }
 
     fn lookup(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
-        self.timed(Operation::Lookup, request, parent, || self.shared.lookup(request, ino(parent), bytes(name), reply));
+        self.timed(Operation::Lookup, request, parent, || self.shared.lookup(request, self.ino(parent), bytes(name), reply));
     }
 
     fn forget(&self, request: &Request, number: INodeNo, _: u64) {
         trace("forget", request, number, || {
             // The kernel uses the volume's own inode numbers, so the mount keeps no table of them, except of those without a name. The
             // kernel forgets such an inode in one step.
-            self.shared.removed.forget(ino(number));
+            self.shared.removed.forget(self.ino(number));
         });
     }
 
     fn getattr(&self, request: &Request, number: INodeNo, _: Option<FileHandle>, reply: ReplyAttr) {
-        self.timed(Operation::Getattr, request, number, || self.shared.getattr(request, ino(number), reply));
+        self.timed(Operation::Getattr, request, number, || self.shared.getattr(request, self.ino(number), reply));
     }
 
     fn setattr(
@@ -102,12 +108,19 @@ impl Filesystem for Adapter {
         reply: ReplyAttr,
     ) {
         self.timed(Operation::Setattr, request, number, || {
-            self.shared.setattr(request, ino(number), handle, size, Changes::from_kernel(mode, uid, gid, atime, mtime), reply)
+            self.shared.setattr(
+                request,
+                self.ino(number),
+                handle,
+                size,
+                Changes::from_kernel(mode, uid, gid, atime, mtime),
+                reply,
+            )
         });
     }
 
     fn readlink(&self, request: &Request, number: INodeNo, reply: ReplyData) {
-        self.timed(Operation::Readlink, request, number, || self.shared.readlink(request, ino(number), reply));
+        self.timed(Operation::Readlink, request, number, || self.shared.readlink(request, self.ino(number), reply));
     }
 
     fn mknod(
@@ -121,24 +134,26 @@ impl Filesystem for Adapter {
         _: Owner,
         reply: ReplyEntry,
     ) {
-        self.timed(Operation::Mknod, request, parent, || self.shared.mknod(request, ino(parent), bytes(name), mode, rdev, reply));
+        self.timed(Operation::Mknod, request, parent, || {
+            self.shared.mknod(request, self.ino(parent), bytes(name), mode, rdev, reply)
+        });
     }
 
     fn mkdir(&self, request: &Request, parent: INodeNo, name: &OsStr, mode: u32, _umask: u32, _: Owner, reply: ReplyEntry) {
-        self.timed(Operation::Mkdir, request, parent, || self.shared.mkdir(request, ino(parent), bytes(name), mode, reply));
+        self.timed(Operation::Mkdir, request, parent, || self.shared.mkdir(request, self.ino(parent), bytes(name), mode, reply));
     }
 
     fn unlink(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        self.timed(Operation::Unlink, request, parent, || self.shared.unlink(request, ino(parent), bytes(name), reply));
+        self.timed(Operation::Unlink, request, parent, || self.shared.unlink(request, self.ino(parent), bytes(name), reply));
     }
 
     fn rmdir(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        self.timed(Operation::Rmdir, request, parent, || self.shared.rmdir(request, ino(parent), bytes(name), reply));
+        self.timed(Operation::Rmdir, request, parent, || self.shared.rmdir(request, self.ino(parent), bytes(name), reply));
     }
 
     fn symlink(&self, request: &Request, parent: INodeNo, name: &OsStr, target: &Path, _: Owner, reply: ReplyEntry) {
         self.timed(Operation::Symlink, request, parent, || {
-            self.shared.symlink(request, ino(parent), bytes(name), bytes(target.as_os_str()), reply)
+            self.shared.symlink(request, self.ino(parent), bytes(name), bytes(target.as_os_str()), reply)
         });
     }
 
@@ -154,18 +169,18 @@ impl Filesystem for Adapter {
         reply: ReplyEmpty,
     ) {
         self.timed(Operation::Rename, request, parent, || {
-            self.shared.rename(request, (ino(parent), bytes(name)), (ino(new_parent), bytes(new_name)), flags, reply)
+            self.shared.rename(request, (self.ino(parent), bytes(name)), (self.ino(new_parent), bytes(new_name)), flags, reply)
         });
     }
 
     fn link(&self, request: &Request, number: INodeNo, new_parent: INodeNo, new_name: &OsStr, reply: ReplyEntry) {
         self.timed(Operation::Link, request, number, || {
-            self.shared.link(request, ino(number), ino(new_parent), bytes(new_name), reply)
+            self.shared.link(request, self.ino(number), self.ino(new_parent), bytes(new_name), reply)
         });
     }
 
     fn open(&self, request: &Request, number: INodeNo, flags: OpenFlags, _clears_set_id: bool, reply: ReplyOpen) {
-        self.timed(Operation::Open, request, number, || self.shared.open(request, ino(number), flags, reply));
+        self.timed(Operation::Open, request, number, || self.shared.open(request, self.ino(number), flags, reply));
     }
 
     fn create(
@@ -181,7 +196,7 @@ impl Filesystem for Adapter {
         reply: ReplyCreate,
     ) {
         self.timed(Operation::Create, request, parent, || {
-            self.shared.create(request, ino(parent), Some(bytes(name)), mode, OpenFlags(flags), reply)
+            self.shared.create(request, self.ino(parent), Some(bytes(name)), mode, OpenFlags(flags), reply)
         });
     }
 
@@ -197,7 +212,7 @@ impl Filesystem for Adapter {
         reply: ReplyCreate,
     ) {
         self.timed(Operation::Create, request, parent, || {
-            self.shared.create(request, ino(parent), None, mode, OpenFlags(flags), reply)
+            self.shared.create(request, self.ino(parent), None, mode, OpenFlags(flags), reply)
         });
     }
 
@@ -208,10 +223,13 @@ impl Filesystem for Adapter {
         handle: FileHandle,
         offset: u64,
         size: u32,
-        _flags: OpenFlags,
+        flags: OpenFlags,
         _owner: Option<LockOwner>,
         reply: ReplyData,
     ) {
+        if flags.0 & libc::O_NOATIME == 0 {
+            self.shared.accessed(self.ino(number), None);
+        }
         self.timed(Operation::Read, request, number, || self.shared.read(request, handle, offset, size, reply));
     }
 
@@ -257,11 +275,11 @@ impl Filesystem for Adapter {
     }
 
     fn readdir(&self, request: &Request, number: INodeNo, handle: FileHandle, offset: u64, reply: ReplyDirectory) {
-        self.timed(Operation::Readdir, request, number, || self.shared.readdir(request, ino(number), handle, offset, reply));
+        self.timed(Operation::Readdir, request, number, || self.shared.readdir(request, self.ino(number), handle, offset, reply));
     }
 
     fn readdirplus(&self, request: &Request, number: INodeNo, handle: FileHandle, offset: u64, reply: ReplyDirectoryPlus) {
-        self.timed(Operation::Readdir, request, number, || self.shared.readdir(request, ino(number), handle, offset, reply));
+        self.timed(Operation::Readdir, request, number, || self.shared.readdir(request, self.ino(number), handle, offset, reply));
     }
 
     fn releasedir(&self, request: &Request, number: INodeNo, handle: FileHandle, _flags: OpenFlags, reply: ReplyEmpty) {
@@ -273,7 +291,7 @@ impl Filesystem for Adapter {
     }
 
     fn fsyncdir(&self, request: &Request, dir: INodeNo, _: FileHandle, _datasync: bool, reply: ReplyEmpty) {
-        self.timed(Operation::Fsyncdir, request, dir, || self.shared.fsyncdir(request, ino(dir), reply));
+        self.timed(Operation::Fsyncdir, request, dir, || self.shared.fsyncdir(request, self.ino(dir), reply));
     }
 
     fn statfs(&self, request: &Request, number: INodeNo, reply: ReplyStatfs) {

@@ -1,6 +1,6 @@
 //! Converts attributes between the volume's types and the kernel's. Pure.
 
-use farshore_types::{Attr, Ino, NodeKind, TimeChange, Timestamp};
+use farshore_types::{Attr, NodeKind, TimeChange, Timestamp};
 use fuser::{FileAttr, FileType, Generation, INodeNo, TimeOrNow};
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -80,11 +80,6 @@ pub(super) fn file_attr(attr: &Attr) -> FileAttr {
     }
 }
 
-/// Converts an inode number from the kernel.
-pub(super) fn ino(number: INodeNo) -> Ino {
-    Ino(number.0)
-}
-
 /// Converts a time for the kernel. A time that `SystemTime` cannot express becomes 1970: a strange date is better than no answer.
 fn system_time(time: Timestamp) -> SystemTime {
     time.to_system_time().unwrap_or(UNIX_EPOCH)
@@ -106,7 +101,7 @@ fn timestamp_from_request(time: SystemTime) -> Timestamp {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use farshore_types::LogIndex;
+    use farshore_types::{Ino, LogIndex};
     use std::time::Duration;
 
     fn attr() -> Attr {

@@ -3,9 +3,9 @@
 use super::attr::{GENERATION, file_attr, file_type};
 use super::caller::Caller;
 use super::cursor::{At, Cursor, DOTS, PageRequest};
-use super::kernel_cache::KERNEL_TTL;
 use super::shared::{Answer, Shared, errno_of_names};
 use crate::Volume;
+use crate::fs::Need;
 use farshore_types::{Attr, DirEntry, Ino, NodeKind};
 use fuser::{Errno, FileHandle, FopenFlags, INodeNo, ReplyDirectory, ReplyDirectoryPlus, ReplyOpen, Request};
 use std::ffi::OsStr;
@@ -34,12 +34,13 @@ impl Listing for ReplyDirectoryPlus {
     fn add(&mut self, shared: &Shared, entry: &DirEntry, next: u64) -> bool {
         let attr = &entry.attr;
         shared.kernel.attributes_sent(attr);
-        ReplyDirectoryPlus::add(
+        ReplyDirectoryPlus::add_with_ttls(
             self,
             INodeNo(attr.ino.0),
             next,
             OsStr::from_bytes(&entry.name),
-            &KERNEL_TTL,
+            &shared.settings.attr_cache,
+            shared.settings.entry_ttl(attr),
             &file_attr(attr),
             GENERATION,
         )
@@ -72,8 +73,16 @@ impl Shared {
 
     pub(super) fn readdir<R: Listing>(self: &Arc<Self>, request: &Request, ino: Ino, handle: FileHandle, offset: u64, reply: R) {
         let caller = Caller::of(request);
+        // The listing is checked instead of the open, so that root can send its commands to any directory.
+        let permit = self.permit(request, || Need::Open { ino, read: true, write: false });
         self.admit(reply, move |shared, mut reply| async move {
-            match shared.wait_for(caller, shared.fill(ino, handle, offset, &mut reply)).await {
+            let fill = async {
+                permit.check().await?;
+                shared.accessed(ino, None);
+                shared.fill(ino, handle, offset, &mut reply).await
+            };
+            let filled = shared.wait_for(caller, fill).await;
+            match filled {
                 Ok(Ok(())) => reply.send(),
                 Ok(Err(errno)) | Err(errno) => reply.fail(errno),
             }
@@ -86,7 +95,8 @@ impl Shared {
         let mut cursor = directory.lock().await;
         if offset < DOTS {
             // Requests the first page and the parent at the same time.
-            let parent = async { self.volume.parent(ino).await.map_err(errno_of_names) };
+            let parent =
+                async { if ino == self.settings.root { Ok(ino) } else { self.volume.parent(ino).await.map_err(errno_of_names) } };
             let first = async {
                 if offset > 0 {
                     return Ok(());

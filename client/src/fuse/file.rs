@@ -9,10 +9,10 @@
 
 use super::attr::{GENERATION, MODE_BITS, file_attr};
 use super::caller::{Caller, Writers};
-use super::kernel_cache::KERNEL_TTL;
 use super::shared::{Answer, Shared, errno, errno_of_names};
+use crate::fs::Need;
 use bytes::Bytes;
-use farshore_types::{Attr, ErrorKind, Ino, Locked};
+use farshore_types::{Attr, ErrorKind, Ino, Locked, NewNode};
 use fuser::{
     Errno, FileHandle, FopenFlags, OpenAccMode, OpenFlags, ReplyCreate, ReplyEmpty, ReplyOpen, ReplyWrite, Request, WriteFlags,
 };
@@ -22,6 +22,8 @@ use std::time::Duration;
 
 /// The user whose writes do not clear set-id bits.
 const ROOT: u32 = 0;
+/// The flag that the kernel adds to the open of execve(2).
+const FMODE_EXEC: i32 = 0x20;
 
 /// How long close(2) waits for the commit if only other living processes have written to the file.
 const BYSTANDER_WAITS: Duration = Duration::from_millis(100);
@@ -112,14 +114,22 @@ impl Shared {
 
     pub(super) fn open(self: &Arc<Self>, request: &Request, ino: Ino, flags: OpenFlags, reply: ReplyOpen) {
         let shared = self.clone();
-        let (wanted, appends_here) = open_flags(flags, super::caller::ids(request).0);
+        let (wanted, appends_here) = open_flags(flags, self.ids(request).0);
         let caller = Caller::of(request);
+        let permit = self.permit(request, || match flags.0 & FMODE_EXEC {
+            0 => Need::Open { ino, read: wanted.read, write: wanted.write },
+            _ => Need::Search(ino),
+        });
         let work = async move {
-            let (handle, attr) = shared.volume.open(ino, wanted).await.map_err(gone)?;
+            permit.check().await?;
+            let (handle, attr) = shared.open_file(ino, wanted).await.map_err(gone)?;
             if attr.nlink == 0 && !(shared.kernel.is_open(ino) && shared.reopens.is_repeated(caller, ino)) {
                 // Another client replaced or removed the file while the kernel had its name cached.
                 let _ = shared.volume.release(handle).await;
                 return Err(Errno::ESTALE);
+            }
+            if wanted.read && flags.0 & libc::O_NOATIME == 0 {
+                shared.accessed(ino, Some(&attr));
             }
             let mut answer = FopenFlags::empty();
             if shared.kernel.open(ino, attr.version) {
@@ -152,9 +162,11 @@ impl Shared {
         reply: ReplyCreate,
     ) {
         let shared = self.clone();
-        let (uid, gid) = super::caller::ids(request);
+        let (uid, gid) = self.ids(request);
         let (wanted, appends_here) = open_flags(flags, uid);
+        let permit = self.permit(request, || Need::Make(parent, NewNode::File));
         let work = async move {
+            permit.check().await?;
             let mode = (mode & MODE_BITS) as u16;
             let made = match name {
                 Some(name) => shared.volume.create(parent, &name, mode, (uid, gid), wanted).await,
@@ -171,7 +183,8 @@ impl Shared {
         };
         let done = |reply: ReplyCreate, (shared, number, attr): (Arc<Shared>, FileHandle, Attr)| {
             shared.kernel.attributes_sent(&attr);
-            reply.created(&KERNEL_TTL, &file_attr(&attr), GENERATION, number, FopenFlags::empty());
+            let (attr_ttl, entry_ttl) = (&shared.settings.attr_cache, &shared.settings.entry_cache);
+            reply.created_with_ttls(attr_ttl, entry_ttl, &file_attr(&attr), GENERATION, number, FopenFlags::empty());
         };
         self.answer_or(request, reply, work, done, |(shared, number, _)| shared.release_abandoned(number));
     }

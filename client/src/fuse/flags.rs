@@ -1,5 +1,6 @@
 //! The options of mount(8) that the kernel applies to any file system, such as `noexec`.
 
+use super::settings::AtimeMode;
 use fuser::MountOption;
 use libc::c_ulong;
 
@@ -45,6 +46,15 @@ impl MountFlags {
         self.has(libc::MS_RDONLY)
     }
 
+    /// The mode that `noatime`, `strictatime` and `relatime` ask for, in this order of precedence. Without any, reads change no time.
+    pub fn atime_mode(self) -> AtimeMode {
+        match [libc::MS_NOATIME, libc::MS_STRICTATIME, libc::MS_RELATIME].map(|flag| self.has(flag)) {
+            [false, true, _] => AtimeMode::Strictatime,
+            [false, false, true] => AtimeMode::Relatime,
+            _ => AtimeMode::Noatime,
+        }
+    }
+
     /// All words that [`MountFlags::with`] takes.
     pub fn words() -> impl Iterator<Item = &'static str> {
         WORDS.into_iter().flat_map(|(_, sets, clears)| [sets, clears])
@@ -54,7 +64,7 @@ impl MountFlags {
         self.0 & flag != 0
     }
 
-    /// The options for `fusermount3`. Its older versions refuse the finer words about access times, which a volume does not keep.
+    /// The options for `fusermount3`. Its older versions refuse the finer words about access times, which the kernel leaves to the mount.
     pub(super) fn for_helper(self) -> impl Iterator<Item = MountOption> {
         let options = [
             (self.is_read_only(), MountOption::RO),

@@ -1,16 +1,12 @@
 //! Records what the kernel may have cached of each inode through one mount, and decides whether it may keep it.
 //!
-//! The kernel keeps names and attributes for [`KERNEL_TTL`], and pages until they are invalidated. An open compares the
+//! The kernel keeps names and attributes for a set time, and pages until they are invalidated. An open compares the
 //! leader's version of the file with the versions that the kernel was sent (close-to-open).
 
 use farshore_types::{Attr, Ino, Locked, LogIndex};
 use quick_cache::sync::Cache;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard};
-use std::time::Duration;
-
-/// How long the kernel may use attributes and names.
-pub(super) const KERNEL_TTL: Duration = crate::ATTRIBUTE_TTL;
 
 /// Most inodes whose page version is remembered. At the limit closed files are forgotten, and the kernel drops their
 /// pages at their next open.

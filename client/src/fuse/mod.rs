@@ -20,6 +20,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `mount`, `kernel`, `flags` | mounting and unmounting |
+//! | `settings`, `root`, `open_cache`, `atime`, `squash` | what a user can choose: a subdirectory, cache times, access times, root squash |
 //! | `ending`, `connection` | the end: pages of mapped files, and what may be lost |
 //! | `adapter`, `shared` | dispatch of requests; limits, spawning |
 //! | `caller` | the calling thread: detects that it was interrupted or killed |
@@ -32,6 +33,7 @@
 //! | `control` | commands of the mount's owner |
 
 mod adapter;
+mod atime;
 mod attr;
 mod caller;
 mod connection;
@@ -48,10 +50,14 @@ mod kernel_cache;
 mod mount;
 mod namespace;
 mod notify;
+mod open_cache;
 mod profile;
 mod read;
 mod removed;
+mod root;
+mod settings;
 mod shared;
+mod squash;
 
 pub use control::{ControlError, MountControl};
 pub use ending::EndError;
@@ -59,4 +65,5 @@ pub use flags::MountFlags;
 pub use kernel::{
     MountLine, UnmountError, is_dead, is_mounted, mount_on, mount_point, mounts_of, our_mounts, remount, unmount_dir,
 };
-pub use mount::{MountError, MountOptions, Mounted, mount, mount_with};
+pub use mount::{MountError, MountOptions, Mounted, mount, mount_configured, mount_with};
+pub use settings::{AtimeMode, MountSettings};

@@ -11,8 +11,10 @@ use super::ending::EndError;
 use super::flags::MountFlags;
 use super::kernel::{self, DEVICE, HELPER};
 use super::notify::{self, Attributes, Queue};
-use super::read;
+use super::root::Root;
+use super::settings::{AtimeMode, MountSettings};
 use super::shared::Shared;
+use super::{atime, open_cache, read};
 use crate::Volume;
 use fuser::{Config, MountOption, Notifier, Session, SessionACL};
 use std::io;
@@ -94,17 +96,28 @@ pub fn mount(volume: Arc<Volume>, dir: &Path, options: MountOptions) -> Result<M
 
 /// As [`mount`], with other flags than the default ones.
 pub fn mount_with(volume: Arc<Volume>, dir: &Path, options: MountOptions, flags: MountFlags) -> Result<Mounted, MountError> {
+    mount_configured(volume, dir, options, flags, MountSettings::default())
+}
+
+/// As [`mount_with`], with other settings than the default ones.
+pub fn mount_configured(
+    volume: Arc<Volume>,
+    dir: &Path,
+    options: MountOptions,
+    flags: MountFlags,
+    settings: MountSettings,
+) -> Result<Mounted, MountError> {
     let runtime = Handle::try_current().map_err(|_| MountError::NoRuntime)?;
     let point = check_directory(dir)?;
     check_device()?;
-    let shared = Shared::new(volume.clone(), runtime.clone());
+    let shared = Shared::new(volume.clone(), runtime.clone(), settings);
     // Subscribes before the first request, so that no change to data in the kernel's caches is missed.
     let invalidations = volume.subscribe();
     let session = start_session(Adapter { shared: shared.clone() }, &point, &options, flags.read_only_if(options.read_only))?;
     let thread = |source| MountError::Thread { source };
     let queue = Arc::new(Queue::default());
-    notify::start(queue.clone(), session.notifier(), shared.kernel.clone()).map_err(thread)?;
-    let attributes = Attributes::start(session.notifier()).map_err(thread)?;
+    notify::start(queue.clone(), session.notifier(), shared.kernel.clone(), Root(settings.root)).map_err(thread)?;
+    let attributes = Attributes::start(session.notifier(), Root(settings.root)).map_err(thread)?;
     assert!(shared.attributes.set(attributes).is_ok(), "a mount has one session");
     let (connection, notifier) = (Connection::of(&point), session.notifier());
     shared.connection.get_or_init(|| connection.clone());
@@ -124,6 +137,12 @@ pub fn mount_with(volume: Arc<Volume>, dir: &Path, options: MountOptions, flags:
     };
     std::thread::Builder::new().name("farshore-fuse".into()).spawn(serve).map_err(thread)?;
     runtime.spawn(read::watch(Arc::downgrade(&shared)));
+    if !settings.open_cache.is_zero() {
+        runtime.spawn(open_cache::sweep(shared.clone()));
+    }
+    if settings.atime != AtimeMode::Noatime {
+        runtime.spawn(atime::send(shared.clone()));
+    }
     let forward_to = queue.clone();
     let forwarding = runtime.spawn(async move {
         loop {
@@ -239,6 +258,7 @@ impl Mounted {
     /// Writes back mapped pages, commits open files, unmounts, and waits until the session has ended. Files that are still open
     /// below the mount then fail with an error, in every mount namespace. May be called more than once.
     pub async fn unmount(&self) {
+        let _ = tokio::time::timeout(atime::LAST_WITHIN, self.shared.send_accesses()).await;
         if !self.shared.ending.is_disconnected() {
             self.commit().await;
             self.shared.write_back(self.notifier.clone()).await;

@@ -2,9 +2,9 @@
 
 use super::attr::{Changes, GENERATION, MODE_BITS, file_attr};
 use super::file::gone;
-use super::kernel_cache::KERNEL_TTL;
 use super::removed::Removed;
 use super::shared::{Answer, Shared, errno, errno_of_names};
+use crate::fs::Need;
 use crate::{FsError, SetAttr};
 use farshore_types::{Attr, Ino, MAX_NAME, NewNode, Op, RenameMode};
 use fuser::{Errno, FileHandle, RenameFlags, ReplyAttr, ReplyData, ReplyEmpty, ReplyEntry, ReplyStatfs, Request};
@@ -51,7 +51,7 @@ fn statfs_figures(used_bytes: u64, used_inodes: u64) -> (u64, u64, u64, u64) {
 }
 
 impl Shared {
-    /// Answers with an entry, which the kernel caches for [`KERNEL_TTL`]. The kernel does not cache errors.
+    /// Answers with an entry, which the kernel caches for the time in the settings. The kernel does not cache errors.
     fn entry(
         self: &Arc<Self>,
         request: &Request,
@@ -61,7 +61,7 @@ impl Shared {
         let shared = self.clone();
         self.answer(request, reply, work, move |reply, attr: Attr| {
             shared.kernel.attributes_sent(&attr);
-            reply.entry(&KERNEL_TTL, &file_attr(&attr), GENERATION);
+            reply.entry_with_ttls(&shared.settings.attr_cache, shared.settings.entry_ttl(&attr), &file_attr(&attr), GENERATION);
         });
     }
 
@@ -74,7 +74,7 @@ impl Shared {
         let shared = self.clone();
         self.answer(request, reply, work, move |reply, attr: Attr| {
             shared.kernel.attributes_sent(&attr);
-            reply.attr(&KERNEL_TTL, &file_attr(&attr));
+            reply.attr(&shared.settings.attr_cache, &file_attr(&attr));
         });
     }
 
@@ -82,8 +82,11 @@ impl Shared {
         if name.len() > MAX_NAME {
             return reply.fail(Errno::ENAMETOOLONG);
         }
-        let volume = self.volume.clone();
-        self.entry(request, reply, async move { volume.lookup(parent, &name).await.map_err(errno_of_names) });
+        let (volume, permit) = (self.volume.clone(), self.permit(request, || Need::Search(parent)));
+        self.entry(request, reply, async move {
+            permit.check().await?;
+            volume.lookup(parent, &name).await.map_err(errno_of_names)
+        });
     }
 
     pub(super) fn getattr(self: &Arc<Self>, request: &Request, ino: Ino, reply: ReplyAttr) {
@@ -129,13 +132,18 @@ impl Shared {
             return self.getattr(request, ino, reply);
         }
         let shared = self.clone();
+        let Changes { mode, uid, gid, atime, mtime } = changes;
+        let change = SetAttr { mode, uid, gid, size, atime, mtime };
+        let permit = self.permit(request, || Need::Change { ino, change, is_open: handle.is_some() });
         self.attributes(request, reply, async move {
+            permit.check().await?;
+            if atime.is_some() {
+                shared.accesses.cancel(ino);
+            }
             // Directories number their handles apart from files.
             if let Some(file) = handle.and_then(|handle| shared.file(handle).ok()).filter(|file| file.handle.ino() == ino) {
                 shared.volume.valid(&file.handle).map_err(errno)?;
             }
-            let Changes { mode, uid, gid, atime, mtime } = changes;
-            let change = SetAttr { mode, uid, gid, size, atime, mtime };
             let done = shared.volume.setattr(ino, change).await;
             done.or_else(|error| shared.if_removed(error, |of| of.change(ino, change)))
         });
@@ -150,8 +158,12 @@ impl Shared {
     fn make(self: &Arc<Self>, request: &Request, parent: Ino, name: Vec<u8>, node: NewNode, mode: u32, reply: ReplyEntry) {
         let volume = self.volume.clone();
         // The kernel has already applied the umask.
-        let (mode, (uid, gid)) = ((mode & MODE_BITS) as u16, super::caller::ids(request));
-        self.entry(request, reply, async move { volume.make(parent, &name, node, mode, uid, gid).await.map_err(errno_of_names) });
+        let (mode, (uid, gid)) = ((mode & MODE_BITS) as u16, self.ids(request));
+        let permit = self.permit(request, || Need::Make(parent, node.clone()));
+        self.entry(request, reply, async move {
+            permit.check().await?;
+            volume.make(parent, &name, node, mode, uid, gid).await.map_err(errno_of_names)
+        });
     }
 
     pub(super) fn mknod(
@@ -180,8 +192,11 @@ impl Shared {
 
     /// Removes or moves a name.
     fn change_names(self: &Arc<Self>, request: &Request, op: Op, reply: ReplyEmpty) {
-        let shared = self.clone();
-        let work = async move { shared.volume.change_names(op).await.map_err(errno_of_names) };
+        let (shared, permit) = (self.clone(), self.permit(request, || Need::Names(op.clone())));
+        let work = async move {
+            permit.check().await?;
+            shared.volume.change_names(op).await.map_err(errno_of_names)
+        };
         let shared = self.clone();
         self.answer(request, reply, work, move |reply, removed| {
             removed.into_iter().for_each(|attr| shared.removed.keep(attr));
@@ -216,7 +231,11 @@ impl Shared {
 
     pub(super) fn link(self: &Arc<Self>, request: &Request, ino: Ino, new_parent: Ino, new_name: Vec<u8>, reply: ReplyEntry) {
         let volume = self.volume.clone();
-        self.entry(request, reply, async move { volume.link(ino, new_parent, &new_name).await.map_err(errno_of_names) });
+        let permit = self.permit(request, || Need::Names(Op::Link { ino, new_parent, new_name: new_name.clone() }));
+        self.entry(request, reply, async move {
+            permit.check().await?;
+            volume.link(ino, new_parent, &new_name).await.map_err(errno_of_names)
+        });
     }
 
     pub(super) fn statfs(self: &Arc<Self>, request: &Request, reply: ReplyStatfs) {

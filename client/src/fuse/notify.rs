@@ -3,15 +3,16 @@
 //! Two threads do this, and answer no requests:
 //! - `farshore-notify` invalidates pages, attributes and names that other clients changed. It may block in the kernel
 //!   on a page or directory that a request has locked, so nothing ever waits for it. Its queue is bounded. When too
-//!   many names are queued, it invalidates their directory instead (the kernel keeps a name for at most a second). When
+//!   many names are queued, it invalidates their directory instead (a name expires in the kernel by itself). When
 //!   too many inodes are queued, it invalidates all inodes.
 //! - `farshore-attrs` invalidates only attributes, which never blocks on a request. An open waits for it if the leader
 //!   has newer attributes than the kernel was sent. So a read after that open sees the new size (close-to-open).
 
 use super::kernel_cache::KernelCache;
+use super::root::Root;
 use crate::Invalidation;
 use farshore_types::{Ino, Locked};
-use fuser::{INodeNo, Notifier};
+use fuser::Notifier;
 use std::collections::{BTreeSet, VecDeque};
 use std::ffi::OsStr;
 use std::io;
@@ -111,13 +112,13 @@ impl Queue {
 }
 
 /// Starts the thread `farshore-notify`. It ends with its queue or with the connection.
-pub(super) fn start(queue: Arc<Queue>, notifier: Notifier, kernel: Arc<KernelCache>) -> io::Result<()> {
+pub(super) fn start(queue: Arc<Queue>, notifier: Notifier, kernel: Arc<KernelCache>, root: Root) -> io::Result<()> {
     let run = move || {
         while let Some(step) = queue.next() {
             let result = match step {
-                Step::Entry(parent, name) => notifier.inval_entry(INodeNo(parent.0), OsStr::from_bytes(&name)),
-                Step::Inode(ino) => notifier.inval_inode(INodeNo(ino.0), 0, 0),
-                Step::Reset => kernel.reset().into_iter().try_for_each(|ino| notifier.inval_inode(INodeNo(ino.0), 0, 0)),
+                Step::Entry(parent, name) => notifier.inval_entry(root.node(parent), OsStr::from_bytes(&name)),
+                Step::Inode(ino) => notifier.inval_inode(root.node(ino), 0, 0),
+                Step::Reset => kernel.reset().into_iter().try_for_each(|ino| notifier.inval_inode(root.node(ino), 0, 0)),
             };
             if let Err(error) = result
                 && is_gone(&error)
@@ -137,12 +138,12 @@ pub(super) struct Attributes {
 
 impl Attributes {
     /// Starts the thread. It ends with the last clone of the returned value, or with the connection.
-    pub fn start(notifier: Notifier) -> io::Result<Attributes> {
+    pub fn start(notifier: Notifier, root: Root) -> io::Result<Attributes> {
         let (asked, mut asks) = mpsc::channel::<(Ino, oneshot::Sender<()>)>(ATTRIBUTES_MAX);
         let run = move || {
             while let Some((ino, done)) = asks.blocking_recv() {
                 // A negative offset invalidates only the attributes.
-                let result = notifier.inval_inode(INodeNo(ino.0), -1, 0);
+                let result = notifier.inval_inode(root.node(ino), -1, 0);
                 // An error means that the caller no longer waits.
                 let _ = done.send(());
                 if let Err(error) = result

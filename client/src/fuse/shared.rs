@@ -8,6 +8,7 @@
 //! fails with EINTR at once. At the end of the mount, all requests fail with EIO. In both cases the work goes on: the
 //! operation may or may not take effect (law 10), and written data is committed. Only reads, and writes that had to wait, are dropped.
 
+use super::atime::Accesses;
 use super::caller::{Caller, LATE_AFTER};
 use super::connection::Connection;
 use super::control::Controls;
@@ -17,9 +18,11 @@ use super::file::{OpenFile, Reopens};
 use super::handles::Table;
 use super::kernel_cache::KernelCache;
 use super::notify::Attributes;
+use super::open_cache::OpenCache;
 use super::profile::{self, Profile, Timing};
 use super::read::{PendingReads, Read};
 use super::removed::Removed;
+use super::settings::MountSettings;
 use crate::{FsError, FsErrorKind, Volume};
 use farshore_types::ErrorKind;
 use fuser::Errno;
@@ -42,6 +45,9 @@ const QUEUED_MAX: usize = 65_536;
 pub(super) struct Shared {
     pub volume: Arc<Volume>,
     pub runtime: Handle,
+    pub settings: MountSettings,
+    pub open_cache: OpenCache,
+    pub accesses: Accesses,
     pub files: Table<OpenFile>,
     pub dirs: Table<tokio::sync::Mutex<Cursor>>,
     pub disk_reads: PendingReads<Read>,
@@ -137,10 +143,13 @@ pub(super) fn errno_of_names(error: FsError) -> Errno {
 }
 
 impl Shared {
-    pub fn new(volume: Arc<Volume>, runtime: Handle) -> Arc<Shared> {
+    pub fn new(volume: Arc<Volume>, runtime: Handle, settings: MountSettings) -> Arc<Shared> {
         Arc::new(Shared {
             volume,
             runtime,
+            settings,
+            open_cache: OpenCache::default(),
+            accesses: Accesses::default(),
             files: Table::default(),
             reopens: Reopens::default(),
             dirs: Table::default(),

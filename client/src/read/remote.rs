@@ -88,6 +88,7 @@ impl Remote {
 
     async fn ask_in_turn(&self, block: &BlockRef, parts: Option<&Wanted>) -> Result<Option<Bytes>, Missed> {
         let transfer = Transfer::current();
+        self.stores.limiter.pace(&transfer);
         let known = self.stores.in_order();
         let mut sites = for_reading(&known);
         let mut next = sites.next();

@@ -9,6 +9,7 @@ use crate::config::{ClientConfig, DEFAULT_CALL_TIMEOUT, Durable, MetadataChoice}
 use crate::counters::Counters;
 use crate::error::ConnectError;
 use crate::health::{self, Watched};
+use crate::limits::{Limiter, TransferLimits};
 use crate::read::{BlockCache, Blocks, Reported};
 use crate::session::{self, Mirror, Session, SessionConfig};
 use crate::staged::{self, Staging};
@@ -50,10 +51,10 @@ impl Background {
     }
 }
 
-pub(super) async fn connect(config: ClientConfig) -> Result<Arc<Volume>, ConnectError> {
+pub(super) async fn connect(config: ClientConfig, limits: TransferLimits) -> Result<Arc<Volume>, ConnectError> {
     let began = Instant::now();
     let counters = Arc::new(Counters::new(&config.region));
-    let stores = Arc::new(Stores::open(&config, &counters).await?);
+    let stores = Arc::new(Stores::open(&config, &counters).await?.limited(Limiter::new(limits)));
     let nodes = config.session_nodes();
     let timeout = config.call_timeout.min(DEFAULT_CALL_TIMEOUT);
     let (record, welcome) = session::fetch_record(&config, timeout).await?;
@@ -202,11 +203,11 @@ fn start_background(
     }
     if works {
         let options = WorkerOptions { slots: MOUNT_SLOTS, bandwidth: None, inflight_bytes: MOUNT_INFLIGHT_BYTES };
-        let config = config.clone();
+        let (config, bandwidth) = (config.clone(), uploads.limiter().bandwidth.clone());
         let of_worker = Arc::new(Counters::new(&config.region));
         counters.health.forward_losses_to(&of_worker.health);
         tasks.push(tokio::spawn(async move {
-            if let Err(error) = Worker::run_counted(of_worker, config, options, stopped).await {
+            if let Err(error) = Worker::run_counted(of_worker, bandwidth, config, options, stopped).await {
                 tracing::warn!("the worker could not start, so this client copies no blocks: {error}");
             }
         }));

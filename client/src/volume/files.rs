@@ -1,5 +1,8 @@
 //! Open files: opening, writing, lengths, closing. Reading is in `content`.
 
+#[cfg(feature = "fuse")]
+mod reopen;
+
 use super::Volume;
 use super::attributes::{commit, commit_in_background, learn};
 use super::flusher::end_use;

@@ -11,6 +11,8 @@
 //! slices that no bucket has. `sources` reads the bytes of such slices from older ones.
 
 mod at_once;
+#[cfg(feature = "fuse")]
+mod atime;
 mod attributes;
 mod blocks;
 mod cache;
@@ -43,6 +45,7 @@ use crate::config::ClientConfig;
 use crate::counters::Counters;
 use crate::error::{ConnectError, FsError};
 use crate::invalidation::InvalidationStream;
+use crate::limits::TransferLimits;
 use crate::read::{Blocks, Reported};
 use crate::session::Session;
 use crate::write::Uploads;
@@ -76,7 +79,12 @@ pub struct Volume {
 impl Volume {
     /// Opens the buckets, checks their identity (law 12) and starts a session with the leader.
     pub async fn connect(config: ClientConfig) -> Result<Arc<Volume>, ConnectError> {
-        connect::connect(config).await
+        Volume::connect_with(config, TransferLimits::default()).await
+    }
+
+    /// As [`Volume::connect`], with limits on the traffic with the buckets.
+    pub async fn connect_with(config: ClientConfig, limits: TransferLimits) -> Result<Arc<Volume>, ConnectError> {
+        connect::connect(config, limits).await
     }
 
     /// The settings that `format` has fixed for this volume.

@@ -73,12 +73,13 @@ impl Worker {
     /// Runs until `shutdown` is true, or an operator has drained it. Keeps trying clusters that it cannot reach, which does not delay the others.
     pub async fn run(config: ClientConfig, options: WorkerOptions, shutdown: watch::Receiver<bool>) -> Result<(), WorkerError> {
         let counters = Arc::new(Counters::new(&config.region));
-        Worker::run_counted(counters, config, options, shutdown).await
+        Worker::run_counted(counters, None, config, options, shutdown).await
     }
 
-    /// Like [`Worker::run`], with the caller's counters.
+    /// Like [`Worker::run`], with the caller's counters. Without a bandwidth in `options`, the worker shares the caller's.
     pub(crate) async fn run_counted(
         counters: Arc<Counters>,
+        shared: Option<Arc<Bandwidth>>,
         mut config: ClientConfig,
         options: WorkerOptions,
         mut shutdown: watch::Receiver<bool>,
@@ -105,7 +106,7 @@ impl Worker {
         };
         stores.follow_at(crate::session::link::rank(&welcome), record.clone()).await;
         let memory = task::CopyBudget::new(options.inflight_bytes, record.block_size);
-        let bandwidth = options.bandwidth.map(|bytes| Arc::new(Bandwidth::new(bytes)));
+        let bandwidth = options.bandwidth.map(|bytes| Arc::new(Bandwidth::new(bytes))).or(shared);
         let tasks = Arc::new(task::Tasks::new(&config.volume, record, stores, memory, bandwidth));
         let info =
             SessionInfo { host: config.host.clone(), mount: config.mount.clone(), options: config.options.clone(), bucket: None };

@@ -14,6 +14,7 @@ use crate::backoff;
 use crate::concurrency::Slot;
 use crate::error::FsError;
 use crate::layout::BlockRef;
+use crate::limits::Limiter;
 use crate::read::Blocks;
 use crate::session::{OpError, Session};
 use crate::staged::Staging;
@@ -39,6 +40,8 @@ const ATTEMPTS_IN_SLOT: u32 = 4;
 const NUDGE: Duration = Duration::from_millis(500);
 /// Interval between checks of how much of a block the bucket has acknowledged.
 const CHECK_EVERY: Duration = Duration::from_millis(500);
+/// Largest reservation in a write buffer of any size, in bytes.
+const RESERVATION_MAX: usize = (u32::MAX >> 1) as usize;
 
 /// How a client writes.
 #[derive(Clone, Copy, Debug)]
@@ -132,7 +135,7 @@ pub(crate) struct Uploads {
     ids: Arc<SliceIds>,
     pub(super) block_size: u32,
     budget: Arc<Semaphore>,
-    buffer_bytes: u32,
+    buffer_bytes: usize,
     options: WriteOptions,
     pub pressure: Pressure,
     pub progress: Progress,
@@ -148,14 +151,14 @@ impl Uploads {
         options: WriteOptions,
         staging: Staging,
     ) -> Arc<Uploads> {
-        let buffer_bytes = options.buffer_size.clamp(1, u64::from(u32::MAX >> 1)) as u32;
+        let buffer_bytes = options.buffer_size.clamp(1, Semaphore::MAX_PERMITS as u64) as usize;
         Arc::new(Uploads {
             stores,
             cache,
             session: ids.session().clone(),
             ids,
             block_size,
-            budget: Arc::new(Semaphore::new(buffer_bytes as usize)),
+            budget: Arc::new(Semaphore::new(buffer_bytes)),
             buffer_bytes,
             options,
             pressure: Pressure::default(),
@@ -171,12 +174,16 @@ impl Uploads {
 
     /// Largest size of one reservation, in bytes.
     pub fn reservation_max(&self) -> u32 {
-        self.buffer_bytes
+        self.buffer_bytes.min(RESERVATION_MAX) as u32
+    }
+
+    pub fn limiter(&self) -> &Limiter {
+        &self.stores.limiter
     }
 
     /// Bytes that are buffered now.
     pub fn buffered(&self) -> u64 {
-        u64::from(self.buffer_bytes) - self.budget.available_permits() as u64
+        (self.buffer_bytes - self.budget.available_permits()) as u64
     }
 
     /// How long a caller waits while nothing moves.
@@ -196,7 +203,7 @@ impl Uploads {
 
     /// Reserves space in the write buffer. If it is full, waits until commits free enough.
     pub async fn reserve(&self, bytes: u32) -> Result<OwnedSemaphorePermit, FsError> {
-        assert!(bytes <= self.buffer_bytes, "the caller cuts writes to what can ever fit");
+        assert!(bytes <= self.reservation_max(), "the caller cuts writes to what can ever fit");
         if let Some(permit) = self.try_reserve(bytes) {
             return Ok(permit);
         }
@@ -243,7 +250,9 @@ impl Uploads {
         let crc32c = crc32c::crc32c(&data);
         let (mut failures, mut waits, mut acked_max) = (0, None, 0);
         loop {
+            let _turn = self.limiter().upload_turn().await;
             let slot = self.stores.first().upload_slot().await;
+            self.limiter().pace(slot.transfer());
             for _ in 0..ATTEMPTS_IN_SLOT {
                 let upload = of.upgrade().ok_or_else(unwanted)?;
                 match self.put_once(&slot, &upload, index, (&data, crc32c), &mut acked_max).await {

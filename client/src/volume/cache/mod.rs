@@ -36,9 +36,11 @@
 //! | other operation of this client on names or attributes | attributes are those of the answer; after a rename not shown until a newer answer | attributes of the directories that it names are asked for again | | |
 //! | the same, refused or without an answer | | forgotten | | |
 //!
-//! Opening a file always asks the leader (law 29). `creations` has the files that the cluster does not know yet, and
+//! Opening a file asks the leader (law 29). `creations` has the files that the cluster does not know yet, and
 //! decides when to send them. [`Volume::with_local`](super::Volume) adds uncommitted changes to the cache's answers.
 
+#[cfg(feature = "fuse")]
+mod atime;
 mod attributes;
 mod changes;
 mod directories;

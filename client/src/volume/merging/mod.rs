@@ -132,7 +132,7 @@ impl Volume {
     async fn uploads_behind_others(&self) -> Result<Arc<Uploads>, ConnectError> {
         let mut config: ClientConfig = self.config.clone();
         config.connections.background = true;
-        let stores = Arc::new(Stores::open(&config, &self.counters).await?);
+        let stores = Arc::new(Stores::open(&config, &self.counters).await?.limited(self.uploads.limiter().clone()));
         stores.keep_first();
         // The configuration names the buckets of this record. They may have been replaced since.
         stores.follow(self.record.clone()).await;

@@ -1,0 +1,56 @@
+//! What a mount shows and how long it trusts its caches, beyond the kernel's flags.
+
+use farshore_types::{Attr, Ino, NodeKind};
+use std::time::Duration;
+
+/// When reads change the access time, with the meanings of mount(8).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum AtimeMode {
+    #[default]
+    Noatime,
+    /// If the access time is not after the last change, or is a day old.
+    Relatime,
+    Strictatime,
+}
+
+/// The settings of a mount, for [`mount_configured`](super::mount_configured). The default keeps all promises of `docs/SEMANTICS.md`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MountSettings {
+    /// The directory that is the mount's root.
+    pub root: Ino,
+    /// How long the kernel may use attributes.
+    pub attr_cache: Duration,
+    /// How long the kernel may use the name of anything but a directory.
+    pub entry_cache: Duration,
+    /// How long the kernel may use the name of a directory.
+    pub dir_entry_cache: Duration,
+    /// How long a file may be opened again for reading without a query to the leader. Any time above zero gives up close-to-open
+    /// consistency.
+    pub open_cache: Duration,
+    /// It has no effect while [`Volume::records_atime`](crate::Volume::records_atime) is false.
+    pub atime: AtimeMode,
+    /// The user and the group as which the user 0 acts.
+    pub root_squash: Option<(u32, u32)>,
+}
+
+impl Default for MountSettings {
+    fn default() -> MountSettings {
+        MountSettings {
+            root: Ino::ROOT,
+            attr_cache: crate::ATTRIBUTE_TTL,
+            entry_cache: crate::ATTRIBUTE_TTL,
+            dir_entry_cache: crate::ATTRIBUTE_TTL,
+            open_cache: Duration::ZERO,
+            atime: AtimeMode::default(),
+            root_squash: None,
+        }
+    }
+}
+
+impl MountSettings {
+    /// How long the kernel may use a name of this inode.
+    pub(super) fn entry_ttl(&self, attr: &Attr) -> &Duration {
+        if attr.kind == NodeKind::Directory { &self.dir_entry_cache } else { &self.entry_cache }
+    }
+}

@@ -1,0 +1,44 @@
+//! Root squash: the user 0 acts as another user.
+//!
+//! The kernel checks permissions, and lets root pass. So the mount checks root's requests once more, by the rules of the path API
+//! ([`crate::fs::Caller`]). Requests of other users, and those of a mount without root squash, cost nothing more.
+
+use super::shared::{Shared, errno_of_names};
+use crate::Volume;
+use crate::fs::{Caller, Cause, Need};
+use fuser::{Errno, Request};
+use std::sync::Arc;
+
+const ROOT: u32 = 0;
+
+/// The check that a request must pass before its work begins.
+#[must_use]
+pub(super) struct Permit(Option<Box<(Arc<Volume>, Caller, Need)>>);
+
+impl Permit {
+    pub async fn check(self) -> Result<(), Errno> {
+        let Some(asked) = self.0 else { return Ok(()) };
+        let (volume, caller, need) = *asked;
+        // The box keeps the check out of the futures of all other requests.
+        Box::pin(caller.check_need(&volume, need)).await.map_err(|cause| match cause {
+            Cause::Volume(error) => errno_of_names(error),
+            cause => Errno::from_i32(cause.errno()),
+        })
+    }
+}
+
+impl Shared {
+    /// The user and the group as which a request acts.
+    pub(super) fn ids(&self, request: &Request) -> (u32, u32) {
+        self.squashed(request).unwrap_or_else(|| super::caller::ids(request))
+    }
+
+    /// The ids that replace those of the request, if it is root's.
+    pub(super) fn squashed(&self, request: &Request) -> Option<(u32, u32)> {
+        self.settings.root_squash.filter(|_| request.uid() == Some(ROOT))
+    }
+
+    pub(super) fn permit(&self, request: &Request, need: impl FnOnce() -> Need) -> Permit {
+        Permit(self.squashed(request).map(|(uid, gid)| Box::new((self.volume.clone(), Caller::new(uid, gid), need()))))
+    }
+}
