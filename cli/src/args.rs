@@ -179,6 +179,12 @@ pub fn parse_from(mut words: Vec<OsString>) -> Result<Invocation, clap::Error> {
     {
         commands::replication::put_action_first(verb, rest);
     }
+    if let [_, verb, rest @ ..] = words.as_slice()
+        && verb == "mount"
+        && let Some(refusal) = crate::mounting::juicefs::refusal(rest)
+    {
+        return Err(clap::Error::raw(clap::error::ErrorKind::UnknownArgument, refusal));
+    }
     let template = help_template(&cli);
     let mut cli = cli.help_template(template);
     for (name, about) in later::LATER {

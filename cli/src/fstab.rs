@@ -18,7 +18,9 @@ const HELPERS: [&str; 2] = ["/sbin/mount.farshore", "/sbin/mount.fuse.farshore"]
 /// Set for a `farshore mount` that the helper has started.
 const ENV_HELPER: &str = "FARSHORE_MOUNT_HELPER";
 /// Options whose values are paths.
-const PATHS: [&str; 4] = ["cache-dir", "dir", "token", "topology"];
+const PATHS: [&str; 4] = ["dir", "log", "token", "topology"];
+/// The option whose value is a list of paths.
+const PATH_LIST: &str = "cache-dir";
 
 /// What mount(8) asks of the helper.
 #[derive(Debug)]
@@ -37,8 +39,8 @@ pub fn run_if_helper() -> Result<(), CliError> {
         return Ok(());
     }
     let words: Result<Vec<String>, _> = words.map(|word| word.into_string()).collect();
-    let Call { arguments, is_fake } =
-        call(&words.map_err(|_| CliError::usage("an argument is not UTF-8", "use `farshore mount`"))?)?;
+    let words = words.map_err(|_| CliError::usage("an argument is not UTF-8", "use `farshore mount`"))?;
+    let Call { arguments, is_fake } = call(&words, &std::fs::read_to_string(FSTAB).unwrap_or_default())?;
     if is_fake {
         let words = ["farshore".to_owned()].into_iter().chain(arguments).map(OsString::from).collect();
         match args::parse_from(options::expand(words)) {
@@ -56,12 +58,12 @@ pub fn is_helper() -> bool {
     std::env::var_os(ENV_HELPER).is_some()
 }
 
-/// Parses `SOURCE DIR [-sfnv] [-o OPTIONS] [-t TYPE]`.
-fn call(words: &[String]) -> Result<Call, CliError> {
+/// Parses `SOURCE DIR [-sfnv] [-o OPTIONS] [-t TYPE]`. `table` is the text of `/etc/fstab`.
+fn call(words: &[String], table: &str) -> Result<Call, CliError> {
     let usage =
         || CliError::usage("usage: mount.farshore VOLUME DIR [-sfnv] [-o OPTIONS]", "OPTIONS are those of `farshore mount`");
     let [source, dir, rest @ ..] = words else { return Err(usage()) };
-    let (mut rest, mut letters, mut list) = (rest.iter(), String::new(), vec![]);
+    let (mut rest, mut letters, mut list) = (rest.iter(), String::new(), withheld(table, source, dir));
     while let Some(word) = rest.next() {
         match word.strip_prefix('-').ok_or_else(usage)? {
             "o" => list.extend(rest.next().ok_or_else(usage)?.split(',').filter(|option| !option.is_empty())),
@@ -82,6 +84,21 @@ fn call(words: &[String]) -> Result<Call, CliError> {
         }
     }
     Ok(Call { arguments, is_fake: letters.contains('f') })
+}
+
+/// The options of a mount's line that mount(8) does not pass on, because they are its defaults. They are not those of Farshore. The
+/// options that it does pass on come later, and so override them.
+fn withheld<'a>(table: &'a str, source: &str, dir: &str) -> Vec<&'a str> {
+    let (source, dir) = (escape(source), escape(dir));
+    let options = table.lines().find_map(|line| match line.split_whitespace().collect::<Vec<_>>()[..] {
+        [first, on, "farshore", options, ..] if first == source && Path::new(on) == Path::new(&dir) => Some(options),
+        _ => None,
+    });
+    options.unwrap_or_default().split(',').filter(|option| ["suid", "dev"].contains(option)).collect()
+}
+
+fn escape(field: &str) -> String {
+    field.replace('\\', "\\134").replace(' ', "\\040").replace('\t', "\\011").replace('\n', "\\012")
 }
 
 /// The long options of this process's `mount` command, as `/etc/fstab` has them. Keys have no values here. `more` are defaults that the
@@ -109,7 +126,8 @@ pub fn given(more: &[(&str, &Path)]) -> Vec<String> {
     let absolute = |path: &str| std::path::absolute(path).map_or(path.to_owned(), |path| path.display().to_string());
     let word = |(name, value): (String, Option<String>)| match value {
         None => name,
-        Some(value) if PATHS.contains(&name.as_str()) => {
+        Some(value) if PATHS.contains(&name.as_str()) => format!("{name}={}", absolute(&value)),
+        Some(value) if name == PATH_LIST => {
             format!("{name}={}", value.split(':').map(absolute).collect::<Vec<_>>().join(":"))
         }
         Some(value) => format!("{name}={value}"),
@@ -154,7 +172,6 @@ pub fn update(source: &str, point: &Path, options: &str) -> Result<(), CliError>
 
 /// The table with this mount, in place of an earlier one of Farshore on the same directory.
 fn with_line(table: &str, source: &str, point: &str, options: &str) -> Result<String, CliError> {
-    let escape = |field: &str| field.replace('\\', "\\134").replace(' ', "\\040").replace('\t', "\\011").replace('\n', "\\012");
     let (mut text, point) = (String::new(), escape(point));
     for line in table.lines() {
         match line.split_whitespace().collect::<Vec<_>>()[..] {
@@ -177,11 +194,13 @@ mod tests {
 
     #[test]
     fn the_options_of_a_helper_become_those_of_the_command() {
-        let of = |line: &str| call(&line.split(' ').map(str::to_owned).collect::<Vec<_>>());
+        let table = "#v /mnt farshore suid\nw /mnt farshore suid\nv /srv/ farshore dev,flip,suid 0 0\n";
+        let of = |line: &str| call(&line.split(' ').map(str::to_owned).collect::<Vec<_>>(), table);
         let Call { arguments, is_fake } = of("farshore://a:1,b:1/v /mnt -n -o ro,token=/t,wrong -t fuse.farshore").unwrap();
         assert_eq!(arguments.join(" "), "mount farshore://a:1,b:1/v /mnt --background -o=ro -o=token=/t -o=wrong");
         let sloppy = of("v /mnt -sfv -o wrong,no-bgjob").unwrap();
         assert_eq!((is_fake, sloppy.is_fake, &sloppy.arguments[4..]), (false, true, &["-o=no-bgjob".to_owned()][..]));
+        assert_eq!(of("v /srv -o nosuid,flip").unwrap().arguments[4..], ["-o=dev", "-o=suid", "-o=nosuid", "-o=flip"]);
         assert!(of("v").is_err() && of("v /mnt -o").is_err() && of("v /mnt -x").is_err());
     }
 

@@ -49,10 +49,39 @@ fn append(path: &Path) -> io::Result<File> {
 /// Keeps this process's log short from now on, if it has one.
 pub fn keep_short() {
     let Some(path) = std::env::var_os(VARIABLE).map(PathBuf::from) else { return };
-    let is_used = file_of(&io::stderr()).and_then(|log| Ok(is_same(&log.metadata()?, &fs::metadata(&path)?)));
-    if !is_used.unwrap_or(false) {
-        return;
+    if is_stderr(&path) {
+        watch(path);
     }
+}
+
+fn is_stderr(path: &Path) -> bool {
+    file_of(&io::stderr()).and_then(|log| Ok(is_same(&log.metadata()?, &fs::metadata(path)?))).unwrap_or(false)
+}
+
+/// A log that the user has named for this process.
+pub struct Log {
+    path: PathBuf,
+    file: File,
+}
+
+impl Log {
+    pub fn open(path: &Path) -> io::Result<Log> {
+        Ok(Log { path: std::path::absolute(path)?, file: append(path)? })
+    }
+
+    /// Sends stderr to the log from now on, and keeps it short. A process in the background has had its log from the start.
+    pub fn take_over(self) {
+        if is_stderr(&self.path) {
+            return;
+        }
+        match replace(&io::stderr(), &self.file) {
+            Ok(()) => watch(self.path),
+            Err(error) => tracing::warn!(%error, "the log stays on stderr"),
+        }
+    }
+}
+
+fn watch(path: PathBuf) {
     let watch = move || {
         loop {
             std::thread::sleep(POLL_EVERY);
@@ -96,7 +125,9 @@ fn next(path: &Path, present: &File, max: u64) -> io::Result<Option<File>> {
         if ours.len() < max {
             return Ok(None);
         }
-        fs::rename(path, path.with_extension("log.1"))?;
+        let mut older = path.as_os_str().to_owned();
+        older.push(".1");
+        fs::rename(path, older)?;
     }
     append(path).map(Some)
 }

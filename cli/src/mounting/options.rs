@@ -34,6 +34,9 @@ pub fn generic(option: &str) -> Result<String, String> {
     if is_for_others || option == REMOUNT || MountFlags::default().with(option).is_some() {
         return Ok(option.to_owned());
     }
+    if let Some(advice) = super::juicefs::advice(option) {
+        return Err(advice);
+    }
     let own = own_names();
     let flags: Vec<&str> = MountFlags::words().collect();
     Err(match nearest(name, own.iter().map(String::as_str).chain(flags)) {

@@ -28,16 +28,13 @@ pub async fn resolve(word: &OsStr, mut world: DeploymentArgs) -> Result<(Remote,
     let Some((mount, below)) = around.min_by_key(|(_, below)| below.components().count()) else {
         return Err(CliError::usage(format!("{shown} is no path in a volume or in a mount of one"), MEND));
     };
-    let described =
-        socket::describe(mount).await.map_err(|why| CliError::failed(format!("the mount of {shown}: {why}"), MEND))?;
-    if described.is_confined {
-        return Err(CliError::failed(format!("the mount of {shown} shows only the subdirectory of its token"), MEND));
-    }
+    let described = socket::describe_with_root(mount).await;
+    let (described, root) = described.map_err(|why| CliError::failed(format!("the mount of {shown}: {why}"), MEND))?;
     if world.topology.is_none() && world.dir.is_none() {
         let option = |name: &str| described.options.iter().find_map(|option| option.strip_prefix(name)).map(PathBuf::from);
         (world.topology, world.dir) = (option("topology="), option("dir="));
     }
-    let mut whole = OsString::from(format!("{}:", mount.volume()));
+    let mut whole = OsString::from(format!("{}:{}", mount.volume(), root.trim_end_matches('/')));
     whole.push(mount.root.join(below));
     Ok((Remote { slash: false, ..files::parse(&whole)? }, world))
 }

@@ -2,10 +2,13 @@
 //! the cluster is silent, and would keep the mount in use.
 //!
 //! The socket has an abstract name with the number of the FUSE connection, so it leaves no file behind. Any user can take such a
-//! name, so both sides check who the other is. The mount sends lines of JSON. A command sends one byte when it has unmounted.
+//! name, so both sides check who the other is. The mount sends lines of JSON. A command sends one byte: that it has
+//! unmounted, or that it asks for the path of the mount's root.
 
+use super::subdir::Subdir;
 use super::{ROOT, user};
 use crate::error::CliError;
+use farshore_client::Volume;
 use farshore_client::fuse::{MountLine, Mounted};
 use serde::{Deserialize, Serialize};
 use std::io;
@@ -27,6 +30,10 @@ const SILENCE_MAX: Duration = Duration::from_secs(30);
 const COURTESY_MAX: Duration = Duration::from_secs(2);
 /// Most bytes that a command reads. It is enough for the heartbeats of a day.
 const RECEIVED_BYTES_MAX: u64 = 1 << 20;
+/// The bytes that a command sends.
+const UNMOUNTED: u8 = 0;
+const ASKS_FOR_ROOT: u8 = 1;
+const ENDING: &str = "its process is ending";
 
 /// What a mount says about itself.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -36,11 +43,23 @@ pub struct Description {
     pub is_confined: bool,
     /// Its long options, as in `/etc/fstab`, without keys.
     pub options: Vec<String>,
+    /// Whether it can name the path of that subdirectory. It cannot if its token hides the directories above.
+    #[serde(default)]
+    pub names_root: bool,
+}
+
+impl Description {
+    pub fn of(volume: &Volume, has_subdir: bool, options: Vec<String>) -> Description {
+        let (is_confined, names_root) = (has_subdir || volume.is_confined(), has_subdir && !volume.is_confined());
+        Description { is_read_only: volume.is_read_only(), is_confined, options, names_root }
+    }
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 enum Message {
     Mount(Description),
+    /// The present path of the mount's root, if it has one.
+    Root(Option<String>),
     Ending,
     /// The volume still shows on another directory, so the process goes on.
     Stays,
@@ -59,6 +78,7 @@ fn name(connection: u64) -> String {
 pub struct Socket {
     mounted: Arc<Mounted>,
     description: Description,
+    subdir: Option<Subdir>,
     unmounted: Notify,
     /// Each connected command has a receiver.
     result: watch::Sender<Option<Message>>,
@@ -66,9 +86,10 @@ pub struct Socket {
 
 impl Socket {
     /// Listens until the kernel has sent its last request.
-    pub fn open(mounted: Arc<Mounted>, description: Description) -> Arc<Socket> {
+    pub fn open(mounted: Arc<Mounted>, description: Description, subdir: Option<Subdir>) -> Arc<Socket> {
         let (listener, disconnected) = (UnixListener::bind(name(mounted.connection())), mounted.disconnected());
-        let socket = Arc::new(Socket { mounted, description, unmounted: Notify::new(), result: watch::Sender::new(None) });
+        let socket =
+            Arc::new(Socket { mounted, description, subdir, unmounted: Notify::new(), result: watch::Sender::new(None) });
         let listening = socket.clone().listen(listener);
         tokio::spawn(async move {
             tokio::select! {
@@ -110,7 +131,10 @@ impl Socket {
                 _ = result.changed() => {}
                 () = sleep(HEARTBEAT_EVERY), if is_unmounted => send(&mut stream, &Message::Ending).await?,
                 byte = stream.read_u8(), if !is_unmounted => {
-                    byte?;
+                    if let (ASKS_FOR_ROOT, Some(subdir)) = (byte?, &self.subdir) {
+                        let path = timeout(SILENCE_MAX, subdir.present_path()).await?;
+                        return send(&mut stream, &Message::Root(path)).await;
+                    }
                     if self.mounted.is_attached() {
                         return send(&mut stream, &Message::Stays).await;
                     }
@@ -174,10 +198,10 @@ impl Peer {
     /// Says that the directory is unmounted. Waits as long as the process works on its end, and returns its result.
     pub async fn wait_for_end(mut self) -> Result<(), CliError> {
         // A process that has ended already has sent its result.
-        let _ = self.out.write_u8(0).await;
+        let _ = self.out.write_u8(UNMOUNTED).await;
         loop {
             match self.next().await {
-                Ok(Message::Mount(_) | Message::Ending) => {}
+                Ok(Message::Mount(_) | Message::Root(_) | Message::Ending) => {}
                 Ok(Message::Stays | Message::Ended) => return Ok(()),
                 Ok(Message::Failed { what, mend }) => return Err(CliError::failed(format!("it is unmounted, but {what}"), mend)),
                 Err(why) => {
@@ -191,9 +215,31 @@ impl Peer {
 
 /// Asks the process of a mount about it. The error is the reason why there is no answer.
 pub async fn describe(mount: &MountLine) -> Result<Description, String> {
+    Ok(greet(mount).await?.1)
+}
+
+/// As [`describe`]. Also returns the path in the volume that the mount shows as its root.
+pub async fn describe_with_root(mount: &MountLine) -> Result<(Description, String), String> {
+    let (mut peer, description) = greet(mount).await?;
+    if !description.is_confined {
+        return Ok((description, "/".to_owned()));
+    }
+    if !description.names_root {
+        return Err("it shows only the subdirectory of its token".to_owned());
+    }
+    peer.out.write_u8(ASKS_FOR_ROOT).await.map_err(|_| ENDING)?;
+    match peer.next().await? {
+        Message::Root(Some(path)) => Ok((description, path)),
+        Message::Root(None) => Err("the directory of its --subdir has no path any more".to_owned()),
+        _ => Err(ENDING.to_owned()),
+    }
+}
+
+async fn greet(mount: &MountLine) -> Result<(Peer, Description), String> {
     let unreachable = "its process is out of reach: it is dead, another user's, in another container, or of an older version";
-    match Peer::connect(mount).await.ok_or(unreachable)?.next().await? {
-        Message::Mount(description) => Ok(description),
-        _ => Err("its process is ending".to_owned()),
+    let mut peer = Peer::connect(mount).await.ok_or(unreachable)?;
+    match peer.next().await? {
+        Message::Mount(description) => Ok((peer, description)),
+        _ => Err(ENDING.to_owned()),
     }
 }

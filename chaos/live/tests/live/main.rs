@@ -36,6 +36,7 @@ mod mirror;
 mod mishaps;
 mod mount_end;
 mod mount_host;
+mod mount_options;
 mod once;
 mod owed_files;
 mod posix;

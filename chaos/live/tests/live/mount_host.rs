@@ -21,7 +21,7 @@ set -x
 "#;
 
 /// Runs a script in a mount namespace of its own.
-fn on_a_host(world: &World, script: &str) {
+pub fn on_a_host(world: &World, script: &str) {
     fuse::require_fuse();
     let mut shell = Command::new("unshare");
     shell.args(["--mount", "sh", "-ec", &format!("{HOST}{script}")]).current_dir(world.scratch("host"));
