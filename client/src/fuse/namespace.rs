@@ -220,7 +220,7 @@ impl Shared {
         flags: RenameFlags,
         reply: ReplyEmpty,
     ) {
-        let Some(mode) = rename_mode(flags, super::caller::ids(request)) else { return reply.fail(Errno::EINVAL) };
+        let Some(mode) = rename_mode(flags, self.ids(request)) else { return reply.fail(Errno::EINVAL) };
         let op = Op::Rename { parent, name, new_parent, new_name, mode };
         // A file system that lacks a flag answers EINVAL, and an overlay relies on that.
         if op.since() > farshore_types::FIRST_VERSION && !self.volume.session().knows(op.since()) {

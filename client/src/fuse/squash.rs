@@ -3,6 +3,7 @@
 //! The kernel checks permissions, and lets root pass. So the mount checks root's requests once more, by the rules of the path API
 //! ([`crate::fs::Caller`]). Requests of other users, and those of a mount without root squash, cost nothing more.
 
+use super::file::gone;
 use super::shared::{Shared, errno_of_names};
 use crate::Volume;
 use crate::fs::{Caller, Cause, Need};
@@ -19,9 +20,10 @@ impl Permit {
     pub async fn check(self) -> Result<(), Errno> {
         let Some(asked) = self.0 else { return Ok(()) };
         let (volume, caller, need) = *asked;
+        let errno = if matches!(need, Need::Open { .. } | Need::Change { .. }) { gone } else { errno_of_names };
         // The box keeps the check out of the futures of all other requests.
         Box::pin(caller.check_need(&volume, need)).await.map_err(|cause| match cause {
-            Cause::Volume(error) => errno_of_names(error),
+            Cause::Volume(error) => errno(error),
             cause => Errno::from_i32(cause.errno()),
         })
     }
