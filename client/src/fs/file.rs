@@ -101,6 +101,10 @@ impl File {
         FileStream::new(self)
     }
 
+    pub(super) fn volume(&self) -> &crate::Volume {
+        &self.0.fs.volume
+    }
+
     pub(super) fn handle(&self) -> &FileHandle {
         &self.0.handle
     }

@@ -17,7 +17,8 @@
 //! # Cancellation
 //!
 //! A call whose future is dropped runs to its end in the background, so it may or may not take effect, and it leaves no file open. Only
-//! [`File::read_at`] and [`File::write_at`] stop at once, and a part of such a write may have happened.
+//! [`File::read_at`] and [`File::write_at`] stop at once, and a part of such a write may have happened. A call that waits for a
+//! [lock](File::lock) leaves the queue.
 //!
 //! # Permissions
 //!
@@ -30,6 +31,7 @@ mod calls;
 mod error;
 mod file;
 mod listing;
+mod locks;
 mod metadata;
 mod names;
 #[cfg(feature = "fuse")]
@@ -39,7 +41,7 @@ mod stream;
 
 pub use caller::Caller;
 pub use error::{Cause, Error, Result};
-pub use farshore_types::{Attr, NodeKind, RenameMode, TimeChange, Timestamp};
+pub use farshore_types::{Attr, LockMode, NodeKind, RenameMode, TimeChange, Timestamp};
 pub use file::File;
 pub use listing::{DirEntry, ReadDir};
 pub use metadata::Metadata;

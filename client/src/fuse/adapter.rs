@@ -3,10 +3,11 @@
 
 use super::attr::Changes;
 use super::control;
+use super::locks::{action_of, lock_of};
 use super::profile::{Operation, trace};
 use super::root::Root;
 use super::shared::{Answer, Shared};
-use farshore_types::Ino;
+use farshore_types::{Ino, LOCK_TO_END, LockFamily};
 use fuser::{
     BsdFileFlags, CopyFileRangeFlags, Errno, FileHandle, Filesystem, INodeNo, InitFlags, IoctlFlags, KernelConfig, LockOwner,
     OpenFlags, Owner, PollEvents, PollFlags, PollNotifier, RenameFlags, Request, TimeOrNow, WriteFlags,
@@ -15,6 +16,7 @@ use fuser::{
     ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyDirectoryPlus, ReplyEmpty, ReplyEntry, ReplyIoctl, ReplyLseek,
     ReplyOpen, ReplyPoll, ReplyStatfs, ReplyWrite, ReplyXattr,
 };
+use fuser::{ReplyLock, RequestId};
 use std::ffi::OsStr;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
@@ -63,6 +65,11 @@ impl Filesystem for Adapter {
                 tracing::debug!("the kernel does not support all of {wish:?}");
             }
         }
+        // The kernel keeps the locks of a read-only mount, which so depends on no other region.
+        let locks = InitFlags::FUSE_POSIX_LOCKS | InitFlags::FUSE_FLOCK_LOCKS;
+        if !self.shared.volume.is_read_only() && config.add_capabilities(locks).is_err() {
+            tracing::warn!("the kernel does not pass locks on, so other mounts do not see the locks of this one");
+        }
         config.set_max_write(MAX_WRITE).expect("1 MiB lies within fuser's bound");
         config.set_max_background(MAX_BACKGROUND).expect("the bound is not 0");
         Ok(())
@@ -70,6 +77,10 @@ impl Filesystem for Adapter {
 
     fn destroy(&self) {
         self.shared.end_all_files();
+    }
+
+    fn interrupt(&self, _: &Request, interrupted: RequestId) -> Result<(), Errno> {
+        self.shared.interrupts.deliver(interrupted.0)
     }
 
     fn lookup(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
@@ -249,8 +260,8 @@ impl Filesystem for Adapter {
         self.timed(Operation::Write, request, number, || self.shared.write(request, handle, offset, data, write_flags, reply));
     }
 
-    fn flush(&self, request: &Request, number: INodeNo, handle: FileHandle, _owner: LockOwner, reply: ReplyEmpty) {
-        self.timed(Operation::Flush, request, number, || self.shared.flush(request, handle, reply));
+    fn flush(&self, request: &Request, number: INodeNo, handle: FileHandle, owner: LockOwner, reply: ReplyEmpty) {
+        self.timed(Operation::Flush, request, number, || self.shared.flush(request, handle, owner, reply));
     }
 
     fn release(
@@ -268,6 +279,54 @@ impl Filesystem for Adapter {
 
     fn fsync(&self, request: &Request, number: INodeNo, handle: FileHandle, _datasync: bool, reply: ReplyEmpty) {
         self.timed(Operation::Fsync, request, number, || self.shared.fsync(request, handle, reply));
+    }
+
+    fn getlk(
+        &self,
+        request: &Request,
+        number: INodeNo,
+        handle: FileHandle,
+        owner: LockOwner,
+        start: u64,
+        end: u64,
+        kind: i32,
+        pid: u32,
+        reply: ReplyLock,
+    ) {
+        let lock = lock_of(LockFamily::Record, owner, (start, end), kind, pid);
+        trace("getlk", request, number, || self.shared.getlk(request, handle, lock, reply));
+    }
+
+    fn setlk(
+        &self,
+        request: &Request,
+        number: INodeNo,
+        handle: FileHandle,
+        owner: LockOwner,
+        start: u64,
+        end: u64,
+        kind: i32,
+        pid: u32,
+        waits: bool,
+        reply: ReplyEmpty,
+    ) {
+        let lock = lock_of(LockFamily::Record, owner, (start, end), kind, pid);
+        trace("setlk", request, number, || self.shared.setlk(request, handle, lock, action_of(kind, waits), reply));
+    }
+
+    fn flock(
+        &self,
+        request: &Request,
+        number: INodeNo,
+        handle: FileHandle,
+        owner: LockOwner,
+        kind: i32,
+        pid: u32,
+        waits: bool,
+        reply: ReplyEmpty,
+    ) {
+        let lock = lock_of(LockFamily::Flock, owner, (0, LOCK_TO_END), kind, pid);
+        trace("flock", request, number, || self.shared.setlk(request, handle, lock, action_of(kind, waits), reply));
     }
 
     fn opendir(&self, request: &Request, number: INodeNo, _flags: OpenFlags, reply: ReplyOpen) {

@@ -1,18 +1,19 @@
 //! The thread that made a request, and whether it still wants to wait for the answer.
 //!
-//! The kernel notifies a file system when a caller is interrupted, but fuser does not pass that on. So this module polls `/proc` for the
-//! caller's pending signals. A thread that is blocked in a request can neither handle a signal nor be killed before it gets an answer.
+//! A thread that is blocked in a request can neither handle a signal nor be killed before it gets an answer. The kernel interrupts the
+//! request at the first signal, but does not say which one it is, and sends no second interrupt. So from then on this module polls
+//! `/proc` for the thread's pending signals. The kernel sends no interrupt at all for a read ahead, or for a process that exits.
 //!
 //! Only `/proc/ID/status` is read, and not on a thread that serves requests: the kernel lets readers of `/proc/ID/stat` wait while a
 //! thread of that process is blocked in a request, so that the mount would wait for itself.
 
+use super::interrupts::Interrupts;
 use farshore_types::Locked;
 use fuser::Request;
 use std::sync::Mutex;
 use std::time::Duration;
-use tokio::time::Instant;
 
-/// Delay before the first check for signals. Most requests are answered sooner.
+/// Delay before the first check for the signals of a reader. Most reads are answered sooner.
 const FIRST_CHECK: Duration = Duration::from_millis(100);
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// A request without an answer after this time is late.
@@ -41,10 +42,10 @@ pub(super) fn ids(request: &Request) -> (u32, u32) {
 
 /// The threads that have written through one open file. An entry beyond [`WRITERS_MAX`] marks the list as incomplete.
 #[derive(Debug, Default)]
-pub(super) struct Writers(Mutex<Vec<Caller>>);
+pub(super) struct Writers(Mutex<Vec<Thread>>);
 
 impl Writers {
-    pub fn add(&self, writer: Caller) {
+    pub fn add(&self, writer: Thread) {
         let mut writers = self.0.locked();
         if writers.len() <= WRITERS_MAX && !writers.contains(&writer) {
             writers.push(writer);
@@ -52,21 +53,75 @@ impl Writers {
     }
 
     /// All writers; `None` if there are none, or too many.
-    fn all(&self) -> Option<Vec<Caller>> {
+    fn all(&self) -> Option<Vec<Thread>> {
         let writers = self.0.locked();
         (1..=WRITERS_MAX).contains(&writers.len()).then(|| writers.clone())
     }
 }
 
-/// The id of a thread; 0 for requests that the kernel makes for itself, such as writing back pages.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Caller(u32);
+/// The origin of a request.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Caller {
+    pub thread: Thread,
+    /// The request's id, which an interrupt names.
+    pub request: u64,
+    /// Whether the thread may wait for a page, and not for the request. A signal then causes no interrupt.
+    is_read: bool,
+}
 
 impl Caller {
     pub fn of(request: &Request) -> Caller {
-        Caller(request.pid())
+        Caller { thread: Thread(request.pid()), request: request.request_id().0, is_read: false }
     }
 
+    pub fn of_read(request: &Request) -> Caller {
+        Caller { is_read: true, ..Caller::of(request) }
+    }
+
+    /// Returns when a signal asks the thread to end, or its process exits. Calls `late` after [`LATE_AFTER`], and keeps the returned guard.
+    pub async fn gives_up<T>(self, interrupts: &Interrupts, late: impl FnOnce() -> T) {
+        if self.thread.0 == 0 {
+            return std::future::pending().await;
+        }
+        let interrupt = interrupts.listen(self.request);
+        let is_signalled = async {
+            if self.is_read {
+                tokio::time::sleep(FIRST_CHECK).await
+            } else {
+                interrupt.arrived().await
+            }
+            self.ends().await;
+        };
+        let exits = async {
+            tokio::time::sleep(EXIT_WITHIN).await;
+            // A thread that waits for a request cannot begin to exit, so one look is enough.
+            if self.thread.status().await.is_some_and(|status| is_exiting(&status)) {
+                return;
+            }
+            tokio::time::sleep(LATE_AFTER - EXIT_WITHIN).await;
+            let _is_late = late();
+            std::future::pending::<()>().await;
+        };
+        tokio::select! {
+            () = is_signalled => {}
+            () = exits => {}
+        }
+    }
+
+    /// Returns when a pending signal kills the thread, or asks it to end.
+    pub async fn ends(self) {
+        // If the status cannot be read, the thread is gone, or in a namespace that this process does not see. The request goes on.
+        while !self.thread.status().await.is_some_and(|status| !is_exiting(&status) && is_asked_to_end(&status)) {
+            tokio::time::sleep(CHECK_EVERY).await;
+        }
+    }
+}
+
+/// The id of a thread; 0 for requests that the kernel makes for itself, such as writing back pages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Thread(u32);
+
+impl Thread {
     /// Whether all writers are living threads of other processes. A thread that has ended may have been of the caller's process.
     pub async fn is_bystander_of(self, writers: &Writers) -> bool {
         let Some(writers) = writers.all().filter(|writers| !writers.contains(&self)) else { return false };
@@ -80,38 +135,14 @@ impl Caller {
         status.lines().find_map(|line| line.strip_prefix("Tgid:"))?.trim().parse().ok()
     }
 
-    /// Returns when a signal asks the thread to end, or its process exits. Calls `late` after [`LATE_AFTER`], and keeps the returned guard.
-    pub async fn gives_up<T>(self, late: impl FnOnce() -> T) {
-        if self.0 == 0 {
-            return std::future::pending().await;
-        }
-        let (began, mut wait) = (Instant::now(), FIRST_CHECK);
-        let (mut late, mut _is_late) = (Some(late), None);
-        loop {
-            tokio::time::sleep(wait).await;
-            wait = CHECK_EVERY;
-            if began.elapsed() >= LATE_AFTER
-                && let Some(late) = late.take()
-            {
-                _is_late = Some(late());
-            }
-            let file = format!("/proc/{}/status", self.0);
-            let status = tokio::task::spawn_blocking(move || std::fs::read_to_string(file)).await;
-            // If it cannot be read, the thread is gone, or in a namespace that this process does not see. The request goes on.
-            if let Ok(Ok(status)) = status
-                && wants_to_go(&status, began.elapsed())
-            {
-                return;
-            }
-        }
+    async fn status(self) -> Option<String> {
+        tokio::task::spawn_blocking(move || std::fs::read_to_string(format!("/proc/{}/status", self.0))).await.ok()?.ok()
     }
 }
 
-/// Whether a thread with this status gives up a request for which it has waited so long.
-fn wants_to_go(status: &str, waited: Duration) -> bool {
-    // A process that ends gives its memory back before it closes its files.
-    let ends = !status.lines().any(|line| line.starts_with("VmSize:"));
-    if ends { waited >= EXIT_WITHIN } else { is_asked_to_end(status) }
+/// A process that ends gives its memory back before it closes its files.
+fn is_exiting(status: &str) -> bool {
+    !status.lines().any(|line| line.starts_with("VmSize:"))
 }
 
 /// Whether a pending signal kills the thread, or asks it to end. The kernel turns most fatal signals into SIGKILL.
@@ -144,7 +175,7 @@ mod tests {
 
     #[test]
     fn a_signal_ends_the_wait_unless_it_is_blocked_ignored_or_a_mere_notice() {
-        let gives_up = |status: String| wants_to_go(&status, Duration::from_secs(3600));
+        let gives_up = |status: String| is_asked_to_end(&status);
         assert!(!gives_up(status(NONE, NONE, NONE, NONE, NONE)), "a hard mount waits for ever");
         assert!(gives_up(status(KILL, NONE, NONE, NONE, NONE)));
         assert!(gives_up(status(NONE, INTERRUPT, NONE, NONE, NONE)));
@@ -155,14 +186,14 @@ mod tests {
 
     #[test]
     fn of_the_signals_that_a_program_handles_only_those_that_ask_for_its_end_do() {
-        let gives_up = |pending| wants_to_go(&status(NONE, pending, NONE, NONE, ALL), Duration::from_secs(3600));
+        let gives_up = |pending| is_asked_to_end(&status(NONE, pending, NONE, NONE, ALL));
         assert!(!gives_up(ALARM), "it shows its progress");
         assert!(!gives_up(CHILD_AND_STOP));
         assert!(gives_up(INTERRUPT));
-        assert!(wants_to_go(&status(NONE, ALARM, NONE, NONE, NONE), Duration::ZERO), "without a handler it ends the program");
+        assert!(is_asked_to_end(&status(NONE, ALARM, NONE, NONE, NONE)), "without a handler it ends the program");
     }
 
-    fn writers(threads: &[Caller]) -> Writers {
+    fn writers(threads: &[Thread]) -> Writers {
         let writers = Writers::default();
         threads.iter().for_each(|thread| writers.add(*thread));
         writers
@@ -170,21 +201,21 @@ mod tests {
 
     #[test]
     fn the_writers_of_a_file_are_bounded() {
-        let many = writers(&(1..1000).map(Caller).collect::<Vec<_>>());
+        let many = writers(&(1..1000).map(Thread).collect::<Vec<_>>());
         assert_eq!(many.all(), None);
         assert_eq!(many.0.lock().unwrap().len(), WRITERS_MAX + 1);
-        assert_eq!(writers(&[Caller(1); 100]).all(), Some(vec![Caller(1)]));
+        assert_eq!(writers(&[Thread(1); 100]).all(), Some(vec![Thread(1)]));
     }
 
     #[tokio::test]
     async fn a_bystander_belongs_to_another_process_than_a_living_writer() {
         let thread = || {
             let id = std::fs::read_link("/proc/thread-self").unwrap();
-            Caller(id.file_name().unwrap().to_str().unwrap().parse().unwrap())
+            Thread(id.file_name().unwrap().to_str().unwrap().parse().unwrap())
         };
         let own = thread();
         let (other, mut child) = (std::thread::spawn(thread), std::process::Command::new("sleep").arg("60").spawn().unwrap());
-        let program = Caller(child.id());
+        let program = Thread(child.id());
         assert!(program.is_bystander_of(&writers(&[own])).await && own.is_bystander_of(&writers(&[program])).await);
         assert!(!own.is_bystander_of(&writers(&[own])).await);
         assert!(
@@ -194,7 +225,7 @@ mod tests {
         assert!(!own.is_bystander_of(&writers(&[])).await, "nobody has written");
         let both = writers(&[own, program]);
         assert!(!own.is_bystander_of(&both).await, "it wrote before the other one");
-        assert!(!Caller(std::process::id()).is_bystander_of(&both).await, "a thread of its process wrote");
+        assert!(!Thread(std::process::id()).is_bystander_of(&both).await, "a thread of its process wrote");
         child.kill().unwrap();
         child.wait().unwrap();
         assert!(!own.is_bystander_of(&writers(&[program])).await, "the writer has ended");
@@ -203,13 +234,12 @@ mod tests {
     #[test]
     fn a_process_that_ends_does_not_wait_for_ever() {
         let ends = status(NONE, NONE, NONE, NONE, NONE).replace("VmSize", "Threads");
-        assert!(!wants_to_go(&ends, EXIT_WITHIN / 2));
-        assert!(wants_to_go(&ends, EXIT_WITHIN));
+        assert!(is_exiting(&ends) && !is_exiting(&status(NONE, NONE, NONE, NONE, NONE)));
     }
 
     #[test]
     fn the_status_of_this_thread_is_understood() {
         let status = std::fs::read_to_string("/proc/thread-self/status").unwrap();
-        assert!(status.contains("SigPnd:\t") && status.contains("VmSize:\t") && !wants_to_go(&status, Duration::MAX));
+        assert!(status.contains("SigPnd:\t") && !is_exiting(&status) && !is_asked_to_end(&status));
     }
 }

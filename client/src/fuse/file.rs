@@ -8,15 +8,17 @@
 //! kernel looks the name up again and repeats the call.
 
 use super::attr::{GENERATION, MODE_BITS, file_attr};
-use super::caller::{Caller, Writers};
+use super::caller::{Caller, Thread, Writers};
 use super::shared::{Answer, Shared, errno, errno_of_names};
 use crate::fs::Need;
 use bytes::Bytes;
 use farshore_types::{Attr, ErrorKind, Ino, Locked, NewNode};
 use fuser::{
-    Errno, FileHandle, FopenFlags, OpenAccMode, OpenFlags, ReplyCreate, ReplyEmpty, ReplyOpen, ReplyWrite, Request, WriteFlags,
+    Errno, FileHandle, FopenFlags, LockOwner, OpenAccMode, OpenFlags, ReplyCreate, ReplyEmpty, ReplyOpen, ReplyWrite, Request,
+    WriteFlags,
 };
 use std::collections::VecDeque;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
@@ -32,16 +34,30 @@ const BYSTANDER_WAITS: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 pub(super) struct OpenFile {
     pub handle: crate::FileHandle,
-    /// Whether the adapter, not the volume, finds the end of the file for appends. It does so for files that are open
+    /// Whether the adapter, not the volume's handle, decides which writes are appends. It does so for files that are open
     /// for appending and reading. Such a file may be mapped, and the pages of a mapping must be written at their own
     /// offsets.
     appends_here: bool,
     writers: Writers,
+    /// Whether its writes bypass the page cache.
+    is_direct: bool,
+    /// Whether a flush only releases locks.
+    only_unlocks: bool,
+    /// The version of the file for which a lock through this handle last dropped the kernel's pages.
+    pub locked_version: AtomicU64,
 }
 
 impl OpenFile {
-    fn new(handle: crate::FileHandle, appends_here: bool) -> OpenFile {
-        OpenFile { handle, appends_here, writers: Writers::default() }
+    fn new(handle: crate::FileHandle, appends_here: bool, attr: &Attr) -> OpenFile {
+        let is_direct = !flags_of_appender(handle.flags(), attr).is_empty();
+        OpenFile {
+            handle,
+            appends_here,
+            writers: Writers::default(),
+            is_direct,
+            only_unlocks: false,
+            locked_version: AtomicU64::new(0),
+        }
     }
 
     /// Whether a program may change the file through a shared mapping. The kernel does not say which files are mapped.
@@ -56,11 +72,11 @@ const REOPENS_MAX: usize = 4096;
 /// Refused opens of removed files that are still open here. The request does not say whether it came by an outdated name, or through
 /// `/proc/PID/fd`. After ESTALE the kernel resolves the path again, and only a `/proc` path leads to the same inode a second time.
 #[derive(Debug, Default)]
-pub(super) struct Reopens(Mutex<VecDeque<(Caller, Ino)>>);
+pub(super) struct Reopens(Mutex<VecDeque<(Thread, Ino)>>);
 
 impl Reopens {
     /// Whether this thread's last such open was of this inode, and was refused. If not, the caller must refuse this one.
-    fn is_repeated(&self, caller: Caller, ino: Ino) -> bool {
+    fn is_repeated(&self, caller: Thread, ino: Ino) -> bool {
         let mut refused = self.0.locked();
         let last = refused.iter().position(|(thread, _)| *thread == caller).and_then(|at| refused.remove(at));
         if last == Some((caller, ino)) {
@@ -85,6 +101,13 @@ fn open_flags(flags: OpenFlags, uid: u32) -> (crate::OpenFlags, bool) {
         keep_set_id: uid == ROOT,
     };
     (ours, appends_here)
+}
+
+/// Lets a file that only appends bypass the page cache, which would split a write at the border of a page into two requests. The kernel
+/// clears set-id bits only on the way through the cache.
+fn flags_of_appender(flags: crate::OpenFlags, attr: &Attr) -> FopenFlags {
+    let has_set_id = u32::from(attr.mode) & (libc::S_ISUID | libc::S_ISGID) != 0;
+    if flags.append && flags.write && !has_set_id { FopenFlags::FOPEN_DIRECT_IO } else { FopenFlags::empty() }
 }
 
 /// Converts the error of an operation on an inode. If the inode is gone, it is ESTALE, and the kernel looks the name up again.
@@ -123,7 +146,7 @@ impl Shared {
         let work = async move {
             permit.check().await?;
             let (handle, attr) = shared.open_file(ino, wanted).await.map_err(gone)?;
-            if attr.nlink == 0 && !(shared.kernel.is_open(ino) && shared.reopens.is_repeated(caller, ino)) {
+            if attr.nlink == 0 && !(shared.kernel.is_open(ino) && shared.reopens.is_repeated(caller.thread, ino)) {
                 // Another client replaced or removed the file while the kernel had its name cached.
                 let _ = shared.volume.release(handle).await;
                 return Err(Errno::ESTALE);
@@ -131,14 +154,16 @@ impl Shared {
             if wanted.read && flags.0 & libc::O_NOATIME == 0 {
                 shared.accessed(ino, Some(&attr));
             }
-            let mut answer = FopenFlags::empty();
+            let mut answer = flags_of_appender(wanted, &attr);
             if shared.kernel.open(ino, attr.version) {
                 answer |= FopenFlags::FOPEN_KEEP_CACHE;
             }
-            if !wanted.write {
+            // Without a flush, the locks that are taken through this file end only when the kernel releases it.
+            if !wanted.write && !shared.volume.has_locks(ino) {
                 answer |= FopenFlags::FOPEN_NOFLUSH;
             }
-            let number = shared.number(OpenFile::new(handle, appends_here)).await?;
+            let number =
+                shared.number(OpenFile { only_unlocks: !wanted.write, ..OpenFile::new(handle, appends_here, &attr) }).await?;
             if !shared.kernel.has_attributes_of(ino, attr.version)
                 && let Some(attributes) = shared.attributes.get()
             {
@@ -178,13 +203,13 @@ impl Shared {
                 if error.is(ErrorKind::Exists) && flags.0 & libc::O_EXCL == 0 { Errno::ESTALE } else { errno_of_names(error) }
             })?;
             shared.kernel.open(attr.ino, attr.version);
-            let number = shared.number(OpenFile::new(handle, appends_here)).await?;
+            let number = shared.number(OpenFile::new(handle, appends_here, &attr)).await?;
             Ok((shared, number, attr))
         };
-        let done = |reply: ReplyCreate, (shared, number, attr): (Arc<Shared>, FileHandle, Attr)| {
+        let done = move |reply: ReplyCreate, (shared, number, attr): (Arc<Shared>, FileHandle, Attr)| {
             shared.kernel.attributes_sent(&attr);
             let (attr_ttl, entry_ttl) = (&shared.settings.attr_cache, &shared.settings.entry_cache);
-            reply.created_with_ttls(attr_ttl, entry_ttl, &file_attr(&attr), GENERATION, number, FopenFlags::empty());
+            reply.created_with_ttls(attr_ttl, entry_ttl, &file_attr(&attr), GENERATION, number, flags_of_appender(wanted, &attr));
         };
         self.answer_or(request, reply, work, done, |(shared, number, _)| shared.release_abandoned(number));
     }
@@ -210,14 +235,16 @@ impl Shared {
             if self.ending.has_begun() {
                 return reply.fail(Errno::EIO);
             }
-            file.writers.add(caller);
+            file.writers.add(caller.thread);
         }
         let appends_here = file.appends_here && !is_of_cache;
         // A full block is uploaded by a task.
         let runtime = self.runtime.enter();
         let done = if appends_here { None } else { self.volume.write_now(&file.handle, offset, data) };
         drop(runtime);
-        if let Some(length) = done {
+        // Not every kernel drops the pages that such a write outdates.
+        let bypassed = Some(file.handle.ino()).filter(|_| file.is_direct);
+        if let Some(length) = done.filter(|_| !bypassed.is_some_and(|ino| self.kernel.bypassed(ino))) {
             if is_of_cache {
                 self.ending.pages_taken();
             }
@@ -225,22 +252,31 @@ impl Shared {
         }
         let (shared, data) = (self.clone(), Bytes::copy_from_slice(data));
         let work = async move {
-            let mut offset = offset;
-            if appends_here {
-                // The kernel's file size may be a second old. The kernel holds the inode's lock during this request.
-                offset = shared.volume.getattr(file.handle.ino()).await.map_err(gone)?.size;
+            match done {
+                Some(length) => Ok(length),
+                None if appends_here => shared.volume.append(&file.handle, data).await.map_err(errno),
+                None => shared.volume.write(&file.handle, offset, data).await.map_err(errno),
             }
-            shared.volume.write(&file.handle, offset, data).await.map_err(errno)
         };
         // A program that gets EINTR may repeat the write, so an interrupted write that still waits must not happen.
         self.admit(reply, move |shared, reply| async move {
             let write = async { shared.wait_for(caller, work).await? };
             let done = if is_of_cache { shared.ending.take_pages(write).await } else { write.await };
+            if let Some(ino) = bypassed.filter(|ino| shared.kernel.bypassed(*ino)) {
+                shared.drop_pages(ino, offset).await;
+            }
             match done {
                 Ok(length) => reply.written(written(length)),
                 Err(errno) => reply.fail(errno),
             }
         });
+    }
+
+    /// Makes the kernel drop a file's attributes, and write back and drop its pages from `offset` on.
+    pub(super) async fn drop_pages(&self, ino: Ino, offset: u64) {
+        if let Some(attributes) = self.attributes.get() {
+            attributes.forget_with_pages(ino, offset).await;
+        }
     }
 
     /// Waits for new files that the mount has not sent yet. All other changes of names were durable before they were
@@ -254,14 +290,17 @@ impl Shared {
     /// Commits written data when a descriptor is closed. A child process closes inherited descriptors during exec, and meanwhile the kernel
     /// blocks every program that lists processes. So a process waits only [`BYSTANDER_WAITS`] for data that other living processes have
     /// written. If that commit fails, the writer gets the error at its next call.
-    pub(super) fn flush(self: &Arc<Self>, request: &Request, handle: FileHandle, reply: ReplyEmpty) {
+    pub(super) fn flush(self: &Arc<Self>, request: &Request, handle: FileHandle, owner: LockOwner, reply: ReplyEmpty) {
         let shared = self.clone();
         let caller = Caller::of(request);
         let work = async move {
             let file = shared.file(handle)?;
-            if !caller.is_bystander_of(&file.writers).await {
-                return shared.volume.flush(&file.handle).await.map_err(errno);
+            if !caller.thread.is_bystander_of(&file.writers).await {
+                let flushed = if file.only_unlocks { Ok(()) } else { shared.volume.flush(&file.handle).await };
+                let unlocked = shared.unlock_at_close(&file, owner).await;
+                return flushed.map_err(errno).and(unlocked);
             }
+            shared.unlock_at_close(&file, owner).await?;
             let volume = shared.volume.clone();
             let flush = shared.runtime.spawn(async move { volume.flush_for_writer(&file.handle).await });
             // The flush goes on after the timeout.

@@ -63,6 +63,15 @@ impl KernelCache {
         }
     }
 
+    /// Records a write that has bypassed the kernel's pages, so that the next open drops them. Returns whether the file is open through
+    /// another handle too, which may read them before that.
+    pub fn bypassed(&self, ino: Ino) -> bool {
+        self.pages().get_mut(&ino).is_some_and(|file| {
+            file.version = LogIndex(0);
+            file.opens > 1
+        })
+    }
+
     /// Whether this mount has the file open.
     pub fn is_open(&self, ino: Ino) -> bool {
         self.pages().get(&ino).is_some_and(|file| file.opens > 0)

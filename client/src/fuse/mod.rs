@@ -11,7 +11,7 @@
 //!   the write buffer. For all else it copies borrowed data and spawns the work on tokio with the owned reply ([`read`] has one
 //!   exception). At most [`shared::IN_FLIGHT_MAX`] requests run at a time (law 27).
 //! - Threads that answer no requests send invalidations to the kernel (law 29); see [`notify`].
-//! - The kernel checks permissions (`default_permissions`) and handles file locks, which are local to the mount. It
+//! - The kernel checks permissions (`default_permissions`). It
 //!   also clears set-id bits on write, chown and truncate: it sends the cleared mode itself, since
 //!   `FUSE_HANDLE_KILLPRIV` is not set.
 //! - The mount does not accept atomic `O_TRUNC`. So the kernel sends a separate truncation, with the cleared set-id bits.
@@ -23,7 +23,8 @@
 //! | `settings`, `root`, `open_cache`, `atime`, `squash` | what a user can choose: a subdirectory, cache times, access times, root squash |
 //! | `ending`, `connection` | the end: pages of mapped files, and what may be lost |
 //! | `adapter`, `shared` | dispatch of requests; limits, spawning |
-//! | `caller` | the calling thread: detects that it was interrupted or killed |
+//! | `caller`, `interrupts` | the calling thread, and the signals that end its wait |
+//! | `locks` | the locks of flock(2) and fcntl(2) |
 //! | `attr` | conversion of attributes |
 //! | `namespace`, `removed` | names: lookup, make, remove, rename, link; inodes that have lost their names |
 //! | `file`, `handles`, `read` | open files; the read paths |
@@ -45,8 +46,10 @@ mod file;
 mod flags;
 mod handles;
 mod holes;
+mod interrupts;
 mod kernel;
 mod kernel_cache;
+mod locks;
 mod mount;
 mod namespace;
 mod notify;

@@ -134,12 +134,14 @@ pub(super) fn start(queue: Arc<Queue>, notifier: Notifier, kernel: Arc<KernelCac
 #[derive(Clone, Debug)]
 pub(super) struct Attributes {
     asked: mpsc::Sender<(Ino, oneshot::Sender<()>)>,
+    notifier: Notifier,
 }
 
 impl Attributes {
     /// Starts the thread. It ends with the last clone of the returned value, or with the connection.
     pub fn start(notifier: Notifier, root: Root) -> io::Result<Attributes> {
         let (asked, mut asks) = mpsc::channel::<(Ino, oneshot::Sender<()>)>(ATTRIBUTES_MAX);
+        let attributes = Attributes { asked, notifier: notifier.clone() };
         let run = move || {
             while let Some((ino, done)) = asks.blocking_recv() {
                 // A negative offset invalidates only the attributes.
@@ -154,7 +156,15 @@ impl Attributes {
             }
         };
         std::thread::Builder::new().name("farshore-attrs".into()).spawn(run)?;
-        Ok(Attributes { asked })
+        Ok(attributes)
+    }
+
+    /// As [`Attributes::forget`], and the kernel also writes back and drops the inode's pages from `offset` on. That may wait
+    /// for reads and write-back of the inode, so it has a thread of its own, and none of those may wait for it.
+    pub async fn forget_with_pages(&self, ino: Ino, offset: u64) {
+        let notifier = self.notifier.clone();
+        // After an error the kernel has nothing of the inode, or the connection has ended.
+        let _ = tokio::task::spawn_blocking(move || notifier.inval_inode(INodeNo(ino.0), offset as i64, 0)).await;
     }
 
     /// Waits until the kernel has dropped the inode's attributes, or the connection has ended.

@@ -90,7 +90,7 @@ impl Shared {
         });
         drop(runtime);
         let Some(reply) = left else { return };
-        let read = Read { caller: Caller::of(request), file, offset, size, reply, timing: Timing::keep() };
+        let read = Read { caller: Caller::of_read(request), file, offset, size, reply, timing: Timing::keep() };
         if size <= FROM_DISK_MAX && self.volume.blocks().has_disk() {
             self.read_from_disk(read)
         } else {

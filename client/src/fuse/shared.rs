@@ -16,6 +16,7 @@ use super::cursor::Cursor;
 use super::ending::Ending;
 use super::file::{OpenFile, Reopens};
 use super::handles::Table;
+use super::interrupts::Interrupts;
 use super::kernel_cache::KernelCache;
 use super::notify::Attributes;
 use super::open_cache::OpenCache;
@@ -27,8 +28,8 @@ use crate::{FsError, FsErrorKind, Volume};
 use farshore_types::ErrorKind;
 use fuser::Errno;
 use fuser::{
-    ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyDirectoryPlus, ReplyEmpty, ReplyEntry, ReplyIoctl, ReplyLseek,
-    ReplyOpen, ReplyPoll, ReplyStatfs, ReplyWrite, ReplyXattr, Request,
+    ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyDirectoryPlus, ReplyEmpty, ReplyEntry, ReplyIoctl, ReplyLock,
+    ReplyLseek, ReplyOpen, ReplyPoll, ReplyStatfs, ReplyWrite, ReplyXattr, Request,
 };
 use std::future::Future;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -56,6 +57,7 @@ pub(super) struct Shared {
     pub kernel: Arc<KernelCache>,
     pub removed: Removed,
     pub reopens: Reopens,
+    pub interrupts: Interrupts,
     /// Empty until the mount is set up. No open arrives before that.
     pub attributes: OnceLock<Attributes>,
     /// Set together with `attributes`.
@@ -114,6 +116,7 @@ answers!(
     ReplyEmpty,
     ReplyEntry,
     ReplyIoctl,
+    ReplyLock,
     ReplyLseek,
     ReplyOpen,
     ReplyPoll,
@@ -152,6 +155,7 @@ impl Shared {
             accesses: Accesses::default(),
             files: Table::default(),
             reopens: Reopens::default(),
+            interrupts: Interrupts::default(),
             dirs: Table::default(),
             disk_reads: PendingReads::default(),
             controls: Controls::default(),
@@ -172,6 +176,12 @@ impl Shared {
     /// Makes all requests without an answer fail with EIO, now and later.
     pub fn close(&self) {
         self.closing.send_replace(true);
+    }
+
+    /// Resolves after [`Shared::close`].
+    pub async fn closed(&self) {
+        // It cannot fail, since `self` has the sender.
+        drop(self.closing.subscribe().wait_for(|closing| *closing).await);
     }
 
     /// Runs `work` on tokio and answers with `done`, or with the error. Never blocks.
@@ -235,7 +245,6 @@ impl Shared {
     /// Runs `work` when fewer than [`IN_FLIGHT_MAX`] others run. Fails without its result if the caller gives up, or if the mount
     /// ends.
     pub async fn wait_for<T>(&self, caller: Caller, work: impl Future<Output = T>) -> Result<T, Errno> {
-        let mut closing = self.closing.subscribe();
         let run = async {
             let _permit = self.permits.acquire().await.map_err(|_| Errno::EIO)?;
             Ok(work.await)
@@ -243,8 +252,8 @@ impl Shared {
         tokio::select! {
             biased;
             done = run => done,
-            _ = closing.wait_for(|closing| *closing) => Err(Errno::EIO),
-            () = caller.gives_up(|| Late::begin(self)) => Err(Errno::EINTR),
+            () = self.closed() => Err(Errno::EIO),
+            () = caller.gives_up(&self.interrupts, || Late::begin(self)) => Err(Errno::EINTR),
         }
     }
 }

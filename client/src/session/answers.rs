@@ -103,6 +103,7 @@ impl Driver {
             return self.observer.reset();
         }
         let own = |ino: u64| self.grant.translate(Ino(ino));
+        message.locks.into_iter().for_each(|ino| self.observer.lock_ready(own(ino)));
         let inodes = message.inodes.into_iter().map(|ino| Invalidation::Inode(own(ino)));
         let entries =
             message.entries.into_iter().map(|entry| Invalidation::Entry { parent: own(entry.parent), name: entry.name.to_vec() });

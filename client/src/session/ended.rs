@@ -22,9 +22,14 @@ impl Driver {
         self.shared.generation.fetch_add(1, Ordering::AcqRel);
         self.observer.session_lost();
         let history = self.shared.history.load(Ordering::Acquire);
+        // An operation that was begun under a lock must not take effect after the lock has ended (law 33).
+        let is_fenced = self.observer.is_fenced();
+        while is_fenced && let Ok(request) = self.ops.try_recv() {
+            let _ = request.waiter.answer.send(Err(OpError::SessionLost));
+        }
         for Abandoned { op, waiter, unapplied } in abandoned {
             let is_wanted = !waiter.answer.is_closed() && waiter.of_session.is_none() && waiter.of_history == history;
-            if is_wanted && may_repeat(&op, unapplied) {
+            if is_wanted && !is_fenced && may_repeat(&op, unapplied) {
                 self.window.take(op, waiter);
             } else {
                 let _ = waiter.answer.send(Err(OpError::SessionLost));
@@ -84,6 +89,7 @@ fn may_repeat(op: &Op, unapplied: bool) -> bool {
         | Op::UseBucket { .. }
         | Op::CommitSlices { .. }
         | Op::CommitAppend { .. }
+        | Op::AppendSlices { .. }
         | Op::Merge(_)
         | Op::Salvage(_)
         | Op::AllocInos { .. }

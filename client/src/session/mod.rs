@@ -74,6 +74,12 @@ pub(crate) trait Observer: Send + Sync + 'static {
     fn session_lost(&self);
     /// The next session is in another history, so all open inodes are stale (law 9).
     fn history_left(&self) {}
+    /// The turn of a request that waits for a lock on this file has come.
+    fn lock_ready(&self, _: Ino) {}
+    /// Whether the client has lost an exclusive lock, so that no change of a file may be sent (law 33).
+    fn is_fenced(&self) -> bool {
+        false
+    }
 }
 
 /// The answer to a successful operation.
@@ -400,6 +406,11 @@ impl Session {
     /// Asks the driver to end the session, and does not wait.
     pub(crate) fn close(&self) {
         self.closed.send_replace(true);
+    }
+
+    /// Whether the session was asked to end.
+    pub(crate) fn is_closed(&self) -> bool {
+        *self.closed.borrow()
     }
 
     /// Ends the session. Waits until the driver has stopped, at most the call timeout.

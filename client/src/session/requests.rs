@@ -4,7 +4,7 @@ use super::driver::{BATCH_MAX, Driver, QueryWaiter, RESEND_FIRST, RESEND_MAX};
 use super::link::frame;
 use super::{OpError, OpRequest, QueryRequest};
 use crate::backoff;
-use farshore_types::Query;
+use farshore_types::{Op, Query};
 use farshore_wire::encode;
 use farshore_wire::v1::{self, client_frame::Frame as Send};
 use std::sync::atomic::Ordering;
@@ -34,8 +34,10 @@ impl Driver {
         let mut sequences = Vec::new();
         let generation = self.shared.generation.load(Ordering::Acquire);
         let history = self.shared.history.load(Ordering::Acquire);
+        let is_fenced = self.observer.is_fenced();
         for request in requests {
-            if request.waiter.of_session.is_some_and(|of| of != generation) || request.waiter.of_history != history {
+            let has_ended = request.waiter.of_session.is_some_and(|of| of != generation) || request.waiter.of_history != history;
+            if has_ended || (is_fenced && changes_files(&request.op)) {
                 let _ = request.waiter.answer.send(Err(OpError::SessionLost));
                 continue;
             }
@@ -92,4 +94,9 @@ impl Driver {
             self.outbox.push_back(frame(Send::Queries(v1::Queries { queries })));
         }
     }
+}
+
+/// Whether programs can see the effect of an operation in the volume's files.
+fn changes_files(op: &Op) -> bool {
+    op.subjects().next().is_some() && !matches!(op, Op::Lock { .. } | Op::Merge(_) | Op::Salvage(_))
 }

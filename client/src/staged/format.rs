@@ -15,6 +15,8 @@ const HEADER_BYTES: usize = 16;
 const COVERED_FROM: usize = 12;
 /// The [`FileRecord::version`] of data that a failover has stranded. No file ever has it.
 pub(crate) const STRANDED: LogIndex = LogIndex(u64::MAX);
+/// The [`FileRecord::version`] of data that only its own client may commit. No file ever has it, so any other makes a conflict copy.
+pub(crate) const UNMATCHED: LogIndex = LogIndex(u64::MAX - 1);
 
 /// A kind of record in a staging directory, with its magic and format version.
 pub(crate) trait Record: Serialize + DeserializeOwned {

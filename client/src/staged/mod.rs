@@ -16,7 +16,7 @@ mod plan;
 
 pub(crate) use directory::{Directory, StagedFile, directories_in};
 pub use export::{Export, Exported, export_staged};
-pub(crate) use format::{FileRecord, STRANDED, Sent, SliceRecord};
+pub(crate) use format::{FileRecord, STRANDED, Sent, SliceRecord, UNMATCHED};
 pub(crate) use plan::{Rest, plan};
 
 use crate::write::Uncommitted;
@@ -131,7 +131,7 @@ impl Staging {
     }
 
     /// Writes the slices of a file that are not staged yet. They are flushed when this returns. `slices` lists those that are
-    /// not committed. If the file already has staged slices, only the time and the failovers of `file` count.
+    /// not committed. If the file already has staged slices, only the time, the failovers and [`UNMATCHED`] of `file` count.
     pub async fn stage(&self, file: FileRecord, slices: impl FnOnce() -> Vec<Uncommitted>) -> io::Result<()> {
         let Some(root) = &self.root else { return Ok(()) };
         // Set before the slices are listed. A flush that commits one of them then calls `remove`, which waits for the lock.
@@ -153,7 +153,11 @@ impl Staging {
             on(directory, move |directory| directory.write_file(&record)).await?;
             staged.record.failovers = failovers;
         }
+        let is_unmatched = file.version == UNMATCHED;
         let mut staged = files.remove(&ino).unwrap_or(StagedFile { record: file, slices: BTreeMap::new() });
+        if is_unmatched {
+            staged.record.version = UNMATCHED;
+        }
         staged.record.modified = modified;
         let written = write(directory, (root, self.id), &mut staged, slices()).await;
         if !staged.slices.is_empty() {
@@ -187,7 +191,7 @@ impl Staging {
         if staged.is_empty() {
             return;
         }
-        file.record.version = version.unwrap_or(file.record.version);
+        file.record.version = version.filter(|_| file.record.version != UNMATCHED).unwrap_or(file.record.version);
         file.record.sent.retain(|serial, _| file.slices.contains_key(serial));
         let rest = (!file.slices.is_empty()).then(|| file.record.clone());
         if rest.is_none() {

@@ -31,6 +31,7 @@ impl Volume {
             return Err(FsError::new(FsErrorKind::BadHandle, format!("read of {}", handle.ino())));
         }
         let inode = handle.inode();
+        self.place_appends(inode).await?;
         let asked_end = offset.saturating_add(len.min(READ_MAX).into());
         let (is_dirty, mut dirty_end) = inode.writer.touches(offset, asked_end);
         let (mut above, mut covered) = (BytesMut::new(), vec![]);

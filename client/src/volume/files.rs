@@ -67,6 +67,11 @@ impl FileHandle {
         self.0.flags
     }
 
+    /// Tells this handle from all others that are open.
+    pub(crate) fn id(&self) -> usize {
+        Arc::as_ptr(&self.0) as usize
+    }
+
     pub(super) fn inode(&self) -> &Arc<OpenInode> {
         &self.0.inode
     }
@@ -181,13 +186,11 @@ impl Volume {
     /// Writes all of `data`; returns its length. The data is buffered until flush, fsync or release, or for a few seconds.
     pub async fn write(&self, handle: &FileHandle, offset: u64, data: Bytes) -> Result<usize, FsError> {
         self.check_write(handle, offset, data.len())?;
-        let inode = handle.inode();
-        let mut at = WriteOffset::At(offset);
         if handle.flags().append {
-            self.attr_of(inode).await?;
-            at = WriteOffset::End;
+            return self.append(handle, data).await;
         }
-        inode.writer.write(at, data, !handle.flags().keep_set_id, inode.as_ref()).await
+        let inode = handle.inode();
+        inode.writer.write(WriteOffset::At(offset), data, !handle.flags().keep_set_id, inode.as_ref()).await
     }
 
     /// As [`Volume::write`], but writes nothing and returns `None` if that would have to wait, or fail. Must be called in a
@@ -292,6 +295,7 @@ impl Volume {
         if handle.0.released.swap(true, Ordering::AcqRel) {
             return Err(FsError::new(FsErrorKind::BadHandle, format!("release {} twice", handle.ino())));
         }
+        self.release_locks(&handle).await;
         let inode = handle.inode().clone();
         let has_failed = keeps_errors && !commit_in_background(&inode, &self.session).await;
         let mut flushed = if keeps_errors { Ok(()) } else { commit(&inode, &self.session).await };
@@ -313,6 +317,7 @@ impl Volume {
     /// Ends a handle that was only read. Does not wait for what others have written to the file.
     pub(crate) async fn release_reader(&self, handle: FileHandle) {
         if !handle.0.released.swap(true, Ordering::AcqRel) {
+            self.release_locks(&handle).await;
             end_use(&self.open, &self.session, handle.inode(), handle.0.history).await;
         }
     }

@@ -9,7 +9,9 @@
 //! the background, `stall_monitor` stages data whose commit has stalled, and `stranded` stages data from before a failover.
 //! `recover` uploads what an earlier client could not, and `home` changes the first bucket. `merging` merges extents, and salvages
 //! slices that no bucket has. `sources` reads the bytes of such slices from older ones.
+//! `locks` has the locks on files, and `appends` the writes at the end of a file.
 
+mod appends;
 mod at_once;
 #[cfg(feature = "fuse")]
 mod atime;
@@ -23,6 +25,7 @@ mod files;
 mod flusher;
 mod holes;
 mod home;
+mod locks;
 mod merging;
 mod namespace;
 mod observer;
@@ -38,6 +41,8 @@ pub use attributes::SetAttr;
 pub use cache::ATTRIBUTE_TTL;
 pub use content::READ_MAX;
 pub use files::{FileHandle, OpenFlags};
+#[cfg(feature = "fuse")]
+pub(crate) use locks::LockOutcome;
 pub use namespace::StatFs;
 pub use recover::Recovered;
 
@@ -136,6 +141,10 @@ impl Volume {
     }
 
     fn writable(&self, context: impl FnOnce() -> String) -> Result<(), FsError> {
+        if self.open.locked.is_fenced() {
+            let why = "a program has lost an exclusive lock, and nothing can be changed until it closes the locked file";
+            return Err(FsError::io(format!("{}: {why}", context())));
+        }
         if !self.is_read_only() {
             return Ok(());
         }

@@ -4,6 +4,7 @@ use super::cache::MetadataCache;
 use super::table::OpenInodes;
 use crate::invalidation::{Invalidation, InvalidationStream, Subscribers};
 use crate::session::Observer;
+use farshore_types::Ino;
 use std::sync::{Arc, Weak};
 
 pub(crate) struct CacheObserver {
@@ -31,6 +32,19 @@ impl Observer for CacheObserver {
 
     fn reset(&self) {
         self.invalidated(vec![Invalidation::Reset]);
+        if let Some(open) = self.open.upgrade() {
+            open.locked.reconnected.notify_waiters();
+        }
+    }
+
+    fn lock_ready(&self, ino: Ino) {
+        if let Some(inode) = self.open.upgrade().and_then(|open| open.get(ino)) {
+            inode.locks.ready.notify_waiters();
+        }
+    }
+
+    fn is_fenced(&self) -> bool {
+        self.open.upgrade().is_some_and(|open| open.locked.is_fenced())
     }
 
     fn history_left(&self) {
@@ -40,6 +54,9 @@ impl Observer for CacheObserver {
     }
 
     fn session_lost(&self) {
+        if let Some(open) = self.open.upgrade() {
+            open.locked.session_lost(&open);
+        }
         self.reset();
         self.metadata.session_lost();
     }

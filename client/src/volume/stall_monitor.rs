@@ -13,7 +13,7 @@ use super::stranded::StrandedQueue;
 use super::table::{OpenInode, OpenInodes};
 use crate::error::FsError;
 use crate::session::Session;
-use crate::staged::{FileRecord, Staging};
+use crate::staged::{FileRecord, Staging, UNMATCHED};
 use crate::write::Uploads;
 use farshore_types::{Attr, ErrorKind, NodeKind, Op, Query, QueryReply, StagedData};
 use std::collections::BTreeMap;
@@ -220,6 +220,9 @@ impl StallMonitor {
         // A stranded writer's record must not pass for one of the present history.
         let failovers = if inode.writer.is_stranded() { 0 } else { failovers };
         let Attr { version, mode, uid, gid, .. } = attr;
+        // The next client must not put such data into the file: the lock will be gone (law 33), or it would overwrite other appends.
+        let is_unsafe_later = self.open.locked.has_exclusive() || inode.writer.is_displaced(attr.size);
+        let version = if is_unsafe_later { UNMATCHED } else { version };
         Some(FileRecord { ino, version, path, mode, uid, gid, sent: BTreeMap::new(), parent, created, modified, failovers })
     }
 

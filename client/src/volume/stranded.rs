@@ -1,4 +1,5 @@
 //! Keeps written data that a failover has stranded: it was written to a state of its file that the present history may lack (law 9).
+//! Data that may have been written under a lost lock is stranded in the same way (law 33).
 //!
 //! The data goes to a staging directory of its own, because programs may open and write the same files again. It leaves the write buffer
 //! once it is on disk. Only `farshore staged upload` uploads it.
@@ -93,7 +94,7 @@ impl Batch {
     /// Reports the batch to the cluster. Returns whether the cluster has answered, or no report is needed.
     async fn send_report(&self, session: &Session) -> bool {
         let files = farshore_types::counted(self.report.files, "file");
-        let what = format!("{} bytes of {files} were not committed before a failover", self.report.bytes);
+        let what = format!("{} bytes of {files} were not committed before a failover or the loss of a lock", self.report.bytes);
         let Some(path) = self.staging.path() else {
             tracing::warn!("{what}, and this client has no directory to keep them in");
             return true;

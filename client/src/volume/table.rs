@@ -5,6 +5,7 @@
 use super::attributes::SetAttr;
 use super::cache::MetadataCache;
 use super::creations::Creation;
+use super::locks::{InodeLocks, LockedFiles};
 use super::stranded::Stranded;
 use crate::error::FsError;
 use crate::write::{Committed, Writer};
@@ -40,6 +41,7 @@ pub(super) struct Unsent {
 pub(crate) struct OpenInode {
     pub ino: Ino,
     pub writer: Writer,
+    pub(super) locks: InodeLocks,
     cache: Arc<MetadataCache>,
     dirty_attributes: Mutex<DirtyAttributes>,
     /// Locked while an open or a close is sent to the cluster, so that they cannot overtake each other.
@@ -184,6 +186,7 @@ type MakeWriter = Box<dyn Fn(Ino) -> Writer + Send + Sync>;
 #[derive(Default)]
 pub(crate) struct OpenInodes {
     pub(super) cache: Arc<MetadataCache>,
+    pub(super) locked: LockedFiles,
     inodes: Mutex<HashMap<Ino, (Arc<OpenInode>, usize)>>,
     /// Handles that programs have closed although changes could not be committed yet. Each has the history in which it was opened.
     lingering: Mutex<Vec<(Arc<OpenInode>, u64)>>,
@@ -209,8 +212,8 @@ impl OpenInodes {
         let (inode, users) = inodes.entry(ino).or_insert_with(|| {
             self.cache.begin_use(ino);
             let (dirty_attributes, opening, writable, existence, made_as) = Default::default();
-            let (writer, cache) = (make(ino), self.cache.clone());
-            (Arc::new(OpenInode { ino, writer, cache, dirty_attributes, opening, writable, existence, made_as }), 0)
+            let (writer, locks, cache) = (make(ino), InodeLocks::default(), self.cache.clone());
+            (Arc::new(OpenInode { ino, writer, locks, cache, dirty_attributes, opening, writable, existence, made_as }), 0)
         });
         *users += 1;
         inode.clone()

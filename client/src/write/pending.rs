@@ -4,6 +4,8 @@
 //! end, and overlaps no later slice. Otherwise it starts a new slice. A full block is frozen: it never changes again,
 //! since its upload may have begun (law 16). Later slices overwrite earlier ones, here and in metadata, so slices are
 //! committed in order.
+//!
+//! Appended data has slices of its own, because the cluster may move them to where the file ends by then.
 
 use bytes::{Bytes, BytesMut};
 use farshore_types::CHUNK_SIZE;
@@ -36,6 +38,8 @@ pub(super) struct PendingSlice<T> {
     /// Offset inside the chunk, in bytes.
     pub position: u32,
     pub upload: T,
+    /// Whether the slice goes to the end of the file, wherever that is at its commit.
+    pub is_appended: bool,
     blocks: Vec<Block>,
     length: u32,
     sealed: bool,
@@ -118,7 +122,31 @@ impl<T> Pending<T> {
     }
 
     /// Buffers a write. Returns the blocks that it froze, in order.
-    pub fn write(&mut self, offset: u64, data: &[u8], mut upload: impl FnMut() -> T) -> Vec<FullBlock> {
+    pub fn write(&mut self, offset: u64, data: &[u8], upload: impl FnMut() -> T) -> Vec<FullBlock> {
+        self.add(offset, false, data, upload)
+    }
+
+    /// As [`Pending::write`], for an append. `offset` is the end of the file as this client knows it.
+    pub fn append(&mut self, offset: u64, data: &[u8], upload: impl FnMut() -> T) -> Vec<FullBlock> {
+        self.add(offset, true, data, upload)
+    }
+
+    /// The least number of oldest slices, from `count` on, after which no append goes on. Only the end of a chunk splits an append.
+    pub fn whole_appends(&self, count: usize) -> usize {
+        let goes_on = |at: &usize| u64::from(self.slices[at - 1].end()) == CHUNK_SIZE && self.slices[*at].is_appended;
+        if count == 0 { 0 } else { count + (count..self.slices.len()).take_while(goes_on).count() }
+    }
+
+    /// Whether an appended slice is not where it would go in a file of this committed length.
+    pub fn is_displaced(&self, mut size: u64) -> bool {
+        self.slices.iter().any(|slice| {
+            let is_displaced = slice.is_appended && slice.file_start() != size;
+            size = size.max(slice.file_start() + u64::from(slice.length));
+            is_displaced
+        })
+    }
+
+    fn add(&mut self, offset: u64, is_appended: bool, data: &[u8], mut upload: impl FnMut() -> T) -> Vec<FullBlock> {
         let mut full = Vec::new();
         let (mut offset, mut data) = (offset, data);
         while !data.is_empty() {
@@ -126,21 +154,31 @@ impl<T> Pending<T> {
             let position = (offset % CHUNK_SIZE) as u32;
             let length = data.len().min((CHUNK_SIZE - u64::from(position)) as usize);
             let (now, later) = data.split_at(length);
-            self.write_chunk(chunk, position, now, &mut upload, &mut full);
+            self.write_chunk((chunk, position), is_appended, now, &mut upload, &mut full);
             offset += length as u64;
             data = later;
         }
         full
     }
 
-    fn write_chunk(&mut self, chunk: u32, position: u32, data: &[u8], upload: &mut impl FnMut() -> T, full: &mut Vec<FullBlock>) {
-        let at = match self.target(chunk, position, data.len() as u32) {
+    fn write_chunk(
+        &mut self,
+        (chunk, position): (u32, u32),
+        is_appended: bool,
+        data: &[u8],
+        upload: &mut impl FnMut() -> T,
+        full: &mut Vec<FullBlock>,
+    ) {
+        // The parts of an append must be neighbours, so it extends only the newest slice.
+        let fits = |at: &usize| self.slices[*at].is_appended == is_appended && (!is_appended || at + 1 == self.slices.len());
+        let at = match self.target(chunk, position, data.len() as u32).filter(fits) {
             Some(at) => at,
             None => {
                 self.seal_oldest_open(chunk, full);
                 let (serial, upload) = (self.next_serial, upload());
                 self.next_serial += 1;
-                let slice = PendingSlice { serial, chunk, position, upload, blocks: Vec::new(), length: 0, sealed: false };
+                let slice =
+                    PendingSlice { serial, chunk, position, upload, is_appended, blocks: Vec::new(), length: 0, sealed: false };
                 self.slices.push_back(slice);
                 self.slices.len() - 1
             }
@@ -366,6 +404,18 @@ mod tests {
         assert_eq!(full, offset >> 20);
         assert!(pending.slices[0].is_sealed() && !pending.slices[1].is_sealed());
         assert_eq!(pending.end(), offset);
+    }
+
+    #[test]
+    fn an_append_across_two_chunks_is_committed_whole_and_apart_from_other_writes() {
+        let mut pending = Pending::<()>::new(BLOCK);
+        pending.write(CHUNK_SIZE - 8, b"own", || ());
+        pending.append(CHUNK_SIZE - 5, b"0123456789", || ());
+        pending.write(CHUNK_SIZE + 5, b"own", || ());
+        let slices: Vec<_> = pending.slices().map(|slice| (slice.length(), slice.is_appended)).collect();
+        assert_eq!(slices, [(3, false), (5, true), (5, true), (3, false)]);
+        assert_eq!([2, 3].map(|count| pending.whole_appends(count)), [3, 3]);
+        assert_eq!([0, CHUNK_SIZE - 5, CHUNK_SIZE].map(|size| pending.is_displaced(size)), [false, false, true]);
     }
 
     #[test]

@@ -5,12 +5,14 @@
 //! reader finds the data in at least one of the two.
 
 mod append;
+mod at_end;
+mod batch;
 mod stranded;
 mod uncommitted;
 
 pub(crate) use uncommitted::Uncommitted;
 
-use super::pending::{FullBlock, Pending, PendingSlice};
+use super::pending::{FullBlock, Pending};
 use super::tails::Tails;
 use super::upload::{SliceUpload, Uploads};
 use crate::backoff;
@@ -25,10 +27,6 @@ use std::time::Duration;
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tokio::time::Instant;
 
-/// Most slices in one commit.
-const COMMIT_MAX: usize = 128;
-/// Most blocks in one commit, unless one slice has more. Each block adds a checksum to the log entry, whose size is limited.
-const COMMIT_BLOCKS_MAX: usize = 8192;
 /// Most uncommitted slices of one inode. At the limit a write waits for commits.
 const PENDING_MAX: usize = 1024;
 /// Largest part of a write that is buffered at a time, in bytes.
@@ -76,6 +74,7 @@ struct Buffer {
     modified: LogTime,
     clear_set_id: bool,
     is_stranded: bool,
+    in_doubt: Option<at_end::AppendCommit>,
 }
 
 pub(crate) struct Writer {
@@ -96,6 +95,7 @@ struct Sending {
     chunk: u32,
     position: u32,
     size: u32,
+    is_appended: bool,
     upload: Arc<SliceUpload>,
     blocks: Vec<Bytes>,
 }
@@ -111,7 +111,7 @@ impl Writer {
     pub fn new(ino: Ino, uploads: Arc<Uploads>, tails: Arc<Tails>) -> Writer {
         let pending = Pending::new(uploads.block_size);
         let (permit, lost, failure, since, modified, clear_set_id) = Default::default();
-        let buffer = Buffer { pending, permit, lost, failure, since, modified, clear_set_id, is_stranded: false };
+        let buffer = Buffer { pending, permit, lost, failure, since, modified, clear_set_id, is_stranded: false, in_doubt: None };
         let (flushing, forgotten) = Default::default();
         Writer { ino, failovers: uploads.session.failovers(), uploads, tails, buffer: Mutex::new(buffer), flushing, forgotten }
     }
@@ -131,7 +131,8 @@ impl Writer {
             if let Some(error) = buffer.lost.take().or_else(|| buffer.failure.take()) {
                 return Err(error);
             }
-            at = WriteOffset::At(self.add(&mut buffer, permit, (at, part), clear_set_id, inode));
+            let end = self.add(&mut buffer, permit, (at, part), clear_set_id, inode);
+            at = if at == WriteOffset::End { at } else { WriteOffset::At(end) };
         }
         Ok(data.len())
     }
@@ -172,7 +173,12 @@ impl Writer {
             Some(total) => total.merge(permit),
             none => *none = Some(permit),
         }
-        let full = buffer.pending.write(offset, part, Arc::default);
+        let full = match at {
+            WriteOffset::End if self.uploads.session.knows(at_end::APPENDS_SINCE) => {
+                buffer.pending.append(offset, part, Arc::default)
+            }
+            _ => buffer.pending.write(offset, part, Arc::default),
+        };
         self.start(buffer, full);
         offset + part.len() as u64
     }
@@ -226,6 +232,7 @@ impl Writer {
         F: Future<Output = Result<T, FsError>>,
     {
         let _guard = self.flushing.lock().await;
+        self.settle(inode).await?;
         let target = self.lock().pending.slices().last().map_or(0, |slice| slice.serial);
         let outcome = loop {
             if self.append(target, inode).await? {
@@ -308,6 +315,7 @@ impl Writer {
     }
 
     async fn commit_pending(&self, scope: FlushScope, inode: &dyn Committed) -> Result<(), FsError> {
+        self.settle(inode).await?;
         let target = self.lock().pending.slices().last().map_or(0, |slice| slice.serial);
         loop {
             if scope == FlushScope::All && self.append(target, inode).await? {
@@ -319,31 +327,6 @@ impl Writer {
             }
             self.commit(batch, clear_set_id, inode).await?;
         }
-    }
-
-    /// Seals the oldest slices for one commit, and starts their uploads.
-    fn batch(&self, scope: FlushScope, target: u64) -> (Vec<Sending>, bool) {
-        let mut buffer = self.lock();
-        let wanted = |slice: &&PendingSlice<_>| slice.serial <= target && (scope == FlushScope::All || slice.is_sealed());
-        let mut blocks = 0;
-        let fits = |slice: &&PendingSlice<_>| {
-            let first = blocks == 0;
-            blocks += slice.length().div_ceil(self.uploads.block_size) as usize;
-            first || blocks <= COMMIT_BLOCKS_MAX
-        };
-        let count = buffer.pending.slices().take(COMMIT_MAX).take_while(wanted).take_while(fits).count();
-        let full = buffer.pending.seal_first(count);
-        self.start(&mut buffer, full);
-        let sending = |slice: &PendingSlice<Arc<SliceUpload>>| Sending {
-            serial: slice.serial,
-            chunk: slice.chunk,
-            position: slice.position,
-            size: slice.length(),
-            upload: slice.upload.clone(),
-            blocks: slice.frozen(),
-        };
-        let batch = buffer.pending.slices().take(count).map(sending).collect();
-        (batch, buffer.clear_set_id)
     }
 
     async fn commit(&self, mut batch: Vec<Sending>, clear_set_id: bool, inode: &dyn Committed) -> Result<(), FsError> {
@@ -410,16 +393,22 @@ impl Writer {
         let serials: Vec<u64> = batch.iter().map(|slice| slice.serial).collect();
         // `join` polls `commit` first, so the session sends the commit before the operation of `behind`.
         let modified = self.lock().modified;
-        let commit = session.call_at(Op::CommitSlices { ino: self.ino, slices, clear_set_id }, Some(modified));
+        let (ino, is_appended) = (self.ino, batch.iter().any(|slice| slice.is_appended));
+        let op = if is_appended {
+            Op::AppendSlices { ino, slices, clear_set_id }
+        } else {
+            Op::CommitSlices { ino, slices, clear_set_id }
+        };
+        let appended = is_appended.then(|| op.clone());
+        let commit = session.call_at(op, Some(modified));
         let (committed, behind) = futures::future::join(commit, OptionFuture::from(behind)).await;
+        if let (Some(op), &Err(error @ (OpError::SessionLost | OpError::Unknown | OpError::Denied))) = (appended, &committed) {
+            return Ok((if self.doubt((op, serials), error, inode).await? { Attempt::Done } else { Attempt::Again }, None));
+        }
         let attempt = match committed {
             Ok((Reply::Attr(attr), index)) => {
-                let version = attr.version;
                 self.record_tail(batch, attr.size);
-                inode.committed(attr, index);
-                self.forget_first(batch.len());
-                self.uploads.progress.moved();
-                self.unstage(&serials, Some(version)).await;
+                self.finish_commit(&serials, (attr, index), inode).await;
                 Ok(Attempt::Done)
             }
             Ok((other, _)) => Err(FsError::io(format!("{}: unexpected answer {other:?}", context()))),

@@ -28,6 +28,9 @@ impl Apply<'_> {
         let mut reply = Reply::Attr(inode.attr(ino));
         let (mut end, _) = take_content(&mut inode)?;
         let new = self.check_appended(session, window, ino, slices)?;
+        if !new.is_empty() {
+            inode.check_change(true)?;
+        }
         if end + new.iter().map(|slice| u64::from(slice.size)).sum::<u64>() > MAX_FILE_SIZE {
             return Err(ErrorKind::FileTooLarge.into());
         }
@@ -82,6 +85,7 @@ impl Apply<'_> {
         let (size, inline) = take_content(&mut inode)?;
         let (id, origin) = (slice.id, self.origin(session)?);
         let stored = StoredSlice::new(id, self.header.time, origin, slice.checksums.clone());
+        let tally = self.tally(ino, [slice.chunk, slice.chunk + 1])?;
         self.consume_slice(session, window, id)?;
         self.txn.put_new(&key::detached(id), encode(&Extent::moved(stored, slice.size, self.index)))?;
         let head = CHUNK_SIZE as u32 - slice.position;
@@ -95,6 +99,7 @@ impl Apply<'_> {
         self.add_slice(slice, origin, SliceLocation { ino, row: None, sharing })?;
         inode.flags.set(InodeFlags::PARTIAL_SLICES, true);
         inode.body = Body::File { size: size + u64::from(slice.size), inline };
+        self.recount(ino, &mut inode, tally)?;
         self.put_written(ino, inode, clear_set_id)
     }
 }

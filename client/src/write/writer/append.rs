@@ -16,6 +16,7 @@ struct Append {
     position: u32,
     data: Bytes,
     clear_set_id: bool,
+    is_appended: bool,
 }
 
 fn offset(chunk: u32, position: u32) -> u64 {
@@ -53,10 +54,10 @@ impl Writer {
         let mut buffer = self.lock();
         let is_short = |slice: &&PendingSlice<_>| !slice.is_sealed() && slice.length() < self.uploads.block_size;
         let slice = buffer.pending.slices().next().filter(|slice| slice.serial == serial).filter(is_short)?;
-        let (chunk, position) = (slice.chunk, slice.position);
+        let (chunk, position, is_appended) = (slice.chunk, slice.position, slice.is_appended);
         // The only block of the slice. It is uploaded later if the cluster refuses the append.
         let data = buffer.pending.seal_first(1).pop()?.data;
-        Some(Append { serial, chunk, position, data, clear_set_id: buffer.clear_set_id })
+        Some(Append { serial, chunk, position, data, clear_set_id: buffer.clear_set_id, is_appended })
     }
 
     async fn commit_append(
@@ -66,7 +67,7 @@ impl Writer {
         blocks: Vec<Bytes>,
         inode: &dyn Committed,
     ) -> Result<bool, FsError> {
-        let Append { serial, chunk, position, clear_set_id, .. } = append;
+        let Append { serial, chunk, position, clear_set_id, is_appended, .. } = append;
         let (session, size) = (&self.uploads.session, blocks.iter().map(|block| block.len() as u32).sum());
         let (issued, checksums) = self.uploads.store(&blocks).await?;
         if !self.uploads.is_current(&issued) {
@@ -79,16 +80,13 @@ impl Writer {
         let (id, count) = (issued.id, replaced.len());
         let slice = NewSlice { chunk, position: position - before, id, size, checksums };
         let modified = self.lock().modified;
-        match session.call_at(Op::CommitAppend { ino: self.ino, slice, replaced, clear_set_id }, Some(modified)).await {
+        let op = Op::CommitAppend { ino: self.ino, slice, replaced, clear_set_id };
+        match session.call_at(op.clone(), Some(modified)).await {
             Ok((Reply::Attr(attr), index)) => {
                 let (begins, ends) = (Some(offset(chunk, position)), offset(chunk, position - before + size));
                 let last = LastSlice { id, blocks: &blocks, begins, ends, replaced: count };
                 self.tails.committed(self.ino, last, attr.size);
-                let version = attr.version;
-                inode.committed(attr, index);
-                self.forget_first(1);
-                self.uploads.progress.moved();
-                self.unstage(&[serial], Some(version)).await;
+                self.finish_commit(&[serial], (attr, index), inode).await;
                 Ok(true)
             }
             Err(OpError::Refused(kind)) => {
@@ -104,6 +102,7 @@ impl Writer {
                 }
                 Ok(false)
             }
+            Err(error) if is_appended => self.doubt((op, vec![serial]), error, inode).await,
             // If the append took effect, the normal commit overwrites it with the same bytes.
             Ok(_) | Err(OpError::SessionLost) => Ok(false),
             Err(error) => Err(FsError::of_op(error, format!("commit an append to inode {}", self.ino))),

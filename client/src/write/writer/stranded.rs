@@ -1,4 +1,4 @@
-//! A writer that a failover has stranded accepts no writes and commits nothing (law 9). It keeps its data until the data is staged.
+//! A writer that a failover or a lost lock has stranded accepts no writes and commits nothing (laws 9, 33). It keeps its data until the data is staged.
 
 use super::{Buffer, Writer};
 use crate::error::FsError;
@@ -25,7 +25,10 @@ impl Writer {
 
     pub(super) fn check_in(&self, buffer: &Buffer) -> Result<(), FsError> {
         if buffer.is_stranded {
-            return Err(FsError::refused(ErrorKind::Stale, format!("inode {} was opened before a failover", self.ino)));
+            return Err(FsError::refused(
+                ErrorKind::Stale,
+                format!("inode {} was opened before a failover, or before a lock was lost", self.ino),
+            ));
         }
         Ok(())
     }

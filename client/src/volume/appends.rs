@@ -1,0 +1,32 @@
+//! Writes at the end of a file that other clients may append to as well (decision 0110).
+
+use super::Volume;
+use super::files::FileHandle;
+use super::table::OpenInode;
+use crate::error::FsError;
+use crate::write::{FlushScope, WriteOffset};
+use bytes::Bytes;
+use std::sync::Arc;
+
+impl Volume {
+    /// As [`Volume::write`] through a handle that was opened for appending. No other client's append overwrites the data. Up to 1 MiB
+    /// stays in one piece.
+    pub async fn append(&self, handle: &FileHandle, data: Bytes) -> Result<usize, FsError> {
+        self.check_write(handle, 0, data.len())?;
+        let inode = handle.inode();
+        let size = self.attr_of(inode).await?.size;
+        self.check_write(handle, size, data.len())?;
+        inode.writer.write(WriteOffset::End, data, !handle.flags().keep_set_id, inode.as_ref()).await
+    }
+
+    /// Commits appended data if other clients have changed the file's length meanwhile. A reader would otherwise find it over their data.
+    pub(super) async fn place_appends(&self, inode: &Arc<OpenInode>) -> Result<(), FsError> {
+        if !inode.writer.has_appends() || !inode.writer.is_displaced(self.attr_of(inode).await?.size) {
+            return Ok(());
+        }
+        // A reader may give up at any moment, and a flush must not be dropped halfway.
+        let inode = inode.clone();
+        let flush = tokio::spawn(async move { inode.writer.flush_in_background(FlushScope::All, inode.as_ref()).await });
+        if flush.await.unwrap_or(false) { Ok(()) } else { Err(FsError::io("commit appended data before it is read")) }
+    }
+}

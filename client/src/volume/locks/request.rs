@@ -1,0 +1,234 @@
+//! Carries out one request about a lock, in a task of its own.
+//!
+//! The task always waits for the cluster's answer, also when its caller has given up. So this client knows which locks it holds: it
+//! returns a lock that nobody waits for any more, and goes on with a release that has failed.
+
+use super::held::Keeper;
+use super::{LockAnswer, LockOutcome};
+use crate::backoff;
+use crate::error::FsError;
+use crate::invalidation::Invalidation;
+use crate::session::{OpError, Session};
+use crate::volume::attributes::commit_in_background;
+use crate::volume::cache_time;
+use crate::volume::namespace::unexpected;
+use crate::volume::table::{OpenInode, OpenInodes};
+use farshore_types::{Attr, ErrorKind, FileLock, LockAction, LockFamily, LockMode, Op, Reply};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{oneshot, watch};
+
+/// First and longest time after which a waiting request is repeated without a notice. Each repetition tells the leader that the lock is
+/// needed, so that it ends the session of a silent holder (law 11). A release that has failed is repeated at the same pace.
+const REPEAT_FIRST: Duration = Duration::from_secs(1);
+const REPEAT_MAX: Duration = Duration::from_secs(4);
+
+pub(super) struct LockRequest {
+    pub session: Arc<Session>,
+    pub open: Arc<OpenInodes>,
+    pub inode: Arc<OpenInode>,
+    /// The id of the handle through which the request came.
+    pub handle: usize,
+    pub is_read_only: bool,
+}
+
+impl LockRequest {
+    /// Takes or tests a lock. Sets `queued` when the request begins to wait for others.
+    pub async fn take(
+        self,
+        lock: FileLock,
+        action: LockAction,
+        queued: watch::Sender<bool>,
+        mut answer: oneshot::Sender<LockAnswer>,
+    ) {
+        let locks = &self.inode.locks;
+        let mut repeats = 0;
+        let _turn = loop {
+            // The notice may arrive before the answer.
+            let (ready, reconnected) = (locks.ready.notified(), self.open.locked.reconnected.notified());
+            let turn = locks.turn.lock().await;
+            if answer.is_closed() {
+                break turn;
+            }
+            let before = locks.own().held_by(&lock);
+            let result = self.attempt(lock, action, &before).await;
+            if action == LockAction::Wait && matches!(result, Ok(LockOutcome::Locked(_))) {
+                queued.send_replace(true);
+                drop(turn);
+                tokio::select! {
+                    () = ready => {}
+                    () = reconnected => {}
+                    () = answer.closed() => {}
+                    () = tokio::time::sleep(backoff::delay(REPEAT_FIRST, REPEAT_MAX, repeats)) => repeats = repeats.saturating_add(1),
+                }
+                continue;
+            }
+            let is_taken = action != LockAction::Test && matches!(result, Ok(LockOutcome::Done(_)));
+            if answer.send(result).is_err() && is_taken {
+                self.undo(lock, &before).await;
+            }
+            if is_taken {
+                return;
+            }
+            break turn;
+        };
+        let has_place = *queued.borrow();
+        if has_place {
+            self.insist(lock, LockAction::Cancel, &mut None).await;
+        }
+    }
+
+    /// Commits the file's changes, and then releases the lock. After a failure the caller gets the error, and this goes on.
+    pub async fn release(self, lock: FileLock, answer: oneshot::Sender<LockAnswer>) {
+        let _turn = self.inode.locks.turn.lock().await;
+        let (mut answer, mut failures) = (Some(answer), 0);
+        while let Err(error) = self.commit().await {
+            tell(&mut answer, Err(error));
+            if self.session.is_closed() {
+                return;
+            }
+            tokio::time::sleep(backoff::delay(REPEAT_FIRST, REPEAT_MAX, failures)).await;
+            failures = failures.saturating_add(1);
+        }
+        self.insist(lock, LockAction::Unlock, &mut answer).await;
+    }
+
+    async fn attempt(&self, lock: FileLock, action: LockAction, before: &[FileLock]) -> LockAnswer {
+        let downgrades = lock.mode == LockMode::Shared && before.iter().any(|held| held.mode == LockMode::Exclusive);
+        if downgrades && action != LockAction::Test {
+            self.commit().await?;
+        }
+        loop {
+            // The end of a session raises the generation first, and strands files after that.
+            let generation = self.session.generation();
+            self.inode.writer.check()?;
+            if self.is_local(lock) {
+                return self.apply_here(lock, action);
+            }
+            self.inode.wait_created().await?;
+            match self.send(lock, action, generation).await {
+                Err(error) if error.is(ErrorKind::SessionLost) => {}
+                result => return result,
+            }
+        }
+    }
+
+    /// Repeats an unlock or a cancellation until the cluster has answered it, or the session has ended.
+    async fn insist(&self, lock: FileLock, action: LockAction, answer: &mut Option<oneshot::Sender<LockAnswer>>) {
+        let mut failures = 0;
+        loop {
+            let keeper = self.inode.locks.own().keeper;
+            let result = match keeper {
+                Keeper::Session(generation) => self.send(lock, action, generation).await,
+                // A request can wait in the cluster while this client holds nothing.
+                Keeper::Client if action == LockAction::Cancel && !self.is_local(lock) => {
+                    self.send(lock, action, self.session.generation()).await
+                }
+                Keeper::Client | Keeper::Lost => self.apply_here(lock, action),
+            };
+            let result = match result {
+                Err(error) if error.is(ErrorKind::SessionLost) => self.apply_here(lock, action),
+                result => result,
+            };
+            let is_final = |error: &FsError| error.is(ErrorKind::TooManyLocks) || error.is(ErrorKind::InvalidArgument);
+            let is_over = result.as_ref().err().is_none_or(is_final) || self.session.is_closed();
+            tell(answer, result);
+            if is_over {
+                return;
+            }
+            tokio::time::sleep(backoff::delay(REPEAT_FIRST, REPEAT_MAX, failures)).await;
+            failures = failures.saturating_add(1);
+        }
+    }
+
+    /// Gives back what `lock` has added to the locks that its owner held `before`.
+    async fn undo(&self, lock: FileLock, before: &[FileLock]) {
+        let mut start = lock.start;
+        for held in before {
+            if start < held.start {
+                self.insist(FileLock { start, end: held.start - 1, ..lock }, LockAction::Unlock, &mut None).await;
+            }
+            if (held.mode, lock.mode) == (LockMode::Shared, LockMode::Exclusive) {
+                // After a failure the owner keeps the stronger lock until it releases the range.
+                let _ = self.attempt(*held, LockAction::Try, &[]).await;
+            }
+            start = held.end + 1;
+        }
+        if start <= lock.end {
+            self.insist(FileLock { start, ..lock }, LockAction::Unlock, &mut None).await;
+        }
+    }
+
+    /// Fails while changes are left that could be committed later. A later write or close reports changes that were refused.
+    async fn commit(&self) -> Result<(), FsError> {
+        let is_settled = || self.inode.is_clean() || self.inode.writer.is_stranded();
+        if is_settled() || commit_in_background(&self.inode, &self.session).await || is_settled() {
+            return Ok(());
+        }
+        Err(FsError::io(format!("commit inode {} before its lock is released", self.inode.ino)))
+    }
+
+    /// Whether the request stays in this client. A file's local locks stay local when the volume's version is raised, until it has none.
+    fn is_local(&self, lock: FileLock) -> bool {
+        let since = Op::Lock { ino: self.inode.ino, lock, action: LockAction::Test }.since();
+        let own = self.inode.locks.own();
+        own.keeper == Keeper::Client && (!own.table.is_empty() || self.is_read_only || !self.session.knows(since))
+    }
+
+    fn apply_here(&self, lock: FileLock, action: LockAction) -> LockAnswer {
+        let (against, wakes) =
+            self.open.locked.change(&self.inode, |own| (own.apply(lock, action, self.handle), !own.table.ready().is_empty()));
+        if wakes {
+            self.inode.locks.ready.notify_waiters();
+        }
+        let against = against.map_err(|kind| FsError::refused(kind, self.context()))?;
+        Ok(against.map_or(LockOutcome::Done(None), LockOutcome::Locked))
+    }
+
+    /// Asks the cluster in the session of this generation, and records the answer. Fails with `SessionLost` if that session has ended.
+    async fn send(&self, lock: FileLock, action: LockAction, generation: u64) -> LockAnswer {
+        let failed = |error| FsError::of_op(error, self.context());
+        let op = Op::Lock { ino: self.inode.ino, lock, action };
+        let answer = self.session.begin(op, (false, None), generation).await.map_err(failed)?;
+        let (outcome, recorded) = match answer.await.unwrap_or(Err(OpError::Closed)).map_err(failed)?.reply {
+            Reply::Attr(attr) => {
+                self.revalidate(&attr);
+                (LockOutcome::Done(Some(attr.version)), Some(LockAction::Try))
+            }
+            Reply::Done => (LockOutcome::Done(None), Some(action).filter(|action| *action == LockAction::Unlock)),
+            // A conversion that fails gives up the old lock.
+            Reply::Locked(other) if lock.family == LockFamily::Flock && action != LockAction::Test => {
+                (LockOutcome::Locked(other), Some(LockAction::Unlock))
+            }
+            Reply::Locked(other) => (LockOutcome::Locked(other), None),
+            other => return Err(unexpected(&other, self.context())),
+        };
+        let Some(recorded) = recorded else { return Ok(outcome) };
+        self.open.locked.change(&self.inode, |own| {
+            if self.session.generation() != generation || own.keeper == Keeper::Lost {
+                return Err(failed(OpError::SessionLost));
+            }
+            own.keeper = Keeper::Session(generation);
+            own.apply(lock, recorded, self.handle).map(|_| outcome).map_err(|kind| FsError::refused(kind, self.context()))
+        })
+    }
+
+    /// Drops what is cached of the file, unless it has the version at which the lock was taken.
+    fn revalidate(&self, attr: &Attr) {
+        let cached = self.open.cache.content_attributes(attr.ino, cache_time(&self.session));
+        if cached.is_none_or(|cached| cached.version < attr.version) {
+            self.open.cache.invalidated(&Invalidation::Inode(attr.ino));
+        }
+    }
+
+    fn context(&self) -> String {
+        format!("lock on inode {}", self.inode.ino)
+    }
+}
+
+/// Gives the caller the first result, if it still waits.
+fn tell(answer: &mut Option<oneshot::Sender<LockAnswer>>, result: LockAnswer) {
+    if let Some(answer) = answer.take() {
+        let _ = answer.send(result);
+    }
+}
