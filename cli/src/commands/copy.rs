@@ -23,8 +23,9 @@ pub const CP_HELP: &str = "\
 A file appears under its name only when it is complete. One that is there with the same size, mode and time of modification is not copied \
 again, so a copy that was broken off can be repeated and goes on with the rest.
 
-Copied are files, directories, symbolic links, FIFOs, sockets and devices with their modes, and the times of files and directories; not their \
-owners and set-id bits. Each hard link becomes a file of its own. Holes stay holes. What cannot be copied is named, and the exit code is then 1.";
+Copied are files, directories, symbolic links, FIFOs, sockets and devices with their modes, extended attributes, ACLs and capabilities, and the \
+times of files and directories; not their owners, set-id bits, SELinux labels and the flags of chattr. \
+Each hard link becomes a file of its own. Holes stay holes. What cannot be copied is named, and the exit code is then 1.";
 
 #[derive(Debug, clap::Args)]
 pub struct CatArgs {
@@ -142,7 +143,7 @@ async fn upload(args: &CpArgs, from: &[OsString], to: &OsStr, tally: &Tally) -> 
 
 async fn copy_stdin(to: &VolumeTree<'_>, directory: &InodePath, name: &[u8], tally: &Tally) -> Result<(), CliError> {
     let mtime = Timestamp::from_log_time(farshore_types::LogTime(farshore_wire::wall_us()));
-    let about = About { kind: NodeKind::File, mode: STDIN_MODE, size: 0, rdev: 0, mtime };
+    let about = About { kind: NodeKind::File, mode: STDIN_MODE, size: 0, rdev: 0, mtime, may_have_xattrs: false };
     to.clear(directory).await;
     let mut counted = Counted { sink: to.begin(directory, name, &about, false).await?, bytes: 0, tally };
     tally.progress.begin("copying stdin", None);

@@ -4,11 +4,14 @@
 //! their times of modification. Each hard link becomes a file of its own, and owner and set-id bits are not kept, as with `cp
 //! -r`. A file that is there with the same size, mode and time is not copied again, so that a copy that was broken off goes on
 //! with the rest. Holes in files stay holes.
+//!
+//! Extended attributes and ACLs are set once an entry has its name, also on an entry that was there already. So the content arrives even
+//! if the target cannot hold them.
 
 use super::{FILES_AT_ONCE, Failure, Tally};
 use crate::error::CliError;
 use bytes::Bytes;
-use farshore_types::{Ino, NodeKind, Timestamp};
+use farshore_types::{Ino, NodeKind, Timestamp, Xattr};
 use futures::stream::{Stream, StreamExt};
 use std::pin::pin;
 use std::time::Duration;
@@ -28,6 +31,8 @@ pub struct About {
     /// As the kernel encodes devices for FUSE.
     pub rdev: u32,
     pub mtime: Timestamp,
+    /// If not, the entry certainly has no extended attributes.
+    pub may_have_xattrs: bool,
 }
 
 impl About {
@@ -35,7 +40,7 @@ impl About {
     /// comparison.
     fn is_copied_by(&self, there: &About) -> bool {
         match self.kind {
-            NodeKind::File => self == there,
+            NodeKind::File => *self == About { may_have_xattrs: self.may_have_xattrs, ..*there },
             NodeKind::Symlink => false,
             _ => (self.kind, self.mode, self.rdev) == (there.kind, there.mode, there.rdev),
         }
@@ -101,6 +106,9 @@ pub trait Source {
     /// The target of a symbolic link.
     async fn link(&self, node: &Self::Node) -> Result<Vec<u8>, Failure>;
 
+    /// The extended attributes that a copy takes along.
+    async fn xattrs(&self, node: &Self::Node, about: &About) -> Result<Vec<Xattr>, Failure>;
+
     async fn read(&self, file: &Self::Node, to: &mut impl Sink) -> Result<(), Failure>;
 }
 
@@ -123,6 +131,9 @@ pub trait Target {
 
     /// Gives a directory its mode and time, after everything in it was copied.
     async fn set_attributes(&self, directory: &Self::Directory, about: &About) -> Result<(), Failure>;
+
+    /// Gives an entry these extended attributes, and leaves it its others.
+    async fn set_xattrs(&self, directory: &Self::Directory, name: &[u8], xattrs: &[Xattr]) -> Result<(), Failure>;
 
     /// Begins a file. `free`: the name is not taken.
     async fn begin(&self, directory: &Self::Directory, name: &[u8], about: &About, free: bool) -> Result<Self::Draft, Failure>;
@@ -148,6 +159,7 @@ pub struct Job<N, D> {
 enum Step<N, D> {
     Enter(Job<N, D>),
     SetAttributes(D, About),
+    SetXattrs(Job<N, D>),
 }
 
 pub struct Copier<'a, S, T> {
@@ -230,6 +242,7 @@ impl<S: Source, T: Target> Copier<'_, S, T> {
                 }
                 Step::Enter(job) => self.enter(job, &mut steps, &mut into).await,
                 Step::SetAttributes(directory, about) => self.to.set_attributes(&directory, &about).await,
+                Step::SetXattrs(job) => self.xattrs(&job.node, &job.about, &job.directory, &job.name.unwrap_or_default()).await,
             };
             done.or_else(|failure| self.tally.leave_out(failure))?;
             if steps.len() > QUEUE_MAX {
@@ -248,14 +261,21 @@ impl<S: Source, T: Target> Copier<'_, S, T> {
     ) -> Result<(), Failure> {
         let (directory, new) = match &job.name {
             Some(name) => self.to.enter(&job.directory, name, &job.about).await?,
-            None => (job.directory, false),
+            None => (job.directory.clone(), false),
         };
         if !new && job.name.is_some() {
             self.to.clear(&directory).await;
         }
         *into = into.or_else(|| self.to.inode(&directory));
         if job.name.is_some() {
-            steps.push(Step::SetAttributes(directory.clone(), job.about));
+            steps.push(Step::SetAttributes(directory.clone(), job.about.clone()));
+            // The entries must not inherit the default ACL, so it comes after them.
+            steps.push(Step::SetXattrs(Job {
+                node: job.node.clone(),
+                about: job.about,
+                directory: job.directory,
+                name: job.name,
+            }));
         }
         let directory = &directory;
         let copies = self.from.entries(&job.node).map(|entry| async move {
@@ -288,14 +308,14 @@ impl<S: Source, T: Target> Copier<'_, S, T> {
         if !self.everything && there.as_ref().is_some_and(|there| about.is_copied_by(there)) {
             self.tally.progress.spare(about.size);
             self.tally.add_unchanged();
-            return Ok(());
+            return self.xattrs(node, about, directory, name).await;
         }
         self.tally.progress.set_message(&self.from.shown(node));
         if about.kind != NodeKind::File {
             let link = if about.kind == NodeKind::Symlink { Some(self.from.link(node).await?) } else { None };
             self.to.make(directory, name, about, link).await?;
             self.tally.add(0);
-            return Ok(());
+            return self.xattrs(node, about, directory, name).await;
         }
         let draft = self.to.begin(directory, name, about, there.is_none()).await?;
         let mut counted = Counted { sink: draft, bytes: 0, tally: self.tally };
@@ -309,7 +329,12 @@ impl<S: Source, T: Target> Copier<'_, S, T> {
             }
         }
         self.tally.add(bytes);
-        Ok(())
+        self.xattrs(node, about, directory, name).await
+    }
+
+    async fn xattrs(&self, node: &S::Node, about: &About, directory: &T::Directory, name: &[u8]) -> Result<(), Failure> {
+        let xattrs = self.from.xattrs(node, about).await?;
+        if xattrs.is_empty() { Ok(()) } else { self.to.set_xattrs(directory, name, &xattrs).await }
     }
 }
 

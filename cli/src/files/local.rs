@@ -1,12 +1,12 @@
 //! Trees of this machine, as source and as target of a copy.
 
 use super::copy::{About, Entry, MODE_KEPT, Sink, Source, Target};
-use super::{Failure, IO_SIZE};
+use super::{Failure, IO_SIZE, xattrs};
 use crate::error::CliError;
 use bytes::Bytes;
 use farshore_control::drafts::{DRAFT, Drafts, draft_name, is_abandoned};
 use farshore_types::name::quoted;
-use farshore_types::{Ino, NodeKind, Timestamp};
+use farshore_types::{Ino, NodeKind, Timestamp, Xattr};
 use futures::stream::{self, Stream};
 use std::ffi::{CString, OsStr};
 use std::fs::{self, DirBuilder, Metadata, Permissions};
@@ -58,6 +58,7 @@ fn about_of(metadata: &Metadata) -> About {
         size: if kind == NodeKind::File { metadata.len() } else { 0 },
         rdev: if is_device { encode_device(metadata.rdev()) } else { 0 },
         mtime: Timestamp { secs: metadata.mtime(), nanos: metadata.mtime_nsec() as u32 },
+        may_have_xattrs: true,
     }
 }
 
@@ -122,6 +123,13 @@ impl Source for LocalTree<'_> {
     async fn link(&self, node: &PathBuf) -> Result<Vec<u8>, Failure> {
         let target = fs::read_link(node).map_err(|error| Failure::on_machine("read", node, &error))?;
         Ok(target.as_os_str().as_bytes().to_vec())
+    }
+
+    async fn xattrs(&self, node: &PathBuf, about: &About) -> Result<Vec<Xattr>, Failure> {
+        // The path in an argument may be a link that the copy follows.
+        let is_followed = about.kind != NodeKind::Symlink && node.is_symlink();
+        let read = if is_followed { node.canonicalize().and_then(|path| xattrs::read(&path)) } else { xattrs::read(node) };
+        read.map_err(|error| Failure::on_machine("read the extended attributes of", node, &error))
     }
 
     async fn read(&self, file: &PathBuf, to: &mut impl Sink) -> Result<(), Failure> {
@@ -252,6 +260,11 @@ impl Target for LocalTree<'_> {
         let time = about.mtime.to_system_time().map_or(Ok(()), |time| fs::File::open(directory)?.set_modified(time));
         let done = time.and_then(|()| fs::set_permissions(directory, Permissions::from_mode(u32::from(about.mode))));
         done.map_err(|error| Failure::on_machine("set mode and time of", directory, &error))
+    }
+
+    async fn set_xattrs(&self, directory: &PathBuf, name: &[u8], all: &[Xattr]) -> Result<(), Failure> {
+        let path = directory.join(OsStr::from_bytes(name));
+        xattrs::write(&path, all).map_err(|error| Failure::on_machine("set the extended attributes of", &path, &error))
     }
 
     async fn begin(&self, directory: &PathBuf, name: &[u8], about: &About, _free: bool) -> Result<LocalDraft, Failure> {

@@ -7,6 +7,7 @@ mod local;
 mod path;
 mod tally;
 mod volume;
+mod xattrs;
 
 pub use farshore_control::drafts::Drafts;
 pub use local::{LocalTree, OutputFile, about as about_local, base_name, copy_to_sink, standard};

@@ -1,13 +1,13 @@
 //! Trees of a volume, as source and as target of a copy.
 
 use super::copy::{About, Entry, MODE_KEPT, Sink, Source, Target, is_hole};
-use super::{ENTRIES_AT_ONCE, Failure, IO_SIZE};
+use super::{ENTRIES_AT_ONCE, Failure, IO_SIZE, xattrs};
 use crate::error::CliError;
 use bytes::Bytes;
 use farshore_client::{FileHandle, FsError, OpenFlags, SetAttr, Volume};
 use farshore_control::drafts::{DRAFT, Drafts, draft_name, is_abandoned};
 use farshore_types::name::quoted;
-use farshore_types::{Attr, DirEntry, ErrorKind, Ino, NewNode, NodeKind, RenameMode, TimeChange};
+use farshore_types::{Attr, DirEntry, ErrorKind, Ino, InodeFlags, NewNode, NodeKind, RenameMode, TimeChange, Xattr};
 use futures::stream::{self, Stream, TryStreamExt};
 
 /// Entries asked for at once to find drafts. Most directories have none.
@@ -45,7 +45,14 @@ fn owner() -> (u32, u32) {
 impl From<&Attr> for About {
     fn from(attr: &Attr) -> About {
         let size = if attr.kind == NodeKind::File { attr.size } else { 0 };
-        About { kind: attr.kind, mode: attr.mode & MODE_KEPT, size, rdev: attr.rdev, mtime: attr.mtime }
+        About {
+            kind: attr.kind,
+            mode: attr.mode & MODE_KEPT,
+            size,
+            rdev: attr.rdev,
+            mtime: attr.mtime,
+            may_have_xattrs: attr.flags.has_any(InodeFlags::XATTRS),
+        }
     }
 }
 
@@ -77,6 +84,15 @@ impl Source for VolumeTree<'_> {
 
     async fn link(&self, node: &InodePath) -> Result<Vec<u8>, Failure> {
         self.volume.readlink(node.ino).await.map_err(|error| Failure::in_volume(&node.path, &error))
+    }
+
+    async fn xattrs(&self, node: &InodePath, about: &About) -> Result<Vec<Xattr>, Failure> {
+        if !about.may_have_xattrs {
+            return Ok(Vec::new());
+        }
+        let all = async { self.volume.xattrs(&self.volume.getattr(node.ino).await?).await };
+        let all = all.await.map_err(|error| Failure::in_volume(&node.path, &error))?;
+        Ok(all.iter().filter(|xattr| xattrs::is_copied(&xattr.name)).cloned().collect())
     }
 
     async fn read(&self, file: &InodePath, to: &mut impl Sink) -> Result<(), Failure> {
@@ -199,6 +215,15 @@ impl<'a> Target for VolumeTree<'a> {
         let change = SetAttr { mode: Some(about.mode), mtime: Some(TimeChange::At(about.mtime)), ..SetAttr::default() };
         let changed = self.volume.setattr(directory.ino, change).await;
         changed.map(drop).map_err(|error| Failure::in_volume(&directory.path, &error))
+    }
+
+    /// A volume of version 1 has no extended attributes, and takes the files without them.
+    async fn set_xattrs(&self, directory: &InodePath, name: &[u8], all: &[Xattr]) -> Result<(), Failure> {
+        if !self.volume.has_xattrs() {
+            return Ok(());
+        }
+        let set = async { self.volume.replace_xattrs(&self.volume.lookup(directory.ino, name).await?, all, |_| false).await };
+        set.await.map_err(|error| Failure::in_volume(&below(&directory.path, name), &error))
     }
 
     /// An empty file is complete from the start, so it gets its name at once if that is free.

@@ -1,7 +1,7 @@
-//! Copies the tree of a moment into an empty volume, with owners, modes, times, holes and hard links.
+//! Copies the tree of a moment into an empty volume, with owners, modes, times, holes, hard links, extended attributes and flags.
 //!
 //! A file gets its time of modification last, when its content is committed. So a repeated copy recognises the finished files, and
-//! replaces the others.
+//! replaces the others. The immutable and append-only flags are set after the whole tree, since they would refuse its hard links.
 
 use super::journal::Journal;
 use crate::buckets::Buckets;
@@ -10,7 +10,7 @@ use crate::{Context, Error, volume_error};
 use farshore_client::{FileHandle, FsError, OpenFlags, SetAttr, Volume, chunk_fragments};
 use farshore_meta::kv::{Lmdb, Store};
 use farshore_types::name::quoted;
-use farshore_types::{Attr, CHUNK_SIZE, DirEntry, ErrorKind, Ino, NewNode, NodeKind, Query, QueryReply, TimeChange};
+use farshore_types::{Attr, CHUNK_SIZE, DirEntry, ErrorKind, Ino, InodeFlags, NewNode, NodeKind, Query, QueryReply, TimeChange};
 use futures::stream::{self, StreamExt, TryStreamExt};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -61,22 +61,29 @@ pub fn ask(store: &Lmdb, path: &[u8], query: &Query) -> Result<QueryReply, Error
 impl TreeCopy<'_> {
     /// Makes the volume's root a copy of the directory `top`, which is at `path`.
     pub async fn run(&self, path: &[u8], top: Attr) -> Result<(), Error> {
+        let of_top = (!top.flags.protections().is_empty()).then_some((Ino::ROOT, top.flags));
         let mut pending = vec![Directory { path: path.strip_suffix(b"/").unwrap_or(path).to_vec(), attr: top, copy: Ino::ROOT }];
         let mut linked = BTreeMap::new();
+        let (mut protected, refused) = (vec![], |error: FsError| volume_error(&quoted(path), &error));
+        self.unprotect(&self.to.getattr(Ino::ROOT).await.map_err(refused)?).await.map_err(refused)?;
         while let Some(directory) = pending.pop() {
             let mut after = None;
             loop {
                 let query = Query::ReadDir { ino: directory.attr.ino, after, limit: ENTRIES_AT_ONCE };
                 let QueryReply::Entries { entries, more } = ask(self.store, &directory.path, &query)? else { break };
                 pending.extend(self.page(&directory, &entries, &mut linked).await?);
+                for entry in entries.iter().filter(|entry| !entry.attr.flags.protections().is_empty()) {
+                    protected.push((self.to.lookup(directory.copy, &entry.name).await.map_err(refused)?.ino, entry.attr.flags));
+                }
                 after = entries.last().filter(|_| more).map(|last| last.name.clone());
                 if after.is_none() {
                     break;
                 }
             }
-            self.set_attributes(directory.copy, &directory.attr)
-                .await
-                .map_err(|error| volume_error(&quoted(&directory.path), &error))?;
+            self.set_attributes(directory.copy, &directory.attr, &directory.path).await?;
+        }
+        for (copy, flags) in protected.into_iter().chain(of_top) {
+            self.to.set_flags(copy, flags.protections()).await.map_err(refused)?;
         }
         Ok(())
     }
@@ -118,12 +125,24 @@ impl TreeCopy<'_> {
         if !self.is_resumed {
             return Ok(None);
         }
-        match self.to.lookup(parent, name).await {
+        let found = self.to.lookup(parent, name).await;
+        if let Ok(found) = &found {
+            self.unprotect(found).await?;
+        }
+        match found {
             Ok(found) if is_finished(&found) => Ok(Some(found)),
             Ok(_) => self.to.unlink(parent, name).await.map(|()| None),
             Err(error) if error.is(ErrorKind::NotFound) => Ok(None),
             Err(error) => Err(error),
         }
+    }
+
+    /// Clears the flags that an earlier run has set.
+    async fn unprotect(&self, copy: &Attr) -> Result<(), FsError> {
+        if !copy.flags.protections().is_empty() {
+            self.to.set_flags(copy.ino, InodeFlags::NONE).await?;
+        }
+        Ok(())
     }
 
     async fn link(&self, copy: Ino, parent: Ino, name: &[u8]) -> Result<(), FsError> {
@@ -166,7 +185,10 @@ impl TreeCopy<'_> {
         } else {
             self.to.make(parent, name, node, attr.mode, attr.uid, attr.gid).await.map_err(refused)?.ino
         };
-        self.set_attributes(copy, attr).await.map_err(refused)?;
+        // A directory gets its attributes after its entries, which would inherit its default ACL.
+        if attr.kind != NodeKind::Directory {
+            self.set_attributes(copy, attr, path).await?;
+        }
         Ok(copy)
     }
 
@@ -204,12 +226,21 @@ impl TreeCopy<'_> {
         if end < attr.size { self.to.extend(file, attr.size).await.map_err(refused) } else { Ok(()) }
     }
 
-    async fn set_attributes(&self, copy: Ino, attr: &Attr) -> Result<(), FsError> {
+    async fn set_attributes(&self, copy: Ino, attr: &Attr, path: &[u8]) -> Result<(), Error> {
+        let refused = |error: FsError| volume_error(&quoted(path), &error);
+        let mut owner = SetAttr { uid: Some(attr.uid), gid: Some(attr.gid), ..SetAttr::default() };
+        // What a repeated copy makes may inherit an ACL from a directory that was finished before.
+        if attr.flags.has_any(InodeFlags::XATTRS) || self.is_resumed {
+            // The owner comes first, because setting it clears capabilities.
+            let owned = self.to.setattr(copy, std::mem::take(&mut owner)).await.map_err(refused)?;
+            let xattrs = match ask(self.store, path, &Query::Xattrs { ino: attr.ino })? {
+                QueryReply::Xattrs { xattrs, .. } => xattrs,
+                other => unreachable!("extended attributes are answered by {other:?}"),
+            };
+            self.to.replace_xattrs(&owned, &xattrs, |_| true).await.map_err(refused)?;
+        }
         let (atime, mtime) = (Some(TimeChange::At(attr.atime)), Some(TimeChange::At(attr.mtime)));
         let mode = Some(attr.mode).filter(|_| attr.kind != NodeKind::Symlink);
-        self.to
-            .setattr(copy, SetAttr { mode, uid: Some(attr.uid), gid: Some(attr.gid), size: None, atime, mtime })
-            .await
-            .map(drop)
+        self.to.setattr(copy, SetAttr { mode, atime, mtime, ..owner }).await.map(drop).map_err(refused)
     }
 }

@@ -4,7 +4,7 @@
 use super::absent::{joined, render_ranges};
 use super::export_dir::{Draft, ExportDir};
 use super::losses::Losses;
-use super::{manifest_file, remark};
+use super::{export_xattrs, manifest_file, remark};
 use crate::buckets::Buckets;
 use crate::progress::Unit;
 use crate::text::json;
@@ -13,6 +13,7 @@ use farshore_client::chunk_fragments;
 use farshore_types::loss::{ByteRange, LostChunk};
 use farshore_types::name::quoted;
 use farshore_types::{CHUNK_SIZE, counted_with};
+use farshore_wire::manifest::Manifest;
 use futures::stream::{self, StreamExt};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -26,6 +27,7 @@ pub struct Outputs {
     /// The file for the loss manifest, as JSON lines. An earlier manifest that differs is kept as `FILE.N`.
     pub manifest: Option<PathBuf>,
     /// The directory for the contents of the lost files, as `DIR/epoch-N/PATH`. A file that lacks blocks ends in `.partial`.
+    /// `DIR/epoch-N.xattrs` has their extended attributes.
     pub export: Option<PathBuf>,
 }
 
@@ -58,16 +60,19 @@ impl Outputs {
             remark(context, &format!("the manifest is in {}", path.display()));
         }
         match &self.export {
-            Some(path) => export(context, path, &losses.manifest.chunks, &buckets.patient()).await,
+            Some(path) => export(context, path, &losses.manifest, &buckets.patient()).await,
             None => Ok(Exported::No),
         }
     }
 }
 
 /// Exports all files that it can, and fails afterwards if one could not be written.
-async fn export(context: &Context, path: &Path, chunks: &[LostChunk], buckets: &Buckets<'_>) -> Result<Exported, Error> {
+async fn export(context: &Context, path: &Path, manifest: &Manifest, buckets: &Buckets<'_>) -> Result<Exported, Error> {
     let dir = &ExportDir::open(path).map_err(|error| io_error("export to", path, &error))?;
-    let files = chunks.chunk_by(|one, next| (one.end, one.attr.ino) == (next.end, next.attr.ino));
+    for name in export_xattrs::export(dir, &manifest.xattrs).map_err(|error| io_error("export to", path, &error))? {
+        remark(context, &format!("extended attributes are in {}/{}, for `setfattr --restore`", path.display(), quoted(&name)));
+    }
+    let files = manifest.chunks.chunk_by(|one, next| (one.end, one.attr.ino) == (next.end, next.attr.ino));
     let exports = files.map(|file| async move { (&file[0], export_file(context, dir, file, buckets).await) });
     let mut exports = stream::iter(exports).buffer_unordered(AT_ONCE).boxed();
     let progress = context.task("exporting lost files", Unit::Nothing, None);

@@ -90,6 +90,7 @@ impl Losses {
         self.manifest.changes.retain(|change| change.epoch.number == epoch);
         let files: BTreeSet<_> = self.manifest.operations.iter().filter_map(|op| op.ino).collect();
         self.manifest.chunks.retain(|chunk| files.contains(&chunk.attr.ino));
+        self.manifest.xattrs.retain(|of| files.contains(&of.ino));
     }
 
     /// The summary, in sentences.

@@ -14,6 +14,7 @@ mod clusters;
 mod copier;
 mod export;
 mod export_dir;
+mod export_xattrs;
 mod failback;
 mod failover;
 mod fence;

@@ -83,6 +83,7 @@ impl Apply<'_> {
     ) -> Result<Reply, Fail> {
         let mut inode = self.inode(ino)?;
         let (size, inline) = take_content(&mut inode)?;
+        inode.check_change(true)?;
         let (id, origin) = (slice.id, self.origin(session)?);
         let stored = StoredSlice::new(id, self.header.time, origin, slice.checksums.clone());
         let tally = self.tally(ino, [slice.chunk, slice.chunk + 1])?;
