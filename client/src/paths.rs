@@ -4,7 +4,7 @@
 //! Paths are bytes, and absolute on the volume. Symbolic links are followed, at most [`LINKS_MAX`].
 
 use crate::error::FsError;
-use crate::volume::Volume;
+use crate::volume::{Permissions, Volume};
 use farshore_types::name::quoted;
 use farshore_types::{Attr, DirEntry, ErrorKind, Ino, NodeKind, RenameMode};
 use futures::stream::{self, StreamExt};
@@ -56,7 +56,7 @@ pub async fn resolve(volume: &Volume, path: &[u8], follow: bool) -> Result<Attr,
 
 /// A name in a directory. It need not exist.
 pub(crate) struct Entry {
-    pub directory: Attr,
+    pub directory: Permissions,
     pub name: Vec<u8>,
 }
 
@@ -86,7 +86,7 @@ pub(crate) async fn walk(
     volume: &Volume,
     path: &[u8],
     follow: bool,
-    may_search: &(dyn Fn(&Attr) -> bool + Sync),
+    may_search: &(dyn Fn(&Permissions) -> bool + Sync),
 ) -> Result<Resolved, WalkError> {
     let mut remaining: VecDeque<Vec<u8>> = parts(path).collect();
     let mut here = volume.getattr(Ino::ROOT).await?;
@@ -95,7 +95,8 @@ pub(crate) async fn walk(
         if here.kind != NodeKind::Directory {
             return Err(FsError::refused(ErrorKind::NotDirectory, "resolve").into());
         }
-        if !may_search(&here) {
+        let directory = volume.permissions(&here).await?;
+        if !may_search(&directory) {
             return Err(WalkError::Denied);
         }
         if name == b".." {
@@ -110,7 +111,7 @@ pub(crate) async fn walk(
                 continue;
             }
             Err(error) if !is_last || !error.is(ErrorKind::NotFound) => return Err(error.into()),
-            found => return Ok(Resolved { entry: Some(Entry { directory: here, name }), found }),
+            found => return Ok(Resolved { entry: Some(Entry { directory, name }), found }),
         };
         links += 1;
         if links > LINKS_MAX {

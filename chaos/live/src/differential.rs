@@ -6,6 +6,7 @@
 //! system may choose: sizes of directories, inode numbers, and times that were not set.
 
 mod space;
+mod xattrs;
 
 use crate::{Random, tree};
 use std::ffi::CString;
@@ -36,6 +37,7 @@ enum Operation {
     SetLength { at: usize, length: u64 },
     Sync { at: usize },
     Space(space::Call),
+    Xattr(xattrs::Call),
     Truncate { path: PathBuf, length: u64 },
     Make { path: PathBuf, mode: u32 },
     Fifo { path: PathBuf },
@@ -63,6 +65,9 @@ fn random_path(random: &mut Random) -> PathBuf {
 fn random_operation(random: &mut Random, open: usize) -> Operation {
     let path = random_path(random);
     let at = if open == 0 { 0 } else { random.below(open as u64) as usize };
+    if random.below(12) == 0 {
+        return Operation::Xattr(xattrs::random_call(random));
+    }
     if random.below(10) == 0 {
         return Operation::Space(space::random_call(random, (open > 0).then_some(at)));
     }
@@ -170,6 +175,7 @@ impl Side<'_> {
             }
             Operation::Write { at, offset, data } => self.open[*at].write_all_at(data, *offset).map(nothing),
             Operation::SetLength { at, length } => self.open[*at].set_len(*length).map(nothing),
+            Operation::Xattr(call) => self.attempt_xattr(call),
             Operation::Space(call) => self.attempt_space(call),
             Operation::Sync { at } => self.open[*at].sync_all().map(nothing),
             Operation::Truncate { path, length } => {

@@ -1,15 +1,16 @@
 //! The user on whose behalf calls are made, and Linux's rules for what that user may do.
 
 use super::{Cause, Step};
-use crate::volume::SetAttr;
-use farshore_types::{Attr, NodeKind, SET_GID, TimeChange};
+use crate::volume::{Permissions, SetAttr};
+use farshore_types::{Attr, InodeFlags, NodeKind, SET_GID, TimeChange};
 use std::sync::Arc;
 
 pub(super) const READ: u16 = 0o4;
 pub(super) const WRITE: u16 = 0o2;
 pub(super) const SEARCH: u16 = 0o1;
 const GROUP_EXECUTE: u16 = 0o010;
-const STICKY: u16 = 0o1000;
+const GROUP_BITS: u16 = 0o070;
+pub(super) const STICKY: u16 = 0o1000;
 const SET_UID: u16 = 0o4000;
 const PERMISSION_BITS: u16 = 0o777;
 const MODE_BITS: u16 = 0o7777;
@@ -29,6 +30,11 @@ const DEFAULT_UMASK: u16 = 0o022;
 /// | change the mode, or set times | to own the file; write permission is enough to set both times to now |
 /// | change the group | to own the file, and to be in the new group |
 /// | change the owner | to be root |
+/// | read or change an extended attribute in `user.` | read or write permission on the file |
+/// | change an ACL | to own the file |
+/// | use `trusted.`, change `security.`, or change the flags | to be root |
+///
+/// A file's ACL takes the place of its permission bits. In a directory with a default ACL, that takes the place of the umask.
 ///
 /// A new file belongs to the caller and the caller's primary group. In a set-group-id directory it gets the directory's group, and a new
 /// directory inherits the bit. A change of a file's owner or group clears its set-id bits, and so does a write by anybody but root.
@@ -87,16 +93,20 @@ impl Caller {
         self.uid == 0
     }
 
-    fn acts_as_owner(&self, attr: &Attr) -> bool {
+    pub(super) fn acts_as_owner(&self, attr: &Attr) -> bool {
         self.is_root() || self.uid == attr.uid
     }
 
-    fn acts_as_member(&self, gid: u32) -> bool {
+    pub(super) fn acts_as_member(&self, gid: u32) -> bool {
         self.is_root() || self.gid == gid || self.groups.contains(&gid)
     }
 
     /// Whether the caller has all of these permissions. Only the first class that matches counts: owner, group, others.
-    pub(super) fn may(&self, wanted: u16, attr: &Attr) -> bool {
+    pub(super) fn may(&self, wanted: u16, attr: &Permissions) -> bool {
+        // Linux ignores an ACL whose mask allows nothing.
+        if let Some(acl) = attr.acl.as_ref().filter(|_| attr.mode & GROUP_BITS != 0) {
+            return self.is_root() || acl.allows(wanted, attr, self.uid, |gid| self.acts_as_member(gid));
+        }
         let shift = match (self.uid == attr.uid, self.acts_as_member(attr.gid)) {
             (true, _) => 6,
             (false, true) => 3,
@@ -106,21 +116,21 @@ impl Caller {
     }
 
     /// `what` completes "the caller may not".
-    pub(super) fn check(&self, wanted: u16, attr: &Attr, what: &'static str) -> Step<()> {
+    pub(super) fn check(&self, wanted: u16, attr: &Permissions, what: &'static str) -> Step<()> {
         if self.may(wanted, attr) { Ok(()) } else { Err(Cause::PermissionDenied(what)) }
     }
 
-    pub(super) fn check_create(&self, directory: &Attr) -> Step<()> {
+    pub(super) fn check_create(&self, directory: &Permissions) -> Step<()> {
         self.check(WRITE | SEARCH, directory, "create names in the directory")
     }
 
-    pub(super) fn check_remove(&self, directory: &Attr, entry: &Attr) -> Step<()> {
+    pub(super) fn check_remove(&self, directory: &Permissions, entry: &Attr) -> Step<()> {
         self.check(WRITE | SEARCH, directory, "remove names from the directory")?;
         let is_allowed = directory.mode & STICKY == 0 || self.acts_as_owner(directory) || self.acts_as_owner(entry);
         permit(is_allowed, "in a sticky directory only the owner of the file or of the directory may remove a name")
     }
 
-    pub(super) fn check_link(&self, attr: &Attr) -> Step<()> {
+    pub(super) fn check_link(&self, attr: &Permissions) -> Step<()> {
         let is_harmless = attr.kind == NodeKind::File && without_set_id(attr.mode) == attr.mode && self.may(READ | WRITE, attr);
         permit(self.acts_as_owner(attr) || is_harmless, "a hard link to a file of another user needs read and write permission")
     }
@@ -128,7 +138,8 @@ impl Caller {
     /// The mode of a new inode in a directory. The cluster gives it the group of a set-group-id directory.
     pub(super) fn new_mode(&self, mode: u16, directory: &Attr) -> u16 {
         let gets_foreign_group = directory.mode & SET_GID != 0 && !self.acts_as_member(directory.gid);
-        mode & MODE_BITS & !self.umask & if gets_foreign_group { !SET_GID } else { MODE_BITS }
+        let umask = if directory.flags.has_any(InodeFlags::DEFAULT_ACL) { 0 } else { self.umask };
+        mode & MODE_BITS & !umask & if gets_foreign_group { !SET_GID } else { MODE_BITS }
     }
 
     /// The change that sets a file's length. The caller has checked the permission.
@@ -154,7 +165,7 @@ impl Caller {
         Ok(SetAttr { uid, gid, mode, ..SetAttr::default() })
     }
 
-    pub(super) fn set_times(&self, attr: &Attr, atime: Option<TimeChange>, mtime: Option<TimeChange>) -> Step<SetAttr> {
+    pub(super) fn set_times(&self, attr: &Permissions, atime: Option<TimeChange>, mtime: Option<TimeChange>) -> Step<SetAttr> {
         match (atime, mtime) {
             (None, None) => {}
             _ if self.acts_as_owner(attr) => {}

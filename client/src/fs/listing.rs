@@ -76,7 +76,7 @@ impl FileSystem {
             if attr.kind != NodeKind::Directory {
                 return Err(Cause::refused(ErrorKind::NotDirectory, "list"));
             }
-            fs.caller.check(READ | SEARCH, &attr, "list the directory")?;
+            fs.caller.check(READ | SEARCH, &fs.volume.permissions(&attr).await?, "list the directory")?;
             Ok(ReadDir { fs, path, ino: attr.ino, entries: Vec::new().into_iter(), after, has_more: true, page: None })
         })
     }

@@ -2,7 +2,7 @@
 
 use super::caller::WRITE;
 use super::{Caller, Cause, FileSystem, Result, Step};
-use crate::volume::SetAttr;
+use crate::volume::{Permissions, SetAttr};
 use farshore_types::{Attr, ErrorKind, NodeKind, TimeChange};
 use std::ops::Deref;
 use std::path::Path;
@@ -65,7 +65,7 @@ impl FileSystem {
 
     /// Cuts a file off, or extends it with zeros, as truncate(2) does.
     pub async fn set_len(&self, path: impl AsRef<Path>, size: u64) -> Result<()> {
-        let truncate = move |caller: &Caller, attr: &Attr| {
+        let truncate = move |caller: &Caller, attr: &Permissions| {
             if attr.kind == NodeKind::Directory {
                 return Err(Cause::refused(ErrorKind::IsDirectory, "truncate"));
             }
@@ -80,10 +80,10 @@ impl FileSystem {
         &self,
         operation: &'static str,
         path: &Path,
-        decide: impl FnOnce(&Caller, &Attr) -> Step<SetAttr> + Send + 'static,
+        decide: impl FnOnce(&Caller, &Permissions) -> Step<SetAttr> + Send + 'static,
     ) -> Result<()> {
         let work = |fs: FileSystem, path: std::sync::Arc<Path>| async move {
-            let attr = fs.find(&path, true).await?;
+            let attr = fs.volume.permissions(&fs.find(&path, true).await?).await?;
             fs.volume.setattr(attr.ino, decide(&fs.caller, &attr)?).await?;
             Ok(())
         };

@@ -22,8 +22,9 @@
 //!
 //! # Permissions
 //!
-//! Every call is checked for a [`Caller`], by the rules of Linux. The checks run in this process, on attributes that may be a second
-//! old, as the kernel's do for a mount. They let a gateway keep its users apart. The cluster enforces only what the token allows.
+//! Every call is checked for a [`Caller`], by the rules of Linux, ACLs included. The checks run in this process, on attributes that may be a second
+//! old, as the kernel's do for a mount. They let a gateway keep its users apart. The cluster enforces only what the token allows,
+//! and the immutable and append-only flags.
 #![warn(missing_docs)]
 
 mod caller;
@@ -38,10 +39,11 @@ mod names;
 mod need;
 mod open;
 mod stream;
+mod xattrs;
 
 pub use caller::Caller;
 pub use error::{Cause, Error, Result};
-pub use farshore_types::{Attr, LockMode, NodeKind, RenameMode, TimeChange, Timestamp};
+pub use farshore_types::{Acl, AclTag, Attr, InodeFlags, LockMode, NodeKind, RenameMode, TimeChange, Timestamp, XattrMode};
 pub use file::File;
 pub use listing::{DirEntry, ReadDir};
 pub use metadata::Metadata;
@@ -51,7 +53,7 @@ pub use open::OpenOptions;
 pub use stream::FileStream;
 
 use crate::paths::{self, Resolved, WalkError};
-use crate::volume::{StatFs, Volume};
+use crate::volume::{Permissions, StatFs, Volume};
 use caller::SEARCH;
 use calls::{Call, Calls};
 use farshore_types::ErrorKind;
@@ -143,7 +145,7 @@ impl FileSystem {
         if path.as_os_str().is_empty() {
             return Err(Cause::refused(ErrorKind::NotFound, "an empty path"));
         }
-        let may_search = |directory: &Attr| self.caller.may(SEARCH, directory);
+        let may_search = |directory: &Permissions| self.caller.may(SEARCH, directory);
         let resolved = paths::walk(&self.volume, bytes(path), follow, &may_search).await.map_err(|error| match error {
             // Another client has removed a directory on the way.
             WalkError::Volume(error) if error.is(ErrorKind::Stale) => Cause::refused(ErrorKind::NotFound, error.context),

@@ -47,7 +47,7 @@ impl FileSystem {
         let linked = self.on_path("hard_link", original.as_ref(), |fs, original| async move {
             let attr = fs.find(&original, false).await?;
             let Entry { directory, name } = fs.vacant(&link, attr.kind).await?;
-            fs.caller.check_link(&attr)?;
+            fs.caller.check_link(&fs.volume.permissions(&attr).await?)?;
             fs.volume.link(attr.ino, directory.ino, &name).await?;
             Ok(())
         });
@@ -104,7 +104,7 @@ impl FileSystem {
         // A directory that gets another parent is changed itself: its `..` leads elsewhere.
         for attr in [Some(moved), replaced.filter(|_| mode == RenameMode::Exchange)].into_iter().flatten() {
             if attr.kind == NodeKind::Directory && old.directory.ino != new.directory.ino {
-                self.caller.check(WRITE, &attr, "move the directory into another one")?;
+                self.caller.check(WRITE, &self.volume.permissions(&attr).await?, "move the directory into another one")?;
             }
         }
         Ok(self.volume.rename(old.directory.ino, &old.name, new.directory.ino, &new.name, mode).await?)

@@ -5,9 +5,9 @@ use super::calls::Call;
 use super::{Cause, File, FileSystem, Result, Step, names_directory};
 use crate::error::FsError;
 use crate::paths::{Entry, Resolved};
-use crate::volume::{OpenFlags, READ_MAX};
+use crate::volume::{OpenFlags, Permissions, READ_MAX};
 use bytes::Bytes;
-use farshore_types::{Attr, ErrorKind, Ino};
+use farshore_types::{ErrorKind, Ino};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -172,14 +172,17 @@ impl FileSystem {
             return Err(Cause::refused(ErrorKind::NotFound, "another client has removed the file"));
         }
         // These attributes come from the leader, so the check is as new as the data.
-        self.check_open(&attr, flags)?;
+        self.check_open(&self.volume.permissions(&attr).await?, flags)?;
         if truncate {
             self.volume.setattr(ino, self.caller.truncation(&attr, 0)).await?;
         }
         Ok(file)
     }
 
-    fn check_open(&self, attr: &Attr, flags: OpenFlags) -> Step<()> {
+    fn check_open(&self, attr: &Permissions, flags: OpenFlags) -> Step<()> {
+        if flags.write && !attr.flags.allow_write(flags.append) {
+            return Err(Cause::refused(ErrorKind::Protected, "open for writing"));
+        }
         if flags.read {
             self.caller.check(READ, attr, "read the file")?;
         }

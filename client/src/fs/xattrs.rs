@@ -1,13 +1,11 @@
 //! Reads and changes the extended attributes, the ACLs and the flags at a path. All calls follow a symbolic link at its end.
 
-use super::caller::{READ, WRITE};
+use super::caller::{READ, STICKY, WRITE};
 use super::{Caller, Cause, FileSystem, Result, Step};
 use crate::volume::Permissions;
 use farshore_types::xattr::Namespace;
 use farshore_types::{ErrorKind, InodeFlags, NodeKind, XattrMode};
 use std::path::Path;
-
-const STICKY: u16 = 0o1000;
 
 impl FileSystem {
     /// The value of an extended attribute, or `None` if there is none of this name. [`Acl::parse`](super::Acl::parse) reads that of an ACL.

@@ -14,7 +14,7 @@ use crate::config::Durable;
 use crate::error::{FsError, FsErrorKind};
 use crate::session::Session;
 use crate::write::{Committed, FlushScope};
-use farshore_types::{Attr, Ino, LogIndex, Op, Query, Reply, TimeChange};
+use farshore_types::{Attr, Ino, InodeFlags, LogIndex, Op, Query, Reply, TimeChange};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -93,7 +93,9 @@ impl Volume {
         let Some(inode) = self.open.get(ino) else {
             return self.change_attr(change.op(ino), || format!("set attributes of {ino}")).await;
         };
-        if inode.is_writable() {
+        // A flag may refuse the change, an ACL follows the mode, and a change of the owner clears capabilities.
+        let not_plain = InodeFlags::PROTECTIONS.with(InodeFlags::ACCESS_ACL).with(InodeFlags::CAPABILITY);
+        if inode.is_writable() && !self.cache().last_known(ino).is_some_and(|attr| attr.flags.has_any(not_plain)) {
             if self.config.durable == Durable::AtClose && change.can_wait() {
                 let attr = self.getattr(ino).await?;
                 return self.delay(&inode, change, attr).await;

@@ -129,6 +129,7 @@ pub(super) async fn connect(config: ClientConfig, limits: TransferLimits) -> Res
         stall_monitor,
         unreadable,
         sources: Default::default(),
+        xattrs: Default::default(),
         background,
     };
     let volume = Arc::new(volume);

@@ -16,6 +16,7 @@ use super::observer::CacheObserver;
 use super::table::OpenInode;
 use crate::error::FsError;
 use crate::session::{Done, OpError, Session, while_awake};
+use farshore_types::xattr::XATTRS_SINCE;
 use farshore_types::{Attr, ErrorKind, Ino, Locked, LogIndex, LogTime, MAX_NAME, NewNode, NodeKind, Op, Query, Reply, Timestamp};
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -189,7 +190,8 @@ impl Creations {
         let group = self.may_create(parent, name, gid).filter(|_| pending.len() < CREATIONS_MAX)?;
         let ino = Ino(numbers.next);
         let at = self.session.now();
-        let attr = new_file(ino, (mode, uid, group), at);
+        let btime = self.session.knows(XATTRS_SINCE).then(|| Timestamp::from_log_time(at));
+        let attr = Attr { btime, ..new_file(ino, (mode, uid, group), at) };
         if !self.caches.metadata.begin_local_create(parent, name, &attr) {
             return None;
         }
@@ -294,9 +296,11 @@ impl Creations {
             Query::Lookup { parent, name } => creation.is(*parent, name),
             Query::ReadDir { ino, .. } => creation.parent == *ino,
             Query::GetAttr { ino } | Query::Parent { ino } => creation.inode.ino == *ino || creation.parent == *ino,
-            Query::Open { ino } | Query::Slices { ino, .. } | Query::PathOf { ino } | Query::ReadLink { ino } => {
-                creation.inode.ino == *ino
-            }
+            Query::Open { ino }
+            | Query::Slices { ino, .. }
+            | Query::PathOf { ino }
+            | Query::ReadLink { ino }
+            | Query::Xattrs { ino } => creation.inode.ino == *ino,
             Query::Seek { ino, .. } => creation.inode.ino == *ino,
             Query::Close { .. } | Query::StatFs | Query::NextMerge | Query::Sources { .. } | Query::Endangered { .. } => false,
         };
@@ -383,5 +387,21 @@ fn new_file(ino: Ino, (mode, uid, gid): (u16, u32, u32), at: LogTime) -> Attr {
     let time = Timestamp::from_log_time(at);
     let (kind, nlink, size, rdev) = (NodeKind::File, 1, 0, 0);
     let (atime, mtime, ctime, version) = (time, time, time, LogIndex(0));
-    Attr { ino, kind, mode, uid, gid, nlink, size, holes: 0, rdev, atime, mtime, ctime, version, flags: Default::default() }
+    Attr {
+        ino,
+        kind,
+        mode,
+        uid,
+        gid,
+        nlink,
+        size,
+        holes: 0,
+        rdev,
+        atime,
+        mtime,
+        ctime,
+        version,
+        flags: Default::default(),
+        btime: None,
+    }
 }

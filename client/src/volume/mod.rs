@@ -9,7 +9,7 @@
 //! the background, `stall_monitor` stages data whose commit has stalled, and `stranded` stages data from before a failover.
 //! `recover` uploads what an earlier client could not, and `home` changes the first bucket. `merging` merges extents, and salvages
 //! slices that no bucket has. `sources` reads the bytes of such slices from older ones.
-//! `locks` has the locks on files, and `appends` the writes at the end of a file.
+//! `locks` has the locks on files, and `appends` the writes at the end of a file. `xattrs` has extended attributes and flags.
 
 mod appends;
 mod at_once;
@@ -35,6 +35,7 @@ mod stall_monitor;
 mod stranded;
 mod table;
 mod unnamed;
+mod xattrs;
 
 pub use at_once::{ReadBuffer, ReadData};
 pub use attributes::SetAttr;
@@ -45,6 +46,7 @@ pub use files::{FileHandle, OpenFlags};
 pub(crate) use locks::LockOutcome;
 pub use namespace::StatFs;
 pub use recover::Recovered;
+pub(crate) use xattrs::Permissions;
 
 use crate::config::ClientConfig;
 use crate::counters::Counters;
@@ -78,6 +80,7 @@ pub struct Volume {
     stall_monitor: Arc<StallMonitor>,
     unreadable: Reported,
     sources: sources::KnownSources,
+    xattrs: xattrs::CachedXattrs,
     background: connect::Background,
 }
 

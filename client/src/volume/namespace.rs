@@ -55,7 +55,12 @@ impl Volume {
         }
         let attr = match self.find_listed(parent, name).await {
             Some(attr) => attr,
-            None => self.ask_attr(Query::Lookup { parent, name: name.to_vec() }, context).await?,
+            None => {
+                let since = self.cache().seq();
+                let (attr, as_of) = self.ask_attr_at(Query::Lookup { parent, name: name.to_vec() }, context).await?;
+                self.cache().found([&attr], (since, as_of), self.cache_time());
+                attr
+            }
         };
         self.cache().looked_up(parent, name);
         Ok(self.with_local(attr))
@@ -83,6 +88,11 @@ impl Volume {
         Ok(self.with_local(attr))
     }
 
+    /// The attributes of an inode that was looked up or listed a moment ago, with their age. A second call returns `None`.
+    pub fn just_found(&self, ino: Ino) -> Option<(Attr, Duration)> {
+        self.cache().take_found(ino, self.cache_time()).map(|(attr, age)| (self.with_local(attr), age))
+    }
+
     /// Changes attributes. Commits written data first, since a later commit would replace the new times and mode.
     pub async fn setattr(&self, ino: Ino, change: SetAttr) -> Result<Attr, FsError> {
         self.writable(|| format!("set attributes of {ino}"))?;
@@ -100,7 +110,7 @@ impl Volume {
         }
     }
 
-    /// Creates a name. The caller has already applied the umask to `mode`.
+    /// Creates a name. The caller has already applied the umask to `mode`, unless the directory has a default ACL.
     pub async fn make(&self, parent: Ino, name: &[u8], node: NewNode, mode: u16, uid: u32, gid: u32) -> Result<Attr, FsError> {
         self.make_node(parent, name, (node, mode, uid, gid), false).await.map(|created| created.attr)
     }
@@ -205,6 +215,7 @@ impl Volume {
         match answer.map_err(|error| FsError::of_op(error, context()))? {
             (QueryReply::Entries { entries, more }, as_of) => {
                 self.cache().entries_answered(ino, &entries, (since, as_of), self.cache_time());
+                self.cache().found(entries.iter().map(|entry| &entry.attr), (since, as_of), self.cache_time());
                 Ok((entries, more))
             }
             (other, _) => Err(unexpected(&other, context())),

@@ -23,3 +23,4 @@ mod times;
 mod warmup;
 mod worker;
 mod world;
+mod xattrs;

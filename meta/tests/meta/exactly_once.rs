@@ -44,6 +44,8 @@ fn every_verb(h: &mut History<Memory>) -> Vec<Op> {
         Op::SetAttr { ino: file, mode: Some(0o600), uid: None, gid: None, atime: Some(TimeChange::Now), mtime: None },
         Op::SetAtime { ino: dir },
         commit(file, vec![slice(id, 0, 0, 70_000)]),
+        set_xattr(file, b"user.a", b"1"),
+        Op::SetFlags { ino: file, flags: InodeFlags::NONE },
         Op::Truncate { ino: file, size: 10 },
         Op::AllocSlices { count: 3 },
         Op::CloseSlices { below: SliceId(id.0 + 4) },

@@ -27,3 +27,4 @@ mod support;
 mod tokens;
 mod upkeep;
 mod versions;
+mod xattrs;

@@ -1,6 +1,7 @@
 //! Compares the namespace and file content with a simple reference model. In it, names are maps, link counts are counted from the
 //! names, and content is a map of bytes.
 
+mod attributes;
 mod space;
 
 use crate::support::random::{RandomOp, random_op, to_op, vary, version_of};
@@ -25,6 +26,7 @@ enum Node {
 #[derive(Clone, Debug, Default)]
 struct Model {
     nodes: BTreeMap<Ino, Node>,
+    attributes: BTreeMap<Ino, attributes::Attributes>,
     /// The files that have never had a name.
     unnamed: BTreeSet<Ino>,
 }
@@ -133,6 +135,8 @@ impl Model {
                 self.set(*new_parent, new_name, Some(*ino));
             }
             Op::SetAttr { ino, .. } | Op::SetAtime { ino } => drop(self.nodes.get(ino).ok_or(ErrorKind::Stale)?),
+            Op::SetXattr { ino, name, value, mode, .. } => self.set_xattr(*ino, name, value.as_ref(), *mode)?,
+            Op::SetFlags { ino, flags } => self.set_flags(*ino, *flags)?,
             Op::Truncate { ino, size } => {
                 let (length, bytes) = self.file(*ino)?;
                 bytes.retain(|at, _| at < size);
@@ -271,6 +275,7 @@ pub fn content(h: &History<Memory>, ino: Ino, size: u64) -> Bytes {
 fn compare_node(h: &History<Memory>, model: &Model, ino: Ino, node: &Node) {
     let attr = h.attr(ino);
     assert_eq!(attr.nlink, model.nlink(ino), "links of {ino}");
+    model.compare_attributes(h, ino);
     match node {
         Node::Directory(names) => {
             let QueryReply::Entries { entries, more: false } = h.query(Query::ReadDir { ino, after: None, limit: 99 }).unwrap()
@@ -367,7 +372,10 @@ fn play(h: &mut History<Memory>, model: &mut Model, live: &mut BTreeSet<SliceId>
         Ok(Reply::Attr(attr)) => Some(attr.ino),
         _ => None,
     };
+    let written = model.loses_capability(&op).filter(|ino| outcome.is_ok() && h.attr(*ino).version == applied.index);
+    written.into_iter().for_each(|ino| model.clear_capability(ino));
     let expected = match &op {
+        _ if model.forbids(&op) => Err(outcome.clone().err().unwrap_or(ErrorKind::Protected)),
         _ if is_changed => Err(ErrorKind::Changed),
         Op::Merge(merge) => model.merge(merge, &views),
         Op::Rename { parent, name, new_parent, new_name, mode: RenameMode::Whiteout { replace, .. } } => {
@@ -449,6 +457,6 @@ fn random_operations_reach_every_verb() {
     }
     assert_eq!(
         done.into_iter().collect::<Vec<_>>().join(" "),
-        "CommitAppend CommitSlices CommitStaged Extend Link Make MakeAs MakeUnnamed Merge(Merge Punch Recall Rename Rmdir SetAttr ShareSlices Truncate Unlink"
+        "CommitAppend CommitSlices CommitStaged Extend Link Make MakeAs MakeUnnamed Merge(Merge Punch Recall Rename Rmdir SetAttr SetFlags SetXattr ShareSlices Truncate Unlink"
     );
 }

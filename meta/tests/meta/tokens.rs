@@ -62,6 +62,8 @@ fn operations(Tree { dir, file, slice: old }: Tree, own: Tree, id: SliceId) -> V
         (set(None, Some(TimeChange::At(Timestamp::default()))), false),
         (set(Some(0o777), None), false),
         (Op::SetAtime { ino: file }, true),
+        (set_xattr(file, b"user.a", b""), false),
+        (Op::SetFlags { ino: file, flags: InodeFlags::NONE }, false),
         (Op::Truncate { ino: file, size: 100 }, true),
         (Op::Truncate { ino: file, size: 99 }, false),
         (punch(file, 0, 1), false),
@@ -117,7 +119,9 @@ fn no_query_reaches_or_names_anything_above_the_root() {
     for ino in [Ino::ROOT, outside.dir, secret] {
         let of_directory = [Query::Lookup { parent: ino, name: "file".into() }, Query::ReadDir { ino, after: None, limit: 9 }];
         let of_any = [Query::GetAttr { ino }, Query::Open { ino }, Query::ReadLink { ino }, Query::Slices { ino, chunk: 0 }];
-        for query in of_directory.into_iter().chain(of_any).chain([Query::Parent { ino }, Query::PathOf { ino }]) {
+        for query in
+            of_directory.into_iter().chain(of_any).chain([Query::Parent { ino }, Query::PathOf { ino }, Query::Xattrs { ino }])
+        {
             assert_eq!(ask(&h, query.clone()), Err(ErrorKind::Stale), "{query:?}");
         }
     }

@@ -132,6 +132,7 @@ fn law_26_the_entries_and_decisions_of_handovers_have_golden_bytes() {
 fn law_26_records_of_losses_have_golden_bytes() {
     use Verb::*;
     golden([Create, Mkdir, Symlink, Link, Unlink, Rmdir, Rename, SetAttr, Truncate, Write], "00010203040506070809");
+    golden([SetXattr, RemoveXattr, SetFlags], "0a0b0c");
     let stored = |record, kind: &str, id: &str, value: &str| {
         let key = format!("506c{kind}00000003000000000000000201000000000000012c{id}");
         row_of::<LossRecord>(&Proposal::Losses { end: END, records: vec![record] }, &key, value);
@@ -171,5 +172,8 @@ fn law_26_records_of_losses_have_golden_bytes() {
     let change =
         LostChange { epoch: EPOCH, index: LogIndex(3), time: LogTime(4), action: "a".to_owned(), detail: "d".to_owned() };
     stored(LossRecord::Change(change), "64", "0000000000000003", "01030201030401610164");
+    let xattrs = vec![farshore_types::Xattr { name: b"n".to_vec(), value: vec![9] }];
+    let lost = farshore_types::loss::LostXattrs { end: END, ino: Ino(7), path: None, xattrs };
+    stored(LossRecord::Xattrs(lost), "66", "0000000000000007", "0105030201ac02070001016e0109");
     stored(LossRecord::Branch(LostBranch { end: END, common: LogIndex(5) }), "65", "", "0104030201ac0205");
 }

@@ -54,3 +54,4 @@ mod space;
 mod timeouts;
 mod waits;
 mod warmup;
+mod xattrs;

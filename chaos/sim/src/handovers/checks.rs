@@ -178,6 +178,7 @@ fn event_of(lost: &Operation) -> &'static str {
         Verb::Rename => "lost rename",
         Verb::Unlink => "lost unlink",
         Verb::Truncate => "lost truncate",
+        Verb::SetXattr => "lost attribute",
         _ if lost.is_append => "lost append",
         _ => "lost write",
     }

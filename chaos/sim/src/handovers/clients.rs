@@ -161,6 +161,10 @@ impl World {
         Ok(match (self.dice.below(20), self.dice.pick(&files)) {
             (0, _) => make(Ino::ROOT, format!("d{number}").into_bytes(), NewNode::Directory),
             (1..3, _) => Op::Unlink { parent, name },
+            (5, Some(ino)) if self.is_mixed => {
+                let (name, mode) = (format!("user.{number}").into_bytes(), farshore_types::XattrMode::Set);
+                Op::SetXattr { ino, name, value: Some(new_name), mode, clear_set_gid: false }
+            }
             (3..6, _) => Op::Rename { parent, name, new_parent, new_name, mode: RenameMode::Replace },
             (7, Some(ino)) if self.is_mixed => {
                 let [offset, length] = [self.dice.below(8), self.dice.between(1, 4)].map(|pages| pages * u64::from(PAGE));

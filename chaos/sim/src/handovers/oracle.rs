@@ -227,6 +227,9 @@ impl Oracle {
                 let to = Some(before.path(*new_parent, new_name));
                 Operation { ino: None, to, ..plain(Verb::Rename, Some(before.path(*parent, name))) }
             }
+            Op::SetXattr { ino, name, .. } => {
+                Operation { to: Some(farshore_types::name::text(name)), ..of_file(Verb::SetXattr, ino) }
+            }
             Op::Truncate { ino, .. } => of_file(Verb::Truncate, ino),
             Op::Punch { ino, offset, length, .. } => {
                 Operation { ranges: vec![ByteRange { offset: *offset, length: *length }], ..of_file(Verb::Write, ino) }

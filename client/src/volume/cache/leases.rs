@@ -9,7 +9,7 @@
 //! when another client asks for it.
 
 use crate::invalidation::Invalidation;
-use farshore_types::{Attr, Ino, SET_GID};
+use farshore_types::{Attr, Ino, InodeFlags, SET_GID};
 use std::collections::{HashMap, VecDeque};
 use std::time::{Duration, Instant};
 
@@ -24,6 +24,8 @@ type Dentry = (Ino, Vec<u8>);
 struct Lease {
     /// The group that new files inherit from a set-group-id directory.
     group: Option<u32>,
+    /// Whether only the cluster can say what becomes of a new file: the directory has a default ACL, or is immutable.
+    needs_cluster: bool,
     /// The parent and the name under which the directory was created.
     dentry: Dentry,
     /// Whether the connection has lasted since the lease was granted, so that no recall was missed.
@@ -47,6 +49,10 @@ fn inherited_group(dir: &Attr) -> Option<u32> {
     (dir.mode & SET_GID != 0).then_some(dir.gid)
 }
 
+fn needs_cluster(dir: &Attr) -> bool {
+    dir.flags.has_any(InodeFlags::DEFAULT_ACL.with(InodeFlags::IMMUTABLE))
+}
+
 impl Leases {
     /// Records the lease on a directory that this client has created. Returns whether there is a lease to release.
     pub fn granted(&mut self, dir: &Attr, parent: Ino, name: &[u8], now: Instant) -> bool {
@@ -56,7 +62,10 @@ impl Leases {
         }
         let dentry = (parent, name.to_vec());
         self.dentries.insert(dentry.clone(), dir.ino);
-        self.leases.insert(dir.ino, Lease { group: inherited_group(dir), dentry, reliable: true, used: now });
+        self.leases.insert(
+            dir.ino,
+            Lease { group: inherited_group(dir), needs_cluster: needs_cluster(dir), dentry, reliable: true, used: now },
+        );
         self.order.push_back(dir.ino);
         is_full
     }
@@ -75,7 +84,7 @@ impl Leases {
 
     /// The group of a file that a program of the group `gid` creates in the directory; `None` without a reliable lease.
     pub fn group_in(&mut self, dir: Ino, gid: u32, now: Instant) -> Option<u32> {
-        let lease = self.leases.get_mut(&dir).filter(|lease| lease.reliable)?;
+        let lease = self.leases.get_mut(&dir).filter(|lease| lease.reliable && !lease.needs_cluster)?;
         lease.used = now;
         Some(lease.group.unwrap_or(gid))
     }
@@ -84,6 +93,7 @@ impl Leases {
     pub fn changed(&mut self, dir: &Attr) {
         if let Some(lease) = self.leases.get_mut(&dir.ino) {
             lease.group = inherited_group(dir);
+            lease.needs_cluster = needs_cluster(dir);
         }
     }
 

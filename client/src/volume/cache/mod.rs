@@ -44,6 +44,7 @@ mod atime;
 mod attributes;
 mod changes;
 mod directories;
+mod found;
 mod inode;
 mod leases;
 mod listed;
@@ -112,6 +113,7 @@ struct State {
     inodes: HashMap<Ino, CachedInode>,
     directories: Directories,
     listed: Listed,
+    found: found::Found,
     leases: Leases,
 }
 
@@ -370,7 +372,7 @@ fn changed_by(op: &Op) -> Vec<Ino> {
         Op::Unlink { parent, .. } | Op::Rmdir { parent, .. } => vec![*parent],
         Op::Rename { parent, new_parent, .. } => vec![*parent, *new_parent],
         Op::Link { new_parent, .. } => vec![*new_parent],
-        Op::SetAttr { ino, .. } => vec![*ino],
+        Op::SetAttr { ino, .. } | Op::SetXattr { ino, .. } | Op::SetFlags { ino, .. } => vec![*ino],
         _ => vec![],
     }
 }
@@ -457,7 +459,7 @@ impl State {
         }
         match (op, outcome) {
             (Op::Rmdir { parent, name }, Outcome::Done(_)) => self.leases.removed(*parent, name),
-            (Op::SetAttr { .. }, Outcome::Done(Reply::Attr(attr))) => self.leases.changed(attr),
+            (_, Outcome::Done(Reply::Attr(attr))) => self.leases.changed(attr),
             _ => {}
         }
         false

@@ -268,6 +268,14 @@ impl<S: Store> History<S> {
         }
     }
 
+    /// Names and values.
+    pub fn xattrs(&self, ino: Ino) -> Rows {
+        match self.query(Query::Xattrs { ino }).unwrap() {
+            QueryReply::Xattrs { xattrs, .. } => xattrs.into_iter().map(|xattr| (xattr.name, xattr.value)).collect(),
+            other => panic!("{other:?}"),
+        }
+    }
+
     pub fn crowded(&self) -> Vec<CrowdedChunk> {
         crowded_chunks(&*self.store.read().unwrap(), None, usize::MAX).unwrap()
     }
@@ -287,6 +295,10 @@ pub fn make(parent: Ino, name: &str, node: NewNode) -> Op {
 
 pub fn make_as(parent: Ino, name: &str, node: NewNode, ino: Option<Ino>, lease: bool) -> Op {
     Op::MakeAs { parent, name: name.into(), node, mode: 0o644, uid: 10, gid: 20, ino, lease }
+}
+
+pub fn set_xattr(ino: Ino, name: &[u8], value: &[u8]) -> Op {
+    Op::SetXattr { ino, name: name.to_vec(), value: Some(value.to_vec()), mode: XattrMode::Set, clear_set_gid: false }
 }
 
 pub fn recall(dir: Ino, name: &str) -> Op {

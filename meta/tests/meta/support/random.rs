@@ -129,6 +129,12 @@ pub fn version_of<S: Store>(h: &History<S>, ino: Ino) -> Option<LogIndex> {
 /// on, one that shares slices.
 pub fn vary<S: Store>(h: &History<S>, random: &RandomOp, op: Op, ids: &mut SliceId) -> Op {
     let op = if h.header().version >= 2 { vary_space(random, op) } else { op };
+    if let Op::SetAttr { ino, .. } | Op::Recall { dir: ino, .. } | Op::Rmdir { parent: ino, .. } = op
+        && h.header().version >= 2
+        && !(random.c / 7).is_multiple_of(3)
+    {
+        return change_attributes(random, ino);
+    }
     let Op::CommitSlices { ino, slices, clear_set_id } = op else { return op };
     let Some(now) = version_of(h, ino) else { return Op::CommitSlices { ino, slices, clear_set_id } };
     let mut id = || {
@@ -185,6 +191,16 @@ fn vary_space(random: &RandomOp, op: Op) -> Op {
         }
         (op, _) => op,
     }
+}
+
+/// A change of an extended attribute or of the flags.
+fn change_attributes(&RandomOp { b, c, d, .. }: &RandomOp, ino: Ino) -> Op {
+    if b.is_multiple_of(3) {
+        return Op::SetFlags { ino, flags: pick(&[InodeFlags::NONE, InodeFlags::IMMUTABLE, InodeFlags::APPEND_ONLY], b / 3) };
+    }
+    let name = pick(&["user.a", "trusted.b", "security.capability", "security.capability"], c).into();
+    let mode = pick(&[XattrMode::Set, XattrMode::Set, XattrMode::Create, XattrMode::Replace], b / 3);
+    Op::SetXattr { ino, name, value: (!d.is_multiple_of(5)).then(|| vec![d as u8; d as usize % 3]), mode, clear_set_gid: false }
 }
 
 /// Shares a part of a live slice where `new` would have been written, then a hole, and then the whole slice at the file's start.

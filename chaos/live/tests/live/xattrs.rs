@@ -1,0 +1,168 @@
+//! Extended attributes, ACLs, capabilities, flags and birth times, through real mounts and the usual tools.
+
+use crate::backups::{backup_to, is_listed, wait_busy};
+use crate::keeping::{Beside, now};
+use farshore_client::fuse::MountControl;
+use farshore_live::world::{MIRROR, PRIMARY};
+use farshore_live::{Mount, MountSpec, Shell, World, WorldOptions, fuse, wait_for};
+use serde_json::Value;
+use std::fs;
+use std::io::Write;
+use std::path::Path;
+use std::time::Duration;
+
+const SINGLE: WorldOptions = WorldOptions { nodes: 1, block_size: "64KiB" };
+const SOON: Duration = Duration::from_secs(120);
+/// Prints the modes and the attributes of a tree. The labels of SELinux differ between file systems.
+const DUMP: &str = r"find . -mindepth 1 | sort | while read -r f; do
+    stat -c '%n %A' $f; getfattr -h -d -m '^user|^trusted|^system|^security.capability' -e hex $f; done";
+const TREE: &str = r"mkdir tree; cd tree; mkdir dir; echo one > dir/plain; cp /bin/true program; ln -s program link; mkfifo fifo
+    setfattr -n user.empty dir; setfattr -n user.note -v 0x00ff0a program; setfattr -h -n trusted.t -v link link
+    setfacl -m u:1001:rwx,g:1002:r dir program fifo; setfacl -d -m u:1001:rw dir; echo two > dir/inherits
+    setcap cap_net_raw+ep program";
+
+/// The output of commands, which must all succeed. `as UID GROUPS COMMAND` runs one as another user, and `refused TEXT COMMAND` expects an error.
+fn run(directory: &Path, script: &str) -> Vec<String> {
+    let functions = r#"as() { u=$1 g=$2; shift 2; setpriv --reuid=$u --regid=$u --groups=$g "$@"; }
+        refused() { text=$1; shift; if said=$("$@" 2>&1); then echo "done: $*"; exit 1; fi
+            case $said in *"$text"*) ;; *) echo "$*: $said"; exit 1;; esac; }"#;
+    let said = Shell::start(directory).run(&format!("(set -e\n{functions}\n{script}\n)"), SOON).unwrap();
+    assert_eq!(said.code, 0, "{script}\n{}", said.lines.join("\n"));
+    said.lines
+}
+
+fn wait_until_shown(directory: &Path, script: &str, expected: &[String]) {
+    wait_for(&format!("`{script}` to print {expected:?}"), SOON, || (run(directory, script) == expected).then_some(()));
+}
+
+fn mount(world: &World, name: &str) -> Mount {
+    world.mount(MountSpec { name, flags: &["-o", "allow_other"], ..MountSpec::default() })
+}
+
+/// The queries that a mount sends while it does this work.
+fn queries(mount: &Mount, work: impl FnOnce()) -> u64 {
+    let count = || MountControl::of(mount.path()).unwrap().stats().unwrap().queries.count;
+    let before = count();
+    work();
+    count() - before
+}
+
+/// The kernel's times are long, so that the counts do not depend on the machine's speed.
+fn plain_files_cost_no_query(world: &World) {
+    let flags = &["-o", "allow_other", "--attr-cache", "1h", "--entry-cache", "1h", "--dir-entry-cache", "1h", "--no-bgjob"];
+    let mount = world.mount(MountSpec { name: "counted", flags, ..MountSpec::default() });
+    let mut file = fs::File::create(mount.join("plain")).unwrap();
+    let of_writes = queries(&mount, || (0..200).for_each(|_| file.write_all(b"line\n").unwrap()));
+    drop(file);
+    run(mount.path(), "stat plain .");
+    let script =
+        "for i in 1 2 3 4 5 6 7 8 9 10; do getfacl plain; getfattr -d plain; getcap plain; as 1001 1001 test -r plain; done";
+    let of_lookups = queries(&mount, || drop(run(mount.path(), script)));
+    assert_eq!((of_writes, of_lookups), (0, 0));
+    run(mount.path(), "setfattr -n user.a -v 1 plain; stat plain");
+    assert_eq!(queries(&mount, || drop(run(mount.path(), script))), 1, "one query brings all attributes");
+}
+
+#[test]
+fn two_mounts_agree_on_acls_capabilities_and_flags_and_plain_files_cost_nothing() {
+    fuse::require_fuse();
+    let world = World::start(SINGLE);
+    plain_files_cost_no_query(&world);
+    let (a, b) = (mount(&world, "a"), mount(&world, "b"));
+    run(
+        a.path(),
+        r"mkdir -m 700 team; setfacl -m g:1002:rwx,d:g:1002:rwx team; cd team
+        as 1001 1002 sh -c 'umask 077; echo one > file; mkdir dir'; as 1003 1002 sh -c 'echo two >> file; touch dir/more'
+        refused 'Permission denied' as 1004 1004 cat file
+        chmod g-w file; refused 'Permission denied' as 1003 1002 tee -a file
+        chgrp 1005 dir; chmod g+s dir; as 1001 1005 setfacl -m u:5:r dir; test -g dir; as 1001 1002 setfacl -m u:6:r dir; test ! -g dir
+        setfattr -n trusted.t -v 1 file; as 1001 1002 getfattr -m - file > ../names; refused '' grep trusted ../names
+        refused 'not supported' setfattr -n other.name file
+        setfattr -n user.large -v 0s$(head -c 65536 /dev/zero | base64 -w0) file
+        test $(getfattr --only-values -n user.large file | wc -c) = 65536",
+    );
+    let may_read = "as 1003 1002 cat team/file 2> /dev/null || true";
+    assert_eq!(run(b.path(), may_read), ["one", "two"]);
+    run(a.path(), "setfacl -m u:1003:- team/file");
+    wait_until_shown(b.path(), may_read, &[]);
+
+    for change in ["echo >> program", "truncate -s 9 program", "chown 5 program", "fallocate -p -l 1 program"] {
+        assert_eq!(
+            run(a.path(), "echo text > program; setcap cap_net_raw+ep program; getcap program"),
+            ["program cap_net_raw=ep"]
+        );
+        run(b.path(), change);
+        wait_until_shown(a.path(), "getcap program", &[]);
+    }
+    // The mount that has the file open has answered the kernel's question before the capabilities were set.
+    let mut open = fs::OpenOptions::new().write(true).open(b.join("program")).unwrap();
+    run(a.path(), "setcap cap_net_raw+ep program");
+    open.write_all(b"changed").and_then(|()| open.sync_all()).unwrap();
+    wait_until_shown(a.path(), "getcap program", &[]);
+
+    let born =
+        run(a.path(), "mkdir logs; echo first > logs/log; chattr +a logs logs/log; chattr +i program; stat -c %.9W logs/log");
+    assert!(open.write_all(b"late").and_then(|()| open.sync_all()).is_err(), "a file that was open before is protected too");
+    let script = r"for command in 'rm program' 'mv program other' 'ln program other' 'chmod 600 program' 'tee -a program' 'touch program' \
+            'setfattr -n user.a program' 'tee logs/log' 'truncate -s 0 logs/log' 'rm logs/log' 'mv logs/new new'; do
+            touch logs/new; refused 'not permitted' $command
+        done
+        echo second >> logs/log; cat logs/log; lsattr -d program logs | tr -d -; stat -c %.9W logs/log; chattr -i program; rm program";
+    assert_eq!(run(b.path(), script), ["first", "second", "i program", "a logs", born[0].as_str()]);
+    assert!(born[0].parse::<f64>().unwrap() > 1e9, "{born:?}");
+}
+
+#[test]
+fn attributes_come_along_in_copies_mirrors_restores_and_the_export_of_a_failover() {
+    fuse::require_fuse();
+    let world = World::start_with(SINGLE, &backup_to(MIRROR));
+    let (near, local) = (mount(&world, "near"), world.scratch("local"));
+    run(near.path(), TREE);
+    let expected = run(&near.join("tree"), DUMP);
+    assert_eq!(expected.iter().filter(|line| line.contains('=')).count(), 9, "{expected:#?}");
+    run(near.path(), "cp -a tree by-cp; rsync -aAX tree/ by-rsync");
+    world.operate(PRIMARY, "cp -r demo:/tree local/down").done();
+    world.operate(PRIMARY, "cp -r local/down demo:/up").done();
+    for copy in [near.join("by-cp"), near.join("by-rsync"), local.join("down"), near.join("up")] {
+        assert_eq!(run(&copy, DUMP), expected, "{}", copy.display());
+    }
+    run(near.path(), "rm -r by-cp by-rsync up; ln tree/program second; chattr +i tree/dir second");
+    world.wait_recoverable();
+    let far = world.mount(MountSpec { name: "far", region: Some(MIRROR), flags: &["--read-only"], ..MountSpec::default() });
+    assert_eq!(run(&far.join("tree"), DUMP), expected);
+    far.unmount();
+
+    let (at, at_us) = now();
+    wait_busy(&world, "the moment to be listed", || is_listed(&world, at_us));
+    let restored = Beside(&world, world.scratch("").join("restored"));
+    world.operate(PRIMARY, &format!("restore demo --at {at} --as restored")).done();
+    restored.run(&format!("cp -r restored:/tree {}/restored", local.display())).done();
+    assert_eq!(run(&local.join("restored"), DUMP), expected);
+    for protected in ["second", "tree/dir/plain"] {
+        assert!(restored.run(&format!("rm restored:/{protected}")).stderr.contains("immutable"), "{protected}");
+    }
+    drop(restored);
+
+    // The entries after a block that was not copied are lost.
+    world.operate(PRIMARY, "replication pause demo").done();
+    run(
+        near.path(),
+        "echo lost > lost; cd tree; chattr -i dir; setfattr -x user.empty dir; setfacl -m u:9:r dir; setfacl -b fifo",
+    );
+    let last = run(&near.join("tree"), "getfacl -n dir");
+    near.unmount();
+    let (export, manifest) = (local.join("export"), local.join("manifest"));
+    let outputs = format!("--export {} --manifest {}", export.display(), manifest.display());
+    world.operate(MIRROR, &format!("failover demo --to {MIRROR} --at data --force --yes {outputs}")).done();
+    let lines: Vec<Value> =
+        fs::read_to_string(manifest).unwrap().lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let of_dir =
+        lines.iter().filter(|line| line["path"] == "/tree/dir").map(|line| format!("{} {}", line["operation"], line["to"]));
+    let lost = [r#""setflags" "=""#, r#""removexattr" "user.empty""#, r#""setxattr" "system.posix_acl_access""#];
+    assert_eq!(of_dir.collect::<Vec<_>>(), lost);
+    let again = world.mount(MountSpec { name: "again", region: Some(MIRROR), ..MountSpec::default() });
+    assert_eq!(run(&again.join("tree"), DUMP), expected);
+    let restore =
+        format!("chattr -i tree/dir; setfattr -h --restore={}/epoch-1.xattrs; cd tree; getfacl -n dir", export.display());
+    assert_eq!(run(again.path(), &restore), last);
+}
