@@ -2,12 +2,13 @@
 //! the names that a request only borrows.
 
 use super::attr::Changes;
-use super::control;
 use super::locks::{action_of, lock_of};
 use super::profile::{Operation, trace};
 use super::root::Root;
 use super::shared::{Answer, Shared};
-use farshore_types::{Ino, LOCK_TO_END, LockFamily};
+use super::xattrs::xattr_mode;
+use super::{chattr, control};
+use farshore_types::{Ino, LOCK_TO_END, LockFamily, XattrMode};
 use fuser::{
     BsdFileFlags, CopyFileRangeFlags, Errno, FileHandle, Filesystem, INodeNo, InitFlags, IoctlFlags, KernelConfig, LockOwner,
     OpenFlags, Owner, PollEvents, PollFlags, PollNotifier, RenameFlags, Request, TimeOrNow, WriteFlags,
@@ -16,7 +17,7 @@ use fuser::{
     ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyDirectoryPlus, ReplyEmpty, ReplyEntry, ReplyIoctl, ReplyLseek,
     ReplyOpen, ReplyPoll, ReplyStatfs, ReplyWrite, ReplyXattr,
 };
-use fuser::{ReplyLock, RequestId};
+use fuser::{ReplyLock, ReplyStatx, RequestId, StatxMask};
 use std::ffi::OsStr;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
@@ -32,9 +33,11 @@ const MAX_BACKGROUND: u16 = 64;
 ///
 /// `FUSE_AUTO_INVAL_DATA` is not among them: the kernel would drop all pages of a file after each write, which moves the file's time.
 /// When another client has changed a file, [`notify`](super::notify) or the next open has its pages dropped.
-const OPTIONAL_CAPABILITIES: [InitFlags; 3] = [
+const OPTIONAL_CAPABILITIES: [InitFlags; 4] = [
     InitFlags::FUSE_DO_READDIRPLUS.union(InitFlags::FUSE_READDIRPLUS_AUTO),
     InitFlags::FUSE_PARALLEL_DIROPS,
+    // The kernel checks ACLs, and leaves the umask to the mount, because a default ACL takes its place.
+    InitFlags::FUSE_POSIX_ACL.union(InitFlags::FUSE_DONT_MASK),
     // A link's target never changes and its inode number is never issued again (law 7).
     InitFlags::FUSE_CACHE_SYMLINKS,
 ];
@@ -99,6 +102,10 @@ impl Filesystem for Adapter {
         self.timed(Operation::Getattr, request, number, || self.shared.getattr(request, self.ino(number), reply));
     }
 
+    fn statx(&self, request: &Request, number: INodeNo, _: Option<FileHandle>, flags: u32, _: StatxMask, reply: ReplyStatx) {
+        self.timed(Operation::Getattr, request, number, || self.shared.statx(request, self.ino(number), flags, reply));
+    }
+
     fn setattr(
         &self,
         request: &Request,
@@ -140,18 +147,20 @@ impl Filesystem for Adapter {
         parent: INodeNo,
         name: &OsStr,
         mode: u32,
-        _umask: u32,
+        umask: u32,
         rdev: u32,
         _: Owner,
         reply: ReplyEntry,
     ) {
         self.timed(Operation::Mknod, request, parent, || {
-            self.shared.mknod(request, self.ino(parent), bytes(name), mode, rdev, reply)
+            self.shared.mknod(request, self.ino(parent), bytes(name), (mode, umask), rdev, reply)
         });
     }
 
-    fn mkdir(&self, request: &Request, parent: INodeNo, name: &OsStr, mode: u32, _umask: u32, _: Owner, reply: ReplyEntry) {
-        self.timed(Operation::Mkdir, request, parent, || self.shared.mkdir(request, self.ino(parent), bytes(name), mode, reply));
+    fn mkdir(&self, request: &Request, parent: INodeNo, name: &OsStr, mode: u32, umask: u32, _: Owner, reply: ReplyEntry) {
+        self.timed(Operation::Mkdir, request, parent, || {
+            self.shared.mkdir(request, self.ino(parent), bytes(name), (mode, umask), reply)
+        });
     }
 
     fn unlink(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
@@ -200,14 +209,14 @@ impl Filesystem for Adapter {
         parent: INodeNo,
         name: &OsStr,
         mode: u32,
-        _umask: u32,
+        umask: u32,
         flags: i32,
         _clears_set_id: bool,
         _: Owner,
         reply: ReplyCreate,
     ) {
         self.timed(Operation::Create, request, parent, || {
-            self.shared.create(request, self.ino(parent), Some(bytes(name)), mode, OpenFlags(flags), reply)
+            self.shared.create(request, self.ino(parent), Some(bytes(name)), (mode, umask), OpenFlags(flags), reply)
         });
     }
 
@@ -216,14 +225,14 @@ impl Filesystem for Adapter {
         request: &Request,
         parent: INodeNo,
         mode: u32,
-        _umask: u32,
+        umask: u32,
         flags: i32,
         _: bool,
         _: Owner,
         reply: ReplyCreate,
     ) {
         self.timed(Operation::Create, request, parent, || {
-            self.shared.create(request, self.ino(parent), None, mode, OpenFlags(flags), reply)
+            self.shared.create(request, self.ino(parent), None, (mode, umask), OpenFlags(flags), reply)
         });
     }
 
@@ -374,23 +383,24 @@ impl Filesystem for Adapter {
         self.timed(Operation::Fallocate, request, number, || self.shared.fallocate(request, handle, offset, length, mode, reply));
     }
 
-    // After the first ENOSYS, the kernel no longer sends these requests. It copies by itself, and refuses
-    // extended attributes.
-
-    fn setxattr(&self, request: &Request, number: INodeNo, _: &OsStr, _: &[u8], _flags: i32, _position: u32, reply: ReplyEmpty) {
-        trace("setxattr", request, number, || reply.fail(Errno::ENOSYS));
+    fn setxattr(&self, request: &Request, number: INodeNo, name: &OsStr, value: &[u8], flags: i32, _: u32, reply: ReplyEmpty) {
+        trace("setxattr", request, number, || match xattr_mode(flags) {
+            Some(mode) => self.shared.setxattr(request, self.ino(number), (bytes(name), Some(value.to_vec())), mode, reply),
+            None => reply.fail(Errno::EINVAL),
+        });
     }
 
-    fn getxattr(&self, request: &Request, number: INodeNo, _: &OsStr, _size: u32, reply: ReplyXattr) {
-        trace("getxattr", request, number, || reply.fail(Errno::ENOSYS));
+    fn getxattr(&self, request: &Request, number: INodeNo, name: &OsStr, room: u32, reply: ReplyXattr) {
+        trace("getxattr", request, number, || self.shared.getxattr(request, self.ino(number), name.as_bytes(), room, reply));
     }
 
-    fn listxattr(&self, request: &Request, number: INodeNo, _size: u32, reply: ReplyXattr) {
-        trace("listxattr", request, number, || reply.fail(Errno::ENOSYS));
+    fn listxattr(&self, request: &Request, number: INodeNo, room: u32, reply: ReplyXattr) {
+        trace("listxattr", request, number, || self.shared.listxattr(request, self.ino(number), room, reply));
     }
 
-    fn removexattr(&self, request: &Request, number: INodeNo, _: &OsStr, reply: ReplyEmpty) {
-        trace("removexattr", request, number, || reply.fail(Errno::ENOSYS));
+    fn removexattr(&self, request: &Request, number: INodeNo, name: &OsStr, reply: ReplyEmpty) {
+        let (ino, removal) = (self.ino(number), (bytes(name), None));
+        trace("removexattr", request, number, || self.shared.setxattr(request, ino, removal, XattrMode::Set, reply));
     }
 
     fn ioctl(
@@ -401,10 +411,13 @@ impl Filesystem for Adapter {
         flags: IoctlFlags,
         command: u32,
         data: &[u8],
-        _out: u32,
+        room: u32,
         reply: ReplyIoctl,
     ) {
         trace("ioctl", request, number, || {
+            if chattr::is_ours(command) {
+                return self.shared.chattr(request, self.ino(number), command, (data, room), reply);
+            }
             let is_ours = flags.contains(IoctlFlags::FUSE_IOCTL_DIR) && control::is_ours(command);
             match is_ours.then(|| self.shared.control(request, handle, command, data)) {
                 Some(Ok(answer)) => reply.ioctl(answer.len() as i32, &answer),
@@ -413,6 +426,8 @@ impl Filesystem for Adapter {
             }
         });
     }
+
+    // After the first ENOSYS, the kernel no longer sends these requests. It copies by itself.
 
     fn poll(
         &self,

@@ -1,7 +1,7 @@
 //! Converts attributes between the volume's types and the kernel's. Pure.
 
 use farshore_types::{Attr, NodeKind, TimeChange, Timestamp};
-use fuser::{FileAttr, FileType, Generation, INodeNo, TimeOrNow};
+use fuser::{FileAttr, FileType, Generation, INodeNo, StatxAttr, TimeOrNow};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Always the same: inode numbers are never issued twice in the life of a volume (law 7).
@@ -78,6 +78,11 @@ pub(super) fn file_attr(attr: &Attr) -> FileAttr {
         blksize: ADVISED_IO,
         flags: 0,
     }
+}
+
+/// The same with the birth time.
+pub(super) fn statx_attr(attr: &Attr) -> StatxAttr {
+    StatxAttr { btime: attr.btime.map(system_time), ..file_attr(attr).into() }
 }
 
 /// Converts a time for the kernel. A time that `SystemTime` cannot express becomes 1970: a strange date is better than no answer.

@@ -39,7 +39,14 @@ fn from_argument(argument: &[u8], bits: Bits) -> Option<InodeFlags> {
 
 impl Shared {
     /// Answers a command for which [`is_ours`] holds. `room` is the length of the answer that the kernel expects.
-    pub(super) fn chattr(self: &Arc<Self>, request: &Request, ino: Ino, command: u32, (data, room): (&[u8], u32), reply: ReplyIoctl) {
+    pub(super) fn chattr(
+        self: &Arc<Self>,
+        request: &Request,
+        ino: Ino,
+        command: u32,
+        (data, room): (&[u8], u32),
+        reply: ReplyIoctl,
+    ) {
         if !self.volume.has_xattrs() {
             return reply.fail(Errno::ENOTTY);
         }

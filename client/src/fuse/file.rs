@@ -7,12 +7,12 @@
 //! A name that the kernel has cached may lead to an inode that is gone. The mount then answers ESTALE, so that the
 //! kernel looks the name up again and repeats the call.
 
-use super::attr::{GENERATION, MODE_BITS, file_attr};
+use super::attr::{GENERATION, file_attr};
 use super::caller::{Caller, Thread, Writers};
 use super::shared::{Answer, Shared, errno, errno_of_names};
 use crate::fs::Need;
 use bytes::Bytes;
-use farshore_types::{Attr, ErrorKind, Ino, Locked, NewNode};
+use farshore_types::{Attr, ErrorKind, Ino, InodeFlags, Locked, NewNode};
 use fuser::{
     Errno, FileHandle, FopenFlags, LockOwner, OpenAccMode, OpenFlags, ReplyCreate, ReplyEmpty, ReplyOpen, ReplyWrite, Request,
     WriteFlags,
@@ -107,7 +107,8 @@ fn open_flags(flags: OpenFlags, uid: u32) -> (crate::OpenFlags, bool) {
 /// clears set-id bits only on the way through the cache.
 fn flags_of_appender(flags: crate::OpenFlags, attr: &Attr) -> FopenFlags {
     let has_set_id = u32::from(attr.mode) & (libc::S_ISUID | libc::S_ISGID) != 0;
-    if flags.append && flags.write && !has_set_id { FopenFlags::FOPEN_DIRECT_IO } else { FopenFlags::empty() }
+    let is_privileged = has_set_id || attr.flags.has_any(InodeFlags::CAPABILITY);
+    if flags.append && flags.write && !is_privileged { FopenFlags::FOPEN_DIRECT_IO } else { FopenFlags::empty() }
 }
 
 /// Converts the error of an operation on an inode. If the inode is gone, it is ESTALE, and the kernel looks the name up again.
@@ -151,6 +152,11 @@ impl Shared {
                 let _ = shared.volume.release(handle).await;
                 return Err(Errno::ESTALE);
             }
+            shared.kernel.summaries.learn(&attr);
+            if wanted.write && !attr.flags.allow_write(flags.0 & libc::O_APPEND != 0) {
+                let _ = shared.volume.release(handle).await;
+                return Err(Errno::EPERM);
+            }
             if wanted.read && flags.0 & libc::O_NOATIME == 0 {
                 shared.accessed(ino, Some(&attr));
             }
@@ -182,7 +188,7 @@ impl Shared {
         request: &Request,
         parent: Ino,
         name: Option<Vec<u8>>,
-        mode: u32,
+        mode_and_umask: (u32, u32),
         flags: OpenFlags,
         reply: ReplyCreate,
     ) {
@@ -192,7 +198,7 @@ impl Shared {
         let permit = self.permit(request, || Need::Make(parent, NewNode::File));
         let work = async move {
             permit.check().await?;
-            let mode = (mode & MODE_BITS) as u16;
+            let mode = shared.new_mode(parent, mode_and_umask).await?;
             let made = match name {
                 Some(name) => shared.volume.create(parent, &name, mode, (uid, gid), wanted).await,
                 None => shared.volume.create_unnamed(parent, mode, (uid, gid), wanted).await,

@@ -3,6 +3,7 @@
 //! The kernel keeps names and attributes for a set time, and pages until they are invalidated. An open compares the
 //! leader's version of the file with the versions that the kernel was sent (close-to-open).
 
+use super::summaries::Summaries;
 use farshore_types::{Attr, Ino, Locked, LogIndex};
 use quick_cache::sync::Cache;
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,11 +29,12 @@ pub(super) struct KernelCache {
     pages: Mutex<BTreeMap<Ino, Pages>>,
     /// The attributes that the kernel was sent last. Entries may be evicted.
     attributes: Cache<Ino, Attr>,
+    pub summaries: Summaries,
 }
 
 impl Default for KernelCache {
     fn default() -> Self {
-        KernelCache { pages: Mutex::default(), attributes: Cache::new(ATTRIBUTES_MAX) }
+        KernelCache { pages: Mutex::default(), attributes: Cache::new(ATTRIBUTES_MAX), summaries: Summaries::default() }
     }
 }
 
@@ -80,6 +82,7 @@ impl KernelCache {
     /// Forgets the versions of all pages, so that the kernel drops a file's pages at its next open. Returns the inodes
     /// of which the kernel may have pages.
     pub fn reset(&self) -> BTreeSet<Ino> {
+        self.summaries.expire_all();
         let mut pages = self.pages();
         let inodes = pages.keys().copied().collect();
         pages.retain(|_, file| {
@@ -92,6 +95,7 @@ impl KernelCache {
     /// Records that the kernel is sent these attributes.
     pub fn attributes_sent(&self, attr: &Attr) {
         self.attributes.insert(attr.ino, attr.clone());
+        self.summaries.learn(attr);
     }
 
     /// The attributes that the kernel was sent last.

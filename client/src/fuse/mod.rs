@@ -28,6 +28,7 @@
 //! | `attr` | conversion of attributes |
 //! | `namespace`, `removed` | names: lookup, make, remove, rename, link; inodes that have lost their names |
 //! | `file`, `handles`, `read` | open files; the read paths |
+//! | `xattrs`, `chattr`, `summaries` | extended attributes and ACLs; the flags of chattr(1); which inodes have none of them |
 //! | `dir`, `cursor` | open directories |
 //! | `kernel_cache`, `notify` | what the kernel may have cached; invalidations |
 //! | `profile` | the span of each request; how many of each kind there were, how long they took, and how many failed |
@@ -37,6 +38,7 @@ mod adapter;
 mod atime;
 mod attr;
 mod caller;
+mod chattr;
 mod connection;
 mod control;
 mod cursor;
@@ -61,6 +63,8 @@ mod root;
 mod settings;
 mod shared;
 mod squash;
+mod summaries;
+mod xattrs;
 
 pub use control::{ControlError, MountControl};
 pub use ending::EndError;

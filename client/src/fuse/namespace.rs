@@ -1,15 +1,16 @@
 //! Names and attributes: lookup, getattr, setattr, make, remove, rename, link, readlink, statfs.
 
-use super::attr::{Changes, GENERATION, MODE_BITS, file_attr};
+use super::attr::{Changes, GENERATION, file_attr, statx_attr};
 use super::file::gone;
 use super::removed::Removed;
 use super::shared::{Answer, Shared, errno, errno_of_names};
 use crate::fs::Need;
 use crate::{FsError, SetAttr};
 use farshore_types::{Attr, Ino, MAX_NAME, NewNode, Op, RenameMode};
-use fuser::{Errno, FileHandle, RenameFlags, ReplyAttr, ReplyData, ReplyEmpty, ReplyEntry, ReplyStatfs, Request};
+use fuser::{Errno, FileHandle, RenameFlags, ReplyAttr, ReplyData, ReplyEmpty, ReplyEntry, ReplyStatfs, ReplyStatx, Request};
 use std::future::Future;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Block size in the answer of statfs, in bytes.
 const STATFS_BLOCK: u32 = 4096;
@@ -91,11 +92,27 @@ impl Shared {
 
     pub(super) fn getattr(self: &Arc<Self>, request: &Request, ino: Ino, reply: ReplyAttr) {
         let shared = self.clone();
-        let work = async move {
-            let found = shared.volume.getattr(ino).await;
-            found.or_else(|error| shared.if_removed(error, |of| of.attr(ino).or_else(|| shared.removed_by_others(ino))))
+        self.attributes(request, reply, async move { shared.present_attr(ino).await });
+    }
+
+    pub(super) async fn present_attr(&self, ino: Ino) -> Result<Attr, Errno> {
+        let found = self.volume.getattr(ino).await;
+        found.or_else(|error| self.if_removed(error, |of| of.attr(ino).or_else(|| self.removed_by_others(ino))))
+    }
+
+    /// As getattr, with the birth time. The kernel also sends this right after a lookup, whose answer has no room for that.
+    pub(super) fn statx(self: &Arc<Self>, request: &Request, ino: Ino, flags: u32, reply: ReplyStatx) {
+        let (shared, ttl) = (self.clone(), self.settings.attr_cache);
+        let done = move |reply: ReplyStatx, (attr, age): (Attr, Duration)| {
+            shared.kernel.attributes_sent(&attr);
+            reply.statx(&ttl.saturating_sub(age), &statx_attr(&attr));
         };
-        self.attributes(request, reply, work);
+        let is_forced = flags & libc::AT_STATX_FORCE_SYNC as u32 != 0;
+        if let Some(found) = self.volume.just_found(ino).filter(|(_, age)| *age < ttl && !is_forced) {
+            return done(reply, found);
+        }
+        let shared = self.clone();
+        self.answer(request, reply, async move { Ok((shared.present_attr(ino).await?, Duration::ZERO)) }, done);
     }
 
     /// Keeps an inode that another client has removed, with the attributes that the kernel was sent last.
@@ -155,14 +172,14 @@ impl Shared {
         self.answer(request, reply, work, |reply, target: Vec<u8>| reply.data(&target));
     }
 
-    fn make(self: &Arc<Self>, request: &Request, parent: Ino, name: Vec<u8>, node: NewNode, mode: u32, reply: ReplyEntry) {
-        let volume = self.volume.clone();
-        // The kernel has already applied the umask.
-        let (mode, (uid, gid)) = ((mode & MODE_BITS) as u16, self.ids(request));
+    /// `mode` comes with the caller's umask.
+    fn make(self: &Arc<Self>, request: &Request, parent: Ino, name: Vec<u8>, node: NewNode, mode: (u32, u32), reply: ReplyEntry) {
+        let (shared, (uid, gid)) = (self.clone(), self.ids(request));
         let permit = self.permit(request, || Need::Make(parent, node.clone()));
         self.entry(request, reply, async move {
             permit.check().await?;
-            volume.make(parent, &name, node, mode, uid, gid).await.map_err(errno_of_names)
+            let mode = shared.new_mode(parent, mode).await?;
+            shared.volume.make(parent, &name, node, mode, uid, gid).await.map_err(errno_of_names)
         });
     }
 
@@ -171,23 +188,23 @@ impl Shared {
         request: &Request,
         parent: Ino,
         name: Vec<u8>,
-        mode: u32,
+        mode: (u32, u32),
         rdev: u32,
         reply: ReplyEntry,
     ) {
-        match node_of(mode, rdev) {
+        match node_of(mode.0, rdev) {
             Some(node) => self.make(request, parent, name, node, mode, reply),
             None => reply.fail(Errno::EINVAL),
         }
     }
 
-    pub(super) fn mkdir(self: &Arc<Self>, request: &Request, parent: Ino, name: Vec<u8>, mode: u32, reply: ReplyEntry) {
+    pub(super) fn mkdir(self: &Arc<Self>, request: &Request, parent: Ino, name: Vec<u8>, mode: (u32, u32), reply: ReplyEntry) {
         self.make(request, parent, name, NewNode::Directory, mode, reply);
     }
 
     pub(super) fn symlink(self: &Arc<Self>, request: &Request, parent: Ino, name: Vec<u8>, target: Vec<u8>, reply: ReplyEntry) {
         const LINK_MODE: u32 = 0o777;
-        self.make(request, parent, name, NewNode::Symlink(target), LINK_MODE, reply);
+        self.make(request, parent, name, NewNode::Symlink(target), (LINK_MODE, 0), reply);
     }
 
     /// Removes or moves a name.

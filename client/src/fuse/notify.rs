@@ -117,7 +117,10 @@ pub(super) fn start(queue: Arc<Queue>, notifier: Notifier, kernel: Arc<KernelCac
         while let Some(step) = queue.next() {
             let result = match step {
                 Step::Entry(parent, name) => notifier.inval_entry(root.node(parent), OsStr::from_bytes(&name)),
-                Step::Inode(ino) => notifier.inval_inode(root.node(ino), 0, 0),
+                Step::Inode(ino) => {
+                    kernel.summaries.expire(ino);
+                    notifier.inval_inode(root.node(ino), 0, 0)
+                }
                 Step::Reset => kernel.reset().into_iter().try_for_each(|ino| notifier.inval_inode(root.node(ino), 0, 0)),
             };
             if let Err(error) = result

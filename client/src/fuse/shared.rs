@@ -29,7 +29,7 @@ use farshore_types::ErrorKind;
 use fuser::Errno;
 use fuser::{
     ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyDirectoryPlus, ReplyEmpty, ReplyEntry, ReplyIoctl, ReplyLock,
-    ReplyLseek, ReplyOpen, ReplyPoll, ReplyStatfs, ReplyWrite, ReplyXattr, Request,
+    ReplyLseek, ReplyOpen, ReplyPoll, ReplyStatfs, ReplyStatx, ReplyWrite, ReplyXattr, Request,
 };
 use std::future::Future;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -121,6 +121,7 @@ answers!(
     ReplyOpen,
     ReplyPoll,
     ReplyStatfs,
+    ReplyStatx,
     ReplyWrite,
     ReplyXattr
 );

@@ -54,7 +54,8 @@ impl Summaries {
 
     /// The summary, if it is younger than `age` and no change by another client is known.
     pub fn recent(&self, ino: Ino, age: Duration) -> Option<Summary> {
-        self.last(ino).filter(|summary| summary.learnt > *self.reset.locked() && summary.learnt.is_some_and(|at| at.elapsed() < age))
+        self.last(ino)
+            .filter(|summary| summary.learnt > *self.reset.locked() && summary.learnt.is_some_and(|at| at.elapsed() < age))
     }
 
     /// Records that another client has changed the inode.

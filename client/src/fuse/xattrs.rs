@@ -163,7 +163,13 @@ impl Shared {
     }
 
     /// Programs such as `cp -p` set a plain mode by setting one ACL and removing the other. That costs no more than a chmod does.
-    async fn set_acl(&self, ino: Ino, (name, value): (&[u8], Option<&[u8]>), (uid, gid): (u32, u32), thread: u32) -> Result<(), Errno> {
+    async fn set_acl(
+        &self,
+        ino: Ino,
+        (name, value): (&[u8], Option<&[u8]>),
+        (uid, gid): (u32, u32),
+        thread: u32,
+    ) -> Result<(), Errno> {
         let summary = self.summary(ino).await?;
         let is_plain = !summary.flags.has_any(InodeFlags::of_xattr(name).with(InodeFlags::PROTECTIONS));
         if is_plain && value.is_none() {

@@ -6,6 +6,9 @@ use farshore_types::{Ino, Reply};
 impl Apply<'_> {
     pub(super) fn set_atime(&mut self, ino: Ino) -> Result<Reply, Fail> {
         let mut inode = self.inode(ino)?;
+        if !inode.flags.allow_write(true) {
+            return Ok(Reply::Attr(inode.attr(ino)));
+        }
         inode.set_times(self.now, inode.mtime(), inode.ctime);
         self.put_inode(ino, &inode)?;
         Ok(Reply::Attr(inode.attr(ino)))

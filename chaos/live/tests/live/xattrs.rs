@@ -41,7 +41,7 @@ fn mount(world: &World, name: &str) -> Mount {
 
 /// The queries that a mount sends while it does this work.
 fn queries(mount: &Mount, work: impl FnOnce()) -> u64 {
-    let count = || MountControl::of(mount.path()).unwrap().stats().unwrap().queries.count;
+    let count = || MountControl::of(mount.path()).unwrap().stats().unwrap().metadata.count;
     let before = count();
     work();
     count() - before
@@ -150,10 +150,15 @@ fn attributes_come_along_in_copies_mirrors_restores_and_the_export_of_a_failover
         "echo lost > lost; cd tree; chattr -i dir; setfattr -x user.empty dir; setfacl -m u:9:r dir; setfacl -b fifo",
     );
     let last = run(&near.join("tree"), "getfacl -n dir");
+    let mirror = MountSpec { name: "late", region: Some(MIRROR), flags: &["--read-only"], ..MountSpec::default() };
+    let late = world.mount(mirror);
+    wait_until_shown(&late.join("tree"), "getfacl -n dir", &last);
+    late.unmount();
     near.unmount();
     let (export, manifest) = (local.join("export"), local.join("manifest"));
     let outputs = format!("--export {} --manifest {}", export.display(), manifest.display());
-    world.operate(MIRROR, &format!("failover demo --to {MIRROR} --at data --force --yes {outputs}")).done();
+    world.kill_region(PRIMARY);
+    world.operate(MIRROR, &format!("failover demo --to {MIRROR} --at data --confirm-dead {PRIMARY} {outputs}")).done();
     let lines: Vec<Value> =
         fs::read_to_string(manifest).unwrap().lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     let of_dir =
