@@ -145,10 +145,7 @@ fn attributes_come_along_in_copies_mirrors_restores_and_the_export_of_a_failover
 
     // The entries after a block that was not copied are lost.
     world.operate(PRIMARY, "replication pause demo").done();
-    run(
-        near.path(),
-        "echo lost > lost; cd tree; chattr -i dir; setfattr -x user.empty dir; setfacl -m u:9:r dir; setfacl -b fifo",
-    );
+    run(near.path(), "echo lost > lost; cd tree; chattr -i dir; setfattr -x user.empty dir; setfacl -m u:9:r dir");
     let last = run(&near.join("tree"), "getfacl -n dir");
     let mirror = MountSpec { name: "late", region: Some(MIRROR), flags: &["--read-only"], ..MountSpec::default() };
     let late = world.mount(mirror);

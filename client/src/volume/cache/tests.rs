@@ -15,23 +15,7 @@ fn attr_of(ino: Ino, time: i64, version: u64) -> Attr {
     let kind = if ino == DIR { NodeKind::Directory } else { NodeKind::File };
     let (mode, uid, gid, nlink, size, rdev) = (0o755, 0, 0, 2, 4096, 0);
     let (atime, mtime, ctime, version) = (time, time, time, LogIndex(version));
-    Attr {
-        ino,
-        kind,
-        mode,
-        uid,
-        gid,
-        nlink,
-        size,
-        holes: 0,
-        rdev,
-        atime,
-        mtime,
-        ctime,
-        version,
-        flags: Default::default(),
-        btime: None,
-    }
+    Attr { mode, uid, gid, nlink, size, rdev, atime, mtime, ctime, version, ..Attr::zero(ino, kind) }
 }
 
 fn dir() -> Attr {
