@@ -57,6 +57,11 @@ fn a_subdirectory_is_a_whole_mount_with_tokens_mirrors_commands_staging_and_a_sw
     assert_eq!(names(confined.path()), ["file"]);
     confined.unmount();
 
+    let removed = mount(&world, "removed", "--subdir /team/a --no-bgjob");
+    fs::remove_dir(whole.join("team/a")).unwrap();
+    assert!(fs::write(removed.join("file"), b"").is_err() && names(removed.path()).is_empty());
+    removed.unmount();
+
     world.wait_recoverable();
     let far = mount(&world, "far", "--region eu-west --read-only --subdir /team/b");
     assert_eq!(fs::read(far.join("file")).unwrap(), b"inside");
@@ -214,7 +219,7 @@ for denied in 'cat files/private/file' 'ls files/private' 'touch files/new' 'mkd
     says 'Permission denied' $denied
 done
 for denied in 'rm -f files/shared/theirs' 'chmod 777 files/id' 'chown 0 files/shared/dir' 'mknod files/shared/disk b 8 0' \
-    'mv -f files/shared/dir/mine files/shared/theirs'; do
+    'mv -f files/shared/dir/mine files/shared/theirs' 'setfattr -n trusted.a files/shared/dir' 'setfacl -m u:7:w files/id'; do
     says 'not permitted' $denied
 done
 nobody touch shared/other
