@@ -47,7 +47,11 @@ impl Capabilities {
     }
 
     fn downgrade_error(self, kind: ErrorKind) -> ErrorKind {
-        if kind.since() > self.version { ErrorKind::Io } else { kind }
+        match kind {
+            _ if kind.since() <= self.version => kind,
+            ErrorKind::Protected => ErrorKind::NotPermitted,
+            _ => ErrorKind::Io,
+        }
     }
 }
 
@@ -117,6 +121,7 @@ mod tests {
         let attr = Attr { mode: 0o2664, flags: InodeFlags::ACCESS_ACL, btime, ..Attr::zero(Ino(5), NodeKind::File) };
         assert_eq!(postcard::to_stdvec(&attr).unwrap()[..9], [5, 7, 0, 2, 0, 8, 2, 2, 3]);
         assert_eq!(recode::<Attr>(&attr).as_ref(), Some(&attr));
+        assert_eq!(Capabilities::OLDEST.downgrade_outcome(Err(ErrorKind::Protected)), Err(ErrorKind::NotPermitted));
         let old = Capabilities::OLDEST.downgrade_outcome(Ok(Reply::Attr(attr)));
         assert_eq!(old, Ok(Reply::Attr(Attr { mode: 0o2600, ..Attr::zero(Ino(5), NodeKind::File) })));
     }

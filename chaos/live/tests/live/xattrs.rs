@@ -49,6 +49,7 @@ fn queries(mount: &Mount, work: impl FnOnce()) -> u64 {
 
 /// The kernel's times are long, so that the counts do not depend on the machine's speed.
 fn plain_files_cost_no_query(world: &World) {
+    crate::backups::write(world, "unseen");
     let flags = &["-o", "allow_other", "--attr-cache", "1h", "--entry-cache", "1h", "--dir-entry-cache", "1h", "--no-bgjob"];
     let mount = world.mount(MountSpec { name: "counted", flags, ..MountSpec::default() });
     let mut file = fs::File::create(mount.join("plain")).unwrap();
@@ -59,6 +60,8 @@ fn plain_files_cost_no_query(world: &World) {
         "for i in 1 2 3 4 5 6 7 8 9 10; do getfacl plain; getfattr -d plain; getcap plain; as 1001 1001 test -r plain; done";
     let of_lookups = queries(&mount, || drop(run(mount.path(), script)));
     assert_eq!((of_writes, of_lookups), (0, 0));
+    let of_birth = queries(&mount, || assert!(mount.join("unseen").metadata().unwrap().created().is_ok()));
+    assert_eq!(of_birth, 1, "the lookup brings the birth time");
     run(mount.path(), "setfattr -n user.a -v 1 plain; stat plain");
     assert_eq!(queries(&mount, || drop(run(mount.path(), script))), 1, "one query brings all attributes");
 }
