@@ -5,6 +5,7 @@
 //! trees: kinds, modes, owners, links, lengths, contents, targets, and times that were set. It does not compare what a file
 //! system may choose: sizes of directories, inode numbers, and times that were not set.
 
+mod locks;
 mod space;
 mod xattrs;
 
@@ -37,6 +38,7 @@ enum Operation {
     SetLength { at: usize, length: u64 },
     Sync { at: usize },
     Space(space::Call),
+    Lock(locks::Call),
     Xattr(xattrs::Call),
     Truncate { path: PathBuf, length: u64 },
     Make { path: PathBuf, mode: u32 },
@@ -70,6 +72,9 @@ fn random_operation(random: &mut Random, open: usize) -> Operation {
     }
     if random.below(10) == 0 {
         return Operation::Space(space::random_call(random, (open > 0).then_some(at)));
+    }
+    if open > 0 && random.below(10) == 0 {
+        return Operation::Lock(locks::random_call(random, at));
     }
     let kind = random.below(100);
     let needs_file = (20..52).contains(&kind);
@@ -134,7 +139,7 @@ impl Side<'_> {
 
     fn keep(&mut self, file: File) -> Vec<u8> {
         if self.open.len() >= OPEN_MAX {
-            self.open.remove(0);
+            locks::close(self.open.remove(0));
         }
         self.open.push(file);
         Vec::new()
@@ -158,7 +163,7 @@ impl Side<'_> {
                 Ok(self.keep(file))
             }
             Operation::Close { at } => {
-                drop(self.open.remove(*at));
+                locks::close(self.open.remove(*at));
                 Ok(Vec::new())
             }
             Operation::Read { at, offset, length } => {
@@ -177,6 +182,7 @@ impl Side<'_> {
             Operation::SetLength { at, length } => self.open[*at].set_len(*length).map(nothing),
             Operation::Xattr(call) => self.attempt_xattr(call),
             Operation::Space(call) => self.attempt_space(call),
+            Operation::Lock(call) => self.attempt_lock(call),
             Operation::Sync { at } => self.open[*at].sync_all().map(nothing),
             Operation::Truncate { path, length } => {
                 let path = c_path(&at(path));

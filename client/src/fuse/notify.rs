@@ -167,7 +167,7 @@ impl Attributes {
     pub async fn forget_with_pages(&self, ino: Ino, offset: u64) {
         let notifier = self.notifier.clone();
         // After an error the kernel has nothing of the inode, or the connection has ended.
-        let _ = tokio::task::spawn_blocking(move || notifier.inval_inode(INodeNo(ino.0), offset as i64, 0)).await;
+        let _ = tokio::task::spawn_blocking(move || notifier.inval_inode(fuser::INodeNo(ino.0), offset as i64, 0)).await;
     }
 
     /// Waits until the kernel has dropped the inode's attributes, or the connection has ended.

@@ -10,6 +10,7 @@ mod keys;
 mod limits;
 mod lines;
 mod local_creates;
+mod locks;
 mod lookups;
 mod merging;
 mod paths;

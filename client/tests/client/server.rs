@@ -168,7 +168,12 @@ impl State {
             });
             let slices = touched.iter().filter_map(|t| if let Touched::Slices(ino) = t { Some(ino.0) } else { None });
             let (inodes, entries, slices) = (inodes.collect(), entries.collect(), slices.collect());
-            let message = v1::Invalidations { log_index: applied.index.0, inodes, entries, reset: false, slices };
+            let ready = applied.changes.events.iter().filter_map(|event| match event {
+                Event::LockReady { waiter, ino } if waiter == session => Some(ino.0),
+                _ => None,
+            });
+            let message =
+                v1::Invalidations { log_index: applied.index.0, inodes, entries, reset: false, slices, locks: ready.collect() };
             let _ = out.try_send(self.message(Out::Invalidations(message)));
         }
     }
@@ -204,6 +209,10 @@ impl State {
         self.read(|kv| farshore_meta::staged_reports(kv).unwrap())
     }
 
+    pub fn locks(&self, ino: Ino) -> LockTable {
+        self.read(|kv| farshore_meta::locks_of(kv, ino).unwrap())
+    }
+
     pub fn query(&self, question: Query) -> Result<QueryReply, ErrorKind> {
         self.read(|kv| query(kv, &question).unwrap())
     }
@@ -233,6 +242,7 @@ impl Cluster {
         });
         state.apply(SharedBody::Control(Control::Format(record)));
         start_epoch(&state, 0);
+        state.apply(SharedBody::Control(Control::Version(MACHINE_VERSION)));
         Cluster::serve(state).await
     }
 
@@ -403,7 +413,8 @@ async fn requested(state: &State, session: SessionId, requests: v1::Requests, ou
             at: Some(LogTime(request.at_us)).filter(|at| at.0 > 0),
             op: op.clone(),
         });
-        let commits = ops.iter().any(|op| matches!(op, Op::CommitSlices { .. } | Op::CommitAppend { .. }));
+        let commits =
+            ops.iter().any(|op| matches!(op, Op::CommitSlices { .. } | Op::CommitAppend { .. } | Op::AppendSlices { .. }));
         if commits && ordered(&state.faults.older_epoch) {
             // A new epoch begins just before the commit arrives.
             let count = state.read(|kv| header(kv).unwrap().lineage.0.len()) as u16;

@@ -12,6 +12,7 @@ mod handover;
 mod jobs;
 mod kv;
 mod leases;
+mod locks;
 mod merge;
 mod model;
 mod namespace;

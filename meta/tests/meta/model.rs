@@ -151,6 +151,16 @@ impl Model {
             Op::ShareSlices { ino, ranges, .. } => self.share(*ino, ranges)?,
             Op::Punch { ino, offset, length, extend, .. } => self.punch(*ino, *offset..offset + length, *extend)?,
             Op::MakeUnnamed { parent, .. } => self.make_unnamed(*parent, made)?,
+            Op::AppendSlices { ino, slices, .. } => {
+                let (length, bytes) = self.file(*ino)?;
+                for slice in slices {
+                    bytes.extend((0..u64::from(slice.size)).map(|at| (*length + at, (slice.id, at))));
+                    *length += u64::from(slice.size);
+                }
+            }
+            // The model of `locks.rs` has their ranges.
+            Op::Lock { action: LockAction::Unlock | LockAction::Cancel, .. } => {}
+            Op::Lock { ino, .. } => drop(self.file(*ino)?),
             Op::Merge(_) => unreachable!("`merge` does it"),
             Op::Salvage(_) => unreachable!("the model of `merge.rs` has salvages"),
             Op::AllocSlices { .. }
@@ -457,6 +467,6 @@ fn random_operations_reach_every_verb() {
     }
     assert_eq!(
         done.into_iter().collect::<Vec<_>>().join(" "),
-        "CommitAppend CommitSlices CommitStaged Extend Link Make MakeAs MakeUnnamed Merge(Merge Punch Recall Rename Rmdir SetAttr SetFlags SetXattr ShareSlices Truncate Unlink"
+        "AppendSlices CommitAppend CommitSlices CommitStaged Extend Link Lock Make MakeAs MakeUnnamed Merge(Merge Punch Recall Rename Rmdir SetAttr SetFlags SetXattr ShareSlices Truncate Unlink"
     );
 }

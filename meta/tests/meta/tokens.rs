@@ -73,6 +73,8 @@ fn operations(Tree { dir, file, slice: old }: Tree, own: Tree, id: SliceId) -> V
         (commit(file, vec![slice(id, 0, 99, 10)]), false),
         (commit_staged(file, LogIndex(0), vec![slice(id, 0, 99, 10)]), false),
         (append(file, slice(id, 0, 0, 110), old), false),
+        (Op::AppendSlices { ino: file, slices: vec![slice(id, 0, 0, 10)], clear_set_id: false }, true),
+        (Op::Lock { ino: file, lock: FileLock::whole(LockFamily::Flock, 1), action: LockAction::Try }, true),
         (Op::Merge(merge), false),
         (Op::Salvage(salvage), false),
         (share(file, own.file, vec![shared(100, 10, old, 0)]), true),

@@ -30,6 +30,7 @@ mod library;
 mod linear;
 mod lines;
 mod local;
+mod locks;
 mod measure;
 mod members;
 mod mirror;

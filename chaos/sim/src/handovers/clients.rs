@@ -8,8 +8,8 @@ use super::upkeep::PAGE;
 use super::world::{BLOCK_SIZE, REGIONS, World};
 use farshore_meta::kv::KvRead;
 use farshore_types::{
-    BucketId, Control, ErrorKind, Incarnation, Ino, NewNode, NewSlice, Op, Outcome, Query, QueryReply, RegionId, RenameMode,
-    Reply, Sequence, SessionId, SessionInfo, SessionRequest, SharedBody, SliceId, blocks_of,
+    BucketId, Control, ErrorKind, FileLock, Incarnation, Ino, LockAction, LockFamily, NewNode, NewSlice, Op, Outcome, Query,
+    QueryReply, RegionId, RenameMode, Reply, Sequence, SessionId, SessionInfo, SessionRequest, SharedBody, SliceId, blocks_of,
 };
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -29,6 +29,8 @@ pub struct Client {
     unanswered: VecDeque<Op>,
     /// Its unused slice ids.
     ids: Range<u64>,
+    /// A file whose lock it was given, and has not begun to release.
+    locked: Option<Ino>,
 }
 
 impl World {
@@ -72,7 +74,7 @@ impl World {
             && self.oracle.opened.insert(*session)
         {
             let (session, seen) = (*session, entry.clone());
-            let client = Client { session, seen, answered: Sequence(0), unanswered: VecDeque::new(), ids: 0..0 };
+            let client = Client { session, seen, answered: Sequence(0), unanswered: VecDeque::new(), ids: 0..0, locked: None };
             self.clients[usize::from(bucket.region.0)].get_or_insert(client);
         }
         let SharedBody::Batch(requests) = body else { return };
@@ -90,6 +92,11 @@ impl World {
         }
         (client.answered, client.seen) = (request.sequence, entry.clone());
         client.unanswered.pop_front();
+        if let (Op::Lock { ino, .. }, Ok(Reply::Attr(_))) = (&request.op, outcome)
+            && !client.unanswered.iter().any(|op| matches!(op, Op::Lock { .. }))
+        {
+            client.locked = Some(*ino);
+        }
         match outcome {
             Ok(Reply::Slices { first, count }) => client.ids = first.0..first.0 + u64::from(*count),
             Ok(_) => {
@@ -123,6 +130,14 @@ impl World {
         if !self.clusters[at].has(&client.seen) {
             self.report.note(region, "client is stale");
             return Ok(None);
+        }
+        if let Some(ino) = client.locked
+            && farshore_meta::session(kv, session)?.is_some()
+        {
+            if !farshore_meta::locks_of(kv, ino)?.held.iter().map(|held| held.session).eq([session]) {
+                return Err(format!("law 33: the client in @{region} is not the only holder of its lock on inode {ino}").into());
+            }
+            self.report.events.extend((client.seen.rank < head.rank).then_some("lock follows"));
         }
         if client.seen.rank < head.rank {
             self.report.note(region, "client follows");
@@ -159,6 +174,16 @@ impl World {
         let (name, new_name) = (format!("f{number}").into_bytes(), format!("f{}", (number + 1) % NAMES).into_bytes());
         let make = |parent, name, node| Op::Make { parent, name, node, mode: 0o755, uid: 0, gid: 0 };
         Ok(match (self.dice.below(20), self.dice.pick(&files)) {
+            (19, Some(ino)) if self.is_mixed => {
+                let (ino, action) = client.locked.take().map_or((ino, LockAction::Wait), |held| (held, LockAction::Unlock));
+                Op::Lock { ino, lock: FileLock::whole(LockFamily::Flock, 1), action }
+            }
+            (18, Some(ino))
+                if self.is_mixed
+                    && let Some(id) = client.ids.next() =>
+            {
+                self.append_page(region, ino, SliceId(id))
+            }
             (0, _) => make(Ino::ROOT, format!("d{number}").into_bytes(), NewNode::Directory),
             (1..3, _) => Op::Unlink { parent, name },
             (5, Some(ino)) if self.is_mixed => {

@@ -237,6 +237,11 @@ impl Oracle {
             Op::CommitSlices { ino, slices, .. } => {
                 Operation { ranges: slices.iter().map(|slice| written(slice, 0)).collect(), ..of_file(Verb::Write, ino) }
             }
+            Op::AppendSlices { ino, slices, .. } => {
+                let Reply::Attr(attr) = reply else { return None };
+                let length: u64 = slices.iter().map(|slice| u64::from(slice.size)).sum();
+                Operation { ranges: vec![ByteRange { offset: attr.size - length, length }], ..of_file(Verb::Write, ino) }
+            }
             Op::CommitAppend { ino, slice, replaced, .. } => {
                 let old: u32 = replaced.iter().map(|id| self.sizes[id]).sum();
                 Operation { ranges: vec![written(slice, old)], is_append: true, ..of_file(Verb::Write, ino) }

@@ -66,6 +66,11 @@ impl World {
         Ok(Op::CommitSlices { ino, slices: vec![self.upload_pages(region, id, position, content)], clear_set_id: false })
     }
 
+    /// Uploads a page that the cluster puts at the file's end, and returns its commit.
+    pub fn append_page(&mut self, region: usize, ino: Ino, id: SliceId) -> Op {
+        Op::AppendSlices { ino, slices: vec![self.upload_pages(region, id, 0, vec![id])], clear_set_id: false }
+    }
+
     fn upload_pages(&mut self, region: usize, id: SliceId, position: u32, content: Vec<SliceId>) -> farshore_types::NewSlice {
         let size = content.len() as u32 * PAGE;
         self.contents.insert(id, content);

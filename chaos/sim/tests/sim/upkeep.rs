@@ -13,6 +13,7 @@ const EVENTS: &[&str] = &[
     "lost attribute",
     "merge",
     "salvage",
+    "lock follows",
     "page from a source",
     "page from a source in the data region",
     "changed page unreadable",

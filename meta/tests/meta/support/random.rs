@@ -135,6 +135,7 @@ pub fn vary<S: Store>(h: &History<S>, random: &RandomOp, op: Op, ids: &mut Slice
     {
         return change_attributes(random, ino);
     }
+    let op = if h.header().version >= 2 { vary_sharing(random, op) } else { op };
     let Op::CommitSlices { ino, slices, clear_set_id } = op else { return op };
     let Some(now) = version_of(h, ino) else { return Op::CommitSlices { ino, slices, clear_set_id } };
     let mut id = || {
@@ -201,6 +202,20 @@ fn change_attributes(&RandomOp { b, c, d, .. }: &RandomOp, ino: Ino) -> Op {
     let name = pick(&["user.a", "trusted.b", "security.capability", "security.capability"], c).into();
     let mode = pick(&[XattrMode::Set, XattrMode::Set, XattrMode::Create, XattrMode::Replace], b / 3);
     Op::SetXattr { ino, name, value: (!d.is_multiple_of(5)).then(|| vec![d as u8; d as usize % 3]), mode, clear_set_gid: false }
+}
+
+/// Sometimes appends instead of a write, or asks about a lock instead of a write or a truncation.
+fn vary_sharing(random: &RandomOp, op: Op) -> Op {
+    let &RandomOp { a, b, c, d, .. } = random;
+    match (op, d / 4096 % 8) {
+        (Op::CommitSlices { ino, slices, clear_set_id }, 0) => Op::AppendSlices { ino, slices, clear_set_id },
+        (Op::CommitSlices { ino, .. } | Op::Truncate { ino, .. }, 1) => {
+            let (mode, start) = (pick(&[LockMode::Shared, LockMode::Exclusive], a / 8), b % 8);
+            let lock = FileLock { family: LockFamily::Record, owner: c % 2, pid: 1, mode, start, end: start + c / 2 % 8 };
+            Op::Lock { ino, lock, action: pick(&[LockAction::Try, LockAction::Wait, LockAction::Unlock], c / 16) }
+        }
+        (op, _) => op,
+    }
 }
 
 /// Shares a part of a live slice where `new` would have been written, then a hole, and then the whole slice at the file's start.
