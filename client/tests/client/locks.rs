@@ -27,7 +27,7 @@ async fn law_33_a_release_commits_and_the_next_holder_revalidates() {
     assert!(theirs.try_lock_range(.., LockMode::Exclusive).await.unwrap(), "the two kinds do not conflict");
     assert_eq!(errno(theirs.try_lock_range(5..5, LockMode::Shared).await), libc::EINVAL);
 
-    let ino = mine.metadata().await.unwrap().attr().ino;
+    let ino = mine.metadata().await.unwrap().ino;
     let gives_up = tokio::spawn({
         let theirs = theirs.clone();
         async move { theirs.lock().await }
