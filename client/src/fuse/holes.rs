@@ -1,10 +1,9 @@
 //! The space of files: fallocate, and the seeks for data and holes.
 
 use super::shared::{Answer, Shared, errno};
-use farshore_types::{Ino, SeekTarget};
-use fuser::{Errno, FileHandle, INodeNo, ReplyEmpty, ReplyLseek, Request};
+use farshore_types::SeekTarget;
+use fuser::{Errno, FileHandle, ReplyEmpty, ReplyLseek, Request};
 use futures::TryFutureExt;
-use std::ops::Range;
 use std::sync::Arc;
 
 /// What a call of fallocate does.
@@ -83,15 +82,10 @@ impl Shared {
             return Ok(found);
         }
         let next_data = if target == SeekTarget::Hole { seek(start, SeekTarget::Data).await? } else { found };
-        self.write_back_pages(ino, start..next_data.unwrap_or(i64::MAX as u64)).await?;
+        if let Some(attributes) = self.attributes.get() {
+            attributes.forget_with_range(ino, start, next_data.map(|end| end - start)).await;
+        }
         seek(offset, target).await
-    }
-
-    /// Makes the kernel write back and drop its pages in a range. That blocks, so it needs a thread which answers no requests (law 29).
-    async fn write_back_pages(&self, ino: Ino, range: Range<u64>) -> Result<(), Errno> {
-        let Some(notifier) = self.notifier.get().filter(|_| !range.is_empty()).cloned() else { return Ok(()) };
-        let invalidate = move || notifier.inval_inode(INodeNo(ino.0), range.start as i64, (range.end - range.start) as i64);
-        tokio::task::spawn_blocking(invalidate).await.ok().and_then(Result::ok).ok_or(Errno::EIO)
     }
 }
 

@@ -121,7 +121,6 @@ pub fn mount_configured(
     assert!(shared.attributes.set(attributes).is_ok(), "a mount has one session");
     let (connection, notifier) = (Connection::of(&point), session.notifier());
     shared.connection.get_or_init(|| connection.clone());
-    shared.notifier.get_or_init(|| notifier.clone());
     if let Err(error) = kernel::set_readahead(connection.number, READAHEAD_KIB) {
         tracing::debug!("the kernel reads ahead as it does by default: {error}");
     }

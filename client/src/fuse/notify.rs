@@ -165,9 +165,14 @@ impl Attributes {
     /// As [`Attributes::forget`], and the kernel also writes back and drops the inode's pages from `offset` on. That may wait
     /// for reads and write-back of the inode, so it has a thread of its own, and none of those may wait for it.
     pub async fn forget_with_pages(&self, ino: Ino, offset: u64) {
-        let notifier = self.notifier.clone();
+        self.forget_with_range(ino, offset, None).await;
+    }
+
+    /// As [`Attributes::forget_with_pages`], for `length` bytes or else up to the end.
+    pub async fn forget_with_range(&self, ino: Ino, offset: u64, length: Option<u64>) {
+        let (notifier, length) = (self.notifier.clone(), length.unwrap_or(0) as i64);
         // After an error the kernel has nothing of the inode, or the connection has ended.
-        let _ = tokio::task::spawn_blocking(move || notifier.inval_inode(fuser::INodeNo(ino.0), offset as i64, 0)).await;
+        let _ = tokio::task::spawn_blocking(move || notifier.inval_inode(fuser::INodeNo(ino.0), offset as i64, length)).await;
     }
 
     /// Waits until the kernel has dropped the inode's attributes, or the connection has ended.

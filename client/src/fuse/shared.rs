@@ -62,8 +62,6 @@ pub(super) struct Shared {
     pub attributes: OnceLock<Attributes>,
     /// Set together with `attributes`.
     pub connection: OnceLock<Connection>,
-    /// Set together with `attributes`.
-    pub notifier: OnceLock<fuser::Notifier>,
     pub ending: Ending,
     closing: watch::Sender<bool>,
     permits: Semaphore,
@@ -165,7 +163,6 @@ impl Shared {
             removed: Removed::default(),
             attributes: OnceLock::new(),
             connection: OnceLock::new(),
-            notifier: OnceLock::new(),
             ending: Ending::default(),
             closing: watch::Sender::new(false),
             permits: Semaphore::new(IN_FLIGHT_MAX),
