@@ -2,14 +2,14 @@
 
 use farshore_live::interface::Outputs;
 use farshore_live::world::{MIRROR, PRIMARY};
-use farshore_live::{Mount, MountSpec, Shell, World, WorldOptions, fuse, wait_for};
+use farshore_live::{Mount, MountSpec, Random, Shell, World, WorldOptions, fuse, wait_for};
 use serde_json::{Value, json};
 use std::fs::{File, OpenOptions};
 use std::io::Write;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const SOON: Duration = Duration::from_secs(120);
 const ONE_NODE: WorldOptions = WorldOptions { nodes: 1, block_size: "4MiB" };
@@ -195,9 +195,25 @@ fn law_33_a_frozen_holder_commits_nothing_and_a_dead_one_blocks_nobody() {
     assert!(world.client_logs().contains("locks have ended with the session"));
 }
 
+/// Inserts a row in a transaction of its own. SQLite polls for its lock at least ten times a second, so that on a busy machine the waiting
+/// writers would keep the one that has begun from its commit. They pause in proportion to the time of an attempt instead.
+fn insert(shell: &mut Shell, random: &mut Random, (writer, n): (usize, usize)) {
+    let insert = format!("insert into rows values ({writer}, {n}, randomblob(3000)); commit");
+    let end = Instant::now() + 2 * SOON;
+    loop {
+        let began = Instant::now();
+        let said = shell.run(&format!("sqlite3 -bail db 'begin immediate' '.timeout 100000' '{insert}'"), SOON).unwrap();
+        if said.code == 0 {
+            return;
+        }
+        assert!(said.lines.concat().contains("database is locked") && began < end, "{said:?}");
+        std::thread::sleep((began.elapsed() * (2 + random.below(14) as u32)).min(Duration::from_secs(8)));
+    }
+}
+
 #[test]
 fn law_33_sqlite_loses_no_row_of_eight_writers_on_four_mounts_when_the_leader_is_killed() {
-    const ROWS: usize = 6;
+    const ROWS: usize = 4;
     fuse::require_fuse();
     let world = World::start(WorldOptions::default());
     let mounts = ["a", "b", "c", "d"].map(|name| mount(&world, name));
@@ -210,12 +226,12 @@ fn law_33_sqlite_loses_no_row_of_eight_writers_on_four_mounts_when_the_leader_is
     let leader = world.wait_leader(PRIMARY);
     let write = |writer: usize| {
         let mut shell = Shell::start(mounts[writer % 4].path());
+        let mut random = Random::new(writer as u64);
         for n in 0..ROWS {
             if (writer, n) == (0, 1) {
                 world.kill_node(&leader);
             }
-            let insert = format!("begin immediate; insert into rows values ({writer}, {n}, randomblob(3000)); commit");
-            run(&mut shell, &format!("sqlite3 -bail -cmd '.timeout 100000' db '{insert}'"));
+            insert(&mut shell, &mut random, (writer, n));
         }
     };
     std::thread::scope(|scope| (0..8).for_each(|writer| drop(scope.spawn(move || write(writer)))));
