@@ -3,7 +3,7 @@
 use crate::support::History;
 use crate::support::random::{Play, step};
 use farshore_meta::kv::{Lmdb, Memory, Space, Store};
-use farshore_types::{ErrorKind, Reply};
+use farshore_types::ErrorKind;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 

@@ -160,7 +160,7 @@ impl Model {
             }
             // The model of `locks.rs` has their ranges.
             Op::Lock { action: LockAction::Unlock | LockAction::Cancel, .. } => {}
-            Op::Lock { ino, .. } => drop(self.file(*ino)?),
+            Op::Lock { ino, .. } => return self.file(*ino).map(drop),
             Op::Merge(_) => unreachable!("`merge` does it"),
             Op::Salvage(_) => unreachable!("the model of `merge.rs` has salvages"),
             Op::AllocSlices { .. }
