@@ -84,7 +84,7 @@ fn law_26_the_rows_and_entries_of_version_2_have_golden_bytes() {
     let mut rows = h.rows(Space::Shared);
     rows.retain(|(key, value)| b"gjyz".contains(&key[0]) || value[0] >> 4 == 2);
     let tags: String = rows.iter().map(|(key, _)| char::from(key[0])).collect();
-    assert_eq!(tags, "Sccgiijsyyz");
+    assert_eq!(tags, "Sccgiiijsyyz");
     let is_new = |entry: &&SharedEntry| match &entry.body {
         SharedBody::Control(control) => control.since() == 2,
         SharedBody::Batch(requests) => requests[0].op.since() == 2,

@@ -38,15 +38,19 @@ fn law_4_raising_the_version_writes_only_the_header_however_many_files_there_are
 }
 
 #[test]
-fn a_plain_file_has_the_same_rows_in_every_version() {
+fn a_plain_file_has_the_same_rows_in_every_version_except_for_its_birth_time() {
     let rows = |raise: Control| {
         let mut h = History::in_memory();
         h.control(raise).unwrap();
         let (ino, id) = (h.make(Ino::ROOT, "file", NewNode::File), h.alloc(ALICE, 1));
         h.op(commit(ino, vec![slice(id, 0, 0, 4000)])).unwrap();
-        h.rows(Space::Shared).into_iter().filter(|(key, _)| !b"dh".contains(&key[0])).collect::<Vec<_>>()
+        // The kept replies have the birth time too.
+        h.rows(Space::Shared).into_iter().filter(|(key, _)| !b"dhR".contains(&key[0])).collect::<Vec<_>>()
     };
-    assert_eq!(rows(Control::Version(MACHINE_VERSION)), rows(Control::Tick(ControlTime(1))));
+    let mut expected = rows(Control::Tick(ControlTime(1)));
+    let (_, inode) = expected.iter_mut().rfind(|(key, _)| key[0] == b'i').unwrap();
+    *inode = [&[0x20, 1, 6], &inode[1..]].concat();
+    assert_eq!(rows(Control::Version(MACHINE_VERSION)), expected);
 }
 
 #[test]

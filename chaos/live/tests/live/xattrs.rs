@@ -78,7 +78,7 @@ fn two_mounts_agree_on_acls_capabilities_and_flags_and_plain_files_cost_nothing(
         as 1001 1002 sh -c 'umask 077; echo one > file; mkdir dir'; as 1003 1002 sh -c 'echo two >> file; touch dir/more'
         refused 'Permission denied' as 1004 1004 cat file
         chmod g-w file; refused 'Permission denied' as 1003 1002 tee -a file
-        chgrp 1005 dir; chmod g+s dir; as 1001 1005 setfacl -m u:5:r dir; test -g dir; as 1001 1002 setfacl -m u:6:r dir; test ! -g dir
+        chgrp 1005 dir; chmod g+s dir; as 1001 1002,1005 setfacl -m u:5:r dir; test -g dir; as 1001 1002 setfacl -m u:6:r dir; test ! -g dir
         setfattr -n trusted.t -v 1 file; as 1001 1002 getfattr -m - file > ../names; refused '' grep trusted ../names
         refused 'not supported' setfattr -n other.name file
         setfattr -n user.large -v 0s$(head -c 65536 /dev/zero | base64 -w0) file
@@ -139,7 +139,8 @@ fn attributes_come_along_in_copies_mirrors_restores_and_the_export_of_a_failover
     wait_busy(&world, "the moment to be listed", || is_listed(&world, at_us));
     let restored = Beside(&world, world.scratch("").join("restored"));
     world.operate(PRIMARY, &format!("restore demo --at {at} --as restored")).done();
-    restored.run(&format!("cp -r restored:/tree {}/restored", local.display())).done();
+    let copied = restored.run(&format!("cp -r restored:/tree {}/restored", local.display()));
+    assert!(copied.status.success(), "{}", copied.stderr);
     assert_eq!(run(&local.join("restored"), DUMP), expected);
     for protected in ["second", "tree/dir/plain"] {
         assert!(restored.run(&format!("rm restored:/{protected}")).stderr.contains("immutable"), "{protected}");

@@ -208,7 +208,7 @@ fn change_attributes(&RandomOp { b, c, d, .. }: &RandomOp, ino: Ino) -> Op {
 fn vary_sharing(random: &RandomOp, op: Op) -> Op {
     let &RandomOp { a, b, c, d, .. } = random;
     match (op, d / 4096 % 8) {
-        (Op::CommitSlices { ino, slices, clear_set_id }, 0) => Op::AppendSlices { ino, slices, clear_set_id },
+        (Op::CommitSlices { ino, slices, clear_set_id }, 0 | 2 | 3) => Op::AppendSlices { ino, slices, clear_set_id },
         (Op::CommitSlices { ino, .. } | Op::Truncate { ino, .. }, 1) => {
             let (mode, start) = (pick(&[LockMode::Shared, LockMode::Exclusive], a / 8), b % 8);
             let lock = FileLock { family: LockFamily::Record, owner: c % 2, pid: 1, mode, start, end: start + c / 2 % 8 };
