@@ -25,7 +25,7 @@ async fn callers_are_checked_by_acls_namespaces_and_flags() {
     let world = newest().await;
     let root = as_root(&world).await;
     let [named, shut_out, member, stranger] =
-        [(7, 1), (8, 9), (20, 9), (21, 1)].map(|(uid, gid)| root.as_caller(Caller::new(uid, gid).with_umask(0o077)));
+        [(7, 1), (8, 9), (20, 9), (21, 2)].map(|(uid, gid)| root.as_caller(Caller::new(uid, gid).with_umask(0o077)));
     root.create_dir("d").await.unwrap();
     for name in [ACCESS_ACL, DEFAULT_ACL] {
         root.set_xattr("d", name, acl(), XattrMode::Set).await.unwrap();
