@@ -131,7 +131,8 @@ async fn law_33_data_that_was_staged_under_a_lock_becomes_a_conflict_copy() {
 async fn appends_of_two_clients_follow_each_other_also_across_chunks() {
     let world = World::start().await;
     let (one, two) = (as_root(&world).await, as_root(&world).await);
-    let start = CHUNK_SIZE - 6;
+    // Each record fits into the chunk where it is buffered. One that fills a chunk would be committed at once.
+    let start = CHUNK_SIZE - 12;
     both_ways(&one, "log").await.set_len(start).await.unwrap();
     let options = OpenOptions::new().read(true).append(true);
     let (mine, theirs) = (one.open_with("log", options).await.unwrap(), two.open_with("log", options).await.unwrap());
