@@ -116,18 +116,3 @@ impl Source {
         }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn is_send(_: impl Send) {}
-
-    /// The compiler makes this check.
-    #[test]
-    fn the_operations_can_be_spawned() {
-        let _ = |reader: &mut AuditReader| {
-            is_send(reader.next());
-        };
-    }
-}

@@ -286,12 +286,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_heal_can_be_spawned() {
-        fn is_send(_: impl Send) {}
-        let _ = |deployment: &Deployment, heal: &mut Heal| (is_send(deployment.begin_heal(None)), is_send(heal.run(false)));
-    }
-
-    #[test]
     fn repairs_go_on_while_bytes_move_unless_all_that_is_left_fails() {
         let report = FullSyncView { missing: 2, repaired: 1, ..FullSyncView::default() };
         let repairing = |rate, blocks_failing| {

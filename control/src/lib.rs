@@ -35,6 +35,8 @@ pub mod regions;
 pub mod replication;
 #[doc(hidden)]
 pub mod silence;
+#[cfg(test)]
+mod spawnable;
 pub mod supervisor;
 #[doc(hidden)]
 pub mod text;

@@ -111,34 +111,7 @@ impl Deployment {
 mod tests {
     use super::*;
     use crate::ErrorKind;
-    use crate::apply::ApplyOptions;
     use crate::deployment::DEFAULT_TOPOLOGY;
-    use crate::doctor::Preflight;
-    use crate::members::RecoverOptions;
-    use crate::plan::PlanOptions;
-    use crate::regions::RegionRequest;
-    use crate::upgrade::{Requirement, Upgrade};
-    use farshore_types::Features;
-
-    /// The compiler makes this check, so the function is never called.
-    #[allow(dead_code)]
-    fn operations_are_send(
-        it: &Deployment,
-        request: &RegionRequest,
-        mut upgrade: Upgrade,
-        mut requirement: Requirement,
-        feature: Features,
-    ) {
-        fn is_send(_: impl Send) {}
-        is_send(it.plan(&PlanOptions::default()));
-        is_send(it.apply(&ApplyOptions::default()));
-        is_send((it.preview_region_change(request), it.change_region(request), it.mirrors(None)));
-        is_send((it.volume_record(), it.set_write_bucket("a", "b"), it.create_volume("v", Preflight::Run)));
-        is_send((it.add_node("a"), it.remove_node("a"), it.replace_node("a", "b"), it.restart_nodes(None)));
-        is_send(it.recover(&RecoverOptions::default()));
-        is_send((it.plan_upgrade(None), it.upgrade(&mut upgrade)));
-        is_send((it.plan_requirement(None, feature, true), it.set_requirement(&mut requirement)));
-    }
 
     #[tokio::test]
     async fn without_a_supervisor_no_node_is_restarted_or_started_and_the_record_stays() {

@@ -269,20 +269,3 @@ async fn if_behind(deployment: &Deployment, region: &str, id: TokenId, has: bool
     };
     tokio::time::timeout(MIRROR_WAIT, agreed).await.is_err().then(|| region.to_owned())
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn is_send(_: impl Send) {}
-
-    /// The compiler makes this check.
-    #[test]
-    fn the_operations_can_be_spawned() {
-        let _ = |deployment: &Deployment, options: &TokenOptions| {
-            is_send(deployment.create_token(options));
-            is_send(deployment.tokens(None, None));
-            is_send(deployment.revoke_token("", ""));
-        };
-    }
-}

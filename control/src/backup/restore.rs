@@ -276,19 +276,3 @@ async fn copy(
     copied.and(volume.shutdown().await.map_err(|error| volume_error(&root, &error)))?;
     Ok(tree.counts)
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn is_send(_: impl Send) {}
-
-    /// The compiler makes this check.
-    #[test]
-    fn the_operations_can_be_spawned() {
-        let _ = |deployment: &Deployment, options: &RestoreOptions, launcher: &dyn Launcher| {
-            is_send(deployment.backups(None));
-            is_send(deployment.restore(options, launcher));
-        };
-    }
-}

@@ -65,24 +65,3 @@ fn bounded<T>(head: &[&str], items: &[T], all: &str, row: impl Fn(&T) -> Vec<Str
         count => format!("{}... and {} more; {all} lists all\n", table.render(), count - ROWS_MAX),
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::Location;
-
-    #[test]
-    fn every_operation_can_be_spawned() {
-        fn is_send(_: impl Send) {}
-        let temp = tempfile::tempdir().unwrap();
-        let deployment = Location { dir: Some(temp.path().to_owned()), ..Location::default() }.declared().unwrap();
-        is_send(deployment.switchover(&SwitchoverOptions::new("eu-west")));
-        is_send(deployment.failover(&FailoverOptions::new("eu-west")));
-        is_send(deployment.preview_failover(&FailoverOptions::new("eu-west")));
-        is_send(deployment.failback(&FailbackOptions::new("eu-west")));
-        is_send(deployment.fence(&FenceOptions::default()));
-        is_send(deployment.losses(&ManifestOptions::default()));
-        is_send(deployment.export_losses(&ManifestOptions::default(), &Outputs::default()));
-        is_send(deployment.dismiss_losses(&DismissOptions::default()));
-    }
-}

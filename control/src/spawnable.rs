@@ -1,0 +1,47 @@
+//! A program can spawn every operation as a task. The compiler makes this check, so the closures are never called.
+
+use crate::Deployment;
+use crate::apply::ApplyOptions;
+use crate::audit::AuditReader;
+use crate::backup::{Launcher, RestoreOptions};
+use crate::doctor::{DoctorOptions, Preflight};
+use crate::handover::{
+    DismissOptions, FailbackOptions, FailoverOptions, FenceOptions, ManifestOptions, Outputs, SwitchoverOptions,
+};
+use crate::heal::Heal;
+use crate::members::RecoverOptions;
+use crate::plan::PlanOptions;
+use crate::regions::RegionRequest;
+use crate::token::TokenOptions;
+use crate::upgrade::{Requirement, Upgrade};
+use farshore_types::Features;
+
+fn is_send(_: impl Send) {}
+
+#[test]
+fn every_operation_can_be_spawned() {
+    let _ = |it: &Deployment, request: &RegionRequest| {
+        is_send((it.plan(&PlanOptions::default()), it.apply(&ApplyOptions::default())));
+        is_send((it.preview_region_change(request), it.change_region(request), it.mirrors(None)));
+        is_send((it.volume_record(), it.set_write_bucket("a", "b"), it.create_volume("v", Preflight::Run)));
+        is_send((it.add_node("a"), it.remove_node("a"), it.replace_node("a", "b"), it.restart_nodes(None)));
+        is_send(it.recover(&RecoverOptions::default()));
+    };
+    let _ = |it: &Deployment, upgrade: &mut Upgrade, requirement: &mut Requirement, feature: Features| {
+        is_send((it.plan_upgrade(None), it.upgrade(upgrade)));
+        is_send((it.plan_requirement(None, feature, true), it.set_requirement(requirement)));
+    };
+    let _ = |it: &Deployment, failover: &FailoverOptions, manifest: &ManifestOptions| {
+        is_send((it.switchover(&SwitchoverOptions::new("a")), it.failback(&FailbackOptions::new("a"))));
+        is_send((it.failover(failover), it.preview_failover(failover), it.fence(&FenceOptions::default())));
+        is_send((it.losses(manifest), it.export_losses(manifest, &Outputs::default())));
+        is_send(it.dismiss_losses(&DismissOptions::default()));
+    };
+    let _ = |it: &Deployment, doctor: &DoctorOptions, heal: &mut Heal, audit: &mut AuditReader| {
+        is_send((it.doctor(doctor), it.examine_machine("a"), it.begin_heal(None), heal.run(false), audit.next()));
+    };
+    let _ = |it: &Deployment, restore: &RestoreOptions, launcher: &dyn Launcher, token: &TokenOptions| {
+        is_send((it.backups(None), it.restore(restore, launcher)));
+        is_send((it.create_token(token), it.tokens(None, None), it.revoke_token("a", "b")));
+    };
+}
