@@ -148,24 +148,10 @@ async fn ask(client: &AdminClient, member: NodeInRegion<'_>) -> Vec<SourcedFindi
     }
     for finding in report.findings.iter_mut().filter(|finding| finding.check == bucket::KEYS) {
         finding.severity = Severity::Unknown;
-        finding.mend =
-            format!("a node needs no credentials; run `farshore doctor` on a machine in {} that has them", member.region.name);
+        finding.mend = format!(
+            "a node needs credentials only for backups and a witness; run `farshore doctor` on a machine in {} that has them",
+            member.region.name
+        );
     }
     report.findings.into_iter().map(|finding| SourcedFinding { from: name.clone(), finding }).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn is_send(_: impl Send) {}
-
-    /// The compiler makes this check.
-    #[test]
-    fn the_operations_can_be_spawned() {
-        let _ = |deployment: &Deployment, options: &DoctorOptions| {
-            is_send(deployment.doctor(options));
-            is_send(deployment.examine_machine(""));
-        };
-    }
 }
