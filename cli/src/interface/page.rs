@@ -72,12 +72,9 @@ fn row(argument: &Arg) -> String {
     let mut sentences: Vec<String> = help.into_iter().collect();
     if argument.get_action().takes_values() {
         let value = argument.get_value_names().map_or(argument.get_id().as_str().to_uppercase(), |names| names.join(" "));
-        let repeats = if matches!(argument.get_action(), ArgAction::Append) { "..." } else { "" };
+        let repeats = if matches!(argument.get_action(), ArgAction::Append) && !value.ends_with("...") { "..." } else { "" };
         form = format!("{form} {value}{repeats}");
-        for choice in argument.get_possible_values().iter().filter(|choice| !choice.is_hide_set()) {
-            let meaning = choice.get_help().map(|help| format!(": {help}")).unwrap_or_default();
-            sentences.push(format!("`{}`{meaning}", choice.get_name()));
-        }
+        sentences.extend(choices(argument));
         let defaults = argument.get_default_values().iter().filter(|_| !argument.is_hide_default_value_set());
         sentences.extend(defaults.map(|value| format!("Default: `{}`", value.display())));
     }
@@ -85,6 +82,20 @@ fn row(argument: &Arg) -> String {
     let sentences: Vec<&str> = sentences.iter().map(|sentence| sentence.trim_end_matches('.')).collect();
     let meaning = escape(&sentences.join(". ").split_whitespace().collect::<Vec<_>>().join(" "));
     format!("| `{}` | {} |\n", form.trim().replace('|', "\\|"), meaning.replace('|', "\\|"))
+}
+
+/// The values that an argument takes: a sentence for each, or one list if none has a help.
+fn choices(argument: &Arg) -> Vec<String> {
+    let mut choices = argument.get_possible_values();
+    choices.retain(|choice| !choice.is_hide_set());
+    let sentences = choices.iter().map(|choice| {
+        format!("`{}`{}", choice.get_name(), choice.get_help().map(|help| format!(": {help}")).unwrap_or_default())
+    });
+    let sentences: Vec<String> = sentences.collect();
+    if choices.is_empty() || choices.iter().any(|choice| choice.get_help().is_some()) {
+        return sentences;
+    }
+    vec![format!("One of {}", sentences.join(", "))]
 }
 
 /// A help text as Markdown. A paragraph with indented lines keeps its layout.
