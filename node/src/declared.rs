@@ -11,7 +11,7 @@ use farshore_primary::admin::Examiner;
 use farshore_primary::boot::IDENTITY;
 use farshore_primary::{MACHINE_VERSION, NodeConfig};
 use farshore_types::NodeId;
-use farshore_types::topology::{NodeInRegion, nearest};
+use farshore_types::topology::NodeInRegion;
 use farshore_wire::admin::Health;
 use farshore_wire::handover::At;
 use std::sync::Arc;
@@ -29,24 +29,18 @@ const FORMER_WITHIN: Duration = Duration::from_secs(5);
 ///
 /// The node needs tokio's runtime with several threads. It records its metrics by the crate `metrics`; serving them is up to the program.
 pub async fn configure(deployment: &Deployment, name: &str) -> Result<RunConfig, Error> {
-    let region = &find_node(deployment, name)?.region.name;
+    let region = &deployment.node(name)?.region.name;
     let mut deployment = deployment.clone().with_identity(tls::of_node(&deployment.dir, &deployment.topology)?);
     if hosts::has_hosts(&deployment)? {
         hosts::number_clusters(&mut deployment, region).await?;
     }
-    let this_node = find_node(&deployment, name)?;
+    let this_node = deployment.node(name)?;
     config_of(&deployment, this_node, former(&deployment, this_node).await?)
 }
 
-/// The topology's node of this name. The error suggests a similar name.
+/// The same as [`Deployment::node`].
 pub fn find_node<'a>(deployment: &'a Deployment, name: &str) -> Result<NodeInRegion<'a>, Error> {
-    deployment.topology.node(name).ok_or_else(|| {
-        let fix = match nearest(name, deployment.topology.nodes().map(|member| member.node.name.as_str())) {
-            Some(near) => format!("did you mean {near:?}?"),
-            None => "see `nodes` in the topology".to_owned(),
-        };
-        Error::invalid(format!("the topology has no node {name:?}"), fix)
-    })
+    deployment.node(name)
 }
 
 /// Makes the checks of this machine in the node's own process, one run at a time. It uses the topology with which the node has started,

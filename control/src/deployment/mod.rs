@@ -25,7 +25,7 @@ pub use location::Location;
 use crate::observe::Observer;
 use crate::supervisor::Supervisor;
 use crate::{Context, Error};
-use farshore_types::topology::{RegionSpec, Topology, VolumeSpec, nearest};
+use farshore_types::topology::{NodeInRegion, RegionSpec, Topology, VolumeSpec, nearest};
 use farshore_wire::admin_client::AdminClient;
 use farshore_wire::tls::Identity;
 use farshore_wire::token::TokenFile;
@@ -127,6 +127,15 @@ impl Deployment {
         self.topology.region(name).ok_or_else(|| {
             let names: Vec<&str> = self.topology.regions().iter().map(|region| region.name.as_str()).collect();
             unknown("region", name, &names, &self.topology)
+        })
+    }
+
+    /// The topology's node of this name. The error suggests a similar name.
+    pub fn node(&self, name: &str) -> Result<NodeInRegion<'_>, Error> {
+        self.topology.node(name).ok_or_else(|| {
+            let near = nearest(name, self.topology.nodes().map(|member| member.node.name.as_str()));
+            let fix = near.map_or_else(|| "see `nodes` in the topology".to_owned(), |near| format!("did you mean {near:?}?"));
+            Error::invalid(format!("the topology has no node {name:?}"), fix)
         })
     }
 

@@ -52,11 +52,8 @@ impl Deployment {
                 "name the deployment's directory with --dir; elsewhere, `systemctl restart` does it: a node hands over first";
             return Err(Error::invalid(what, fix));
         }
-        let unknown = |name: &str| Error::invalid(format!("the topology has no node {name:?}"), "see `farshore status`");
         let members: Vec<NodeInRegion<'_>> = match names {
-            Some(names) => {
-                names.iter().map(|name| self.topology.node(name).ok_or_else(|| unknown(name))).collect::<Result<_, _>>()?
-            }
+            Some(names) => names.iter().map(|name| self.node(name)).collect::<Result<_, _>>()?,
             None => self.topology.nodes().collect(),
         };
         let mut restarted = Vec::new();

@@ -8,7 +8,7 @@ use crate::world::process;
 /// Runs the node until it is asked to stop, or until its cluster has taken it out.
 pub async fn run(name: &str, world: &DeploymentArgs) -> Done {
     let world = world.location().running()?;
-    let metrics = farshore_node::find_node(&world, name)?.node.metrics;
+    let metrics = world.node(name)?.node.metrics;
     if farshore_legacy::is_old_node(&world.dir.node(name)) {
         let what = format!("{} has the format of release {}", world.dir.node(name).display(), farshore_legacy::RELEASE);
         let mend = "`farshore upgrade` converts it, if it lies below `nodes` in the directory in which `farshore up` was run";

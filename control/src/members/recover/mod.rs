@@ -13,7 +13,7 @@ use crate::progress::Unit;
 use crate::supervisor::Process;
 use crate::{Context, Deployment, Error};
 use claims::Claims;
-use farshore_types::topology::{NodeInRegion, RegionSpec, nearest};
+use farshore_types::topology::{NodeInRegion, RegionSpec};
 use farshore_types::{LogIndex, rfc3339};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::{AdminClient, unexpected};
@@ -78,11 +78,7 @@ impl Deployment {
 }
 
 async fn recover(deployment: &Deployment, options: &RecoverOptions) -> Result<Recovery, Error> {
-    let node = deployment.topology.node(&options.node).ok_or_else(|| {
-        let near = nearest(&options.node, deployment.topology.nodes().map(|member| member.node.name.as_str()));
-        let fix = near.map_or_else(|| "`farshore status` shows the nodes".to_owned(), |near| format!("did you mean {near:?}?"));
-        Error::invalid(format!("the topology has no node {:?}", options.node), fix)
-    })?;
+    let node = deployment.node(&options.node)?;
     start_here(deployment, node).await?;
     let nodes = Nodes {
         quick: deployment.admin(PATIENCE)?,
