@@ -13,8 +13,8 @@ use crate::txn::SharedRead;
 use crate::undo::{BeforeImage, images_of};
 use farshore_types::loss::{ByteRange, LossRecord, LostChunk, LostOperation, LostXattrs, Verb};
 use farshore_types::{
-    CHUNK_SIZE, Control, Ino, LogIndex, NewNode, NewSlice, NodeKind, Op, Outcome, Query, QueryReply, Rank, Reply, Sequence,
-    SessionId, SessionRequest, SharedBody, SharedEntry, SharedRange, SliceId,
+    CHUNK_SIZE, Control, Ino, LogIndex, NewNode, NewSlice, NodeKind, Op, Outcome, Query, QueryReply, Rank, RenameMode, Reply,
+    Sequence, SessionId, SessionRequest, SharedBody, SharedEntry, SharedRange, SliceId,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -160,7 +160,7 @@ impl ReverseReplay {
         if matches!(verb, Verb::Write | Verb::Truncate) && attr.is_some_and(|attr| attr.version != self.next) {
             return Ok(None);
         }
-        let ino = attr.filter(|_| verb != Verb::Rename).map(|attr| attr.ino);
+        let ino = attr.filter(|_| !matches!(verb, Verb::Rename | Verb::Whiteout)).map(|attr| attr.ino);
         if let (Verb::Create | Verb::Mkdir, Some(ino)) = (verb, ino) {
             self.name(ino, at, name);
         }
@@ -238,6 +238,7 @@ fn subject(op: &Op) -> Option<(Verb, Ino, &[u8])> {
         },
         Op::Unlink { parent, name } => (Verb::Unlink, *parent, name),
         Op::Rmdir { parent, name } => (Verb::Rmdir, *parent, name),
+        Op::Rename { parent, name, mode: RenameMode::Whiteout { .. }, .. } => (Verb::Whiteout, *parent, name),
         Op::Rename { parent, name, .. } => (Verb::Rename, *parent, name),
         Op::Link { new_parent, new_name, .. } => (Verb::Link, *new_parent, new_name),
         Op::SetAttr { ino, .. } => (Verb::SetAttr, *ino, b""),

@@ -32,6 +32,8 @@ pub enum Verb {
     RemoveXattr,
     /// Changed the immutable or the append-only flag.
     SetFlags,
+    /// Renamed, and left a whiteout under the old name.
+    Whiteout,
 }
 
 /// A committed operation that changed names, attributes or content.
@@ -50,7 +52,7 @@ pub struct LostOperation {
     pub verb: Verb,
     /// `None` for a rename.
     pub ino: Option<Ino>,
-    /// A path at that time, or the last one that the inode had; `None` if it is not known.
+    /// A path at that time, or the last one that the inode had, or the one that an unnamed file got later; `None` if it is not known.
     pub path: Option<Vec<u8>>,
     /// The new path of a rename, the target of a symbolic link, the name of an extended attribute, or the new flags in chattr's letters.
     pub to: Option<Vec<u8>>,
@@ -142,5 +144,18 @@ impl LossRecord {
             LossRecord::Operation(_) | LossRecord::Chunk(_) | LossRecord::Tail(_) => 1,
             LossRecord::Change(_) | LossRecord::Branch(_) | LossRecord::Xattrs(_) => 2,
         }
+    }
+
+    /// The record for a program that decodes this version; `None` if it has no such records. An operation is never left out, but gets the
+    /// nearest verb that the program knows (law 22).
+    pub fn downgrade(mut self, version: u32) -> Option<LossRecord> {
+        if let (LossRecord::Operation(op), ..=crate::FIRST_VERSION) = (&mut self, version) {
+            match op.verb {
+                Verb::SetXattr | Verb::RemoveXattr | Verb::SetFlags => (op.verb, op.to) = (Verb::SetAttr, None),
+                Verb::Whiteout => op.verb = Verb::Rename,
+                _ => {}
+            }
+        }
+        (self.since() <= version.max(crate::FIRST_VERSION)).then_some(self)
     }
 }

@@ -59,7 +59,7 @@ pub enum HandoverCall {
     /// Lets a fenced cluster rewind and follow. Answers `NotYet` until it has recorded its tail.
     Rejoin,
     /// A page of this cluster's records of losses. An empty `from` asks for the first page. Answers `Losses`, without the records
-    /// that are newer than `machine`, the version that the caller knows.
+    /// that are newer than `machine`, the version that the caller knows, and gives new operations the nearest old verb.
     Losses {
         from: Vec<u8>,
         #[serde(default)]

@@ -66,6 +66,29 @@ fn law_22_a_change_of_attributes_and_a_link_are_operations_without_content() {
 }
 
 #[test]
+fn law_22_a_program_of_version_1_gets_every_operation_with_a_verb_that_it_knows() {
+    let mut h = History::in_memory();
+    h.control(Control::Version(MACHINE_VERSION)).unwrap();
+    let file = h.make(Ino::ROOT, "f", NewNode::File);
+    let after = h.header().index;
+    h.op(set_xattr(file, b"user.a", b"")).unwrap();
+    h.op(rename(Ino::ROOT, "f", Ino::ROOT, "g", RenameMode::Whiteout { replace: true, uid: 0, gid: 0 })).unwrap();
+    h.op(Op::SetFlags { ino: file, flags: InodeFlags::IMMUTABLE }).unwrap();
+    let (mut retrace, kv) = (ReverseReplay::new(&h.header()), h.store.read().unwrap());
+    let entries = h.log[after.0 as usize..].iter().rev();
+    let records: Vec<_> = entries.flat_map(|entry| retrace.pass(&*kv, entry).unwrap().unwrap()).collect();
+    let seen_by = |version| {
+        let line = |record| match record {
+            LossRecord::Operation(op) => format!("{:?} {} {}", op.verb, text(&op.path), text(&op.to)),
+            _ => "other".to_owned(),
+        };
+        records.iter().rev().filter_map(|record| record.clone().downgrade(version)).map(line).collect::<Vec<_>>()
+    };
+    assert_eq!(seen_by(MACHINE_VERSION), ["SetXattr /f user.a", "Whiteout /f /g", "SetFlags /g =i", "other"]);
+    assert_eq!(seen_by(FIRST_VERSION), ["SetAttr /f ", "Rename /f /g", "SetAttr /g "]);
+}
+
+#[test]
 fn law_22_failed_and_resent_requests_are_no_operations_and_unconfirmed_ones_are_in_doubt() {
     for (end, in_order) in [(Control::Expire { session: ALICE }, false), (Control::CloseSession { session: ALICE }, true)] {
         let mut h = History::in_memory();

@@ -9,7 +9,7 @@ use crate::observe::SILENT_US;
 use crate::proposal::Proposal;
 use farshore_types::loss::LossRecord;
 use farshore_types::{
-    ClusterId, Control, EpochId, FIRST_VERSION, Freeze, Lineage, LogIndex, LogTime, Role, SharedBody, SharedEntry, VolumeRecord,
+    ClusterId, Control, EpochId, Freeze, Lineage, LogIndex, LogTime, Role, SharedBody, SharedEntry, VolumeRecord,
 };
 use farshore_wire::admin::{AdminAnswer, ClusterStatus, SESSIONS_SHOWN};
 use farshore_wire::handover::{At, Failover, HandoverCall, LeaderStanding, Preview, Standing};
@@ -33,8 +33,8 @@ impl Admin {
             HandoverCall::Preview => Ok(AdminAnswer::Preview(self.preview().await?)),
             HandoverCall::Rejoin => self.rejoin().await,
             HandoverCall::Losses { from, machine } => {
-                let (mut records, next) = self.state.read(|kv| losses::page(kv, &from))?;
-                records.retain(|record| record.since() <= machine.max(FIRST_VERSION));
+                let (records, next) = self.state.read(|kv| losses::page(kv, &from))?;
+                let records = records.into_iter().filter_map(|record| record.downgrade(machine)).collect();
                 Ok(AdminAnswer::Losses { records, next })
             }
             HandoverCall::LastSequences => {
