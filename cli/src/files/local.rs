@@ -166,10 +166,18 @@ fn next_segment(mut file: &fs::File, at: u64) -> io::Result<Segment> {
     if hole > 0 {
         return Ok(Segment::Hole(hole));
     }
+    let length = data_at(file, at).map_or(IO_SIZE as u64, |length| length.min(IO_SIZE as u64));
     file.seek(SeekFrom::Start(at))?;
     let mut data = Vec::new();
-    file.take(IO_SIZE as u64).read_to_end(&mut data)?;
+    file.take(length).read_to_end(&mut data)?;
     Ok(Segment::Data(data))
+}
+
+/// Length of the data from an offset to the next hole; `None` if the file system reports none, as for the files of `/proc`.
+fn data_at(file: &fs::File, at: u64) -> Option<u64> {
+    // SAFETY: the descriptor is open until the call returns.
+    let hole = unsafe { libc::lseek(file.as_raw_fd(), libc::off_t::try_from(at).ok()?, libc::SEEK_HOLE) };
+    u64::try_from(hole).ok()?.checked_sub(at).filter(|length| *length > 0)
 }
 
 /// Length of the hole at an offset; 0 if there is none, or if the file system does not report holes.

@@ -7,7 +7,8 @@ use bytes::Bytes;
 use farshore_client::{FileHandle, FsError, OpenFlags, SetAttr, Volume};
 use farshore_control::drafts::{DRAFT, Drafts, draft_name, is_abandoned};
 use farshore_types::name::quoted;
-use farshore_types::{Attr, DirEntry, ErrorKind, Ino, InodeFlags, NewNode, NodeKind, RenameMode, TimeChange, Xattr};
+use farshore_types::{Attr, DirEntry, ErrorKind, Ino, InodeFlags, NewNode, NodeKind, RenameMode, SeekTarget, TimeChange, Xattr};
+use futures::TryFutureExt;
 use futures::stream::{self, Stream, TryStreamExt};
 
 /// Entries asked for at once to find drafts. Most directories have none.
@@ -99,34 +100,29 @@ impl Source for VolumeTree<'_> {
         let failed = |error: FsError| Failure::in_volume(&file.path, &error);
         let flags = OpenFlags { read: true, ..OpenFlags::default() };
         let (handle, attr) = self.volume.open(file.ino, flags).await.map_err(failed)?;
-        let mut offset = 0;
-        let read = loop {
-            // A large hole is skipped without being read. The last byte is always read, which shows where the file ends.
-            if attr.holes > 0 && offset < attr.size {
-                let next = match self.volume.seek(&handle, offset, farshore_types::SeekTarget::Data).await {
-                    Ok(next) => next.unwrap_or(u64::MAX).min(attr.size - 1),
-                    Err(error) => break Err(failed(error)),
-                };
-                if next > offset
-                    && let Err(failure) = to.skip(next - offset).await
-                {
-                    break Err(failure);
-                }
-                offset = next;
-            }
-            match self.volume.read(&handle, offset, IO_SIZE as u32).await.map_err(failed) {
-                Ok(buf) if buf.is_empty() => break Ok(()),
-                Ok(buf) => {
-                    offset += buf.len() as u64;
-                    // A range that was never written takes no block in the volume, and reads as zeros.
-                    let taken = if is_hole(&buf) { to.skip(buf.len() as u64).await } else { to.write(buf).await };
-                    if let Err(failure) = taken {
-                        break Err(failure);
+        let read = async {
+            let (mut offset, mut data_end) = (0, 0);
+            loop {
+                // Holes are skipped without being read. The last byte is always read, which shows where the file ends.
+                if attr.holes > 0 && (data_end..attr.size).contains(&offset) {
+                    let seek = |from, target| self.volume.seek(&handle, from, target).map_err(failed);
+                    let next = seek(offset, SeekTarget::Data).await?.unwrap_or(u64::MAX).min(attr.size - 1);
+                    if next > offset {
+                        to.skip(next - offset).await?;
                     }
+                    (offset, data_end) = (next, seek(next, SeekTarget::Hole).await?.unwrap_or(0).max(next + 1));
                 }
-                Err(failure) => break Err(failure),
+                let length = if offset < data_end { (data_end - offset).min(IO_SIZE as u64) } else { IO_SIZE as u64 };
+                let buf = self.volume.read(&handle, offset, length as u32).await.map_err(failed)?;
+                if buf.is_empty() {
+                    return Ok::<_, Failure>(());
+                }
+                offset += buf.len() as u64;
+                // A hole from before version 2 is not counted, and reads as zeros.
+                if is_hole(&buf) { to.skip(buf.len() as u64).await? } else { to.write(buf).await? }
             }
         };
+        let read = read.await;
         let closed = self.volume.release(handle).await.map_err(failed);
         read.and(closed)
     }
