@@ -121,7 +121,11 @@ impl World {
         if line.acknowledged && !self.oracle.answered.contains(&request) {
             return wrong("its client has had no answer");
         }
-        let paths = [&truth.path, &truth.to].map(|path| path.as_deref().map(str::as_bytes));
+        let mut paths = [&truth.path, &truth.to].map(|path| path.as_deref().map(str::as_bytes));
+        // A write to a file without a name is listed under the name that the file got later, if any.
+        if truth.ino.is_some_and(|ino| self.oracle.unnamed.contains(&ino)) {
+            paths[0] = paths[0].or(line.path.as_deref());
+        }
         let is_same = (line.verb, line.ino, &line.ranges) == (truth.verb, truth.ino, &truth.ranges);
         if !is_same || [line.path.as_deref(), line.to.as_deref()] != paths || line.host.is_empty() {
             return wrong(&format!("the operation was {truth}"));
@@ -176,6 +180,8 @@ fn event_of(lost: &Operation) -> &'static str {
         Verb::Create => "lost create",
         Verb::Mkdir => "lost mkdir",
         Verb::Rename => "lost rename",
+        Verb::Whiteout => "lost whiteout",
+        Verb::Link => "lost first name",
         Verb::Unlink => "lost unlink",
         Verb::Truncate => "lost truncate",
         Verb::SetXattr => "lost attribute",

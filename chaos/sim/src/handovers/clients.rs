@@ -31,6 +31,8 @@ pub struct Client {
     ids: Range<u64>,
     /// A file whose lock it was given, and has not begun to release.
     locked: Option<Ino>,
+    /// A file without a name that it has open, and has not begun to link.
+    unnamed: Option<Ino>,
 }
 
 impl World {
@@ -53,7 +55,13 @@ impl World {
 
     /// The primary frees unlinked files, and ends a session whose client is gone, or has moved on to a newer epoch.
     pub fn clean_up(&mut self, at: usize, kv: &dyn KvRead) -> Checked {
-        let inos = farshore_meta::orphans(kv, None, usize::MAX)?;
+        let mut inos = vec![];
+        for ino in farshore_meta::orphans(kv, None, usize::MAX)? {
+            let is_open = self.clients.iter().flatten().any(|client| client.unnamed == Some(ino));
+            if !is_open && !farshore_meta::awaits_its_creator(kv, ino)? {
+                inos.push(ino);
+            }
+        }
         if !inos.is_empty() {
             self.propose_control(at, Control::Purge { inos });
         }
@@ -74,7 +82,15 @@ impl World {
             && self.oracle.opened.insert(*session)
         {
             let (session, seen) = (*session, entry.clone());
-            let client = Client { session, seen, answered: Sequence(0), unanswered: VecDeque::new(), ids: 0..0, locked: None };
+            let client = Client {
+                session,
+                seen,
+                answered: Sequence(0),
+                unanswered: VecDeque::new(),
+                ids: 0..0,
+                locked: None,
+                unnamed: None,
+            };
             self.clients[usize::from(bucket.region.0)].get_or_insert(client);
         }
         let SharedBody::Batch(requests) = body else { return };
@@ -96,6 +112,9 @@ impl World {
             && !client.unanswered.iter().any(|op| matches!(op, Op::Lock { .. }))
         {
             client.locked = Some(*ino);
+        }
+        if let (Op::MakeUnnamed { .. }, Ok(Reply::Attr(attr))) = (&request.op, outcome) {
+            client.unnamed = Some(attr.ino);
         }
         match outcome {
             Ok(Reply::Slices { first, count }) => client.ids = first.0..first.0 + u64::from(*count),
@@ -139,6 +158,14 @@ impl World {
             }
             self.report.events.extend((client.seen.rank < head.rank).then_some("lock follows"));
         }
+        if let Some(ino) = client.unnamed
+            && farshore_meta::session(kv, session)?.is_some()
+        {
+            if farshore_meta::query(kv, &Query::GetAttr { ino })?.is_err() {
+                return Err(format!("law 11: the client in @{region} has lost its unnamed inode {ino}").into());
+            }
+            self.report.events.extend((client.seen.rank < head.rank).then_some("unnamed file follows"));
+        }
         if client.seen.rank < head.rank {
             self.report.note(region, "client follows");
             client.seen = head.clone();
@@ -173,6 +200,9 @@ impl World {
         let (parent, new_parent, number) = (directory(), directory(), self.dice.below(NAMES));
         let (name, new_name) = (format!("f{number}").into_bytes(), format!("f{}", (number + 1) % NAMES).into_bytes());
         let make = |parent, name, node| Op::Make { parent, name, node, mode: 0o755, uid: 0, gid: 0 };
+        if self.is_mixed && self.dice.chance(if client.unnamed.is_some() { 300 } else { 60 }) {
+            return Ok(self.use_unnamed(region, client, parent, name));
+        }
         Ok(match (self.dice.below(20), self.dice.pick(&files)) {
             (19, Some(ino)) if self.is_mixed => {
                 let (ino, action) = client.locked.take().map_or((ino, LockAction::Wait), |held| (held, LockAction::Unlock));
@@ -190,6 +220,9 @@ impl World {
                 let (name, mode) = (format!("user.{number}").into_bytes(), farshore_types::XattrMode::Set);
                 Op::SetXattr { ino, name, value: Some(new_name), mode, clear_set_gid: false }
             }
+            (4, _) if self.is_mixed => {
+                Op::Rename { parent, name, new_parent, new_name, mode: RenameMode::Whiteout { replace: true, uid: 0, gid: 0 } }
+            }
             (3..6, _) => Op::Rename { parent, name, new_parent, new_name, mode: RenameMode::Replace },
             (7, Some(ino)) if self.is_mixed => {
                 let [offset, length] = [self.dice.below(8), self.dice.between(1, 4)].map(|pages| pages * u64::from(PAGE));
@@ -206,6 +239,18 @@ impl World {
             (8..16, Some(ino)) if !client.ids.is_empty() => self.write(region, kv, ino, &mut client.ids)?,
             _ => make(parent, name, NewNode::File),
         })
+    }
+
+    /// Creates a file without a name, or writes to the one that the client has, or gives that one this name.
+    fn use_unnamed(&mut self, region: usize, client: &mut Client, parent: Ino, name: Vec<u8>) -> Op {
+        let Some(ino) = client.unnamed else { return Op::MakeUnnamed { parent, mode: 0o644, uid: 0, gid: 0 } };
+        if self.dice.chance(500)
+            && let Some(id) = client.ids.next()
+        {
+            return self.append_page(region, ino, SliceId(id));
+        }
+        client.unnamed = None;
+        Op::Link { ino, new_parent: parent, new_name: name }
     }
 
     /// Uploads an append, or one or two new slices, and returns their commit. `ids` is not empty.

@@ -8,7 +8,7 @@ use farshore_primary::Proposal;
 use farshore_types::loss::{ByteRange, Verb};
 use farshore_types::{
     BlockKey, CHUNK_SIZE, Chain, Control, EpochId, ErrorKind, Ino, LogIndex, LogTime, NewNode, NewSlice, Op, Outcome, Rank,
-    Reply, Sequence, SessionId, SessionRequest, SharedBody, SharedEntry, SliceId, blocks_of,
+    RenameMode, Reply, Sequence, SessionId, SessionRequest, SharedBody, SharedEntry, SliceId, blocks_of,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -46,7 +46,7 @@ pub struct Entry {
     pub operations: Vec<Operation>,
     /// The last request that this history has carried out, of each session that it ever had.
     pub sequences: BTreeMap<SessionId, Sequence>,
-    /// Of all inodes with a name. Clients make no hard links and move no directories.
+    /// Of all inodes with a name, except whiteouts. Clients make no hard links and move no directories.
     pub paths: BTreeMap<Ino, String>,
     /// Each with the index that added it.
     pub live: BTreeMap<BlockKey, LogIndex>,
@@ -81,11 +81,11 @@ impl Entry {
 
     fn add(&mut self, operation: Operation) {
         match (operation.verb, operation.ino, &operation.path, &operation.to) {
-            (Verb::Create | Verb::Mkdir, Some(ino), Some(path), _) => {
+            (Verb::Create | Verb::Mkdir | Verb::Link, Some(ino), Some(path), _) => {
                 self.paths.insert(ino, path.clone());
             }
             (Verb::Unlink, _, Some(gone), _) => self.paths.retain(|_, path| *path != *gone),
-            (Verb::Rename, _, Some(from), Some(to)) => {
+            (Verb::Rename | Verb::Whiteout, _, Some(from), Some(to)) => {
                 self.paths.retain(|_, path| *path != *to);
                 self.paths.values_mut().filter(|path| **path == *from).for_each(|path| path.clone_from(to));
             }
@@ -108,6 +108,8 @@ pub struct Oracle {
     pub places: BTreeSet<(EpochId, LogIndex)>,
     /// The proposed starts that promise a bucket with all blocks.
     pub starts_with_data: Vec<Proposal>,
+    /// The files that were created without a name.
+    pub unnamed: BTreeSet<Ino>,
     inos: BTreeSet<Ino>,
     slices: BTreeSet<SliceId>,
     sizes: BTreeMap<SliceId, u32>,
@@ -197,6 +199,7 @@ impl Oracle {
         let Ok(reply) = outcome else { return Ok(()) };
         let is_new = match (&request.op, reply) {
             (Op::Make { .. }, Reply::Attr(attr)) => self.inos.insert(attr.ino),
+            (Op::MakeUnnamed { .. }, Reply::Attr(attr)) => self.inos.insert(attr.ino) && self.unnamed.insert(attr.ino),
             (_, Reply::Slices { first, count }) => (0..u64::from(*count)).all(|at| self.slices.insert(SliceId(first.0 + at))),
             _ => true,
         };
@@ -223,10 +226,12 @@ impl Oracle {
             Op::Make { parent, name, node: NewNode::Directory, .. } => plain(Verb::Mkdir, Some(before.path(*parent, name))),
             Op::Make { parent, name, .. } => plain(Verb::Create, Some(before.path(*parent, name))),
             Op::Unlink { parent, name } => plain(Verb::Unlink, Some(before.path(*parent, name))),
-            Op::Rename { parent, name, new_parent, new_name, .. } => {
+            Op::Rename { parent, name, new_parent, new_name, mode } => {
+                let verb = if matches!(mode, RenameMode::Whiteout { .. }) { Verb::Whiteout } else { Verb::Rename };
                 let to = Some(before.path(*new_parent, new_name));
-                Operation { ino: None, to, ..plain(Verb::Rename, Some(before.path(*parent, name))) }
+                Operation { ino: None, to, ..plain(verb, Some(before.path(*parent, name))) }
             }
+            Op::Link { new_parent, new_name, .. } => plain(Verb::Link, Some(before.path(*new_parent, new_name))),
             Op::SetXattr { ino, name, .. } => {
                 Operation { to: Some(farshore_types::name::text(name)), ..of_file(Verb::SetXattr, ino) }
             }

@@ -11,6 +11,9 @@ const SEEDS: u64 = 300;
 /// An ordinary run must show all of these. Otherwise some check has had nothing to look at.
 const EVENTS: &[&str] = &[
     "lost attribute",
+    "lost whiteout",
+    "lost first name",
+    "unnamed file follows",
     "merge",
     "salvage",
     "lock follows",
