@@ -1,8 +1,10 @@
 //! A line between the regions that is slow, cut or works one way only, and a bucket that is slow, silent or answers errors.
 
+use crate::locks::{fails, run};
 use farshore_live::world::{MIRROR, PRIMARY};
-use farshore_live::{Line, LineSpec, Mount, MountSpec, Random, World, WorldOptions, fuse, process, wait_for};
+use farshore_live::{Line, LineSpec, Mount, MountSpec, Random, Shell, World, WorldOptions, fuse, process, wait_for};
 use std::fs;
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -128,13 +130,13 @@ extern "C" fn noted(_: libc::c_int) {}
 
 /// A program whose timer goes off all the time, as `git` has one to show its progress, is told of no error because a call takes long.
 #[test]
-fn signals_that_a_program_handles_do_not_end_slow_calls() {
+fn over_a_slow_line_handled_signals_end_no_call_and_locks_and_attributes_hold() {
     fuse::require_fuse();
     let world = World::start_apart(OPTIONS, line(20, 80));
     let mount = world.mount(MountSpec { name: "flip", region: Some(MIRROR), flags: &["--flip"], ..MountSpec::default() });
     let handler = noted as extern "C" fn(libc::c_int);
     // SAFETY: the handler does nothing, and no other test uses this signal.
-    let before = unsafe { libc::signal(libc::SIGUSR2, handler as libc::sighandler_t) };
+    let before = unsafe { libc::signal(libc::SIGALRM, handler as libc::sighandler_t) };
     assert_ne!(before, libc::SIG_ERR);
     // SAFETY: asks for the id of the calling thread.
     let creator = unsafe { libc::pthread_self() };
@@ -143,15 +145,39 @@ fn signals_that_a_program_handles_do_not_end_slow_calls() {
         scope.spawn(|| {
             while !is_done.load(Ordering::Relaxed) {
                 // SAFETY: the thread lives until the scope has ended.
-                unsafe { libc::pthread_kill(creator, libc::SIGUSR2) };
+                unsafe { libc::pthread_kill(creator, libc::SIGALRM) };
                 std::thread::sleep(Duration::from_millis(20));
             }
         });
         // The standard library repeats an interrupted call, which then finds the file that the first one has made.
-        let made: Vec<_> = (0..10).map(|name| fs::File::create_new(mount.join(name.to_string())).map(drop)).collect();
+        let make = |name: u32| {
+            let file = fs::File::create_new(mount.join(name.to_string()))?;
+            file.try_lock()?;
+            // SAFETY: the descriptor is open, and the call reads only the name and one byte of the value.
+            if unsafe { libc::fsetxattr(file.as_raw_fd(), c"user.a".as_ptr(), c"1".as_ptr().cast(), 1, libc::XATTR_CREATE) } != 0
+            {
+                return Err(std::io::Error::last_os_error());
+            }
+            file.write_at(b"data", 0)?;
+            file.unlock()
+        };
+        let made: Vec<_> = (0..3).map(make).collect();
         is_done.store(true, Ordering::Relaxed);
         assert!(made.iter().all(Result::is_ok), "{made:?}");
     });
+    a_lock_outlasts_a_short_cut(&world, &mount);
+}
+
+fn a_lock_outlasts_a_short_cut(world: &World, far: &Mount) {
+    let near = mount(world);
+    let (mut holder, mut waiter) = (Shell::start(far.path()), Shell::start(near.path()));
+    run(&mut holder, "exec 3>> 0; flock 3; setfattr -n user.a -v 2 0");
+    run(&mut waiter, "exec 3< 0; (flock 3; cat <&3 > seen) &");
+    world.line().cut();
+    assert!(fails(&mut waiter, "flock -w 1 0 true"));
+    world.line().mend();
+    run(&mut holder, "echo ' and more' >&3; flock -u 3");
+    assert_eq!(run(&mut waiter, "wait; cat seen; getfattr --only-values -n user.a 0"), "data and more\n2");
 }
 
 #[test]

@@ -15,13 +15,13 @@ const SOON: Duration = Duration::from_secs(120);
 const ONE_NODE: WorldOptions = WorldOptions { nodes: 1, block_size: "4MiB" };
 
 /// Runs a command that must succeed, and returns what it printed.
-fn run(shell: &mut Shell, command: &str) -> String {
+pub fn run(shell: &mut Shell, command: &str) -> String {
     let said = shell.run(command, SOON).unwrap();
     assert_eq!(said.code, 0, "{command}: {said:?}");
     said.lines.join("\n")
 }
 
-fn fails(shell: &mut Shell, command: &str) -> bool {
+pub fn fails(shell: &mut Shell, command: &str) -> bool {
     shell.run(command, SOON).unwrap().code != 0
 }
 
@@ -46,7 +46,7 @@ fn fcntl(file: &File, command: i32, kind: i32, (start, length): (i64, i64)) -> R
 }
 
 /// The locks that `session list` shows.
-fn listed(world: &World) -> Vec<Value> {
+pub fn listed(world: &World) -> Vec<Value> {
     let sessions = world.cli(&["session", "list", "--json"]).done().json();
     sessions.as_array().unwrap().iter().flat_map(|session| session["locks"].as_array().cloned().unwrap_or_default()).collect()
 }
@@ -64,6 +64,7 @@ fn law_33_mounts_exclude_each_other_in_order_and_see_what_the_last_holder_wrote(
     ranges_conflict_and_end_at_close(&world, &a, &b);
     eight_contenders_count_without_an_error(&a, &b);
     appends_are_whole(&a, &b);
+    the_largest_appends_are_whole(&a, &b);
 
     let (mut first, mut second) = (Shell::start(a.path()), Shell::start(b.path()));
     run(&mut first, "exec 3> lock; flock 3");
@@ -109,15 +110,24 @@ fn ranges_conflict_and_end_at_close(world: &World, a: &Mount, b: &Mount) {
     assert_eq!(fcntl(&theirs, libc::F_GETLK, libc::F_RDLCK, (15, 0)), Ok((libc::F_WRLCK, 20, 10)));
     assert_eq!(fcntl(&theirs, libc::F_SETLK, libc::F_RDLCK, (14, 2)), Err(libc::EAGAIN));
     fcntl(&theirs, libc::F_OFD_SETLK, libc::F_WRLCK, (15, 5)).unwrap();
-    let mut outputs = Outputs::default();
-    outputs.record("session list", &json!([{ "locks": listed(world) }]));
-    outputs.check("json-locks.txt");
+    a_list_of_locks_says_where_it_is_cut(world, a);
     // Closing any descriptor ends a process's POSIX locks, and no OFD lock.
     drop((File::open(a.join("ranges")).unwrap(), open(&b.join("ranges"))));
     fcntl(&theirs, libc::F_SETLK, libc::F_WRLCK, (20, 0)).unwrap();
     assert_eq!(fcntl(&mine, libc::F_SETLK, libc::F_RDLCK, (15, 1)), Err(libc::EAGAIN));
     drop(theirs);
     fcntl(&mine, libc::F_SETLKW, libc::F_WRLCK, (0, 0)).unwrap();
+}
+
+fn a_list_of_locks_says_where_it_is_cut(world: &World, mount: &Mount) {
+    let file = open(&mount.join("many"));
+    (0..100).for_each(|n| assert!(fcntl(&file, libc::F_SETLK, libc::F_RDLCK, (2 * n, 1)).is_ok()));
+    let sessions = world.cli(&["session", "list", "--json"]).done().json();
+    let cut: Vec<_> = sessions.as_array().unwrap().iter().filter(|session| session["more_locks"] == true).collect();
+    assert!(matches!(cut[..], [session] if session["locks"].as_array().unwrap().len() == 100), "{sessions}");
+    let mut outputs = Outputs::default();
+    outputs.record("session list", &json!([{ "locks": listed(world), "more_locks": cut[0]["more_locks"] }]));
+    outputs.check("json-locks.txt");
 }
 
 /// Each contender keeps its file open and never syncs, so only the locks make it see the others' writes. No call may fail, neither with
@@ -168,6 +178,23 @@ fn appends_are_whole(a: &Mount, b: &Mount) {
         let whole = |letter: &u8| records.chunks(RECORD).filter(|record| *record == [*letter; RECORD]).count();
         assert_eq!(b"abcd".each_ref().map(whole), [20; 4]);
     }
+}
+
+/// The first byte keeps the records off the borders of pages.
+fn the_largest_appends_are_whole(a: &Mount, b: &Mount) {
+    const RECORD: usize = 1020 << 10;
+    std::fs::write(a.join("large"), b"-").unwrap();
+    let append = |path: &Path, letter: u8| {
+        let mut file = OpenOptions::new().append(true).open(path).unwrap();
+        (0..2).for_each(|_| assert_eq!(file.write(&vec![letter; RECORD]).unwrap(), RECORD));
+    };
+    let (paths, append) = ([a.join("large"), b.join("large")], &append);
+    std::thread::scope(|scope| {
+        paths.iter().cycle().zip(b"abc").for_each(|(path, letter)| drop(scope.spawn(move || append(path, *letter))));
+    });
+    let all = std::fs::read(&paths[0]).unwrap();
+    let whole = |letter: u8| all[1..].chunks(RECORD).filter(|record| *record == vec![letter; RECORD]).count();
+    assert_eq!((all.len(), b"abc".map(whole)), (1 + 6 * RECORD, [2; 3]));
 }
 
 #[test]
@@ -237,6 +264,11 @@ fn law_33_sqlite_loses_no_row_of_eight_writers_on_four_mounts_when_the_leader_is
     std::thread::scope(|scope| (0..8).for_each(|writer| drop(scope.spawn(move || write(writer)))));
     assert_eq!(sql("pragma integrity_check; select count(*) from rows"), format!("ok\n{}", 8 * ROWS));
     assert!(fails(&mut shell, "flock -n held true"), "the lock survives the leader");
+    // WAL mode works among the processes of one mount.
+    let wal = "sqlite3 -cmd '.timeout 100000' wal";
+    assert_eq!(run(&mut shell, &format!("{wal} 'pragma journal_mode = wal; create table rows (n)'")), "wal");
+    run(&mut shell, &format!("for n in 1 2 3; do {wal} \"insert into rows values ($n)\" & done; wait"));
+    assert_eq!(run(&mut guard, &format!("{wal} 'pragma integrity_check; select sum(n) from rows'")), "ok\n6");
     drop((shell, guard));
     mounts.into_iter().for_each(Mount::unmount);
 }

@@ -6,6 +6,7 @@ mod access;
 mod apply;
 mod backups;
 mod buckets;
+mod carried;
 mod clouds;
 mod commands;
 mod console;

@@ -198,7 +198,8 @@ grep "_netdev,subdir=/app,log=$PWD/my.log,.*max-uploads=50,.*suid,dev 0 0" /etc/
 cp /usr/bin/id files/id && chmod 4755 files/id && mknod files/null c 1 3
 mkdir -m 700 files/private && echo secret >files/private/file
 mkdir -m 1777 files/shared && echo theirs >files/shared/theirs
-privileged() { [ "$(nobody ./id -u)" = 0 ]; echo nothing >files/null; }
+cp /usr/bin/cat files/cat && setcap cap_dac_read_search+ep files/cat
+privileged() { [ "$(nobody ./id -u)" = 0 ]; echo nothing >files/null; [ "$(nobody ./cat private/file)" = secret ]; }
 privileged
 farshore umount files
 rm my.log
@@ -211,6 +212,7 @@ farshore mount demo files --subdir /app --log front.log --root-squash 1234:5678 
 for _ in $(seq 600); do grep -q 'is mounted on' out && break; sleep 0.1; done
 [ "$(nobody ./id -u)" = 65534 ]
 says 'Permission denied' cat files/null
+says 'Permission denied' nobody ./cat private/file
 echo mine >files/shared/mine && mkdir files/shared/dir && mv files/shared/mine files/shared/dir && chmod 600 files/shared/dir/mine
 [ "$(stat -c %u:%g files/shared/dir files/shared/dir/mine | uniq)" = 1234:5678 ]
 grep theirs files/shared/theirs

@@ -1,6 +1,8 @@
 //! Today's program opens all that the release 5e5fe75 has stored (law 26). `chaos/samples/5e5fe75/make` describes the sample.
 
 use crate::keeping::Beside;
+use crate::space::{rename_with_whiteout, unnamed};
+use crate::xattrs::{run, wait_until_shown};
 use farshore_live::load::write_durably;
 use farshore_live::sample::{self, NEW_AFTER_RESTORE};
 use farshore_live::world::{MIRROR, PRIMARY, SOON, stand};
@@ -66,6 +68,25 @@ fn assert_whole(world: &World, version: u32) {
     sample::assert_listed(LISTING, &point, &NEW_AFTER_RESTORE);
 }
 
+fn a_mount_of_version_1_has_nothing_new(mount: &Mount) {
+    let script = "umask 027; echo one > old; echo two >> old; cp -a old copy; truncate -s 1M copy
+        for command in 'setfattr -n user.a' 'getfattr -n user.a' 'setfacl -m u:7:r' 'fallocate -p -l 1'; do
+            refused supported $command old
+        done
+        refused '' chattr +i old; exec 3< old; flock 3; refused '' flock -n old true; cat old; stat -c '%a %b %W' copy";
+    assert_eq!(run(mount.path(), script), ["one", "two", "640 2048 0"]);
+    assert_eq!(unnamed(mount.path(), b"").unwrap_err().raw_os_error(), Some(libc::EOPNOTSUPP));
+    assert_eq!(rename_with_whiteout(&mount.join("old"), &mount.join("moved")).unwrap_err().raw_os_error(), Some(libc::EINVAL));
+}
+
+/// The kernel must not have remembered the refusals.
+fn the_same_mount_has_it_after_the_upgrade(mount: &Mount) {
+    wait_until_shown(mount.path(), "setfattr -n user.a old || true", &[]);
+    run(mount.path(), "getfattr -n user.a old; setfacl -m u:7:r old; fallocate -p -l 1 old; chattr +i copy; chattr -i copy");
+    unnamed(mount.path(), b"new").unwrap();
+    rename_with_whiteout(&mount.join("old"), &mount.join("moved")).unwrap();
+}
+
 #[test]
 fn law_26_the_sample_of_5e5fe75_is_whole_before_and_after_its_version_is_raised() {
     fuse::require_fuse();
@@ -75,7 +96,11 @@ fn law_26_the_sample_of_5e5fe75_is_whole_before_and_after_its_version_is_raised(
         world.operate(PRIMARY, "audit --since 2026-01-01T00:00:00Z --path /tree/late").done().text().contains("/tree/late/fifo")
     );
     assert_whole(&world, 1);
+    let across = mount(&world, "across", PRIMARY);
+    a_mount_of_version_1_has_nothing_new(&across);
     assert_eq!(world.operate(PRIMARY, "upgrade --yes --json").done().json()["raised"], true);
+    the_same_mount_has_it_after_the_upgrade(&across);
+    across.unmount();
     // The nodes must also start from what both versions have written.
     world.down();
     world.up();

@@ -4,6 +4,7 @@ use farshore_live::world::{MIRROR, PRIMARY};
 use farshore_live::{Mount, MountSpec, Random, Shell, World, WorldOptions, fuse, wait_for};
 use std::ffi::CString;
 use std::fs::{self, File, OpenOptions};
+use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
@@ -28,7 +29,7 @@ fn run(directory: &Path, script: &str) -> Vec<String> {
 }
 
 /// The ranges of data, as pairs of start and end.
-fn data_of(file: &File) -> Vec<(u64, u64)> {
+pub fn data_of(file: &File) -> Vec<(u64, u64)> {
     // SAFETY: the descriptor is open, and the call takes no memory.
     let seek = |from: u64, whence| u64::try_from(unsafe { libc::lseek(file.as_raw_fd(), from as i64, whence) }).ok();
     let (mut found, mut end) = (vec![], 0);
@@ -36,8 +37,31 @@ fn data_of(file: &File) -> Vec<(u64, u64)> {
         end = seek(start, libc::SEEK_HOLE).unwrap();
         found.push((start, end));
     }
-    assert_eq!(std::io::Error::last_os_error().raw_os_error(), Some(libc::ENXIO));
+    assert_eq!(io::Error::last_os_error().raw_os_error(), Some(libc::ENXIO));
     found
+}
+
+fn c_path(path: &Path) -> CString {
+    CString::new(path.as_os_str().as_bytes()).unwrap()
+}
+
+/// A file without a name, with this content.
+pub fn unnamed(directory: &Path, content: &[u8]) -> io::Result<File> {
+    let file = OpenOptions::new().read(true).write(true).custom_flags(libc::O_TMPFILE).open(directory)?;
+    file.write_all_at(content, 0).map(|()| file)
+}
+
+pub fn give_name(file: &File, path: &Path) {
+    let name = c_path(path);
+    // SAFETY: both strings live until the call returns.
+    assert_eq!(unsafe { libc::linkat(file.as_raw_fd(), c"".as_ptr(), libc::AT_FDCWD, name.as_ptr(), libc::AT_EMPTY_PATH) }, 0);
+}
+
+pub fn rename_with_whiteout(from: &Path, to: &Path) -> io::Result<()> {
+    let (from, to, here) = (c_path(from), c_path(to), libc::AT_FDCWD);
+    // SAFETY: both strings live until the call returns.
+    let failed = unsafe { libc::renameat2(here, from.as_ptr(), here, to.as_ptr(), libc::RENAME_WHITEOUT) } != 0;
+    if failed { Err(io::Error::last_os_error()) } else { Ok(()) }
 }
 
 fn wait_for_used_bytes(mount: &Mount, most: u64) {
@@ -85,19 +109,12 @@ fn punched_holes_show_in_both_regions_and_in_copies_and_their_space_comes_back()
     }
 
     // A file without a name gets one with its content, or is freed at its close.
-    let unnamed = || {
-        let file = OpenOptions::new().read(true).write(true).custom_flags(libc::O_TMPFILE).open(mount.path()).unwrap();
-        file.write_all_at(&content[..1 << 20], 0).unwrap();
-        file
-    };
-    let (kept, dropped) = (unnamed(), unnamed());
+    let [kept, dropped] = [(); 2].map(|()| unnamed(mount.path(), &content[..1 << 20]).unwrap());
     dropped.sync_all().unwrap();
     world.kill_node(&world.wait_leader(PRIMARY));
     world.up();
     assert_eq!((kept.metadata().unwrap().nlink(), run(mount.path(), "ls")), (0, vec!["f".to_owned()]));
-    let name = CString::new(mount.join("named").as_os_str().as_bytes()).unwrap();
-    // SAFETY: both strings live until the call returns.
-    assert_eq!(unsafe { libc::linkat(kept.as_raw_fd(), c"".as_ptr(), libc::AT_FDCWD, name.as_ptr(), libc::AT_EMPTY_PATH) }, 0);
+    give_name(&kept, &mount.join("named"));
     assert!(world.cli(&["cat", "demo:/named"]).done().stdout == content[..1 << 20]);
     drop((kept, dropped));
     wait_for_used_bytes(&mount, 5 * MIB / 2 + 4096);

@@ -1,11 +1,7 @@
 //! Extended attributes, ACLs, capabilities, flags and birth times, through real mounts and the usual tools.
 
-use crate::backups::{backup_to, is_listed, wait_busy};
-use crate::keeping::{Beside, now};
 use farshore_client::fuse::MountControl;
-use farshore_live::world::{MIRROR, PRIMARY};
 use farshore_live::{Mount, MountSpec, Shell, World, WorldOptions, fuse, wait_for};
-use serde_json::Value;
 use std::fs;
 use std::io::Write;
 use std::path::Path;
@@ -13,16 +9,9 @@ use std::time::Duration;
 
 const SINGLE: WorldOptions = WorldOptions { nodes: 1, block_size: "64KiB" };
 const SOON: Duration = Duration::from_secs(120);
-/// Prints the modes and the attributes of a tree. The labels of SELinux differ between file systems.
-const DUMP: &str = r"find . -mindepth 1 | sort | while read -r f; do
-    stat -c '%n %A' $f; getfattr -h -d -m '^user|^trusted|^system|^security.capability' -e hex $f; done";
-const TREE: &str = r"mkdir tree; cd tree; mkdir dir; echo one > dir/plain; cp /bin/true program; ln -s program link; mkfifo fifo
-    setfattr -n user.empty dir; setfattr -n user.note -v 0x00ff0a program; setfattr -h -n trusted.t -v link link
-    setfacl -m u:1001:rwx,g:1002:r dir program fifo; setfacl -d -m u:1001:rw dir; echo two > dir/inherits
-    setcap cap_net_raw+ep program";
 
 /// The output of commands, which must all succeed. `as UID GROUPS COMMAND` runs one as another user, and `refused TEXT COMMAND` expects an error.
-fn run(directory: &Path, script: &str) -> Vec<String> {
+pub fn run(directory: &Path, script: &str) -> Vec<String> {
     let functions = r#"as() { u=$1 g=$2; shift 2; setpriv --reuid=$u --regid=$u --groups=$g "$@"; }
         refused() { text=$1; shift; if said=$("$@" 2>&1); then echo "done: $*"; exit 1; fi
             case $said in *"$text"*) ;; *) echo "$*: $said"; exit 1;; esac; }"#;
@@ -31,7 +20,7 @@ fn run(directory: &Path, script: &str) -> Vec<String> {
     said.lines
 }
 
-fn wait_until_shown(directory: &Path, script: &str, expected: &[String]) {
+pub fn wait_until_shown(directory: &Path, script: &str, expected: &[String]) {
     wait_for(&format!("`{script}` to print {expected:?}"), SOON, || (run(directory, script) == expected).then_some(()));
 }
 
@@ -113,62 +102,4 @@ fn two_mounts_agree_on_acls_capabilities_and_flags_and_plain_files_cost_nothing(
         echo second >> logs/log; cat logs/log; lsattr -d program logs | tr -d -; stat -c %.9W logs/log; chattr -i program; rm program";
     assert_eq!(run(b.path(), script), ["first", "second", "i program", "a logs", born[0].as_str()]);
     assert!(born[0].parse::<f64>().unwrap() > 1e9, "{born:?}");
-}
-
-#[test]
-fn attributes_come_along_in_copies_mirrors_restores_and_the_export_of_a_failover() {
-    fuse::require_fuse();
-    let world = World::start_with(SINGLE, &backup_to(MIRROR));
-    let (near, local) = (mount(&world, "near"), world.scratch("local"));
-    run(near.path(), TREE);
-    let expected = run(&near.join("tree"), DUMP);
-    assert_eq!(expected.iter().filter(|line| line.contains('=')).count(), 9, "{expected:#?}");
-    run(near.path(), "cp -a tree by-cp; rsync -aAX tree/ by-rsync");
-    world.operate(PRIMARY, "cp -r demo:/tree local/down").done();
-    world.operate(PRIMARY, "cp -r local/down demo:/up").done();
-    for copy in [near.join("by-cp"), near.join("by-rsync"), local.join("down"), near.join("up")] {
-        assert_eq!(run(&copy, DUMP), expected, "{}", copy.display());
-    }
-    run(near.path(), "rm -r by-cp by-rsync up; ln tree/program second; chattr +i tree/dir second");
-    world.wait_recoverable();
-    let far = world.mount(MountSpec { name: "far", region: Some(MIRROR), flags: &["--read-only"], ..MountSpec::default() });
-    assert_eq!(run(&far.join("tree"), DUMP), expected);
-    far.unmount();
-
-    let (at, at_us) = now();
-    wait_busy(&world, "the moment to be listed", || is_listed(&world, at_us));
-    let restored = Beside(&world, world.scratch("").join("restored"));
-    world.operate(PRIMARY, &format!("restore demo --at {at} --as restored")).done();
-    let copied = restored.run(&format!("cp -r restored:/tree {}/restored", local.display()));
-    assert!(copied.status.success(), "{}", copied.stderr);
-    assert_eq!(run(&local.join("restored"), DUMP), expected);
-    for protected in ["second", "tree/dir/plain"] {
-        assert!(restored.run(&format!("rm restored:/{protected}")).stderr.contains("immutable"), "{protected}");
-    }
-    drop(restored);
-
-    // The entries after a block that was not copied are lost.
-    world.operate(PRIMARY, "replication pause demo").done();
-    run(near.path(), "echo lost > lost; cd tree; chattr -i dir; setfattr -x user.empty dir; setfacl -m u:9:r dir");
-    let last = run(&near.join("tree"), "getfacl -n dir");
-    let mirror = MountSpec { name: "late", region: Some(MIRROR), flags: &["--read-only"], ..MountSpec::default() };
-    let late = world.mount(mirror);
-    wait_until_shown(&late.join("tree"), "getfacl -n dir", &last);
-    late.unmount();
-    near.unmount();
-    let (export, manifest) = (local.join("export"), local.join("manifest"));
-    let outputs = format!("--export {} --manifest {}", export.display(), manifest.display());
-    world.kill_region(PRIMARY);
-    world.operate(MIRROR, &format!("failover demo --to {MIRROR} --at data --confirm-dead {PRIMARY} {outputs}")).done();
-    let lines: Vec<Value> =
-        fs::read_to_string(manifest).unwrap().lines().map(|line| serde_json::from_str(line).unwrap()).collect();
-    let of_dir =
-        lines.iter().filter(|line| line["path"] == "/tree/dir").map(|line| format!("{} {}", line["operation"], line["to"]));
-    let lost = [r#""setflags" "=""#, r#""removexattr" "user.empty""#, r#""setxattr" "system.posix_acl_access""#];
-    assert_eq!(of_dir.collect::<Vec<_>>(), lost);
-    let again = world.mount(MountSpec { name: "again", region: Some(MIRROR), ..MountSpec::default() });
-    assert_eq!(run(&again.join("tree"), DUMP), expected);
-    let restore =
-        format!("chattr -i tree/dir; setfattr -h --restore={}/epoch-1.xattrs; cd tree; getfacl -n dir", export.display());
-    assert_eq!(run(again.path(), &restore), last);
 }
