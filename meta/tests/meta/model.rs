@@ -384,6 +384,7 @@ fn play(h: &mut History<Memory>, model: &mut Model, live: &mut BTreeSet<SliceId>
     };
     let written = model.loses_capability(&op).filter(|ino| outcome.is_ok() && h.attr(*ino).version == applied.index);
     written.into_iter().for_each(|ino| model.clear_capability(ino));
+    let known = model.nodes.keys().copied().collect();
     let expected = match &op {
         _ if model.forbids(&op) => Err(outcome.clone().err().unwrap_or(ErrorKind::Protected)),
         _ if is_changed => Err(ErrorKind::Changed),
@@ -394,6 +395,7 @@ fn play(h: &mut History<Memory>, model: &mut Model, live: &mut BTreeSet<SliceId>
         op => model.apply(op, made),
     };
     assert_eq!(outcome.as_ref().map(|_| ()).map_err(|kind| *kind), expected, "{op:?}");
+    model.inherit(&op, &known);
     if outcome.is_err() {
         assert!(untouchable(h) == before && applied.changes == Default::default(), "{op:?} failed and did something");
     }

@@ -182,6 +182,7 @@ fn event_of(lost: &Operation) -> &'static str {
         Verb::Rename => "lost rename",
         Verb::Whiteout => "lost whiteout",
         Verb::Link => "lost first name",
+        Verb::SetFlags => "lost flags",
         Verb::Unlink => "lost unlink",
         Verb::Truncate => "lost truncate",
         Verb::SetXattr => "lost attribute",

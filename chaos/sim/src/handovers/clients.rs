@@ -8,8 +8,9 @@ use super::upkeep::PAGE;
 use super::world::{BLOCK_SIZE, REGIONS, World};
 use farshore_meta::kv::KvRead;
 use farshore_types::{
-    BucketId, Control, ErrorKind, FileLock, Incarnation, Ino, LockAction, LockFamily, NewNode, NewSlice, Op, Outcome, Query,
-    QueryReply, RegionId, RenameMode, Reply, Sequence, SessionId, SessionInfo, SessionRequest, SharedBody, SliceId, blocks_of,
+    BucketId, Control, ErrorKind, FileLock, Incarnation, Ino, InodeFlags, LockAction, LockFamily, NewNode, NewSlice, Op, Outcome,
+    Query, QueryReply, RegionId, RenameMode, Reply, Sequence, SessionId, SessionInfo, SessionRequest, SharedBody, SliceId,
+    blocks_of,
 };
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -216,6 +217,10 @@ impl World {
             }
             (0, _) => make(Ino::ROOT, format!("d{number}").into_bytes(), NewNode::Directory),
             (1..3, _) => Op::Unlink { parent, name },
+            (5, Some(ino)) if self.is_mixed && self.dice.chance(400) => Op::SetFlags {
+                ino,
+                flags: [InodeFlags::NONE, InodeFlags::APPEND_ONLY, InodeFlags::IMMUTABLE][number as usize % 3],
+            },
             (5, Some(ino)) if self.is_mixed => {
                 let (name, mode) = (format!("user.{number}").into_bytes(), farshore_types::XattrMode::Set);
                 Op::SetXattr { ino, name, value: Some(new_name), mode, clear_set_gid: false }

@@ -235,6 +235,7 @@ impl Oracle {
             Op::SetXattr { ino, name, .. } => {
                 Operation { to: Some(farshore_types::name::text(name)), ..of_file(Verb::SetXattr, ino) }
             }
+            Op::SetFlags { ino, flags } => Operation { to: Some(flags.letters()), ..of_file(Verb::SetFlags, ino) },
             Op::Truncate { ino, .. } => of_file(Verb::Truncate, ino),
             Op::Punch { ino, offset, length, .. } => {
                 Operation { ranges: vec![ByteRange { offset: *offset, length: *length }], ..of_file(Verb::Write, ino) }

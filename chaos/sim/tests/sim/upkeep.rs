@@ -11,6 +11,7 @@ const SEEDS: u64 = 300;
 /// An ordinary run must show all of these. Otherwise some check has had nothing to look at.
 const EVENTS: &[&str] = &[
     "lost attribute",
+    "lost flags",
     "lost whiteout",
     "lost first name",
     "unnamed file follows",

@@ -1,7 +1,7 @@
-//! The model's extended attributes, and its immutable and append-only flags. `xattrs.rs` tests ACLs.
+//! The model's extended attributes and ACLs, and its immutable and append-only flags. It has no modes: `xattrs.rs` tests how they follow ACLs.
 
 use super::*;
-use farshore_types::xattr::CAPABILITY;
+use farshore_types::xattr::{ACCESS_ACL, CAPABILITY, DEFAULT_ACL};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Attributes {
@@ -14,14 +14,40 @@ impl Model {
         if matches!(self.nodes.get(&ino).ok_or(ErrorKind::Stale)?, Node::Other(_)) && name.starts_with(b"user.") {
             return Err(ErrorKind::NotPermitted);
         }
+        let is_acl = name == ACCESS_ACL || name == DEFAULT_ACL;
+        if is_acl && self.is_symlink(ino) {
+            return Err(ErrorKind::Unsupported);
+        }
+        if name == DEFAULT_ACL && value.is_some() && !self.is_directory(ino) {
+            return Err(ErrorKind::NotDirectory);
+        }
         let xattrs = &mut self.attributes.entry(ino).or_default().xattrs;
-        match (xattrs.contains_key(name), mode, value) {
+        match (xattrs.contains_key(name), if is_acl { XattrMode::Set } else { mode }, value) {
+            (false, _, None) if is_acl => None,
             (true, XattrMode::Create, _) => return Err(ErrorKind::Exists),
             (false, XattrMode::Replace, _) | (false, _, None) => return Err(ErrorKind::NoXattr),
             (_, _, Some(value)) => xattrs.insert(name.to_vec(), value.clone()),
             (_, _, None) => xattrs.remove(name),
         };
         Ok(())
+    }
+
+    fn is_symlink(&self, ino: Ino) -> bool {
+        matches!(self.nodes.get(&ino), Some(Node::Other(NodeKind::Symlink)))
+    }
+
+    /// Gives the inode that an operation has made, if any, the default ACL of its directory. `known` has the inodes from before.
+    pub(super) fn inherit(&mut self, op: &Op, known: &BTreeSet<Ino>) {
+        let (Op::Make { parent, .. } | Op::MakeAs { parent, .. } | Op::MakeUnnamed { parent, .. } | Op::Rename { parent, .. }) =
+            op
+        else {
+            return;
+        };
+        let made = self.nodes.keys().copied().find(|ino| !known.contains(ino) && !self.is_symlink(*ino));
+        let default = self.attributes.get(parent).and_then(|of| of.xattrs.get(DEFAULT_ACL)).cloned();
+        let (Some(made), Some(default)) = (made, default) else { return };
+        let names: &[&[u8]] = if self.is_directory(made) { &[ACCESS_ACL, DEFAULT_ACL] } else { &[ACCESS_ACL] };
+        self.attributes.entry(made).or_default().xattrs.extend(names.iter().map(|name| (name.to_vec(), default.clone())));
     }
 
     pub(super) fn set_flags(&mut self, ino: Ino, flags: InodeFlags) -> Verdict {
@@ -86,7 +112,10 @@ impl Model {
     }
 
     pub(super) fn compare_attributes(&self, h: &History<Memory>, ino: Ino) {
-        let Attributes { xattrs, flags } = self.attributes.get(&ino).cloned().unwrap_or_default();
+        let Attributes { mut xattrs, flags } = self.attributes.get(&ino).cloned().unwrap_or_default();
+        if let Some(acl) = xattrs.get_mut(ACCESS_ACL) {
+            *acl = Acl::parse(acl).unwrap().with_mode(h.attr(ino).mode).to_bytes();
+        }
         let summary = xattrs.keys().fold(flags, |all, name| all.with(InodeFlags::of_xattr(name)));
         assert_eq!(h.attr(ino).flags.0 & InodeFlags::PROTECTIONS.with(InodeFlags::XATTRS).0, summary.0, "flags of {ino}");
         assert_eq!(h.xattrs(ino), xattrs.into_iter().collect::<Vec<_>>(), "attributes of {ino}");

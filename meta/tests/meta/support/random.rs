@@ -199,9 +199,13 @@ fn change_attributes(&RandomOp { b, c, d, .. }: &RandomOp, ino: Ino) -> Op {
     if b.is_multiple_of(3) {
         return Op::SetFlags { ino, flags: pick(&[InodeFlags::NONE, InodeFlags::IMMUTABLE, InodeFlags::APPEND_ONLY], b / 3) };
     }
-    let name = pick(&["user.a", "trusted.b", "security.capability", "security.capability"], c).into();
+    let acls = [xattr::ACCESS_ACL, xattr::DEFAULT_ACL];
+    let name = pick(&[&b"user.a"[..], b"trusted.b", xattr::CAPABILITY, xattr::CAPABILITY, acls[0], acls[1]], c);
+    let tags = [AclTag::Owner, AclTag::User(d as u32 % 3), AclTag::OwningGroup, AclTag::Mask, AclTag::Other];
+    let acl = Acl::new(tags.map(|tag| (tag, d as u16 % 8))).unwrap();
+    let value = if acls.contains(&name) { acl.to_bytes() } else { vec![d as u8; d as usize % 3] };
     let mode = pick(&[XattrMode::Set, XattrMode::Set, XattrMode::Create, XattrMode::Replace], b / 3);
-    Op::SetXattr { ino, name, value: (!d.is_multiple_of(5)).then(|| vec![d as u8; d as usize % 3]), mode, clear_set_gid: false }
+    Op::SetXattr { ino, name: name.to_vec(), value: (!d.is_multiple_of(5)).then_some(value), mode, clear_set_gid: false }
 }
 
 /// Sometimes appends instead of a write, or asks about a lock instead of a write or a truncation.
