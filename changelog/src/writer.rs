@@ -43,6 +43,8 @@ struct Work {
 pub(crate) struct State {
     queue: VecDeque<Work>,
     queued_bytes: usize,
+    /// Callers that wait for space in the queue.
+    blocked: usize,
     tickets: u64,
     pub view: View,
     pub failure: Option<LogError>,
@@ -64,8 +66,16 @@ fn wait<'a>(condition: &Condvar, guard: std::sync::MutexGuard<'a, State>) -> std
 
 impl Shared {
     pub fn new(view: View, failure: Option<LogError>) -> Shared {
-        let state =
-            State { queue: VecDeque::new(), queued_bytes: 0, tickets: 0, view, failure, closing: false, spare_wanted: false };
+        let state = State {
+            queue: VecDeque::new(),
+            queued_bytes: 0,
+            blocked: 0,
+            tickets: 0,
+            view,
+            failure,
+            closing: false,
+            spare_wanted: false,
+        };
         Shared { state: Mutex::new(state), work: Condvar::new(), has_capacity: Condvar::new(), spare: Condvar::new() }
     }
 
@@ -77,7 +87,9 @@ impl Shared {
         };
         let mut state = self.state.locked();
         while state.is_full(bytes) && !state.closing && state.failure.is_none() {
+            state.blocked += 1;
             state = wait(&self.has_capacity, state);
+            state.blocked -= 1;
         }
         let ticket = state.tickets + 1;
         let admitted = if state.closing { Err(LogError::Closed) } else { admit(&mut state, ticket, &action) };
@@ -86,6 +98,8 @@ impl Shared {
                 state.tickets = ticket;
                 state.queued_bytes += bytes;
                 state.queue.push_back(Work { ticket, bytes, action, done });
+                // A writer that woke while the lock is held would go to sleep on it again.
+                drop(state);
                 self.work.notify_one();
             }
             Err(error) => {
@@ -113,7 +127,10 @@ impl Shared {
             state = wait(&self.work, state);
         }
         let group = state.take_group();
-        self.has_capacity.notify_all();
+        // A notification is a system call even if nobody waits, and this one would delay every flush.
+        if state.blocked > 0 {
+            self.has_capacity.notify_all();
+        }
         Some(group)
     }
 }
