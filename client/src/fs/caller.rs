@@ -181,6 +181,6 @@ fn permit(is_allowed: bool, rule: &'static str) -> Step<()> {
 }
 
 /// The set-group-id bit of a file that its group cannot execute gives no privilege, and stays.
-fn without_set_id(mode: u16) -> u16 {
+pub(crate) fn without_set_id(mode: u16) -> u16 {
     mode & !if mode & GROUP_EXECUTE == 0 { SET_UID } else { SET_UID | SET_GID }
 }

@@ -33,13 +33,14 @@ const MAX_BACKGROUND: u16 = 64;
 ///
 /// `FUSE_AUTO_INVAL_DATA` is not among them: the kernel would drop all pages of a file after each write, which moves the file's time.
 /// When another client has changed a file, [`notify`](super::notify) or the next open has its pages dropped.
-const OPTIONAL_CAPABILITIES: [InitFlags; 4] = [
+const OPTIONAL_CAPABILITIES: [InitFlags; 5] = [
     InitFlags::FUSE_DO_READDIRPLUS.union(InitFlags::FUSE_READDIRPLUS_AUTO),
     InitFlags::FUSE_PARALLEL_DIROPS,
     // The kernel checks ACLs, and leaves the umask to the mount, because a default ACL takes its place.
     InitFlags::FUSE_POSIX_ACL.union(InitFlags::FUSE_DONT_MASK),
     // A link's target never changes and its inode number is never issued again (law 7).
     InitFlags::FUSE_CACHE_SYMLINKS,
+    InitFlags::FUSE_HANDLE_KILLPRIV_V2,
 ];
 
 /// Implements the file system trait of fuser.
@@ -122,18 +123,12 @@ impl Filesystem for Adapter {
         _chgtime: Option<SystemTime>,
         _bkuptime: Option<SystemTime>,
         _flags: Option<BsdFileFlags>,
-        _clears_set_id: bool,
+        clears_set_id: bool,
         reply: ReplyAttr,
     ) {
+        let changes = (Changes::from_kernel(mode, uid, gid, atime, mtime), clears_set_id);
         self.timed(Operation::Setattr, request, number, || {
-            self.shared.setattr(
-                request,
-                self.ino(number),
-                handle,
-                size,
-                Changes::from_kernel(mode, uid, gid, atime, mtime),
-                reply,
-            )
+            self.shared.setattr(request, self.ino(number), handle, size, changes, reply)
         });
     }
 
@@ -391,7 +386,9 @@ impl Filesystem for Adapter {
     }
 
     fn getxattr(&self, request: &Request, number: INodeNo, name: &OsStr, room: u32, reply: ReplyXattr) {
-        trace("getxattr", request, number, || self.shared.getxattr(request, self.ino(number), name.as_bytes(), room, reply));
+        self.timed(Operation::Getxattr, request, number, || {
+            self.shared.getxattr(request, self.ino(number), name.as_bytes(), room, reply)
+        });
     }
 
     fn listxattr(&self, request: &Request, number: INodeNo, room: u32, reply: ReplyXattr) {

@@ -244,9 +244,10 @@ impl Shared {
             file.writers.add(caller.thread);
         }
         let appends_here = file.appends_here && !is_of_cache;
+        let clears_set_id = flags.contains(WriteFlags::FUSE_WRITE_KILL_SUIDGID) && self.may_have_set_id(file.handle.ino());
         // A full block is uploaded by a task.
         let runtime = self.runtime.enter();
-        let done = if appends_here { None } else { self.volume.write_now(&file.handle, offset, data) };
+        let done = if appends_here || clears_set_id { None } else { self.volume.write_now(&file.handle, offset, data) };
         drop(runtime);
         // Not every kernel drops the pages that such a write outdates.
         let bypassed = Some(file.handle.ino()).filter(|_| file.is_direct);
@@ -258,6 +259,9 @@ impl Shared {
         }
         let (shared, data) = (self.clone(), Bytes::copy_from_slice(data));
         let work = async move {
+            if clears_set_id {
+                shared.clear_set_id(file.handle.ino()).await?;
+            }
             match done {
                 Some(length) => Ok(length),
                 None if appends_here => shared.volume.append(&file.handle, data).await.map_err(errno),

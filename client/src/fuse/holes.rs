@@ -41,9 +41,10 @@ impl Shared {
         reply: ReplyEmpty,
     ) {
         let Some(allocation) = allocation(mode) else { return reply.fail(Errno::ENOTSUP) };
-        let shared = self.clone();
+        let (shared, (uid, _)) = (self.clone(), self.ids(request));
         let work = async move {
             let (file, volume) = (shared.file(handle)?, &shared.volume);
+            shared.clear_set_id_for(uid, file.handle.ino()).await?;
             let done = match allocation {
                 Allocation::Reserve { extend: true } => volume.extend(&file.handle, offset.saturating_add(length)).await,
                 Allocation::Reserve { extend: false } => volume.extend(&file.handle, 0).await,

@@ -7,14 +7,11 @@
 //! - `subscribe` delivers only invalidations for changes by other clients.
 //!
 //! Rules:
-//! - A thread that reads requests never waits for the network or a disk. It answers reads of what is in memory, and writes that fit into
-//!   the write buffer. For all else it copies borrowed data and spawns the work on tokio with the owned reply ([`read`] has one
-//!   exception). At most [`shared::IN_FLIGHT_MAX`] requests run at a time (law 27).
+//! - A thread that reads requests never waits for the network or a disk. It answers what needs only memory. Work that has to wait moves
+//!   to tokio with the owned reply ([`eager`]; [`read`] has one exception). At most [`shared::IN_FLIGHT_MAX`] requests run at a time (law 27).
 //! - Threads that answer no requests send invalidations to the kernel (law 29); see [`notify`].
-//! - The kernel checks permissions (`default_permissions`). It
-//!   also clears set-id bits on write, chown and truncate: it sends the cleared mode itself, since
-//!   `FUSE_HANDLE_KILLPRIV` is not set.
-//! - The mount does not accept atomic `O_TRUNC`. So the kernel sends a separate truncation, with the cleared set-id bits.
+//! - The kernel checks permissions (`default_permissions`). The mount clears set-id bits; see [`set_id`].
+//! - The mount does not accept atomic `O_TRUNC`. So the kernel sends a separate truncation.
 //! - The kernel's write-back cache is off, so the size and mtime of a file always come from the volume.
 //!
 //! | file | contents |
@@ -22,10 +19,10 @@
 //! | `mount`, `kernel`, `flags` | mounting and unmounting |
 //! | `settings`, `root`, `open_cache`, `atime`, `squash` | what a user can choose: a subdirectory, cache times, access times, root squash |
 //! | `ending`, `connection` | the end: pages of mapped files, and what may be lost |
-//! | `adapter`, `shared` | dispatch of requests; limits, spawning |
+//! | `adapter`, `shared`, `eager` | dispatch of requests; limits, spawning |
 //! | `caller`, `interrupts` | the calling thread, and the signals that end its wait |
 //! | `locks` | the locks of flock(2) and fcntl(2) |
-//! | `attr` | conversion of attributes |
+//! | `attr`, `set_id` | conversion of attributes; clearing the set-id bits |
 //! | `namespace`, `removed` | names: lookup, make, remove, rename, link; inodes that have lost their names |
 //! | `file`, `handles`, `read` | open files; the read paths |
 //! | `xattrs`, `chattr`, `summaries` | extended attributes and ACLs; the flags of chattr(1); which inodes have none of them |
@@ -43,6 +40,7 @@ mod connection;
 mod control;
 mod cursor;
 mod dir;
+mod eager;
 mod ending;
 mod file;
 mod flags;
@@ -60,6 +58,7 @@ mod profile;
 mod read;
 mod removed;
 mod root;
+mod set_id;
 mod settings;
 mod shared;
 mod squash;

@@ -142,13 +142,14 @@ impl Shared {
         ino: Ino,
         handle: Option<FileHandle>,
         size: Option<u64>,
-        changes: Changes,
+        (changes, clears_set_id): (Changes, bool),
         reply: ReplyAttr,
     ) {
-        if size.is_none() && changes.is_empty() {
-            return self.getattr(request, ino, reply);
-        }
         let shared = self.clone();
+        if size.is_none() && changes.is_empty() {
+            let (uid, _) = self.ids(request);
+            return self.attributes(request, reply, async move { shared.set_nothing(uid, ino).await });
+        }
         let Changes { mode, uid, gid, atime, mtime } = changes;
         let change = SetAttr { mode, uid, gid, size, atime, mtime };
         let permit = self.permit(request, || Need::Change { ino, change, is_open: handle.is_some() });
@@ -161,6 +162,7 @@ impl Shared {
             if let Some(file) = handle.and_then(|handle| shared.file(handle).ok()).filter(|file| file.handle.ino() == ino) {
                 shared.volume.valid(&file.handle).map_err(errno)?;
             }
+            let change = if clears_set_id { shared.clearing_set_id(ino, change).await? } else { change };
             let done = shared.volume.setattr(ino, change).await;
             done.or_else(|error| shared.if_removed(error, |of| of.change(ino, change)))
         });

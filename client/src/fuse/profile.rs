@@ -27,6 +27,7 @@ operations!(
     Unlink "unlink" Rmdir "rmdir" Symlink "symlink" Rename "rename" Link "link" Open "open"
     Create "create" Read "read" Write "write" Flush "flush" Release "release" Fsync "fsync"
     Opendir "opendir" Readdir "readdir" Fsyncdir "fsyncdir" Statfs "statfs" Fallocate "fallocate"
+    Getxattr "getxattr"
 );
 
 thread_local! {

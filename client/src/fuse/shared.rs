@@ -182,7 +182,7 @@ impl Shared {
         drop(self.closing.subscribe().wait_for(|closing| *closing).await);
     }
 
-    /// Runs `work` on tokio and answers with `done`, or with the error. Never blocks.
+    /// Runs `work` and answers with `done`, or with the error. Never blocks.
     pub fn answer<R, T>(
         self: &Arc<Self>,
         request: &Request,
@@ -224,7 +224,7 @@ impl Shared {
         });
     }
 
-    /// Starts a request on tokio, or answers ENOMEM if too many wait. Never blocks.
+    /// Starts a request, which moves to tokio if it has to wait. Answers ENOMEM if too many wait. Never blocks.
     pub fn admit<R: Answer, F>(self: &Arc<Self>, reply: R, run: impl FnOnce(Arc<Shared>, R) -> F + Send + 'static)
     where
         F: Future<Output = ()> + Send + 'static,
@@ -234,7 +234,7 @@ impl Shared {
             return reply.fail(Errno::ENOMEM);
         }
         let (shared, timing) = (self.clone(), Timing::keep());
-        self.runtime.spawn(async move {
+        super::eager::spawn(&self.runtime, async move {
             Timing::finish(timing, std::pin::pin!(run(shared.clone(), reply))).await;
             shared.admitted.fetch_sub(1, Ordering::Relaxed);
         });

@@ -1,6 +1,6 @@
 //! What the mount has last learnt about the flags of each inode, from the attributes that passed through it.
 //!
-//! The kernel asks for an inode's ACL whenever it has refreshed the attributes, and for its capabilities before every write. Nearly all
+//! The kernel asks for an inode's ACL whenever it has refreshed the attributes, and for its capabilities before the next write. Nearly all
 //! inodes have neither, and their summaries say so without a query to the cluster.
 
 use farshore_types::{Attr, Ino, InodeFlags, Locked, LogIndex};

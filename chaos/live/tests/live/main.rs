@@ -50,6 +50,7 @@ mod sample_5e5fe75;
 mod sample_7dc3be6;
 mod servers;
 mod sessions;
+mod set_id;
 mod small_writes;
 mod snapshots;
 mod space;
