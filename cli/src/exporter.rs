@@ -8,7 +8,7 @@ use axum::routing::get;
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder};
 use std::io;
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -21,6 +21,9 @@ const COPIED_BOUNDS: [f64; 12] = [0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 15.0, 60.0, 300
 /// The bounds for fetching the console's metrics.
 const RELAY_WITHIN: Duration = Duration::from_secs(30);
 const RELAY_BYTES_MAX: u64 = 64 << 20;
+/// How long, and how often, a mount tries to get its port from the process that it takes over from.
+const FREED_WITHIN: Duration = Duration::from_secs(300);
+const BIND_EVERY: Duration = Duration::from_millis(100);
 const FREE_ADDRESS: &str = "name a free address of this machine with --metrics";
 
 /// The option of mounts, workers and the console.
@@ -47,6 +50,25 @@ impl MetricsArgs {
         }
     }
 
+    /// As [`MetricsArgs::serve`], for a mount that takes over from a process with these options. If that process has the port, this one
+    /// listens as soon as the other has exited.
+    pub async fn serve_after(&self, options: &[String]) -> Result<(), CliError> {
+        let mut taken = options.iter().filter_map(|option| address(option.strip_prefix("metrics=")?).ok());
+        let Some(listen) = self.listen.filter(|listen| taken.any(|taken| taken.port() == listen.port())) else {
+            return self.serve().await;
+        };
+        let (router, began) = (install(FREE_ADDRESS)?, Instant::now());
+        tokio::spawn(async move {
+            while let Err(error) = spawn(listen, router.clone(), FREE_ADDRESS).await {
+                if began.elapsed() > FREED_WITHIN {
+                    return tracing::error!("{}", error.what);
+                }
+                tokio::time::sleep(BIND_EVERY).await;
+            }
+        });
+        Ok(())
+    }
+
     /// Serves the metrics of the console at `console`, and nothing else of it, if an address was given.
     pub async fn relay(&self, console: SocketAddr) -> Result<(), CliError> {
         let Some(listen) = self.listen else { return Ok(()) };
@@ -66,6 +88,11 @@ impl MetricsArgs {
 
 /// Installs the recorder and serves it until the process ends. `mend` says what to do if the address cannot be used.
 pub async fn serve(listen: SocketAddr, mend: &str) -> Result<(), CliError> {
+    spawn(listen, install(mend)?, mend).await
+}
+
+/// Installs the recorder, and returns the route that shows it.
+fn install(mend: &str) -> Result<Router, CliError> {
     let failed = |what: String| CliError::failed(what, mend);
     let copied = "farshore_replication_close_to_copied_seconds".to_owned();
     let recorder = PrometheusBuilder::new()
@@ -75,8 +102,7 @@ pub async fn serve(listen: SocketAddr, mend: &str) -> Result<(), CliError> {
         .map_err(|error| failed(format!("metrics cannot be recorded: {error}")))?;
     describe();
     metrics::gauge!("farshore_build_info", "version" => env!("CARGO_PKG_VERSION")).set(1.0);
-    let router = Router::new().route("/metrics", get(move || std::future::ready(recorder.render())));
-    spawn(listen, router, mend).await
+    Ok(Router::new().route("/metrics", get(move || std::future::ready(recorder.render()))))
 }
 
 async fn spawn(listen: SocketAddr, router: Router, mend: &str) -> Result<(), CliError> {

@@ -111,7 +111,9 @@ pub fn given(more: &[(&str, &Path)]) -> Vec<String> {
     for argument in command.get_arguments() {
         let id = argument.get_id().as_str();
         let is_given = matches.value_source(id).is_some_and(|source| source != ValueSource::DefaultValue);
-        let Some(name) = argument.get_long().filter(|name| is_given && !["background", "update-fstab"].contains(name)) else {
+        let Some(name) =
+            argument.get_long().filter(|name| is_given && !["background", "update-fstab", "takeover"].contains(name))
+        else {
             continue;
         };
         let has_value = !matches!(argument.get_action(), ArgAction::SetTrue) && !is_key(name);

@@ -3,8 +3,9 @@
 use crate::fuse::{self, Watchdog};
 use crate::world::{PRIMARY, SOON};
 use crate::{World, process, wait_for};
+use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
-use std::process::{Child, ExitStatus, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
 /// The watchdog's default deadline. A test that uses a mount for longer has failed.
@@ -33,12 +34,10 @@ pub struct Mount {
 }
 
 impl Mount {
-    pub(crate) fn start(world: &World, spec: MountSpec<'_>) -> Mount {
-        fuse::require_fuse();
-        let point = world.scratch(&format!("mount-{}", spec.name));
+    fn command(world: &World, spec: MountSpec<'_>, point: &Path) -> Command {
         let cache = world.scratch(&format!("cache-{}", spec.name));
         let mut command = world.command_in(spec.region.unwrap_or(PRIMARY), &["mount", "demo"]);
-        command.arg(&point);
+        command.arg(point);
         if !spec.flags.contains(&"--cache-dir") {
             command.arg("--cache-dir").arg(&cache);
         }
@@ -48,7 +47,13 @@ impl Mount {
         command.args(spec.flags);
         let log = world.log(&format!("mount-{}", spec.name));
         command.stdin(Stdio::null()).stdout(log.try_clone().expect("a descriptor can be shared")).stderr(log);
-        let mut child = command.spawn().expect("the program can be started");
+        command
+    }
+
+    pub(crate) fn start(world: &World, spec: MountSpec<'_>) -> Mount {
+        fuse::require_fuse();
+        let point = world.scratch(&format!("mount-{}", spec.name));
+        let mut child = Mount::command(world, spec, &point).spawn().expect("the program can be started");
         let mounted = wait_for(&format!("the mount {}", spec.name), SOON, || {
             if let Some(status) = child.try_wait().expect("a child can be asked") {
                 panic!("`farshore mount` ended at once ({status}):\n{}", world.client_logs());
@@ -59,6 +64,22 @@ impl Mount {
         // The kernel lists the mount before it serves requests, so wait for the first answer.
         std::fs::metadata(&point).unwrap_or_else(|error| panic!("{} does not serve: {error}", point.display()));
         Mount { point, child: Some(child), connection: mounted.connection, watchdog }
+    }
+
+    /// Lets a new process with these options take the mount over, and waits until the old one has exited with 0.
+    pub fn take_over(&mut self, world: &World, spec: MountSpec<'_>) {
+        let mut command = Mount::command(world, spec, &self.point);
+        let mut new = command.arg("--takeover").stdout(Stdio::piped()).spawn().expect("the program can be started");
+        let mut said = String::new();
+        BufReader::new(new.stdout.take().expect("it was asked for")).read_line(&mut said).expect("a pipe can be read");
+        let mut old = self.child.replace(new).expect("a mount that was not ended has its process");
+        if !said.contains("is mounted on") {
+            self.kill();
+            self.child = Some(old);
+            panic!("the takeover failed:\n{}", world.client_logs());
+        }
+        let status = wait_for("the old process to end", END_WITHIN, || old.try_wait().expect("a child can be asked"));
+        assert!(status.success(), "the old process ended with {status}:\n{}", world.client_logs());
     }
 
     /// The mount point.

@@ -3,7 +3,8 @@
 //!
 //! The socket has an abstract name with the number of the FUSE connection, so it leaves no file behind. Any user can take such a
 //! name, so both sides check who the other is. The mount sends lines of JSON. A command sends one byte: that it has
-//! unmounted, or that it asks for the path of the mount's root.
+//! unmounted, that it asks for the path of the mount's root, or that it takes the mount over. After that last byte the client library
+//! has the socket.
 
 use super::subdir::Subdir;
 use super::{ROOT, user};
@@ -33,6 +34,7 @@ const RECEIVED_BYTES_MAX: u64 = 1 << 20;
 /// The bytes that a command sends.
 const UNMOUNTED: u8 = 0;
 const ASKS_FOR_ROOT: u8 = 1;
+const TAKES_OVER: u8 = 2;
 const ENDING: &str = "its process is ending";
 
 /// What a mount says about itself.
@@ -46,12 +48,15 @@ pub struct Description {
     /// Whether it can name the path of that subdirectory. It cannot if its token hides the directories above.
     #[serde(default)]
     pub names_root: bool,
+    /// Whether its program knows takeovers. An older one would read that request as an unmount.
+    #[serde(default)]
+    pub allows_takeover: bool,
 }
 
 impl Description {
     pub fn of(volume: &Volume, has_subdir: bool, options: Vec<String>) -> Description {
         let (is_confined, names_root) = (has_subdir || volume.is_confined(), has_subdir && !volume.is_confined());
-        Description { is_read_only: volume.is_read_only(), is_confined, options, names_root }
+        Description { is_read_only: volume.is_read_only(), is_confined, options, names_root, allows_takeover: true }
     }
 }
 
@@ -80,6 +85,7 @@ pub struct Socket {
     description: Description,
     subdir: Option<Subdir>,
     unmounted: Notify,
+    is_bound: watch::Sender<bool>,
     /// Each connected command has a receiver.
     result: watch::Sender<Option<Message>>,
 }
@@ -88,8 +94,8 @@ impl Socket {
     /// Listens until the kernel has sent its last request.
     pub fn open(mounted: Arc<Mounted>, description: Description, subdir: Option<Subdir>) -> Arc<Socket> {
         let (listener, disconnected) = (UnixListener::bind(name(mounted.connection())), mounted.disconnected());
-        let socket =
-            Arc::new(Socket { mounted, description, subdir, unmounted: Notify::new(), result: watch::Sender::new(None) });
+        let (unmounted, is_bound, result) = Default::default();
+        let socket = Arc::new(Socket { mounted, description, subdir, unmounted, is_bound, result });
         let listening = socket.clone().listen(listener);
         tokio::spawn(async move {
             tokio::select! {
@@ -103,6 +109,7 @@ impl Socket {
 
     async fn listen(self: Arc<Self>, mut bound: io::Result<UnixListener>) {
         loop {
+            self.is_bound.send_replace(bound.is_ok());
             match &bound {
                 Ok(listener) => match listener.accept().await {
                     Ok((stream, _)) if stream.peer_cred().is_ok_and(|peer| [ROOT, user()].contains(&peer.uid())) => {
@@ -131,7 +138,14 @@ impl Socket {
                 _ = result.changed() => {}
                 () = sleep(HEARTBEAT_EVERY), if is_unmounted => send(&mut stream, &Message::Ending).await?,
                 byte = stream.read_u8(), if !is_unmounted => {
-                    if let (ASKS_FOR_ROOT, Some(subdir)) = (byte?, &self.subdir) {
+                    let byte = byte?;
+                    if byte == TAKES_OVER {
+                        if let Err(error) = self.mounted.give_to(stream).await {
+                            tracing::warn!("this process goes on with the mount: {error}");
+                        }
+                        return Ok(());
+                    }
+                    if let (ASKS_FOR_ROOT, Some(subdir)) = (byte, &self.subdir) {
                         let path = timeout(SILENCE_MAX, subdir.present_path()).await?;
                         return send(&mut stream, &Message::Root(path)).await;
                     }
@@ -143,6 +157,11 @@ impl Socket {
                 }
             }
         }
+    }
+
+    /// Waits a moment for the socket's name, which the mount's last process has until shortly after a takeover.
+    pub async fn bound(&self) {
+        let _ = timeout(COURTESY_MAX, self.is_bound.subscribe().wait_for(|is_bound| *is_bound)).await;
     }
 
     /// Resolves when `farshore umount` has unmounted the last directory. Containers or open files may still hold the mount.
@@ -233,6 +252,13 @@ pub async fn describe_with_root(mount: &MountLine) -> Result<(Description, Strin
         Message::Root(None) => Err("the directory of its --subdir has no path any more".to_owned()),
         _ => Err(ENDING.to_owned()),
     }
+}
+
+/// Asks the process of a mount, whose description allows that, to pass the mount on through the returned socket.
+pub async fn begin_takeover(mount: &MountLine) -> Result<UnixStream, String> {
+    let (Peer { lines, mut out }, _) = greet(mount).await?;
+    out.write_u8(TAKES_OVER).await.map_err(|_| ENDING)?;
+    lines.into_inner().into_inner().into_inner().reunite(out).map_err(|error| error.to_string())
 }
 
 async fn greet(mount: &MountLine) -> Result<(Peer, Description), String> {

@@ -24,11 +24,16 @@ fn is_missing(error: &PathError) -> bool {
 
 impl Subdir {
     /// Resolves the path, which begins at the root of the client's token. Makes missing directories, as JuiceFS does. They belong to the
-    /// user who mounts, or to the one as whom that user acts.
-    pub async fn find(volume: &Arc<Volume>, path: &str, root_squash: Option<(u32, u32)>) -> Result<Subdir, CliError> {
+    /// user who mounts, or to the one as whom that user acts. A takeover makes none.
+    pub async fn find(
+        volume: &Arc<Volume>,
+        path: &str,
+        root_squash: Option<(u32, u32)>,
+        is_takeover: bool,
+    ) -> Result<Subdir, CliError> {
         let path = format!("/{}", path.trim_matches('/'));
         let found = match paths::resolve(volume, path.as_bytes(), true).await {
-            Err(error) if is_missing(&error) && !volume.is_read_only() => {
+            Err(error) if is_missing(&error) && !volume.is_read_only() && !is_takeover => {
                 let user = Caller::process();
                 let owner = root_squash.filter(|_| user.uid() == super::ROOT).unwrap_or((user.uid(), user.gid()));
                 make(volume, &path, owner)
@@ -37,7 +42,8 @@ impl Subdir {
             }
             found => found,
         };
-        let mend = "name a directory of the volume; a read-only mount cannot make it, and a mirror may not have it yet";
+        let mend =
+            "name a directory of the volume; a read-only mount or a takeover cannot make it, and a mirror may not have it yet";
         match found {
             Ok(attr) if attr.kind == NodeKind::Directory => Ok(Subdir { volume: volume.clone(), ino: attr.ino, path }),
             Ok(_) => Err(CliError::failed(format!("--subdir: {path:?} is not a directory"), "name a directory of the volume")),

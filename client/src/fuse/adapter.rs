@@ -64,6 +64,7 @@ fn bytes(name: &OsStr) -> Vec<u8> {
 
 impl Filesystem for Adapter {
     fn init(&mut self, _: &Request, config: &mut KernelConfig) -> io::Result<()> {
+        self.shared.takeover.offered(config);
         for wish in OPTIONAL_CAPABILITIES {
             if config.add_capabilities(wish).is_err() {
                 tracing::debug!("the kernel does not support all of {wish:?}");
@@ -97,6 +98,7 @@ impl Filesystem for Adapter {
             // kernel forgets such an inode in one step.
             self.shared.removed.forget(self.ino(number));
         });
+        self.shared.takeover.readers.park_after_forget(number);
     }
 
     fn getattr(&self, request: &Request, number: INodeNo, _: Option<FileHandle>, reply: ReplyAttr) {
@@ -359,6 +361,7 @@ impl Filesystem for Adapter {
 
     fn statfs(&self, request: &Request, number: INodeNo, reply: ReplyStatfs) {
         self.timed(Operation::Statfs, request, number, || self.shared.statfs(request, reply));
+        self.shared.takeover.readers.park();
     }
 
     fn lseek(&self, request: &Request, number: INodeNo, handle: FileHandle, offset: i64, whence: i32, reply: ReplyLseek) {

@@ -118,8 +118,8 @@ impl Caller {
 }
 
 /// The id of a thread; 0 for requests that the kernel makes for itself, such as writing back pages.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Thread(u32);
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub(super) struct Thread(pub u32);
 
 impl Thread {
     /// Whether all writers are living threads of other processes. A thread that has ended may have been of the caller's process.

@@ -45,6 +45,10 @@ pub(super) fn is_ours(command: u32) -> bool {
 pub(super) struct Controls(Mutex<HashMap<u64, CacheWork>>);
 
 impl Controls {
+    pub fn is_empty(&self) -> bool {
+        self.0.locked().is_empty()
+    }
+
     /// Ends the command that uses this handle.
     pub fn end(&self, handle: FileHandle) {
         self.0.locked().remove(&handle.0);

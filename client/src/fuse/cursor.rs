@@ -7,6 +7,7 @@
 //! the names that it has listed, but full entries only for the last [`ENTRIES_MAX`]. A seek costs one short query.
 
 use farshore_types::DirEntry;
+use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 
 /// Entries that are read at once by a program that goes through the directory.
@@ -22,7 +23,7 @@ const MARKS_MAX: usize = 1 << 17;
 pub(super) const DOTS: u64 = 2;
 
 /// A name that was listed.
-#[derive(Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 struct ListedName {
     /// The position behind it.
     next: u64,
@@ -78,7 +79,23 @@ impl Default for Cursor {
     }
 }
 
+/// What the positions of a cursor mean. Another process can go on from each of them.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Positions {
+    marks: Vec<ListedName>,
+    every: u64,
+    top: u64,
+}
+
 impl Cursor {
+    pub fn positions(&self) -> Positions {
+        Positions { marks: self.marks.clone(), every: self.every, top: self.top }
+    }
+
+    pub fn with_positions(Positions { marks, every, top }: Positions) -> Cursor {
+        Cursor { marks, every, top, ..Cursor::default() }
+    }
+
     /// Forgets all entries, since a listing from position 0 shows the directory as it is now (rewinddir). Positions that were given
     /// before still lead to their names.
     pub fn rewind(&mut self) {

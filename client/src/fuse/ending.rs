@@ -61,6 +61,12 @@ impl Ending {
         self.begun.send_replace(true);
     }
 
+    /// Ends a mount that another process serves. The kernel keeps its pages, so nothing is lost.
+    pub fn let_go(&self) {
+        self.begin();
+        self.disconnected.send_replace(true);
+    }
+
     pub fn has_begun(&self) -> bool {
         self.has_begun.load(Ordering::SeqCst)
     }

@@ -37,12 +37,12 @@ pub(super) struct OpenFile {
     /// Whether the adapter, not the volume's handle, decides which writes are appends. It does so for files that are open
     /// for appending and reading. Such a file may be mapped, and the pages of a mapping must be written at their own
     /// offsets.
-    appends_here: bool,
-    writers: Writers,
+    pub appends_here: bool,
+    pub writers: Writers,
     /// Whether its writes bypass the page cache.
-    is_direct: bool,
+    pub is_direct: bool,
     /// Whether a flush only releases locks.
-    only_unlocks: bool,
+    pub only_unlocks: bool,
     /// The version of the file for which a lock through this handle last dropped the kernel's pages.
     pub locked_version: AtomicU64,
 }
@@ -72,7 +72,7 @@ const REOPENS_MAX: usize = 4096;
 /// Refused opens of removed files that are still open here. The request does not say whether it came by an outdated name, or through
 /// `/proc/PID/fd`. After ESTALE the kernel resolves the path again, and only a `/proc` path leads to the same inode a second time.
 #[derive(Debug, Default)]
-pub(super) struct Reopens(Mutex<VecDeque<(Thread, Ino)>>);
+pub(super) struct Reopens(pub Mutex<VecDeque<(Thread, Ino)>>);
 
 impl Reopens {
     /// Whether this thread's last such open was of this inode, and was refused. If not, the caller must refuse this one.

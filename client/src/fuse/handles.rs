@@ -48,6 +48,21 @@ impl<T> Table<T> {
         self.open.locked().remove(&number)
     }
 
+    /// The present entries, with their numbers.
+    pub fn all(&self) -> Vec<(u64, Arc<T>)> {
+        self.open.locked().iter().map(|(number, thing)| (*number, thing.clone())).collect()
+    }
+
+    pub fn next_number(&self) -> u64 {
+        self.next.load(Ordering::Relaxed)
+    }
+
+    /// Takes the entries of another process's table, and the number that it would have given next.
+    pub fn restore(&self, next: u64, things: Vec<(u64, T)>) {
+        self.open.locked().extend(things.into_iter().map(|(number, thing)| (number, Arc::new(thing))));
+        self.next.store(next, Ordering::Relaxed);
+    }
+
     /// Refuses all further entries, and returns the present ones.
     pub fn close(&self) -> Vec<Arc<T>> {
         let open = self.open.locked();

@@ -6,25 +6,25 @@
 use farshore_types::Locked;
 use fuser::Errno;
 use std::collections::BTreeMap;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use tokio::sync::watch;
 
 /// The waiting requests of one mount, by their ids. Their number is bounded by that of the admitted requests.
-#[derive(Debug, Default)]
-pub(super) struct Interrupts(Mutex<BTreeMap<u64, watch::Sender<bool>>>);
+#[derive(Clone, Debug, Default)]
+pub(super) struct Interrupts(Arc<Mutex<BTreeMap<u64, watch::Sender<bool>>>>);
 
 /// Lists a request until it is dropped.
-pub(super) struct Interrupt<'a> {
-    all: &'a Interrupts,
+pub(super) struct Interrupt {
+    all: Interrupts,
     request: u64,
     has_arrived: watch::Receiver<bool>,
 }
 
 impl Interrupts {
-    pub fn listen(&self, request: u64) -> Interrupt<'_> {
+    pub fn listen(&self, request: u64) -> Interrupt {
         let (sender, has_arrived) = watch::channel(false);
         self.0.locked().insert(request, sender);
-        Interrupt { all: self, request, has_arrived }
+        Interrupt { all: self.clone(), request, has_arrived }
     }
 
     /// Fails with EAGAIN if the request does not wait yet.
@@ -34,7 +34,7 @@ impl Interrupts {
     }
 }
 
-impl Interrupt<'_> {
+impl Interrupt {
     /// Resolves once the kernel has interrupted the request.
     pub async fn arrived(&self) {
         let is_gone = self.has_arrived.clone().wait_for(|has_arrived| *has_arrived).await.is_err();
@@ -44,7 +44,7 @@ impl Interrupt<'_> {
     }
 }
 
-impl Drop for Interrupt<'_> {
+impl Drop for Interrupt {
     fn drop(&mut self) {
         self.all.0.locked().remove(&self.request);
     }

@@ -10,6 +10,7 @@ use super::caller::Caller;
 use super::file::OpenFile;
 use super::interrupts::Interrupt;
 use super::shared::{Answer, Shared, errno};
+use super::takeover::Waiter;
 use crate::volume::LockOutcome;
 use farshore_types::{FileLock, LockAction, LockFamily, LockMode};
 use fuser::{Errno, FileHandle, LockOwner, ReplyEmpty, ReplyLock, Request};
@@ -54,17 +55,25 @@ impl Shared {
         reply: ReplyEmpty,
     ) {
         let caller = Caller::of(request);
+        // Listens at once, so that fuser never keeps an interrupt for later, which a takeover would lose.
+        let interrupt = self.interrupts.listen(caller.request);
         self.admit(reply, move |shared, reply| async move {
-            match shared.change_lock(caller, handle, lock, action).await {
+            shared.takeover.completed().await;
+            match shared.change_lock((caller, interrupt), handle, lock, action).await {
                 Ok(()) => reply.ok(),
                 Err(errno) => reply.fail(errno),
             }
         });
     }
 
-    async fn change_lock(&self, caller: Caller, handle: FileHandle, lock: FileLock, action: LockAction) -> Result<(), Errno> {
+    async fn change_lock(
+        &self,
+        (caller, interrupt): (Caller, Interrupt),
+        handle: FileHandle,
+        lock: FileLock,
+        action: LockAction,
+    ) -> Result<(), Errno> {
         let file = self.file(handle)?;
-        let interrupt = self.interrupts.listen(caller.request);
         let held = self.volume.held_mode(&file.handle, &lock);
         if action == LockAction::Unlock && held.is_none() {
             return Ok(());
@@ -78,13 +87,13 @@ impl Shared {
             }
         }
         let mut call = self.volume.start_lock(&file.handle, lock, action);
-        let queued = call.queued();
+        let (queued, waiter) = (call.queued(), Waiter { request: caller.request, thread: caller.thread, handle: handle.0, lock });
         let outcome = tokio::select! {
             biased;
             outcome = call.outcome() => Ok(outcome),
             errno = self.stops(caller, &interrupt) => Err(errno),
             // Any signal ends a wait for other holders, as on a local file system. Programs limit such a wait with a timer.
-            () = async { queued.await; interrupt.arrived().await } => Err(Errno::EINTR),
+            () = async { queued.await; self.takeover.waiters.list_until(waiter, interrupt.arrived()).await } => Err(Errno::EINTR),
         };
         let outcome = match outcome {
             Ok(outcome) => outcome,
@@ -105,7 +114,7 @@ impl Shared {
     }
 
     /// Resolves when the mount ends, or a signal asks the caller to end.
-    async fn stops(&self, caller: Caller, interrupt: &Interrupt<'_>) -> Errno {
+    async fn stops(&self, caller: Caller, interrupt: &Interrupt) -> Errno {
         tokio::select! {
             () = self.closed() => Errno::EIO,
             () = async { interrupt.arrived().await; caller.ends().await } => Errno::EINTR,

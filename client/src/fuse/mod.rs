@@ -30,6 +30,7 @@
 //! | `kernel_cache`, `notify` | what the kernel may have cached; invalidations |
 //! | `profile` | the span of each request; how many of each kind there were, how long they took, and how many failed |
 //! | `control` | commands of the mount's owner |
+//! | `takeover` | passing a running mount to another process |
 
 mod adapter;
 mod atime;
@@ -63,6 +64,7 @@ mod settings;
 mod shared;
 mod squash;
 mod summaries;
+mod takeover;
 mod xattrs;
 
 pub use control::{ControlError, MountControl};
@@ -73,3 +75,4 @@ pub use kernel::{
 };
 pub use mount::{MountError, MountOptions, Mounted, mount, mount_configured, mount_with};
 pub use settings::{AtimeMode, MountSettings};
+pub use takeover::{TakeoverError, take_over};

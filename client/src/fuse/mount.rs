@@ -1,5 +1,5 @@
 //! Mounts a volume. The states of a mount: `mount` -> serving -> ended (by [`Mounted::unmount`], by umount(8), or by an
-//! abort of the connection).
+//! abort of the connection), or passed to another process ([`super::takeover`]).
 //!
 //! An unmount never hangs. It first has the kernel write back mapped pages ([`super::ending`]) and commits open files, as long as data
 //! moves. Then it aborts the connection, because a container may hold the mount as well. The kernel answers all further requests
@@ -15,9 +15,10 @@ use super::root::Root;
 use super::settings::{AtimeMode, MountSettings};
 use super::shared::Shared;
 use super::{atime, open_cache, read};
-use crate::Volume;
+use crate::{InvalidationStream, Volume};
 use fuser::{Config, MountOption, Notifier, Session, SessionACL};
 use std::io;
+use std::os::fd::{AsFd, AsRawFd, RawFd};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -78,14 +79,44 @@ pub enum MountError {
     Thread { source: io::Error },
 }
 
+/// How a mount was made.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Setup {
+    pub flags: MountFlags,
+    pub allow_other: bool,
+    /// Threads that read requests.
+    pub threads: usize,
+}
+
+impl Setup {
+    pub fn of(options: &MountOptions, flags: MountFlags) -> Setup {
+        let processors = std::thread::available_parallelism().map_or(1, usize::from);
+        let [least, most] = DEFAULT_THREADS;
+        let threads = if options.threads == 0 { processors.clamp(least, most) } else { options.threads.min(THREADS_MAX) };
+        Setup { flags: flags.read_only_if(options.read_only), allow_other: options.allow_other, threads }
+    }
+
+    pub fn config(self) -> Config {
+        let mut config = Config::default();
+        config.n_threads = Some(self.threads);
+        config.acl = if self.allow_other { SessionACL::All } else { SessionACL::Owner };
+        config
+    }
+}
+
 /// A mounted volume. Dropping it without [`Mounted::unmount`] unmounts it by force.
 pub struct Mounted {
     point: PathBuf,
     connection: Connection,
     notifier: Notifier,
-    shared: Arc<Shared>,
+    /// The descriptor of the connection, which `notifier` keeps open.
+    pub(super) descriptor: RawFd,
+    pub(super) setup: Setup,
+    pub(super) shared: Arc<Shared>,
+    /// Locked during an unmount and during a takeover.
+    pub(super) exclusive: tokio::sync::Mutex<()>,
     queue: Arc<Queue>,
-    ended: watch::Receiver<bool>,
+    ended: watch::Sender<bool>,
     forwarding: tokio::task::JoinHandle<()>,
 }
 
@@ -110,10 +141,23 @@ pub fn mount_configured(
     let runtime = Handle::try_current().map_err(|_| MountError::NoRuntime)?;
     let point = check_directory(dir)?;
     check_device()?;
-    let shared = Shared::new(volume.clone(), runtime.clone(), settings);
+    let shared = Shared::new(volume.clone(), runtime, settings);
     // Subscribes before the first request, so that no change to data in the kernel's caches is missed.
     let invalidations = volume.subscribe();
-    let session = start_session(Adapter { shared: shared.clone() }, &point, &options, flags.read_only_if(options.read_only))?;
+    let setup = Setup::of(&options, flags);
+    let session = start_session(Adapter { shared: shared.clone() }, &point, &options.fsname, setup)?;
+    serve(shared, session, invalidations, point, setup)
+}
+
+/// Starts the threads and the tasks of a mount.
+pub(super) fn serve(
+    shared: Arc<Shared>,
+    session: Session<Adapter>,
+    invalidations: InvalidationStream,
+    point: PathBuf,
+    setup: Setup,
+) -> Result<Mounted, MountError> {
+    let (runtime, settings, descriptor) = (shared.runtime.clone(), shared.settings, session.as_fd().as_raw_fd());
     let thread = |source| MountError::Thread { source };
     let queue = Arc::new(Queue::default());
     notify::start(queue.clone(), session.notifier(), shared.kernel.clone(), Root(settings.root)).map_err(thread)?;
@@ -124,15 +168,15 @@ pub fn mount_configured(
     if let Err(error) = kernel::set_readahead(connection.number, READAHEAD_KIB) {
         tracing::debug!("the kernel reads ahead as it does by default: {error}");
     }
-    let (end, ended) = watch::channel(false);
-    let (serving, queue_of_session) = (shared.clone(), queue.clone());
+    let ended = watch::Sender::new(false);
+    let (serving, queue_of_session, end) = (shared.clone(), queue.clone(), EndsOnDrop(ended.clone()));
     let serve = move || {
         if let Err(error) = session.run() {
             tracing::warn!("the mount's session ended with an error: {error}");
         }
         serving.close();
         queue_of_session.close();
-        end.send_replace(true);
+        drop(end);
     };
     std::thread::Builder::new().name("farshore-fuse".into()).spawn(serve).map_err(thread)?;
     runtime.spawn(read::watch(Arc::downgrade(&shared)));
@@ -142,13 +186,24 @@ pub fn mount_configured(
     if settings.atime != AtimeMode::Noatime {
         runtime.spawn(atime::send(shared.clone()));
     }
-    let forward_to = queue.clone();
+    let (forward_to, of_mount) = (queue.clone(), shared.clone());
     let forwarding = runtime.spawn(async move {
+        of_mount.takeover.completed().await;
         loop {
             forward_to.push(invalidations.next().await);
         }
     });
-    Ok(Mounted { point, connection, notifier, shared, queue, ended, forwarding })
+    let exclusive = Default::default();
+    Ok(Mounted { point, connection, notifier, descriptor, setup, shared, exclusive, queue, ended, forwarding })
+}
+
+/// Says that the mount has ended, also if the thread of its session panics.
+struct EndsOnDrop(watch::Sender<bool>);
+
+impl Drop for EndsOnDrop {
+    fn drop(&mut self) {
+        self.0.send_replace(true);
+    }
 }
 
 /// Checks that a directory can be mounted on. Returns its path as the kernel shows it. It may be the empty root of another file
@@ -189,21 +244,11 @@ fn check_device() -> Result<(), MountError> {
     }
 }
 
-fn start_session(
-    adapter: Adapter,
-    point: &Path,
-    options: &MountOptions,
-    flags: MountFlags,
-) -> Result<Session<Adapter>, MountError> {
-    let mut config = Config::default();
-    let processors = std::thread::available_parallelism().map_or(1, usize::from);
-    let [least, most] = DEFAULT_THREADS;
-    config.n_threads = Some(if options.threads == 0 { processors.clamp(least, most) } else { options.threads.min(THREADS_MAX) });
-    config.clone_fd = true;
-    config.acl = if options.allow_other { SessionACL::All } else { SessionACL::Owner };
+fn start_session(adapter: Adapter, point: &Path, fsname: &str, setup: Setup) -> Result<Session<Adapter>, MountError> {
+    let mut config = setup.config();
     let refused = |source| MountError::Refused { dir: point.to_owned(), source };
     if kernel::is_root() {
-        let device = kernel::mount_as_root(point, &options.fsname, flags, options.allow_other).map_err(refused)?;
+        let device = kernel::mount_as_root(point, fsname, setup.flags, setup.allow_other).map_err(refused)?;
         let acl = config.acl;
         return Session::from_fd(adapter, device, acl, config).map_err(|source| {
             // The mount exists, but nothing serves it. Unmounts it, so that no dead mount is left.
@@ -215,11 +260,11 @@ fn start_session(
         return Err(MountError::NoHelper);
     }
     config.mount_options = vec![
-        MountOption::FSName(options.fsname.clone()),
+        MountOption::FSName(fsname.to_owned()),
         MountOption::Subtype(kernel::SUBTYPE.into()),
         MountOption::DefaultPermissions,
     ];
-    config.mount_options.extend(flags.for_helper());
+    config.mount_options.extend(setup.flags.for_helper());
     Session::new(adapter, point, &config).map_err(refused)
 }
 
@@ -231,8 +276,8 @@ impl Mounted {
 
     /// Waits until the mount has ended for any reason, and its open files were committed as far as possible.
     pub async fn wait(&self) {
-        // An error means that the session's thread is gone, so the mount has ended as well.
-        let _ = self.ended.clone().wait_for(|ended| *ended).await;
+        // It cannot fail, since `self` has a sender.
+        let _ = self.ended.subscribe().wait_for(|ended| *ended).await;
     }
 
     /// The number of the connection to the kernel, which is the minor number of the mount's device.
@@ -257,6 +302,7 @@ impl Mounted {
     /// Writes back mapped pages, commits open files, unmounts, and waits until the session has ended. Files that are still open
     /// below the mount then fail with an error, in every mount namespace. May be called more than once.
     pub async fn unmount(&self) {
+        let _exclusive = self.exclusive.lock().await;
         let _ = tokio::time::timeout(atime::LAST_WITHIN, self.shared.send_accesses()).await;
         if !self.shared.ending.is_disconnected() {
             self.commit().await;
@@ -280,6 +326,15 @@ impl Mounted {
     /// the data that has.
     pub fn loss(&self) -> Option<EndError> {
         self.shared.ending.loss()
+    }
+
+    /// Ends the mount in this process, and leaves it to another one.
+    pub(super) fn let_go(&self) {
+        self.shared.ending.let_go();
+        self.shared.close();
+        self.queue.close();
+        self.forwarding.abort();
+        self.ended.send_replace(true);
     }
 
     /// Commits as much as possible. The volume's shutdown stages the rest.
@@ -320,6 +375,9 @@ fn detach(point: &Path, connection: &Connection) -> io::Result<()> {
 
 impl Drop for Mounted {
     fn drop(&mut self) {
+        if self.shared.takeover.is_pending() {
+            return self.let_go();
+        }
         self.forwarding.abort();
         if !self.shared.ending.is_disconnected() {
             self.shared.close();

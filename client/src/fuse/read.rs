@@ -102,7 +102,9 @@ impl Shared {
     fn read_from_disk(self: &Arc<Self>, read: Read) {
         let (shared, file, offset, size) = (self.clone(), read.file.clone(), read.offset, read.size);
         let number = self.disk_reads.add(read, Instant::now());
+        let busy = self.takeover.busy.clone();
         self.runtime.spawn_blocking(move || {
+            let _busy = busy;
             BUFFER.with_borrow_mut(|buffer| {
                 let data = shared.volume.read_cached(&file.handle, offset, size, buffer, Pages::All);
                 match (shared.disk_reads.take(number), data) {

@@ -32,6 +32,10 @@ impl Removed {
         self.0.locked().get(&ino).cloned()
     }
 
+    pub fn all(&self) -> Vec<Attr> {
+        self.0.locked().values().cloned().collect()
+    }
+
     /// Changes attributes, but not the length, since the content is gone. Nobody but this mount sees the change.
     pub fn change(&self, ino: Ino, change: SetAttr) -> Option<Attr> {
         let mut removed = self.0.locked();

@@ -24,6 +24,7 @@ use super::profile::{self, Profile, Timing};
 use super::read::{PendingReads, Read};
 use super::removed::Removed;
 use super::settings::MountSettings;
+use super::takeover::Takeover;
 use crate::{FsError, FsErrorKind, Volume};
 use farshore_types::ErrorKind;
 use fuser::Errno;
@@ -63,6 +64,7 @@ pub(super) struct Shared {
     /// Set together with `attributes`.
     pub connection: OnceLock<Connection>,
     pub ending: Ending,
+    pub takeover: Takeover,
     closing: watch::Sender<bool>,
     permits: Semaphore,
     admitted: AtomicUsize,
@@ -164,6 +166,7 @@ impl Shared {
             attributes: OnceLock::new(),
             connection: OnceLock::new(),
             ending: Ending::default(),
+            takeover: Takeover::default(),
             closing: watch::Sender::new(false),
             permits: Semaphore::new(IN_FLIGHT_MAX),
             admitted: AtomicUsize::new(0),
@@ -180,6 +183,11 @@ impl Shared {
     pub async fn closed(&self) {
         // It cannot fail, since `self` has the sender.
         drop(self.closing.subscribe().wait_for(|closing| *closing).await);
+    }
+
+    /// The number of requests that run, or wait until they may.
+    pub fn admitted(&self) -> usize {
+        self.admitted.load(Ordering::Acquire)
     }
 
     /// Runs `work` and answers with `done`, or with the error. Never blocks.
@@ -236,7 +244,7 @@ impl Shared {
         let (shared, timing) = (self.clone(), Timing::keep());
         super::eager::spawn(&self.runtime, async move {
             Timing::finish(timing, std::pin::pin!(run(shared.clone(), reply))).await;
-            shared.admitted.fetch_sub(1, Ordering::Relaxed);
+            shared.admitted.fetch_sub(1, Ordering::Release);
         });
     }
 

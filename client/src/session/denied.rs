@@ -3,8 +3,7 @@
 
 use super::OpError;
 use super::driver::Driver;
-use farshore_types::{Access, Grant};
-use std::sync::atomic::Ordering;
+use farshore_types::{Grant, Locked};
 use std::time::Duration;
 
 /// Pause between two attempts with a token that was denied.
@@ -14,7 +13,7 @@ impl Driver {
     /// Adopts the access rights that a welcome grants.
     pub(super) fn granted(&mut self, grant: Grant) {
         (self.grant, self.is_denied) = (grant, false);
-        self.shared.only_appends.store(grant.access == Access::Append, Ordering::Release);
+        *self.shared.grant.locked() = grant;
     }
 
     /// Ends the session, and refuses all calls for a while.

@@ -14,6 +14,7 @@
 use super::discovery::PrimaryLeader;
 use super::link::{self, Finder, Link, LinkError, frame};
 use super::mirror::{Mirror, retirement};
+use super::takeover::{Step, Vacancy};
 use super::window::Window;
 use super::{Observer, OpRequest, OpWaiter, QueryAnswer, QueryRequest, Shared};
 use crate::backoff;
@@ -86,6 +87,8 @@ pub(super) enum End {
     Stale(String),
     /// The node is silent, and another one leads a newer epoch.
     Outranked(PrimaryLeader),
+    /// Connect again with the session of another process.
+    Vacated(oneshot::Sender<Vacancy>),
 }
 
 pub(crate) struct Driver {
@@ -107,7 +110,7 @@ pub(crate) struct Driver {
     pub(super) expired: bool,
     pub(super) epoch: EpochId,
     /// The index and the chain of the last welcome, which name its history within `epoch` (law 9).
-    welcomed_at: (u64, bytes::Bytes),
+    pub(super) welcomed_at: (u64, bytes::Bytes),
     /// The highest rank that this client has seen, in any history. A cluster with a lower one refuses it (law 9).
     pub(super) rank: Rank,
     /// The node that the session is sending its hello to; empty between attempts.
@@ -204,6 +207,9 @@ impl Driver {
                 End::SessionLost(reason) => self.lose_session(&reason),
                 End::Stale(reason) => self.leave_history(&reason),
                 End::Outranked(found) => self.switch_to(found),
+                End::Vacated(vacated) => {
+                    let Some(()) = self.adopt(vacated).await else { return };
+                }
             }
             // Avoids a tight loop with a node that accepts the session and drops it at once.
             short_lived = if connected.elapsed() < SHORT_LIVED { short_lived + 1 } else { 0 };
@@ -320,8 +326,16 @@ impl Driver {
             if shared.contact.sent_nothing_for_a_lease(now_us) {
                 return End::Broken("this client was silent for longer than a lease".to_owned());
             }
+            let takes_ops = match self.next_step() {
+                Step::Serve => true,
+                Step::Hold => false,
+                Step::Vacate(vacated) => {
+                    tokio::spawn(link::say_goodbye(link));
+                    return End::Vacated(vacated);
+                }
+            };
             let has_space = self.outbox.len() < OUTBOX_MAX;
-            let op_limit = if has_space { self.window.free_slots().min(BATCH_MAX) } else { 0 };
+            let op_limit = if has_space && takes_ops { self.window.free_slots().min(BATCH_MAX) } else { 0 };
             let query_limit = if has_space { QUERIES_MAX.saturating_sub(self.asked.len()).min(BATCH_MAX) } else { 0 };
             tokio::select! {
                 received = link.inbound.next() => match (received, boot_us()) {
@@ -372,8 +386,12 @@ impl Driver {
                 Some(()) = OptionFuture::from(self.close_at.map(sleep_until)), if has_space => self.send_closes(),
                 _ = check.tick() => discovery = self.is_node_silent().then(|| discovery.take().unwrap_or_else(|| self.discover(true))),
                 Some(found) = OptionFuture::from(discovery.as_mut()) => return End::Outranked(found),
+                () = shared.orders.changed.notified() => {}
                 () = &mut closed => break,
             }
+        }
+        if shared.orders.is_detached() {
+            return End::Closed;
         }
         // A command ends at its first failed upload, and the cluster must still hear of a conflict. A full stream drops the report.
         let renewal = self.config.reports.renewal();

@@ -15,12 +15,7 @@ impl Driver {
     pub(super) fn lose_session(&mut self, reason: &str) {
         tracing::warn!(volume = self.config.volume, reason, "the session ended; a new one is opened");
         let abandoned = self.window.abandon();
-        self.closes.clear();
-        self.shared.closing().clear();
-        self.session = link::new_session_id();
-        self.opened = false;
-        self.shared.generation.fetch_add(1, Ordering::AcqRel);
-        self.observer.session_lost();
+        self.next_generation();
         let history = self.shared.history.load(Ordering::Acquire);
         // An operation that was begun under a lock must not take effect after the lock has ended (law 33).
         let is_fenced = self.observer.is_fenced();
@@ -35,6 +30,16 @@ impl Driver {
                 let _ = waiter.answer.send(Err(OpError::SessionLost));
             }
         }
+    }
+
+    /// Forgets all that belongs to the ended session, except its operations.
+    pub(super) fn next_generation(&mut self) {
+        self.closes.clear();
+        self.shared.closing().clear();
+        self.session = link::new_session_id();
+        self.opened = false;
+        self.shared.generation.fetch_add(1, Ordering::AcqRel);
+        self.observer.session_lost();
     }
 
     /// Prepares a new session with a cluster whose history lacks something that this client has seen. The inode numbers that

@@ -20,24 +20,29 @@ mod ended;
 pub(crate) mod link;
 mod mirror;
 mod requests;
+#[cfg_attr(not(feature = "fuse"), allow(dead_code, reason = "only a mount is taken over"))]
+mod takeover;
 mod window;
 
 pub(crate) use contact::while_awake;
 pub(crate) use driver::SessionConfig;
 pub(crate) use mirror::Mirror;
+#[cfg(feature = "fuse")]
+pub(crate) use takeover::{PausedSession, SessionState, Vacancy};
 
 use crate::{ClientConfig, ConnectError};
 use clock::ClusterClock;
 use contact::Contact;
 use farshore_types::{
-    BlockKey, BucketId, ErrorKind, FIRST_VERSION, Ino, Locked, LogIndex, LogTime, Op, Query, QueryReply, Reply, VolumeRecord,
+    Access, BlockKey, BucketId, ErrorKind, FIRST_VERSION, Grant, Ino, Locked, LogIndex, LogTime, Op, Query, QueryReply, Reply,
+    VolumeRecord,
 };
 use farshore_wire::boot_us;
 use farshore_wire::v1;
 use futures::FutureExt;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
@@ -144,8 +149,9 @@ pub(crate) struct Shared {
     machine: AtomicU32,
     /// The bucket that a new session registers (law 12); `None` for a reader.
     bucket: Mutex<Option<BucketId>>,
-    /// Whether the token lets this client only append, as of the last welcome.
-    only_appends: AtomicBool,
+    /// The rights of the last welcome.
+    grant: Mutex<Grant>,
+    orders: takeover::Orders,
 }
 
 impl Shared {
@@ -230,7 +236,8 @@ impl Session {
             highest_index: AtomicU64::new(0),
             machine: AtomicU32::new(0),
             bucket: config.info.bucket.into(),
-            only_appends: AtomicBool::new(false),
+            grant: Mutex::new(Grant::ALL),
+            orders: Default::default(),
         });
         let driver = driver::Driver::new(config, observer, shared.clone(), ops_rx, queries_rx, fallbacks_rx, closed_rx);
         tokio::spawn(driver.run());
@@ -319,7 +326,7 @@ impl Session {
 
     /// Whether the token forbids overwriting file content, even with the same bytes.
     pub(crate) fn only_appends(&self) -> bool {
-        self.shared.only_appends.load(Ordering::Acquire)
+        self.shared.grant.locked().access == Access::Append
     }
 
     /// Sets the bucket that later sessions register. The current session must register it with [`Op::UseBucket`].

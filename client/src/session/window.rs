@@ -42,7 +42,12 @@ pub(super) struct Window<W> {
 
 impl<W> Window<W> {
     pub fn new() -> Window<W> {
-        Window { next: 1, unanswered: BTreeMap::new(), unapplied: None }
+        Window::after(0)
+    }
+
+    /// The window of a session whose sequences up to `last` are all answered.
+    pub fn after(last: u64) -> Window<W> {
+        Window { next: last + 1, unanswered: BTreeMap::new(), unapplied: None }
     }
 
     /// All sequences up to this one (inclusive) are answered.

@@ -95,6 +95,8 @@ pub(super) struct Creations {
     numbers: tokio::sync::Mutex<Numbers>,
     /// Locked while creations are passed to the session, which keeps them in order.
     sending: tokio::sync::Mutex<()>,
+    /// Locked while recalled leases are on their way into the session's queue.
+    releasing: tokio::sync::Mutex<()>,
     /// Signals that a creation waits to be sent.
     waits: Notify,
 }
@@ -151,8 +153,8 @@ impl Creation {
 
 impl Creations {
     pub fn new(session: Arc<Session>, caches: Arc<CacheObserver>, call_timeout: Duration) -> Arc<Creations> {
-        let (pending, numbers, sending, waits) = Default::default();
-        Arc::new(Creations { session, caches, call_timeout, pending, numbers, sending, waits })
+        let (pending, numbers, sending, releasing, waits) = Default::default();
+        Arc::new(Creations { session, caches, call_timeout, pending, numbers, sending, releasing, waits })
     }
 
     fn pending(&self) -> MutexGuard<'_, BTreeMap<Ino, Arc<Creation>>> {
@@ -364,6 +366,7 @@ impl Creations {
     /// Sends all creations, and then the release of the recalled leases. The client creates nothing more under a lease
     /// once it is in this list. Does not wait for the answers, so that the next recall is handled at once.
     async fn release_leases(self: &Arc<Self>) -> Result<(), OpError> {
+        let _releasing = self.releasing.lock().await;
         let generation = self.session.generation();
         let dirs = self.caches.metadata.take_recalled(cache_time(&self.session));
         let mut sent = 0;
@@ -379,6 +382,13 @@ impl Creations {
         .await;
         self.caches.metadata.put_back(&dirs[sent..]);
         done
+    }
+
+    /// Returns when the releases of all leases are in the session's queue.
+    #[cfg(feature = "fuse")]
+    pub async fn release_all_leases(self: &Arc<Self>) -> Result<(), OpError> {
+        self.caches.metadata.recall_all();
+        self.release_leases().await
     }
 }
 

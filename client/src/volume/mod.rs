@@ -10,6 +10,7 @@
 //! `recover` uploads what an earlier client could not, and `home` changes the first bucket. `merging` merges extents, and salvages
 //! slices that no bucket has. `sources` reads the bytes of such slices from older ones.
 //! `locks` has the locks on files, and `appends` the writes at the end of a file. `xattrs` has extended attributes and flags.
+//! `takeover` passes the session and the open files to another process.
 
 mod appends;
 mod at_once;
@@ -34,6 +35,8 @@ mod sources;
 mod stall_monitor;
 mod stranded;
 mod table;
+#[cfg(feature = "fuse")]
+mod takeover;
 mod unnamed;
 mod xattrs;
 
@@ -46,6 +49,8 @@ pub use files::{FileHandle, OpenFlags};
 pub(crate) use locks::LockOutcome;
 pub use namespace::StatFs;
 pub use recover::Recovered;
+#[cfg(feature = "fuse")]
+pub(crate) use takeover::{Adoption, VolumeState};
 pub(crate) use xattrs::Permissions;
 
 use crate::config::ClientConfig;

@@ -54,6 +54,7 @@ mod set_id;
 mod small_writes;
 mod snapshots;
 mod space;
+mod takeover;
 mod timeouts;
 mod waits;
 mod warmup;

@@ -62,6 +62,9 @@ pub struct Args {
     /// Run in the background; the command returns once the directory is mounted
     #[arg(long, visible_alias = "background-mount", short = 'd')]
     pub background: bool,
+    /// If a volume is mounted there already, replace its process without a failed call, as for an upgrade
+    #[arg(long)]
+    pub takeover: bool,
     /// Log to this file once the directory is mounted [default: stderr; in the background a file that the command names]
     #[arg(long, value_name = "FILE")]
     pub log: Option<PathBuf>,

@@ -4,6 +4,7 @@ mod args;
 mod background;
 mod config;
 mod point;
+mod takeover;
 mod tuning;
 
 pub use args::Args;
@@ -24,6 +25,7 @@ use point::{check_outside, clear_mount_point, is_served};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::sync::Arc;
+use takeover::Running;
 
 pub async fn run(args: Args) -> Done {
     let dir = &args.dir_to_mount_on;
@@ -31,7 +33,8 @@ pub async fn run(args: Args) -> Done {
         return remount::run(dir, args.flags(), &fstab::given(&[])).await;
     }
     let (world, name) = args.world.location().of_client(&args.volume, DEFAULT_CALL_TIMEOUT).await?;
-    match clear_mount_point(&world, dir) {
+    let running = if args.takeover { Running::on(&world, dir).await? } else { None };
+    match running.as_ref().map_or_else(|| clear_mount_point(&world, dir), |_| Ok(())) {
         // `mount -a` does not recognise a mount whose source is spelled otherwise than in /etc/fstab.
         Err(_) if fstab::is_helper() && is_served(&world, dir, &name) => return Ok(EXIT_DONE),
         cleared => cleared?,
@@ -47,13 +50,13 @@ pub async fn run(args: Args) -> Done {
     }
     let log =
         args.log.as_deref().map(|path| log_file::Log::open(path).map_err(|error| io_error("write", path, &error))).transpose()?;
-    args.metrics.serve().await?;
+    args.metrics.serve_after(running.as_ref().map(Running::options).unwrap_or_default()).await?;
     let mut ended = std::pin::pin!(shutdown::requested());
     let (volume, subdir, settings) = tokio::select! {
-        connected = connect_with_session(config, &args) => connected?,
+        connected = connect_with_session(config, &args, running.is_some()) => connected?,
         () = &mut ended => return Err(CliError::failed("stopped before the volume was mounted", "")),
     };
-    let mounted = match attach(&volume, &name, &args, settings) {
+    let mounted = match attach(&volume, &name, &args, settings, running.as_ref()).await {
         Ok(mounted) => Arc::new(mounted),
         Err(error) => {
             let _ = volume.shutdown().await;
@@ -62,9 +65,17 @@ pub async fn run(args: Args) -> Done {
     };
     let socket = Socket::open(mounted.clone(), Description::of(&volume, subdir.is_some(), given), subdir);
     let registered = mounts::register(&world.dir, mounted.point());
-    if let Some(Err(error)) = at_boot.map(|options| fstab::update(&args.volume, mounted.point(), &options)) {
-        let _ = end(&mounted, &volume).await;
-        return Err(error);
+    match at_boot.map(|options| fstab::update(&args.volume, mounted.point(), &options)) {
+        // Programs use a mount that was taken over.
+        Some(Err(error)) if running.is_some() => note(&format!("note: the mount goes on, but {}", error.what)),
+        Some(Err(error)) => {
+            let _ = end(&mounted, &volume).await;
+            return Err(error);
+        }
+        Some(Ok(_)) | None => {}
+    }
+    if running.is_some() {
+        socket.bound().await;
     }
     note_other_users(&args);
     try_print(&mounted_message(&args.volume, mounted.point(), ""));
@@ -83,8 +94,14 @@ pub async fn run(args: Args) -> Done {
     done
 }
 
-/// Mounts the volume on its directory.
-fn attach(volume: &Arc<Volume>, name: &str, args: &Args, settings: MountSettings) -> Result<Mounted, CliError> {
+/// Mounts the volume on its directory, or takes over the mount that runs there.
+async fn attach(
+    volume: &Arc<Volume>,
+    name: &str,
+    args: &Args,
+    settings: MountSettings,
+    running: Option<&Running>,
+) -> Result<Mounted, CliError> {
     let dir = &args.dir_to_mount_on;
     if !dir.try_exists().unwrap_or(true) {
         std::fs::create_dir_all(dir).map_err(|error| io_error("make the directory", dir, &error))?;
@@ -93,12 +110,15 @@ fn attach(volume: &Arc<Volume>, name: &str, args: &Args, settings: MountSettings
     let is_listed = (fstab::is_helper() || args.update_fstab) && (mounting::user() == ROOT || !args.volume.contains(','));
     let fsname = if is_listed { args.volume.clone() } else { fsname(name) };
     let options = MountOptions { read_only: volume.is_read_only(), allow_other: args.allow_other, threads: 0, fsname };
-    let mounted = fuse::mount_configured(volume.clone(), dir, options, args.flags(), settings);
+    let mounted = match running {
+        Some(running) => running.take_over(volume.clone(), options, args.flags(), settings).await,
+        None => fuse::mount_configured(volume.clone(), dir, options, args.flags(), settings).map_err(|error| error.to_string()),
+    };
     if fstab::is_helper() {
         // SAFETY: setsid takes no arguments. See `background` for why it comes only now.
         unsafe { libc::setsid() };
     }
-    mounted.map_err(|error| CliError::failed(error.to_string(), ""))
+    mounted.map_err(|what| CliError::failed(what, ""))
 }
 
 /// Unmounts and ends the session. Succeeds only if everything that programs have written is committed.
@@ -123,10 +143,11 @@ fn note_other_users(args: &Args) {
 async fn connect_with_session(
     config: ClientConfig,
     args: &Args,
+    is_takeover: bool,
 ) -> Result<(Arc<Volume>, Option<Subdir>, MountSettings), CliError> {
     mounting::bucket::check_keys(&config).await?;
     let volume = connect::connect_with(&crate::terminal::context(false), config, args.tuning.limits()).await?;
-    match find_root(&volume, args).await {
+    match find_root(&volume, args, is_takeover).await {
         Ok((subdir, settings)) => Ok((volume, subdir, settings)),
         Err(error) => {
             let _ = volume.shutdown().await;
@@ -136,12 +157,12 @@ async fn connect_with_session(
 }
 
 /// Finds the directory that the mount is to show, and completes the settings with it.
-async fn find_root(volume: &Arc<Volume>, args: &Args) -> Result<(Option<Subdir>, MountSettings), CliError> {
+async fn find_root(volume: &Arc<Volume>, args: &Args, is_takeover: bool) -> Result<(Option<Subdir>, MountSettings), CliError> {
     let unread = |error| CliError::failed(format!("cannot read the root directory: {error}"), "see `farshore status`");
     volume.getattr(Ino::ROOT).await.map_err(unread)?;
     let mut settings = args.tuning.settings(volume, args.flags())?;
     let Some(path) = &args.subdir else { return Ok((None, settings)) };
-    let subdir = Subdir::find(volume, path, settings.root_squash).await?;
+    let subdir = Subdir::find(volume, path, settings.root_squash, is_takeover).await?;
     settings.root = subdir.ino;
     Ok((Some(subdir), settings))
 }

@@ -14,7 +14,9 @@ pub(super) fn clear_mount_point(world: &Deployment, dir: &Path) -> Result<(), Cl
     let Some(point) = fuse::mount_point(dir).ok().filter(|point| fuse::is_mounted(point)) else { return Ok(()) };
     let shown = quoted(point.as_os_str().as_bytes());
     if lives(world, &point) {
-        let mend = format!("unmount it first with `farshore umount {shown}`, or name another directory");
+        let mend = format!(
+            "unmount it first with `farshore umount {shown}`, or name another directory; --takeover replaces its process"
+        );
         return Err(CliError::failed(format!("a volume is mounted on {shown} already"), mend));
     }
     fuse::unmount_dir(&point, true).map_err(|error| CliError::failed(error.to_string(), ""))?;
@@ -23,7 +25,7 @@ pub(super) fn clear_mount_point(world: &Deployment, dir: &Path) -> Result<(), Cl
 }
 
 /// Whether the process of the mount on `point` runs. A mount that has a record is not touched, because it may hang.
-fn lives(world: &Deployment, point: &Path) -> bool {
+pub(super) fn lives(world: &Deployment, point: &Path) -> bool {
     mounts::live(&world.dir).iter().any(|mount| mount.point == point) || !fuse::is_dead(point)
 }
 

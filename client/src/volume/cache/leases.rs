@@ -53,6 +53,18 @@ fn needs_cluster(dir: &Attr) -> bool {
     dir.flags.has_any(InodeFlags::DEFAULT_ACL.with(InodeFlags::IMMUTABLE))
 }
 
+#[cfg(feature = "fuse")]
+impl super::MetadataCache {
+    /// Treats all leases as recalled.
+    pub fn recall_all(&self) {
+        let mut state = self.state();
+        while !state.leases.order.is_empty() {
+            state.leases.recall_oldest();
+        }
+        self.recalled.notify_one();
+    }
+}
+
 impl Leases {
     /// Records the lease on a directory that this client has created. Returns whether there is a lease to release.
     pub fn granted(&mut self, dir: &Attr, parent: Ino, name: &[u8], now: Instant) -> bool {

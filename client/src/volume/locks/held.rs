@@ -82,6 +82,8 @@ pub(crate) struct LockedFiles {
     is_fenced: AtomicBool,
     /// Signals that messages of the cluster may have been lost, so that all waiting requests are repeated.
     pub reconnected: Notify,
+    /// Each request that runs or waits holds a clone.
+    pub requests: Arc<()>,
 }
 
 impl LockedFiles {

@@ -7,8 +7,12 @@
 
 mod held;
 mod request;
+#[cfg(feature = "fuse")]
+mod takeover;
 
 pub(super) use held::{InodeLocks, LockedFiles};
+#[cfg(feature = "fuse")]
+pub(super) use takeover::LocksState;
 
 use super::Volume;
 use super::files::FileHandle;
@@ -106,6 +110,7 @@ impl Volume {
             inode: handle.inode().clone(),
             handle: handle.id(),
             is_read_only: self.is_read_only(),
+            _running: self.open.locked.requests.clone(),
         };
         let ((sender, answer), (queues, queued)) = (oneshot::channel(), watch::channel(false));
         if action == LockAction::Unlock {

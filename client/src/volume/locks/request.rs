@@ -30,6 +30,7 @@ pub(super) struct LockRequest {
     /// The id of the handle through which the request came.
     pub handle: usize,
     pub is_read_only: bool,
+    pub _running: Arc<()>,
 }
 
 impl LockRequest {

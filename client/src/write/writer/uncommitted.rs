@@ -71,6 +71,12 @@ impl Writer {
         self.lock().pending.is_empty()
     }
 
+    /// Whether a change was discarded, and no caller has received the error yet.
+    #[cfg(feature = "fuse")]
+    pub fn has_lost(&self) -> bool {
+        self.lock().lost.is_some()
+    }
+
     /// Bytes that are not committed.
     pub fn uncommitted_bytes(&self) -> u64 {
         self.lock().pending.slices().map(|slice| u64::from(slice.length())).sum()

@@ -1,0 +1,138 @@
+//! Passes a volume's session and open files to another process (decision 0114).
+//!
+//! No written data and no lease on a directory passes: the old process commits the one and releases the other first. Caches do not pass
+//! either, since invalidations are lost between the two connections (law 29).
+
+use super::Volume;
+use super::attributes::commit_in_background;
+use super::files::{FileHandle, OpenFlags};
+use super::locks::LocksState;
+use super::table::OpenInode;
+use crate::error::FsError;
+use crate::session::{PausedSession, SessionState, Vacancy};
+use farshore_types::{Attr, Ino};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::Arc;
+
+/// The history of a handle that is stale already. Histories are counted from 1.
+const NO_HISTORY: u64 = 0;
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct VolumeState {
+    session: SessionState,
+    handles: Vec<HandleState>,
+    /// The inodes of the handles that are not stale.
+    inodes: Vec<InodeState>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct HandleState {
+    number: u64,
+    ino: Ino,
+    read: bool,
+    write: bool,
+    append: bool,
+    keep_set_id: bool,
+    is_stale: bool,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct InodeState {
+    ino: Ino,
+    /// The last known attributes.
+    attr: Option<Attr>,
+    /// Whether a change was discarded, and no program has got the error yet.
+    has_lost_change: bool,
+    locks: Option<LocksState>,
+}
+
+/// A volume that has another process's open files, and does not use that process's session yet.
+pub(crate) struct Adoption {
+    vacancy: Vacancy,
+    session: SessionState,
+}
+
+impl Adoption {
+    /// Connects with the session. The other process must have disconnected.
+    pub fn complete(self) {
+        // An error means that the volume was shut down.
+        let _ = self.vacancy.send(self.session);
+    }
+}
+
+impl Volume {
+    /// Commits all changes. Errors are kept for the programs that made them, and the commits go on if the caller gives up.
+    pub(crate) async fn commit_for_writers(&self) {
+        let commit = |inode: Arc<OpenInode>| {
+            let session = self.session.clone();
+            tokio::spawn(async move { commit_in_background(&inode, &session).await })
+        };
+        let commits: Vec<_> = self.open.dirty().into_iter().map(commit).collect();
+        futures::future::join_all(commits).await;
+        // The inode keeps the error of its creation.
+        let _ = self.creations.wait_all().await;
+    }
+
+    /// Commits, pauses the session, and describes these numbered handles. No call on the volume may run, and the locks must be frozen.
+    /// The error says what keeps the state from being passed on.
+    pub(crate) async fn pause(&self, handles: &[(u64, FileHandle)]) -> Result<(PausedSession<'_>, VolumeState), String> {
+        self.commit_for_writers().await;
+        self.creations.release_all_leases().await.map_err(|error| format!("its leases cannot be released: {error}"))?;
+        let (paused, session) = self.session.pause().await.map_err(|error| error.to_string())?;
+        if let Some(inode) = self.open.dirty().into_iter().find(|inode| !inode.is_clean()) {
+            return Err(format!("changes of inode {} cannot be committed; see the mount's log", inode.ino));
+        }
+        let numbers: HashMap<usize, u64> = handles.iter().map(|(number, handle)| (handle.id(), *number)).collect();
+        let (mut states, mut inodes) = (Vec::new(), BTreeMap::new());
+        for (number, handle) in handles {
+            let (ino, inode, OpenFlags { read, write, append, keep_set_id, .. }) = (handle.ino(), handle.inode(), handle.flags());
+            if inode.has_lost_locks() {
+                return Err(format!("a program has lost its lock on inode {ino}, and must close that file first"));
+            }
+            let is_stale = self.valid(handle).is_err() || inode.wait_created().await.is_err();
+            states.push(HandleState { number: *number, ino, read, write, append, keep_set_id, is_stale });
+            if !is_stale {
+                inodes.entry(ino).or_insert_with(|| InodeState {
+                    ino,
+                    attr: self.cache().last_known(ino),
+                    has_lost_change: inode.writer.has_lost(),
+                    locks: inode.locks_state(&numbers),
+                });
+            }
+        }
+        Ok((paused, VolumeState { session, handles: states, inodes: inodes.into_values().collect() }))
+    }
+
+    /// Ends this volume's own session, and opens the handles of another process, which it returns by their numbers. Nothing may be open
+    /// here. If the adoption is dropped, the volume can only be shut down.
+    pub(crate) async fn adopt(&self, state: VolumeState) -> Result<(Adoption, HashMap<u64, FileHandle>), FsError> {
+        let vacancy = self.session.vacate().await.map_err(|error| FsError::of_op(error, "end this process's own session"))?;
+        let open = |state: &HandleState| {
+            let HandleState { number, ino, read, write, append, keep_set_id, is_stale } = *state;
+            let history = if is_stale { NO_HISTORY } else { self.session.count_open(ino) };
+            let flags = OpenFlags { read, write, append, truncate: false, keep_set_id };
+            (number, FileHandle::new(self.open.enter(ino), flags, history))
+        };
+        // A stale handle shares no inode with a valid one of the same number (law 9).
+        let mut handles: HashMap<u64, FileHandle> = state.handles.iter().filter(|handle| handle.is_stale).map(open).collect();
+        let stale: HashSet<Ino> = handles.values().map(FileHandle::ino).collect();
+        self.open.strand(|inode| stale.contains(&inode.ino));
+        handles.extend(state.handles.iter().filter(|handle| !handle.is_stale).map(open));
+        for InodeState { ino, attr, has_lost_change, locks } in state.inodes {
+            let Some(inode) = self.open.get(ino) else { continue };
+            if let Some(attr) = attr {
+                let version = attr.version;
+                self.cache().answered(&(attr, version), self.cache().seq(), self.cache_time());
+                self.cache().discard(ino);
+            }
+            if has_lost_change {
+                inode.writer.lose(FsError::io(format!("a change of inode {ino} was discarded before a takeover")));
+            }
+            if let Some(locks) = locks {
+                self.adopt_locks(&inode, locks, &handles);
+            }
+        }
+        Ok((Adoption { vacancy, session: state.session }, handles))
+    }
+}
