@@ -262,6 +262,14 @@ impl StallMonitor {
         }
     }
 
+    /// Brings the cluster's reports of staged data up to date, because no later process knows of them. Everything else is committed.
+    #[cfg(feature = "fuse")]
+    pub async fn settle(&self) {
+        let _no_check_runs = self.has_left.lock().await;
+        self.stage_stranded().await;
+        self.clear().await;
+    }
+
     /// Runs one step of the shutdown to completion. Returns `None` if written data stops making progress.
     pub async fn while_moving<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         let since = *self.stopping.get_or_init(Instant::now);

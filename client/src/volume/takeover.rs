@@ -78,11 +78,12 @@ impl Volume {
     /// The error says what keeps the state from being passed on.
     pub(crate) async fn pause(&self, handles: &[(u64, FileHandle)]) -> Result<(PausedSession<'_>, VolumeState), String> {
         self.commit_for_writers().await;
-        self.creations.release_all_leases().await.map_err(|error| format!("its leases cannot be released: {error}"))?;
-        let (paused, session) = self.session.pause().await.map_err(|error| error.to_string())?;
         if let Some(inode) = self.open.dirty().into_iter().find(|inode| !inode.is_clean()) {
             return Err(format!("changes of inode {} cannot be committed; see the mount's log", inode.ino));
         }
+        self.stall_monitor.settle().await;
+        self.creations.release_all_leases().await.map_err(|error| format!("its leases cannot be released: {error}"))?;
+        let (paused, session) = self.session.pause().await.map_err(|error| error.to_string())?;
         let numbers: HashMap<usize, u64> = handles.iter().map(|(number, handle)| (handle.id(), *number)).collect();
         let (mut states, mut inodes) = (Vec::new(), BTreeMap::new());
         for (number, handle) in handles {
