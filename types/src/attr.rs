@@ -154,6 +154,12 @@ impl Attr {
         self.size.saturating_sub(self.holes)
     }
 
+    /// A mode that allows no more than the inode does, for use without its ACL. The group's bits of an inode with an ACL are the mask,
+    /// and its entries may shut users out, so only the owner keeps permissions then.
+    pub fn mode_without_acl(&self) -> u16 {
+        if self.flags.has_any(InodeFlags::ACCESS_ACL) { self.mode & !0o077 } else { self.mode }
+    }
+
     /// Attributes with one link and zero in every other field.
     pub fn zero(ino: Ino, kind: NodeKind) -> Attr {
         let time = Timestamp::default();

@@ -36,10 +36,7 @@ impl Capabilities {
 
     fn downgrade_attr(self, attr: &mut Attr) {
         if self.version < FLAGS_SINCE {
-            // The client checks only the mode, which may allow more than the ACL does. So it lets only the owner in.
-            if attr.flags.has_any(InodeFlags::ACCESS_ACL) {
-                attr.mode &= !0o077;
-            }
+            attr.mode = attr.mode_without_acl();
             attr.flags = InodeFlags::NONE;
             attr.holes = 0;
             attr.btime = None;

@@ -13,7 +13,7 @@ use super::namespace::unexpected;
 use crate::error::FsError;
 use crate::invalidation::Invalidation;
 use crate::session::{Observer, OpError};
-use crate::staged::{self, Directory, FileRecord, Rest, STRANDED, Sent, StagedFile, on, plan};
+use crate::staged::{self, Directory, FileRecord, Rest, STRANDED, Sent, StagedFile, UNMATCHED, on, plan};
 use crate::{OpenFlags, backoff};
 use bytes::Bytes;
 use farshore_types::{
@@ -256,6 +256,10 @@ impl Volume {
                 Ok((Reply::Attr(attr), _)) => file.record.version = attr.version,
                 Ok((other, _)) => return Err(unexpected(&other, format!("commit staged data of {ino}"))),
                 Err(OpError::SessionLost | OpError::Refused(ErrorKind::Changed | ErrorKind::Stale)) => return Ok(false),
+                Err(OpError::Refused(ErrorKind::Protected)) => {
+                    file.record.version = UNMATCHED;
+                    return Ok(false);
+                }
                 Err(OpError::Refused(ErrorKind::SliceOfOlderEpoch | ErrorKind::SliceConflict)) => {
                     self.uploads.discard_ids().await;
                     return Ok(false);
@@ -297,7 +301,8 @@ impl Volume {
             Err(error) if !error.is(ErrorKind::NotFound) => return Err(error),
             _ => {}
         }
-        let (handle, _) = self.create(parent, part.as_bytes(), attr.mode, (attr.uid, attr.gid), OpenFlags::READ_WRITE).await?;
+        let mode = attr.mode_without_acl();
+        let (handle, _) = self.create(parent, part.as_bytes(), mode, (attr.uid, attr.gid), OpenFlags::READ_WRITE).await?;
         for serial in file.slices.keys().copied().collect::<Vec<_>>() {
             if let Some((record, data)) = read(directory, &mut file, serial).await? {
                 let offset = u64::from(record.chunk) * farshore_types::CHUNK_SIZE + u64::from(record.position);
@@ -317,8 +322,8 @@ impl Volume {
         Ok(copy)
     }
 
-    /// The directory for a conflict copy, and the name of the file as text: where the file is, or was. If that directory is gone, the
-    /// next one above it.
+    /// The directory for a conflict copy, and the name of the file as text: where the file is, or was. If that directory is gone, or
+    /// its flags would refuse the copy's rename, the next one above it.
     async fn conflict_location(&self, file: &FileRecord) -> Result<(Ino, String), FsError> {
         let path = self.path_of(file.ino).await?.or_else(|| file.path.clone());
         let (above, name) = path.as_deref().and_then(|path| path.rsplit_once('/')).unwrap_or_default();
@@ -330,25 +335,30 @@ impl Volume {
         // A path is text, and none is found in very large directories. The number of the directory leads to it in any case.
         let present = self.parent(file.ino).await.ok();
         match present.or(file.parent) {
-            Some(parent) if self.is_directory(parent).await? => Ok((parent, name)),
+            Some(parent) if self.takes_copies(parent).await? => Ok((parent, name)),
             _ => Ok((self.nearest_directory(above).await?, name)),
         }
     }
 
-    async fn is_directory(&self, ino: Ino) -> Result<bool, FsError> {
+    async fn takes_copies(&self, ino: Ino) -> Result<bool, FsError> {
         match self.ask_attr(Query::GetAttr { ino }, || format!("attributes of {ino}")).await {
-            Ok(attr) => Ok(attr.kind == NodeKind::Directory && attr.nlink > 0),
+            Ok(attr) => Ok(attr.kind == NodeKind::Directory && attr.nlink > 0 && attr.flags.protections().is_empty()),
             Err(error) if error.is(ErrorKind::Stale) => Ok(false),
             Err(error) => Err(error),
         }
     }
 
-    /// The deepest directory on a path that still exists.
+    /// The deepest directory on a path that still exists, and is neither immutable nor append-only.
     async fn nearest_directory(&self, path: &str) -> Result<Ino, FsError> {
-        let mut found = Ino::ROOT;
+        let (mut here, mut found) = (Ino::ROOT, Ino::ROOT);
         for part in path.split('/').filter(|part| !part.is_empty()) {
-            match self.lookup(found, part.as_bytes()).await {
-                Ok(attr) if attr.kind == NodeKind::Directory => found = attr.ino,
+            match self.lookup(here, part.as_bytes()).await {
+                Ok(attr) if attr.kind == NodeKind::Directory => {
+                    here = attr.ino;
+                    if attr.flags.protections().is_empty() {
+                        found = here;
+                    }
+                }
                 Ok(_) => break,
                 Err(error) if error.is(ErrorKind::NotFound) => break,
                 Err(error) => return Err(error),

@@ -219,7 +219,8 @@ impl StallMonitor {
         let (modified, _) = inode.writer.modified();
         // A stranded writer's record must not pass for one of the present history.
         let failovers = if inode.writer.is_stranded() { 0 } else { failovers };
-        let Attr { version, mode, uid, gid, .. } = attr;
+        let Attr { version, uid, gid, .. } = attr;
+        let mode = attr.mode_without_acl();
         // The next client must not put such data into the file: the lock will be gone (law 33), or it would overwrite other appends.
         let is_unsafe_later = self.open.locked.has_exclusive() || inode.writer.is_displaced(attr.size);
         let version = if is_unsafe_later { UNMATCHED } else { version };

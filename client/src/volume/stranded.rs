@@ -71,7 +71,8 @@ impl StrandedQueue {
 impl Batch {
     async fn stage(&mut self, uploads: &Uploads, session: &Session) -> io::Result<()> {
         let end = Instant::now() + ANSWER_WITHIN;
-        while let Some((inode, Attr { ino, mode, uid, gid, .. })) = self.files.last().cloned() {
+        while let Some((inode, attr)) = self.files.last().cloned() {
+            let (ino, mode, uid, gid) = (attr.ino, attr.mode_without_acl(), attr.uid, attr.gid);
             let path = match timeout_at(end, session.query(Query::PathOf { ino })).await {
                 Ok(Ok(QueryReply::Path(path))) => path,
                 _ => None,

@@ -4,7 +4,8 @@ use crate::server::BLOCK;
 use crate::world::*;
 use bytes::Bytes;
 use farshore_client::{ClientConfig, Durable, HARD, SetAttr, Volume, list_staged};
-use farshore_types::{Control, Ino, NewNode, Query, QueryReply, RenameMode, SharedBody};
+use farshore_types::xattr::ACCESS_ACL;
+use farshore_types::{Acl, AclTag, Control, Ino, InodeFlags, NewNode, Query, QueryReply, RenameMode, SharedBody, XattrMode};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -306,4 +307,26 @@ async fn a_new_file_that_the_cluster_never_heard_of_is_copied_into_its_directory
     let ino = next.lookup(dir, &copy.as_bytes()["/dir/".len()..]).await.unwrap().ino;
     let (copied, _) = next.open(ino, READ_WRITE).await.unwrap();
     assert!(next.read(&copied, 0, 2000).await.unwrap() == data);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn data_that_flags_refuse_becomes_a_conflict_copy_which_allows_no_more_than_the_acl() {
+    let world = World::start().await;
+    let (volume, other) = (client(&world).await, world.client("us-east").await);
+    let dir = volume.make(Ino::ROOT, b"logs", NewNode::Directory, 0o755, 0, 0).await.unwrap().ino;
+    let (handle, _) = volume.create(dir, b"a", 0o600, (0, 0), READ_WRITE).await.unwrap();
+    let acl =
+        Acl::new([(AclTag::Owner, 6), (AclTag::User(7), 6), (AclTag::OwningGroup, 0), (AclTag::Mask, 6), (AclTag::Other, 0)]);
+    assert_eq!(volume.set_xattr(handle.ino(), ACCESS_ACL, &acl.unwrap().to_bytes(), XattrMode::Set).await.unwrap().mode, 0o660);
+    other.set_flags(handle.ino(), InodeFlags::IMMUTABLE).await.unwrap();
+    other.set_flags(dir, InodeFlags::APPEND_ONLY).await.unwrap();
+    world.break_bucket("us-east");
+    volume.write(&handle, 0, Bytes::from_static(b"data")).await.unwrap();
+    volume.shutdown().await.unwrap_err();
+    world.mend_bucket("us-east");
+    let conflicts = world.client("us-east").await.upload_staged(&world.cache_dir()).await.unwrap().conflicts;
+    let [copy] = conflicts.as_slice() else { panic!("{conflicts:?}") };
+    let name = copy.strip_prefix('/').unwrap();
+    assert_eq!(other.lookup(Ino::ROOT, name.as_bytes()).await.unwrap().mode, 0o600, "the owning group had no access");
+    assert_eq!(read_all(&other, name).await, b"data");
 }
