@@ -122,6 +122,11 @@ impl File {
                 volume.release(open.handle.clone()).await
             }
             Err(open) if open.handle.flags().write => volume.flush(&open.handle).await,
+            Ok(mut open) if volume.has_locks(open.handle.ino()) => {
+                open.is_released = true;
+                volume.release_reader(open.handle.clone()).await;
+                Ok(())
+            }
             // A reader has nothing to report, and its drop releases it.
             _ => Ok(()),
         }

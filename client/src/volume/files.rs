@@ -72,6 +72,11 @@ impl FileHandle {
         Arc::as_ptr(&self.0) as usize
     }
 
+    /// Whether the handle has ended, or is ending.
+    pub(super) fn is_released(&self) -> bool {
+        self.0.released.load(Ordering::Acquire)
+    }
+
     pub(super) fn inode(&self) -> &Arc<OpenInode> {
         &self.0.inode
     }

@@ -161,3 +161,29 @@ async fn law_10_an_append_whose_answer_is_lost_with_the_session_is_there_once() 
     }
     assert_eq!(fs.read("log").await.unwrap(), b"first,2,the third and longest");
 }
+
+/// On one thread, tasks run in the order in which they were spawned.
+#[tokio::test]
+async fn law_33_the_end_of_a_handle_releases_no_lock_of_another_handle_and_leaves_none_of_its_own() {
+    let world = World::start().await;
+    let (state, volume) = (&world.cluster.state, world.client("us-east").await);
+    let (first, second, third) = (create(&volume, "a").await, open(&volume, "a").await, open(&volume, "a").await);
+    let (ino, lock) = (first.ino(), FileLock::whole(LockFamily::Record, 1));
+    volume.lock(&first, lock).await.unwrap();
+    let (taken, released) = tokio::join!(biased; volume.lock(&second, lock), volume.release(first));
+    taken.and(released).unwrap();
+    assert_eq!(state.locks(ino).held.len(), 1, "the owner was told that it has the lock");
+
+    let ends = async {
+        until("the request to wait", || state.locks(ino).waiting.len() == 1).await;
+        volume.release(third.clone()).await.and(volume.release(second).await)
+    };
+    let (late, released) = tokio::join!(volume.lock(&third, FileLock { owner: 2, ..lock }), ends);
+    assert_eq!((late.unwrap_err().errno(), released), (libc::EBADF, Ok(())));
+    until("the lock to be given back", || state.locks(ino).is_empty()).await;
+
+    let reader = FileSystem::new(volume.clone()).as_caller(Caller::root()).open("a").await.unwrap();
+    reader.lock().await.unwrap();
+    reader.close().await.unwrap();
+    assert!(state.locks(ino).is_empty(), "a reader's lock is free when its close returns");
+}

@@ -129,7 +129,11 @@ impl LockedFiles {
             tracing::error!(ino = %inode.ino, ?pids, "locks have ended with the session; their processes must close the file");
             was_exclusive |= own.has_exclusive();
         }
-        self.is_fenced.fetch_or(was_exclusive, Ordering::SeqCst);
+        if was_exclusive && !self.is_fenced.swap(true, Ordering::SeqCst) {
+            tracing::error!(
+                "this client refuses all changes until every process that has lost an exclusive lock closes its file or ends"
+            );
+        }
         let is_written = |inode: &OpenInode| inode.is_writable() || !inode.is_clean();
         open.strand(|inode| {
             let keeper = inode.locks.own().keeper;

@@ -108,14 +108,15 @@ impl Volume {
             session: self.session.clone(),
             open: self.open.clone(),
             inode: handle.inode().clone(),
-            handle: handle.id(),
+            handle: handle.clone(),
             is_read_only: self.is_read_only(),
             _running: self.open.locked.requests.clone(),
         };
         let ((sender, answer), (queues, queued)) = (oneshot::channel(), watch::channel(false));
         if action == LockAction::Unlock {
+            let ends_handle = handle.is_released();
             tokio::spawn(async move {
-                request.release(lock, sender).await;
+                request.release(lock, ends_handle, sender).await;
                 // The end of this sender would stop the caller's timeout.
                 drop(queues);
             });
@@ -138,8 +139,9 @@ impl Volume {
 
     /// Releases the locks that end with a handle. A release that fails goes on in the background.
     pub(super) async fn release_locks(&self, handle: &FileHandle) {
-        let owners: Vec<_> = handle.inode().locks.own().handles.extract_if(.., |_, through| *through == handle.id()).collect();
-        for ((family, owner), _) in owners {
+        let owners: Vec<_> =
+            handle.inode().locks.own().handles.iter().filter(|it| *it.1 == handle.id()).map(|it| *it.0).collect();
+        for (family, owner) in owners {
             if let Err(error) = self.unlock(handle, FileLock::whole(family, owner)).await {
                 tracing::warn!("a closed file stays locked for now: {error}");
             }

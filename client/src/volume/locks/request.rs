@@ -6,11 +6,12 @@
 use super::held::Keeper;
 use super::{LockAnswer, LockOutcome};
 use crate::backoff;
-use crate::error::FsError;
+use crate::error::{FsError, FsErrorKind};
 use crate::invalidation::Invalidation;
 use crate::session::{OpError, Session};
 use crate::volume::attributes::commit_in_background;
 use crate::volume::cache_time;
+use crate::volume::files::FileHandle;
 use crate::volume::namespace::unexpected;
 use crate::volume::table::{OpenInode, OpenInodes};
 use farshore_types::{Attr, ErrorKind, FileLock, LockAction, LockFamily, LockMode, Op, Reply};
@@ -27,8 +28,8 @@ pub(super) struct LockRequest {
     pub session: Arc<Session>,
     pub open: Arc<OpenInodes>,
     pub inode: Arc<OpenInode>,
-    /// The id of the handle through which the request came.
-    pub handle: usize,
+    /// The handle through which the request came.
+    pub handle: FileHandle,
     pub is_read_only: bool,
     pub _running: Arc<()>,
 }
@@ -65,7 +66,10 @@ impl LockRequest {
                 continue;
             }
             let is_taken = action != LockAction::Test && matches!(result, Ok(LockOutcome::Done(_)));
-            if answer.send(result).is_err() && is_taken {
+            // Nothing would release a lock whose handle has ended meanwhile.
+            let is_late = is_taken && self.handle.is_released();
+            let result = if is_late { Err(FsError::new(FsErrorKind::BadHandle, self.context())) } else { result };
+            if (answer.send(result).is_err() || is_late) && is_taken {
                 self.undo(lock, &before).await;
             }
             if is_taken {
@@ -80,9 +84,15 @@ impl LockRequest {
     }
 
     /// Commits the file's changes, and then releases the lock. After a failure the caller gets the error, and this goes on.
-    pub async fn release(self, lock: FileLock, answer: oneshot::Sender<LockAnswer>) {
+    /// `ends_handle`: the end of the handle asks for it, and not the owner.
+    pub async fn release(self, lock: FileLock, ends_handle: bool, answer: oneshot::Sender<LockAnswer>) {
         let _turn = self.inode.locks.turn.lock().await;
         let (mut answer, mut failures) = (Some(answer), 0);
+        // The kernel reports a close late. The owner may have locked through another handle since, and then relies on that lock.
+        let through = self.inode.locks.own().handles.get(&(lock.family, lock.owner)).copied();
+        if ends_handle && through != Some(self.handle.id()) {
+            return tell(&mut answer, Ok(LockOutcome::Done(None)));
+        }
         while let Err(error) = self.commit().await {
             tell(&mut answer, Err(error));
             if self.session.is_closed() {
@@ -177,8 +187,10 @@ impl LockRequest {
     }
 
     fn apply_here(&self, lock: FileLock, action: LockAction) -> LockAnswer {
-        let (against, wakes) =
-            self.open.locked.change(&self.inode, |own| (own.apply(lock, action, self.handle), !own.table.ready().is_empty()));
+        let (against, wakes) = self
+            .open
+            .locked
+            .change(&self.inode, |own| (own.apply(lock, action, self.handle.id()), !own.table.ready().is_empty()));
         if wakes {
             self.inode.locks.ready.notify_waiters();
         }
@@ -210,7 +222,7 @@ impl LockRequest {
                 return Err(failed(OpError::SessionLost));
             }
             own.keeper = Keeper::Session(generation);
-            own.apply(lock, recorded, self.handle).map(|_| outcome).map_err(|kind| FsError::refused(kind, self.context()))
+            own.apply(lock, recorded, self.handle.id()).map(|_| outcome).map_err(|kind| FsError::refused(kind, self.context()))
         })
     }
 
