@@ -79,7 +79,7 @@ impl Shared {
             return Ok(());
         }
         let releases = held == Some(LockMode::Exclusive) && (action == LockAction::Unlock || lock.mode == LockMode::Shared);
-        if releases && file.is_mappable() {
+        if releases && self.files.any(|open| open.handle.ino() == file.handle.ino() && open.is_mappable()) {
             // Stores into a mapping belong to what is committed first.
             tokio::select! {
                 () = self.drop_pages(file.handle.ino(), 0) => {}

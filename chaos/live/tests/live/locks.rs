@@ -64,6 +64,7 @@ fn law_33_mounts_exclude_each_other_in_order_and_see_what_the_last_holder_wrote(
     ranges_conflict_and_end_at_close(&world, &a, &b);
     eight_contenders_count_without_an_error(&a, &b);
     appends_are_whole(&a, &b);
+    an_unlock_commits_a_mapping_of_another_descriptor(&a, &b);
     the_largest_appends_are_whole(&a, &b);
 
     let (mut first, mut second) = (Shell::start(a.path()), Shell::start(b.path()));
@@ -128,6 +129,23 @@ fn a_list_of_locks_says_where_it_is_cut(world: &World, mount: &Mount) {
     let mut outputs = Outputs::default();
     outputs.record("session list", &json!([{ "locks": listed(world), "more_locks": cut[0]["more_locks"] }]));
     outputs.check("json-locks.txt");
+}
+
+fn an_unlock_commits_a_mapping_of_another_descriptor(a: &Mount, b: &Mount) {
+    let file = open(&a.join("mapped"));
+    file.set_len(1).unwrap();
+    let locked = File::open(a.join("mapped")).unwrap();
+    locked.lock().unwrap();
+    // SAFETY: the mapping is as long as the file, the store lies inside it, and nothing uses it after it is removed.
+    unsafe {
+        let map = libc::mmap(std::ptr::null_mut(), 1, libc::PROT_WRITE, libc::MAP_SHARED, file.as_raw_fd(), 0);
+        assert_ne!(map, libc::MAP_FAILED);
+        map.cast::<u8>().write(7);
+        locked.unlock().unwrap();
+        let seen = std::fs::read(b.join("mapped"));
+        libc::munmap(map, 1);
+        assert_eq!(seen.unwrap(), [7]);
+    }
 }
 
 /// Each contender keeps its file open and never syncs, so only the locks make it see the others' writes. No call may fail, neither with
