@@ -307,10 +307,10 @@ impl Shared {
             let file = shared.file(handle)?;
             if !caller.thread.is_bystander_of(&file.writers).await {
                 let flushed = if file.only_unlocks { Ok(()) } else { shared.volume.flush(&file.handle).await };
-                let unlocked = shared.unlock_at_close(&file, owner).await;
+                let unlocked = shared.unlock_at_close(&file, owner, caller.thread).await;
                 return flushed.map_err(errno).and(unlocked);
             }
-            shared.unlock_at_close(&file, owner).await?;
+            shared.unlock_at_close(&file, owner, caller.thread).await?;
             let volume = shared.volume.clone();
             let flush = shared.runtime.spawn(async move { volume.flush_for_writer(&file.handle).await });
             // The flush goes on after the timeout.

@@ -6,7 +6,7 @@
 //! The kernel turns EINTR into a restart of the call, which a program would see as errno 512 if no signal were pending. So a request fails
 //! with EINTR only after the kernel has interrupted it.
 
-use super::caller::Caller;
+use super::caller::{Caller, Thread};
 use super::file::OpenFile;
 use super::interrupts::Interrupt;
 use super::shared::{Answer, Shared, errno};
@@ -121,8 +121,17 @@ impl Shared {
         }
     }
 
-    /// Releases the POSIX locks of a process that closes a descriptor.
-    pub(super) async fn unlock_at_close(&self, file: &OpenFile, owner: LockOwner) -> Result<(), Errno> {
-        self.volume.unlock(&file.handle, FileLock::whole(LockFamily::Record, owner.0)).await.map_err(errno)
+    /// Releases the POSIX locks of a process that closes a descriptor. A process that is killed closes its files one after another, so what it
+    /// has written to the others is committed first. It would otherwise overwrite the next holder's data.
+    pub(super) async fn unlock_at_close(&self, file: &OpenFile, owner: LockOwner, thread: Thread) -> Result<(), Errno> {
+        let lock = FileLock::whole(LockFamily::Record, owner.0);
+        if self.volume.held_mode(&file.handle, &lock) == Some(LockMode::Exclusive) {
+            for (_, other) in self.files.all() {
+                if other.handle.flags().write && other.handle.is_dirty() && !thread.is_bystander_of(&other.writers).await {
+                    self.volume.flush_for_writer(&other.handle).await;
+                }
+            }
+        }
+        self.volume.unlock(&file.handle, lock).await.map_err(errno)
     }
 }

@@ -72,6 +72,12 @@ impl FileHandle {
         Arc::as_ptr(&self.0) as usize
     }
 
+    /// Whether the file has changes that are not committed.
+    #[cfg(feature = "fuse")]
+    pub(crate) fn is_dirty(&self) -> bool {
+        !self.0.inode.is_clean()
+    }
+
     /// Whether the handle has ended, or is ending.
     pub(super) fn is_released(&self) -> bool {
         self.0.released.load(Ordering::Acquire)

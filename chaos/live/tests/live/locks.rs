@@ -65,6 +65,7 @@ fn law_33_mounts_exclude_each_other_in_order_and_see_what_the_last_holder_wrote(
     eight_contenders_count_without_an_error(&a, &b);
     appends_are_whole(&a, &b);
     an_unlock_commits_a_mapping_of_another_descriptor(&a, &b);
+    a_close_that_ends_a_lock_commits_the_other_files_of_its_process(&a, &b);
     the_largest_appends_are_whole(&a, &b);
 
     let (mut first, mut second) = (Shell::start(a.path()), Shell::start(b.path()));
@@ -129,6 +130,14 @@ fn a_list_of_locks_says_where_it_is_cut(world: &World, mount: &Mount) {
     let mut outputs = Outputs::default();
     outputs.record("session list", &json!([{ "locks": listed(world), "more_locks": cut[0]["more_locks"] }]));
     outputs.check("json-locks.txt");
+}
+
+fn a_close_that_ends_a_lock_commits_the_other_files_of_its_process(a: &Mount, b: &Mount) {
+    let (locked, journal) = (open(&a.join("database")), open(&a.join("journal")));
+    fcntl(&locked, libc::F_SETLK, libc::F_WRLCK, (0, 0)).unwrap();
+    journal.write_all_at(b"guarded", 0).unwrap();
+    drop(locked);
+    assert_eq!(std::fs::read(b.join("journal")).unwrap(), b"guarded");
 }
 
 fn an_unlock_commits_a_mapping_of_another_descriptor(a: &Mount, b: &Mount) {
