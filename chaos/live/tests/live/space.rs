@@ -22,7 +22,7 @@ fn start() -> (World, Mount) {
 }
 
 /// The output of commands, which must all succeed.
-fn run(directory: &Path, script: &str) -> Vec<String> {
+pub fn run(directory: &Path, script: &str) -> Vec<String> {
     let said = Shell::start(directory).run(&format!("(set -e\n{script}\n)"), SOON).unwrap();
     assert_eq!(said.code, 0, "{script}\n{}", said.lines.join("\n"));
     said.lines
@@ -121,7 +121,7 @@ fn punched_holes_show_in_both_regions_and_in_copies_and_their_space_comes_back()
 }
 
 /// Runs a script on an overlay of `lower` and `upper`. Its mount namespace ends with the script, however that ends.
-fn on_overlay(lower: &Path, upper: &Mount, script: &str) -> Vec<String> {
+pub fn on_overlay(lower: &Path, upper: &Mount, script: &str) -> Vec<String> {
     let (lower, upper) = (lower.display(), upper.path().display());
     let options = format!("lowerdir={lower}/tree,upperdir={upper}/upper,workdir={upper}/scratch,redirect_dir=on");
     let mounted = format!("mount -t overlay overlay -o {options} {lower}/merged; cd {lower}/merged");

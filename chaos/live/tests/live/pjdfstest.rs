@@ -1,0 +1,77 @@
+//! The whole of pjdfstest, a conformance suite for POSIX file systems, on a mount. `.ci/setup` installs it.
+
+use farshore_live::{Mount, MountSpec, World, WorldOptions, process, topology};
+use std::collections::BTreeMap;
+use std::process::Command;
+use std::time::Duration;
+
+const VERSION: &str = "pjdfstest 0.2.2";
+/// How many cases this version has on Linux.
+const CASES: usize = 398;
+/// The one case that does not run. The C library knows the limit of links only for some types of file systems, and not for FUSE.
+const SKIPPED: (&str, &str) = ("link::link_count_max", "skipped Cannot get value for LINK_MAX: filesystem limit is unknown");
+/// The cases that remount the file system read-only. They need a process of their own, because other cases leave files open for writing.
+const REMOUNTING: &str = "erofs";
+const WITHIN: Duration = Duration::from_secs(240);
+
+/// It turns on every feature that Linux has. The suite acts as two users, and takes two that every system has.
+fn configuration(allow_remount: bool) -> String {
+    let group = Command::new("id").args(["-gn", "nobody"]).output().unwrap().stdout;
+    format!(
+        r#"[features]
+        posix_fallocate = {{}}
+        rename_ctime = {{}}
+        utime_now = {{}}
+        utimensat = {{}}
+        [settings]
+        naptime = 0.02
+        allow_remount = {allow_remount}
+        [dummy_auth]
+        entries = [["nobody", "{}"], ["daemon", "daemon"]]"#,
+        String::from_utf8(group).unwrap().trim()
+    )
+}
+
+/// Runs the cases whose names contain `pattern`. Returns each with its result, and with what the suite has said about it.
+fn pjdfstest(world: &World, mount: &Mount, pattern: &str) -> BTreeMap<String, String> {
+    let version = Command::new("pjdfstest").arg("--version").output().map(|output| output.stdout).unwrap_or_default();
+    assert_eq!(String::from_utf8_lossy(&version).trim(), VERSION, "run `.ci/setup tools`, and then `. .ci/env`");
+    let local = world.scratch("local");
+    std::fs::write(local.join("pjdfstest.toml"), configuration(pattern == REMOUNTING)).unwrap();
+    let mut command = Command::new("pjdfstest");
+    command.current_dir(&local).env("NO_COLOR", "1").env("RUST_BACKTRACE", "0");
+    command.args(["--configuration-file", "pjdfstest.toml", pattern]).arg("--secondary-fs").arg(&local);
+    let ended = process::run(command.arg("--path").arg(mount.path()), WITHIN);
+    let printed = String::from_utf8_lossy(&ended.stdout);
+    let Some((cases, _)) = printed.split_once("\nSummary: ") else { panic!("the suite broke off:\n{printed}{}", ended.stderr) };
+
+    let mut results = BTreeMap::new();
+    let mut lines = cases.lines().peekable();
+    let is_case = |line: &str| !line.starts_with('\t') && [" ok", " skipped", " FAILED"].iter().any(|end| line.ends_with(end));
+    while let Some(line) = lines.next() {
+        let said = std::iter::from_fn(|| lines.next_if(|line| !is_case(line)));
+        let mut words = [line].into_iter().chain(said).flat_map(str::split_whitespace);
+        let case = words.next().unwrap().to_owned();
+        assert_eq!(results.insert(case, words.collect::<Vec<_>>().join(" ")), None, "two cases have one name: {line}");
+    }
+    results
+}
+
+#[test]
+fn a_mount_passes_all_of_pjdfstest() {
+    let world = World::start_from(|| topology::without_mirror(WorldOptions { nodes: 1, block_size: "64KiB" }));
+    // The names are short, because the suite binds sockets in the mount, whose paths have 107 bytes at most.
+    let mount = world.mount(MountSpec { name: "a", flags: &["--allow-other", "-o", "suid,dev"], ..MountSpec::default() });
+    let mut results = pjdfstest(&world, &mount, "");
+    results.extend(pjdfstest(&world, &mount, REMOUNTING));
+    assert_eq!(results.len(), CASES);
+    results.retain(|_, result| result != "ok");
+    assert_eq!(results, BTreeMap::from([(SKIPPED.0.to_owned(), SKIPPED.1.to_owned())]));
+
+    // The suite notices a mount that breaks a rule: here root cannot give a file away.
+    std::os::unix::fs::chown(mount.path(), Some(3000), None).unwrap();
+    let flags = &["--allow-other", "--root-squash", "3000:3000"];
+    let squashed = world.mount(MountSpec { name: "b", flags, ..MountSpec::default() });
+    let results = pjdfstest(&world, &squashed, "::chown::");
+    assert!(results.values().any(|result| result.starts_with("FAILED") && result.contains("EPERM")), "{results:#?}");
+}
