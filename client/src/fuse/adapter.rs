@@ -258,12 +258,13 @@ impl Filesystem for Adapter {
         offset: u64,
         data: &[u8],
         write_flags: WriteFlags,
-        _flags: OpenFlags,
+        open_flags: OpenFlags,
         _owner: Option<LockOwner>,
         reply: ReplyWrite,
     ) {
         self.shared.profile.wrote(data.len());
-        self.timed(Operation::Write, request, number, || self.shared.write(request, handle, offset, data, write_flags, reply));
+        let flags = (write_flags, open_flags);
+        self.timed(Operation::Write, request, number, || self.shared.write(request, handle, offset, data, flags, reply));
     }
 
     fn flush(&self, request: &Request, number: INodeNo, handle: FileHandle, owner: LockOwner, reply: ReplyEmpty) {

@@ -220,14 +220,15 @@ impl Shared {
         self.answer_or(request, reply, work, done, |(shared, number, _)| shared.release_abandoned(number));
     }
 
-    /// Answers on this thread if the data fits into the write buffer, which saves a copy of the data.
+    /// Answers on this thread if the data fits into the write buffer, which saves a copy of the data. `present` are the flags of the open
+    /// file as they are for this write: fcntl(2) may have cleared `O_APPEND`, and pwritev2(2) may add `O_DSYNC`.
     pub(super) fn write(
         self: &Arc<Self>,
         request: &Request,
         handle: FileHandle,
         offset: u64,
         data: &[u8],
-        flags: WriteFlags,
+        (flags, present): (WriteFlags, OpenFlags),
         reply: ReplyWrite,
     ) {
         let written = |length: usize| u32::try_from(length).expect("a write request has at most 1 MiB");
@@ -243,11 +244,14 @@ impl Shared {
             }
             file.writers.add(caller.thread);
         }
-        let appends_here = file.appends_here && !is_of_cache;
+        let appends = (file.appends_here || file.handle.flags().append) && !is_of_cache && present.0 & libc::O_APPEND != 0;
+        // The kernel follows a synchronous write with an fsync only on the way through the page cache.
+        let is_synchronous = file.is_direct && present.0 & libc::O_DSYNC != 0;
         let clears_set_id = flags.contains(WriteFlags::FUSE_WRITE_KILL_SUIDGID) && self.may_have_set_id(file.handle.ino());
         // A full block is uploaded by a task.
         let runtime = self.runtime.enter();
-        let done = if appends_here || clears_set_id { None } else { self.volume.write_now(&file.handle, offset, data) };
+        let is_plain = appends == file.handle.flags().append && !clears_set_id && !is_synchronous;
+        let done = if is_plain { self.volume.write_now(&file.handle, offset, data) } else { None };
         drop(runtime);
         // Not every kernel drops the pages that such a write outdates.
         let bypassed = Some(file.handle.ino()).filter(|_| file.is_direct);
@@ -258,14 +262,15 @@ impl Shared {
             return reply.written(written(length));
         }
         let (shared, data) = (self.clone(), Bytes::copy_from_slice(data));
+        let to_commit = is_synchronous.then(|| file.handle.clone());
         let work = async move {
             if clears_set_id {
                 shared.clear_set_id(file.handle.ino()).await?;
             }
             match done {
                 Some(length) => Ok(length),
-                None if appends_here => shared.volume.append(&file.handle, data).await.map_err(errno),
-                None => shared.volume.write(&file.handle, offset, data).await.map_err(errno),
+                None if appends => shared.volume.append(&file.handle, data).await.map_err(errno),
+                None => shared.volume.write_at(&file.handle, offset, data).await.map_err(errno),
             }
         };
         // A program that gets EINTR may repeat the write, so an interrupted write that still waits must not happen.
@@ -275,11 +280,22 @@ impl Shared {
             if let Some(ino) = bypassed.filter(|ino| shared.kernel.bypassed(*ino)) {
                 shared.drop_pages(ino, offset).await;
             }
+            let done = match (done, to_commit) {
+                (Ok(length), Some(handle)) => shared.commit_write(caller, handle).await.map(|()| length),
+                (done, _) => done,
+            };
             match done {
                 Ok(length) => reply.written(written(length)),
                 Err(errno) => reply.fail(errno),
             }
         });
+    }
+
+    /// Commits a synchronous write. The commit goes on if the caller gives up. That is not EINTR, after which it would append the data again.
+    async fn commit_write(&self, caller: Caller, handle: crate::FileHandle) -> Result<(), Errno> {
+        let volume = self.volume.clone();
+        let commit = self.runtime.spawn(async move { volume.fsync(&handle).await.map_err(errno) });
+        self.wait_for(caller, commit).await.ok().and_then(Result::ok).unwrap_or(Err(Errno::EIO))
     }
 
     /// Makes the kernel drop a file's attributes, and write back and drop its pages from `offset` on.

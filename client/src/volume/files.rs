@@ -196,10 +196,12 @@ impl Volume {
 
     /// Writes all of `data`; returns its length. The data is buffered until flush, fsync or release, or for a few seconds.
     pub async fn write(&self, handle: &FileHandle, offset: u64, data: Bytes) -> Result<usize, FsError> {
+        if handle.flags().append { self.append(handle, data).await } else { self.write_at(handle, offset, data).await }
+    }
+
+    /// As [`Volume::write`], but at the offset even if the handle was opened for appending.
+    pub async fn write_at(&self, handle: &FileHandle, offset: u64, data: Bytes) -> Result<usize, FsError> {
         self.check_write(handle, offset, data.len())?;
-        if handle.flags().append {
-            return self.append(handle, data).await;
-        }
         let inode = handle.inode();
         inode.writer.write(WriteOffset::At(offset), data, !handle.flags().keep_set_id, inode.as_ref()).await
     }

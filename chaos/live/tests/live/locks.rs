@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use std::fs::{File, OpenOptions};
 use std::io::Write;
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -67,6 +67,7 @@ fn law_33_mounts_exclude_each_other_in_order_and_see_what_the_last_holder_wrote(
     an_unlock_commits_a_mapping_of_another_descriptor(&a, &b);
     a_close_that_ends_a_lock_commits_the_other_files_of_its_process(&a, &b);
     the_largest_appends_are_whole(&a, &b);
+    an_appender_follows_its_other_flags(&a, &b);
 
     let (mut first, mut second) = (Shell::start(a.path()), Shell::start(b.path()));
     run(&mut first, "exec 3> lock; flock 3");
@@ -176,6 +177,21 @@ fn eight_contenders_count_without_an_error(a: &Mount, b: &Mount) {
     let paths = [a.join("count"), b.join("count")];
     std::thread::scope(|scope| paths.iter().cycle().take(8).for_each(|path| drop(scope.spawn(|| count(path)))));
     assert_eq!(std::fs::read(&paths[0]).unwrap()[..8], (8 * ROUNDS).to_le_bytes());
+}
+
+/// A synchronous append is committed when it returns, and a file whose `O_APPEND` was cleared is written at the offset.
+fn an_appender_follows_its_other_flags(a: &Mount, b: &Mount) {
+    for reads in [false, true] {
+        let name = format!("journal-{reads}");
+        let mut options = OpenOptions::new();
+        let mut file = options.read(reads).append(true).create(true).custom_flags(libc::O_DSYNC).open(a.join(&name)).unwrap();
+        file.write_all(b"first").unwrap();
+        assert_eq!(std::fs::read(b.join(&name)).unwrap(), b"first");
+        // SAFETY: the descriptor is open, and the call takes no memory.
+        assert_eq!(unsafe { libc::fcntl(file.as_raw_fd(), libc::F_SETFL, 0) }, 0);
+        file.write_all_at(b"F", 0).unwrap();
+        assert_eq!([a, b].map(|mount| std::fs::read(mount.join(&name)).unwrap()), [b"First"; 2]);
+    }
 }
 
 /// The records cross the borders of pages, and one of them that of a chunk. A reader has the file open all the time.

@@ -3,7 +3,7 @@
 use crate::space::{on_overlay, run};
 use farshore_live::world::MIRROR;
 use farshore_live::{Mount, MountSpec, World, WorldOptions, process, tree};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 use std::time::Duration;
 
@@ -39,6 +39,21 @@ fn mirror(world: &World) -> Mount {
     world.mount(MountSpec { name: "far", region: Some(MIRROR), flags: &["--read-only"], ..MountSpec::default() })
 }
 
+/// Runs stress-ng on a mount, and returns the stressors that ran, each with the number of rounds that it has completed.
+fn stress_ng(mount: &Mount, options: &str) -> BTreeMap<String, u64> {
+    let mut command = Command::new("stress-ng");
+    command.current_dir(mount.path()).arg("--temp-path").arg(mount.path());
+    let ended = process::run(command.args(["--verify", "--metrics-brief", "--stdout"]).args(options.split(' ')), STRESS_WITHIN);
+    let printed = String::from_utf8_lossy(&ended.stdout) + ended.stderr.as_str();
+    // The exit status is 0 also if a stressor has skipped itself.
+    assert!(ended.status.success() && !printed.contains(" fail: ") && !printed.contains("skip"), "{printed}");
+    let counted = printed.lines().filter_map(|line| match line.split_whitespace().collect::<Vec<_>>()[..] {
+        [_, "metrc:", _, name, rounds, ..] => Some((name.to_owned(), rounds.parse().ok()?)),
+        _ => None,
+    });
+    counted.collect()
+}
+
 #[test]
 #[ignore = "needs stress-ng, which `./verify --all posix` installs"]
 fn the_stressors_of_stress_ng_find_no_fault() {
@@ -50,20 +65,14 @@ fn the_stressors_of_stress_ng_find_no_fault() {
     let unknown: Vec<&str> = class.split_whitespace().filter(|name| !wanted.contains(name) && !left_out.contains(name)).collect();
     assert!(unknown.is_empty(), "add these to STRESSORS or to LEFT_OUT: {unknown:?}");
 
-    let mut command = Command::new("stress-ng");
-    command.current_dir(mount.path()).arg("--temp-path").arg(mount.path()).args(["--exclude", &left_out.join(",")]);
-    command.args("--class filesystem --sequential 2 --timeout 2 --verify --metrics-brief --stdout".split(' '));
-    // The buckets may lie in memory.
-    command.args("--hdd-bytes 16M --fallocate-bytes 16M --copy-file-bytes 128M --sync-file-bytes 16M".split(' '));
-    let ended = process::run(&mut command, STRESS_WITHIN);
-    let printed = String::from_utf8_lossy(&ended.stdout) + ended.stderr.as_str();
-    assert!(ended.status.success() && !printed.contains(" fail: "), "{printed}");
-    // A stressor that skips itself does not fail, so each must have counted some operations.
-    let worked = printed.lines().filter_map(|line| match line.split_whitespace().collect::<Vec<_>>()[..] {
-        [_, "metrc:", _, name, operations, ..] if operations.parse::<u64>().is_ok_and(|count| count > 0) => Some(name),
-        _ => None,
-    });
-    assert_eq!(worked.collect::<BTreeSet<_>>(), wanted, "{printed}");
+    // The files are small, because the buckets may lie in memory.
+    let sizes = "--hdd-bytes 16M --fallocate-bytes 16M --copy-file-bytes 128M --sync-file-bytes 16M";
+    let ran =
+        stress_ng(&mount, &format!("--class filesystem --sequential 2 --timeout 2 {sizes} --exclude {}", left_out.join(",")));
+    assert_eq!(ran.keys().map(String::as_str).collect::<BTreeSet<_>>(), wanted);
+    // One round of these takes longer than two seconds, and they verify only at its end.
+    let rounds = stress_ng(&mount, "--filename 1 --filename-ops 1 --xattr 1 --xattr-ops 1 --timeout 120");
+    assert_eq!(rounds.values().filter(|count| **count > 0).count(), 2, "{rounds:?}");
     assert_eq!(run(mount.path(), "ls -A"), [""; 0]);
     mount.unmount();
 }
