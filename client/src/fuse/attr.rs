@@ -90,15 +90,17 @@ fn system_time(time: Timestamp) -> SystemTime {
     time.to_system_time().unwrap_or(UNIX_EPOCH)
 }
 
-/// Converts a time from a request. fuser 0.18 (`system_time_from_time`) turns negative seconds and their nanoseconds
-/// into 1970 minus |seconds| minus nanoseconds. So for times before 1970, this takes both parts from the difference to
-/// 1970.
+/// Converts a time from a request. Before 1970 the seconds are rounded down, so that the nanoseconds count forwards.
 fn timestamp_from_request(time: SystemTime) -> Timestamp {
     match time.duration_since(UNIX_EPOCH) {
         Ok(since) => Timestamp { secs: i64::try_from(since.as_secs()).unwrap_or(i64::MAX), nanos: since.subsec_nanos() },
         Err(before) => {
             let until = before.duration();
-            Timestamp { secs: i64::try_from(until.as_secs()).map_or(i64::MIN, |secs| -secs), nanos: until.subsec_nanos() }
+            let secs = 0i64.saturating_sub_unsigned(until.as_secs());
+            match until.subsec_nanos() {
+                0 => Timestamp { secs, nanos: 0 },
+                nanos => Timestamp { secs: secs.saturating_sub(1), nanos: 1_000_000_000 - nanos },
+            }
         }
     }
 }
@@ -163,7 +165,7 @@ mod tests {
     #[test]
     fn a_request_before_1970_is_read_as_the_kernel_sent_it() {
         // The kernel sent (-2, 800,000,000); this is what fuser makes of it.
-        let from_fuser = UNIX_EPOCH - Duration::new(2, 800_000_000);
+        let from_fuser = UNIX_EPOCH - Duration::new(1, 200_000_000);
         assert_eq!(timestamp_from_request(from_fuser), Timestamp { secs: -2, nanos: 800_000_000 });
     }
 
