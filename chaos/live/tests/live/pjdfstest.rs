@@ -68,7 +68,7 @@ fn a_mount_passes_all_of_pjdfstest() {
     results.retain(|_, result| result != "ok");
     assert_eq!(results, BTreeMap::from([(SKIPPED.0.to_owned(), SKIPPED.1.to_owned())]));
 
-    // The suite notices a mount that breaks a rule: here root cannot give a file away.
+    // The suite notices a mount that breaks a rule: here root cannot create the devices that some cases need.
     std::os::unix::fs::chown(mount.path(), Some(3000), None).unwrap();
     let flags = &["--allow-other", "--root-squash", "3000:3000"];
     let squashed = world.mount(MountSpec { name: "b", flags, ..MountSpec::default() });

@@ -94,7 +94,7 @@ fn a_git_repository_is_worked_on_from_two_mounts_and_is_whole_in_the_mirror() {
         "git clone -q --no-local {} clone; cd clone; git status --porcelain
         git switch -qc side; git mv d2 moved; git rm -qr d3; git commit -qm side; git switch -q main
         for round in 1 2 3 4 5; do for file in d4/*; do echo $round >> $file; done; git commit -qam $round; done
-        git merge -q --no-edit side; git gc -q --aggressive --prune=now; git status --porcelain",
+        git merge -q --no-edit side; git gc -q --prune=now; git status --porcelain",
         origin.display()
     );
     assert_eq!(git(mount.path(), &work), [""; 0], "git finds changes that nobody has made");
