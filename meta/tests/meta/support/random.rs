@@ -26,6 +26,7 @@ pub struct RandomOp {
 pub const NAMES: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 /// Random writes begin in one of two ranges of this many bytes: at the start of a file, and around the first border of chunks.
 pub const SPAN: u64 = 48;
+const LONGEST_MERGED: u32 = 4096;
 
 pub fn random_op() -> impl Strategy<Value = RandomOp> {
     (any::<u8>(), any::<u64>(), any::<u64>(), any::<u64>(), any::<u64>()).prop_map(|(verb, a, b, c, d)| RandomOp {
@@ -169,7 +170,10 @@ pub fn vary<S: Store>(h: &History<S>, random: &RandomOp, op: Op, ids: &mut Slice
             if let Some(of) = h.crowded().into_iter().find(|of| (of.ino, of.chunk) == (ino, chunk)) {
                 let from = random.b as usize % views.len();
                 let to = (from + random.c as usize % 20).min(views.len() - 1);
-                return Op::Merge(merge(&of, &views[from..=to], (random.a % 3) as u32, id()));
+                // Like a client, this fills no long hole with data. The models keep every byte of data apart.
+                if covered(&views[from..=to], 0).iter().all(|range| range.length <= LONGEST_MERGED) {
+                    return Op::Merge(merge(&of, &views[from..=to], (random.a % 3) as u32, id()));
+                }
             }
         }
         _ => {}
