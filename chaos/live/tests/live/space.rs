@@ -128,19 +128,18 @@ pub fn on_overlay(lower: &Path, upper: &Mount, script: &str) -> Vec<String> {
     run(Path::new("/"), &format!("unshare --mount sh -e <<'END'\n{mounted}\n{script}\nEND"))
 }
 
+const LOWER_LAYER: &str = "mkdir -p merged tree/src tree/cache tree/docs; cd tree
+    echo old > cache/old; echo gone > gone; echo moved > old-name; echo page > docs/page; echo first > log
+    truncate -s 64M image; printf data | dd of=image bs=1 seek=1M conv=notrunc status=none
+    echo 'int answer(void) { return 41; }' > src/answer.c
+    echo 'int answer(void); int main(void) { return answer() != 42; }' > src/main.c";
+
 #[test]
 fn an_overlay_keeps_its_upper_layer_on_a_mount_and_another_mount_continues_it() {
     let (world, mount) = start();
     let lower = world.scratch("lower");
     run(mount.path(), "mkdir upper scratch");
-    run(
-        &lower,
-        r#"mkdir -p merged tree/src tree/cache tree/docs; cd tree
-        echo old > cache/old; echo gone > gone; echo moved > old-name; echo page > docs/page; echo first > log
-        truncate -s 64M image; printf data | dd of=image bs=1 seek=1M conv=notrunc status=none
-        echo 'int answer(void) { return 41; }' > src/answer.c
-        echo 'int answer(void); int main(void) { return answer() != 42; }' > src/main.c"#,
-    );
+    run(&lower, LOWER_LAYER);
     let changes = "echo second >> log; chmod 600 image; rm gone; mv old-name new-name; mv docs manual
         rm -r cache; mkdir cache; echo new > cache/new
         sed -i s/41/42/ src/answer.c; cc -c src/answer.c src/main.c; cc -o program answer.o main.o; rm *.o; ./program";
