@@ -262,6 +262,7 @@ fn mounts_with_tokens_are_taken_over_in_both_regions() {
     for (name, rights) in [("reader", "--read-only"), ("old", "--read-write"), ("new", "--read-write")] {
         world.operate(PRIMARY, &format!("token create demo --out tokens/{name} {rights} --subdir /team")).done();
     }
+    world.worker(MIRROR);
     world.wait_recoverable();
     let of_mirror = MountSpec { name: "far", region: Some(MIRROR), flags: &["--token", "tokens/reader"], within: None };
     let mut far = world.mount(of_mirror);
