@@ -149,7 +149,8 @@ fn what_a_token_has_made_is_in_the_audit_log_copies_mirrors_restores_and_the_los
     let world = World::start_with(WorldOptions { nodes: 1, block_size: "64KiB" }, &sections);
     world.worker(PRIMARY);
     let flip = mount(&world, "flip", MIRROR, &["--flip", "--no-bgjob"]);
-    fs::create_dir(flip.join("team")).unwrap();
+    // A mount that had made this directory would be told of the lost changes in it, and so become stale.
+    world.operate(PRIMARY, &format!("cp -r {} demo:/team", world.scratch("empty").display())).done();
     world.operate(PRIMARY, "token create demo --read-write --subdir /team --out team.token").done();
     let team = mount(&world, "team", PRIMARY, &["--token", "team.token"]);
     make_tree(&team);
