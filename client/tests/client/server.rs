@@ -98,12 +98,16 @@ pub fn record() -> VolumeRecord {
 }
 
 impl State {
-    pub fn apply(&self, body: SharedBody) -> Applied {
+    pub fn apply(&self, mut body: SharedBody) -> Applied {
         let _one = self.one_at_a_time.lock().unwrap();
         let mut kv = self.store.write().unwrap();
         let before = header(&*kv).unwrap();
-        let epoch = match &body {
-            SharedBody::Control(Control::Start { epoch, .. }) => epoch.id,
+        let epoch = match &mut body {
+            SharedBody::Control(Control::Start { epoch, .. }) => {
+                // A client's entry may have come in since the caller read the header.
+                (epoch.start, epoch.chain) = (before.index, before.chain);
+                epoch.id
+            }
             _ => before.lineage.head_id(),
         };
         let stands = self.faults.clock_stands.load(Ordering::Relaxed);
