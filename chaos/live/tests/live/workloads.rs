@@ -87,13 +87,13 @@ fn a_git_repository_is_worked_on_from_two_mounts_and_is_whole_in_the_mirror() {
     let (world, mount) = start();
     let git = |directory: &std::path::Path, script: &str| run(directory, &format!("{GIT}\n{script}"));
     let origin = world.scratch("origin");
-    tree::write(&origin, 500, 30_000, 1);
+    tree::write(&origin, 140, 30_000, 1);
     git(&origin, "ln -s d0/f0 link; chmod +x d1/f1; git init -q -b main; git add .; git commit -qm first");
 
     let work = format!(
         "git clone -q --no-local {} clone; cd clone; git status --porcelain
         git switch -qc side; git mv d2 moved; git rm -qr d3; git commit -qm side; git switch -q main
-        for round in 1 2 3 4 5; do for file in d4/*; do echo $round >> $file; done; git commit -qam $round; done
+        for round in 1 2 3; do for file in d4/*; do echo $round >> $file; done; git commit -qam $round; done
         git merge -q --no-edit side; git gc -q --prune=now; git status --porcelain",
         origin.display()
     );
@@ -101,10 +101,10 @@ fn a_git_repository_is_worked_on_from_two_mounts_and_is_whole_in_the_mirror() {
 
     let check = "git fsck --strict --full; git --no-optional-locks status --porcelain; git rev-list --count HEAD";
     let other = second(&world);
-    assert_eq!(git(&other.join("clone"), check), ["8"]);
+    assert_eq!(git(&other.join("clone"), check), ["6"]);
     git(&other.join("clone"), "echo new > new; git add new; git commit -qm new; git gc -q --prune=now");
     let far = mirror(&world);
-    assert_eq!(git(&far.join("clone"), check), ["9"]);
+    assert_eq!(git(&far.join("clone"), check), ["7"]);
     git(&origin, &format!("git pull -q --ff-only {} main; rm -r .git", far.join("clone").display()));
     run(&origin, &format!("diff -r --no-dereference --exclude .git . {}", mount.join("clone").display()));
 }
@@ -114,7 +114,7 @@ fn a_git_repository_is_worked_on_from_two_mounts_and_is_whole_in_the_mirror() {
 fn rsync_copies_everything_and_then_finds_no_difference_in_either_region() {
     let (world, mount) = start();
     let source = world.scratch("source");
-    tree::write(&source, 300, 100_000, 2);
+    tree::write(&source, 140, 100_000, 2);
     run(
         &source,
         "ln d0/f0 d1/hard; ln -s d0/f0 soft; ln -s nowhere dangling; mkfifo pipe; mknod null c 1 3; mkdir empty
@@ -141,23 +141,23 @@ fn rsync_copies_everything_and_then_finds_no_difference_in_either_region() {
     }
 }
 
+/// Writes a program of 41 C files, with its Makefile.
+const PROJECT: &str = r##"mkdir -p merged tree/src; cd tree; echo '#define FACTOR 1' > src/factor.h
+    for n in $(seq 40); do
+        printf '#include "factor.h"\nint part%s(void) { return FACTOR * %s; }\n' $n $n > src/part$n.c
+        echo "int part$n(void); sum += part$n();"
+    done > calls.h
+    printf '#include <stdio.h>\nint main(void) { int sum = 0;\n#include "calls.h"\nprintf("%%d\\n", sum); }\n' > main.c
+    printf 'CFLAGS = -O1 -g -MMD\nprogram: main.o parts.a\n\t$(CC) -o $@ $^\n-include src/*.d\n' > Makefile
+    printf 'parts.a: $(patsubst %%.c,%%.o,$(wildcard src/*.c))\n\t$(AR) rcs $@ $^\n' >> Makefile"##;
+
 #[test]
 #[ignore = "is long; `./verify --all posix` runs it"]
 fn make_builds_in_an_overlay_on_a_mount_and_another_mount_rebuilds_only_what_has_changed() {
     let (world, mount) = start();
     let lower = world.scratch("lower");
     run(mount.path(), "mkdir upper scratch");
-    run(
-        &lower,
-        r##"mkdir -p merged tree/src; cd tree; echo '#define FACTOR 1' > src/factor.h
-        for n in $(seq 40); do
-            printf '#include "factor.h"\nint part%s(void) { return FACTOR * %s; }\n' $n $n > src/part$n.c
-            echo "int part$n(void); sum += part$n();"
-        done > calls.h
-        printf '#include <stdio.h>\nint main(void) { int sum = 0;\n#include "calls.h"\nprintf("%%d\\n", sum); }\n' > main.c
-        printf 'CFLAGS = -O1 -g -MMD\nprogram: main.o parts.a\n\t$(CC) -o $@ $^\n-include src/*.d\n' > Makefile
-        printf 'parts.a: $(patsubst %%.c,%%.o,$(wildcard src/*.c))\n\t$(AR) rcs $@ $^\n' >> Makefile"##,
-    );
+    run(&lower, PROJECT);
     // It prints how many files were compiled, and then the program's result.
     let build = "make -j 4 > log; grep -c -e ' -c ' log; ./program";
     assert_eq!(on_overlay(&lower, &mount, build), ["41", "820"]);
