@@ -198,7 +198,8 @@ grep "_netdev,subdir=/app,log=$PWD/my.log,.*max-uploads=50,.*suid,dev 0 0" /etc/
 cp /usr/bin/id files/id && chmod 4755 files/id && mknod files/null c 1 3
 mkdir -m 700 files/private && echo secret >files/private/file
 mkdir -m 1777 files/shared && echo theirs >files/shared/theirs
-cp /usr/bin/cat files/cat && setcap cap_dac_read_search+ep files/cat
+# The value is cap_dac_read_search+ep. The host has no setcap, because its /sbin is replaced.
+cp /usr/bin/cat files/cat && setfattr -n security.capability -v 0x0100000204000000000000000000000000000000 files/cat
 privileged() { [ "$(nobody ./id -u)" = 0 ]; echo nothing >files/null; [ "$(nobody ./cat private/file)" = secret ]; }
 privileged
 farshore umount files
