@@ -283,3 +283,32 @@ fn mounts_with_tokens_are_taken_over_in_both_regions() {
     drop((reader, writer, read));
     [near, far].into_iter().for_each(Mount::unmount);
 }
+
+#[test]
+fn law_9_a_file_that_a_failover_has_lost_stays_stale_through_a_takeover() {
+    fuse::require_fuse();
+    let world = World::start(ONE_NODE);
+    world.worker(PRIMARY);
+    let spec = MountSpec { name: "a", region: Some(MIRROR), flags: &["--flip", "--no-bgjob"], within: None };
+    let (mut a, writer) =
+        (world.mount(spec), world.mount(MountSpec { name: "b", flags: &["--no-bgjob"], ..MountSpec::default() }));
+    world.wait_recoverable();
+    world.operate(PRIMARY, "replication pause demo").done();
+    fs::write(writer.join("lost"), "lost").unwrap();
+    writer.unmount();
+    let lost = open(&a.join("lost"));
+    assert_eq!(content(&lost), "lost");
+    world.kill_region(PRIMARY);
+    world.operate(MIRROR, &format!("failover demo --to {MIRROR} --at data --confirm-dead {PRIMARY}")).done();
+    wait_for("the mount to follow", SOON, || fs::create_dir(a.join("after")).ok());
+    let after = open(&a.join("after/file"));
+    after.write_all_at(b"before", 0).unwrap();
+    let write_to_lost = || lost.write_all_at(b"late", 0).and_then(|()| lost.sync_all()).unwrap_err().raw_os_error();
+    assert_eq!(write_to_lost(), Some(libc::ESTALE));
+
+    a.take_over(&world, MountSpec { flags: &[], ..spec });
+    assert_eq!(write_to_lost(), Some(libc::ESTALE));
+    after.write_all_at(b" and after", 6).unwrap();
+    after.sync_all().unwrap();
+    assert_eq!([content(&after), fs::read_to_string(a.join("lost")).unwrap()], ["before and after", ""]);
+}
