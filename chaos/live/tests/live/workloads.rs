@@ -8,15 +8,15 @@ use std::process::Command;
 use std::time::Duration;
 
 /// The stressors of stress-ng's class `filesystem` that must run and pass.
-const STRESSORS: &str = "access chattr chdir chmod chown copy-file dentry dirmany dnotify fallocate fcntl file-ioctl filename flock \
-    fpunch fsize hdd inode-flags inotify lease locka lockf lockofd rename sync-file touch utime xattr";
+const STRESSORS: &str = "access chattr chdir chmod chown copy-file dentry dir dirdeep dirmany dnotify fallocate fcntl file-ioctl \
+    filename flock fpunch fsize hdd inode-flags inotify lease locka lockf lockofd mknod rename sync-file touch utime xattr";
 /// The rest of the class, with the reason why it is left out.
 const LEFT_OUT: [(&str, &str); 8] = [
     ("bind-mount binderfs", "mounts other file systems"),
     ("dup eventfd", "uses no file of the mount"),
     ("fstat getdent handle open procfs", "works on /dev, /proc, /sys or /tmp"),
     ("fanotify io link symlink", "uses every mount of the machine"),
-    ("dir dirdeep mknod verity", "calls sync, which flushes every file system of the machine"),
+    ("verity", "needs fs-verity, which a mount does not have"),
     ("iomix", "drops the caches of the whole machine"),
     ("ioprio", "changes the I/O priority of all processes of its user"),
     ("fiemap", "needs FIEMAP, which a mount does not have"),
