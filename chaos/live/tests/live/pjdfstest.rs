@@ -2,6 +2,7 @@
 
 use farshore_live::{Mount, MountSpec, World, WorldOptions, process, topology};
 use std::collections::BTreeMap;
+use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 use std::time::Duration;
 
@@ -12,6 +13,8 @@ const CASES: usize = 398;
 const SKIPPED: (&str, &str) = ("link::link_count_max", "skipped Cannot get value for LINK_MAX: filesystem limit is unknown");
 /// The cases that remount the file system read-only. They need a process of their own, because other cases leave files open for writing.
 const REMOUNTING: &str = "erofs";
+/// Stands in for mount(8), so that a remount does not depend on the mount helpers that the machine has.
+const MOUNT: &str = "#!/bin/sh\nexec /bin/mount --internal-only \"$@\"\n";
 const WITHIN: Duration = Duration::from_secs(240);
 
 /// It turns on every feature that Linux has. The suite acts as two users, and takes two that every system has.
@@ -38,7 +41,10 @@ fn pjdfstest(world: &World, mount: &Mount, pattern: &str) -> BTreeMap<String, St
     assert_eq!(String::from_utf8_lossy(&version).trim(), VERSION, "run `.ci/setup tools`, and then `. .ci/env`");
     let local = world.scratch("local");
     std::fs::write(local.join("pjdfstest.toml"), configuration(pattern == REMOUNTING)).unwrap();
+    std::fs::write(local.join("mount"), MOUNT).unwrap();
+    std::fs::set_permissions(local.join("mount"), PermissionsExt::from_mode(0o755)).unwrap();
     let mut command = Command::new("pjdfstest");
+    command.env("PATH", format!("{}:{}", local.display(), std::env::var("PATH").unwrap()));
     command.current_dir(&local).env("NO_COLOR", "1").env("RUST_BACKTRACE", "0");
     command.args(["--configuration-file", "pjdfstest.toml", pattern]).arg("--secondary-fs").arg(&local);
     let ended = process::run(command.arg("--path").arg(mount.path()), WITHIN);
