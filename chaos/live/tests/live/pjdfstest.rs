@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 use std::time::Duration;
+use tempfile::TempDir;
 
 const VERSION: &str = "pjdfstest 0.2.2";
 /// How many cases this version has on Linux.
@@ -35,6 +36,23 @@ fn configuration(allow_remount: bool) -> String {
     )
 }
 
+/// Shows a mount under a short path too. The suite binds sockets two long names below it, and a socket's path has 107 bytes at most.
+struct ShortPath(TempDir);
+
+impl ShortPath {
+    fn of(mount: &Mount) -> ShortPath {
+        let point = TempDir::new_in("/tmp").unwrap();
+        assert!(Command::new("mount").arg("--bind").arg(mount.path()).arg(point.path()).status().unwrap().success());
+        ShortPath(point)
+    }
+}
+
+impl Drop for ShortPath {
+    fn drop(&mut self) {
+        drop(Command::new("umount").args(["--internal-only", "--lazy"]).arg(self.0.path()).status());
+    }
+}
+
 /// Runs the cases whose names contain `pattern`. Returns each with its result, and with what the suite has said about it.
 fn pjdfstest(world: &World, mount: &Mount, pattern: &str) -> BTreeMap<String, String> {
     let version = Command::new("pjdfstest").arg("--version").output().map(|output| output.stdout).unwrap_or_default();
@@ -47,7 +65,8 @@ fn pjdfstest(world: &World, mount: &Mount, pattern: &str) -> BTreeMap<String, St
     command.env("PATH", format!("{}:{}", local.display(), std::env::var("PATH").unwrap()));
     command.current_dir(&local).env("NO_COLOR", "1").env("RUST_BACKTRACE", "0");
     command.args(["--configuration-file", "pjdfstest.toml", pattern]).arg("--secondary-fs").arg(&local);
-    let ended = process::run(command.arg("--path").arg(mount.path()), WITHIN);
+    let point = ShortPath::of(mount);
+    let ended = process::run(command.arg("--path").arg(point.0.path()), WITHIN);
     let printed = String::from_utf8_lossy(&ended.stdout);
     let Some((cases, _)) = printed.split_once("\nSummary: ") else { panic!("the suite broke off:\n{printed}{}", ended.stderr) };
 
@@ -66,7 +85,6 @@ fn pjdfstest(world: &World, mount: &Mount, pattern: &str) -> BTreeMap<String, St
 #[test]
 fn a_mount_passes_all_of_pjdfstest() {
     let world = World::start_from(|| topology::without_mirror(WorldOptions { nodes: 1, block_size: "64KiB" }));
-    // The names are short, because the suite binds sockets in the mount, whose paths have 107 bytes at most.
     let mount = world.mount(MountSpec { name: "a", flags: &["--allow-other", "-o", "suid,dev"], ..MountSpec::default() });
     let mut results = pjdfstest(&world, &mount, "");
     results.extend(pjdfstest(&world, &mount, REMOUNTING));
