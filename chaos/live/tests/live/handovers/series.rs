@@ -225,8 +225,10 @@ fn law_22_after_thirty_handovers_everything_acknowledged_is_read_back_or_in_the_
         if round == 0 {
             wait_purge(&world, "euw-a", &mounts[1]);
         }
-        outcomes.errors = writers.iter().flat_map(Writer::advance).collect();
+        // A mount that has lost a lock in a failover takes changes again only when the locked file is closed (law 33).
+        outcomes.errors = if trouble.is_none() { writers.iter().flat_map(Writer::advance).collect() } else { vec![] };
         held.into_iter().zip(&mounts).for_each(|(held, mount)| held.finish(mount, &mut outcomes));
+        outcomes.errors.extend(writers.iter().flat_map(Writer::advance));
         let is_allowed = |error: &String| trouble.is_some() && FAILOVER_ERRORS.iter().any(|words| error.contains(*words));
         assert!(outcomes.errors.iter().all(is_allowed), "programs have noticed too much: {:?}", outcomes.errors);
     }
