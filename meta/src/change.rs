@@ -47,6 +47,18 @@ impl Touched {
     }
 }
 
+/// Which opens and lookups a session's request may affect. The primary decides by this whether the reply waits for a region that
+/// has a promise.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scope {
+    /// The inode has changed. `directory` is the inode itself if it is a directory, and else the parent in its row.
+    Changed { ino: Ino, directory: Ino },
+    /// The inode's row names this parent no longer.
+    Left { ino: Ino, directory: Ino },
+    /// An earlier entry has applied the request, so it is not known what the request changed.
+    Repeated,
+}
+
 /// A change that other parts of the node react to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
@@ -95,6 +107,7 @@ pub struct Changes {
     pub removed: Vec<SliceAdded>,
     /// Each change with the session that caused it. That session receives no invalidation for it (law 29).
     pub touched: Vec<(Option<SessionId>, Touched)>,
+    pub scopes: Vec<(SessionId, Scope)>,
     pub events: Vec<Event>,
     /// Set by a rewind: the index that is now the last one.
     pub rewound: Option<LogIndex>,

@@ -30,6 +30,7 @@ mod row;
 mod settings;
 mod slice_index;
 mod sources;
+mod subtree;
 mod txn;
 mod undo;
 mod unnamed;
@@ -43,7 +44,7 @@ pub use apply::{
     MAX_SESSION_TEXT, MAX_SESSIONS, MAX_STAGED_REPORTS, MAX_SWEPT, MAX_TOKENS, MAX_TOPOLOGY_BYTES, MAX_UNACKNOWLEDGED,
     SharedLedgers, Stamped, WORK_BUDGET, apply_shared, apply_shared_with, dismissal, dismissed, last_sequences,
 };
-pub use change::{Applied, Changes, Event, SliceAdded, SliceDropped, Touched};
+pub use change::{Applied, Changes, Event, Scope, SliceAdded, SliceDropped, Touched};
 pub use crowded::{CROWDED, can_merge, crowded_chunks};
 pub use digest::digest_of;
 pub use dump::{DumpError, DumpHeader, load_into, read_dump, read_dump_header, verify_dump, write_dump};
@@ -62,5 +63,6 @@ pub use rewind::{RewindError, rewind};
 pub use settings::settings;
 pub use slice_index::{SliceRecord, live_slices, slice_owners, slice_record};
 pub use sources::{first_with_sources, sources};
+pub use subtree::{deciding_directory, directories_below};
 pub use undo::{MAX_TRIM, changed_rows, lowest_reachable, trim_undo};
 pub use unnamed::awaits_its_creator;

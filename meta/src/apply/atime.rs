@@ -1,6 +1,8 @@
 //! The access time. A read is no change: it keeps `ctime` and the version, and invalidates no client's caches.
 
 use super::{Apply, Fail};
+use crate::key;
+use crate::row::encode;
 use farshore_types::{Ino, Reply};
 
 impl Apply<'_> {
@@ -10,7 +12,8 @@ impl Apply<'_> {
             return Ok(Reply::Attr(inode.attr(ino)));
         }
         inode.set_times(self.now, inode.mtime(), inode.ctime);
-        self.put_inode(ino, &inode)?;
+        // `put_inode` would end a region's promise for the directory.
+        self.txn.put(&key::inode(ino), encode(&inode))?;
         Ok(Reply::Attr(inode.attr(ino)))
     }
 }

@@ -33,7 +33,7 @@ mod truncate;
 mod waste;
 mod xattrs;
 
-use crate::change::{Applied, Changes, Event, Touched};
+use crate::change::{Applied, Changes, Event, Scope, Touched};
 use crate::header::{Header, header};
 use crate::inode::Inode;
 use crate::key::{self, Key};
@@ -232,7 +232,20 @@ impl<'a> Apply<'a> {
     }
 
     pub fn put_inode(&mut self, ino: Ino, inode: &Inode) -> Result<(), StorageError> {
+        self.affect(Scope::Changed { ino, directory: if inode.is_directory() { ino } else { inode.parent } });
         self.txn.put(&key::inode(ino), encode(inode))
+    }
+
+    /// Sets the parent in the row of an inode that other clients may know.
+    pub fn reparent(&mut self, ino: Ino, inode: &mut Inode, parent: Ino) {
+        if inode.parent != parent {
+            self.affect(Scope::Left { ino, directory: inode.parent });
+            inode.parent = parent;
+        }
+    }
+
+    fn affect(&mut self, scope: Scope) {
+        self.changes.scopes.extend(self.session.map(|session| (session, scope)));
     }
 
     /// Reads an inode that another row refers to. Its absence is damage.

@@ -33,7 +33,7 @@ impl Apply<'_> {
         }
         // The inode's directory may be purged while the inode is still open. Reparenting keeps the inode inside the client's root.
         if let Some(grant) = self.grant.filter(|grant| grant.is_confined() && inode.nlink == 0) {
-            inode.parent = grant.root;
+            self.reparent(ino, &mut inode, grant.root);
         }
         inode.changed(self.now, self.index);
         self.put_inode(ino, &inode)?;

@@ -151,7 +151,7 @@ impl Apply<'_> {
             return Err(StorageError::damaged(Space::Shared, &crate::key::inode(ino), "it has a name and 0 links"));
         }
         if inode.is_directory() || inode.nlink == 1 {
-            inode.parent = to;
+            self.reparent(ino, &mut inode, to);
         } else if from != to {
             self.count_link(ino, from, false)?;
             self.count_link(ino, to, true)?;

@@ -222,7 +222,8 @@ impl Apply<'_> {
         }
         inode.nlink -= 1;
         if inode.nlink == 1 {
-            inode.parent = self.last_link(ino)?;
+            let last = self.last_link(ino)?;
+            self.reparent(ino, inode, last);
         }
         Ok(())
     }

@@ -20,6 +20,7 @@ mod region;
 mod regions;
 mod retrace;
 mod rewind;
+mod scopes;
 mod sharing;
 mod slices;
 mod space;
