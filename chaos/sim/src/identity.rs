@@ -29,6 +29,8 @@ impl Identity {
             region: None,
             version: String::new(),
             pid: 0,
+            reading: false,
+            reads_at: None,
             header: Some(header(volume, 0)),
             session: self.id.0.to_vec().into(),
             kind: self.kind.into(),

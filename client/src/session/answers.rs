@@ -29,6 +29,7 @@ impl Driver {
             }
             // Leases go to workers, which have their own streams. A second welcome and a renewal's answer carry nothing new.
             Recv::Welcome(_) | Recv::Renewed(_) | Recv::Leases(_) | Recv::Revoked(_) | Recv::Drain(_) => None,
+            Recv::Position(_) | Recv::Alive(_) => None,
         }
     }
 

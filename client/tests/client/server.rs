@@ -389,7 +389,7 @@ async fn answer(state: &State, session: SessionId, frame: In, out: &Sender) -> b
         In::Renew(renew) if renew.wants_answer && !state.faults.loses_renewals.load(Ordering::Relaxed) => {
             return out.send(state.message(Out::Renewed(v1::Renewed {}))).await.is_ok();
         }
-        In::Renew(_) | In::Hello(_) => {}
+        In::Renew(_) | In::Hello(_) | In::AwaitIndex(_) => {}
     }
     true
 }

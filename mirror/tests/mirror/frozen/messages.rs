@@ -45,7 +45,8 @@ pub fn client() -> Named {
     let make = Op::Make { parent: Ino::ROOT, name: b"frozen".to_vec(), node: NewNode::File, mode: 0o644, uid: 1, gid: 2 };
     let request = v1::Request { sequence: 1, op: encode(&make), open: false, at_us: 0 };
     let lookup = Query::Lookup { parent: Ino::ROOT, name: b"frozen".to_vec() };
-    let query = v1::QueryRequest { id: 9, query: encode(&lookup) };
+    let query = v1::QueryRequest { id: 9, query: encode(&lookup), fresh: false };
+    let fresh = v1::QueryRequest { id: 9, fresh: true, ..Default::default() };
     let copied = v1::completion::Result::Copied(v1::Copied { length: 4, crc32c: 5, from_region: 1 });
     let completion = v1::Completion { task: vec![1; 16].into(), result: Some(copied) };
     let listed = v1::ListedObject { name: "chunks/0/0/1_0_4".into(), size: 4 };
@@ -74,6 +75,10 @@ pub fn client() -> Named {
         ),
         ("listing", Frame::Listing(listing)),
         ("goodbye", Frame::Goodbye(v1::Goodbye {})),
+        ("hello_of_a_reading_stream", Frame::Hello(v1::Hello { reading: true, ..Default::default() })),
+        ("hello_of_a_writing_stream", Frame::Hello(v1::Hello { reads_at: Some(1), ..Default::default() })),
+        ("queries_that_are_fresh", Frame::Queries(v1::Queries { queries: vec![fresh] })),
+        ("await_index", Frame::AwaitIndex(v1::AwaitIndex { index: 5 })),
     ];
     frames.into_iter().map(|(name, frame)| (name, v1::ClientFrame { frame: Some(frame) }.encode_to_vec())).collect()
 }
@@ -122,6 +127,8 @@ pub fn server() -> Named {
         ("refused", Frame::Refused(refused)),
         ("revoked", Frame::Revoked(v1::Revoked { tasks: vec![vec![1; 16].into()] })),
         ("renewed", Frame::Renewed(v1::Renewed {})),
+        ("position", Frame::Position(v1::Position { applied: 5, age_ms: Some(0) })),
+        ("alive", Frame::Alive(v1::Alive {})),
         ("nodes", Frame::Nodes(v1::Nodes { addresses: vec!["h:1".into()], machine: 0, volume: Default::default() })),
         ("nodes_of_a_version", Frame::Nodes(v1::Nodes { addresses: vec!["h:1".into()], machine: 7, volume: Default::default() })),
         ("welcome_of_a_version", Frame::Welcome(v1::Welcome { machine: 7, ..Default::default() })),
@@ -226,6 +233,10 @@ pub fn changelog() -> Named {
         ("beat", feed(changelog_frame::Frame::Beat(beat))),
         ("refused", feed(changelog_frame::Frame::Refused(refused))),
         ("snapshot_request", snapshot.encode_to_vec()),
+        ("mark_request", tail(tail_frame::Frame::MarkRequest(v1::MarkRequest { stamp: 1, directories: vec![2], applied: 3 }))),
+        ("reached", tail(tail_frame::Frame::Reached(v1::Reached { applied: 3, recall: 1 }))),
+        ("mark", feed(changelog_frame::Frame::Mark(v1::Mark { stamp: 1, index: Some(3), series: 4, directories: vec![2] }))),
+        ("recall", feed(changelog_frame::Frame::Recall(v1::Recall { serial: 1, index: 3, directories: vec![2] }))),
     ]
 }
 
