@@ -66,7 +66,7 @@ pub enum Event {
     SessionEnded(SessionId),
     /// An unlinked inode waits for a purge.
     Orphaned(Ino),
-    /// Another session recalled the holder's lease on this directory. The leader notifies the holder by an invalidation, whatever
+    /// Another session recalled the holder's lease on this directory, or a journal's on any inode. The leader notifies the holder by an invalidation, whatever
     /// the holder has cached.
     Recalled {
         holder: SessionId,

@@ -38,6 +38,9 @@
 //! | `t` | text of the applied topology |
 //! | `k` | index after which dropped blocks are kept for backups |
 //! | `D` staging | data that a client could not commit for a while |
+//! | `J` journal | a journal in which a client keeps changes back: its owner, and its last applied record |
+//! | `O` ino | the journal that has the lease on an inode |
+//! | `Q` journal ino | one of the inodes on which a journal has the lease |
 //! | `B` region ledger key | row of the ledger of a region that has only a bucket; `farshore-syncer` gives `key` and value |
 
 use crate::kv::{Space, StorageError};
@@ -79,6 +82,9 @@ pub(crate) const SURVIVOR_TAG: u8 = b'K';
 pub(crate) const EXPIRED_TAG: u8 = b'E';
 pub(crate) const STAGED_TAG: u8 = b'D';
 pub(crate) const LEDGER_TAG: u8 = b'B';
+pub(crate) const JOURNAL_TAG: u8 = b'J';
+const JOURNAL_LEASE_TAG: u8 = b'O';
+const LEASED_INODES_TAG: u8 = b'Q';
 const LOCKS_TAG: u8 = b'F';
 const LOCKED_FILES_TAG: u8 = b'H';
 const SETTINGS_TAG: u8 = b'g';
@@ -97,6 +103,7 @@ pub(crate) fn since(key: &[u8]) -> u32 {
     match key.first() {
         Some(&(LOCKS_TAG | LOCKED_FILES_TAG)) => 2,
         Some(&(SETTINGS_TAG | REFERENCE_TAG | DETACHED_TAG | JOB_TAG | SOURCES_TAG)) => 2,
+        Some(&(JOURNAL_TAG | JOURNAL_LEASE_TAG | LEASED_INODES_TAG)) => farshore_types::JOURNALS_SINCE,
         Some(&XATTR_TAG) => XATTRS_SINCE,
         _ => FIRST_VERSION,
     }
@@ -324,6 +331,22 @@ pub(crate) fn reply(id: SessionId, last: Sequence) -> Key {
 
 pub(crate) fn staged(staging: Uuid) -> Key {
     Key::tag(STAGED_TAG).with(&staging.0)
+}
+
+pub(crate) fn journal(id: Uuid) -> Key {
+    Key::tag(JOURNAL_TAG).with(&id.0)
+}
+
+pub(crate) fn journal_lease(ino: Ino) -> Key {
+    Key::tag(JOURNAL_LEASE_TAG).with_id(ino.0)
+}
+
+pub(crate) fn leased_inodes(journal: Uuid) -> Key {
+    Key::tag(LEASED_INODES_TAG).with(&journal.0)
+}
+
+pub(crate) fn leased_inode(journal: Uuid, ino: Ino) -> Key {
+    leased_inodes(journal).with_id(ino.0)
 }
 
 /// All rows of a region's ledger with this number.

@@ -17,6 +17,7 @@ mod header;
 mod holes;
 mod inode;
 mod jobs;
+mod journals;
 mod key;
 pub mod kv;
 mod locks;
@@ -38,6 +39,7 @@ mod xattrs;
 
 pub use access::{applied_topology, is_within, token, token_of, tokens};
 pub use admit::{MAX_ENTRY_REQUESTS, Refusal, admissible, admissible_to, decode_entry, encode_entry, epoch_of_entry};
+pub use apply::MAX_JOURNALS;
 pub use apply::{
     IssuedSlices, MAX_ALLOC_INOS, MAX_ALLOC_SLICES, MAX_COMMIT_SLICES, MAX_CUTS, MAX_FORMER, MAX_ISSUED_RANGES, MAX_LINKS,
     MAX_LISTED_CONFLICTS, MAX_LOCKED_FILES, MAX_MERGED, MAX_RANGES, MAX_REFERENCES, MAX_RELEASED_LEASES, MAX_REPLACED,
@@ -51,6 +53,7 @@ pub use dump::{DumpError, DumpHeader, load_into, read_dump, read_dump_header, ve
 pub use header::{Header, RosterMember, blocks_kept_from, chain_at, digest, header, roster, volume};
 pub use holes::MAX_SCANNED;
 pub use jobs::next_job;
+pub use journals::{JournalRecord, journals, lease_holder, leases_in_the_way};
 pub use locks::{locked_files, locks_of};
 pub use paths::{Paths, paths_of};
 pub use query::{

@@ -80,8 +80,10 @@ impl ReverseReplay {
             SharedBody::Control(Control::CloseSession { session }) => drop(self.closed.insert(*session)),
             SharedBody::Control(_) => {}
             SharedBody::Batch(requests) => {
-                let sizes = slice_sizes(&images, requests)?;
-                for request in requests {
+                let effective = |request: &SessionRequest| SessionRequest { op: request.op.effective().into_owned(), ..*request };
+                let requests: Vec<SessionRequest> = requests.iter().map(effective).collect();
+                let sizes = slice_sizes(&images, &requests)?;
+                for request in &requests {
                     let Some(Ok(reply)) = replies.remove(&(request.session, request.sequence)) else { continue };
                     let Some(mut operation) = self.describe(kv, entry, request, &reply)? else { continue };
                     operation.ranges = ranges(&request.op, &reply, &sizes);
@@ -261,6 +263,7 @@ fn subject(op: &Op) -> Option<(Verb, Ino, &[u8])> {
         | Op::Recall { .. }
         | Op::Lock { .. }
         | Op::ReportStaged { .. }
+        | Op::Journal { .. }
         | Op::Merge(_)
         | Op::Salvage(_)
         | Op::UseBucket { .. } => return None,

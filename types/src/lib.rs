@@ -20,6 +20,7 @@ mod file_lock;
 mod holes;
 pub mod host;
 mod ids;
+mod journal;
 mod limit;
 mod locked;
 pub mod loss;
@@ -56,6 +57,7 @@ pub use file_lock::{
 };
 pub use holes::{SeekResult, SeekTarget};
 pub use ids::*;
+pub use journal::{Change, JOURNALS_SINCE, JournalAction, KeptBack, MAX_RELEASED_INODES};
 pub use limit::{AdaptiveLimit, TRANSFER_COST};
 pub use locked::Locked;
 pub use op::{

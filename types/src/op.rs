@@ -218,11 +218,13 @@ pub enum Op {
     SetFlags { ino: Ino, flags: crate::InodeFlags },
     /// Sets the access time to the time of the request, and answers with the inode. The inode keeps its other times and its version.
     SetAtime { ino: Ino },
+    /// Acts on the journal in which a client keeps changes back.
+    Journal { journal: Uuid, action: crate::JournalAction },
 }
 
 impl Op {
     /// Number of operations.
-    pub const VERBS: usize = 29;
+    pub const VERBS: usize = 30;
 
     /// The operation's number: 0 to [`Op::VERBS`] (exclusive), in the order of the variants. Raise [`Op::VERBS`] when a variant
     /// is added, so that code which covers all operations notices it.
@@ -257,6 +259,7 @@ impl Op {
             Op::SetXattr { .. } => 26,
             Op::SetFlags { .. } => 27,
             Op::SetAtime { .. } => 28,
+            Op::Journal { .. } => 29,
         }
     }
 }
@@ -284,6 +287,10 @@ pub enum Reply {
     Removed(Attr),
     /// A lock that is in the way of an [`Op::Lock`]. Its owner and process are 0 if it is another session's.
     Locked(crate::FileLock),
+    /// The sequence of the last record of a journal that was applied.
+    Journal {
+        applied: u64,
+    },
 }
 
 /// The answer to an [`Op`].

@@ -2,7 +2,7 @@
 //!
 //! The order of fields and variants is part of the persisted and wire formats: append, never reorder.
 
-use crate::{Ino, LogTime, Merge, Op, Query, QueryReply, Reply};
+use crate::{Change, Ino, JournalAction, LogTime, Merge, Op, Query, QueryReply, Reply};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -132,6 +132,20 @@ macro_rules! subjects {
             | Op::Merge(Merge { ino, .. }) => [Some(ino), None],
             Op::Rename { parent: ino, new_parent, .. } | Op::Link { ino, new_parent, .. } => [Some(ino), Some(new_parent)],
             Op::ShareSlices { source, ino, .. } => [Some(source), Some(ino)],
+            Op::Journal { action, .. } => match action {
+                JournalAction::Lease { ino } => [Some(ino), None],
+                JournalAction::Apply { change, .. } => match change {
+                    Change::Make { parent: ino, .. }
+                    | Change::Unlink { parent: ino, .. }
+                    | Change::Rmdir { parent: ino, .. }
+                    | Change::SetAttr { ino, .. }
+                    | Change::Write { ino, .. } => [Some(ino), None],
+                    Change::Rename { parent: ino, new_parent, .. } | Change::Link { ino, new_parent, .. } => {
+                        [Some(ino), Some(new_parent)]
+                    }
+                },
+                _ => [None, None],
+            },
             // These concern only what the session was given.
             Op::AllocSlices { .. }
             | Op::CloseSlices { .. }
@@ -172,7 +186,9 @@ impl Op {
     /// Applies [`Grant::translate`] to its inode numbers.
     pub fn translated(mut self, grant: &Grant) -> Op {
         match &mut self {
-            Op::ReleaseLeases { dirs } => dirs.iter_mut().for_each(|dir| *dir = grant.translate(*dir)),
+            Op::ReleaseLeases { dirs: inos } | Op::Journal { action: JournalAction::Release { inos }, .. } => {
+                inos.iter_mut().for_each(|ino| *ino = grant.translate(*ino))
+            }
             op => subjects!(op).into_iter().flatten().for_each(|ino| *ino = grant.translate(*ino)),
         }
         self

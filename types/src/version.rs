@@ -55,6 +55,7 @@ impl Op {
             | Op::Extend { .. }
             | Op::UseBucket { .. } => 1,
             Op::SetAtime { .. } => 2,
+            Op::Journal { .. } => crate::JOURNALS_SINCE,
             Op::Lock { .. } | Op::AppendSlices { .. } => 2,
             Op::ShareSlices { .. } | Op::Salvage(_) => 2,
             Op::SetXattr { .. } | Op::SetFlags { .. } => XATTRS_SINCE,

@@ -12,6 +12,7 @@ mod handover;
 mod holes;
 mod issue;
 mod jobs;
+mod journal;
 mod lease;
 #[cfg(test)]
 mod limits;
@@ -51,6 +52,7 @@ pub use control::{MAX_SESSION_TEXT, MAX_SESSIONS};
 pub use handover::{dismissal, dismissed, last_sequences};
 pub use issue::{IssuedSlices, MAX_ALLOC_SLICES};
 pub use jobs::WORK_BUDGET;
+pub use journal::MAX_JOURNALS;
 pub use lease::{MAX_ALLOC_INOS, MAX_RELEASED_LEASES};
 pub use locks::MAX_LOCKED_FILES;
 pub use merge::{MAX_MERGED, MAX_RANGES, MAX_REPLACED};
@@ -162,6 +164,8 @@ pub(crate) struct Apply<'a> {
     pub overwritten_chunks: BTreeSet<(Ino, u32)>,
     /// The sessions with requests in this entry, and the progress of each.
     pub session_batches: BTreeMap<SessionId, SessionBatch>,
+    /// Whether the volume has any journal; `None` until that was read.
+    pub has_journals: Option<bool>,
     pub changes: Changes,
 }
 
@@ -187,6 +191,7 @@ impl<'a> Apply<'a> {
             changed_chunks: BTreeMap::new(),
             overwritten_chunks: BTreeSet::new(),
             session_batches: BTreeMap::new(),
+            has_journals: None,
             changes: Changes::default(),
         })
     }

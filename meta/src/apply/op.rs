@@ -21,13 +21,21 @@ impl Apply<'_> {
             return Err(ErrorKind::Unsupported.into());
         }
         self.authorize(op)?;
+        if matches!(op, Op::Journal { .. }) || !self.has_journals()? {
+            return self.dispatch(session, op, window);
+        }
+        self.beside_journals(session, op, window)
+    }
+
+    pub(super) fn dispatch(&mut self, session: SessionId, op: &Op, window: &mut Window) -> Result<Reply, Fail> {
         match op {
+            Op::Journal { journal, action } => self.journal(session, window, *journal, action),
             Op::Make { parent, name, node, mode, uid, gid } => {
                 let (mode, uid, gid) = (*mode, *uid, *gid);
                 self.make(*parent, name, &NewInode { node, mode, uid, gid, number: None, holder: None })
             }
             Op::MakeAs { parent, name, node, mode, uid, gid, ino, lease } => {
-                let (mode, uid, gid, number) = (*mode, *uid, *gid, ino.map(|ino| (session, ino)));
+                let (mode, uid, gid, number) = (*mode, *uid, *gid, ino.map(|ino| (Some(session), ino)));
                 self.make(*parent, name, &NewInode { node, mode, uid, gid, number, holder: lease.then_some(session) })
             }
             Op::Unlink { parent, name } => self.unlink(*parent, name),

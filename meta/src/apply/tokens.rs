@@ -114,7 +114,7 @@ impl Apply<'_> {
                 let sets_a_time = [atime, mtime].iter().any(|time| matches!(time, Some(TimeChange::At(_))));
                 mode.is_none() && uid.is_none() && gid.is_none() && !sets_a_time
             }
-            Op::SetXattr { .. } | Op::SetFlags { .. } => false,
+            Op::SetXattr { .. } | Op::SetFlags { .. } | Op::Journal { .. } => false,
             Op::Truncate { ino, size } => !matches!(self.inode(*ino)?.body, Body::File { size: now, .. } if now > *size),
             Op::Make { .. }
             | Op::MakeAs { .. }

@@ -23,8 +23,8 @@ pub(super) struct NewInode<'a> {
     pub mode: u16,
     pub uid: u32,
     pub gid: u32,
-    /// The inode's number, from the range of this session; `None`: the next free number.
-    pub number: Option<(SessionId, Ino)>,
+    /// The inode's number, from the range of this session, or without one from a journal's; `None`: the next free number.
+    pub number: Option<(Option<SessionId>, Ino)>,
     /// The session that gets the lease, if the inode is a directory.
     pub holder: Option<SessionId>,
 }
@@ -41,7 +41,8 @@ impl Apply<'_> {
             return Err(if taken { ErrorKind::Exists } else { ErrorKind::TooManyLinks }.into());
         }
         let (ino, ino_range) = match number {
-            Some((session, ino)) => (ino, Some((session, self.ino_range_from(session, ino)?))),
+            Some((Some(session), ino)) => (ino, Some((session, self.ino_range_from(session, ino)?))),
+            Some((None, ino)) => (ino, None),
             None => (Ino(self.first_id(self.header.next_ino, 1, 1)?), None),
         };
         if !self.put_absent_entry(parent, name, Dentry { ino, kind: node.kind() })? {
@@ -49,7 +50,7 @@ impl Apply<'_> {
         }
         match ino_range {
             Some((session, ino_range)) => self.txn.put(&key::ino_range(session), encode(&ino_range))?,
-            None => self.header.next_ino += 1,
+            None => self.header.next_ino += u64::from(number.is_none()),
         }
         let mut inode = self.new_inode((parent, &dir), new, body);
         self.inherit_acls((parent, &dir), ino, &mut inode)?;

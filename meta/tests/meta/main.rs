@@ -10,6 +10,7 @@ mod exactly_once;
 mod golden;
 mod handover;
 mod jobs;
+mod journals;
 mod kv;
 mod leases;
 mod locks;

@@ -169,6 +169,7 @@ impl Model {
             | Op::ReleaseLeases { .. }
             | Op::Recall { .. }
             | Op::ReportStaged { .. }
+            | Op::Journal { .. }
             | Op::UseBucket { .. } => {}
         }
         Ok(())

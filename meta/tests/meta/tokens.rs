@@ -62,6 +62,7 @@ fn operations(Tree { dir, file, slice: old }: Tree, own: Tree, id: SliceId) -> V
         (set(None, Some(TimeChange::At(Timestamp::default()))), false),
         (set(Some(0o777), None), false),
         (Op::SetAtime { ino: file }, true),
+        (Op::Journal { journal: Uuid([4; 16]), action: JournalAction::Lease { ino: file } }, false),
         (set_xattr(file, b"user.a", b""), false),
         (Op::SetFlags { ino: file, flags: InodeFlags::NONE }, false),
         (Op::Truncate { ino: file, size: 100 }, true),

@@ -46,7 +46,7 @@ impl Intent {
     pub fn of(op: &Op) -> Option<Intent> {
         let inode = |ino: &Ino| Subject { ino: *ino, name: None, path: None };
         let entry = |parent, name: &[u8]| Subject { name: Some(name[..name.len().min(MAX_NAME + 1)].to_vec()), ..inode(parent) };
-        let (action, subject, to, detail) = match op {
+        let (action, subject, to, detail) = match &*op.effective() {
             Op::Make { parent, name, node, uid, .. } | Op::MakeAs { parent, name, node, uid, .. } => {
                 let action = match node {
                     NewNode::File => "create",
@@ -97,6 +97,7 @@ impl Intent {
             | Op::Recall { .. }
             | Op::Lock { .. }
             | Op::ReportStaged { .. }
+            | Op::Journal { .. }
             | Op::UseBucket { .. } => return None,
         };
         Some(Intent { action, subject, to, detail })

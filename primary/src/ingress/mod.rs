@@ -9,6 +9,7 @@ mod client;
 mod features;
 mod history;
 mod reader;
+mod recalls;
 mod refuse;
 mod registry;
 mod rights;
@@ -32,6 +33,8 @@ const QUEUE: usize = 8192;
 pub struct Ingress {
     pub requests: mpsc::Sender<Queued>,
     pub queries: mpsc::Sender<QueuedQuery>,
+    /// Each query that waits for the recall of a lease has a clone.
+    held_back: Arc<()>,
 }
 
 /// The receivers, for the tasks that [`spawn`] starts.
@@ -44,7 +47,7 @@ impl Ingress {
     pub fn new() -> (Self, Queues) {
         let (requests, requests_in) = mpsc::channel(QUEUE);
         let (queries, queries_in) = mpsc::channel(QUEUE);
-        (Ingress { requests, queries }, Queues { requests: requests_in, queries: queries_in })
+        (Ingress { requests, queries, held_back: Arc::default() }, Queues { requests: requests_in, queries: queries_in })
     }
 }
 

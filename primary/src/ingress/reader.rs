@@ -24,6 +24,8 @@ pub struct QueuedQuery {
     pub query: Query,
     /// Whether this opens an inode that the session did not hold open before.
     pub first: bool,
+    /// Whether it has waited for the leases of other clients already.
+    pub(super) has_waited: bool,
     pub(super) grant: Grant,
     pub(super) capabilities: Capabilities,
     /// The tenure in which the client was admitted.
@@ -69,7 +71,7 @@ async fn confirm(node: &Node) -> Result<(), ProposeError> {
 fn register_opens(node: &Node, batch: &mut [QueuedQuery]) {
     for asked in batch {
         match asked.query {
-            Query::Open { ino } => asked.first = node.registry.open(asked.session, ino),
+            Query::Open { ino } => asked.first |= node.registry.open(asked.session, ino),
             Query::Close { ino } => node.registry.close(asked.session, ino),
             _ => {}
         }
@@ -106,7 +108,8 @@ fn answer_all(node: &Arc<Node>, batch: Vec<QueuedQuery>) -> Result<(), Stopped> 
                 node.registry.refuse(asked.session, refusal);
                 continue;
             }
-            let result = answer(node, kv, &asked)?;
+            let mut result = answer(node, kv, &asked)?;
+            let Some(asked) = super::recalls::hold_back(node, kv, asked, &mut result)? else { continue };
             let answer = v1::Answer { id: asked.id, log_index: index.0, result: farshore_wire::encode(&result) };
             let of_session = by_session.entry(asked.session).or_default();
             of_session.answers.push(answer);

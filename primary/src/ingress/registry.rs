@@ -338,6 +338,17 @@ impl ClientRegistry {
         holders
     }
 
+    /// Recalls a journal's lease on an inode, for a query that waits.
+    pub(super) fn recall(&self, holder: SessionId, ino: Ino, index: LogIndex) {
+        let mut inner = self.inner();
+        if inner.recalled.len() < RECALLED_MAX {
+            inner.recalled.insert(holder);
+        }
+        if let Some(client) = inner.clients.get_mut(&holder) {
+            client.touched(Touched::Inode(ino), index);
+        }
+    }
+
     /// The sessions whose leases on directories were recalled, or whose locks were in the way, since the last call.
     pub fn take_recalled(&self) -> BTreeSet<SessionId> {
         std::mem::take(&mut self.inner().recalled)

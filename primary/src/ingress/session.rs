@@ -412,6 +412,7 @@ fn written_bytes(op: &Op) -> u64 {
             slices.iter().map(|new| u64::from(new.size)).sum()
         }
         Op::CommitAppend { slice, .. } => u64::from(slice.size),
+        Op::Journal { action: farshore_types::JournalAction::Apply { change, .. }, .. } => written_bytes(&change.op()),
         _ => 0,
     }
 }
@@ -431,7 +432,7 @@ async fn queue_queries(node: &Arc<Node>, client: &Admitted, queries: v1::Queries
         let sent = node
             .ingress
             .queries
-            .send(QueuedQuery { session, id: asked.id, query, first: false, grant, capabilities, tenure })
+            .send(QueuedQuery { session, id: asked.id, query, first: false, has_waited: false, grant, capabilities, tenure })
             .await;
         sent.map_err(|_| refused(Why::NotReady, "the node is stopping"))?;
     }

@@ -117,6 +117,7 @@ fn every_verb(caller: &mut Caller) -> Vec<Op> {
         Op::Salvage(Salvage { ino: grown, chunk: 0, of: shared.slice, id: SliceId(first.0 + 51), ranges, checksums: vec![7] }),
         Op::Lock { ino: file, lock: FileLock::whole(LockFamily::Flock, 1), action: LockAction::Try },
         Op::AppendSlices { ino: file, slices: vec![slice(8, 0, 5)], clear_set_id: false },
+        Op::Journal { journal: Uuid([4; 16]), action: JournalAction::Open { claim: 1, adopt: false, directory: String::new() } },
         Op::UseBucket { bucket: BucketId { region: RegionId(1), incarnation: Incarnation(0) } },
     ]
 }

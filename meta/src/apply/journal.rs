@@ -1,0 +1,246 @@
+//! Applies the changes that clients have kept back in journals: each once and in order, whichever session sends it (law 10).
+//!
+//! A journal has a lease on every inode of which it may keep changes. While that is in force, other sessions change no name in the
+//! inode and no name of it: they get `Leased`, which also recalls the lease. Their other operations succeed and only recall it, since
+//! a client that has the file open would lose its data by a refusal. The leader holds their queries back.
+//!
+//! A change that the holder does not learn of marks the lease, and the journal's next change of that inode is refused.
+
+use super::tree::NewInode;
+use super::{Apply, Fail, MAX_ALLOC_INOS, MAX_SESSION_TEXT};
+use crate::change::{Event, Touched};
+use crate::journals::{JournalRow, LeaseRow, holder};
+use crate::key::{self, Key};
+use crate::kv::StorageError;
+use crate::row::{InoRange, Window, encode, key_id};
+use crate::txn::SharedRead;
+use farshore_types::{
+    Change, ErrorKind, Ino, InodeFlags, JournalAction, MAX_RELEASED_INODES, Op, Reply, SessionId, SliceId, Uuid,
+};
+
+/// Most journals of one volume, inclusive. At this bound, a new one fails with `NoSpace`.
+pub const MAX_JOURNALS: usize = 4096;
+/// Most ranges of unused inode numbers of one journal, inclusive. At this bound, a request for more fails with `NoSpace`.
+const MAX_INO_RANGES: usize = 64;
+/// An inode with one of these flags gets no lease, because a client cannot predict what a change of it does.
+const UNPREDICTABLE: InodeFlags =
+    InodeFlags::PROTECTIONS.with(InodeFlags::ACCESS_ACL).with(InodeFlags::DEFAULT_ACL).with(InodeFlags::CAPABILITY);
+
+/// The operations of journals.
+impl Apply<'_> {
+    pub(super) fn journal(
+        &mut self,
+        session: SessionId,
+        window: &mut Window,
+        id: Uuid,
+        action: &JournalAction,
+    ) -> Result<Reply, Fail> {
+        let row: Option<JournalRow> = self.txn.row(&key::journal(id))?;
+        let is_owner = row.as_ref().is_some_and(|row| row.owner == session);
+        let (row, reply) = match (action, row) {
+            (JournalAction::Open { claim, adopt, directory }, row) => {
+                let row = self.open_journal(session, row, (*claim, *adopt), directory)?;
+                let applied = row.applied;
+                (row, Reply::Journal { applied })
+            }
+            (JournalAction::Release { .. } | JournalAction::Close, _) if !is_owner => return Ok(Reply::Done),
+            (_, None) => return Err(ErrorKind::NotPermitted.into()),
+            _ if !is_owner => return Err(ErrorKind::NotPermitted.into()),
+            (JournalAction::AllocInos { count }, Some(mut row)) => {
+                let next = self.first_id(self.header.next_ino, *count, MAX_ALLOC_INOS)?;
+                if row.inos.len() >= MAX_INO_RANGES {
+                    return Err(ErrorKind::NoSpace.into());
+                }
+                self.header.next_ino += u64::from(*count);
+                row.inos.push(InoRange { next, end: next + u64::from(*count) });
+                (row, Reply::Inos { first: Ino(next), count: *count })
+            }
+            (JournalAction::Lease { ino }, Some(_)) => return self.grant_lease(id, *ino),
+            (JournalAction::Release { inos }, Some(_)) if inos.len() > MAX_RELEASED_INODES => {
+                return Err(ErrorKind::InvalidArgument.into());
+            }
+            (JournalAction::Release { inos }, Some(_)) => {
+                inos.iter().try_for_each(|ino| self.end_lease(id, *ino))?;
+                return Ok(Reply::Done);
+            }
+            (JournalAction::Apply { first, last, change }, Some(mut row)) => {
+                if row.applied.checked_add(1) != Some(*first) || last < first {
+                    return Err(ErrorKind::InvalidArgument.into());
+                }
+                let reply = self.apply_change(session, window, (id, &mut row), change)?;
+                (JournalRow { applied: *last, ..row }, reply)
+            }
+            (JournalAction::Report { kept, is_stalled }, Some(row)) => {
+                (JournalRow { kept: *kept, is_stalled: *is_stalled, ..row }, Reply::Done)
+            }
+            (JournalAction::Close, Some(row)) => return Ok(self.close_journal(id, row.applied)?),
+        };
+        self.txn.put(&key::journal(id), encode(&row))?;
+        Ok(reply)
+    }
+
+    fn open_journal(
+        &mut self,
+        session: SessionId,
+        row: Option<JournalRow>,
+        (claim, adopt): (u64, bool),
+        directory: &str,
+    ) -> Result<JournalRow, Fail> {
+        if directory.len() > MAX_SESSION_TEXT {
+            return Err(ErrorKind::InvalidArgument.into());
+        }
+        let (root, info) = (self.grant.map_or(Ino::ROOT, |grant| grant.root), self.session_row(session)?.info);
+        let all = Key::tag(key::JOURNAL_TAG);
+        let (applied, inos, kept, is_stalled) = match row {
+            Some(row) if row.claim != claim && !adopt => return Err(ErrorKind::NotPermitted.into()),
+            Some(row) if row.root != root => return Err(ErrorKind::Denied.into()),
+            Some(row) => (row.applied, row.inos, row.kept, row.is_stalled),
+            None if self.txn.keys(&all, &all.end())?.len() >= MAX_JOURNALS => return Err(ErrorKind::NoSpace.into()),
+            None => Default::default(),
+        };
+        self.has_journals = Some(true);
+        let (host, mount, directory) = (info.host, info.mount, directory.to_owned());
+        Ok(JournalRow { owner: session, claim, root, applied, inos, kept, is_stalled, host, mount, directory })
+    }
+
+    fn close_journal(&mut self, id: Uuid, applied: u64) -> Result<Reply, StorageError> {
+        let all = key::leased_inodes(id);
+        let rows = self.txn.rows(&all, &all.end())?.take(MAX_RELEASED_INODES);
+        let inos = rows.map(|row| Ok(Ino(key_id(row?.0, all.len())?))).collect::<Result<Vec<Ino>, StorageError>>()?;
+        inos.iter().try_for_each(|ino| self.end_lease(id, *ino))?;
+        if inos.len() == MAX_RELEASED_INODES {
+            return Ok(Reply::Journal { applied });
+        }
+        self.txn.delete(&key::journal(id))?;
+        Ok(Reply::Done)
+    }
+
+    fn apply_change(
+        &mut self,
+        session: SessionId,
+        window: &mut Window,
+        (id, row): (Uuid, &mut JournalRow),
+        change: &Change,
+    ) -> Result<Reply, Fail> {
+        let op = change.op();
+        let Change::Make { parent, name, node, mode, uid, gid, ino } = change else {
+            let mut inos = self.named_by(&op)?;
+            inos.extend(op.subjects());
+            for ino in inos {
+                if self.lease(ino)? != Some(LeaseRow { journal: id, is_changed: false }) {
+                    return Err(ErrorKind::Changed.into());
+                }
+            }
+            return self.dispatch(session, &op, window);
+        };
+        // A free name can be taken whatever else has become of the directory.
+        let at = row.inos.iter().position(|range| (range.next..range.end).contains(&ino.0)).ok_or(ErrorKind::Changed)?;
+        if !self.header.slot_is_open(SliceId(ino.0).slot()) {
+            return Err(ErrorKind::Stale.into());
+        }
+        let is_foreign = self.lease(*parent)?.is_some_and(|lease| lease.journal != id);
+        if is_foreign {
+            self.check_unleased(*parent, Some(session))?;
+        }
+        let new = NewInode { node, mode: *mode, uid: *uid, gid: *gid, number: Some((None, *ino)), holder: None };
+        let reply = self.make(*parent, name, &new)?;
+        if is_foreign {
+            self.tell_holder(*parent)?;
+        }
+        row.inos.drain(..at);
+        row.inos[0].next = ino.0 + 1;
+        self.begin_lease(id, *ino)?;
+        Ok(reply)
+    }
+}
+
+/// Leases.
+impl Apply<'_> {
+    fn lease(&self, ino: Ino) -> Result<Option<LeaseRow>, StorageError> {
+        self.txn.row(&key::journal_lease(ino))
+    }
+
+    fn grant_lease(&mut self, id: Uuid, ino: Ino) -> Result<Reply, Fail> {
+        let mut inode = self.inode(ino)?;
+        if inode.nlink == 0 {
+            return Err(ErrorKind::NotFound.into());
+        }
+        if inode.flags.has_any(UNPREDICTABLE) {
+            return Err(ErrorKind::Protected.into());
+        }
+        self.check_holder(&mut inode)?;
+        if let Some(former) = self.lease(ino)?.filter(|lease| lease.journal != id) {
+            self.check_unleased(ino, None)?;
+            self.end_lease(former.journal, ino)?;
+        }
+        self.begin_lease(id, ino)?;
+        // The grant counts as a change of the inode, so that no cache and no other region answers for it any more.
+        self.put_inode(ino, &inode)?;
+        self.touch(Touched::Inode(ino));
+        Ok(Reply::Attr(inode.attr(ino)))
+    }
+
+    fn begin_lease(&mut self, journal: Uuid, ino: Ino) -> Result<(), StorageError> {
+        self.txn.put(&key::journal_lease(ino), encode(&LeaseRow { journal, is_changed: false }))?;
+        self.txn.put(&key::leased_inode(journal, ino), encode(&()))
+    }
+
+    fn end_lease(&mut self, journal: Uuid, ino: Ino) -> Result<(), StorageError> {
+        if self.lease(ino)?.is_some_and(|lease| lease.journal == journal) {
+            self.txn.delete(&key::journal_lease(ino))?;
+            self.txn.delete(&key::leased_inode(journal, ino))?;
+        }
+        Ok(())
+    }
+
+    /// Whether the volume has any journal. It is read once for each entry, so that a volume without one pays for no lease.
+    pub(super) fn has_journals(&mut self) -> Result<bool, StorageError> {
+        if self.has_journals.is_none() {
+            self.has_journals = Some(!self.has_none(&Key::tag(key::JOURNAL_TAG))?);
+        }
+        Ok(self.has_journals == Some(true))
+    }
+
+    /// Applies an operation that comes from no journal, on a volume that has some.
+    pub(super) fn beside_journals(&mut self, session: SessionId, op: &Op, window: &mut Window) -> Result<Reply, Fail> {
+        for ino in self.named_by(op)? {
+            self.check_unleased(ino, Some(session))?;
+        }
+        let before = self.changes.touched.len();
+        let reply = self.dispatch(session, op, window)?;
+        let changed = |(_, touched): &(Option<SessionId>, Touched)| matches!(touched, Touched::Inode(_)).then(|| touched.ino());
+        let inos: Vec<Ino> = self.changes.touched[before..].iter().filter_map(changed).collect();
+        inos.into_iter().try_for_each(|ino| self.tell_holder(ino))?;
+        Ok(reply)
+    }
+
+    /// The directories in which an operation changes names, and the inodes that have these names now.
+    fn named_by(&self, op: &Op) -> Result<Vec<Ino>, Fail> {
+        let mut inos = Vec::new();
+        for (directory, name) in op.names() {
+            inos.push(directory);
+            if super::op::check_name(name).is_ok() {
+                inos.extend(self.dentry(directory, name)?.map(|dentry| dentry.ino));
+            }
+        }
+        Ok(inos)
+    }
+
+    /// Fails with `Leased`, and recalls the lease, if one is in force on the inode and `except` is not its holder.
+    fn check_unleased(&mut self, ino: Ino, except: Option<SessionId>) -> Result<(), Fail> {
+        let Some(lease) = self.lease(ino)? else { return Ok(()) };
+        let Some(holder) = holder(&self.txn, lease.journal)?.filter(|holder| Some(*holder) != except) else { return Ok(()) };
+        self.event(Event::Recalled { holder, directory: ino });
+        Err(ErrorKind::Leased.into())
+    }
+
+    /// Recalls the lease on an inode that the present session has changed, or marks it if no holder would take notice.
+    fn tell_holder(&mut self, ino: Ino) -> Result<(), StorageError> {
+        let Some(lease) = self.lease(ino)? else { return Ok(()) };
+        match holder(&self.txn, lease.journal)?.filter(|holder| Some(*holder) != self.session) {
+            Some(holder) => self.event(Event::Recalled { holder, directory: ino }),
+            None => self.txn.put(&key::journal_lease(ino), encode(&LeaseRow { is_changed: true, ..lease }))?,
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,85 @@
+//! Holds a query back while other clients keep changes of its inodes in their journals, and recalls their leases (decision 0118).
+//!
+//! The leader does this for the client, so that it also works for readers, which send no operations, and for older programs. A query
+//! waits once, for the leases that it first met: they cover all that was closed before it arrived.
+
+use super::reader::QueuedQuery;
+use crate::node::Node;
+use farshore_meta::kv::{KvRead, StorageError};
+use farshore_meta::{lease_holder, leases_in_the_way};
+use farshore_types::{ErrorKind, Ino, QueryReply};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+/// Most queries that wait at a time (law 27). Further ones are answered with `Busy`, and their clients ask again.
+const WAITING_MAX: usize = 16_384;
+/// First and longest pause between two looks at the leases. Each look repeats the recall, which a holder may have missed.
+const PAUSE_FIRST: Duration = Duration::from_millis(2);
+const PAUSE_MAX: Duration = Duration::from_millis(100);
+/// Most leases that one look recalls.
+const RECALLED_MAX: usize = 256;
+
+/// Returns the query if it can be answered now, for which `result` may have been replaced. Otherwise it comes into the queue again later.
+pub(super) fn hold_back(
+    node: &Arc<Node>,
+    kv: &dyn KvRead,
+    asked: QueuedQuery,
+    result: &mut Result<QueryReply, ErrorKind>,
+) -> Result<Option<QueuedQuery>, StorageError> {
+    if asked.has_waited || asked.tenure.role != farshore_types::Role::Primary {
+        return Ok(Some(asked));
+    }
+    let leased = leases_in_the_way(kv, asked.session, &asked.query, result)?;
+    if leased.is_empty() {
+        return Ok(Some(asked));
+    }
+    if Arc::strong_count(&node.ingress.held_back) > WAITING_MAX {
+        *result = Err(ErrorKind::Busy);
+        return Ok(Some(asked));
+    }
+    let (place, connection) = (node.ingress.held_back.clone(), node.registry.connection(asked.session));
+    let wait = wait(Arc::downgrade(node), asked, connection, leased);
+    node.host.spawn(async move {
+        wait.await;
+        drop(place);
+    });
+    Ok(None)
+}
+
+async fn wait(node: Weak<Node>, asked: QueuedQuery, connection: Option<u64>, mut leased: Vec<Ino>) {
+    let mut pause = PAUSE_FIRST;
+    loop {
+        // A client that has connected again asks again.
+        let Some(node) =
+            node.upgrade().filter(|node| connection.is_some() && node.registry.connection(asked.session) == connection)
+        else {
+            return;
+        };
+        let Ok(index) = node.state.header().map(|header| header.index) else { return };
+        let mut held = Vec::new();
+        let looked = node.state.read(|kv| {
+            while held.len() < RECALLED_MAX
+                && let Some(ino) = leased.pop()
+            {
+                held.extend(lease_holder(kv, ino)?.filter(|holder| *holder != asked.session).map(|holder| (holder, ino)));
+            }
+            Ok(())
+        });
+        if looked.is_err() {
+            return;
+        }
+        if held.is_empty() {
+            // The send fails only if the node is stopping.
+            let _ = node.ingress.queries.send(QueuedQuery { has_waited: true, ..asked }).await;
+            return;
+        }
+        for (holder, ino) in held {
+            node.registry.recall(holder, ino, index);
+            leased.push(ino);
+        }
+        let sleep = node.host.sleep(pause);
+        drop(node);
+        sleep.await;
+        pause = (pause * 2).min(PAUSE_MAX);
+    }
+}
