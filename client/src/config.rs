@@ -1,5 +1,6 @@
 //! Configuration of a client: the volume, its clusters and buckets, and the bounds of its buffers.
 
+use crate::streams::Consistency;
 use farshore_objects::{BucketUrl, Connections, Credentials};
 use farshore_types::Rank;
 use farshore_wire::tls::Identity;
@@ -57,10 +58,30 @@ impl KeySource for NoKeys {
 /// Which cluster a client reads metadata from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MetadataChoice {
-    /// The primary cluster, wherever it is. Clients that write must use it.
+    /// The primary cluster, wherever it is.
     Primary,
     /// The cluster of this region, read-only, also while it is the primary.
     Mirror { region: String },
+    /// The cluster of this region, for a client that writes. Its changes go to the primary, and return when the region has them. It reads at
+    /// the primary while the region is late, and on a volume of version 1.
+    Region { region: String, consistency: Consistency },
+}
+
+impl MetadataChoice {
+    /// The same choice with this consistency; `None` if it cannot give exactly that one.
+    pub fn with_consistency(self, consistency: Consistency) -> Option<MetadataChoice> {
+        match (self, consistency) {
+            (MetadataChoice::Region { region, .. }, _) => Some(MetadataChoice::Region { region, consistency }),
+            (same @ MetadataChoice::Primary, Consistency::CloseToOpen) => Some(same),
+            (same @ MetadataChoice::Mirror { .. }, Consistency::Region) => Some(same),
+            _ => None,
+        }
+    }
+
+    /// Whether the client works while its region cannot reach the primary. Then the region need not be in the newest epoch either.
+    pub fn reads_without_primary(&self) -> bool {
+        matches!(self, MetadataChoice::Mirror { .. } | MetadataChoice::Region { consistency: Consistency::Region, .. })
+    }
 }
 
 /// When changes to a file's attributes and the creation of its name become durable.
@@ -190,7 +211,7 @@ impl ClientConfig {
     /// Whether a session of this client may try the cluster.
     pub(crate) fn uses(&self, cluster: &ClusterEndpoints) -> bool {
         match &self.metadata {
-            MetadataChoice::Primary => true,
+            MetadataChoice::Primary | MetadataChoice::Region { .. } => true,
             MetadataChoice::Mirror { region } => cluster.region == *region,
         }
     }

@@ -86,6 +86,7 @@ mod site;
 mod staged;
 mod stats;
 mod stores;
+pub mod streams;
 mod volume;
 mod warmup;
 mod worker;
@@ -104,6 +105,9 @@ pub use limits::TransferLimits;
 pub use session::{OpError, Session};
 pub use staged::{Export, Exported, StagedListing, export_staged, list_staged};
 pub use stats::{MountStats, Timed};
-pub use volume::{ATTRIBUTE_TTL, FileHandle, OpenFlags, READ_MAX, ReadBuffer, ReadData, Recovered, SetAttr, StatFs, Volume};
+pub use streams::Consistency;
+pub use volume::{
+    ATTRIBUTE_TTL, FileHandle, OpenFlags, READ_MAX, ReadBuffer, ReadData, Reading, Recovered, SetAttr, StatFs, Volume,
+};
 pub use warmup::{CacheAction, CacheFigures, CacheReport, CacheRequest, CacheStart, CacheTarget, CacheWork};
 pub use worker::{DEFAULT_SLOTS, Worker, WorkerError, WorkerOptions};

@@ -65,7 +65,15 @@ pub struct Placement<'a> {
 }
 
 impl Placement<'_> {
-    /// The cluster that the client asks for metadata while `primary` is primary. `None` if it would have to write to a mirror.
+    /// Where the client gets metadata while `primary` is primary. A writer that names a region with a cluster reads there, also after
+    /// a switchover.
+    pub fn choice(&self, primary: &str) -> MetadataChoice {
+        let reads_in_region = self.is_named && self.has_cluster && !self.flip && !self.read_only;
+        let in_region = || MetadataChoice::Region { region: self.region.to_owned(), consistency: Default::default() };
+        self.metadata(primary).filter(|_| !reads_in_region).unwrap_or_else(in_region)
+    }
+
+    /// The one cluster that can serve the client while `primary` is primary. `None` for a writer in a mirror's region, which needs two.
     pub fn metadata(&self, primary: &str) -> Option<MetadataChoice> {
         // A reader that names the primary's region stays there after a switchover.
         let stays = self.read_only && self.is_named;

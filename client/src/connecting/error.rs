@@ -49,7 +49,12 @@ pub enum AccessError {
         /// The volume's regions.
         known: Vec<String>,
     },
-    /// A client that writes has named a mirror's region.
+    /// The client cannot have the consistency that it has asked for.
+    Consistency {
+        /// The consistency.
+        wanted: crate::Consistency,
+    },
+    /// A client that writes has named a mirror's region. This version does not return it, since such a client can connect.
     Mirror {
         /// The mirror's region.
         region: String,
@@ -85,6 +90,7 @@ impl AccessError {
             AccessError::NoToken { path } => format!("{} has an operator's certificate, but no token", path.display()),
             AccessError::NoNodes { path, .. } => format!("{} names no nodes", path.display()),
             AccessError::UnknownRegion { region, .. } => format!("the volume has no region {region:?}"),
+            AccessError::Consistency { wanted } => format!("this client cannot have the consistency {wanted}"),
             AccessError::Mirror { region, .. } => format!("{region} is a mirror, which is read-only"),
             AccessError::Credentials { why } | AccessError::Unreachable { why } | AccessError::Refused { why } => why.clone(),
             AccessError::Start(error) => error.to_string(),
@@ -105,6 +111,9 @@ impl AccessError {
                 "make a new token, which has the credentials of the present buckets, and put it into the same file".to_owned()
             }
             AccessError::UnknownRegion { known, .. } => format!("name one of {}", known.join(", ")),
+            AccessError::Consistency { .. } => {
+                "leave `consistency` out, or connect read-write with a `region` that has metadata nodes".to_owned()
+            }
             AccessError::Mirror { primary, .. } => {
                 format!("connect read-only, or write from there with `bucket_region` (the primary is {primary})")
             }

@@ -2,8 +2,9 @@
 
 use super::token::TokenCredentials;
 use super::{AccessError, Placement, TokenAccess, VolumeUrl, hostname, responsive_first, token_credentials, volume_record};
-use crate::config::{ClientConfig, ClusterEndpoints, DEFAULT_CACHE_SIZE, DEFAULT_CALL_TIMEOUT, MetadataChoice, RegionBucket};
+use crate::config::{ClientConfig, ClusterEndpoints, DEFAULT_CACHE_SIZE, DEFAULT_CALL_TIMEOUT, RegionBucket};
 use crate::fs::FileSystem;
+use crate::streams::Consistency;
 use crate::volume::Volume;
 use farshore_objects::BucketUrl;
 use farshore_types::{Ino, RegionRecord, VolumeRecord};
@@ -24,6 +25,7 @@ const RETRY_EVERY: Duration = Duration::from_millis(100);
 pub struct ConnectOptions {
     region: Option<String>,
     flip: bool,
+    consistency: Option<Consistency>,
     read_only: bool,
     connect_timeout: Duration,
     call_timeout: Duration,
@@ -39,6 +41,7 @@ impl Default for ConnectOptions {
         ConnectOptions {
             region: None,
             flip: false,
+            consistency: None,
             read_only: false,
             connect_timeout: DEFAULT_CALL_TIMEOUT,
             call_timeout: DEFAULT_CALL_TIMEOUT,
@@ -57,16 +60,22 @@ impl ConnectOptions {
         ConnectOptions::default()
     }
 
-    /// The region in which the program runs. The client uses that region's bucket first, and that region's metadata. A mirror's metadata
-    /// is read-only, so a client there needs [`read_only`](Self::read_only) or a read-only token.
+    /// The region in which the program runs. The client uses that region's bucket first, and that region's metadata. Its changes go to the
+    /// primary, wherever that is.
     pub fn region(self, region: impl Into<String>) -> ConnectOptions {
         ConnectOptions { region: Some(region.into()), flip: false, ..self }
     }
 
     /// In place of [`region`](Self::region): uses this region's bucket first, but the primary's metadata, as `farshore mount --flip` does.
-    /// Such a client can write from any region.
+    /// Every query of such a client crosses the link between the regions.
     pub fn bucket_region(self, region: impl Into<String>) -> ConnectOptions {
         ConnectOptions { region: Some(region.into()), flip: true, ..self }
+    }
+
+    /// What a client that writes in a [`region`](Self::region) sees of changes in other regions. The default is close-to-open.
+    /// [`Volume::set_consistency`] changes it later.
+    pub fn consistency(self, consistency: Consistency) -> ConnectOptions {
+        ConnectOptions { consistency: Some(consistency), ..self }
     }
 
     /// Refuses all changes. A client with a read-only token always does.
@@ -142,17 +151,20 @@ impl ConnectOptions {
         let mut clusters = clusters_of(&record);
         let nodes: Vec<String> = clusters.iter().flat_map(|cluster| cluster.nodes.clone()).collect();
         let read_only = self.read_only || access.is_read_only;
-        let found = client.discover(&nodes, self.region.as_deref().filter(|_| read_only && !self.flip)).await?;
+        let needs_primary = self.flip || !(read_only || self.consistency == Some(Consistency::Region));
+        let found = client.discover(&nodes, self.region.as_deref().filter(|_| !needs_primary)).await?;
         responsive_first(&mut clusters, &found);
         let own = named.map_or_else(|| region_of(&record, &found.primary), Ok)?;
         let (is_named, has_cluster) = (named.is_some(), own.cluster.is_some());
         let placement = Placement { region: &own.name, is_named, has_cluster, read_only, flip: self.flip };
-        let mirror = || AccessError::Mirror { region: own.name.clone(), primary: found.primary.clone() };
-        let metadata = placement.metadata(&found.primary).ok_or_else(mirror)?;
+        let metadata = match (placement.choice(&found.primary), self.consistency) {
+            (choice, Some(wanted)) => choice.with_consistency(wanted).ok_or(AccessError::Consistency { wanted })?,
+            (choice, None) => choice,
+        };
         let buckets = buckets_of(&record, &own.name, token)?;
         Ok(ClientConfig {
             // A mirror serves its readers also before it has reached the newest epoch.
-            rank: if metadata == MetadataChoice::Primary { found.rank } else { Default::default() },
+            rank: if metadata.reads_without_primary() { Default::default() } else { found.rank },
             metadata,
             read_only,
             keys: Arc::new(TokenCredentials(token.to_owned())),

@@ -39,8 +39,8 @@ impl Listing for ReplyDirectoryPlus {
             INodeNo(attr.ino.0),
             next,
             OsStr::from_bytes(&entry.name),
-            &shared.settings.attr_cache,
-            shared.settings.entry_ttl(attr),
+            &shared.attr_ttl(),
+            &shared.entry_ttl(attr),
             &file_attr(attr),
             GENERATION,
         )

@@ -214,7 +214,7 @@ impl Shared {
         };
         let done = move |reply: ReplyCreate, (shared, number, attr): (Arc<Shared>, FileHandle, Attr)| {
             shared.kernel.attributes_sent(&attr);
-            let (attr_ttl, entry_ttl) = (&shared.settings.attr_cache, &shared.settings.entry_cache);
+            let (attr_ttl, entry_ttl) = (&shared.attr_ttl(), &shared.entry_ttl(&attr));
             reply.created_with_ttls(attr_ttl, entry_ttl, &file_attr(&attr), GENERATION, number, flags_of_appender(wanted, &attr));
         };
         self.answer_or(request, reply, work, done, |(shared, number, _)| shared.release_abandoned(number));

@@ -274,6 +274,10 @@ impl Mounted {
         &self.point
     }
 
+    pub fn volume(&self) -> &Volume {
+        &self.shared.volume
+    }
+
     /// Waits until the mount has ended for any reason, and its open files were committed as far as possible.
     pub async fn wait(&self) {
         // It cannot fail, since `self` has a sender.

@@ -62,7 +62,7 @@ impl Shared {
         let shared = self.clone();
         self.answer(request, reply, work, move |reply, attr: Attr| {
             shared.kernel.attributes_sent(&attr);
-            reply.entry_with_ttls(&shared.settings.attr_cache, shared.settings.entry_ttl(&attr), &file_attr(&attr), GENERATION);
+            reply.entry_with_ttls(&shared.attr_ttl(), &shared.entry_ttl(&attr), &file_attr(&attr), GENERATION);
         });
     }
 
@@ -75,7 +75,7 @@ impl Shared {
         let shared = self.clone();
         self.answer(request, reply, work, move |reply, attr: Attr| {
             shared.kernel.attributes_sent(&attr);
-            reply.attr(&shared.settings.attr_cache, &file_attr(&attr));
+            reply.attr(&shared.attr_ttl(), &file_attr(&attr));
         });
     }
 
@@ -102,7 +102,7 @@ impl Shared {
 
     /// As getattr, with the birth time. The kernel also sends this right after a lookup, whose answer has no room for that.
     pub(super) fn statx(self: &Arc<Self>, request: &Request, ino: Ino, flags: u32, reply: ReplyStatx) {
-        let (shared, ttl) = (self.clone(), self.settings.attr_cache);
+        let (shared, ttl) = (self.clone(), self.attr_ttl());
         let done = move |reply: ReplyStatx, (attr, age): (Attr, Duration)| {
             shared.kernel.attributes_sent(&attr);
             reply.statx(&ttl.saturating_sub(age), &statx_attr(&attr));

@@ -1,5 +1,6 @@
 //! What a mount shows and how long it trusts its caches, beyond the kernel's flags.
 
+use super::shared::Shared;
 use farshore_types::{Attr, Ino, NodeKind};
 use std::time::Duration;
 
@@ -48,9 +49,19 @@ impl Default for MountSettings {
     }
 }
 
-impl MountSettings {
+impl Shared {
+    /// How long the kernel may use the attributes that it gets now.
+    pub(super) fn attr_ttl(&self) -> Duration {
+        self.ttl(self.settings.attr_cache)
+    }
+
     /// How long the kernel may use a name of this inode.
-    pub(super) fn entry_ttl(&self, attr: &Attr) -> &Duration {
-        if attr.kind == NodeKind::Directory { &self.dir_entry_cache } else { &self.entry_cache }
+    pub(super) fn entry_ttl(&self, attr: &Attr) -> Duration {
+        self.ttl(if attr.kind == NodeKind::Directory { self.settings.dir_entry_cache } else { self.settings.entry_cache })
+    }
+
+    /// The default is shorter while a mirror answers, whose state may already be old.
+    fn ttl(&self, configured: Duration) -> Duration {
+        if configured == crate::ATTRIBUTE_TTL { self.volume.attribute_ttl() } else { configured }
     }
 }

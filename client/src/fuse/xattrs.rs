@@ -58,7 +58,7 @@ async fn has_group(thread: u32, gid: u32) -> bool {
 impl Shared {
     /// The inode's summary, if it is no older than the kernel's attributes may be.
     fn recent_summary(&self, ino: Ino) -> Option<Summary> {
-        self.kernel.summaries.recent(ino, self.settings.attr_cache.max(SUMMARY_AGE_MIN))
+        self.kernel.summaries.recent(ino, self.attr_ttl().max(SUMMARY_AGE_MIN))
     }
 
     pub(super) async fn summary(&self, ino: Ino) -> Result<Summary, Errno> {

@@ -51,6 +51,7 @@ pub(crate) fn without_cluster(
         nodes,
         rank,
         mirror: None,
+        region: None,
         reports,
         stores: of_session,
     };

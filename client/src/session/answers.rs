@@ -3,7 +3,7 @@
 use super::driver::{Driver, End};
 use super::{Done, OpError};
 use crate::invalidation::Invalidation;
-use farshore_types::{ErrorKind, Ino, LogIndex, Outcome, QueryReply, Reply};
+use farshore_types::{ErrorKind, Grant, Ino, LogIndex, Outcome, QueryReply, Reply};
 use farshore_wire::decode;
 use farshore_wire::v1::{self, server_frame::Frame as Recv};
 
@@ -24,6 +24,7 @@ impl Driver {
             Recv::Nodes(nodes) => {
                 self.finder.learn(&nodes.addresses);
                 self.shared.learn_machine(nodes.machine);
+                self.tell_streams(|streams| streams.upgraded(nodes.machine));
                 self.config.stores.on_volume_record(self.rank, &nodes.volume, &mut self.config.reports);
                 None
             }
@@ -46,12 +47,19 @@ impl Driver {
         {
             return end;
         }
+        let (reply, outcome) = self.unless_held((reply, outcome))?;
+        self.deliver(&reply, outcome);
+        None
+    }
+
+    /// Hands the answer to an operation to its caller.
+    pub(super) fn deliver(&mut self, reply: &v1::Reply, outcome: Outcome) {
         self.observe_index(reply.log_index);
         if let Ok(Reply::Attr(attr)) = &outcome {
             self.shared.clock.observe(attr.ctime);
         }
         self.resends = 0;
-        let waiter = self.window.answer(reply.sequence)?;
+        let Some(waiter) = self.window.answer(reply.sequence) else { return };
         let opened = match &outcome {
             Ok(Reply::Attr(attr)) if reply.opened && waiter.open => self.opened(reply.sequence, attr.ino),
             _ => None,
@@ -61,7 +69,6 @@ impl Driver {
         if let Err(Ok(Done { reply: Reply::Attr(attr), opened: Some(history), .. })) = delivery {
             self.shared.end_open(attr.ino, history);
         }
-        None
     }
 
     fn answered(&mut self, answer: v1::Answer) -> Option<End> {
@@ -78,7 +85,9 @@ impl Driver {
         if let Ok(QueryReply::Attr(attr)) = &result {
             self.shared.clock.observe(attr.ctime);
         }
-        if let Some(waiter) = self.asked.remove(&answer.id) {
+        if let Some(waiter) = self.asked.remove(&answer.id)
+            && self.may_answer(waiter.class, LogIndex(answer.log_index))
+        {
             let _ = waiter.answer.send(result.map(|reply| (reply, LogIndex(answer.log_index))).map_err(OpError::Refused));
         }
         None
@@ -103,13 +112,18 @@ impl Driver {
         if message.reset {
             return self.observer.reset();
         }
-        let own = |ino: u64| self.grant.translate(Ino(ino));
-        message.locks.into_iter().for_each(|ino| self.observer.lock_ready(own(ino)));
-        let inodes = message.inodes.into_iter().map(|ino| Invalidation::Inode(own(ino)));
-        let entries =
-            message.entries.into_iter().map(|entry| Invalidation::Entry { parent: own(entry.parent), name: entry.name.to_vec() });
-        let slices = message.slices.into_iter().map(|ino| Invalidation::Slices(own(ino)));
-        // Entries come first, so that the kernel does not reach a removed inode through a cached name.
-        self.observer.invalidated(entries.chain(inodes).chain(slices).collect());
+        message.locks.iter().for_each(|ino| self.observer.lock_ready(self.grant.translate(Ino(*ino))));
+        self.observer.invalidated(invalidations_of(message, &self.grant));
     }
+}
+
+/// What the caches must drop.
+pub(super) fn invalidations_of(message: v1::Invalidations, grant: &Grant) -> Vec<Invalidation> {
+    let own = |ino: u64| grant.translate(Ino(ino));
+    let inodes = message.inodes.into_iter().map(|ino| Invalidation::Inode(own(ino)));
+    let entries =
+        message.entries.into_iter().map(|entry| Invalidation::Entry { parent: own(entry.parent), name: entry.name.to_vec() });
+    let slices = message.slices.into_iter().map(|ino| Invalidation::Slices(own(ino)));
+    // Entries come first, so that the kernel does not reach a removed inode through a cached name.
+    entries.chain(inodes).chain(slices).collect()
 }

@@ -2,6 +2,7 @@
 
 use super::QueryRequest;
 use super::driver::Driver;
+use crate::streams::QueryClass;
 use farshore_types::{Ino, Query};
 use tokio::sync::oneshot;
 
@@ -19,7 +20,9 @@ impl Driver {
     /// close last.
     pub(super) fn opened(&mut self, sequence: u64, ino: Ino) -> Option<u64> {
         let crossed = self.closes.iter().any(|(last, closed)| *last >= sequence && *closed == ino);
-        (!crossed).then(|| self.shared.count_open(ino))
+        let history = (!crossed).then(|| self.shared.count_open(ino));
+        self.shared.tell_region(ino);
+        history
     }
 
     pub(super) fn send_closes(&mut self) {
@@ -30,7 +33,7 @@ impl Driver {
             let opens = self.shared.opens();
             closing.into_iter().filter(|ino| !opens.contains_key(ino)).collect()
         };
-        let nobody = || oneshot::channel().0;
-        self.ask_new(closed.into_iter().map(|ino| QueryRequest { query: Query::Close { ino }, answer: nobody() }));
+        let close = |ino| QueryRequest { query: Query::Close { ino }, class: QueryClass::Primary, answer: oneshot::channel().0 };
+        self.ask_new(closed.into_iter().map(close));
     }
 }

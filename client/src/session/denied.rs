@@ -3,6 +3,7 @@
 
 use super::OpError;
 use super::driver::Driver;
+use crate::streams::Streams;
 use farshore_types::{Grant, Locked};
 use std::time::Duration;
 
@@ -18,6 +19,7 @@ impl Driver {
 
     /// Ends the session, and refuses all calls for a while.
     pub(super) async fn denied(&mut self, why: &str) {
+        self.tell_streams(Streams::denied);
         if !std::mem::replace(&mut self.is_denied, true) {
             tracing::error!(volume = self.config.volume, "access is denied: {why}");
             self.lose_session(why);

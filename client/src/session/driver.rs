@@ -14,12 +14,14 @@
 use super::discovery::PrimaryLeader;
 use super::link::{self, Finder, Link, LinkError, frame};
 use super::mirror::{Mirror, retirement};
+use super::region::RegionConfig;
 use super::takeover::{Step, Vacancy};
 use super::window::Window;
 use super::{Observer, OpRequest, OpWaiter, QueryAnswer, QueryRequest, Shared};
 use crate::backoff;
 use crate::health::Reports;
 use crate::stores::Stores;
+use crate::streams::{QueryClass, Streams, WritingHello};
 use farshore_types::{BlockKey, EpochId, Grant, Ino, Query, Rank, SessionId, SessionInfo};
 use farshore_wire::boot_us;
 use farshore_wire::encode;
@@ -37,9 +39,9 @@ use tokio_stream::StreamExt;
 /// Most requests in one frame.
 pub(super) const BATCH_MAX: usize = 256;
 /// Most frames in the outbox. When it is full, the driver takes nothing more from the queues.
-const OUTBOX_MAX: usize = 16;
+pub(super) const OUTBOX_MAX: usize = 16;
 /// Most queries without an answer.
-const QUERIES_MAX: usize = 4096;
+pub(super) const QUERIES_MAX: usize = 4096;
 /// First and longest delay before the driver resends requests that the cluster could not serve yet.
 pub(super) const RESEND_FIRST: Duration = Duration::from_millis(5);
 pub(super) const RESEND_MAX: Duration = Duration::from_millis(500);
@@ -64,6 +66,8 @@ pub(crate) struct SessionConfig {
     pub rank: Rank,
     /// The mirror that a reader has chosen. All other sessions use the primary.
     pub mirror: Option<Mirror>,
+    /// The region in which a writer reads while that region is a mirror.
+    pub region: Option<RegionConfig>,
     pub reports: Reports,
     /// The buckets, which follow the volume's record.
     pub stores: Arc<Stores>,
@@ -71,6 +75,7 @@ pub(crate) struct SessionConfig {
 
 pub(super) struct QueryWaiter {
     pub(super) query: Query,
+    pub(super) class: QueryClass,
     pub(super) answer: oneshot::Sender<QueryAnswer>,
 }
 
@@ -115,6 +120,8 @@ pub(crate) struct Driver {
     pub(super) rank: Rank,
     /// The node that the session is sending its hello to; empty between attempts.
     pub(super) tried: watch::Sender<String>,
+    /// What the last hello has said of the reading stream.
+    pub(super) declared: Option<WritingHello>,
     pub(super) window: Window<OpWaiter>,
     /// Closes that were sent, each with the last sequence before it. A close is removed once all sequences up to that
     /// one are answered.
@@ -140,6 +147,7 @@ impl Driver {
         closed: watch::Receiver<bool>,
     ) -> Driver {
         let finder = Finder::new(config.nodes.clone());
+        let session = shared.region.as_ref().map_or_else(link::new_session_id, |region| region.first_session);
         Driver {
             rank: config.rank,
             tried: watch::Sender::new(String::new()),
@@ -153,11 +161,12 @@ impl Driver {
             grant: Grant::ALL,
             is_denied: false,
             finder,
-            session: link::new_session_id(),
+            session,
             opened: false,
             expired: false,
             epoch: EpochId::default(),
             welcomed_at: Default::default(),
+            declared: None,
             window: Window::new(),
             closes: VecDeque::new(),
             asked: BTreeMap::new(),
@@ -197,6 +206,7 @@ impl Driver {
             let mut wait = Duration::ZERO;
             let end = self.serve(link).await;
             self.take_back_unsent();
+            self.tell_streams(Streams::writing_lost);
             match end {
                 End::Closed => return,
                 // The node may still work, so the driver tries it first again, and then the others.
@@ -229,6 +239,7 @@ impl Driver {
             self.expire_caches(boot_us());
             let node = self.finder.node();
             self.tried.send_replace(node.clone());
+            self.prepare_hello();
             let opened = self.open(&node).await;
             self.tried.send_replace(String::new());
             match opened {
@@ -243,6 +254,7 @@ impl Driver {
                     tracing::debug!(volume = self.config.volume, node, "the node leads a mirror, not the primary");
                     tokio::time::sleep(self.finder.failed(None)).await;
                 }
+                Ok(link) if !self.accepts(&link) => {}
                 Ok(link) => {
                     self.finder.served();
                     self.finder.learn(&link.welcome.nodes);
@@ -300,6 +312,7 @@ impl Driver {
         (hello.chain_index, hello.chain) = self.welcomed_at.clone();
         // A writer's session is shared state and must still exist. A reader's session exists only in the memory of one leader.
         hello.resumes = self.opened && self.config.kind == v1::hello::Kind::Writer;
+        hello.reads_at = self.declared.and_then(|declared| declared.reads_at).map(|cluster| u32::from(cluster.0));
         hello.open = self.shared.opens().keys().map(|ino| self.grant.translate(*ino).0).collect();
         hello
     }
@@ -325,6 +338,9 @@ impl Driver {
             self.expire_caches(now_us);
             if shared.contact.sent_nothing_for_a_lease(now_us) {
                 return End::Broken("this client was silent for longer than a lease".to_owned());
+            }
+            if let Some(end) = self.follow_region() {
+                return end;
             }
             let takes_ops = match self.next_step() {
                 Step::Serve => true,
@@ -372,12 +388,11 @@ impl Driver {
                 }
                 taken = self.fallbacks.recv_many(&mut fallbacks, BATCH_MAX), if has_space => {
                     if taken == 0 { return End::Closed }
-                    let blocks = fallbacks.drain(..).map(|b: BlockKey| v1::Block { slice: b.slice.0, index: b.index, size: b.size });
-                    let region = Some(self.first_region());
-                    self.outbox.push_back(frame(Send::Prioritise(v1::Prioritise { blocks: blocks.collect(), region })));
+                    let region = self.first_region();
+                    self.outbox.push_back(link::prioritise(fallbacks.drain(..), region));
                 }
                 _ = renew.tick(), if has_space => {
-                    let renewal = v1::Renew { wants_answer: true, ..self.config.reports.renewal() };
+                    let renewal = self.renewal();
                     self.outbox.push_back(frame(Send::Renew(renewal)));
                 }
                 () = self.config.reports.changed() => renew.reset_immediately(),
@@ -387,6 +402,7 @@ impl Driver {
                 _ = check.tick() => discovery = self.is_node_silent().then(|| discovery.take().unwrap_or_else(|| self.discover(true))),
                 Some(found) = OptionFuture::from(discovery.as_mut()) => return End::Outranked(found),
                 () = shared.orders.changed.notified() => {}
+                () = shared.region_changed() => {}
                 () = &mut closed => break,
             }
         }

@@ -5,6 +5,7 @@ use super::OpError;
 use super::driver::Driver;
 use super::link;
 use super::window::Abandoned;
+use crate::streams::Streams;
 use farshore_types::{EpochId, Op};
 use farshore_wire::v1::{self, client_frame::Frame as Send, server_frame::Frame as Recv};
 use std::sync::atomic::Ordering;
@@ -45,6 +46,7 @@ impl Driver {
     /// Prepares a new session with a cluster whose history lacks something that this client has seen. The inode numbers that
     /// the client knows may name other files there, so all handles become stale (law 9).
     pub(super) fn leave_history(&mut self, reason: &str) {
+        self.tell_streams(Streams::history_left);
         self.epoch = EpochId::default();
         self.shared.highest_index.store(0, Ordering::Release);
         {

@@ -3,7 +3,7 @@
 use crate::ConnectError;
 use crate::backoff;
 use bytes::Bytes;
-use farshore_types::{Capabilities, ClusterId, EpochId, Grant, Rank, SessionId, SessionInfo, VolumeRecord};
+use farshore_types::{BlockKey, Capabilities, ClusterId, EpochId, Grant, Rank, SessionId, SessionInfo, VolumeRecord};
 use farshore_wire::health::REPORT_EVERY;
 use farshore_wire::tls::Identity;
 use farshore_wire::v1::{self, client_frame::Frame as Send, server_frame::Frame as Recv};
@@ -86,6 +86,12 @@ impl LinkError {
 
 pub(crate) fn frame(frame: Send) -> v1::ClientFrame {
     v1::ClientFrame { frame: Some(frame) }
+}
+
+/// The report that a reader in `region` had to fetch these blocks from another region.
+pub(super) fn prioritise(blocks: impl Iterator<Item = BlockKey>, region: u32) -> v1::ClientFrame {
+    let blocks = blocks.map(|block| v1::Block { slice: block.slice.0, index: block.index, size: block.size }).collect();
+    frame(Send::Prioritise(v1::Prioritise { blocks, region: Some(region) }))
 }
 
 /// Dials `node`, which may take as long as `connect_timeout`, sends `hello` and waits for the welcome.

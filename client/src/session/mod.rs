@@ -8,6 +8,7 @@
 //! One task (`driver`) drives the stream. Callers send it requests through bounded queues and wait for the answer until
 //! their deadline. `requests` sends them, `answers` handles the answers, `window` keeps the sequences, `link` finds the leader and
 //! connects, `discovery` searches for the primary in all clusters, `contact` measures silence, and `clock` knows the cluster's time.
+//! `region` adds a second stream, on which a client in a mirror's region reads.
 
 mod answers;
 mod clock;
@@ -19,6 +20,7 @@ mod driver;
 mod ended;
 pub(crate) mod link;
 mod mirror;
+mod region;
 mod requests;
 #[cfg_attr(not(feature = "fuse"), allow(dead_code, reason = "only a mount is taken over"))]
 mod takeover;
@@ -27,9 +29,11 @@ mod window;
 pub(crate) use contact::while_awake;
 pub(crate) use driver::SessionConfig;
 pub(crate) use mirror::Mirror;
+pub(crate) use region::RegionConfig;
 #[cfg(feature = "fuse")]
 pub(crate) use takeover::{PausedSession, SessionState, Vacancy};
 
+use crate::streams::QueryClass;
 use crate::{ClientConfig, ConnectError};
 use clock::ClusterClock;
 use contact::Contact;
@@ -120,6 +124,7 @@ pub(crate) struct OpWaiter {
 
 pub(crate) struct QueryRequest {
     pub query: Query,
+    pub class: QueryClass,
     pub answer: oneshot::Sender<QueryAnswer>,
 }
 
@@ -152,6 +157,8 @@ pub(crate) struct Shared {
     /// The rights of the last welcome.
     grant: Mutex<Grant>,
     orders: takeover::Orders,
+    /// `None` for a session that always has one stream.
+    region: Option<Arc<region::Region>>,
 }
 
 impl Shared {
@@ -165,6 +172,7 @@ impl Shared {
 
     fn close_soon(&self, ino: Ino) {
         self.closing().insert(ino);
+        self.tell_region(ino);
         self.closed.notify_one();
     }
 
@@ -223,6 +231,7 @@ impl Session {
         let (queries, queries_rx) = mpsc::channel(QUEUE_MAX);
         let (fallbacks, fallbacks_rx) = mpsc::channel(FALLBACKS_MAX);
         let (closed, closed_rx) = watch::channel(false);
+        let (region, reader) = region::Region::new(&config).unzip();
         let shared = Arc::new(Shared {
             generation: AtomicU64::new(1),
             history: AtomicU64::new(1),
@@ -238,7 +247,11 @@ impl Session {
             bucket: config.info.bucket.into(),
             grant: Mutex::new(Grant::ALL),
             orders: Default::default(),
+            region,
         });
+        if let Some(reader) = reader {
+            tokio::spawn(reader.run(shared.clone(), observer.clone(), closed_rx.clone()));
+        }
         let driver = driver::Driver::new(config, observer, shared.clone(), ops_rx, queries_rx, fallbacks_rx, closed_rx);
         tokio::spawn(driver.run());
         Session { ops, queries, fallbacks, closed, shared, call_timeout, calls: Default::default() }
@@ -292,9 +305,19 @@ impl Session {
 
     /// As [`Session::query`], with the index of the state that answered.
     pub async fn query_at(&self, query: Query) -> QueryAnswer {
+        let is_open = self.shared.region.is_some() && query.subject().is_some_and(|ino| self.shared.opens().contains_key(&ino));
+        let class = QueryClass::of(&query, is_open);
+        self.query_as(query, class).await
+    }
+
+    /// As [`Session::query_at`]. The class decides which stream may answer.
+    pub(crate) async fn query_as(&self, query: Query, class: QueryClass) -> QueryAnswer {
         self.check_version(query.since())?;
+        if let Some(region) = &self.shared.region {
+            return self.query_source(region, query, class).await;
+        }
         let (answer, receiver) = oneshot::channel();
-        self.ask(&self.queries, QueryRequest { query, answer }, receiver).await
+        self.ask(&self.queries, QueryRequest { query, class, answer }, receiver).await
     }
 
     async fn ask<R, T>(
@@ -316,7 +339,7 @@ impl Session {
     /// Reports that a reader had to fetch a block from another region. Drops the report if too many wait, since it is
     /// only a hint.
     pub(crate) fn report_fallback(&self, block: BlockKey) {
-        let _ = self.fallbacks.try_send(block);
+        let _ = self.fallbacks_queue().try_send(block);
     }
 
     /// The bucket to which this client uploads; `None` for a reader.
@@ -371,7 +394,7 @@ impl Session {
 
     /// The highest index that any answer carried.
     pub fn highest_index(&self) -> LogIndex {
-        LogIndex(self.shared.highest_index.load(Ordering::Acquire))
+        LogIndex(self.shared.highest_index())
     }
 
     /// Adds an open of `ino` to the list that every connection starts with. Returns the present history.

@@ -78,10 +78,13 @@ impl Driver {
         for request in requests {
             if let Query::Close { ino } = request.query {
                 self.record_close(ino);
+            } else if request.answer.is_closed() {
+                // Its caller has given up, or asks the region. A late open would never be closed.
+                continue;
             }
             let id = self.next_query;
             self.next_query += 1;
-            self.asked.insert(id, QueryWaiter { query: request.query, answer: request.answer });
+            self.asked.insert(id, QueryWaiter { query: request.query, class: request.class, answer: request.answer });
             ids.push(id);
         }
         self.ask_ids(&ids);

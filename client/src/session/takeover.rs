@@ -7,7 +7,7 @@
 use super::driver::Driver;
 use super::window::Window;
 use super::{OpError, Session};
-use farshore_types::{EpochId, Grant, Locked, Rank, SessionId};
+use farshore_types::{EpochId, Grant, Locked, LogIndex, Rank, SessionId};
 use serde::{Deserialize, Serialize};
 use std::sync::Mutex;
 use std::sync::atomic::Ordering;
@@ -130,7 +130,7 @@ impl Driver {
             sequence: self.window.last(),
             epoch: self.epoch,
             rank: self.rank,
-            highest_index: self.shared.highest_index.load(Ordering::Acquire),
+            highest_index: self.shared.highest_index(),
             chain_index: self.welcomed_at.0,
             chain: self.welcomed_at.1.to_vec(),
         }
@@ -149,6 +149,7 @@ impl Driver {
         (self.epoch, self.rank) = (state.epoch, self.rank.max(state.rank));
         self.welcomed_at = (state.chain_index, state.chain.into());
         self.shared.highest_index.store(state.highest_index, Ordering::Release);
+        self.tell_streams(|streams| streams.adopted(state.rank, LogIndex(state.highest_index)));
         Some(())
     }
 }

@@ -11,7 +11,7 @@ use crate::error::ConnectError;
 use crate::health::{self, Watched};
 use crate::limits::{Limiter, TransferLimits};
 use crate::read::{BlockCache, Blocks, Reported};
-use crate::session::{self, Mirror, Session, SessionConfig};
+use crate::session::{self, Mirror, RegionConfig, Session, SessionConfig};
 use crate::staged::{self, Staging};
 use crate::stores::Stores;
 use crate::worker::{Worker, WorkerOptions};
@@ -83,6 +83,7 @@ pub(super) async fn connect(config: ClientConfig, limits: TransferLimits) -> Res
         nodes,
         rank,
         mirror,
+        region: own_region(&config, &record, welcome.machine),
         reports,
         stores: stores.clone(),
     };
@@ -147,6 +148,19 @@ fn chosen_cluster(config: &ClientConfig, record: &VolumeRecord, answered: Cluste
     let MetadataChoice::Mirror { region } = &config.metadata else { return None };
     let cluster = record.region(region).and_then(|region| region.cluster).unwrap_or(answered);
     Some(Mirror { cluster, others: config.other_nodes() })
+}
+
+/// The region in which a writer reads; `None` if it always reads at the primary. `version` is the volume's.
+fn own_region(config: &ClientConfig, record: &VolumeRecord, version: u32) -> Option<RegionConfig> {
+    let MetadataChoice::Region { region, consistency } = &config.metadata else { return None };
+    let nodes = config.clusters.iter().find(|cluster| cluster.region == *region && !cluster.nodes.is_empty())?.nodes.clone();
+    Some(RegionConfig {
+        name: region.clone(),
+        cluster: record.region(region)?.cluster?,
+        nodes,
+        consistency: *consistency,
+        version,
+    })
 }
 
 /// How a client with this configuration writes, with a buffer of `buffer_size` bytes.

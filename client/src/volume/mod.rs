@@ -10,7 +10,7 @@
 //! `recover` uploads what an earlier client could not, and `home` changes the first bucket. `merging` merges extents, and salvages
 //! slices that no bucket has. `sources` reads the bytes of such slices from older ones.
 //! `locks` has the locks on files, and `appends` the writes at the end of a file. `xattrs` has extended attributes and flags.
-//! `takeover` passes the session and the open files to another process.
+//! `reading` says at which cluster the client reads. `takeover` passes the session and the open files to another process.
 
 mod appends;
 mod at_once;
@@ -30,6 +30,7 @@ mod locks;
 mod merging;
 mod namespace;
 mod observer;
+mod reading;
 mod recover;
 mod sources;
 mod stall_monitor;
@@ -48,6 +49,7 @@ pub use files::{FileHandle, OpenFlags};
 #[cfg(feature = "fuse")]
 pub(crate) use locks::LockOutcome;
 pub use namespace::StatFs;
+pub use reading::Reading;
 pub use recover::Recovered;
 #[cfg(feature = "fuse")]
 pub(crate) use takeover::{Adoption, VolumeState};
@@ -60,6 +62,7 @@ use crate::invalidation::InvalidationStream;
 use crate::limits::TransferLimits;
 use crate::read::{Blocks, Reported};
 use crate::session::Session;
+use crate::streams::Source;
 use crate::write::Uploads;
 use cache::{CacheTime, MetadataCache};
 use creations::Creations;
@@ -67,7 +70,7 @@ use farshore_types::{ErrorKind, VolumeRecord};
 use observer::CacheObserver;
 use stall_monitor::StallMonitor;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use table::OpenInodes;
 
 /// A connected volume.
@@ -164,7 +167,13 @@ impl Volume {
 /// The current time and the state of the session, for the metadata cache.
 fn cache_time(session: &Session) -> CacheTime {
     let (silent_for, cut_off) = (session.silent_for(), session.is_cut_off());
-    CacheTime { now: Instant::now(), silent_for, cut_off, index: session.highest_index() }
+    let (region, index) = (session.region_contact(), session.highest_index());
+    let moment =
+        CacheTime { now: Instant::now(), silent_for, primary_silent_for: silent_for, is_far: region.is_some(), cut_off, index };
+    let Some(region) = region.filter(|region| region.source == Source::Region) else { return moment };
+    // The session has counted the region's silence into the age of its state.
+    let silent_for = if region.serves { Duration::ZERO } else { Duration::MAX };
+    CacheTime { silent_for, cut_off: cut_off && !region.is_heard, ..moment }
 }
 
 impl Drop for Volume {

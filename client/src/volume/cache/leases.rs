@@ -94,6 +94,11 @@ impl Leases {
         self.dentries.remove(&(parent, name.to_vec()));
     }
 
+    /// Whether this client has a lease on the directory, and has missed no recall.
+    pub fn is_reliable(&self, dir: Ino) -> bool {
+        self.leases.get(&dir).is_some_and(|lease| lease.reliable)
+    }
+
     /// The group of a file that a program of the group `gid` creates in the directory; `None` without a reliable lease.
     pub fn group_in(&mut self, dir: Ino, gid: u32, now: Instant) -> Option<u32> {
         let lease = self.leases.get_mut(&dir).filter(|lease| lease.reliable && !lease.needs_cluster)?;

@@ -20,7 +20,7 @@
 //! | attributes of a name | a message from the cluster arrived within `CONTACT_AGE_MAX`; this client has listed the name within `AGE_MAX`; since then nobody changed the name or its inode, and no other client the directory |
 //! | length and attributes for reads and appends | the inode is open, and no other client changed it since the query |
 //! | slices of a chunk | the same, and this client committed nothing to the inode since the query; or the inode has the version that they were asked for at an earlier open, and the chunk needed no merge then |
-//! | whether a name is missing | a message from the cluster arrived within `CONTACT_AGE_MAX`; this client created the directory, no other client has touched it, no operation of this client there has failed, and this client has never tried to create the name |
+//! | whether a name is missing | a message from the cluster arrived within `CONTACT_AGE_MAX`; this client created the directory, no other client has touched it, no operation of this client there has failed, and this client has never tried to create the name; a client with two streams also has a lease on the directory |
 //! | whether a file may be created locally | the name is missing; this client has a lease on the directory, and the connection has lasted since |
 //! | the kernel's names and attributes | for `ATTRIBUTE_TTL`; an open drops attributes of another version (`KernelCache`) |
 //! | the kernel's pages | the file has the same version as at its last open (`KernelCache`) |
@@ -51,8 +51,10 @@ mod listed;
 mod lists;
 #[cfg(test)]
 mod tests;
+mod time;
 
 pub(crate) use changes::ChangeSeq;
+pub(crate) use time::CacheTime;
 
 use super::namespace::names_of;
 use crate::invalidation::Invalidation;
@@ -65,7 +67,7 @@ use listed::Listed;
 use lists::SliceLists;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::sync::Notify;
 
 /// Largest age of the names and attributes that a program is shown, as `docs/SEMANTICS.md` promises.
@@ -77,24 +79,6 @@ const CONTACT_AGE_MAX: Duration = Duration::from_millis(100);
 /// How long a kernel or another cache above a [`Volume`](crate::Volume) may use the attributes and names that it returns, so that programs
 /// see none that are older than a second.
 pub const ATTRIBUTE_TTL: Duration = AGE_MAX.saturating_sub(CONTACT_AGE_MAX);
-
-/// The time of a call to the cache, and what the session had received by then.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct CacheTime {
-    pub now: Instant,
-    /// Time since the last message from the cluster.
-    pub silent_for: Duration,
-    /// Whether this client or the cluster was silent for longer than a session lease. Nothing in the cache counts then (law 11).
-    pub cut_off: bool,
-    /// The highest index in any answer.
-    pub index: LogIndex,
-}
-
-impl CacheTime {
-    fn has_recent_contact(&self) -> bool {
-        !self.cut_off && self.silent_for < CONTACT_AGE_MAX
-    }
-}
 
 /// The result of an operation of this client.
 #[derive(Clone, Copy, Debug)]
@@ -136,7 +120,7 @@ impl MetadataCache {
         let state = self.state();
         let cached = match state.inodes.get(&ino) {
             Some(inode) => &inode.attributes,
-            None => state.directories.attributes(ino)?,
+            None => state.directories.attributes(ino).filter(|known| !known.is_current() || moment.has_heard_primary())?,
         };
         let may_show = moment.has_recent_contact()
             && cached.is_valid_at(moment.now)
@@ -169,14 +153,15 @@ impl MetadataCache {
 
     /// Whether the directory certainly has no such name.
     pub fn lacks_name(&self, dir: Ino, name: &[u8], moment: CacheTime) -> bool {
-        moment.has_recent_contact() && self.state().directories.lacks(dir, name)
+        let state = self.state();
+        moment.has_heard_primary() && state.directories.lacks(dir, name) && (!moment.is_far || state.leases.is_reliable(dir))
     }
 
     /// Whether this client may create a file of this name before the cluster knows of it. Returns the file's group, for
     /// a program of the group `gid`.
     pub fn may_create_locally(&self, dir: Ino, name: &[u8], gid: u32, moment: CacheTime) -> Option<u32> {
         let mut state = self.state();
-        let is_free = moment.has_recent_contact() && state.directories.lacks(dir, name);
+        let is_free = moment.has_heard_primary() && state.directories.lacks(dir, name);
         if is_free { state.leases.group_in(dir, gid, moment.now) } else { None }
     }
 

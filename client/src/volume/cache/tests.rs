@@ -1,5 +1,7 @@
 //! Tests the cache without a server: what may be used after which events.
 
+mod streams;
+
 use super::changes::INVALIDATIONS_MAX;
 use super::directories::{NAMES_MAX, OTHERS_MAX};
 use super::*;
@@ -47,7 +49,7 @@ fn rename(parent: Ino) -> Op {
 
 /// A moment right after a message from the cluster.
 fn fresh(index: u64) -> CacheTime {
-    CacheTime { now: Instant::now(), silent_for: Duration::ZERO, cut_off: false, index: LogIndex(index) }
+    CacheTime::after_contact(LogIndex(index))
 }
 
 fn begin_mkdir(cache: &MetadataCache) -> ChangeSeq {
@@ -169,6 +171,7 @@ fn usable(events: &[Event]) -> (String, String) {
             Silence(passed) => {
                 moment.now += Duration::from_millis(passed);
                 moment.silent_for += Duration::from_millis(passed);
+                moment.primary_silent_for = moment.silent_for;
             }
             CutOff => moment.cut_off = true,
         }
@@ -443,7 +446,7 @@ fn a_directory_that_was_removed_here_is_forgotten() {
 #[test]
 fn a_directory_of_others_is_shown_for_a_moment_after_it_was_asked_for_or_changed_here() {
     let (cache, other) = (MetadataCache::default(), Attr { ino: Ino(20), ..dir() });
-    let later = |index, passed| CacheTime { now: Instant::now() + passed, ..fresh(index) };
+    let later = |index, passed| CacheTime { now: fresh(index).now + passed, ..fresh(index) };
     let shown = |moment| cache.attributes(Ino(20), moment).map(|attr| attr.mtime.secs);
     let before = cache.seq();
     cache.directory_answered(&other, before, fresh(1));

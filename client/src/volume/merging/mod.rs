@@ -144,7 +144,7 @@ impl Volume {
     async fn merge(&self, of: CrowdedChunk, uploads: Arc<Uploads>) -> Result<bool, FsError> {
         let CrowdedChunk { ino, chunk, since, .. } = of;
         let context = || format!("merge extents of chunk {chunk} of inode {ino}");
-        let views = match self.ask(Query::Slices { ino, chunk }, context).await? {
+        let views = match self.ask_primary(Query::Slices { ino, chunk }, context).await? {
             QueryReply::Slices(views) => views,
             other => return Err(unexpected(&other, context())),
         };

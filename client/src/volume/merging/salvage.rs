@@ -79,7 +79,7 @@ impl Volume {
     ) -> Result<u64, FsError> {
         let context = || format!("salvage slice {slice} of inode {ino}");
         // The file may be gone by now.
-        let Ok(QueryReply::Slices(views)) = self.ask(Query::Slices { ino, chunk }, context).await else { return Ok(0) };
+        let Ok(QueryReply::Slices(views)) = self.ask_primary(Query::Slices { ino, chunk }, context).await else { return Ok(0) };
         let spans: Vec<Span> = visible_spans(&views).into_iter().filter(|span| views[span.extent].slice.id == slice).collect();
         let mut fragments = Vec::new();
         for Span { range, extent, offset } in &spans {

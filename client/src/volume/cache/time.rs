@@ -1,0 +1,32 @@
+//! The time that callers pass to the metadata cache, which has no clock of its own.
+
+use super::CONTACT_AGE_MAX;
+use farshore_types::LogIndex;
+use std::time::{Duration, Instant};
+
+/// The time of a call to the cache, and what the session had received by then.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct CacheTime {
+    pub now: Instant,
+    /// Time since the last message from the cluster that answers queries.
+    pub silent_for: Duration,
+    /// Time since the last message from the cluster that takes changes. Only that one recalls leases, and watches the directories that
+    /// this client has created.
+    pub primary_silent_for: Duration,
+    /// Whether the client has two streams. A change may then be acknowledged to others long before its invalidation arrives here.
+    pub is_far: bool,
+    /// Whether this client or the cluster was silent for longer than a session lease. Nothing in the cache counts then (law 11).
+    pub cut_off: bool,
+    /// The highest index in any answer.
+    pub index: LogIndex,
+}
+
+impl CacheTime {
+    pub(super) fn has_recent_contact(&self) -> bool {
+        !self.cut_off && self.silent_for < CONTACT_AGE_MAX
+    }
+
+    pub(super) fn has_heard_primary(&self) -> bool {
+        !self.cut_off && self.primary_silent_for < CONTACT_AGE_MAX
+    }
+}

@@ -1,0 +1,45 @@
+//! Says at which cluster a client reads, and changes its consistency while it runs.
+
+use super::{ATTRIBUTE_TTL, Volume};
+use crate::error::FsError;
+use crate::streams::{Consistency, QueryClass, REGION_AGE_MAX, Source};
+use farshore_types::{Query, QueryReply};
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+/// How a client with [`MetadataChoice::Region`](crate::MetadataChoice::Region) reads at present.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Reading {
+    pub consistency: Consistency,
+    pub source: Source,
+}
+
+impl Volume {
+    /// `None` if the client always reads at one cluster.
+    pub fn reading(&self) -> Option<Reading> {
+        self.session.reading().map(|(consistency, source)| Reading { consistency, source })
+    }
+
+    /// Changes the consistency, also for the calls that wait. Returns `None`, and changes nothing, if the client always reads at one cluster.
+    pub fn set_consistency(&self, consistency: Consistency) -> Option<Reading> {
+        self.session.set_consistency(consistency);
+        self.reading()
+    }
+
+    /// [`ATTRIBUTE_TTL`], less the age that names and attributes may already have when the client's region answers with them.
+    pub fn attribute_ttl(&self) -> Duration {
+        match self.session.reading() {
+            Some((_, Source::Region)) => ATTRIBUTE_TTL.saturating_sub(REGION_AGE_MAX),
+            _ => ATTRIBUTE_TTL,
+        }
+    }
+
+    /// Asks the primary, wherever the client reads. A merge needs that: apply checks it against the changes after the index at which the
+    /// primary has handed it out, and the region may not have reached that index.
+    pub(super) async fn ask_primary(&self, query: Query, context: impl Fn() -> String) -> Result<QueryReply, FsError> {
+        self.creations.wait_for_query(&query).await;
+        let answer = self.session.query_as(query, QueryClass::Primary).await;
+        answer.map(|(reply, _)| reply).map_err(|error| FsError::of_op(error, context()))
+    }
+}
