@@ -60,6 +60,8 @@ pub enum Command {
     Stats(commands::stats::Args),
     /// Show on which operations a mount spends its time
     Profile(commands::stats::Args),
+    /// Show or change what a mount in a mirror's region sees of other regions
+    Consistency(commands::consistency::Args),
     /// Collect states and logs for a report, without secrets
     #[command(subcommand)]
     Debug(commands::debug::Action),
@@ -140,7 +142,7 @@ pub enum Command {
 /// The verbs as `--help` lists them.
 pub const GROUPS: [(&str, &str); 7] = [
     ("Set up", "demo up down plan apply upgrade format config mirror node console completions"),
-    ("Use files", "mount umount ls cat cp rm stat warmup staged"),
+    ("Use files", "mount umount consistency ls cat cp rm stat warmup staged"),
     ("Watch", "status lag events info wait locate top stats profile"),
     ("Steer the copies", "replication worker heal"),
     ("Change the primary, and recover", "switchover failover failback fence manifest backup restore"),

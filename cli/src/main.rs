@@ -135,6 +135,7 @@ async fn run(command: Command) -> Done {
         Command::Top(args) => commands::top::run(args).await,
         Command::Stats(args) => commands::stats::stats(args).await,
         Command::Profile(args) => commands::stats::profile(args).await,
+        Command::Consistency(args) => commands::consistency::run(args).await,
         Command::Debug(action) => commands::debug::run(action).await,
         Command::Replication(args) => commands::replication::run(args).await,
         Command::Mirror(action) => commands::regions::mirror(action).await,

@@ -9,7 +9,9 @@ use crate::observe::{CALL_DEADLINE, addresses};
 use crate::{Context, Error};
 pub use farshore_client::connecting::hostname;
 use farshore_client::connecting::{self, responsive_first, token_credentials};
-use farshore_client::{ClientConfig, ClusterEndpoints, DEFAULT_CALL_TIMEOUT, KeySource, MetadataChoice, RegionBucket, Volume};
+use farshore_client::{
+    ClientConfig, ClusterEndpoints, Consistency, DEFAULT_CALL_TIMEOUT, KeySource, MetadataChoice, RegionBucket, Volume,
+};
 use farshore_objects::{BucketUrl, Credentials};
 use farshore_types::BucketKind;
 use farshore_types::topology::{BucketSpec, RegionSpec, Topology, VolumeSpec};
@@ -40,14 +42,29 @@ pub struct GivenBucket {
 
 /// The configuration of a client with these options. Asks the clusters which region is primary now.
 pub async fn config(deployment: &Deployment, volume: &VolumeSpec, options: &ClientOptions) -> Result<ClientConfig, Error> {
+    config_with(deployment, volume, options, None).await
+}
+
+/// As [`config`]. If a consistency is given, the client has that one or is refused.
+pub async fn config_with(
+    deployment: &Deployment,
+    volume: &VolumeSpec,
+    options: &ClientOptions,
+    consistency: Option<Consistency>,
+) -> Result<ClientConfig, Error> {
     options.check(deployment)?;
-    let reader = options.region.as_deref().filter(|_| options.read_only);
+    let reader = options.region.as_deref().filter(|_| options.read_only || consistency == Some(Consistency::Region));
     let found = discover(deployment, volume, DEFAULT_CALL_TIMEOUT, reader).await?;
     let mut config = configure(deployment, volume, options, &found.primary)?;
+    if let Some(wanted) = consistency {
+        let what = format!("--consistency {wanted}: this client always reads at one cluster, which cannot give that");
+        let fix = "leave --consistency out, or name a region that has nodes with --region, without --flip and --read-only";
+        config.metadata = config.metadata.with_consistency(wanted).ok_or_else(|| Error::invalid(what, fix))?;
+    }
     responsive_first(&mut config.clusters, &found);
     config.call_timeout = deployment.context.for_each_call(config.call_timeout);
     // A mirror serves its readers also before it has reached the newest epoch.
-    if config.metadata == MetadataChoice::Primary {
+    if !config.metadata.reads_without_primary() {
         config.rank = found.rank;
     }
     Ok(config)
@@ -61,7 +78,7 @@ fn configure(
     options: &ClientOptions,
     primary: &str,
 ) -> Result<ClientConfig, Error> {
-    let placement = choose_placement(deployment, volume, options, primary)?;
+    let placement = choose_placement(deployment, options, primary)?;
     let mut given = vec![];
     let second =
         || if placement.region == primary { only_other(deployment, primary, "--bucket2") } else { Ok(placement.region.clone()) };
@@ -217,12 +234,7 @@ struct Placement {
     metadata: MetadataChoice,
 }
 
-fn choose_placement(
-    deployment: &Deployment,
-    volume: &VolumeSpec,
-    options: &ClientOptions,
-    primary: &str,
-) -> Result<Placement, Error> {
+fn choose_placement(deployment: &Deployment, options: &ClientOptions, primary: &str) -> Result<Placement, Error> {
     let region = match (&options.region, options.flip) {
         (Some(region), true) if region == primary => {
             return Err(Error::invalid(
@@ -237,10 +249,7 @@ fn choose_placement(
     let has_cluster = !deployment.region(&region)?.nodes.is_empty();
     let (is_named, read_only, flip) = (options.region.is_some(), options.read_only, options.flip);
     let wanted = connecting::Placement { region: &region, is_named, has_cluster, read_only, flip };
-    let Some(metadata) = wanted.metadata(primary) else {
-        let fix = format!("read there with --read-only, or write from there with --flip (the primary is {primary})");
-        return Err(Error::invalid(format!("{region} is a mirror of {}, which is read-only", volume.name), fix));
-    };
+    let metadata = wanted.choice(primary);
     Ok(Placement { region, metadata })
 }
 
@@ -307,10 +316,9 @@ mod tests {
     fn the_place_follows_from_region_flip_and_read_only() {
         let temp = tempfile::tempdir().unwrap();
         let deployment = deployment(temp.path());
-        let volume = deployment.volume(None).unwrap();
         let placed = |options: ClientOptions| {
             options.check(&deployment)?;
-            choose_placement(&deployment, volume, &options, "us-east")
+            choose_placement(&deployment, &options, "us-east")
                 .map(|placement| (placement.region, placement.metadata, options.read_only))
         };
         let mirror = MetadataChoice::Mirror { region: "eu-west".into() };
@@ -321,12 +329,11 @@ mod tests {
         let stays = MetadataChoice::Mirror { region: "us-east".into() };
         assert_eq!(placed(options(Some("us-east"), true, false)).unwrap(), ("us-east".into(), stays, true));
         assert_eq!(placed(options(None, true, false)).unwrap(), ("us-east".into(), MetadataChoice::Primary, true));
-        for bad in [
-            options(Some("eu-west"), false, false),
-            options(Some("us-east"), false, true),
-            options(None, true, true),
-            options(Some("x"), false, false),
-        ] {
+        for region in ["us-east", "eu-west"] {
+            let both = MetadataChoice::Region { region: region.into(), consistency: Consistency::CloseToOpen };
+            assert_eq!(placed(options(Some(region), false, false)).unwrap(), (region.into(), both, false));
+        }
+        for bad in [options(Some("us-east"), false, true), options(None, true, true), options(Some("x"), false, false)] {
             let error = placed(bad).unwrap_err();
             assert_eq!(error.kind, crate::ErrorKind::Invalid);
             assert!(!error.fix.is_empty(), "{error}");
@@ -342,10 +349,10 @@ mod tests {
         for options in
             [options(Some("gcp-us"), false, false), options(Some("gcp-us"), false, true), options(Some("gcp-us"), true, false)]
         {
-            let placed = choose_placement(&deployment, volume, &options, "us-east").unwrap();
+            let placed = choose_placement(&deployment, &options, "us-east").unwrap();
             assert_eq!(placed, Placement { region: "gcp-us".into(), metadata: MetadataChoice::Primary }, "{options:?}");
         }
-        let refused = choose_placement(&deployment, volume, &options(None, false, true), "us-east").unwrap_err();
+        let refused = choose_placement(&deployment, &options(None, false, true), "us-east").unwrap_err();
         assert!(refused.fix.contains("eu-west, gcp-us"), "{refused}");
         let config = beside(&deployment, volume, "gcp-us").unwrap();
         assert_eq!((config.buckets.len(), config.clusters.len()), (3, 2), "nobody is asked for metadata there");
@@ -425,8 +432,11 @@ mod tests {
         assert_eq!(configured(options(None, false, false)).await.unwrap(), ("eu-west".into(), MetadataChoice::Primary));
         assert_eq!(configured(options(None, false, true)).await.unwrap(), ("us-east".into(), MetadataChoice::Primary));
         assert_eq!(configured(options(Some("us-east"), true, false)).await.unwrap(), ("us-east".into(), mirror));
-        let refused = configured(options(Some("us-east"), false, false)).await.unwrap_err();
-        assert!(refused.kind == crate::ErrorKind::Invalid && refused.fix.contains("the primary is eu-west"), "{refused}");
+        let weak = async |options: ClientOptions| config_with(&deployment, volume, &options, Some(Consistency::Region)).await;
+        let both = MetadataChoice::Region { region: "eu-west".into(), consistency: Consistency::Region };
+        assert_eq!(weak(options(Some("eu-west"), false, false)).await.unwrap().metadata, both);
+        let refused = weak(options(None, false, true)).await.unwrap_err();
+        assert!(refused.kind == crate::ErrorKind::Invalid && refused.fix.contains("--region"), "{refused}");
     }
 
     #[tokio::test]

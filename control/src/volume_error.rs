@@ -9,7 +9,7 @@ pub fn volume_error(path: &str, error: &FsError) -> Error {
     let fix = if error.is(ErrorKind::NotFound) {
         "is the path right? `farshore ls` shows what is there"
     } else if error.is(ErrorKind::ReadOnly) {
-        "write at the primary, or from here with `farshore mount --flip`"
+        "use a token that may write, and leave --read-only out"
     } else {
         ""
     };

@@ -7,6 +7,7 @@ pub mod bench;
 pub mod bucket;
 pub mod certificate;
 pub mod config;
+pub mod consistency;
 pub mod console;
 pub mod copy;
 pub mod debug;

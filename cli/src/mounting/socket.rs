@@ -3,14 +3,14 @@
 //!
 //! The socket has an abstract name with the number of the FUSE connection, so it leaves no file behind. Any user can take such a
 //! name, so both sides check who the other is. The mount sends lines of JSON. A command sends one byte: that it has
-//! unmounted, that it asks for the path of the mount's root, or that it takes the mount over. After that last byte the client library
+//! unmounted, that it asks for the path of the mount's root, that it sets the consistency, or that it takes the mount over. After that last byte the client library
 //! has the socket.
 
 use super::subdir::Subdir;
 use super::{ROOT, user};
 use crate::error::CliError;
-use farshore_client::Volume;
 use farshore_client::fuse::{MountLine, Mounted};
+use farshore_client::{Consistency, Reading, Volume};
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::sync::Arc;
@@ -35,6 +35,8 @@ const RECEIVED_BYTES_MAX: u64 = 1 << 20;
 const UNMOUNTED: u8 = 0;
 const ASKS_FOR_ROOT: u8 = 1;
 const TAKES_OVER: u8 = 2;
+const SETS_CLOSE_TO_OPEN: u8 = 8;
+const SETS_REGION: u8 = 9;
 const ENDING: &str = "its process is ending";
 
 /// What a mount says about itself.
@@ -51,12 +53,22 @@ pub struct Description {
     /// Whether its program knows takeovers. An older one would read that request as an unmount.
     #[serde(default)]
     pub allows_takeover: bool,
+    /// How it reads at present. `None` if it always reads at one cluster, and from an older program, to which no consistency may be sent.
+    #[serde(default)]
+    pub reading: Option<Reading>,
 }
 
 impl Description {
     pub fn of(volume: &Volume, has_subdir: bool, options: Vec<String>) -> Description {
         let (is_confined, names_root) = (has_subdir || volume.is_confined(), has_subdir && !volume.is_confined());
-        Description { is_read_only: volume.is_read_only(), is_confined, options, names_root, allows_takeover: true }
+        Description {
+            is_read_only: volume.is_read_only(),
+            is_confined,
+            options,
+            names_root,
+            allows_takeover: true,
+            reading: None,
+        }
     }
 }
 
@@ -126,8 +138,12 @@ impl Socket {
         }
     }
 
+    fn describe(&self) -> Message {
+        Message::Mount(Description { reading: self.mounted.volume().reading(), ..self.description.clone() })
+    }
+
     async fn answer(self: Arc<Self>, mut stream: UnixStream, mut result: watch::Receiver<Option<Message>>) -> io::Result<()> {
-        send(&mut stream, &Message::Mount(self.description.clone())).await?;
+        send(&mut stream, &self.describe()).await?;
         let mut is_unmounted = false;
         loop {
             let ended = result.borrow_and_update().clone();
@@ -144,6 +160,12 @@ impl Socket {
                             tracing::warn!("this process goes on with the mount: {error}");
                         }
                         return Ok(());
+                    }
+                    if [SETS_CLOSE_TO_OPEN, SETS_REGION].contains(&byte) {
+                        let consistency = if byte == SETS_REGION { Consistency::Region } else { Consistency::CloseToOpen };
+                        tracing::info!(%consistency, "a command has set the consistency");
+                        self.mounted.volume().set_consistency(consistency);
+                        return send(&mut stream, &self.describe()).await;
                     }
                     if let (ASKS_FOR_ROOT, Some(subdir)) = (byte, &self.subdir) {
                         let path = timeout(SILENCE_MAX, subdir.present_path()).await?;
@@ -250,6 +272,21 @@ pub async fn describe_with_root(mount: &MountLine) -> Result<(Description, Strin
     match peer.next().await? {
         Message::Root(Some(path)) => Ok((description, path)),
         Message::Root(None) => Err("the directory of its --subdir has no path any more".to_owned()),
+        _ => Err(ENDING.to_owned()),
+    }
+}
+
+/// Sets the consistency of a mount if one is given, and returns how the mount reads. `None` if it always reads at one cluster.
+pub async fn consistency(mount: &MountLine, wanted: Option<Consistency>) -> Result<Option<Reading>, String> {
+    let (mut peer, description) = greet(mount).await?;
+    let byte = match wanted.filter(|_| description.reading.is_some()) {
+        None => return Ok(description.reading),
+        Some(Consistency::CloseToOpen) => SETS_CLOSE_TO_OPEN,
+        Some(Consistency::Region) => SETS_REGION,
+    };
+    peer.out.write_u8(byte).await.map_err(|_| ENDING)?;
+    match peer.next().await? {
+        Message::Mount(description) => Ok(description.reading),
         _ => Err(ENDING.to_owned()),
     }
 }

@@ -67,6 +67,12 @@ fn the_examples_run_with_real_tokens_in_both_regions() {
         fs.write("/from-afar", "far").await.unwrap();
         assert!(world.blocks(MIRROR).len() > before);
         fs.shutdown().await.unwrap();
+        let fs = ConnectOptions::new().region(MIRROR).background_jobs(false).connect("demo", &all).await.unwrap();
+        let before = world.blocks(MIRROR).len();
+        fs.write("/from-the-region", fs.read("/from-afar").await.unwrap()).await.unwrap();
+        assert!(world.blocks(MIRROR).len() > before);
+        assert_eq!(fs.read("/from-the-region").await.unwrap(), b"far");
+        fs.shutdown().await.unwrap();
     });
     errors_name_the_fix_and_no_secret(&world, &runtime, all);
 }
@@ -83,7 +89,8 @@ fn errors_name_the_fix_and_no_secret(world: &World, runtime: &Runtime, all: Path
     assert!(matches!(refused(usual(), &secret, &all), AccessError::SecretInUrl));
     assert!(matches!(refused(usual(), "demo", &world.dir().join("tls/operator.token")), AccessError::NoToken { .. }));
     assert!(refused(usual().region("mars"), "demo", &all).fix().contains(MIRROR));
-    assert!(matches!(refused(usual().region(MIRROR), "demo", &all), AccessError::Mirror { primary, .. } if primary == PRIMARY));
+    let without_region = usual().consistency(farshore_client::Consistency::Region);
+    assert!(matches!(refused(without_region, "demo", &all), AccessError::Consistency { .. }));
     let dead = format!("farshore://{}/demo", world.address("euw-a").unwrap());
     world.kill_node("euw-a");
     assert!(matches!(refused(usual().connect_timeout(Duration::from_secs(1)), &dead, &all), AccessError::Unreachable { .. }));

@@ -2,6 +2,7 @@
 
 use super::tuning::TuningArgs;
 use crate::cache::CacheArgs;
+use crate::commands::consistency::Mode;
 use crate::deployment_args::DeploymentArgs;
 use crate::exporter::MetricsArgs;
 use crate::mounting;
@@ -24,13 +25,16 @@ pub struct Args {
     /// Show this directory of the volume as the mount's root; a mount that can write makes it if it does not exist
     #[arg(long, value_name = "PATH")]
     pub subdir: Option<String>,
-    /// The region whose bucket is used first [default: the primary region]
+    /// The region of this machine: its bucket is used first, and its nodes answer reads of metadata [default: the primary region]
     #[arg(long)]
     pub region: Option<String>,
+    /// What a mount that writes in a mirror's region sees of changes in other regions [default: close-to-open]
+    #[arg(long, value_name = "MODE", value_enum)]
+    pub consistency: Option<Mode>,
     /// Mount read-only; with the region of a mirror, its metadata is read there too
     #[arg(long)]
     pub read_only: bool,
-    /// Write from a mirror's region: blocks go to the bucket there first, metadata to the primary
+    /// Use the other region's bucket first, but read all metadata at the primary; --region alone reads faster
     #[arg(long)]
     pub flip: bool,
     /// Use this bucket first instead of the region's own, for this mount only: a URL or a region's name; with --bucket2: the primary's bucket

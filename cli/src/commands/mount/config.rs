@@ -3,7 +3,7 @@
 use super::args::{Args, ENV_ACCESS, ENV_ACCESS2, ENV_SECRET, ENV_SECRET2, When};
 use crate::commands::staged;
 use crate::error::CliError;
-use farshore_client::{Durable, HARD};
+use farshore_client::{Consistency, Durable, HARD};
 use farshore_control::Deployment;
 use farshore_control::connect::{self, ClientOptions, GivenBucket};
 use farshore_objects::Credentials;
@@ -30,7 +30,7 @@ pub(super) async fn config(world: &Deployment, name: &str, args: &Args) -> Resul
         bucket: given(&args.bucket, [&args.access_key, &args.secret_key], [ENV_ACCESS, ENV_SECRET])?,
         bucket2: given(&args.bucket2, [&args.access_key2, &args.secret_key2], [ENV_ACCESS2, ENV_SECRET2])?,
     };
-    let mut config = connect::config(world, volume, &client_options).await?;
+    let mut config = connect::config_with(world, volume, &client_options, args.consistency.map(Into::into)).await?;
     args.cache.apply(world, &mut config)?;
     config.cache_writes = args.cache_writes;
     config.buffer_size = args.tuning.buffer_size.unwrap_or(config.buffer_size);
@@ -59,6 +59,7 @@ fn options(args: &Args) -> String {
     words.extend(args.region.as_ref().map(|region| format!("region={region}")));
     words.extend(args.flags().is_read_only().then(|| "read-only".to_owned()));
     words.extend(args.flip.then(|| "flip".to_owned()));
+    words.extend(args.consistency.map(|mode| format!("consistency={}", Consistency::from(mode))));
     words.extend(args.bucket.as_ref().map(|_| "bucket".to_owned()));
     words.extend(args.bucket2.as_ref().map(|_| "bucket2".to_owned()));
     words.extend(args.no_bgjob.then(|| "no-bgjob".to_owned()));
