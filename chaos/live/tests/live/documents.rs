@@ -1,8 +1,10 @@
 //! Executes the claims of the documentation. `docs/SEMANTICS.md` and `runbooks/README.md` describe the formats.
 //!
-//! Each example runs in a world of its own with an empty volume. A runbook uses one world from its drill to its last line.
+//! Each example runs in a world of its own with an empty volume, and `modes` runs it again with other mounts. A runbook uses one
+//! world from its drill to its last line.
 
 mod faults;
+mod modes;
 
 use crate::backups::{backup_to, is_listed, wait_busy, write};
 use crate::keeping::Beside;
@@ -20,6 +22,7 @@ use std::time::Duration;
 /// The longest wait until the other region has caught up.
 const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(120);
 const PRIMARY: &str = "us-east";
+const SEMANTICS: &str = "docs/SEMANTICS.md";
 /// Every page in `runbooks` must have a test below or in `faults`, and its name in this list.
 const RUNBOOKS: [&str; 16] = [
     "block-failing",
@@ -158,7 +161,7 @@ fn nodes_for(statements: &[Statement]) -> usize {
 #[test]
 fn the_examples_of_the_semantics_are_true() {
     fuse::require_fuse();
-    let name = "docs/SEMANTICS.md";
+    let name = SEMANTICS;
     let page = document::examples(Path::new(name), &page(name)).unwrap_or_else(|failure| panic!("{failure}"));
     assert!(!page.examples.is_empty(), "{name}:0: nothing would be checked");
     for example in &page.examples {
@@ -329,7 +332,7 @@ fn no_document_with_executable_blocks_is_left_out() {
         for name in pages_in(directory) {
             let path = format!("{directory}/{name}.md");
             let has_blocks = page(&path).lines().any(|line| line.trim().starts_with("```farshore"));
-            assert_eq!(has_blocks, path == "docs/SEMANTICS.md", "{path}: blocks are executed in SEMANTICS.md and runbooks only");
+            assert_eq!(has_blocks, path == SEMANTICS, "{path}: blocks are executed in SEMANTICS.md and runbooks only");
         }
     }
 }
