@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Mounts of Farshore and JuiceFS CE with a cache on disk. Sourced by bench/data.
+# Mounts of Farshore and JuiceFS CE with a cache on disk. Sourced by bench/data, bench/small and bench/far.
 #
 # Both buffer at most 300 MiB, have caches of the same size, leave a tenth of the disk free, and verify the checksum of each 32 KiB that they
 # read from their cache. Both merge small writes in the background.
@@ -7,6 +7,7 @@
 # Seconds that a mount may take to appear or to end.
 mount_max=60
 
+farshore_options=()
 juicefs_options=(--no-usage-report --backup-meta 0 --buffer-size 300 --free-space-ratio 0.1 --verify-cache-checksum extend)
 
 # By peer. The plain directory is no mount, and has neither.
@@ -19,7 +20,8 @@ begin_mount() {
   mkdir -p "$at" "$cache"
   case $1 in
     farshore)
-      "$bin/farshore" mount demo "$at" --cache-dir "$cache" --cache-size "${cache_mib}MiB" --dir "$world" >>"$dir/$1.log" 2>&1 &
+      "$bin/farshore" mount demo "$at" --cache-dir "$cache" --cache-size "${cache_mib}MiB" --dir "$world" "${farshore_options[@]}" \
+        >>"$dir/$1.log" 2>&1 &
       ;;
     juicefs)
       "${program[juicefs]}" mount "${juicefs_options[@]}" --cache-dir "$cache" --cache-size "$cache_mib" "$(redis_url always)" "$at" \

@@ -72,9 +72,6 @@ state_size() {
   bounded "$long" "$bin/farshore-engine" size --dir "$top" --files "$files"
 }
 
-# The median of the numbers in the input; of an even count the lower one in the middle.
-median() { sort -g | awk '{ all[NR] = $1 } END { if (NR) print all[int((NR + 1) / 2)] }'; }
-
 figure() { [ ! -f "$parts/$1.json" ] || key "$parts/$1.json" "$2"; }
 
 # figures PART KEY: a line for each round that has figures of both builds: old, new.

@@ -7,6 +7,8 @@
 
 declare -A redis_port=([always]="${ports}631" [everysec]="${ports}632")
 redis_pids=()
+# Where JuiceFS CE reaches the bucket. A script may put a link there.
+bucket_port=${ports}421
 
 # Why there is no JuiceFS; nothing when there is.
 no_juicefs() { no_program juicefs redis-server; }
@@ -33,7 +35,7 @@ start_juicefs() {
       sleep 0.1
     done
     ACCESS_KEY=$(bucket_key access_key) SECRET_KEY=$(bucket_key secret_key) \
-      run_juicefs format --storage s3 --bucket "http://127.0.0.1:${ports}421/us-east" --trash-days 0 "$(redis_url "$sync")" "peer-$sync" \
+      run_juicefs format --storage s3 --bucket "http://127.0.0.1:$bucket_port/us-east" --trash-days 0 "$(redis_url "$sync")" "peer-$sync" \
       >"$dir/juicefs-$sync-format.log" 2>&1 || return 1
   done
 }

@@ -67,6 +67,9 @@ timed() {
   awk -v a="$begun" -v b="$ended" -v files="$files" 'BEGIN { printf "{\"seconds\":%.3f,\"files\":%d}\n", b-a, files }'
 }
 
+# The median of the numbers in the input; of an even count the lower one in the middle.
+median() { sort -g | awk '{ all[NR] = $1 } END { if (NR) print all[int((NR + 1) / 2)] }'; }
+
 # A key of a JSON object on one line.
 key() { sed -n "s/.*\"$2\": *\"\{0,1\}\([^,\"}]*\).*/\1/p" "$1"; }
 

@@ -44,6 +44,7 @@ pub use caller::{Caller, Crowd};
 pub use line::{Line, LineSpec, Meter};
 pub use loopdisk::{LoopDisk, require_loop_disks};
 pub use mount::{Mount, MountSpec};
+pub use network::connect_regions;
 pub use random::Random;
 pub use shell::Shell;
 pub use world::{Output, World, WorldOptions};

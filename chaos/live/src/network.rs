@@ -90,6 +90,14 @@ impl Network {
     }
 }
 
+/// Makes a namespace for each region of a topology, the primary's first, and a line between them. The caller starts the processes.
+pub fn connect_regions(topology: &Topology, spec: LineSpec) -> ([Namespace; 2], Line) {
+    let namespaces = REGIONS.map(|_| Namespace::create());
+    let end = |at: usize| End { region: REGIONS[at], namespace: &namespaces[at], listeners: listeners(topology, REGIONS[at]) };
+    let line = Line::between([end(0), end(1)], spec);
+    (namespaces, line)
+}
+
 fn bucket_address(topology: &Topology, region: &str) -> SocketAddr {
     let bucket = topology.region(region).and_then(|region| region.bucket.embedded.as_ref());
     bucket.expect("each region of a test has an embedded bucket").listen
