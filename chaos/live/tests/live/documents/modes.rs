@@ -6,8 +6,8 @@
 use super::{SEMANTICS, WorldEnvironment, nodes_for, page};
 use farshore_live::document::{self, Expectation, Failure, MountLine, Statement, Step, WorldEvent};
 use farshore_live::play::{self, Environment};
-use farshore_live::world::{MIRROR, PRIMARY};
-use farshore_live::{LineSpec, Mount, MountSpec, World, WorldOptions, fuse};
+use farshore_live::world::{MIRROR, PRIMARY, SOON};
+use farshore_live::{LineSpec, Mount, MountSpec, World, WorldOptions, fuse, wait_for};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -150,7 +150,15 @@ impl Environment for SharedEnvironment {
             let mount = self.world.mount(MountSpec { name: &name, region, flags: &flags, within: Some(MOUNTED_WITHIN) });
             self.mounts.push((line.clone(), mount));
         }
-        self.mounts[at].1.join(self.directory.to_string())
+        let point = self.mounts[at].1.path();
+        if line.region == MIRROR && !line.flags.iter().any(|flag| flag == "--flip") {
+            // A mount that has turned to the primary would pass every example, and test nothing of its region.
+            wait_for("the mount to read in its region", SOON, || {
+                let said = self.world.cli_in(MIRROR, &["consistency", point.to_str().unwrap()]).done().text();
+                said.contains("reads at: the region").then_some(())
+            });
+        }
+        point.join(self.directory.to_string())
     }
 
     fn event(&mut self, event: &WorldEvent) {
@@ -166,7 +174,7 @@ impl Environment for SharedEnvironment {
 /// Runs the examples in their modes, and panics with the failures.
 fn check(mut runs: Vec<(&Example, Mode)>) {
     assert!(!runs.is_empty(), "{SEMANTICS}:0: nothing would be checked");
-    // After an election a mount in the other region may read at the primary for a while, which would leave its region untested.
+    // After an election a mount in the other region may read at the primary for a while, and the next example waits for its return.
     runs.sort_by_key(|(example, _)| !example.events().is_empty());
     let mut environment = SharedEnvironment::start();
     let failures = runs.into_iter().filter_map(|(example, mode)| {
