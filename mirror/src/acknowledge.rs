@@ -49,13 +49,13 @@ impl Acknowledgements {
 }
 
 fn report(node: &Node) -> Result<v1::Acknowledge, Stopped> {
-    let (position, floor, digest) = node.state.read(|kv| {
+    let (position, floor, digest, open_orphans) = node.state.read(|kv| {
         let position = farshore_meta::header(kv)?;
         let floor = match farshore_syncer::home(kv)? {
             Some(_) => farshore_syncer::floor(kv, &position.lineage)?,
             None => LogIndex(0),
         };
-        Ok((position, floor, farshore_meta::digest(kv)?))
+        Ok((position, floor, farshore_meta::digest(kv)?, node.open_orphans(kv, node.host.boot_us())?))
     })?;
     let figures = node.figures()?;
     let catch_up = node.observations.catch_up().as_ref().map(|view| serde_json::to_vec(view).expect("views always serialise"));
@@ -69,5 +69,6 @@ fn report(node: &Node) -> Result<v1::Acknowledge, Stopped> {
         digest: digest.0.to_be_bytes().to_vec().into(),
         machine: node.peers.machine_of_all(node.host.boot_us()).unwrap_or(0),
         catch_up: catch_up.unwrap_or_default().into(),
+        open_orphans,
     })
 }

@@ -11,6 +11,7 @@ use crate::ingress::ClientRegistry;
 use crate::local;
 use crate::node::{NodeConfig, NodeDeps};
 use crate::observe::{Figures, MirrorStatus, Observations};
+use crate::orphans::{MirrorOpens, RANGES_MAX};
 use crate::peers::Peers;
 use crate::proposal::Proposal;
 use crate::raft::Consensus;
@@ -280,6 +281,7 @@ impl Feed {
         let status = self.mirror_status(acknowledge)?;
         let floor = (status.floor, status.lineage.clone());
         let applied = self.state.header()?.lineage.reach(status.applied, &status.lineage);
+        self.record_opens(cluster, &status, acknowledge.open_orphans.as_ref())?;
         self.observations.mirrors().insert(cluster, status);
         // Releases the snapshot only after the status is stored, because one of the two must retain the log that the mirror needs.
         self.mirror_snapshots.applied(cluster, applied);
@@ -293,6 +295,18 @@ impl Feed {
                 }
             });
         }
+        Ok(())
+    }
+
+    /// Records which orphans the mirror's clients hold open.
+    fn record_opens(&self, cluster: ClusterId, status: &MirrorStatus, open: Option<&v1::OpenOrphans>) -> Result<(), TailRefused> {
+        if open.is_some_and(|open| open.ranges.len() > RANGES_MAX) {
+            return Err(refused(Why::Invalid, format!("a mirror reports at most {RANGES_MAX} ranges of open inodes")));
+        }
+        let header = self.state.header()?;
+        let mut reports = self.observations.mirror_opens();
+        let report = MirrorOpens::new(reports.get(&cluster), &header, status, open);
+        reports.insert(cluster, report);
         Ok(())
     }
 

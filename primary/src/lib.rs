@@ -28,6 +28,7 @@ pub mod members;
 mod merges;
 mod node;
 mod observe;
+mod orphans;
 mod peers;
 pub mod plant;
 mod proposal;

@@ -8,6 +8,7 @@ use crate::host::SharedHost;
 use crate::ledgers;
 use crate::local;
 use crate::node::{NodeConfig, NodeDeps};
+use crate::orphans::{Grace, MirrorOpens};
 use crate::raft::Consensus;
 use crate::raft::log::RaftLog;
 use crate::reports::ClientReports;
@@ -59,6 +60,8 @@ pub struct UpstreamStatus {
 #[derive(Default)]
 pub struct Observations {
     mirrors: Mutex<BTreeMap<ClusterId, MirrorStatus>>,
+    mirror_opens: Mutex<BTreeMap<ClusterId, MirrorOpens>>,
+    grace: Mutex<Grace>,
     upstream: Mutex<Option<UpstreamStatus>>,
     catch_up: Mutex<Option<CatchUpView>>,
     ages: Mutex<EntryAges>,
@@ -76,6 +79,14 @@ type Measured = ((LocalTime, f64), NodeUsage);
 impl Observations {
     pub fn mirrors(&self) -> MutexGuard<'_, BTreeMap<ClusterId, MirrorStatus>> {
         self.mirrors.lock().expect("no one panics while holding the observations")
+    }
+
+    pub(crate) fn mirror_opens(&self) -> MutexGuard<'_, BTreeMap<ClusterId, MirrorOpens>> {
+        self.mirror_opens.lock().expect("no one panics while holding the observations")
+    }
+
+    pub(crate) fn grace(&self) -> MutexGuard<'_, Grace> {
+        self.grace.lock().expect("no one panics while holding the observations")
     }
 
     pub fn upstream(&self) -> MutexGuard<'_, Option<UpstreamStatus>> {

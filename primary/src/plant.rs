@@ -41,6 +41,31 @@ pub(crate) fn fence_ignored() -> bool {
     ENABLED && UNFENCED.with(|cell| cell.get())
 }
 
+/// A broken rule of the purge, by which a file ends under a program that holds it open at a mirror.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PurgeFault {
+    /// The primary waits for no mirror.
+    RegionsIgnored,
+    /// A mirror's report counts although the mirror has not applied the unlink.
+    UnlinkNotAwaited,
+    /// A mirror's new leader reports before its clients have connected.
+    NoGrace,
+}
+
+thread_local! {
+    static PURGE: std::cell::Cell<Option<PurgeFault>> = const { std::cell::Cell::new(None) };
+}
+
+/// Breaks one rule of the purge on this thread; `None` restores all of them.
+#[cfg(feature = "planted-faults")]
+pub fn set_purge_fault(fault: Option<PurgeFault>) {
+    PURGE.with(|cell| cell.set(fault));
+}
+
+pub(crate) fn has_purge_fault(fault: PurgeFault) -> bool {
+    ENABLED && PURGE.with(|cell| cell.get()) == Some(fault)
+}
+
 /// Returns the entry as if no reply were stored: a repeated request gets the next sequence, so it is carried out again.
 pub(crate) fn without_replies(kv: &dyn KvRead, entry: &SharedEntry) -> Result<Option<SharedEntry>, StorageError> {
     if !ENABLED || !IGNORED.with(|cell| cell.get()) {

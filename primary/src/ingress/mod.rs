@@ -20,7 +20,7 @@ pub use client::Client;
 pub(crate) use features::shut_out;
 pub use reader::QueuedQuery;
 pub use refuse::{not_leader, refused};
-pub use registry::ClientRegistry;
+pub use registry::{ClientRegistry, OpenInodes};
 
 use crate::node::Node;
 use std::sync::Arc;

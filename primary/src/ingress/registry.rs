@@ -4,8 +4,11 @@
 //! when its connection ends, since it may come back ([`DisconnectedClients`]). A slow client never delays the others: its invalidations
 //! wait in a bounded set, and past the bound it must drop all its caches.
 
+mod opens;
 #[cfg(test)]
 mod tests;
+
+pub use opens::OpenInodes;
 
 use super::away::DisconnectedClients;
 use super::cache_tracker::CacheTracker;
@@ -245,13 +248,18 @@ impl ClientRegistry {
         }
     }
 
-    /// Tells a client that it is refused, and ends its connection. Forgets what it holds open, since it may go on elsewhere.
+    /// Tells a client that it is refused, and ends its connection. Forgets what it holds open, since it may go on elsewhere. A reader that
+    /// is to try again counts as away, because no session in the state makes the purge wait for it.
     pub fn refuse(&self, session: SessionId, refused: v1::Refused) {
         let mut inner = self.inner();
         if let Some(mut client) = inner.clients.remove(&session) {
+            let tries_again = matches!(refused.kind(), v1::refused::Kind::NotLeader | v1::refused::Kind::NotReady);
             client.push(Frame::Refused(refused));
             client.wake.notify_one();
             inner.left(session, &client);
+            if tries_again && client.kind == Kind::Reader {
+                inner.away.add(session, client);
+            }
         }
     }
 

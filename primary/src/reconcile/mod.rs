@@ -171,11 +171,13 @@ async fn run_reconcilers(
     memory: &mut plan::PlanState,
     now: LocalTime,
 ) -> Result<(), ProposeError> {
+    let mirror_opens = node.observations.mirror_opens().clone();
     let mut observed = Observed {
         now,
         cluster: node.config.cluster,
         session_lease: node.config.session_lease,
         mirrors: node.observations.mirrors().clone(),
+        mirror_opens,
         purged: node.consensus.progress().purged.map(|id| stored(id.index)),
         full_sync: None,
         full_sync_every: ControlTime(node.config.full_sync_every_us),

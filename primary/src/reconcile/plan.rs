@@ -6,9 +6,11 @@ use crate::dispatch;
 use crate::ledgers;
 use crate::local;
 use crate::observe::MirrorStatus;
+use crate::orphans::{AwaitedMirrors, MirrorOpens, PINNED_MAX, PURGE_GRACE_US, Verdict};
 use crate::proposal::Proposal;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_syncer::fullsync::{self, Report};
+use farshore_syncer::plant::{self, Plant};
 use farshore_syncer::{DeletionDelay, DeletionWindow, HISTORY_PAGE_MAX, LocalOp};
 use farshore_types::{ClusterId, Control, ControlTime, Ino, JobId, LocalTime, LogIndex, RaftIndex, RegionChange, SessionId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,10 +24,7 @@ pub const SILENT_MAX: usize = 1024;
 pub const SILENT_MAX_US: u64 = 86_400_000_000;
 /// Most unlinked inodes that one entry frees, and that one search examines.
 pub const PURGE: usize = 256;
-/// Most unlinked inodes in one search that silent sessions may pin.
-pub const PINNED_MAX: usize = PURGE / 2;
-/// A new leader waits this long before it frees unlinked inodes, so that clients can report what they hold open.
-pub const PURGE_GRACE_US: u64 = 10_000_000;
+const _: () = assert!(PINNED_MAX < PURGE, "one search must be able to find too many pinned inodes");
 /// The leader searches for unlinked inodes this often, even without a hint.
 pub const PURGE_SCAN_US: u64 = 5_000_000;
 /// Entries that one trim forgets. A trim that would free fewer waits.
@@ -70,6 +69,8 @@ pub struct Observed<'a> {
     pub cluster: ClusterId,
     pub session_lease: Duration,
     pub mirrors: BTreeMap<ClusterId, MirrorStatus>,
+    /// Copied before `clients` is asked. So a client that moves from a mirror to the primary is seen at one of them.
+    pub mirror_opens: BTreeMap<ClusterId, MirrorOpens>,
     /// The last purged entry of this node's log.
     pub purged: Option<RaftIndex>,
     /// The run of a full sync of the region's bucket whose comparison is in this node's memory. A dry run has the number 0.
@@ -187,8 +188,9 @@ pub fn allow_deletions(kv: &dyn KvRead, observed: &Observed<'_>, memory: &mut Pl
     let horizon = horizon.min(crate::handover::losses::deletion_limit(kv)?).min(crate::sources::deletion_limit(kv)?);
     let horizon = farshore_meta::blocks_kept_from(kv)?.map_or(horizon, |from| from.min(horizon));
     let (now, lease) = (farshore_syncer::control_time(kv)?, ControlTime(observed.session_lease.as_micros() as u64));
-    let present = DeletionWindow { horizon, epoch: lineage.head_id() };
-    Ok(vec![Command::AllowDeletions(memory.deletion_delay.advance(now, present, lease))])
+    let passed = if plant::is(Plant::LeaseFromDrop) { farshore_meta::header(kv)?.index } else { horizon };
+    let delayed = memory.deletion_delay.advance(now, DeletionWindow { horizon: passed, epoch: lineage.head_id() }, lease);
+    Ok(vec![Command::AllowDeletions(DeletionWindow { horizon: delayed.horizon.min(horizon), ..delayed })])
 }
 
 /// Forgets before-images and log positions below the lowest floor of the roster (law 20).
@@ -317,7 +319,8 @@ pub fn expire_sessions(kv: &dyn KvRead, observed: &Observed<'_>, memory: &mut Pl
     Ok(ended.map(|(_, (heard, session))| Command::Expire { session, heard }).collect())
 }
 
-/// Frees unlinked inodes that no client holds open. A new leader first gives clients time to report what they hold open.
+/// Frees unlinked inodes that no client holds open, here or at a mirror. A new leader first gives clients time to report what they hold
+/// open.
 ///
 /// A silent session keeps its open inodes, up to [`PINNED_MAX`]. The open inodes of a session that this leader has never heard are
 /// unknown, so such a session expires after a lease, as soon as any inode waits to be freed.
@@ -330,6 +333,7 @@ pub fn purge_orphans(kv: &dyn KvRead, observed: &Observed<'_>, memory: &mut Plan
     }
     memory.purged_us = observed.now;
     let page = farshore_meta::orphans(kv, memory.searched, PURGE)?;
+    let has_other_pages = memory.searched.is_some() || page.len() == PURGE;
     memory.searched = page.last().copied().filter(|_| page.len() == PURGE);
     let sessions: BTreeSet<SessionId> = farshore_meta::session_ids(kv)?.into_iter().collect();
     // Looks up the holders after reading the state, because an open is registered before its own read.
@@ -338,13 +342,19 @@ pub fn purge_orphans(kv: &dyn KvRead, observed: &Observed<'_>, memory: &mut Plan
         let last = observed.clients.last_heard(*session).max(memory.heard.get(session).copied());
         (last.unwrap_or(observed.now), *session)
     };
-    let (mut free, mut pinned) = (vec![], vec![]);
+    let lead = (memory.leads_since, observed.now);
+    let mirrors = AwaitedMirrors::of(kv, observed.cluster, &observed.mirror_opens, lead, observed.session_lease)?;
+    let (mut free, mut pinned, mut awaits_report) = (vec![], vec![], false);
     for ino in page {
         let of = holders.get(&ino).into_iter().flatten().map(heard);
         // The session of a reader is not in the state. Its open inodes are kept until it has been silent for a lease.
         match of.filter(|(heard, session)| sessions.contains(session) || !observed.is_silent(*heard)).max() {
             None if farshore_meta::awaits_its_creator(kv, ino)? => {}
-            None => free.push(ino),
+            None => match mirrors.verdict(kv, ino)? {
+                Verdict::Closed => free.push(ino),
+                Verdict::Unknown => awaits_report = true,
+                Verdict::Open => {}
+            },
             Some((heard, session)) if observed.is_silent(heard) => pinned.push((heard, session)),
             Some(_) => {}
         }
@@ -357,8 +367,8 @@ pub fn purge_orphans(kv: &dyn KvRead, observed: &Observed<'_>, memory: &mut Plan
     } else if pinned.len() > PINNED_MAX {
         ends.extend(pinned.into_iter().min());
     }
-    // The inodes that these sessions hold are free in the next round.
-    memory.orphan_hint = !ends.is_empty();
+    // The next round may free more: what these sessions hold, what a mirror has reported by then, and the rest of a backlog.
+    memory.orphan_hint = !ends.is_empty() || awaits_report || (has_other_pages && !free.is_empty());
     let mut commands: Vec<Command> = ends.into_iter().map(|(heard, session)| Command::Expire { session, heard }).collect();
     if !free.is_empty() {
         commands.push(Command::Control(Control::Purge { inos: free }));

@@ -3,11 +3,12 @@
 mod backup;
 mod disk;
 mod handover;
+mod mirrors;
 
 use super::plan::{
-    self, Clients, Command, Observed, PINNED_MAX, PURGE, PURGE_GRACE_US, PURGE_SCAN_US, PlanState, Reconciler, SILENT_MAX,
-    SILENT_MAX_US, TICK_US, TRIM,
+    self, Clients, Command, Observed, PURGE, PURGE_SCAN_US, PlanState, Reconciler, SILENT_MAX, SILENT_MAX_US, TICK_US, TRIM,
 };
+use crate::orphans::{PINNED_MAX, PURGE_GRACE_US};
 use crate::{ApplyContext, MACHINE_VERSION, MirrorStatus, Proposal, apply, local};
 use farshore_meta::kv::{self, Store};
 use farshore_syncer::{DeletionWindow, HISTORY_PAGE_MAX, LocalOp};
@@ -60,6 +61,7 @@ pub(super) fn observed(now: LocalTime, clients: &FakeClients) -> Observed<'_> {
         cluster: US,
         session_lease,
         mirrors: BTreeMap::new(),
+        mirror_opens: BTreeMap::new(),
         purged: None,
         full_sync: None,
         full_sync_every: ControlTime(WEEK_US),

@@ -210,6 +210,8 @@ pub fn changelog() -> Named {
         machine: 2,
         ..Default::default()
     };
+    let open_orphans = Some(v1::OpenOrphans { ranges: vec![v1::InoRange { first: 5, last: 7 }] });
+    let with_orphans = v1::Acknowledge { applied: 2, open_orphans, ..Default::default() };
     let tail = |frame| v1::TailFrame { frame: Some(frame) }.encode_to_vec();
     let beat = v1::Beat {
         committed: 4,
@@ -228,6 +230,7 @@ pub fn changelog() -> Named {
     vec![
         ("tail_start", tail(tail_frame::Frame::Start(start))),
         ("acknowledge", tail(tail_frame::Frame::Acknowledge(acknowledge))),
+        ("acknowledge_with_open_orphans", tail(tail_frame::Frame::Acknowledge(with_orphans))),
         ("batch", feed(changelog_frame::Frame::Batch(batch))),
         ("batch_entries", v1::BatchEntries { entries: vec![vec![1].into(), vec![2].into()] }.encode_to_vec()),
         ("beat", feed(changelog_frame::Frame::Beat(beat))),
