@@ -57,6 +57,7 @@ mod snapshots;
 mod space;
 mod takeover;
 mod timeouts;
+mod unlinked;
 mod waits;
 mod warmup;
 mod workloads;
