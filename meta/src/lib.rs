@@ -68,4 +68,4 @@ pub use slice_index::{SliceRecord, live_slices, slice_owners, slice_record};
 pub use sources::{first_with_sources, sources};
 pub use subtree::{deciding_directory, directories_below};
 pub use undo::{MAX_TRIM, changed_rows, lowest_reachable, trim_undo};
-pub use unnamed::{awaits_its_creator, creator_of_unnamed};
+pub use unnamed::awaits_its_creator;

@@ -23,9 +23,3 @@ pub fn awaits_its_creator(kv: &dyn KvRead, ino: Ino) -> Result<bool, StorageErro
     let Some(Unnamed { session, sequence }) = inode.and_then(|inode| inode.unnamed) else { return Ok(false) };
     Ok(kv.row::<Window>(&key::window(session))?.is_some_and(|window| window.acknowledged < sequence))
 }
-
-/// The session that has created a file which has never had a name; `None` for all other inodes.
-pub fn creator_of_unnamed(kv: &dyn KvRead, ino: Ino) -> Result<Option<SessionId>, StorageError> {
-    let inode: Option<Inode> = kv.row(&key::inode(ino))?;
-    Ok(inode.and_then(|inode| inode.unnamed).map(|unnamed| unnamed.session))
-}

@@ -124,11 +124,6 @@ fn answer_all(node: &Arc<Node>, batch: Vec<QueuedQuery>) -> Result<(), Stopped> 
     Ok(())
 }
 
-/// Whether a mirror is asked for an unnamed file by the session that created it, and so holds it open at the primary.
-fn is_held_at_primary(kv: &dyn KvRead, asked: &QueuedQuery, ino: Ino) -> Result<bool, StorageError> {
-    Ok(asked.tenure.role == Role::Mirror && farshore_meta::creator_of_unnamed(kv, ino)? == Some(asked.session))
-}
-
 fn answer(node: &Node, kv: &dyn KvRead, asked: &QueuedQuery) -> Result<Result<QueryReply, ErrorKind>, StorageError> {
     if asked.query == Query::NextMerge {
         return Ok(Ok(QueryReply::Merge(node.next_merge(kv, asked.session, &asked.grant, asked.capabilities.features)?)));
@@ -145,7 +140,7 @@ fn answer(node: &Node, kv: &dyn KvRead, asked: &QueuedQuery) -> Result<Result<Qu
     if let Query::Open { ino } = asked.query {
         let refused = match &result {
             // Only a session that holds an unlinked inode open may open it again, because the purger may be deleting it.
-            Ok(QueryReply::Attr(attr)) => attr.nlink == 0 && asked.first && !is_held_at_primary(kv, asked, ino)?,
+            Ok(QueryReply::Attr(attr)) => attr.nlink == 0 && asked.first,
             _ => true,
         };
         if refused {
