@@ -2,6 +2,7 @@
 
 mod files;
 mod handover;
+mod journals;
 mod locks;
 mod recovery;
 mod regions;
@@ -212,7 +213,7 @@ impl Admin {
             AdminCall::Follow { volume } => self.follow(volume).await,
             AdminCall::RosterAdd { cluster } => self.roster_add(ClusterId(cluster)).await,
             AdminCall::Status => Ok(AdminAnswer::Status(self.status().await?)),
-            AdminCall::Lag => Ok(AdminAnswer::Lag(self.figures.lag().await?)),
+            AdminCall::Lag => Ok(AdminAnswer::Lag(self.lag().await?)),
             AdminCall::ReplicationStatus { limit, region } => self.replication(region, limit as usize),
             AdminCall::ReplicationPause { seconds, reason, by, region } => self.pause(region, seconds, reason, by).await,
             AdminCall::ReplicationResume { region } => self.resume(region).await,

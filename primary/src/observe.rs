@@ -69,6 +69,7 @@ pub struct Observations {
     failover_request: Mutex<crate::handover::FailoverRequest>,
     backup_troubles: Mutex<BTreeMap<String, String>>,
     usage: Mutex<Option<Measured>>,
+    leads_since: Mutex<Option<(crate::role::Tenure, LocalTime)>>,
     pub clients: ClientReports,
     pub heartbeats: Heartbeats,
 }
@@ -114,6 +115,11 @@ impl Observations {
 
     pub(crate) fn usage(&self) -> MutexGuard<'_, Option<Measured>> {
         self.usage.lock().expect("no one panics while holding the observations")
+    }
+
+    /// The tenure in which this node leads, and since when it does.
+    pub(crate) fn leads_since(&self) -> MutexGuard<'_, Option<(crate::role::Tenure, LocalTime)>> {
+        self.leads_since.lock().expect("no one panics while holding the observations")
     }
 
     /// Forgets what was observed in an epoch before this one, or in another role.
@@ -276,8 +282,7 @@ impl Figures {
             failovers: own.epoch.map_or(0, |epoch| epoch.failovers),
             primary: own.epoch.map(|epoch| name(epoch.id.cluster)).unwrap_or_default(),
             leader,
-            regions: vec![],
-            verdicts: vec![],
+            ..LagView::default()
         };
         if own.role.is_primary() {
             view.regions.push(self.primary_region(&own));

@@ -16,6 +16,7 @@ pub mod doctor;
 pub mod handover;
 pub mod health;
 pub mod inventory;
+pub mod journal;
 pub mod listen;
 pub mod manifest;
 pub mod parts;

@@ -2,6 +2,7 @@
 //! new ones may be added.
 
 use crate::health::{BucketHealth, BucketObservation, ClientTroubles, LimitView, Outage, PauseView, RegionVerdict};
+use crate::journal::JournalView;
 use crate::parts::Parts;
 use crate::roles::{NodeRole, RegionRole};
 use crate::usage::{Activity, NodeUsage, OperationStats, SessionCount};
@@ -158,6 +159,12 @@ pub struct LagView {
     /// The verdict for each region, in the order of `regions`. A node's own answer has none.
     #[serde(default)]
     pub verdicts: Vec<RegionVerdict>,
+    /// The journals in which clients keep changes back: those of lost clients first, then the oldest.
+    #[serde(default)]
+    pub journals: Vec<JournalView>,
+    /// Journals that are not listed, because there are too many.
+    #[serde(default)]
+    pub more_journals: u64,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -312,6 +319,11 @@ pub struct StatusView {
     pub sessions: Vec<SessionView>,
     #[serde(default)]
     pub staged: Vec<StagedView>,
+    /// As in [`LagView`].
+    #[serde(default)]
+    pub journals: Vec<JournalView>,
+    #[serde(default)]
+    pub more_journals: u64,
     /// Sessions that are not listed, because there are too many.
     #[serde(default)]
     pub more_sessions: u64,

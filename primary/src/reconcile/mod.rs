@@ -98,6 +98,7 @@ async fn round(node: &Arc<Node>, memory: &mut LoopState) -> Result<(), ProposeEr
     if !node.consensus.is_leader() {
         // The next leader hears of the mirrors itself. This node's statuses of them would go stale.
         node.observations.mirrors().clear();
+        *node.observations.leads_since() = None;
         if memory.lead.take().is_some() {
             let refusal = not_leader(node.consensus.leader_address().await);
             node.registry.refuse_all(&refusal);
@@ -116,6 +117,9 @@ async fn round(node: &Arc<Node>, memory: &mut LoopState) -> Result<(), ProposeEr
     if let Some(before) = memory.lead.take_if(|lead| lead.tenure != tenure) {
         node.observations.begin(tenure);
         plan.sight = before.plan.sight.after(before.tenure, tenure, node.state.header()?.lineage.head());
+    }
+    if memory.lead.is_none() {
+        *node.observations.leads_since() = Some((tenure, now));
     }
     let begins = || LeaderState { tenure, plan, regions: BTreeMap::new(), announced: None, required: Features::NONE };
     lead(node, memory.lead.get_or_insert_with(begins), now).await
