@@ -27,6 +27,8 @@ pub mod handover;
 pub mod heal;
 #[doc(hidden)]
 pub mod input;
+#[doc(hidden)]
+pub mod journals;
 pub mod members;
 pub mod observe;
 pub mod plan;

@@ -4,6 +4,7 @@
 use super::absent::Gaps;
 use super::clusters::{Clusters, NEEDED, USUAL, step};
 use super::export::Outputs;
+use super::kept;
 use super::lines::Summary;
 use super::losses::{Losses, Reading};
 use super::survey::Survey;
@@ -13,6 +14,7 @@ use crate::{Deployment, Error};
 use farshore_types::topology::RegionSpec;
 use farshore_types::{Lineage, Role};
 use farshore_wire::handover::{At, Failover as Order, HandoverCall, Standing};
+use farshore_wire::journal::JournalView;
 use serde::Serialize;
 use std::fmt;
 use std::time::{Duration, Instant};
@@ -74,6 +76,8 @@ pub struct Failover {
     /// The files with absent blocks; `None` if they could not be listed.
     pub absent: Option<Vec<Gaps>>,
     pub manifest: Summary,
+    /// What clients kept back, as the target knew it before its promotion; `None` if that could not be listed.
+    pub journals: Option<Vec<JournalView>>,
     /// The losses as text.
     #[serde(skip)]
     losses: String,
@@ -82,7 +86,8 @@ pub struct Failover {
 impl fmt::Display for Failover {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Failover { volume, from, to, losses, .. } = self;
-        writeln!(f, "{losses}next: farshore manifest show {volume}")?;
+        let kept_back = kept::render_at_failover(self.journals.as_deref());
+        writeln!(f, "{losses}{kept_back}next: farshore manifest show {volume}")?;
         if from != to {
             writeln!(f, "when {from} is back: farshore failback {volume} --to {from}")?;
         }
@@ -108,6 +113,7 @@ async fn execute(clusters: &Clusters, order: &FailoverOptions) -> Result<Failove
     let mut survey = clusters.survey(Some(target), patience).await?;
     let (from, at, changed) = (survey.primary(), continues_at(&survey, order), promotes(&survey, order)?);
     outputs.check()?;
+    let journals = Box::pin(kept::before_promotion(clusters, target)).await;
     if changed {
         if order.at.is_some_and(|asked| asked != at) {
             clusters.remark(&format!("{to} is the primary, so it keeps all its entries in spite of --at data"));
@@ -137,6 +143,7 @@ async fn execute(clusters: &Clusters, order: &FailoverOptions) -> Result<Failove
         seconds: took,
         absent: losses.absent,
         manifest,
+        journals,
         losses: text,
     })
 }

@@ -19,6 +19,7 @@ mod failback;
 mod failover;
 mod fence;
 mod inspection;
+mod kept;
 mod lines;
 mod losses;
 mod manifest;

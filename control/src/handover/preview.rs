@@ -4,6 +4,7 @@ use super::absent::{self, Gaps};
 use super::changes::{self, Change};
 use super::clusters::{Clusters, Mount, NEEDED, USUAL, render_mounts, step};
 use super::failover::{FailoverOptions, objection, rivals};
+use super::kept;
 use super::survey::Survey;
 use crate::buckets::Buckets;
 use crate::text::{Table, bytes, known, seconds};
@@ -12,6 +13,7 @@ use farshore_types::LogIndex;
 use farshore_wire::admin::AdminAnswer;
 use farshore_wire::admin_client::unexpected;
 use farshore_wire::handover::{At, HandoverCall, Standing};
+use farshore_wire::journal::JournalView;
 use serde::Serialize;
 use std::fmt;
 
@@ -28,6 +30,8 @@ pub struct FailoverPreview {
     /// Seconds since the target last heard from the primary.
     pub knowledge_age_seconds: Option<f64>,
     pub mounts: Vec<Mount>,
+    /// What clients keep back, as the target knows it; `None` if that could not be listed.
+    pub journals: Option<Vec<JournalView>>,
     pub metadata: Choice,
     pub data: Choice,
     #[serde(skip)]
@@ -68,6 +72,7 @@ impl Deployment {
         let survey = clusters.survey(Some(to), options.patience.max(USUAL)).await?;
         let target = survey.needed(&to.name)?;
         let mut report = FailoverPreview { mounts: clusters.mounts(&survey).await, ..outline(&survey, target, force) };
+        report.journals = kept::list(clusters, to).await;
         if target.recoverable.is_some() {
             match clusters.ask_with_retry(to, &step(HandoverCall::Preview), NEEDED).await {
                 Ok(AdminAnswer::Preview(lost)) => {
@@ -126,6 +131,7 @@ fn outline(survey: &Survey, target: &Standing, force: bool) -> FailoverPreview {
         },
         knowledge_age_seconds: target.leader.as_ref().and_then(|leader| leader.silent_seconds),
         mounts: vec![],
+        journals: None,
         metadata: choice(At::Metadata, Some(target.applied), Some(0)),
         data: choice(At::Data, target.recoverable, None),
         advice: String::new(),
@@ -156,8 +162,9 @@ fn render(report: &FailoverPreview) -> String {
     });
     row("files with absent blocks (EIO)", |choice| absent::count(choice.absent.as_deref()));
     let undone = changes::table("--at data undoes", data.changes_undone.as_deref().unwrap_or_default(), "--json");
-    let parts =
-        [text, table.render(), undone, absent::table(metadata.absent.as_deref(), "--json"), render_mounts(&report.mounts)];
+    let (absent, kept_back) =
+        (absent::table(metadata.absent.as_deref(), "--json"), kept::render_at_failover(report.journals.as_deref()));
+    let parts = [text, table.render(), undone, absent, kept_back, render_mounts(&report.mounts)];
     parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("\n")
 }
 

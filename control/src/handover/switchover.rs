@@ -4,6 +4,7 @@ use super::absent::{self, Gaps};
 use super::clusters::{Clusters, Mount, NEEDED, USUAL, render_mounts, step};
 use super::copier::Copier;
 use super::inspection::{self, Inspection};
+use super::kept;
 use super::survey::Survey;
 use crate::text::seconds;
 use crate::{Deployment, Error};
@@ -12,6 +13,7 @@ use farshore_types::{Freeze, Lineage, LogIndex, Role};
 use farshore_wire::admin::AdminCall;
 use farshore_wire::admin_client::AdminError;
 use farshore_wire::handover::{HandoverCall, Standing};
+use farshore_wire::journal::JournalView;
 use serde::Serialize;
 use std::fmt;
 use std::time::Duration;
@@ -34,7 +36,8 @@ pub struct SwitchoverOptions {
     pub to: String,
     /// Changes nothing, and only reports whether the target is ready.
     pub dry_run: bool,
-    /// Does not wait for blocks. The target reads them from other buckets until they are copied.
+    /// Does not wait for blocks. The target reads them from other buckets until they are copied. Does not wait for the changes that
+    /// clients keep back either.
     pub allow_behind: bool,
     /// The longest wait until the target is near enough, unless the context has a timeout.
     pub timeout: Duration,
@@ -66,6 +69,9 @@ pub struct Switchover {
     /// The files whose blocks the target still lacks; `None` if they could not be listed.
     pub skipped: Option<Vec<Gaps>>,
     pub mounts: Vec<Mount>,
+    /// The journals that were not drained: those of lost clients, or all in a dry run and with `allow_behind`. `None` if they could not be
+    /// listed.
+    pub journals: Option<Vec<JournalView>>,
     #[serde(skip)]
     allow_behind: bool,
 }
@@ -78,7 +84,8 @@ impl fmt::Display for Switchover {
 
 impl Deployment {
     /// Makes a mirror the primary without losing anything. The primary freezes only when the target can have the rest in about a second.
-    /// If nobody copies blocks to the target, a worker runs in this process meanwhile.
+    /// Before that, clients with write-back commit what they keep back. If nobody copies blocks to the target, a worker runs in this
+    /// process meanwhile.
     pub async fn switchover(&self, options: &SwitchoverOptions) -> Result<Switchover, Error> {
         let clusters = Clusters::of(self, options.volume.as_deref())?;
         let mut copier = Copier::default();
@@ -98,6 +105,7 @@ pub(super) async fn execute(clusters: &Clusters, options: &SwitchoverOptions, co
         epoch: survey.epoch(),
         dry_run: options.dry_run,
         skipped: Some(vec![]),
+        journals: Some(vec![]),
         mounts: clusters.mounts(&survey).await,
         allow_behind: options.allow_behind,
         ..Switchover::default()
@@ -106,8 +114,16 @@ pub(super) async fn execute(clusters: &Clusters, options: &SwitchoverOptions, co
     let mut through = LogIndex(u64::MAX);
     let trusts_bucket = !options.allow_behind && next(&survey, &to.name)? == Next::Freeze;
     let lost = if trusts_bucket { inspection::sample(clusters, to).await } else { None };
+    if next(&survey, &to.name)? == Next::Freeze {
+        let from = clusters.region(&report.from)?;
+        report.journals = match options.dry_run || options.allow_behind {
+            true => Box::pin(kept::list(clusters, from)).await,
+            false => Box::pin(kept::drain(clusters, from, switchover.end)).await?,
+        };
+    }
     if options.dry_run {
-        report.waits_for = switchover.waits_for(&survey).await?.or(lost);
+        let kept_back = report.journals.as_deref().filter(|_| !options.allow_behind).and_then(kept::obstacle);
+        report.waits_for = kept_back.or(switchover.waits_for(&survey).await?).or(lost);
     } else {
         if let Some(lost) = lost {
             clusters.remark(&format!("{lost}; it is listed and repaired first"));
@@ -329,6 +345,7 @@ fn render(report: &Switchover) -> String {
         text += &format!("skipped files, which {to} reads from other buckets until they are copied: {}\n", absent::count(files));
         text += &absent::table(files, "--json");
     }
+    text += &kept::render_left(report.journals.as_deref());
     if report.dry_run {
         let (mounts, flag) = (render_mounts(&report.mounts), if report.allow_behind { " --allow-behind" } else { "" });
         return format!("{text}{mounts}nothing was changed; next: farshore switchover {volume} --to {to}{flag}\n");

@@ -4,6 +4,7 @@ use super::{CALL_DEADLINE, bucket_health, region_verdicts};
 use farshore_types::topology::{RegionSpec, Topology};
 use farshore_types::{Rank, Role, rfc3339};
 use farshore_wire::health::Outage;
+use farshore_wire::journal::{JournalState, JournalView};
 use farshore_wire::primary;
 use farshore_wire::roles::RegionRole;
 use farshore_wire::view::{LagView, RegionLag};
@@ -95,7 +96,15 @@ fn merge(topology: &Topology, volume: &str, answers: &[LagAnswer], now_us: u64) 
     let regions = merged.map(|line| if stale { unheard(line, silence.unwrap_or(0.0)) } else { line }).collect();
     // A mirror answers with its own leader.
     let leader = base.view.leader.clone().filter(|_| !stale);
-    LagView { stale, regions, leader, ..base.view.clone() }
+    let journals = base.view.journals.iter().map(|journal| journal_now(journal, base)).collect();
+    LagView { stale, regions, leader, journals, ..base.view.clone() }
+}
+
+/// Adjusts a journal to the age of the answer that has it. An old answer does not show that the owner is still in contact.
+fn journal_now(journal: &JournalView, answer: &LagAnswer) -> JournalView {
+    let state = if answer.fresh() || journal.state.is_lost() { journal.state } else { JournalState::Unknown };
+    let oldest_seconds = journal.oldest_seconds.map(|age| age + answer.age.as_secs_f64());
+    JournalView { state, oldest_seconds, ..journal.clone() }
 }
 
 /// Adjusts a line to a primary that was last heard `silence` seconds ago: the region is behind by at least that much.

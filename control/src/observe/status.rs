@@ -63,6 +63,8 @@ pub fn merge_status(
         volumes: newest.and_then(|status| status.volume.clone()).into_iter().collect(),
         sessions: sessions(probes),
         staged: newest.map(|status| status.staged.clone()).unwrap_or_default(),
+        journals: lag.journals.clone(),
+        more_journals: lag.more_journals,
         more_sessions: more.unwrap_or(0),
         session_counts: probes.iter().flat_map(|probe| &probe.status).flat_map(|status| status.session_counts.clone()).collect(),
         old_clients: probes.iter().flat_map(|probe| &probe.status).flat_map(|status| status.old_clients.clone()).collect(),

@@ -4,6 +4,7 @@
 //! A region is `ok` only if everything that counts is known and well. Unknown is not ok (law 28).
 
 use super::HEARD_SECONDS_MAX;
+use crate::journals;
 use farshore_types::topology::{Objectives, Topology};
 use farshore_types::{Role, counted, rfc3339};
 use farshore_wire::health::{BucketObservation, BucketState, ConcernView, Level, OutageKind, Promotion, RegionVerdict};
@@ -32,6 +33,7 @@ enum Concern {
     WritesFail,
     ReadsFail,
     CopiesFail,
+    ClientLost,
     Stopped(Part),
     MetadataLate,
     DataLate,
@@ -59,6 +61,7 @@ impl Concern {
             Concern::WritesFail => ("writes_fail", "FAILING", Level::Late),
             Concern::ReadsFail => ("reads_fail", "FAILING", Level::Late),
             Concern::CopiesFail => ("copies_fail", "FAILING", Level::Late),
+            Concern::ClientLost => ("client_lost", "FAILING", Level::Late),
             Concern::Stopped(part) => (part.label(), "STOPPED", Level::Late),
             Concern::MetadataLate => ("metadata_late", "LATE", Level::Late),
             Concern::DataLate => ("data_late", "LATE", Level::Late),
@@ -119,6 +122,7 @@ fn region_verdict(topology: &Topology, view: &LagView, line: &RegionLag) -> Regi
         // A mirror's recent figures of the primary do not show that the primary still serves.
         Some(age) if age <= HEARD_SECONDS_MAX && !(is_primary && line.outage.is_some()) => {
             problems(line, &mut found);
+            found.extend(lost_clients(view).filter(|_| is_primary));
             found.extend(stopped_parts(view, line));
             found.extend(handover(view, line, age));
             objectives(wanted.filter(|_| is_primary || !line.has_own_history()), line, is_primary, &mut found);
@@ -197,6 +201,16 @@ fn handover(view: &LagView, line: &RegionLag, age: f64) -> Option<(Concern, Stri
         });
     }
     line.closed.as_ref().map(|why| (Concern::Closed, format!("does not serve, because {why}: see `farshore status`")))
+}
+
+/// A lost client whose last report has no changes counts too, because it may have made some since.
+fn lost_clients(view: &LagView) -> Option<(Concern, String)> {
+    let lost: Vec<_> = view.journals.iter().filter(|journal| journal.state.is_lost()).collect();
+    let text = || {
+        let (clients, kept) = (counted(lost.len(), "client"), journals::summary(lost.iter().copied()));
+        format!("has lost contact with {clients} that kept back at least {kept}: see runbooks/client-lost.md")
+    };
+    (!lost.is_empty()).then(|| (Concern::ClientLost, text()))
 }
 
 /// Leaves out a part that only waits for another stopped one, or for a primary that is not heard.

@@ -272,3 +272,18 @@ fn law_28_a_region_that_declares_no_objectives_is_late_after_a_minute_or_a_quart
     assert_eq!(words(61.0, 900.0), ["ok", "LATE", "ok"]);
     assert_eq!(words(60.0, 901.0), ["LATE"; 3]);
 }
+
+#[test]
+fn a_lost_client_with_a_journal_is_named_in_the_verdict_of_the_primary() {
+    use farshore_wire::journal::JournalState::{Active, Away, Ended, Stalled};
+    let topology = Topology::parse(include_str!("../../../../topology.toml"), "topology.toml").unwrap();
+    for (state, age, word) in
+        [(Active, Some(9.0), "ok"), (Stalled, Some(9.0), "ok"), (Away, Some(9.0), "FAILING"), (Ended, None, "FAILING")]
+    {
+        let (regions, journals) = (vec![well("us-east"), well("eu-west")], vec![journals::tests::journal("gpu-1", state, age)]);
+        let view = LagView { volume: "demo".into(), primary: "us-east".into(), regions, journals, ..LagView::default() };
+        let verdicts = region_verdicts(&topology, &view);
+        assert_eq!([verdicts[0].verdict.as_str(), verdicts[1].verdict.as_str()], [word, "ok"], "{state:?}");
+        assert_eq!(verdicts[0].concerns.iter().any(|it| it.text.contains("on gpu-1:/data: see")), state.is_lost());
+    }
+}

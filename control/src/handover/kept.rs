@@ -1,0 +1,140 @@
+//! What clients with write-back keep back, in a handover.
+//!
+//! A journal outlives a switchover, so no law needs the wait for it. The wait lets an operator stop the old region afterwards: all that
+//! programs had completed when the wait began is committed. Later changes do not count, so writers cannot hold a switchover off.
+
+use super::clusters::{Clusters, NEEDED};
+use crate::Error;
+use crate::journals::{ROWS_MAX, RUNBOOK, summary, table};
+use farshore_types::topology::RegionSpec;
+use farshore_wire::admin::{AdminAnswer, AdminCall};
+use farshore_wire::journal::JournalView;
+use std::time::Duration;
+use tokio::time::{Instant, sleep, timeout};
+
+/// Clients report each second. So after this time, a report of no changes covers those from before the wait.
+const REPORTED_AFTER: Duration = Duration::from_secs(2);
+const ASK_EVERY: Duration = Duration::from_millis(250);
+/// The longest delay of a promotion by the query for the journals.
+const BEFORE_PROMOTION: Duration = Duration::from_secs(1);
+
+/// The journals that a region's cluster knows; `None` if it does not answer.
+pub async fn list(clusters: &Clusters, region: &RegionSpec) -> Option<Vec<JournalView>> {
+    match clusters.ask_with_retry(region, &AdminCall::Lag, NEEDED).await {
+        Ok(AdminAnswer::Lag(view)) => Some(view.journals),
+        _ => None,
+    }
+}
+
+/// The journals as the target knows them before a failover, which may undo their last reports.
+pub async fn before_promotion(clusters: &Clusters, target: &RegionSpec) -> Option<Vec<JournalView>> {
+    timeout(BEFORE_PROMOTION, list(clusters, target)).await.ok().flatten()
+}
+
+/// The journals whose owners are in contact, and have changes that are at least so old.
+fn older_than(journals: &[JournalView], age: Duration) -> Vec<&JournalView> {
+    let is_older = |journal: &&JournalView| journal.oldest_seconds.is_some_and(|oldest| oldest >= age.as_secs_f64());
+    journals.iter().filter(|journal| !journal.state.is_lost()).filter(is_older).collect()
+}
+
+/// Whether all changes from before a wait of this length are committed, apart from those of lost clients.
+fn is_drained(journals: &[JournalView], waited: Duration) -> bool {
+    let is_reported = waited >= REPORTED_AFTER || journals.iter().all(|journal| journal.state.is_lost());
+    is_reported && older_than(journals, waited).is_empty()
+}
+
+/// What a switchover would wait for now.
+pub fn obstacle(journals: &[JournalView]) -> Option<String> {
+    let kept = older_than(journals, Duration::ZERO);
+    (!kept.is_empty()).then(|| format!("clients keep back {}", summary(kept)))
+}
+
+/// Waits until the clients have committed what they keep back now. Returns the journals of lost clients, for which it cannot wait;
+/// `None` if the primary does not answer.
+pub async fn drain(clusters: &Clusters, primary: &RegionSpec, end: Instant) -> Result<Option<Vec<JournalView>>, Error> {
+    let (began, mut progress) = (Instant::now(), None);
+    loop {
+        let waited = began.elapsed();
+        let Some(mut journals) = list(clusters, primary).await else { return Ok(None) };
+        if is_drained(&journals, waited) {
+            journals.retain(|journal| journal.state.is_lost());
+            return Ok(Some(journals));
+        }
+        let awaited = older_than(&journals, waited);
+        if !awaited.is_empty() {
+            let what = summary(awaited);
+            if Instant::now() >= end {
+                return Err(not_drained(&clusters.volume, &what));
+            }
+            let task = progress.get_or_insert_with(|| {
+                clusters.remark(&format!("waiting until clients have committed {what}"));
+                clusters.spinner("clients commit what they keep back")
+            });
+            task.set_message(&what);
+        }
+        sleep(ASK_EVERY).await;
+    }
+}
+
+fn not_drained(volume: &str, what: &str) -> Error {
+    let fix = format!(
+        "nothing is frozen, and nothing is lost; `farshore lag {volume}` shows whether they make progress, and their logs say why not\n\
+         repeat the command with a longer --timeout; with `farshore switchover --allow-behind` they commit at the new primary instead"
+    );
+    Error::timed_out(format!("clients still keep back {what}"), fix)
+}
+
+/// The journals that a switchover leaves.
+pub fn render_left(journals: Option<&[JournalView]>) -> String {
+    let advice = format!("these changes stay in their clients' journals; if a client is lost, see {RUNBOOK}");
+    render(journals, "clients keep changes back:", &advice)
+}
+
+/// The journals at a failover.
+pub fn render_at_failover(journals: Option<&[JournalView]>) -> String {
+    let advice =
+        format!("no cluster has these changes, and no manifest lists them; they are on the clients' disks: see {RUNBOOK}");
+    render(journals, "clients kept changes back, by their last reports:", &advice)
+}
+
+fn render(journals: Option<&[JournalView]>, heading: &str, advice: &str) -> String {
+    match journals.map(|journals| table(journals, 0, ROWS_MAX)) {
+        None => "it is not known what clients keep back; see `farshore lag`\n".to_owned(),
+        Some(table) if table.is_empty() => table,
+        Some(table) => format!("{heading}\n{table}{advice}\n"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::journals::tests::journal;
+    use farshore_wire::journal::JournalState::{Active, Away, Ended, Stalled};
+
+    #[test]
+    fn a_switchover_waits_for_the_earlier_changes_of_clients_that_are_in_contact() {
+        let (now, later) = (Duration::ZERO, Duration::from_secs(10));
+        for (journals, waited, expected) in [
+            (vec![], now, true),
+            (vec![journal("a", Away, Some(60.0)), journal("b", Ended, Some(60.0))], now, true),
+            // The next report may show changes.
+            (vec![journal("a", Active, None)], now, false),
+            (vec![journal("a", Active, None)], later, true),
+            (vec![journal("a", Active, Some(11.0))], later, false),
+            (vec![journal("a", Stalled, Some(11.0))], later, false),
+            // A program goes on writing.
+            (vec![journal("a", Active, Some(9.0))], later, true),
+        ] {
+            assert_eq!(is_drained(&journals, waited), expected, "{journals:?} after {waited:?}");
+        }
+        assert!(obstacle(&[journal("a", Active, Some(1.0))]).unwrap().ends_with("on a:/data"));
+        assert_eq!(obstacle(&[journal("a", Active, None), journal("b", Away, Some(1.0))]), None);
+    }
+
+    #[test]
+    fn law_28_unknown_journals_are_not_shown_as_none() {
+        assert!(render_at_failover(None).contains("not known"));
+        assert_eq!(render_at_failover(Some(&[])), "");
+        assert!(render_at_failover(Some(&[journal("gpu-1", Away, Some(1.0))])).contains("gpu-1"));
+    }
+}
