@@ -15,8 +15,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 const SWITCHOVER_HELP: &str = "\
-The primary freezes only when the target can have the rest in about a second. If that is not so within --timeout, the command fails and \
-nothing is frozen. Mounts follow by themselves. The command can be interrupted and repeated.";
+Mounts with --writeback first commit what they keep back. The primary freezes only when the target can have the rest in about a second. \
+If that is not so within --timeout, the command fails and nothing is frozen. Mounts follow by themselves. \
+The command can be interrupted and repeated.";
 
 const FAILOVER_HELP: &str = "\
 Begin with --dry-run: it shows what each choice of --at loses. A failover cannot be undone. What it loses is listed by `farshore manifest`, \
@@ -78,7 +79,7 @@ pub struct SwitchoverArgs {
     /// Only say what would happen
     #[arg(long)]
     dry_run: bool,
-    /// Do not wait for blocks; the target reads them from other buckets until they are copied
+    /// Do not wait for blocks, which the target reads from other buckets until they are copied, nor for changes that clients keep back
     #[arg(long)]
     allow_behind: bool,
     /// Longest wait until the target is near enough

@@ -1,18 +1,22 @@
-//! `farshore staged list|upload|export|dismiss`: data that clients could not commit for a while.
+//! `farshore staged list|upload|export|dismiss`: data that clients could not commit for a while, and the journals of mounts with
+//! `--writeback`.
 
 use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED};
 use crate::output::{bytes, print, print_json};
 use crate::render;
-use farshore_client::{Export, Exported, Recovered, export_staged, list_staged};
+use farshore_client::{Export, Exported, FsError, JournalListing, export_staged, list_journals, list_staged};
 use farshore_control::Deployment;
 use farshore_control::connect::{self, ClientOptions};
+use farshore_control::journals::{self, RUNBOOK};
 use farshore_control::observe::why_not_serving;
 use farshore_control::silence;
 use farshore_types::counted;
 use farshore_types::{Op, Uuid};
-use farshore_wire::view::StagedView;
+use farshore_wire::journal::JournalState;
+use farshore_wire::view::StatusView;
 use serde_json::json;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 /// Where mounts without `--cache-dir` keep staged data if this machine has no world.
@@ -33,13 +37,16 @@ pub enum Action {
         /// List the files in this cache directory of this machine instead
         #[arg(long, value_name = "DIR")]
         cache_dir: Option<PathBuf>,
+        /// List only the journals of mounts with --writeback. JSON has them only with this option
+        #[arg(long)]
+        journals: bool,
         #[command(flatten)]
         world: DeploymentArgs,
         /// Print JSON
         #[arg(long)]
         json: bool,
     },
-    /// Upload what ended mounts have left in a cache directory of this machine
+    /// Upload what ended mounts have left in a cache directory, also one of another host that this machine reaches
     Upload {
         /// The volume
         volume: String,
@@ -72,8 +79,18 @@ pub enum Action {
 
 pub async fn run(args: Args) -> Done {
     match args.action {
-        Action::List { cache_dir: Some(directory), json, .. } => list_here(&directory, json),
-        Action::List { volume, world, json, .. } => list(&world.location().running()?, volume.as_deref(), json).await,
+        Action::List { cache_dir: Some(directory), journals, json, .. } => {
+            if !journals {
+                list_staged_here(&directory, json)?;
+            }
+            if journals || !json {
+                list_journals_here(&directory, json)?;
+            }
+            Ok(EXIT_DONE)
+        }
+        Action::List { volume, world, journals, json, .. } => {
+            list(&world.location().running()?, volume.as_deref(), journals, json).await
+        }
         Action::Upload { volume, cache_dir, world } => {
             let (world, name) = world.location().of_client(&volume, farshore_client::DEFAULT_CALL_TIMEOUT).await?;
             upload(&world, &name, cache_dir).await
@@ -89,29 +106,31 @@ pub fn default_dir(world: &Deployment) -> PathBuf {
     if world.dir.exists() { world.dir.root().join("mounts") } else { PathBuf::from(SYSTEM_DIR) }
 }
 
-async fn reports(world: &Deployment, volume: Option<&str>) -> Result<Vec<StagedView>, CliError> {
+async fn status(world: &Deployment, volume: Option<&str>) -> Result<StatusView, CliError> {
     let observer = world.observer(volume)?;
     let status = observer.status(|_| None).await;
     if status.volumes.is_empty() {
         let cause = silence::cause(&observer).await;
         return Err(CliError { what: format!("it is not known what clients hold: {}", cause.what), ..cause.into() });
     }
-    Ok(status.staged)
+    Ok(status)
 }
 
-async fn list(world: &Deployment, volume: Option<&str>, json: bool) -> Done {
-    let reports = reports(world, volume).await?;
-    if json {
-        print_json(&reports);
-    } else {
-        print(&render::staged(&reports));
+async fn list(world: &Deployment, volume: Option<&str>, only_journals: bool, json: bool) -> Done {
+    let status = status(world, volume).await?;
+    let kept = journals::table(&status.journals, status.more_journals, usize::MAX);
+    match (json, only_journals) {
+        (true, true) => print_json(&status.journals),
+        (true, false) => print_json(&status.staged),
+        (false, true) => print(&kept),
+        (false, false) => print(&(render::staged(&status.staged) + &kept)),
     }
     // Writers report to the primary, so the list may be incomplete without it.
     let outage = why_not_serving(&world.observer(volume)?.poll_lag().await);
     outage.map_or(Ok(EXIT_DONE), |why| Err(CliError::failed(format!("the volume does not serve: {why}"), "")))
 }
 
-fn list_here(directory: &Path, json: bool) -> Done {
+fn list_staged_here(directory: &Path, json: bool) -> Result<(), CliError> {
     let listed = list_staged(directory);
     let listed = listed.map_err(|error| crate::error::io_error("read", directory, &error))?;
     if json {
@@ -119,13 +138,35 @@ fn list_here(directory: &Path, json: bool) -> Done {
             .iter()
             .map(|file| json!({ "id": file.staging.to_string(), "ino": file.ino, "path": file.path, "bytes": file.bytes }));
         print_json(&files.collect::<Vec<_>>());
-        return Ok(EXIT_DONE);
+        return Ok(());
     }
     for file in listed {
         let path = file.path.unwrap_or_else(|| format!("inode {}", file.ino));
         print(&format!("{}  {}  {}\n", &file.staging.to_string()[..8], bytes(file.bytes), path.escape_debug()));
     }
-    Ok(EXIT_DONE)
+    Ok(())
+}
+
+fn journals_in(directory: &Path) -> Result<Vec<JournalListing>, CliError> {
+    list_journals(directory).map_err(|error| crate::error::io_error("read", directory, &error))
+}
+
+fn list_journals_here(directory: &Path, json: bool) -> Result<(), CliError> {
+    let listed = journals_in(directory)?;
+    if json {
+        let journals =
+            listed.iter().map(|it| json!({ "id": it.journal.to_string(), "path": it.path.to_string_lossy(), "bytes": it.bytes }));
+        print_json(&journals.collect::<Vec<_>>());
+        return Ok(());
+    }
+    for it in listed {
+        print(&format!("{}  {}  journal {}\n", &it.journal.to_string()[..8], bytes(it.bytes), shown(&it.path)));
+    }
+    Ok(())
+}
+
+fn shown(path: &Path) -> String {
+    path.display().to_string().escape_debug().to_string()
 }
 
 fn export(directory: &Path, to: &Path) -> Done {
@@ -134,15 +175,23 @@ fn export(directory: &Path, to: &Path) -> Done {
         CliError::failed(what, "name a new directory, as the user of the mounts")
     })?;
     for Exported { file, ranges } in &files {
-        print(&format!("{}  bytes {ranges:?}\n", file.display().to_string().escape_debug()));
+        print(&format!("{}  bytes {ranges:?}\n", shown(file)));
     }
     print(&format!("{} exported from {}\n", counted(files.len(), "file"), directory.display()));
     for what in &skipped {
         print(&format!("skipped {}\n", what.escape_debug()));
     }
+    let journals = journals_in(directory)?;
+    for journal in &journals {
+        print(&format!("skipped {}: it is the journal of a mount with --writeback\n", shown(&journal.path)));
+    }
     if !skipped.is_empty() {
         let mend = "files that end in .partial lack data; repeat the command with a new directory, as the user of the mounts";
         return Err(CliError::failed("not everything was exported", mend));
+    }
+    if !journals.is_empty() {
+        let mend = format!("keep the directory, and upload its journals with `farshore staged upload`: see {RUNBOOK}");
+        return Err(CliError::failed("journals cannot be exported", mend));
     }
     Ok(EXIT_DONE)
 }
@@ -153,29 +202,58 @@ async fn upload(world: &Deployment, name: &str, directory: Option<PathBuf>) -> D
     let mut config = connect::config(world, volume, &ClientOptions::default()).await?;
     config.background_jobs = false;
     let client = connect::connect(&world.context, config).await?;
-    let uploaded = client.upload_staged(&directory).await;
+    let uploaded =
+        async { Ok::<_, FsError>((client.upload_staged(&directory).await?, client.upload_journals(&directory).await?)) }.await;
     let ended = client.shutdown().await;
     let mend = "what could not be uploaded is still there; repeat the command";
-    let Recovered { files, bytes: count, conflicts } =
+    let (staged, kept) =
         uploaded.and_then(|uploaded| ended.map(|()| uploaded)).map_err(|error| CliError::failed(error.to_string(), mend))?;
+    let (files, count) = (staged.files + kept.files, staged.bytes + kept.bytes);
     print(&format!("{}, {} uploaded from {}\n", counted(files, "file"), bytes(count), directory.display()));
-    for path in &conflicts {
+    for path in &staged.conflicts {
         print(&format!("conflict copy {}: the file was changed or removed meanwhile\n", path.escape_debug()));
     }
-    Ok(EXIT_DONE)
+    for path in &kept.conflicts {
+        print(&format!("conflict directory {}: {}\n", path.escape_debug(), render::NOT_REPLAYED));
+    }
+    let left = journals_in(&directory)?.into_iter().filter(|it| it.volume == client.record().uuid);
+    let left: Vec<String> = left.map(|it| shown(&it.path)).collect();
+    if left.is_empty() {
+        return Ok(EXIT_DONE);
+    }
+    let what = format!("these journals are locked by a running process, and were not uploaded: {}", left.join(", "));
+    Err(CliError::failed(what, format!("a mount that runs uploads its own journal; if its host hangs, see {RUNBOOK}")))
 }
 
-async fn dismiss(world: &Deployment, name: &str, id: &str) -> Done {
-    let reports = reports(world, Some(name)).await?;
-    let mut matching = reports.iter().filter(|report| !id.is_empty() && report.id.starts_with(id));
-    let (Some(report), None) = (matching.next(), matching.next()) else {
-        return Err(CliError::usage(format!("{id:?} is not the id of exactly one report"), "see `farshore staged list`"));
+/// A journal and the report of its conflict directory have the same id, and are dismissed together.
+async fn dismiss(world: &Deployment, name: &str, prefix: &str) -> Done {
+    let StatusView { staged, journals, .. } = status(world, Some(name)).await?;
+    let ids = staged.iter().map(|report| &report.id).chain(journals.iter().map(|journal| &journal.id));
+    let mut matching = ids.filter(|id| !prefix.is_empty() && id.starts_with(prefix)).collect::<BTreeSet<_>>().into_iter();
+    let (Some(id), None) = (matching.next(), matching.next()) else {
+        return Err(CliError::usage(format!("{prefix:?} is not the id of exactly one report"), "see `farshore staged list`"));
     };
-    let staging = Uuid::parse(&report.id).ok_or_else(|| CliError::failed(format!("{:?} is no id", report.id), ""))?;
+    let journal = journals.iter().find(|journal| journal.id == *id);
+    if let Some(journal) = journal.filter(|journal| !journal.state.is_lost()) {
+        let what = match journal.state {
+            JournalState::Unknown => {
+                format!("it is not known whether {} still runs: the primary does not answer", journal.client())
+            }
+            _ => format!("{} is still in contact, and commits this journal itself", journal.client()),
+        };
+        return Err(CliError::failed(what, format!("only the journal of a lost client can be dismissed: see {RUNBOOK}")));
+    }
+    let staging = Uuid::parse(id).ok_or_else(|| CliError::failed(format!("{id:?} is no id"), ""))?;
     let mut config = connect::config(world, world.volume(Some(name))?, &ClientOptions::default()).await?;
     config.background_jobs = false;
     let client = connect::connect(&world.context, config).await?;
-    let dismissed = client.session().call(Op::ReportStaged { staging, data: None }).await;
+    let dismissed = async {
+        if journal.is_some() {
+            client.dismiss_journal(staging).await.map_err(|error| error.to_string())?;
+        }
+        client.session().call(Op::ReportStaged { staging, data: None }).await.map_err(|error| error.to_string())
+    };
+    let dismissed = dismissed.await;
     let ended = client.shutdown().await;
     if let Err(error) = dismissed {
         return Err(CliError::failed(format!("the report was not dismissed: {error}"), "repeat the command"));

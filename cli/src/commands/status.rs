@@ -26,7 +26,7 @@ pub struct Args {
 
 pub const HELP: &str = "\
 The exit code is 1 when something is broken: a node or a bucket does not answer, a bucket refuses requests, writes, reads or copies fail, \
-blocks are damaged, a part has stopped, a region has diverged, is frozen or fenced, a cluster has no leader, the primary does not serve, or there are two. \
+blocks are damaged, a client that keeps changes back is lost, a part has stopped, a region has diverged, is frozen or fenced, a cluster has no leader, the primary does not serve, or there are two. \
 A region that is only late or waits for workers does not count, nor does a console that has stopped. With --check they do.";
 
 /// Prints all that is known, even if something is broken.

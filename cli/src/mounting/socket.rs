@@ -9,8 +9,11 @@
 use super::subdir::Subdir;
 use super::{ROOT, user};
 use crate::error::CliError;
+use crate::output::{bytes, note};
+use crate::progress::{Progress, Unit};
 use farshore_client::fuse::{MountLine, Mounted};
 use farshore_client::{Consistency, Reading, Volume};
+use farshore_types::{KeptBack, counted};
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::sync::Arc;
@@ -30,13 +33,14 @@ const SILENCE_MAX: Duration = Duration::from_secs(30);
 /// How long an unmount waits for the mount to accept it, and how long a mount waits until its result is sent.
 const COURTESY_MAX: Duration = Duration::from_secs(2);
 /// Most bytes that a command reads. It is enough for the heartbeats of a day.
-const RECEIVED_BYTES_MAX: u64 = 1 << 20;
+const RECEIVED_BYTES_MAX: u64 = 8 << 20;
 /// The bytes that a command sends.
-const UNMOUNTED: u8 = 0;
 const ASKS_FOR_ROOT: u8 = 1;
 const TAKES_OVER: u8 = 2;
 const SETS_CLOSE_TO_OPEN: u8 = 8;
 const SETS_REGION: u8 = 9;
+/// Every other byte means an unmount too. An older command sends 0, and cannot read [`Message::Draining`].
+const UNMOUNTED: u8 = 3;
 const ENDING: &str = "its process is ending";
 
 /// What a mount says about itself.
@@ -78,6 +82,11 @@ enum Message {
     /// The present path of the mount's root, if it has one.
     Root(Option<String>),
     Ending,
+    /// Like `Ending`, while the mount commits what it has kept back.
+    Draining {
+        changes: u64,
+        bytes: u64,
+    },
     /// The volume still shows on another directory, so the process goes on.
     Stays,
     Ended,
@@ -144,7 +153,7 @@ impl Socket {
 
     async fn answer(self: Arc<Self>, mut stream: UnixStream, mut result: watch::Receiver<Option<Message>>) -> io::Result<()> {
         send(&mut stream, &self.describe()).await?;
-        let mut is_unmounted = false;
+        let (mut is_unmounted, mut reads_progress) = (false, false);
         loop {
             let ended = result.borrow_and_update().clone();
             if let Some(message) = ended {
@@ -152,7 +161,7 @@ impl Socket {
             }
             tokio::select! {
                 _ = result.changed() => {}
-                () = sleep(HEARTBEAT_EVERY), if is_unmounted => send(&mut stream, &Message::Ending).await?,
+                () = sleep(HEARTBEAT_EVERY), if is_unmounted => send(&mut stream, &self.heartbeat(reads_progress)).await?,
                 byte = stream.read_u8(), if !is_unmounted => {
                     let byte = byte?;
                     if byte == TAKES_OVER {
@@ -174,11 +183,16 @@ impl Socket {
                     if self.mounted.is_attached() {
                         return send(&mut stream, &Message::Stays).await;
                     }
-                    is_unmounted = true;
+                    (is_unmounted, reads_progress) = (true, byte == UNMOUNTED);
                     self.unmounted.notify_one();
                 }
             }
         }
+    }
+
+    fn heartbeat(&self, reads_progress: bool) -> Message {
+        let KeptBack { changes, bytes, .. } = self.mounted.volume().kept_back();
+        if reads_progress && changes > 0 { Message::Draining { changes, bytes } } else { Message::Ending }
     }
 
     /// Waits a moment for the socket's name, which the mount's last process has until shortly after a takeover.
@@ -240,8 +254,14 @@ impl Peer {
     pub async fn wait_for_end(mut self) -> Result<(), CliError> {
         // A process that has ended already has sent its result.
         let _ = self.out.write_u8(UNMOUNTED).await;
+        let mut drain = None;
         loop {
             match self.next().await {
+                Ok(Message::Draining { changes, bytes }) => {
+                    let (progress, total) = &*drain.get_or_insert_with(|| (begin_drain(changes, bytes), bytes));
+                    progress.set_position(total.saturating_sub(bytes));
+                    progress.set_message(&format!("{} left", counted(changes, "change")));
+                }
                 Ok(Message::Mount(_) | Message::Root(_) | Message::Ending) => {}
                 Ok(Message::Stays | Message::Ended) => return Ok(()),
                 Ok(Message::Failed { what, mend }) => return Err(CliError::failed(format!("it is unmounted, but {what}"), mend)),
@@ -252,6 +272,14 @@ impl Peer {
             }
         }
     }
+}
+
+fn begin_drain(changes: u64, count: u64) -> Progress {
+    let kept = format!("{} ({})", counted(changes, "change"), bytes(count));
+    note(&format!("the mount commits {kept} that it has kept back; it goes on if you interrupt this command"));
+    let progress = Progress::new(Unit::Bytes, false);
+    progress.begin("committing", Some(count));
+    progress
 }
 
 /// Asks the process of a mount about it. The error is the reason why there is no answer.

@@ -2,6 +2,7 @@
 
 use super::verdicts;
 use crate::output::{Table, bytes, known, seconds};
+use farshore_control::journals;
 use farshore_control::observe::HEARD_SECONDS_MAX;
 use farshore_types::{counted, rfc3339};
 use farshore_wire::roles::RegionRole;
@@ -26,6 +27,10 @@ pub fn lag(view: &LagView) -> String {
     let losses = losses(view);
     if !losses.is_empty() {
         text.push_str(&format!("\n{losses}"));
+    }
+    let kept = journals::table(&view.journals, view.more_journals, journals::ROWS_MAX);
+    if !kept.is_empty() {
+        text.push_str(&format!("\n{kept}Only the clients' disks have these changes, so RECOVERABLE TO does not cover them.\n"));
     }
     text
 }

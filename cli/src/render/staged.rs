@@ -3,6 +3,9 @@
 use crate::output::{Table, bytes};
 use farshore_wire::view::StagedView;
 
+/// What a journal's conflict directory is.
+pub const NOT_REPLAYED: &str = "it has the files of a journal that could not be committed in their places";
+
 /// A table of the staged data, and the conflict copies; empty if there is neither.
 pub fn staged(reports: &[StagedView]) -> String {
     let waits: Vec<&StagedView> = reports.iter().filter(|report| report.files > 0).collect();
@@ -19,11 +22,12 @@ pub fn staged(reports: &[StagedView]) -> String {
     }
     for report in reports {
         for path in &report.conflicts {
-            text.push_str(&format!(
-                "{}  conflict copy {}: the file was changed or removed meanwhile\n",
-                short(report),
-                shown(path)
-            ));
+            let (id, path) = (short(report), shown(path));
+            if path.ends_with(&format!("/conflict-{id}")) {
+                text.push_str(&format!("{id}  conflict directory {path}: {NOT_REPLAYED}\n"));
+            } else {
+                text.push_str(&format!("{id}  conflict copy {path}: the file was changed or removed meanwhile\n"));
+            }
         }
     }
     text
@@ -66,5 +70,8 @@ fedcba98       2      3.0 MiB  2026-11-20T14:02:31Z  gpu-1  -      memory only
 ";
         assert_eq!(staged(&[waits, in_memory, copied]), expected);
         assert_eq!(staged(&[]), "");
+        let journal =
+            StagedView { id: "0123456789".into(), conflicts: vec!["/conflict-01234567".into()], ..StagedView::default() };
+        assert!(staged(&[journal]).starts_with("01234567  conflict directory /conflict-01234567: "));
     }
 }

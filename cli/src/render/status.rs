@@ -2,6 +2,7 @@
 
 use super::verdicts;
 use crate::output::{Table, bytes, known, or_dash, seconds};
+use farshore_control::journals;
 use farshore_types::{counted, rfc3339};
 use farshore_wire::parts::stopped;
 use farshore_wire::view::{NodeView, SessionView, StatusView, VolumeView};
@@ -66,6 +67,10 @@ pub fn status(view: &StatusView) -> String {
     }
     if !view.staged.is_empty() {
         text.push_str(&format!("\n{}", super::staged(&view.staged)));
+    }
+    let kept = journals::table(&view.journals, view.more_journals, journals::ROWS_MAX);
+    if !kept.is_empty() {
+        text.push_str(&format!("\n{kept}"));
     }
     text
 }

@@ -5,6 +5,7 @@ use farshore_control::observe::{RegionReplication, ReplicationStatus, region_ver
 use farshore_types::Role;
 use farshore_types::topology::Topology;
 use farshore_wire::health::*;
+use farshore_wire::journal::{JournalState, JournalView};
 use farshore_wire::roles::{NodeRole, RegionRole};
 use farshore_wire::view::*;
 
@@ -54,7 +55,7 @@ fn lag_view() -> LagView {
         primary: "us-east".into(),
         leader: Some("use-b".into()),
         regions: vec![primary, mirror],
-        verdicts: vec![],
+        ..LagView::default()
     }
 }
 
@@ -188,6 +189,8 @@ fn status_table() {
             ..SessionView::default()
         }],
         staged: vec![],
+        journals: vec![],
+        more_journals: 0,
         more_sessions: 7,
         notices: vec!["a loss manifest is open".into()],
         verdicts: vec![RegionVerdict { region: "us-east".into(), verdict: "ok".into(), ..RegionVerdict::default() }],
@@ -231,6 +234,16 @@ h     77   writer  -       -      0.1.0    1";
     assert!(status(&view).ends_with("and 7 more sessions\nh:01234567: the cache directory /c is left alone\n"));
     view.staged = vec![StagedView { files: 1, ..StagedView::default() }];
     assert!(status(&view).contains("NOT COMMITTED"));
+    view.journals = vec![JournalView::default()];
+    assert!(status(&view).contains("KEPT BACK"));
+}
+
+#[test]
+fn lag_says_that_no_watermark_covers_what_clients_keep_back() {
+    let idle = JournalView { host: "gpu-1".into(), state: JournalState::Active, ..JournalView::default() };
+    assert_eq!(lag_text(&LagView { journals: vec![idle.clone()], ..lag_view() }), lag_text(&lag_view()));
+    let text = lag_text(&LagView { journals: vec![JournalView { changes: 3, ..idle }], ..lag_view() });
+    assert!(text.contains("gpu-1") && text.ends_with("RECOVERABLE TO does not cover them.\n"), "{text}");
 }
 
 #[test]

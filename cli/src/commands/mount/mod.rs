@@ -13,14 +13,15 @@ use crate::error::{CliError, Done, EXIT_DONE, io_error};
 use crate::mounting::socket::{Description, Socket};
 use crate::mounting::subdir::Subdir;
 use crate::mounting::{self, ROOT, remount};
-use crate::output::{note, try_print};
+use crate::output::{bytes, note, try_print};
 use crate::world::mounts;
 use crate::{fstab, log_file, shutdown};
 use farshore_client::fuse::{self, MountOptions, MountSettings, Mounted};
 use farshore_client::{ClientConfig, DEFAULT_CALL_TIMEOUT, Volume};
+use farshore_control::journals::RUNBOOK;
 use farshore_control::{Deployment, connect};
-use farshore_types::Ino;
 use farshore_types::name::quoted;
+use farshore_types::{Ino, counted};
 use point::{check_outside, clear_mount_point, is_served};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
@@ -124,12 +125,22 @@ async fn attach(
 /// Unmounts and ends the session. Succeeds only if everything that programs have written is committed.
 async fn end(mounted: &Mounted, volume: &Volume) -> Done {
     mounted.unmount().await;
+    let kept = volume.kept_back();
+    if kept.changes > 0 {
+        tracing::info!("committing {} ({}) that this mount has kept back", counted(kept.changes, "change"), bytes(kept.bytes));
+    }
     let uncommitted = volume.shutdown().await.err().map(|error| error.to_string());
     let reasons: Vec<String> = mounted.loss().map(|loss| loss.to_string()).into_iter().chain(uncommitted).collect();
     if reasons.is_empty() {
         return Ok(EXIT_DONE);
     }
-    Err(CliError::failed(format!("not everything was written: {}", reasons.join("; ")), "see the mount's log"))
+    let fix = match kept.changes {
+        0 => "see the mount's log".to_owned(),
+        _ => format!(
+            "see the mount's log; keep its cache directory, and upload the rest with `farshore staged upload`: see {RUNBOOK}"
+        ),
+    };
+    Err(CliError::failed(format!("not everything was written: {}", reasons.join("; ")), fix))
 }
 
 /// FUSE keeps everybody but the mount's owner out, which those who mount as root seldom expect.
