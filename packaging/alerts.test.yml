@@ -243,3 +243,20 @@ tests:
     promql_expr_test:
       - { eval_time: 70m, expr: &firing 'group by (alertname) (ALERTS{alertstate="firing", alertname="FarshoreDiskLow"})', exp_samples: [] }
       - { eval_time: 135m, expr: *firing, exp_samples: [{ labels: '{alertname="FarshoreDiskLow"}', value: 1 }] }
+  # The end of the client's session does not restart the wait.
+  - interval: 1m
+    input_series:
+      - { series: 'farshore_journal_state_info{volume="v",journal="j",host="h",mount="/m",state="active"}', values: 1x2 stale }
+      - { series: 'farshore_journal_state_info{volume="v",journal="j",host="h",mount="/m",state="away"}', values: _x3 1 stale }
+      - { series: 'farshore_journal_state_info{volume="v",journal="j",host="h",mount="/m",state="ended"}', values: _x4 1x5 }
+    promql_expr_test:
+      - { eval_time: 4m, expr: &firing 'group by (alertname) (ALERTS{alertstate="firing", alertname="FarshoreClientLost"})', exp_samples: [] }
+      - { eval_time: 5m, expr: *firing, exp_samples: [{ labels: '{alertname="FarshoreClientLost"}', value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'farshore_journal_age_seconds{volume="v",journal="j",host="h",mount="/m"}', values: 0+60x20 }
+      - { series: 'farshore_journal_state_info{volume="v",journal="j",host="h",mount="/m",state="away"}', values: _x15 1x5 }
+    promql_expr_test:
+      - { eval_time: 10m, expr: &firing 'group by (alertname) (ALERTS{alertstate="firing", alertname="FarshoreClientKeepsBack"})', exp_samples: [] }
+      - { eval_time: 11m, expr: *firing, exp_samples: [{ labels: '{alertname="FarshoreClientKeepsBack"}', value: 1 }] }
+      - { eval_time: 16m, expr: *firing, exp_samples: [] }

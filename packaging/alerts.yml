@@ -176,6 +176,19 @@ groups:
         annotations:
           summary: "Reads in {{ $labels.region }} fail because no bucket has a block."
           runbook: runbooks/block-failing.md
+      - alert: FarshoreClientLost
+        expr: max by (volume, journal, host, mount) (farshore_journal_state_info{state=~"away|ended"})
+        for: 2m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.host }} is out of contact, and keeps changes of {{ $labels.mount }} back on its disk."
+          runbook: runbooks/client-lost.md
+      - alert: FarshoreClientKeepsBack
+        expr: farshore_journal_age_seconds > 600 unless on (journal) farshore_journal_state_info{state=~"away|ended"}
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.host }} has kept a change of {{ $labels.mount }} back for {{ $value | humanizeDuration }}."
+          runbook: runbooks/client-lost.md
       - alert: FarshoreFullSyncOverdue
         expr: time() - farshore_fullsync_last_success_timestamp_seconds > 1.5 * farshore_fullsync_interval_seconds
         for: 1h

@@ -24,6 +24,7 @@ const ADVICE = {
   writes_fail: { says: "has clients that cannot write", runbook: "runbooks/bucket-lost.md" },
   reads_fail: { says: "has clients that cannot read some files", runbook: "runbooks/block-failing.md" },
   copies_fail: { says: "does not get some blocks", runbook: "runbooks/block-failing.md", action: "retry" },
+  client_lost: { says: "has lost a client that keeps changes back" },
   metadata_late: { says: "is late", runbook: "runbooks/lag-growing.md" },
   data_late: { says: "is late", runbook: "runbooks/lag-growing.md" },
   history: { says: "is getting its first copy", runbook: "runbooks/lag-growing.md" },

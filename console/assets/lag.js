@@ -5,6 +5,7 @@ import { button } from "./actions.js";
 import { chartBoxes } from "./charts.js";
 import { bar, bytes, count, facts, figure, h, known, link, moment, note, percent, place, plural, prose, rate, seconds, section, table, text, toned }
   from "./dom.js";
+import { journalsSection, keptNote } from "./journals.js";
 import { picture } from "./picture.js";
 import { has, regionsOf, some, toneOfConcern } from "./regions.js";
 import { backlogTrend, lagTrend, ratesTrend } from "./trends.js";
@@ -28,7 +29,7 @@ export function lagPage(view, latest) {
   return {
     sections: [
       picture(view, regions, region), promote(view, regions, region), lost(view, region), growing(region, span, history),
-      stuck(view, region, details), changed(events),
+      stuck(view, region, details), changed(events), journalsSection(view.lag),
     ],
     charts: { history: history.value, marks, objective: region.verdict.rpo_data_seconds },
   };
@@ -66,7 +67,7 @@ function promote(view, regions, selected) {
   const [tone, answer] = hasMirror ? promotionAnswer(view, regions) : copyAnswer(regions.filter(region => region.isData));
   const headings = ["Region", "State", "Promote", "Metadata lag", "Data lag", "Owed", "Objectives", "Heard"];
   return section("promote", hasMirror ? "Safe to promote?" : "Is the data in another region?", null,
-    h("p", { class: `answer ${tone}` }, answer),
+    h("p", { class: `answer ${tone}` }, answer), keptNote(view.lag),
     !hasMirror && note(prose("No mirror has the metadata, so no region can take over. `farshore mirror add` makes one.")),
     table(headings, regions.map(row)));
 }

@@ -13,12 +13,12 @@ macro_rules! files {
 }
 const ASSETS: &[(&str, &str)] = files! {
     "../assets/": "index.html" "style.css" "app.js" "dom.js" "regions.js" "banner.js" "picture.js" "lag.js" "trends.js" "charts.js"
-    "pages.js" "actions.js" "runbook.js" "vendor/uPlot.iife.min.js" "vendor/uPlot.min.css"
+    "pages.js" "journals.js" "actions.js" "runbook.js" "vendor/uPlot.iife.min.js" "vendor/uPlot.min.css"
 };
 /// By their paths in the repository, which is how verdicts name them.
 const RUNBOOKS: &[(&str, &str)] = files! {
     "../../": "runbooks/block-failing.md" "runbooks/bucket-lost.md" "runbooks/bucket-moved.md" "runbooks/bucket-replaced.md"
-    "runbooks/come-back.md" "runbooks/heal.md" "runbooks/lag-growing.md" "runbooks/majority-lost.md"
+    "runbooks/client-lost.md" "runbooks/come-back.md" "runbooks/heal.md" "runbooks/lag-growing.md" "runbooks/majority-lost.md"
     "runbooks/node-lost.md" "runbooks/planned-move.md" "runbooks/certificate-expired.md" "runbooks/disk-full.md"
     "runbooks/older-copy.md" "runbooks/region-lost.md" "runbooks/replication-stuck.md" "runbooks/two-primaries.md"
     "docs/MONITORING.md" "docs/SECURITY.md"

@@ -1,5 +1,6 @@
 //! Prometheus text. A figure that is not known is an absent series, never 0 (law 28).
 
+mod journals;
 mod ledgers;
 
 use crate::observe::Observer;
@@ -51,6 +52,7 @@ pub fn render(observer: &Observer, snapshot: &Snapshot) -> String {
     let view = observer.lag();
     lag(&mut text, &view);
     health(&mut text, &view);
+    journals::render(&mut text, &view);
     targets(&mut text, observer.topology(), &view.primary);
     heartbeats(&mut text, observer, snapshot);
     let of_volume = |more: (&'static str, &str)| vec![("volume", view.volume.clone()), (more.0, more.1.to_owned())];
