@@ -24,12 +24,13 @@ const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(120);
 const PRIMARY: &str = "us-east";
 const SEMANTICS: &str = "docs/SEMANTICS.md";
 /// Every page in `runbooks` must have a test below or in `faults`, and its name in this list.
-const RUNBOOKS: [&str; 16] = [
+const RUNBOOKS: [&str; 17] = [
     "block-failing",
     "bucket-lost",
     "bucket-moved",
     "bucket-replaced",
     "certificate-expired",
+    "client-lost",
     "come-back",
     "disk-full",
     "heal",
@@ -140,6 +141,7 @@ impl Environment for WorldEnvironment {
         let world = self.world.command(&[]);
         let known = world.get_envs().filter_map(|(name, value)| Some((name, value?)));
         command.envs(known).env("PATH", path).env("MOUNT", self.world.scratch("mount-runbook"));
+        command.env("CACHE", self.world.scratch("cache-lost"));
         command.env("NEW_BUCKET", format!("file://{}", self.world.scratch("new-bucket").display()));
     }
 }

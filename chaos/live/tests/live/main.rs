@@ -23,6 +23,7 @@ mod hostile;
 mod hosts;
 mod interface;
 mod jobs;
+mod journals;
 mod keeping;
 mod kills;
 mod lag;

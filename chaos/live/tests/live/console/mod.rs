@@ -21,7 +21,7 @@ fn browser() -> Browser {
 }
 
 /// Opens the lag page by a new link.
-fn log_in(browser: &mut Browser, world: &World, flags: &[&str]) {
+pub fn log_in(browser: &mut Browser, world: &World, flags: &[&str]) {
     browser.open(&world.cli(&[&["console", "--link"], flags].concat()).done().text());
     browser.shows("header", &["live", if flags.is_empty() { "view only" } else { "operator" }]);
 }
@@ -43,6 +43,6 @@ pub fn scrape(address: &str) -> String {
     crate::lag::get(address, "/metrics").split_once("\r\n\r\n").unwrap().1.to_owned()
 }
 
-fn console_metrics(world: &World) -> String {
+pub fn console_metrics(world: &World) -> String {
     scrape(&address(world, "[console]", "listen"))
 }

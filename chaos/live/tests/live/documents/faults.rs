@@ -2,6 +2,7 @@
 
 use super::{PRIMARY, WorldEnvironment, page};
 use crate::disks::{move_to_disk, small_disk, wait_equal, write_until_stopped};
+use crate::journals::{KEPT, lose_client, wait_lost};
 use crate::restart::get;
 use farshore_live::world::SOON;
 use farshore_live::{World, document, fuse, play, require_loop_disks, wait_for};
@@ -33,6 +34,12 @@ fn the_runbook_certificate_expired_works() {
             world.cli(&["status"]).text().contains("its certificate expired at").then_some(())
         });
     });
+}
+
+#[test]
+fn the_runbook_client_lost_works() {
+    let (environment, ()) = rehearse_after("client-lost", 1, |world| drop(wait_lost(world, &lose_client(world, "lost"))));
+    assert_eq!(get(&environment.world, "lost/file"), KEPT);
 }
 
 #[test]

@@ -58,6 +58,7 @@ impl Pages<'_> {
         wait_for("a read from the other bucket", SOON, || {
             fs::read(reader.join("owed")).ok().filter(|bytes| bytes.len() == 100_000)
         });
+        let _lost = crate::journals::lose_client(self.world, "lost");
         let (listed, began) = (interface::listed("metrics.txt"), Instant::now());
         wait_for("each listed series", 2 * SOON, || {
             self.found.extend(self.addresses.iter().flat_map(|(process, address)| series(process, &scrape(address))));
