@@ -29,7 +29,8 @@
 //!
 //! # Regions, caches and timeouts
 //!
-//! [`ConnectOptions`] chooses the region, the cache on disk and the timeouts.
+//! [`ConnectOptions`] chooses the region, the cache on disk and the timeouts. A client in a mirror's region reads there, and sends its changes
+//! to the primary; [`Consistency`] says what it sees of other regions.
 //!
 #![doc = concat!("```no_run\n", include_str!("../examples/mirror.rs"), "```")]
 //!

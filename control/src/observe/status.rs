@@ -169,5 +169,8 @@ fn sessions(probes: &[RegionProbe]) -> Vec<SessionView> {
         let trouble = problems.get(&session.id).map(|trouble| (*trouble).clone());
         SessionView { trouble, ..session.clone() }
     };
-    all().filter(|session| known.insert(&session.id)).map(whole).collect()
+    // A writer in a mirror's region is also a reader of that mirror.
+    let writers: BTreeSet<&String> = all().filter(|session| session.kind == "writer").map(|session| &session.id).collect();
+    let is_main = |session: &&SessionView| session.kind == "writer" || !writers.contains(&session.id);
+    all().filter(is_main).filter(|session| known.insert(&session.id)).map(whole).collect()
 }

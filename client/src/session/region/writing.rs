@@ -87,7 +87,9 @@ impl Driver {
             && let Some(detour) = region.read(|streams| streams.detour())
         {
             let why = match detour {
-                Detour::LateRegion => format!("the cluster of {} is late or does not answer; see `farshore lag`", region.name),
+                Detour::LateRegion => {
+                    format!("the cluster of {} is late, silent, or too far from the primary; see `farshore lag`", region.name)
+                }
                 Detour::OldVersion => "the volume's version is too old; see `farshore upgrade`".to_owned(),
             };
             let separator = if renewal.trouble.is_empty() { "" } else { "; " };
