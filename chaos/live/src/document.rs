@@ -284,6 +284,7 @@ fn mount_line(words: &str) -> Option<MountLine> {
     for option in words {
         match (option, option.strip_prefix("bucket=")) {
             ("read-only", _) => flags.push("--read-only".to_owned()),
+            ("consistency=region", _) => flags.push("--consistency=region".to_owned()),
             ("flip", _) => flags.push("--flip".to_owned()),
             ("durable=close", _) => flags.extend(["--durable".to_owned(), "close".to_owned()]),
             (_, Some(region)) => flags.extend(["--bucket".to_owned(), format!("embedded://{region}")]),

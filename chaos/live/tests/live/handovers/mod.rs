@@ -12,6 +12,7 @@ mod removed;
 mod revoked;
 mod series;
 mod shared_slices;
+mod streams;
 mod third;
 mod upkeep;
 mod witness;
