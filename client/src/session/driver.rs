@@ -28,7 +28,7 @@ use farshore_wire::encode;
 use farshore_wire::tls::Identity;
 use farshore_wire::v1::{self, client_frame::Frame as Send, server_frame::Frame as Recv};
 use futures::future::{BoxFuture, OptionFuture};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -122,6 +122,8 @@ pub(crate) struct Driver {
     pub(super) tried: watch::Sender<String>,
     /// What the last hello has said of the reading stream.
     pub(super) declared: Option<WritingHello>,
+    /// The inodes that were open just before this hello, if the session may have two streams.
+    pub(super) listed: BTreeSet<Ino>,
     pub(super) window: Window<OpWaiter>,
     /// Closes that were sent, each with the last sequence before it. A close is removed once all sequences up to that
     /// one are answered.
@@ -167,6 +169,7 @@ impl Driver {
             epoch: EpochId::default(),
             welcomed_at: Default::default(),
             declared: None,
+            listed: BTreeSet::new(),
             window: Window::new(),
             closes: VecDeque::new(),
             asked: BTreeMap::new(),

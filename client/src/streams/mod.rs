@@ -213,7 +213,8 @@ impl<T> Streams<T> {
     }
 
     /// The primary has welcomed a connection that began with `hello`. Returns `false` if the caller must connect again instead. Otherwise
-    /// the caller drops its caches, and sends all changes again whose answers it has not handed on.
+    /// the caller drops its caches, and sends all changes again whose answers it has not handed on. If the source has changed, it also
+    /// opens the inodes at the primary that the region has opened since the hello.
     #[must_use]
     pub fn writing_welcomed(&mut self, hello: WritingHello, welcome: WritingWelcome) -> bool {
         let rank = welcome.rank;

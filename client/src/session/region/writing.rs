@@ -2,11 +2,12 @@
 
 use super::{Region, Replied};
 use crate::session::Shared;
-use crate::session::driver::{Driver, End};
+use crate::session::driver::{BATCH_MAX, Driver, End};
 use crate::session::link::{self, Link};
 use crate::streams::{Detour, QueryClass, Streams, WritingWelcome};
-use farshore_types::LogIndex;
-use farshore_wire::v1;
+use farshore_types::{Grant, Ino, LogIndex, Query};
+use farshore_wire::{encode, v1};
+use std::collections::BTreeSet;
 
 impl Shared {
     /// Resolves when [`Driver::follow_region`] has work.
@@ -37,22 +38,41 @@ impl Driver {
             self.epoch = hello.history.map_or(self.epoch, |history| history.epoch);
             self.rank = self.rank.max(hello.newest);
             self.observe_index(hello.seen.0);
+            self.listed = self.shared.opens().keys().copied().collect();
         }
     }
 
     /// Reports the primary's welcome. Returns `false` if the driver must say hello again.
-    pub(in crate::session) fn accepts(&self, link: &Link) -> bool {
+    pub(in crate::session) fn accepts(&mut self, link: &Link) -> bool {
         let (Some(region), Some(hello)) = (self.region(), self.declared) else { return true };
         let welcome = WritingWelcome { session: self.session, rank: link::rank(&link.welcome), version: link.welcome.machine };
         let (is_accepted, has_moved) = region.update(|streams, _| {
             let before = streams.source();
             (streams.writing_welcomed(hello, welcome), streams.source() != before)
         });
+        let listed = std::mem::take(&mut self.listed);
         // The driver keeps the caches at a session's first welcome, but the region may have filled them before.
         if has_moved {
             self.observer.reset();
+            self.open_unlisted(&listed, &link.grant);
         }
         is_accepted
+    }
+
+    /// Opens at the primary what the region has opened since the hello, so that the primary sends the invalidations of these files from now on.
+    /// Nobody waits for the answers, and nothing is repeated, because the next hello lists all open inodes.
+    fn open_unlisted(&mut self, listed: &BTreeSet<Ino>, grant: &Grant) {
+        let unlisted: Vec<Ino> = self.shared.opens().keys().filter(|ino| !listed.contains(ino)).copied().collect();
+        for inos in unlisted.chunks(BATCH_MAX) {
+            let open = |(id, ino): (u64, &Ino)| v1::QueryRequest {
+                id,
+                query: encode(&Query::Open { ino: grant.translate(*ino) }),
+                fresh: false,
+            };
+            let queries = (self.next_query..).zip(inos).map(open).collect();
+            self.next_query += inos.len() as u64;
+            self.outbox.push_back(link::frame(v1::client_frame::Frame::Queries(v1::Queries { queries })));
+        }
     }
 
     /// Returns the answer to a change, unless it must wait for the region. It stays in the window meanwhile, so that a new connection asks
