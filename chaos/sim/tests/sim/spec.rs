@@ -189,3 +189,34 @@ mod witness {
         }
     }
 }
+
+mod promises {
+    use super::{finds, holds};
+    use farshore_sim::spec::promises::{Fact, Plant, Promises};
+
+    const ELECTIONS: Promises = Promises { writer_is_far: false, primary_elects: true, mirror_elects: true, plant: None };
+
+    #[test]
+    fn law_34_an_open_at_a_mirror_sees_a_change_that_has_returned() {
+        let sometimes = [Fact::OpenByPromise, Fact::OpenByMark, Fact::Held, Fact::MirrorPassed];
+        holds(&ELECTIONS, &[Fact::StaleOpen], &[&sometimes[..], &[Fact::Recalled]].concat());
+        holds(&Promises { writer_is_far: true, ..ELECTIONS }, &[Fact::StaleOpen, Fact::Recalled], &sometimes);
+    }
+
+    #[test]
+    fn each_planted_fault_leads_to_a_stale_open() {
+        let calm = Promises::default();
+        for (spec, plant) in [
+            (calm, Plant::MarkBeforePromise),
+            (calm, Plant::PromiseFromAnswer),
+            (calm, Plant::EarlierMark),
+            (calm, Plant::RepeatNotHeld),
+            (Promises { mirror_elects: true, ..calm }, Plant::RegionUnproven),
+            (Promises { primary_elects: true, ..calm }, Plant::RenewalUnproven),
+            (Promises { primary_elects: true, ..calm }, Plant::NoGrace),
+            (Promises { writer_is_far: true, ..calm }, Plant::OwnRepeatNotHeld),
+        ] {
+            finds(&Promises { plant: Some(plant), ..spec }, Fact::StaleOpen);
+        }
+    }
+}

@@ -1,0 +1,153 @@
+//! The promises that the primary has given on one stream of the changelog, and the changes that wait because of them.
+//!
+//! The table has every promise that the mirror's leader may trust: a promise is recorded before it is sent, and removed after the mirror
+//! has obeyed its recall.
+
+use super::{BUSY_US, DIRECTORIES_MAX};
+use crate::plant::{self, PromiseFault};
+use farshore_meta::Scope;
+use farshore_types::{Ino, LocalTime, LogIndex, SessionId};
+use std::collections::{BTreeMap, VecDeque};
+
+/// Most directories that are promised or busy. At the bound the mirror gets no further promise, and takes marks.
+pub(super) const PROMISES_MAX: usize = 1 << 16;
+/// A promise is recalled at this age, in microseconds, so that nobody waits for a region which has stopped reading the directory.
+pub(super) const AGE_MAX_US: u64 = 600_000_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Promise {
+    GivenAt(LocalTime),
+    Recalling,
+}
+
+/// A change that the mirror must apply before its session gets a reply.
+#[derive(Clone, Copy, Debug)]
+struct Hold {
+    index: LogIndex,
+    since_us: LocalTime,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Table {
+    pub series: u64,
+    pub expires_us: LocalTime,
+    promises: BTreeMap<Ino, Promise>,
+    /// Recalls that are not sent yet, and those that are, by their serial.
+    unsent: Vec<Ino>,
+    sent: VecDeque<(u64, Vec<Ino>)>,
+    /// When another region last changed each directory that has lost its promise.
+    busy: BTreeMap<Ino, LocalTime>,
+    /// Inodes that have left a promised directory, by an entry that the mirror has not applied. The mirror still finds them there.
+    moved: BTreeMap<Ino, LogIndex>,
+    /// Each session's holds, the oldest first. The table expires soon after a hold has grown old, which bounds them and `moved`.
+    holds: BTreeMap<SessionId, VecDeque<Hold>>,
+    swept_us: LocalTime,
+}
+
+impl Table {
+    pub fn new(series: u64) -> Table {
+        Table { series, ..Table::default() }
+    }
+
+    /// Promises a directory if that is allowed, and returns whether it is.
+    pub fn give(&mut self, directory: Ino, now: LocalTime) -> bool {
+        let is_busy = self.busy.get(&directory).is_some_and(|changed| now < changed + BUSY_US);
+        let gives = match self.promises.get(&directory) {
+            Some(promise) => *promise != Promise::Recalling,
+            None => !is_busy && self.promises.len() + self.busy.len() < PROMISES_MAX,
+        };
+        if gives {
+            self.promises.insert(directory, Promise::GivenAt(now));
+        }
+        gives
+    }
+
+    /// Records a change, and returns whether a promise covers it. `is_own` says that a mount of the mirror's region made it.
+    pub fn changed(&mut self, index: LogIndex, scope: Scope, is_own: bool, now: LocalTime) -> bool {
+        match scope {
+            Scope::Left { ino, directory } => {
+                if self.promises.contains_key(&directory) {
+                    self.moved.insert(ino, index);
+                }
+                false
+            }
+            Scope::Changed { ino, directory } => {
+                let is_promised = self.promises.contains_key(&directory);
+                if !is_own && (is_promised || self.busy.contains_key(&directory)) {
+                    self.busy.insert(directory, now);
+                    self.recall(directory);
+                }
+                (is_promised || self.moved.contains_key(&ino)) && !(is_own && plant::has(PromiseFault::OwnRepeatNotHeld))
+            }
+        }
+    }
+
+    fn recall(&mut self, directory: Ino) {
+        if let Some(promise @ Promise::GivenAt(_)) = self.promises.get_mut(&directory) {
+            *promise = Promise::Recalling;
+            self.unsent.push(directory);
+        }
+    }
+
+    pub fn hold(&mut self, session: SessionId, index: LogIndex, now: LocalTime) {
+        let holds = self.holds.entry(session).or_default();
+        if holds.back().is_none_or(|last| last.index < index) {
+            holds.push_back(Hold { index, since_us: now });
+        }
+    }
+
+    /// Whether the session has made a change up to `index` (inclusive) that is held.
+    pub fn holds(&self, session: SessionId, index: LogIndex) -> bool {
+        self.holds.get(&session).and_then(VecDeque::front).is_some_and(|first| first.index <= index)
+    }
+
+    pub fn drop_holds(&mut self, session: SessionId) {
+        self.holds.remove(&session);
+    }
+
+    /// The age of the oldest hold in microseconds; 0 if there is none.
+    pub fn longest_wait(&self, now: LocalTime) -> u64 {
+        self.holds.values().filter_map(VecDeque::front).map(|hold| now.saturating_sub(hold.since_us)).max().unwrap_or(0)
+    }
+
+    /// Ends the holds of the entries that the mirror has applied.
+    pub fn reached(&mut self, applied: LogIndex) {
+        self.moved.retain(|_, index| *index > applied);
+        self.holds.retain(|_, holds| {
+            holds.retain(|hold| hold.index > applied);
+            !holds.is_empty()
+        });
+    }
+
+    /// Takes the directories for the recall with this serial.
+    pub fn take_recalled(&mut self, serial: u64) -> Vec<Ino> {
+        let directories = self.unsent.split_off(self.unsent.len().saturating_sub(DIRECTORIES_MAX));
+        if !directories.is_empty() {
+            self.sent.push_back((serial, directories.clone()));
+        }
+        directories
+    }
+
+    /// Forgets the promises of the recalls up to this serial (inclusive).
+    pub fn obeyed(&mut self, serial: u64) {
+        let count = self.sent.iter().take_while(|(sent, _)| *sent <= serial).count();
+        for directory in self.sent.drain(..count).flat_map(|(_, directories)| directories) {
+            self.promises.remove(&directory);
+        }
+    }
+
+    /// Recalls old promises, and forgets directories that are no longer busy. Does so only once in [`BUSY_US`].
+    pub fn sweep(&mut self, now: LocalTime) {
+        if now < self.swept_us + BUSY_US {
+            return;
+        }
+        self.swept_us = now;
+        self.busy.retain(|_, changed| now < *changed + BUSY_US);
+        for (directory, promise) in &mut self.promises {
+            if matches!(*promise, Promise::GivenAt(given) if now >= given + AGE_MAX_US) {
+                *promise = Promise::Recalling;
+                self.unsent.push(*directory);
+            }
+        }
+    }
+}
