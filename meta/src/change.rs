@@ -55,8 +55,6 @@ pub enum Scope {
     Changed { ino: Ino, directory: Ino },
     /// The inode's row names this parent no longer.
     Left { ino: Ino, directory: Ino },
-    /// An earlier entry has applied the request, so it is not known what the request changed.
-    Repeated,
 }
 
 /// A change that other parts of the node react to.

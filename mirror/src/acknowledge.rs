@@ -10,8 +10,8 @@ use tokio::sync::mpsc;
 /// link may be slow; the primary counts a mirror as silent after 2 s.
 const NEWS_US: u64 = 200_000;
 const IDLE_US: u64 = 1_000_000;
-/// Most frames in the outgoing queue: the stream's first frame, and a report that waits to be sent.
-const FRAMES: usize = 2;
+/// Most frames in the outgoing queue: the stream's first frame, a report, and frames about marks and promises.
+const FRAMES: usize = 4;
 
 /// The reports on one stream.
 pub struct Acknowledgements {
@@ -27,6 +27,11 @@ impl Acknowledgements {
         let (out, frames) = mpsc::channel(FRAMES);
         out.try_send(TailFrame { frame: Some(first) }).expect("the queue is new and empty");
         (Acknowledgements { out, last: v1::Acknowledge::default(), checked_us: 0, sent_us: 0 }, frames)
+    }
+
+    /// The queue, for other frames.
+    pub fn sender(&self) -> mpsc::Sender<TailFrame> {
+        self.out.clone()
     }
 
     /// Sends a report if one is due. Never waits: if the queue is full, the report is dropped and a later one supersedes it.

@@ -130,8 +130,10 @@ async fn attempt(node: &Arc<Node>, clusters: &Clusters, primary: Option<ClusterI
         // Unknown until the next stream has run for a while.
         (view.entries_per_second, view.seconds_left) = (None, None);
     }
-    // A stream that ran for over a second is followed by the next after the shortest pause; otherwise the pause doubles.
-    search.pause = if node.host.boot_us() - began > 1_000_000 { PAUSE.0 } else { (search.pause * 2).clamp(PAUSE.0, PAUSE.1) };
+    // A stream that ran for over a second is followed by the next after the shortest pause; otherwise the pause doubles. It stays short
+    // while far mounts read here, because a new leader of the primary lets its writers wait for this mirror.
+    let is_short = node.host.boot_us() - began > 1_000_000 || node.registry.has_reading_streams();
+    search.pause = if is_short { PAUSE.0 } else { (search.pause * 2).clamp(PAUSE.0, PAUSE.1) };
     node.host.sleep(search.pause).await;
 }
 
@@ -189,8 +191,34 @@ async fn tail(node: &Arc<Node>, upstream: &dyn Upstream, address: &str) -> Ended
 
 async fn follow(node: &Arc<Node>, upstream: &dyn Upstream, address: &str) -> Result<(), Ended> {
     node.consensus.confirm_lead().await?;
-    let (mut stream, frames) = start(node)?;
-    let mut input = upstream.tail(address, frames).await?;
+    node.begin_tail();
+    let (stream, frames) = start(node)?;
+    let input = upstream.tail(address, frames).await?;
+    let out = stream.acknowledgements.sender();
+    tokio::select! {
+        biased;
+        stopped = request_marks(node, out) => Err(stopped.into()),
+        ended = read(node, stream, address, input) => ended,
+    }
+}
+
+/// Sends requests for marks, and the answers to recalls (law 34). Ends only if the node stops.
+async fn request_marks(node: &Node, out: mpsc::Sender<TailFrame>) -> Stopped {
+    loop {
+        let Ok(frame) = node.next_for_primary().await else { return Stopped };
+        if out.send(TailFrame { frame: Some(frame) }).await.is_err() {
+            // The stream's other direction says why it has ended.
+            return std::future::pending().await;
+        }
+    }
+}
+
+async fn read(
+    node: &Arc<Node>,
+    mut stream: Stream,
+    address: &str,
+    mut input: mpsc::Receiver<ChangelogFrame>,
+) -> Result<(), Ended> {
     let mut heard = node.host.boot_us();
     loop {
         node.begin(Part::Tailer).await;
@@ -234,6 +262,14 @@ async fn take_frame(node: &Arc<Node>, stream: &mut Stream, address: &str, frame:
     match frame.frame {
         Some(In::Batch(batch)) => take_batch(node, stream, batch).await,
         Some(In::Beat(beat)) => take_beat(node, stream, address, beat).await,
+        Some(In::Mark(mark)) => {
+            node.take_mark(&mark);
+            Ok(())
+        }
+        Some(In::Recall(recall)) => {
+            node.take_recall(&recall);
+            Ok(())
+        }
         Some(In::Refused(refused)) => Err(Ended::Refused { kind: refused.kind(), text: refused.text, leader: refused.leader }),
         None => Err(Ended::Malformed("an empty frame")),
     }

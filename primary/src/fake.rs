@@ -43,6 +43,8 @@ pub struct FakeConsensus {
     store: SharedStore,
     entries: AtomicU64,
     pub leads: AtomicBool,
+    /// Proofs of lead wait while a test holds this.
+    pub proof: tokio::sync::Mutex<()>,
     pub members: Mutex<Vec<MemberView>>,
     /// The changes of the members that were carried out.
     pub steps: Mutex<Vec<MembershipStep>>,
@@ -104,6 +106,7 @@ pub fn node_on(cluster: u8, log: Arc<dyn RaftLog>) -> (Node, Arc<FakeConsensus>)
         store: store.clone(),
         entries: AtomicU64::new(0),
         leads: AtomicBool::new(true),
+        proof: Default::default(),
         members: Mutex::new(vec![voter(OWN)]),
         steps: Mutex::default(),
     });
@@ -167,6 +170,7 @@ impl Consensus for FakeConsensus {
     }
 
     async fn prove_lead(&self) -> Result<(), ProposeError> {
+        drop(self.proof.lock().await);
         self.confirm_lead().await
     }
 

@@ -1,6 +1,7 @@
 //! Streams shared entries to a mirror's leader from its cursor, sends heartbeats, and receives acknowledgements. Only the
 //! primary's leader does this, and it sends only applied entries, which are committed.
 
+mod marks;
 mod read;
 #[cfg(test)]
 mod tests;
@@ -13,6 +14,7 @@ use crate::node::{NodeConfig, NodeDeps};
 use crate::observe::{Figures, MirrorStatus, Observations};
 use crate::orphans::{MirrorOpens, RANGES_MAX};
 use crate::peers::Peers;
+use crate::promises::FeedId;
 use crate::proposal::Proposal;
 use crate::raft::Consensus;
 use crate::raft::log::RaftLog;
@@ -44,8 +46,10 @@ const FULL_BYTES: usize = 64 << 10;
 /// each frame, and each entry that arrives alone, costs every node of the mirror extra work.
 ///
 /// The pause doubles while entries keep coming, and starts again when the stream is idle. A lone change is not delayed, and a
-/// stream of changes costs a third to a half less.
+/// stream of changes costs a third to a half less. An entry for which a far mount or a held reply waits ends the pause.
 const GATHER: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(20));
+/// Most acknowledgements that wait for the loop. At the bound the mirror's stream is not read any further.
+const REPORTS_MAX: usize = 64;
 
 fn refused(kind: Why, text: impl Into<String>) -> TailRefused {
     TailRefused { kind: kind.into(), text: text.into(), leader: String::new() }
@@ -59,6 +63,7 @@ impl From<Stopped> for TailRefused {
 
 /// A mirror that is being fed.
 struct MirrorFeed {
+    id: FeedId,
     cluster: ClusterId,
     /// Name of its region.
     region: String,
@@ -105,7 +110,12 @@ impl Feed {
         let refusal = match input.recv().await {
             Some(TailFrame { frame: Some(In::Start(start)) }) => match self.tail_start(start).await {
                 Ok(mut tail) => {
-                    let result = self.feed(&mut tail, &mut input, &output).await;
+                    let ((reports, mut reported), began) = (mpsc::channel(REPORTS_MAX), (tail.id, tail.failovers));
+                    let result = tokio::select! {
+                        biased;
+                        ended = self.serve_marks(began, input, reports, &output) => ended,
+                        ended = self.feed(&mut tail, &mut reported, &output) => ended,
+                    };
                     if let Some(status) = self.observations.mirrors().get_mut(&tail.cluster) {
                         status.connected = false;
                     }
@@ -145,7 +155,8 @@ impl Feed {
         }
         let region = volume.as_ref().and_then(|volume| volume.region_of(cluster));
         let region = region.map_or_else(|| cluster.to_string(), |region| region.name.clone());
-        Ok(MirrorFeed { cluster, region, failovers: tenure.rank.failovers, cursor, acknowledged: cursor })
+        let id = self.registry.open_feed(cluster, &region);
+        Ok(MirrorFeed { id, cluster, region, failovers: tenure.rank.failovers, cursor, acknowledged: cursor })
     }
 
     async fn feed(
@@ -189,7 +200,7 @@ impl Feed {
                 }
                 telemetry::changelog_sent(&self.config.name, &tail.region, bytes);
                 if !full {
-                    self.host.sleep(pause).await;
+                    self.gather(tail.id, tail.cursor, pause).await;
                     pause = (pause * 2).min(GATHER.1);
                 }
             }

@@ -31,6 +31,7 @@ mod observe;
 mod orphans;
 mod peers;
 pub mod plant;
+mod promises;
 mod proposal;
 pub mod raft;
 mod reconcile;

@@ -238,8 +238,7 @@ impl Node {
 
     /// Why this node must not answer as the primary of this epoch now; `None` if it may (law 19).
     pub(crate) fn closed(&self, epoch: Rank) -> Option<&'static str> {
-        let now = self.host.boot_us();
-        self.peers.closed(now, epoch).or_else(|| self.observations.handover().gate.closed(now, epoch))
+        self.feed.closed(epoch)
     }
 
     /// Streams a snapshot to a mirror that needs one.

@@ -86,3 +86,36 @@ pub(crate) fn without_replies(kv: &dyn KvRead, entry: &SharedEntry) -> Result<Op
     }
     Ok(Some(entry))
 }
+
+/// A broken rule of law 34.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PromiseFault {
+    /// The primary reads a mark's index before it proves its lead and records the promises.
+    MarkBeforePromise,
+    /// A mirror's leader answers reading streams without a proof of lead.
+    RegionUnproven,
+    /// A mirror trusts promises that have expired.
+    AgeIgnored,
+    /// A deposed or frozen primary gives marks and renews promises.
+    RenewalUnproven,
+    /// A new leader of the primary does not wait for the promises of the last one.
+    NoGrace,
+    /// A session's holds end with its connection, so the reply to a repeated request does not wait.
+    RepeatNotHeld,
+    /// Changes from the mirror's own region are not recorded, so they do not wait after their mount has given the mirror up.
+    OwnRepeatNotHeld,
+}
+
+thread_local! {
+    static PROMISE_FAULT: std::cell::Cell<Option<PromiseFault>> = const { std::cell::Cell::new(None) };
+}
+
+/// Breaks one rule of law 34 on this thread; `None` restores all.
+#[cfg(feature = "planted-faults")]
+pub fn set_promise_fault(fault: Option<PromiseFault>) {
+    PROMISE_FAULT.with(|cell| cell.set(fault));
+}
+
+pub(crate) fn has(fault: PromiseFault) -> bool {
+    ENABLED && PROMISE_FAULT.with(|cell| cell.get()) == Some(fault)
+}

@@ -43,6 +43,8 @@ pub fn describe_metrics() {
         Unit::Seconds,
         "Time from the commit of a new block until its copy was reported."
     );
+    describe_histogram!("farshore_promise_wait_seconds", Unit::Seconds, "Time for which replies to writers waited for a mirror.");
+    describe_histogram!("farshore_mark_wait_seconds", Unit::Seconds, "Time for which a query at a mirror waited for a mark.");
     describe_gauge!("farshore_log_applied_index", Unit::Count, "LogIndex that this node has applied.");
     describe_gauge!("farshore_volume_epoch", Unit::Count, "Number of the volume's epoch.");
     describe_gauge!("farshore_volume_fenced", Unit::Count, "1 while this cluster takes no writes, because another one may.");
@@ -96,6 +98,16 @@ pub fn changelog_sent(node: &str, to: &str, bytes: u64) {
 /// Records how old a new block was when its copy into a region's bucket was reported.
 pub(crate) fn copied(region: &str, age_us: u64) {
     histogram!("farshore_replication_close_to_copied_seconds", "region" => region.to_owned()).record(age_us as f64 / 1e6);
+}
+
+/// Records how long replies to one writer waited for the mirror of a region.
+pub(crate) fn waited_for_promise(region: &str, waited_us: u64) {
+    histogram!("farshore_promise_wait_seconds", "region" => region.to_owned()).record(waited_us as f64 / 1e6);
+}
+
+/// Records how long a query at the mirror of a region waited for its mark.
+pub(crate) fn waited_for_mark(region: &str, waited_us: u64) {
+    histogram!("farshore_mark_wait_seconds", "region" => region.to_owned()).record(waited_us as f64 / 1e6);
 }
 
 impl Node {

@@ -5,7 +5,6 @@
 //! acknowledged. So all requests of a session in an entry share two rows: one for the replies and one for the window.
 
 use super::{Apply, outcome};
-use crate::change::Scope;
 use crate::key;
 use crate::kv::{Space, StorageError};
 use crate::row::{Window, decode, encode, key_number};
@@ -51,7 +50,6 @@ impl Apply<'_> {
     fn apply_once(&mut self, request: &SessionRequest, batch: &mut SessionBatch) -> Result<Outcome, StorageError> {
         let window = &mut batch.window;
         if request.sequence <= window.high {
-            self.changes.scopes.push((request.session, Scope::Repeated));
             return self.kept_reply(request, batch);
         }
         if request.sequence.0 != window.high.0 + 1 {

@@ -84,8 +84,7 @@ fn law_10_a_repeated_request_gets_its_reply_and_does_nothing_for_every_verb() {
         let after = effects(&h);
         assert!(before != after, "{request:?} does nothing");
         let (second, changes) = send(&mut h, &request);
-        let repeated = farshore_meta::Changes { scopes: vec![(ALICE, farshore_meta::Scope::Repeated)], ..Default::default() };
-        assert_eq!((&second, &changes), (&first, &repeated), "{request:?}");
+        assert_eq!((&second, &changes), (&first, &Default::default()), "{request:?}");
         assert!(effects(&h) == after, "{request:?} was done twice");
         sent.push((request, first));
     }

@@ -8,4 +8,5 @@ mod frozen;
 mod handover;
 mod lines;
 mod node;
+mod promises;
 mod storage;

@@ -14,7 +14,7 @@ use farshore_types::{
 };
 use farshore_wire::audit::Actor;
 use farshore_wire::encode;
-use farshore_wire::v1::{self, refused::Kind, server_frame::Frame};
+use farshore_wire::v1::{self, refused::Kind};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc};
@@ -271,6 +271,8 @@ fn answer(node: &Arc<Node>, waiters: &[Waiter], result: Result<Response, Propose
 
 fn reply(node: &Arc<Node>, waiters: &[Waiter], index: LogIndex, outcomes: &[Outcome]) {
     assert_eq!(waiters.len(), outcomes.len(), "apply answers every request of a batch");
+    // A node that is stopping has closed all connections.
+    let Ok(()) = node.check_grace() else { return };
     // The batch is sorted by session.
     let mut rest = outcomes;
     for waiters in waiters.chunk_by(|one, next| one.session == next.session) {
@@ -312,7 +314,7 @@ fn reply(node: &Arc<Node>, waiters: &[Waiter], index: LogIndex, outcomes: &[Outc
             }
         }
         if made.is_empty() {
-            node.registry.send(session, Frame::Replies(v1::Replies { replies }));
+            node.registry.send_replies(session, None, index, replies);
             continue;
         }
         let Some(connection) = node.registry.connection(session) else { continue };
@@ -330,7 +332,7 @@ fn reply(node: &Arc<Node>, waiters: &[Waiter], index: LogIndex, outcomes: &[Outc
         }
         // This reply is valid on this connection only: after a reconnect the client reports its open inodes itself, and this one
         // is not among them.
-        node.registry.send_on(session, connection, Frame::Replies(v1::Replies { replies }));
+        node.registry.send_replies(session, Some(connection), index, replies);
     }
 }
 

@@ -1,5 +1,7 @@
 //! One connected client in the registry, and the invalidations that wait for it.
 
+use super::registry::FarClient;
+use super::route::Route;
 use crate::host::SharedHost;
 use farshore_meta::Touched;
 use farshore_types::{Capabilities, Ino, LogIndex, SessionInfo};
@@ -45,6 +47,8 @@ pub struct Client {
     /// Tells two connections of one session apart.
     pub(super) connection: u64,
     pub capabilities: Capabilities,
+    pub route: Route,
+    pub(super) far: FarClient,
 }
 
 impl Client {
@@ -87,6 +91,7 @@ impl Client {
 
     /// Queues an invalidation, which the client gets before any other frame.
     pub(super) fn touched(&mut self, touched: Touched, index: LogIndex) {
+        self.far.touched(&touched);
         self.pending.index = self.pending.index.max(index);
         if self.pending.touched.len() < PENDING_INVALIDATIONS {
             self.pending.touched.insert(touched);

@@ -6,14 +6,18 @@ mod away;
 mod batcher;
 mod cache_tracker;
 mod client;
+mod far_reader;
 mod features;
+mod grace;
 mod history;
 mod reader;
 mod recalls;
 mod refuse;
 mod registry;
 mod rights;
+mod route;
 mod session;
+mod ticker;
 
 pub use batcher::Queued;
 pub use client::Client;
@@ -21,6 +25,7 @@ pub(crate) use features::shut_out;
 pub use reader::QueuedQuery;
 pub use refuse::{not_leader, refused};
 pub use registry::{ClientRegistry, OpenInodes};
+pub use route::Route;
 
 use crate::node::Node;
 use std::sync::Arc;
@@ -33,6 +38,8 @@ const QUEUE: usize = 8192;
 pub struct Ingress {
     pub requests: mpsc::Sender<Queued>,
     pub queries: mpsc::Sender<QueuedQuery>,
+    /// The queries of reading streams.
+    far_queries: mpsc::Sender<QueuedQuery>,
     /// Each query that waits for the recall of a lease has a clone.
     held_back: Arc<()>,
 }
@@ -41,13 +48,16 @@ pub struct Ingress {
 pub struct Queues {
     requests: mpsc::Receiver<Queued>,
     queries: mpsc::Receiver<QueuedQuery>,
+    far_queries: mpsc::Receiver<QueuedQuery>,
 }
 
 impl Ingress {
     pub fn new() -> (Self, Queues) {
         let (requests, requests_in) = mpsc::channel(QUEUE);
         let (queries, queries_in) = mpsc::channel(QUEUE);
-        (Ingress { requests, queries, held_back: Arc::default() }, Queues { requests: requests_in, queries: queries_in })
+        let (far_queries, far_queries_in) = mpsc::channel(QUEUE);
+        let queues = Queues { requests: requests_in, queries: queries_in, far_queries: far_queries_in };
+        (Ingress { requests, queries, far_queries, held_back: Arc::default() }, queues)
     }
 }
 
@@ -55,6 +65,8 @@ impl Ingress {
 pub fn spawn(node: &Arc<Node>, queues: Queues, flushes: Arc<Notify>) {
     node.host.spawn(batcher::run(Arc::downgrade(node), queues.requests, flushes));
     node.host.spawn(reader::run(Arc::downgrade(node), queues.queries));
+    node.host.spawn(far_reader::run(Arc::downgrade(node), node.registry.clone(), queues.far_queries));
+    node.host.spawn(ticker::run(Arc::downgrade(node), node.registry.clone()));
 }
 
 impl Node {

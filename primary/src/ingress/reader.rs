@@ -1,5 +1,5 @@
-//! Answers queries. All queued queries share one proof of leadership (ReadIndex) and one read transaction. A mirror needs no proof, since
-//! it promises only a prefix of the primary's history.
+//! Answers queries. All queued queries share one proof of leadership (ReadIndex) and one read transaction. A mirror needs no proof for
+//! read-only mounts, since they get only a prefix of the primary's history. Reading streams come through `far_reader`.
 
 use super::admission;
 use super::refuse::not_leader;
@@ -8,14 +8,14 @@ use crate::raft::ProposeError;
 use crate::role::{self, Tenure};
 use crate::state::Stopped;
 use farshore_meta::kv::{KvRead, StorageError};
-use farshore_types::{Access, Capabilities, ErrorKind, Grant, Ino, Query, QueryReply, Role, SessionId};
+use farshore_types::{Access, Capabilities, ErrorKind, Grant, Ino, LogIndex, Query, QueryReply, Role, SessionId};
 use farshore_wire::v1::{self, server_frame::Frame};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use tokio::sync::mpsc;
 
 /// Most queries in one read transaction, which bounds its duration.
-const BATCH: usize = 1024;
+pub(super) const BATCH: usize = 1024;
 
 /// A query that waits for its answer.
 pub struct QueuedQuery {
@@ -26,6 +26,9 @@ pub struct QueuedQuery {
     pub first: bool,
     /// Whether it has waited for the leases of other clients already.
     pub(super) has_waited: bool,
+    /// Whether it came on a reading stream, and must see every completed change (law 34).
+    pub(super) fresh: bool,
+    pub(super) connection: u64,
     pub(super) grant: Grant,
     pub(super) capabilities: Capabilities,
     /// The tenure in which the client was admitted.
@@ -68,7 +71,7 @@ async fn confirm(node: &Node) -> Result<(), ProposeError> {
 }
 
 /// Registers opens before the state is read: from then on the purger keeps the inodes.
-fn register_opens(node: &Node, batch: &mut [QueuedQuery]) {
+pub(super) fn register_opens(node: &Node, batch: &mut [QueuedQuery]) {
     for asked in batch {
         match asked.query {
             Query::Open { ino } => asked.first |= node.registry.open(asked.session, ino),
@@ -95,7 +98,17 @@ struct AnswerBatch {
     inos: Vec<Ino>,
 }
 
-fn answer_all(node: &Arc<Node>, batch: Vec<QueuedQuery>) -> Result<(), Stopped> {
+pub(super) fn answer_all(node: &Arc<Node>, batch: Vec<QueuedQuery>) -> Result<(), Stopped> {
+    answer_unless(node, batch, |_, _, _| Ok(false)).map(drop)
+}
+
+/// Answers from one state, and returns the queries for which `must_wait` finds that state and its index too old.
+pub(super) fn answer_unless(
+    node: &Arc<Node>,
+    batch: Vec<QueuedQuery>,
+    mut must_wait: impl FnMut(&dyn KvRead, LogIndex, &QueuedQuery) -> Result<bool, StorageError>,
+) -> Result<Vec<QueuedQuery>, Stopped> {
+    let mut waiting = vec![];
     // Registers the inodes before the state is read, so that the client gets the invalidations of all later changes.
     node.registry.record_reading(batch.iter().filter_map(|asked| Some((asked.session, asked.query.subject()?))));
     let (index, by_session) = node.state.read(|kv| {
@@ -106,6 +119,10 @@ fn answer_all(node: &Arc<Node>, batch: Vec<QueuedQuery>) -> Result<(), Stopped> 
         for asked in batch {
             if let Err(refusal) = if asked.tenure == tenure { gate.clone() } else { Err(admission::changed()) } {
                 node.registry.refuse(asked.session, refusal);
+                continue;
+            }
+            if must_wait(kv, index, &asked)? {
+                waiting.push(asked);
                 continue;
             }
             let mut result = answer(node, kv, &asked)?;
@@ -121,7 +138,7 @@ fn answer_all(node: &Arc<Node>, batch: Vec<QueuedQuery>) -> Result<(), Stopped> 
         node.registry.record_cached(session, inos, index);
         node.registry.send(session, Frame::Answers(v1::Answers { answers }));
     }
-    Ok(())
+    Ok(waiting)
 }
 
 fn answer(node: &Node, kv: &dyn KvRead, asked: &QueuedQuery) -> Result<Result<QueryReply, ErrorKind>, StorageError> {

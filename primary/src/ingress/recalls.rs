@@ -26,11 +26,16 @@ pub(super) fn hold_back(
     asked: QueuedQuery,
     result: &mut Result<QueryReply, ErrorKind>,
 ) -> Result<Option<QueuedQuery>, StorageError> {
-    if asked.has_waited || asked.tenure.role != farshore_types::Role::Primary {
+    if asked.has_waited || (asked.tenure.role != farshore_types::Role::Primary && !asked.fresh) {
         return Ok(Some(asked));
     }
     let leased = leases_in_the_way(kv, asked.session, &asked.query, result)?;
     if leased.is_empty() {
+        return Ok(Some(asked));
+    }
+    // A mirror cannot recall a lease, so its client asks the primary.
+    if asked.fresh {
+        *result = Err(ErrorKind::Leased);
         return Ok(Some(asked));
     }
     if Arc::strong_count(&node.ingress.held_back) > WAITING_MAX {

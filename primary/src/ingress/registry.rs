@@ -4,10 +4,14 @@
 //! when its connection ends, since it may come back ([`DisconnectedClients`]). A slow client never delays the others: its invalidations
 //! wait in a bounded set, and past the bound it must drop all its caches.
 
+mod far;
+#[cfg(test)]
+mod far_tests;
 mod opens;
 #[cfg(test)]
 mod tests;
 
+pub(super) use far::{FarClient, Lead};
 pub use opens::OpenInodes;
 
 use super::away::DisconnectedClients;
@@ -37,6 +41,7 @@ struct Inner {
     connections: u64,
     rewound: bool,
     stopped: Option<String>,
+    far: far::Far,
 }
 
 impl Inner {
@@ -137,11 +142,16 @@ pub struct ClientRegistry {
     pub changed: Notify,
     /// Wakes the dispatcher, because there may be new work.
     pub work: Notify,
+    /// Wakes all tasks that wait for marks, recalls or urgent entries.
+    pub(crate) far_news: Notify,
+    /// Wakes the ticker.
+    pub(crate) needs_ticks: Notify,
 }
 
 impl ClientRegistry {
     pub fn new(host: SharedHost) -> Self {
-        ClientRegistry { host, inner: Mutex::default(), changed: Notify::new(), work: Notify::new() }
+        let [changed, work, far_news, needs_ticks] = std::array::from_fn(|_| Notify::new());
+        ClientRegistry { host, inner: Mutex::default(), changed, work, far_news, needs_ticks }
     }
 
     fn inner(&self) -> MutexGuard<'_, Inner> {
@@ -180,6 +190,8 @@ impl ClientRegistry {
             is_confined: false,
             connection,
             capabilities: Capabilities { version: machine.max(FIRST_VERSION), ..Capabilities::OLDEST },
+            route: Default::default(),
+            far: FarClient::default(),
         };
         inner.away.remove(session);
         if let Some(older) = inner.clients.insert(session, client) {
@@ -236,14 +248,6 @@ impl ClientRegistry {
     /// Sends a frame; a client that does not read is disconnected.
     pub fn send(&self, session: SessionId, frame: Frame) {
         if let Some(client) = self.inner().clients.get_mut(&session) {
-            client.send(frame);
-        }
-    }
-
-    /// Sends a frame that is valid on this connection only. After a reconnect the client asks again.
-    pub fn send_on(&self, session: SessionId, connection: u64, frame: Frame) {
-        let mut inner = self.inner();
-        if let Some(client) = inner.clients.get_mut(&session).filter(|client| client.connection == connection) {
             client.send(frame);
         }
     }
@@ -432,8 +436,13 @@ impl Observer for ClientRegistry {
                 client.wake.notify_one();
             }
         }
-        inner.queue_invalidations(applied, self.host.boot_us());
+        let now = self.host.boot_us();
+        inner.queue_invalidations(applied, now);
+        let is_promised = inner.applied_far(applied, reset, now);
         drop(inner);
+        if is_promised {
+            self.far_news.notify_waiters();
+        }
         self.changed.notify_waiters();
         // Changed names, which are far more frequent than changed blocks, are no work for the dispatcher.
         if reset || !changes.added.is_empty() || !changes.dropped.is_empty() {

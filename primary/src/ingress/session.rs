@@ -1,8 +1,12 @@
 //! One client's stream: the handshake (laws 9, 10, 12), then its frames until either side ends it.
 
+#[cfg(test)]
+mod tests;
+
 use super::batcher::Queued;
 use super::reader::QueuedQuery;
 use super::refuse::{not_leader, refused};
+use super::route::{self, Route};
 use super::{admission, features, history, rights};
 use crate::access::Principal;
 use crate::node::Node;
@@ -46,6 +50,7 @@ struct Admitted {
     /// `None` without an audit log.
     actor: Option<Arc<Actor>>,
     tenure: Tenure,
+    route: Route,
     connection: u64,
     wake: Arc<Notify>,
 }
@@ -117,6 +122,7 @@ async fn admit(node: &Arc<Node>, caller: Caller, hello: Hello, output: &mpsc::Se
     // Comes before `check_history`, which waits until this mirror has caught up with the client. While the primary elects a leader the
     // mirror cannot catch up, and a writer must go on to ask other nodes.
     let tenure = admission::admit(node, kind, seen).await?;
+    let route = route::of(node, &hello, tenure)?;
     history::check_primary(node, &hello, &principal.grant, tenure).await?;
     check_history(node, &hello, session).await?;
     let capabilities = features::of(&hello);
@@ -171,7 +177,8 @@ async fn admit(node: &Arc<Node>, caller: Caller, hello: Hello, output: &mpsc::Se
         grant: Some(principal.grant).filter(|grant| *grant != Grant::ALL).map(|grant| encode(&grant)).unwrap_or_default(),
     };
     node.registry.send(session, Out::Welcome(welcome));
-    Ok(Admitted { session, region: *region, kind, principal, capabilities, actor: None, tenure, connection, wake })
+    route::begin(node, session, connection, route)?;
+    Ok(Admitted { session, region: *region, kind, principal, capabilities, actor: None, tenure, route, connection, wake })
 }
 
 /// Refuses a client that names the session of another token, unless it writes and that token has the same rights: then its token file was
@@ -310,6 +317,9 @@ async fn serve_stream(node: &Arc<Node>, client: &Admitted, input: &mut mpsc::Rec
             StreamEvent::Frame(_) => break,
             StreamEvent::Touched => {
                 node.registry.send_invalidations(client.session);
+                if client.route == Route::Reading {
+                    node.registry.await_index(client.session, LogIndex(0));
+                }
             }
         }
     }
@@ -368,6 +378,10 @@ async fn handle(node: &Arc<Node>, client: &Admitted, frame: In) -> Result<(), Re
             Ok(())
         }
         In::Listing(page) => Ok(node.full_sync.take_page(client.session, page).await?),
+        In::AwaitIndex(awaited) => {
+            node.registry.await_index(client.session, LogIndex(awaited.index));
+            Ok(())
+        }
         In::Goodbye(_) => goodbye(node, client).await,
     }
 }
@@ -428,13 +442,11 @@ async fn queue_queries(node: &Arc<Node>, client: &Admitted, queries: v1::Queries
             node.registry.send(client.session, Out::Answers(v1::Answers { answers }));
             continue;
         }
-        let Admitted { session, capabilities, tenure, .. } = *client;
-        let sent = node
-            .ingress
-            .queries
-            .send(QueuedQuery { session, id: asked.id, query, first: false, has_waited: false, grant, capabilities, tenure })
-            .await;
-        sent.map_err(|_| refused(Why::NotReady, "the node is stopping"))?;
+        let Admitted { session, capabilities, tenure, route, connection, .. } = *client;
+        let queue = if route == Route::Reading { &node.ingress.far_queries } else { &node.ingress.queries };
+        let (id, fresh, first, has_waited) = (asked.id, asked.fresh && route == Route::Reading, false, false);
+        let queued = QueuedQuery { session, id, query, first, has_waited, fresh, connection, grant, capabilities, tenure };
+        queue.send(queued).await.map_err(|_| refused(Why::NotReady, "the node is stopping"))?;
     }
     Ok(())
 }
@@ -448,34 +460,4 @@ async fn goodbye(node: &Arc<Node>, client: &Admitted) -> Result<(), Refused> {
         }
     }
     Err(refused(Why::SessionLost, "goodbye"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::fake;
-    use farshore_wire::admin::{AdminAnswer, AdminCall, MemberView};
-
-    #[tokio::test]
-    async fn law_11_only_a_leader_that_hears_a_majority_answers_a_renewal() {
-        for is_answered in [true, false] {
-            let (node, consensus) = fake::node(0);
-            assert_eq!(node.admin(AdminCall::Format { volume: fake::volume() }).await, AdminAnswer::Done);
-            *consensus.members.lock().unwrap() =
-                vec![fake::voter(1), MemberView { answers: Some(is_answered), ..fake::voter(2) }];
-            let info = SessionInfo { host: String::new(), mount: String::new(), options: String::new(), bucket: None };
-            let header = Some(farshore_wire::header(&node.config.volume, 0));
-            let (session, kind) = (vec![7; 16].into(), Kind::Worker.into());
-            let hello = Hello { header, session, kind, info: encode(&info), ..Hello::default() };
-            let ((frames, input), (output, mut sent)) = (mpsc::channel(4), mpsc::channel(4));
-            for frame in [In::Hello(hello), In::Renew(v1::Renew { wants_answer: true, ..Default::default() })] {
-                frames.try_send(ClientFrame { frame: Some(frame) }).unwrap();
-            }
-            drop(frames);
-            serve(&Arc::new(node), Caller::LOCAL, input, output).await;
-            let sent: Vec<Out> = std::iter::from_fn(|| sent.try_recv().ok()?.frame).collect();
-            assert!(matches!(sent[0], Out::Welcome(_)), "{sent:?}");
-            assert_eq!(sent.contains(&Out::Renewed(v1::Renewed {})), is_answered, "{sent:?}");
-        }
-    }
 }

@@ -132,11 +132,9 @@ impl Grantor {
         blocker.or_else(|| holding.find(|cluster| Some(*cluster) != reads_at))
     }
 
-    /// Records that a session has a new connection. Its holds stay.
-    pub fn reconnected(&mut self, session: SessionId) {
-        if plant::has(PromiseFault::RepeatNotHeld) {
-            self.tables.values_mut().for_each(|table| table.drop_holds(session));
-        }
+    /// Only a planted fault calls this.
+    pub fn drop_holds(&mut self, session: SessionId) {
+        self.tables.values_mut().for_each(|table| table.drop_holds(session));
     }
 
     /// Records that somebody in the mirror's region waits for this entry.
@@ -155,7 +153,11 @@ impl Grantor {
         let (mirror, serial) = (self.mirrors.get(&feed.cluster)?, last.serial + 1);
         let directories = self.tables.get_mut(&feed).map_or_else(Vec::new, |table| table.take_recalled(serial));
         let is_news = !directories.is_empty() || mirror.awaited > mirror.applied.max(LogIndex(last.index));
-        is_news.then(|| v1::Recall { serial, index: mirror.awaited.0, directories: directories.iter().map(|ino| ino.0).collect() })
+        is_news.then(|| v1::Recall {
+            serial,
+            index: mirror.awaited.0,
+            directories: directories.iter().map(|ino| ino.0).collect(),
+        })
     }
 
     /// Records a mirror's report. Its index ends holds for all its streams, because only a leader that has it can prove its lead.

@@ -27,13 +27,19 @@ struct Request {
 }
 
 /// What the leader has to send to the primary.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq)]
 pub enum Due {
     /// A request for these directories, and for the directories below those in `search`. [`Holder::request`] makes it.
-    Request { missed: Vec<Ino>, search: Vec<Ino> },
+    Request {
+        missed: Vec<Ino>,
+        search: Vec<Ino>,
+    },
     Reached(v1::Reached),
     /// Nothing, until so many microseconds have passed, or with `awaits_entry` until an entry is applied, or until there is other news.
-    Nothing { for_us: Option<u64>, awaits_entry: bool },
+    Nothing {
+        for_us: Option<u64>,
+        awaits_entry: bool,
+    },
 }
 
 #[derive(Debug, Default)]

@@ -5,6 +5,7 @@
 
 mod grantor;
 mod holder;
+mod requests;
 mod table;
 #[cfg(test)]
 mod tests;

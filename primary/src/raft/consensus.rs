@@ -167,7 +167,10 @@ impl<R: AsyncRuntime> Consensus for OpenRaft<R> {
     }
 
     fn progress(&self) -> Progress {
-        let metrics = self.metrics();
+        use openraft::async_runtime::watch::WatchReceiver;
+        // Borrows the metrics instead of cloning them, because every entry of requests comes here.
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
         let leads =
             metrics.state == ServerState::Leader && metrics.vote.committed && metrics.vote.leader_id.node_id == self.own.0;
         Progress { applied: metrics.last_applied, purged: metrics.purged, vote: metrics.vote, leads }

@@ -111,6 +111,7 @@ async fn round(node: &Arc<Node>, memory: &mut LoopState) -> Result<(), ProposeEr
         node.consensus.confirm_lead().await?;
         telemetry::began_to_lead();
     }
+    node.check_grace()?;
     // Sessions' leases count from the start of the epoch (law 11).
     let tenure = node.state.tenure()?;
     let mut plan = plan::PlanState::new(now);

@@ -161,6 +161,19 @@ pub struct State {
     mark: Option<bool>,
 }
 
+impl State {
+    /// Clears what no later action depends on, so that there are fewer states.
+    fn forget(&mut self) {
+        if matches!(self.step, Step::Returned | Step::Opening | Step::Proven) {
+            self.is_in_grace = false;
+            self.leaders.iter_mut().for_each(|leader| (leader.reached, leader.holds) = (false, false));
+        }
+        if self.followed == 1 && !self.leaders[0].holds {
+            self.leaders[0] = Leader::default();
+        }
+    }
+}
+
 /// The possible actions in one state.
 struct Steps<'a>(&'a State, &'a mut Vec<(Action, State)>);
 
@@ -169,6 +182,7 @@ impl Steps<'_> {
         if is_possible {
             let mut next = *self.0;
             change(&mut next);
+            next.forget();
             self.1.push((action, next));
         }
     }
