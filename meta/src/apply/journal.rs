@@ -91,9 +91,11 @@ impl Apply<'_> {
         }
         let (root, info) = (self.grant.map_or(Ino::ROOT, |grant| grant.root), self.session_row(session)?.info);
         let all = Key::tag(key::JOURNAL_TAG);
+        // Records mean the root of their writer's token. An operator who has no records may take any journal in order to close it.
+        let is_dismissal = root == Ino::ROOT && directory.is_empty();
         let (applied, inos, kept, is_stalled) = match row {
             Some(row) if row.claim != claim && !adopt => return Err(ErrorKind::NotPermitted.into()),
-            Some(row) if row.root != root => return Err(ErrorKind::Denied.into()),
+            Some(row) if row.root != root && !is_dismissal => return Err(ErrorKind::Denied.into()),
             Some(row) => (row.applied, row.inos, row.kept, row.is_stalled),
             None if self.txn.keys(&all, &all.end())?.len() >= MAX_JOURNALS => return Err(ErrorKind::NoSpace.into()),
             None => Default::default(),
