@@ -11,7 +11,7 @@ pub const JOURNALS_SHOWN: usize = 1000;
 pub enum JournalState {
     /// The owner is in contact with the primary, and commits its changes.
     Active,
-    /// The owner is in contact with the primary, and reports that its commits make no progress.
+    /// The owner is in contact with the primary, and has given up its leases because its commits make no progress.
     Stalled,
     /// The owner still has its session, but the primary does not hear it.
     Away,

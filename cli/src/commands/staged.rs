@@ -4,8 +4,9 @@
 use crate::deployment_args::DeploymentArgs;
 use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED};
 use crate::output::{bytes, print, print_json};
+use crate::progress::{Progress, Unit};
 use crate::render;
-use farshore_client::{Export, Exported, FsError, JournalListing, export_staged, list_journals, list_staged};
+use farshore_client::{Export, Exported, FsError, JournalListing, Recovered, Volume, export_staged, list_journals, list_staged};
 use farshore_control::Deployment;
 use farshore_control::connect::{self, ClientOptions};
 use farshore_control::journals::{self, RUNBOOK};
@@ -17,10 +18,13 @@ use farshore_wire::journal::JournalState;
 use farshore_wire::view::StatusView;
 use serde_json::json;
 use std::collections::BTreeSet;
+use std::convert::Infallible;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 /// Where mounts without `--cache-dir` keep staged data if this machine has no world.
 const SYSTEM_DIR: &str = "/var/lib/farshore";
+const PROGRESS_EVERY: Duration = Duration::from_millis(500);
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -53,6 +57,9 @@ pub enum Action {
         /// The cache directory of the mounts [default: the one that mounts use without --cache-dir]
         #[arg(long, value_name = "DIR")]
         cache_dir: Option<PathBuf>,
+        /// Upload only the journal whose id begins so, even if a host that hangs still has its lock; that host is fenced
+        #[arg(long, value_name = "ID")]
+        take: Option<String>,
         #[command(flatten)]
         world: DeploymentArgs,
     },
@@ -91,9 +98,9 @@ pub async fn run(args: Args) -> Done {
         Action::List { volume, world, journals, json, .. } => {
             list(&world.location().running()?, volume.as_deref(), journals, json).await
         }
-        Action::Upload { volume, cache_dir, world } => {
+        Action::Upload { volume, cache_dir, take, world } => {
             let (world, name) = world.location().of_client(&volume, farshore_client::DEFAULT_CALL_TIMEOUT).await?;
-            upload(&world, &name, cache_dir).await
+            upload(&world, &name, cache_dir, take.as_deref()).await
         }
         Action::Export { to, cache_dir: Some(directory), .. } => export(&directory, &to),
         Action::Export { to, world, .. } => export(&default_dir(&world.location().running()?), &to),
@@ -196,14 +203,53 @@ fn export(directory: &Path, to: &Path) -> Done {
     Ok(EXIT_DONE)
 }
 
-async fn upload(world: &Deployment, name: &str, directory: Option<PathBuf>) -> Done {
+/// The only journal in a cache directory whose id has this prefix.
+fn journal_named(directory: &Path, prefix: &str) -> Result<JournalListing, CliError> {
+    let mut matching =
+        journals_in(directory)?.into_iter().filter(|it| !prefix.is_empty() && it.journal.to_string().starts_with(prefix));
+    let (Some(journal), None) = (matching.next(), matching.next()) else {
+        let what = format!("--take: {prefix:?} is not the id of exactly one journal in {}", shown(directory));
+        return Err(CliError::usage(what, "see `farshore staged list --cache-dir DIR`"));
+    };
+    Ok(journal)
+}
+
+/// Returns what was recovered of staged data, and of journals.
+async fn recover(client: &Volume, directory: &Path, taken: Option<Uuid>) -> Result<(Recovered, Recovered), FsError> {
+    match taken {
+        Some(journal) => Ok((Recovered::default(), client.adopt_journal(directory, journal).await?)),
+        None => Ok((client.upload_staged(directory).await?, client.upload_journals(directory).await?)),
+    }
+}
+
+/// Shows how much of the present journal is left.
+async fn show_progress(client: &Volume) -> Infallible {
+    let mut progress = None;
+    loop {
+        tokio::time::sleep(PROGRESS_EVERY).await;
+        let kept = client.kept_back();
+        if kept.changes > 0 {
+            let progress = progress.get_or_insert_with(|| {
+                let progress = Progress::new(Unit::Nothing, false);
+                progress.begin("uploading a journal", None);
+                progress
+            });
+            progress.set_message(&format!("{} ({}) left", counted(kept.changes, "change"), bytes(kept.bytes)));
+        }
+    }
+}
+
+async fn upload(world: &Deployment, name: &str, directory: Option<PathBuf>, take: Option<&str>) -> Done {
     let volume = world.volume(Some(name))?;
     let directory = directory.unwrap_or_else(|| default_dir(world));
+    let taken = take.map(|prefix| journal_named(&directory, prefix)).transpose()?.map(|it| it.journal);
     let mut config = connect::config(world, volume, &ClientOptions::default()).await?;
     config.background_jobs = false;
     let client = connect::connect(&world.context, config).await?;
-    let uploaded =
-        async { Ok::<_, FsError>((client.upload_staged(&directory).await?, client.upload_journals(&directory).await?)) }.await;
+    let uploaded = tokio::select! {
+        uploaded = recover(&client, &directory, taken) => uploaded,
+        never = show_progress(&client) => match never {},
+    };
     let ended = client.shutdown().await;
     let mend = "what could not be uploaded is still there; repeat the command";
     let (staged, kept) =
@@ -216,13 +262,16 @@ async fn upload(world: &Deployment, name: &str, directory: Option<PathBuf>) -> D
     for path in &kept.conflicts {
         print(&format!("conflict directory {}: {}\n", path.escape_debug(), render::NOT_REPLAYED));
     }
-    let left = journals_in(&directory)?.into_iter().filter(|it| it.volume == client.record().uuid);
-    let left: Vec<String> = left.map(|it| shown(&it.path)).collect();
+    let is_meant = |it: &JournalListing| it.volume == client.record().uuid && taken.is_none_or(|id| id == it.journal);
+    let left: Vec<String> = journals_in(&directory)?.into_iter().filter(is_meant).map(|it| shown(&it.path)).collect();
     if left.is_empty() {
         return Ok(EXIT_DONE);
     }
-    let what = format!("these journals are locked by a running process, and were not uploaded: {}", left.join(", "));
-    Err(CliError::failed(what, format!("a mount that runs uploads its own journal; if its host hangs, see {RUNBOOK}")))
+    let what = format!("these journals are left, because they are locked by a running process or damaged: {}", left.join(", "));
+    Err(CliError::failed(
+        what,
+        format!("a mount that runs uploads its own journal; if its host hangs, add --take ID: see {RUNBOOK}"),
+    ))
 }
 
 /// A journal and the report of its conflict directory have the same id, and are dismissed together.

@@ -92,8 +92,9 @@ pub fn render_left(journals: Option<&[JournalView]>) -> String {
 
 /// The journals at a failover.
 pub fn render_at_failover(journals: Option<&[JournalView]>) -> String {
-    let advice =
-        format!("no cluster has these changes, and no manifest lists them; they are on the clients' disks: see {RUNBOOK}");
+    let advice = format!(
+        "no manifest lists these changes; a mount that still runs saves them in a conflict directory, and for the others see {RUNBOOK}"
+    );
     render(journals, "clients kept changes back, by their last reports:", &advice)
 }
 

@@ -114,15 +114,12 @@ fn law_10_a_lost_host_is_named_and_another_one_uploads_its_journal() {
 fn a_host_that_only_hung_is_fenced(world: &World) {
     let hung = keep_back(world, "hung");
     let journal = wait_journal(world, &hung, "the journal", has_data);
-    assert_says(&refused(world, &format!("staged dismiss demo {}", journal["id"].as_str().unwrap())), &["is still in contact"]);
+    let id = journal["id"].as_str().unwrap();
+    assert_says(&refused(world, &format!("staged dismiss demo {id}")), &["is still in contact"]);
     hung.pause();
     world.resume(&bucket_process(PRIMARY));
     assert_says(&refused(world, "staged upload demo --cache-dir cache-hung"), &["locked by a running process"]);
-    // A snapshot of the host's disk has no lock.
-    let copied =
-        process::run(Command::new("cp").arg("-a").arg(world.scratch("cache-hung").join(".")).arg(world.scratch("copy")), SOON);
-    assert!(copied.status.success(), "{}", copied.stderr);
-    world.operate(PRIMARY, "staged upload demo --cache-dir copy").done();
+    world.operate(PRIMARY, &format!("staged upload demo --cache-dir cache-hung --take {}", &id[..8])).done();
     assert_eq!(get(world, "hung/file"), KEPT);
 
     let other = world.mount(MountSpec { name: "other", flags: &["--no-bgjob"], ..MountSpec::default() });
