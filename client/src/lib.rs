@@ -61,6 +61,7 @@
 //!   once (law 10), and a new session never resends operations of an old one.
 //! - `write` uploads blocks before it commits their metadata. `staged` keeps on disk what does not get through for a while.
 //!   `read` verifies the checksum of every block, or of the part that it needs (law 16).
+//! - [`Volume::enable_writeback`] keeps changes back in a journal on the client's disk. [`writeback`] has the rules for that.
 //! - [`CacheWork`] fills the cache on disk before anybody reads, says what is in it, and empties it.
 //! - [`Worker`] copies, deletes and lists blocks for the ledger of each cluster of the volume.
 //! - [`FsError`] maps errors to errno values.
@@ -92,6 +93,7 @@ mod volume;
 mod warmup;
 mod worker;
 mod write;
+pub mod writeback;
 
 pub use config::{
     ClientConfig, ClusterEndpoints, DEFAULT_CALL_TIMEOUT, Durable, FreeSpace, HARD, KeySource, MetadataChoice, RegionBucket,
@@ -104,7 +106,7 @@ pub use invalidation::{Invalidation, InvalidationStream};
 pub use layout::{BlockRef, Fragment, chunk_fragments};
 pub use limits::TransferLimits;
 pub use session::{OpError, Session};
-pub use staged::{Export, Exported, StagedListing, export_staged, list_staged};
+pub use staged::{Export, Exported, JournalListing, StagedListing, export_staged, list_journals, list_staged};
 pub use stats::{MountStats, Timed};
 pub use streams::Consistency;
 pub use volume::{
@@ -112,3 +114,4 @@ pub use volume::{
 };
 pub use warmup::{CacheAction, CacheFigures, CacheReport, CacheRequest, CacheStart, CacheTarget, CacheWork};
 pub use worker::{DEFAULT_SLOTS, Worker, WorkerError, WorkerOptions};
+pub use writeback::WriteBackOptions;

@@ -67,6 +67,15 @@ impl Directory {
         directories_in(root)?.into_iter().filter_map(|directory| take(directory).transpose()).collect()
     }
 
+    /// Takes over a directory even if its client still has the lock.
+    pub fn seize(root: &Path, id: Uuid) -> io::Result<Directory> {
+        let path = root.join(id.to_string());
+        let lock = File::open(path.join(LOCK))?;
+        // If the lock is free, it keeps other clients from taking the directory as well.
+        let _ = lock.try_lock();
+        Ok(Directory { path, id, _lock: lock })
+    }
+
     pub fn files(&self) -> io::Result<Vec<StagedFile>> {
         files_in(&self.path)
     }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io;
 
-const HEADER_BYTES: usize = 16;
+pub(super) const HEADER_BYTES: usize = 16;
 /// The checksum covers everything from here.
 const COVERED_FROM: usize = 12;
 /// The [`FileRecord::version`] of data that a failover has stranded. No file ever has it.

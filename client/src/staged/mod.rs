@@ -7,16 +7,19 @@
 //! A staged slice has no id, since an id belongs to a session (law 17). It is removed only after the answer to its commit.
 //!
 //! `format` encodes the files, `directory` handles their layout and ownership, and `plan` decides what becomes of data that a
-//! client has left. [`Staging`] is the staging area of a running client.
+//! client has left. [`Staging`] is the staging area of a running client. `journal` has the files of write-back.
 
 mod directory;
 mod export;
 mod format;
+mod journal;
 mod plan;
 
 pub(crate) use directory::{Directory, StagedFile, directories_in};
 pub use export::{Export, Exported, export_staged};
 pub(crate) use format::{FileRecord, STRANDED, Sent, SliceRecord, UNMATCHED};
+pub use journal::{JournalListing, list_journals};
+pub(crate) use journal::{Segments, Stored, journals_root};
 pub(crate) use plan::{Rest, plan};
 
 use crate::write::Uncommitted;

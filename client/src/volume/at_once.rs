@@ -60,6 +60,9 @@ impl Volume {
         let end = offset.checked_add(len.min(READ_MAX).into())?;
         // Uncommitted data comes first, as in `Volume::read`.
         let (is_dirty, dirty_end) = inode.writer.touches(offset, end);
+        if self.keeps_data(inode.ino) {
+            return None;
+        }
         let moment = self.cache_time();
         let committed = self.cache().content_attributes(inode.ino, moment)?.size;
         if is_dirty || end.min(dirty_end) > committed {

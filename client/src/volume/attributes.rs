@@ -93,6 +93,9 @@ impl Volume {
         let Some(inode) = self.open.get(ino) else {
             return self.change_attr(change.op(ino), || format!("set attributes of {ino}")).await;
         };
+        if let Some(attr) = self.keep_attributes(&inode, change.op(ino)).await? {
+            return Ok(attr);
+        }
         // A flag may refuse the change, an ACL follows the mode, and a change of the owner clears capabilities.
         let not_plain = InodeFlags::PROTECTIONS.with(InodeFlags::ACCESS_ACL).with(InodeFlags::CAPABILITY);
         if inode.is_writable() && !self.cache().last_known(ino).is_some_and(|attr| attr.flags.has_any(not_plain)) {

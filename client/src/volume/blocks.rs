@@ -16,7 +16,8 @@ impl Volume {
 
     /// The committed length of an open file.
     pub(crate) async fn committed_size(&self, handle: &FileHandle) -> Result<u64, FsError> {
-        Ok(self.attr_of(handle.inode()).await?.size)
+        self.commit_kept_of(handle.ino()).await?;
+        Ok(self.committed_attr_of(handle.inode()).await?.size)
     }
 
     /// Drops the cached attributes and slice lists of an open file, so that the next use asks the leader.

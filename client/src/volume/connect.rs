@@ -4,7 +4,7 @@ use super::creations::Creations;
 use super::observer::CacheObserver;
 use super::stall_monitor::StallMonitor;
 use super::table::OpenInodes;
-use super::{Volume, flusher, home, merging, recover};
+use super::{Volume, flusher, home, merging, recover, writeback};
 use crate::config::{ClientConfig, DEFAULT_CALL_TIMEOUT, Durable, MetadataChoice};
 use crate::counters::Counters;
 use crate::error::ConnectError;
@@ -92,7 +92,6 @@ pub(super) async fn connect(config: ClientConfig, limits: TransferLimits) -> Res
     let disk = BlockCache::open(&config, record.uuid, &counters).await?;
     let blocks = Blocks::new(stores.clone(), disk.clone(), session.clone(), counters.clone());
     let staged = config.staging_dir.as_ref().filter(|_| !config.is_read_only()).map(|dir| staged::root(dir, record.uuid));
-    let left = left_by_others(&config, &record);
     let staging = Staging::new(staged.clone());
     let ids = Arc::new(SliceIds::new(session.clone(), stores.first_with_serial().1));
     let uploads = Uploads::new(
@@ -116,6 +115,8 @@ pub(super) async fn connect(config: ClientConfig, limits: TransferLimits) -> Res
         background.add(|stopped| disk.run(stopped));
     }
     let unreadable = Reported::default();
+    let journals =
+        writeback::Journals::new((&config, record.block_size), session.clone(), uploads.clone(), caches.clone(), &open);
     let volume = Volume {
         config,
         record,
@@ -128,15 +129,14 @@ pub(super) async fn connect(config: ClientConfig, limits: TransferLimits) -> Res
         creations,
         counters,
         stall_monitor,
+        journals,
         unreadable,
         sources: Default::default(),
         xattrs: Default::default(),
         background,
     };
     let volume = Arc::new(volume);
-    for root in left {
-        volume.background.add(|stopped| recover::run(Arc::downgrade(&volume), root, stopped));
-    }
+    recover_left(&volume).await;
     if volume.config.background_jobs && !volume.is_read_only() {
         volume.background.add(|stopped| merging::run(Arc::downgrade(&volume), stopped));
     }
@@ -197,10 +197,20 @@ async fn session_info(
     Ok(SessionInfo { host, mount, options, bucket })
 }
 
-/// Where clients that have ended may have staged data. The cache directories may have been named in another order then.
-fn left_by_others(config: &ClientConfig, record: &VolumeRecord) -> BTreeSet<PathBuf> {
-    let directories = config.staging_dir.iter().chain(&config.cache_dirs).filter(|_| !config.is_read_only());
-    directories.filter(|_| config.staging_dir.is_some()).map(|dir| staged::root(dir, record.uuid)).collect()
+/// Recovers what clients that have ended have left, now and later. The cache directories may have been named in another order then.
+/// Waits for their journals while these move, so that programs find the files that they have closed.
+async fn recover_left(volume: &Arc<Volume>) {
+    let (config, uuid) = (&volume.config, volume.record.uuid);
+    if config.is_read_only() || config.staging_dir.is_none() {
+        return;
+    }
+    let directories: BTreeSet<&PathBuf> = config.staging_dir.iter().chain(&config.cache_dirs).collect();
+    let roots: Vec<PathBuf> = directories.iter().map(|dir| staged::journals_root(dir, uuid)).collect();
+    writeback::adopt_all(&volume.journals, &roots).await;
+    volume.background.add(|stopped| writeback::adopt_later(volume.journals.clone(), roots, stopped));
+    for dir in directories {
+        volume.background.add(|stopped| recover::run(Arc::downgrade(volume), staged::root(dir, uuid), stopped));
+    }
 }
 
 fn start_background(

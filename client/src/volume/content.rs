@@ -49,7 +49,7 @@ impl Volume {
         let mut data = Bytes::new();
         if offset < committed_size && !covered.iter().any(|(low, high)| *low <= offset && end <= *high) {
             let access = handle.ahead().locked().access(offset, end - offset);
-            data = self.committed(inode, offset, (end.min(committed_size) - offset) as usize, access).await?;
+            data = self.flushed(inode, offset, (end.min(committed_size) - offset) as usize, access).await?;
         }
         self.valid(handle)?;
         self.read_ahead(handle, offset, end, committed_size);
@@ -68,7 +68,13 @@ impl Volume {
 
     /// `length` committed bytes from `offset` on, all inside the file. Waits for a bucket that has just gone silent, if no other
     /// bucket has the bytes.
-    async fn committed(&self, inode: &OpenInode, offset: u64, length: usize, access: Access) -> Result<Bytes, FsError> {
+    pub(super) async fn committed(
+        &self,
+        inode: &OpenInode,
+        offset: u64,
+        length: usize,
+        access: Access,
+    ) -> Result<Bytes, FsError> {
         let mut retry = Retry::new(self.config.call_timeout);
         let mut fragments = self.fragments(inode, offset, length).await?;
         let mut failures = 0;
@@ -185,7 +191,7 @@ impl Volume {
             readahead.advance(offset, end, block_size, handle.in_flight())
         };
         let to = range.end.min(size);
-        if range.start >= to {
+        if range.start >= to || self.keeps_data(handle.ino()) {
             return;
         }
         for chunk in (range.start / CHUNK_SIZE) as u32..to.div_ceil(CHUNK_SIZE) as u32 {

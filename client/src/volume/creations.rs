@@ -11,7 +11,6 @@
 //! fsync then return the error.
 
 use super::cache_time;
-use super::namespace::names_of;
 use super::observer::CacheObserver;
 use super::table::OpenInode;
 use crate::error::FsError;
@@ -314,7 +313,7 @@ impl Creations {
     pub async fn wait_for_names(self: &Arc<Self>, op: &Op) -> Result<(), FsError> {
         match op {
             Op::Unlink { .. } | Op::Rename { .. } => {
-                let names = names_of(op);
+                let names = op.names();
                 self.wait_where(|creation| names.iter().any(|(parent, name)| creation.is(*parent, name))).await
             }
             Op::Link { ino, .. } => self.wait_where(|creation| creation.inode.ino == *ino).await,

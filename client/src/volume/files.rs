@@ -144,7 +144,11 @@ impl Volume {
     async fn open_inode(&self, inode: &OpenInode) -> Result<(u64, Attr), FsError> {
         let ino = inode.ino;
         let _guard = inode.opening.lock().await;
+        let leased = self.leased_file(ino).await?;
         let history = self.session.count_open(ino);
+        if let Some(attr) = leased {
+            return Ok((history, attr));
+        }
         let since = self.cache().seq();
         let attr = self.ask_attr_at(Query::Open { ino }, || format!("open {ino}")).await;
         let refusal = match &attr {
@@ -271,7 +275,7 @@ impl Volume {
         Ok(())
     }
 
-    /// Uploads and commits what was written; reports errors of earlier writes. For close(2).
+    /// Uploads and commits what was written; reports errors of earlier writes. For close(2). With write-back it waits only for the journal.
     pub async fn flush(&self, handle: &FileHandle) -> Result<(), FsError> {
         commit(handle.inode(), &self.session).await
     }
@@ -281,14 +285,16 @@ impl Volume {
         commit_in_background(handle.inode(), &self.session).await;
     }
 
-    /// The same as [`Volume::flush`], since committed data is durable.
+    /// As [`Volume::flush`], since committed data is durable. With write-back it also commits all that is kept back.
     pub async fn fsync(&self, handle: &FileHandle) -> Result<(), FsError> {
-        self.flush(handle).await
+        self.flush(handle).await?;
+        self.commit_kept().await
     }
 
     /// Waits until all names that this client has created in a directory are durable. For fsync(2) of the directory.
     pub async fn fsync_names(&self, dir: Ino) -> Result<(), FsError> {
-        self.creations.wait_in(dir).await
+        self.creations.wait_in(dir).await?;
+        self.commit_kept().await
     }
 
     /// Flushes, and ends a handle. The end of an inode's last handle also tells the cluster. Changes that could not be
@@ -337,7 +343,10 @@ impl Volume {
 
     /// Commits everything, or stages what cannot be committed. Then stops the background tasks and ends the session.
     pub async fn shutdown(&self) -> Result<(), FsError> {
-        let committed = self.commit_all().await;
+        let mut committed = self.commit_all().await;
+        if committed.is_ok() || self.kept_back().changes == 0 {
+            committed = committed.and(self.finish_journal().await);
+        }
         let result = self.stall_monitor.leave().await.map_or(committed, Err);
         self.background.stop().await;
         self.session.shutdown().await;
@@ -349,13 +358,14 @@ impl Volume {
         if attr.kind == NodeKind::Directory {
             self.cache().add_pending_times(&mut attr);
         }
-        let Some(inode) = self.open.get(attr.ino) else { return attr };
+        let Some(inode) = self.open.get(attr.ino) else { return self.kept_attr(attr.ino).unwrap_or(attr) };
         let (end, (modified, is_dirty), dirty) = (inode.writer.dirty_end(), inode.writer.modified(), inode.dirty_attributes());
         let buffered = inode.writer.uncommitted_bytes();
         // A commit may have taken data out of the buffer after the cluster had answered. The cache then has the newer attributes.
         if let Some(committed) = self.cache().last_known(attr.ino).filter(|known| known.version > attr.version) {
             attr = committed;
         }
+        attr = self.kept_attr(attr.ino).unwrap_or(attr);
         if is_dirty {
             // Buffered bytes count as new data, since only the cluster knows which of them lie over older ones.
             let allocated = attr.allocated() + buffered;
@@ -383,6 +393,14 @@ impl Volume {
 
     /// Attributes on which reads and appends may rely. Asks the cluster if other clients may have changed the inode.
     pub(super) async fn attr_of(&self, inode: &OpenInode) -> Result<Attr, FsError> {
+        match self.kept_attr(inode.ino) {
+            Some(attr) => Ok(attr),
+            None => self.committed_attr_of(inode).await,
+        }
+    }
+
+    /// As [`Volume::attr_of`], without what write-back keeps.
+    pub(super) async fn committed_attr_of(&self, inode: &OpenInode) -> Result<Attr, FsError> {
         if let Some(attr) = self.cache().content_attributes(inode.ino, self.cache_time()) {
             return Ok(attr);
         }

@@ -113,7 +113,8 @@ impl Volume {
             commits.into_iter().collect::<Result<(), FsError>>().and(self.creations.wait_all().await)
         };
         let given_up = || Err(FsError::io("commit of all changes: the bucket or the cluster does not answer"));
-        self.while_moving(all).await.unwrap_or_else(given_up)
+        let flushed = self.while_moving(all).await.unwrap_or_else(given_up);
+        self.commit_kept_while_moving().await.and(flushed)
     }
 
     /// Runs one step of the shutdown. Returns `None` if written data stops making progress.

@@ -11,6 +11,7 @@
 //! slices that no bucket has. `sources` reads the bytes of such slices from older ones.
 //! `locks` has the locks on files, and `appends` the writes at the end of a file. `xattrs` has extended attributes and flags.
 //! `reading` says at which cluster the client reads. `takeover` passes the session and the open files to another process.
+//! `writeback` keeps changes back in a journal.
 
 mod appends;
 mod at_once;
@@ -39,6 +40,7 @@ mod table;
 #[cfg(feature = "fuse")]
 mod takeover;
 mod unnamed;
+mod writeback;
 mod xattrs;
 
 pub use at_once::{ReadBuffer, ReadData};
@@ -86,6 +88,7 @@ pub struct Volume {
     creations: Arc<Creations>,
     counters: Arc<Counters>,
     stall_monitor: Arc<StallMonitor>,
+    journals: Arc<writeback::Journals>,
     unreadable: Reported,
     sources: sources::KnownSources,
     xattrs: xattrs::CachedXattrs,

@@ -3,6 +3,7 @@
 use super::Volume;
 use super::attributes::SetAttr;
 use super::cache::Outcome;
+use super::writeback::Way;
 use crate::backoff;
 use crate::config::Durable;
 use crate::error::{FsError, FsErrorKind};
@@ -50,6 +51,9 @@ impl fmt::Display for Named<'_> {
 impl Volume {
     pub async fn lookup(&self, parent: Ino, name: &[u8]) -> Result<Attr, FsError> {
         let context = || format!("look up {} in {parent}", Named(name));
+        if let Some(found) = self.leased_name(parent, name).await? {
+            return self.getattr(found.map_err(|kind| FsError::refused(kind, context()))?).await;
+        }
         if self.cache().lacks_name(parent, name, self.cache_time()) {
             return Err(FsError::refused(ErrorKind::NotFound, context()));
         }
@@ -79,7 +83,7 @@ impl Volume {
     }
 
     pub async fn getattr(&self, ino: Ino) -> Result<Attr, FsError> {
-        if let Some(attr) = self.cache().attributes(ino, self.cache_time()) {
+        if let Some(attr) = self.leased_attr(ino).await?.or_else(|| self.cache().attributes(ino, self.cache_time())) {
             return Ok(self.with_local(attr));
         }
         let since = self.cache().seq();
@@ -133,6 +137,11 @@ impl Volume {
         };
         let lease = node == NewNode::Directory && self.config.durable == Durable::AtClose && self.session.knows(op(true).since());
         let op = op(lease);
+        let _direct = match self.way_of(&op, context).await? {
+            Way::Kept(Reply::Attr(attr)) => return Ok(Created { index: attr.version, attr, opened: None }),
+            Way::Kept(other) => return Err(unexpected(&other, context())),
+            Way::Direct(direct) => direct,
+        };
         let since = self.cache().begin(&op);
         let done = self.call(&op, open).await.map_err(|error| FsError::of_op(error, context()));
         self.cache().end(&op, since, outcome(done.as_ref().map(|done| &done.reply)), self.cache_time());
@@ -190,6 +199,9 @@ impl Volume {
 
     pub async fn readlink(&self, ino: Ino) -> Result<Vec<u8>, FsError> {
         let context = || format!("read the link {ino}");
+        if let Some(target) = self.leased_target(ino).await? {
+            return Ok(target);
+        }
         match self.ask(Query::ReadLink { ino }, context).await? {
             QueryReply::Target(target) => Ok(target),
             other => Err(unexpected(&other, context())),
@@ -201,7 +213,11 @@ impl Volume {
     pub async fn readdir(&self, ino: Ino, after: Option<Vec<u8>>, limit: u32) -> Result<(Vec<DirEntry>, bool), FsError> {
         // The close of each file returns the error of its creation.
         let _ = self.creations.wait_in(ino).await;
-        let (mut entries, more) = self.list(ino, after, limit).await?;
+        let leased = self.leased_entries(ino, after.as_deref(), limit).await?;
+        let (mut entries, more) = match leased {
+            Some(page) => page,
+            None => self.list(ino, after, limit).await?,
+        };
         for entry in &mut entries {
             entry.attr = self.with_local(entry.attr.clone());
         }
@@ -232,6 +248,9 @@ impl Volume {
     /// The parent of a directory, or a directory that names another inode.
     pub async fn parent(&self, ino: Ino) -> Result<Ino, FsError> {
         let context = || format!("parent of {ino}");
+        if let Some(parent) = self.leased_parent(ino).await? {
+            return Ok(parent);
+        }
         match self.ask(Query::Parent { ino }, context).await? {
             QueryReply::Parent(parent) => Ok(parent),
             other => Err(unexpected(&other, context())),
@@ -267,6 +286,10 @@ impl Volume {
 
     /// Sends an operation on names, or on attributes of an inode that is not open.
     async fn change(&self, op: &Op, context: impl Fn() -> String) -> Result<Reply, FsError> {
+        let _direct = match self.way_of(op, &context).await? {
+            Way::Kept(reply) => return Ok(reply),
+            Way::Direct(direct) => direct,
+        };
         let since = self.cache().begin(op);
         let done = match self.creations.wait_for_names(op).await {
             Ok(()) => self.call(op, false).await.map(|done| done.reply).map_err(|error| FsError::of_op(error, context())),
@@ -294,7 +317,7 @@ impl Volume {
             }
             // The holder has [`RECALL_GRACE`], counted from the answer to the first recall.
             let take = recalled.is_some_and(|since| since.elapsed() >= RECALL_GRACE);
-            for (dir, name) in names_of(op) {
+            for (dir, name) in op.names() {
                 match self.session.call(Op::Recall { dir, name: name.to_vec(), take }).await {
                     Ok(_) | Err(OpError::Refused(_)) => {}
                     Err(error) => return Err(error),
@@ -319,19 +342,6 @@ fn outcome<'a>(done: Result<&'a Reply, &FsError>) -> Outcome<'a> {
         Ok(reply) => Outcome::Done(reply),
         Err(FsError { kind: FsErrorKind::Unknown, .. }) => Outcome::Unknown,
         Err(_) => Outcome::Refused,
-    }
-}
-
-/// The names that an operation changes.
-pub(super) fn names_of(op: &Op) -> Vec<(Ino, &[u8])> {
-    match op {
-        Op::Make { parent, name, .. }
-        | Op::MakeAs { parent, name, .. }
-        | Op::Unlink { parent, name }
-        | Op::Rmdir { parent, name } => vec![(*parent, name)],
-        Op::Rename { parent, name, new_parent, new_name, .. } => vec![(*parent, name), (*new_parent, new_name)],
-        Op::Link { new_parent, new_name, .. } => vec![(*new_parent, new_name)],
-        _ => vec![],
     }
 }
 

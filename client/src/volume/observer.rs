@@ -27,6 +27,11 @@ impl CacheObserver {
 impl Observer for CacheObserver {
     fn invalidated(&self, items: Vec<Invalidation>) {
         items.iter().for_each(|item| self.metadata.invalidated(item));
+        if let Some(open) = self.open.upgrade()
+            && let Some(writeback) = open.writeback.get()
+        {
+            writeback.invalidated(&items);
+        }
         self.subscribers.publish(&items);
     }
 

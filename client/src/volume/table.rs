@@ -7,9 +7,11 @@ use super::cache::MetadataCache;
 use super::creations::Creation;
 use super::locks::{InodeLocks, LockedFiles};
 use super::stranded::Stranded;
+use super::writeback::WriteBack;
 use crate::error::FsError;
 use crate::write::{Committed, Writer};
-use farshore_types::{Attr, Ino, Locked, LogIndex, LogTime, NodeKind};
+use bytes::Bytes;
+use farshore_types::{Attr, Ino, Locked, LogIndex, LogTime, NodeKind, Op};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use std::collections::HashMap;
@@ -43,6 +45,7 @@ pub(crate) struct OpenInode {
     pub writer: Writer,
     pub(super) locks: InodeLocks,
     cache: Arc<MetadataCache>,
+    writeback: Option<Arc<WriteBack>>,
     dirty_attributes: Mutex<DirtyAttributes>,
     /// Locked while an open or a close is sent to the cluster, so that they cannot overtake each other.
     pub opening: tokio::sync::Mutex<()>,
@@ -114,6 +117,12 @@ impl OpenInode {
         if let Existence::Failed(error) = &*self.existence() { Err(error.clone()) } else { Ok(()) }
     }
 
+    /// With write-back, waits until all that is kept back is committed, and the file's lease is released.
+    pub async fn leave_journal(&self) -> Result<(), FsError> {
+        let Some(writeback) = &self.writeback else { return Ok(()) };
+        writeback.direct(vec![self.ino]).await.map(drop)
+    }
+
     fn dirty(&self) -> MutexGuard<'_, DirtyAttributes> {
         self.dirty_attributes.locked()
     }
@@ -164,9 +173,19 @@ impl Committed for OpenInode {
         let creation = self.creation();
         let begin = async move {
             self.writer.check()?;
+            self.leave_journal().await?;
             if let Some(creation) = creation { creation.send().await } else { Ok(()) }
         };
         begin.boxed()
+    }
+
+    fn keep(&self, op: Op, at: LogTime, blocks: Vec<Bytes>) -> BoxFuture<'_, Result<bool, FsError>> {
+        let keep = async move {
+            // Data that is written under a lock must not outlive the lock (law 33).
+            let Some(writeback) = self.writeback.as_ref().filter(|_| !self.locks.has_any()) else { return Ok(false) };
+            Ok(matches!(writeback.keep(&op, (Some(at), blocks), Some(self.ino)).await?, Some(Ok(_))))
+        };
+        keep.boxed()
     }
 
     fn committed(&self, attr: Attr, index: LogIndex) {
@@ -176,7 +195,8 @@ impl Committed for OpenInode {
     }
 
     fn size(&self) -> u64 {
-        self.cache.length(self.ino)
+        let kept = self.writeback.as_ref().and_then(|writeback| writeback.attr(self.ino));
+        kept.map_or_else(|| self.cache.length(self.ino), |attr| attr.size)
     }
 }
 
@@ -194,6 +214,8 @@ pub(crate) struct OpenInodes {
     stranded: Mutex<Vec<Stranded>>,
     /// Set once, before the first inode is opened. Writers need a session, which needs this table.
     make_writer: OnceLock<MakeWriter>,
+    /// Set before the first inode is opened, if the client keeps changes back.
+    pub(super) writeback: OnceLock<Arc<WriteBack>>,
 }
 
 impl OpenInodes {
@@ -213,7 +235,10 @@ impl OpenInodes {
             self.cache.begin_use(ino);
             let (dirty_attributes, opening, writable, existence, made_as) = Default::default();
             let (writer, locks, cache) = (make(ino), InodeLocks::default(), self.cache.clone());
-            (Arc::new(OpenInode { ino, writer, locks, cache, dirty_attributes, opening, writable, existence, made_as }), 0)
+            let writeback = self.writeback.get().cloned();
+            let inode =
+                OpenInode { ino, writer, locks, cache, writeback, dirty_attributes, opening, writable, existence, made_as };
+            (Arc::new(inode), 0)
         });
         *users += 1;
         inode.clone()

@@ -1,6 +1,6 @@
 //! Passes a volume's session and open files to another process (decision 0114).
 //!
-//! No written data and no lease on a directory passes: the old process commits the one and releases the other first. Caches do not pass
+//! No written data, no journal and no lease passes: the old process commits and releases them first. Caches do not pass
 //! either, since invalidations are lost between the two connections (law 29).
 
 use super::Volume;
@@ -72,6 +72,8 @@ impl Volume {
         futures::future::join_all(commits).await;
         // The inode keeps the error of its creation.
         let _ = self.creations.wait_all().await;
+        // A journal that does not drain makes `pause` fail.
+        let _ = self.commit_kept_while_moving().await;
     }
 
     /// Commits, pauses the session, and describes these numbered handles. No call on the volume may run, and the locks must be frozen.
@@ -81,6 +83,7 @@ impl Volume {
         if let Some(inode) = self.open.dirty().into_iter().find(|inode| !inode.is_clean()) {
             return Err(format!("changes of inode {} cannot be committed; see the mount's log", inode.ino));
         }
+        self.finish_journal().await.map_err(|error| format!("what it keeps back cannot be committed: {error}"))?;
         self.stall_monitor.settle().await;
         self.creations.release_all_leases().await.map_err(|error| format!("its leases cannot be released: {error}"))?;
         let (paused, session) = self.session.pause().await.map_err(|error| error.to_string())?;

@@ -19,7 +19,7 @@ mod tails;
 mod upload;
 mod writer;
 
-pub(crate) use ids::SliceIds;
+pub(crate) use ids::{Issued, SliceIds};
 pub(crate) use stream::SliceStream;
 pub(crate) use tails::Tails;
 pub(crate) use upload::{Uploads, WriteOptions};

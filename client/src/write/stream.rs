@@ -22,9 +22,16 @@ impl SliceStream {
 
     /// Uploads the next block, and waits until the bucket has it. All but the last have the volume's block size.
     pub async fn push(&mut self, block: Bytes) -> Result<(), FsError> {
-        let index = self.lengths.len() as u32;
-        self.lengths.push(block.len() as u32);
-        self.uploads.start(&self.upload, index, block);
+        self.push_all(vec![block]).await
+    }
+
+    /// As [`SliceStream::push`] for several blocks, which are uploaded at the same time.
+    pub async fn push_all(&mut self, blocks: Vec<Bytes>) -> Result<(), FsError> {
+        for block in blocks {
+            let index = self.lengths.len() as u32;
+            self.lengths.push(block.len() as u32);
+            self.uploads.start(&self.upload, index, block);
+        }
         self.checksums = self.uploads.wait(&self.upload, self.lengths.len()).await?;
         Ok(())
     }

@@ -5,7 +5,8 @@
 //! may fix that while the client runs. A caller that waits for an upload can give up at any time, and the upload goes on.
 //!
 //! Two bounds apply (law 27). The bucket's slots say how many uploads run at once. The blocks that wait or run lie in the write buffer,
-//! whose size is `ClientConfig::buffer_size`. Only the recovery of staged data bypasses the buffer: it uploads one slice at a time.
+//! whose size is `ClientConfig::buffer_size`. The recovery of staged data bypasses the buffer, and uploads one slice at a time.
+//! Journals have a bound of their own.
 
 use super::ids::{Issued, SliceIds};
 use super::pressure::Pressure;
@@ -137,6 +138,7 @@ pub(crate) struct Uploads {
     budget: Arc<Semaphore>,
     buffer_bytes: usize,
     options: WriteOptions,
+    keeps_back: AtomicBool,
     pub pressure: Pressure,
     pub progress: Progress,
     pub staging: Staging,
@@ -161,6 +163,7 @@ impl Uploads {
             budget: Arc::new(Semaphore::new(buffer_bytes)),
             buffer_bytes,
             options,
+            keeps_back: AtomicBool::new(false),
             pressure: Pressure::default(),
             progress: Progress::new(),
             staging,
@@ -170,6 +173,15 @@ impl Uploads {
     /// Uploads of the same session, through other connections.
     pub fn beside(&self, stores: Arc<Stores>, options: WriteOptions) -> Arc<Uploads> {
         Uploads::new(stores, self.cache.clone(), self.ids.clone(), self.block_size, options, Staging::new(None))
+    }
+
+    /// Lets writers pass their data to a journal. They then upload no block before its commit is due.
+    pub fn keep_back(&self) {
+        self.keeps_back.store(true, Ordering::Release);
+    }
+
+    pub(super) fn keeps_back(&self) -> bool {
+        self.keeps_back.load(Ordering::Acquire)
     }
 
     /// Largest size of one reservation, in bytes.

@@ -7,6 +7,7 @@
 mod append;
 mod at_end;
 mod batch;
+mod keep;
 mod stranded;
 mod uncommitted;
 
@@ -43,6 +44,8 @@ pub(crate) trait Committed: Sync {
     fn size(&self) -> u64;
     /// Called before every commit: sends the operations that must precede it, such as the inode's creation.
     fn begin(&self) -> BoxFuture<'_, Result<(), FsError>>;
+    /// Offers a commit, with its time and its blocks, to the client's journal. Returns whether that has taken it.
+    fn keep(&self, op: Op, at: LogTime, blocks: Vec<Bytes>) -> BoxFuture<'_, Result<bool, FsError>>;
 }
 
 /// Which data to flush.
@@ -201,7 +204,9 @@ impl Writer {
             if slice.is_sealed() {
                 self.uploads.pressure.work.notify_one();
             }
-            self.uploads.start(&upload, block.index, block.data);
+            if !self.uploads.keeps_back() {
+                self.uploads.start(&upload, block.index, block.data);
+            }
         }
     }
 
@@ -316,6 +321,9 @@ impl Writer {
 
     async fn commit_pending(&self, scope: FlushScope, inode: &dyn Committed) -> Result<(), FsError> {
         self.settle(inode).await?;
+        if self.keep(scope, inode).await? {
+            return Ok(());
+        }
         let target = self.lock().pending.slices().last().map_or(0, |slice| slice.serial);
         loop {
             if scope == FlushScope::All && self.append(target, inode).await? {

@@ -24,4 +24,5 @@ mod times;
 mod warmup;
 mod worker;
 mod world;
+mod writeback;
 mod xattrs;

@@ -56,7 +56,6 @@ mod time;
 pub(crate) use changes::ChangeSeq;
 pub(crate) use time::CacheTime;
 
-use super::namespace::names_of;
 use crate::invalidation::Invalidation;
 use changes::{ChangeTarget, Changes, OwnChanges};
 use directories::Directories;
@@ -411,7 +410,7 @@ impl State {
     /// Returns whether there are leases to release.
     fn end(&mut self, op: &Op, since: ChangeSeq, outcome: Outcome<'_>, moment: CacheTime) -> bool {
         let at = self.changes.next();
-        for (dir, name) in names_of(op) {
+        for (dir, name) in op.names() {
             self.own.changed(ChangeTarget::Name(dir, name.to_vec()), at);
             self.own.changed(ChangeTarget::Inode(dir), at);
         }

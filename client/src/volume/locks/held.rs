@@ -72,6 +72,11 @@ impl InodeLocks {
     pub(super) fn own(&self) -> MutexGuard<'_, OwnLocks> {
         self.own.locked()
     }
+
+    /// Whether this client holds a lock on the file.
+    pub fn has_any(&self) -> bool {
+        !self.own().table.held.is_empty()
+    }
 }
 
 /// All files on which the cluster has given this client locks.

@@ -134,7 +134,7 @@ impl Volume {
 
     /// Whether this client holds a lock on the file.
     pub fn has_locks(&self, ino: Ino) -> bool {
-        self.open.get(ino).is_some_and(|inode| !inode.locks.own().table.held.is_empty())
+        self.open.get(ino).is_some_and(|inode| inode.locks.has_any())
     }
 
     /// Releases the locks that end with a handle. A release that fails goes on in the background.

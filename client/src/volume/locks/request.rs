@@ -117,6 +117,7 @@ impl LockRequest {
                 return self.apply_here(lock, action);
             }
             self.inode.wait_created().await?;
+            self.leave_journal().await?;
             match self.send(lock, action, generation).await {
                 Err(error) if error.is(ErrorKind::SessionLost) => {}
                 result => return result,
@@ -174,9 +175,14 @@ impl LockRequest {
     async fn commit(&self) -> Result<(), FsError> {
         let is_settled = || self.inode.is_clean() || self.inode.writer.is_stranded();
         if is_settled() || commit_in_background(&self.inode, &self.session).await || is_settled() {
-            return Ok(());
+            return self.leave_journal().await;
         }
         Err(FsError::io(format!("commit inode {} before its lock is released", self.inode.ino)))
+    }
+
+    /// Commits what write-back keeps. After the loss of an exclusive lock nothing is committed until a release, which must not wait for that.
+    async fn leave_journal(&self) -> Result<(), FsError> {
+        if self.open.locked.is_fenced() || self.inode.writer.is_stranded() { Ok(()) } else { self.inode.leave_journal().await }
     }
 
     /// Whether the request stays in this client. A file's local locks stay local when the volume's version is raised, until it has none.

@@ -1,0 +1,185 @@
+//! Tests the rules of write-back without a disk or a cluster.
+
+use super::*;
+use farshore_types::{NewNode, NewSlice, RenameMode, SliceId, TimeChange, Timestamp};
+use std::time::Duration;
+
+const ROOT: Ino = Ino::ROOT;
+const AT: LogTime = LogTime(5);
+
+/// A journal with the lease on a root that has one name, `theirs`.
+fn journal(options: WriteBackOptions) -> WriteBackState {
+    let mut state = WriteBackState::new(options, 0);
+    assert_eq!(state.plan(&make("a", NewNode::File), AT), Plan::Lease(ROOT));
+    assert!(state.ask(ROOT, 0) && !state.ask(ROOT, 0));
+    state.granted(Attr { nlink: 2, ..Attr::zero(ROOT, NodeKind::Directory) }, Some([(b"theirs".to_vec(), Ino(7))].into()), 0);
+    assert_eq!(state.plan(&make("a", NewNode::File), AT), Plan::Numbers);
+    state.add_numbers(Ino(100), 1 << 20);
+    state
+}
+
+fn make(name: &str, node: NewNode) -> Op {
+    Op::Make { parent: ROOT, name: name.into(), node, mode: 0o644, uid: 0, gid: 0 }
+}
+
+fn slices(position: u32, size: u32) -> Vec<NewSlice> {
+    vec![NewSlice { chunk: 0, position, id: SliceId::HOLE, size, checksums: vec![0] }]
+}
+
+fn write(ino: Ino, size: u32) -> Op {
+    Op::CommitSlices { ino, slices: slices(0, size), clear_set_id: false }
+}
+
+fn set(ino: Ino, mode: Option<u16>, mtime: Option<TimeChange>) -> Op {
+    Op::SetAttr { ino, mode, uid: None, gid: None, atime: None, mtime }
+}
+
+/// Keeps an operation back, and returns the inode of its answer.
+fn keep(state: &mut WriteBackState, op: Op) -> Ino {
+    let Plan::Keep(change) = state.plan(&op, AT) else { panic!("{op:?} is not kept back") };
+    let record = Record { sequence: state.last_sequence() + 1, at: AT, failovers: 0, change };
+    match state.keep(record, 0) {
+        Reply::Attr(attr) | Reply::Removed(attr) => attr.ino,
+        _ => ROOT,
+    }
+}
+
+fn steps(state: &mut WriteBackState) -> Vec<Step> {
+    std::iter::from_fn(|| state.next_step()).collect()
+}
+
+#[test]
+fn law_10_steps_have_the_order_of_the_calls_and_go_on_where_the_cluster_is() {
+    let mut state = journal(WriteBackOptions::default());
+    let file = keep(&mut state, make("a", NewNode::File));
+    for op in [write(file, 9), set(file, Some(1), Some(TimeChange::Now)), set(file, Some(2), None), make("done", NewNode::File)] {
+        keep(&mut state, op);
+    }
+    let all = steps(&mut state);
+    assert_eq!(all.iter().map(|step| (step.first, step.record.sequence)).collect::<Vec<_>>(), [(1, 1), (2, 2), (3, 4), (5, 5)]);
+    let mtime = Some(Timestamp::from_log_time(AT));
+    assert_eq!(all[2].record.change, Change::SetAttr { ino: file, mode: Some(2), uid: None, gid: None, atime: None, mtime });
+    assert_eq!(state.content(file).map(|(size, writes)| (size, writes.count())), Some((0, 1)));
+    let mut adopted = WriteBackState::adopted(state.records().cloned().collect(), 0);
+    for state in [&mut state, &mut adopted] {
+        state.resume(2, 0);
+        assert_eq!(steps(state), all[2..]);
+        assert_eq!(state.kept(), KeptBack { changes: 3, bytes: 0, oldest: Some(AT) });
+    }
+    assert_eq!(state.content(file).map(|(size, writes)| (size, writes.count())), Some((9, 0)));
+    adopted.applied(5, 0);
+    assert!(adopted.is_finished() && !state.is_finished());
+}
+
+#[test]
+fn a_recalled_directory_goes_back_after_the_data_of_its_files() {
+    for is_planted in [false, true] {
+        let mut state = journal(WriteBackOptions::default());
+        if is_planted {
+            state.plant(Fault::ReleasedEarly);
+        }
+        let file = keep(&mut state, make("a", NewNode::File));
+        keep(&mut state, write(file, 9));
+        assert!(state.wanted(ROOT, 0) && !state.wanted(Ino(7), 0) && state.is_wanted() && state.is_leaving(ROOT));
+        assert_eq!(state.plan(&make("b", NewNode::File), AT), Plan::Direct);
+        keep(&mut state, write(file, 10));
+        state.applied(1, 0);
+        let early = state.releasable();
+        assert_eq!(early.is_empty(), !is_planted, "the name is committed, and its data is not");
+        state.applied(2, 0);
+        assert_eq!([early, state.releasable()].concat(), [ROOT], "a later write does not hold it up");
+        state.released(&[ROOT]);
+        assert!(!state.is_wanted() && !state.concerns(ROOT) && state.is_held(file));
+        assert_eq!(state.idle(1), []);
+        state.applied(3, 0);
+        assert_eq!(state.idle(1), [file], "the next inode that the other client will want");
+    }
+}
+
+#[test]
+fn a_journal_that_ends_releases_also_what_was_on_its_way() {
+    let mut state = journal(WriteBackOptions::default());
+    let Plan::Keep(change) = state.plan(&make("a", NewNode::File), AT) else { panic!("not kept back") };
+    assert!(state.ask(Ino(7), 0));
+    state.end();
+    state.keep(Record { sequence: 1, at: AT, failovers: 0, change }, 0);
+    state.granted(Attr::zero(Ino(7), NodeKind::File), Some(BTreeMap::new()), 0);
+    assert!(!state.ask(Ino(8), 0));
+    assert_eq!(state.releasable(), [Ino(7)]);
+    state.applied(1, 0);
+    assert_eq!(state.releasable(), [ROOT, Ino(100)]);
+    assert!(!state.is_finished());
+    state.released(&[ROOT, Ino(7), Ino(100)]);
+    assert!(state.is_finished());
+}
+
+#[test]
+fn only_what_the_cluster_is_certain_to_accept_is_kept_back() {
+    let mut state = journal(WriteBackOptions::default());
+    let (file, directory) = (keep(&mut state, make("f", NewNode::File)), keep(&mut state, make("d", NewNode::Directory)));
+    keep(&mut state, make("e", NewNode::Directory));
+    keep(&mut state, Op::Link { ino: file, new_parent: directory, new_name: b"l".to_vec() });
+    let rename = |name: &str, new_parent, new_name: &str, mode| Op::Rename {
+        parent: ROOT,
+        name: name.into(),
+        new_parent,
+        new_name: new_name.into(),
+        mode,
+    };
+    for (op, plan) in [
+        (make("theirs", NewNode::File), Plan::Refuse(ErrorKind::Exists)),
+        (make("a/b", NewNode::File), Plan::Direct),
+        (make("s", NewNode::Symlink(vec![])), Plan::Direct),
+        (Op::Unlink { parent: ROOT, name: b"theirs".to_vec() }, Plan::Lease(Ino(7))),
+        (Op::Unlink { parent: ROOT, name: b"none".to_vec() }, Plan::Refuse(ErrorKind::NotFound)),
+        (Op::Unlink { parent: ROOT, name: b"d".to_vec() }, Plan::Direct),
+        (Op::Rmdir { parent: ROOT, name: b"d".to_vec() }, Plan::Refuse(ErrorKind::NotEmpty)),
+        (rename("f", ROOT, "theirs", RenameMode::Replace), Plan::Lease(Ino(7))),
+        (rename("f", ROOT, "theirs", RenameMode::NoReplace), Plan::Refuse(ErrorKind::Exists)),
+        (rename("f", directory, "l", RenameMode::Replace), Plan::Direct),
+        (rename("e", directory, "e", RenameMode::Replace), Plan::Direct),
+        (rename("f", ROOT, "e", RenameMode::Exchange), Plan::Direct),
+        (Op::AppendSlices { ino: file, slices: slices(3, 1), clear_set_id: false }, Plan::Direct),
+        (Op::Truncate { ino: file, size: 1 }, Plan::Direct),
+    ] {
+        assert_eq!(state.plan(&op, AT), plan, "{op:?}");
+    }
+    assert_eq!(state.loses_name(&Change::Unlink { parent: ROOT, name: b"f".to_vec() }), Some(file));
+    assert_eq!(state.list(ROOT, Some(&b"d"[..]), 2).map(|(entries, more)| (entries.len(), more)), Some((2, true)));
+    assert_eq!(state.list(ROOT, None, 9), None, "only the cluster knows `theirs`");
+}
+
+#[test]
+fn law_27_the_backlog_is_bounded_in_bytes_in_time_and_in_memory() {
+    const SECOND: u64 = 1_000_000;
+    let mut state = journal(WriteBackOptions { bytes_max: 100, drain_max: Duration::from_secs(60) });
+    let file = keep(&mut state, make("a", NewNode::File));
+    keep(&mut state, write(file, 99));
+    assert!(state.has_room(59 * SECOND) && !state.has_room(60 * SECOND), "the oldest change is too old");
+    keep(&mut state, write(file, 1));
+    assert!(!state.has_room(0));
+    state.applied(3, 0);
+    assert!(state.has_room(100 * SECOND));
+
+    let mut state = journal(WriteBackOptions::default());
+    let file = keep(&mut state, make("a", NewNode::File));
+    for _ in 0..100 {
+        keep(&mut state, write(file, 1 << 20));
+    }
+    assert!(state.has_room(0));
+    (1..=8).for_each(|second| state.applied(1 + second, second * SECOND));
+    assert!(!state.has_room(8 * SECOND), "92 MiB at about 1 MiB/s");
+
+    let mut state = journal(WriteBackOptions { bytes_max: u64::MAX, drain_max: Duration::MAX });
+    let mut fill = |count: u64, op: &dyn Fn(u64) -> Op| {
+        (0..count).position(|n| {
+            let is_over = !state.has_room(0) || state.plan(&op(n), AT) == Plan::Direct;
+            if !is_over {
+                keep(&mut state, op(n));
+            }
+            is_over
+        })
+    };
+    assert!(fill(100_000, &|n| make(&n.to_string(), NewNode::File)).is_some_and(|made| made > 20_000), "inodes");
+    assert!(fill(200_000, &|_| set(ROOT, Some(1), None)).is_some(), "records");
+}

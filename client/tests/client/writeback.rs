@@ -1,0 +1,237 @@
+//! Write-back: calls return while the bucket takes nothing, and the journal is committed in order, by its own client or by another.
+
+use crate::server::BLOCK;
+use crate::world::*;
+use bytes::Bytes;
+use farshore_client::{FsError, SetAttr, Volume, WriteBackOptions, list_journals};
+use farshore_types::*;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+const ROOT: Ino = Ino::ROOT;
+
+async fn keeping(world: &World, options: WriteBackOptions) -> Arc<Volume> {
+    let mut config = world.config("us-east");
+    (config.staging_dir, config.stalled_after) = (Some(world.cache_dir()), PATIENCE);
+    let volume = Volume::connect(config).await.unwrap();
+    volume.enable_writeback(options).unwrap();
+    volume
+}
+
+async fn mkdir(volume: &Volume, parent: Ino, name: &str) -> Ino {
+    volume.make(parent, name.as_bytes(), NewNode::Directory, 0o2755, 1, 2).await.unwrap().ino
+}
+
+/// Makes a file with the calls of tar.
+async fn unpack(volume: &Volume, parent: Ino, name: &str, data: &[u8]) -> Ino {
+    assert!(volume.lookup(parent, name.as_bytes()).await.is_err_and(|error| error.is(ErrorKind::NotFound)));
+    let (handle, Attr { ino, .. }) = volume.create(parent, name.as_bytes(), 0o600, (0, 0), READ_WRITE).await.unwrap();
+    volume.write(&handle, 0, Bytes::copy_from_slice(data)).await.unwrap();
+    let (none, mtime) = (SetAttr::default(), Some(TimeChange::At(Timestamp { secs: 9, nanos: 1 })));
+    let times = SetAttr { atime: Some(TimeChange::Now), mtime, ..none };
+    for change in [times, SetAttr { uid: Some(5), ..none }, SetAttr { mode: Some(0o644), ..none }] {
+        volume.setattr(ino, change).await.unwrap();
+    }
+    volume.release(handle).await.unwrap();
+    ino
+}
+
+async fn overwrite(volume: &Volume, ino: Ino, offset: u64, data: &'static [u8]) -> Result<(), FsError> {
+    let (handle, _) = volume.open(ino, READ_WRITE).await?;
+    volume.write(&handle, offset, Bytes::from_static(data)).await?;
+    volume.release(handle).await
+}
+
+async fn content(volume: &Volume, path: &str) -> Vec<u8> {
+    let mut ino = ROOT;
+    for name in path.split('/').filter(|name| !name.is_empty()) {
+        ino = volume.lookup(ino, name.as_bytes()).await.unwrap().ino;
+    }
+    let (handle, _) = volume.open(ino, READ_WRITE).await.unwrap();
+    let data = volume.read(&handle, 0, 1 << 20).await.unwrap();
+    volume.release(handle).await.unwrap();
+    data.to_vec()
+}
+
+/// The entries that the cluster has, without their versions.
+fn committed(world: &World, ino: Ino) -> Vec<DirEntry> {
+    match world.cluster.state.query(Query::ReadDir { ino, after: None, limit: 100 }) {
+        Ok(QueryReply::Entries { entries, .. }) => without_versions(entries),
+        _ => vec![],
+    }
+}
+
+fn without_versions(mut entries: Vec<DirEntry>) -> Vec<DirEntry> {
+    entries.iter_mut().for_each(|entry| entry.attr.version = LogIndex(0));
+    entries
+}
+
+/// Ends a client as a crash does. Returns a cache directory with the journal that it leaves.
+fn crash(world: &World, volume: Arc<Volume>) -> PathBuf {
+    let [journal] = list_journals(&world.cache_dir()).unwrap().try_into().unwrap();
+    let left = world.path("left");
+    let copy = left.join(journal.path.strip_prefix(world.cache_dir()).unwrap());
+    std::fs::create_dir_all(&copy).unwrap();
+    for file in std::fs::read_dir(&journal.path).unwrap().map(Result::unwrap) {
+        std::fs::copy(file.path(), copy.join(file.file_name())).unwrap();
+    }
+    drop(volume);
+    world.cluster.state.expire_all();
+    left
+}
+
+fn has_no_journal(directory: &Path) -> bool {
+    list_journals(directory).unwrap().is_empty()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn law_10_a_tree_is_unpacked_without_the_bucket_and_committed_in_order_as_it_was_shown() {
+    let world = World::start().await;
+    let volume = keeping(&world, WriteBackOptions::default()).await;
+    world.break_bucket("us-east");
+    let top = mkdir(&volume, ROOT, "top").await;
+    world.cluster.state.asked.lock().unwrap().clear();
+    let mut large = pattern(1, 2 * BLOCK as usize + 7);
+    let file = unpack(&volume, top, "large", &large).await;
+    let (sub, _) = (mkdir(&volume, top, "sub").await, mkdir(&volume, top, "empty").await);
+    unpack(&volume, top, "final", b"old").await;
+    unpack(&volume, sub, "temporary", b"new").await;
+    volume.rename(sub, b"temporary", top, b"final", RenameMode::Replace).await.unwrap();
+    volume.rmdir(top, b"empty").await.unwrap();
+    volume.link(file, top, b"second").await.unwrap();
+    volume.unlink(top, b"large").await.unwrap();
+    let link = volume.make(top, b"link", NewNode::Symlink(b"final".to_vec()), 0, 0, 0).await.unwrap().ino;
+    overwrite(&volume, file, 3, b"over").await.unwrap();
+    let (appender, _) = volume.open(file, APPEND).await.unwrap();
+    volume.write(&appender, 0, Bytes::from_static(b"end")).await.unwrap();
+    volume.release(appender).await.unwrap();
+    large[3..7].copy_from_slice(b"over");
+    large.extend_from_slice(b"end");
+    unpack(&volume, top, "_SUCCESS", b"").await;
+
+    assert!(content(&volume, "top/second").await == large);
+    assert_eq!(volume.readlink(link).await.unwrap(), b"final");
+    let shown = without_versions(volume.readdir(top, None, 100).await.unwrap().0);
+    let asked = world.cluster.state.asked.lock().unwrap().clone();
+    let is_of_root = |query: &Query| query.subject().is_none_or(|ino| ino == ROOT);
+    assert!(asked.iter().all(is_of_root), "{asked:?}");
+    until("the first name", || !committed(&world, top).is_empty()).await;
+    let [first] = committed(&world, top).try_into().unwrap();
+    assert_eq!((&first.name[..], first.attr.size), (&b"large"[..], 0), "nothing overtakes the first data");
+
+    world.mend_bucket("us-east");
+    volume.fsync_names(top).await.unwrap();
+    assert_eq!((committed(&world, top), volume.kept_back()), (shown, KeptBack::default()));
+    overwrite(&volume, file, 0, b"mix").await.unwrap();
+    large[..3].copy_from_slice(b"mix");
+    assert!(content(&volume, "top/second").await == large);
+    volume.shutdown().await.unwrap();
+    assert!(has_no_journal(&world.cache_dir()));
+    let other = world.client("us-east").await;
+    assert!(content(&other, "top/second").await == large && content(&other, "top/final").await == b"new");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn another_client_waits_for_the_data_and_a_full_journal_makes_writers_wait() {
+    let world = World::start().await;
+    let mut options = WriteBackOptions::default();
+    options.bytes_max = 4;
+    let (volume, other) = (keeping(&world, options).await, world.client("eu-west").await);
+    world.break_bucket("us-east");
+    write_all(&volume, "a", b"kept").await;
+    let (keeper, asker) = (volume.clone(), other.clone());
+    let beyond = tokio::spawn(async move { write_all(&keeper, "b", b"more").await });
+    let batches = || world.cluster.state.faults.batches.load(Ordering::Relaxed);
+    let before = batches();
+    let recalls = tokio::spawn(async move { asker.rename(ROOT, b"a", ROOT, b"mine", RenameMode::Replace).await });
+    until("several attempts", || batches() > before + 12).await;
+    assert!(!beyond.is_finished() && !recalls.is_finished());
+    assert_eq!(volume.kept_back().bytes, 4);
+    world.mend_bucket("us-east");
+    recalls.await.unwrap().unwrap();
+    assert_eq!(read_all(&other, "mine").await, b"kept");
+    beyond.await.unwrap();
+    assert_eq!(read_all(&volume, "b").await, b"more");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn law_10_the_next_client_commits_a_journal_or_saves_it_in_a_conflict_directory() {
+    for has_conflict in [false, true] {
+        let world = World::start().await;
+        let volume = keeping(&world, WriteBackOptions::default()).await;
+        let top = mkdir(&volume, ROOT, "top").await;
+        let file = unpack(&volume, top, "a", b"old").await;
+        unpack(&volume, top, "victim", b"stays").await;
+        volume.commit_kept().await.unwrap();
+        world.break_bucket("us-east");
+        overwrite(&volume, file, 0, b"new").await.unwrap();
+        unpack(&volume, top, "b", b"second").await;
+        volume.unlink(top, b"victim").await.unwrap();
+        let left = crash(&world, volume);
+        world.mend_bucket("us-east");
+        let other = world.client("us-east").await;
+        if has_conflict {
+            overwrite(&other, file, 0, b"theirs").await.unwrap();
+            let [directory] = other.upload_journals(&left).await.unwrap().conflicts.try_into().unwrap();
+            assert_eq!(content(&other, &format!("{directory}/{file}-a")).await, b"new");
+            assert_eq!(content(&other, &format!("{directory}/{top}-top/b")).await, b"second");
+            assert_eq!(world.cluster.state.staged()[0].data.conflicts, [directory]);
+        } else {
+            let mut config = world.config("us-east");
+            config.staging_dir = Some(left.clone());
+            assert_eq!(content(&Volume::connect(config).await.unwrap(), "top/b").await, b"second");
+        }
+        let names: Vec<Vec<u8>> = committed(&world, top).into_iter().map(|entry| entry.name).collect();
+        let (data, last) = if has_conflict { ("theirs", "victim") } else { ("new", "b") };
+        assert_eq!((content(&other, "top/a").await, names), (Vec::from(data), vec![b"a".to_vec(), Vec::from(last)]));
+        assert!(has_no_journal(&left));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn law_10_a_client_whose_journal_was_adopted_applies_nothing_and_says_so() {
+    let world = World::start().await;
+    let (volume, other) = (keeping(&world, WriteBackOptions::default()).await, world.client("eu-west").await);
+    world.break_bucket("us-east");
+    let file = unpack(&volume, ROOT, "a", b"kept").await;
+    let [journal] = list_journals(&world.cache_dir()).unwrap().try_into().unwrap();
+    assert_eq!(other.upload_journals(&world.cache_dir()).await.unwrap().files, 0, "its client lives");
+    let adopted = other.adopt_journal(&world.cache_dir(), journal.journal).await.unwrap();
+    assert_eq!((adopted.files, adopted.bytes, read_all(&other, "a").await), (1, 4, b"kept".to_vec()));
+    overwrite(&other, file, 0, b"newer").await.unwrap();
+    let (synced, ()) = futures::future::join(volume.commit_kept(), async { world.mend_bucket("us-east") }).await;
+    assert!(synced.is_err_and(|error| error.to_string().contains("/conflict-")));
+    assert_eq!(read_all(&volume, "a").await, b"newer");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_cannot_be_kept_back_is_committed_after_all_that_was() {
+    let world = World::start().await;
+    let volume = keeping(&world, WriteBackOptions::default()).await;
+    let size = |ino| match world.cluster.state.query(Query::GetAttr { ino }) {
+        Ok(QueryReply::Attr(attr)) => Some(attr.size),
+        _ => None,
+    };
+    let (locked, removed) = (create(&volume, "locked").await, create(&volume, "removed").await);
+    let earlier = unpack(&volume, ROOT, "earlier", b"12").await;
+    volume.lock(&locked, FileLock::whole(LockFamily::Flock, 1)).await.unwrap();
+    volume.write(&locked, 0, Bytes::from_static(b"123")).await.unwrap();
+    volume.flush(&locked).await.unwrap();
+    assert_eq!((size(earlier), size(locked.ino())), (Some(2), Some(3)));
+    volume.unlink(ROOT, b"removed").await.unwrap();
+    assert!(world.cluster.state.asked.lock().unwrap().contains(&Query::Open { ino: removed.ino() }), "or it would be freed");
+    volume.write(&removed, 0, Bytes::from_static(b"1234")).await.unwrap();
+    volume.flush(&removed).await.unwrap();
+    overwrite(&volume, earlier, 0, b"abcdef").await.unwrap();
+    volume.truncate(earlier, 5).await.unwrap();
+    assert_eq!((size(removed.ino()), size(earlier), read_all(&volume, "earlier").await), (Some(4), Some(5), b"abcde".to_vec()));
+    volume.shutdown().await.unwrap();
+
+    // A disk that takes no journal.
+    let volume = keeping(&world, WriteBackOptions::default()).await;
+    let journals = world.cache_dir().join("journals");
+    std::fs::remove_dir_all(&journals).unwrap();
+    std::fs::write(&journals, b"").unwrap();
+    assert_eq!(size(unpack(&volume, ROOT, "direct", b"1234567").await), Some(7));
+}
