@@ -5,8 +5,8 @@ use std::ffi::OsString;
 /// Names, separated by spaces, and the advice for them.
 const INSTEAD: &[(&str, &str)] = &[
     (
-        "writeback writeback-threshold-size max-stage-write upload-delay upload-hours",
-        "data is always in the bucket when close or fsync returns; for many small files write --durable close",
+        "writeback-threshold-size max-stage-write upload-delay upload-hours",
+        "--writeback uploads everything at once and in order; bound it with --writeback-size and --writeback-time",
     ),
     ("writeback-cache", "the mount collects small writes itself; leave it out, or size that buffer with --buffer-size"),
     ("get-timeout put-timeout io-retries", "calls wait until the bucket answers; to make them fail instead, write --soft 30s"),

@@ -62,4 +62,5 @@ mod unlinked;
 mod waits;
 mod warmup;
 mod workloads;
+mod writeback;
 mod xattrs;

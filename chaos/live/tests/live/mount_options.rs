@@ -187,7 +187,7 @@ fn cache_times_access_times_and_limits_take_effect() {
 
 const HOST: &str = r#"cp -a /etc etc && : >etc/fstab && mount --bind etc /etc
 nobody() { (cd files && setpriv --reuid 65534 --regid 65534 --clear-groups "$@"); }
-says 'write --durable close' farshore mount demo files --max-uploads=50 --writeback --update-fstab
+says 'bound it with --writeback-size' farshore mount demo files --max-uploads=50 --upload-delay=1h --update-fstab
 says 'write --soft' mount -f -t farshore -o io-retries=3 demo files
 says 'read-only mount cannot' farshore mount demo files -d -o ro,atime-mode=relatime
 says 'where the volume is to be mounted' farshore mount demo files -d --log files/log

@@ -1,6 +1,7 @@
 //! The arguments of `farshore mount`.
 
 use super::tuning::TuningArgs;
+use super::writeback::WriteBackArgs;
 use crate::cache::CacheArgs;
 use crate::commands::consistency::Mode;
 use crate::deployment_args::DeploymentArgs;
@@ -87,6 +88,8 @@ pub struct Args {
     /// When new files and changed attributes are durable
     #[arg(long, value_name = "WHEN", value_enum, default_value_t)]
     pub durable: When,
+    #[command(flatten)]
+    pub writeback: WriteBackArgs,
     #[command(flatten)]
     pub tuning: TuningArgs,
     #[command(flatten)]

@@ -44,8 +44,9 @@ pub(super) async fn config(world: &Deployment, name: &str, args: &Args) -> Resul
     config.bucket_wait = config.call_timeout.min(BUCKET_WAIT_MAX);
     config.background_jobs = !args.no_bgjob && token.background_jobs != Some(false);
     config.durable = match args.durable {
-        When::Call => Durable::AtCall,
-        When::Close => Durable::AtClose,
+        // Write-back delays all that `close` would.
+        When::Close if !args.writeback.writeback => Durable::AtClose,
+        When::Call | When::Close => Durable::AtCall,
     };
     let point = std::path::absolute(&args.dir_to_mount_on).unwrap_or_else(|_| args.dir_to_mount_on.clone());
     config.mount = point.display().to_string();
@@ -64,6 +65,7 @@ fn options(args: &Args) -> String {
     words.extend(args.bucket2.as_ref().map(|_| "bucket2".to_owned()));
     words.extend(args.no_bgjob.then(|| "no-bgjob".to_owned()));
     words.extend((args.durable == When::Close).then(|| "durable=close".to_owned()));
+    words.extend(args.writeback.writeback.then(|| "writeback".to_owned()));
     words.extend(args.soft.as_ref().map(|limit| format!("soft={limit}")));
     words.extend(args.subdir.as_ref().map(|path| format!("subdir={}", abridged(path))));
     words.extend(args.tuning.for_operators());

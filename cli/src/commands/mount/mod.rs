@@ -6,6 +6,7 @@ mod config;
 mod point;
 mod takeover;
 mod tuning;
+mod writeback;
 
 pub use args::Args;
 
@@ -172,10 +173,13 @@ async fn find_root(volume: &Arc<Volume>, args: &Args, is_takeover: bool) -> Resu
     let unread = |error| CliError::failed(format!("cannot read the root directory: {error}"), "see `farshore status`");
     volume.getattr(Ino::ROOT).await.map_err(unread)?;
     let mut settings = args.tuning.settings(volume, args.flags())?;
-    let Some(path) = &args.subdir else { return Ok((None, settings)) };
-    let subdir = Subdir::find(volume, path, settings.root_squash, is_takeover).await?;
-    settings.root = subdir.ino;
-    Ok((Some(subdir), settings))
+    let mut subdir: Option<Subdir> = None;
+    if let Some(path) = &args.subdir {
+        settings.root = subdir.insert(Subdir::find(volume, path, settings.root_squash, is_takeover).await?).ino;
+    }
+    // Only now, so that a directory which the mount has made for itself is committed.
+    args.writeback.apply(volume)?;
+    Ok((subdir, settings))
 }
 
 /// The options for `/etc/fstab` and for other commands. They name the world's files explicitly, because a mount at boot runs in another directory.
