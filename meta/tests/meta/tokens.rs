@@ -200,3 +200,15 @@ fn a_session_goes_over_to_a_token_with_the_same_rights_and_to_no_other() {
     }
     assert_eq!(token_of(&*h.store.read().unwrap(), BOB).unwrap(), Some(TokenId([2; 8])));
 }
+
+#[test]
+fn an_operator_may_close_the_journal_of_a_confined_client_but_not_replay_it() {
+    let of_journal = |action| Op::Journal { journal: Uuid([4; 16]), action };
+    let open = |claim, directory: &str| of_journal(JournalAction::Open { claim, adopt: true, directory: directory.to_owned() });
+    let (mut h, _, _) = world(Access::ReadWrite, true);
+    bob(&mut h, open(1, "d")).unwrap();
+    assert_eq!(h.op(open(2, "d")), Err(ErrorKind::Denied));
+    assert_eq!(h.op(open(2, "")), Ok(Reply::Journal { applied: 0 }));
+    assert_eq!(bob(&mut h, open(1, "")), Err(ErrorKind::Denied), "a confined client takes no journal of another root");
+    assert_eq!(h.op(of_journal(JournalAction::Close)), Ok(Reply::Done));
+}
