@@ -10,12 +10,15 @@
 //! independent object is (P-compositionality, Horn and Kroening 2015). [`Arena`] draws operations within such groups,
 //! [`Record`] records their results, and [`lines`] reads and writes a history as text.
 //!
+//! [`mounts`] has the histories of mounts in several regions, which are promised less, and their checker.
+//!
 //! Except for [`lines`] the crate is pure: times and random draws are arguments.
 
 mod arena;
 mod check;
 pub mod lines;
 pub mod model;
+pub mod mounts;
 mod operation;
 mod record;
 mod search;
