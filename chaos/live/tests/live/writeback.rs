@@ -12,7 +12,7 @@ fn shell(mount: &Mount, script: &str) -> String {
     let mut command = Command::new("sh");
     let output = process::run(command.args(["-ec", &format!("cd \"$0\"; {script}")]).arg(mount.path()), SOON);
     assert!(output.status.success(), "{script}: {}", output.stderr);
-    output.text()
+    String::from_utf8(output.stdout).unwrap()
 }
 
 #[test]
@@ -33,14 +33,14 @@ fn law_10_what_was_closed_is_seen_by_all_clients_and_outlives_its_mount() {
     std::thread::scope(|scope| {
         let readers = [near.path(), far.path()].map(|root| {
             let file = root.join("b/link");
-            scope.spawn(move || process::run(Command::new("cat").arg(file), SOON).text())
+            scope.spawn(move || process::run(Command::new("cat").arg(file), SOON).stdout)
         });
         wait_for("the backlog to be listed", SOON, || {
             let lag = world.lag();
             lag["journals"].as_array()?.iter().any(|it| it["mount"] == point.to_str().unwrap() && it["bytes"] != 0).then_some(())
         });
         world.resume(&bucket);
-        assert_eq!(readers.map(|reader| reader.join().unwrap()), ["one\n", "one\n"]);
+        assert_eq!(readers.map(|reader| reader.join().unwrap()), [b"one\n".to_vec(), b"one\n".to_vec()]);
     });
 
     // The mount avoids the root after its recall, so the directory is made while the bucket answers.

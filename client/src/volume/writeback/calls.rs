@@ -172,9 +172,11 @@ impl Volume {
     /// The parent of a directory that the journal has made. Otherwise waits until the cluster knows the parent.
     pub(in crate::volume) async fn leased_parent(&self, ino: Ino) -> Result<Option<Ino>, FsError> {
         let Some(writeback) = self.writeback() else { return Ok(None) };
-        match writeback.look(ino, |state| state.parent(ino)).await? {
-            Some(None) => writeback.commit_of(ino).await.map(|()| None),
-            found => Ok(found.flatten()),
+        match writeback.look(ino, |state| (state.parent(ino), state.attr(ino))).await? {
+            // No change that is kept back gives a directory another parent.
+            Some((parent, Some(Attr { kind: NodeKind::Directory, .. }))) => Ok(parent),
+            Some(_) => writeback.commit_of(ino).await.map(|()| None),
+            None => Ok(None),
         }
     }
 
