@@ -4,6 +4,7 @@
 
 use crate::dice::Dice;
 use crate::plant::{self, Fault};
+use crate::trace::now_us;
 use farshore_meta::kv::{KvRead, Memory, Space, StorageError, Store};
 use farshore_primary::raft::MemoryLog;
 use farshore_primary::raft::log::{Flushed, LogFailure, RaftLog, Record};
@@ -15,7 +16,7 @@ use farshore_types::RaftIndex;
 use openraft::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 /// The duration of an ordinary flush and of a slow one, in microseconds.
@@ -32,11 +33,13 @@ pub struct SimDisk {
     dice: Arc<Dice>,
     /// The next flush and every later one fails; a failed flush is never retried (law 24).
     failing: Arc<AtomicBool>,
+    /// Unless it is 0, a flush ends only at a multiple of so many microseconds.
+    period_us: Arc<AtomicU64>,
 }
 
 impl SimDisk {
     pub fn new(dice: Arc<Dice>) -> Self {
-        SimDisk { log: MemoryLog::delayed(), dice, failing: Arc::default() }
+        SimDisk { log: MemoryLog::delayed(), dice, failing: Arc::default(), period_us: Arc::default() }
     }
 
     /// The disk after a kill. It has a log of its own, so that tasks of the dead process cannot change it.
@@ -47,12 +50,17 @@ impl SimDisk {
             let purged: LogId = postcard::from_bytes(&bytes).map_err(|error| LogFailure(error.to_string()))?;
             log.purge(stored(purged.index))?;
         }
-        Ok(SimDisk { log, dice: self.dice.clone(), failing: Arc::default() })
+        Ok(SimDisk { log, dice: self.dice.clone(), failing: Arc::default(), period_us: Arc::default() })
     }
 
     /// Makes every further flush fail.
     pub fn break_flushes(&self) {
         self.failing.store(true, Ordering::Relaxed);
+    }
+
+    /// Makes the disk so slow that it flushes only once in each period; 0 ends that.
+    pub fn flush_every(&self, period_us: u64) {
+        self.period_us.store(period_us, Ordering::Relaxed);
     }
 
     /// Fails like an append whose flush fails. Called by operations that must be durable when they return.
@@ -90,7 +98,9 @@ impl RaftLog for SimDisk {
     fn append(&self, records: Vec<Record>, done: Flushed) {
         self.log.append(records, done);
         let (low, high) = if self.dice.chance(SLOW_PERMILLE) { SLOW_FLUSH_US } else { FLUSH_US };
-        let (log, delay) = (self.log.clone(), Duration::from_micros(self.dice.between(low, high)));
+        let period_us = self.period_us.load(Ordering::Relaxed);
+        let rest_us = now_us().checked_rem(period_us).map_or(0, |passed| period_us - passed);
+        let (log, delay) = (self.log.clone(), Duration::from_micros(self.dice.between(low, high).max(rest_us)));
         let failing = self.failing.clone();
         drop(SimRuntime::spawn(async move {
             SimRuntime::sleep(delay).await;

@@ -76,7 +76,7 @@ impl Faults {
             self.later(Mend::Join);
         }
         if dice.chance(isolations) {
-            let at = dice.below(nodes::names().len() as u64) as usize;
+            let at = dice.below(nodes::names(&[US, EU]).len() as u64) as usize;
             if !self.is_under_way(Mend::Reconnect(at)) {
                 self.common.trace.say(format!("{} is isolated", self.common.net.name(at)));
                 self.common.net.isolate(at, true);
@@ -253,7 +253,7 @@ impl Faults {
     /// The mirror must then take a snapshot.
     fn purge(&self) {
         let common = &self.common;
-        let at = common.dice.below(nodes::names().len() as u64) as usize;
+        let at = common.dice.below(nodes::names(&[US, EU]).len() as u64) as usize;
         let Some(life) = common.net.life(at) else { return };
         common.trace.say(format!("{} takes checkpoints and purges its log", common.net.name(at)));
         let pause = Duration::from_micros(common.dice.between(50_000, 2_000_000));

@@ -2,6 +2,7 @@
 //! ledger, changelog feed, tail) with a virtual clock and simulated disks, network, buckets, writers, callers and workers.
 //!
 //! Callers record a history, which must be linearizable (`chaos/history`).
+//! [`regions`] has worlds of their own, with mounts in three regions.
 //!
 //! [`run`] runs the world of a seed. It first injects faults and checks all [`invariants`] after each step, and then ends
 //! all faults and waits until the world converges. The same seed produces the same world and a byte-equal trace. With the
@@ -24,6 +25,7 @@ mod nodes;
 mod oracle;
 mod panics;
 pub mod plant;
+pub mod regions;
 mod rewind;
 mod scenario;
 pub mod spec;

@@ -2,6 +2,8 @@
 //! partitions. A killed node neither receives nor sends. A cut link delays messages for a while and then breaks the stream,
 //! as TCP does.
 
+mod lines;
+
 use crate::dice::Dice;
 use crate::plant::{self, Fault};
 use crate::trace::Trace;
@@ -86,6 +88,7 @@ pub struct Net {
     flip_permille: AtomicU64,
     /// Bytes a second that a stream between regions may carry; 0 means any number.
     line_rate: AtomicU64,
+    pub lines: lines::Lines,
 }
 
 fn pair(a: ClusterId, b: ClusterId) -> (ClusterId, ClusterId) {
@@ -110,6 +113,7 @@ impl Net {
             loss_permille: AtomicU64::new(0),
             flip_permille: AtomicU64::new(0),
             line_rate: AtomicU64::new(0),
+            lines: lines::Lines::default(),
         })
     }
 
@@ -123,6 +127,12 @@ impl Net {
 
     pub fn cluster(&self, at: usize) -> ClusterId {
         self.places.locked()[at].cluster
+    }
+
+    /// All clusters, in order.
+    pub fn clusters(&self) -> Vec<ClusterId> {
+        let clusters: BTreeSet<ClusterId> = self.places.locked().iter().map(|place| place.cluster).collect();
+        clusters.into_iter().collect()
     }
 
     /// The positions of a cluster's nodes, in order.
@@ -216,6 +226,7 @@ impl Net {
     /// Ends all network faults.
     pub fn heal(&self) {
         self.cut.locked().clear();
+        self.lines.heal();
         self.places.locked().iter_mut().for_each(|place| (place.isolated, place.alone, place.paused) = (false, false, false));
         self.set_loss(0);
         self.set_flips(0);
@@ -235,7 +246,7 @@ impl Net {
     pub fn is_open(&self, a: End, b: End) -> bool {
         if let (End::Node(a), End::Node(b)) = (a, b) {
             let places = self.places.locked();
-            if places[a].alone || places[b].alone {
+            if places[a].alone || places[b].alone || self.lines.is_cut((a, places[a].cluster), (b, places[b].cluster)) {
                 return false;
             }
         }
@@ -248,13 +259,20 @@ impl Net {
         permille > 0 && self.dice.chance(permille)
     }
 
-    async fn travel(&self, a: End, b: End) {
+    /// Draws the time that a message takes, in microseconds.
+    fn travel_us(&self, a: End, b: End) -> u64 {
         let (low, high) = if self.dice.chance(SLOW_PERMILLE) { SLOW_US } else { NEAR_US };
         let mut us = self.dice.between(low, high);
         if self.side(a).0 != self.side(b).0 {
             us += self.dice.between(OCEAN_US.0, OCEAN_US.1);
+        } else if let (End::Node(at), End::Node(_)) = (a, b) {
+            us += self.lines.slow_us(self.cluster(at));
         }
-        SimRuntime::sleep(Duration::from_micros(us)).await;
+        us
+    }
+
+    async fn travel(&self, a: End, b: End) {
+        SimRuntime::sleep(Duration::from_micros(self.travel_us(a, b))).await;
     }
 
     /// Waits until a message has arrived. Never completes if it is lost, or if its sender has died.
@@ -302,6 +320,7 @@ impl Net {
         lives: Vec<Arc<Life>>,
         input: mpsc::Receiver<T>,
     ) -> mpsc::Receiver<T> {
+        let input = if self.lines.is_pipelined() { self.delayed(from, to, input) } else { input };
         let (output, receiver) = mpsc::channel(FRAMES);
         let net = self.clone();
         drop(SimRuntime::spawn(async move { net.pump(from, to, &lives, input, output).await }));
@@ -330,7 +349,9 @@ impl Net {
             if !self.pass(from, to, &frame).await {
                 return;
             }
-            self.travel(from, to).await;
+            if !self.lines.is_pipelined() {
+                self.travel(from, to).await;
+            }
             self.until_awake(from, to).await;
             let mut patience = PATIENCE / 2 + self.dice.below(PATIENCE);
             while !self.is_open(from, to) && patience > 0 && !dead() {

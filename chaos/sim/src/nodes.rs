@@ -26,6 +26,8 @@ use std::time::Duration;
 /// The clusters of every world: the primary, and its mirror.
 pub const US: ClusterId = ClusterId(0);
 pub const EU: ClusterId = ClusterId(1);
+/// A second mirror, which only the worlds of [`crate::regions`] have.
+pub const AP: ClusterId = ClusterId(2);
 /// The number of nodes in a cluster.
 const NODES: u64 = 3;
 /// A session may end after this time without a message.
@@ -37,12 +39,15 @@ const ELECTION: (Duration, Duration) = (Duration::from_millis(500), Duration::fr
 const ATTEMPTS: usize = 400;
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Name and cluster of every node.
-pub fn names() -> Vec<(String, ClusterId)> {
-    [(US, "us"), (EU, "eu")]
-        .into_iter()
-        .flat_map(|(cluster, region)| (1..=NODES).map(move |id| (format!("{region}-{id}"), cluster)))
-        .collect()
+/// The name of a cluster's region.
+pub fn region_of(cluster: ClusterId) -> &'static str {
+    ["us", "eu", "ap"][usize::from(cluster.0)]
+}
+
+/// Name and cluster of every node of these clusters.
+pub fn names(clusters: &[ClusterId]) -> Vec<(String, ClusterId)> {
+    let nodes = |&cluster: &ClusterId| (1..=NODES).map(move |id| (format!("{}-{id}", region_of(cluster)), cluster));
+    clusters.iter().flat_map(nodes).collect()
 }
 
 /// An empty disk for each node.
@@ -56,20 +61,20 @@ pub fn storages(net: &Net) -> Vec<NodeStorage> {
         checkpoints: Arc::new(Checkpoints::in_memory()),
         looked: Default::default(),
     };
-    names().into_iter().map(storage).collect()
+    names(&net.clusters()).into_iter().map(storage).collect()
 }
 
 /// The founding members of a cluster.
 pub fn founders(cluster: ClusterId) -> Vec<NewMember> {
-    let of_cluster = names().into_iter().filter(|(_, other)| *other == cluster).enumerate();
+    let of_cluster = names(&[cluster]).into_iter().enumerate();
     of_cluster.map(|(id, (name, _))| NewMember { id: id as u64 + 1, address: name.clone(), name }).collect()
 }
 
-fn config(at: usize, full_sync_every_us: u64, machine: u32) -> NodeConfig {
-    let (name, cluster) = names()[at].clone();
+fn config(net: &Net, at: usize, full_sync_every_us: u64, machine: u32) -> NodeConfig {
+    let (name, cluster) = (net.name(at), net.cluster(at));
     let id = founders(cluster).iter().find(|member| member.name == name).map_or(NodeId(0), |member| NodeId(member.id));
     NodeConfig {
-        region: if cluster == US { "us".to_owned() } else { "eu".to_owned() },
+        region: region_of(cluster).to_owned(),
         name,
         volume: VOLUME.to_owned(),
         cluster,
@@ -96,7 +101,7 @@ pub async fn start(common: &Arc<Common>, at: usize, full_sync_every_us: u64) -> 
     let net = common.net.clone();
     let dead = Arc::new(AtomicBool::new(false));
     let parts = NodeParts {
-        config: config(at, full_sync_every_us, common.machine(at)),
+        config: config(&net, at, full_sync_every_us, common.machine(at)),
         store: SharedStore::new(store),
         log: Arc::new(disk),
         checkpoints,
@@ -107,10 +112,11 @@ pub async fn start(common: &Arc<Common>, at: usize, full_sync_every_us: u64) -> 
     let node = node.map_err(|error| format!("{} does not start: {error}", net.name(at)))?;
     let life = Life::new(node.clone(), dead.clone());
     let own = Arc::new(OnceLock::from(life.clone()));
-    let others = names().into_iter().filter(|(_, cluster)| *cluster != net.cluster(at)).map(|(name, _)| name).collect();
-    let other = if net.cluster(at) == US { EU } else { US };
+    let addresses = |cluster| founders(cluster).into_iter().map(|member| member.address).collect::<Vec<String>>();
+    let others = net.clusters().into_iter().filter(|cluster| *cluster != net.cluster(at));
+    let others = others.map(|cluster| (cluster, addresses(cluster))).collect();
     let upstream = Arc::new(SimUpstream { net: net.clone(), from: at, dead, own });
-    farshore_mirror::spawn(&node, upstream, MirrorConfig { others: vec![(other, others)], witness: None });
+    farshore_mirror::spawn(&node, upstream, MirrorConfig { others, witness: None });
     net.set_life(at, Some(life));
     common.trace.say(format!("{} starts", net.name(at)));
     Ok(())

@@ -1,7 +1,11 @@
 //! Planted faults. Tests plant one at a time, to show that the simulator finds it. Builds without debug assertions have none of those in
 //! the product's own crates.
 
-/// A broken law, planted in the ledger, in apply, or in the simulator's own wiring.
+pub use farshore_client::streams::Fault as StreamFault;
+pub use farshore_client::writeback::Fault as WriteBackFault;
+pub use farshore_primary::plant::{PromiseFault, PurgeFault};
+
+/// A broken law, planted in the ledger, in apply, in a mount's streams, or in the simulator's own wiring.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     /// data_synced is the smallest pending block's add index minus one (13).
@@ -28,6 +32,18 @@ pub enum Fault {
     FlippedBitsBelieved,
     /// A worker's evidence does not match the object in the bucket (16).
     FalseEvidence,
+    /// A broken rule of a mount's two streams (9, 29).
+    Streams(StreamFault),
+    /// A broken rule of marks and promises (34).
+    Promises(PromiseFault),
+    /// A broken rule of the purge, by which a file ends while it is open at a mirror.
+    Purge(PurgeFault),
+    /// The lease before a deletion counts from the drop, not from the last floor that has passed it (14).
+    LeaseFromDrop,
+    /// A broken rule of a journal's order or leases (10).
+    WriteBack(WriteBackFault),
+    /// An operation that a write-back mount sends directly does not wait for the changes that are kept back (10).
+    JournalOvertaken,
 }
 
 impl Fault {
@@ -40,6 +56,7 @@ impl Fault {
             Fault::DeleteAtAck => Some(Plant::DeleteAtAck),
             Fault::JudgeOutsideApply => Some(Plant::JudgeOutsideApply),
             Fault::RewindWithoutReowing => Some(Plant::RewindWithoutReowing),
+            Fault::LeaseFromDrop => Some(Plant::LeaseFromDrop),
             _ => None,
         }
     }
@@ -55,9 +72,16 @@ pub fn set(fault: Option<Fault>) {
     farshore_syncer::plant::set(fault.and_then(Fault::of_syncer));
     farshore_primary::plant::set_reads_unproven(fault == Some(Fault::StaleRead));
     farshore_primary::plant::set_reply_table_ignored(fault == Some(Fault::ReplyTableIgnored));
+    farshore_primary::plant::set_promise_fault(if let Some(Fault::Promises(fault)) = fault { Some(fault) } else { None });
+    farshore_primary::plant::set_purge_fault(if let Some(Fault::Purge(fault)) = fault { Some(fault) } else { None });
+}
+
+/// The fault that is planted on this thread.
+pub(crate) fn planted() -> Option<Fault> {
+    PLANTED.with(|cell| cell.get())
 }
 
 /// Whether this fault is planted on this thread.
 pub fn is(fault: Fault) -> bool {
-    PLANTED.with(|cell| cell.get()) == Some(fault)
+    planted() == Some(fault)
 }

@@ -33,7 +33,7 @@ const RAISED_LOOKS: u64 = 60;
 /// The number of workers in a region.
 const WORKERS: u64 = 2;
 /// The number of trace lines in the message of a failure.
-const LAST_LINES: usize = 40;
+pub(crate) const LAST_LINES: usize = 40;
 
 /// The results of a world in which all invariants held.
 #[derive(Debug)]
@@ -76,27 +76,37 @@ pub fn run(seed: u64, scenario: &Scenario) -> Result<Report, Box<Failure>> {
 
 /// Runs the world of a seed. With `record`, the report includes the runtime's trace.
 pub fn run_recorded(seed: u64, scenario: &Scenario, record: bool) -> Result<Report, Box<Failure>> {
-    panics::watch();
     let trace = Arc::new(Trace::default());
-    let mut runtime = SimRuntime::with_seed(seed);
-    runtime.record_trace(record);
-    let world = std::panic::AssertUnwindSafe(|| runtime.block_on(live(seed, scenario, trace.clone())));
-    // A panic here comes from the runtime: a deadlock, or a task that never lets virtual time advance.
-    let lived = std::panic::catch_unwind(world).unwrap_or_else(|_| Err(panics::take().join("; ")));
-    let schedule = runtime.take_trace();
-    drop(runtime);
-    panics::unwatch();
-    let what = trace.verdict().map_or(lived, Err);
+    let (what, schedule) = simulate(seed, record, &trace, live(seed, scenario, trace.clone()));
     match what {
         Ok((entries, checked)) => Ok(Report { trace: trace.lines(), schedule, entries, checked }),
         Err(what) => Err(Box::new(Failure { seed, scenario: scenario.name, what, trace: trace.lines() })),
     }
 }
 
-fn volume() -> VolumeRecord {
-    let region = |cluster: ClusterId, name: &str| RegionRecord {
+/// Runs a world on a new runtime. Returns its result or its first violation, and with `record` the runtime's trace.
+pub(crate) fn simulate<T: Send>(
+    seed: u64,
+    record: bool,
+    trace: &Trace,
+    world: impl Future<Output = Result<T, String>>,
+) -> (Result<T, String>, Vec<String>) {
+    panics::watch();
+    let mut runtime = SimRuntime::with_seed(seed);
+    runtime.record_trace(record);
+    let world = std::panic::AssertUnwindSafe(|| runtime.block_on(world));
+    // A panic here comes from the runtime: a deadlock, or a task that never lets virtual time advance.
+    let lived = std::panic::catch_unwind(world).unwrap_or_else(|_| Err(panics::take().join("; ")));
+    let schedule = runtime.take_trace();
+    drop(runtime);
+    panics::unwatch();
+    (trace.verdict().map_or(lived, Err), schedule)
+}
+
+fn volume(clusters: &[ClusterId]) -> VolumeRecord {
+    let region = |&cluster: &ClusterId| RegionRecord {
         incarnation: Incarnation(1),
-        ..RegionRecord::first(RegionId(cluster.0), name, Some(cluster), Uuid([cluster.0; 16]))
+        ..RegionRecord::first(RegionId(cluster.0), nodes::region_of(cluster), Some(cluster), Uuid([cluster.0; 16]))
     };
     VolumeRecord {
         name: VOLUME.to_owned(),
@@ -107,17 +117,34 @@ fn volume() -> VolumeRecord {
         encrypted: false,
         trash_days: 0,
         revision: 0,
-        regions: vec![region(US, "us"), region(EU, "eu")],
+        regions: clusters.iter().map(region).collect(),
     }
+}
+
+/// Starts all nodes, and formats the volume with [`US`] as its primary and the other clusters as its mirrors.
+pub(crate) async fn found(common: &Arc<Common>, full_sync_every_us: u64) -> Result<(), String> {
+    let clusters = common.net.clusters();
+    for at in 0..nodes::names(&clusters).len() {
+        nodes::start(common, at, full_sync_every_us).await?;
+    }
+    for &cluster in &clusters {
+        nodes::ask(common, cluster, AdminCall::Initialize { members: nodes::founders(cluster) }).await?;
+    }
+    nodes::ask(common, US, AdminCall::Format { volume: volume(&clusters) }).await?;
+    for &mirror in clusters.iter().filter(|cluster| **cluster != US) {
+        nodes::ask(common, mirror, AdminCall::Follow { volume: volume(&clusters) }).await?;
+        nodes::ask(common, US, AdminCall::RosterAdd { cluster: mirror.0 }).await?;
+    }
+    Ok(())
 }
 
 async fn live(seed: u64, scenario: &Scenario, trace: Arc<Trace>) -> Result<(u64, Checked), String> {
     let dice = Arc::new(Dice::new(seed));
-    let net = Net::new(dice.clone(), trace.clone(), nodes::names());
+    let net = Net::new(dice.clone(), trace.clone(), nodes::names(&[US, EU]));
     let buckets = Arc::new(Buckets::default());
     let oracle = Oracle::new(US, buckets.clone(), trace, nodes::storages(&net), !scenario.judged);
     let common = Common::new(net, buckets, oracle);
-    let older = scenario.older.then(|| dice.below(nodes::names().len() as u64) as usize);
+    let older = scenario.older.then(|| dice.below(nodes::names(&[US, EU]).len() as u64) as usize);
     common.set_older(older);
     begin(&common, scenario).await?;
     let mut faults = Faults::new(common.clone(), scenario.clone());
@@ -145,7 +172,7 @@ async fn live(seed: u64, scenario: &Scenario, trace: Arc<Trace>) -> Result<(u64,
 }
 
 /// Checks all invariants. A violation ends the world.
-fn look(common: &Common) -> Result<(), String> {
+pub(crate) fn look(common: &Common) -> Result<(), String> {
     common.oracle.look(common.reports.take_answers());
     if let Some(panicked) = panics::take().into_iter().next() {
         return Err(format!("a task panicked: {panicked}"));
@@ -154,15 +181,7 @@ fn look(common: &Common) -> Result<(), String> {
 }
 
 async fn begin(common: &Arc<Common>, scenario: &Scenario) -> Result<(), String> {
-    for at in 0..nodes::names().len() {
-        nodes::start(common, at, scenario.full_sync_every_us).await?;
-    }
-    for cluster in [US, EU] {
-        nodes::ask(common, cluster, AdminCall::Initialize { members: nodes::founders(cluster) }).await?;
-    }
-    nodes::ask(common, US, AdminCall::Format { volume: volume() }).await?;
-    nodes::ask(common, EU, AdminCall::Follow { volume: volume() }).await?;
-    nodes::ask(common, US, AdminCall::RosterAdd { cluster: EU.0 }).await?;
+    found(common, scenario.full_sync_every_us).await?;
     for region in [US, EU] {
         for number in 1..=WORKERS {
             drop(SimRuntime::spawn(worker::run(common.clone(), region, format!("worker-{region}-{number}"))));

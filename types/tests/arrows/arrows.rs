@@ -68,6 +68,7 @@ const TABLE: &[(&str, &[&str])] = &[
         "farshore-sim",
         &[
             "farshore-sim-node",
+            "farshore-client",
             "farshore-mirror",
             "farshore-primary",
             "farshore-syncer",

@@ -2,12 +2,14 @@
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "these are tests")]
 
+mod broken_rules;
 mod cut_off;
 mod determinism;
 mod handovers;
 mod linear;
 mod mixed;
 mod plants;
+mod regions;
 mod rotting;
 mod spec;
 mod upgrade;

@@ -1,0 +1,127 @@
+//! Streams that carry many frames at a time, and faults between nodes that leave the clients' connections alone.
+//!
+//! An ordinary stream of the simulator carries one frame at a time, which makes 50 frames a second between two regions. Marks, promises and
+//! positions need more.
+
+use super::{End, FRAMES, LOOK, Net, pair};
+use crate::trace::now_us;
+use farshore_types::{ClusterId, Locked};
+use openraft::AsyncRuntime;
+use openraft_rt_sim::SimRuntime;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::sync::mpsc;
+
+#[derive(Default)]
+struct Faults {
+    /// Pairs of clusters whose nodes do not reach each other.
+    separated: BTreeSet<(ClusterId, ClusterId)>,
+    /// The positions of nodes that reach everybody except their own cluster.
+    deposed: BTreeSet<usize>,
+    /// The extra delay of the streams from other clusters to a cluster, in microseconds.
+    lag_us: BTreeMap<ClusterId, u64>,
+    /// The extra delay of the messages within a cluster, in microseconds.
+    slow_us: BTreeMap<ClusterId, u64>,
+}
+
+#[derive(Default)]
+pub struct Lines {
+    is_pipelined: AtomicBool,
+    faults: Mutex<Faults>,
+}
+
+impl Lines {
+    /// Lets each stream carry many frames at a time. To be called before the first stream is opened.
+    pub fn pipeline(&self) {
+        self.is_pipelined.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_pipelined(&self) -> bool {
+        self.is_pipelined.load(Ordering::Relaxed)
+    }
+
+    /// Cuts the nodes of two clusters apart. Clients still reach both.
+    pub fn separate(&self, a: ClusterId, b: ClusterId) {
+        self.faults.locked().separated.insert(pair(a, b));
+    }
+
+    /// Cuts a node off from the other nodes of its cluster only. A leader keeps its clients, and its streams with other clusters.
+    pub fn depose(&self, at: usize) {
+        self.faults.locked().deposed.insert(at);
+    }
+
+    /// Delays the changelog on its way to a cluster.
+    pub fn delay(&self, cluster: ClusterId, lag_us: u64) {
+        self.faults.locked().lag_us.insert(cluster, lag_us);
+    }
+
+    /// Delays the messages between the nodes of a cluster.
+    pub fn slow_down(&self, cluster: ClusterId, slow_us: u64) {
+        self.faults.locked().slow_us.insert(cluster, slow_us);
+    }
+
+    pub(super) fn slow_us(&self, cluster: ClusterId) -> u64 {
+        self.faults.locked().slow_us.get(&cluster).copied().unwrap_or(0)
+    }
+
+    pub(super) fn heal(&self) {
+        *self.faults.locked() = Faults::default();
+    }
+
+    /// Whether one of these faults lies between two nodes, each given by its position and its cluster.
+    pub(super) fn is_cut(&self, (a, of_a): (usize, ClusterId), (b, of_b): (usize, ClusterId)) -> bool {
+        let faults = self.faults.locked();
+        if of_a == of_b {
+            faults.deposed.contains(&a) || faults.deposed.contains(&b)
+        } else {
+            faults.separated.contains(&pair(of_a, of_b))
+        }
+    }
+}
+
+impl Net {
+    fn lag_us(&self, from: End, to: End) -> u64 {
+        let (End::Node(_), End::Node(to)) = (from, to) else { return 0 };
+        let cluster = self.cluster(to);
+        self.lines.faults.locked().lag_us.get(&cluster).copied().unwrap_or(0)
+    }
+
+    /// Passes each frame on when it has travelled, in order. A frame does not wait for the one before it to set out.
+    pub(super) fn delayed<T: Send + 'static>(
+        self: &Arc<Self>,
+        from: End,
+        to: End,
+        input: mpsc::Receiver<T>,
+    ) -> mpsc::Receiver<T> {
+        let (output, receiver) = mpsc::channel(FRAMES);
+        drop(SimRuntime::spawn(self.clone().fly(from, to, input, output)));
+        receiver
+    }
+
+    async fn fly<T>(self: Arc<Self>, from: End, to: End, mut input: mpsc::Receiver<T>, output: mpsc::Sender<T>) {
+        let (mut flying, mut is_open) = (VecDeque::<(u64, T)>::new(), true);
+        while is_open || !flying.is_empty() {
+            // The lag is added here, so that it ends at once for the frames that are under way.
+            let rest_us = flying.front().map(|(arrives_us, _)| (arrives_us + self.lag_us(from, to)).saturating_sub(now_us()));
+            if let Some((_, frame)) = flying.pop_front_if(|_| rest_us == Some(0)) {
+                if output.send(frame).await.is_err() {
+                    return;
+                }
+                continue;
+            }
+            let wait = rest_us.map_or(LOOK, |rest_us| Duration::from_micros(rest_us).min(LOOK));
+            let has_room = is_open && flying.len() < FRAMES;
+            tokio::select! {
+                biased;
+                () = output.closed() => return,
+                frame = input.recv(), if has_room => match frame {
+                    Some(frame) => flying.push_back((now_us() + self.travel_us(from, to), frame)),
+                    None => is_open = false,
+                },
+                () = SimRuntime::sleep(wait), if rest_us.is_some() => {}
+            }
+        }
+    }
+}
