@@ -51,7 +51,8 @@ pub fn listed(world: &World) -> Vec<Value> {
     sessions.as_array().unwrap().iter().flat_map(|session| session["locks"].as_array().cloned().unwrap_or_default()).collect()
 }
 
-fn wait_for_waiters(world: &World, count: usize) {
+/// Waits until so many requests wait for a lock.
+pub fn wait_for_waiters(world: &World, count: usize) {
     let waiters = || listed(world).iter().filter(|lock| !lock["waiting"].is_null()).count();
     wait_for(&format!("{count} requests to wait"), SOON, || (waiters() == count).then_some(()));
 }

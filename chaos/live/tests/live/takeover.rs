@@ -1,15 +1,16 @@
 //! A new process takes a mount over while programs use it, and no call fails.
 
+use crate::locks::{run, wait_for_waiters};
+use crate::space::give_name;
 use farshore_live::world::{MIRROR, PRIMARY};
 use farshore_live::{Mount, MountSpec, Shell, World, WorldOptions, fuse, wait_for};
 use serde_json::Value;
-use std::ffi::{CString, OsString};
+use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::os::fd::AsRawFd;
 use std::os::linux::net::SocketAddrExt;
-use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::os::unix::net::{SocketAddr, UnixStream};
 use std::path::Path;
@@ -23,13 +24,6 @@ const RECORD: usize = 3001;
 /// So many long names take more than one call of getdents(2).
 const NAMES: usize = 150;
 
-/// Runs a command that must succeed, and returns what it printed.
-fn run(shell: &mut Shell, command: &str) -> String {
-    let said = shell.run(command, SOON).unwrap();
-    assert_eq!(said.code, 0, "{command}: {said:?}");
-    said.lines.join("\n")
-}
-
 fn open(path: &Path) -> File {
     File::options().read(true).write(true).create(true).truncate(false).open(path).unwrap()
 }
@@ -38,15 +32,6 @@ fn content(file: &File) -> String {
     let mut bytes = vec![0; file.metadata().unwrap().len() as usize];
     file.read_exact_at(&mut bytes, 0).unwrap();
     String::from_utf8(bytes).unwrap()
-}
-
-/// Waits until so many requests wait for a lock of flock(2).
-fn wait_for_waiters(world: &World, count: usize) {
-    wait_for(&format!("{count} requests to wait"), SOON, || {
-        let sessions = world.cli(&["session", "list", "--json"]).done().json();
-        let locks = sessions.as_array().unwrap().iter().filter_map(|session| session["locks"].as_array()).flatten();
-        (locks.filter(|lock| !lock["waiting"].is_null()).count() == count).then_some(())
-    });
 }
 
 /// Expects that a takeover with these options is refused, and that the message has this text.
@@ -161,14 +146,6 @@ fn begin_takeover(mount: &Mount) -> (UnixStream, Value) {
     (socket, state)
 }
 
-fn link(file: &File, path: &Path) {
-    let from = CString::new(format!("/proc/self/fd/{}", file.as_raw_fd())).unwrap();
-    let to = CString::new(path.as_os_str().as_bytes()).unwrap();
-    // SAFETY: both strings live until the call returns.
-    let done = unsafe { libc::linkat(libc::AT_FDCWD, from.as_ptr(), libc::AT_FDCWD, to.as_ptr(), libc::AT_SYMLINK_FOLLOW) };
-    assert_eq!(done, 0, "{}", std::io::Error::last_os_error());
-}
-
 /// Takes the mount over three times under load. Before each, another new process dies during the pause.
 fn take_over_under_load(world: &World, (a, spec): (&mut Mount, MountSpec<'_>), b: &Mount) {
     let (load, point) = (Load::default(), a.path().to_owned());
@@ -236,7 +213,7 @@ fn programs_keep_their_files_locks_and_places_through_takeovers_and_failed_ones(
     assert_eq!(listing.collect::<Vec<_>>(), names[1..], "a listing goes on after the same name");
     assert_eq!(run(&mut homeless, "stat --cached=never -c %h ."), "0");
     [&unlinked, &unnamed].into_iter().for_each(|file| file.write_all_at(b" and after", 6).unwrap());
-    link(&unnamed, &a.join("named"));
+    give_name(&unnamed, &a.join("named"));
     assert_eq!([content(&unlinked), fs::read_to_string(b.join("named")).unwrap()], ["before and after"; 2]);
     run(&mut second, "touch idle/file");
     run(&mut first, "kill -9 $killed; wait $killed; true");
