@@ -1,14 +1,12 @@
 //! The one error of the command line, and the one place that prints errors.
 
 use crate::output::note;
-use farshore_control::ErrorKind;
+use farshore_control::exit::exit_code;
 use farshore_types::name::printable;
 use std::fmt;
 
-/// Exit codes that scripts rely on.
-pub const EXIT_DONE: u8 = 0;
-pub const EXIT_FAILED: u8 = 1;
-pub const EXIT_USAGE: u8 = 2;
+pub use farshore_control::exit::{EXIT_DONE, EXIT_FAILED, EXIT_USAGE};
+
 /// A region is late (`--check`), or `wait` has timed out.
 pub const EXIT_LATE: u8 = 3;
 /// The state of a region is unknown (`--check`, `info` and `locate`).
@@ -71,7 +69,7 @@ impl fmt::Display for CliError {
 impl<E: Into<farshore_control::Error>> From<E> for CliError {
     fn from(error: E) -> CliError {
         let farshore_control::Error { kind, what, fix } = error.into();
-        CliError { exit: if kind == ErrorKind::Invalid { EXIT_USAGE } else { EXIT_FAILED }, what, mend: fix }
+        CliError { exit: exit_code(kind), what, mend: fix }
     }
 }
 

@@ -21,6 +21,8 @@ pub mod doctor;
 #[doc(hidden)]
 pub mod drafts;
 mod error;
+#[doc(hidden)]
+pub mod exit;
 #[cfg(test)]
 mod fake_nodes;
 pub mod handover;

@@ -3,18 +3,14 @@
 use super::jobs::Output;
 use super::{Action, Handover, NewTarget, USER};
 use farshore_control::doctor::Preflight;
+use farshore_control::exit::{EXIT_DONE, exit_code};
 use farshore_control::handover::{At, FailbackOptions, FailoverOptions, SwitchoverOptions};
 use farshore_control::progress::Event;
 use farshore_control::regions::{BucketOptions, RegionEdit, RegionRequest};
 use farshore_control::replication::{Steering, Terms};
-use farshore_control::{Context, Error, ErrorKind, Location};
+use farshore_control::{Context, Error, Location};
 use farshore_types::name::printable;
 use std::path::PathBuf;
-
-/// The exit codes of the command line, which a job reports.
-const EXIT_DONE: i32 = 0;
-const EXIT_FAILED: i32 = 1;
-const EXIT_USAGE: i32 = 2;
 
 pub(crate) struct Operations {
     /// It is read again for each action, so that the action sees the present topology and token.
@@ -44,11 +40,11 @@ impl Operations {
         match request.perform(action).await {
             Ok(outcome) => {
                 write(&output, &outcome);
-                EXIT_DONE
+                i32::from(EXIT_DONE)
             }
             Err(error) => {
                 write(&output, &format!("error: {error}"));
-                if error.kind == ErrorKind::Invalid { EXIT_USAGE } else { EXIT_FAILED }
+                i32::from(exit_code(error.kind))
             }
         }
     }
