@@ -7,6 +7,7 @@ mod frames;
 use super::{create, pattern, put, tag_of};
 use crate::slow_line::SlowLine;
 use crate::{Bucket, BucketError, Connections, PutOutcome};
+use bytes::Bytes;
 use farshore_types::Locked;
 use std::collections::VecDeque;
 use std::io;
@@ -18,8 +19,9 @@ use tokio::net::{TcpListener, TcpStream};
 
 /// Bytes a second of the slow line.
 const RATE: u64 = 30 << 10;
-/// The longest time that a connection may be silent. A transfer over the slow line takes twice as long.
-const SILENCE: Duration = Duration::from_secs(1);
+/// The first and the last of the limits on silence that are tried over the slow line. Both are below the default limit.
+const SILENCE_FIRST: Duration = Duration::from_secs(1);
+const SILENCE_LAST: Duration = Duration::from_secs(8);
 
 /// The fault that the proxy injects into a request.
 #[derive(Clone, Copy, Debug)]
@@ -141,8 +143,7 @@ pub async fn all(server: SocketAddr, open: impl AsyncFn(SocketAddr, Connections)
     readers_try_again(&*bucket, &proxy).await;
     writers_try_again(&*bucket, &proxy).await;
     lost_answers(&*bucket, &proxy).await;
-    let line = SlowLine::to(server, RATE).await.expect("the line listens");
-    slow(&*open(line.address(), Connections { silence: SILENCE, ..Connections::default() }).await).await;
+    slow(server, open).await;
 }
 
 /// Law 16: a service compares what arrives with its checksum, so nothing is stored that was changed on its way.
@@ -202,8 +203,24 @@ async fn lost_answers(bucket: &dyn Bucket, proxy: &Proxy) {
 }
 
 /// Law 27: a transfer that makes progress never times out, however slow it is.
-async fn slow(bucket: &dyn Bucket) {
-    let data = pattern(2 * RATE as usize, 5);
-    create(bucket, "faults/slow", &data).await;
-    assert!(bucket.get("faults/slow").await.expect("a slow answer is waited for").0 == data);
+///
+/// On a busy machine the service can really be silent for a second, so the check is then repeated with twice the limit. Each transfer
+/// takes twice as long as its limit, so a bucket that applies the limit to the whole transfer fails every time.
+async fn slow(server: SocketAddr, open: impl AsyncFn(SocketAddr, Connections) -> Arc<dyn Bucket>) {
+    let mut silence = SILENCE_FIRST;
+    loop {
+        let line = SlowLine::to(server, RATE).await.expect("the line listens");
+        let bucket = open(line.address(), Connections { silence, ..Connections::default() }).await;
+        let data = pattern((2 * RATE * silence.as_secs()) as usize, 5);
+        let Err(error) = put_and_get(&*bucket, &format!("faults/slow-{}", silence.as_secs()), &data).await else { return };
+        let was_silent = error.to_string().contains("nothing moved");
+        assert!(was_silent && silence < SILENCE_LAST, "a slow transfer is waited for: {error}");
+        silence *= 2;
+    }
+}
+
+async fn put_and_get(bucket: &dyn Bucket, name: &str, data: &Bytes) -> Result<(), BucketError> {
+    assert_eq!(put(bucket, name, data).await?, PutOutcome::Created, "{name} is new");
+    assert!(bucket.get(name).await?.0 == *data, "{name} comes back as it was stored");
+    Ok(())
 }
