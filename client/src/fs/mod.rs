@@ -42,7 +42,6 @@ mod stream;
 mod xattrs;
 
 pub use caller::Caller;
-#[cfg(feature = "fuse")]
 pub(crate) use caller::without_set_id;
 pub use error::{Cause, Error, Result};
 pub use farshore_types::{Acl, AclTag, Attr, InodeFlags, LockMode, NodeKind, RenameMode, TimeChange, Timestamp, XattrMode};

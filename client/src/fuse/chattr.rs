@@ -2,13 +2,13 @@
 //!
 //! Linux has two pairs of commands with different bits. It asks for the flags in the second form before it sets them in either.
 
+use super::ROOT_UID;
 use super::file::gone;
 use super::shared::{Answer, Shared};
 use farshore_types::{Ino, InodeFlags};
 use fuser::{Errno, ReplyIoctl, Request};
 use std::sync::Arc;
 
-const ROOT: u32 = 0;
 /// Linux's `struct fsxattr`: the flags, and then an extent size, a project and more, which a volume does not have.
 type Fsxattr = [u32; 7];
 const FSGETXATTR: u32 = libc::_IOR::<Fsxattr>(b'X' as u32, 31) as u32;
@@ -56,7 +56,7 @@ impl Shared {
             Some(None) => return reply.fail(Errno::ENOTSUP),
             wanted => wanted.flatten(),
         };
-        let (shared, is_root) = (self.clone(), self.ids(request).0 == ROOT);
+        let (shared, is_root) = (self.clone(), self.ids(request).0 == ROOT_UID);
         let work = async move {
             let present = shared.summary(ino).await?.flags.protections();
             let Some(wanted) = wanted else {

@@ -7,6 +7,7 @@
 //! A name that the kernel has cached may lead to an inode that is gone. The mount then answers ESTALE, so that the
 //! kernel looks the name up again and repeats the call.
 
+use super::ROOT_UID;
 use super::attr::{GENERATION, file_attr};
 use super::caller::{Caller, Thread, Writers};
 use super::shared::{Answer, Shared, errno, errno_of_names};
@@ -22,8 +23,6 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
-/// The user whose writes do not clear set-id bits.
-const ROOT: u32 = 0;
 /// The flag that the kernel adds to the open of execve(2).
 const FMODE_EXEC: i32 = 0x20;
 
@@ -98,7 +97,7 @@ fn open_flags(flags: OpenFlags, uid: u32) -> (crate::OpenFlags, bool) {
         write: mode != OpenAccMode::O_RDONLY,
         append: append && !appends_here,
         truncate: false,
-        keep_set_id: uid == ROOT,
+        keep_set_id: uid == ROOT_UID,
     };
     (ours, appends_here)
 }

@@ -76,3 +76,5 @@ pub use kernel::{
 pub use mount::{MountError, MountOptions, Mounted, mount, mount_configured, mount_with};
 pub use settings::{AtimeMode, MountSettings};
 pub use takeover::{TakeoverError, take_over};
+
+const ROOT_UID: u32 = 0;

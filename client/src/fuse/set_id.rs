@@ -6,6 +6,7 @@
 //!
 //! A commit of data clears the bits too, which covers those that another client has just set.
 
+use super::ROOT_UID;
 use super::file::gone;
 use super::shared::Shared;
 use crate::SetAttr;
@@ -13,8 +14,6 @@ use crate::fs::without_set_id;
 use farshore_types::{Attr, Ino, NodeKind};
 use fuser::Errno;
 use std::sync::Arc;
-
-const ROOT: u32 = 0;
 
 /// The mode without its set-id bits; `None` if it has none to clear.
 fn cleared(mode: u16) -> Option<u16> {
@@ -50,14 +49,14 @@ impl Shared {
 
     /// Clears the bits before a fallocate, unless root calls it.
     pub(super) async fn clear_set_id_for(self: &Arc<Self>, uid: u32, ino: Ino) -> Result<(), Errno> {
-        if uid != ROOT && self.may_have_set_id(ino) { self.clear_set_id(ino).await } else { Ok(()) }
+        if uid != ROOT_UID && self.may_have_set_id(ino) { self.clear_set_id(ino).await } else { Ok(()) }
     }
 
     /// Handles a setattr that names no change. It is either a chown without ids, which clears the bits, or it precedes a write, which decides
     /// for itself. The kernel lets any user send it, so only the owner and root change anything.
     pub(super) async fn set_nothing(&self, uid: u32, ino: Ino) -> Result<Attr, Errno> {
         let attr = self.present_attr(ino).await?;
-        let may_clear = cleared(attr.mode).is_some() && attr.kind != NodeKind::Directory && (uid == ROOT || uid == attr.uid);
+        let may_clear = cleared(attr.mode).is_some() && attr.kind != NodeKind::Directory && (uid == ROOT_UID || uid == attr.uid);
         if may_clear && !self.files.any(|file| file.handle.ino() == ino && file.handle.flags().write) {
             return self.commit_cleared(attr).await;
         }

@@ -3,14 +3,13 @@
 //! The kernel checks permissions, and lets root pass. So the mount checks root's requests once more, by the rules of the path API
 //! ([`crate::fs::Caller`]). Requests of other users, and those of a mount without root squash, cost nothing more.
 
+use super::ROOT_UID;
 use super::file::gone;
 use super::shared::{Shared, errno_of_names};
 use crate::Volume;
 use crate::fs::{Caller, Cause, Need};
 use fuser::{Errno, Request};
 use std::sync::Arc;
-
-const ROOT: u32 = 0;
 
 /// The check that a request must pass before its work begins.
 #[must_use]
@@ -37,7 +36,7 @@ impl Shared {
 
     /// The ids that replace those of the request, if it is root's.
     pub(super) fn squashed(&self, request: &Request) -> Option<(u32, u32)> {
-        self.settings.root_squash.filter(|_| request.uid() == Some(ROOT))
+        self.settings.root_squash.filter(|_| request.uid() == Some(ROOT_UID))
     }
 
     pub(super) fn permit(&self, request: &Request, need: impl FnOnce() -> Need) -> Permit {

@@ -5,6 +5,7 @@
 //!
 //! The mount never answers ENOSYS here, because the kernel would remember that beyond an upgrade of the volume.
 
+use super::ROOT_UID;
 use super::attr::MODE_BITS;
 use super::file::gone;
 use super::shared::{Answer, Shared, errno, errno_of_names};
@@ -18,7 +19,6 @@ use fuser::{Errno, ReplyEmpty, ReplyXattr, Request};
 use std::sync::Arc;
 use std::time::Duration;
 
-const ROOT: u32 = 0;
 const PERMISSION_BITS: u16 = 0o777;
 /// A summary counts for at least so long, because the kernel asks for the ACL right after it has refreshed the attributes.
 const SUMMARY_AGE_MIN: Duration = Duration::from_millis(100);
@@ -126,7 +126,7 @@ impl Shared {
         if !self.volume.has_xattrs() {
             return reply.error(Errno::ENOTSUP);
         }
-        let (shared, is_root) = (self.clone(), self.ids(request).0 == ROOT);
+        let (shared, is_root) = (self.clone(), self.ids(request).0 == ROOT_UID);
         let work = async move {
             let all = shared.xattrs(ino, InodeFlags::XATTRS).await?;
             let shown = all.iter().filter(|xattr| is_root || Namespace::of(&xattr.name) != Ok(Namespace::Trusted));
@@ -182,8 +182,9 @@ impl Shared {
         let changed = match value.and_then(Acl::parse).filter(|acl| is_chmod && acl.is_minimal()) {
             Some(acl) => self.volume.setattr(ino, SetAttr { mode: Some(acl.over_mode(0)), ..SetAttr::default() }).await,
             None => {
-                let keeps_set_gid =
-                    uid == ROOT || gid == summary.gid || (summary.mode & SET_GID != 0 && has_group(thread, summary.gid).await);
+                let keeps_set_gid = uid == ROOT_UID
+                    || gid == summary.gid
+                    || (summary.mode & SET_GID != 0 && has_group(thread, summary.gid).await);
                 self.volume.change_xattr(ino, (name, value), XattrMode::Set, !keeps_set_gid).await
             }
         };

@@ -67,7 +67,8 @@ impl<T> PendingSlice<T> {
         self.position + self.length
     }
 
-    fn file_start(&self) -> u64 {
+    /// Offset of the first byte, relative to the file.
+    pub fn file_start(&self) -> u64 {
         u64::from(self.chunk) * CHUNK_SIZE + u64::from(self.position)
     }
 

@@ -2,6 +2,7 @@
 //! here as it will have in the cluster's apply.
 
 use super::Record;
+use crate::fs::without_set_id;
 use farshore_types::{Attr, CHUNK_SIZE, Change, Ino, LogIndex, NewNode, NewSlice, NodeKind, Reply, SET_GID, Timestamp};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -14,8 +15,6 @@ const NAME_MEMORY: usize = 80;
 const FIRST_VERSION: LogIndex = LogIndex(1);
 const MODE_BITS: u16 = 0o7777;
 const SYMLINK_MODE: u16 = 0o777;
-const SET_UID: u16 = 0o4000;
-const GROUP_EXECUTE: u16 = 0o010;
 const DIRECTORY_SIZE: u64 = 4096;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -147,8 +146,7 @@ impl Tree {
                 // Only the cluster knows which holes the data fills, and the count must not be too high.
                 (node.attr.size, node.attr.holes) = (node.attr.size.max(end_of(slices)), 0);
                 if *clear_set_id {
-                    let cleared = if node.attr.mode & GROUP_EXECUTE == 0 { SET_UID } else { SET_UID | SET_GID };
-                    node.attr.mode &= !cleared;
+                    node.attr.mode = without_set_id(node.attr.mode);
                 }
                 Reply::Attr(node.attr.clone())
             }

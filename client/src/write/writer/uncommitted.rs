@@ -4,7 +4,7 @@ use super::Writer;
 use crate::write::pending::PendingSlice;
 use crate::write::upload::SliceUpload;
 use bytes::Bytes;
-use farshore_types::{CHUNK_SIZE, LogTime, SliceId};
+use farshore_types::{LogTime, SliceId};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -58,7 +58,7 @@ impl Writer {
     /// The ranges of the file that have uncommitted bytes, in the order of their starts. They may overlap.
     pub fn dirty_ranges(&self) -> Vec<Range<u64>> {
         let range = |slice: &PendingSlice<Arc<SliceUpload>>| {
-            let start = u64::from(slice.chunk) * CHUNK_SIZE + u64::from(slice.position);
+            let start = slice.file_start();
             start..start + u64::from(slice.length())
         };
         let mut ranges: Vec<Range<u64>> = self.lock().pending.slices().map(range).collect();
