@@ -16,7 +16,7 @@ use std::time::Duration;
 const FROM_EVERY_REGION: &str = "In the primary's region";
 /// The sections whose examples cannot hold with `--writeback`, each with the reason.
 const NOT_WITH_WRITEBACK: [(&str, &str); 2] = [
-    ("In a mirror's region", "a read-only mount there recalls nothing, so it sees a closed file only after its commit"),
+    ("Read-only mounts of a mirror", "such a mount recalls nothing, so it sees a closed file only after its commit"),
     ("When a bucket is gone", "they rely on a `close` that waits for the bucket"),
 ];
 /// Lines that read attributes which another mount has just changed, without opening the file. The page lets these be a second old. So
