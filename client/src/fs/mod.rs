@@ -160,6 +160,13 @@ impl FileSystem {
         Ok(resolved)
     }
 
+    /// The mode of a new inode, whose name was just found missing in the directory. A mirror may have learnt of a default ACL only during that
+    /// lookup, so the directory's attributes from before it do not count.
+    async fn new_mode(&self, mode: u16, directory: &Attr) -> Step<u16> {
+        let newer = if self.volume.reads_at_mirror() { Some(self.volume.getattr(directory.ino).await?) } else { None };
+        Ok(self.caller.new_mode(mode, newer.as_ref().unwrap_or(directory)))
+    }
+
     /// The inode at a path.
     async fn find(&self, path: &Path, follow: bool) -> Step<Attr> {
         Ok(self.walk(path, follow || names_directory(path)).await?.found?)

@@ -112,7 +112,7 @@ impl FileSystem {
 
     async fn make(&self, path: &Path, node: NewNode) -> Step<()> {
         let Entry { directory, name } = self.vacant(path, node.kind()).await?;
-        let mode = self.caller.new_mode(ALL_PERMISSIONS, &directory);
+        let mode = self.new_mode(ALL_PERMISSIONS, &directory).await?;
         self.volume.make(directory.ino, &name, node, mode, self.caller.uid(), self.caller.gid()).await?;
         Ok(())
     }

@@ -197,7 +197,7 @@ impl FileSystem {
             return Err(Cause::refused(ErrorKind::IsDirectory, "the path ends in a slash"));
         }
         self.caller.check_create(&entry.directory)?;
-        let (mode, owner) = (self.caller.new_mode(mode, &entry.directory), (self.caller.uid(), self.caller.gid()));
+        let (mode, owner) = (self.new_mode(mode, &entry.directory).await?, (self.caller.uid(), self.caller.gid()));
         let (handle, _) = self.volume.create(entry.directory.ino, &entry.name, mode, owner, flags).await?;
         Ok(File::new(self.clone(), path.clone(), handle))
     }

@@ -11,7 +11,6 @@ use super::file::gone;
 use super::shared::{Answer, Shared, errno, errno_of_names};
 use super::summaries::Summary;
 use crate::fs::Need;
-use crate::streams::Source;
 use crate::{FsError, SetAttr};
 use farshore_types::xattr::{ACCESS_ACL, CAPABILITY, Namespace};
 use farshore_types::{Acl, Attr, ErrorKind, Ino, InodeFlags, SET_GID, Xattr, XattrMode};
@@ -72,8 +71,7 @@ impl Shared {
     /// The mode with which to create an inode. The kernel has just checked the directory's permissions, so its last summary is new enough.
     /// That does not hold for one from a mirror, which may have learnt of a default ACL only when the new name was looked up.
     pub(super) async fn new_mode(&self, parent: Ino, (mode, umask): (u32, u32)) -> Result<u16, Errno> {
-        let is_mirrored = self.volume.reading().is_some_and(|reading| reading.source == Source::Region);
-        let flags = match self.kernel.summaries.last(parent).filter(|_| !is_mirrored) {
+        let flags = match self.kernel.summaries.last(parent).filter(|_| !self.volume.reads_at_mirror()) {
             Some(summary) => summary.flags,
             None => self.volume.getattr(parent).await.map_err(errno_of_names)?.flags,
         };

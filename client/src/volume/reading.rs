@@ -21,6 +21,11 @@ impl Volume {
         self.session.reading().map(|(consistency, source)| Reading { consistency, source })
     }
 
+    /// Whether names and attributes come from a mirror although this client writes. They may then lack another region's last changes.
+    pub(crate) fn reads_at_mirror(&self) -> bool {
+        matches!(self.session.reading(), Some((_, Source::Region)))
+    }
+
     /// Changes the consistency, also for the calls that wait. Returns `None`, and changes nothing, if the client always reads at one cluster.
     pub fn set_consistency(&self, consistency: Consistency) -> Option<Reading> {
         self.session.set_consistency(consistency);
