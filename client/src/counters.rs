@@ -19,6 +19,11 @@ pub fn describe_metrics() {
         Unit::Count,
         "Changes that were refused because the mount is read-only."
     );
+    describe_gauge!(
+        "farshore_reads_in_region",
+        Unit::Count,
+        "1 while names and attributes come from the client's region, 0 while they come from a primary in another one."
+    );
     describe_counter!("farshore_merged_extents_total", Unit::Count, "Small parts of files that this client has merged.");
     describe_counter!("farshore_write_failed_uploads_total", Unit::Count, "Uploads of written data that were given up.");
     describe_gauge!("farshore_write_waiting_uploads", Unit::Count, "Uploads of written data that failed and are being repeated.");

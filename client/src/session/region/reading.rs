@@ -99,6 +99,8 @@ impl Reader {
             loop {
                 ticks.tick().await;
                 region.update(|streams, now_us| streams.tick(now_us));
+                let in_region = if region.read(|streams| streams.detour().is_none()) { 1.0 } else { 0.0 };
+                metrics::gauge!("farshore_reads_in_region", "region" => region.name.clone()).set(in_region);
             }
         };
         tokio::select! {
