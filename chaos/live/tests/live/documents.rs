@@ -5,6 +5,7 @@
 
 mod faults;
 mod modes;
+mod readme;
 
 use crate::backups::{backup_to, is_listed, wait_busy, write};
 use crate::keeping::Beside;
