@@ -87,6 +87,18 @@ fn the_same_mount_has_it_after_the_upgrade(mount: &Mount) {
     rename_with_whiteout(&mount.join("old"), &mount.join("moved")).unwrap();
 }
 
+/// Mounts of both regions write, and see each other's changes. Waits first until the mirror's mount reads at `source`.
+fn both_regions_write(world: &World, near: &Mount, far: &Mount, source: &str) {
+    wait_for(&format!("the mount to read at the {source}"), SOON, || {
+        let said = world.operate(MIRROR, &format!("consistency {}", far.path().display())).done().text();
+        said.contains(&format!("reads at: the {source}")).then_some(())
+    });
+    run(far.path(), &format!("test ! -e {source}"));
+    run(near.path(), &format!("echo near > {source}"));
+    assert_eq!(run(far.path(), &format!("cat {source}; echo far > {source}")), ["near"]);
+    assert_eq!(run(near.path(), &format!("cat {source}")), ["far"]);
+}
+
 #[test]
 fn law_26_the_sample_of_5e5fe75_is_whole_before_and_after_its_version_is_raised() {
     fuse::require_fuse();
@@ -98,8 +110,13 @@ fn law_26_the_sample_of_5e5fe75_is_whole_before_and_after_its_version_is_raised(
     assert_whole(&world, 1);
     let across = mount(&world, "across", PRIMARY);
     a_mount_of_version_1_has_nothing_new(&across);
+    let far = world.mount(MountSpec { name: "writer", region: Some(MIRROR), flags: &["--token", "app.token"], within: None });
+    both_regions_write(&world, &across, &far, "primary");
+    wait_for("status to say why", SOON, || world.status()["sessions"].to_string().contains("version is too old").then_some(()));
     assert_eq!(world.operate(PRIMARY, "upgrade --yes --json").done().json()["raised"], true);
     the_same_mount_has_it_after_the_upgrade(&across);
+    both_regions_write(&world, &across, &far, "region");
+    far.unmount();
     across.unmount();
     // The nodes must also start from what both versions have written.
     world.down();
