@@ -29,12 +29,12 @@ fn mount(world: &World, name: &str) -> Mount {
     world.mount(MountSpec { name, ..MountSpec::default() })
 }
 
-fn open(path: &Path) -> File {
+pub fn open(path: &Path) -> File {
     OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path).unwrap()
 }
 
 /// Calls fcntl(2) about `length` bytes from `start` on. Returns the kind, start and length of the answer, or the errno.
-fn fcntl(file: &File, command: i32, kind: i32, (start, length): (i64, i64)) -> Result<(i32, i64, i64), i32> {
+pub fn fcntl(file: &File, command: i32, kind: i32, (start, length): (i64, i64)) -> Result<(i32, i64, i64), i32> {
     // SAFETY: all zeros are a valid `flock`.
     let mut lock: libc::flock = unsafe { std::mem::zeroed() };
     (lock.l_type, lock.l_start, lock.l_len) = (kind as i16, start, length);

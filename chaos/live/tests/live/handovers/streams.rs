@@ -2,6 +2,9 @@
 //!
 //! Shells hold all files, because these mounts wait for long, and a program that another scenario starts must not inherit such a file.
 
+mod leaders;
+mod waits;
+
 use super::*;
 use crate::locks::{fails, run as sh};
 use farshore_client::{ConnectOptions, Invalidation};
@@ -12,6 +15,20 @@ use std::time::Duration;
 const IN_REGION: &str = "reads at: the region";
 const AT_PRIMARY: &str = "reads at: the primary";
 const SWITCHOVERS: usize = 10;
+const SHORT_LEASE: &str = "[clients]\nsession_lease = \"10s\"\n";
+
+/// Repeats `work` for as long as an outage lasts, which is longer than [`SHORT_LEASE`]. Returns the number of rounds.
+/// `FARSHORE_OUTAGE_SECONDS=600` makes it longer.
+fn during_outage(mut work: impl FnMut(usize)) -> usize {
+    let seconds = std::env::var("FARSHORE_OUTAGE_SECONDS").map_or(15, |seconds| seconds.parse().unwrap());
+    let (end, mut rounds) = (Instant::now() + Duration::from_secs(seconds), 0);
+    while Instant::now() < end {
+        work(rounds);
+        rounds += 1;
+        std::thread::sleep(Duration::from_secs(1));
+    }
+    rounds
+}
 
 /// A read-write mount that names its region, and a shell in it.
 struct Site<'a> {
@@ -97,6 +114,7 @@ fn blocks_go_to_the_regions_bucket_first(world: &World, near: &mut Site<'_>, far
     assert_eq!([PRIMARY, MIRROR].map(|region| world.blocks(region).len()), [0, 2]);
     assert_eq!(near.run("cat team/by-mount team/by-cp"), "one\ntwo");
     world.operate(PRIMARY, "replication resume demo").done();
+    wait_until("the copies into the primary's bucket", || world.blocks(PRIMARY).len(), |count| *count == 2);
 }
 
 /// The region applies the client's changes like all others, and must know whose they are (law 29).
@@ -192,6 +210,17 @@ fn begin_load(site: &mut Site<'_>, results: &Path) {
     site.run(&format!("( set -e; {rounds} ) > {results}/{me} 2>&1 &"));
 }
 
+/// Checks that no call of the load has failed, and that the counter has lost no round and has none twice.
+fn end_load(sites: &mut [Site<'_>; 2], results: &Path) {
+    sites[0].run("touch stop");
+    let rounds = sites.each_mut().map(|site| {
+        let said = site.run(&format!("wait; exec 3<&- 4>&-; cat {}/{}", results.display(), site.region));
+        said.parse::<u64>().unwrap_or_else(|_| panic!("the load in {} has failed: {said}", site.region))
+    });
+    assert!(rounds.iter().all(|rounds| *rounds > 0));
+    assert_eq!(sites[1].run("cat counter"), rounds.iter().sum::<u64>().to_string());
+}
+
 #[test]
 fn law_21_mounts_of_both_regions_work_through_ten_switchovers_and_see_no_lost_history_after_a_failover() {
     fuse::require_fuse();
@@ -210,14 +239,8 @@ fn law_21_mounts_of_both_regions_work_through_ten_switchovers_and_see_no_lost_hi
             assert_eq!(sites[own].run(&format!("flock -n -E 9 locked-{other} true; echo $?")), "9");
         }
     }
-    sites[0].run("touch stop");
-    let rounds = sites.each_mut().map(|site| {
-        let said = site.run(&format!("wait; exec 3<&- 4>&-; cat {}/{}", results.display(), site.region));
-        said.parse::<u64>().unwrap_or_else(|_| panic!("the load in {} has failed: {said}", site.region))
-    });
-    assert!(rounds.iter().all(|rounds| *rounds > 0));
-    let expected = format!("{}\n{SWITCHOVERS}", rounds.iter().sum::<u64>());
-    assert_eq!(sites[1].run("cat counter; wc -l < locked-us-east"), expected);
+    end_load(&mut sites, &results);
+    assert_eq!(sites[1].run("wc -l < locked-us-east"), SWITCHOVERS.to_string());
 
     world.operate(PRIMARY, "wait demo --region eu-west --data --timeout 1m").done();
     world.operate(PRIMARY, "replication pause demo").done();
