@@ -188,17 +188,15 @@ fn export(directory: &Path, to: &Path) -> Done {
     for what in &skipped {
         print(&format!("skipped {}\n", what.escape_debug()));
     }
-    let journals = journals_in(directory)?;
-    for journal in &journals {
-        print(&format!("skipped {}: it is the journal of a mount with --writeback\n", shown(&journal.path)));
+    for journal in journals_in(directory)? {
+        print(&format!(
+            "of the journal {} only files are exported, without their directories; `farshore staged upload` commits all its changes\n",
+            shown(&journal.path)
+        ));
     }
     if !skipped.is_empty() {
         let mend = "files that end in .partial lack data; repeat the command with a new directory, as the user of the mounts";
         return Err(CliError::failed("not everything was exported", mend));
-    }
-    if !journals.is_empty() {
-        let mend = format!("keep the directory, and upload its journals with `farshore staged upload`: see {RUNBOOK}");
-        return Err(CliError::failed("journals cannot be exported", mend));
     }
     Ok(EXIT_DONE)
 }

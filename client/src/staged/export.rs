@@ -1,8 +1,11 @@
-//! Writes staged data to ordinary files. Needs no cluster, and leaves the staging directories as they are.
+//! Writes staged data, and the data in journals, to ordinary files. Needs no cluster, and leaves the staging directories as they are.
+
+mod journals;
 
 use super::directory::{files_in, slice_in, slice_name};
-use super::{FileRecord, StagedFile, TOP, directories_in};
-use farshore_types::CHUNK_SIZE;
+use super::{FileRecord, TOP, directories_in};
+use bytes::Bytes;
+use farshore_types::{CHUNK_SIZE, Ino};
 use std::fs::{self, OpenOptions};
 use std::io;
 use std::ops::Range;
@@ -31,20 +34,31 @@ pub struct Export {
 }
 
 /// Exports all that is staged below a cache directory, each file as `to/STAGING/INODE-NAME`. The name of a file that lacks a slice ends
-/// in `.partial`. Replaces no file.
+/// in `.partial`. Replaces no file. Of a journal it exports the new files and the written data, and no other change.
 pub fn export_staged(directory: &Path, to: &Path) -> io::Result<Export> {
     let mut all = Export::default();
     for (root, _) in directories_in(&directory.join(TOP))? {
         for (path, staging) in directories_in(&root)? {
             let to = to.join(&staging.to_string()[..8]);
             for staged in all.or_skip(&path, files_in(&path)).unwrap_or_default() {
-                fs::create_dir_all(&to)?;
-                let added = all.add(&path, &staged, &to);
-                all.or_skip(&to.join(name(&staged.record)), added);
+                let read = |serial: &u64| {
+                    let read = slice_in(&path, staged.record.ino, *serial);
+                    let placed = read.map(|(slice, data)| (offset_of(slice.chunk, slice.position), data));
+                    (path.join(slice_name(staged.record.ino, *serial)), placed)
+                };
+                all.add(&to, &name(&staged.record), staged.slices.keys().map(read))?;
             }
         }
     }
+    journals::export(&mut all, directory, to)?;
     Ok(all)
+}
+
+/// The file that a slice comes from, and the slice's offset and bytes.
+type Piece = (PathBuf, io::Result<(u64, Bytes)>);
+
+fn offset_of(chunk: u32, position: u32) -> u64 {
+    u64::from(chunk) * CHUNK_SIZE + u64::from(position)
 }
 
 impl Export {
@@ -52,23 +66,31 @@ impl Export {
         done.inspect_err(|error| self.skipped.push(format!("{}: {error}", path.display()))).ok()
     }
 
-    fn add(&mut self, from: &Path, staged: &StagedFile, to: &Path) -> io::Result<()> {
-        let (ino, name) = (staged.record.ino, name(&staged.record));
-        let (whole, mut file) = (to.join(&name), to.join(format!("{name}.partial")));
+    /// Exports one file, or skips it. Fails only if the directory `to` cannot be made.
+    fn add(&mut self, to: &Path, name: &str, pieces: impl Iterator<Item = Piece>) -> io::Result<()> {
+        fs::create_dir_all(to)?;
+        let written = self.write(to, name, pieces);
+        self.or_skip(&to.join(name), written);
+        Ok(())
+    }
+
+    fn write(&mut self, to: &Path, name: &str, pieces: impl Iterator<Item = Piece>) -> io::Result<()> {
+        let (whole, mut file) = (to.join(name), to.join(format!("{name}.partial")));
         if whole.try_exists()? {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
         let out = OpenOptions::new().write(true).create_new(true).mode(MODE).open(&file)?;
-        let mut ranges = Vec::new();
-        for serial in staged.slices.keys() {
-            let read = slice_in(from, ino, *serial);
-            let Some((slice, data)) = self.or_skip(&from.join(slice_name(ino, *serial)), read) else { continue };
-            let offset = u64::from(slice.chunk) * CHUNK_SIZE + u64::from(slice.position);
+        let (mut ranges, mut is_whole) = (Vec::new(), true);
+        for (from, read) in pieces {
+            let Some((offset, data)) = self.or_skip(&from, read) else {
+                is_whole = false;
+                continue;
+            };
             out.write_all_at(&data, offset)?;
             ranges.push(offset..offset + data.len() as u64);
         }
         out.sync_all()?;
-        if ranges.len() == staged.slices.len() {
+        if is_whole {
             fs::rename(&file, &whole)?;
             file = whole;
         }
@@ -81,7 +103,12 @@ impl Export {
 
 fn name(record: &FileRecord) -> String {
     let created = record.created.as_deref().map(farshore_types::name::text);
-    let known = record.path.clone().or(created).unwrap_or_else(|| "unnamed".to_owned());
+    numbered(record.ino, record.path.clone().or(created))
+}
+
+/// `INODE-NAME`, with the last component of a path.
+fn numbered(ino: Ino, path: Option<String>) -> String {
+    let known = path.unwrap_or_else(|| "unnamed".to_owned());
     let name: String = known.rsplit('/').next().unwrap_or_default().chars().take(NAME_MAX).collect();
-    format!("{}-{name}", record.ino)
+    format!("{ino}-{name}")
 }

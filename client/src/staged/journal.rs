@@ -19,7 +19,8 @@ use std::sync::Arc;
 
 /// Name of the directory, in the one that the user named, below which each volume has its journals.
 const TOP: &str = "journals";
-const EXTENSION: &str = "journal";
+pub(super) const EXTENSION: &str = "journal";
+pub(super) const DAMAGED: &str = "damaged";
 const FILE_MODE: u32 = 0o600;
 /// A segment of this many bytes takes no more records.
 const SEGMENT_BYTES: u64 = 64 << 20;
@@ -74,7 +75,7 @@ impl SegmentFile {
     }
 
     fn set_aside(&self, why: &io::Error) {
-        let aside = self.path.with_extension("damaged");
+        let aside = self.path.with_extension(DAMAGED);
         tracing::error!("a journal is damaged, and changes in it are lost: {why}; the file stays as {}", aside.display());
         if let Err(error) = fs::hard_link(&self.path, &aside)
             && error.kind() != io::ErrorKind::AlreadyExists
@@ -92,6 +93,11 @@ pub(crate) struct Stored {
 }
 
 impl Stored {
+    /// The beginning of a segment.
+    pub(super) fn open(path: &Path) -> io::Result<Stored> {
+        Ok(Stored { segment: Arc::new(SegmentFile { file: File::open(path)?, path: path.to_owned() }), offset: 0 })
+    }
+
     pub fn after(&self, bytes: u64) -> Stored {
         Stored { segment: self.segment.clone(), offset: self.offset + bytes }
     }
@@ -149,9 +155,7 @@ impl Segments {
 
     /// Reads what another process has left: each intact record, with the place of its data.
     pub fn read(directory: Directory, block_size: u32) -> io::Result<(Segments, Vec<(Record, Stored)>)> {
-        let mut paths = fs::read_dir(&directory.path)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<PathBuf>>>()?;
-        paths.retain(|path| path.extension().is_some_and(|extension| extension == EXTENSION));
-        paths.sort_unstable();
+        let paths = paths_in(&directory.path, EXTENSION)?;
         let (mut segments, mut records) = (Segments::new(directory), Vec::new());
         for path in paths {
             let file = Arc::new(SegmentFile { file: File::open(&path)?, path });
@@ -236,8 +240,16 @@ fn unless_gone(error: io::Error) -> io::Result<()> {
     if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) }
 }
 
-/// Reads and verifies the record that begins here. Returns it with the place of its data.
-fn read_record(at: &Stored, block_size: u32) -> io::Result<(Record, Stored)> {
+/// The files of a journal that have this extension, the oldest first.
+pub(super) fn paths_in(directory: &Path, wanted: &str) -> io::Result<Vec<PathBuf>> {
+    let mut paths = fs::read_dir(directory)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<PathBuf>>>()?;
+    paths.retain(|path| path.extension().is_some_and(|extension| extension == wanted));
+    paths.sort_unstable();
+    Ok(paths)
+}
+
+/// Reads the record that begins here. Returns it with the place of its data, which is not verified.
+pub(super) fn read_head(at: &Stored) -> io::Result<(Record, Stored)> {
     let mut header = [0; HEADER_BYTES];
     at.read(&mut header)?;
     let [.., a, b, c, d] = header;
@@ -249,6 +261,12 @@ fn read_record(at: &Stored, block_size: u32) -> io::Result<(Record, Stored)> {
     at.read(&mut head)?;
     let data = at.after(head.len() as u64);
     let (record, _) = format::decode::<Record>(&head.into())?;
+    Ok((record, data))
+}
+
+/// As [`read_head`], and verifies the data.
+fn read_record(at: &Stored, block_size: u32) -> io::Result<(Record, Stored)> {
+    let (record, data) = read_head(at)?;
     for (slice, stored) in data.slices(&record) {
         for index in 0..slice.size.div_ceil(block_size) as usize {
             stored.blocks(slice, index..index + 1, block_size)?;
