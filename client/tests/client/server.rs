@@ -213,6 +213,10 @@ impl State {
         self.read(|kv| farshore_meta::staged_reports(kv).unwrap())
     }
 
+    pub fn journals(&self) -> Vec<farshore_meta::JournalRecord> {
+        self.read(|kv| farshore_meta::journals(kv).unwrap())
+    }
+
     pub fn locks(&self, ino: Ino) -> LockTable {
         self.read(|kv| farshore_meta::locks_of(kv, ino).unwrap())
     }

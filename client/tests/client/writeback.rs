@@ -1,5 +1,7 @@
 //! Write-back: calls return while the bucket takes nothing, and the journal is committed in order, by its own client or by another.
 
+mod faults;
+
 use crate::server::BLOCK;
 use crate::world::*;
 use bytes::Bytes;
