@@ -1,5 +1,7 @@
 //! What operators see and do about the changes that mounts with `--writeback` keep back (laws 10 and 28).
 
+mod troubles;
+
 use crate::console::{console_metrics, log_in};
 use crate::restart::get;
 use farshore_live::browser::Browser;
@@ -21,10 +23,11 @@ const FILE_BYTES: usize = 128 << 10;
 /// Rates at which these files need two minutes, and four seconds.
 const CRAWLING: u64 = 16 << 10;
 const SLOW: u64 = 512 << 10;
+/// These flags allow a backlog that takes long to drain.
+const KEEPING: &[&str] = &["--writeback", "--writeback-time", "1h", "--no-bgjob"];
 
-/// The flags allow a backlog that takes long to drain.
 fn mount(world: &World, name: &str) -> Mount {
-    world.mount(MountSpec { name, flags: &["--writeback", "--writeback-time", "1h", "--no-bgjob"], ..MountSpec::default() })
+    world.mount(MountSpec { name, flags: KEEPING, ..MountSpec::default() })
 }
 
 fn journals(world: &World) -> Vec<Value> {
@@ -102,7 +105,10 @@ fn law_10_a_lost_host_is_named_and_another_one_uploads_its_journal() {
         outputs.record(source, &listed);
     }
     outputs.check("json-journals.txt");
-    assert_says(&refused(&world, "staged export saved --cache-dir cache-killed"), &["skipped", "staged upload"]);
+    let said = world.operate(PRIMARY, "staged export saved --cache-dir cache-killed").done().text();
+    assert_says(&said, &["1 file exported", "staged upload"]);
+    let saved = fs::read_dir(world.scratch("saved").join(&journal["id"].as_str().unwrap()[..8])).unwrap().next().unwrap();
+    assert_eq!(fs::read(saved.unwrap().path()).unwrap(), KEPT);
 
     world.operate(PRIMARY, "staged upload demo --cache-dir cache-killed").done();
     assert_eq!(get(&world, "killed/file"), KEPT);
