@@ -5,7 +5,7 @@
 //!
 //! | when | the driver |
 //! |---|---|
-//! | a program changes something | waits for [`has_room`], and follows the [`Plan`] |
+//! | a program changes something | waits for [`may_plan`], and follows the [`Plan`] |
 //! | a program reads | answers from [`attr`], [`lookup`] and [`list`] if the inode [`is_held`]; waits while it [`is_leaving`] |
 //! | a session begins, or a step has no answer | sends `Open`, and passes the answer to [`resume`] |
 //! | [`next_step`] has one | uploads its data, sends `Apply` after all earlier steps, and calls [`applied`] with the answer |
@@ -20,7 +20,7 @@
 //!
 //! `backlog` has the order and the bounds, and `tree` the leased inodes as programs see them.
 //!
-//! [`has_room`]: WriteBackState::has_room
+//! [`may_plan`]: WriteBackState::may_plan
 //! [`attr`]: WriteBackState::attr
 //! [`lookup`]: WriteBackState::lookup
 //! [`list`]: WriteBackState::list
@@ -158,6 +158,12 @@ impl WriteBackState {
     /// Whether the backlog is within its bounds. Programs wait while it is not.
     pub fn has_room(&self, now_us: u64) -> bool {
         self.backlog.has_room(now_us)
+    }
+
+    /// Whether an operation can be planned now. It also waits for a lease that is going back, since it would otherwise go directly to
+    /// the cluster, after the whole backlog.
+    pub fn may_plan(&self, op: &Op, now_us: u64) -> bool {
+        self.is_ending || (self.has_room(now_us) && !op.subjects().any(|ino| self.is_leaving(ino)))
     }
 
     /// Decides how to carry out an operation that a program makes at this time of the cluster's clock.
@@ -356,9 +362,7 @@ impl WriteBackState {
             *is_recalled = true;
         }
         let Some(node) = self.tree.get(ino).filter(|node| node.lease == Lease::Held) else { return };
-        let files =
-            node.names.values().filter_map(|ino| self.tree.get(*ino)).filter(|file| file.attr.kind != NodeKind::Directory);
-        let through = files.map(|file| file.last).max().unwrap_or(0);
+        let through = self.tree.last_of_files(node);
         self.recalled.insert(ino, through);
         self.tree.set_lease(ino, Lease::Recalled);
     }
@@ -391,7 +395,9 @@ impl WriteBackState {
                 (false, _) if node.made_in.is_some() => IDLE_US,
                 (false, _) => SHORT_IDLE_US,
             };
-            node.lease == Lease::Held && self.is_applied(node.last) && now_us.saturating_sub(node.used_us) >= limit
+            let is_unused = node.lease == Lease::Held && now_us.saturating_sub(node.used_us) >= limit;
+            // A recalled directory would make all calls on it wait for the data of its files.
+            is_unused && self.is_applied(node.last) && self.is_applied(self.tree.last_of_files(node))
         };
         self.tree.nodes().filter(is_idle).map(|node| node.attr.ino).collect()
     }

@@ -183,3 +183,21 @@ fn law_27_the_backlog_is_bounded_in_bytes_in_time_and_in_memory() {
     assert!(fill(100_000, &|n| make(&n.to_string(), NewNode::File)).is_some_and(|made| made > 20_000), "inodes");
     assert!(fill(200_000, &|_| set(ROOT, Some(1), None)).is_some(), "records");
 }
+
+#[test]
+fn an_idle_lease_makes_no_call_wait_for_the_backlog() {
+    let mut state = journal(WriteBackOptions::default());
+    let file = keep(&mut state, make("a", NewNode::File));
+    keep(&mut state, write(file, 9));
+    state.applied(1, 0);
+    assert_eq!(state.idle(SHORT_IDLE_US), [], "the directory could go back only after its file's data");
+    state.applied(2, 0);
+    assert_eq!(state.idle(SHORT_IDLE_US), [ROOT]);
+    state.recall(ROOT);
+    let (of_root, of_file) = (set(ROOT, Some(1), None), set(file, Some(1), None));
+    assert!(!state.may_plan(&of_root, 0) && state.may_plan(&of_file, 0));
+    let inos = state.releasable();
+    state.released(&inos);
+    assert!(state.may_plan(&of_root, 0));
+    assert_eq!(state.plan(&of_root, AT), Plan::Lease(ROOT));
+}

@@ -81,6 +81,12 @@ impl Tree {
         self.nodes.keys().copied()
     }
 
+    /// The sequence of the last record that changes an entry of this directory other than a subdirectory; 0 without any.
+    pub fn last_of_files(&self, directory: &Node) -> u64 {
+        let entries = directory.names.values().filter_map(|ino| self.get(*ino));
+        entries.filter(|entry| entry.attr.kind != NodeKind::Directory).map(|file| file.last).max().unwrap_or(0)
+    }
+
     pub fn is_full(&self) -> bool {
         self.memory >= MEMORY_MAX
     }

@@ -101,7 +101,7 @@ impl WriteBack {
             let journal = self.current();
             let attempt = match &journal {
                 Some(journal) => {
-                    journal.wait(self.journals.call_timeout, |state| state.has_room(boot_us()) || state.is_ending()).await?;
+                    journal.wait(self.journals.call_timeout, |state| state.may_plan(op, boot_us())).await?;
                     journal.append(op.clone(), at, blocks.clone()).await
                 }
                 None => Attempt::Planned(first_lease(op).map_or(Plan::Direct, Plan::Lease)),
