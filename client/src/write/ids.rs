@@ -10,12 +10,14 @@
 use crate::session::{OpError, Session};
 use farshore_types::{BucketId, ErrorKind, Op, Reply, SliceId};
 use futures::future::{OptionFuture, join};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use tokio::sync::Mutex;
 
 /// Ids in one range.
 const RANGE: u32 = 256;
+/// The same for a client with write-back. All uploads pause for a round trip between two ranges, and a journal has many small files.
+const LONG_RANGE: u32 = 2048;
 /// Attempts to get an id while sessions end, before the caller gets an error.
 const ATTEMPTS_MAX: u32 = 4;
 
@@ -54,6 +56,7 @@ impl Range {
 pub(crate) struct SliceIds {
     session: Arc<Session>,
     range: Mutex<Range>,
+    range_length: AtomicU32,
     bucket_serial: AtomicU64,
 }
 
@@ -62,7 +65,16 @@ impl SliceIds {
     pub fn new(session: Arc<Session>, bucket_serial: u64) -> SliceIds {
         // The first session has registered its bucket when it opened.
         let range = Range { generation: session.generation(), is_registered: true, ..Range::default() };
-        SliceIds { session, range: range.into(), bucket_serial: AtomicU64::new(bucket_serial) }
+        SliceIds {
+            session,
+            range: range.into(),
+            range_length: AtomicU32::new(RANGE),
+            bucket_serial: AtomicU64::new(bucket_serial),
+        }
+    }
+
+    pub fn use_long_ranges(&self) {
+        self.range_length.store(LONG_RANGE, Ordering::Release);
     }
 
     pub fn session(&self) -> &Arc<Session> {
@@ -129,8 +141,9 @@ impl SliceIds {
             }
             let below = SliceId(range.lowest_in_use());
             let close = (range.end > 0).then(|| self.session.call(Op::CloseSlices { below }));
+            let count = self.range_length.load(Ordering::Acquire);
             // If the close fails, these ids are closed with the next range.
-            let (range_issued, _) = join(self.session.call(Op::AllocSlices { count: RANGE }), OptionFuture::from(close)).await;
+            let (range_issued, _) = join(self.session.call(Op::AllocSlices { count }), OptionFuture::from(close)).await;
             match range_issued {
                 Ok((Reply::Slices { first, count }, _)) => (range.next, range.end) = (first.0, first.0 + u64::from(count)),
                 Ok(_) => return Err(OpError::Refused(ErrorKind::Io)),

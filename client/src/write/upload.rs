@@ -178,6 +178,7 @@ impl Uploads {
     /// Lets writers pass their data to a journal. They then upload no block before its commit is due.
     pub fn keep_back(&self) {
         self.keeps_back.store(true, Ordering::Release);
+        self.ids.use_long_ranges();
     }
 
     pub(super) fn keeps_back(&self) -> bool {

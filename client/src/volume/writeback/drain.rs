@@ -181,9 +181,10 @@ impl Journal {
         let (block_size, count) = (self.journals.block_size, slice.checksums.len());
         let at_once = (READ_BYTES_MAX / block_size).max(1);
         let mut stream = SliceStream::new(self.journals.uploads.clone());
+        // The slice keeps its share to the end. If each part queued anew, the oldest commit would wait for the data of all later steps.
+        let bytes = (at_once * block_size).min(slice.size).min(UPLOAD_BYTES_MAX);
+        let _memory = self.journals.upload_memory.acquire_many(bytes).await;
         for first in (0..count).step_by(at_once as usize) {
-            let bytes = (at_once * block_size).min(slice.size).min(UPLOAD_BYTES_MAX);
-            let _memory = self.journals.upload_memory.acquire_many(bytes).await;
             let (slice, stored, indexes) = (slice.clone(), stored.clone(), first..count.min(first + at_once as usize));
             stream.push_all(blocking(move || stored.blocks(&slice, indexes, block_size)).await?).await?;
         }
