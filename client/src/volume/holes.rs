@@ -20,9 +20,15 @@ impl Volume {
     /// the file, or if no data follows it.
     pub async fn seek(&self, handle: &FileHandle, offset: u64, target: SeekTarget) -> Result<Option<u64>, FsError> {
         self.valid(handle)?;
-        // The buffer comes first, because a commit may move bytes from there to the cluster at any time.
-        let buffered = handle.inode().writer.dirty_ranges();
-        let attr = self.attr_of(handle.inode()).await?;
+        // The buffer comes first and the journal second, because bytes may move on towards the cluster at any time.
+        let mut buffered = handle.inode().writer.dirty_ranges();
+        let kept = self.kept_ranges(handle.ino(), offset);
+        let mut attr = self.attr_of(handle.inode()).await?;
+        if let Some((committed_size, ranges)) = kept {
+            attr.size = committed_size;
+            buffered.extend(ranges);
+            buffered.sort_unstable_by_key(|range| range.start);
+        }
         if offset >= buffered.iter().map(|range| range.end).fold(attr.size, u64::max) {
             return Ok(None);
         }

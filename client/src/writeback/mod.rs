@@ -300,6 +300,11 @@ impl WriteBackState {
         }
     }
 
+    /// Takes the attributes in the answer to a step that is [`WriteBackState::applied`]. Only the cluster counts holes exactly.
+    pub fn recount(&mut self, committed: &Attr) {
+        self.tree.recount(committed);
+    }
+
     /// Whether no record up to this sequence is left.
     pub fn is_applied(&self, through: u64) -> bool {
         self.records().next().is_none_or(|oldest| oldest.sequence > through)

@@ -150,7 +150,9 @@ impl Tree {
                 let node = self.modified(*ino, stamp);
                 node.writes.push_back(stamp.sequence);
                 // Only the cluster knows which holes the data fills, and the count must not be too high.
-                (node.attr.size, node.attr.holes) = (node.attr.size.max(end_of(slices)), 0);
+                let allocated = node.attr.allocated() + record.bytes();
+                node.attr.size = node.attr.size.max(end_of(slices));
+                node.attr.holes = node.attr.size.saturating_sub(allocated);
                 if *clear_set_id {
                     node.attr.mode = without_set_id(node.attr.mode);
                 }
@@ -166,6 +168,16 @@ impl Tree {
         {
             node.writes.pop_front();
             node.committed_size = node.committed_size.max(end_of(slices));
+        }
+    }
+
+    /// Takes the cluster's count of a file's holes, unless later writes are kept back.
+    pub fn recount(&mut self, committed: &Attr) {
+        if let Some(node) = self.nodes.get_mut(&committed.ino)
+            && node.writes.is_empty()
+            && node.attr.size == committed.size
+        {
+            node.attr.holes = committed.holes;
         }
     }
 

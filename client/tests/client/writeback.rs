@@ -237,3 +237,33 @@ async fn what_cannot_be_kept_back_is_committed_after_all_that_was() {
     std::fs::write(&journals, b"").unwrap();
     assert_eq!(size(unpack(&volume, ROOT, "direct", b"1234567").await), Some(7));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_open_sparse_file_keeps_its_holes() {
+    const FAR: u64 = 1 << 20;
+    let world = World::start().await;
+    let volume = keeping(&world, WriteBackOptions::default()).await;
+    let file = create(&volume, "sparse").await;
+    let write = async |offset: u64| {
+        volume.write(&file, offset, Bytes::from_static(b"data")).await.unwrap();
+        volume.flush(&file).await.unwrap();
+    };
+    let seek = async |offset: u64, target: SeekTarget| volume.seek(&file, offset, target).await.unwrap();
+    write(FAR).await;
+    volume.commit_kept().await.unwrap();
+    world.break_bucket("us-east");
+    for offset in [0, FAR, 2 * FAR] {
+        write(offset).await;
+    }
+    // The overwritten bytes count twice until the cluster has them.
+    for allocated in [16, 12] {
+        assert_eq!(volume.getattr(file.ino()).await.unwrap().allocated(), allocated);
+        for (data, next) in [(0, Some(FAR)), (FAR, Some(2 * FAR)), (2 * FAR, None)] {
+            assert_eq!((seek(data, SeekTarget::Hole).await, seek(data + 4, SeekTarget::Data).await), (Some(data + 4), next));
+        }
+        if allocated == 16 {
+            world.mend_bucket("us-east");
+            volume.commit_kept().await.unwrap();
+        }
+    }
+}

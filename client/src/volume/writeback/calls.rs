@@ -204,6 +204,12 @@ impl Volume {
         Some((committed_size, pieces))
     }
 
+    /// The committed length of a leased file, and the ranges from `offset` on of which the journal has data.
+    pub(in crate::volume) fn kept_ranges(&self, ino: Ino, offset: u64) -> Option<(u64, Vec<Range<u64>>)> {
+        let (committed_size, pieces) = self.pieces(ino, &(offset..u64::MAX))?;
+        Some((committed_size, pieces.into_iter().map(|(range, _)| range).collect()))
+    }
+
     /// Reads bytes that have left the write buffer: committed ones, and over them those in the journal. It looks into the journal first,
     /// because a commit may move bytes from there to the cluster at any time.
     pub(in crate::volume) async fn flushed(

@@ -201,7 +201,12 @@ impl Journal {
                     self.journals.caches.metadata.committed(attr, index);
                 }
                 self.journals.uploads.progress.moved();
-                self.forget(last, |state| state.applied(last, boot_us()));
+                self.forget(last, |state| {
+                    state.applied(last, boot_us());
+                    if let Reply::Attr(attr) = &reply {
+                        state.recount(attr);
+                    }
+                });
                 Ok(())
             }
             Err(error @ OpError::Refused(ErrorKind::SliceConflict | ErrorKind::SliceOfOlderEpoch)) => {
