@@ -250,7 +250,7 @@ impl WriteBackState {
         let mut names = node.names.range::<[u8], _>((after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded));
         let mut entries = Vec::new();
         for (name, ino) in names.by_ref().take(limit as usize) {
-            entries.push(DirEntry { name: name.clone(), attr: self.attr(*ino).filter(|_| self.is_held(*ino))? });
+            entries.push(DirEntry { name: name.clone(), attr: self.attr(*ino)? });
         }
         Some((entries, names.next().is_some()))
     }

@@ -5,7 +5,7 @@ mod faults;
 use crate::server::BLOCK;
 use crate::world::*;
 use bytes::Bytes;
-use farshore_client::{FsError, SetAttr, Volume, WriteBackOptions, list_journals};
+use farshore_client::{Consistency, FsError, MetadataChoice, SetAttr, Volume, WriteBackOptions, list_journals};
 use farshore_types::*;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -266,4 +266,25 @@ async fn an_open_sparse_file_keeps_its_holes() {
             volume.commit_kept().await.unwrap();
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn with_the_consistency_of_a_region_reads_go_on_while_a_lease_cannot_go_back() {
+    let world = World::start().await;
+    let mut config = world.config("us-east");
+    (config.staging_dir, config.stalled_after) = (Some(world.cache_dir()), PATIENCE);
+    config.metadata = MetadataChoice::Region { region: "us-east".to_owned(), consistency: Consistency::Region };
+    let volume = Volume::connect(config).await.unwrap();
+    volume.enable_writeback(WriteBackOptions::default()).unwrap();
+    world.break_bucket("us-east");
+    let file = unpack(&volume, ROOT, "a", b"kept").await;
+    // The truncation recalls the lease. The primary then has nothing to say until the bucket is back.
+    let mut truncate = std::pin::pin!(volume.truncate(file, 2));
+    tokio::select! {
+        biased;
+        done = &mut truncate => panic!("the truncation has overtaken the data: {done:?}"),
+        data = read_all(&volume, "a") => assert_eq!(data, b"kept"),
+    }
+    world.mend_bucket("us-east");
+    assert_eq!(truncate.await.unwrap().size, 2);
 }

@@ -4,6 +4,7 @@ use super::Journals;
 use crate::error::{FsError, FsErrorKind};
 use crate::session::OpError;
 use crate::staged::{Directory, Segments, Stored};
+use crate::streams::Consistency;
 use crate::writeback::{Plan, Record, WriteBackOptions, WriteBackState};
 use bytes::Bytes;
 use farshore_types::{JournalAction, Locked, LogTime, MAX_STAGED_TEXT, Op, Reply, Uuid};
@@ -19,6 +20,8 @@ use tokio::time::Instant;
 
 /// Interval of the journal's periodic work, such as making its files durable.
 pub(super) const TICK: Duration = Duration::from_millis(250);
+/// How long the primary must be silent before [`Journal::reads_on`].
+const READS_ON_AFTER: Duration = Duration::from_secs(1);
 /// A record with at most this many bytes of data is written by the thread that has the call, which saves two thread switches.
 const INLINE_BYTES_MAX: usize = 128 << 10;
 
@@ -167,6 +170,14 @@ impl Journal {
         if (session.generation(), session.failovers()) != (self.generation, self.failovers) || session.is_cut_off() {
             self.change(WriteBackState::end);
         }
+    }
+
+    /// Whether reads must not wait for a lease to go back, because the primary is silent and the client has [`Consistency::Region`].
+    pub fn reads_on(&self) -> bool {
+        let session = &self.journals.session;
+        session.silent_for() >= READS_ON_AFTER
+            && session.failovers() == self.failovers
+            && matches!(session.reading(), Some((Consistency::Region, _)))
     }
 
     /// Sends a request about this journal in the session of this generation, and waits for its answer however long it takes.

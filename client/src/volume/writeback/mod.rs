@@ -230,13 +230,23 @@ impl WriteBack {
     async fn look<T>(&self, ino: Ino, look: impl Fn(&WriteBackState) -> T) -> Result<Option<T>, FsError> {
         while let Some(journal) = self.current() {
             journal.check_session();
+            let reads_on = journal.reads_on();
             {
                 let state = journal.state();
+                // No release is sent while the inode has records, so an open that is answered here is registered before it.
+                if state.is_held(ino) || (reads_on && !state.is_applied(state.last_change(ino))) {
+                    return Ok(Some(look(&state)));
+                }
                 if !state.is_leaving(ino) {
-                    return Ok(state.is_held(ino).then(|| look(&state)));
+                    return Ok(None);
                 }
             }
-            journal.wait(self.journals.call_timeout, |state| !state.is_leaving(ino)).await?;
+            if reads_on {
+                // The region has all changes of the inode. The cache has not followed them.
+                self.journals.caches.metadata.invalidated(&Invalidation::Inode(ino));
+                return Ok(None);
+            }
+            journal.wait(self.journals.call_timeout, |state| !state.is_leaving(ino) || journal.reads_on()).await?;
         }
         Ok(None)
     }
