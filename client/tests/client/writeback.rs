@@ -288,3 +288,27 @@ async fn with_the_consistency_of_a_region_reads_go_on_while_a_lease_cannot_go_ba
     world.mend_bucket("us-east");
     assert_eq!(truncate.await.unwrap().size, 2);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_conflict_of_an_adopted_journal_leaves_the_journal_of_its_adopter_alone() {
+    let world = World::start().await;
+    let volume = keeping(&world, WriteBackOptions::default()).await;
+    let file = unpack(&volume, ROOT, "a", b"old").await;
+    volume.commit_kept().await.unwrap();
+    world.break_bucket("us-east");
+    overwrite(&volume, file, 0, b"new").await.unwrap();
+    let left = crash(&world, volume);
+    world.mend_bucket("us-east");
+    // The adopter must not find the original of the journal as well.
+    let mut config = world.config("us-east");
+    (config.staging_dir, config.stalled_after) = (Some(world.path("adopter")), PATIENCE);
+    let adopter = Volume::connect(config).await.unwrap();
+    adopter.enable_writeback(WriteBackOptions::default()).unwrap();
+    adopter.truncate(file, 1).await.unwrap();
+    unpack(&adopter, ROOT, "mine", b"own").await;
+    let [directory] = adopter.upload_journals(&left).await.unwrap().conflicts.try_into().unwrap();
+    assert_eq!(content(&adopter, &format!("{directory}/{file}-a")).await, b"new");
+    adopter.unlink(ROOT, b"mine").await.unwrap();
+    adopter.commit_kept().await.unwrap();
+    assert!(committed(&world, ROOT).iter().all(|entry| entry.name != b"mine"));
+}

@@ -142,7 +142,8 @@ impl Apply<'_> {
         }
         let is_foreign = self.lease(*parent)?.is_some_and(|lease| lease.journal != id);
         if is_foreign {
-            self.check_unleased(*parent, Some(session))?;
+            // Another journal of the same session must give the lease back too, or it would take this name for a conflict.
+            self.check_unleased(*parent, None)?;
         }
         let new = NewInode { node, mode: *mode, uid: *uid, gid: *gid, number: Some((None, *ino)), holder: None };
         let reply = self.make(*parent, name, &new)?;

@@ -148,3 +148,18 @@ fn law_26_journals_have_golden_bytes() {
     let journal = format!("4a{id} 10{}01010001020c00000000{texts}", hex(&ALICE.0));
     assert_eq!(rows, [journal, format!("4f0101 10{id}00"), format!("51{id}0101 10")]);
 }
+
+#[test]
+fn an_adopted_journal_recalls_the_lease_of_its_adopter() {
+    let (mut h, _) = with_journal();
+    let of_adopted = |action| Op::Journal { journal: Uuid([5; 16]), action };
+    h.op(of_adopted(JournalAction::Open { claim: 1, adopt: true, directory: "e".to_owned() })).unwrap();
+    let Ok(Reply::Inos { first, .. }) = h.op(of_adopted(JournalAction::AllocInos { count: 1 })) else { panic!("no numbers") };
+    let late = of_adopted(JournalAction::Apply { first: 1, last: 1, change: new_file(Ino::ROOT, "late", first) });
+    let refused = h.apply_op(ALICE, late.clone());
+    assert_eq!(refused.outcomes, [Err(ErrorKind::Leased)]);
+    assert_eq!(refused.changes.events, [Event::Recalled { holder: ALICE, directory: Ino::ROOT }]);
+    h.op(step(1, chmod(Ino::ROOT))).unwrap();
+    h.op(of_journal(JournalAction::Release { inos: vec![Ino::ROOT] })).unwrap();
+    h.op(late).unwrap();
+}

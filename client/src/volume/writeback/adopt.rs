@@ -1,6 +1,7 @@
 //! What all journals of a client share, and the adoption of those that other processes have left. Every client that writes adopts them,
 //! with or without write-back of its own. The cluster knows each journal's last applied record, and fences its former owner (law 10).
 
+use super::Direct;
 use super::drain::UPLOAD_BYTES_MAX;
 use super::journal::{Journal, blocking};
 use crate::config::ClientConfig;
@@ -64,6 +65,16 @@ impl Journals {
 
     pub(super) fn is_open(&self, ino: Ino) -> bool {
         self.open_inode(ino).is_some()
+    }
+
+    /// Prepares a new name in the root for the conflict directory of this journal. The client's own journal, if it is another one, must
+    /// give the root's lease back: it would not show the name, and the cluster would refuse its next change there.
+    pub(super) async fn leave_root(&self, rescued: Uuid) -> Result<Option<Direct>, FsError> {
+        let writeback = self.open.upgrade().and_then(|open| open.writeback.get().cloned());
+        let Some(writeback) = writeback.filter(|own| own.current().is_none_or(|journal| journal.id != rescued)) else {
+            return Ok(None);
+        };
+        writeback.direct(vec![Ino::ROOT]).await.map(Some)
     }
 
     /// Whether the client has lost an exclusive lock (law 33).

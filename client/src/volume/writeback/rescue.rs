@@ -112,7 +112,9 @@ impl Journal {
             return Ok(None);
         }
         let name = format!("conflict-{}", &self.id.to_string()[..8]);
+        let direct = self.journals.leave_root(self.id).await?;
         let top = self.make((Ino::ROOT, name.clone().into_bytes()), NewNode::Directory, PRIVATE_DIRECTORY, user).await?;
+        drop(direct);
         let mut copies = BTreeMap::new();
         for directory in &directories {
             let copy = self.save_one(directory, top, &copies).await?;
