@@ -4,10 +4,11 @@ use super::driver::{BATCH_MAX, Driver, QueryWaiter, RESEND_FIRST, RESEND_MAX};
 use super::link::frame;
 use super::{OpError, OpRequest, QueryRequest};
 use crate::backoff;
-use farshore_types::{Op, Query};
+use farshore_types::{ErrorKind, FIRST_VERSION, Op, Query};
 use farshore_wire::encode;
 use farshore_wire::v1::{self, client_frame::Frame as Send};
 use std::sync::atomic::Ordering;
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 /// A frame is complete when its requests reach this size, in bytes. This is far below the limit of the protocol.
@@ -53,6 +54,7 @@ impl Driver {
         let mut requests = Vec::new();
         let mut bytes = 0;
         for &sequence in sequences {
+            self.refuse_if_too_new(sequence);
             let (op, waiter) = self.window.send(sequence).expect("only unanswered sequences are sent");
             let op = if self.grant.is_confined() { encode(&op.clone().translated(&self.grant)) } else { encode(op) };
             let (open, at_us) = (waiter.open, waiter.at.map_or(0, |at| at.0));
@@ -64,6 +66,19 @@ impl Driver {
             }
         }
         self.push_requests(requests);
+    }
+
+    /// Fails an operation that is newer than the volume, whose version a failover may have taken back (law 4). This history cannot have
+    /// applied it, and a node would end the connection each time. Sequences have no gaps, so an operation without effect takes its place.
+    fn refuse_if_too_new(&mut self, sequence: u64) {
+        let version = self.shared.machine.load(Ordering::Acquire).max(FIRST_VERSION);
+        if let Some((op, waiter)) = self.window.get_mut(sequence)
+            && op.since() > version
+        {
+            *op = Op::ReleaseLeases { dirs: Vec::new() };
+            let answer = std::mem::replace(&mut waiter.answer, oneshot::channel().0);
+            let _ = answer.send(Err(OpError::Refused(ErrorKind::Unsupported)));
+        }
     }
 
     fn push_requests(&mut self, requests: Vec<v1::Request>) {

@@ -76,6 +76,11 @@ impl<W> Window<W> {
         Some((&*op, &*waiter))
     }
 
+    /// An unanswered operation and its caller, which may be replaced if the cluster has certainly not applied the sequence.
+    pub fn get_mut(&mut self, sequence: u64) -> Option<(&mut Op, &mut W)> {
+        self.unanswered.get_mut(&sequence).map(|Unanswered { op, waiter, .. }| (op, waiter))
+    }
+
     /// Records that the operation was not sent after all.
     pub fn unsent(&mut self, sequence: u64) {
         if let Some(unanswered) = self.unanswered.get_mut(&sequence) {

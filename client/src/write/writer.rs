@@ -401,7 +401,8 @@ impl Writer {
         let serials: Vec<u64> = batch.iter().map(|slice| slice.serial).collect();
         // `join` polls `commit` first, so the session sends the commit before the operation of `behind`.
         let modified = self.lock().modified;
-        let (ino, is_appended) = (self.ino, batch.iter().any(|slice| slice.is_appended));
+        // If a failover has taken the volume's version back, appended data goes where it is buffered.
+        let (ino, is_appended) = (self.ino, batch.iter().any(|slice| slice.is_appended) && session.knows(at_end::APPENDS_SINCE));
         let op = if is_appended {
             Op::AppendSlices { ino, slices, clear_set_id }
         } else {
@@ -421,6 +422,7 @@ impl Writer {
             }
             Ok((other, _)) => Err(FsError::io(format!("{}: unexpected answer {other:?}", context()))),
             Err(OpError::SessionLost) => Ok(Attempt::Again),
+            Err(OpError::Refused(ErrorKind::Unsupported)) if is_appended => Ok(Attempt::Again),
             Err(OpError::Refused(ErrorKind::SliceOfOlderEpoch | ErrorKind::SliceConflict)) => {
                 self.uploads.discard_ids().await;
                 Ok(Attempt::Again)

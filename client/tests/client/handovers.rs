@@ -4,7 +4,7 @@ use crate::server::{BLOCK, Cluster, record, start_epoch};
 use crate::world::*;
 use bytes::Bytes;
 use farshore_client::{ClusterEndpoints, MetadataChoice, Volume, export_staged, list_staged};
-use farshore_types::{ClusterId, Control, ErrorKind, Freeze, Ino, NewNode, Query, SharedBody};
+use farshore_types::{ClusterId, Control, ErrorKind, Freeze, Ino, NewNode, Query, SharedBody, XattrMode};
 use std::sync::atomic::Ordering;
 
 fn endpoints(region: &str, cluster: &Cluster) -> ClusterEndpoints {
@@ -105,4 +105,21 @@ async fn law_9_what_a_stale_session_has_written_is_kept_and_reaches_no_file() {
     let next = world.client("us-east").await;
     assert_eq!(next.upload_staged(&world.cache_dir()).await.unwrap().conflicts.len(), 1);
     assert_eq!(read_all(&next, "a").await, b"Committed");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn law_4_when_a_failover_takes_the_version_back_newer_operations_fail_and_appends_are_kept() {
+    let world = World::start().await;
+    let (appender, other) = (world.client("us-east").await, world.client("us-east").await);
+    write_all(&appender, "log", b"").await;
+    let ino = appender.lookup(Ino::ROOT, b"log").await.unwrap().ino;
+    let (handle, _) = appender.open(ino, APPEND).await.unwrap();
+    appender.write(&handle, 0, Bytes::from_static(b"buffered")).await.unwrap();
+    // Each client learns of it only after it has sent an operation of version 2.
+    world.cluster.state.faults.names_no_version.store(true, Ordering::Relaxed);
+    appender.release(handle).await.unwrap();
+    assert!(other.set_xattr(ino, b"user.a", b"1", XattrMode::Set).await.unwrap_err().is(ErrorKind::Unsupported));
+    write_all(&other, "next", b"data").await;
+    assert_eq!(read_all(&other, "log").await, b"buffered");
+    assert_eq!([&appender, &other].map(|volume| volume.session().generation()), [1, 1]);
 }

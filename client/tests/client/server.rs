@@ -45,7 +45,7 @@ pub struct Faults {
     pub loses_renewals: AtomicBool,
     /// Do not answer hellos.
     pub loses_hellos: AtomicBool,
-    /// Send welcomes without a version of the state machine.
+    /// Send welcomes without a version of the state machine, and end a stream that brings an operation of a later version than the first.
     pub names_no_version: AtomicBool,
     /// Do not process the requests of this session.
     pub deaf_to: Mutex<Option<SessionId>>,
@@ -405,6 +405,11 @@ fn ordered(count: &AtomicU32) -> bool {
 async fn requested(state: &State, session: SessionId, requests: v1::Requests, out: &Sender) -> bool {
     while *state.faults.deaf_to.lock().unwrap() == Some(session) {
         tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    let is_new = |request: &v1::Request| decode::<Op>(&request.op).unwrap().since() > FIRST_VERSION;
+    if state.faults.names_no_version.load(Ordering::Relaxed) && requests.requests.iter().any(is_new) {
+        let _ = out.send(refused(v1::refused::Kind::Unsupported, String::new())).await;
+        return false;
     }
     state.faults.batches.fetch_add(1, Ordering::Relaxed);
     let reply =
