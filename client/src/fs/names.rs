@@ -4,6 +4,7 @@ use super::caller::WRITE;
 use super::{Cause, FileSystem, Result, Step, bytes, names_directory};
 use crate::error::FsError;
 use crate::paths::{Entry, Resolved};
+use crate::streams::{Consistency, Source};
 use farshore_types::{Attr, ErrorKind, NewNode, NodeKind, RenameMode};
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
@@ -159,15 +160,26 @@ impl FileSystem {
         Ok((entry, attr))
     }
 
-    /// An entry that does not exist, and that the caller may create for an inode of this kind.
+    /// An entry that is not known to exist, and that the caller may create for an inode of this kind.
     async fn vacant(&self, path: &Path, kind: NodeKind) -> Step<Entry> {
-        let Resolved { entry: Some(entry), found: Err(missing) } = self.walk(path, false).await? else {
-            return Err(Cause::refused(ErrorKind::Exists, "create"));
+        let (entry, missing) = match self.walk(path, false).await? {
+            Resolved { entry: Some(entry), found: Err(missing) } => (entry, missing),
+            Resolved { entry: Some(entry), .. } if self.primary_decides(path, &entry, kind) => return Ok(entry),
+            _ => return Err(Cause::refused(ErrorKind::Exists, "create")),
         };
         if names_directory(path) && kind != NodeKind::Directory {
             return Err(missing.into());
         }
         self.caller.check_create(&entry.directory)?;
         Ok(entry)
+    }
+
+    /// Whether to send a creation although its name was found. A mirror may still show a name that another region has removed, and the
+    /// primary refuses the creation if the name does exist.
+    pub(super) fn primary_decides(&self, path: &Path, entry: &Entry, kind: NodeKind) -> bool {
+        let reading = self.volume.reading().map(|reading| (reading.consistency, reading.source));
+        reading == Some((Consistency::CloseToOpen, Source::Region))
+            && (!names_directory(path) || (kind == NodeKind::Directory && bytes(path).ends_with(b"/")))
+            && self.caller.check_create(&entry.directory).is_ok()
     }
 }

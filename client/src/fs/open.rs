@@ -7,7 +7,7 @@ use crate::error::FsError;
 use crate::paths::{Entry, Resolved};
 use crate::volume::{OpenFlags, Permissions, READ_MAX};
 use bytes::Bytes;
-use farshore_types::{ErrorKind, Ino};
+use farshore_types::{ErrorKind, Ino, NodeKind};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -147,6 +147,11 @@ impl FileSystem {
         let mut retries = 0;
         loop {
             let opened = match self.walk(path, !options.create_new).await? {
+                Resolved { entry: Some(entry), .. }
+                    if options.create_new && self.primary_decides(path, &entry, NodeKind::File) =>
+                {
+                    self.open_new(path, &entry, flags, options.mode).await
+                }
                 Resolved { found: Ok(_), .. } if options.create_new => return Err(Cause::refused(ErrorKind::Exists, "create")),
                 Resolved { found: Ok(attr), .. } => self.open_existing(path, attr.ino, flags, options.truncate).await,
                 Resolved { entry: Some(entry), .. } if options.create || options.create_new => {

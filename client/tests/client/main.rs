@@ -7,6 +7,7 @@ mod files;
 mod fs;
 mod handovers;
 mod keys;
+mod late_names;
 mod limits;
 mod lines;
 mod local_creates;

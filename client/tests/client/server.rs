@@ -1,5 +1,7 @@
 //! A cluster of one node: the real state machine in memory behind the real session service. Tests can request faults.
 
+mod reading;
+
 use farshore_meta::kv::{KvRead, Memory, Store};
 use farshore_meta::{Applied, Event, Stamped, Touched, admissible, apply_shared, encode_entry, header, query};
 use farshore_types::*;
@@ -63,6 +65,8 @@ pub struct Faults {
     pub lease_ms: AtomicU32,
     /// The time of entries moves only by a millisecond with each.
     pub clock_stands: AtomicBool,
+    /// Answer these queries of a reading stream from an earlier state, as a late mirror does.
+    pub old_answers: Mutex<Vec<(Query, QueryReply)>>,
 }
 
 /// The cluster's clock at its start, in microseconds. It is not that of clients.
@@ -350,6 +354,9 @@ async fn serve(state: Arc<State>, mut inbound: Streaming<v1::ClientFrame>, out: 
         ..Default::default()
     };
     out.try_send(state.message(Out::Welcome(welcome))).unwrap();
+    if hello.reading {
+        return reading::serve(&state, inbound, &out).await;
+    }
     // `streams` has the only long-lived sender, so removing it cuts the stream.
     state.streams.lock().unwrap().insert(session, (hello.kind(), out.clone()));
     let weak = out.downgrade();
