@@ -55,6 +55,8 @@ pub struct Holder {
     is_hurried: bool,
     missed: BTreeSet<Ino>,
     searched: BTreeMap<Ino, LocalTime>,
+    /// The directory that was searched last, and its parent.
+    last_searched: Option<(Ino, Ino)>,
     /// The serial and the index of the last recall, and the last report.
     recall: (u64, LogIndex),
     reported: v1::Reached,
@@ -139,6 +141,14 @@ impl Holder {
             self.searched.insert(directory, now);
         }
         may
+    }
+
+    /// Whether to search below the parent of a directory that is being searched. Two misses in a row below one promised parent show that a
+    /// program walks a tree which the earlier search did not finish. Each further directory would cost it a round trip.
+    pub fn may_search_siblings(&mut self, directory: Ino, parent: Ino, now: LocalTime) -> bool {
+        let last = self.last_searched.replace((directory, parent));
+        let is_walk = last.is_some_and(|(last, its_parent)| last != directory && its_parent == parent);
+        is_walk && self.promises.contains_key(&parent) && self.may_search(parent, now)
     }
 
     /// Makes the next request, for those of `wanted` that are not promised yet.
