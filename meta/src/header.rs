@@ -158,6 +158,11 @@ pub fn chain_at(kv: &dyn KvRead, index: LogIndex) -> Result<Option<Chain>, Stora
     }
 }
 
+/// The time in a row of the header, such as a before-image.
+pub(crate) fn time_in(row: &[u8]) -> Result<LogTime, StorageError> {
+    Ok(decode::<HeaderRow>(key::HEADER, row)?.time)
+}
+
 /// The index after which no dropped block may be deleted, if the volume has backups.
 pub fn blocks_kept_from(kv: &dyn KvRead) -> Result<Option<LogIndex>, StorageError> {
     crate::txn::SharedRead::row(&kv, key::BLOCKS_KEPT)

@@ -13,6 +13,7 @@ mod cut;
 mod digest;
 mod dump;
 mod field;
+mod former_buckets;
 mod header;
 mod holes;
 mod inode;
@@ -50,6 +51,7 @@ pub use change::{Applied, Changes, Event, Scope, SliceAdded, SliceDropped, Touch
 pub use crowded::{CROWDED, can_merge, crowded_chunks};
 pub use digest::digest_of;
 pub use dump::{DumpError, DumpHeader, load_into, read_dump, read_dump_header, verify_dump, write_dump};
+pub use former_buckets::former_buckets;
 pub use header::{Header, RosterMember, blocks_kept_from, chain_at, digest, header, roster, volume};
 pub use holes::MAX_SCANNED;
 pub use jobs::next_job;
