@@ -23,7 +23,8 @@ pub fn changes_of(version: u32) -> Option<&'static str> {
         2 => Some(
             "Large files are removed and truncated in the background, files can share slices, and features can be required. \
              Files have extended attributes, ACLs, birth times, and the flags of chattr. \
-             Merges and appends lose no copied data at a failover, and space that is cut off or overwritten comes back.",
+             Merges and appends lose no copied data at a failover, and space that is cut off or overwritten comes back. \
+             Mounts can keep changes back with --writeback, and those that write in a mirror's region read metadata there.",
         ),
         _ => None,
     }
