@@ -127,6 +127,25 @@ impl Change {
 }
 
 impl Op {
+    /// Whether a journal's lease on one of its subjects refuses this operation with `Leased`, if the session's client knows journals.
+    /// Such a client must repeat it. Changes of names are refused for every client.
+    pub fn waits_for_leases(&self) -> bool {
+        matches!(
+            self,
+            Op::CommitSlices { .. }
+                | Op::CommitAppend { .. }
+                | Op::AppendSlices { .. }
+                | Op::ShareSlices { .. }
+                | Op::Truncate { .. }
+                | Op::Extend { .. }
+                | Op::Punch { .. }
+                | Op::SetAttr { .. }
+                | Op::SetXattr { .. }
+                | Op::SetFlags { .. }
+                | Op::Link { .. }
+        )
+    }
+
     /// The operation as programs see it: for a change from a journal, [`Change::op`].
     pub fn effective(&self) -> Cow<'_, Op> {
         match self {

@@ -8,7 +8,7 @@
 //! One task (`driver`) drives the stream. Callers send it requests through bounded queues and wait for the answer until
 //! their deadline. `requests` sends them, `answers` handles the answers, `window` keeps the sequences, `link` finds the leader and
 //! connects, `discovery` searches for the primary in all clusters, `contact` measures silence, and `clock` knows the cluster's time.
-//! `region` adds a second stream, on which a client in a mirror's region reads.
+//! `region` adds a second stream, on which a client in a mirror's region reads. `leased` repeats what a journal's lease has stopped.
 
 mod answers;
 mod clock;
@@ -18,6 +18,7 @@ mod denied;
 mod discovery;
 mod driver;
 mod ended;
+mod leased;
 pub(crate) mod link;
 mod mirror;
 mod region;
@@ -265,21 +266,14 @@ impl Session {
 
     /// As [`Session::call`], for a change that was made at this time.
     pub(crate) async fn call_at(&self, op: Op, at: Option<LogTime>) -> Result<(Reply, LogIndex), OpError> {
-        let done = self.call_with(op, false, at).await?;
+        let done = self.call_past_leases(op, false, at).await.0?;
         Ok((done.reply, done.index))
     }
 
     /// As [`Session::call`]. With `open`, the session also holds open the inode that the operation creates, as if
     /// [`Session::count_open`] and [`Query::Open`] had followed. [`Done::opened`] says whether it does.
     pub(crate) async fn call_to(&self, op: Op, open: bool) -> OpAnswer {
-        self.call_with(op, open, None).await
-    }
-
-    async fn call_with(&self, op: Op, open: bool, at: Option<LogTime>) -> OpAnswer {
-        self.check_version(op.since())?;
-        let (answer, receiver) = oneshot::channel();
-        let waiter = OpWaiter { answer, open, at, of_session: None, of_history: self.history() };
-        self.ask(&self.ops, OpRequest { op, waiter }, receiver).await
+        self.call_past_leases(op, open, None).await.0
     }
 
     /// As [`Session::call_to`] and [`Session::call_at`], but only the session `generation` may send the operation. Returns as soon

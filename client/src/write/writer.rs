@@ -364,7 +364,7 @@ impl Writer {
     }
 
     /// Uploads and commits once. Runs `behind` right after sending the commit, and returns its result. The result is
-    /// `None` if no commit was sent.
+    /// `None` if no commit was sent, or if `behind` may have overtaken it.
     async fn attempt<T>(
         &self,
         batch: &mut [Sending],
@@ -409,8 +409,9 @@ impl Writer {
             Op::CommitSlices { ino, slices, clear_set_id }
         };
         let appended = is_appended.then(|| op.clone());
-        let commit = session.call_at(op, Some(modified));
-        let (committed, behind) = futures::future::join(commit, OptionFuture::from(behind)).await;
+        let commit = session.call_past_leases(op, false, Some(modified));
+        let ((committed, was_repeated), behind) = futures::future::join(commit, OptionFuture::from(behind)).await;
+        let (committed, behind) = (committed.map(|done| (done.reply, done.index)), behind.filter(|_| !was_repeated));
         if let (Some(op), &Err(error @ (OpError::SessionLost | OpError::Unknown | OpError::Denied))) = (appended, &committed) {
             return Ok((if self.doubt((op, serials), error, inode).await? { Attempt::Done } else { Attempt::Again }, None));
         }

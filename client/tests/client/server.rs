@@ -337,7 +337,13 @@ async fn serve(state: Arc<State>, mut inbound: Streaming<v1::ClientFrame>, out: 
             }
         } else {
             let info = decode::<SessionInfo>(&hello.info).unwrap();
-            state.apply(SharedBody::Control(Control::OpenSession { session, info })).outcomes[0].clone().unwrap();
+            let open = if state.faults.names_no_version.load(Ordering::Relaxed) {
+                Control::OpenSession { session, info }
+            } else {
+                let fields = vec![SessionField::Capabilities(Capabilities::CURRENT)];
+                Control::OpenSessionWith { session, info, token: None, fields }
+            };
+            state.apply(SharedBody::Control(open)).outcomes[0].clone().unwrap();
         }
     }
     let Rank { epoch, failovers } = rank;

@@ -312,3 +312,28 @@ async fn a_conflict_of_an_adopted_journal_leaves_the_journal_of_its_adopter_alon
     adopter.commit_kept().await.unwrap();
     assert!(committed(&world, ROOT).iter().all(|entry| entry.name != b"mine"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_close_on_another_client_comes_after_the_kept_writes_and_the_holder_sees_it() {
+    let world = World::start().await;
+    let (volume, other) = (keeping(&world, WriteBackOptions::default()).await, world.client("eu-west").await);
+    let file = unpack(&other, ROOT, "a", b"first").await;
+    let (handle, _) = other.open(file, READ_WRITE).await.unwrap();
+    world.break_bucket("us-east");
+    overwrite(&volume, file, 0, b"kept back").await.unwrap();
+    other.write(&handle, 0, Bytes::from_static(b"last")).await.unwrap();
+    let mtime = Timestamp { secs: 7, nanos: 0 };
+    let batches = || world.cluster.state.faults.batches.load(Ordering::Relaxed);
+    let (closer, before) = (other.clone(), batches());
+    let closed = tokio::spawn(async move {
+        closer.setattr(file, SetAttr { mtime: Some(TimeChange::At(mtime)), ..SetAttr::default() }).await?;
+        closer.release(handle).await
+    });
+    until("several attempts", || closed.is_finished() || batches() > before + 12).await;
+    assert!(!closed.is_finished(), "the close has passed the lease");
+    mkdir(&other, ROOT, "not held up").await;
+    world.mend_bucket("us-east");
+    closed.await.unwrap().unwrap();
+    assert_eq!(read_all(&volume, "a").await, b"last back");
+    assert_eq!(volume.getattr(file).await.unwrap().mtime, mtime);
+}

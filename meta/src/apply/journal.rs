@@ -1,8 +1,9 @@
 //! Applies the changes that clients have kept back in journals: each once and in order, whichever session sends it (law 10).
 //!
 //! A journal has a lease on every inode of which it may keep changes. While that is in force, other sessions change no name in the
-//! inode and no name of it: they get `Leased`, which also recalls the lease. Their other operations succeed and only recall it, since
-//! a client that has the file open would lose its data by a refusal. The leader holds their queries back.
+//! inode and no name of it: they get `Leased`, which also recalls the lease. So do their changes of its content and attributes, if
+//! their client knows journals. Those of an older client succeed and only recall the lease, since that client would drop its data after
+//! a refusal. The leader holds queries back.
 //!
 //! A change that the holder does not learn of marks the lease, and the journal's next change of that inode is refused.
 
@@ -15,7 +16,8 @@ use crate::kv::StorageError;
 use crate::row::{InoRange, Window, encode, key_id};
 use crate::txn::SharedRead;
 use farshore_types::{
-    Change, ErrorKind, Ino, InodeFlags, JournalAction, MAX_RELEASED_INODES, Op, Reply, SessionId, SliceId, Uuid,
+    Change, ErrorKind, Ino, InodeFlags, JOURNALS_SINCE, JournalAction, MAX_RELEASED_INODES, Op, Reply, SessionField, SessionId,
+    SliceId, Uuid,
 };
 
 /// Most journals of one volume, inclusive. At this bound, a new one fails with `NoSpace`.
@@ -209,12 +211,23 @@ impl Apply<'_> {
         for ino in self.named_by(op)? {
             self.check_unleased(ino, Some(session))?;
         }
+        for ino in op.subjects().filter(|_| op.waits_for_leases()) {
+            if self.lease(ino)?.is_some() && self.knows_journals(session)? {
+                self.check_unleased(ino, Some(session))?;
+            }
+        }
         let before = self.changes.touched.len();
         let reply = self.dispatch(session, op, window)?;
         let changed = |(_, touched): &(Option<SessionId>, Touched)| matches!(touched, Touched::Inode(_)).then(|| touched.ino());
         let inos: Vec<Ino> = self.changes.touched[before..].iter().filter_map(changed).collect();
         inos.into_iter().try_for_each(|ino| self.tell_holder(ino))?;
         Ok(reply)
+    }
+
+    /// Whether the session's client repeats a change of an inode that was refused with `Leased`.
+    fn knows_journals(&self, session: SessionId) -> Result<bool, StorageError> {
+        let fields = self.session_row(session)?.fields;
+        Ok(fields.iter().any(|SessionField::Capabilities(client)| client.version >= JOURNALS_SINCE))
     }
 
     /// The directories in which an operation changes names, and the inodes that have these names now.

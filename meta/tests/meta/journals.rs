@@ -68,7 +68,7 @@ fn law_10_a_journal_is_applied_once_and_in_order_whoever_adopts_it() {
 }
 
 #[test]
-fn a_lease_stops_changes_of_names_and_queries_and_no_commit() {
+fn a_lease_stops_changes_of_names_and_queries_and_no_commit_of_an_older_client() {
     let (mut h, ino) = with_journal();
     h.op(step(1, new_file(Ino::ROOT, "a", ino))).unwrap();
     let in_the_way = |h: &History<Memory>, session| {
@@ -162,4 +162,29 @@ fn an_adopted_journal_recalls_the_lease_of_its_adopter() {
     h.op(step(1, chmod(Ino::ROOT))).unwrap();
     h.op(of_journal(JournalAction::Release { inos: vec![Ino::ROOT] })).unwrap();
     h.op(late).unwrap();
+}
+
+#[test]
+fn a_lease_stops_every_change_by_a_client_that_knows_journals() {
+    for (capabilities, waits) in [(Capabilities::CURRENT, true), (Capabilities::OLDEST, false)] {
+        let (mut h, ino) = with_journal();
+        h.op(step(1, new_file(Ino::ROOT, "a", ino))).unwrap();
+        let (session, fields) = (SessionId([3; 16]), vec![SessionField::Capabilities(capabilities)]);
+        h.control(Control::OpenSessionWith { session, info: info(), token: None, fields }).unwrap();
+        let id = h.alloc(session, 1);
+        let ops = [commit(ino, vec![slice(id, 0, 0, 10)]), Op::Truncate { ino, size: 9 }, chmod(ino).op()];
+        for op in ops.clone() {
+            let applied = h.apply_op(session, op);
+            assert_eq!(applied.outcomes == [Err(ErrorKind::Leased)], waits, "{applied:?}");
+            assert!(applied.changes.events.contains(&Event::Recalled { holder: ALICE, directory: ino }));
+        }
+        if waits {
+            assert_eq!(h.attr(ino).size, 0);
+            h.op(of_journal(JournalAction::Release { inos: vec![ino] })).unwrap();
+            for op in ops {
+                h.apply_op(session, op).outcomes.remove(0).unwrap();
+            }
+        }
+        assert_eq!(h.attr(ino).size, 9);
+    }
 }
