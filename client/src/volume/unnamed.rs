@@ -21,7 +21,7 @@ impl Volume {
     ) -> Result<(FileHandle, Attr), FsError> {
         let context = || format!("create a file without a name in {parent}");
         self.writable(context)?;
-        self.commit_kept().await?;
+        self.wait_for_kept().await?;
         let done = self.session.call_to(Op::MakeUnnamed { parent, mode, uid, gid }, true).await;
         match done.map_err(|error| FsError::of_op(error, context()))? {
             Done { reply: Reply::Attr(attr), index, opened: Some(history) } => {

@@ -65,6 +65,12 @@ impl Volume {
         writeback.commit(self.config.call_timeout).await
     }
 
+    /// As [`Volume::commit_kept`], for an operation that only must not overtake the changes, and that no conflict concerns.
+    pub(in crate::volume) async fn wait_for_kept(&self) -> Result<(), FsError> {
+        let Some(writeback) = self.writeback() else { return Ok(()) };
+        writeback.direct(Vec::new()).await.map(drop)
+    }
+
     /// As [`Volume::commit_kept`], but gives up when commits stall.
     pub(in crate::volume) async fn commit_kept_while_moving(&self) -> Result<(), FsError> {
         let Some(writeback) = self.writeback() else { return Ok(()) };

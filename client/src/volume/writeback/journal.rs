@@ -37,6 +37,8 @@ pub(super) enum Attempt {
 /// What became of the records after the cluster had refused one.
 pub(super) struct Conflict {
     pub reason: String,
+    /// The sequence of the first record that was not applied.
+    pub first: u64,
     /// The path of the conflict directory; `None` if the records made and wrote nothing.
     pub directory: Option<String>,
 }

@@ -193,7 +193,8 @@ impl WriteBack {
         barred.avoided.insert(ino, Instant::now() + time);
     }
 
-    /// Prepares an operation that goes directly to the cluster and changes these inodes, as [`Plan::Direct`] says.
+    /// Prepares an operation that goes directly to the cluster and changes these inodes, as [`Plan::Direct`] says. Fails if changes of
+    /// these inodes go to a conflict directory while it waits for them.
     pub async fn direct(self: &Arc<Self>, inos: Vec<Ino>) -> Result<Direct, FsError> {
         for ino in &inos {
             *self.barred.locked().direct.entry(*ino).or_default() += 1;
@@ -207,9 +208,17 @@ impl WriteBack {
             }
             journal.change(|state| state.recall(*ino));
         }
-        journal.commit(self.journals.call_timeout).await?;
-        journal.wait(self.journals.call_timeout, |state| !direct.inos.iter().any(|ino| state.concerns(*ino))).await?;
-        Ok(direct)
+        let (last, own) = {
+            let state = journal.state();
+            let own = direct.inos.iter().map(|ino| state.last_change(*ino)).max();
+            (state.last_sequence(), own.filter(|own| !state.is_applied(*own)))
+        };
+        let is_ready = |state: &WriteBackState| state.is_applied(last) && !direct.inos.iter().any(|ino| state.concerns(*ino));
+        journal.wait(self.journals.call_timeout, is_ready).await?;
+        match journal.conflict.get() {
+            Some(conflict) if own.is_some_and(|own| own >= conflict.first) => Err(conflict.error()),
+            _ => Ok(direct),
+        }
     }
 
     /// Waits until all that is kept back now is committed. Fails when nothing has moved for `patience`.

@@ -89,7 +89,7 @@ impl Journal {
             }
         };
         let Some(last) = records.last().map(|record| record.sequence) else { return };
-        let error = self.conflict.get_or_init(|| Conflict { reason, directory }).error();
+        let error = self.conflict.get_or_init(|| Conflict { reason, first: records[0].sequence, directory }).error();
         tracing::error!(journal = %self.id, changes = records.len(), "{error}");
         for record in &records {
             if let Change::Make { ino, .. } | Change::Write { ino, .. } | Change::SetAttr { ino, .. } = record.change

@@ -120,7 +120,7 @@ async fn law_10_a_failover_leaves_a_prefix_and_the_rest_goes_to_a_conflict_direc
             until("a new session", || volume.session().generation() > 1).await;
             let (synced, ()) = futures::future::join(volume.commit_kept(), async { world.mend_bucket("us-east") }).await;
             assert!(synced.is_err_and(|error| error.to_string().contains("failed over")));
-            // Calls report the conflict until its journal is gone.
+            // A sync reports the conflict until its journal is gone.
             let ended = async {
                 while volume.commit_kept().await.is_err() {
                     sleep(LOOK_EVERY).await;
@@ -201,4 +201,20 @@ async fn an_export_has_the_files_of_a_journal_and_names_what_is_damaged() {
     std::fs::write(&segment, &bytes[..bytes.len() - 1]).unwrap();
     let (files, skipped) = export("torn");
     assert!(skipped == 0 && files[&format!("{old}-unnamed")] == b"\0\0la", "an incomplete record is no damage");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_conflict_fails_only_the_calls_whose_inodes_have_lost_changes() {
+    let world = World::start().await;
+    let (volume, other) = (keeping(&world, WriteBackOptions::default()).await, world.client("eu-west").await);
+    let unrelated = unpack(&other, ROOT, "unrelated", b"theirs").await;
+    world.break_bucket("us-east");
+    let file = unpack(&volume, ROOT, "a", b"kept").await;
+    let [journal] = list_journals(&world.cache_dir()).unwrap().try_into().unwrap();
+    other.adopt_journal(&world.cache_dir(), journal.journal).await.unwrap();
+    let mend = async { world.mend_bucket("us-east") };
+    let (concerned, beside, ()) = futures::future::join3(volume.truncate(file, 1), volume.truncate(unrelated, 2), mend).await;
+    assert!(concerned.is_err_and(|error| error.to_string().contains("/conflict-")));
+    assert_eq!(beside.unwrap().size, 2);
+    assert_eq!(volume.truncate(file, 3).await.unwrap().size, 3, "a later call waits for no lost change");
 }
