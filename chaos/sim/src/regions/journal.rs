@@ -159,7 +159,7 @@ impl Journal {
     pub async fn take(&self, world: &World, op: &Op, named: &[Ino]) -> Option<Way> {
         let plans = if world.common.dice.chance(DIRECT) { 0 } else { PLANS };
         for _ in 0..plans {
-            self.until(|state| state.has_room(now_us())).await?;
+            self.until(|state| state.may_plan(op, now_us())).await?;
             let plan = self.inner().state.plan(op, LogTime(now_us()));
             match plan {
                 Plan::Keep(change) => return Some(Way::Kept(self.keep(change))),
