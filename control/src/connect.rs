@@ -205,8 +205,18 @@ pub async fn connect_with(
     config: ClientConfig,
     limits: farshore_client::TransferLimits,
 ) -> Result<Arc<Volume>, Error> {
+    connect_reporting(context, config, limits, &|| ()).await
+}
+
+/// As [`connect_with`]. `on_progress` is that of [`Volume::connect_reporting`].
+pub async fn connect_reporting(
+    context: &Context,
+    config: ClientConfig,
+    limits: farshore_client::TransferLimits,
+    on_progress: &(dyn Fn() + Sync),
+) -> Result<Arc<Volume>, Error> {
     let wait = context.wait(format!("a session with the cluster of {}", config.volume), config.call_timeout);
-    wait.noting(Volume::connect_with(config, limits))
+    wait.noting(Volume::connect_reporting(config, limits, on_progress))
         .await
         .map_err(|error| Error::unavailable(error.to_string(), crate::error::IS_IT_UP))
 }

@@ -28,6 +28,8 @@ use tokio::task::JoinHandle;
 /// Most worker tasks that a mount runs at once besides its own reads and writes, and the memory for their blocks.
 const MOUNT_SLOTS: u32 = 32;
 const MOUNT_INFLIGHT_BYTES: u64 = 64 << 20;
+/// Interval between two looks at the progress of the journals that a new client commits.
+const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 
 /// The background tasks of a volume.
 pub(super) struct Background {
@@ -51,7 +53,11 @@ impl Background {
     }
 }
 
-pub(super) async fn connect(config: ClientConfig, limits: TransferLimits) -> Result<Arc<Volume>, ConnectError> {
+pub(super) async fn connect(
+    config: ClientConfig,
+    limits: TransferLimits,
+    on_progress: &(dyn Fn() + Sync),
+) -> Result<Arc<Volume>, ConnectError> {
     let began = Instant::now();
     let counters = Arc::new(Counters::new(&config.region));
     let stores = Arc::new(Stores::open(&config, &counters).await?.limited(Limiter::new(limits)));
@@ -136,7 +142,10 @@ pub(super) async fn connect(config: ClientConfig, limits: TransferLimits) -> Res
         background,
     };
     let volume = Arc::new(volume);
-    recover_left(&volume).await;
+    tokio::select! {
+        () = recover_left(&volume) => {}
+        () = report_progress(&volume, on_progress) => {}
+    }
     if volume.config.background_jobs && !volume.is_read_only() {
         volume.background.add(|stopped| merging::run(Arc::downgrade(&volume), stopped));
     }
@@ -210,6 +219,16 @@ async fn recover_left(volume: &Arc<Volume>) {
     volume.background.add(|stopped| writeback::adopt_later(volume.journals.clone(), roots, stopped));
     for dir in directories {
         volume.background.add(|stopped| recover::run(Arc::downgrade(volume), staged::root(dir, uuid), stopped));
+    }
+}
+
+/// Calls `on_progress` after each interval in which an upload or a commit has succeeded. Never returns.
+async fn report_progress(volume: &Volume, on_progress: &(dyn Fn() + Sync)) {
+    loop {
+        tokio::time::sleep(PROGRESS_EVERY).await;
+        if volume.uploads.progress.still_for() < PROGRESS_EVERY {
+            on_progress();
+        }
     }
 }
 

@@ -103,7 +103,17 @@ impl Volume {
 
     /// As [`Volume::connect`], with limits on the traffic with the buckets.
     pub async fn connect_with(config: ClientConfig, limits: TransferLimits) -> Result<Arc<Volume>, ConnectError> {
-        connect::connect(config, limits).await
+        Volume::connect_reporting(config, limits, &|| ()).await
+    }
+
+    /// As [`Volume::connect_with`]. A new client first commits the journals that others have left in its directories, which can take
+    /// long. While they move, it calls `on_progress` about once a second.
+    pub async fn connect_reporting(
+        config: ClientConfig,
+        limits: TransferLimits,
+        on_progress: &(dyn Fn() + Sync),
+    ) -> Result<Arc<Volume>, ConnectError> {
+        connect::connect(config, limits, on_progress).await
     }
 
     /// The settings that `format` has fixed for this volume.

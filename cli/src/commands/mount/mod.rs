@@ -158,7 +158,9 @@ async fn connect_with_session(
     is_takeover: bool,
 ) -> Result<(Arc<Volume>, Option<Subdir>, MountSettings), CliError> {
     mounting::bucket::check_keys(&config).await?;
-    let volume = connect::connect_with(&crate::terminal::context(false), config, args.tuning.limits()).await?;
+    let limits = args.tuning.limits();
+    let volume =
+        connect::connect_reporting(&crate::terminal::context(false), config, limits, &background::report_progress).await?;
     match find_root(&volume, args, is_takeover).await {
         Ok((subdir, settings)) => Ok((volume, subdir, settings)),
         Err(error) => {
