@@ -115,9 +115,10 @@ async fn law_10_a_failover_leaves_a_prefix_and_the_rest_goes_to_a_conflict_direc
             world.mend_bucket("us-east");
             assert_eq!(world.client("us-east").await.upload_journals(&left).await.unwrap().conflicts.len(), 1);
         } else {
+            let before = volume.session().connections();
             start_epoch(state, 1);
             state.cut_all();
-            until("a new session", || volume.session().generation() > 1).await;
+            until("a connection to the new primary", || volume.session().connections() > before).await;
             let (synced, ()) = futures::future::join(volume.commit_kept(), async { world.mend_bucket("us-east") }).await;
             assert!(synced.is_err_and(|error| error.to_string().contains("failed over")));
             // A sync reports the conflict until its journal is gone.

@@ -96,7 +96,8 @@ fn flip_reads_at_the_primary_and_delays_nobody(world: &World, near: &mut Site<'_
 
 /// The walk to the directory gets its attributes before the ACL has crossed the link.
 fn the_library_sees_a_default_acl_that_was_just_set(world: &World, near: &mut Site<'_>) {
-    run(world, PRIMARY, "token create demo --read-write --out all.token");
+    // A client with a token uses the buckets' own addresses, which the volume names, and not those of their proxies.
+    run(world, PRIMARY, "token create demo --read-write --out all.token --topology topology.toml");
     let (shell, token) = (&mut near.shell, world.scratch("").join("all.token"));
     world.inside(MIRROR, move || {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
