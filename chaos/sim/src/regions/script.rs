@@ -55,6 +55,8 @@ pub enum Step {
     BreakLines,
     PauseMounts(ClusterId),
     KillMounts(ClusterId),
+    /// Starts a further mount.
+    Mount(Client),
     /// These three end when the handover has.
     Switchover(ClusterId),
     Failover(ClusterId),
@@ -206,10 +208,11 @@ impl Script {
         Script::new("late_region", &clients, &[WARM, Step::Late(EU, 3_000), Step::Wait(12_000), Step::Heal, Step::AwaitReturn])
     }
 
-    /// The mirror's old leader keeps a client, while mounts of the region write through the new one.
+    /// The mirror's old leader keeps its clients, while a later mount of the region writes through the new one.
     pub fn deposed_region() -> Script {
         let clients = [regional(EU, Role::Writer), regional(EU, Role::Probe), strict(EU, Role::Reader)];
-        Script::new("deposed_region", &clients, &[WARM, Step::DeposeLeader(EU), Step::Wait(9_000)])
+        let later = Step::Mount(regional(EU, Role::Writer));
+        Script::new("deposed_region", &clients, &[WARM, Step::DeposeLeader(EU), Step::Wait(2_000), later, Step::Wait(7_000)])
     }
 
     /// The primary's old leader keeps its stream to the mirror, while the new one answers writers.

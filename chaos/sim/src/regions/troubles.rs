@@ -74,6 +74,7 @@ impl Troubles {
                     self.killed_mounts.push(mount.client);
                 }
             }
+            Step::Mount(client) => world.mount(client),
             Step::Switchover(to) => self.switch_over(to).await?,
             Step::Failover(to) => self.fail_over(to).await?,
             Step::Failback(cluster) => self.fail_back(cluster).await?,
