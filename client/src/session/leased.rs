@@ -38,7 +38,7 @@ impl Session {
                 failures = failures.saturating_add(1);
             }
         };
-        (within(self.call_timeout, again).await, true)
+        (Box::pin(within(self.call_timeout, again)).await, true)
     }
 
     async fn call_once(&self, op: Op, (open, at): (bool, Option<LogTime>), of_session: Option<u64>) -> OpAnswer {

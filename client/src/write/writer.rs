@@ -269,7 +269,7 @@ impl Writer {
     {
         let mut refused = None;
         for failures in 0.. {
-            match self.attempt(batch, clear_set_id, inode, Some(then())).await? {
+            match Box::pin(self.attempt(batch, clear_set_id, inode, Some(then()))).await? {
                 (Attempt::Done, Some(outcome)) => return Ok(outcome),
                 (Attempt::Done, None) => return Ok(then().await),
                 (Attempt::Again, _) => self.prepare_again(batch, &mut refused, failures).await?,
@@ -306,7 +306,8 @@ impl Writer {
     }
 
     async fn flush_locked(&self, scope: FlushScope, inode: &dyn Committed) -> Result<(), FsError> {
-        let done = self.commit_pending(scope, inode).await;
+        // Many calls may flush, and the future of each would otherwise contain this large one.
+        let done = Box::pin(self.commit_pending(scope, inode)).await;
         let reported = self.report();
         done.and(reported)
     }
@@ -340,7 +341,7 @@ impl Writer {
     async fn commit(&self, mut batch: Vec<Sending>, clear_set_id: bool, inode: &dyn Committed) -> Result<(), FsError> {
         let mut refused = None;
         for failures in 0.. {
-            match self.attempt(&mut batch, clear_set_id, inode, None::<std::future::Ready<()>>).await?.0 {
+            match Box::pin(self.attempt(&mut batch, clear_set_id, inode, None::<std::future::Ready<()>>)).await?.0 {
                 Attempt::Done => return Ok(()),
                 Attempt::Again => self.prepare_again(&mut batch, &mut refused, failures).await?,
             }

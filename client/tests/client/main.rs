@@ -5,6 +5,7 @@ mod appends;
 mod faults;
 mod files;
 mod fs;
+mod future_sizes;
 mod handovers;
 mod keys;
 mod late_names;

@@ -92,14 +92,14 @@ impl Volume {
     /// Keeps back an operation on names, or on an inode that is not open, or prepares it for the cluster.
     pub(in crate::volume) async fn way_of(&self, op: &Op, context: impl Fn() -> String) -> Result<Way, FsError> {
         let Some(writeback) = self.writeback() else { return Ok(Way::Direct(None)) };
-        if let Some(outcome) = writeback.keep(op, (None, Vec::new()), None).await? {
+        if let Some(outcome) = Box::pin(writeback.keep(op, (None, Vec::new()), None)).await? {
             return outcome.map(Way::Kept).map_err(|kind| FsError::refused(kind, context()));
         }
         let mut inos: Vec<Ino> = op.subjects().collect();
         if matches!(op, Op::Unlink { .. } | Op::Rmdir { .. } | Op::Rename { .. }) {
             for (parent, name) in op.names() {
                 // The operation itself reports any error.
-                inos.extend(self.lookup(parent, name).await.ok().map(|attr| attr.ino));
+                inos.extend(Box::pin(self.lookup(parent, name)).await.ok().map(|attr| attr.ino));
             }
         }
         Ok(Way::Direct(Some(writeback.direct(inos).await?)))
@@ -110,7 +110,7 @@ impl Volume {
         let Some(writeback) = self.writeback() else { return Ok(None) };
         commit(inode, &self.session).await?;
         if !inode.locks.has_any() {
-            let kept = inode.writer.with_flush_lock(writeback.keep(&op, (None, Vec::new()), Some(inode.ino))).await?;
+            let kept = Box::pin(inode.writer.with_flush_lock(writeback.keep(&op, (None, Vec::new()), Some(inode.ino)))).await?;
             if let Some(Ok(Reply::Attr(attr))) = kept {
                 return Ok(Some(self.with_local(attr)));
             }
