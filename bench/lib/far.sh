@@ -45,14 +45,31 @@ read_project() (
   cd "$dir/mnt-$2/project" || exit
   case $1 in
     git) bounded "$long" git status --porcelain ;;
+    unlocked) bounded "$long" git --no-optional-locks status --porcelain ;;
     ls) bounded "$long" ls -lR ;;
     compile) bounded "$long" cc "${includes[@]}" -c main.c -o "$top/main.o" ;;
     read) printf '%s\n' dir-*/* | bounded "$long" xargs cat ;;
   esac
 )
 
+# git_with FIGURE OPTION...: `git status` on mounts that have these options. The first one lets the new mounts settle.
+git_with() {
+  local who
+  for who in near far; do
+    mount_in "${region_of[$who]}" "$who" "${@:2}"
+    read_project git "$who" >/dev/null
+  done
+  for round in $(seq "$rounds"); do
+    for who in $(in_turn near far); do
+      sleep "$expiry"
+      record "$1-$who" read_project git "$who"
+    done
+  done
+  for who in near far; do unmount "$who"; done
+}
+
 measure_reads() {
-  local who load includes=() loads=(git ls compile read)
+  local who load includes=() loads=(git unlocked ls compile read)
   make_project
   for who in near far; do
     mount_in "${region_of[$who]}" "$who"
@@ -73,7 +90,12 @@ measure_reads() {
     done
   done
   for who in near far; do unmount "$who"; done
+  git_with git-kept --writeback
+  git_with git-region --consistency region
   row "\`git status\` of $((files / 2 + headers + 1)) files" git-far git-near 'at most 1.2'
+  row "the same with git's \`--no-optional-locks\`" unlocked-far unlocked-near ''
+  row "the same on mounts with \`--writeback\`" git-kept-far git-kept-near ''
+  row "the same on mounts with \`--consistency region\`" git-region-far git-region-near ''
   row "\`ls -lR\` of them" ls-far ls-near 'at most 1.2'
   row "a compile with $headers headers" compile-far compile-near 'at most 1.2'
   row "a warm read of $((files / 2)) files" read-far read-near 'at most 1.2'
