@@ -199,6 +199,9 @@ impl Admin {
             | AdminCall::Survivor
             | AdminCall::Recover { .. }
             | AdminCall::Audit { .. } => Ok(AdminAnswer::Done),
+            AdminCall::Groups | AdminCall::GroupStart | AdminCall::GroupRemove { .. } => {
+                Err(Failure::Message("only a node's listener answers calls about its groups".to_owned()))
+            }
             AdminCall::Sample => self.sample(),
             AdminCall::Members => Ok(AdminAnswer::Members(self.members.view()?)),
             AdminCall::MemberAdd { member, instead_of } => {

@@ -219,6 +219,15 @@ pub enum AdminCall {
         feature: String,
         required: bool,
     },
+    /// Lists the volumes for which a node runs a Raft group. Any node answers this call and the next two, but not to a token.
+    Groups,
+    /// Makes a node read its topology file again, and start the group of the volume that the call's header names; repeating it is no error.
+    GroupStart,
+    /// Stops the group of the volume that the call's header names, and deletes its files on the node; repeating it is no error. A group
+    /// whose volume has another uuid than the given one stays.
+    GroupRemove {
+        uuid: Option<Uuid>,
+    },
 }
 
 /// Most entries that a learner may lack when it becomes a voter. It is not 0, because some entries are always in flight.
@@ -441,6 +450,9 @@ pub enum AdminAnswer {
     },
     Topology {
         text: Option<String>,
+    },
+    Groups {
+        volumes: Vec<String>,
     },
     NotLeader {
         leader: Option<String>,

@@ -158,6 +158,8 @@ pub fn of_call(call: &AdminCall) -> Option<AuditEvent> {
         A::SessionEvict { session } => ("session evict", session.to_string()),
         A::WorkerDrain { session } => ("worker drain", session.to_string()),
         A::FullSyncStart { dry_run: false, .. } => ("heal", String::new()),
+        A::GroupStart => ("group start", String::new()),
+        A::GroupRemove { .. } => ("group remove", String::new()),
         A::StepDown => ("step down", String::new()),
         #[cfg(feature = "planted-faults")]
         A::Rewind { to } => ("rewind", format!("to {to}")),
@@ -180,6 +182,7 @@ pub fn of_call(call: &AdminCall) -> Option<AuditEvent> {
         A::Handover { .. }
         | A::FullSyncStart { .. }
         | A::Health
+        | A::Groups
         | A::Members
         | A::Survivor
         | A::Sample
