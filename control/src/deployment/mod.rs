@@ -116,10 +116,17 @@ impl Deployment {
         })
     }
 
+    /// The same deployment with only the volume of this name and its regions; `None` means the first. Each operation that takes no volume's
+    /// name then works on that volume.
+    pub fn for_volume(&self, name: Option<&str>) -> Result<Deployment, Error> {
+        let topology = self.topology.only(&self.volume(name)?.name).expect("the volume is declared");
+        Ok(Deployment { topology, ..self.clone() })
+    }
+
     /// An observer that asks the nodes about the volume of this name; `None` means the only one.
     pub fn observer(&self, volume: Option<&str>) -> Result<Observer, Error> {
-        let volume = self.volume(volume)?.name.clone();
-        Ok(Observer::new(self.identity()?, self.topology.clone(), volume))
+        let (name, topology) = (self.volume(volume)?.name.clone(), self.for_volume(volume)?.topology);
+        Ok(Observer::new(self.identity()?, topology, name))
     }
 
     /// Refuses a region that is not declared.

@@ -14,6 +14,9 @@ pub(super) fn check(topology: &Topology) -> Result<(), TopologyError> {
     for region in &topology.regions {
         check.region(region)?;
     }
+    for volume in &topology.volumes {
+        check.own_regions(volume)?;
+    }
     check.process_names()?;
     check.reach()?;
     check.ports()?;
@@ -115,7 +118,7 @@ impl Check<'_> {
         })
     }
 
-    /// Checks that every volume uses the region.
+    /// Checks that a volume uses the region.
     fn region(&self, region: &RegionSpec) -> Result<(), TopologyError> {
         let (part, list) = if region.nodes.is_empty() {
             self.workers(region)?;
@@ -123,13 +126,33 @@ impl Check<'_> {
         } else {
             ("it is neither its initial primary nor a mirror", "mirrors")
         };
-        for volume in &self.topology.volumes {
-            let mirrors = volume.mirrors.iter().any(|mirror| mirror.region == region.name);
-            let targets = volume.targets.iter().any(|target| target.region == region.name);
-            if volume.initial_primary != region.name && !mirrors && !targets {
-                let rule = format!("takes no part in volume {:?}: {part}", volume.name);
-                let mend = format!("add it to volume.{}.{list}, or remove it", volume.name);
-                return Err(self.error(Kind::BadValue, format!("region.{}", region.name), rule, mend));
+        if self.topology.volumes_in(&region.name).next().is_some() {
+            return Ok(());
+        }
+        let (rule, volume) = match self.topology.volumes.as_slice() {
+            [volume] => (format!("takes no part in volume {:?}: {part}", volume.name), volume.name.as_str()),
+            _ => ("takes no part in any volume".to_owned(), "NAME"),
+        };
+        let mend = format!("add it to volume.{volume}.{list}, or remove it");
+        Err(self.error(Kind::BadValue, format!("region.{}", region.name), rule, mend))
+    }
+
+    /// Checks that a volume relies on no region of another volume.
+    fn own_regions(&self, volume: &VolumeSpec) -> Result<(), TopologyError> {
+        let key = format!("volume.{}", volume.name);
+        if let Some(region) = volume.backup.iter().flat_map(|backup| &backup.to).find(|region| !volume.uses(region)) {
+            let rule = format!("names {region:?}, which takes no part in this volume");
+            return Err(self.error(Kind::BadValue, format!("{key}.backup.to"), rule, "name one of the volume's own regions"));
+        }
+        if volume.witness.is_some() && volume.mirrors.is_empty() {
+            let mend = "give the volume a mirror, or write fencing = \"operator\" and remove the witness";
+            return Err(self.error(Kind::BadValue, format!("{key}.witness"), "needs at least two regions with nodes", mend));
+        }
+        for target in volume.targets.iter().filter_map(|target| self.topology.region(&target.region)) {
+            if !target.workers_from.iter().any(|from| volume.uses(from)) {
+                let mend = format!("add one of the volume's regions to region.{}.workers_from", target.name);
+                let rule = "has no workers in the regions of this volume";
+                return Err(self.error(Kind::BadValue, format!("{key}.targets.{}", target.name), rule, mend));
             }
         }
         Ok(())

@@ -20,11 +20,13 @@ mod section;
 #[cfg(test)]
 mod tests;
 pub mod units;
+mod volumes;
 
 pub use error::{TopologyError, TopologyErrorKind};
 pub use fencing::{AutomaticFailover, WitnessSpec};
 pub use keeping::{AuditSpec, BackupSpec};
 pub use nearest::nearest;
+pub use volumes::VOLUMES_MAX;
 
 use crate::{BucketUrl, ByteCount, ClusterId, Compression, GroupId, RegionId, RegionRecord, SLOT_STRIPES, Uuid, VolumeRecord};
 use std::net::SocketAddr;
@@ -185,6 +187,8 @@ pub struct VolumeSpec {
     pub witness: Option<WitnessSpec>,
     pub backup: Option<BackupSpec>,
     pub audit: Option<AuditSpec>,
+    /// Whether `farshore destroy` refuses the volume.
+    pub delete_protection: bool,
 }
 
 /// A mirror of a volume, with its recovery point objectives.
@@ -286,12 +290,12 @@ impl Topology {
         self.volumes.iter().find(|volume| volume.name == name)
     }
 
-    /// The witness of the world's one volume; `None` under `fencing = "operator"`.
+    /// The witness of the first volume, as in [`Topology::only`]; `None` under `fencing = "operator"`.
     pub fn witness(&self) -> Option<&WitnessSpec> {
         self.volumes.first()?.witness.as_ref()
     }
 
-    /// The backup of the world's one volume, with the URLs of its buckets.
+    /// The backup of the first volume, as in [`Topology::only`], with the URLs of its buckets.
     pub fn backup(&self) -> Option<(&BackupSpec, Vec<String>)> {
         let backup = self.volumes.first()?.backup.as_ref()?;
         Some((backup, backup.to.iter().filter_map(|name| Some(self.region(name)?.bucket.url.to_string())).collect()))

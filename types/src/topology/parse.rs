@@ -4,7 +4,7 @@ use super::error::{TopologyError, TopologyErrorKind as Kind};
 use super::section::{Keys, Section, echo, error_at};
 use super::{
     CLUSTERS_MAX, FORMAT, LogLimits, MirrorSpec, NODES_MAX, NodeSpec, REGIONS_MAX, RaftTimes, RegionSpec, TEXT_BYTES_MAX,
-    TargetSpec, TlsFiles, Topology, VolumeSpec, bucket, fencing, keeping, nearest, secrets,
+    TargetSpec, TlsFiles, Topology, VOLUMES_MAX, VolumeSpec, bucket, fencing, keeping, nearest, secrets,
 };
 use crate::{ByteCount, Compression, MAX_BLOCK_SIZE, MIN_BLOCK_SIZE};
 use std::path::{Path, PathBuf};
@@ -41,8 +41,9 @@ const VOLUME: Keys = Keys {
         "automatic_failover_at",
         "backup",
         "audit",
+        "delete_protection",
     ],
-    later: &["delete_protection", "encryption"],
+    later: &["encryption"],
 };
 const MIRROR: Keys = Keys { known: &["rpo_metadata", "rpo_data"], later: &[] };
 const TARGET: Keys = Keys { known: &["rpo_data"], later: &[] };
@@ -293,16 +294,14 @@ fn volumes(top: &Section, defaults: Defaults) -> Result<Vec<VolumeSpec>, Topolog
     let missing = || top.error(Kind::MissingKey, "volume", "is missing", "declare one, as [volume.NAME]");
     let named = top.named("volume")?.ok_or_else(missing)?;
     let names: Vec<&str> = named.names().collect();
-    match names.as_slice() {
-        [] => Err(missing()),
-        [name] => Ok(vec![volume(&named, name, defaults)?]),
-        [_, second, ..] => Err(named.error(
-            Kind::NotAvailableYet,
-            second,
-            "is a second volume, which is not available yet",
-            "declare only one volume in a deployment",
-        )),
+    if names.is_empty() {
+        return Err(missing());
     }
+    if names.len() > VOLUMES_MAX {
+        let rule = format!("has {} volumes; a deployment has at most {VOLUMES_MAX}", names.len());
+        return Err(top.error(Kind::BadValue, "volume", rule, "move some to another deployment"));
+    }
+    names.iter().map(|name| volume(&named, name, defaults)).collect()
 }
 
 fn volume(volumes: &Section, name: &str, defaults: Defaults) -> Result<VolumeSpec, TopologyError> {
@@ -326,6 +325,7 @@ fn volume(volumes: &Section, name: &str, defaults: Defaults) -> Result<VolumeSpe
         witness: fencing::witness(&section, defaults.is_by_witness)?,
         backup: keeping::backup(&section)?,
         audit: keeping::audit(&section)?,
+        delete_protection: section.boolean("delete_protection")?.unwrap_or(false),
     })
 }
 

@@ -37,6 +37,7 @@ impl Topology {
             witness: None,
             backup: None,
             audit: None,
+            delete_protection: false,
         };
         Ok(Topology {
             name: world.to_owned(),

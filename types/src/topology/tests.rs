@@ -80,7 +80,6 @@ fn law_31_a_webhook_has_its_url_in_a_file() {
 #[test]
 fn what_comes_later_is_refused_and_never_ignored() {
     let volume = [
-        ("delete_protection = true", "delete_protection"),
         ("encryption = { key_file = \"/k\" }", "encryption"),
         ("compression = \"zstd\"", "compression"),
         ("trash_days = 7", "trash_days"),
@@ -89,7 +88,6 @@ fn what_comes_later_is_refused_and_never_ignored() {
         refused(with("[volume.demo]", &format!("[volume.demo]\n{line}")), Kind::NotAvailableYet, &format!("volume.demo.{key}"));
     }
     refused(with("trash_days = 0", "trash_days = 1"), Kind::NotAvailableYet, "defaults.trash_days");
-    refused(parse(&format!("{DEFAULT}\n[volume.more]\ninitial_primary = \"us-east\"")), Kind::NotAvailableYet, "volume.more");
 }
 
 #[test]
