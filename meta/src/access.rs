@@ -5,6 +5,7 @@ use crate::key;
 use crate::kv::{KvRead, Space, StorageError};
 use crate::query::MAX_PATH_DEPTH;
 use crate::row::{decode, key_id};
+use crate::trash::home;
 use crate::txn::SharedRead;
 use farshore_types::{Ino, SessionId, Token, TokenId};
 use std::ops::Range;
@@ -33,8 +34,8 @@ pub fn applied_topology(kv: &dyn KvRead) -> Result<Option<String>, StorageError>
     kv.row(key::TOPOLOGY)
 }
 
-/// Whether the inode is `root` or has a name below it. An unlinked inode counts as being in its last directory. The work grows
-/// with the inode's depth and links; after 16,384 steps the search gives up and returns `false`.
+/// Whether the inode is `root` or has a name below it. An unlinked inode counts as being in its last directory, also in the trash.
+/// The work grows with the inode's depth and links; after 16,384 steps the search gives up and returns `false`.
 pub fn is_within(kv: &dyn KvRead, ino: Ino, root: Ino) -> Result<bool, StorageError> {
     within(&kv, ino, root)
 }
@@ -51,7 +52,8 @@ pub(crate) fn parent_within(state: &impl SharedRead, ino: Ino, root: Ino) -> Res
     let Some(inode) = state.row::<Inode>(&key::inode(ino))? else { return Ok(None) };
     let steps = &mut (0..MAX_STEPS);
     if inode.is_directory() || inode.nlink <= 1 {
-        return Ok(descends_from(state, inode.parent, root, steps)?.then_some(inode.parent));
+        let parent = home(state, ino, &inode)?;
+        return Ok(descends_from(state, parent, root, steps)?.then_some(parent));
     }
     let links = key::links(ino);
     for row in state.rows(&links, &links.end())? {
@@ -72,7 +74,7 @@ fn descends_from(state: &impl SharedRead, mut directory: Ino, root: Ino, steps: 
             return Ok(directory == root);
         }
         let Some(inode) = state.row::<Inode>(&key::inode(directory))? else { return Ok(false) };
-        directory = inode.parent;
+        directory = home(state, directory, &inode)?;
     }
     Ok(false)
 }

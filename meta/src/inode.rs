@@ -144,7 +144,8 @@ impl Inode {
             mode: self.mode,
             uid: self.uid,
             gid: self.gid,
-            nlink: self.nlink,
+            // A program that holds a removed file open sees the same with a trash as without one.
+            nlink: if self.is_trashed() { 0 } else { self.nlink },
             size,
             holes: self.holes,
             rdev,

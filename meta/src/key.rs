@@ -22,6 +22,9 @@
 //! | `z` slice | a slice that only such extents show |
 //! | `p` index slice | the sources of a slice that a merge, an append or a salvage added at this index |
 //! | `j` kind subject | the progress of an unfinished job |
+//! | `X` | inode number of the top of the trash |
+//! | `X` time ino | an inode in the trash, in the order of expiry |
+//! | `w` ino | where an inode in the trash comes from |
 //! | `S` session | description of a session |
 //! | `A` session | the token by which it was opened, if any |
 //! | `W` session | its window of sequences |
@@ -60,12 +63,15 @@ pub(crate) const DISMISSED: &[u8] = b"x";
 pub(crate) const BLOCKS_KEPT: &[u8] = b"k";
 pub(crate) const TOPOLOGY: &[u8] = b"t";
 pub(crate) const VOLUME: &[u8] = b"v";
+pub(crate) const TRASH: &[u8] = &[TRASH_TAG];
 pub(crate) const SETTINGS: &[u8] = &[SETTINGS_TAG];
 
 pub(crate) const ROSTER_TAG: u8 = b'r';
 pub(crate) const INODE_TAG: u8 = b'i';
 pub(crate) const ENTRY_TAG: u8 = b'e';
 pub(crate) const LINK_TAG: u8 = b'l';
+pub(crate) const TRASH_TAG: u8 = b'X';
+pub(crate) const ORIGIN_TAG: u8 = b'w';
 const XATTR_TAG: u8 = b'a';
 pub(crate) const ORPHAN_TAG: u8 = b'o';
 pub(crate) const EXTENT_TAG: u8 = b'c';
@@ -97,6 +103,8 @@ pub(crate) const SOURCES_TAG: u8 = b'p';
 const RECLAIM: u8 = 0;
 /// The same for [`JobId::MarkWaste`].
 const MARK_WASTE: u8 = 1;
+/// The same for [`JobId::EmptyTrash`].
+const EMPTY_TRASH: u8 = 2;
 
 /// The version that introduced the kind of row that has this key.
 pub(crate) fn since(key: &[u8]) -> u32 {
@@ -104,6 +112,7 @@ pub(crate) fn since(key: &[u8]) -> u32 {
         Some(&(LOCKS_TAG | LOCKED_FILES_TAG)) => 2,
         Some(&(SETTINGS_TAG | REFERENCE_TAG | DETACHED_TAG | JOB_TAG | SOURCES_TAG)) => 2,
         Some(&(JOURNAL_TAG | JOURNAL_LEASE_TAG | LEASED_INODES_TAG)) => farshore_types::JOURNALS_SINCE,
+        Some(&(TRASH_TAG | ORIGIN_TAG)) => farshore_types::trash::TRASH_SINCE,
         Some(&XATTR_TAG) => XATTRS_SINCE,
         _ => FIRST_VERSION,
     }
@@ -263,6 +272,7 @@ pub(crate) fn sources(added: LogIndex, slice: SliceId) -> Key {
 pub(crate) fn job(job: JobId) -> Key {
     match job {
         JobId::Reclaim(ino) => Key::tag(JOB_TAG).with(&[RECLAIM]).with_id(ino.0),
+        JobId::EmptyTrash => Key::tag(JOB_TAG).with(&[EMPTY_TRASH]),
         JobId::MarkWaste => Key::tag(JOB_TAG).with(&[MARK_WASTE]),
     }
 }
@@ -271,6 +281,7 @@ pub(crate) fn job(job: JobId) -> Key {
 pub(crate) fn job_of(key: &[u8]) -> Result<JobId, StorageError> {
     let job = match key {
         [JOB_TAG, RECLAIM, ino @ ..] => Unpack(ino).id().map(|ino| JobId::Reclaim(Ino(ino))),
+        [JOB_TAG, EMPTY_TRASH] => Some(JobId::EmptyTrash),
         [JOB_TAG, MARK_WASTE] => Some(JobId::MarkWaste),
         _ => None,
     };

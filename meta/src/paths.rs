@@ -57,6 +57,9 @@ impl Paths {
     fn search(&mut self, kv: &dyn KvRead, ino: Ino) -> Result<Option<(Ino, Vec<u8>)>, StorageError> {
         let Some(inode) = kv.row::<Inode>(&key::inode(ino))?.filter(|inode| inode.nlink > 0) else { return Ok(None) };
         let parent = a_parent(kv, ino, &inode)?;
+        if let Some(name) = crate::reserved::name_of(&kv, parent, ino)? {
+            return Ok(Some((parent, name)));
+        }
         if self.names.len() >= NAMES_MAX / 2 {
             self.names.clear();
         }
@@ -77,17 +80,21 @@ impl Paths {
 /// keeps no other names. Reads at most `names_left` names in all; an inode that needs more gets no path.
 pub fn paths_of(kv: &dyn KvRead, inos: &BTreeSet<Ino>, mut names_left: usize) -> Result<BTreeMap<Ino, Vec<u8>>, StorageError> {
     let mut wanted = BTreeMap::<Ino, BTreeSet<Ino>>::new();
+    let mut names = Names::new();
     for mut at in inos.iter().copied() {
         while at != Ino::ROOT {
             let Some(inode) = kv.row::<Inode>(&key::inode(at))?.filter(|inode| inode.nlink > 0) else { break };
             let parent = a_parent(kv, at, &inode)?;
+            if let Some(name) = crate::reserved::name_of(&kv, parent, at)? {
+                names.insert(at, (parent, name));
+                break;
+            }
             if !wanted.entry(parent).or_default().insert(at) {
                 break;
             }
             at = parent;
         }
     }
-    let mut names = Names::new();
     for (parent, mut children) in wanted {
         let all = key::entries(parent);
         for row in kv.scan(Space::Shared, &all, Some(&all.end()))?.take(names_left) {

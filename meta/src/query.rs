@@ -64,7 +64,7 @@ fn answer(kv: &dyn KvRead, query: &Query, root: Ino) -> Result<QueryReply, Fail>
             Ok(QueryReply::StatFs { used_bytes: usage.bytes, used_inodes: usage.inodes, block_size: volume.block_size })
         }
         Query::Parent { ino } => match inode(kv, *ino)? {
-            inode if inode.nlink == 0 && !inode.is_directory() => Err(ErrorKind::Stale.into()),
+            inode if has_no_name(&inode, root) && !inode.is_directory() => Err(ErrorKind::Stale.into()),
             inode => Ok(QueryReply::Parent(a_parent_within(kv, *ino, &inode, root)?)),
         },
         Query::PathOf { ino } => Ok(QueryReply::Path(path_within(kv, *ino, root, &mut { MAX_PATH_NAMES })?)),
@@ -101,7 +101,10 @@ fn lookup(kv: &dyn KvRead, parent: Ino, name: &[u8]) -> Result<Attr, Fail> {
     if name.len() > MAX_NAME {
         return Err(ErrorKind::NameTooLong.into());
     }
-    let dentry: Dentry = kv.row(&key::entry(parent, name))?.ok_or(ErrorKind::NotFound)?;
+    let Some(dentry) = kv.row::<Dentry>(&key::entry(parent, name))? else {
+        let ino = crate::reserved::lookup(&kv, parent, name)?.ok_or(ErrorKind::NotFound)?;
+        return Ok(inode(kv, ino)?.attr(ino));
+    };
     Ok(named(kv, &dentry)?)
 }
 
@@ -193,7 +196,7 @@ fn path_within(kv: &dyn KvRead, ino: Ino, root: Ino, names_left: &mut usize) -> 
     let mut at = ino;
     while at != root {
         let Some(inode) = kv.row::<Inode>(&key::inode(at))? else { return Ok(None) };
-        if inode.nlink == 0 || names.len() >= MAX_PATH_DEPTH {
+        if has_no_name(&inode, root) || names.len() >= MAX_PATH_DEPTH {
             return Ok(None);
         }
         let parent = if at == ino { a_parent_within(kv, at, &inode, root)? } else { inode.parent };
@@ -208,6 +211,11 @@ fn path_within(kv: &dyn KvRead, ino: Ino, root: Ino, names_left: &mut usize) -> 
     let root_is_there = kv.bytes(&key::inode(Ino::ROOT))?.is_some();
     let path = names.iter().rev().map(|name| farshore_types::name::text(name)).collect::<Vec<_>>().join("/");
     Ok(root_is_there.then(|| format!("/{path}")))
+}
+
+/// Whether a client with this root can reach the inode by no name. The trash lies outside every subdirectory.
+fn has_no_name(inode: &Inode, root: Ino) -> bool {
+    if root == Ino::ROOT { inode.nlink == 0 } else { inode.is_removed() }
 }
 
 fn a_parent_within(kv: &dyn KvRead, ino: Ino, inode: &Inode, root: Ino) -> Result<Ino, StorageError> {
@@ -227,6 +235,9 @@ pub(crate) fn a_parent(kv: &dyn KvRead, ino: Ino, inode: &Inode) -> Result<Ino, 
 }
 
 fn name_in(kv: &dyn KvRead, parent: Ino, ino: Ino, names_left: &mut usize) -> Result<Option<Vec<u8>>, StorageError> {
+    if let Some(name) = crate::reserved::name_of(&kv, parent, ino)? {
+        return Ok(Some(name));
+    }
     let all = key::entries(parent);
     for row in SharedRead::rows(&kv, &all, &all.end())? {
         if *names_left == 0 {

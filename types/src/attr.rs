@@ -68,6 +68,12 @@ impl InodeFlags {
     pub const CAPABILITY: InodeFlags = InodeFlags(1 << 5);
     /// The inode has another extended attribute than those three.
     pub const OTHER_XATTRS: InodeFlags = InodeFlags(1 << 6);
+    /// The inode was removed, and its only name is in the trash. Its attributes show 0 links.
+    pub const TRASHED: InodeFlags = InodeFlags(1 << 12);
+    /// The directory is the top of the trash, an hour or a bin. Names can only be taken out of it.
+    pub const TRASH_DIRECTORY: InodeFlags = InodeFlags(1 << 13);
+    /// The flags of all inodes in the trash.
+    pub const TRASH: InodeFlags = InodeFlags::TRASHED.with(InodeFlags::TRASH_DIRECTORY);
     /// The flags that programs can set.
     pub const PROTECTIONS: InodeFlags = InodeFlags::IMMUTABLE.with(InodeFlags::APPEND_ONLY);
     /// The flags of all extended attributes.
@@ -149,6 +155,11 @@ fn is_zero(number: &u64) -> bool {
 }
 
 impl Attr {
+    /// Whether the inode has no name, not even in the trash.
+    pub fn is_orphan(&self) -> bool {
+        self.nlink == 0 && !self.flags.has_any(InodeFlags::TRASHED)
+    }
+
     /// The bytes that are not known to lie in holes. `st_blocks` shows them.
     pub fn allocated(&self) -> u64 {
         self.size.saturating_sub(self.holes)

@@ -130,6 +130,14 @@ pub enum Control {
     ForgetSources {
         through: crate::LogIndex,
     },
+    /// Changes `trash_days` in the volume's record.
+    TrashDays(u32),
+    /// Evicts from the trash a bounded number of the inodes that were removed up to this time (inclusive), the oldest first.
+    ExpireTrash {
+        through: LogTime,
+    },
+    /// Begins the job that evicts everything which is in the trash now.
+    EmptyTrash,
 }
 
 /// An optional fact about a session, besides its [`SessionInfo`].
@@ -145,6 +153,8 @@ pub enum JobId {
     Reclaim(Ino),
     /// Marks the chunks that were wasteful before the volume was raised to version 2.
     MarkWaste,
+    /// Evicts what was in the trash when an operator emptied it.
+    EmptyTrash,
 }
 
 /// The payload of a shared entry.

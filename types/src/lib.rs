@@ -35,6 +35,7 @@ mod staged;
 mod time;
 mod token;
 pub mod topology;
+pub mod trash;
 mod version;
 mod visible;
 mod volume;

@@ -23,6 +23,7 @@ pub fn changes_of(version: u32) -> Option<&'static str> {
         2 => Some(
             "Large files are removed and truncated in the background, files can share slices, and features can be required. \
              Files have extended attributes, ACLs, birth times, and the flags of chattr. \
+             Removed files can be kept in a trash. \
              Merges and appends lose no copied data at a failover, and space that is cut off or overwritten comes back. \
              Mounts can keep changes back with --writeback, and those that write in a mirror's region read metadata there.",
         ),
@@ -93,6 +94,7 @@ impl Control {
             Control::Set(setting) => setting.since(),
             Control::RunJobs { from } => from.since(),
             Control::ForgetSources { .. } => 2,
+            Control::TrashDays(_) | Control::ExpireTrash { .. } | Control::EmptyTrash => crate::trash::TRASH_SINCE,
         }
     }
 }
@@ -119,6 +121,7 @@ impl JobId {
     /// The version that introduced this kind of job.
     pub fn since(self) -> u32 {
         match self {
+            JobId::EmptyTrash => crate::trash::TRASH_SINCE,
             JobId::Reclaim(_) | JobId::MarkWaste => 2,
         }
     }

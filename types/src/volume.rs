@@ -139,9 +139,9 @@ pub struct VolumeRecord {
     pub compression: Compression,
     /// Whether blocks are encrypted. Not honoured so far; `format` refuses `true`.
     pub encrypted: bool,
-    /// Days that removed files are kept in the trash. Only 0 is honoured so far; `format` refuses others.
+    /// Days that removed files are kept in the trash. With 0 they are gone at once, as they always are in version 1.
     pub trash_days: u32,
-    /// How often the regions were changed. Of two records the one with the higher revision is newer.
+    /// How often the regions or `trash_days` were changed. Of two records the one with the higher revision is newer.
     pub revision: u32,
     pub regions: Vec<RegionRecord>,
 }

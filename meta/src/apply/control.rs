@@ -8,6 +8,7 @@ use crate::key::{self, Key};
 use crate::kv::StorageError;
 use crate::row::{SessionRow, Window, encode};
 use crate::txn::SharedRead;
+use farshore_types::trash::{MAX_TRASH_DAYS, TRASH_SINCE};
 use farshore_types::{
     BucketId, ClusterId, Compression, Control, ControlTime, ErrorKind, Ino, InodeFlags, MAX_BLOCK_SIZE, MIN_BLOCK_SIZE,
     RegionState, Reply, SessionField, SessionId, SessionInfo, VolumeRecord,
@@ -42,6 +43,9 @@ impl Apply<'_> {
             Control::Set(setting) => crate::settings::set(&mut self.txn, setting)?,
             Control::RunJobs { from } => self.run_jobs(*from)?,
             Control::ForgetSources { through } => self.forget_sources(*through)?,
+            Control::TrashDays(days) => self.set_trash_days(*days)?,
+            Control::ExpireTrash { through } => self.expire_trash(*through).map(drop)?,
+            Control::EmptyTrash => self.begin_emptying_trash()?,
             Control::AddToken(token) => self.add_token(token)?,
             Control::RevokeToken { id } => self.revoke_token(*id)?,
             Control::KeepBlocks { from: Some(from) } => self.txn.put(key::BLOCKS_KEPT, crate::row::encode(from))?,
@@ -77,7 +81,7 @@ impl Apply<'_> {
             && (MIN_BLOCK_SIZE..=MAX_BLOCK_SIZE).contains(&volume.block_size)
             && volume.compression == Compression::None
             && !volume.encrypted
-            && volume.trash_days == 0;
+            && volume.trash_days <= if self.header.version >= TRASH_SINCE { MAX_TRASH_DAYS } else { 0 };
         if !honoured {
             return Err(ErrorKind::Unsupported.into());
         }

@@ -33,6 +33,7 @@ impl Apply<'_> {
         {
             match job {
                 JobId::Reclaim(ino) => self.reclaim(ino)?,
+                JobId::EmptyTrash => self.empty_trash()?,
                 JobId::MarkWaste => self.mark_waste()?,
             }
             self.spend(1);

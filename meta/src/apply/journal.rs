@@ -167,10 +167,10 @@ impl Apply<'_> {
 
     fn grant_lease(&mut self, id: Uuid, ino: Ino) -> Result<Reply, Fail> {
         let mut inode = self.inode(ino)?;
-        if inode.nlink == 0 {
+        if inode.is_removed() {
             return Err(ErrorKind::NotFound.into());
         }
-        if inode.flags.has_any(UNPREDICTABLE) {
+        if inode.flags.has_any(UNPREDICTABLE) || inode.is_trash_directory() {
             return Err(ErrorKind::Protected.into());
         }
         self.check_holder(&mut inode)?;

@@ -29,6 +29,7 @@ mod share;
 mod sources;
 mod staged;
 mod tokens;
+mod trash;
 mod tree;
 mod truncate;
 mod waste;

@@ -89,7 +89,7 @@ impl Apply<'_> {
         if !inode.is_directory() {
             return Err(ErrorKind::NotDirectory.into());
         }
-        if inode.nlink == 0 {
+        if inode.is_removed() {
             return Err(ErrorKind::NotFound.into());
         }
         inode.check_change(true)?;

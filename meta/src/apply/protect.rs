@@ -11,8 +11,12 @@ use crate::slice_index;
 use farshore_types::{CHUNK_SIZE, ErrorKind, Ino, InodeFlags, NewSlice, NodeKind, Reply};
 
 impl Inode {
-    /// Refuses every change of an immutable inode, and that of an append-only one unless it `only_adds`.
+    /// Refuses every change of an immutable inode, and that of an append-only one unless it `only_adds`. Only the cluster changes
+    /// a directory of the trash.
     pub(super) fn check_change(&self, only_adds: bool) -> Result<(), ErrorKind> {
+        if self.is_trash_directory() {
+            return Err(ErrorKind::NotPermitted);
+        }
         if self.flags.allow_write(only_adds) { Ok(()) } else { Err(ErrorKind::Protected) }
     }
 }
@@ -22,6 +26,9 @@ impl Apply<'_> {
         let mut inode = self.inode(ino)?;
         if flags != flags.protections() || !matches!(inode.kind(), NodeKind::File | NodeKind::Directory) {
             return Err(ErrorKind::InvalidArgument.into());
+        }
+        if inode.is_trash_directory() {
+            return Err(ErrorKind::NotPermitted.into());
         }
         inode.flags.set(InodeFlags::PROTECTIONS, false);
         inode.flags.set(flags, true);
@@ -38,8 +45,8 @@ impl Apply<'_> {
 
     /// Refuses to remove, move or replace a name if its directory or its inode has either flag.
     pub(super) fn check_removable(&self, dir: &Inode, dentry: Dentry) -> Result<(), Fail> {
-        dir.check_change(false)?;
-        Ok(self.named_inode(dentry.ino)?.check_change(false)?)
+        let is_free = dir.flags.allow_write(false) && self.named_inode(dentry.ino)?.flags.allow_write(false);
+        if is_free { Ok(()) } else { Err(ErrorKind::Protected.into()) }
     }
 
     /// Refuses new slices for an immutable file of this size, and for an append-only one unless their new bytes lie beyond its end.

@@ -1,5 +1,5 @@
-//! Removes names and inodes. Unlink, rmdir and a rename over an existing name all use [`Apply::drop_name`]. Only
-//! [`Apply::orphan`] handles an inode without a name, and only [`Apply::purge`] frees one.
+//! Removes names and inodes. Unlink, rmdir and a rename over an existing name all use [`Apply::drop_name`], unless the inode
+//! goes to the trash. Only [`Apply::orphan`] handles an inode without a name, and only [`Apply::purge`] frees one.
 
 use super::{Apply, Fail};
 use crate::change::{Event, Touched};
@@ -30,6 +30,9 @@ impl Apply<'_> {
         } else {
             assert!(inode.nlink > 0, "a name counts as a link");
             self.uncount_name(ino, &mut inode, parent)?;
+        }
+        if let Some(home) = self.leave_trash(ino, &mut inode)? {
+            self.reparent(ino, &mut inode, home);
         }
         // The inode's directory may be purged while the inode is still open. Reparenting keeps the inode inside the client's root.
         if let Some(grant) = self.grant.filter(|grant| grant.is_confined() && inode.nlink == 0) {

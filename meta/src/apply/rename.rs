@@ -31,10 +31,14 @@ impl Apply<'_> {
     pub(super) fn rename(&mut self, old: EntryName, new: EntryName, mode: RenameMode) -> Result<Reply, Fail> {
         check_name(old.1)?;
         check_name(new.1)?;
-        let from = self.directory(old.0)?;
+        let only_takes = old.0 != new.0 && matches!(mode, RenameMode::Replace | RenameMode::NoReplace);
+        let from = if only_takes { self.source_directory(old.0)? } else { self.directory(old.0)? };
         let to = if old.0 == new.0 { None } else { Some(self.directory(new.0)?) };
         let mut parents = Parents { from, to };
         let source = self.dentry(old.0, old.1)?.ok_or(ErrorKind::NotFound)?;
+        if parents.from.is_trash_directory() && !self.named_inode(source.ino)?.is_trashed() {
+            return Err(ErrorKind::NotPermitted.into());
+        }
         self.check_not_below(source, old.0, new.0)?;
         let target = self.dentry(new.0, new.1)?;
         self.check_removable(&parents.from, source)?;
@@ -98,7 +102,11 @@ impl Apply<'_> {
             return Err(ErrorKind::TooManyLinks.into());
         }
         self.delete_entry(old.0, old.1)?;
-        let removed = target.map(|target| self.drop_name(target, new.0)).transpose()?;
+        let removed = target.map(|target| self.remove_name(target, new.0, new.1)).transpose()?;
+        if parents.from.is_trash_directory() {
+            // The target may have gone into the very bin that the source leaves.
+            parents.from = self.named_inode(old.0)?;
+        }
         self.put_entry(new.0, new.1, source)?;
         self.relink(source.ino, old.0, new.0)?;
         parents.from.nlink -= u32::from(moves_directory);
@@ -150,6 +158,7 @@ impl Apply<'_> {
         if inode.nlink == 0 {
             return Err(StorageError::damaged(Space::Shared, &crate::key::inode(ino), "it has a name and 0 links"));
         }
+        self.leave_trash(ino, &mut inode)?;
         if inode.is_directory() || inode.nlink == 1 {
             self.reparent(ino, &mut inode, to);
         } else if from != to {

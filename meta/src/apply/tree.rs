@@ -67,7 +67,7 @@ impl Apply<'_> {
         if !dir.is_directory() {
             return Err(ErrorKind::NotDirectory.into());
         }
-        if dir.nlink == 0 {
+        if dir.is_removed() {
             return Err(ErrorKind::NotFound.into());
         }
         dir.check_change(true)?;
@@ -114,21 +114,21 @@ impl Apply<'_> {
 
     pub(super) fn unlink(&mut self, parent: Ino, name: &[u8]) -> Result<Reply, Fail> {
         check_name(name)?;
-        let dir = self.directory(parent)?;
+        let dir = self.source_directory(parent)?;
         let dentry = self.dentry(parent, name)?.ok_or(ErrorKind::NotFound)?;
         self.check_removable(&dir, dentry)?;
         if dentry.kind == NodeKind::Directory {
             return Err(ErrorKind::IsDirectory.into());
         }
         self.delete_entry(parent, name)?;
-        let removed = self.drop_name(dentry, parent)?;
+        let removed = self.remove_name(dentry, parent, name)?;
         self.put_modified(parent, dir)?;
         Ok(Reply::Removed(removed))
     }
 
     pub(super) fn rmdir(&mut self, parent: Ino, name: &[u8]) -> Result<Reply, Fail> {
         check_name(name)?;
-        let mut dir = self.directory(parent)?;
+        let mut dir = self.source_directory(parent)?;
         let dentry = self.dentry(parent, name)?.ok_or(ErrorKind::NotFound)?;
         self.check_removable(&dir, dentry)?;
         if dentry.kind != NodeKind::Directory {
@@ -136,7 +136,7 @@ impl Apply<'_> {
         }
         self.check_droppable(dentry.ino)?;
         self.delete_entry(parent, name)?;
-        let removed = self.drop_name(dentry, parent)?;
+        let removed = self.remove_name(dentry, parent, name)?;
         dir.nlink -= 1;
         self.put_modified(parent, dir)?;
         Ok(Reply::Removed(removed))
@@ -153,7 +153,7 @@ impl Apply<'_> {
             return Err(ErrorKind::Exists.into());
         }
         inode.check_change(false)?;
-        if inode.nlink == 0 && inode.unnamed.is_none() {
+        if inode.is_removed() && inode.unnamed.is_none() {
             // As on a local disk, a file that has lost its last name gets no new one.
             return Err(ErrorKind::NotFound.into());
         }

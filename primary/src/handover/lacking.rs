@@ -32,7 +32,7 @@ pub fn page(kv: &dyn KvRead, from: Option<LackingCursor>) -> Result<(Vec<Lacking
         let Some(farshore_meta::SliceRecord { added, .. }) = farshore_meta::slice_record(kv, block.slice)? else { continue };
         for (ino, chunk) in owners {
             // A removed file keeps its blocks until it is purged, but nobody misses them.
-            if matches!(farshore_meta::query(kv, &Query::GetAttr { ino })?, Ok(QueryReply::Attr(attr)) if attr.nlink == 0) {
+            if matches!(farshore_meta::query(kv, &Query::GetAttr { ino })?, Ok(QueryReply::Attr(attr)) if attr.is_orphan()) {
                 continue;
             }
             let shown = shown(kv, (ino, chunk), block)?;

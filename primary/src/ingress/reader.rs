@@ -157,7 +157,7 @@ fn answer(node: &Node, kv: &dyn KvRead, asked: &QueuedQuery) -> Result<Result<Qu
     if let Query::Open { ino } = asked.query {
         let refused = match &result {
             // Only a session that holds an unlinked inode open may open it again, because the purger may be deleting it.
-            Ok(QueryReply::Attr(attr)) => attr.nlink == 0 && asked.first,
+            Ok(QueryReply::Attr(attr)) => attr.is_orphan() && asked.first,
             _ => true,
         };
         if refused {

@@ -1,0 +1,142 @@
+//! The rows of the trash, and how they are read (decision 0123). `apply/trash.rs` changes them.
+//!
+//! The trash is a tree of ordinary inodes and entries, `.trash/HOUR/UID/`, whose top is a [`crate::reserved`] directory. Its directories have
+//! the flag `TRASH_DIRECTORY`; that of one owner in one hour is a *bin*. A removed inode has the flag `TRASHED`, and its entry in a bin is its
+//! only name. Every inode below the top has an [`Origin`], and a row in the *queue*, which is in the order of expiry.
+
+use crate::header::volume;
+use crate::inode::Inode;
+use crate::key::{self, Key};
+use crate::kv::{KvRead, Space, StorageError};
+use crate::paths::paths_of;
+use crate::query::MAX_PATH_DEPTH;
+use crate::reserved;
+use crate::row::key_number;
+use crate::txn::SharedRead;
+use farshore_types::trash::{HOUR_US, TrashCursor, TrashEntry, TrashPage, hour_of};
+use farshore_types::{Ino, InodeFlags, JobId, LogTime};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+/// Most rows of the queue that one page reads.
+pub const TRASH_PAGE: usize = 1024;
+/// A page ends when its paths have so many bytes.
+const PAGE_PATH_BYTES: usize = 256 << 10;
+/// Most names that the search for the paths of one page reads.
+const PAGE_PATH_NAMES: usize = 1 << 20;
+/// A bin expires at the end of its hour, and so after its content. The hour's directory expires so many microseconds after that.
+pub(crate) const HOUR_AFTER_BINS_US: u64 = 1;
+
+/// Where an inode of the trash comes from. A directory of the trash has its own parent and name here.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Origin {
+    /// Its time in the queue: for a removed inode, that of the removal.
+    pub time: LogTime,
+    pub parent: Ino,
+    #[serde(with = "serde_bytes")]
+    pub name: Vec<u8>,
+    /// The directory in which it counts as lying for tokens, as an orphan does in its `parent`.
+    pub home: Ino,
+}
+
+impl Inode {
+    /// Whether it was removed, and lies in the trash.
+    pub fn is_trashed(&self) -> bool {
+        self.flags.has_any(InodeFlags::TRASHED)
+    }
+
+    pub fn is_trash_directory(&self) -> bool {
+        self.flags.has_any(InodeFlags::TRASH_DIRECTORY)
+    }
+
+    /// Whether it has no name outside the trash.
+    pub fn is_removed(&self) -> bool {
+        self.nlink == 0 || self.is_trashed()
+    }
+}
+
+pub(crate) fn origin_key(ino: Ino) -> Key {
+    Key::tag(key::ORIGIN_TAG).with(&crate::packed::id(ino.0))
+}
+
+pub(crate) fn queue_key(time: LogTime, ino: Ino) -> Key {
+    Key::tag(key::TRASH_TAG).with(&time.0.to_be_bytes()).with(&ino.0.to_be_bytes())
+}
+
+/// At most `limit` rows of the queue, from `from` on (inclusive).
+pub(crate) fn queue(shared: &impl SharedRead, from: TrashCursor, limit: usize) -> Result<Vec<TrashCursor>, StorageError> {
+    let mut found = Vec::new();
+    for row in shared.rows(&queue_key(from.time, from.ino), &Key::tag(key::TRASH_TAG).end())?.take(limit) {
+        let (key, _) = row?;
+        found.push(TrashCursor { time: LogTime(key_number(key, 1)?), ino: Ino(key_number(key, 9)?) });
+    }
+    Ok(found)
+}
+
+/// The origin of an inode that must have one.
+pub(crate) fn origin(shared: &impl SharedRead, ino: Ino) -> Result<Origin, StorageError> {
+    let key = origin_key(ino);
+    shared.row(&key)?.ok_or_else(|| StorageError::damaged(Space::Shared, &key, "an inode in the trash has no origin"))
+}
+
+/// The directory in which an inode of one name counts as lying for tokens.
+pub(crate) fn home(shared: &impl SharedRead, ino: Ino, inode: &Inode) -> Result<Ino, StorageError> {
+    Ok(if inode.is_trashed() { origin(shared, ino)?.home } else { inode.parent })
+}
+
+/// The time up to which the trash has expired at `now`, if anything in it is that old. An hour expires `trash_days` after its end.
+pub fn expired_trash(kv: &dyn KvRead, now: LogTime) -> Result<Option<LogTime>, StorageError> {
+    let Some(oldest) = queue(&kv, TrashCursor::default(), 1)?.pop() else { return Ok(None) };
+    let kept_us = volume(kv)?.map_or(0, |volume| u64::from(volume.trash_days)).saturating_mul(24 * HOUR_US);
+    let through = hour_of(now).0.checked_sub(kept_us).map(|end| LogTime(end + HOUR_AFTER_BINS_US));
+    Ok(through.filter(|through| oldest.time <= *through))
+}
+
+/// The removed inodes among at most `limit` rows of the queue, from `from` on (inclusive). A larger limit is cut to [`TRASH_PAGE`].
+pub fn trash_page(kv: &dyn KvRead, from: TrashCursor, limit: usize) -> Result<TrashPage, StorageError> {
+    let limit = limit.min(TRASH_PAGE);
+    let mut queued = queue(&kv, from, limit + 1)?;
+    let next = if queued.len() > limit { queued.pop() } else { None };
+    let is_emptying = kv.bytes(&key::job(JobId::EmptyTrash))?.is_some();
+    let mut page = TrashPage { top: reserved::TRASH.name(&kv)?.to_owned(), entries: Vec::new(), next, is_emptying };
+    let mut found = Vec::new();
+    for TrashCursor { time, ino } in queued {
+        let Some(inode) = kv.row::<Inode>(&key::inode(ino))?.filter(Inode::is_trashed) else { continue };
+        let Origin { parent, name, .. } = origin(&kv, ino)?;
+        let uid = kv.row::<Inode>(&key::inode(inode.parent))?.map_or(inode.uid, |bin| bin.uid);
+        let way = way_from(kv, parent, &name)?;
+        let (kind, size, bin) = (inode.kind(), inode.size(), inode.parent);
+        found.push((TrashEntry { ino, kind, size, uid, removed: time, bin, parent, name, path: None }, way));
+    }
+    let anchors: BTreeSet<Ino> = found.iter().filter_map(|(_, way)| way.as_ref().map(|(anchor, _)| *anchor)).collect();
+    let (paths, mut bytes) = (paths_of(kv, &anchors, PAGE_PATH_NAMES)?, 0);
+    for (mut entry, way) in found {
+        if bytes >= PAGE_PATH_BYTES {
+            page.next = Some(TrashCursor { time: entry.removed, ino: entry.ino });
+            break;
+        }
+        if let Some((anchor, below)) = way {
+            entry.path = if anchor == Ino::ROOT { Some(below) } else { paths.get(&anchor).map(|at| [&at[..], &below[..]].concat()) };
+        }
+        bytes += entry.name.len() + entry.path.as_ref().map_or(0, Vec::len);
+        page.entries.push(entry);
+    }
+    Ok(page)
+}
+
+/// The nearest directory at or above `parent` that was not removed, and the path from it to `name`, with a leading slash.
+fn way_from(kv: &dyn KvRead, mut parent: Ino, name: &[u8]) -> Result<Option<(Ino, Vec<u8>)>, StorageError> {
+    let mut names = vec![name.to_vec()];
+    while names.len() <= MAX_PATH_DEPTH {
+        let Some(directory) = kv.row::<Inode>(&key::inode(parent))?.filter(|inode| inode.nlink > 0) else { break };
+        if !directory.is_trashed() {
+            names.push(Vec::new());
+            names.reverse();
+            return Ok(Some((parent, names.join(&b'/'))));
+        }
+        let above = origin(&kv, parent)?;
+        names.push(above.name);
+        parent = above.parent;
+    }
+    Ok(None)
+}

@@ -1,0 +1,83 @@
+//! The vocabulary of the trash: its names, its hours, and its entries as operators see them (decision 0123).
+
+use crate::{Ino, LogTime, MAX_NAME, NodeKind, rfc3339};
+use serde::{Deserialize, Serialize};
+
+/// The version that introduced the trash.
+pub const TRASH_SINCE: u32 = 2;
+/// The `trash_days` of a new volume whose topology has no such key.
+pub const DEFAULT_TRASH_DAYS: u32 = 1;
+/// The highest `trash_days`, inclusive.
+pub const MAX_TRASH_DAYS: u32 = 3650;
+/// An hour in microseconds.
+pub const HOUR_US: u64 = 3_600_000_000;
+
+/// The first moment of the hour in which `time` lies.
+pub fn hour_of(time: LogTime) -> LogTime {
+    LogTime(time.0 - time.0 % HOUR_US)
+}
+
+/// The name of the directory for what is removed at `time`, in UTC: `2026-11-20-14`.
+pub fn hour_name(time: LogTime) -> String {
+    rfc3339(time.0).split(':').next().unwrap_or_default().replace('T', "-")
+}
+
+/// The name in the trash of an inode that was `name` in the directory `parent`. The numbers make it unique, also if it is cut.
+pub fn name_in_trash(parent: Ino, ino: Ino, name: &[u8]) -> Vec<u8> {
+    let mut listed = format!("{parent}-{ino}-").into_bytes();
+    listed.extend_from_slice(name);
+    listed.truncate(MAX_NAME);
+    listed
+}
+
+/// A position in the trash, whose entries are in the order of their removal.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TrashCursor {
+    pub time: LogTime,
+    pub ino: Ino,
+}
+
+/// A removed inode.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TrashEntry {
+    pub ino: Ino,
+    pub kind: NodeKind,
+    /// The length of a file; 0 for other kinds.
+    pub size: u64,
+    /// Its owner when it was removed.
+    pub uid: u32,
+    pub removed: LogTime,
+    /// The directory of the trash in which it lies, as [`name_in_trash`].
+    pub bin: Ino,
+    /// The directory that it was removed from.
+    pub parent: Ino,
+    /// The name that it had there.
+    pub name: Vec<u8>,
+    /// The path that a restore gives it. `None` if a directory on the way is gone for good, or if the search for its name gave up.
+    pub path: Option<Vec<u8>>,
+}
+
+/// Some entries of the trash, the oldest first.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TrashPage {
+    /// The name under which the root shows the trash.
+    pub top: String,
+    pub entries: Vec<TrashEntry>,
+    /// Where the next page begins (inclusive); `None` after the last one.
+    pub next: Option<TrashCursor>,
+    /// Whether the trash is being emptied.
+    pub is_emptying: bool,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_hour_is_named_in_utc_and_a_long_name_is_cut_behind_its_numbers() {
+        let time = LogTime(1_795_183_351_000_000);
+        assert_eq!((hour_name(time).as_str(), rfc3339(hour_of(time).0).as_str()), ("2026-11-20-14", "2026-11-20T14:00:00Z"));
+        let long = name_in_trash(Ino(1), Ino(27), &[b'x'; MAX_NAME]);
+        assert!(long.len() == MAX_NAME && long.starts_with(b"1-27-x"));
+    }
+}
