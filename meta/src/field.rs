@@ -35,6 +35,8 @@ pub(crate) enum Field {
     Holes(u64),
     /// Of a file.
     Unnamed(Unnamed),
+    /// Of a reference that is the copy of a merged extent.
+    Ranges(Vec<farshore_types::ChunkRange>),
 }
 
 impl Field {
@@ -43,6 +45,7 @@ impl Field {
         match self {
             Field::Flags(_) | Field::Cuts(_) | Field::StoredLengths(_) | Field::Reference(_) | Field::Sharing(..) => 2,
             Field::Holes(_) | Field::Unnamed(_) => 2,
+            Field::Ranges(_) => 2,
             Field::Session(field) => field.since(),
             Field::BornAtAtime | Field::BornBeforeCtime(_) => farshore_types::xattr::XATTRS_SINCE,
         }

@@ -22,6 +22,8 @@
 //! | `z` slice | a slice that only such extents show |
 //! | `p` index slice | the sources of a slice that a merge, an append or a salvage added at this index |
 //! | `j` kind subject | the progress of an unfinished job |
+//! | `C` clone copy | a directory of an unfinished clone whose entries are not all copied |
+//! | `G` clone source | the copy that an unfinished clone has made of an inode with several links |
 //! | `X` | inode number of the top of the trash |
 //! | `X` time ino | an inode in the trash, in the order of expiry |
 //! | `w` ino | where an inode in the trash comes from |
@@ -95,12 +97,16 @@ const LOCKS_TAG: u8 = b'F';
 const LOCKED_FILES_TAG: u8 = b'H';
 const SETTINGS_TAG: u8 = b'g';
 const REFERENCE_TAG: u8 = b'y';
+pub(crate) const CLONE_PENDING_TAG: u8 = b'C';
+pub(crate) const CLONE_LINKED_TAG: u8 = b'G';
 pub(crate) const DETACHED_TAG: u8 = b'z';
 pub(crate) const JOB_TAG: u8 = b'j';
 pub(crate) const SOURCES_TAG: u8 = b'p';
 
 /// The byte that stands for [`JobId::Reclaim`] in a job's key.
 const RECLAIM: u8 = 0;
+/// The same for [`JobId::CloneTree`].
+const CLONE_TREE: u8 = 6;
 /// The same for [`JobId::MarkWaste`].
 const MARK_WASTE: u8 = 1;
 /// The same for [`JobId::EmptyTrash`].
@@ -109,6 +115,7 @@ const EMPTY_TRASH: u8 = 2;
 /// The version that introduced the kind of row that has this key.
 pub(crate) fn since(key: &[u8]) -> u32 {
     match key.first() {
+        Some(&(CLONE_PENDING_TAG | CLONE_LINKED_TAG)) => 2,
         Some(&(LOCKS_TAG | LOCKED_FILES_TAG)) => 2,
         Some(&(SETTINGS_TAG | REFERENCE_TAG | DETACHED_TAG | JOB_TAG | SOURCES_TAG)) => 2,
         Some(&(JOURNAL_TAG | JOURNAL_LEASE_TAG | LEASED_INODES_TAG)) => farshore_types::JOURNALS_SINCE,
@@ -271,6 +278,7 @@ pub(crate) fn sources(added: LogIndex, slice: SliceId) -> Key {
 
 pub(crate) fn job(job: JobId) -> Key {
     match job {
+        JobId::CloneTree(ino) => Key::tag(JOB_TAG).with(&[CLONE_TREE]).with_id(ino.0),
         JobId::Reclaim(ino) => Key::tag(JOB_TAG).with(&[RECLAIM]).with_id(ino.0),
         JobId::EmptyTrash => Key::tag(JOB_TAG).with(&[EMPTY_TRASH]),
         JobId::MarkWaste => Key::tag(JOB_TAG).with(&[MARK_WASTE]),
@@ -280,6 +288,7 @@ pub(crate) fn job(job: JobId) -> Key {
 /// The inverse of [`job`].
 pub(crate) fn job_of(key: &[u8]) -> Result<JobId, StorageError> {
     let job = match key {
+        [JOB_TAG, CLONE_TREE, ino @ ..] => Unpack(ino).id().map(|ino| JobId::CloneTree(Ino(ino))),
         [JOB_TAG, RECLAIM, ino @ ..] => Unpack(ino).id().map(|ino| JobId::Reclaim(Ino(ino))),
         [JOB_TAG, EMPTY_TRASH] => Some(JobId::EmptyTrash),
         [JOB_TAG, MARK_WASTE] => Some(JobId::MarkWaste),

@@ -8,6 +8,7 @@ mod access;
 mod admit;
 mod apply;
 mod change;
+mod clones;
 mod crowded;
 mod cut;
 mod digest;
@@ -42,6 +43,7 @@ mod xattrs;
 
 pub use access::{applied_topology, is_within, token, token_of, tokens};
 pub use admit::{MAX_ENTRY_REQUESTS, Refusal, admissible, admissible_to, decode_entry, encode_entry, epoch_of_entry};
+pub use apply::CLONE_SILENCE_US;
 pub use apply::MAX_JOURNALS;
 pub use apply::{
     IssuedSlices, MAX_ALLOC_INOS, MAX_ALLOC_SLICES, MAX_COMMIT_SLICES, MAX_CUTS, MAX_FORMER, MAX_ISSUED_RANGES, MAX_LINKS,
@@ -50,6 +52,7 @@ pub use apply::{
     SharedLedgers, Stamped, WORK_BUDGET, apply_shared, apply_shared_with, dismissal, dismissed, last_sequences,
 };
 pub use change::{Applied, Changes, Event, Scope, SliceAdded, SliceDropped, Touched};
+pub use clones::is_clone_holder;
 pub use crowded::{CROWDED, can_merge, crowded_chunks};
 pub use digest::digest_of;
 pub use dump::{DumpError, DumpHeader, load_into, read_dump, read_dump_header, verify_dump, write_dump};

@@ -94,7 +94,8 @@ impl ReverseReplay {
                     }
                     // The first name of a file that was created without one brings all its content into view.
                     let is_first_name = operation.verb == Verb::Link && matches!(&reply, Reply::Attr(attr) if attr.nlink == 1);
-                    let has_content = is_first_name || matches!(operation.verb, Verb::Create | Verb::Write | Verb::Truncate);
+                    let has_content =
+                        is_first_name || matches!(operation.verb, Verb::Create | Verb::Write | Verb::Truncate | Verb::Clone);
                     if let Some(ino) = operation.ino.filter(|_| has_content) {
                         records.extend(self.chunks(kv, ino)?.into_iter().map(LossRecord::Chunk));
                     }
@@ -163,7 +164,7 @@ impl ReverseReplay {
             return Ok(None);
         }
         let ino = attr.filter(|_| !matches!(verb, Verb::Rename | Verb::Whiteout)).map(|attr| attr.ino);
-        if let (Verb::Create | Verb::Mkdir, Some(ino)) = (verb, ino) {
+        if let (Verb::Create | Verb::Mkdir | Verb::Clone, Some(ino)) = (verb, ino) {
             self.name(ino, at, name);
         }
         let to = match &request.op {
@@ -243,6 +244,8 @@ fn subject(op: &Op) -> Option<(Verb, Ino, &[u8])> {
         Op::Rename { parent, name, mode: RenameMode::Whiteout { .. }, .. } => (Verb::Whiteout, *parent, name),
         Op::Rename { parent, name, .. } => (Verb::Rename, *parent, name),
         Op::Link { new_parent, new_name, .. } => (Verb::Link, *new_parent, new_name),
+        Op::CloneTree(farshore_types::CloneAction::Finish { parent, name, .. }) => (Verb::Clone, *parent, name),
+        Op::CloneTree(_) => return None,
         Op::SetAttr { ino, .. } => (Verb::SetAttr, *ino, b""),
         Op::SetXattr { ino, value: Some(_), .. } => (Verb::SetXattr, *ino, b""),
         Op::SetXattr { ino, value: None, .. } => (Verb::RemoveXattr, *ino, b""),

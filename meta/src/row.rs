@@ -238,7 +238,7 @@ pub(crate) struct Extent {
 /// The extra fields of an extent that replaced others.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Merged {
-    /// The entry that added the merged extent. The row's key has the index of the newest replaced extent instead.
+    /// The entry that added the merged extent. The row's key has the index of the newest replaced extent instead. A reference has 0.
     pub added: LogIndex,
     /// The byte ranges that the extent covers, sorted and not adjacent.
     pub ranges: Vec<ChunkRange>,
@@ -289,13 +289,20 @@ mod part {
 /// extent, the entry that added it and its ranges; the slice's checksums. A reference has the body of a hole.
 impl Value for Extent {
     fn fields(&self) -> Vec<Field> {
-        self.slice.as_ref().and_then(StoredSlice::field).into_iter().chain(self.reference.map(Field::Reference)).collect()
+        let ranges = self.reference.and(self.merged.as_ref()).map(|merged| Field::Ranges(merged.ranges.clone()));
+        let of_slice = self.slice.as_ref().and_then(StoredSlice::field);
+        of_slice.into_iter().chain(self.reference.map(Field::Reference)).chain(ranges).collect()
     }
 
     fn set(&mut self, field: Field) -> Option<()> {
         match field {
             Field::StoredLengths(lengths) => self.slice.as_mut()?.set_stored_lengths(lengths),
             Field::Reference(reference) => self.is_hole().then(|| self.reference = Some(reference)),
+            Field::Ranges(ranges) => {
+                let is_apart = ranges.windows(2).all(|pair| pair[0].end() < pair[1].position);
+                let fits = ranges.first()?.position == self.position && ranges.last()?.end().checked_sub(self.position)? == self.length;
+                (is_apart && fits && self.reference.is_some()).then(|| self.merged = Some(Merged { added: LogIndex(0), ranges }))
+            }
             _ => None,
         }
     }

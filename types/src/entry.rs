@@ -155,6 +155,8 @@ pub enum JobId {
     MarkWaste,
     /// Evicts what was in the trash when an operator emptied it.
     EmptyTrash,
+    /// Removes what is left of the clone that this directory holds, once no session drives it.
+    CloneTree(Ino),
 }
 
 /// The payload of a shared entry.

@@ -163,6 +163,7 @@ impl Op {
             | Op::Rmdir { parent, name } => vec![(*parent, name)],
             Op::Rename { parent, name, new_parent, new_name, .. } => vec![(*parent, name), (*new_parent, new_name)],
             Op::Link { new_parent, new_name, .. } => vec![(*new_parent, new_name)],
+            Op::CloneTree(crate::CloneAction::Finish { parent, name, .. }) => vec![(*parent, name)],
             _ => vec![],
         }
     }

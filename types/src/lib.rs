@@ -9,6 +9,7 @@ mod attr;
 mod block;
 mod bucket_options;
 mod bucket_url;
+mod clone;
 mod downgrade;
 mod encoding;
 mod entry;
@@ -48,6 +49,7 @@ pub use block::{
 };
 pub use bucket_options::{BucketOptions, OptionError};
 pub use bucket_url::{BucketKind, BucketUrl, BucketUrlError, SCHEMES, Scheme};
+pub use clone::{CloneAction, CloneProgress, Cloner, MAX_CLONER_GROUPS};
 pub use entry::{Control, JobId, LocalTime, SessionField, SessionInfo, SessionRequest, SharedBody, SharedEntry};
 pub use epoch::{Chain, Epoch, EpochId, Freeze, Lineage, Rank};
 pub use error::ErrorKind;

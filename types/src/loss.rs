@@ -34,6 +34,8 @@ pub enum Verb {
     SetFlags,
     /// Renamed, and left a whiteout under the old name.
     Whiteout,
+    /// Gave a complete clone of a file or a tree its name.
+    Clone,
 }
 
 /// A committed operation that changed names, attributes or content.
@@ -153,6 +155,7 @@ impl LossRecord {
             match op.verb {
                 Verb::SetXattr | Verb::RemoveXattr | Verb::SetFlags => (op.verb, op.to) = (Verb::SetAttr, None),
                 Verb::Whiteout => op.verb = Verb::Rename,
+                Verb::Clone => op.verb = Verb::Create,
                 _ => {}
             }
         }

@@ -220,11 +220,13 @@ pub enum Op {
     SetAtime { ino: Ino },
     /// Acts on the journal in which a client keeps changes back.
     Journal { journal: Uuid, action: crate::JournalAction },
+    /// Acts on a copy of a file or a tree that shares all blocks with its source.
+    CloneTree(crate::CloneAction),
 }
 
 impl Op {
     /// Number of operations.
-    pub const VERBS: usize = 30;
+    pub const VERBS: usize = 31;
 
     /// The operation's number: 0 to [`Op::VERBS`] (exclusive), in the order of the variants. Raise [`Op::VERBS`] when a variant
     /// is added, so that code which covers all operations notices it.
@@ -260,6 +262,7 @@ impl Op {
             Op::SetFlags { .. } => 27,
             Op::SetAtime { .. } => 28,
             Op::Journal { .. } => 29,
+            Op::CloneTree(_) => 30,
         }
     }
 }
@@ -291,6 +294,7 @@ pub enum Reply {
     Journal {
         applied: u64,
     },
+    Cloning(crate::CloneProgress),
 }
 
 /// The answer to an [`Op`].

@@ -132,6 +132,11 @@ macro_rules! subjects {
             | Op::Merge(Merge { ino, .. }) => [Some(ino), None],
             Op::Rename { parent: ino, new_parent, .. } | Op::Link { ino, new_parent, .. } => [Some(ino), Some(new_parent)],
             Op::ShareSlices { source, ino, .. } => [Some(source), Some(ino)],
+            Op::CloneTree(action) => match action {
+                crate::CloneAction::Begin { source, parent, .. } => [Some(source), Some(parent)],
+                crate::CloneAction::Finish { parent, .. } => [Some(parent), None],
+                crate::CloneAction::Step { .. } | crate::CloneAction::Cancel { .. } => [None, None],
+            },
             Op::Journal { action, .. } => match action {
                 JournalAction::Lease { ino } => [Some(ino), None],
                 JournalAction::Apply { change, .. } => match change {

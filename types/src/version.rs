@@ -60,6 +60,7 @@ impl Op {
             Op::Journal { .. } => crate::JOURNALS_SINCE,
             Op::Lock { .. } | Op::AppendSlices { .. } => 2,
             Op::ShareSlices { .. } | Op::Salvage(_) => 2,
+            Op::CloneTree(_) => 2,
             Op::SetXattr { .. } | Op::SetFlags { .. } => XATTRS_SINCE,
         }
     }
@@ -122,6 +123,7 @@ impl JobId {
     pub fn since(self) -> u32 {
         match self {
             JobId::EmptyTrash => crate::trash::TRASH_SINCE,
+            JobId::CloneTree(_) => 2,
             JobId::Reclaim(_) | JobId::MarkWaste => 2,
         }
     }

@@ -78,6 +78,7 @@ pub fn answer_of_op(outcome: &Outcome) -> Answer {
         Ok(other @ (Reply::Slices { .. } | Reply::Inos { .. } | Reply::Locked(_) | Reply::Journal { .. })) => {
             Answer::Unexpected(format!("{other:?}"))
         }
+        Ok(other @ Reply::Cloning(_)) => Answer::Unexpected(format!("{other:?}")),
         Err(kind) => refused(*kind),
     }
 }

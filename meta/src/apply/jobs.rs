@@ -32,6 +32,7 @@ impl Apply<'_> {
             && let Some(job) = first_from(&self.txn, &from)?
         {
             match job {
+                JobId::CloneTree(clone) => self.tidy_clone(clone)?,
                 JobId::Reclaim(ino) => self.reclaim(ino)?,
                 JobId::EmptyTrash => self.empty_trash()?,
                 JobId::MarkWaste => self.mark_waste()?,

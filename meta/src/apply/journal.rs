@@ -243,7 +243,7 @@ impl Apply<'_> {
     }
 
     /// Fails with `Leased`, and recalls the lease, if one is in force on the inode and `except` is not its holder.
-    fn check_unleased(&mut self, ino: Ino, except: Option<SessionId>) -> Result<(), Fail> {
+    pub(super) fn check_unleased(&mut self, ino: Ino, except: Option<SessionId>) -> Result<(), Fail> {
         let Some(lease) = self.lease(ino)? else { return Ok(()) };
         let Some(holder) = holder(&self.txn, lease.journal)?.filter(|holder| Some(*holder) != except) else { return Ok(()) };
         self.event(Event::Recalled { holder, directory: ino });

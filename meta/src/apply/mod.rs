@@ -6,8 +6,11 @@
 
 mod at_end;
 mod atime;
+mod clone;
+mod clone_walk;
 mod content;
 mod control;
+mod copy;
 mod handover;
 mod holes;
 mod issue;
@@ -47,6 +50,7 @@ use farshore_types::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
+pub use clone::CLONE_SILENCE_US;
 pub use content::MAX_COMMIT_SLICES;
 pub(crate) use content::take_content;
 pub use control::{MAX_SESSION_TEXT, MAX_SESSIONS};

@@ -77,6 +77,7 @@ impl Apply<'_> {
                 let new = NewInode { node: &NewNode::File, mode: *mode, uid: *uid, gid: *gid, number: None, holder: None };
                 self.make_unnamed(*parent, &new, Unnamed { session, sequence: Sequence(window.high.0 + 1) })
             }
+            Op::CloneTree(action) => self.clone_tree(session, action),
             Op::Extend { ino, size } => self.extend(*ino, *size),
             Op::UseBucket { bucket } => self.use_bucket(session, window, *bucket),
             Op::ShareSlices { source, ino, ranges, clear_set_id } => self.share_slices(*source, *ino, ranges, *clear_set_id),

@@ -115,6 +115,8 @@ impl Apply<'_> {
                 mode.is_none() && uid.is_none() && gid.is_none() && !sets_a_time
             }
             Op::SetXattr { .. } | Op::SetFlags { .. } | Op::Journal { .. } => false,
+            // A copy that keeps attributes could get capabilities and times that such a session cannot set.
+            Op::CloneTree(action) => !matches!(action, farshore_types::CloneAction::Begin { cloner, .. } if cloner.preserve),
             Op::Truncate { ino, size } => !matches!(self.inode(*ino)?.body, Body::File { size: now, .. } if now > *size),
             Op::Make { .. }
             | Op::MakeAs { .. }

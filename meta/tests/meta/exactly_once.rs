@@ -58,6 +58,7 @@ fn every_verb(h: &mut History<Memory>) -> Vec<Op> {
         append(grown, slice(SliceId(id.0 + 9), 0, 0, 15), SliceId(id.0 + 8)),
         Op::Merge(merge),
         punch(file, 2, 3),
+        Op::CloneTree(farshore_types::CloneAction::Begin { source: file, parent: dir, cloner: Default::default() }),
         make_unnamed(dir),
         Op::Extend { ino: file, size: 500 },
         share(grown, file, vec![shared(500, 5, SliceId(id.0 + 9), 1)]),

@@ -68,6 +68,8 @@ fn operations(Tree { dir, file, slice: old }: Tree, own: Tree, id: SliceId) -> V
         (Op::Truncate { ino: file, size: 100 }, true),
         (Op::Truncate { ino: file, size: 99 }, false),
         (punch(file, 0, 1), false),
+        (Op::CloneTree(farshore_types::CloneAction::Begin { source: file, parent: own.dir, cloner: Default::default() }), true),
+        (Op::CloneTree(farshore_types::CloneAction::Begin { source: own.file, parent: dir, cloner: Default::default() }), true),
         (make_unnamed(dir), true),
         (Op::Extend { ino: file, size: 200 }, true),
         (commit(file, vec![slice(id, 0, 100, 10)]), true),

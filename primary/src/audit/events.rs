@@ -86,6 +86,13 @@ impl Intent {
             }
             Op::AppendSlices { ino, .. } => ("write", inode(ino), None, String::new()),
             Op::ShareSlices { source, ino, .. } => ("write", inode(ino), None, format!("slices of inode {source}")),
+            Op::CloneTree(farshore_types::CloneAction::Begin { source, parent, cloner }) => {
+                ("clone", inode(source), Some(inode(parent)), format!("begun by uid {}", cloner.uid))
+            }
+            Op::CloneTree(farshore_types::CloneAction::Finish { parent, name, .. }) => {
+                ("clone", entry(parent, name), None, "complete".to_owned())
+            }
+            Op::CloneTree(_) => return None,
             // The cluster cannot check that a merge keeps the file's bytes.
             Op::Merge(merge) => ("write", inode(&merge.ino), None, "merge of small writes".to_owned()),
             Op::Salvage(salvage) => ("write", inode(&salvage.ino), None, "salvage from older slices".to_owned()),

@@ -111,6 +111,7 @@ fn every_verb(caller: &mut Caller) -> Vec<Op> {
         Op::CommitAppend { ino: grown, slice: slice(7, 0, 15), replaced: vec![SliceId(first.0 + 6)], clear_set_id: false },
         Op::Merge(merge),
         Op::Punch { ino: file, offset: 2, length: 3, extend: false, clear_set_id: false },
+        Op::CloneTree(farshore_types::CloneAction::Begin { source: file, parent: dir, cloner: Default::default() }),
         Op::MakeUnnamed { parent: dir, mode: 0o644, uid: 0, gid: 0 },
         Op::Extend { ino: file, size: 500 },
         Op::ShareSlices { source: grown, ino: file, ranges: vec![shared], clear_set_id: false },
