@@ -58,6 +58,25 @@ fn is_stderr(path: &Path) -> bool {
     file_of(&io::stderr()).and_then(|log| Ok(is_same(&log.metadata()?, &fs::metadata(path)?))).unwrap_or(false)
 }
 
+/// Where the logger writes. A node also keeps its last lines in memory, for `farshore node logs`.
+pub struct Stderr {
+    pub is_node: bool,
+}
+
+impl io::Write for Stderr {
+    /// Takes all bytes, because the logger passes one whole event at a time.
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.is_node {
+            farshore_wire::node_log::keep(&String::from_utf8_lossy(bytes));
+        }
+        io::Write::write_all(&mut io::stderr(), bytes).map(|()| bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        io::Write::flush(&mut io::stderr())
+    }
+}
+
 /// A log that the user has named for this process.
 pub struct Log {
     path: PathBuf,

@@ -36,6 +36,7 @@ const ACTIONS = {
     label: "Remove", plan: true, about: "This region gets no more copies. It goes when all its blocks are elsewhere, and its objects stay.",
   },
   restart: { label: "Restart in turn", about: "The nodes restart one after the other. Each waits until the one before has caught up." },
+  upgrade: { label: "Upgrade", plan: true, about: "The volume gets the newest version that the console knows. This cannot be undone." },
   switchover: { label: "Switchover", about: "This region becomes the primary. Nothing is lost.", dryRun: true },
   failback: { label: "Failback", about: "This region gives up what only it has, catches up, and becomes the primary again.", dryRun: true },
   failover: {

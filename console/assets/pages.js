@@ -4,6 +4,7 @@ import { button } from "./actions.js";
 import { bar, bytes, count, facts, figure, h, known, link, moment, note, percent, place, plural, rate, seconds, section, table, text, toned }
   from "./dom.js";
 import { partList } from "./lag.js";
+import { nodeLog, nodeName, runs, upgrade } from "./nodes.js";
 
 /** Clients on one page of their list. */
 const CLIENTS = 50;
@@ -61,19 +62,21 @@ function clients({ value = [], error }) {
     table(["Client", "Region", "Kind", "Mount", "Version", "Options", "Seen", "Trouble"], all.slice(from, from + CLIENTS).map(row), ""));
 }
 
-export function clustersPage(view) {
+export function clustersPage(view, latest) {
   const row = ({ name, role, address, applied, version, usage, parts, trouble, error, clock_offset_seconds: offset, certificate_expires: expires }) => [
-    name, toned(role === "down" ? "bad" : null, role), address, figure(version, String), figure(applied), figure(usage?.cpu, percent),
+    nodeName(view, { name, role }), toned(role === "down" ? "bad" : null, role), address, figure(version, String), figure(applied), figure(usage?.cpu, percent),
     figure(usage?.memory_bytes, bytes), figure(usage?.disk_free_bytes, free => `${bytes(free)} of ${bytes(usage.disk_bytes)}`),
     figure(usage?.log_bytes, log => `${bytes(log)} of ${bytes(usage.log_limit_bytes)}`), figure(offset, it => `${it.toFixed(3)} s`),
     figure(expires, it => moment(it * 1e6).slice(0, 10)), [partList(parts, view.stopped_seconds), toned("bad", text(trouble ?? error ?? ""))],
   ];
   const headings = ["Node", "Role", "Address", "Version", "Applied", "CPU", "Memory", "Disk free", "Log", "Clock", "Certificate until", "Components"];
-  const up = view.nodes.filter(node => node.role !== "down").length;
+  const running = view.nodes.filter(runs), up = running.filter(node => node.role !== "down").length;
   const clusters = Object.entries(Object.groupBy(view.nodes, node => node.region));
   return { sections: [
-    section("clusters", "Clusters", button(view, { action: "restart" }), h("p", null, `${up} of ${plural(view.nodes.length, "node")} answer.`)),
+    section("clusters", "Clusters", button(view, { action: "restart" }), h("p", null, `${up} of ${plural(running.length, "node")} answer.`)),
+    nodeLog(view, latest),
     clusters.map(([region, nodes], at) => section(`cluster-${at}`, region, null, table(headings, nodes.map(row)))),
+    upgrade(view),
   ] };
 }
 

@@ -13,6 +13,7 @@ macro_rules! files {
 }
 const ASSETS: &[(&str, &str)] = files! {
     "../assets/": "index.html" "style.css" "app.js" "dom.js" "regions.js" "banner.js" "picture.js" "lag.js" "trends.js" "charts.js"
+    "nodes.js"
     "pages.js" "journals.js" "actions.js" "runbook.js" "vendor/uPlot.iife.min.js" "vendor/uPlot.min.css"
 };
 /// By their paths in the repository, which is how verdicts name them.
@@ -21,7 +22,7 @@ const RUNBOOKS: &[(&str, &str)] = files! {
     "runbooks/client-lost.md" "runbooks/come-back.md" "runbooks/heal.md" "runbooks/lag-growing.md" "runbooks/majority-lost.md"
     "runbooks/node-lost.md" "runbooks/planned-move.md" "runbooks/certificate-expired.md" "runbooks/disk-full.md"
     "runbooks/older-copy.md" "runbooks/region-lost.md" "runbooks/replication-stuck.md" "runbooks/two-primaries.md"
-    "docs/MONITORING.md" "docs/SECURITY.md"
+    "docs/MONITORING.md" "docs/SECURITY.md" "docs/STANDBY.md"
 };
 
 pub(crate) async fn asset(Path(name): Path<String>) -> Response {

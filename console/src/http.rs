@@ -1,6 +1,8 @@
 //! The HTTP server. Most requests get what the poller has found last. Lists that can be long are fetched from the clusters for each
 //! request: blocks with their files, workers, sessions and directories.
 
+mod node_log;
+
 use crate::actions::{Action, Jobs, Operations, Performer, Program};
 use crate::assets::asset;
 use crate::bearer::Tokens;
@@ -139,6 +141,7 @@ fn routes() -> Vec<(&'static str, MethodRouter<Arc<Console>>)> {
         ("/api/v1/overview", get(overview)),
         ("/api/v1/region", get(region)),
         ("/api/v1/history", get(history)),
+        ("/api/v1/log", get(node_log::answer)),
         ("/api/v1/events", get(events)),
         ("/api/v1/sessions", get(sessions)),
         ("/api/v1/tree", get(tree)),

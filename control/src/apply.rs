@@ -85,6 +85,7 @@ fn needs_supervisor(step: &Step, running: &Topology, declared: &Topology) -> boo
         | Step::AddCluster { .. }
         | Step::RemoveCluster { .. }
         | Step::AddNode { .. }
+        | Step::AddStandby { .. }
         | Step::RestartNodes { .. }
         | Step::RestartConsole => true,
         Step::SetBucketOptions { .. } | Step::SetWorkers { .. } | Step::RemoveNode { .. } | Step::MoveBackup { .. } => false,
@@ -235,11 +236,11 @@ impl Change {
                 self.change_region(RegionChange::Workers { region, from }).await
             }
             Step::MoveBackup { region } => Ok(move_backup(&self.deployment, &self.running.topology, region).await?),
-            Step::AddNode { node, .. } => change::add(&self.deployment, node).await.map(drop),
+            Step::AddNode { node, .. } | Step::AddStandby { node, .. } => change::add(&self.deployment, node).await.map(drop),
             Step::RemoveNode { node, .. } => change::remove(&self.deployment, node).await.map(drop),
             Step::RestartNodes { .. } => {
                 let runs = |region: &String| self.running.record.is_founded(region) && !self.options.destroyed.contains(region);
-                let members: Vec<_> = self.deployment.topology.nodes().filter(|member| runs(&member.region.name)).collect();
+                let members: Vec<_> = self.deployment.topology.members().filter(|member| runs(&member.region.name)).collect();
                 if self.running.record.has_hosts() {
                     return hosts::check_restarted(&self.deployment, &members).await;
                 }
@@ -319,6 +320,7 @@ impl Change {
         bootstrap::initialize(&self.deployment, &region, record.is_founded(name)).await?;
         bootstrap::follow(&self.deployment, name, volume).await?;
         bootstrap::ready(&self.deployment, &region).await?;
+        self.deployment.add_standby_nodes(&[&region]).await?;
         record.found(&[&region]);
         record.save(&self.deployment.dir)
     }
@@ -393,7 +395,8 @@ impl Change {
             // Only an earlier topology has the nodes of a mirror that was half added.
             let known = [vec![topology.clone()], record.topologies(dir)].concat();
             let spec = known.iter().flat_map(|topology| topology.clusters()).find(|spec| spec.name == region);
-            for node in spec.map_or(&[][..], |spec| &spec.nodes) {
+            let nodes: Vec<_> = spec.map(|spec| spec.members().collect()).unwrap_or_default();
+            for node in nodes {
                 self.deployment.stop_process(&Process::Node(node.name.clone())).await?;
                 let (used, aside) = (dir.node(&node.name), dir.node(&format!("{}.retired-{cluster}", node.name)));
                 if used.exists() {

@@ -7,6 +7,7 @@ use crate::observe::{Observer, why_not_serving};
 use crate::{Deployment, Error, silence};
 use farshore_types::{Control, Features, MACHINE_VERSION, Setting, changes_of};
 use farshore_wire::admin::AdminCall;
+use farshore_wire::roles::NodeRole;
 use farshore_wire::view::{NodeView, SessionView, StatusView, VolumeView};
 use serde::Serialize;
 use std::time::Duration;
@@ -36,6 +37,19 @@ pub struct Upgrade {
 }
 
 impl Upgrade {
+    /// What raising the version would do, as lines of text. The old clients are left out.
+    pub fn consequences(&self) -> String {
+        let Upgrade { volume, from, to, .. } = self;
+        if from == to {
+            return format!("{volume} is at version {from}; this program knows no later one\n");
+        }
+        let changes: String = self.changes.iter().map(|change| format!("  {change}\n")).collect();
+        format!(
+            "{volume} is at version {from}, and would be raised to version {to}:\n{changes}This cannot be undone. Afterwards no node can run a \
+             program that knows only version {from}, and such a program cannot restore the backups that are made from then on.\n"
+        )
+    }
+
     /// Fails if a node is old or silent, or if the volume does not serve.
     pub fn check(&self) -> Result<(), Error> {
         self.obstacle.clone().map_or(Ok(()), Err)
@@ -71,7 +85,9 @@ impl Deployment {
     pub async fn plan_upgrade(&self, volume: Option<&str>) -> Result<Upgrade, Error> {
         let Survey { observer, status, volume, outage } = self.survey_volume(volume).await?;
         let (from, to) = (volume.machine, volume.machine.max(MACHINE_VERSION));
-        let takes_part = |node: &&NodeView| node.region == volume.primary || volume.mirrors.contains(&node.region);
+        let takes_part = |node: &&NodeView| {
+            node.role != NodeRole::ColdStandby && (node.region == volume.primary || volume.mirrors.contains(&node.region))
+        };
         let old: Vec<&NodeView> = status
             .nodes
             .iter()

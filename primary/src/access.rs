@@ -61,6 +61,10 @@ pub fn objection(principal: Result<Principal, String>, call: &AdminCall) -> Opti
         (Err(why), _) => Some(why),
         // Every client gets this record in its welcome anyway.
         (Ok(_), AdminCall::Volume) => None,
+        // A token belongs to one volume, and a node's log is about all of them.
+        (Ok(Principal { token: Some(_), .. }), AdminCall::NodeLog { .. }) => {
+            Some("a node's log is not for the token of a volume: use the token file of the deployment's operator".to_owned())
+        }
         (Ok(principal), _) if principal.grant.is_operator => None,
         (Ok(_), _) => Some("this is for operators: use an operator's token file, or a token made with --operator".to_owned()),
     }

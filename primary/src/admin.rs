@@ -166,6 +166,7 @@ impl Admin {
                 let examiner = self.examiner.get().ok_or_else(|| Failure::Message("this node runs no checks".to_owned()))?;
                 Ok(AdminAnswer::Examined { findings: examiner().await.map_err(Failure::Message)? })
             }
+            AdminCall::NodeLog { lines } => Ok(AdminAnswer::NodeLog(farshore_wire::node_log::last(&self.config.name, lines))),
             AdminCall::Audit { at, since_us, below } => {
                 let log = self.audit.get().ok_or_else(|| Failure::Message("it runs without `audit`; restart it".to_owned()))?;
                 let page = log.page(at, since_us, below.as_deref());
@@ -196,6 +197,7 @@ impl Admin {
             | AdminCall::Initialize { .. }
             | AdminCall::Clock
             | AdminCall::Examine
+            | AdminCall::NodeLog { .. }
             | AdminCall::Survivor
             | AdminCall::Recover { .. }
             | AdminCall::Audit { .. } => Ok(AdminAnswer::Done),

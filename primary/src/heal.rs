@@ -78,6 +78,11 @@ impl Healing {
             VotingState::Lost { why } => self.regain_vote(why).await,
             VotingState::Healing { why, until } if until.is_none() || !self.announced.load(Ordering::SeqCst) => {
                 let votes = self.ask(&self.others()).await;
+                // A standby node that has started during an election has adopted a vote, but no leader refills a node that it does not list.
+                if self.consensus.members().is_empty() && learn_vote(&votes) == VoteInquiry::NeverVoted {
+                    self.log.forget_failure()?;
+                    return self.enter(VotingState::Member);
+                }
                 let Some(found) = refill_target(vote_of(&*self.log)?, &votes) else { return Ok(()) };
                 self.enter(VotingState::Healing { why, until: Some(until.unwrap_or(found)) })?;
                 self.announced.store(true, Ordering::SeqCst);

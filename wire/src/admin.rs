@@ -209,6 +209,10 @@ pub enum AdminCall {
         since_us: u64,
         below: Option<String>,
     },
+    /// Returns the last lines of a node's own log. Any node answers, but not to a token of one volume.
+    NodeLog {
+        lines: u32,
+    },
     /// Raises the volume to this version, at the primary; repeating it is no error. Answers `NotYet` unless every node of every cluster on
     /// the roster is known to know that version (law 4).
     Upgrade {
@@ -391,6 +395,7 @@ pub enum AdminAnswer {
     Replication(ReplicationView),
     FullSync(FullSyncView),
     Audit(crate::audit::AuditPage),
+    NodeLog(crate::node_log::NodeLog),
     Files(FilePage),
     Tree(TreeView),
     /// One for each block that was asked for, in order.

@@ -24,7 +24,7 @@ pub struct Actor {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditEvent {
     /// `connect`, the name of an operator's call, or `create`, `mkdir`, `symlink`, `mknod`, `link`, `unlink`, `rmdir`, `rename`, `setattr`,
-    /// `truncate` or `write`.
+    /// `truncate` or `write`. With `audit.reads` also `open` and `list`.
     pub action: String,
     /// From the volume's root, as [`farshore_types::name::text`] writes it. An inode without a name is `inode N`.
     #[serde(default, skip_serializing_if = "Option::is_none")]

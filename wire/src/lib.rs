@@ -19,6 +19,7 @@ pub mod inventory;
 pub mod journal;
 pub mod listen;
 pub mod manifest;
+pub mod node_log;
 pub mod parts;
 pub mod primary;
 pub mod recovery;

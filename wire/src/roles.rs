@@ -51,6 +51,10 @@ pub enum NodeRole {
     Fenced,
     /// The node does not vote yet.
     Learner,
+    /// The node follows its cluster without a vote, as the topology declares.
+    HotStandby,
+    /// The node is declared, and does not run.
+    ColdStandby,
     /// The node runs, but its cluster does not list it.
     NoMember,
     /// The node does not answer.
@@ -85,6 +89,8 @@ impl NodeRole {
             NodeRole::MirrorFollower => "mirror-follower",
             NodeRole::Fenced => "fenced",
             NodeRole::Learner => "learner",
+            NodeRole::HotStandby => "hot-standby",
+            NodeRole::ColdStandby => "cold-standby",
             NodeRole::NoMember => "no-member",
             NodeRole::Down => "down",
         }
@@ -103,7 +109,7 @@ mod tests {
             assert_eq!(from_value::<RegionRole>(json!(role.to_string())).unwrap(), role);
         }
         use NodeRole::*;
-        for role in [Leader, Follower, MirrorLeader, MirrorFollower, Fenced, Learner, NoMember, Down] {
+        for role in [Leader, Follower, MirrorLeader, MirrorFollower, Fenced, Learner, HotStandby, ColdStandby, NoMember, Down] {
             assert_eq!(to_value(role).unwrap(), json!(role.label()));
         }
     }

@@ -15,7 +15,7 @@ pub const FOLLOW_EVERY: Duration = Duration::from_millis(500);
 
 pub const HELP: &str = "\
 It needs `audit = { keep = \"30d\" }` in the topology's volume. It shows changes of files, connections and operators' calls, also those \
-that were refused; reads are not recorded. Each node has what it has answered itself: the exit code is 1 if one cannot be asked.";
+that were refused. With `reads = true` it also shows opens and listings. Each node has what it has answered itself: the exit code is 1 if one cannot be asked.";
 
 /// The options of the commands that read a log: this one and `events`.
 #[derive(Debug, clap::Args)]

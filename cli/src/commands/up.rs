@@ -189,6 +189,7 @@ pub async fn bring_up(world: &Deployment, regions: &[&RegionSpec], progress: &Pr
         record.save(dir)?;
     }
     drop(lock);
+    world.add_standby_nodes(regions).await?;
     report.world = topology.name.clone();
     report.dir = dir.root().display().to_string();
     report.console = topology
@@ -206,7 +207,7 @@ pub fn processes(topology: &Topology, regions: &[&RegionSpec]) -> Vec<ProcessSpe
     for region in regions.iter().filter(|region| region.bucket.embedded.is_some()) {
         all.push(Process::Bucket(region.name.clone()));
     }
-    all.extend(regions.iter().flat_map(|region| &region.nodes).map(|node| Process::Node(node.name.clone())));
+    all.extend(regions.iter().flat_map(|region| region.members()).map(|node| Process::Node(node.name.clone())));
     if topology.console.is_some() && regions.first().copied() == topology.regions().first() {
         all.push(Process::Console);
     }

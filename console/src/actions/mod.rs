@@ -1,6 +1,6 @@
 //! The operator's actions on the page. Each is an operation of `farshore-control`, so it has the checks and the text of its command.
 //!
-//! A handover, and a change of the regions, runs only after its dry run has succeeded a short while ago.
+//! A handover, an upgrade, and a change of the regions each run only after their dry run has succeeded a short while ago.
 
 mod jobs;
 mod operations;
@@ -52,6 +52,10 @@ pub enum Action {
         reason: String,
     },
     Restart {},
+    Upgrade {
+        #[serde(default)]
+        dry_run: bool,
+    },
     DryRun {
         verb: Handover,
         region: String,
@@ -107,6 +111,7 @@ impl Action {
         matches!(
             self,
             Action::DryRun { .. }
+                | Action::Upgrade { dry_run: true }
                 | Action::AddTarget(NewTarget { dry_run: true, .. })
                 | Action::RemoveTarget { dry_run: true, .. }
         )
@@ -129,6 +134,9 @@ impl Action {
             Action::Retry { region } => ("replication retry", vec![("target", region)]),
             Action::WriteOff { region, file, reason } => {
                 ("replication write-off", vec![("target", region), ("file", file), ("reason", reason)])
+            }
+            Action::Upgrade { dry_run } => {
+                return ["upgrade", volume, if *dry_run { "--dry-run" } else { "--yes" }].map(str::to_owned).into();
             }
             Action::Restart {} => return ["node", "restart", "--all"].map(str::to_owned).into(),
             Action::DryRun { verb: Handover::Switchover, region } | Action::Switchover { region } => {
@@ -157,6 +165,7 @@ impl Action {
             Action::Switchover { region } => (Handover::Switchover, region),
             Action::Failover { region, .. } => (Handover::Failover, region),
             Action::Failback { region } => (Handover::Failback, region),
+            Action::Upgrade { dry_run: false } => return Some(Action::Upgrade { dry_run: true }),
             Action::AddTarget(target) if !target.dry_run => {
                 return Some(Action::AddTarget(NewTarget { dry_run: true, ..target.clone() }));
             }

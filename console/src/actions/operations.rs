@@ -69,6 +69,7 @@ impl Request<'_> {
                 self.steer(&region, Steering::WriteOff { path: file.into_bytes(), undo: false, reason, by: USER.to_owned() })
                     .await
             }
+            Action::Upgrade { dry_run } => self.upgrade(dry_run).await,
             // Each restart is reported as a step.
             Action::Restart {} => self.location.running()?.restart_nodes(None).await.map(|_| String::new()),
             Action::DryRun { verb: Handover::Switchover, region } => self.switchover(region, true).await,
@@ -100,6 +101,24 @@ impl Request<'_> {
         let outcomes = self.location.running()?.steer(Some(self.volume), Some(region), &steering).await?;
         let text = outcomes.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n");
         if outcomes.iter().all(|outcome| outcome.done) { Ok(text) } else { Err(Error::failed(text, "")) }
+    }
+
+    async fn upgrade(&self, dry_run: bool) -> Result<String, Error> {
+        let deployment = self.location.running()?;
+        let mut plan = deployment.plan_upgrade(Some(self.volume)).await?;
+        plan.check()?;
+        if plan.from == plan.to {
+            return Ok(plan.consequences());
+        }
+        if !dry_run {
+            deployment.upgrade(&mut plan).await?;
+            return Ok(format!("{} is at version {} now", plan.volume, plan.to));
+        }
+        let mut text = plan.consequences();
+        for client in &plan.old_clients {
+            text += &format!("The client {}:{} is old. It keeps working, without what is new.\n", client.host, client.mount);
+        }
+        Ok(text)
     }
 
     async fn switchover(&self, to: String, dry_run: bool) -> Result<String, Error> {

@@ -72,6 +72,7 @@ impl<'a> Edit<'a> {
     /// Makes it a region that has only a bucket. Without `workers_from` it keeps its workers, or gets those of all other clusters.
     pub fn make_target(&mut self, workers_from: &[String], rpo_data: Option<&str>) {
         self.region().remove("nodes");
+        self.region().remove("standby");
         if !workers_from.is_empty() || !self.region().contains_key("workers_from") {
             self.set_workers(self.region, workers_from.iter().collect());
         }

@@ -71,6 +71,7 @@ pub async fn bootstrap(deployment: &Deployment) -> Result<(), Error> {
     record.change(&deployment.dir, &deployment.topology)?;
     save(&record, &deployment.dir)?;
     bootstrap::bootstrap(deployment, &mut record, &regions).await?;
+    deployment.add_standby_nodes(&regions).await?;
     publish(deployment).await?;
     record.found(&regions);
     record.declare(&deployment.topology);

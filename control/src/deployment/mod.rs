@@ -8,6 +8,7 @@ pub(crate) mod filling;
 #[doc(hidden)]
 pub mod hosts;
 mod location;
+mod node_steps;
 #[doc(hidden)]
 pub mod record;
 mod remote;
@@ -140,7 +141,7 @@ impl Deployment {
     /// The topology's node of this name. The error suggests a similar name.
     pub fn node(&self, name: &str) -> Result<NodeInRegion<'_>, Error> {
         self.topology.node(name).ok_or_else(|| {
-            let near = nearest(name, self.topology.nodes().map(|member| member.node.name.as_str()));
+            let near = nearest(name, self.topology.declared_nodes().map(|member| member.node.name.as_str()));
             let fix = near.map_or_else(|| "see `nodes` in the topology".to_owned(), |near| format!("did you mean {near:?}?"));
             Error::invalid(format!("the topology has no node {name:?}"), fix)
         })

@@ -320,9 +320,9 @@ fn in_order(topology: &Topology) -> Vec<&RegionSpec> {
 /// Whether regions differ only in which nodes they have. At least one stays in each region, and none changes its address.
 fn nodes_alone_differ(old: &[&RegionSpec], new: &[&RegionSpec]) -> bool {
     let like = |old: &RegionSpec, new: &RegionSpec| {
-        let stays = |node: &NodeSpec| new.nodes.iter().find(|other| other.name == node.name);
-        let kept: Vec<_> = old.nodes.iter().filter_map(|node| Some((node, stays(node)?))).collect();
-        let rest = RegionSpec { nodes: old.nodes.clone(), ..new.clone() };
+        let stays = |node: &NodeSpec| new.members().find(|other| other.name == node.name);
+        let kept: Vec<_> = old.members().filter_map(|node| Some((node, stays(node)?))).collect();
+        let rest = RegionSpec { nodes: old.nodes.clone(), standby: old.standby.clone(), ..new.clone() };
         let goes_on = old.nodes.is_empty() || !kept.is_empty();
         rest == *old && goes_on && kept.iter().all(|(node, stays)| *node == *stays)
     };

@@ -3,8 +3,9 @@
 //! The volume's record says which regions there are. The rest is compared with the topology that the processes run on. No step moves a
 //! primary (law 23).
 
+use super::node_steps::node_steps;
 use crate::error::Error;
-use farshore_types::topology::{NodeSpec, RegionSpec, Topology, VolumeSpec};
+use farshore_types::topology::{RegionSpec, Topology, VolumeSpec};
 use farshore_types::{BucketUrl, RegionRecord, RegionState, VolumeRecord};
 use serde::Serialize;
 use std::collections::BTreeSet;
@@ -50,6 +51,11 @@ pub enum Step {
         region: String,
         node: String,
     },
+    /// A node joins as a hot standby node, without a vote.
+    AddStandby {
+        region: String,
+        node: String,
+    },
     RemoveNode {
         region: String,
         node: String,
@@ -83,6 +89,7 @@ impl Step {
             | Step::SetWorkers { region, .. }
             | Step::MoveBackup { region }
             | Step::AddNode { region, .. }
+            | Step::AddStandby { region, .. }
             | Step::RemoveNode { region, .. }
             | Step::RemoveRegion { region } => Some(region),
             Step::RestartNodes { .. } | Step::RestartConsole => None,
@@ -124,6 +131,7 @@ impl fmt::Display for Step {
                 write!(f, "move the backup of {region}: this machine copies it, and the blocks that it needs")
             }
             Step::AddNode { region, node } => write!(f, "add node {node} to {region}"),
+            Step::AddStandby { region, node } => write!(f, "add the hot standby node {node} to {region}"),
             Step::RemoveNode { region, node } => write!(f, "remove node {node} from {region}"),
             Step::RestartNodes { settings } => write!(f, "restart the nodes one after another, for: {}", settings.join(", ")),
             Step::RestartConsole => f.write_str("restart the console, which reads the topology when it starts"),
@@ -311,30 +319,6 @@ fn workers_step(volume: &VolumeRecord, region: &RegionSpec) -> Option<Step> {
     let is_so = wanted.is_some_and(|wanted| volume.region(&region.name).is_none_or(|record| record.workers_from == wanted));
     (!is_so && region.nodes.is_empty())
         .then(|| Step::SetWorkers { region: region.name.clone(), from: region.workers_from.clone() })
-}
-
-fn node_steps(running: Option<&RegionSpec>, declared: &RegionSpec) -> Result<Vec<Step>, Error> {
-    let (name, now) = (&declared.name, running.map_or(&[][..], |region| &region.nodes));
-    // An `apply` that was interrupted has made this cluster.
-    if now.is_empty() {
-        return Ok(vec![]);
-    }
-    let named = |nodes: &[NodeSpec], node: &NodeSpec| nodes.iter().find(|other| other.name == node.name).cloned();
-    if let Some(moved) = declared.nodes.iter().find(|node| named(now, node).is_some_and(|old| old != **node)) {
-        let what = format!("node {} of {name} has other addresses than the one that runs", moved.name);
-        return Err(Error::invalid(what, "bring them back, or give it another name: then a new node takes its place"));
-    }
-    let new: Vec<&NodeSpec> = declared.nodes.iter().filter(|node| named(now, node).is_none()).collect();
-    if new.len() == declared.nodes.len() {
-        let what = format!("no node of {name} stays");
-        return Err(Error::invalid(
-            what,
-            "replace them in two steps, so that those that stay can tell the new ones what they know",
-        ));
-    }
-    let gone = now.iter().filter(|node| named(&declared.nodes, node).is_none());
-    let add = new.into_iter().map(|node| Step::AddNode { region: name.clone(), node: node.name.clone() });
-    Ok(add.chain(gone.map(|node| Step::RemoveNode { region: name.clone(), node: node.name.clone() })).collect())
 }
 
 fn cluster_removal(record: &RegionRecord, primary: &str) -> Result<Step, Error> {

@@ -1,14 +1,14 @@
 //! Changes a cluster's members step by step, as the leader's view requires.
 
-use super::majority;
 use super::plan::{self, MemberChange, Step};
+use super::{majority, standby};
 use crate::deployment::hosts;
 use crate::observe::addresses;
 use crate::progress::{Task, Unit};
 use crate::supervisor::Process;
 use crate::{Deployment, Error};
 use farshore_types::counted;
-use farshore_types::topology::{NodeInRegion, RegionSpec, nearest};
+use farshore_types::topology::{NodeInRegion, RegionSpec, StandbyKind, nearest};
 use farshore_wire::admin::{AdminAnswer, AdminCall, MembersView, NewMember};
 use farshore_wire::admin_client::{AdminClient, AdminError, unexpected};
 use serde::Serialize;
@@ -24,6 +24,8 @@ const CALL_DEADLINE: Duration = Duration::from_secs(10);
 const SILENT_MAX: Duration = Duration::from_secs(60);
 /// How long a removed node of this machine may take to end by itself.
 const ENDS_WITHIN: Duration = Duration::from_secs(20);
+/// How often a new node is asked whether it has heard from the leader. It needs a second for each round if a voter's machine is silent.
+const READY_POLLS_MAX: u32 = 15;
 
 /// The result of a membership change.
 #[derive(Debug, Serialize)]
@@ -39,7 +41,8 @@ pub struct MembersChanged {
 }
 
 impl Deployment {
-    /// Adds a node that the topology declares to its region's cluster, and returns when it votes.
+    /// Adds a node that the topology declares to its region's cluster, and returns when it votes. A hot standby node joins without a
+    /// vote.
     pub async fn add_node(&self, name: &str) -> Result<MembersChanged, Error> {
         majority::needed(self, name, async { add(&self.adopted().await?, name).await }).await
     }
@@ -49,7 +52,8 @@ impl Deployment {
         majority::needed(self, name, async { remove(&self.adopted().await?, name).await }).await
     }
 
-    /// Puts the declared node `new` in the place of `old`. A node that has lost its directory replaces itself.
+    /// Puts the declared node `new` in the place of `old`. A node that has lost its directory replaces itself. If `new` is a
+    /// standby node, it also gets the place of `old` in the file from which [`crate::Location::declared`] has read the topology.
     pub async fn replace_node(&self, old: &str, new: &str) -> Result<MembersChanged, Error> {
         majority::needed(self, new, async { replace(&self.adopted().await?, old, new).await }).await
     }
@@ -57,18 +61,49 @@ impl Deployment {
 
 pub(crate) async fn add(deployment: &Deployment, name: &str) -> Result<MembersChanged, Error> {
     let new_node = declared(deployment, name)?;
+    let is_standby = is_hot_standby(new_node)?;
     let cluster = Cluster::of(deployment, new_node.region)?;
-    let change = MemberChange { add: Some(arrival(deployment, new_node, &cluster.client).await?), remove: None };
+    let change = MemberChange { add: Some(arrival(deployment, new_node, &cluster.client).await?), remove: None, is_standby };
     cluster.execute(&change, None).await
 }
 
 pub(crate) async fn remove(deployment: &Deployment, name: &str) -> Result<MembersChanged, Error> {
     let (cluster, id) = Cluster::with_member(deployment, name).await?;
-    cluster.execute(&MemberChange { add: None, remove: Some(id) }, Some(name)).await
+    cluster.execute(&MemberChange { add: None, remove: Some(id), is_standby: false }, Some(name)).await
 }
 
 async fn replace(deployment: &Deployment, old: &str, new: &str) -> Result<MembersChanged, Error> {
     let new_node = declared(deployment, new)?;
+    if old == new || new_node.region.standby_kind(new).is_none() {
+        return replace_as_declared(deployment, old, new).await;
+    }
+    standby::check_place(new_node, old)?;
+    // The topology changes only when the cluster has a leader and the standby node answers.
+    let cluster = Cluster::of(deployment, new_node.region)?;
+    let members = cluster.members().await?;
+    if !members.members.iter().any(|member| member.name == old || member.name == new) {
+        return Err(unknown_member(old, &members));
+    }
+    arrival(deployment, new_node, &cluster.client).await?;
+    let changed = standby::declare_as_voter(deployment, new_node, old)?;
+    replace_as_declared(&changed, old, new).await
+}
+
+/// Whether the node joins without a vote. Refuses a cold standby node, which joins only in the place of a voter.
+fn is_hot_standby(new_node: NodeInRegion<'_>) -> Result<bool, Error> {
+    let name = &new_node.node.name;
+    match new_node.region.standby_kind(name) {
+        Some(StandbyKind::Cold) => Err(Error::invalid(
+            format!("{name} is a cold standby node, which is no member of its cluster"),
+            format!("give it kind = \"hot\", or a voter's place with `farshore node replace VOTER --with {name}`"),
+        )),
+        kind => Ok(kind.is_some()),
+    }
+}
+
+async fn replace_as_declared(deployment: &Deployment, old: &str, new: &str) -> Result<MembersChanged, Error> {
+    let new_node = declared(deployment, new)?;
+    let is_standby = is_hot_standby(new_node)?;
     let cluster = Cluster::of(deployment, new_node.region)?;
     let arrives = arrival(deployment, new_node, &cluster.client).await?;
     let members = cluster.members().await?;
@@ -76,7 +111,7 @@ async fn replace(deployment: &Deployment, old: &str, new: &str) -> Result<Member
     if goes.is_none() && !members.members.iter().any(|member| member.id == arrives.id) {
         return Err(unknown_member(old, &members));
     }
-    cluster.execute(&MemberChange { add: Some(arrives), remove: goes }, Some(old)).await
+    cluster.execute(&MemberChange { add: Some(arrives), remove: goes, is_standby }, Some(old)).await
 }
 
 /// Finds the node in the topology. If the node is missing, the error says what to add.
@@ -84,7 +119,7 @@ fn declared<'w>(deployment: &'w Deployment, name: &str) -> Result<NodeInRegion<'
     deployment.topology.node(name).ok_or_else(|| {
         let what = format!("{} declares no node {name:?}", deployment.topology.origin.display());
         let region = deployment.topology.clusters().next().map_or("REGION", |region| region.name.as_str());
-        let near = nearest(name, deployment.topology.nodes().map(|member| member.node.name.as_str()));
+        let near = nearest(name, deployment.topology.declared_nodes().map(|member| member.node.name.as_str()));
         let near = near.map(|near| format!("did you mean {near:?}? Else ")).unwrap_or_default();
         let line = format!("{{ name = {name:?}, listen = \"HOST:PORT\" }}");
         Error::invalid(
@@ -110,7 +145,19 @@ async fn arrival(deployment: &Deployment, new_node: NodeInRegion<'_>, client: &A
         let what = format!("{address} is node {} of {}, not {name} of {}", health.name, health.region, new_node.region.name);
         return Err(Error::failed(what, "give each node an address of its own in the topology"));
     }
+    await_ready(client, &address).await;
     Ok(NewMember { id: health.node, name: name.clone(), address })
+}
+
+/// A node with an empty directory refuses its peers until a leader has told it that it never voted. At the bound the change goes on, and
+/// the leader says what is wrong.
+async fn await_ready(client: &AdminClient, address: &str) {
+    for _ in 0..READY_POLLS_MAX {
+        if !client.health(address).await.is_ok_and(|health| health.members.is_empty() && health.trouble.is_some()) {
+            return;
+        }
+        tokio::time::sleep(POLL_EVERY).await;
+    }
 }
 
 fn unknown_member(name: &str, members: &MembersView) -> Error {
@@ -212,7 +259,10 @@ impl<'w> Cluster<'w> {
                 member: change.add.clone().expect("only a wish with a new node takes one in"),
                 instead_of: change.remove,
             },
-            Step::Change => AdminCall::MemberChange { add: change.add.as_ref().map(|new| new.id), remove: change.remove },
+            Step::Change => {
+                let add = change.add.as_ref().filter(|_| !change.is_standby).map(|new| new.id);
+                AdminCall::MemberChange { add, remove: change.remove }
+            }
         };
         self.client.call_leader(&addresses(self.region), &call).await?;
         task.set_message("a step is done");
@@ -238,6 +288,7 @@ impl fmt::Display for MembersChanged {
         let voters: Vec<&str> =
             self.members.members.iter().filter(|member| member.voter).map(|member| member.name.as_str()).collect();
         let did = match (&self.added, &self.removed) {
+            (Some(new), _) if !voters.contains(&new.as_str()) => format!("{new} is a hot standby node of {}", self.region),
             (Some(new), Some(old)) => format!("{new} votes in {} in place of {old}", self.region),
             (Some(new), None) => format!("{new} votes in {}", self.region),
             (None, Some(old)) => format!("{old} was taken out of {}", self.region),

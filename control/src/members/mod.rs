@@ -8,6 +8,7 @@ mod majority;
 mod plan;
 mod recover;
 pub(crate) mod restart;
+mod standby;
 
 pub use change::MembersChanged;
 pub use recover::{Ahead, RecoverOptions, Recovery};

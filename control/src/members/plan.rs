@@ -8,6 +8,8 @@ use farshore_wire::admin::{CAUGHT_UP, MembersView, NewMember};
 pub struct MemberChange {
     pub add: Option<NewMember>,
     pub remove: Option<u64>,
+    /// Whether the new node is a hot standby node, which stays a learner.
+    pub is_standby: bool,
 }
 
 /// The next step of a membership change.
@@ -28,7 +30,7 @@ pub fn next(view: &MembersView, change: &MemberChange) -> Step {
     if let Some(new) = &change.add {
         match of(new.id) {
             None => return Step::TakeIn,
-            Some(member) if member.voter => {}
+            Some(member) if member.voter || change.is_standby => {}
             Some(member) if member.behind.is_some_and(|behind| behind <= CAUGHT_UP) => return Step::Change,
             Some(member) => return Step::CatchUp(member.behind),
         }
@@ -51,7 +53,16 @@ mod tests {
     }
 
     fn replace(new: u64, old: u64) -> MemberChange {
-        MemberChange { add: Some(NewMember { id: new, ..NewMember::default() }), remove: Some(old) }
+        MemberChange { add: Some(NewMember { id: new, ..NewMember::default() }), remove: Some(old), is_standby: false }
+    }
+
+    #[test]
+    fn a_standby_node_is_taken_in_and_never_promoted() {
+        let change = MemberChange { is_standby: true, ..replace(4, 3) };
+        let (voter, lost, new) = (member(1, true, Some(0)), member(3, false, None), member(4, false, Some(0)));
+        assert_eq!(next(&view(&[voter.clone(), lost.clone()]), &change), Step::TakeIn);
+        assert_eq!(next(&view(&[voter.clone(), lost, new.clone()]), &change), Step::Change, "its former self leaves");
+        assert_eq!(next(&view(&[voter, new]), &change), Step::Done);
     }
 
     #[test]

@@ -5,7 +5,7 @@ use crate::deployment::hosts;
 use crate::observe::addresses;
 use crate::supervisor::Process;
 use crate::{Deployment, Error};
-use farshore_types::topology::NodeInRegion;
+use farshore_types::topology::{NodeInRegion, StandbyKind};
 use farshore_wire::admin::{AdminAnswer, AdminCall, MembersView};
 use serde::Serialize;
 use std::fmt;
@@ -54,8 +54,12 @@ impl Deployment {
         }
         let members: Vec<NodeInRegion<'_>> = match names {
             Some(names) => names.iter().map(|name| self.node(name)).collect::<Result<_, _>>()?,
-            None => self.topology.nodes().collect(),
+            None => self.topology.members().collect(),
         };
+        if let Some(cold) = members.iter().find(|member| member.region.standby_kind(&member.node.name) == Some(StandbyKind::Cold)) {
+            let what = format!("{} is a cold standby node, which does not run", cold.node.name);
+            return Err(Error::invalid(what, "leave it out; it reads the program and the topology when it is first started"));
+        }
         let mut restarted = Vec::new();
         for member in members {
             let began = Instant::now();

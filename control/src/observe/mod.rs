@@ -5,6 +5,7 @@
 
 mod buckets;
 mod lag;
+mod node_log;
 mod outage;
 mod status;
 #[cfg(test)]
@@ -322,7 +323,7 @@ impl Observer {
     fn addresses(&self, region: &RegionSpec) -> Vec<String> {
         let mut all: Vec<String> =
             self.reported_members.locked().get(&region.name).into_iter().flatten().map(|member| member.address.clone()).collect();
-        let declared = addresses(region).into_iter().filter(|address| !all.contains(address)).collect::<Vec<_>>();
+        let declared = region.members().map(|node| node.address()).filter(|address| !all.contains(address)).collect::<Vec<_>>();
         all.extend(declared);
         all
     }

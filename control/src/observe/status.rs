@@ -1,6 +1,6 @@
 //! Merges the answers of nodes and leaders into one status view. Pure.
 
-use farshore_types::topology::{RegionSpec, Topology, bucket_process};
+use farshore_types::topology::{RegionSpec, StandbyKind, Topology, bucket_process};
 use farshore_types::{counted, rfc3339};
 use farshore_wire::admin::{ClusterStatus, Health};
 use farshore_wire::primary;
@@ -97,7 +97,7 @@ pub(super) fn ending_certificates(nodes: &[NodeView], now: u64) -> Vec<String> {
     nodes.iter().filter_map(notice).collect()
 }
 
-/// The topology's nodes in its order, then cluster members that the topology does not declare. A declared node that neither
+/// The topology's voters and standby nodes, then cluster members that the topology does not declare. A declared voter that neither
 /// belongs to the cluster nor answers was taken out, and is not shown.
 fn nodes_of(region: &RegionSpec, probe: Option<&RegionProbe>) -> Vec<NodeView> {
     let members = probe.and_then(|probe| probe.members.as_deref());
@@ -106,6 +106,7 @@ fn nodes_of(region: &RegionSpec, probe: Option<&RegionProbe>) -> Vec<NodeView> {
         let answers = |name: &str| probe.is_some_and(|probe| probe.health.values().any(|health| health.name == name));
         nodes.retain(|(name, _)| members.iter().any(|member| member.name == *name) || answers(name));
     }
+    nodes.extend(region.standby.iter().map(|standby| (standby.node.name.clone(), standby.node.address())));
     for member in members.unwrap_or_default() {
         if !nodes.iter().any(|(name, address)| *name == member.name || *address == member.address) {
             nodes.push((member.name.clone(), member.address.clone()));
@@ -115,9 +116,15 @@ fn nodes_of(region: &RegionSpec, probe: Option<&RegionProbe>) -> Vec<NodeView> {
         let answer = probe.and_then(|probe| probe.health.get(&address));
         let health = answer.filter(|health| health.name == name);
         let stranger = answer.filter(|_| health.is_none()).map(|other| format!("{} answers at its address", other.name));
+        let is_member = members.is_some_and(|members| members.iter().any(|member| member.name == name));
+        let role = match (role(health), region.standby_kind(&name)) {
+            (NodeRole::Learner, Some(StandbyKind::Hot)) => NodeRole::HotStandby,
+            (NodeRole::Down, Some(StandbyKind::Cold)) if !is_member => NodeRole::ColdStandby,
+            (role, _) => role,
+        };
         NodeView {
             error: stranger.or_else(|| probe?.errors.get(&address).cloned()),
-            role: role(health),
+            role,
             pid: health.map(|health| health.pid),
             applied: health.map(|health| health.applied),
             digest: health.and_then(|health| health.digest.clone()),

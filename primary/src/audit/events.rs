@@ -9,7 +9,7 @@ use farshore_wire::audit::AuditEvent;
 use farshore_wire::handover::HandoverCall;
 
 /// A record has only the beginning of a longer path.
-const PATH_BYTES_MAX: usize = 4096;
+pub(super) const PATH_BYTES_MAX: usize = 4096;
 
 /// An inode, or a name in a directory.
 struct Subject {
@@ -207,6 +207,7 @@ pub fn of_call(call: &AdminCall) -> Option<AuditEvent> {
         | A::Volume
         | A::Clock
         | A::Examine
+        | A::NodeLog { .. }
         | A::Tokens
         | A::Topology
         | A::Audit { .. } => return None,

@@ -143,7 +143,7 @@ mod tests {
     #[test]
     fn records_outlive_a_restart_and_a_torn_line_and_go_by_age_and_by_size() {
         let directory = std::env::temp_dir().join(format!("farshore-audit-{}", std::process::id()));
-        let spec = AuditSpec { keep: Duration::from_secs(160), limit: ByteCount(1 << 20) };
+        let spec = AuditSpec { keep: Duration::from_secs(160), limit: ByteCount(1 << 20), reads: false };
         let mut files = Files::open(&directory, spec).unwrap();
         [100, 105, 103, 120].into_iter().for_each(|second| add(&mut files, second));
         let mut follower = AuditCursor::default();

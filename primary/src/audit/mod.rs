@@ -2,6 +2,7 @@
 
 mod events;
 mod files;
+mod reads;
 
 use crate::state::State;
 use events::Intent;
@@ -18,6 +19,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 pub(crate) use events::of_call;
+pub(crate) use reads::AnsweredRead;
 
 /// Most characters recorded of each text that a caller supplies.
 const TEXT_MAX: usize = 256;
@@ -25,6 +27,8 @@ const TEXT_MAX: usize = 256;
 pub struct AuditLog {
     files: Mutex<Files>,
     paths: Mutex<Paths>,
+    /// Whether opens and listings are recorded.
+    has_reads: bool,
     /// How many records could not be written since the node's start, and why the last one could not.
     lost: Mutex<(usize, String)>,
 }
@@ -51,7 +55,8 @@ pub(crate) fn actor(caller: Caller, secret: &[u8], info: Option<SessionInfo>) ->
 impl AuditLog {
     /// Makes the directory if it is missing.
     pub fn open(directory: &Path, spec: AuditSpec) -> io::Result<AuditLog> {
-        Ok(AuditLog { files: Mutex::new(Files::open(directory, spec)?), paths: Mutex::default(), lost: Mutex::default() })
+        let files = Mutex::new(Files::open(directory, spec)?);
+        Ok(AuditLog { files, paths: Mutex::default(), has_reads: spec.reads, lost: Mutex::default() })
     }
 
     /// Writes records. A failed write does not stop the node; `status` reports the lost records.

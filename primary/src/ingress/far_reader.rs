@@ -187,6 +187,7 @@ mod tests {
                 grant: Grant::ALL,
                 capabilities: Capabilities::CURRENT,
                 tenure: self.node.state.tenure().unwrap(),
+                actor: None,
             };
             take(&self.node, vec![asked], &mut self.waiting).await.unwrap();
             self.next()

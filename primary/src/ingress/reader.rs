@@ -3,12 +3,14 @@
 
 use super::admission;
 use super::refuse::not_leader;
+use crate::audit::AnsweredRead;
 use crate::node::Node;
 use crate::raft::ProposeError;
 use crate::role::{self, Tenure};
 use crate::state::Stopped;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{Access, Capabilities, ErrorKind, Grant, Ino, LogIndex, Query, QueryReply, Role, SessionId};
+use farshore_wire::audit::Actor;
 use farshore_wire::v1::{self, server_frame::Frame};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -33,6 +35,8 @@ pub struct QueuedQuery {
     pub(super) capabilities: Capabilities,
     /// The tenure in which the client was admitted.
     pub(super) tenure: Tenure,
+    /// `None` unless the audit log records this query.
+    pub(super) actor: Option<Arc<Actor>>,
 }
 
 /// Empties the queue until the node is dropped.
@@ -108,7 +112,7 @@ pub(super) fn answer_unless(
     batch: Vec<QueuedQuery>,
     mut must_wait: impl FnMut(&dyn KvRead, LogIndex, &QueuedQuery) -> Result<bool, StorageError>,
 ) -> Result<Vec<QueuedQuery>, Stopped> {
-    let mut waiting = vec![];
+    let (mut waiting, mut reads) = (vec![], vec![]);
     // Registers the inodes before the state is read, so that the client gets the invalidations of all later changes.
     node.registry.record_reading(batch.iter().filter_map(|asked| Some((asked.session, asked.query.subject()?))));
     let (index, by_session) = node.state.read(|kv| {
@@ -127,6 +131,7 @@ pub(super) fn answer_unless(
             }
             let mut result = answer(node, kv, &asked)?;
             let Some(asked) = super::recalls::hold_back(node, kv, asked, &mut result)? else { continue };
+            reads.extend(asked.actor.as_ref().and_then(|actor| AnsweredRead::of(actor, &asked.query, &result)));
             let answer = v1::Answer { id: asked.id, log_index: index.0, result: farshore_wire::encode(&result) };
             let of_session = by_session.entry(asked.session).or_default();
             of_session.answers.push(answer);
@@ -134,6 +139,9 @@ pub(super) fn answer_unless(
         }
         Ok((index, by_session))
     })?;
+    if let Some(log) = node.audit_log().filter(|_| !reads.is_empty()) {
+        log.record_reads(&node.state, node.host.wall_us(), reads);
+    }
     for (session, AnswerBatch { answers, inos }) in by_session {
         node.registry.record_cached(session, inos, index);
         node.registry.send(session, Frame::Answers(v1::Answers { answers }));

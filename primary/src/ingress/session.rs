@@ -9,6 +9,7 @@ use super::refuse::{not_leader, refused};
 use super::route::{self, Route};
 use super::{admission, features, history, rights};
 use crate::access::Principal;
+use crate::audit::AnsweredRead;
 use crate::node::Node;
 use crate::raft::ProposeError;
 use crate::raft::types::Response;
@@ -436,8 +437,13 @@ async fn queue_queries(node: &Arc<Node>, client: &Admitted, queries: v1::Queries
     for asked in queries.queries {
         let query: Query = decode(&asked.query).map_err(invalid)?;
         let grant = client.principal.grant;
+        let actor = node.audit_log().and_then(|log| log.reader(client.actor.as_ref(), &query));
         if !query.subject().map_or(Ok(true), |ino| rights::reaches(node, &grant, ino))? {
-            let result = encode(&Err::<QueryReply, _>(ErrorKind::Stale));
+            let refusal = Err::<QueryReply, _>(ErrorKind::Stale);
+            if let Some((log, read)) = node.audit_log().zip(actor.and_then(|actor| AnsweredRead::of(&actor, &query, &refusal))) {
+                log.record_reads(&node.state, node.host.wall_us(), vec![read]);
+            }
+            let result = encode(&refusal);
             let answers = vec![v1::Answer { id: asked.id, log_index: node.state.header()?.index.0, result }];
             node.registry.send(client.session, Out::Answers(v1::Answers { answers }));
             continue;
@@ -445,7 +451,7 @@ async fn queue_queries(node: &Arc<Node>, client: &Admitted, queries: v1::Queries
         let Admitted { session, capabilities, tenure, route, connection, .. } = *client;
         let queue = if route == Route::Reading { &node.ingress.far_queries } else { &node.ingress.queries };
         let (id, fresh, first, has_waited) = (asked.id, asked.fresh && route == Route::Reading, false, false);
-        let queued = QueuedQuery { session, id, query, first, has_waited, fresh, connection, grant, capabilities, tenure };
+        let queued = QueuedQuery { session, id, query, first, has_waited, fresh, connection, grant, capabilities, tenure, actor };
         queue.send(queued).await.map_err(|_| refused(Why::NotReady, "the node is stopping"))?;
     }
     Ok(())

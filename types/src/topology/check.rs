@@ -30,8 +30,7 @@ pub(super) fn listeners(topology: &Topology) -> Vec<Listener> {
         all.push(Listener { key: "console.listen".into(), process: CONSOLE_PROCESS.into(), address });
     }
     for region in &topology.regions {
-        for (at, node) in region.nodes.iter().enumerate() {
-            let key = format!("region.{}.nodes[{at}]", region.name);
+        for (key, node) in region.keyed_nodes() {
             all.push(Listener { key: format!("{key}.listen"), process: node.name.clone(), address: node.listen });
             if let Some(address) = node.metrics {
                 all.push(Listener { key: format!("{key}.metrics"), process: node.name.clone(), address });
@@ -186,8 +185,8 @@ impl Check<'_> {
             taken.insert(bucket_process(&region.name), format!("region.{}.bucket", region.name));
         }
         for region in &self.topology.regions {
-            for (at, node) in region.nodes.iter().enumerate() {
-                let key = format!("region.{}.nodes[{at}].name", region.name);
+            for (key, node) in region.keyed_nodes() {
+                let key = format!("{key}.name");
                 if let Some(holder) = taken.insert(node.name.clone(), key.clone()) {
                     let rule = format!("is {:?}, which `{holder}` has already", node.name);
                     return Err(self.error(Kind::Duplicate, key, rule, "give each node a name of its own"));
@@ -199,7 +198,7 @@ impl Check<'_> {
 
     /// Refuses a loopback listener that another host must reach.
     fn reach(&self) -> Result<(), TopologyError> {
-        let hosts: BTreeSet<String> = self.topology.nodes().map(|member| member.node.host()).collect();
+        let hosts: BTreeSet<String> = self.topology.declared_nodes().map(|member| member.node.host()).collect();
         let is_needed = |listener: &Listener| listener.key.starts_with("region.") && listener.key.ends_with(".listen");
         let near =
             listeners(self.topology).into_iter().find(|listener| is_needed(listener) && listener.address.ip().is_loopback());

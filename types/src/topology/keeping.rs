@@ -3,10 +3,11 @@
 use super::error::{TopologyError, TopologyErrorKind as Kind};
 use super::section::{Keys, Section};
 use crate::ByteCount;
+use std::fmt;
 use std::time::Duration;
 
 const BACKUP: Keys = Keys { known: &["every", "keep", "to"], later: &[] };
-const AUDIT: Keys = Keys { known: &["keep", "limit"], later: &[] };
+const AUDIT: Keys = Keys { known: &["keep", "limit", "reads"], later: &[] };
 const SHORTEST: Duration = Duration::from_secs(1);
 const AUDIT_LIMIT: ByteCount = ByteCount(1 << 30);
 const AUDIT_LIMIT_MIN: ByteCount = ByteCount(1 << 20);
@@ -22,12 +23,26 @@ pub struct BackupSpec {
     pub to: Vec<String>,
 }
 
-/// The retention of the audit log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// What the audit log records, and for how long.
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub struct AuditSpec {
     pub keep: Duration,
     /// Most bytes on each node. Beyond it the oldest records go, even if they are younger than `keep`.
     pub limit: ByteCount,
+    /// Whether opens and listings are recorded too.
+    pub reads: bool,
+}
+
+/// Nodes report a digest of this text, which must equal that of an earlier release for the same settings. So it omits `reads = false`.
+impl fmt::Debug for AuditSpec {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut text = f.debug_struct("AuditSpec");
+        text.field("keep", &self.keep).field("limit", &self.limit);
+        if self.reads {
+            text.field("reads", &self.reads);
+        }
+        text.finish()
+    }
 }
 
 pub(super) fn backup(volume: &Section) -> Result<Option<BackupSpec>, TopologyError> {
@@ -47,7 +62,7 @@ pub(super) fn audit(volume: &Section) -> Result<Option<AuditSpec>, TopologyError
     if limit.0 < AUDIT_LIMIT_MIN.0 {
         return Err(section.error(Kind::BadValue, "limit", "is below 1MiB", "write 1MiB or more; 1GiB is usual"));
     }
-    Ok(Some(AuditSpec { keep: time(&section, "keep")?, limit }))
+    Ok(Some(AuditSpec { keep: time(&section, "keep")?, limit, reads: section.boolean("reads")?.unwrap_or(false) }))
 }
 
 fn time(section: &Section, key: &str) -> Result<Duration, TopologyError> {
@@ -69,6 +84,9 @@ mod tests {
         let (backup, audit) = (volume.backup.unwrap(), volume.audit.unwrap());
         assert_eq!((backup.every.as_secs(), backup.keep.as_secs(), backup.to), (3600, 14 * 86_400, vec!["r".to_owned()]));
         assert_eq!((audit.keep.as_secs(), audit.limit.0), (30 * 86_400, 1 << 30));
+        assert!(!audit.reads && !format!("{audit:?}").contains("reads"), "the digest of the settings is that of earlier releases");
+        let reads = Topology::parse(&WORLD.replace("\"30d\"", "\"30d\", reads = true"), "t").unwrap().volumes()[0].audit;
+        assert!(format!("{reads:?}").contains("reads: true"), "{reads:?}");
         for (right, wrong, key) in [
             ("[\"r\"]", "[\"x\"]", "backup.to"),
             ("[\"r\"]", "[\"r\", \"r\"]", "backup.to"),

@@ -17,6 +17,7 @@ mod remote;
 mod rewrite;
 mod secrets;
 mod section;
+mod standby;
 #[cfg(test)]
 mod tests;
 pub mod units;
@@ -26,6 +27,7 @@ pub use error::{TopologyError, TopologyErrorKind};
 pub use fencing::{AutomaticFailover, WitnessSpec};
 pub use keeping::{AuditSpec, BackupSpec};
 pub use nearest::nearest;
+pub use standby::{STANDBY_MAX, StandbyKind, StandbySpec};
 pub use volumes::VOLUMES_MAX;
 
 use crate::{BucketUrl, ByteCount, ClusterId, Compression, GroupId, RegionId, RegionRecord, SLOT_STRIPES, Uuid, VolumeRecord};
@@ -104,8 +106,10 @@ pub struct RegionSpec {
     /// The cluster's number; a running world takes it from its record ([`Topology::number_clusters`]). `None`: the region has only a
     /// bucket.
     pub cluster: Option<ClusterId>,
-    /// Odd in number. Empty if the region has only a bucket.
+    /// The voters, odd in number. Empty if the region has only a bucket.
     pub nodes: Vec<NodeSpec>,
+    /// Nodes without a vote, which can take a voter's place.
+    pub standby: Vec<StandbySpec>,
     pub bucket: BucketSpec,
     /// If the region has only a bucket: the regions whose clients copy into it, besides its own. Otherwise empty.
     pub workers_from: Vec<String>,
@@ -301,15 +305,15 @@ impl Topology {
         Some((backup, backup.to.iter().filter_map(|name| Some(self.region(name)?.bucket.url.to_string())).collect()))
     }
 
-    /// All nodes of all regions, in the order of the file.
+    /// The voters of all regions, in the order of the file.
     pub fn nodes(&self) -> impl Iterator<Item = NodeInRegion<'_>> {
         self.regions.iter().flat_map(|region| region.nodes.iter().map(move |node| NodeInRegion { region, node }))
     }
 
-    /// The node of this name and its region. The topology has no node numbers: each is drawn when the node's directory is
-    /// created.
+    /// The voter or standby node of this name, and its region. The topology has no node numbers: each is drawn when the node's
+    /// directory is created.
     pub fn node(&self, name: &str) -> Option<NodeInRegion<'_>> {
-        self.nodes().find(|member| member.node.name == name)
+        self.declared_nodes().find(|member| member.node.name == name)
     }
 
     /// Whether any node can be reached from another machine.

@@ -24,7 +24,7 @@ const RAFT: Keys = Keys { known: &["heartbeat", "election_timeout"], later: &[] 
 const LOG: Keys = Keys { known: &["checkpoint_entries", "retention"], later: &[] };
 const CLIENTS: Keys = Keys { known: &["session_lease"], later: &[] };
 const ELECTION: Keys = Keys { known: &["min", "max"], later: &[] };
-const REGION: Keys = Keys { known: &["nodes", "bucket", "workers_from"], later: &[] };
+const REGION: Keys = Keys { known: &["nodes", "standby", "bucket", "workers_from"], later: &[] };
 const NODE: Keys = Keys { known: &["name", "listen", "advertise", "metrics"], later: &[] };
 const VOLUME: Keys = Keys {
     known: &[
@@ -238,7 +238,8 @@ fn region(regions: &Section, name: &str) -> Result<RegionSpec, TopologyError> {
         let mend = "remove it: clients of every region copy into this bucket";
         return Err(section.error(Kind::BadValue, "workers_from", "is for a region without nodes", mend));
     }
-    Ok(RegionSpec { name: name.to_owned(), cluster: None, nodes, bucket, workers_from: workers_from(&section)? })
+    let standby = super::standby::specs(&section, &nodes)?;
+    Ok(RegionSpec { name: name.to_owned(), cluster: None, nodes, standby, bucket, workers_from: workers_from(&section)? })
 }
 
 /// `check` compares the names with the declared regions.
@@ -272,7 +273,11 @@ fn node(region: &Section, at: usize, item: &Value) -> Result<NodeSpec, TopologyE
         let rule = format!("is a {}", item.type_str());
         return Err(error_at(region.origin, Kind::WrongType, key, rule, "write { name = ..., listen = ..., metrics = ... }"));
     };
-    let section = Section::open(region.origin, key, table, &NODE)?;
+    node_of(&Section::open(region.origin, key, table, &NODE)?)
+}
+
+/// Reads the keys that voters and standby nodes have in common.
+pub(super) fn node_of(section: &Section) -> Result<NodeSpec, TopologyError> {
     let name = section.required_text("name")?;
     section.check_name("name", name)?;
     let advertise = section.text("advertise")?;

@@ -21,6 +21,7 @@ impl Topology {
                 name: record.name.clone(),
                 cluster: record.cluster,
                 nodes: record.nodes.iter().filter(|_| record.cluster.is_some()).map(node).collect(),
+                standby: vec![],
                 bucket: BucketSpec { declared: url.clone(), url, embedded: None, credentials },
                 workers_from: vec![],
             })

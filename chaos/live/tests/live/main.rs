@@ -4,6 +4,7 @@
 
 mod access;
 mod apply;
+mod audited_reads;
 mod backups;
 mod buckets;
 mod carried;
@@ -56,6 +57,7 @@ mod set_id;
 mod small_writes;
 mod snapshots;
 mod space;
+mod standby;
 mod takeover;
 mod timeouts;
 mod unlinked;

@@ -1,5 +1,6 @@
 //! `farshore node`: runs one metadata node, and changes which nodes a region's cluster has.
 
+mod logs;
 mod recover;
 mod run;
 
@@ -33,6 +34,8 @@ enum Verb {
     Replace(ReplaceArgs),
     /// Restart nodes of this machine one after another; each hands over leadership first
     Restart(RestartArgs),
+    /// Print the last lines that a running node has logged
+    Logs(logs::Args),
     /// Make a cluster from one node, after a majority of its nodes is lost for good
     #[command(after_help = recover::HELP)]
     Recover(recover::Args),
@@ -79,7 +82,7 @@ struct RemoveArgs {
 struct ReplaceArgs {
     /// The node that leaves
     old: String,
-    /// The node that takes its place, as the topology names it; the same name if it lost its directory
+    /// The node that takes its place, as the topology names it; the same name if it lost its directory. A standby node also gets that place in the topology's file
     #[arg(long = "with", value_name = "NAME")]
     new: String,
     #[command(flatten)]
@@ -137,6 +140,7 @@ pub async fn run(args: Args) -> Done {
             change.show(&change.deployment()?.replace_node(&old, &new).await?)
         }
         Some(Verb::Restart(args)) => restart(&args).await,
+        Some(Verb::Logs(args)) => logs::run(args).await,
         Some(Verb::Recover(args)) => recover::run(args).await,
         None => match (args.name, args.rest.first()) {
             (Some(name), None) => run::run(&name, &args.world).await,

@@ -32,14 +32,9 @@ async fn raise(args: &Args, deployment: &Deployment, report: &mut Upgrade, plan:
 }
 
 fn plan(report: &Upgrade) -> String {
-    let Upgrade { volume, from, to, .. } = report;
-    if from == to {
-        return format!("{volume} is at version {from}; this program knows no later one\n");
+    if report.from == report.to {
+        return report.consequences();
     }
-    let changes: String = report.changes.iter().map(|change| format!("  {change}\n")).collect();
     let old_clients = render::old_clients("These clients are old. They keep working, without what is new:", &report.old_clients);
-    format!(
-        "{volume} is at version {from}, and would be raised to version {to}:\n{changes}This cannot be undone. Afterwards no node can run a \
-         program that knows only version {from}, and such a program cannot restore the backups that are made from then on.\n{old_clients}"
-    )
+    format!("{}{old_clients}", report.consequences())
 }

@@ -2,6 +2,7 @@
 
 mod looks;
 mod metrics;
+mod nodes;
 mod outages;
 mod pages;
 pub mod scripts;

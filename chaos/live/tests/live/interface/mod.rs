@@ -90,6 +90,7 @@ fn observations(script: &mut Script) {
     script.run_until("upgrade --require", "shared-slices --dry-run", |report| {
         fill::<Vec<SessionView>>(report.get_mut("shut_out")?)
     });
+    script.run_until("node logs", "use-a", |log| log["lines"].get(0).map(drop));
     script.run_until("doctor", "", |_| Some(()));
     script.run_until("audit", "", |line| {
         serde_json::from_value::<AuditRecord>(line.clone()).unwrap();

@@ -13,7 +13,7 @@ use serde_json::Value;
 type Complete = fn(&mut Value) -> Option<()>;
 
 /// Each route that answers with JSON, its query, and what completes the answer.
-const JSON: [(&str, &str, Complete); 11] = [
+const JSON: [(&str, &str, Complete); 12] = [
     ("GET /api/v1/lag", "", views::lag),
     ("GET /api/v1/status", "", views::status),
     ("GET /api/v1/replication", "", views::replication),
@@ -23,6 +23,7 @@ const JSON: [(&str, &str, Complete); 11] = [
         fill::<Vec<OwedBlock>>(&mut region["failing"]["blocks"])
     }),
     ("GET /api/v1/history", "?region=eu-west&seconds=60", |_| Some(())),
+    ("GET /api/v1/log", "?node=use-a", |log| log["lines"].get(0).map(drop)),
     ("GET /api/v1/events", "?seconds=60", fill::<Vec<Event>>),
     ("GET /api/v1/sessions", "", |clusters| {
         clusters.as_array_mut()?.iter_mut().try_for_each(|cluster| fill::<Vec<SessionView>>(cluster.get_mut("sessions")?))

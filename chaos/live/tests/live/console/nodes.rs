@@ -1,0 +1,45 @@
+//! The page about the clusters shows standby nodes and the logs of nodes, and upgrades a volume.
+
+use super::scripts::Api;
+use super::{ONE, browser, go, log_in};
+use crate::standby::with_standby;
+use farshore_live::world::PRIMARY;
+use farshore_live::{World, topology};
+
+#[test]
+fn standby_roles_are_shown_to_all_and_a_node_s_log_only_to_operators() {
+    let mut page = browser();
+    let world = World::start_from(|| with_standby(&topology::without_mirror(ONE), &[("use-d", "hot"), ("use-e", "cold")]));
+    let joins = "a node joins as a learner";
+    assert!(world.cli(&["node", "logs", "use-a"]).done().text().contains(joins));
+    let last = world.cli(&["node", "logs", "use-a", "--lines", "1", "--json"]).done().json();
+    assert!(last["lines"].as_array().unwrap().len() == 1 && last["earlier"] != 0, "{last}");
+    assert!(world.cli(&["node", "logs", "use-e"]).stderr.contains("cold standby node"));
+
+    let status = |access: &str, node: &str| Api::with_token(&world, access).send(&format!("GET /api/v1/log?node={node}"), "").0;
+    assert_eq!([status("--read-write", "use-a"), status("--operator", "use-x"), status("--operator", "use-a")], [403, 404, 200]);
+    let refused = world.operate(PRIMARY, "node logs use-a --token script.token");
+    assert!(refused.stderr.contains("not for the token of a volume"), "{}", refused.stderr);
+
+    log_in(&mut page, &world, &["--operator"]);
+    go(&mut page, "page=clusters&log=use-a");
+    page.shows("main", &["2 of 2 nodes answer.", "hot-standby", "cold-standby", "No node that answers knows a later one."]);
+    page.shows("#log", &["Log of use-a", joins]);
+}
+
+#[test]
+fn the_page_raises_the_version_of_an_old_volume_after_its_plan() {
+    let mut page = browser();
+    let world = World::start_sample("5e5fe75/sample.tar.xz", "5e5fe75/topology.toml");
+    let unplanned = Api::with_token(&world, "--operator").send("POST /api/v1/actions", r#"{"action":"upgrade"}"#);
+    assert_eq!(unplanned.0, 409, "{}", unplanned.1);
+    log_in(&mut page, &world, &["--operator"]);
+    go(&mut page, "page=clusters");
+    page.shows("#upgrade", &["The volume is at version 1.", "Ready: every node knows version 2."]);
+    page.evaluate("document.querySelector('#upgrade button').click()");
+    page.shows("#dialog", &["would be raised to version 2", "This was a dry run"]);
+    assert_eq!(world.status()["volumes"][0]["machine"], 1);
+    page.evaluate("document.getElementById('confirm').click()");
+    page.shows("#dialog", &["is at version 2 now"]);
+    assert_eq!(world.status()["volumes"][0]["machine"], 2);
+}

@@ -1,0 +1,122 @@
+//! Takes hot standby nodes into their clusters, and declares a standby node in a voter's place (decision 0122).
+//!
+//! A hot standby node is a learner that nothing promotes by itself. The topology stays the source of truth: a promotion first moves the
+//! node from `standby` to `nodes`, and is from then on an ordinary replacement, which `node replace` or `apply` finishes.
+
+use super::change;
+use crate::deployment::hosts;
+use crate::{Deployment, Error, io_error};
+use farshore_types::topology::{NodeInRegion, RegionSpec, Topology};
+use std::os::unix::fs::PermissionsExt;
+use toml_edit::{Array, DocumentMut, TableLike, value};
+
+impl Deployment {
+    /// Makes the hot standby nodes of these regions members of their clusters, which must exist. Does not wait until they have caught up.
+    pub async fn add_standby_nodes(&self, regions: &[&RegionSpec]) -> Result<(), Error> {
+        let names: Vec<String> = regions.iter().flat_map(|region| region.hot_standby()).map(|node| node.name.clone()).collect();
+        for name in &names {
+            change::add(self, name).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Refuses unless the topology declares `old` as a voter of the standby node's region.
+pub(super) fn check_place(standby: NodeInRegion<'_>, old: &str) -> Result<(), Error> {
+    let voters: Vec<&str> = standby.region.nodes.iter().map(|node| node.name.as_str()).collect();
+    if voters.contains(&old) {
+        return Ok(());
+    }
+    let what = format!("{} is a standby node of {}, which declares no voter {old:?}", standby.node.name, standby.region.name);
+    let fix = format!("name one of {}; to exchange standby nodes, edit the topology and run `farshore apply`", voters.join(", "));
+    Err(Error::invalid(what, fix))
+}
+
+/// Writes the standby node into the topology's file in place of the voter `old`, and returns the deployment as it is declared then.
+pub(super) fn declare_as_voter(deployment: &Deployment, standby: NodeInRegion<'_>, old: &str) -> Result<Deployment, Error> {
+    let mut changed = deployment.clone();
+    changed.topology = with_voter(&deployment.topology, standby, old)?;
+    if let Some(file) = &deployment.file {
+        let text = changed.topology.text.as_bytes();
+        let write = || farshore_disk::write_durably(&file.canonicalize()?, text, file.metadata()?.permissions().mode());
+        write().map_err(|error| io_error("write", file, &error))?;
+        let then = if hosts::has_hosts(deployment)? { "; copy it to the other hosts" } else { "" };
+        deployment.context.note(&format!("{} declares {} in place of {old} now{then}", file.display(), standby.node.name));
+    }
+    Ok(changed)
+}
+
+/// The topology in which the standby node has moved to the place of `old`. The rest of the text stays.
+fn with_voter(before: &Topology, standby: NodeInRegion<'_>, old: &str) -> Result<Topology, Error> {
+    let mut document: DocumentMut = before.text.parse().expect("the text is that of a checked topology");
+    let table = document["region"][standby.region.name.as_str()].as_table_like_mut();
+    table.and_then(|table| move_entry(table, &standby.node.name, old)).ok_or_else(|| {
+        let what = format!("cannot put {} in the place of {old} in {}", standby.node.name, before.origin.display());
+        Error::failed(what, "move it from `standby` to `nodes` with an editor, and repeat the command")
+    })?;
+    let mut after = Topology::parse(&document.to_string(), &before.origin)?;
+    after.number_clusters(|name| before.region(name).and_then(|region| region.cluster));
+    Ok(after)
+}
+
+fn move_entry(region: &mut dyn TableLike, new: &str, old: &str) -> Option<()> {
+    let standby = list(region, "standby")?;
+    let at = position(standby, new)?;
+    let mut entry = standby.remove(at);
+    if standby.is_empty() {
+        region.remove("standby");
+    }
+    let table = entry.as_inline_table_mut()?;
+    table.remove("kind");
+    table.fmt();
+    let nodes = list(region, "nodes")?;
+    let at = position(nodes, old)?;
+    nodes.replace(at, entry);
+    Some(())
+}
+
+/// A list of nodes. One that is written as `[[region.NAME.nodes]]` becomes an array of inline tables.
+fn list<'a>(region: &'a mut dyn TableLike, key: &str) -> Option<&'a mut Array> {
+    if region.get(key)?.is_array_of_tables() {
+        let inline = region.remove(key)?.into_value().ok()?;
+        region.insert(key, value(inline));
+    }
+    region.get_mut(key)?.as_array_mut()
+}
+
+fn position(list: &Array, name: &str) -> Option<usize> {
+    list.iter().position(|node| node.as_inline_table().and_then(|node| node.get("name")?.as_str()) == Some(name))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HEAD: &str = "format = 1\nname = \"w\"\n[volume.v]\ninitial_primary = \"r\"\n# The only region.\n[region.r]\n\
+                        bucket = { url = \"file:///b\" }\n";
+    const INLINE: &str = "nodes = [{ name = \"a\", listen = \"127.0.0.1:1\" }]\n\
+                          standby = [{ name = \"h\", listen = \"127.0.0.1:2\", kind = \"hot\" }]\n";
+    const TABLES: &str = "[[region.r.nodes]]\nname = \"a\"\nlisten = \"127.0.0.1:1\"\n\
+                          [[region.r.standby]]\nname = \"c\"\nkind = \"cold\"\nlisten = \"127.0.0.1:3\"\n\
+                          [[region.r.standby]]\nname = \"h\"\nkind = \"hot\"\nlisten = \"127.0.0.1:2\"\n";
+
+    #[test]
+    fn a_standby_node_moves_to_the_place_of_a_voter_however_the_lists_are_written() {
+        for (lists, left) in [(INLINE, 0), (TABLES, 1)] {
+            let before = Topology::parse(&[HEAD, lists].concat(), "t").unwrap();
+            let standby = before.node("h").unwrap();
+            let after = with_voter(&before, standby, "a").unwrap();
+            assert_eq!(after.regions()[0].nodes, std::slice::from_ref(standby.node));
+            assert_eq!(after.regions()[0].standby.len(), left);
+            assert!(after.text.contains("# The only region.\n"), "{}", after.text);
+        }
+    }
+
+    #[test]
+    fn a_standby_node_takes_only_a_voter_s_place() {
+        let topology = Topology::parse(&[HEAD, TABLES].concat(), "t").unwrap();
+        let standby = topology.node("h").unwrap();
+        check_place(standby, "a").unwrap();
+        assert!(check_place(standby, "c").unwrap_err().fix.starts_with("name one of a;"));
+    }
+}

@@ -1,0 +1,46 @@
+//! Reads the end of a node's own log from the node.
+
+use super::Observer;
+use crate::{Deployment, Error};
+use farshore_types::Locked;
+use farshore_types::topology::StandbyKind;
+use farshore_wire::admin::{AdminAnswer, AdminCall};
+use farshore_wire::admin_client::unexpected;
+use farshore_wire::node_log::NodeLog;
+
+impl Deployment {
+    /// The last lines that a running node has logged; at most [`farshore_wire::node_log::LINES_MAX`].
+    pub async fn node_log(&self, name: &str, lines: u32) -> Result<NodeLog, Error> {
+        self.node(name)?;
+        self.observer(None)?.node_log(name, lines).await
+    }
+}
+
+impl Observer {
+    /// Like [`Deployment::node_log`], and also for a member that its cluster has reported and the topology lacks.
+    pub async fn node_log(&self, name: &str, lines: u32) -> Result<NodeLog, Error> {
+        let address = self.address_of(name)?;
+        match self.client.call(&address, &AdminCall::NodeLog { lines }).await {
+            Ok(AdminAnswer::NodeLog(log)) => Ok(log),
+            Ok(other) => Err(unexpected(&address, &other).into()),
+            Err(error) if error.is_transient() => {
+                let fix = format!("read it on the node's machine: `journalctl -u farshore-node@{name}`, or logs/{name}.log");
+                Err(Error::unavailable(format!("{name} does not answer, so its log cannot be read: {error}"), fix))
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    fn address_of(&self, name: &str) -> Result<String, Error> {
+        let reported = self.reported_members.locked().values().flatten().find(|member| member.name == name).cloned();
+        match (reported, self.topology.node(name)) {
+            (Some(member), _) => Ok(member.address),
+            (None, Some(declared)) if declared.region.standby_kind(name) == Some(StandbyKind::Cold) => {
+                let what = format!("{name} is a cold standby node, which does not run and has no log");
+                Err(Error::invalid(what, "name a node that runs; see `farshore status`"))
+            }
+            (None, Some(declared)) => Ok(declared.node.address()),
+            (None, None) => Err(Error::invalid(format!("there is no node {name:?}"), "`farshore status` lists the nodes")),
+        }
+    }
+}
