@@ -48,5 +48,7 @@ pub struct CloneProgress {
     pub inodes: u64,
     /// The sum of the copied files' lengths.
     pub bytes: u64,
+    /// Entries and chunks that the cluster has passed. A step that does not raise it waits for another client's lease.
+    pub items: u64,
     pub is_complete: bool,
 }

@@ -89,6 +89,11 @@ impl Caller {
         self.gid
     }
 
+    /// This user as the maker of a clone.
+    pub fn cloner(&self, preserve: bool) -> farshore_types::Cloner {
+        farshore_types::Cloner { uid: self.uid, gid: self.gid, groups: self.groups.to_vec(), umask: self.umask, preserve }
+    }
+
     pub(super) fn is_root(&self) -> bool {
         self.uid == 0
     }

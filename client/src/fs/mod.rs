@@ -29,6 +29,7 @@
 
 mod caller;
 mod calls;
+mod clones;
 mod error;
 mod file;
 mod listing;

@@ -161,7 +161,7 @@ impl FileSystem {
     }
 
     /// An entry that is not known to exist, and that the caller may create for an inode of this kind.
-    async fn vacant(&self, path: &Path, kind: NodeKind) -> Step<Entry> {
+    pub(super) async fn vacant(&self, path: &Path, kind: NodeKind) -> Step<Entry> {
         let (entry, missing) = match self.walk(path, false).await? {
             Resolved { entry: Some(entry), found: Err(missing) } => (entry, missing),
             Resolved { entry: Some(entry), .. } if self.primary_decides(path, &entry, kind) => return Ok(entry),

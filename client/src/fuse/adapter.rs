@@ -428,8 +428,23 @@ impl Filesystem for Adapter {
         });
     }
 
-    // After the first ENOSYS, the kernel no longer sends these requests. It copies by itself.
+    fn copy_file_range(
+        &self,
+        request: &Request,
+        number: INodeNo,
+        source: FileHandle,
+        from: u64,
+        _: INodeNo,
+        target: FileHandle,
+        to: u64,
+        length: u64,
+        _flags: CopyFileRangeFlags,
+        reply: ReplyWrite,
+    ) {
+        trace("copy_file_range", request, number, || self.shared.copy_range(request, (source, from), (target, to), length, reply));
+    }
 
+    // After the first ENOSYS, the kernel no longer sends this request.
     fn poll(
         &self,
         request: &Request,
@@ -441,21 +456,5 @@ impl Filesystem for Adapter {
         reply: ReplyPoll,
     ) {
         trace("poll", request, number, || reply.fail(Errno::ENOSYS));
-    }
-
-    fn copy_file_range(
-        &self,
-        request: &Request,
-        number: INodeNo,
-        _: FileHandle,
-        _offset_in: u64,
-        _: INodeNo,
-        _: FileHandle,
-        _offset_out: u64,
-        _len: u64,
-        _flags: CopyFileRangeFlags,
-        reply: ReplyWrite,
-    ) {
-        trace("copy_file_range", request, number, || reply.fail(Errno::ENOSYS));
     }
 }

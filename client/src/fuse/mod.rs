@@ -62,6 +62,7 @@ mod root;
 mod set_id;
 mod settings;
 mod shared;
+mod sharing;
 mod squash;
 mod summaries;
 mod takeover;

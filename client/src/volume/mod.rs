@@ -11,7 +11,7 @@
 //! slices that no bucket has. `sources` reads the bytes of such slices from older ones.
 //! `locks` has the locks on files, and `appends` the writes at the end of a file. `xattrs` has extended attributes and flags.
 //! `reading` says at which cluster the client reads. `takeover` passes the session and the open files to another process.
-//! `writeback` keeps changes back in a journal.
+//! `writeback` keeps changes back in a journal. `clones` and `sharing` copy trees and ranges as metadata.
 
 mod appends;
 mod at_once;
@@ -20,6 +20,7 @@ mod atime;
 mod attributes;
 mod blocks;
 mod cache;
+mod clones;
 mod connect;
 mod content;
 mod creations;
@@ -33,6 +34,7 @@ mod namespace;
 mod observer;
 mod reading;
 mod recover;
+mod sharing;
 mod sources;
 mod stall_monitor;
 mod stranded;

@@ -306,7 +306,7 @@ impl Volume {
     /// recalls it and tries again.
     ///
     /// [`Session::call_to`]: crate::session::Session::call_to
-    async fn call(&self, op: &Op, open: bool) -> Result<Done, OpError> {
+    pub(super) async fn call(&self, op: &Op, open: bool) -> Result<Done, OpError> {
         let began = Instant::now();
         let mut recalled: Option<Instant> = None;
         for failures in 0.. {

@@ -55,7 +55,7 @@ impl Apply<'_> {
         if !dir.is_directory() {
             return Err(ErrorKind::NotDirectory.into());
         }
-        if dir.nlink == 0 || self.inode(source)?.nlink == 0 {
+        if dir.is_removed() || self.inode(source)?.nlink == 0 {
             return Err(ErrorKind::NotFound.into());
         }
         dir.check_change(true)?;
@@ -69,7 +69,7 @@ impl Apply<'_> {
             gid: if inherits_gid { dir.gid } else { cloner.gid },
             inherits_gid,
             file: None,
-            progress: CloneProgress { clone, inodes: 0, bytes: 0, is_complete: false },
+            progress: CloneProgress { clone, inodes: 0, bytes: 0, items: 0, is_complete: false },
         };
         let top = self.plan_copy(&row, source, clone)?;
         self.header.next_ino += 1;
@@ -89,12 +89,13 @@ impl Apply<'_> {
         let mut is_first = true;
         while !row.progress.is_complete && (is_first || self.budget > 0) {
             match self.copy_next(&mut row) {
-                Ok(()) => self.spend(1),
+                Ok(()) => row.progress.items += 1,
                 // The lease is recalled. The step counts as a sign of life, since its holder may need a while to commit.
                 Err(Fail::Kind(ErrorKind::Leased)) => break,
                 Err(Fail::Kind(_)) if !is_first => break,
                 Err(error) => return Err(error),
             }
+            self.spend(1);
             is_first = false;
         }
         row.heard = self.header.time;

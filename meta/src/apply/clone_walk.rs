@@ -113,6 +113,10 @@ impl Apply<'_> {
             self.check_unleased(source, row.session)?;
         }
         let original = self.named_inode(source)?;
+        // The entries of a directory in the trash may come from anywhere.
+        if original.flags.has_any(InodeFlags::TRASH) && !self.is_reachable(source)? {
+            return Err(ErrorKind::Denied.into());
+        }
         let mut xattrs = crate::xattrs::all(&self.txn, source, &original)?;
         check_readable(&row.cloner, source, &original, &xattrs)?;
         let views = if original.size() > 0 { chunk_views(&self.txn, source, &original, 0)? } else { Vec::new() };

@@ -59,7 +59,7 @@ pub(crate) use time::CacheTime;
 use crate::invalidation::Invalidation;
 use changes::{ChangeTarget, Changes, OwnChanges};
 use directories::Directories;
-use farshore_types::{Attr, ExtentView, Ino, Locked, LogIndex, NewNode, NodeKind, Op, RenameMode, Reply};
+use farshore_types::{Attr, CloneAction, ExtentView, Ino, Locked, LogIndex, NewNode, NodeKind, Op, RenameMode, Reply};
 use inode::CachedInode;
 use leases::Leases;
 use listed::Listed;
@@ -356,6 +356,7 @@ fn changed_by(op: &Op) -> Vec<Ino> {
         Op::Unlink { parent, .. } | Op::Rmdir { parent, .. } => vec![*parent],
         Op::Rename { parent, new_parent, .. } => vec![*parent, *new_parent],
         Op::Link { new_parent, .. } => vec![*new_parent],
+        Op::CloneTree(CloneAction::Finish { parent, .. }) => vec![*parent],
         Op::SetAttr { ino, .. } | Op::SetXattr { ino, .. } | Op::SetFlags { ino, .. } => vec![*ino],
         _ => vec![],
     }
@@ -388,7 +389,7 @@ impl State {
                 return;
             }
             Op::Unlink { parent, .. } => return self.directories.begin_change(*parent, at),
-            Op::Link { new_parent, new_name, .. } => {
+            Op::Link { new_parent, new_name, .. } | Op::CloneTree(CloneAction::Finish { parent: new_parent, name: new_name, .. }) => {
                 self.directories.add_name(*new_parent, new_name);
             }
             Op::Rename { parent, name, new_parent, new_name, mode } => {

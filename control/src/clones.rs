@@ -1,0 +1,60 @@
+//! Clones a file or a tree of a volume, and explains why that has failed.
+
+use crate::{Error, volume_error};
+use farshore_client::{FsError, Volume};
+use farshore_types::{CloneProgress, Cloner, ErrorKind, Ino, counted};
+use serde::Serialize;
+use std::fmt;
+
+/// A complete clone.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Cloned {
+    pub source: String,
+    pub destination: String,
+    /// The inode of the copy's top.
+    pub ino: u64,
+    /// Copied inodes of all kinds.
+    pub inodes: u64,
+    /// The sum of the copied files' lengths.
+    pub bytes: u64,
+}
+
+impl fmt::Display for Cloned {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (inodes, bytes) = (counted(self.inodes, "inode"), counted(self.bytes, "byte"));
+        writeln!(f, "cloned {} to {}: {inodes}, {bytes}", self.source, self.destination)
+    }
+}
+
+/// Clones `source` as `name` in `parent`. Each comes with its path as it is to be shown.
+pub async fn clone_tree(
+    volume: &Volume,
+    (source, from): (Ino, String),
+    (parent, name, to): (Ino, &[u8], String),
+    cloner: Cloner,
+    mut report: impl FnMut(CloneProgress),
+) -> Result<Cloned, Error> {
+    let (mut inodes, mut bytes) = (0, 0);
+    let note = |progress: CloneProgress| {
+        (inodes, bytes) = (progress.inodes, progress.bytes);
+        report(progress);
+    };
+    let top = volume.clone_tree(source, (parent, name), cloner, note).await.map_err(|error| explained(&from, &to, &error))?;
+    Ok(Cloned { source: from, destination: to, ino: top.ino.0, inodes, bytes })
+}
+
+fn explained(from: &str, to: &str, error: &FsError) -> Error {
+    let known = [
+        (ErrorKind::Exists, "the destination exists", "name a path that does not exist yet"),
+        (ErrorKind::Unsupported, "clones need a volume of version 2", "raise it with `farshore upgrade`"),
+        (ErrorKind::TooManyLinks, "a file's data is shared 4,096 times already", "remove some of its clones, or copy it"),
+        (ErrorKind::Changed, "a large file was shortened or removed while it was copied", "repeat the command"),
+        (ErrorKind::Stale, "a directory was removed, or the cluster has given the clone up", "repeat the command"),
+        (ErrorKind::Leased, "a mount keeps changes of the tree back", "see `farshore staged list --journals`, and repeat"),
+        (ErrorKind::Denied, "the token or the permissions forbid it", "use a token that may write; --preserve needs read-write"),
+    ];
+    match known.into_iter().find(|(kind, ..)| error.is(*kind)) {
+        Some((_, cause, fix)) => Error::failed(format!("{from} was not cloned to {to}: {cause}"), fix),
+        None => volume_error(to, error),
+    }
+}
