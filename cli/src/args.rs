@@ -112,6 +112,9 @@ pub enum Command {
     /// Copy files and trees into a volume, or out of it
     #[command(after_help = commands::copy::CP_HELP)]
     Cp(commands::copy::CpArgs),
+    /// Copy a file or a tree inside a volume, without copying its blocks
+    #[command(after_help = commands::clone::HELP)]
+    Clone(commands::clone::Args),
     /// Remove files from a volume
     Rm(commands::paths::RmArgs),
     /// Show the attributes of files in a volume
@@ -142,7 +145,7 @@ pub enum Command {
 /// The verbs as `--help` lists them.
 pub const GROUPS: [(&str, &str); 7] = [
     ("Set up", "demo up down plan apply upgrade format config mirror node console completions"),
-    ("Use files", "mount umount consistency ls cat cp rm stat warmup staged"),
+    ("Use files", "mount umount consistency ls cat cp clone rm stat warmup staged"),
     ("Watch", "status lag events info wait locate top stats profile"),
     ("Steer the copies", "replication worker heal"),
     ("Change the primary, and recover", "switchover failover failback fence manifest backup restore"),

@@ -157,6 +157,7 @@ async fn run(command: Command) -> Done {
         Command::Ls(args) => commands::paths::ls(args).await,
         Command::Cat(args) => commands::copy::cat(args).await,
         Command::Cp(args) => commands::copy::cp(args).await,
+        Command::Clone(args) => commands::clone::run(args).await,
         Command::Rm(args) => commands::paths::rm(args).await,
         Command::Stat(args) => commands::paths::stat(args).await,
         Command::Worker(args) => commands::worker::run(args).await,

@@ -8,9 +8,10 @@ const NAME: &str = "timeout";
 
 /// The commands that wait, apart from those that declare the flag themselves because it has a default there. The others ask once, or run until
 /// they are stopped.
-const WAITING: [&str; 23] = [
+const WAITING: [&str; 24] = [
     "backup",
     "cat",
+    "clone",
     "config",
     "cp",
     "failover",

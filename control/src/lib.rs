@@ -13,6 +13,7 @@ pub mod backup;
 mod bucket_name;
 mod buckets;
 pub mod certificate;
+pub mod clones;
 mod config;
 pub mod connect;
 mod context;

@@ -73,3 +73,27 @@ pub(crate) fn linked(clone: Ino, source: Ino) -> Key {
 pub fn is_clone_holder(kv: &dyn KvRead, ino: Ino) -> Result<bool, StorageError> {
     Ok(kv.bytes(&key::job(JobId::CloneTree(ino)))?.is_some())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::row::{decode, encode};
+
+    #[test]
+    fn law_26_the_rows_of_a_clone_have_golden_bytes() {
+        let row = CloneRow {
+            session: None,
+            heard: LogTime(1),
+            parent: Ino(2),
+            cloner: Cloner::default(),
+            gid: 3,
+            inherits_gid: true,
+            file: Some(FileCursor { source: Ino(4), version: LogIndex(5), copy: Ino(6), chunk: 7 }),
+            progress: CloneProgress { clone: Ino(8), inodes: 9, bytes: 10, items: 11, is_complete: false },
+        };
+        let bytes = [0x10, 0, 1, 2, 0, 0, 0, 0, 0, 3, 1, 1, 4, 5, 6, 7, 8, 9, 10, 11, 0];
+        assert_eq!(encode(&row), bytes);
+        assert_eq!(decode::<CloneRow>(b"j", &bytes).ok(), Some(row));
+        assert_eq!(encode(&PendingDirectory { source: Ino(1), depth: 2, after: vec![3] }), [0x10, 1, 2, 1, 3]);
+    }
+}

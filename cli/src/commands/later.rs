@@ -3,13 +3,12 @@
 use clap::{Arg, ArgAction, Command};
 
 /// The verb, and what it will do.
-pub const LATER: [(&str, &str); 6] = [
+pub const LATER: [(&str, &str); 5] = [
     ("destroy", "destroy a volume"),
     ("fsck", "check a volume"),
     ("gc", "collect objects that nothing names"),
     ("quota", "limits of directories"),
     ("sync", "copy between object stores"),
-    ("clone", "a copy of a tree without copying blocks"),
 ];
 
 /// The verb for clap. It accepts any arguments.

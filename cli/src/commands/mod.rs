@@ -6,6 +6,7 @@ pub mod audit;
 pub mod bench;
 pub mod bucket;
 pub mod certificate;
+pub mod clone;
 pub mod config;
 pub mod consistency;
 pub mod console;

@@ -4,6 +4,7 @@
 
 mod admission;
 mod atime;
+mod clones;
 mod determinism;
 mod dump;
 mod exactly_once;

@@ -1,6 +1,7 @@
 //! The JSON keys, routes and metrics of running deployments are those that `interface/` lists.
 
 mod changes;
+mod clones;
 mod filled;
 mod handovers;
 mod metrics;

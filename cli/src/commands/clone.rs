@@ -1,0 +1,76 @@
+//! `farshore clone`: copies a file or a tree as metadata.
+
+use super::paths::{Where, with_volume};
+use crate::deployment_args::DeploymentArgs;
+use crate::error::{CliError, Done, EXIT_DONE};
+use crate::files::{self, Drafts, Remote};
+use crate::mounting::path::resolve;
+use crate::output::print_outcome;
+use crate::progress::{Progress, Unit};
+use farshore_client::Volume;
+use farshore_client::fs::Caller;
+use farshore_control::clones::{Cloned, clone_tree};
+use farshore_types::CloneProgress;
+use std::ffi::{OsStr, OsString};
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+
+pub const HELP: &str = "The copy shares all blocks with its source, and appears when it is complete. Later writes to either leave the other as it is.";
+
+/// The umask where the kernel does not tell it.
+const USUAL_UMASK: u16 = 0o022;
+
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// VOLUME:/PATH, or a path in a mount
+    pub source: OsString,
+    /// A path in the same volume that does not exist yet
+    pub destination: OsString,
+    /// Keep modes, times and ACLs, and as root also owners
+    #[arg(short, long)]
+    pub preserve: bool,
+    /// Print JSON
+    #[arg(long)]
+    pub json: bool,
+    #[command(flatten)]
+    pub at: Where,
+}
+
+pub async fn run(args: Args) -> Done {
+    let (from, world) = resolve(&args.source, args.at.world.clone()).await?;
+    let (to, world_of_to) = destination(&args.destination, args.at.world.clone()).await?;
+    let is_mounted = !files::is_remote(&args.source) && !files::is_remote(&args.destination);
+    if from.volume != to.volume || (is_mounted && (&world.topology, &world.dir) != (&world_of_to.topology, &world_of_to.dir)) {
+        return Err(CliError::usage("the paths are in different volumes", "a clone stays in its volume; copy with `farshore cp`"));
+    }
+    let at = Where { region: args.at.region.clone(), world: if files::is_remote(&args.source) { world_of_to } else { world } };
+    let cloner = Caller::process().with_umask(umask()).cloner(args.preserve);
+    let progress = Progress::new(Unit::Steps, args.json);
+    progress.begin("cloning", None);
+    let work = async |volume: &Volume| -> Result<Cloned, CliError> {
+        let source = files::resolve(volume, &from).await?;
+        let (parent, name) = files::parent_of(volume, &to).await?;
+        let report = |done: CloneProgress| progress.set_position(done.inodes);
+        Ok(clone_tree(volume, (source.ino, from.shown()), (parent.ino, name.as_slice(), to.shown()), cloner, report).await?)
+    };
+    let cloned = with_volume(&at, &from.volume, true, &Drafts::default(), work).await;
+    progress.finish();
+    print_outcome(&cloned?, args.json);
+    Ok(EXIT_DONE)
+}
+
+/// Like [`resolve`], for a path of which only the directory exists.
+async fn destination(word: &OsStr, world: DeploymentArgs) -> Result<(Remote, DeploymentArgs), CliError> {
+    let path = Path::new(word);
+    let Some(name) = path.file_name().filter(|_| !files::is_remote(word)) else { return resolve(word, world).await };
+    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let (parent, world) = resolve(directory.as_os_str(), world).await?;
+    Ok((parent.join(name.as_bytes()), world))
+}
+
+/// The process's umask. umask(2) would tell it only by changing it for all threads.
+fn umask() -> u16 {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let text = status.lines().find_map(|line| line.strip_prefix("Umask:"));
+    text.and_then(|text| u16::from_str_radix(text.trim(), 8).ok()).unwrap_or(USUAL_UMASK)
+}
