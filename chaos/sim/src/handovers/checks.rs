@@ -183,6 +183,7 @@ fn event_of(lost: &Operation) -> &'static str {
         Verb::Whiteout => "lost whiteout",
         Verb::Link => "lost first name",
         Verb::SetFlags => "lost flags",
+        Verb::Clone => "lost clone",
         Verb::Unlink => "lost unlink",
         Verb::Truncate => "lost truncate",
         Verb::SetXattr => "lost attribute",

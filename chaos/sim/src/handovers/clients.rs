@@ -8,7 +8,7 @@ use super::upkeep::PAGE;
 use super::world::{BLOCK_SIZE, REGIONS, World};
 use farshore_meta::kv::KvRead;
 use farshore_types::{
-    BucketId, Control, ErrorKind, FileLock, Incarnation, Ino, InodeFlags, LockAction, LockFamily, NewNode, NewSlice, Op, Outcome,
+    BucketId, CloneAction, CloneProgress, Cloner, Control, ErrorKind, FileLock, Incarnation, Ino, InodeFlags, LockAction, LockFamily, NewNode, NewSlice, Op, Outcome,
     Query, QueryReply, RegionId, RenameMode, Reply, Sequence, SessionId, SessionInfo, SessionRequest, SharedBody, SliceId,
     blocks_of,
 };
@@ -34,6 +34,8 @@ pub struct Client {
     locked: Option<Ino>,
     /// A file without a name that it has open, and has not begun to link.
     unnamed: Option<Ino>,
+    /// The last answer about its clone, unless it has acted on that.
+    cloning: Option<CloneProgress>,
 }
 
 impl World {
@@ -66,6 +68,11 @@ impl World {
         if !inos.is_empty() {
             self.propose_control(at, Control::Purge { inos });
         }
+        if self.is_mixed
+            && let Some(from) = farshore_meta::next_job(kv, None)?
+        {
+            self.propose_control(at, Control::RunJobs { from });
+        }
         let mut silent = farshore_meta::session_ids(kv)?;
         let rank = self.clusters[at].head().rank;
         silent
@@ -91,6 +98,7 @@ impl World {
                 ids: 0..0,
                 locked: None,
                 unnamed: None,
+                cloning: None,
             };
             self.clients[usize::from(bucket.region.0)].get_or_insert(client);
         }
@@ -116,6 +124,11 @@ impl World {
         }
         if let (Op::MakeUnnamed { .. }, Ok(Reply::Attr(attr))) = (&request.op, outcome) {
             client.unnamed = Some(attr.ino);
+        }
+        match (&request.op, outcome) {
+            (_, Ok(Reply::Cloning(progress))) => client.cloning = Some(*progress),
+            (Op::CloneTree(_), Ok(Reply::Attr(_))) => self.report.events.extend(["clone"]),
+            _ => {}
         }
         match outcome {
             Ok(Reply::Slices { first, count }) => client.ids = first.0..first.0 + u64::from(*count),
@@ -204,6 +217,12 @@ impl World {
         if self.is_mixed && self.dice.chance(if client.unnamed.is_some() { 300 } else { 60 }) {
             return Ok(self.use_unnamed(region, client, parent, name));
         }
+        if self.is_mixed
+            && self.dice.chance(if client.cloning.is_some() { 500 } else { 30 })
+            && let Some(source) = self.dice.pick(&files)
+        {
+            return Ok(Op::CloneTree(next_of_clone(client.cloning.take(), source, number)));
+        }
         Ok(match (self.dice.below(20), self.dice.pick(&files)) {
             (19, Some(ino)) if self.is_mixed => {
                 let (ino, action) = client.locked.take().map_or((ino, LockAction::Wait), |held| (held, LockAction::Unlock));
@@ -280,5 +299,16 @@ impl World {
     pub fn upload(&mut self, region: usize, id: SliceId, (chunk, position): (u32, u32), size: u32) -> NewSlice {
         self.buckets[region].objects.extend(blocks_of(id, size, BLOCK_SIZE));
         NewSlice { chunk, position, id, size, checksums: blocks_of(id, size, BLOCK_SIZE).map(checksum).collect() }
+    }
+}
+
+/// Begins a clone of a file, or goes on with the client's. Clones get names in the root that nothing else takes.
+fn next_of_clone(last: Option<CloneProgress>, source: Ino, number: u64) -> CloneAction {
+    match last {
+        None => CloneAction::Begin { source, parent: Ino::ROOT, cloner: Cloner::default() },
+        Some(CloneProgress { clone, is_complete: false, .. }) => CloneAction::Step { clone },
+        Some(CloneProgress { clone, .. }) => {
+            CloneAction::Finish { clone, parent: Ino::ROOT, name: format!("f{}", NAMES + number).into_bytes() }
+        }
     }
 }

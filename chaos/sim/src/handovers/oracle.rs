@@ -81,7 +81,7 @@ impl Entry {
 
     fn add(&mut self, operation: Operation) {
         match (operation.verb, operation.ino, &operation.path, &operation.to) {
-            (Verb::Create | Verb::Mkdir | Verb::Link, Some(ino), Some(path), _) => {
+            (Verb::Create | Verb::Mkdir | Verb::Link | Verb::Clone, Some(ino), Some(path), _) => {
                 self.paths.insert(ino, path.clone());
             }
             (Verb::Unlink, _, Some(gone), _) => self.paths.retain(|_, path| *path != *gone),
@@ -198,7 +198,7 @@ impl Oracle {
         }
         let Ok(reply) = outcome else { return Ok(()) };
         let is_new = match (&request.op, reply) {
-            (Op::Make { .. }, Reply::Attr(attr)) => self.inos.insert(attr.ino),
+            (Op::Make { .. } | Op::CloneTree(_), Reply::Attr(attr)) => self.inos.insert(attr.ino),
             (Op::MakeUnnamed { .. }, Reply::Attr(attr)) => self.inos.insert(attr.ino) && self.unnamed.insert(attr.ino),
             (_, Reply::Slices { first, count }) => (0..u64::from(*count)).all(|at| self.slices.insert(SliceId(first.0 + at))),
             _ => true,
@@ -232,6 +232,9 @@ impl Oracle {
                 Operation { ino: None, to, ..plain(verb, Some(before.path(*parent, name))) }
             }
             Op::Link { new_parent, new_name, .. } => plain(Verb::Link, Some(before.path(*new_parent, new_name))),
+            Op::CloneTree(farshore_types::CloneAction::Finish { parent, name, .. }) => {
+                plain(Verb::Clone, Some(before.path(*parent, name)))
+            }
             Op::SetXattr { ino, name, .. } => {
                 Operation { to: Some(farshore_types::name::text(name)), ..of_file(Verb::SetXattr, ino) }
             }

@@ -15,6 +15,7 @@ const EVENTS: &[&str] = &[
     "lost whiteout",
     "lost first name",
     "unnamed file follows",
+    "clone",
     "merge",
     "salvage",
     "lock follows",
