@@ -132,7 +132,7 @@ fn law_26_the_entries_and_decisions_of_handovers_have_golden_bytes() {
 fn law_26_records_of_losses_have_golden_bytes() {
     use Verb::*;
     golden([Create, Mkdir, Symlink, Link, Unlink, Rmdir, Rename, SetAttr, Truncate, Write], "00010203040506070809");
-    golden([SetXattr, RemoveXattr, SetFlags, Whiteout], "0a0b0c0d");
+    golden([SetXattr, RemoveXattr, SetFlags, Whiteout, Verb::Clone], "0a0b0c0d0e");
     let stored = |record, kind: &str, id: &str, value: &str| {
         let key = format!("506c{kind}00000003000000000000000201000000000000012c{id}");
         row_of::<LossRecord>(&Proposal::Losses { end: END, records: vec![record] }, &key, value);

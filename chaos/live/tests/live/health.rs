@@ -60,7 +60,7 @@ fn law_28_buckets_that_are_dead_or_emptied_show_and_so_does_their_return() {
 
     world.kill_bucket("us-east");
     // Another process waits until the bucket is back.
-    let mut writing = Command::new("cp").arg(mount.join("old")).arg(mount.join("new")).spawn().unwrap();
+    let mut writing = Command::new("cp").arg("--reflink=never").args([mount.join("old"), mount.join("new")]).spawn().unwrap();
     let said = wait_checked(&world, 3);
     assert!(said.contains("its bucket"), "{said}");
     assert_eq!(verdict(&world, "us-east"), "FAILING");
