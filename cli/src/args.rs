@@ -119,6 +119,9 @@ pub enum Command {
     Rm(commands::paths::RmArgs),
     /// Show the attributes of files in a volume
     Stat(commands::paths::StatArgs),
+    /// List removed files, bring them back, or remove them for good
+    #[command(subcommand, after_help = commands::trash::HELP)]
+    Trash(commands::trash::Action),
     /// Run a client that only copies blocks between buckets; list and drain workers
     Worker(commands::worker::Args),
     /// Measure writing and reading of big and small files
@@ -145,7 +148,7 @@ pub enum Command {
 /// The verbs as `--help` lists them.
 pub const GROUPS: [(&str, &str); 7] = [
     ("Set up", "demo up down plan apply upgrade format config mirror node console completions"),
-    ("Use files", "mount umount consistency ls cat cp clone rm stat warmup staged"),
+    ("Use files", "mount umount consistency ls cat cp clone rm trash stat warmup staged"),
     ("Watch", "status lag events info wait locate top stats profile"),
     ("Steer the copies", "replication worker heal"),
     ("Change the primary, and recover", "switchover failover failback fence manifest backup restore"),

@@ -160,6 +160,7 @@ async fn run(command: Command) -> Done {
         Command::Clone(args) => commands::clone::run(args).await,
         Command::Rm(args) => commands::paths::rm(args).await,
         Command::Stat(args) => commands::paths::stat(args).await,
+        Command::Trash(action) => commands::trash::run(action).await,
         Command::Worker(args) => commands::worker::run(args).await,
         Command::Bench(args) => commands::bench::run(args).await,
         Command::Mdtest(args) => commands::mdtest::run(args).await,

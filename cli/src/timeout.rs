@@ -8,7 +8,7 @@ const NAME: &str = "timeout";
 
 /// The commands that wait, apart from those that declare the flag themselves because it has a default there. The others ask once, or run until
 /// they are stopped.
-const WAITING: [&str; 24] = [
+const WAITING: [&str; 27] = [
     "backup",
     "cat",
     "clone",
@@ -31,6 +31,9 @@ const WAITING: [&str; 24] = [
     "token create",
     "token list",
     "token revoke",
+    "trash empty",
+    "trash list",
+    "trash restore",
     "up",
     "upgrade",
 ];

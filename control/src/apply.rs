@@ -88,6 +88,7 @@ fn needs_supervisor(step: &Step, running: &Topology, declared: &Topology) -> boo
         | Step::AddStandby { .. }
         | Step::RestartNodes { .. }
         | Step::RestartConsole => true,
+        Step::SetTrashDays { .. } => false,
         Step::SetBucketOptions { .. } | Step::SetWorkers { .. } | Step::RemoveNode { .. } | Step::MoveBackup { .. } => false,
     }
 }
@@ -235,6 +236,7 @@ impl Change {
                 let from = from.iter().map(|name| self.id_of(name)).collect::<Result<_, _>>()?;
                 self.change_region(RegionChange::Workers { region, from }).await
             }
+            Step::SetTrashDays { days } => self.running.call(&AdminCall::TrashDays { days: *days }).await.map(drop),
             Step::MoveBackup { region } => Ok(move_backup(&self.deployment, &self.running.topology, region).await?),
             Step::AddNode { node, .. } | Step::AddStandby { node, .. } => change::add(&self.deployment, node).await.map(drop),
             Step::RemoveNode { node, .. } => change::remove(&self.deployment, node).await.map(drop),

@@ -46,6 +46,7 @@ pub mod supervisor;
 #[doc(hidden)]
 pub mod text;
 pub mod token;
+pub mod trash;
 pub mod upgrade;
 mod volume_error;
 pub mod wait;

@@ -38,6 +38,9 @@ fn every_operation_can_be_spawned() {
         is_send((it.losses(manifest), it.export_losses(manifest, &Outputs::default())));
         is_send(it.dismiss_losses(&DismissOptions::default()));
     };
+    let _ = |it: &Deployment, filter: &crate::trash::TrashFilter| {
+        is_send((it.trash(filter, 0), it.restore_trash(filter), it.empty_trash(None), it.set_trash_days(None, 1)));
+    };
     let _ = |it: &Deployment, doctor: &DoctorOptions, heal: &mut Heal, audit: &mut AuditReader| {
         is_send((it.doctor(doctor), it.examine_machine("a"), it.begin_heal(None), heal.run(false), audit.next()));
     };

@@ -127,6 +127,8 @@ impl Volume {
     pub fn convert(&self, topology: &Topology) -> Result<VolumeRecord, Error> {
         let stored = |name: &str| self.regions.iter().find(|region| region.name == name);
         let record = topology.record(&self.name, self.uuid, |region| stored(&region.name).map_or(self.uuid, |it| it.bucket));
+        // That release had no trash, whatever a new volume gets by default.
+        let record = record.map(|record| VolumeRecord { trash_days: 0, ..record });
         let is_same = |new: &VolumeRecord| {
             let old_regions = self.regions.iter().map(|it| (it.id, &it.name, it.cluster, it.incarnation));
             old_regions.eq(new.regions.iter().map(|it| (it.id, &it.name, it.cluster, it.incarnation)))

@@ -15,6 +15,7 @@ mod steering;
 #[cfg(test)]
 mod tests;
 mod tokens;
+mod trash;
 mod upgrade;
 
 use crate::dispatch::{self, Dispatch};
@@ -129,6 +130,7 @@ impl Admin {
                 | AdminCall::Volume
                 | AdminCall::TokenAdd { .. }
                 | AdminCall::TokenRevoke { .. }
+                | AdminCall::TrashDays { .. }
                 | AdminCall::TopologyApplied { .. }
                 | AdminCall::Upgrade { .. }
                 | AdminCall::RequireFeature { .. }
@@ -253,6 +255,9 @@ impl Admin {
             AdminCall::TokenAdd { token } => self.add_token(token).await,
             AdminCall::TokenRevoke { id } => self.revoke_token(id).await,
             AdminCall::Tokens => self.tokens(),
+            AdminCall::Trash { from } => self.trash(from),
+            AdminCall::TrashDays { days } => self.set_trash_days(days).await,
+            AdminCall::TrashEmpty => self.empty_trash().await,
             AdminCall::Topology => Ok(AdminAnswer::Topology { text: self.state.read(farshore_meta::applied_topology)? }),
             AdminCall::TopologyApplied { text } => {
                 accepted(self.shared_log.propose(SharedBody::Control(Control::Topology(text))).await?)
@@ -321,6 +326,7 @@ impl Admin {
             self.shared_log.start_epoch().await?;
         }
         self.begin_at_newest_version().await?;
+        self.check_trash_days(volume.trash_days)?;
         let formatted = self.shared_log.propose(SharedBody::Control(Control::Format(volume))).await?;
         accepted(formatted)
     }
@@ -453,9 +459,6 @@ fn check_volume(volume: &VolumeRecord, name: &str, cluster: ClusterId) -> Result
     }
     if volume.encrypted {
         return refuse("encryption: not available yet; leave it out".to_owned());
-    }
-    if volume.trash_days != 0 {
-        return refuse("trash_days: not available yet; use 0".to_owned());
     }
     let sizes = farshore_types::MIN_BLOCK_SIZE..=farshore_types::MAX_BLOCK_SIZE;
     if !volume.block_size.is_power_of_two() || !sizes.contains(&volume.block_size) {

@@ -196,6 +196,16 @@ pub enum AdminCall {
     },
     /// Lists the tokens that this cluster has.
     Tokens,
+    /// Returns a page of the trash.
+    Trash {
+        from: farshore_types::trash::TrashCursor,
+    },
+    /// Sets `trash_days`, at the primary; repeating it is no error.
+    TrashDays {
+        days: u32,
+    },
+    /// Begins to evict all that is in the trash now, at the primary.
+    TrashEmpty,
     /// Returns the text of the topology that was applied last in a world of several hosts.
     Topology,
     /// Replaces that text, at the primary.
@@ -398,6 +408,7 @@ pub enum AdminAnswer {
     NodeLog(crate::node_log::NodeLog),
     Files(FilePage),
     Tree(TreeView),
+    Trash(farshore_types::trash::TrashPage),
     /// One for each block that was asked for, in order.
     Presence {
         blocks: Vec<Presence>,

@@ -24,6 +24,8 @@ pub fn free_port() -> u16 {
 /// Creates a topology of two regions on free ports.
 pub fn made(options: WorldOptions) -> String {
     let mut text = format!("format = 1\nname = \"live\"\n[console]\nlisten = \"127.0.0.1:{}\"\n", free_port());
+    // Most scenarios expect the blocks of a removed file to go.
+    text.push_str("[defaults]\ntrash_days = 0\n");
     for (region, short) in [(PRIMARY, "use"), (MIRROR, "euw")] {
         text.push_str(&format!("[region.{region}]\nnodes = [\n"));
         for letter in ["a", "b", "c"].iter().take(options.nodes) {

@@ -12,6 +12,9 @@ pub struct Args {
     /// Let the clients of a region write to the bucket of another one first: its name or its URL. REGION=REGION ends that
     #[arg(long, value_name = "REGION=BUCKET")]
     pub bucket: Option<String>,
+    /// Keep removed files for so many days, also those that are in the trash already; 0 turns the trash off
+    #[arg(long, value_name = "DAYS")]
+    pub trash_days: Option<u32>,
     #[command(flatten)]
     pub world: DeploymentArgs,
     /// Print JSON
@@ -25,6 +28,9 @@ With --bucket, mounts change while programs write, and nobody remounts. It does 
 pub async fn run(args: Args) -> Done {
     let deployment = args.world.location().running()?;
     deployment.volume(args.volume.as_deref())?;
+    if let Some(days) = args.trash_days {
+        deployment.set_trash_days(args.volume.as_deref(), days).await?;
+    }
     let volume = match args.bucket.as_deref().map(split).transpose()? {
         Some((region, bucket)) => deployment.set_write_bucket(region, bucket).await?,
         None => deployment.volume_record().await?,
@@ -55,7 +61,8 @@ fn text(volume: &VolumeRecord) -> String {
             table.row(vec![String::new(), "former".into(), former.address.clone(), "-".into()]);
         }
     }
-    format!("{}  blocks of {}\n{}", volume.name, bytes(volume.block_size.into()), table.render())
+    let (name, blocks) = (&volume.name, bytes(volume.block_size.into()));
+    format!("{name}  blocks of {blocks}  trash_days {}\n{}", volume.trash_days, table.render())
 }
 
 #[cfg(test)]

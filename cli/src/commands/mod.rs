@@ -37,6 +37,7 @@ pub mod stats;
 pub mod status;
 pub mod token;
 pub mod top;
+pub mod trash;
 pub mod umount;
 pub mod up;
 pub mod upgrade;

@@ -5,7 +5,7 @@
 use super::dir::Directory;
 use crate::error::{Error, io_error};
 use farshore_disk::write_durably;
-use farshore_types::topology::{NodeSpec, RegionSpec, Topology};
+use farshore_types::topology::{NodeSpec, RegionSpec, Topology, VolumeSpec};
 use farshore_types::{BucketUrl, ClusterId, Uuid};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -271,7 +271,7 @@ impl Record {
             let console = (topology.console, topology.anonymous_api, topology.webhook.clone());
             (console, topology.raft, topology.log, topology.session_lease)
         };
-        let same = running.volumes() == topology.volumes() && settings(&running) == settings(topology);
+        let same = has_same_volumes(&running, topology) && settings(&running) == settings(topology);
         if same && in_order(&running) == in_order(topology) {
             return Ok(Change::None);
         }
@@ -315,6 +315,14 @@ fn in_order(topology: &Topology) -> Vec<&RegionSpec> {
     let mut regions: Vec<&RegionSpec> = topology.regions().iter().collect();
     regions.sort_by(|one, other| one.name.cmp(&other.name));
     regions
+}
+
+/// Leaving `trash_days` out keeps its value, so that is no change.
+fn has_same_volumes(old: &Topology, new: &Topology) -> bool {
+    let like = |(old, new): (&VolumeSpec, &VolumeSpec)| {
+        *old == VolumeSpec { trash_days: new.trash_days.or(old.trash_days), ..new.clone() }
+    };
+    old.volumes().len() == new.volumes().len() && old.volumes().iter().zip(new.volumes()).all(like)
 }
 
 /// Whether regions differ only in which nodes they have. At least one stays in each region, and none changes its address.

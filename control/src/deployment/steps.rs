@@ -47,6 +47,10 @@ pub enum Step {
         region: String,
         from: Vec<String>,
     },
+    /// Removed files are kept so long, also those that are in the trash already.
+    SetTrashDays {
+        days: u32,
+    },
     AddNode {
         region: String,
         node: String,
@@ -92,7 +96,7 @@ impl Step {
             | Step::AddStandby { region, .. }
             | Step::RemoveNode { region, .. }
             | Step::RemoveRegion { region } => Some(region),
-            Step::RestartNodes { .. } | Step::RestartConsole => None,
+            Step::SetTrashDays { .. } | Step::RestartNodes { .. } | Step::RestartConsole => None,
         }
     }
 
@@ -130,6 +134,7 @@ impl fmt::Display for Step {
             Step::MoveBackup { region } => {
                 write!(f, "move the backup of {region}: this machine copies it, and the blocks that it needs")
             }
+            Step::SetTrashDays { days } => write!(f, "set trash_days to {days}, also for what is in the trash"),
             Step::AddNode { region, node } => write!(f, "add node {node} to {region}"),
             Step::AddStandby { region, node } => write!(f, "add the hot standby node {node} to {region}"),
             Step::RemoveNode { region, node } => write!(f, "remove node {node} from {region}"),
@@ -182,6 +187,8 @@ pub fn steps(present: Present<'_>, declared: &Topology) -> Result<Vec<Step>, Err
     }
     steps.extend(gone().map(|record| Step::RemoveRegion { region: record.name.clone() }));
     steps.extend(after_removals);
+    let trash_days = declared.volume(&volume.name).and_then(|spec| spec.trash_days);
+    steps.extend(trash_days.filter(|days| *days != volume.trash_days).map(|days| Step::SetTrashDays { days }));
     steps.extend(declared.regions().iter().filter_map(|region| workers_step(volume, region)));
     if declared.console.is_some() && (!steps.is_empty() || !are_alike(running, declared)) {
         steps.push(Step::RestartConsole);
@@ -233,10 +240,10 @@ fn check_settings(running: &Topology, declared: &Topology) -> Result<(), Error> 
     }
     for spec in declared.volumes() {
         let Some(now) = running.volume(&spec.name) else { return Err(not_yet(&format!("another volume ({})", spec.name))) };
-        let fixed = |spec: &VolumeSpec| (spec.block_size, spec.compression, spec.trash_days);
+        let fixed = |spec: &VolumeSpec| (spec.block_size, spec.compression);
         if fixed(now) != fixed(spec) {
             let what =
-                format!("`volume.{}`: block_size, compression and trash_days are fixed when the volume is made", spec.name);
+                format!("`volume.{}`: block_size and compression are fixed when the volume is made", spec.name);
             return Err(Error::invalid(what, "bring them back; a new volume can have others"));
         }
     }

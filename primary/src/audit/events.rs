@@ -177,6 +177,8 @@ pub fn of_call(call: &AdminCall) -> Option<AuditEvent> {
             ("token create", format!("{} {}: {} {}", token.id, token.name, token.grant.access, token.subdir))
         }
         A::TokenRevoke { id } => ("token revoke", id.to_string()),
+        A::TrashDays { days } => ("trash days", days.to_string()),
+        A::TrashEmpty => ("trash empty", String::new()),
         A::TopologyApplied { .. } => ("apply", String::new()),
         A::Upgrade { to } => ("upgrade", format!("to version {to}")),
         A::RequireFeature { feature, required: true } => ("feature require", feature.clone()),
@@ -209,6 +211,7 @@ pub fn of_call(call: &AdminCall) -> Option<AuditEvent> {
         | A::Examine
         | A::NodeLog { .. }
         | A::Tokens
+        | A::Trash { .. }
         | A::Topology
         | A::Audit { .. } => return None,
     };

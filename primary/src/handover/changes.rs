@@ -41,6 +41,8 @@ fn describe(control: &Control, volume: &VolumeRecord) -> Option<Description> {
         Control::Version(version) => ("upgrade", format!("to version {version}")),
         Control::Set(Setting::RequiredFeatures(features)) if features.is_empty() => ("required features", "none".to_owned()),
         Control::Set(Setting::RequiredFeatures(features)) => ("required features", features.to_string()),
+        Control::TrashDays(days) => ("trash days", days.to_string()),
+        Control::EmptyTrash => ("trash empty", "what was in it is back".to_owned()),
         Control::Topology(_) => ("apply", "a changed topology".to_owned()),
         Control::KeepBlocks { from: Some(_) } => ("backup on", "dropped blocks are kept for it".to_owned()),
         Control::KeepBlocks { from: None } => ("backup off", "dropped blocks are no longer kept".to_owned()),

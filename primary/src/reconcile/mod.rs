@@ -164,6 +164,12 @@ async fn lead(node: &Arc<Node>, lead: &mut LeaderState, now: LocalTime) -> Resul
         lead.plan.recalled.extend(node.registry.take_recalled());
         // Reads the clock again, because the earlier commands may have waited for a quorum.
         run_reconcilers(node, own, &plan::PRIMARY, &mut lead.plan, node.host.boot_us()).await?;
+        // The hours of the trash are those of the wall clock, and pass also while no entry advances the log's time.
+        let wall = farshore_types::LogTime(node.host.wall_us());
+        let expired = node.state.read(|kv| farshore_meta::expired_trash(kv, wall))?;
+        if let Some(through) = expired {
+            propose_control(node, Control::ExpireTrash { through }).await?;
+        }
     }
     Ok(())
 }

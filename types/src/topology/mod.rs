@@ -186,7 +186,8 @@ pub struct VolumeSpec {
     /// Bytes in a full block.
     pub block_size: u32,
     pub compression: Compression,
-    pub trash_days: u32,
+    /// `None`: a new volume gets the default, and an existing one keeps what it has.
+    pub trash_days: Option<u32>,
     /// `None` under `fencing = "operator"`.
     pub witness: Option<WitnessSpec>,
     pub backup: Option<BackupSpec>,
@@ -349,7 +350,7 @@ impl Topology {
             block_size: spec.block_size,
             compression: spec.compression,
             encrypted: false,
-            trash_days: spec.trash_days,
+            trash_days: spec.trash_days.unwrap_or(crate::trash::DEFAULT_TRASH_DAYS),
             revision: 0,
             regions: regions.collect(),
         })

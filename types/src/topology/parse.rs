@@ -123,24 +123,20 @@ fn check_format(top: &Section) -> Result<(), TopologyError> {
 /// The settings that a volume has unless its own section overrides them.
 #[derive(Clone, Copy, Default)]
 struct Defaults {
-    trash_days: u32,
+    trash_days: Option<u32>,
     is_by_witness: bool,
 }
 
 fn defaults(top: &Section) -> Result<Defaults, TopologyError> {
     let Some(defaults) = top.section("defaults", &DEFAULTS)? else { return Ok(Defaults::default()) };
-    Ok(Defaults { is_by_witness: fencing::is_by_witness(&defaults)?.unwrap_or(false), trash_days: trash_days(&defaults, 0)? })
+    Ok(Defaults { is_by_witness: fencing::is_by_witness(&defaults)?.unwrap_or(false), trash_days: trash_days(&defaults, None)? })
 }
 
-fn trash_days(section: &Section, default: u32) -> Result<u32, TopologyError> {
-    match section.integer("trash_days")? {
-        None => Ok(default),
-        Some(0) => Ok(0),
-        Some(days) if days < 0 => Err(section.error(Kind::BadValue, "trash_days", "is negative", "write 0")),
-        Some(_) => {
-            let mend = "write 0 (removed files are gone at once), or remove it: the default is 0 until the trash is there";
-            Err(section.error(Kind::NotAvailableYet, "trash_days", "other than 0 is not available yet", mend))
-        }
+fn trash_days(section: &Section, default: Option<u32>) -> Result<Option<u32>, TopologyError> {
+    let Some(days) = section.integer("trash_days")? else { return Ok(default) };
+    match u32::try_from(days) {
+        Ok(days) if days <= crate::trash::MAX_TRASH_DAYS => Ok(Some(days)),
+        _ => Err(section.error(Kind::BadValue, "trash_days", "is not from 0 to 3650", "write 0 for no trash, or the days to keep")),
     }
 }
 

@@ -34,7 +34,7 @@ impl Topology {
             full_sync_every: parse::FULL_SYNC_EVERY,
             block_size: volume.block_size,
             compression: volume.compression,
-            trash_days: volume.trash_days,
+            trash_days: None,
             witness: None,
             backup: None,
             audit: None,

@@ -30,7 +30,7 @@ fn the_default_is_two_regions_on_one_machine() {
     let member = topology.node("euw-b").unwrap();
     assert_eq!((member.region.name.as_str(), member.region.cluster), ("eu-west", Some(ClusterId(1))));
     let volume = topology.volume("demo").unwrap();
-    assert_eq!((volume.trash_days, volume.block_size), (0, 4 << 20));
+    assert_eq!((volume.trash_days, volume.block_size), (None, 4 << 20));
     assert_eq!(volume.mirrors[0].rpo_data, Some(Duration::from_secs(10)));
     assert_eq!(volume.full_sync_every, Duration::from_secs(7 * 86_400));
     assert_eq!(topology.listeners().len(), 1 + 12 + 2);
@@ -82,12 +82,10 @@ fn what_comes_later_is_refused_and_never_ignored() {
     let volume = [
         ("encryption = { key_file = \"/k\" }", "encryption"),
         ("compression = \"zstd\"", "compression"),
-        ("trash_days = 7", "trash_days"),
     ];
     for (line, key) in volume {
         refused(with("[volume.demo]", &format!("[volume.demo]\n{line}")), Kind::NotAvailableYet, &format!("volume.demo.{key}"));
     }
-    refused(with("trash_days = 0", "trash_days = 1"), Kind::NotAvailableYet, "defaults.trash_days");
 }
 
 #[test]
@@ -151,7 +149,8 @@ fn wrong_values_are_named_with_the_mend() {
     refused(with("heartbeat = \"75ms\"", "heartbeat = \"1ms\""), Kind::BadValue, "raft.heartbeat");
     refused(with("heartbeat = \"75ms\"", "heartbeat = \"900ms\""), Kind::BadValue, "raft.election_timeout");
     refused(with("max = \"400ms\"", "max = \"200ms\""), Kind::BadValue, "raft.election_timeout");
-    refused(with("trash_days = 0", "trash_days = -1"), Kind::BadValue, "defaults.trash_days");
+    refused(with("# trash_days = 1", "trash_days = -1"), Kind::BadValue, "defaults.trash_days");
+    refused(with("# trash_days = 1", "trash_days = 3651"), Kind::BadValue, "defaults.trash_days");
     refused(with("\"operator\"", "\"hope\""), Kind::BadValue, "defaults.fencing");
     for size in ["\"5MiB\"", "\"32KiB\"", "\"32MiB\""] {
         refused(with("[volume.demo]", &format!("[volume.demo]\nblock_size = {size}")), Kind::BadValue, "volume.demo.block_size");

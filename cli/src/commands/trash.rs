@@ -1,0 +1,164 @@
+//! `farshore trash list | restore | empty`: what was removed from a volume, and is still kept.
+
+use crate::deployment_args::DeploymentArgs;
+use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED, io_failed};
+use crate::output::{Table, bytes, note, print, print_json};
+use farshore_control::Deployment;
+use farshore_control::trash::{TrashFilter, TrashList};
+use std::ffi::{OsStr, OsString};
+use std::io::IsTerminal;
+use std::os::unix::ffi::OsStrExt;
+
+pub const HELP: &str = "\
+Removed and replaced files lie in /.trash/HOUR/UID/ for `trash_days`, which `farshore config --trash-days` changes. Their owners can also take them \
+out with mv. See docs/TRASH.md.";
+
+#[derive(Debug, clap::Subcommand)]
+pub enum Action {
+    /// List what was removed
+    List {
+        /// A volume, or a path in it [default: the topology's only volume]
+        #[arg(value_name = "VOLUME[:/PATH]")]
+        place: Option<OsString>,
+        /// Only what was removed since then: a time, or a duration such as 2h
+        #[arg(long, value_name = "TIME", value_parser = crate::moment::parse)]
+        since: Option<u64>,
+        /// List so many of the newest entries
+        #[arg(long, value_name = "COUNT", default_value_t = 1000)]
+        limit: usize,
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+        #[command(flatten)]
+        world: DeploymentArgs,
+    },
+    /// Bring a removed file or tree back to its place; nothing is replaced
+    Restore {
+        /// The path that it had
+        #[arg(value_name = "VOLUME:/PATH")]
+        place: OsString,
+        /// Only what was removed since then: a time, or a duration such as 2h
+        #[arg(long, value_name = "TIME", value_parser = crate::moment::parse)]
+        since: Option<u64>,
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+        #[command(flatten)]
+        world: DeploymentArgs,
+    },
+    /// Remove everything in the trash for good
+    Empty {
+        volume: String,
+        /// Do not ask
+        #[arg(long)]
+        yes: bool,
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+        #[command(flatten)]
+        world: DeploymentArgs,
+    },
+}
+
+pub async fn run(action: Action) -> Done {
+    match action {
+        Action::List { place, since, limit, json, world } => {
+            let list = world.location_for(json).running()?.trash(&filter(place.as_deref(), since), limit).await?;
+            if json {
+                print_json(&list);
+            } else {
+                print(&text(&list));
+            }
+            Ok(EXIT_DONE)
+        }
+        Action::Restore { place, since, json, world } => {
+            let filter = filter(Some(place.as_os_str()), since);
+            if filter.path.is_empty() {
+                return Err(CliError::usage("the argument names no path", "write VOLUME:/PATH, or VOLUME:/ for everything"));
+            }
+            let deployment = world.location_for(json).running()?;
+            restore(&deployment, &filter, json).await
+        }
+        Action::Empty { volume, yes, json, world } => {
+            let deployment = world.location_for(json).running()?;
+            empty(&deployment, &volume, yes, json).await
+        }
+    }
+}
+
+fn filter(place: Option<&OsStr>, since: Option<u64>) -> TrashFilter {
+    let mut parts = place.into_iter().flat_map(|place| place.as_bytes().splitn(2, |byte| *byte == b':'));
+    let volume = parts.next().map(|volume| String::from_utf8_lossy(volume).into_owned());
+    TrashFilter { volume, path: parts.next().unwrap_or_default().to_vec(), since_us: since.unwrap_or(0) }
+}
+
+/// `3 entries of 1.2 MiB`.
+fn totals(list: &TrashList) -> String {
+    format!("{} {} of {}", list.count, if list.count == 1 { "entry" } else { "entries" }, bytes(list.bytes))
+}
+
+fn text(list: &TrashList) -> String {
+    let mut table = Table::new(&["REMOVED", "UID", "SIZE", "PATH"]);
+    for entry in &list.entries {
+        let size = if entry.is_directory { "directory".to_owned() } else { bytes(entry.bytes) };
+        let path = entry.path.clone().unwrap_or_else(|| format!("(its directory is gone) {}", entry.in_trash));
+        table.row(vec![entry.removed.clone(), entry.uid.to_string(), size, path]);
+    }
+    let rows = if list.entries.is_empty() { String::new() } else { table.render() };
+    let more = if list.count > list.entries.len() as u64 { "; --limit lists more of them" } else { "" };
+    format!("{rows}{}, with trash_days = {}{more}\n", totals(list), list.trash_days)
+}
+
+async fn restore(deployment: &Deployment, filter: &TrashFilter, json: bool) -> Done {
+    let done = deployment.restore_trash(filter).await?;
+    if json {
+        print_json(&done);
+    } else {
+        done.failures.iter().for_each(|failure| note(&farshore_types::name::printable(failure)));
+        print(&format!("restored: {}; older versions that stay: {}; failed: {}\n", done.restored, done.older, done.failed));
+    }
+    Ok(if done.failed == 0 { EXIT_DONE } else { EXIT_FAILED })
+}
+
+async fn empty(deployment: &Deployment, volume: &str, yes: bool, json: bool) -> Done {
+    let list = deployment.trash(&TrashFilter { volume: Some(volume.to_owned()), ..TrashFilter::default() }, 0).await?;
+    if list.count > 0 {
+        if !yes {
+            confirm(&format!("Remove {} from {volume} for good?", totals(&list)))?;
+        }
+        deployment.context.next_step();
+        deployment.empty_trash(Some(volume)).await?;
+    }
+    if json {
+        print_json(&serde_json::json!({ "count": list.count, "bytes": list.bytes }));
+    } else {
+        print(&format!("removed {} for good\n", totals(&list)));
+    }
+    Ok(EXIT_DONE)
+}
+
+fn confirm(question: &str) -> Result<(), CliError> {
+    if !std::io::stdin().is_terminal() {
+        return Err(CliError::usage("nothing was removed, because nobody could be asked", "repeat the command with --yes"));
+    }
+    note(&format!("{question} Type yes to go on."));
+    let mut answer = String::new();
+    std::io::stdin().read_line(&mut answer).map_err(|error| io_failed("read the answer", &error))?;
+    if answer.trim().eq_ignore_ascii_case("yes") { Ok(()) } else { Err(CliError::failed("nothing was removed", "")) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_place_is_split_at_its_first_colon() {
+        let split = |place: &str| {
+            let filter = filter(Some(OsStr::new(place)), None);
+            (filter.volume.unwrap(), String::from_utf8(filter.path).unwrap())
+        };
+        assert_eq!(split("demo:/a:b"), ("demo".to_owned(), "/a:b".to_owned()));
+        assert_eq!(split("demo"), ("demo".to_owned(), String::new()));
+        assert_eq!(filter(None, None).volume, None);
+    }
+}

@@ -1,0 +1,141 @@
+//! Decides which entries of the trash a restore moves back, and in which order. Pure.
+//!
+//! An entry goes back into the very directory that it was removed from, and never into another one of the same name. That one may belong
+//! to somebody else, who would get files that a closed directory used to shield.
+
+use super::TrashFilter;
+use crate::Error;
+use farshore_types::name::quoted;
+use farshore_types::trash::{TrashCursor, TrashEntry};
+use farshore_types::{Ino, LogTime, NodeKind};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A checked [`TrashFilter`].
+pub(super) struct Selection {
+    /// A slash before each name, so it is empty for the root.
+    path: Vec<u8>,
+    since: LogTime,
+}
+
+/// The renames of a restore.
+pub(super) struct Plan {
+    /// The entries by their depth, the topmost first. Those of one level do not depend on each other.
+    pub levels: Vec<Vec<TrashEntry>>,
+    /// The selected entries that stay, because a newer one has their path or that of their directory.
+    pub older: u64,
+}
+
+fn is_at_or_below(path: &[u8], top: &[u8]) -> bool {
+    path.strip_prefix(top).is_some_and(|rest| rest.is_empty() || rest.starts_with(b"/"))
+}
+
+fn depth(entry: &TrashEntry) -> usize {
+    entry.path.as_ref().map_or(0, |path| path.split(|byte| *byte == b'/').count())
+}
+
+impl Selection {
+    pub fn of(filter: &TrashFilter) -> Result<Selection, Error> {
+        let mut path = Vec::new();
+        for name in filter.path.split(|byte| *byte == b'/').filter(|name| !name.is_empty()) {
+            if matches!(name, b"." | b"..") {
+                let what = format!("{} has `.` or `..` in it", quoted(&filter.path));
+                return Err(Error::invalid(what, "write the path from the volume's root, such as /projects/ada"));
+            }
+            path.push(b'/');
+            path.extend_from_slice(name);
+        }
+        Ok(Selection { path, since: LogTime(filter.since_us) })
+    }
+
+    /// Where the listing of the trash begins.
+    pub fn first(&self) -> TrashCursor {
+        TrashCursor { time: self.since, ino: Ino(0) }
+    }
+
+    /// Whether the entry is selected. One without a path is selected only with the whole volume.
+    pub fn has(&self, entry: &TrashEntry) -> bool {
+        entry.path.as_ref().map_or(self.path.is_empty(), |path| is_at_or_below(path, &self.path))
+    }
+
+    /// Whether a restore moves the entry if it is the newest: it is selected, or is a directory above the selection.
+    pub fn may_need(&self, entry: &TrashEntry) -> bool {
+        let is_above = |path: &[u8]| entry.kind == NodeKind::Directory && is_at_or_below(&self.path, path);
+        entry.path.as_deref().is_some_and(|path| self.has(entry) || is_above(path))
+    }
+
+    /// `candidates` are the entries that [`Selection::may_need`] accepts.
+    pub fn plan(&self, mut candidates: Vec<TrashEntry>) -> Plan {
+        candidates.sort_by_cached_key(|entry| (depth(entry), Reverse((entry.removed, entry.ino))));
+        let directories = candidates.iter().filter(|entry| entry.kind == NodeKind::Directory);
+        let parents: BTreeMap<Ino, Ino> = directories.map(|entry| (entry.ino, entry.parent)).collect();
+        let mut planned = BTreeSet::new();
+        // The directories above the selection come back only if its top was in them.
+        let mut above = candidates.iter().find(|entry| entry.path.as_ref() == Some(&self.path)).map(|top| top.parent);
+        while let Some(directory) = above.filter(|directory| parents.contains_key(directory) && !planned.contains(directory)) {
+            planned.insert(directory);
+            above = parents.get(&directory).copied();
+        }
+        let (mut levels, mut taken, mut older) = (BTreeMap::<usize, Vec<TrashEntry>>::new(), BTreeSet::new(), 0);
+        for entry in candidates {
+            if self.has(&entry) {
+                let has_directory = !parents.contains_key(&entry.parent) || planned.contains(&entry.parent);
+                if has_directory && taken.insert((entry.parent, entry.name.clone())) {
+                    planned.insert(entry.ino);
+                } else {
+                    older += 1;
+                }
+            }
+            if planned.contains(&entry.ino) {
+                levels.entry(depth(&entry)).or_default().push(entry);
+            }
+        }
+        Plan { levels: levels.into_values().collect(), older }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The tree `/a` was removed twice. The inodes are numbered in the order of their removal.
+    fn planned(path: &str) -> (Vec<Vec<u64>>, u64) {
+        let (file, directory) = (NodeKind::File, NodeKind::Directory);
+        let removed = [
+            (10, 12, "/a/only-old", file),
+            (11, 12, "/a/f", file),
+            (12, 1, "/a", directory),
+            (20, 23, "/a/f", file),
+            (21, 23, "/a/f", file),
+            (22, 1, "/ab", file),
+            (23, 1, "/a", directory),
+        ];
+        let entries = removed.into_iter().map(|(ino, parent, path, kind): (u64, u64, &str, NodeKind)| TrashEntry {
+            ino: Ino(ino),
+            kind,
+            size: 0,
+            uid: 0,
+            removed: LogTime(ino),
+            bin: Ino(9),
+            parent: Ino(parent),
+            name: path.rsplit('/').next().unwrap().into(),
+            path: Some(path.into()),
+        });
+        let selection = Selection::of(&TrashFilter { path: path.into(), ..TrashFilter::default() }).unwrap();
+        let plan = selection.plan(entries.filter(|entry| selection.may_need(entry)).collect());
+        (plan.levels.iter().map(|level| level.iter().map(|entry| entry.ino.0).collect()).collect(), plan.older)
+    }
+
+    #[test]
+    fn the_newest_version_of_a_tree_comes_back_from_the_top_down() {
+        assert_eq!(planned("/a/"), (vec![vec![23], vec![21]], 4));
+        assert_eq!(planned("/"), (vec![vec![23, 22], vec![21]], 4));
+    }
+
+    #[test]
+    fn a_file_brings_back_the_directory_that_it_was_in_and_no_other() {
+        assert_eq!(planned("/a/only-old"), (vec![vec![12], vec![10]], 0));
+        assert!(planned("/a/none").0.is_empty());
+        assert!(Selection::of(&TrashFilter { path: "/a/../b".into(), ..TrashFilter::default() }).is_err());
+    }
+}
