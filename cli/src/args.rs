@@ -79,6 +79,12 @@ pub enum Command {
     /// Compare every bucket with the metadata now, and copy what is missing
     #[command(after_help = commands::heal::HELP)]
     Heal(commands::heal::Args),
+    /// Recount links, references, usage and quotas, and check the blocks
+    #[command(after_help = commands::fsck::HELP)]
+    Fsck(commands::fsck::Args),
+    /// Show what could be freed and what holds it, or free it
+    #[command(after_help = commands::gc::HELP)]
+    Gc(commands::gc::Args),
     /// Create a volume that the topology declares
     Format(commands::format::Args),
     /// Make, list and revoke the tokens of clients
@@ -153,7 +159,7 @@ pub const GROUPS: [(&str, &str); 7] = [
     ("Steer the copies", "replication worker heal"),
     ("Change the primary, and recover", "switchover failover failback fence manifest backup restore"),
     ("Control access", "token certificate session audit"),
-    ("Examine", "doctor debug bench mdtest"),
+    ("Examine", "doctor fsck gc debug bench mdtest"),
 ];
 
 /// clap has no headings for verbs, so the help's template has their list.

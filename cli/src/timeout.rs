@@ -8,7 +8,7 @@ const NAME: &str = "timeout";
 
 /// The commands that wait, apart from those that declare the flag themselves because it has a default there. The others ask once, or run until
 /// they are stopped.
-const WAITING: [&str; 27] = [
+const WAITING: [&str; 29] = [
     "backup",
     "cat",
     "clone",
@@ -17,6 +17,8 @@ const WAITING: [&str; 27] = [
     "failover",
     "fence",
     "format",
+    "fsck",
+    "gc",
     "heal",
     "ls",
     "manifest dismiss",

@@ -14,6 +14,7 @@ mod bucket_name;
 mod buckets;
 pub mod certificate;
 pub mod clones;
+pub mod check;
 mod config;
 pub mod connect;
 mod context;

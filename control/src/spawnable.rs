@@ -43,6 +43,7 @@ fn every_operation_can_be_spawned() {
     };
     let _ = |it: &Deployment, doctor: &DoctorOptions, heal: &mut Heal, audit: &mut AuditReader| {
         is_send((it.doctor(doctor), it.examine_machine("a"), it.begin_heal(None), heal.run(false), audit.next()));
+        is_send((it.fsck(&crate::check::FsckOptions::default()), it.gc(None, false)));
     };
     let _ = |it: &Deployment, restore: &RestoreOptions, launcher: &dyn Launcher, token: &TokenOptions| {
         is_send((it.backups(None), it.restore(restore, launcher)));

@@ -41,6 +41,7 @@
 //! | `x` | rank below which losses are dismissed |
 //! | `T` token | token |
 //! | `t` | text of the applied topology |
+//! | `f` | index of the last repair of counts |
 //! | `k` | index after which dropped blocks are kept for backups |
 //! | `D` staging | data that a client could not commit for a while |
 //! | `J` journal | a journal in which a client keeps changes back: its owner, and its last applied record |
@@ -61,6 +62,7 @@ pub(crate) const HEADER: &[u8] = b"h";
 pub(crate) const LINEAGE: &[u8] = b"L";
 pub(crate) const DIGEST: &[u8] = b"d";
 pub(crate) const USAGE: &[u8] = b"u";
+pub(crate) const REPAIRED: &[u8] = &[REPAIRED_TAG];
 pub(crate) const DISMISSED: &[u8] = b"x";
 pub(crate) const BLOCKS_KEPT: &[u8] = b"k";
 pub(crate) const TOPOLOGY: &[u8] = b"t";
@@ -69,12 +71,13 @@ pub(crate) const TRASH: &[u8] = &[TRASH_TAG];
 pub(crate) const SETTINGS: &[u8] = &[SETTINGS_TAG];
 
 pub(crate) const ROSTER_TAG: u8 = b'r';
+const REPAIRED_TAG: u8 = b'f';
 pub(crate) const INODE_TAG: u8 = b'i';
 pub(crate) const ENTRY_TAG: u8 = b'e';
 pub(crate) const LINK_TAG: u8 = b'l';
 pub(crate) const TRASH_TAG: u8 = b'X';
 pub(crate) const ORIGIN_TAG: u8 = b'w';
-const XATTR_TAG: u8 = b'a';
+pub(crate) const XATTR_TAG: u8 = b'a';
 pub(crate) const ORPHAN_TAG: u8 = b'o';
 pub(crate) const EXTENT_TAG: u8 = b'c';
 pub(crate) const CROWDED_TAG: u8 = b'm';
@@ -96,7 +99,7 @@ const LEASED_INODES_TAG: u8 = b'Q';
 const LOCKS_TAG: u8 = b'F';
 const LOCKED_FILES_TAG: u8 = b'H';
 const SETTINGS_TAG: u8 = b'g';
-const REFERENCE_TAG: u8 = b'y';
+pub(crate) const REFERENCE_TAG: u8 = b'y';
 pub(crate) const CLONE_PENDING_TAG: u8 = b'C';
 pub(crate) const CLONE_LINKED_TAG: u8 = b'G';
 pub(crate) const DETACHED_TAG: u8 = b'z';
@@ -121,6 +124,7 @@ pub(crate) fn since(key: &[u8]) -> u32 {
         Some(&(JOURNAL_TAG | JOURNAL_LEASE_TAG | LEASED_INODES_TAG)) => farshore_types::JOURNALS_SINCE,
         Some(&(TRASH_TAG | ORIGIN_TAG)) => farshore_types::trash::TRASH_SINCE,
         Some(&XATTR_TAG) => XATTRS_SINCE,
+        Some(&REPAIRED_TAG) => 2,
         _ => FIRST_VERSION,
     }
 }

@@ -26,6 +26,7 @@ mod locks;
 mod packed;
 mod paths;
 mod query;
+mod recount;
 mod region_rows;
 mod reserved;
 mod retrace;
@@ -67,6 +68,9 @@ pub use query::{
     MAX_PATH_DEPTH, MAX_PATH_NAMES, MAX_READ_DIR, SessionRecord, StagedReport, next_chunk, orphans, path_of, query, query_within,
     session, session_ids, sessions, staged_reports,
 };
+pub use recount::{MAX_FAULTS, recount, recount_within};
+#[cfg(feature = "test-support")]
+pub use recount::{Miscount, miscount};
 pub use region_rows::{RegionView, region_view};
 pub use retrace::ReverseReplay;
 pub use rewind::{RewindError, rewind};

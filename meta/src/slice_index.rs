@@ -93,6 +93,11 @@ impl SliceIndexRow {
         self.0.is_empty()
     }
 
+    /// The slices of the row, which has this number.
+    pub fn slices(self, number: u64) -> Vec<(SliceId, SliceLocation)> {
+        self.0.into_iter().map(|(at, location)| (id_on(number, at), location)).collect()
+    }
+
     fn find(&self, at: u8) -> Result<usize, usize> {
         self.0.binary_search_by_key(&at, |(at, _)| *at)
     }

@@ -1,9 +1,11 @@
 //! Answers the calls of operators' tools. Every call can be repeated.
 
 mod files;
+mod garbage;
 mod handover;
 mod journals;
 mod locks;
+mod recount;
 mod recovery;
 mod regions;
 mod replication;
@@ -118,6 +120,7 @@ pub struct Admin {
     pub(crate) calls: Mutex<VecDeque<CallView>>,
     /// Held while a call of `farshore node recover` is answered.
     pub(crate) recovering: tokio::sync::Mutex<()>,
+    pub(crate) recounts: Arc<Mutex<recount::Recounts>>,
 }
 
 impl Admin {
@@ -128,6 +131,7 @@ impl Admin {
             call,
             AdminCall::Handover { .. }
                 | AdminCall::Volume
+                | AdminCall::Repair { .. }
                 | AdminCall::TokenAdd { .. }
                 | AdminCall::TokenRevoke { .. }
                 | AdminCall::TrashDays { .. }
@@ -236,6 +240,9 @@ impl Admin {
             AdminCall::Files { path, after } => Ok(AdminAnswer::Files(self.files(&path, after)?)),
             AdminCall::Presence { region, index, blocks } => self.presence(&region, index, &blocks),
             AdminCall::Tree { path } => self.tree(&path).await,
+            AdminCall::Recount { run } => self.recount(run),
+            AdminCall::Repair { run, leaks_only } => self.repair(run, leaks_only).await,
+            AdminCall::Garbage { region, through, after } => self.garbage(region, through, after),
             AdminCall::FullSyncStart { dry_run, region } => {
                 self.full_sync.start(&self.kept(region)?, dry_run).await.map_err(Failure::Message)
             }

@@ -147,6 +147,7 @@ impl Node {
             log: deps.log.clone(),
             calls: Default::default(),
             recovering: Default::default(),
+            recounts: Default::default(),
         };
         let NodeDeps { config, consensus, state, log, checkpoints, host, registry, .. } = deps;
         let (ingress, queues) = Ingress::new();

@@ -138,6 +138,8 @@ pub enum Control {
     },
     /// Begins the job that evicts everything which is in the trash now.
     EmptyTrash,
+    /// Corrects the counts that a recount has found to be wrong.
+    Repair(crate::Repair),
 }
 
 /// An optional fact about a session, besides its [`SessionInfo`].

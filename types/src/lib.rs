@@ -29,6 +29,7 @@ pub mod name;
 mod op;
 mod plural;
 mod reason;
+mod recount;
 mod role;
 mod settings;
 mod sources;
@@ -69,6 +70,7 @@ pub use op::{
 };
 pub use plural::{counted, counted_with};
 pub use reason::Reason;
+pub use recount::{Correction, Fault, FaultKind, HeldBytes, MAX_REPAIR_ROWS, Recount, Repair};
 pub use role::Role;
 pub use settings::{Setting, Settings};
 pub use sources::{CopiedPiece, EndangeredCursor, EndangeredSlice, Provenance, Salvage, SourceSlice, Sources};

@@ -92,6 +92,7 @@ impl Control {
             | Control::Topology(_)
             | Control::KeepBlocks { .. } => 1,
             Control::OpenSessionWith { fields, .. } => fields.iter().map(SessionField::since).fold(2, u32::max),
+            Control::Repair(_) => 2,
             Control::Set(setting) => setting.since(),
             Control::RunJobs { from } => from.since(),
             Control::ForgetSources { .. } => 2,

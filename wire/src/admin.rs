@@ -147,6 +147,22 @@ pub enum AdminCall {
     Locate {
         slice: u64,
     },
+    /// Begins a recount of the metadata, which the caller names. Repeating the call asks how far it is.
+    Recount {
+        run: Uuid,
+    },
+    /// Corrects what a finished recount has found, at the primary. Answers `Count`; a repetition corrects nothing.
+    Repair {
+        run: Uuid,
+        leaks_only: bool,
+    },
+    /// Adds up a page of the blocks that were dropped up to `through`, or else up to now, and whose objects are not deleted yet.
+    Garbage {
+        /// The region whose ledger to use; `None`: the cluster's own.
+        region: Option<String>,
+        through: Option<LogIndex>,
+        after: Option<crate::garbage::GarbageCursor>,
+    },
     /// Transfers leadership to another node, before a planned stop.
     StepDown,
     /// Rewinds a mirror to an index that its before-images still cover. The mirror then follows the primary from there.
@@ -409,6 +425,12 @@ pub enum AdminAnswer {
     Files(FilePage),
     Tree(TreeView),
     Trash(farshore_types::trash::TrashPage),
+    /// `recount` is `None` until it is finished; `rows` says how far it is.
+    Recount {
+        rows: u64,
+        recount: Option<Box<farshore_types::Recount>>,
+    },
+    Garbage(crate::garbage::GarbagePage),
     /// One for each block that was asked for, in order.
     Presence {
         blocks: Vec<Presence>,

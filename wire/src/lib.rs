@@ -13,6 +13,7 @@ mod clock;
 mod codec;
 pub mod dial;
 pub mod doctor;
+pub mod garbage;
 pub mod handover;
 pub mod health;
 pub mod inventory;

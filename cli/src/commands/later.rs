@@ -3,10 +3,8 @@
 use clap::{Arg, ArgAction, Command};
 
 /// The verb, and what it will do.
-pub const LATER: [(&str, &str); 5] = [
+pub const LATER: [(&str, &str); 3] = [
     ("destroy", "destroy a volume"),
-    ("fsck", "check a volume"),
-    ("gc", "collect objects that nothing names"),
     ("quota", "limits of directories"),
     ("sync", "copy between object stores"),
 ];

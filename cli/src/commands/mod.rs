@@ -17,6 +17,8 @@ pub mod doctor;
 pub mod down;
 pub mod events;
 pub mod format;
+pub mod fsck;
+pub mod gc;
 pub mod handover;
 pub mod heal;
 pub mod history;

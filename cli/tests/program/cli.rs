@@ -48,7 +48,7 @@ fn topology_on_free_ports(dir: &Path) -> (String, Vec<u16>) {
 
 #[test]
 fn verbs_of_a_later_version_say_so_with_exit_code_2() {
-    let verbs = ["destroy", "fsck", "gc", "quota", "sync"];
+    let verbs = ["destroy", "quota", "sync"];
     for verb in verbs {
         refused(&[verb, "demo", "--to", "eu-west", "--dry-run"], 2, &["error:", verb, "not available yet"]);
     }
@@ -70,7 +70,7 @@ fn help_offers_the_verbs_that_exist_and_no_others() {
     {
         assert!(text.lines().any(|line| line.trim_start().starts_with(&format!("{verb} "))), "no {verb} in: {text}");
     }
-    assert!(text.contains("  failover ") && !text.contains("fsck") && !text.contains("not available yet"), "{text}");
+    assert!(text.contains("  failover ") && !text.contains("  sync ") && !text.contains("not available yet"), "{text}");
 }
 
 #[test]

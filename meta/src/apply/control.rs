@@ -51,6 +51,7 @@ impl Apply<'_> {
             Control::KeepBlocks { from: Some(from) } => self.txn.put(key::BLOCKS_KEPT, crate::row::encode(from))?,
             Control::KeepBlocks { from: None } => self.txn.delete(key::BLOCKS_KEPT)?,
             Control::Topology(text) => self.set_topology(text)?,
+            Control::Repair(repair) => self.repair(repair)?,
             Control::CloseSession { session } => self.end_session(*session)?,
             Control::Expire { session } => self.expire(*session)?,
             Control::Purge { inos } => {

@@ -27,6 +27,7 @@ mod region;
 mod regions;
 mod remove;
 mod rename;
+mod repair;
 mod session;
 mod share;
 mod sources;

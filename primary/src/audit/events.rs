@@ -167,6 +167,7 @@ pub fn of_call(call: &AdminCall) -> Option<AuditEvent> {
         A::FullSyncStart { dry_run: false, .. } => ("heal", String::new()),
         A::GroupStart => ("group start", String::new()),
         A::GroupRemove { .. } => ("group remove", String::new()),
+        A::Repair { leaks_only, .. } => (if *leaks_only { "gc" } else { "fsck repair" }, String::new()),
         A::StepDown => ("step down", String::new()),
         #[cfg(feature = "planted-faults")]
         A::Rewind { to } => ("rewind", format!("to {to}")),
@@ -203,6 +204,8 @@ pub fn of_call(call: &AdminCall) -> Option<AuditEvent> {
         | A::Files { .. }
         | A::Presence { .. }
         | A::Tree { .. }
+        | A::Recount { .. }
+        | A::Garbage { .. }
         | A::FullSyncStatus { .. }
         | A::Locate { .. }
         | A::Identity { .. }

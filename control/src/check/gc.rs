@@ -1,0 +1,184 @@
+//! Shows what takes space although no file of the tree needs it, and frees what nothing holds. It deletes nothing itself: the clusters
+//! lease deletions to workers by their usual rules (laws 14, 17), and this operation supplies workers and waits.
+
+use super::{SILENT_MAX, not_compared, recount, repair};
+use crate::observe::Observer;
+use crate::progress::Unit;
+use crate::{Context, Deployment, Error};
+use farshore_types::topology::RegionSpec;
+use farshore_types::{HeldBytes, LogIndex};
+use farshore_wire::admin::{AdminAnswer, AdminCall};
+use farshore_wire::admin_client::unexpected;
+use farshore_wire::garbage::{Garbage, GarbageCursor, GarbagePage, Holder};
+use farshore_wire::view::{Amount, FullSyncView};
+use futures::future::join_all;
+use serde::Serialize;
+use std::time::Duration;
+use tokio::time::Instant;
+
+const POLL_EVERY: Duration = Duration::from_millis(500);
+/// How long a region may hold blocks before it counts as late, and is no longer waited for.
+const REGION_STILL_MAX: Duration = Duration::from_secs(10);
+/// How long free blocks may stay, beyond the session lease for which they wait.
+const DELETIONS_STILL_MAX: Duration = Duration::from_secs(30);
+/// How long the operation's workers may take to return their leases.
+const WORKERS_STOP_MAX: Duration = Duration::from_secs(10);
+
+/// The garbage of a volume.
+#[derive(Debug, Serialize)]
+pub struct Collected {
+    pub volume: String,
+    /// Whether the operation was to free what it could.
+    pub delete: bool,
+    /// The bytes that the metadata names, by what keeps them.
+    pub held: HeldBytes,
+    /// The number of faults in the metadata, which `fsck` lists.
+    pub faults: u64,
+    pub regions: Vec<RegionGarbage>,
+    /// Why regions are not listed, or were not freed of their garbage.
+    #[serde(skip)]
+    pub errors: Vec<Error>,
+}
+
+/// The garbage in one region's bucket.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct RegionGarbage {
+    pub region: String,
+    /// The dropped blocks that are still there.
+    #[serde(flatten)]
+    pub garbage: Garbage,
+    /// The objects that were deleted while the operation waited.
+    pub deleted: Amount,
+    /// Objects that are neither live nor known to be dropped: uploads that are not committed, and foreign objects. `None` if the bucket was
+    /// not listed.
+    pub unknown_objects: Option<u64>,
+}
+
+impl Deployment {
+    /// Finds what could be freed, and what holds it. With `delete` it also frees what nothing holds, and waits for that.
+    pub async fn gc(&self, volume: Option<&str>, delete: bool) -> Result<Collected, Error> {
+        let observer = self.observer(volume)?;
+        let (run, first) = recount(&self.context, &observer).await?;
+        let repaired = if delete { repair(&self.context, &observer, (run, &first), true).await? } else { None };
+        let counted = repaired.unwrap_or(first);
+        let is_sound = !counted.index_is_broken;
+        let (listings, mut errors) = if is_sound {
+            let healed = self.begin_heal(volume).await?.run(!delete).await;
+            (healed.regions, healed.errors)
+        } else {
+            (vec![], vec![not_compared()])
+        };
+        // A heal that is not run is a set of workers, one for each bucket.
+        let workers = if delete && is_sound { Some(self.begin_heal(volume).await?) } else { None };
+        let queues = self.topology.regions().iter().map(|region| {
+            let listing = listings.iter().find(|listing| listing.region == region.name);
+            Queue { context: &self.context, observer: &observer, region }.collect(listing, delete)
+        });
+        let mut regions = vec![];
+        for outcome in join_all(queues).await {
+            match outcome {
+                Ok((garbage, stuck)) => {
+                    regions.push(garbage);
+                    errors.extend(stuck);
+                }
+                Err(error) => errors.push(error),
+            }
+        }
+        if let Some(mut workers) = workers {
+            workers.stop_workers(WORKERS_STOP_MAX).await;
+        }
+        let volume = observer.volume().to_owned();
+        Ok(Collected { volume, delete, held: counted.held, faults: counted.fault_count(), regions, errors })
+    }
+}
+
+/// The deletion queue of one region.
+struct Queue<'a> {
+    context: &'a Context,
+    observer: &'a Observer,
+    region: &'a RegionSpec,
+}
+
+impl Queue<'_> {
+    /// The region's garbage, and an error if free blocks were to be deleted and are still there.
+    async fn collect(self, listing: Option<&FullSyncView>, delete: bool) -> Result<(RegionGarbage, Option<Error>), Error> {
+        let first = self.read(None).await?;
+        // A bucket that could not be listed takes no deletions either.
+        let waits = delete && listing.is_some();
+        let garbage = if waits { self.drained(&first).await? } else { first.garbage.clone() };
+        let (before, after) = (first.garbage.dropped, garbage.dropped);
+        let deleted = Amount { blocks: before.blocks.saturating_sub(after.blocks), bytes: before.bytes.saturating_sub(after.bytes) };
+        // A dry run counts the objects of dropped blocks among the unknown ones.
+        let unknown_objects = listing.map(|listing| listing.unknown.saturating_sub(if delete { 0 } else { before.blocks }));
+        let region = self.region.name.clone();
+        let stuck = (waits && garbage.free.blocks > 0).then(|| {
+            let fix = "`farshore replication status` shows whether the region is paused or its bucket refuses deletions";
+            Error::failed(format!("the objects that nothing holds in {region} are not being deleted"), fix)
+        });
+        Ok((RegionGarbage { region, garbage, deleted, unknown_objects }, stuck))
+    }
+
+    /// Waits while the blocks of `first` are deleted. Later drops are left out, so that the wait ends on a busy volume too.
+    async fn drained(&self, first: &GarbagePage) -> Result<Garbage, Error> {
+        let what = format!("the deletions in {}", self.region.name);
+        let progress = self.context.task(&what, Unit::Steps, Some(first.garbage.dropped.blocks));
+        let wait = self.context.wait(what, self.context.limit(Duration::MAX)).quiet();
+        let (mut garbage, mut moved) = (first.garbage.clone(), Instant::now());
+        while moved.elapsed() < patience(&garbage, Duration::from_secs(first.lease_seconds)) {
+            wait.pause(format!("{} blocks are left", garbage.dropped.blocks), POLL_EVERY).await?;
+            let now = self.read(Some(first.through)).await?.garbage;
+            if (now.dropped, now.free) != (garbage.dropped, garbage.free) {
+                moved = Instant::now();
+            }
+            progress.set_position(first.garbage.dropped.blocks.saturating_sub(now.dropped.blocks));
+            garbage = now;
+        }
+        Ok(garbage)
+    }
+
+    /// Adds up all pages of the queue, of the blocks that were dropped up to `through`, or else up to now.
+    async fn read(&self, through: Option<LogIndex>) -> Result<GarbagePage, Error> {
+        let mut all = self.page(through, None).await?;
+        while all.next.is_some() {
+            let page = self.page(Some(all.through), all.next).await?;
+            all.garbage.absorb(page.garbage);
+            all.next = page.next;
+        }
+        Ok(all)
+    }
+
+    async fn page(&self, through: Option<LogIndex>, after: Option<GarbageCursor>) -> Result<GarbagePage, Error> {
+        let wait = self.context.wait_for_answer(format!("the cluster that keeps the ledger of {}", self.region.name), SILENT_MAX);
+        let ask = || self.observer.ask_keeper(self.region, move |region| AdminCall::Garbage { region, through, after });
+        match wait.retry(ask).await? {
+            AdminAnswer::Garbage(page) => Ok(page),
+            other => Err(unexpected(&self.region.name, &other).into()),
+        }
+    }
+}
+
+/// How long a queue with this garbage may stay as it is before the wait for it ends.
+fn patience(garbage: &Garbage, lease: Duration) -> Duration {
+    if garbage.free.blocks > 0 {
+        lease + DELETIONS_STILL_MAX
+    } else if garbage.holds.iter().any(|hold| hold.holder == Holder::Region) {
+        REGION_STILL_MAX
+    } else {
+        Duration::ZERO
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use farshore_wire::garbage::Hold;
+
+    #[test]
+    fn only_free_blocks_and_regions_are_waited_for() {
+        let (amount, lease) = (Amount { blocks: 1, bytes: 5 }, Duration::from_secs(60));
+        let held = |holder| Garbage { dropped: amount, free: Amount::default(), holds: vec![Hold { holder, region: None, amount }] };
+        assert_eq!(patience(&held(Holder::Backups), lease), Duration::ZERO);
+        assert_eq!(patience(&held(Holder::Region), lease), REGION_STILL_MAX);
+        assert!(patience(&Garbage { free: amount, ..held(Holder::Backups) }, lease) > lease);
+    }
+}

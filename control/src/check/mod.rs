@@ -1,0 +1,129 @@
+//! Checks a volume while it serves, and collects its garbage.
+//!
+//! The primary's leader recounts the metadata, and proposes the corrections. The blocks are checked by the full syncs of [`crate::heal`].
+
+mod gc;
+
+pub use gc::{Collected, RegionGarbage};
+
+use crate::observe::Observer;
+use crate::progress::Unit;
+use crate::{Context, Deployment, Error};
+use farshore_types::{FaultKind, Recount, Uuid};
+use farshore_wire::admin::{AdminAnswer, AdminCall};
+use farshore_wire::admin_client::{AdminError, unexpected};
+use farshore_wire::view::FullSyncView;
+use serde::Serialize;
+use std::time::Duration;
+
+const POLL_EVERY: Duration = Duration::from_millis(100);
+/// How long a cluster may be silent; an election takes much less.
+const SILENT_MAX: Duration = Duration::from_secs(60);
+/// Most repairs of one operation, each with the recount after it. What is left then is reported.
+const REPAIRS_MAX: usize = 8;
+
+/// What [`Deployment::fsck`] does.
+#[derive(Clone, Debug, Default)]
+pub struct FsckOptions {
+    /// `None`: the topology's only volume.
+    pub volume: Option<String>,
+    /// Corrects the counts, and copies missing blocks from other regions.
+    pub repair: bool,
+    /// Leaves the buckets out.
+    pub metadata_only: bool,
+}
+
+/// What a check has found.
+#[derive(Debug, Serialize)]
+pub struct Checked {
+    pub volume: String,
+    /// The first recount.
+    pub metadata: Recount,
+    /// The recount after the last repair; `None` if there was no repair.
+    pub after_repair: Option<Recount>,
+    /// The regions whose buckets were compared with the metadata.
+    pub regions: Vec<FullSyncView>,
+    /// Why other regions were not.
+    #[serde(skip)]
+    pub errors: Vec<Error>,
+}
+
+impl Checked {
+    /// The last recount.
+    pub fn latest(&self) -> &Recount {
+        self.after_repair.as_ref().unwrap_or(&self.metadata)
+    }
+
+    /// Whether everything was checked, and nothing is wrong any more.
+    pub fn is_clean(&self) -> bool {
+        let is_whole = |report: &FullSyncView| crate::heal::unrepaired(report) == 0 && report.unrepairable == 0;
+        self.errors.is_empty() && self.latest().fault_count() == 0 && self.regions.iter().all(is_whole)
+    }
+}
+
+impl Deployment {
+    /// Recounts links, references, usage and quotas from the rows, and compares every bucket with the metadata.
+    pub async fn fsck(&self, options: &FsckOptions) -> Result<Checked, Error> {
+        let volume = options.volume.as_deref();
+        let observer = self.observer(volume)?;
+        let (run, metadata) = recount(&self.context, &observer).await?;
+        let after_repair = if options.repair { repair(&self.context, &observer, (run, &metadata), false).await? } else { None };
+        let mut checked = Checked { volume: observer.volume().to_owned(), metadata, after_repair, regions: vec![], errors: vec![] };
+        if !options.metadata_only && !checked.latest().index_is_broken {
+            let healed = self.begin_heal(volume).await?.run(!options.repair).await;
+            (checked.regions, checked.errors) = (healed.regions, healed.errors);
+        } else if !options.metadata_only {
+            checked.errors.push(not_compared());
+        }
+        Ok(checked)
+    }
+}
+
+fn not_compared() -> Error {
+    let what = "the buckets were left alone, because the slice index does not say correctly which blocks are needed";
+    Error::refused(what, "see the faults that `farshore fsck --metadata-only` lists, and docs/FSCK.md for what to do about them")
+}
+
+/// Asks the primary's leader, again and again while nobody answers.
+async fn ask_primary(context: &Context, observer: &Observer, call: &AdminCall) -> Result<AdminAnswer, AdminError> {
+    let wait = context.wait_for_answer("the primary", SILENT_MAX);
+    wait.retry(|| async move { observer.ask(observer.primary().await?, call).await }).await
+}
+
+/// Has the primary's leader recount the metadata. Returns the name of the recount too, which a repair needs.
+async fn recount(context: &Context, observer: &Observer) -> Result<(Uuid, Recount), Error> {
+    let run = Uuid(rand::random());
+    let (call, progress) = (AdminCall::Recount { run }, context.task("the recount", Unit::Steps, None));
+    let wait = context.wait("the recount", context.limit(Duration::MAX)).quiet();
+    progress.set_message("rows read");
+    loop {
+        match ask_primary(context, observer, &call).await? {
+            AdminAnswer::Recount { recount: Some(recount), .. } => return Ok((run, *recount)),
+            AdminAnswer::Recount { rows, recount: None } => {
+                progress.set_position(rows);
+                wait.pause(format!("{rows} rows are read"), POLL_EVERY).await?;
+            }
+            other => return Err(unexpected("the primary", &other).into()),
+        }
+    }
+}
+
+/// Repairs and recounts, until nothing is left that a repair corrects. Returns the last recount; `None` if there was nothing to correct.
+async fn repair(
+    context: &Context,
+    observer: &Observer,
+    (mut run, first): (Uuid, &Recount),
+    leaks_only: bool,
+) -> Result<Option<Recount>, Error> {
+    let mut latest: Option<Recount> = None;
+    for _ in 0..REPAIRS_MAX {
+        let faults = &latest.as_ref().unwrap_or(first).faults;
+        if !faults.iter().any(|fault| fault.repairable && (!leaks_only || fault.kind == FaultKind::Leak)) {
+            break;
+        }
+        ask_primary(context, observer, &AdminCall::Repair { run, leaks_only }).await?;
+        let (next, counted) = recount(context, observer).await?;
+        (run, latest) = (next, Some(counted));
+    }
+    Ok(latest)
+}

@@ -1,0 +1,74 @@
+//! Makes counts wrong on purpose, for the tests of a recount. The digest follows, as it does when apply itself miscounts.
+
+use crate::header::put_digest;
+use crate::inode::Inode;
+use crate::key;
+use crate::kv::{KvRead, KvWrite, Space, StorageError};
+use crate::row::{Usage, Value, encode};
+use crate::slice_index::{SliceIndexRow, index_row_of};
+use crate::txn::SharedRead;
+use farshore_types::{Ino, JobId, SliceId};
+
+/// A fault to plant.
+#[derive(Clone, Copy, Debug)]
+pub enum Miscount<'a> {
+    /// Adds to the volume's usage.
+    Usage { bytes: u64, inodes: u64 },
+    /// Sets an inode's link count.
+    Links(Ino, u32),
+    /// Sets an inode's parent.
+    Parent(Ino, Ino),
+    /// Sets the number of references to a slice.
+    References(SliceId, u32),
+    /// Deletes the first row that lists a reference to a slice.
+    LostReference(SliceId),
+    /// Deletes the first row of a file's extents.
+    LostExtent(Ino),
+    LostEntry(Ino, &'a str),
+    LostInode(Ino),
+    /// Deletes the row that lists an inode for a purge.
+    LostOrphan(Ino),
+    /// Deletes the job that removes a file's extents.
+    LostReclaim(Ino),
+}
+
+/// Plants a fault. It does nothing if the row that it would change is absent.
+pub fn miscount(kv: &mut dyn KvWrite, fault: Miscount<'_>) -> Result<(), StorageError> {
+    match fault {
+        Miscount::Usage { bytes, inodes } => change(kv, key::USAGE, |usage: &mut Usage| {
+            *usage = Usage { bytes: usage.bytes + bytes, inodes: usage.inodes + inodes };
+        }),
+        Miscount::Links(ino, links) => change(kv, &key::inode(ino), |inode: &mut Inode| inode.nlink = links),
+        Miscount::Parent(ino, parent) => change(kv, &key::inode(ino), |inode: &mut Inode| inode.parent = parent),
+        Miscount::References(id, references) => {
+            let (number, at) = index_row_of(id);
+            change(kv, &key::slice_index(number), |row: &mut SliceIndexRow| {
+                if let Some(mut location) = row.get(at) {
+                    location.sharing.references = references;
+                    row.put(at, location);
+                }
+            })
+        }
+        Miscount::LostReference(id) => delete_first(kv, key::references(id)),
+        Miscount::LostExtent(ino) => delete_first(kv, key::extents(ino)),
+        Miscount::LostEntry(parent, name) => kv.delete(Space::Shared, &key::entry(parent, name.as_bytes())),
+        Miscount::LostInode(ino) => kv.delete(Space::Shared, &key::inode(ino)),
+        Miscount::LostOrphan(ino) => kv.delete(Space::Shared, &key::orphan(ino)),
+        Miscount::LostReclaim(ino) => kv.delete(Space::Shared, &key::job(JobId::Reclaim(ino))),
+    }?;
+    let digest = crate::digest_of(&*kv)?;
+    put_digest(kv, digest)
+}
+
+fn change<T: Value>(kv: &mut dyn KvWrite, key: &[u8], edit: impl FnOnce(&mut T)) -> Result<(), StorageError> {
+    let shared: &dyn KvRead = &*kv;
+    let Some(mut row) = shared.row::<T>(key)? else { return Ok(()) };
+    edit(&mut row);
+    kv.put(Space::Shared, key, &encode(&row))
+}
+
+fn delete_first(kv: &mut dyn KvWrite, prefix: key::Key) -> Result<(), StorageError> {
+    let end = prefix.end();
+    let first = kv.scan(Space::Shared, &prefix, Some(&end[..]))?.next().transpose()?.map(|(key, _)| key.to_vec());
+    first.map_or(Ok(()), |key| kv.delete(Space::Shared, &key))
+}
