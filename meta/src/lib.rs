@@ -70,7 +70,7 @@ pub use query::{
 };
 pub use recount::{MAX_FAULTS, recount, recount_within};
 #[cfg(feature = "test-support")]
-pub use recount::{Miscount, miscount};
+pub use recount::{PlantedFault, plant_fault};
 pub use region_rows::{RegionView, region_view};
 pub use retrace::ReverseReplay;
 pub use rewind::{RewindError, rewind};

@@ -11,7 +11,7 @@ mod plant;
 mod slices;
 
 #[cfg(feature = "test-support")]
-pub use plant::{Miscount, miscount};
+pub use plant::{PlantedFault, plant_fault};
 
 use crate::header::{digest, header};
 use crate::key::{self, Key};

@@ -11,7 +11,7 @@ use farshore_types::{Ino, JobId, SliceId};
 
 /// A fault to plant.
 #[derive(Clone, Copy, Debug)]
-pub enum Miscount<'a> {
+pub enum PlantedFault<'a> {
     /// Adds to the volume's usage.
     Usage { bytes: u64, inodes: u64 },
     /// Sets an inode's link count.
@@ -33,14 +33,14 @@ pub enum Miscount<'a> {
 }
 
 /// Plants a fault. It does nothing if the row that it would change is absent.
-pub fn miscount(kv: &mut dyn KvWrite, fault: Miscount<'_>) -> Result<(), StorageError> {
+pub fn plant_fault(kv: &mut dyn KvWrite, fault: PlantedFault<'_>) -> Result<(), StorageError> {
     match fault {
-        Miscount::Usage { bytes, inodes } => change(kv, key::USAGE, |usage: &mut Usage| {
+        PlantedFault::Usage { bytes, inodes } => change(kv, key::USAGE, |usage: &mut Usage| {
             *usage = Usage { bytes: usage.bytes + bytes, inodes: usage.inodes + inodes };
         }),
-        Miscount::Links(ino, links) => change(kv, &key::inode(ino), |inode: &mut Inode| inode.nlink = links),
-        Miscount::Parent(ino, parent) => change(kv, &key::inode(ino), |inode: &mut Inode| inode.parent = parent),
-        Miscount::References(id, references) => {
+        PlantedFault::Links(ino, links) => change(kv, &key::inode(ino), |inode: &mut Inode| inode.nlink = links),
+        PlantedFault::Parent(ino, parent) => change(kv, &key::inode(ino), |inode: &mut Inode| inode.parent = parent),
+        PlantedFault::References(id, references) => {
             let (number, at) = index_row_of(id);
             change(kv, &key::slice_index(number), |row: &mut SliceIndexRow| {
                 if let Some(mut location) = row.get(at) {
@@ -49,12 +49,12 @@ pub fn miscount(kv: &mut dyn KvWrite, fault: Miscount<'_>) -> Result<(), Storage
                 }
             })
         }
-        Miscount::LostReference(id) => delete_first(kv, key::references(id)),
-        Miscount::LostExtent(ino) => delete_first(kv, key::extents(ino)),
-        Miscount::LostEntry(parent, name) => kv.delete(Space::Shared, &key::entry(parent, name.as_bytes())),
-        Miscount::LostInode(ino) => kv.delete(Space::Shared, &key::inode(ino)),
-        Miscount::LostOrphan(ino) => kv.delete(Space::Shared, &key::orphan(ino)),
-        Miscount::LostReclaim(ino) => kv.delete(Space::Shared, &key::job(JobId::Reclaim(ino))),
+        PlantedFault::LostReference(id) => delete_first(kv, key::references(id)),
+        PlantedFault::LostExtent(ino) => delete_first(kv, key::extents(ino)),
+        PlantedFault::LostEntry(parent, name) => kv.delete(Space::Shared, &key::entry(parent, name.as_bytes())),
+        PlantedFault::LostInode(ino) => kv.delete(Space::Shared, &key::inode(ino)),
+        PlantedFault::LostOrphan(ino) => kv.delete(Space::Shared, &key::orphan(ino)),
+        PlantedFault::LostReclaim(ino) => kv.delete(Space::Shared, &key::job(JobId::Reclaim(ino))),
     }?;
     let digest = crate::digest_of(&*kv)?;
     put_digest(kv, digest)

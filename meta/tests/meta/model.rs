@@ -446,6 +446,7 @@ fn run(ops: &[Option<RandomOp>]) -> BTreeSet<String> {
         }
         compare_slices(&h, &model, &live);
         compare_links(&h, &model);
+        crate::recount::assert_sound(&h.store);
     }
     done
 }

@@ -84,7 +84,7 @@ mod tests {
     use super::*;
     use crate::fake;
     use crate::node::Node;
-    use farshore_meta::Miscount;
+    use farshore_meta::PlantedFault;
     use farshore_types::{FaultKind, RegionId};
     use farshore_wire::admin::AdminCall;
     use std::time::Duration;
@@ -105,7 +105,7 @@ mod tests {
         fake::write(&node, fake::volume(), RegionId(0), 3).await;
         {
             let mut kv = node.state.store().write().unwrap();
-            farshore_meta::miscount(&mut *kv, Miscount::Usage { bytes: 1000, inodes: 2 }).unwrap();
+            farshore_meta::plant_fault(&mut *kv, PlantedFault::Usage { bytes: 1000, inodes: 2 }).unwrap();
             kv.commit().unwrap();
         }
         let run = Uuid([1; 16]);

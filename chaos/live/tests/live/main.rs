@@ -17,6 +17,7 @@ mod disks;
 mod doctor;
 mod documents;
 mod field;
+mod fsck;
 mod handovers;
 mod heal;
 mod health;

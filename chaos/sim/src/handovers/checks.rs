@@ -82,6 +82,9 @@ impl World {
             if cluster.read(farshore_meta::digest_of)? != digest {
                 return Err(format!("law 2: the rows of @{at} do not have the digest of @0").into());
             }
+            if let Some(fault) = cluster.read(|kv| farshore_meta::recount(kv, &|_| {}))?.faults.first() {
+                return Err(format!("a recount of @{at} finds {fault:?}").into());
+            }
         }
         Ok(())
     }

@@ -81,6 +81,18 @@ fn observations(script: &mut Script) {
         fill::<Vec<OwedBlock>>(regions.get_mut(PRIMARY)?.get_mut("blocks")?)
     });
     script.run_until("heal", "", |healed| fill::<Vec<FullSyncView>>(healed.get_mut("regions")?));
+    script.run_until("fsck", "", |checked| {
+        fill::<farshore_types::Recount>(checked.get_mut("metadata")?)?;
+        checked["after_repair"] = checked["metadata"].clone();
+        fill::<Vec<FullSyncView>>(checked.get_mut("regions")?)
+    });
+    script.run_until("gc", "", |collected| {
+        let regions = collected.get_mut("regions")?.as_array_mut().filter(|regions| !regions.is_empty())?;
+        regions.iter_mut().try_for_each(|region| {
+            region["unknown_objects"].as_u64()?;
+            fill::<Vec<farshore_wire::garbage::Hold>>(region.get_mut("holds")?)
+        })
+    });
     script.run_until("session list", "", fill::<Vec<SessionView>>);
     script.run_until("worker list", "", fill::<BTreeMap<String, Vec<WorkerView>>>);
     script.run_until("staged list", "", fill::<Vec<StagedView>>);
