@@ -83,7 +83,7 @@ pub struct TrashRestored {
 impl Deployment {
     /// Counts what the filter selects, and lists the newest `limit` of it.
     pub async fn trash(&self, filter: &TrashFilter, limit: usize) -> Result<TrashList, Error> {
-        let (deployment, selection) = (self.of_trash(filter.volume.as_deref())?, Selection::of(filter)?);
+        let (deployment, selection) = (self.for_volume(filter.volume.as_deref())?, Selection::of(filter)?);
         let mut list = TrashList { trash_days: deployment.trash_days().await?, ..TrashList::default() };
         let (mut newest, mut next) = (VecDeque::new(), Some(selection.first()));
         while let Some(from) = next {
@@ -103,7 +103,7 @@ impl Deployment {
     /// Moves the newest version of each selected path back into the directory that it was removed from, with the directories above it.
     /// Replaces nothing. Repeating it goes on where an interrupted one has stopped.
     pub async fn restore_trash(&self, filter: &TrashFilter) -> Result<TrashRestored, Error> {
-        let (deployment, selection) = (self.of_trash(filter.volume.as_deref())?, Selection::of(filter)?);
+        let (deployment, selection) = (self.for_volume(filter.volume.as_deref())?, Selection::of(filter)?);
         let plan = selection.plan(deployment.candidates(&selection).await?);
         if plan.levels.is_empty() {
             let what = format!("the trash has nothing to restore at {}", quoted(&filter.path));
@@ -121,7 +121,7 @@ impl Deployment {
 
     /// Removes for good what is in the trash now, and waits until that is done. The cluster goes on if the caller does not wait.
     pub async fn empty_trash(&self, volume: Option<&str>) -> Result<(), Error> {
-        let deployment = self.of_trash(volume)?;
+        let deployment = self.for_volume(volume)?;
         call_primary(&deployment, &AdminCall::TrashEmpty).await?;
         let wait = self.context.wait("the trash to be emptied", self.context.limit(EMPTY_WITHIN));
         // A page from behind the last entry costs the leader nothing.
@@ -141,13 +141,7 @@ impl Deployment {
             let what = format!("--trash-days: the topology declares trash_days = {declared}, which the next apply would bring back");
             return Err(Error::refused(what, "change it there and run `farshore apply`, or remove the key"));
         }
-        call_primary(&self.of_trash(volume)?, &AdminCall::TrashDays { days }).await.map(drop)
-    }
-
-    /// The deployment whose calls go to this volume.
-    fn of_trash(&self, volume: Option<&str>) -> Result<Deployment, Error> {
-        self.volume(volume)?;
-        Ok(self.clone())
+        call_primary(&self.for_volume(volume)?, &AdminCall::TrashDays { days }).await.map(drop)
     }
 
     async fn trash_days(&self) -> Result<u32, Error> {

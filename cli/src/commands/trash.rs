@@ -48,6 +48,7 @@ pub enum Action {
     },
     /// Remove everything in the trash for good
     Empty {
+        /// The volume
         volume: String,
         /// Do not ask
         #[arg(long)]

@@ -30,6 +30,7 @@ mod space;
 mod staged;
 mod support;
 mod tokens;
+mod trash;
 mod upkeep;
 mod versions;
 mod xattrs;

@@ -129,6 +129,8 @@ impl World {
         if truth.ino.is_some_and(|ino| self.oracle.unnamed.contains(&ino)) {
             paths[0] = paths[0].or(line.path.as_deref());
         }
+        // So is a write to a removed file under its name in the trash.
+        paths[0] = paths[0].or(line.path.as_deref().filter(|path| path.starts_with(b"/.trash/")));
         let is_same = (line.verb, line.ino, &line.ranges) == (truth.verb, truth.ino, &truth.ranges);
         if !is_same || [line.path.as_deref(), line.to.as_deref()] != paths || line.host.is_empty() {
             return wrong(&format!("the operation was {truth}"));

@@ -56,6 +56,18 @@ impl World {
         Ok(())
     }
 
+    /// Turns the trash on, and lets all but the newest entry expire, because a world is shorter than an hour.
+    fn keep_trash(&mut self, at: usize, kv: &dyn KvRead) -> Checked {
+        if farshore_meta::volume(kv)?.is_some_and(|volume| volume.trash_days == 0) {
+            self.propose_control(at, Control::TrashDays(1));
+        }
+        if let [.., older, _] = farshore_meta::trash_page(kv, Default::default(), usize::MAX)?.entries.as_slice() {
+            self.report.events.extend(["trash expires"]);
+            self.propose_control(at, Control::ExpireTrash { through: older.removed });
+        }
+        Ok(())
+    }
+
     /// The primary frees unlinked files, and ends a session whose client is gone, or has moved on to a newer epoch.
     pub fn clean_up(&mut self, at: usize, kv: &dyn KvRead) -> Checked {
         let mut inos = vec![];
@@ -72,6 +84,9 @@ impl World {
             && let Some(from) = farshore_meta::next_job(kv, None)?
         {
             self.propose_control(at, Control::RunJobs { from });
+        }
+        if self.is_mixed {
+            self.keep_trash(at, kv)?;
         }
         let mut silent = farshore_meta::session_ids(kv)?;
         let rank = self.clusters[at].head().rank;

@@ -18,6 +18,7 @@ const EVENTS: &[&str] = &[
     "clone",
     "merge",
     "salvage",
+    "trash expires",
     "lock follows",
     "page from a source",
     "page from a source in the data region",

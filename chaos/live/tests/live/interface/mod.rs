@@ -6,6 +6,7 @@ mod filled;
 mod handovers;
 mod metrics;
 mod routes;
+mod trash;
 mod views;
 
 use farshore_client::{MountStats, Timed};
