@@ -71,12 +71,18 @@ impl Heal {
     /// Syncs all regions at once, and waits for their repairs. A dry run only reports. If the future is dropped, the full syncs go on by
     /// themselves.
     pub async fn run(&mut self, dry_run: bool) -> Healed {
+        self.run_without(dry_run, &[]).await
+    }
+
+    /// Like [`Heal::run`], but it leaves out the regions with these names.
+    pub(crate) async fn run_without(&mut self, dry_run: bool, skipped: &[String]) -> Healed {
         let Heal { deployment, observer, .. } = &*self;
-        let syncs = deployment
-            .topology
-            .regions()
-            .iter()
-            .map(|region| FullSync::new(deployment, observer, region).within_timeout(dry_run));
+        let mut syncs = vec![];
+        for region in deployment.topology.regions() {
+            if !skipped.contains(&region.name) {
+                syncs.push(FullSync::new(deployment, observer, region).within_timeout(dry_run));
+            }
+        }
         let (mut regions, mut errors) = (vec![], vec![]);
         for synced in join_all(syncs).await {
             match synced {

@@ -63,7 +63,7 @@ impl Deployment {
         let counted = repaired.unwrap_or(first);
         let is_sound = !counted.index_is_broken;
         let (listings, mut errors) = if is_sound {
-            let healed = self.begin_heal(volume).await?.run(!delete).await;
+            let healed = self.compare_buckets(&observer, !delete).await?;
             (healed.regions, healed.errors)
         } else {
             (vec![], vec![not_compared()])

@@ -6,6 +6,7 @@ mod gc;
 
 pub use gc::{Collected, RegionGarbage};
 
+use crate::heal::Healed;
 use crate::observe::Observer;
 use crate::progress::Unit;
 use crate::{Context, Deployment, Error};
@@ -64,18 +65,34 @@ impl Checked {
 impl Deployment {
     /// Recounts links, references, usage and quotas from the rows, and compares every bucket with the metadata.
     pub async fn fsck(&self, options: &FsckOptions) -> Result<Checked, Error> {
-        let volume = options.volume.as_deref();
-        let observer = self.observer(volume)?;
+        let observer = self.observer(options.volume.as_deref())?;
         let (run, metadata) = recount(&self.context, &observer).await?;
         let after_repair = if options.repair { repair(&self.context, &observer, (run, &metadata), false).await? } else { None };
         let mut checked = Checked { volume: observer.volume().to_owned(), metadata, after_repair, regions: vec![], errors: vec![] };
         if !options.metadata_only && !checked.latest().index_is_broken {
-            let healed = self.begin_heal(volume).await?.run(!options.repair).await;
+            let healed = self.compare_buckets(&observer, !options.repair).await?;
             (checked.regions, checked.errors) = (healed.regions, healed.errors);
         } else if !options.metadata_only {
             checked.errors.push(not_compared());
         }
         Ok(checked)
+    }
+
+    /// Runs the full syncs. A paused region is reported and left out, because nobody would list its bucket until the pause ends.
+    async fn compare_buckets(&self, observer: &Observer, dry_run: bool) -> Result<Healed, Error> {
+        let mut paused = vec![];
+        for region in observer.replication(0).await.regions {
+            if region.known().is_some_and(|view| view.figures.paused) {
+                paused.push(region.region().to_owned());
+            }
+        }
+        let mut heal = self.begin_heal(Some(observer.volume())).await?;
+        let mut healed = heal.run_without(dry_run, &paused).await;
+        for region in paused {
+            let what = format!("the bucket of {region} was not listed, because its replication is paused");
+            healed.errors.push(Error::refused(what, "run `farshore replication resume`, then repeat the command"));
+        }
+        Ok(healed)
     }
 }
 

@@ -282,6 +282,7 @@ fn law_27_several_passes_count_as_one_does_and_further_faults_are_only_counted()
     assert_eq!((in_passes.fault_count(), &in_passes), (1, &counted(&h)));
     let names: Vec<String> = (0..=MAX_FAULTS).map(|at| at.to_string()).collect();
     for names in names.chunks(250) {
+        h.acknowledged = h.used[&ALICE];
         let requests = names.iter().map(|name| h.request(ALICE, make(d, name, NewNode::File))).collect();
         h.apply(SharedBody::Batch(requests));
     }
