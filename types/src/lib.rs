@@ -70,7 +70,7 @@ pub use op::{
 };
 pub use plural::{counted, counted_with};
 pub use reason::Reason;
-pub use recount::{Correction, Fault, FaultKind, HeldBytes, MAX_REPAIR_ROWS, Recount, Repair};
+pub use recount::{Correction, FaultKind, HeldBytes, MAX_REPAIR_ROWS, MetadataFault, Recount, Repair};
 pub use role::Role;
 pub use settings::{Setting, Settings};
 pub use sources::{CopiedPiece, EndangeredCursor, EndangeredSlice, Provenance, Salvage, SourceSlice, Sources};

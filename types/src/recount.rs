@@ -43,7 +43,7 @@ impl Correction {
     }
 }
 
-/// The kind of a [`Fault`].
+/// The kind of a [`MetadataFault`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum FaultKind {
@@ -79,7 +79,7 @@ impl FaultKind {
 
 /// A disagreement between rows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Fault {
+pub struct MetadataFault {
     pub kind: FaultKind,
     /// The inode that it concerns, if there is one.
     pub inode: Option<Ino>,
@@ -125,7 +125,7 @@ pub struct Recount {
     /// Whether the slice index cannot be read as a list of the live blocks. A full sync takes an object that the index lacks for garbage.
     pub index_is_broken: bool,
     /// The first faults, in the order in which they must be corrected.
-    pub faults: Vec<Fault>,
+    pub faults: Vec<MetadataFault>,
     /// The number of faults that are not listed.
     pub more_faults: u64,
 }

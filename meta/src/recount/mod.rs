@@ -19,7 +19,7 @@ use crate::kv::{KvRead, Space, StorageError};
 use crate::query::path_of;
 use crate::row::Usage;
 use crate::txn::SharedRead;
-use farshore_types::{Correction, Fault, FaultKind, Ino, MAX_REPAIR_ROWS, Recount};
+use farshore_types::{Correction, MetadataFault, FaultKind, Ino, MAX_REPAIR_ROWS, Recount};
 use places::Places;
 
 /// Most faults that a recount lists. Further ones are only counted.
@@ -78,7 +78,7 @@ impl Counter<'_> {
             return;
         }
         let correction = correction.filter(|correction| correction.rows() <= MAX_REPAIR_ROWS);
-        self.found.faults.push(Fault { kind, inode, path: None, what, repairable: correction.is_some(), correction });
+        self.found.faults.push(MetadataFault { kind, inode, path: None, what, repairable: correction.is_some(), correction });
     }
 
     /// Runs a check, and reports a row that it cannot read as a fault.
