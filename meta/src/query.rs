@@ -73,11 +73,18 @@ fn answer(kv: &dyn KvRead, query: &Query, root: Ino) -> Result<QueryReply, Fail>
             let added = if added.is_some() { *added } else { slice_record(kv, *slice)?.map(|record| record.added) };
             Ok(QueryReply::Sources(match added.map(|added| crate::sources(kv, *slice, added)).transpose()?.flatten() {
                 Some(sources) if sources.ino == *ino || within(&kv, sources.ino, root)? => Some(sources),
+                Some(sources) if refers_to(kv, *ino, *slice)? => Some(sources),
                 _ => None,
             }))
         }
         Query::Endangered { .. } => Ok(QueryReply::Endangered { slices: Vec::new(), next: None }),
     }
+}
+
+/// Whether a file shares a slice that another one has committed, which may lie outside the client's directory.
+fn refers_to(kv: &dyn KvRead, ino: Ino, slice: SliceId) -> Result<bool, StorageError> {
+    let all = key::references_in(slice, ino);
+    Ok(SharedRead::rows(&kv, &all, &all.end())?.next().transpose()?.is_some())
 }
 
 fn inode(kv: &dyn KvRead, ino: Ino) -> Result<Inode, Fail> {

@@ -76,6 +76,7 @@ impl Apply<'_> {
         // With the root as its parent, the holder is outside every subdirectory that a token is confined to.
         let mut holder = self.copied_inode(&dir, Ino::ROOT);
         (holder.nlink, holder.mode) = (0, 0);
+        (holder.uid, holder.gid) = (cloner.uid, row.gid);
         self.put_new_inode(clone, &holder)?;
         self.charge(0, 1)?;
         self.put_copy(&mut row, top, (clone, TOP), 0)?;

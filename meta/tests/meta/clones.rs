@@ -249,6 +249,16 @@ fn a_merged_extent_is_one_reference_that_old_clients_can_read() {
     assert_eq!((h.slices(copy, 0), h.slices(copy, 0)[0].ranges.len()), (h.slices(file, 0), 40));
     assert!(h.attr(copy).flags.needed_features().is_empty() && h.crowded().is_empty());
     assert_eq!(slice_owners(&*h.store.read().unwrap(), merged).unwrap(), [(file, 0), (copy, 0)]);
+
+    // Law 32: a client that reaches only the copy may read the merged slice from its sources.
+    let home = h.make(Ino::ROOT, "home", NewNode::Directory);
+    let other = h.make(home, "other", NewNode::File);
+    h.op(rename(Ino::ROOT, "copy", home, "copy", RenameMode::Replace)).unwrap();
+    let has_sources = |ino| {
+        let answer = farshore_meta::query_within(&*h.store.read().unwrap(), &Query::Sources { ino, slice: merged, added: None }, home);
+        matches!(answer.unwrap(), Ok(QueryReply::Sources(Some(_))))
+    };
+    assert_eq!([copy, other].map(has_sources), [true, false]);
 }
 
 #[test]
