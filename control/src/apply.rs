@@ -1,6 +1,8 @@
 //! Reconciles the running deployment with the declared topology, step by step. The operation can be interrupted and repeated at any
 //! point, because it computes the remaining steps from what runs.
 
+pub(crate) mod several;
+
 use crate::backup::moving::{move_backup, withdraw_ended, withdraw_moments};
 use crate::deployment::dir::DirectoryLock;
 use crate::deployment::record::Record;
@@ -67,6 +69,12 @@ impl Deployment {
     pub async fn apply(&self, options: &ApplyOptions) -> Result<Applied, Error> {
         let mut deployment = self.clone();
         if hosts::adopt(&mut deployment).await? {
+            if several::is_needed(&deployment)? {
+                let _lock = deployment.dir.lock_for_change()?;
+                let change = Box::pin(several::Several::compare(&deployment, &options.lost)).await?;
+                Box::pin(change.check(options)).await?;
+                return Box::pin(change.make(options)).await;
+            }
             return Change::plan(deployment, options.clone()).await?.make().await;
         }
         options.preflight.run(&deployment, &deployment.regions(None)?, &[]).await?;
@@ -88,7 +96,7 @@ fn needs_supervisor(step: &Step, running: &Topology, declared: &Topology) -> boo
         | Step::AddStandby { .. }
         | Step::RestartNodes { .. }
         | Step::RestartConsole => true,
-        Step::SetTrashDays { .. } => false,
+        Step::SetTrashDays { .. } | Step::AddVolume { .. } => false,
         Step::SetBucketOptions { .. } | Step::SetWorkers { .. } | Step::RemoveNode { .. } | Step::MoveBackup { .. } => false,
     }
 }
@@ -106,6 +114,10 @@ pub(crate) struct Change {
 impl Change {
     /// Finds the steps, and checks all that they depend on. Changes nothing.
     pub async fn plan(deployment: Deployment, options: ApplyOptions) -> Result<Change, Error> {
+        if several::is_needed(&deployment)? {
+            let what = "adding or removing a mirror or a target of a deployment that has several volumes: not available yet";
+            return Err(Error::invalid(what, "a new volume can use any of the regions that run"));
+        }
         let lock = deployment.dir.exists().then(|| deployment.dir.lock_for_change()).transpose()?;
         let running = Running::load(&deployment).await?;
         running.check_not_frozen().await?;
@@ -252,6 +264,7 @@ impl Change {
                 }
                 Ok(())
             }
+            Step::AddVolume { volume } => Box::pin(several::add_volume(&self.deployment, volume)).await,
             Step::RestartConsole => self.restart_console().await,
             Step::RemoveRegion { region } => self.remove_region(region, task).await,
         }
@@ -362,7 +375,7 @@ impl Change {
             self.deployment.context.note(&format!(
                 "{address} has the identity of the present bucket of {name}, so nothing is copied; `farshore heal` finds single losses"
             ));
-            self.running.record.keep_bucket(name, present.bucket);
+            self.running.record.keep_bucket_of(&self.running.volume.name, name, present.bucket);
             self.mark(&region, &present).await?;
             return self.change_region(RegionChange::Address { region: self.id_of(name)?, address }).await;
         }

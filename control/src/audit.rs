@@ -55,8 +55,9 @@ impl Deployment {
         if options.path.as_ref().is_some_and(|path| !path.starts_with('/')) {
             return Err(Error::invalid("--path is not absolute", "write for example /projects/ada"));
         }
-        let client = self.admin(DEADLINE)?;
-        let sources = self.topology.nodes().map(|member| Source {
+        let part = self.for_volume(options.volume.as_deref())?;
+        let client = part.admin(DEADLINE)?;
+        let sources = part.topology.nodes().map(|member| Source {
             node: member.node.name.clone(),
             address: member.node.address(),
             ..Source::default()

@@ -20,10 +20,11 @@ impl Deployment {
         if record.is_changing() {
             return Err(Error::refused("an `apply` was interrupted", "repeat `farshore apply` to finish it"));
         }
-        let regions = self.regions(None)?;
-        preflight.run(self, &regions, &[]).await?;
-        bootstrap::bootstrap(self, &mut record, &regions).await?;
-        self.volume_record().await
+        let part = self.for_volume(Some(volume))?;
+        let regions = part.regions(None)?;
+        preflight.run(&part, &regions, &[]).await?;
+        bootstrap::bootstrap(&part, &mut record, &regions).await?;
+        part.volume_record().await
     }
 
     /// Asks the primary for the volume's record, which has its settings and its regions.

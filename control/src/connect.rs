@@ -52,6 +52,7 @@ pub async fn config_with(
     options: &ClientOptions,
     consistency: Option<Consistency>,
 ) -> Result<ClientConfig, Error> {
+    let deployment = &deployment.for_volume(Some(&volume.name))?;
     options.check(deployment)?;
     let reader = options.region.as_deref().filter(|_| options.read_only || consistency == Some(Consistency::Region));
     let found = discover(deployment, volume, DEFAULT_CALL_TIMEOUT, reader).await?;
@@ -117,7 +118,7 @@ fn region_at<'t>(topology: &'t Topology, url: &BucketUrl) -> Option<&'t RegionSp
 
 /// The configuration of a client that uses the primary's metadata and is near the bucket of `region`. Makes no network request.
 pub fn beside(deployment: &Deployment, volume: &VolumeSpec, region: &str) -> Result<ClientConfig, Error> {
-    with_buckets(deployment, volume, region, vec![], None)
+    with_buckets(&deployment.for_volume(Some(&volume.name))?, volume, region, vec![], None)
 }
 
 /// Fails without keys for the client's first bucket. Skips other buckets without keys, which the client reports to its cluster.
@@ -177,7 +178,7 @@ impl KeySource for DeploymentKeys {
 /// Asks the clusters which region is primary now. Asks all nodes again until one knows it, because the deployment may still be
 /// starting. After `patience`, the error says why none does.
 pub async fn primary(deployment: &Deployment, volume: &VolumeSpec, patience: Duration) -> Result<String, Error> {
-    Ok(discover(deployment, volume, patience, None).await?.primary)
+    Ok(discover(&deployment.for_volume(Some(&volume.name))?, volume, patience, None).await?.primary)
 }
 
 /// Finds the primary. For a client that only reads in the region `reader`, a mirror's answer is enough.

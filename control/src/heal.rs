@@ -58,12 +58,13 @@ impl Deployment {
     /// Starts the workers of a heal. `volume` may be left out if the topology has only one.
     pub async fn begin_heal(&self, volume: Option<&str>) -> Result<Heal, Error> {
         let observer = self.observer(volume)?;
-        let config = connect::config(self, self.volume(volume)?, &ClientOptions::default()).await?;
+        let part = self.for_volume(volume)?;
+        let config = connect::config(&part, part.volume(None)?, &ClientOptions::default()).await?;
         let writer = ClientConfig { options: "heal".to_owned(), ..config };
         let (stop, stopped) = watch::channel(false);
         let run = move |config| Worker::run(config, WorkerOptions::default(), stopped.clone());
-        let workers = Some(tokio::spawn(join_all(helpers(self, &writer).into_iter().map(run))));
-        Ok(Heal { deployment: self.clone(), observer, writer, stop, workers })
+        let workers = Some(tokio::spawn(join_all(helpers(&part, &writer).into_iter().map(run))));
+        Ok(Heal { deployment: part, observer, writer, stop, workers })
     }
 }
 

@@ -50,6 +50,7 @@ pub mod token;
 pub mod trash;
 pub mod upgrade;
 mod volume_error;
+pub mod volumes;
 pub mod wait;
 
 pub use context::Context;

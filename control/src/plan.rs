@@ -1,5 +1,6 @@
 //! Says what must change so that the running deployment is as declared, and what that takes. Changes nothing.
 
+use crate::apply::several;
 use crate::deployment::hosts;
 use crate::deployment::record::Record;
 use crate::deployment::running::Running;
@@ -120,8 +121,14 @@ impl Deployment {
         if let Some(why) = absence(&mut deployment).await? {
             return Ok(Comparison::NoDeployment { why });
         }
+        let all = match several::is_needed(&deployment)? {
+            true => Some(Box::pin(several::Several::compare(&deployment, &options.lost)).await?.steps()),
+            false => None,
+        };
+        // The primary and the costs are those of the first volume that runs.
+        let deployment = deployment.created_volumes(None)?.into_iter().next().unwrap_or(deployment);
         let running = Running::load(&deployment).await?;
-        let steps = running.steps(&deployment, &options.lost)?;
+        let steps = all.map_or_else(|| running.steps(&deployment, &options.lost), Ok)?;
         let status = running.status().await?;
         let problem_line =
             |session: &SessionView| Some(format!("{}:{}: {}", session.host, session.mount, session.trouble.as_ref()?));

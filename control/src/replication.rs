@@ -131,7 +131,8 @@ impl fmt::Display for Steered {
 impl Deployment {
     /// Makes a change for the region `target`, or for all. A region that fails does not stop the others.
     pub async fn steer(&self, volume: Option<&str>, target: Option<&str>, steering: &Steering) -> Result<Vec<Steered>, Error> {
-        let (regions, observer, mut outcomes) = (self.regions(target)?, self.observer(volume)?, vec![]);
+        let part = self.for_volume(volume)?;
+        let (regions, observer, mut outcomes) = (part.regions(target)?, self.observer(volume)?, vec![]);
         for region in regions {
             let answer = observer.ask_keeper(region, |region| steering.call(region)).await;
             let blocks = if let Ok(AdminAnswer::Count { count }) = answer { Some(count) } else { None };

@@ -128,7 +128,7 @@ pub struct TokenChange {
 impl Deployment {
     /// Makes a token, and writes the file that has all that its clients need.
     pub async fn create_token(&self, options: &TokenOptions) -> Result<TokenChange, Error> {
-        self.volume(Some(&options.volume))?;
+        let part = &self.for_volume(Some(&options.volume))?;
         if options.out.exists() && !TokenFile::read(&options.out).is_ok_and(|file| file.has_secret()) {
             return Err(Error::invalid(
                 format!("--out: {} exists, but is not a client's token file", options.out.display()),
@@ -138,36 +138,36 @@ impl Deployment {
         let id = TokenId(rand::random());
         let secret = token::secret(id, rand::random());
         let token = describe(options, id, &secret)?;
-        let mut file = TokenFile::of(Material { token: secret, ..certificate(self, options, &token.name)? });
-        file.nodes = self.topology.clusters().flat_map(addresses).collect();
+        let mut file = TokenFile::of(Material { token: secret, ..certificate(part, options, &token.name)? });
+        file.nodes = part.topology.clusters().flat_map(addresses).collect();
         (file.access, file.background_jobs) = (Some(token.grant.access), Some(token.grant.background_jobs));
-        file.buckets = bucket_keys(self, options)?;
-        call_primary(self, &AdminCall::TokenAdd { token: token.clone() }).await?;
+        file.buckets = bucket_keys(part, options)?;
+        call_primary(part, &AdminCall::TokenAdd { token: token.clone() }).await?;
         if let Err(error) = tls::write(&options.out, &file.text()) {
             // Nobody has the token's secret, so a failed revocation does no harm.
-            let _ = call_primary(self, &AdminCall::TokenRevoke { id }).await;
+            let _ = call_primary(part, &AdminCall::TokenRevoke { id }).await;
             return Err(error);
         }
-        Ok(TokenChange { token: TokenInfo::of(token), unconfirmed: mirrors_behind(self, id, true).await })
+        Ok(TokenChange { token: TokenInfo::of(token), unconfirmed: mirrors_behind(part, id, true).await })
     }
 
     /// The tokens that the cluster of a region knows. `None` means the only volume, and the primary.
     pub async fn tokens(&self, volume: Option<&str>, region: Option<&str>) -> Result<TokenList, Error> {
-        self.volume(volume)?;
-        let (tokens, age_seconds) = tokens(self, region).await?;
+        let part = &self.for_volume(volume)?;
+        let (tokens, age_seconds) = tokens(part, region).await?;
         Ok(TokenList { tokens: tokens.into_iter().map(TokenInfo::of).collect(), age_seconds })
     }
 
     /// Revokes the token with this id. The credentials of buckets in its file work until the operator changes them.
     pub async fn revoke_token(&self, volume: &str, id: &str) -> Result<TokenChange, Error> {
-        self.volume(Some(volume))?;
-        let (known, _) = tokens(self, None).await?;
+        let part = &self.for_volume(Some(volume))?;
+        let (known, _) = tokens(part, None).await?;
         let Some(token) = TokenId::parse(id).and_then(|id| known.into_iter().find(|token| token.id == id)) else {
             // The error omits the argument, which may be a secret that was pasted by mistake.
             return Err(Error::refused(format!("{volume} has no token with this id"), "`farshore token list` shows the ids"));
         };
-        call_primary(self, &AdminCall::TokenRevoke { id: token.id }).await?;
-        let unconfirmed = mirrors_behind(self, token.id, false).await;
+        call_primary(part, &AdminCall::TokenRevoke { id: token.id }).await?;
+        let unconfirmed = mirrors_behind(part, token.id, false).await;
         Ok(TokenChange { token: TokenInfo::of(token), unconfirmed })
     }
 }

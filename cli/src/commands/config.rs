@@ -26,8 +26,7 @@ pub const HELP: &str = "\
 With --bucket, mounts change while programs write, and nobody remounts. It does not concern those that were mounted with a --bucket of their own.";
 
 pub async fn run(args: Args) -> Done {
-    let deployment = args.world.location().running()?;
-    deployment.volume(args.volume.as_deref())?;
+    let deployment = args.world.location().running()?.for_volume(args.volume.as_deref())?;
     if let Some(days) = args.trash_days {
         deployment.set_trash_days(args.volume.as_deref(), days).await?;
     }

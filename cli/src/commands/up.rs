@@ -285,7 +285,11 @@ async fn healthy(world: &Deployment, spec: &ProcessSpec, mut child: Option<&mut 
 /// Why a process does not answer; `None` if it does. A node must report its health; any other process must accept a connection.
 async fn silence(world: &Deployment, spec: &ProcessSpec) -> Result<Option<String>, CliError> {
     if let Some(member) = world.topology.node(&spec.name) {
-        return Ok(match world.admin(PROBE_DEADLINE)?.health(&member.node.address()).await {
+        // Any volume of the node's region will do, but not one that is still to be created.
+        let created = world.created_volumes(Some(&member.region.name))?.into_iter().next();
+        let first = world.topology.volumes_in(&member.region.name).next().map(|volume| volume.name.as_str());
+        let part = created.map_or_else(|| world.for_volume(first), Ok)?;
+        return Ok(match part.admin(PROBE_DEADLINE)?.health(&member.node.address()).await {
             Ok(health) => (health.name != spec.name).then(|| format!("{} answers at its address", health.name)),
             Err(error) => Some(error.to_string()),
         });

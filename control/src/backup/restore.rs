@@ -113,7 +113,7 @@ impl Deployment {
         begin(&self.context, &mut journal, request, &moment)?;
         let target = match &topology {
             Some(topology) => beside::start(&self.context, launcher, &home, topology).await?,
-            None => self.clone(),
+            None => self.for_volume(Some(name))?,
         };
         let counts = copy(&moment, &buckets, &journal, Top { path, attr: top }, &target).await?;
         let partial_files = counts.partial.into_inner();

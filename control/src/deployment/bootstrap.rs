@@ -26,38 +26,59 @@ const CALL_DEADLINE: Duration = Duration::from_secs(5);
 /// Runs all steps for these regions that are not done yet. Returns when their clusters are ready. For a region that has only a bucket, the
 /// only step is to mark the bucket.
 pub async fn bootstrap(deployment: &Deployment, record: &mut Record, regions: &[&RegionSpec]) -> Result<(), Error> {
-    let Deployment { topology, dir, .. } = deployment;
-    let begins = |name: &str| regions.iter().any(|region| region.name == name);
-    let clusters = || regions.iter().filter(|region| !region.nodes.is_empty());
-    for volume in topology.volumes() {
-        for region in clusters() {
-            initialize(deployment, region, record.is_founded(&region.name)).await?;
+    for volume in deployment.topology.volumes() {
+        let own: Vec<&RegionSpec> = regions.iter().copied().filter(|region| volume.uses(&region.name)).collect();
+        // One of several volumes waits until the region of its primary is started.
+        let lacks_primary = own.iter().all(|region| region.name != volume.initial_primary);
+        if own.is_empty() || (lacks_primary && record.is_new_in(&volume.name, &volume.initial_primary)) {
+            continue;
         }
-        let volume_record = record_of(topology, record, &volume.name)?;
-        for region in regions {
-            // If an `apply` was interrupted, its repetition marks the new buckets.
-            if !record.is_marked(region) && !record.is_changing() {
-                mark_bucket(deployment, region, &volume.name, &identity_of(&volume_record, &region.name)).await?;
-                record.set_marked(region);
-                record.save(dir)?;
+        bootstrap_volume(&deployment.for_volume(Some(&volume.name))?, record, &own).await?;
+        for region in own {
+            if record.set_bootstrapped(&volume.name, &region.name) {
+                record.save(&deployment.dir)?;
             }
         }
-        // Once any cluster has begun, the volume exists, and any of them may be its primary.
-        if begins(&volume.initial_primary) && !topology.clusters().any(|region| record.is_founded(&region.name)) {
-            format(deployment, volume, &volume_record).await?;
+    }
+    Ok(())
+}
+
+/// `deployment` has only one volume.
+async fn bootstrap_volume(deployment: &Deployment, record: &mut Record, regions: &[&RegionSpec]) -> Result<(), Error> {
+    let (Deployment { topology, dir, .. }, volume) = (deployment, deployment.volume(None)?);
+    let begins = |name: &str| regions.iter().any(|region| region.name == name);
+    let clusters: Vec<&RegionSpec> = regions.iter().copied().filter(|region| !region.nodes.is_empty()).collect();
+    let before = record.clone();
+    let is_founded = |name: &str| before.is_founded(name) && !before.is_new_in(&volume.name, name);
+    for region in &clusters {
+        initialize(deployment, region, is_founded(&region.name)).await?;
+    }
+    let volume_record = record_of(topology, record, &volume.name)?;
+    for region in regions {
+        // If an `apply` was interrupted, its repetition marks the new buckets.
+        if record.is_new_in(&volume.name, &region.name) || (!record.is_marked(region) && !record.is_changing()) {
+            mark_bucket(deployment, region, &volume.name, &identity_of(&volume_record, &region.name)).await?;
+            record.set_marked(region);
+            record.save(dir)?;
         }
-        // A mirror that has begun once needs no answer from its primary.
-        for mirror in volume.mirrors.iter().filter(|mirror| begins(&mirror.region) && !record.is_founded(&mirror.region)) {
+    }
+    // Once any cluster has begun, the volume exists, and any of them may be its primary.
+    if begins(&volume.initial_primary) && !topology.clusters().any(|region| is_founded(&region.name)) {
+        format(deployment, volume, &volume_record).await?;
+    }
+    // A mirror that has begun once needs no answer from its primary.
+    for mirror in &volume.mirrors {
+        if begins(&mirror.region) && !is_founded(&mirror.region) {
             follow(deployment, &mirror.region, &volume_record).await?;
         }
-        for region in clusters() {
-            ready(deployment, region).await?;
-        }
-        // A primary may need the answers of clusters that begin only after it.
-        if topology.clusters().all(|region| begins(&region.name) || record.is_founded(&region.name)) {
-            for region in clusters() {
-                serving(deployment, region).await?;
-            }
+    }
+    for region in &clusters {
+        ready(deployment, region).await?;
+    }
+    // A primary may need the answers of clusters that begin only after it.
+    if topology.clusters().all(|region| begins(&region.name) || is_founded(&region.name)) {
+        for region in &clusters {
+            serving(deployment, region).await?;
         }
     }
     Ok(())

@@ -33,21 +33,24 @@ pub async fn adopt(deployment: &mut Deployment) -> Result<bool, Error> {
     if !has_hosts(deployment)? || known.as_ref().is_some_and(Record::is_changing) {
         return Ok(true);
     }
-    let client = deployment.admin(CALL_DEADLINE)?;
+    // A declared volume may be new, so one that is known to run is asked.
+    let mut names = deployment.topology.volumes().iter().map(|volume| volume.name.as_str());
+    let first = deployment.for_volume(names.find(|name| known.as_ref().is_some_and(|record| record.ids(name).is_some())))?;
+    let client = first.admin(CALL_DEADLINE)?;
     let was_founded = known.as_ref().is_some_and(Record::was_founded);
     if !was_founded
         && client.health_of_all(&addresses(&deployment.topology)).await.iter().flatten().all(|node| node.volume.is_none())
     {
         return Ok(false);
     }
-    let (_, volume) = running::patiently(&deployment.context, || running::volume(&client, &deployment.topology)).await?;
+    let (_, volume) = running::patiently(&deployment.context, || running::volume(&client, &first.topology)).await?;
     let is_ours = known.as_ref().and_then(|record| record.ids(&volume.name)).is_some_and(|(uuid, _)| uuid == volume.uuid);
     if was_founded && !is_ours {
         let what =
             format!("{} belongs to another volume than {} ({})", deployment.dir.root().display(), volume.name, volume.uuid);
         return Err(Error::invalid(what, "name another directory with --dir"));
     }
-    let text = match call_primary(deployment, &AdminCall::Topology).await? {
+    let text = match call_primary(&first, &AdminCall::Topology).await? {
         AdminAnswer::Topology { text: Some(text) } => text,
         AdminAnswer::Topology { text: None } if is_ours => return Ok(false),
         AdminAnswer::Topology { text: None } => {
@@ -56,7 +59,13 @@ pub async fn adopt(deployment: &mut Deployment) -> Result<bool, Error> {
         }
         other => return Err(unexpected("the primary", &other).into()),
     };
-    let record = Record::of_volume(&Topology::parse(&text, "the applied topology")?, &volume, known);
+    let applied = Topology::parse(&text, "the applied topology")?;
+    let mut record = Record::of_volume(&applied, &volume, known);
+    for name in applied.volumes().iter().map(|other| other.name.clone()).filter(|name| *name != volume.name).collect::<Vec<_>>() {
+        let part = Deployment { topology: applied.only(&name).expect("the volume is declared"), ..first.clone() };
+        let client = part.admin(CALL_DEADLINE)?;
+        record.take_volume(&running::patiently(&part.context, || running::volume(&client, &part.topology)).await?.1);
+    }
     save(&record, &deployment.dir)?;
     record.number(&mut deployment.topology);
     Ok(true)
@@ -81,7 +90,10 @@ pub async fn bootstrap(deployment: &Deployment) -> Result<(), Error> {
 /// Stores the topology in the volume as the last applied one.
 pub async fn publish(deployment: &Deployment) -> Result<(), Error> {
     let call = AdminCall::TopologyApplied { text: deployment.topology.text.clone() };
-    call_primary(deployment, &call).await.map(drop)
+    for part in deployment.created_volumes(None)? {
+        call_primary(&part, &call).await?;
+    }
+    Ok(())
 }
 
 /// Publishes the topology after a command has changed a cluster's nodes, if the topology has no other change.

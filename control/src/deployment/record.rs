@@ -13,6 +13,7 @@ use std::io::ErrorKind;
 
 mod first_release;
 mod hosts;
+mod volumes;
 
 const MAGIC: &str = "farshore-world";
 const VERSION: u32 = 1;
@@ -67,6 +68,9 @@ pub struct VolumeIds {
     pub uuid: String,
     /// By region: the uuid in the bucket's identity object.
     pub buckets: BTreeMap<String, String>,
+    /// The regions in which one of several volumes is still to be bootstrapped.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    new_in: Vec<String>,
 }
 
 impl Record {
@@ -74,9 +78,9 @@ impl Record {
     pub fn draw(topology: &Topology, mut draw: impl FnMut() -> Uuid) -> Record {
         let id = draw().to_string();
         let mut volumes = BTreeMap::new();
-        for volume in topology.volumes() {
+        if let [volume] = topology.volumes() {
             let buckets = topology.regions().iter().map(|region| (region.name.clone(), draw().to_string())).collect();
-            volumes.insert(volume.name.clone(), VolumeIds { uuid: draw().to_string(), buckets });
+            volumes.insert(volume.name.clone(), VolumeIds { uuid: draw().to_string(), buckets, new_in: vec![] });
         }
         let mut record = Record {
             magic: MAGIC.to_owned(),
@@ -93,7 +97,7 @@ impl Record {
             hosts: false,
             checksum: 0,
         };
-        record.checksum = record.sum();
+        record.add_volumes(topology, draw);
         record
     }
 
@@ -267,6 +271,9 @@ impl Record {
     pub fn change(&self, dir: &Directory, topology: &Topology) -> Result<Change, Error> {
         self.check_name(dir, topology)?;
         let running = self.declared(dir)?;
+        // One volume's part of a topology has the text of the whole.
+        let whole = (running.volumes().len() > 1).then(|| self.parse(&topology.text, dir)).transpose()?;
+        let (origin, topology) = (&topology.origin, whole.as_ref().unwrap_or(topology));
         let settings = |topology: &Topology| {
             let console = (topology.console, topology.anonymous_api, topology.webhook.clone());
             (console, topology.raft, topology.log, topology.session_lease)
@@ -280,7 +287,7 @@ impl Record {
         }
         let what = format!(
             "{} has changed since the deployment {:?} in {} began",
-            topology.origin.display(),
+            origin.display(),
             self.name,
             dir.root().display()
         );

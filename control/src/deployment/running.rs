@@ -39,6 +39,7 @@ impl Running {
         })?;
         record.check_name(dir, &declared.topology)?;
         let topology = record.running(dir)?;
+        let topology = topology.only(&declared.volume(None)?.name).unwrap_or(topology);
         let client = declared.admin(CALL_DEADLINE)?;
         let (primary, volume) = patiently(&declared.context, || volume(&client, &topology)).await?;
         let mut retired = vec![];

@@ -72,6 +72,10 @@ pub enum Step {
     RestartNodes {
         settings: Vec<String>,
     },
+    /// The nodes of a new volume's regions start a Raft group for it.
+    AddVolume {
+        volume: String,
+    },
     /// The console reads the topology when it starts.
     RestartConsole,
     /// A region that has only a bucket leaves. Its objects stay.
@@ -96,7 +100,7 @@ impl Step {
             | Step::AddStandby { region, .. }
             | Step::RemoveNode { region, .. }
             | Step::RemoveRegion { region } => Some(region),
-            Step::SetTrashDays { .. } | Step::RestartNodes { .. } | Step::RestartConsole => None,
+            Step::SetTrashDays { .. } | Step::RestartNodes { .. } | Step::AddVolume { .. } | Step::RestartConsole => None,
         }
     }
 
@@ -139,6 +143,7 @@ impl fmt::Display for Step {
             Step::AddStandby { region, node } => write!(f, "add the hot standby node {node} to {region}"),
             Step::RemoveNode { region, node } => write!(f, "remove node {node} from {region}"),
             Step::RestartNodes { settings } => write!(f, "restart the nodes one after another, for: {}", settings.join(", ")),
+            Step::AddVolume { volume } => write!(f, "create the volume {volume}: the other volumes go on"),
             Step::RestartConsole => f.write_str("restart the console, which reads the topology when it starts"),
             Step::RemoveRegion { region } => {
                 write!(f, "remove region {region}, once nobody writes there and all its blocks are elsewhere; its objects stay")

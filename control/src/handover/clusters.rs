@@ -55,8 +55,12 @@ pub fn step(step: HandoverCall) -> AdminCall {
 
 impl Clusters {
     pub fn of(deployment: &Deployment, volume: Option<&str>) -> Result<Clusters, Error> {
-        let (volume, client) = (deployment.volume(volume)?.name.clone(), deployment.admin(CALL_DEADLINE)?);
-        Ok(Clusters { deployment: deployment.clone(), volume, client, leaders: Mutex::default() })
+        if volume.is_none() && deployment.topology.volumes().len() > 1 {
+            return Err(Error::invalid("the deployment has several volumes", "name one; a failover also takes --all"));
+        }
+        let deployment = deployment.for_volume(volume)?;
+        let (volume, client) = (deployment.volume(None)?.name.clone(), deployment.admin(CALL_DEADLINE)?);
+        Ok(Clusters { deployment, volume, client, leaders: Mutex::default() })
     }
 
     pub fn remark(&self, line: &str) {

@@ -59,7 +59,21 @@ impl Deployment {
     }
 }
 
+/// The last volume of a node's region, and the others. Each has a group of its own, whose members change by themselves.
+fn volumes_of(deployment: &Deployment, node: &str) -> Result<(Deployment, Vec<Deployment>), Error> {
+    let mut others = deployment.created_volumes(Some(&declared(deployment, node)?.region.name))?;
+    Ok((others.pop().unwrap_or_else(|| deployment.clone()), others))
+}
+
 pub(crate) async fn add(deployment: &Deployment, name: &str) -> Result<MembersChanged, Error> {
+    let (last, others) = volumes_of(deployment, name)?;
+    for part in &others {
+        Box::pin(add_to_volume(part, name)).await?;
+    }
+    Box::pin(add_to_volume(&last, name)).await
+}
+
+async fn add_to_volume(deployment: &Deployment, name: &str) -> Result<MembersChanged, Error> {
     let new_node = declared(deployment, name)?;
     let is_standby = is_hot_standby(new_node)?;
     let cluster = Cluster::of(deployment, new_node.region)?;
@@ -68,7 +82,20 @@ pub(crate) async fn add(deployment: &Deployment, name: &str) -> Result<MembersCh
 }
 
 pub(crate) async fn remove(deployment: &Deployment, name: &str) -> Result<MembersChanged, Error> {
-    let (cluster, id) = Cluster::with_member(deployment, name).await?;
+    let parts = deployment.created_volumes(None)?;
+    let (mut found, mut unknown) = (vec![], None);
+    for part in &parts {
+        match Cluster::with_member(part, name).await {
+            Ok(member) => found.push(member),
+            Err(error) if error.kind == crate::ErrorKind::Invalid => unknown = Some(error),
+            Err(error) => return Err(error),
+        }
+    }
+    let (cluster, id) = found.pop().ok_or_else(|| unknown.unwrap_or_else(|| unknown_member(name, &MembersView::default())))?;
+    // The node's process ends only when it has left its last volume.
+    for (cluster, id) in found {
+        cluster.execute(&MemberChange { add: None, remove: Some(id), is_standby: false }, None).await?;
+    }
     cluster.execute(&MemberChange { add: None, remove: Some(id), is_standby: false }, Some(name)).await
 }
 
@@ -79,7 +106,8 @@ async fn replace(deployment: &Deployment, old: &str, new: &str) -> Result<Member
     }
     standby::check_place(new_node, old)?;
     // The topology changes only when the cluster has a leader and the standby node answers.
-    let cluster = Cluster::of(deployment, new_node.region)?;
+    let (part, _) = volumes_of(deployment, new)?;
+    let cluster = Cluster::of(&part, new_node.region)?;
     let members = cluster.members().await?;
     if !members.members.iter().any(|member| member.name == old || member.name == new) {
         return Err(unknown_member(old, &members));
@@ -102,6 +130,14 @@ fn is_hot_standby(new_node: NodeInRegion<'_>) -> Result<bool, Error> {
 }
 
 async fn replace_as_declared(deployment: &Deployment, old: &str, new: &str) -> Result<MembersChanged, Error> {
+    let (last, others) = volumes_of(deployment, new)?;
+    for part in &others {
+        Box::pin(replace_in_volume(part, old, new, false)).await?;
+    }
+    Box::pin(replace_in_volume(&last, old, new, true)).await
+}
+
+async fn replace_in_volume(deployment: &Deployment, old: &str, new: &str, is_last: bool) -> Result<MembersChanged, Error> {
     let new_node = declared(deployment, new)?;
     let is_standby = is_hot_standby(new_node)?;
     let cluster = Cluster::of(deployment, new_node.region)?;
@@ -111,7 +147,7 @@ async fn replace_as_declared(deployment: &Deployment, old: &str, new: &str) -> R
     if goes.is_none() && !members.members.iter().any(|member| member.id == arrives.id) {
         return Err(unknown_member(old, &members));
     }
-    cluster.execute(&MemberChange { add: Some(arrives), remove: goes, is_standby }, Some(old)).await
+    cluster.execute(&MemberChange { add: Some(arrives), remove: goes, is_standby }, is_last.then_some(old)).await
 }
 
 /// Finds the node in the topology. If the node is missing, the error says what to add.

@@ -76,13 +76,18 @@ impl Deployment {
 pub(crate) async fn restart(deployment: &Deployment, member: NodeInRegion<'_>) -> Result<(), Error> {
     let name = &member.node.name;
     let (supervisor, process) = (deployment.supervisor_to(&format!("restart {name}"))?, Process::Node(name.clone()));
+    let volumes = deployment.created_volumes(Some(&member.region.name))?;
     // If the node is already down, restarting it cannot cost the quorum.
     if supervisor.runs(&deployment.dir, &process) {
-        await_voters(deployment, member, Phase::Before).await?;
+        for part in &volumes {
+            await_voters(part, member, Phase::Before).await?;
+        }
     }
     supervisor.stop(&deployment.dir, &process).await?;
     deployment.start_node(name).await?;
-    await_voters(deployment, member, Phase::After).await?;
+    for part in &volumes {
+        await_voters(part, member, Phase::After).await?;
+    }
     deployment.context.next_step();
     Ok(())
 }

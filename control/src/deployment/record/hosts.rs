@@ -16,12 +16,14 @@ impl Record {
         let mut record = Record::draw(applied, || volume.uuid);
         let by_region =
             |value: fn(&RegionRecord) -> String| volume.present().map(move |region| (region.name.clone(), value(region)));
-        let ids = VolumeIds { uuid: volume.uuid.to_string(), buckets: by_region(|region| region.bucket.to_string()).collect() };
-        record.volumes = [(volume.name.clone(), ids)].into();
+        let buckets = by_region(|region| region.bucket.to_string()).collect();
+        record.volumes = [(volume.name.clone(), VolumeIds { uuid: volume.uuid.to_string(), buckets, new_in: vec![] })].into();
         record.marked = by_region(|region| region.address.clone()).collect();
         // A cluster that the volume has and the applied topology lacks comes from an interrupted `apply`.
         record.founded = applied.clusters().map(|region| region.name.clone()).collect();
         if let Some(known) = known {
+            // An unfinished `destroy` needs the ids of its volume.
+            record.volumes.extend(known.volumes.into_iter().filter(|(name, _)| applied.volume(name).is_none()));
             record.earlier = known.earlier;
             record.earlier.extend(Some(known.topology).filter(|text| *text != applied.text));
             record.earlier.drain(..record.earlier.len().saturating_sub(EARLIER_MAX));
@@ -32,7 +34,11 @@ impl Record {
 
     /// Takes the numbers of the clusters from the volume.
     pub fn take_clusters(&mut self, volume: &VolumeRecord) {
-        self.clusters = volume.present().filter_map(|region| Some((region.name.clone(), region.cluster?.0))).collect();
+        // Other volumes may have other regions.
+        if self.volumes.len() == 1 {
+            self.clusters.clear();
+        }
+        self.clusters.extend(volume.present().filter_map(|region| Some((region.name.clone(), region.cluster?.0))));
         self.checksum = self.sum();
     }
 

@@ -1,0 +1,218 @@
+//! Destroys a volume: first its declaration, then its groups, then its objects.
+//!
+//! In that order no node starts the group again, and nobody copies a block after it was deleted. The deployment's record keeps the
+//! volume's ids until the end, so an interrupted run can be repeated, and the name is not used again before.
+
+use super::{edited, no_deployment};
+use crate::deployment::record::{Change, Record};
+use crate::deployment::{bootstrap, hosts};
+use crate::progress::Unit;
+use crate::supervisor::Process;
+use crate::{Deployment, Error};
+use farshore_objects::{Bucket, BucketError};
+use farshore_types::topology::{RegionSpec, Topology};
+use farshore_types::{BucketIdentity, Uuid, counted};
+use farshore_wire::admin::AdminCall;
+use futures::future::join_all;
+use serde::Serialize;
+use std::fmt;
+use std::time::Duration;
+
+/// How long a node may take to remove a group, and how long it may be silent.
+const REMOVE_DEADLINE: Duration = Duration::from_secs(30);
+const SILENT_MAX: Duration = Duration::from_secs(60);
+/// Objects that one request lists, and deletions that run at once.
+const PAGE: usize = 1000;
+const DELETIONS_AT_ONCE: usize = 32;
+
+/// The options of [`Deployment::destroy_volume`].
+#[derive(Clone, Debug, Default)]
+pub struct DestroyOptions {
+    pub volume: String,
+    /// The volume's name once more, as the operator has typed it.
+    pub confirm: String,
+    /// Goes on although clients have sessions. It does not override `delete_protection`.
+    pub force: bool,
+}
+
+/// The outcome of [`Deployment::destroy_volume`].
+#[derive(Debug, Serialize)]
+#[non_exhaustive]
+pub struct Destroyed {
+    pub volume: String,
+    /// The objects that this call has deleted in all buckets.
+    pub objects: u64,
+}
+
+impl fmt::Display for Destroyed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "volume {} is destroyed: {} deleted", self.volume, counted(self.objects, "object"))
+    }
+}
+
+/// The topology without the volume, or why the volume stays.
+fn without(declared: &Topology, name: &str) -> Result<Topology, Error> {
+    let Some(spec) = declared.volume(name) else { return Ok(declared.clone()) };
+    if spec.delete_protection {
+        let fix = format!("write `delete_protection = false` under [volume.{name}], and run `farshore apply` first");
+        return Err(Error::refused(format!("{name} has delete_protection"), fix));
+    }
+    let is_alone = |region: &&RegionSpec| declared.volumes_in(&region.name).all(|volume| volume.name == name);
+    if let Some(region) = declared.regions().iter().find(is_alone) {
+        let what = format!("{name} is the last volume in {}", region.name);
+        return Err(Error::refused(what, "create another volume there first; `farshore down --purge` removes a whole deployment"));
+    }
+    edited(declared, name, None)
+}
+
+impl Deployment {
+    /// Fails if [`Deployment::destroy_volume`] would refuse the volume whatever its options. Changes nothing.
+    pub fn check_destroyable(&self, volume: &str) -> Result<(), Error> {
+        let record = Record::load(&self.dir)?;
+        if record.as_ref().is_none_or(|record| record.ids(volume).is_none()) {
+            self.volume(Some(volume))?;
+        }
+        without(&self.topology, volume)?;
+        // What was applied counts too, so that no other file lifts the protection.
+        record.map_or(Ok(()), |record| without(&record.declared(&self.dir)?, volume).map(drop))
+    }
+
+    /// Deletes a volume's metadata on all nodes, and its blocks and backups in all buckets. That cannot be undone. The volume is also
+    /// removed from the file from which [`crate::Location::declared`] has read the topology.
+    pub async fn destroy_volume(&self, options: &DestroyOptions) -> Result<Destroyed, Error> {
+        let (name, dir) = (&options.volume, &self.dir);
+        if options.confirm != *name {
+            return Err(Error::invalid("nothing was changed, because that is not the volume's name", format!("type {name}")));
+        }
+        let mut rest = self.adopted().await?;
+        rest.check_destroyable(name)?;
+        let _lock = dir.lock_for_change()?;
+        let mut record = Record::load(dir)?.ok_or_else(|| no_deployment(self))?;
+        let applied = record.declared(dir)?;
+        rest.topology = without(&rest.topology, name)?;
+        record.number(&mut rest.topology);
+        let mut after = record.clone();
+        after.declare(&without(&applied, name)?);
+        if record.is_changing() || after.change(dir, &rest.topology)? != Change::None {
+            return Err(Error::refused("the topology has a change that is not applied", "run `farshore apply` first"));
+        }
+        let earlier = record.topologies(dir).iter().find_map(|topology| topology.only(name));
+        let (Some(mut topology), Some(uuid)) = (earlier, record.ids(name).map(|(uuid, _)| uuid)) else {
+            return Err(Error::invalid(format!("the volume {name} was never created"), "remove it from the topology"));
+        };
+        // Files of credentials are named relative to the operator's file.
+        topology.origin.clone_from(&self.topology.origin);
+        let mut part = rest.clone();
+        part.topology = topology;
+        if applied.volume(name).is_some() && !options.force {
+            check_unused(&part, name).await?;
+        }
+        record.begin_change(&rest.topology, &[], || Uuid(rand::random()));
+        record.end_change();
+        self.write_volumes(&rest.topology)?;
+        record.save(dir)?;
+        if record.has_hosts() {
+            hosts::publish(&rest).await?;
+        }
+        remove_groups(&part, uuid).await?;
+        let mut objects = 0;
+        for region in part.topology.regions() {
+            objects += remove_objects(&part, region, name, uuid).await?;
+        }
+        record.forget_volume(name);
+        record.save(dir)?;
+        let shows_it = rest.supervisor.as_ref().filter(|it| it.runs(dir, &Process::Console) && !it.is_called_by_console(dir));
+        if let Some(supervisor) = shows_it {
+            supervisor.stop(dir, &Process::Console).await?;
+            supervisor.start(&rest, &[Process::Console]).await?;
+        }
+        Ok(Destroyed { volume: name.clone(), objects })
+    }
+}
+
+async fn check_unused(part: &Deployment, name: &str) -> Result<(), Error> {
+    let observer = part.observer(None)?;
+    for (region, sessions) in observer.sessions().await {
+        let why = match sessions {
+            Ok(sessions) if sessions.is_empty() => continue,
+            Ok(sessions) => format!("{name} has {} in {}", counted(sessions.len(), "session"), region.name),
+            Err(error) => format!("the sessions of {name} in {} are unknown: {error}", region.name),
+        };
+        return Err(Error::refused(why, format!("end them, as `farshore session list {name}` shows them, or add --force")));
+    }
+    Ok(())
+}
+
+async fn remove_groups(part: &Deployment, uuid: Uuid) -> Result<(), Error> {
+    let (client, call) = (part.admin(REMOVE_DEADLINE)?, AdminCall::GroupRemove { uuid: Some(uuid) });
+    let nodes: Vec<(String, String)> = part.topology.members().map(|it| (it.node.name.clone(), it.node.address())).collect();
+    for (node, address) in &nodes {
+        let wait = part.context.wait_for_answer(format!("{node} to remove the volume"), SILENT_MAX);
+        wait.retry(|| client.call(address, &call)).await.map_err(|error| {
+            let fix = "see that it runs and has the new topology, then repeat the command".to_owned();
+            Error { what: format!("{node} still has the volume: {error}"), fix, ..Error::from(error) }
+        })?;
+    }
+    Ok(())
+}
+
+/// Deletes nothing in a bucket that lacks this volume's identity (law 12). Returns the number of deleted objects.
+async fn remove_objects(part: &Deployment, region: &RegionSpec, name: &str, uuid: Uuid) -> Result<u64, Error> {
+    let bucket = bootstrap::open_bucket(&part.dir, &part.topology, region).await?;
+    let failed = |error: BucketError| bootstrap::bucket_error(region, &error);
+    let identity = bootstrap::read_identity(&*bucket, region, name).await.map_err(failed)?;
+    if identity.is_none_or(|identity| identity.volume != uuid) {
+        part.context.note(&format!("the bucket of {} has no identity of this volume, so nothing is deleted there", region.name));
+        return Ok(0);
+    }
+    let _task = part.context.task(format!("deleting the objects in {}", region.name), Unit::Nothing, None);
+    empty(&*bucket, name).await.map_err(failed)
+}
+
+/// Deletes all objects of a volume. The identity goes last, because it allows a repetition to go on. Each round ends behind the last.
+async fn empty(bucket: &dyn Bucket, name: &str) -> Result<u64, BucketError> {
+    let (prefix, identity) = (format!("{name}/"), BucketIdentity::object_of(name));
+    let (mut after, mut deleted) = (None::<String>, 1);
+    loop {
+        let page = bucket.list(&prefix, after.as_deref(), PAGE).await?;
+        let names: Vec<String> = page.objects.iter().map(|object| object.name.clone()).filter(|it| *it != identity).collect();
+        for batch in names.chunks(DELETIONS_AT_ONCE) {
+            let deletions: Vec<_> = batch.iter().map(|object| bucket.delete(object)).collect();
+            join_all(deletions).await.into_iter().collect::<Result<(), _>>()?;
+        }
+        deleted += names.len() as u64;
+        after = page.objects.last().map(|object| object.name.clone());
+        if !page.more || after.is_none() {
+            return bucket.delete(&identity).await.map(|()| deleted);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::deployment::DEFAULT_TOPOLOGY;
+    use farshore_types::BucketUrl;
+
+    #[test]
+    fn a_protected_volume_and_the_last_of_a_region_stay() {
+        let text = format!("{DEFAULT_TOPOLOGY}[volume.more]\ninitial_primary = \"eu-west\"\n");
+        let with = |line: &str| Topology::parse(&format!("{text}{line}"), "t").unwrap();
+        assert_eq!(without(&with(""), "more").unwrap().volumes().len(), 1);
+        assert!(without(&with("delete_protection = true"), "more").unwrap_err().what.contains("delete_protection"));
+        assert!(without(&with(""), "demo").unwrap_err().what.contains("last volume in us-east"));
+    }
+
+    #[tokio::test]
+    async fn the_objects_of_a_volume_with_a_longer_name_stay() {
+        let temp = tempfile::tempdir().unwrap();
+        let url = BucketUrl::parse(&format!("file://{}", temp.path().display())).unwrap();
+        let bucket = farshore_objects::open(&url, None).await.unwrap();
+        for name in ["a/chunks/1", "ab/chunks/1", BucketIdentity::object_of("a").as_str()] {
+            bucket.put_replace(name, "x".into()).await.unwrap();
+        }
+        assert_eq!(empty(&*bucket, "a").await.unwrap(), 2);
+        let left = bucket.list("", None, PAGE).await.unwrap().objects;
+        assert_eq!(left.iter().map(|object| object.name.as_str()).collect::<Vec<_>>(), ["ab/chunks/1"]);
+    }
+}

@@ -1,0 +1,135 @@
+//! Adds volumes to a running deployment, and destroys them. Each change edits the topology file, which so remains the source of truth.
+
+mod destroy;
+
+pub use destroy::{DestroyOptions, Destroyed};
+
+use crate::apply::ApplyOptions;
+use crate::apply::several::Several;
+use crate::deployment::record::Record;
+use crate::deployment::steps::Step;
+use crate::doctor::Preflight;
+use crate::{Deployment, Error, io_error};
+use farshore_types::VolumeRecord;
+use farshore_types::topology::Topology;
+use std::os::unix::fs::PermissionsExt;
+use toml_edit::{DocumentMut, InlineTable, Item, Table, Value, value};
+
+/// The options of [`Deployment::add_volume`].
+#[derive(Clone, Debug, Default)]
+pub struct NewVolume {
+    pub name: String,
+    /// The region that is its first primary. It may be `None` if only one region has nodes.
+    pub primary: Option<String>,
+    pub mirrors: Vec<String>,
+    pub preflight: Preflight,
+}
+
+pub(crate) fn no_deployment(deployment: &Deployment) -> Error {
+    let what = format!("no deployment lives in {}", deployment.dir.root().display());
+    Error::invalid(what, "`farshore up` makes it; name its directory with --dir or $FARSHORE_DIR")
+}
+
+/// The topology with one more volume. If it has the volume already, that must be the one which is asked for.
+fn with_volume(before: &Topology, new: &NewVolume) -> Result<Topology, Error> {
+    if let Some(known) = before.volume(&new.name) {
+        let has_primary = new.primary.as_ref().is_none_or(|primary| *primary == known.initial_primary);
+        if has_primary && new.mirrors.iter().all(|region| known.mirrors.iter().any(|mirror| mirror.region == *region)) {
+            return Ok(before.clone());
+        }
+        let what = format!("the topology declares the volume {} already, with other regions", new.name);
+        return Err(Error::invalid(what, "choose another name; `farshore switchover` moves a primary"));
+    }
+    let clusters: Vec<&str> = before.clusters().map(|region| region.name.as_str()).collect();
+    let primary = match (&new.primary, clusters.as_slice()) {
+        (Some(primary), _) => primary.as_str(),
+        (None, [only]) => *only,
+        (None, _) => {
+            let what = format!("the topology declares no volume {:?}", new.name);
+            return Err(Error::invalid(what, format!("to add it, name its region with --primary: {}", clusters.join(", "))));
+        }
+    };
+    let mut table = Table::new();
+    table.insert("initial_primary", value(primary));
+    if !new.mirrors.is_empty() {
+        let mirrors: InlineTable = new.mirrors.iter().map(|region| (region.as_str(), Value::from(InlineTable::new()))).collect();
+        table.insert("mirrors", value(mirrors));
+    }
+    edited(before, &new.name, Some(table))
+}
+
+/// Sets or removes a volume's table. Comments and the order of the rest stay.
+fn edited(before: &Topology, volume: &str, table: Option<Table>) -> Result<Topology, Error> {
+    let mut document: DocumentMut = before.text.parse().expect("the text is that of a checked topology");
+    let volumes = document["volume"].as_table_like_mut().expect("a checked topology has volumes");
+    match table {
+        Some(table) => drop(volumes.insert(volume, Item::Table(table))),
+        None => drop(volumes.remove(volume)),
+    }
+    Ok(Topology::parse(&document.to_string(), &before.origin)?)
+}
+
+impl Deployment {
+    /// Declares a volume in the file from which [`crate::Location::declared`] has read the topology, and creates it on the nodes that run.
+    /// The other volumes go on meanwhile. It can be repeated. Returns the volume's record.
+    pub async fn add_volume(&self, new: &NewVolume) -> Result<VolumeRecord, Error> {
+        let mut declared = self.adopted().await?;
+        let record = Record::load(&self.dir)?.ok_or_else(|| no_deployment(self))?;
+        declared.topology = with_volume(&declared.topology, new)?;
+        record.number(&mut declared.topology);
+        if record.running(&self.dir)?.volume(&new.name).is_some() {
+            return Box::pin(declared.create_volume(&new.name, new.preflight)).await;
+        }
+        let _lock = self.dir.lock_for_change()?;
+        let change = Box::pin(Several::compare(&declared, &[])).await?;
+        let is_asked_for = |step: &Step| *step == Step::RestartConsole || *step == Step::AddVolume { volume: new.name.clone() };
+        if let Some(other) = change.steps().iter().find(|step| !is_asked_for(step)) {
+            let what = format!("the topology has another change that is not applied: {other}");
+            return Err(Error::invalid(what, "run `farshore plan` and `farshore apply` first, or take that change back"));
+        }
+        let options = ApplyOptions { preflight: new.preflight, ..ApplyOptions::default() };
+        Box::pin(change.check(&options)).await?;
+        self.write_volumes(&declared.topology)?;
+        Box::pin(change.make(&options)).await?;
+        declared.for_volume(Some(&new.name))?.volume_record().await
+    }
+
+    /// Writes a changed topology to the deployment's file, if it has one.
+    fn write_volumes(&self, changed: &Topology) -> Result<(), Error> {
+        let Some(file) = self.file.as_ref().filter(|_| changed.text != self.topology.text) else { return Ok(()) };
+        let text = changed.text.as_bytes();
+        let write = || farshore_disk::write_durably(&file.canonicalize()?, text, file.metadata()?.permissions().mode());
+        write().map_err(|error| io_error("write", file, &error))?;
+        self.context.note(&format!("{} is changed", file.display()));
+        Ok(())
+    }
+
+    /// One deployment for each volume that has been created, as by [`Deployment::for_volume`]. With a region, only those that use it.
+    pub fn created_volumes(&self, region: Option<&str>) -> Result<Vec<Deployment>, Error> {
+        let record = Record::load(&self.dir)?.filter(|_| self.topology.volumes().len() > 1);
+        let is_created = |volume: &str, primary: &str| {
+            record.as_ref().is_none_or(|record| record.ids(volume).is_some() && !record.is_new_in(volume, primary))
+        };
+        let volumes = self.topology.volumes().iter().filter(|volume| region.is_none_or(|region| volume.uses(region)));
+        volumes.filter(|it| is_created(&it.name, &it.initial_primary)).map(|it| self.for_volume(Some(&it.name))).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::deployment::DEFAULT_TOPOLOGY;
+
+    #[test]
+    fn a_volume_comes_and_goes_and_the_file_is_as_it_was() {
+        let plain = Topology::parse(DEFAULT_TOPOLOGY, "t").unwrap();
+        let unplaced = NewVolume { name: "more".into(), ..NewVolume::default() };
+        assert!(with_volume(&plain, &unplaced).unwrap_err().fix.contains("--primary"));
+        let new = NewVolume { primary: Some("eu-west".into()), mirrors: vec!["us-east".into()], ..unplaced };
+        let two = with_volume(&plain, &new).unwrap();
+        assert_eq!(two.volume("more").unwrap().mirrors[0].region, "us-east");
+        assert_eq!(with_volume(&two, &new).unwrap().text, two.text);
+        assert!(with_volume(&two, &NewVolume { primary: Some("us-east".into()), ..new }).is_err());
+        assert_eq!(edited(&two, "more", None).unwrap().text, DEFAULT_TOPOLOGY);
+    }
+}
