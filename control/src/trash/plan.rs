@@ -69,7 +69,7 @@ impl Selection {
         candidates.sort_by_cached_key(|entry| (depth(entry), Reverse((entry.removed, entry.ino))));
         let directories = candidates.iter().filter(|entry| entry.kind == NodeKind::Directory);
         let parents: BTreeMap<Ino, Ino> = directories.map(|entry| (entry.ino, entry.parent)).collect();
-        let mut planned = BTreeSet::new();
+        let mut planned = BTreeSet::<Ino>::new();
         // The directories above the selection come back only if its top was in them.
         let mut above = candidates.iter().find(|entry| entry.path.as_ref() == Some(&self.path)).map(|top| top.parent);
         while let Some(directory) = above.filter(|directory| parents.contains_key(directory) && !planned.contains(directory)) {
