@@ -138,7 +138,8 @@ impl Deployment {
             return Err(Error::invalid(format!("--trash-days: {days} is too long"), format!("write at most {MAX_TRASH_DAYS}")));
         }
         if let Some(declared) = self.volume(volume)?.trash_days.filter(|declared| *declared != days) {
-            let what = format!("--trash-days: the topology declares trash_days = {declared}, which the next apply would bring back");
+            let what =
+                format!("--trash-days: the topology declares trash_days = {declared}, which the next apply would bring back");
             return Err(Error::refused(what, "change it there and run `farshore apply`, or remove the key"));
         }
         call_primary(&self.for_volume(volume)?, &AdminCall::TrashDays { days }).await.map(drop)

@@ -116,7 +116,8 @@ pub fn trash_page(kv: &dyn KvRead, from: TrashCursor, limit: usize) -> Result<Tr
             break;
         }
         if let Some((anchor, below)) = way {
-            entry.path = if anchor == Ino::ROOT { Some(below) } else { paths.get(&anchor).map(|at| [&at[..], &below[..]].concat()) };
+            entry.path =
+                if anchor == Ino::ROOT { Some(below) } else { paths.get(&anchor).map(|at| [&at[..], &below[..]].concat()) };
         }
         bytes += entry.name.len() + entry.path.as_ref().map_or(0, Vec::len);
         page.entries.push(entry);

@@ -247,8 +247,7 @@ fn check_settings(running: &Topology, declared: &Topology) -> Result<(), Error> 
         let Some(now) = running.volume(&spec.name) else { return Err(not_yet(&format!("another volume ({})", spec.name))) };
         let fixed = |spec: &VolumeSpec| (spec.block_size, spec.compression);
         if fixed(now) != fixed(spec) {
-            let what =
-                format!("`volume.{}`: block_size and compression are fixed when the volume is made", spec.name);
+            let what = format!("`volume.{}`: block_size and compression are fixed when the volume is made", spec.name);
             return Err(Error::invalid(what, "bring them back; a new volume can have others"));
         }
     }

@@ -85,7 +85,13 @@ impl Apply<'_> {
         self.trash_directory((hour, uid.to_string()), LogTime(end), BIN_MODE, uid)
     }
 
-    fn trash_directory(&mut self, (parent, name): (Ino, String), time: LogTime, mode: u16, uid: u32) -> Result<Ino, StorageError> {
+    fn trash_directory(
+        &mut self,
+        (parent, name): (Ino, String),
+        time: LogTime,
+        mode: u16,
+        uid: u32,
+    ) -> Result<Ino, StorageError> {
         if let Some(dentry) = self.dentry(parent, name.as_bytes())? {
             return Ok(dentry.ino);
         }

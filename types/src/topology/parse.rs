@@ -136,7 +136,9 @@ fn trash_days(section: &Section, default: Option<u32>) -> Result<Option<u32>, To
     let Some(days) = section.integer("trash_days")? else { return Ok(default) };
     match u32::try_from(days) {
         Ok(days) if days <= crate::trash::MAX_TRASH_DAYS => Ok(Some(days)),
-        _ => Err(section.error(Kind::BadValue, "trash_days", "is not from 0 to 3650", "write 0 for no trash, or the days to keep")),
+        _ => {
+            Err(section.error(Kind::BadValue, "trash_days", "is not from 0 to 3650", "write 0 for no trash, or the days to keep"))
+        }
     }
 }
 
