@@ -11,8 +11,9 @@ use farshore_wire::node_log::NodeLog;
 impl Deployment {
     /// The last lines that a running node has logged; at most [`farshore_wire::node_log::LINES_MAX`].
     pub async fn node_log(&self, name: &str, lines: u32) -> Result<NodeLog, Error> {
-        self.node(name)?;
-        self.observer(None)?.node_log(name, lines).await
+        // A call is routed by its volume, so it names one that this node runs.
+        let volume = self.topology.volumes_in(&self.node(name)?.region.name).next();
+        self.observer(volume.map(|volume| volume.name.as_str()))?.node_log(name, lines).await
     }
 }
 

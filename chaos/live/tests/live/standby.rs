@@ -88,3 +88,20 @@ fn apply_adds_and_removes_a_hot_standby_node_and_no_commit_waits_for_it() {
     wait_role(&world, "use-d", &["cold-standby"]);
     wait_for("use-d to end", SOON, || (!world.pids().contains_key("use-d")).then_some(()));
 }
+
+#[test]
+fn a_standby_node_follows_every_volume_of_its_region_and_is_promoted_in_each() {
+    let more = format!("[volume.more]\ninitial_primary = \"{PRIMARY}\"\n");
+    let world = World::start_from(|| with_standby(&topology::without_mirror(ONE), &[("use-d", "hot")]) + &more);
+    let wait_in_each = |expected: &str| {
+        for volume in ["demo", "more"] {
+            wait_for(&format!("use-d to be {expected} in {volume}"), SOON, || {
+                let status = world.cli(&["status", volume, "--json"]).json();
+                status["nodes"].as_array()?.iter().any(|node| node["name"] == "use-d" && node["role"] == expected).then_some(())
+            });
+        }
+    };
+    wait_in_each("hot-standby");
+    world.cli(&["node", "replace", "use-a", "--with", "use-d"]).done();
+    wait_in_each("leader");
+}
