@@ -111,7 +111,8 @@ fn log_to_stderr(service: bool, is_node: bool) {
     // openraft's messages at info are useful only to its authors, and s3s logs each request of a stranger as an error.
     let level = if service { "info,openraft=error,s3s=off" } else { "error" };
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(level));
-    let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(move || log_file::Stderr { is_node }).with_ansi(false);
+    let log =
+        tracing_subscriber::fmt().with_env_filter(filter).with_writer(move || log_file::Stderr { is_node }).with_ansi(false);
     // When a full disk does not take a line, the library would say so on stderr too, and panic if that fails.
     log.log_internal_errors(false).init();
 }

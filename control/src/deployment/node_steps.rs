@@ -32,7 +32,10 @@ fn check(now: &RegionSpec, declared: &RegionSpec) -> Result<(), Error> {
     }
     if let Some(voter) = declared.hot_standby().find(|node| has(now.nodes.iter(), node)) {
         let what = format!("node {} of {name} votes, and cannot become a hot standby node", voter.name);
-        return Err(Error::invalid(what, "give the standby node another name and address: it then joins with an empty directory"));
+        return Err(Error::invalid(
+            what,
+            "give the standby node another name and address: it then joins with an empty directory",
+        ));
     }
     if !declared.nodes.iter().any(|node| has(now.members(), node)) {
         let fix = "replace them in two steps, so that those that stay can tell the new ones what they know";

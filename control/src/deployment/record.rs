@@ -285,12 +285,8 @@ impl Record {
         if same && nodes_alone_differ(&in_order(&running), &in_order(topology)) {
             return Ok(Change::Nodes);
         }
-        let what = format!(
-            "{} has changed since the deployment {:?} in {} began",
-            origin.display(),
-            self.name,
-            dir.root().display()
-        );
+        let what =
+            format!("{} has changed since the deployment {:?} in {} began", origin.display(), self.name, dir.root().display());
         let fix =
             "`farshore plan` says what that means for the running deployment, and `farshore apply` changes it. The difference:";
         Err(Error::invalid(what, format!("{fix}\n{}", difference(&self.topology, &topology.text))))

@@ -56,7 +56,8 @@ impl Deployment {
             Some(names) => names.iter().map(|name| self.node(name)).collect::<Result<_, _>>()?,
             None => self.topology.members().collect(),
         };
-        if let Some(cold) = members.iter().find(|member| member.region.standby_kind(&member.node.name) == Some(StandbyKind::Cold)) {
+        if let Some(cold) = members.iter().find(|member| member.region.standby_kind(&member.node.name) == Some(StandbyKind::Cold))
+        {
             let what = format!("{} is a cold standby node, which does not run", cold.node.name);
             return Err(Error::invalid(what, "leave it out; it reads the program and the topology when it is first started"));
         }

@@ -112,7 +112,8 @@ mod tests {
         let records = log.page(AuditCursor::default(), 0, None).unwrap().records;
         std::fs::remove_dir_all(&directory).unwrap();
         let events = records.into_iter().map(|record| record.event);
-        let said: Vec<_> = events.map(|it| (format!("{} {} {}", it.action, it.path.unwrap(), it.detail), it.error.is_some())).collect();
+        let said: Vec<_> =
+            events.map(|it| (format!("{} {} {}", it.action, it.path.unwrap(), it.detail), it.error.is_some())).collect();
         let refused = format!("open inode {} ", Ino(99));
         assert_eq!(said, [("list / ".to_owned(), false), ("list / after a".to_owned(), false), (refused, true)]);
     }

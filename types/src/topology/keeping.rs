@@ -84,7 +84,10 @@ mod tests {
         let (backup, audit) = (volume.backup.unwrap(), volume.audit.unwrap());
         assert_eq!((backup.every.as_secs(), backup.keep.as_secs(), backup.to), (3600, 14 * 86_400, vec!["r".to_owned()]));
         assert_eq!((audit.keep.as_secs(), audit.limit.0), (30 * 86_400, 1 << 30));
-        assert!(!audit.reads && !format!("{audit:?}").contains("reads"), "the digest of the settings is that of earlier releases");
+        assert!(
+            !audit.reads && !format!("{audit:?}").contains("reads"),
+            "the digest of the settings is that of earlier releases"
+        );
         let reads = Topology::parse(&WORLD.replace("\"30d\"", "\"30d\", reads = true"), "t").unwrap().volumes()[0].audit;
         assert!(format!("{reads:?}").contains("reads: true"), "{reads:?}");
         for (right, wrong, key) in [

@@ -117,7 +117,10 @@ mod tests {
         let topology = Topology::parse(&text(), "t").unwrap();
         assert_eq!([names(topology.nodes()), names(topology.members()), names(topology.declared_nodes())], ["a", "ah", "ahc"]);
         let region = topology.node("c").unwrap().region;
-        assert_eq!(["a", "h", "c"].map(|name| region.standby_kind(name)), [None, Some(StandbyKind::Hot), Some(StandbyKind::Cold)]);
+        assert_eq!(
+            ["a", "h", "c"].map(|name| region.standby_kind(name)),
+            [None, Some(StandbyKind::Hot), Some(StandbyKind::Cold)]
+        );
     }
 
     #[test]

@@ -55,7 +55,9 @@ fn a_hot_and_a_cold_standby_node_each_take_the_place_of_a_lost_voter() {
     assert!(world.cli(&["node", "add", "use-e"]).stderr.contains("is a cold standby node"));
     assert!(world.cli(&["node", "replace", "use-x", "--with", "use-d"]).stderr.contains("declares no voter"));
 
-    for (lost, standby, after) in [("use-a", "use-d", ["use-b", "use-c", "use-d"]), ("use-b", "use-e", ["use-c", "use-d", "use-e"])] {
+    for (lost, standby, after) in
+        [("use-a", "use-d", ["use-b", "use-c", "use-d"]), ("use-b", "use-e", ["use-c", "use-d", "use-e"])]
+    {
         world.kill_node(lost);
         let report = world.cli(&["node", "replace", lost, "--with", standby, "--json"]).done().json();
         assert_eq!(voters(&report), after);
