@@ -37,6 +37,8 @@ pub struct Options {
     pub group: GroupId,
     /// The size of a segment, whole sectors, at least [`MIN_SEGMENT_BYTES`].
     pub segment_bytes: u64,
+    /// The size of the first segment. Each later one is about as large as the entries that the log keeps, up to `segment_bytes`.
+    pub first_segment_bytes: u64,
     /// The size of the cache of newest entries in [`Log`](crate::Log).
     pub cache_bytes: usize,
 }
@@ -44,7 +46,18 @@ pub struct Options {
 impl Options {
     /// The default options.
     pub fn new(group: GroupId) -> Options {
-        Options { group, segment_bytes: DEFAULT_SEGMENT_BYTES, cache_bytes: crate::view::CACHE_BYTES }
+        let (segment_bytes, cache_bytes) = (DEFAULT_SEGMENT_BYTES, crate::view::CACHE_BYTES);
+        Options { group, segment_bytes, first_segment_bytes: segment_bytes, cache_bytes }
+    }
+
+    /// The size of the segment that follows those of this catalogue, if it must have at least `needed` bytes.
+    fn next_segment_bytes(&self, catalogue: &Mutex<Catalogue>, needed: u64) -> u64 {
+        if self.first_segment_bytes >= self.segment_bytes {
+            return self.segment_bytes;
+        }
+        let catalogue = catalogue.locked();
+        let kept = if catalogue.first < catalogue.next { catalogue.bytes_from(catalogue.first) } else { 0 };
+        kept.max(needed).max(self.first_segment_bytes).max(MIN_SEGMENT_BYTES).next_power_of_two().min(self.segment_bytes)
     }
 }
 
@@ -56,8 +69,16 @@ pub(crate) type Spare = Arc<Mutex<Option<Arc<dyn DiskFile>>>>;
 pub(crate) struct SpareContext {
     pub disk: Arc<dyn Disk>,
     pub dir: PathBuf,
-    pub segment_bytes: u64,
+    options: Options,
+    catalogue: Arc<Mutex<Catalogue>>,
     pub slot: Spare,
+}
+
+impl SpareContext {
+    /// The size that the next segment should have.
+    pub fn segment_bytes(&self) -> u64 {
+        self.options.next_segment_bytes(&self.catalogue, 0)
+    }
 }
 
 pub struct LogFiles {
@@ -218,7 +239,7 @@ impl LogFiles {
     fn write_batch(&mut self, reserve: u64, cut: Option<RaftIndex>, count: u64) -> Result<(), LogError> {
         let length = self.builder.length() as u64;
         let active = self.active();
-        let active = if active.used + length + reserve <= active.length { active } else { self.roll()? };
+        let active = if active.used + length + reserve <= active.length { active } else { self.roll(length + reserve)? };
         let (bytes, crc) = self.builder.finish(self.sequence, self.flushed_sequence, self.previous);
         if let Err(error) = active.file.write_at(active.used, bytes) {
             return Err(self.fail("write", &active.path, &error));
@@ -264,12 +285,13 @@ impl LogFiles {
     }
 
     /// Closes the active segment and makes the next one. The closed segment is flushed first, so that only the last can be torn.
-    fn roll(&mut self) -> Result<Segment, LogError> {
+    fn roll(&mut self, room: u64) -> Result<Segment, LogError> {
         self.sync()?;
-        self.add_segment(None)
+        self.add_segment(None, room)
     }
 
-    fn add_segment(&mut self, void: Option<SegmentOffset>) -> Result<Segment, LogError> {
+    /// Makes a segment that has at least `room` bytes after its header.
+    fn add_segment(&mut self, void: Option<SegmentOffset>, room: u64) -> Result<Segment, LogError> {
         let (first, below) = {
             let catalogue = self.catalogue.locked();
             (catalogue.next, catalogue.first)
@@ -283,11 +305,13 @@ impl LogFiles {
             previous: self.previous,
             void,
         };
+        let needed = SECTOR as u64 + room;
         let made = {
             let mut slot = self.spare.locked();
-            let spare = match slot.take() {
+            // A small spare cannot take a large batch. A new one replaces its file.
+            let spare = match slot.take().filter(|spare| spare.len().is_ok_and(|length| length >= needed)) {
                 Some(spare) => Ok(spare),
-                None => segment::make_spare(self.disk.as_ref(), &self.dir, self.options.segment_bytes),
+                None => segment::make_spare(self.disk.as_ref(), &self.dir, self.options.next_segment_bytes(&self.catalogue, needed)),
             };
             spare.and_then(|spare| segment::create(self.disk.as_ref(), &self.dir, header, spare))
         };
@@ -337,7 +361,8 @@ impl LogFiles {
         SpareContext {
             disk: self.disk.clone(),
             dir: self.dir.clone(),
-            segment_bytes: self.options.segment_bytes,
+            options: self.options,
+            catalogue: self.catalogue.clone(),
             slot: self.spare.clone(),
         }
     }

@@ -245,7 +245,7 @@ pub(crate) fn run_spares(shared: Arc<Shared>, context: crate::files::SpareContex
             let mut slot = context.slot.locked();
             if slot.is_none() {
                 // If this fails, the writer tries again when it needs the segment, and reports the error then.
-                *slot = segment::make_spare(context.disk.as_ref(), &context.dir, context.segment_bytes).ok();
+                *slot = segment::make_spare(context.disk.as_ref(), &context.dir, context.segment_bytes()).ok();
             }
         }
         state = shared.state.locked();

@@ -40,7 +40,7 @@ impl LogFiles {
             return Err(failure.clone());
         }
         if let Some((_, void)) = self.untrusted.clone() {
-            self.add_segment(Some(void))?;
+            self.add_segment(Some(void), 0)?;
             self.untrusted = None;
         }
         Ok(())

@@ -47,7 +47,7 @@ impl LogFiles {
         let mut recovered = Recovered::default();
         if found.is_empty() {
             files.catalogue.locked().segments.clear();
-            files.add_segment(None)?;
+            files.add_segment(None, 0)?;
         } else {
             let marked_at = files.mark.load().map(|mark| mark.position());
             let replay = replay(&found, options.group, marked_at)?;

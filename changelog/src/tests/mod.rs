@@ -6,6 +6,7 @@ mod disk;
 mod files;
 mod golden;
 mod group;
+mod growth;
 mod small;
 
 use crate::{Entry, LogFiles, Options, Recovered};
@@ -21,7 +22,7 @@ fn dir() -> &'static Path {
 }
 
 fn options(segment_bytes: u64) -> Options {
-    Options { group: GROUP, segment_bytes, cache_bytes: 1 << 20 }
+    Options { group: GROUP, segment_bytes, first_segment_bytes: segment_bytes, cache_bytes: 1 << 20 }
 }
 
 /// An entry of `length` bytes that depend on index and version and contain no zeros.
