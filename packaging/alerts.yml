@@ -107,7 +107,7 @@ groups:
         expr: |
           farshore_mirror_digest_compared_index == farshore_mirror_digest_compared_index offset 10m
           and farshore_log_applied_index > farshore_mirror_digest_compared_index
-          and farshore_node_leads == 1 and on (region) farshore_stream_connected == 1
+          and farshore_node_leads == 1 and on (volume, region) farshore_stream_connected == 1
         for: 2m
         labels: { severity: ticket }
         annotations:
@@ -239,7 +239,7 @@ groups:
           summary: "The console's {{ $labels.what }} does not work."
           runbook: docs/MONITORING.md
       - alert: FarshoreBackupIsOld
-        expr: time() - max by (region) (farshore_backup_last_success_timestamp_seconds) > 900
+        expr: time() - max by (volume, region) (farshore_backup_last_success_timestamp_seconds) > 900
         labels: { severity: ticket }
         annotations:
           summary: "The backup in the bucket of {{ $labels.region }} is a quarter of an hour behind."

@@ -10,7 +10,7 @@ use crate::raft::snapshot::{CheckpointError, Checkpoints, restore};
 use crate::raft::types::Entry;
 use crate::raft::{DiskLog, DiskLogError, LogContents, stored};
 use crate::voting::{PURGED, VotingState};
-use farshore_changelog::{Disk, OsDisk};
+use farshore_changelog::{Disk, Options, OsDisk, Recovered};
 use farshore_meta::kv::{Lmdb, StorageError, Store};
 use farshore_types::{ClusterId, GroupId, NodeId};
 use serde::{Deserialize, Serialize};
@@ -25,6 +25,13 @@ const MARK: &str = "state.mark";
 const STATE: &str = "state";
 const LOG: &str = "log";
 const CHECKPOINTS: &str = "checkpoints";
+/// Everything that [`open`] makes in a directory besides [`IDENTITY`].
+pub const PARTS: [&str; 4] = [MARK, STATE, LOG, CHECKPOINTS];
+/// The first segment of a log with [`Footprint::Small`].
+const SMALL_SEGMENT_BYTES: u64 = 1 << 20;
+/// The largest state with [`Footprint::Small`]. The states of all volumes must fit into the 128 TiB that a process can address.
+const SMALL_STATE_BYTES_MAX: usize = 256 << 30;
+const _: () = assert!(SMALL_STATE_BYTES_MAX * farshore_types::topology::VOLUMES_MAX <= 64 << 40, "half stays free");
 /// STATX_MNT_ID_UNIQUE; older kernels ignore it.
 const MNT_ID_UNIQUE: u32 = 0x4000;
 
@@ -82,6 +89,31 @@ impl std::fmt::Display for Identity {
     }
 }
 
+/// How much a volume reserves before it needs it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Footprint {
+    /// For a node's first volume.
+    Full,
+    /// For each further one: small first segments, and less address space.
+    Small,
+}
+
+impl Footprint {
+    fn log_options(self, group: GroupId) -> Options {
+        match self {
+            Footprint::Full => Options::new(group),
+            Footprint::Small => Options { first_segment_bytes: SMALL_SEGMENT_BYTES, ..Options::new(group) },
+        }
+    }
+
+    fn open_state(self, path: &Path) -> Result<Lmdb, StorageError> {
+        match self {
+            Footprint::Full => Lmdb::open(path),
+            Footprint::Small => Lmdb::open_within(path, SMALL_STATE_BYTES_MAX),
+        }
+    }
+}
+
 /// An opened node directory.
 pub struct OnDisk {
     /// The id that was drawn when the directory was created.
@@ -105,10 +137,22 @@ impl OnDisk {
 /// Discards what cannot be trusted. The node then has no vote until its peers have refilled it (law 24). If the node is `alone`,
 /// it has no peers and does not start.
 pub fn open(directory: &Path, identity: &Identity, drawn: bool, alone: bool) -> Result<OnDisk, BootError> {
+    open_with(directory, identity, drawn, alone, Footprint::Full)
+}
+
+/// As [`open`], with this footprint.
+pub fn open_with(
+    directory: &Path,
+    identity: &Identity,
+    drawn: bool,
+    alone: bool,
+    footprint: Footprint,
+) -> Result<OnDisk, BootError> {
     create_dir(directory)?;
     let node = claim(directory, identity)?;
     let group = GroupId(u64::from_le_bytes(first_eight(blake3::hash(identity.volume.as_bytes()).as_bytes())));
-    let logs = LogDirectory { path: directory.join(LOG), disk: Arc::new(OsDisk), group, alone };
+    let (options, volume) = (footprint.log_options(group), identity.volume.clone());
+    let logs = LogDirectory { path: directory.join(LOG), disk: Arc::new(OsDisk), options, volume, alone };
     create_dir(&logs.path)?;
     let (log, sound) = if drawn && node == identity.node { logs.begin()? } else { logs.open()? };
     if log.load_small(REMOVED)?.is_some() {
@@ -121,7 +165,7 @@ pub fn open(directory: &Path, identity: &Identity, drawn: bool, alone: bool) -> 
     let trusted = sound && is_state_trusted(directory);
     if trusted && state.exists() {
         create_dir(&state)?;
-        let store = Lmdb::open(&state)?;
+        let store = footprint.open_state(&state)?;
         if matches_log(&store, &log)? {
             let applied = local::applied(&*store.read()?)?.log_id.map(|id| id.index);
             checkpoints.prove_above(applied).map_err(|error| io_of(directory, error))?;
@@ -130,12 +174,12 @@ pub fn open(directory: &Path, identity: &Identity, drawn: bool, alone: bool) -> 
         tracing::warn!("the state does not match the log: starting from a checkpoint");
         drop(store);
     }
-    if let Some(store) = rebuild(directory, &state, &mark, &log, &checkpoints)? {
+    if let Some(store) = rebuild(directory, &state, &mark, &log, &checkpoints, footprint)? {
         return Ok(OnDisk { node, store, log: Arc::new(log), checkpoints: Arc::new(checkpoints) });
     }
     drop(log);
     let log = logs.begin_anew("no checkpoint can be used, and the log does not reach back to the beginning")?;
-    let store = rebuild(directory, &state, &mark, &log, &checkpoints)?;
+    let store = rebuild(directory, &state, &mark, &log, &checkpoints, footprint)?;
     let store = store.ok_or_else(|| BootError::Damaged("the state cannot be rebuilt from an empty log".to_owned()))?;
     Ok(OnDisk { node, store, log: Arc::new(log), checkpoints: Arc::new(checkpoints) })
 }
@@ -159,22 +203,27 @@ pub fn distrust(directory: &Path) {
 struct LogDirectory {
     path: PathBuf,
     disk: Arc<dyn Disk>,
-    group: GroupId,
+    options: Options,
+    volume: String,
     alone: bool,
 }
 
 impl LogDirectory {
+    fn open_files(&self) -> Result<(DiskLog, Recovered), DiskLogError> {
+        DiskLog::open_with(&self.path, self.options, &self.volume, self.disk.clone())
+    }
+
     /// Creates the log of a new node. The node has its vote at once, because no earlier node can have voted under its id.
     fn begin(&self) -> Result<(DiskLog, bool), BootError> {
         DiskLog::give_up(&self.path, &self.disk, &VotingState::Member)?;
-        Ok((DiskLog::open(&self.path, self.group, self.disk.clone())?.0, true))
+        Ok((self.open_files()?.0, true))
     }
 
     /// Opens the log. The flag says whether everything in it could be trusted.
     fn open(&self) -> Result<(DiskLog, bool), BootError> {
         let found = DiskLog::inspect(&self.path, &self.disk)?;
         let given_up = self.reset_if_lost(&found)?;
-        let (log, recovered) = DiskLog::open(&self.path, self.group, self.disk.clone())?;
+        let (log, recovered) = self.open_files()?;
         if let Some(torn) = &recovered.torn {
             tracing::info!(?torn, "the log ended in an incomplete batch, which was never acknowledged");
         }
@@ -247,7 +296,7 @@ impl LogDirectory {
         let found = DiskLog::inspect(&self.path, &self.disk)?;
         let voting_state = if found.vote.is_some() { VotingState::healing(why) } else { VotingState::lost(why) };
         self.give_up(&self.of(&found, voting_state))?;
-        Ok(DiskLog::open(&self.path, self.group, self.disk.clone())?.0)
+        Ok(self.open_files()?.0)
     }
 }
 
@@ -336,6 +385,7 @@ fn rebuild(
     mark: &str,
     log: &DiskLog,
     checkpoints: &Checkpoints,
+    footprint: Footprint,
 ) -> Result<Option<Lmdb>, BootError> {
     let mark_path = directory.join(MARK);
     // Removes the mark first, so that a half-built state is not trusted after a crash.
@@ -346,7 +396,7 @@ fn rebuild(
         fs::remove_dir_all(state).map_err(|error| BootError::Io { path: state.to_owned(), error })?;
     }
     create_dir(state)?;
-    let store = Lmdb::open(state)?;
+    let store = footprint.open_state(state)?;
     let mut restored = false;
     for (_, body) in checkpoints.all() {
         match restore(&store, &body) {

@@ -275,11 +275,12 @@ impl Dispatch {
     /// Records how long these copied blocks were owed. Skips blocks of the history, which were old from the start.
     fn record_ages(&self, kv: &dyn KvRead, region: RegionId, blocks: &[BlockKey]) -> Result<(), StorageError> {
         let (volume, now) = (farshore_meta::volume(kv)?, self.host.wall_us());
-        let Some(record) = volume.as_ref().and_then(|volume| volume.region_by_id(region)) else { return Ok(()) };
+        let Some(volume) = volume else { return Ok(()) };
+        let Some(record) = volume.region_by_id(region) else { return Ok(()) };
         let rows = |ledger: &dyn KvRead| blocks.iter().map(|block| farshore_syncer::owed(ledger, *block)).collect();
         let rows: Vec<_> = ledgers::read(kv, region, rows)?.unwrap_or_default();
         for (_, row) in rows.into_iter().flatten().filter(|(_, row)| row.class == Class::Live) {
-            crate::telemetry::copied(&record.name, now.saturating_sub(row.time.0));
+            crate::telemetry::copied(&volume.name, &record.name, now.saturating_sub(row.time.0));
         }
         Ok(())
     }

@@ -209,7 +209,8 @@ impl Node {
     }
 
     /// Lets the node record what it answers. To be called before it serves; the first log stays.
-    pub fn set_audit_log(&self, log: AuditLog) {
+    pub fn set_audit_log(&self, mut log: AuditLog) {
+        log.volume.clone_from(&self.config.volume);
         self.admin.audit.get_or_init(|| log);
     }
 

@@ -2,11 +2,13 @@
 //! never 0 (law 28).
 
 use crate::node::Node;
-use farshore_types::{LogIndex, Role};
+use farshore_types::{Locked, LogIndex, Role};
 use farshore_wire::parts::Part;
 use farshore_wire::usage::{self, NodeUsage};
 use metrics::{Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
+use std::collections::BTreeSet;
 use std::path::Path;
+use std::sync::Mutex;
 use std::time::Duration;
 
 /// Tells the recorder what each series of a node means.
@@ -65,14 +67,41 @@ pub fn describe_metrics() {
     );
 }
 
+/// The volumes that this process has run and removed. A recorder cannot withdraw their series, so [`without_removed`] hides them.
+static REMOVED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+
+/// Says whether the series of a volume are shown from now on.
+pub fn show_volume(volume: &str, is_shown: bool) {
+    let (mut removed, label) = (REMOVED.locked(), format!("{{volume=\"{volume}\""));
+    if is_shown {
+        removed.remove(&label);
+    } else {
+        removed.insert(label);
+    }
+}
+
+/// A page in Prometheus' text format without the series of removed volumes, whose old values would raise alerts.
+pub fn without_removed(page: String) -> String {
+    let removed = REMOVED.locked().clone();
+    if removed.is_empty() {
+        return page;
+    }
+    page.split_inclusive('\n').filter(|line| !removed.iter().any(|label| line.contains(label.as_str()))).collect()
+}
+
+/// The labels of a series about a volume and a region. In all series the volume is the first label.
+fn of_region(volume: &str, region: &str) -> [(&'static str, String); 2] {
+    [("volume", volume.to_owned()), ("region", region.to_owned())]
+}
+
 /// Records how long appended entries took to become durable.
-pub fn flushed(after: Duration) {
-    histogram!("farshore_log_fsync_duration_seconds").record(after.as_secs_f64());
+pub fn flushed(volume: &str, after: Duration) {
+    histogram!("farshore_log_fsync_duration_seconds", "volume" => volume.to_owned()).record(after.as_secs_f64());
 }
 
 /// Records how long a batch of requests took to be committed and applied.
-pub fn committed(after: Duration) {
-    histogram!("farshore_raft_commit_duration_seconds").record(after.as_secs_f64());
+pub fn committed(volume: &str, after: Duration) {
+    histogram!("farshore_raft_commit_duration_seconds", "volume" => volume.to_owned()).record(after.as_secs_f64());
 }
 
 /// Records the last second in which a node's certificate is valid, since 1970.
@@ -81,38 +110,39 @@ pub fn certificate_expires(node: &str, at: u64) {
 }
 
 /// Records that the backup in a region's bucket has every change up to a time, in microseconds since 1970.
-pub fn backed_up(region: &str, until_us: u64) {
-    gauge!("farshore_backup_last_success_timestamp_seconds", "region" => region.to_owned()).set(until_us as f64 / 1e6);
+pub fn backed_up(volume: &str, region: &str, until_us: u64) {
+    gauge!("farshore_backup_last_success_timestamp_seconds", &of_region(volume, region)).set(until_us as f64 / 1e6);
 }
 
 /// Counts that this node began to lead.
-pub fn began_to_lead() {
-    counter!("farshore_raft_leader_changes_total").increment(1);
+pub fn began_to_lead(volume: &str) {
+    counter!("farshore_raft_leader_changes_total", "volume" => volume.to_owned()).increment(1);
 }
 
 /// Counts the encoded bytes of entries that `node` sent to the mirror of the region `to`, without the transport's overhead.
-pub fn changelog_sent(node: &str, to: &str, bytes: u64) {
-    counter!("farshore_changelog_sent_bytes_total", "node" => node.to_owned(), "to" => to.to_owned()).increment(bytes);
+pub fn changelog_sent(volume: &str, node: &str, to: &str, bytes: u64) {
+    let labels = [("volume", volume.to_owned()), ("node", node.to_owned()), ("to", to.to_owned())];
+    counter!("farshore_changelog_sent_bytes_total", &labels).increment(bytes);
 }
 
 /// Records how old a new block was when its copy into a region's bucket was reported.
-pub(crate) fn copied(region: &str, age_us: u64) {
-    histogram!("farshore_replication_close_to_copied_seconds", "region" => region.to_owned()).record(age_us as f64 / 1e6);
+pub(crate) fn copied(volume: &str, region: &str, age_us: u64) {
+    histogram!("farshore_replication_close_to_copied_seconds", &of_region(volume, region)).record(age_us as f64 / 1e6);
 }
 
 /// Records how long replies to one writer waited for the mirror of a region.
-pub(crate) fn waited_for_promise(region: &str, waited_us: u64) {
-    histogram!("farshore_promise_wait_seconds", "region" => region.to_owned()).record(waited_us as f64 / 1e6);
+pub(crate) fn waited_for_promise(volume: &str, region: &str, waited_us: u64) {
+    histogram!("farshore_promise_wait_seconds", &of_region(volume, region)).record(waited_us as f64 / 1e6);
 }
 
 /// Records how long a query at the mirror of a region waited for its mark.
-pub(crate) fn waited_for_mark(region: &str, waited_us: u64) {
-    histogram!("farshore_mark_wait_seconds", "region" => region.to_owned()).record(waited_us as f64 / 1e6);
+pub(crate) fn waited_for_mark(volume: &str, region: &str, waited_us: u64) {
+    histogram!("farshore_mark_wait_seconds", &of_region(volume, region)).record(waited_us as f64 / 1e6);
 }
 
 impl Node {
-    fn labels(&self) -> [(&'static str, String); 2] {
-        [("node", self.config.name.clone()), ("region", self.config.region.clone())]
+    fn labels(&self) -> [(&'static str, String); 3] {
+        [("volume", self.config.volume.clone()), ("node", self.config.name.clone()), ("region", self.config.region.clone())]
     }
 
     /// Records a comparison of this mirror's digest with the primary's.
@@ -165,7 +195,7 @@ impl Node {
         usage
     }
 
-    fn update_role_metrics(&self, labels: &[(&'static str, String); 2]) {
+    fn update_role_metrics(&self, labels: &[(&'static str, String); 3]) {
         let own = self.config.cluster;
         let read = self.state.read(|kv| {
             Ok((farshore_meta::header(kv)?.index, crate::newest_lineage(kv)?.head().map(|epoch| epoch.id), crate::role(kv, own)?))
@@ -182,5 +212,25 @@ impl Node {
         gauge!("farshore_node_sessions", labels).set(f64::from(sessions));
         // The name that release 7dc3be6 exported.
         gauge!("farshore_sessions", labels).set(f64::from(sessions));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_volume_has_its_own_series_and_those_of_a_removed_one_are_hidden() {
+        let recorder = metrics_exporter_prometheus::PrometheusBuilder::new().build_recorder();
+        metrics::with_local_recorder(&recorder, || ["gone", "gone-not", "gone-not"].into_iter().for_each(began_to_lead));
+        let shown = || {
+            let page = without_removed(recorder.handle().render());
+            ["{volume=\"gone\"} 1\n", "{volume=\"gone-not\"} 2\n"].map(|series| page.contains(series))
+        };
+        assert_eq!(shown(), [true, true]);
+        show_volume("gone", false);
+        assert_eq!(shown(), [false, true]);
+        show_volume("gone", true);
+        assert_eq!(shown(), [true, true]);
     }
 }

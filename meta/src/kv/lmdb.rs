@@ -68,8 +68,13 @@ pub(super) fn backend(error: heed::Error) -> StorageError {
 impl Lmdb {
     /// Opens or creates the store in an existing directory. Fails if this process has it open already.
     pub fn open(directory: &Path) -> Result<Lmdb, StorageError> {
+        Lmdb::open_within(directory, MAP_SIZE)
+    }
+
+    /// As [`Lmdb::open`], for a store that may grow to `bytes_max`, which it takes from the address space of the process.
+    pub fn open_within(directory: &Path, bytes_max: usize) -> Result<Lmdb, StorageError> {
         let mut options = EnvOpenOptions::new().read_txn_without_tls();
-        options.map_size(MAP_SIZE).max_readers(MAX_READERS).max_dbs(2 * TABLES as u32 + 1);
+        options.map_size(bytes_max).max_readers(MAX_READERS).max_dbs(2 * TABLES as u32 + 1);
         // SAFETY: `NO_SYNC` is intended, see the module's description. The directory belongs to this node alone, and heed guards
         // against a second environment on it in this process.
         let env = unsafe { options.flags(EnvFlags::NO_SYNC | EnvFlags::NO_READ_AHEAD).open(directory) }.map_err(backend)?;

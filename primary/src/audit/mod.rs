@@ -27,6 +27,8 @@ const TEXT_MAX: usize = 256;
 pub struct AuditLog {
     files: Mutex<Files>,
     paths: Mutex<Paths>,
+    /// The volume's name, for metrics. The node that gets the log sets it.
+    pub(crate) volume: String,
     /// Whether opens and listings are recorded.
     has_reads: bool,
     /// How many records could not be written since the node's start, and why the last one could not.
@@ -56,7 +58,7 @@ impl AuditLog {
     /// Makes the directory if it is missing.
     pub fn open(directory: &Path, spec: AuditSpec) -> io::Result<AuditLog> {
         let files = Mutex::new(Files::open(directory, spec)?);
-        Ok(AuditLog { files, paths: Mutex::default(), has_reads: spec.reads, lost: Mutex::default() })
+        Ok(AuditLog { files, paths: Mutex::default(), volume: String::new(), has_reads: spec.reads, lost: Mutex::default() })
     }
 
     /// Writes records. A failed write does not stop the node; `status` reports the lost records.
@@ -70,7 +72,7 @@ impl AuditLog {
             count += 1;
         }
         if let Some(Err(error)) = (count > 0).then(|| files.append(&lines)) {
-            metrics::counter!("farshore_audit_lost_records_total").increment(count as u64);
+            metrics::counter!("farshore_audit_lost_records_total", "volume" => self.volume.clone()).increment(count as u64);
             let mut lost = self.lost.locked();
             *lost = (lost.0 + count, error.to_string());
         }

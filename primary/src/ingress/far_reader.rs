@@ -136,7 +136,7 @@ fn answer_marked(node: &Arc<Node>, waiting: &mut VecDeque<Waiting>) -> Result<()
         }
         let mut batch = Vec::with_capacity(count);
         for Waiting { since_us, asked, .. } in waiting.drain(..count).filter(|waiting| is_wanted(node, &waiting.asked)) {
-            telemetry::waited_for_mark(&node.config.region, now.saturating_sub(since_us));
+            telemetry::waited_for_mark(&node.config.volume, &node.config.region, now.saturating_sub(since_us));
             batch.push(asked);
         }
         reader::answer_all(node, batch)?;

@@ -50,6 +50,7 @@ pub struct DiskLog {
     log: Log,
     disk: Arc<dyn Disk>,
     directory: PathBuf,
+    volume: Arc<str>,
     small: Mutex<BTreeMap<String, SmallFile>>,
     /// When each append began that is not durable yet. They end in order.
     unflushed: Arc<Mutex<VecDeque<Instant>>>,
@@ -67,8 +68,19 @@ fn failed(error: impl std::fmt::Display) -> LogFailure {
 impl DiskLog {
     /// Opens the log in a directory, which is created if needed. Also returns what recovery found.
     pub fn open(directory: &Path, group: GroupId, disk: Arc<dyn Disk>) -> Result<(DiskLog, Recovered), DiskLogError> {
-        let (log, recovered) = Log::open(&directory.join(SEGMENTS), Options::new(group), disk.clone())?;
-        let opened = DiskLog { log, disk, directory: directory.to_owned(), small: Mutex::default(), unflushed: Arc::default() };
+        DiskLog::open_with(directory, Options::new(group), "", disk)
+    }
+
+    /// As [`DiskLog::open`], with these options. `volume` labels the log's metrics.
+    pub fn open_with(
+        directory: &Path,
+        options: Options,
+        volume: &str,
+        disk: Arc<dyn Disk>,
+    ) -> Result<(DiskLog, Recovered), DiskLogError> {
+        let (log, recovered) = Log::open(&directory.join(SEGMENTS), options, disk.clone())?;
+        let (directory, volume) = (directory.to_owned(), Arc::from(volume));
+        let opened = DiskLog { log, disk, directory, volume, small: Mutex::default(), unflushed: Arc::default() };
         if opened.log.failure().is_none() {
             opened.finish_purge()?;
         }
@@ -156,11 +168,11 @@ impl DiskLog {
 impl RaftLog for DiskLog {
     fn append(&self, records: Vec<Record>, done: Flushed) {
         let entries = records.into_iter().map(|(index, bytes)| (below(index), bytes)).collect();
-        let unflushed = self.unflushed.clone();
+        let (unflushed, volume) = (self.unflushed.clone(), self.volume.clone());
         unflushed.locked().push_back(Instant::now());
         let flushed = move |result: Result<(), LogError>| {
             let began = unflushed.locked().pop_front();
-            began.inspect(|began| crate::telemetry::flushed(began.elapsed()));
+            began.inspect(|began| crate::telemetry::flushed(&volume, began.elapsed()));
             done(result.map_err(failed));
         };
         self.log.append(entries, Box::new(flushed));

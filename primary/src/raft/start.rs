@@ -16,6 +16,7 @@ impl Node {
         let NodeParts { config, store, log, checkpoints, transport, host } = parts;
         let voting_state = VotingState::load(&*log)?;
         let registry = Arc::new(ClientRegistry::new(host.clone()));
+        registry.label_metrics(&config.volume);
         let flushed = Arc::new(Notify::new());
         let committed = Committed::default();
         let machine_log = MachineLog { log: log.clone(), flushed: flushed.clone(), committed: committed.clone() };

@@ -109,7 +109,7 @@ async fn round(node: &Arc<Node>, memory: &mut LoopState) -> Result<(), ProposeEr
     if memory.lead.is_none() {
         node.dispatch.reset();
         node.consensus.confirm_lead().await?;
-        telemetry::began_to_lead();
+        telemetry::began_to_lead(&node.config.volume);
     }
     node.check_grace()?;
     // Sessions' leases count from the start of the epoch (law 11).

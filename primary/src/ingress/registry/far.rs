@@ -77,6 +77,8 @@ pub(super) struct Far {
     sessions: BTreeSet<SessionId>,
     /// The names of the mirrors' regions, for metrics.
     regions: BTreeMap<ClusterId, String>,
+    /// The volume's name, for metrics.
+    volume: String,
     /// How often this node has applied the start of an epoch or a rewind, and the lead and the count of its last grace period.
     epochs: u64,
     graced: Option<(Lead, u64)>,
@@ -105,7 +107,7 @@ impl Inner {
 
     /// Sends the withheld replies that no longer wait.
     fn release(&mut self, now: LocalTime) {
-        let Inner { clients, far: Far { grantor, sessions, regions, .. }, .. } = self;
+        let Inner { clients, far: Far { grantor, sessions, regions, volume, .. }, .. } = self;
         for session in sessions.iter() {
             let Some(client) = clients.get_mut(session) else { continue };
             let reads_at = client.route.reads_at();
@@ -113,7 +115,7 @@ impl Inner {
             let count = client.far.withheld.iter().take_while(is_free).count();
             let Some(first) = client.far.withheld.front().filter(|_| count > 0) else { continue };
             if let Some(region) = regions.get(&first.mirror) {
-                telemetry::waited_for_promise(region, now.saturating_sub(first.since_us));
+                telemetry::waited_for_promise(volume, region, now.saturating_sub(first.since_us));
             }
             let index = LogIndex(first.reply.log_index);
             let replies = client.far.withheld.drain(..count).map(|held| held.reply).collect();
@@ -138,6 +140,11 @@ impl ClientRegistry {
     pub(crate) fn grantor<T>(&self, work: impl FnOnce(&mut Grantor, LocalTime) -> T) -> T {
         let mut inner = self.inner();
         work(&mut inner.far.grantor, self.host.boot_us())
+    }
+
+    /// Names the volume with which the metrics of far mounts are labelled.
+    pub(crate) fn label_metrics(&self, volume: &str) {
+        self.inner().far.volume = volume.to_owned();
     }
 
     /// Registers a stream of the changelog.
