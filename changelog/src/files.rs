@@ -311,7 +311,9 @@ impl LogFiles {
             // A small spare cannot take a large batch. A new one replaces its file.
             let spare = match slot.take().filter(|spare| spare.len().is_ok_and(|length| length >= needed)) {
                 Some(spare) => Ok(spare),
-                None => segment::make_spare(self.disk.as_ref(), &self.dir, self.options.next_segment_bytes(&self.catalogue, needed)),
+                None => {
+                    segment::make_spare(self.disk.as_ref(), &self.dir, self.options.next_segment_bytes(&self.catalogue, needed))
+                }
             };
             spare.and_then(|spare| segment::create(self.disk.as_ref(), &self.dir, header, spare))
         };

@@ -102,7 +102,8 @@ fn install(mend: &str) -> Result<Router, CliError> {
         .map_err(|error| failed(format!("metrics cannot be recorded: {error}")))?;
     describe();
     metrics::gauge!("farshore_build_info", "version" => env!("CARGO_PKG_VERSION")).set(1.0);
-    Ok(Router::new().route("/metrics", get(move || std::future::ready(farshore_primary::telemetry::without_removed(recorder.render())))))
+    Ok(Router::new()
+        .route("/metrics", get(move || std::future::ready(farshore_primary::telemetry::without_removed(recorder.render())))))
 }
 
 async fn spawn(listen: SocketAddr, router: Router, mend: &str) -> Result<(), CliError> {

@@ -76,7 +76,7 @@ pub async fn run(node: Weak<Node>, clusters: Arc<Clusters>) {
         if round(&node, &clusters, &mut asked).is_err() {
             return;
         }
-        let pause = node.host.sleep(if node.consensus.is_leader() { ROUND.0 } else { ROUND.1 });
+        let pause = node.host.pause(if node.consensus.is_leader() { ROUND.0 } else { ROUND.1 });
         drop(node);
         pause.await;
     }

@@ -51,7 +51,7 @@ pub async fn run(node: Weak<Node>, clusters: Arc<Clusters>) {
             *node.observations.failover_request() = FailoverRequest::None;
             FOLLOWER_ROUND
         };
-        let pause = node.host.sleep(pause);
+        let pause = node.host.pause(pause);
         drop(node);
         pause.await;
     }

@@ -25,7 +25,7 @@ pub async fn run(node: Weak<Node>, clusters: Arc<Clusters>) {
             done = repeat(&node, &clusters, rank.epoch.cluster).await.map(|()| rank);
             pause = if done.is_some() { ROUND } else { RETRY };
         }
-        let pause = node.host.sleep(pause);
+        let pause = node.host.pause(pause);
         drop(node);
         pause.await;
     }

@@ -67,7 +67,7 @@ pub async fn run(node: Weak<Node>, clusters: Arc<Clusters>) {
         let Some(primary) = source(&node) else {
             [Part::Tailer, Part::Digest].into_iter().for_each(|part| node.observations.heartbeats.forget(part));
             node.observations.catch_up().take();
-            let pause = node.host.sleep(PAUSE.0);
+            let pause = node.host.pause(PAUSE.0);
             drop(node);
             pause.await;
             continue;
@@ -77,7 +77,7 @@ pub async fn run(node: Weak<Node>, clusters: Arc<Clusters>) {
             let mut known = primary;
             while let Some(now) = source(&node).filter(|now| known.is_none() || *now == known) {
                 known = now;
-                node.host.sleep(POLL).await;
+                node.host.pause(POLL).await;
             }
         };
         tokio::select! {

@@ -2,11 +2,11 @@
 
 use crate::bucket_witness::BucketWitness;
 use crate::witness::WitnessConfig;
-use crate::{BackgroundTask, MirrorConfig, RunConfig};
+use crate::{BackgroundTask, MirrorConfig, RunConfig, layout};
 use farshore_control::deployment::record::Record;
 use farshore_control::deployment::{hosts, tls};
 use farshore_control::observe::addresses;
-use farshore_control::{Deployment, Error};
+use farshore_control::{Deployment, Error, Location};
 use farshore_primary::admin::Examiner;
 use farshore_primary::boot::IDENTITY;
 use farshore_primary::{MACHINE_VERSION, NodeConfig};
@@ -14,6 +14,7 @@ use farshore_types::NodeId;
 use farshore_types::topology::NodeInRegion;
 use farshore_wire::admin::Health;
 use farshore_wire::handover::At;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -29,13 +30,108 @@ const FORMER_WITHIN: Duration = Duration::from_secs(5);
 ///
 /// The node needs tokio's runtime with several threads. It records its metrics by the crate `metrics`; serving them is up to the program.
 pub async fn configure(deployment: &Deployment, name: &str) -> Result<RunConfig, Error> {
+    configure_volumes(deployment, name).await.map(|volumes| volumes.first)
+}
+
+/// As [`configure`], for [`run_volumes`](crate::run_volumes) and all volumes of the node's region.
+pub async fn configure_volumes(deployment: &Deployment, name: &str) -> Result<Volumes, Error> {
     let region = &deployment.node(name)?.region.name;
     let mut deployment = deployment.clone().with_identity(tls::of_node(&deployment.dir, &deployment.topology)?);
-    if hosts::has_hosts(&deployment)? {
+    // A host's first record must number the clusters of all volumes, not only those of the one that starts first.
+    let has_several = deployment.topology.volumes().len() > 1 && deployment.volume(None)?.uses(region);
+    if has_several && Record::load(&deployment.dir)?.is_none() && hosts::has_hosts(&deployment)? {
         hosts::number_clusters(&mut deployment, region).await?;
     }
+    let declared = Declared { deployment, node: name.to_owned(), examiner: None };
+    let (volumes, root) = (declared.volumes(), declared.root());
+    // If the directory belongs to an undeclared volume, the first declared one is refused there with both names.
+    let first = layout::owner(&root).filter(|owner| volumes.contains(owner)).or_else(|| volumes.first().cloned());
+    let of_volume = declared.deployment.for_volume(first.as_deref())?;
+    let directory = layout::directory(&root, &of_volume.volume(None)?.name, true);
+    let first = configure_volume(of_volume, name, directory, FORMER_WITHIN).await?;
+    Ok(Volumes { first, declared })
+}
+
+/// The configuration of a node with all its volumes.
+pub struct Volumes {
+    pub(crate) first: RunConfig,
+    pub(crate) declared: Declared,
+}
+
+impl Volumes {
+    /// Replaces what makes the checks of `farshore doctor`.
+    pub fn with_examiner(mut self, examiner: Examiner) -> Volumes {
+        (self.first.examiner, self.declared.examiner) = (Some(examiner.clone()), Some(examiner));
+        self
+    }
+}
+
+/// Where a running node finds its volumes. It reads only its own topology file, so no caller can make it send credentials elsewhere.
+pub(crate) struct Declared {
+    /// As it was at the node's start.
+    deployment: Deployment,
+    node: String,
+    examiner: Option<Examiner>,
+}
+
+impl Declared {
+    pub fn root(&self) -> PathBuf {
+        self.deployment.dir.node(&self.node)
+    }
+
+    /// The volumes of the node's region at its start.
+    pub fn volumes(&self) -> Vec<String> {
+        let topology = &self.deployment.topology;
+        let Some(own) = topology.node(&self.node) else { return vec![] };
+        topology.volumes_in(&own.region.name).map(|volume| volume.name.clone()).collect()
+    }
+
+    /// The deployment as the topology's file declares it now.
+    fn now(&self) -> Result<Deployment, Error> {
+        let origin = &self.deployment.topology.origin;
+        if !origin.is_file() {
+            return Ok(self.deployment.clone());
+        }
+        let dir = Some(self.deployment.dir.root().to_owned());
+        let location = Location { topology: Some(origin.clone()), dir, ..Location::default() };
+        Ok(location.declared()?.with_identity(self.deployment.identity()?))
+    }
+
+    pub fn is_protected(&self, volume: &str) -> Result<bool, Error> {
+        Ok(self.now()?.topology.volume(volume).is_some_and(|volume| volume.delete_protection))
+    }
+
+    /// Configures a volume's group `at_start` of the process, or later for an operator, who should not wait for other nodes.
+    pub async fn configure(&self, volume: &str, at_start: bool) -> Result<RunConfig, Error> {
+        let deployment = if at_start { self.deployment.clone() } else { self.now()? };
+        let region = deployment.node(&self.node)?.region.name.clone();
+        if !deployment.topology.volume(volume).is_some_and(|volume| volume.uses(&region)) {
+            let what = format!("the topology of {} declares no volume {volume:?} in {region}", self.node);
+            let fix = format!("copy the topology to {} on that node's host", deployment.topology.origin.display());
+            return Err(Error::invalid(what, fix));
+        }
+        let root = self.root();
+        let directory = layout::directory(&root, volume, layout::owner(&root).as_deref() == Some(volume));
+        let patience = if at_start { FORMER_WITHIN } else { Duration::ZERO };
+        let config = configure_volume(deployment.for_volume(Some(volume))?, &self.node, directory, patience).await?;
+        Ok(RunConfig { examiner: self.examiner.clone().or_else(|| config.examiner.clone()), ..config })
+    }
+}
+
+/// Configures the group of a deployment's only volume. `patience` is for [`former`].
+async fn configure_volume(
+    mut deployment: Deployment,
+    name: &str,
+    directory: PathBuf,
+    patience: Duration,
+) -> Result<RunConfig, Error> {
+    if hosts::has_hosts(&deployment)? {
+        let region = deployment.node(name)?.region.name.clone();
+        hosts::number_clusters(&mut deployment, &region).await?;
+    }
     let this_node = deployment.node(name)?;
-    config_of(&deployment, this_node, former(&deployment, this_node).await?)
+    let id = former(&deployment, this_node, &directory, patience).await?;
+    config_of(&deployment, this_node, id, directory)
 }
 
 /// The same as [`Deployment::node`].
@@ -58,18 +154,23 @@ fn examiner(deployment: &Deployment, node: &str) -> Examiner {
 
 /// Asks the other nodes for the id that a node without a directory had in its cluster. With this id, the node recovers what it
 /// lost (law 24). Returns 0 if the node has a directory, or if no other node knows the id; the node then draws a new one.
-async fn former(deployment: &Deployment, this_node: NodeInRegion<'_>) -> Result<NodeId, Error> {
+async fn former(
+    deployment: &Deployment,
+    this_node: NodeInRegion<'_>,
+    directory: &Path,
+    patience: Duration,
+) -> Result<NodeId, Error> {
     let name = &this_node.node.name;
     let others: Vec<String> =
         this_node.region.nodes.iter().filter(|other| other.name != *name).map(|other| other.address()).collect();
     // A cluster that `up` has not created yet has no members.
     let is_new =
         Record::load(&deployment.dir)?.is_some_and(|record| !record.has_hosts() && !record.is_founded(&this_node.region.name));
-    if others.is_empty() || is_new || deployment.dir.node(name).join(IDENTITY).exists() {
+    if others.is_empty() || is_new || directory.join(IDENTITY).exists() {
         return Ok(NodeId(0));
     }
     let client = deployment.admin(FORMER_ASK)?;
-    let end = Instant::now() + FORMER_WITHIN;
+    let end = Instant::now() + patience;
     loop {
         let health: Vec<Health> = client.health_of_all(&others).await.into_iter().flatten().collect();
         let members: Vec<_> = health.iter().flat_map(|health| &health.members).collect();
@@ -84,7 +185,7 @@ async fn former(deployment: &Deployment, this_node: NodeInRegion<'_>) -> Result<
 }
 
 /// The configuration of one node, from the topology.
-fn config_of(deployment: &Deployment, this_node: NodeInRegion<'_>, id: NodeId) -> Result<RunConfig, Error> {
+fn config_of(deployment: &Deployment, this_node: NodeInRegion<'_>, id: NodeId, directory: PathBuf) -> Result<RunConfig, Error> {
     let volume = deployment.volume(None)?;
     let (region, node) = (this_node.region, this_node.node);
     // The file on a host may have a mirror that was not added yet.
@@ -114,7 +215,7 @@ fn config_of(deployment: &Deployment, this_node: NodeInRegion<'_>, id: NodeId) -
     };
     let examiner = Some(examiner(deployment, &node.name));
     let (tls, settings) = (deployment.identity()?, hosts::settings(&deployment.topology));
-    let (directory, audit, deployment) = (deployment.dir.node(&node.name), volume.audit, deployment.clone());
+    let (audit, deployment) = (volume.audit, deployment.clone());
     let backups: BackgroundTask = Arc::new(move |node| Box::pin(crate::backup::upload::run(deployment.clone(), node)));
     Ok(RunConfig {
         node: config,

@@ -184,6 +184,11 @@ pub fn open_with(
     Ok(OnDisk { node, store, log: Arc::new(log), checkpoints: Arc::new(checkpoints) })
 }
 
+/// The owner of a directory; `None` if it has none, or the file cannot be read.
+pub fn identity_in(directory: &Path) -> Option<Identity> {
+    serde_json::from_slice(&fs::read(directory.join(IDENTITY)).ok()?).ok()
+}
+
 /// Whether the state's file was written in this boot, through this mount, by a node that has not failed since.
 pub fn is_state_trusted(directory: &Path) -> bool {
     fs::read_to_string(directory.join(MARK)).is_ok_and(|found| found == this_boot(directory))

@@ -190,7 +190,11 @@ pub async fn run(node: Weak<Node>) {
         let (host, registry) = (strong.host.clone(), strong.registry.clone());
         drop(strong);
         // New work wakes this loop. The timeout finds tasks whose backoff or lease has ended.
-        host.timeout(POLL, registry.work.notified()).await;
+        tokio::select! {
+            biased;
+            () = registry.work.notified() => {}
+            () = host.pause(POLL) => {}
+        }
     }
 }
 

@@ -22,6 +22,14 @@ pub trait Host: Send + Sync + 'static {
     fn start(&self, task: Task);
     /// Waits for so long.
     fn sleep(&self, time: Duration) -> Task;
+    /// Waits between two rounds of a loop that polls. While the node's group rests, that takes longer.
+    fn pause(&self, time: Duration) -> Task {
+        self.sleep(time)
+    }
+    /// Whether the node's group [rests](crate::rest).
+    fn is_resting(&self) -> bool {
+        false
+    }
 }
 
 /// A task that runs beside others on the same threads.

@@ -1,7 +1,7 @@
 //! A node of a metadata cluster: ingress, consensus, apply (metadata and ledger in one transaction), changelog feed.
 //!
 //! The same node serves in the primary and in a mirror; `farshore-mirror` adds the tail. Everything but [`grpc`],
-//! [`boot`], [`audit`] and [`host::OsHost`] takes clock, tasks, randomness, disk and network as arguments, so that the simulator runs the real
+//! [`boot`], [`audit`], [`rest`] and [`host::OsHost`] takes clock, tasks, randomness, disk and network as arguments, so that the simulator runs the real
 //! code. Only consensus ([`raft`]) knows the type of the runtime.
 
 mod access;
@@ -37,6 +37,7 @@ pub mod raft;
 mod reconcile;
 mod reports;
 mod reset;
+pub mod rest;
 pub mod revocations;
 mod role;
 mod scheduler;

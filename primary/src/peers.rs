@@ -92,6 +92,11 @@ impl Peers {
         self.heard_us.store(now, Ordering::Relaxed);
     }
 
+    /// Microseconds since a leader was heard.
+    pub(crate) fn silence_us(&self, now: LocalTime) -> u64 {
+        now.saturating_sub(self.heard_us.load(Ordering::Relaxed))
+    }
+
     /// Tells peers from now on not to hand the leadership to this node, which is about to stop.
     pub fn begin_stop(&self) {
         self.stopping.store(true, Ordering::Relaxed);

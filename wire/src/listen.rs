@@ -141,6 +141,11 @@ mod tests {
     #[tonic::async_trait]
     impl Peer for Echo {
         type AppendsStream = BoxStream<v1::RaftReply>;
+        type SharedStream = BoxStream<v1::SharedReply>;
+
+        async fn shared(&self, _: Request<v1::SharedRequests>) -> Result<Response<Self::SharedStream>, Status> {
+            Err(Status::unimplemented("shared"))
+        }
 
         async fn raft(&self, request: Request<v1::RaftRequest>) -> Result<Response<v1::RaftReply>, Status> {
             Ok(Response::new(v1::RaftReply { body: request.into_inner().body }))

@@ -12,7 +12,7 @@
 //! mounts/PID.json       a mount on this machine
 //! console/              the console's history and events
 //! logs/NAME.log         what it printed; logs/NAME.log.1 has what it printed before
-//! nodes/NAME/           a metadata node's log and state
+//! nodes/NAME/           a metadata node's log and state; those of further volumes are in volumes/VOLUME/
 //! buckets/REGION/       an embedded bucket's objects
 //! secrets/REGION.json   its keys, readable by the owner only
 //! secrets/console-*     the console's cookie, and the code of its link

@@ -71,8 +71,8 @@ fn leads(node: &Node) -> Option<u32> {
 /// Whether the last applied topology declares a backup that this node's own file lacks. Reports that to `status`.
 fn has_missed_backup(node: &Node) -> bool {
     let applied = node.state.read(farshore_meta::applied_topology).ok().flatten();
-    let has_missed =
-        applied.is_some_and(|text| Topology::parse(&text, "applied").is_ok_and(|applied| applied.backup().is_some()));
+    let applied = applied.and_then(|text| Topology::parse(&text, "applied").ok());
+    let has_missed = applied.is_some_and(|applied| applied.volume(&node.config.volume).is_some_and(|own| own.backup.is_some()));
     let problem = format!("no backup is written, because the topology of {} has none; run `farshore apply`", node.config.name);
     *node.observations.backup_troubles() = has_missed.then_some((String::new(), problem)).into_iter().collect();
     has_missed

@@ -5,4 +5,5 @@
 #[path = "../../src/bucket_witness.rs"]
 mod bucket_witness;
 mod declared;
+mod groups;
 mod witness;

@@ -165,8 +165,6 @@ pub fn of_call(call: &AdminCall) -> Option<AuditEvent> {
         A::SessionEvict { session } => ("session evict", session.to_string()),
         A::WorkerDrain { session } => ("worker drain", session.to_string()),
         A::FullSyncStart { dry_run: false, .. } => ("heal", String::new()),
-        A::GroupStart => ("group start", String::new()),
-        A::GroupRemove { .. } => ("group remove", String::new()),
         A::Repair { leaks_only, .. } => (if *leaks_only { "gc" } else { "fsck repair" }, String::new()),
         A::StepDown => ("step down", String::new()),
         #[cfg(feature = "planted-faults")]
@@ -193,6 +191,8 @@ pub fn of_call(call: &AdminCall) -> Option<AuditEvent> {
         | A::FullSyncStart { .. }
         | A::Health
         | A::Groups
+        | A::GroupStart
+        | A::GroupRemove { .. }
         | A::Members
         | A::Survivor
         | A::Sample

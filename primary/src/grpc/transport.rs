@@ -1,6 +1,8 @@
 //! Connections to other nodes: opened when first used, kept, and given a deadline at every call.
 
+use super::SharedCalls;
 use super::query_stream::QueryStream;
+use crate::host::SharedHost;
 use crate::raft::snapshot::SnapshotBody;
 use crate::raft::{Answers, AppendStreams, Bodies, PeerCall, PeerError, PeerStream, PeerTransport};
 use farshore_types::{ClusterId, Locked};
@@ -31,11 +33,22 @@ pub struct GrpcTransport {
     volume: String,
     cluster: ClusterId,
     query_streams: Mutex<BTreeMap<(u64, String), Arc<QueryStream>>>,
+    /// The connections for the time in which the group of this host rests.
+    shared: Option<(Arc<SharedCalls>, SharedHost)>,
 }
 
 impl GrpcTransport {
     pub fn new(identity: Identity, volume: String, cluster: ClusterId) -> Self {
-        GrpcTransport { dialer: Dialer::of_node(identity), volume, cluster, query_streams: Mutex::default() }
+        GrpcTransport { dialer: Dialer::of_node(identity), volume, cluster, query_streams: Mutex::default(), shared: None }
+    }
+
+    /// Sends heartbeats and queries of standing together with those of other groups, while the group of this host rests.
+    pub fn sharing(self, calls: Arc<SharedCalls>, host: SharedHost) -> Self {
+        GrpcTransport { shared: Some((calls, host)), ..self }
+    }
+
+    fn shared_calls(&self) -> Option<&Arc<SharedCalls>> {
+        self.shared.as_ref().filter(|(_, host)| host.is_resting()).map(|(calls, _)| calls)
     }
 
     fn client(&self, address: &str) -> Result<PeerClient<Channel>, PeerError> {
@@ -84,17 +97,29 @@ impl PeerTransport for GrpcTransport {
             PeerCall::Confirm => return Box::pin(self.ask_on_stream(target, address, body, ttl)),
         };
         Box::pin(async move {
-            let mut request = tonic::Request::new(v1::RaftRequest {
+            let request = v1::RaftRequest {
                 header: Some(header(&self.volume, 0)),
                 cluster: u32::from(self.cluster.0),
                 kind: kind.into(),
                 body: body.into(),
                 target,
-            });
+            };
+            if let Some(calls) = self.shared_calls().filter(|_| matches!(call, PeerCall::Append | PeerCall::Standing)) {
+                match tokio::time::timeout(ttl, calls.call(address, request.clone())).await {
+                    Ok(Err(status)) if status.code() == tonic::Code::Unimplemented => {}
+                    Ok(answer) => return answer.map_err(failed),
+                    Err(_) => return Err(PeerError("no answer in time".to_owned())),
+                }
+            }
+            let mut request = tonic::Request::new(request);
             request.set_timeout(ttl);
             let reply = self.client(address)?.raft(request).await.map_err(failed)?;
             Ok(reply.into_inner().body.to_vec())
         })
+    }
+
+    fn shares_heartbeats(&self) -> bool {
+        self.shared_calls().is_some()
     }
 
     fn streams(&self) -> Option<&dyn AppendStreams> {

@@ -109,6 +109,18 @@ impl<R: AsyncRuntime> OpenRaft<R> {
         metrics_of(&self.raft)
     }
 
+    /// Whether this node leads, and a majority has answered messages that are younger than `within`.
+    fn has_heard_quorum(&self, within: Duration) -> bool {
+        use openraft::async_runtime::watch::WatchReceiver;
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        // Only a leader has heartbeats.
+        let Some(heartbeats) = &metrics.heartbeat else { return false };
+        let is_recent = |at: Option<&InstantOf<Types<R>>>| at.is_some_and(|at| at.elapsed() < within);
+        let heard = heartbeats.iter().filter(|(_, at)| is_recent(at.as_deref())).map(|(id, _)| *id);
+        is_quorum(&metrics.membership_config, &heard.chain([self.own.0]).collect())
+    }
+
     fn is_heard(&self, at: Option<&InstantOf<Types<R>>>) -> bool {
         at.is_some_and(|at| at.elapsed() < self.election_max * HEARD)
     }
@@ -197,11 +209,7 @@ impl<R: AsyncRuntime> Consensus for OpenRaft<R> {
     }
 
     fn hears_quorum(&self) -> bool {
-        let metrics = self.metrics();
-        // Only a leader has heartbeats.
-        let Some(heartbeats) = metrics.heartbeat else { return false };
-        let heard = heartbeats.iter().filter(|(_, at)| self.is_heard(at.as_deref())).map(|(id, _)| *id);
-        is_quorum(&metrics.membership_config, &heard.chain([self.own.0]).collect())
+        self.has_heard_quorum(self.election_max * HEARD)
     }
 
     fn other_members(&self) -> Vec<MemberView> {
@@ -335,6 +343,17 @@ impl<R: AsyncRuntime> Consensus for OpenRaft<R> {
 
     async fn allow_shorter_log(&self, of: u64) -> bool {
         self.raft.trigger().allow_next_revert(&of, true).await.is_ok()
+    }
+
+    fn run_timer(&self, runs: bool) {
+        self.raft.runtime_config().tick(runs);
+    }
+
+    async fn send_heartbeats(&self, unless_heard: Option<Duration>) {
+        if !unless_heard.is_some_and(|within| self.has_heard_quorum(within)) {
+            // This fails only if consensus has stopped, which the node reports elsewhere.
+            let _ = self.raft.trigger().heartbeat().await;
+        }
     }
 
     async fn shutdown(&self) {

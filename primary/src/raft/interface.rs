@@ -12,6 +12,7 @@ use futures::future::BoxFuture;
 use std::collections::BTreeMap;
 use std::io::Read;
 use std::sync::Arc;
+use std::time::Duration;
 use tonic::async_trait;
 
 /// A proposal was not carried out, or it is not known whether it was.
@@ -170,6 +171,13 @@ pub trait Consensus: Send + Sync {
 
     /// Lets this leader accept once that the log of the node `of` is shorter than before. Returns false if consensus has stopped.
     async fn allow_shorter_log(&self, of: u64) -> bool;
+
+    /// Runs or parks the timer by which this node sends heartbeats and stands for election. A consensus without one does nothing.
+    fn run_timer(&self, _runs: bool) {}
+
+    /// Sends one round of heartbeats in place of that timer, if this node leads. With `unless_heard`, it sends none if a majority has
+    /// answered heartbeats of that age or less.
+    async fn send_heartbeats(&self, _unless_heard: Option<Duration>) {}
 
     /// Stops consensus.
     async fn shutdown(&self);

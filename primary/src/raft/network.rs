@@ -78,6 +78,10 @@ pub trait PeerTransport: Send + Sync + 'static {
     fn streams(&self) -> Option<&dyn AppendStreams> {
         None
     }
+    /// Whether a heartbeat should be a call, which travels together with those of other groups, instead of a stream.
+    fn shares_heartbeats(&self) -> bool {
+        false
+    }
     /// Sends a whole snapshot and waits until it is installed, as long as the peer is there.
     fn snapshot<'a>(&'a self, target: u64, address: &'a str, meta: Vec<u8>, body: SnapshotBody) -> PeerFuture<'a>;
 }
@@ -146,7 +150,9 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Connection<R> {
     where
         S: Stream<Item = AppendEntriesRequest<Types<R>>> + OptionalSend + Unpin + 'static,
     {
-        if self.transport.streams().is_none() {
+        // openraft sends each heartbeat as a stream of exactly one request.
+        let is_shared = input.size_hint() == (1, Some(1)) && self.transport.shares_heartbeats();
+        if is_shared || self.transport.streams().is_none() {
             return stream_append_sequential(self, input, option);
         }
         Box::pin(async move {

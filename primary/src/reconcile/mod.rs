@@ -32,6 +32,10 @@ use std::time::Duration;
 
 /// Pause between two rounds.
 const ROUND: Duration = Duration::from_millis(100);
+/// The ticks of control time would fill full segments in a few days. So a resting group with at most `SMALL_VOLUME_ENTRIES` shared entries,
+/// whose checkpoints are cheap, takes one after `RESTING_CHECKPOINT_ENTRIES`.
+const SMALL_VOLUME_ENTRIES: u64 = 10_000;
+const RESTING_CHECKPOINT_ENTRIES: u64 = 512;
 
 /// A node's state between rounds.
 #[derive(Default)]
@@ -81,7 +85,7 @@ async fn run(node: Weak<Node>) {
             Ok(()) => node.alive(Part::Reconciler),
             Err(error) => tracing::debug!(%error, "a reconcile round failed; the next one retries"),
         }
-        let pause = node.host.sleep(ROUND);
+        let pause = node.host.pause(ROUND);
         drop(node);
         pause.await;
     }
@@ -273,6 +277,7 @@ async fn maintain_log(node: &Arc<Node>, memory: &mut LoopState) -> Result<(), Pr
     let progress = node.consensus.progress();
     let Some(applied) = progress.applied.map(|id| id.index) else { return Ok(()) };
     let checkpoint = node.checkpoints.newest().and_then(|(meta, _)| meta.last_log_id).map_or(0, |id| id.index);
+    let is_small = node.host.is_resting() && node.state.header()?.index.0 <= SMALL_VOLUME_ENTRIES;
     let observed = Disk {
         cluster: node.config.cluster,
         now: node.host.boot_us(),
@@ -283,7 +288,7 @@ async fn maintain_log(node: &Arc<Node>, memory: &mut LoopState) -> Result<(), Pr
         purgeable: node.checkpoints.purgeable(),
         log_bytes: node.log.retained_bytes(),
         bytes_since_checkpoint: node.log.bytes_above(stored(checkpoint)),
-        checkpoint_entries: node.config.checkpoint_entries,
+        checkpoint_entries: node.config.checkpoint_entries.min(if is_small { RESTING_CHECKPOINT_ENTRIES } else { u64::MAX }),
         log_retention: node.config.log_retention,
         in_use: None,
     };

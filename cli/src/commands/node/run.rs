@@ -14,12 +14,12 @@ pub async fn run(name: &str, world: &DeploymentArgs) -> Done {
         let mend = "`farshore upgrade` converts it, if it lies below `nodes` in the directory in which `farshore up` was run";
         return Err(CliError::failed(what, mend));
     }
-    let mut config = farshore_node::configure(&world, name).await?;
-    config.examiner = Some(crate::commands::doctor::examiner(&world, name));
+    let volumes = farshore_node::configure_volumes(&world, name).await?;
+    let volumes = volumes.with_examiner(crate::commands::doctor::examiner(&world, name));
     if let Some(listen) = metrics {
         crate::exporter::serve(listen, "change the node's `metrics` key to a free address of this machine").await?;
     }
-    let ran = farshore_node::run(config, Box::pin(shutdown::requested())).await;
+    let ran = farshore_node::run_volumes(volumes, Box::pin(shutdown::requested())).await;
     ran.map_err(|error| {
         process::record_end(&world.dir, name, &error.to_string());
         CliError::failed(error.to_string(), "")

@@ -1,0 +1,251 @@
+//! The groups of a node's process, which start, fail and are removed each on its own (decision 0120).
+//!
+//! Only one change of a volume's group is under way at a time. A group that fails leaves the others running, and the listener answers its
+//! calls with the reason. The process ends when its last group has ended by itself.
+
+use crate::declared::Declared;
+use crate::group::Running;
+use crate::{RunConfig, RunError, layout};
+use farshore_primary::boot::Footprint;
+use farshore_primary::grpc::{GroupControl, Routes, SharedCalls};
+use farshore_primary::{local, telemetry};
+use farshore_types::{Locked, Uuid};
+use futures::future::{BoxFuture, join_all};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+use tokio::sync::{OwnedMutexGuard, Semaphore, mpsc};
+use tokio::task::JoinHandle;
+
+/// Most groups that open their directories at once. Further ones wait.
+const OPENING_MAX: usize = 4;
+/// How often, and how many times, a removal looks whether the tasks of its group have ended. Then it deletes the files anyway.
+const RELEASE_POLL: Duration = Duration::from_millis(20);
+const RELEASE_POLLS: u32 = 100;
+
+/// A group and the task that watches it.
+type Watched = (Arc<Running>, JoinHandle<()>);
+
+pub struct Groups {
+    pub routes: Arc<Routes>,
+    /// The node's directory.
+    root: PathBuf,
+    shared: Arc<SharedCalls>,
+    /// `None`: the node has no topology, and so gets no further volume.
+    declared: Option<Declared>,
+    running: Mutex<BTreeMap<String, Watched>>,
+    /// A lock for each volume whose group is being changed.
+    turns: Mutex<BTreeMap<String, Weak<tokio::sync::Mutex<()>>>>,
+    opening: Semaphore,
+    /// The starts that belong to the start of the process, and have not ended.
+    starting: AtomicUsize,
+    is_stopping: AtomicBool,
+    /// Takes the outcome of the process.
+    end: mpsc::Sender<Result<(), RunError>>,
+}
+
+impl Groups {
+    pub fn new(first: &RunConfig, declared: Option<Declared>, end: mpsc::Sender<Result<(), RunError>>) -> Arc<Groups> {
+        Arc::new(Groups {
+            routes: Arc::default(),
+            root: declared.as_ref().map_or_else(|| first.directory.clone(), Declared::root),
+            shared: Arc::new(SharedCalls::new(first.tls.clone())),
+            declared,
+            running: Mutex::default(),
+            turns: Mutex::default(),
+            opening: Semaphore::new(OPENING_MAX),
+            starting: AtomicUsize::new(0),
+            is_stopping: AtomicBool::new(false),
+            end,
+        })
+    }
+
+    /// Starts the first group, and the other declared ones in the background. Fails if the first is the only one and does not start.
+    pub async fn start_all(self: &Arc<Self>, first: RunConfig) -> Result<(), RunError> {
+        let name = first.node.volume.clone();
+        let mut further = self.declared.as_ref().map(Declared::volumes).unwrap_or_default();
+        further.retain(|volume| *volume != name);
+        if further.is_empty() {
+            return self.launch(first).await;
+        }
+        self.starting.store(further.len() + 1, Ordering::SeqCst);
+        for volume in further {
+            self.routes.set(&volume, Err(format!("volume `{volume}` is starting on this node")));
+            let (groups, turn) = (self.clone(), self.turn(&volume).await);
+            tokio::spawn(async move {
+                let started = groups.launch_declared(&volume, true).await;
+                groups.started(&volume, started);
+                drop(turn);
+            });
+        }
+        let started = self.launch(first).await;
+        self.started(&name, started);
+        Ok(())
+    }
+
+    fn started(&self, volume: &str, result: Result<(), RunError>) {
+        self.starting.fetch_sub(1, Ordering::SeqCst);
+        if result.is_err() {
+            self.ended(volume, result);
+        }
+    }
+
+    /// Reports a group that has ended by itself or did not start, and ends the process if it was the last.
+    fn ended(&self, volume: &str, result: Result<(), RunError>) {
+        let why = result.as_ref().map_or_else(ToString::to_string, |_| "its cluster has taken this node out".to_owned());
+        if self.starting.load(Ordering::SeqCst) == 0 && self.running.locked().is_empty() {
+            // If the queue is full, the process ends already.
+            let _ = self.end.try_send(result);
+        } else {
+            tracing::error!(volume, %why, "a volume does not run on this node; the others go on");
+        }
+        self.routes.set(volume, Err(format!("volume `{volume}` does not run on this node until the node is restarted: {why}")));
+    }
+
+    /// Waits until no other change of this volume's group is under way.
+    async fn turn(&self, volume: &str) -> OwnedMutexGuard<()> {
+        let lock = {
+            let mut turns = self.turns.locked();
+            turns.retain(|_, lock| lock.strong_count() > 0);
+            let lock: Arc<tokio::sync::Mutex<()>> = turns.get(volume).and_then(Weak::upgrade).unwrap_or_default();
+            turns.insert(volume.to_owned(), Arc::downgrade(&lock));
+            lock
+        };
+        lock.lock_owned().await
+    }
+
+    async fn launch_declared(self: &Arc<Self>, volume: &str, at_start: bool) -> Result<(), RunError> {
+        let Some(declared) = &self.declared else {
+            return Err(RunError::Undeclared(format!("this node runs without a topology, so it cannot start volume `{volume}`")));
+        };
+        let config = declared.configure(volume, at_start).await.map_err(|error| RunError::Undeclared(error.to_string()))?;
+        self.launch(config).await
+    }
+
+    async fn launch(self: &Arc<Self>, config: RunConfig) -> Result<(), RunError> {
+        let footprint = if config.directory == self.root { Footprint::Full } else { Footprint::Small };
+        let volume = config.node.volume.clone();
+        let permit = self.opening.acquire().await;
+        let running = Arc::new(Running::start(config, footprint, self.shared.clone()).await?);
+        drop(permit);
+        if self.is_stopping.load(Ordering::SeqCst) {
+            return running.stop(None).await;
+        }
+        telemetry::show_volume(&volume, true);
+        self.routes.set(&volume, Ok(running.group.clone()));
+        // The watcher is started under the lock, so that it finds its own entry.
+        let mut all = self.running.locked();
+        let watcher = tokio::spawn(self.clone().watch(volume.clone(), running.clone()));
+        all.insert(volume, (running, watcher));
+        Ok(())
+    }
+
+    async fn watch(self: Arc<Self>, volume: String, running: Arc<Running>) {
+        let why = running.watch().await;
+        let _turn = self.turn(&volume).await;
+        if self.is_stopping.load(Ordering::SeqCst) {
+            return;
+        }
+        let result = running.stop(Some(why)).await;
+        self.running.locked().remove(&volume);
+        self.ended(&volume, result);
+    }
+
+    fn all(&self) -> Vec<Arc<Running>> {
+        self.running.locked().values().map(|(running, _)| running.clone()).collect()
+    }
+
+    /// Begins a planned stop: hands over every leadership, and ends the clients' streams, for which the listener would wait.
+    pub async fn begin_stop(&self) {
+        self.is_stopping.store(true, Ordering::SeqCst);
+        let all = self.all();
+        join_all(all.iter().map(|running| running.hand_over_leadership())).await;
+        all.iter().for_each(|running| running.group.node.registry.stop());
+    }
+
+    pub async fn stop(&self) {
+        self.is_stopping.store(true, Ordering::SeqCst);
+        let all = std::mem::take(&mut *self.running.locked());
+        for (volume, (running, watcher)) in all {
+            watcher.abort();
+            self.routes.forget(&volume);
+            // A stop without a failure has no error.
+            let _ = running.stop(None).await;
+        }
+    }
+
+    async fn add(self: Arc<Self>, volume: String) -> Result<(), String> {
+        let _turn = self.turn(&volume).await;
+        if self.routes.get(&volume).is_some() {
+            return Ok(());
+        }
+        self.launch_declared(&volume, false).await.map_err(|error| error.to_string())?;
+        tracing::info!(%volume, "the node runs a further volume");
+        Ok(())
+    }
+
+    fn check_removable(&self, volume: &str, uuid: Option<Uuid>) -> Result<(), String> {
+        if self
+            .declared
+            .as_ref()
+            .map_or(Ok(false), |declared| declared.is_protected(volume))
+            .map_err(|error| error.to_string())?
+        {
+            return Err(format!(
+                "volume.{volume}.delete_protection is set in this node's topology: set it to false, and apply that"
+            ));
+        }
+        let known = self.routes.get(volume).map(|group| group.node.state.read(local::known_volume)).transpose();
+        match (known.map_err(|stopped| stopped.to_string())?.flatten(), uuid) {
+            (Some(known), Some(uuid)) if known.uuid != uuid => {
+                Err(format!("volume `{volume}` of this node is {}, not {uuid}: check --dir and the topology", known.uuid))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    async fn delete(self: Arc<Self>, volume: String, uuid: Option<Uuid>) -> Result<(), String> {
+        let _turn = self.turn(&volume).await;
+        self.check_removable(&volume, uuid)?;
+        self.routes.forget(&volume);
+        let watched = self.running.locked().remove(&volume);
+        if let Some((running, watcher)) = watched {
+            watcher.abort();
+            running.stop(None).await.map_err(|error| error.to_string())?;
+            let node = Arc::downgrade(&running.group.node);
+            drop(running);
+            // A new volume of this name can open its state only after the old one is closed.
+            for _ in 0..RELEASE_POLLS {
+                tokio::time::sleep(RELEASE_POLL).await;
+                if node.strong_count() == 0 {
+                    break;
+                }
+            }
+        }
+        let (root, name) = (self.root.clone(), volume.clone());
+        let removed =
+            tokio::task::spawn_blocking(move || layout::remove(&root, &name)).await.map_err(|error| error.to_string())?;
+        removed.map_err(|error| format!("cannot delete the volume's files in {}: {error}", self.root.display()))?;
+        telemetry::show_volume(&volume, false);
+        tracing::info!(%volume, "the node has no files of this volume any more");
+        Ok(())
+    }
+}
+
+/// Runs a change in a task of its own, so that a caller who hangs up does not interrupt it.
+fn detached(change: impl Future<Output = Result<(), String>> + Send + 'static) -> BoxFuture<'static, Result<(), String>> {
+    let task = tokio::spawn(change);
+    Box::pin(async move { task.await.unwrap_or_else(|error| Err(error.to_string())) })
+}
+
+impl GroupControl for Groups {
+    fn start(self: Arc<Self>, volume: String) -> BoxFuture<'static, Result<(), String>> {
+        detached(self.add(volume))
+    }
+
+    fn remove(self: Arc<Self>, volume: String, uuid: Option<Uuid>) -> BoxFuture<'static, Result<(), String>> {
+        detached(self.delete(volume, uuid))
+    }
+}

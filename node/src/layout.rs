@@ -1,0 +1,70 @@
+//! Where a node keeps the files of its volumes.
+//!
+//! ```text
+//! node.json, log/, state/, ...   the node's first volume, which `node.json` names
+//! volumes/NAME/                  each further volume, with the same files
+//! node.removed                   what `node.json` is called while the files of its volume are deleted
+//! ```
+//!
+//! A removal begins with a durable rename, so no crash leaves a group with only a part of its files (law 24).
+
+use farshore_primary::boot::{IDENTITY, PARTS};
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+const FURTHER: &str = "volumes";
+const REMOVED: &str = "node.removed";
+/// The directory of a group's audit log.
+pub const AUDIT: &str = "audit";
+
+/// The directory of a volume that is not the first of the node at `root`.
+pub fn further(root: &Path, volume: &str) -> PathBuf {
+    root.join(FURTHER).join(volume)
+}
+
+/// The volume whose files lie in `root` itself; `None` if there is none, or its identity cannot be read.
+pub fn owner(root: &Path) -> Option<String> {
+    farshore_primary::boot::identity_in(root).map(|identity| identity.volume)
+}
+
+/// The directory of a volume. The `first` one keeps a directory that it has got as a further one.
+pub fn directory(root: &Path, volume: &str, first: bool) -> PathBuf {
+    Some(further(root, volume)).filter(|further| !first || further.exists()).unwrap_or_else(|| root.to_owned())
+}
+
+/// Deletes the files of a volume whose group does not run, if there are any.
+pub fn remove(root: &Path, volume: &str) -> io::Result<()> {
+    // The name comes from a caller, and becomes a part of a path.
+    if volume.is_empty() || !volume.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-') {
+        return Err(io::Error::new(ErrorKind::InvalidInput, "a volume's name has only a-z, 0-9 and -"));
+    }
+    for directory in [Some(further(root, volume)), (owner(root).as_deref() == Some(volume)).then(|| root.to_owned())] {
+        let Some(directory) = directory.filter(|directory| directory.exists()) else { continue };
+        unless_gone(fs::rename(directory.join(IDENTITY), directory.join(REMOVED)))?;
+        fs::File::open(&directory)?.sync_all()?;
+        clear(&directory)?;
+        if directory != root {
+            fs::remove_dir_all(&directory)?;
+        }
+    }
+    Ok(())
+}
+
+/// Finishes a removal in a group's directory that was interrupted.
+pub fn finish_removal(directory: &Path) -> io::Result<()> {
+    if directory.join(REMOVED).exists() { clear(directory) } else { Ok(()) }
+}
+
+fn clear(directory: &Path) -> io::Result<()> {
+    for path in PARTS.into_iter().chain([AUDIT]).map(|part| directory.join(part)) {
+        unless_gone(if path.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) })?;
+    }
+    fs::File::open(directory)?.sync_all()?;
+    unless_gone(fs::remove_file(directory.join(REMOVED)))?;
+    fs::File::open(directory)?.sync_all()
+}
+
+fn unless_gone(result: io::Result<()>) -> io::Result<()> {
+    result.or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}
