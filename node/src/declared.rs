@@ -164,8 +164,9 @@ async fn former(
     let others: Vec<String> =
         this_node.region.nodes.iter().filter(|other| other.name != *name).map(|other| other.address()).collect();
     // A cluster that `up` has not created yet has no members.
-    let is_new =
-        Record::load(&deployment.dir)?.is_some_and(|record| !record.has_hosts() && !record.is_founded(&this_node.region.name));
+    let (region, volume) = (&this_node.region.name, &deployment.volume(None)?.name);
+    let record = Record::load(&deployment.dir)?.filter(|record| !record.has_hosts());
+    let is_new = record.is_some_and(|record| !record.is_founded(region) || record.is_new_in(volume, region));
     if others.is_empty() || is_new || directory.join(IDENTITY).exists() {
         return Ok(NodeId(0));
     }

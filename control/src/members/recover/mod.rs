@@ -123,7 +123,9 @@ async fn recover(deployment: &Deployment, options: &RecoverOptions) -> Result<Re
 /// Starts the node and its region's embedded bucket, if they belong to this machine. `farshore up` would start the lost nodes too.
 async fn start_here(deployment: &Deployment, node: NodeInRegion<'_>) -> Result<(), Error> {
     let name = &node.node.name;
-    let has_directory = deployment.dir.node(name).join(NODE_IDENTITY).exists();
+    let root = deployment.dir.node(name);
+    let further = root.join("volumes").join(&deployment.volume(None)?.name);
+    let has_directory = [root, further].iter().any(|directory| directory.join(NODE_IDENTITY).exists());
     let is_down = deployment.supervisor.as_ref().is_some_and(|it| !it.runs(&deployment.dir, &Process::Node(name.clone())));
     if hosts::has_hosts(deployment)? || !has_directory || !is_down {
         return Ok(());
