@@ -143,6 +143,7 @@ fn errno_of(kind: ErrorKind) -> i32 {
         // `Changed` is an answer to staged data, which no program waits for.
         ErrorKind::Stale | ErrorKind::Changed => libc::ESTALE,
         ErrorKind::NoSpace | ErrorKind::XattrsFull => libc::ENOSPC,
+        ErrorKind::QuotaExceeded => libc::EDQUOT,
         ErrorKind::Unsupported => libc::EOPNOTSUPP,
         // `Leased`: another client still held a lease on the directory at the caller's deadline.
         ErrorKind::Busy | ErrorKind::Leased => libc::EBUSY,

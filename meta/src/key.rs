@@ -44,6 +44,10 @@
 //! | `f` | index of the last repair of counts |
 //! | `k` | index after which dropped blocks are kept for backups |
 //! | `D` staging | data that a client could not commit for a while |
+//! | `q` kind id | the limits of a quota |
+//! | `U` kind id | the usage of the volume, a directory, a user or a group, while the volume has quotas |
+//! | `V` | how far usage is counted, and what journals have reserved |
+//! | `V` journal | the reservation of a journal |
 //! | `J` journal | a journal in which a client keeps changes back: its owner, and its last applied record |
 //! | `O` ino | the journal that has the lease on an inode |
 //! | `Q` journal ino | one of the inodes on which a journal has the lease |
@@ -92,6 +96,9 @@ pub(crate) const REPLY_TAG: u8 = b'R';
 pub(crate) const SURVIVOR_TAG: u8 = b'K';
 pub(crate) const EXPIRED_TAG: u8 = b'E';
 pub(crate) const STAGED_TAG: u8 = b'D';
+pub(crate) const QUOTA_TAG: u8 = b'q';
+pub(crate) const USED_TAG: u8 = b'U';
+pub(crate) const ACCOUNTING_TAG: u8 = b'V';
 pub(crate) const LEDGER_TAG: u8 = b'B';
 pub(crate) const JOURNAL_TAG: u8 = b'J';
 const JOURNAL_LEASE_TAG: u8 = b'O';
@@ -110,6 +117,8 @@ pub(crate) const SOURCES_TAG: u8 = b'p';
 const RECLAIM: u8 = 0;
 /// The same for [`JobId::CloneTree`].
 const CLONE_TREE: u8 = 6;
+/// The same for [`JobId::CountUsage`].
+const COUNT_USAGE: u8 = 4;
 /// The same for [`JobId::MarkWaste`].
 const MARK_WASTE: u8 = 1;
 /// The same for [`JobId::EmptyTrash`].
@@ -119,6 +128,7 @@ const EMPTY_TRASH: u8 = 2;
 pub(crate) fn since(key: &[u8]) -> u32 {
     match key.first() {
         Some(&(CLONE_PENDING_TAG | CLONE_LINKED_TAG)) => 2,
+        Some(&(QUOTA_TAG | USED_TAG | ACCOUNTING_TAG)) => farshore_types::quota::QUOTAS_SINCE,
         Some(&(LOCKS_TAG | LOCKED_FILES_TAG)) => 2,
         Some(&(SETTINGS_TAG | REFERENCE_TAG | DETACHED_TAG | JOB_TAG | SOURCES_TAG)) => 2,
         Some(&(JOURNAL_TAG | JOURNAL_LEASE_TAG | LEASED_INODES_TAG)) => farshore_types::JOURNALS_SINCE,
@@ -283,6 +293,7 @@ pub(crate) fn sources(added: LogIndex, slice: SliceId) -> Key {
 pub(crate) fn job(job: JobId) -> Key {
     match job {
         JobId::CloneTree(ino) => Key::tag(JOB_TAG).with(&[CLONE_TREE]).with_id(ino.0),
+        JobId::CountUsage => Key::tag(JOB_TAG).with(&[COUNT_USAGE]),
         JobId::Reclaim(ino) => Key::tag(JOB_TAG).with(&[RECLAIM]).with_id(ino.0),
         JobId::EmptyTrash => Key::tag(JOB_TAG).with(&[EMPTY_TRASH]),
         JobId::MarkWaste => Key::tag(JOB_TAG).with(&[MARK_WASTE]),
@@ -293,6 +304,7 @@ pub(crate) fn job(job: JobId) -> Key {
 pub(crate) fn job_of(key: &[u8]) -> Result<JobId, StorageError> {
     let job = match key {
         [JOB_TAG, CLONE_TREE, ino @ ..] => Unpack(ino).id().map(|ino| JobId::CloneTree(Ino(ino))),
+        [JOB_TAG, COUNT_USAGE] => Some(JobId::CountUsage),
         [JOB_TAG, RECLAIM, ino @ ..] => Unpack(ino).id().map(|ino| JobId::Reclaim(Ino(ino))),
         [JOB_TAG, EMPTY_TRASH] => Some(JobId::EmptyTrash),
         [JOB_TAG, MARK_WASTE] => Some(JobId::MarkWaste),

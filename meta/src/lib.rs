@@ -27,6 +27,7 @@ mod packed;
 mod paths;
 mod query;
 mod recount;
+mod quotas;
 mod region_rows;
 mod reserved;
 mod retrace;
@@ -46,6 +47,7 @@ pub use access::{applied_topology, is_within, token, token_of, tokens};
 pub use admit::{MAX_ENTRY_REQUESTS, Refusal, admissible, admissible_to, decode_entry, encode_entry, epoch_of_entry};
 pub use apply::CLONE_SILENCE_US;
 pub use apply::MAX_JOURNALS;
+pub use apply::MAX_QUOTAS;
 pub use apply::{
     IssuedSlices, MAX_ALLOC_INOS, MAX_ALLOC_SLICES, MAX_COMMIT_SLICES, MAX_CUTS, MAX_FORMER, MAX_ISSUED_RANGES, MAX_LINKS,
     MAX_LISTED_CONFLICTS, MAX_LOCKED_FILES, MAX_MERGED, MAX_RANGES, MAX_REFERENCES, MAX_RELEASED_LEASES, MAX_REPLACED,
@@ -71,6 +73,7 @@ pub use query::{
 pub use recount::{MAX_FAULTS, recount, recount_within};
 #[cfg(feature = "test-support")]
 pub use recount::{PlantedFault, plant_fault};
+pub use quotas::{Miscount, QuotaRecord, Quotas, miscounts, quotas};
 pub use region_rows::{RegionView, region_view};
 pub use retrace::ReverseReplay;
 pub use rewind::{RewindError, rewind};

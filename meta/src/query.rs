@@ -58,6 +58,7 @@ fn answer(kv: &dyn KvRead, query: &Query, root: Ino) -> Result<QueryReply, Fail>
             let (size, _) = take_content(&mut inode.clone())?;
             Ok(QueryReply::Seek(crate::holes::seek(&kv, (*ino, &inode), *offset..size, *target)?))
         }
+        Query::Usage { ino } => Ok(QueryReply::Usage(crate::quotas::usage_view(&kv, *ino, &inode(kv, *ino)?)?)),
         Query::StatFs => {
             let volume = volume(kv)?.ok_or(ErrorKind::NotFound)?;
             let usage: Usage = kv.row(key::USAGE)?.unwrap_or_default();

@@ -16,6 +16,7 @@ use foldhash::fast::FixedState;
 use indexmap::IndexMap;
 use indexmap::map::Entry;
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 
 /// A key and its value.
 type KeyValue<'a> = (&'a [u8], &'a [u8]);
@@ -74,6 +75,9 @@ impl WrittenRow {
 /// The rows that an entry has written, in the order of their first writes. No row is ever removed, so positions are stable.
 type WrittenRows = IndexMap<Vec<u8>, WrittenRow, FixedState>;
 
+/// The keys that were written lately, each with the value that it had before; `None` means absent.
+pub(crate) type Recent = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
+
 /// A scan sorts new rows into [`SharedTxn::order`] only if there are at most this many.
 const FEW: usize = 16;
 
@@ -87,6 +91,8 @@ pub(crate) struct SharedTxn<'a> {
     /// The row that was last read from the store. A write mostly follows a read of the same key, and takes its before-image from
     /// here. The row cannot be stale, since a key that the entry has written is found in `slots` first.
     read: RefCell<(Vec<u8>, Vec<u8>)>,
+    /// The writes since [`SharedTxn::take_recent`]; `None` on a volume without quotas.
+    recent: Option<Recent>,
 }
 
 impl SharedRead for SharedTxn<'_> {
@@ -116,7 +122,7 @@ impl SharedRead for SharedTxn<'_> {
 
 impl<'a> SharedTxn<'a> {
     pub fn new(kv: &'a mut dyn KvWrite) -> Self {
-        SharedTxn { kv, slots: WrittenRows::default(), order: RefCell::default(), read: RefCell::default() }
+        SharedTxn { kv, slots: WrittenRows::default(), order: RefCell::default(), read: RefCell::default(), recent: None }
     }
 
     /// The written keys from `from` (inclusive) to `to` (exclusive; `None` to the last), in order.
@@ -142,6 +148,24 @@ impl<'a> SharedTxn<'a> {
         found
     }
 
+    /// Begins or ends to remember what writes replace.
+    pub fn remember_writes(&mut self, is_on: bool) {
+        self.recent = is_on.then(Recent::new);
+    }
+
+    /// What the writes since the last call have replaced.
+    pub fn take_recent(&mut self) -> Recent {
+        self.recent.as_mut().map(std::mem::take).unwrap_or_default()
+    }
+
+    fn remember(&mut self, key: &[u8]) -> Result<(), StorageError> {
+        if self.recent.as_ref().is_some_and(|recent| !recent.contains_key(key)) {
+            let value = self.bytes(key)?.map(<[u8]>::to_vec);
+            self.recent.get_or_insert_default().insert(key.to_vec(), value);
+        }
+        Ok(())
+    }
+
     pub fn put(&mut self, key: &[u8], value: Vec<u8>) -> Result<(), StorageError> {
         self.set(key, Some(value))
     }
@@ -149,6 +173,7 @@ impl<'a> SharedTxn<'a> {
     /// Puts a row whose key the caller knows to be absent. This saves a lookup.
     pub fn put_new(&mut self, key: &[u8], value: Vec<u8>) -> Result<(), StorageError> {
         debug_assert!(matches!(self.bytes(key), Ok(None)), "the key is new");
+        self.remember(key)?;
         match self.slots.entry(key.to_vec()) {
             Entry::Occupied(mut slot) => slot.get_mut().write(Some(value)),
             Entry::Vacant(slot) => drop(slot.insert(WrittenRow { before: None, now: Some(value), stored: Stored::Before })),
@@ -159,6 +184,7 @@ impl<'a> SharedTxn<'a> {
     /// Puts a row if its key is absent, and returns whether it did. It stores the row at once, so that the store searches for the
     /// key only once.
     pub fn put_absent(&mut self, key: &[u8], value: Vec<u8>) -> Result<bool, StorageError> {
+        self.remember(key)?;
         if let Some(slot) = self.slots.get_mut(key) {
             let absent = slot.now.is_none();
             if absent {
@@ -196,6 +222,7 @@ impl<'a> SharedTxn<'a> {
 
     fn set(&mut self, key: &[u8], now: Option<Vec<u8>>) -> Result<(), StorageError> {
         assert!(key != key::DIGEST, "the digest is kept by the transaction itself");
+        self.remember(key)?;
         match self.slots.get_mut(key) {
             Some(slot) => slot.write(now),
             None => {

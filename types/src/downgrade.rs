@@ -47,6 +47,7 @@ impl Capabilities {
         match kind {
             _ if kind.since() <= self.version => kind,
             ErrorKind::Protected => ErrorKind::NotPermitted,
+            ErrorKind::QuotaExceeded => ErrorKind::NoSpace,
             _ => ErrorKind::Io,
         }
     }

@@ -140,6 +140,8 @@ pub enum Control {
     EmptyTrash,
     /// Corrects the counts that a recount has found to be wrong.
     Repair(crate::Repair),
+    /// Changes the quotas.
+    Quota(crate::quota::QuotaChange),
 }
 
 /// An optional fact about a session, besides its [`SessionInfo`].
@@ -159,6 +161,8 @@ pub enum JobId {
     EmptyTrash,
     /// Removes what is left of the clone that this directory holds, once no session drives it.
     CloneTree(Ino),
+    /// Counts usage for the quotas, or deletes the counts after the last quota.
+    CountUsage,
 }
 
 /// The payload of a shared entry.

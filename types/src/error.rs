@@ -69,6 +69,8 @@ pub enum ErrorKind {
     XattrsFull,
     #[error("the file or its directory is immutable or append-only; `chattr -ia` allows changes again")]
     Protected,
+    #[error("a quota is full; remove files, or raise it with `farshore quota set`")]
+    QuotaExceeded,
 }
 
 impl ErrorKind {

@@ -28,6 +28,7 @@ pub mod loss;
 pub mod name;
 mod op;
 mod plural;
+pub mod quota;
 mod reason;
 mod recount;
 mod role;

@@ -295,6 +295,11 @@ pub enum Reply {
         applied: u64,
     },
     Cloning(crate::CloneProgress),
+    /// Like [`Reply::Journal`], for a journal that may keep back only changes which take no more than `room` together.
+    Reserved {
+        applied: u64,
+        room: crate::quota::Amount,
+    },
 }
 
 /// The answer to an [`Op`].
@@ -363,6 +368,10 @@ pub enum Query {
     Xattrs {
         ino: Ino,
     },
+    /// What the quotas mean for an inode.
+    Usage {
+        ino: Ino,
+    },
 }
 
 /// One entry of a directory.
@@ -405,4 +414,5 @@ pub enum QueryReply {
         version: LogIndex,
         xattrs: Vec<crate::Xattr>,
     },
+    Usage(crate::quota::UsageView),
 }

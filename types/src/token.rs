@@ -171,6 +171,7 @@ macro_rules! subject {
             | Query::Open { ino }
             | Query::ReadLink { ino }
             | Query::Xattrs { ino }
+            | Query::Usage { ino }
             | Query::ReadDir { ino, .. }
             | Query::Slices { ino, .. }
             | Query::Seek { ino, .. }

@@ -93,6 +93,7 @@ impl Control {
             | Control::KeepBlocks { .. } => 1,
             Control::OpenSessionWith { fields, .. } => fields.iter().map(SessionField::since).fold(2, u32::max),
             Control::Repair(_) => 2,
+            Control::Quota(_) => crate::quota::QUOTAS_SINCE,
             Control::Set(setting) => setting.since(),
             Control::RunJobs { from } => from.since(),
             Control::ForgetSources { .. } => 2,
@@ -125,6 +126,7 @@ impl JobId {
         match self {
             JobId::EmptyTrash => crate::trash::TRASH_SINCE,
             JobId::CloneTree(_) => 2,
+            JobId::CountUsage => crate::quota::QUOTAS_SINCE,
             JobId::Reclaim(_) | JobId::MarkWaste => 2,
         }
     }
@@ -134,6 +136,7 @@ impl Query {
     /// The version that introduced this query.
     pub fn since(&self) -> u32 {
         match self {
+            Query::Usage { .. } => crate::quota::QUOTAS_SINCE,
             Query::Seek { .. } => 2,
             Query::Lookup { .. }
             | Query::GetAttr { .. }
@@ -182,6 +185,7 @@ impl ErrorKind {
             | ErrorKind::Leased
             | ErrorKind::Changed
             | ErrorKind::Denied => 1,
+            ErrorKind::QuotaExceeded => crate::quota::QUOTAS_SINCE,
             ErrorKind::TooManyLocks => 2,
             ErrorKind::NoXattr | ErrorKind::XattrTooLarge | ErrorKind::XattrsFull | ErrorKind::Protected => XATTRS_SINCE,
         }

@@ -33,6 +33,7 @@ impl Apply<'_> {
         {
             match job {
                 JobId::CloneTree(clone) => self.tidy_clone(clone)?,
+                JobId::CountUsage => self.count_usage()?,
                 JobId::Reclaim(ino) => self.reclaim(ino)?,
                 JobId::EmptyTrash => self.empty_trash()?,
                 JobId::MarkWaste => self.mark_waste()?,

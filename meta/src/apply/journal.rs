@@ -41,9 +41,13 @@ impl Apply<'_> {
         let is_owner = row.as_ref().is_some_and(|row| row.owner == session);
         let (row, reply) = match (action, row) {
             (JournalAction::Open { claim, adopt, directory }, row) => {
+                let is_new = row.is_none();
                 let row = self.open_journal(session, row, (*claim, *adopt), directory)?;
-                let applied = row.applied;
-                (row, Reply::Journal { applied })
+                if is_new {
+                    self.reserve(id)?;
+                }
+                let (applied, room) = (row.applied, self.reservation(id)?.map(|reservation| reservation.left));
+                (row, room.map_or(Reply::Journal { applied }, |room| Reply::Reserved { applied, room }))
             }
             (JournalAction::Release { .. } | JournalAction::Close, _) if !is_owner => return Ok(Reply::Done),
             (_, None) => return Err(ErrorKind::NotPermitted.into()),
@@ -115,6 +119,7 @@ impl Apply<'_> {
         if inos.len() == MAX_RELEASED_INODES {
             return Ok(Reply::Journal { applied });
         }
+        self.release_reservation(id)?;
         self.txn.delete(&key::journal(id))?;
         Ok(Reply::Done)
     }

@@ -21,8 +21,10 @@ mod lease;
 mod limits;
 mod locks;
 mod merge;
+mod meter;
 mod op;
 mod protect;
+mod quotas;
 mod region;
 mod regions;
 mod remove;
@@ -63,6 +65,7 @@ pub use lease::{MAX_ALLOC_INOS, MAX_RELEASED_LEASES};
 pub use locks::MAX_LOCKED_FILES;
 pub use merge::{MAX_MERGED, MAX_RANGES, MAX_REPLACED};
 pub use op::MAX_LINKS;
+pub use quotas::MAX_QUOTAS;
 use region::NoLedgers;
 pub use region::SharedLedgers;
 pub use regions::{MAX_FORMER, MAX_SWEPT};
@@ -172,14 +175,16 @@ pub(crate) struct Apply<'a> {
     pub session_batches: BTreeMap<SessionId, SessionBatch>,
     /// Whether the volume has any journal; `None` until that was read.
     pub has_journals: Option<bool>,
+    pub meter: meter::Meter,
     pub changes: Changes,
 }
 
 impl<'a> Apply<'a> {
     fn new(kv: &'a mut dyn KvWrite, mut header: Header, stamped: &Stamped) -> Result<Self, StorageError> {
         let volume = crate::header::volume(kv)?;
-        let txn = SharedTxn::new(kv);
+        let mut txn = SharedTxn::new(kv);
         let usage = txn.row(key::USAGE)?.unwrap_or_default();
+        let meter = meter::Meter::begin(&mut txn)?;
         header.index = stamped.index;
         header.chain = stamped.chain;
         header.time = header.time.max(stamped.entry.time);
@@ -187,6 +192,7 @@ impl<'a> Apply<'a> {
             txn,
             volume,
             usage,
+            meter,
             index: stamped.index,
             now: Timestamp::from_log_time(header.time),
             budget: jobs::budget_at(header.version),
@@ -203,6 +209,7 @@ impl<'a> Apply<'a> {
     }
 
     fn finish(mut self, outcomes: Vec<Outcome>, ledgers: &mut dyn SharedLedgers) -> Result<Applied, StorageError> {
+        self.settle_usage()?;
         self.put_session_batches()?;
         self.mark_crowded()?;
         if self.volume.is_some() {

@@ -66,7 +66,7 @@ impl Apply<'_> {
         (self.session, self.grant) = (Some(request.session), batch.grant);
         let latest = self.header.time.0.saturating_add(AHEAD_MAX_US);
         self.now = Timestamp::from_log_time(request.at.filter(|at| at.0 <= latest).unwrap_or(self.header.time));
-        let reply = outcome(self.op(request.session, &request.op, window))?;
+        let reply = outcome(self.metered_op(request.session, &request.op, window))?;
         (self.session, self.grant) = (None, None);
         let is_final = !reply.as_ref().is_err_and(|kind| kind.is_retryable());
         assert!(is_final, "every retry gets the kept reply, so an operation must not fail with a retryable error");

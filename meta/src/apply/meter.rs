@@ -1,0 +1,184 @@
+//! Keeps usage up to date, and refuses changes that exceed a quota (decision 0124).
+//!
+//! While usage is counted, the transaction remembers what its recent writes have replaced, and [`Apply::settle_usage`] derives the new
+//! usage from that. So code that writes inodes needs no call to be counted. Code that must be refused at a limit runs inside
+//! [`Apply::within_quotas`], which takes all its effects back if it has exceeded one. Operations of clients do so already.
+
+use super::{Apply, Fail};
+use crate::kv::StorageError;
+use crate::quotas::delta::Deltas;
+use crate::quotas::{ACCOUNTING, Accounting, Phase, Used, quota_key, used, used_key};
+use crate::row::{Window, encode};
+use crate::txn::{Recent, SharedRead, SharedTxn};
+use farshore_types::quota::{Amount, Limits, QuotaTarget};
+use farshore_types::{JournalAction, Op, RenameMode, Reply, SessionId, Uuid};
+
+/// The journals are recalled when a quota's free room is less than this many times what they have reserved.
+const RECALL_FACTOR: u64 = 2;
+
+/// What an entry knows about the quotas.
+pub(crate) struct Meter {
+    /// `None` on a volume without quotas.
+    pub accounting: Option<Accounting>,
+    /// Whether the present writes may be taken back.
+    is_checking: bool,
+}
+
+impl Meter {
+    pub fn begin(txn: &mut SharedTxn) -> Result<Meter, StorageError> {
+        let accounting: Option<Accounting> = txn.row(ACCOUNTING)?;
+        txn.remember_writes(accounting.is_some());
+        Ok(Meter { accounting, is_checking: false })
+    }
+}
+
+/// The quotas that can refuse a change.
+#[derive(Clone, Copy)]
+struct Check {
+    /// A move takes no more of the volume, or of an owner.
+    only_directories: bool,
+    /// The journal whose reservation the change uses.
+    journal: Option<Uuid>,
+}
+
+/// `None` for an operation that no quota refuses. A full quota never prevents a removal.
+fn check_of(op: &Op) -> Option<Check> {
+    match op {
+        Op::Unlink { .. } | Op::Rmdir { .. } => None,
+        Op::Rename { mode, .. } => Some(Check { only_directories: !matches!(mode, RenameMode::Whiteout { .. }), journal: None }),
+        Op::Journal { journal, action: JournalAction::Apply { change, .. } } => {
+            check_of(&change.op()).map(|check| Check { journal: Some(*journal), ..check })
+        }
+        Op::Journal { .. } => None,
+        _ => Some(Check { only_directories: false, journal: None }),
+    }
+}
+
+impl Apply<'_> {
+    /// Applies a session's operation within the quotas.
+    pub(super) fn metered_op(&mut self, session: SessionId, op: &Op, window: &mut Window) -> Result<Reply, Fail> {
+        let Some(check) = self.meter.accounting.and_then(|_| check_of(op)) else { return self.op(session, op, window) };
+        let mut changed = *window;
+        let reply = self.checked(check, |apply| apply.op(session, op, &mut changed))?;
+        *window = changed;
+        Ok(reply)
+    }
+
+    /// Runs a step of a job. If that exceeds a quota, takes back its rows, its changes and its counters, and fails with `QuotaExceeded`,
+    /// or with `NoSpace` for the volume's quota. Inside an operation it just runs the step, since the operation is checked as a whole.
+    pub(super) fn within_quotas<T>(&mut self, step: impl FnOnce(&mut Self) -> Result<T, Fail>) -> Result<T, Fail> {
+        self.checked(Check { only_directories: false, journal: None }, step)
+    }
+
+    fn checked<T>(&mut self, check: Check, step: impl FnOnce(&mut Self) -> Result<T, Fail>) -> Result<T, Fail> {
+        if self.meter.is_checking {
+            return step(self);
+        }
+        self.settle_usage()?;
+        let Some(phase) = self.counted_phase() else { return step(self) };
+        let counters = (self.header.next_ino, self.header.next_slice, self.usage, self.sub);
+        let chunks = (self.changed_chunks.clone(), self.overwritten_chunks.clone());
+        let changes = &self.changes;
+        let lengths = [changes.added.len(), changes.dropped.len(), changes.touched.len(), changes.scopes.len(), changes.events.len()];
+        self.meter.is_checking = true;
+        let done = step(self);
+        self.meter.is_checking = false;
+        let value = done?;
+        let recent = self.txn.take_recent();
+        let deltas = Deltas::of(&self.txn, &recent, phase)?;
+        if let Some(target) = self.exceeded(&deltas, check)? {
+            self.take_back(recent)?;
+            (self.header.next_ino, self.header.next_slice, self.usage, self.sub) = counters;
+            (self.changed_chunks, self.overwritten_chunks) = chunks;
+            let [added, dropped, touched, scopes, events] = lengths;
+            self.changes.added.truncate(added);
+            self.changes.dropped.truncate(dropped);
+            self.changes.touched.truncate(touched);
+            self.changes.scopes.truncate(scopes);
+            self.changes.events.truncate(events);
+            // The room that is missing may be reserved, and then the next attempt can have it.
+            self.recall_reservations()?;
+            return Err(target.refusal().into());
+        }
+        self.store_usage(&deltas)?;
+        Ok(value)
+    }
+
+    fn take_back(&mut self, recent: Recent) -> Result<(), StorageError> {
+        for (key, value) in recent {
+            match value {
+                Some(value) => self.txn.put(&key, value)?,
+                None => self.txn.delete(&key)?,
+            }
+        }
+        self.txn.take_recent();
+        Ok(())
+    }
+
+    /// The first quota that has no room for these changes. If there is none, it takes them from the journal's reservation, or recalls
+    /// the reservations if room gets short.
+    fn exceeded(&mut self, deltas: &Deltas, check: Check) -> Result<Option<QuotaTarget>, StorageError> {
+        let reserved = self.meter.accounting.map_or(Amount::ZERO, |accounting| accounting.reserved);
+        let (mut most, mut exceeded, mut is_short) = (Amount::ZERO, None, false);
+        for (target, delta) in deltas.changed() {
+            let growth = delta.growth();
+            if growth == Amount::ZERO || (check.only_directories && !matches!(target, QuotaTarget::Directory(_))) {
+                continue;
+            }
+            let Some(limits) = self.txn.row::<Limits>(&quota_key(target))? else { continue };
+            most = Amount { bytes: most.bytes.max(growth.bytes), inodes: most.inodes.max(growth.inodes) };
+            let after = used(&self.txn, target)?.amount().plus(growth);
+            let parts = [
+                (limits.bytes, growth.bytes, after.bytes, reserved.bytes),
+                (limits.inodes, growth.inodes, after.inodes, reserved.inodes),
+            ];
+            for (limit, growth, after, reserved) in parts {
+                let Some(limit) = limit.filter(|_| growth > 0) else { continue };
+                exceeded = exceeded.or((after.saturating_add(reserved) > limit).then_some(target));
+                is_short |= after.saturating_add(reserved.saturating_mul(RECALL_FACTOR)) > limit;
+            }
+        }
+        if let Some(journal) = check.journal
+            && self.use_reservation(journal, most)?
+        {
+            return Ok(None);
+        }
+        if is_short && exceeded.is_none() {
+            self.recall_reservations()?;
+        }
+        Ok(exceeded)
+    }
+
+    fn counted_phase(&self) -> Option<Phase> {
+        self.meter.accounting.map(|accounting| accounting.phase).filter(|phase| *phase != Phase::Clearing)
+    }
+
+    /// Brings the rows of usage up to date with all writes so far. Inside a checked step it does nothing.
+    pub(super) fn settle_usage(&mut self) -> Result<(), StorageError> {
+        if self.meter.is_checking {
+            return Ok(());
+        }
+        let recent = self.txn.take_recent();
+        let Some(Accounting { phase, .. }) = self.meter.accounting.filter(|_| !recent.is_empty()) else { return Ok(()) };
+        let deltas = Deltas::of(&self.txn, &recent, phase)?;
+        self.store_usage(&deltas)
+    }
+
+    /// No inode may have been written since the deltas were derived.
+    pub(super) fn store_usage(&mut self, deltas: &Deltas) -> Result<(), StorageError> {
+        let is_counted = self.counted_phase().is_some();
+        for (target, delta) in deltas.changed().filter(|_| is_counted) {
+            let now = delta.applied_to(used(&self.txn, target)?);
+            if now == Used::default() {
+                self.txn.delete(&used_key(target))?;
+            } else {
+                self.txn.put(&used_key(target), encode(&now))?;
+            }
+        }
+        for directory in &deltas.purged {
+            self.delete_quota(QuotaTarget::Directory(*directory))?;
+        }
+        self.txn.take_recent();
+        Ok(())
+    }
+}

@@ -1,0 +1,232 @@
+//! Sets and deletes quotas, counts usage in a job, and reserves room for journals (decision 0124).
+//!
+//! The job [`JobId::CountUsage`] passes the inodes in order of their numbers. Changes of the inodes that it has passed are counted as
+//! they happen, and it finds the others as they are when it arrives. So writers go on, and the result is exact.
+
+use super::{Apply, Fail};
+use crate::change::Event;
+use crate::inode::Inode;
+use crate::journals::holder;
+use crate::key::{self, Key};
+use crate::kv::StorageError;
+use crate::quotas::delta::Deltas;
+use crate::quotas::{ACCOUNTING, Accounting, Phase, Reservation, journal_ids, quota_key, records, reservation_key};
+use crate::row::{decode, encode, key_id};
+use crate::txn::SharedRead;
+use farshore_types::quota::{Amount, Limits, QuotaChange, QuotaTarget, WHOLE_JOURNAL};
+use farshore_types::{ErrorKind, Ino, JobId, Uuid};
+
+/// Most quotas of one volume, inclusive. At this bound, a new one fails with `NoSpace`.
+pub const MAX_QUOTAS: usize = 10_000;
+/// A journal gets this part of the room that the fullest quota has left.
+const RESERVED_PART: u64 = 8;
+/// The largest reservation.
+const RESERVED_MAX: Amount = Amount { bytes: 16 << 30, inodes: 1 << 20 };
+/// A journal that would get less gets nothing, and its client writes through.
+const RESERVED_MIN: Amount = Amount { bytes: 1 << 20, inodes: 16 };
+
+/// Quotas.
+impl Apply<'_> {
+    pub(super) fn change_quota(&mut self, change: &QuotaChange) -> Result<(), Fail> {
+        self.settle_usage()?;
+        match *change {
+            QuotaChange::Set { target, bytes, inodes } => self.set_quota(target, bytes, inodes)?,
+            QuotaChange::Delete { target } => self.delete_quota(target)?.then_some(()).ok_or(ErrorKind::NotFound)?,
+            QuotaChange::Recount if self.meter.accounting.is_some() => self.enter_phase(Phase::Clearing)?,
+            QuotaChange::Recount => {}
+        }
+        Ok(())
+    }
+
+    fn set_quota(&mut self, target: QuotaTarget, bytes: Option<u64>, inodes: Option<u64>) -> Result<(), Fail> {
+        self.volume.as_ref().ok_or(ErrorKind::NotFound)?;
+        if let QuotaTarget::Directory(ino) = target {
+            let directory = self.inode(ino)?;
+            directory.is_directory().then_some(()).ok_or(ErrorKind::NotDirectory)?;
+            (directory.nlink > 0).then_some(()).ok_or(ErrorKind::NotFound)?;
+            // The root's quota is the volume's.
+            (ino != Ino::ROOT).then_some(()).ok_or(ErrorKind::InvalidArgument)?;
+        }
+        let (row, all) = (quota_key(target), Key::tag(key::QUOTA_TAG));
+        let known: Option<Limits> = self.txn.row(&row)?;
+        if known.is_none() && self.txn.keys(&all, &all.end())?.len() >= MAX_QUOTAS {
+            return Err(ErrorKind::NoSpace.into());
+        }
+        let former = known.unwrap_or_default();
+        let changed = |new: Option<u64>, old: Option<u64>| new.or(old).filter(|limit| *limit > 0);
+        let limits = Limits { bytes: changed(bytes, former.bytes), inodes: changed(inodes, former.inodes) };
+        self.txn.put(&row, encode(&limits))?;
+        if self.meter.accounting.is_none() {
+            self.enter_phase(Phase::Counting(Ino::ROOT))?;
+            // A small volume is counted by this entry.
+            self.count_usage()?;
+        }
+        if limits != former {
+            self.mark_recalled()?;
+        }
+        Ok(self.notify_recalled()?)
+    }
+
+    /// Returns whether there was such a quota. Counting ends with the last one.
+    pub(super) fn delete_quota(&mut self, target: QuotaTarget) -> Result<bool, StorageError> {
+        if self.txn.bytes(&quota_key(target))?.is_none() {
+            return Ok(false);
+        }
+        self.txn.delete(&quota_key(target))?;
+        if !self.has_quotas()? {
+            for journal in journal_ids(&self.txn)? {
+                self.release_reservation(journal)?;
+            }
+            self.enter_phase(Phase::Clearing)?;
+        }
+        Ok(true)
+    }
+
+    fn has_quotas(&self) -> Result<bool, StorageError> {
+        Ok(self.meter.accounting.is_some() && !self.has_none(&Key::tag(key::QUOTA_TAG))?)
+    }
+
+    fn put_accounting(&mut self, accounting: Accounting) -> Result<(), StorageError> {
+        if self.meter.accounting.replace(accounting).is_none() {
+            self.txn.remember_writes(true);
+        }
+        self.txn.put(ACCOUNTING, encode(&accounting))
+    }
+}
+
+/// The job.
+impl Apply<'_> {
+    fn enter_phase(&mut self, phase: Phase) -> Result<(), StorageError> {
+        let new = Accounting { phase, reserved: Amount::ZERO, has_unrecalled: false };
+        self.put_accounting(Accounting { phase, ..self.meter.accounting.unwrap_or(new) })?;
+        let job = key::job(JobId::CountUsage);
+        if phase == Phase::Complete { self.txn.delete(&job) } else { self.txn.put(&job, encode(&())) }
+    }
+
+    pub(super) fn count_usage(&mut self) -> Result<(), StorageError> {
+        self.settle_usage()?;
+        match self.meter.accounting.map(|accounting| accounting.phase) {
+            Some(Phase::Clearing) => self.clear_usage(),
+            Some(Phase::Counting(next)) => self.count_from(next),
+            Some(Phase::Complete) | None => self.txn.delete(&key::job(JobId::CountUsage)),
+        }
+    }
+
+    fn clear_usage(&mut self) -> Result<(), StorageError> {
+        let all = Key::tag(key::USED_TAG);
+        let rows = self.txn.rows(&all, &all.end())?.take(self.budget).map(|row| row.map(|(key, _)| key.to_vec()));
+        let keys = rows.collect::<Result<Vec<Vec<u8>>, StorageError>>()?;
+        keys.iter().try_for_each(|key| self.txn.delete(key))?;
+        self.spend(keys.len());
+        if self.budget == 0 {
+            return Ok(());
+        }
+        if self.has_quotas()? {
+            return self.enter_phase(Phase::Counting(Ino::ROOT));
+        }
+        self.meter.accounting = None;
+        self.txn.remember_writes(false);
+        self.txn.delete(ACCOUNTING)?;
+        self.txn.delete(&key::job(JobId::CountUsage))
+    }
+
+    fn count_from(&mut self, next: Ino) -> Result<(), StorageError> {
+        let (mut inodes, mut phase) = (Vec::new(), Phase::Complete);
+        for row in self.txn.rows(&key::inode(next), &Key::tag(key::INODE_TAG).end())? {
+            let (key, value) = row?;
+            let ino = Ino(key_id(key, 1)?);
+            if inodes.len() >= self.budget {
+                phase = Phase::Counting(ino);
+                break;
+            }
+            inodes.push((ino, decode::<Inode>(key, value)?));
+        }
+        self.spend(inodes.len());
+        let mut deltas = Deltas::default();
+        deltas.include(&self.txn, &inodes)?;
+        self.store_usage(&deltas)?;
+        self.enter_phase(phase)
+    }
+}
+
+/// Reservations. One is taken from every quota, so it holds wherever the journal's files are moved, and whoever gets them.
+impl Apply<'_> {
+    /// Gives a new journal its reservation, if the volume has quotas.
+    pub(super) fn reserve(&mut self, journal: Uuid) -> Result<(), StorageError> {
+        self.settle_usage()?;
+        let has_quotas = self.has_quotas()?;
+        let Some(accounting) = self.meter.accounting.filter(|_| has_quotas) else { return Ok(()) };
+        let mut left = RESERVED_MAX;
+        for quota in records(&self.txn, accounting.phase)? {
+            let taken = quota.used.plus(accounting.reserved);
+            let part = |limit: Option<u64>, taken: u64| limit.map_or(u64::MAX, |limit| limit.saturating_sub(taken) / RESERVED_PART);
+            left.bytes = left.bytes.min(part(quota.limits.bytes, taken.bytes));
+            left.inodes = left.inodes.min(part(quota.limits.inodes, taken.inodes));
+        }
+        if accounting.phase != Phase::Complete || !left.covers(RESERVED_MIN) {
+            left = Amount::ZERO;
+        }
+        self.txn.put(&reservation_key(journal), encode(&Reservation { left, is_recalled: false }))?;
+        self.put_accounting(Accounting { reserved: accounting.reserved.plus(left), has_unrecalled: true, ..accounting })
+    }
+
+    pub(super) fn reservation(&self, journal: Uuid) -> Result<Option<Reservation>, StorageError> {
+        if self.meter.accounting.is_none() { Ok(None) } else { self.txn.row(&reservation_key(journal)) }
+    }
+
+    /// Whether a journal must end, because it began before the present quotas, or because room is short.
+    pub(super) fn is_journal_recalled(&self, journal: Uuid) -> Result<bool, StorageError> {
+        Ok(self.has_quotas()? && self.reservation(journal)?.is_none_or(|reservation| reservation.is_recalled))
+    }
+
+    /// Returns whether a change of the journal was promised this growth. A journal that is older than all quotas was promised any.
+    pub(super) fn use_reservation(&mut self, journal: Uuid, growth: Amount) -> Result<bool, StorageError> {
+        let Some(reservation) = self.reservation(journal)? else { return Ok(true) };
+        if !reservation.left.covers(growth) {
+            return Ok(false);
+        }
+        self.txn.put(&reservation_key(journal), encode(&Reservation { left: reservation.left.minus(growth), ..reservation }))?;
+        self.unreserve(growth).map(|()| true)
+    }
+
+    pub(super) fn release_reservation(&mut self, journal: Uuid) -> Result<(), StorageError> {
+        let Some(reservation) = self.reservation(journal)? else { return Ok(()) };
+        self.txn.delete(&reservation_key(journal))?;
+        self.unreserve(reservation.left)
+    }
+
+    fn unreserve(&mut self, amount: Amount) -> Result<(), StorageError> {
+        let Some(accounting) = self.meter.accounting else { return Ok(()) };
+        self.put_accounting(Accounting { reserved: accounting.reserved.minus(amount), ..accounting })
+    }
+
+    /// Asks all journals to end, unless they were asked before or hold no room.
+    pub(super) fn recall_reservations(&mut self) -> Result<(), StorageError> {
+        if self.meter.accounting.is_some_and(|accounting| accounting.has_unrecalled && accounting.reserved != Amount::ZERO) {
+            self.mark_recalled()?;
+            self.notify_recalled()?;
+        }
+        Ok(())
+    }
+
+    fn mark_recalled(&mut self) -> Result<(), StorageError> {
+        let Some(accounting) = self.meter.accounting else { return Ok(()) };
+        for journal in journal_ids(&self.txn)? {
+            if let Some(reservation) = self.reservation(journal)? {
+                self.txn.put(&reservation_key(journal), encode(&Reservation { is_recalled: true, ..reservation }))?;
+            }
+        }
+        self.put_accounting(Accounting { has_unrecalled: false, ..accounting })
+    }
+
+    fn notify_recalled(&mut self) -> Result<(), StorageError> {
+        for journal in journal_ids(&self.txn)? {
+            if self.is_journal_recalled(journal)?
+                && let Some(holder) = holder(&self.txn, journal)?
+            {
+                self.event(Event::Recalled { holder, directory: WHOLE_JOURNAL });
+            }
+        }
+        Ok(())
+    }
+}
