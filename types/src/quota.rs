@@ -37,6 +37,17 @@ impl QuotaTarget {
     }
 }
 
+impl std::fmt::Display for QuotaTarget {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            QuotaTarget::Volume => write!(f, "the volume"),
+            QuotaTarget::Directory(ino) => write!(f, "directory {}", ino.0),
+            QuotaTarget::User(uid) => write!(f, "user {uid}"),
+            QuotaTarget::Group(gid) => write!(f, "group {gid}"),
+        }
+    }
+}
+
 /// Space and inodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Amount {
@@ -83,6 +94,20 @@ pub enum QuotaChange {
     Delete { target: QuotaTarget },
     /// Drops all counts of usage, and counts again.
     Recount,
+}
+
+impl QuotaChange {
+    /// The command that makes this change, and its details, for the audit log and for loss manifests.
+    pub fn described(&self) -> (&'static str, String) {
+        let limit = |limit: &Option<u64>| limit.map_or_else(|| "unchanged".to_owned(), |limit| limit.to_string());
+        match self {
+            QuotaChange::Set { target, bytes, inodes } => {
+                ("quota set", format!("{target}: bytes {}, inodes {}", limit(bytes), limit(inodes)))
+            }
+            QuotaChange::Delete { target } => ("quota delete", target.to_string()),
+            QuotaChange::Recount => ("quota check", "usage is counted again".to_owned()),
+        }
+    }
 }
 
 /// One limit, and how much of it is used.

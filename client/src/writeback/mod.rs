@@ -43,6 +43,7 @@
 
 mod backlog;
 mod plan;
+mod room;
 #[cfg(test)]
 mod tests;
 mod tree;
@@ -51,6 +52,7 @@ pub use backlog::{Record, Step, WriteBackOptions};
 pub use plan::Plan;
 
 use backlog::Backlog;
+use farshore_types::quota::{Amount, WHOLE_JOURNAL};
 use farshore_types::{
     Attr, Change, DirEntry, ErrorKind, Ino, KeptBack, LogTime, MAX_NAME, MAX_RELEASED_INODES, NodeKind, Op, Reply,
 };
@@ -87,6 +89,8 @@ pub struct WriteBackState {
     wanted: BTreeSet<Ino>,
     wanted_us: Option<u64>,
     numbers: VecDeque<Range<u64>>,
+    /// What is left of the journal's reservation; `None` if the volume had no quota when it began.
+    room: Option<Amount>,
     used_us: u64,
     is_ending: bool,
     is_adopted: bool,
@@ -106,6 +110,7 @@ impl WriteBackState {
             wanted,
             wanted_us,
             numbers,
+            room: None,
             used_us: now_us,
             is_ending,
             is_adopted,
@@ -168,10 +173,13 @@ impl WriteBackState {
 
     /// Decides how to carry out an operation that a program makes at this time of the cluster's clock.
     pub fn plan(&self, op: &Op, at: LogTime) -> Plan {
-        if self.is_ending {
+        if self.is_ending || self.room == Some(Amount::ZERO) {
             return Plan::Direct;
         }
-        plan::plan(&self.tree, op, at, self.numbers.front().map(|numbers| Ino(numbers.start)))
+        match plan::plan(&self.tree, op, at, self.numbers.front().map(|numbers| Ino(numbers.start))) {
+            Plan::Keep(change) if !self.fits(&change) => Plan::Direct,
+            plan => plan,
+        }
     }
 
     /// The inode that loses a name by this change. If it is open, the change must go directly to the cluster, which would free a file
@@ -193,6 +201,7 @@ impl WriteBackState {
     /// Takes the record of a [`Plan::Keep`], once the disk has it. Returns what the cluster would have answered.
     pub fn keep(&mut self, record: Record, now_us: u64) -> Reply {
         assert_eq!(record.sequence, self.backlog.last() + 1, "records are numbered without gaps");
+        let is_spent = self.use_room(&record.change);
         let reply = self.tree.apply(&record, now_us);
         if let Change::Make { ino, .. } = record.change {
             let numbers = self.numbers.front_mut().expect("the plan has taken its number from here");
@@ -204,6 +213,9 @@ impl WriteBackState {
         }
         self.used_us = now_us;
         self.backlog.push(record, now_us);
+        if is_spent {
+            self.end();
+        }
         reply
     }
 
@@ -374,6 +386,10 @@ impl WriteBackState {
 
     /// Records that another client wants or has changed an inode. Returns whether that concerns this journal.
     pub fn wanted(&mut self, ino: Ino, now_us: u64) -> bool {
+        if ino == WHOLE_JOURNAL {
+            self.end();
+            return false;
+        }
         let concerns = self.concerns(ino);
         if concerns {
             self.wanted.insert(ino);

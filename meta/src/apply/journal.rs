@@ -175,7 +175,7 @@ impl Apply<'_> {
         if inode.is_removed() {
             return Err(ErrorKind::NotFound.into());
         }
-        if inode.flags.has_any(UNPREDICTABLE) || inode.is_trash_directory() {
+        if inode.flags.has_any(UNPREDICTABLE) || inode.is_trash_directory() || self.is_journal_recalled(id)? {
             return Err(ErrorKind::Protected.into());
         }
         self.check_holder(&mut inode)?;

@@ -1,8 +1,8 @@
 //! Keeps usage up to date, and refuses changes that exceed a quota (decision 0124).
 //!
 //! While usage is counted, the transaction remembers what its recent writes have replaced, and [`Apply::settle_usage`] derives the new
-//! usage from that. So code that writes inodes needs no call to be counted. Code that must be refused at a limit runs inside
-//! [`Apply::within_quotas`], which takes all its effects back if it has exceeded one. Operations of clients do so already.
+//! usage from that. So code that writes inodes needs no call to be counted. Each operation of a client runs inside
+//! [`Apply::metered_op`], which takes all its effects back if it has exceeded a limit.
 
 use super::{Apply, Fail};
 use crate::kv::StorageError;
@@ -11,7 +11,7 @@ use crate::quotas::{ACCOUNTING, Accounting, Phase, Used, quota_key, used, used_k
 use crate::row::{Window, encode};
 use crate::txn::{Recent, SharedRead, SharedTxn};
 use farshore_types::quota::{Amount, Limits, QuotaTarget};
-use farshore_types::{JournalAction, Op, RenameMode, Reply, SessionId, Uuid};
+use farshore_types::{JournalAction, Op, Reply, SessionId, Uuid};
 
 /// The journals are recalled when a quota's free room is less than this many times what they have reserved.
 const RECALL_FACTOR: u64 = 2;
@@ -32,11 +32,9 @@ impl Meter {
     }
 }
 
-/// The quotas that can refuse a change.
+/// How a change is checked.
 #[derive(Clone, Copy)]
 struct Check {
-    /// A move takes no more of the volume, or of an owner.
-    only_directories: bool,
     /// The journal whose reservation the change uses.
     journal: Option<Uuid>,
 }
@@ -45,12 +43,11 @@ struct Check {
 fn check_of(op: &Op) -> Option<Check> {
     match op {
         Op::Unlink { .. } | Op::Rmdir { .. } => None,
-        Op::Rename { mode, .. } => Some(Check { only_directories: !matches!(mode, RenameMode::Whiteout { .. }), journal: None }),
         Op::Journal { journal, action: JournalAction::Apply { change, .. } } => {
-            check_of(&change.op()).map(|check| Check { journal: Some(*journal), ..check })
+            check_of(&change.op()).map(|_| Check { journal: Some(*journal) })
         }
         Op::Journal { .. } => None,
-        _ => Some(Check { only_directories: false, journal: None }),
+        _ => Some(Check { journal: None }),
     }
 }
 
@@ -64,16 +61,7 @@ impl Apply<'_> {
         Ok(reply)
     }
 
-    /// Runs a step of a job. If that exceeds a quota, takes back its rows, its changes and its counters, and fails with `QuotaExceeded`,
-    /// or with `NoSpace` for the volume's quota. Inside an operation it just runs the step, since the operation is checked as a whole.
-    pub(super) fn within_quotas<T>(&mut self, step: impl FnOnce(&mut Self) -> Result<T, Fail>) -> Result<T, Fail> {
-        self.checked(Check { only_directories: false, journal: None }, step)
-    }
-
     fn checked<T>(&mut self, check: Check, step: impl FnOnce(&mut Self) -> Result<T, Fail>) -> Result<T, Fail> {
-        if self.meter.is_checking {
-            return step(self);
-        }
         self.settle_usage()?;
         let Some(phase) = self.counted_phase() else { return step(self) };
         let counters = (self.header.next_ino, self.header.next_slice, self.usage, self.sub);
@@ -122,7 +110,7 @@ impl Apply<'_> {
         let (mut most, mut exceeded, mut is_short) = (Amount::ZERO, None, false);
         for (target, delta) in deltas.changed() {
             let growth = delta.growth();
-            if growth == Amount::ZERO || (check.only_directories && !matches!(target, QuotaTarget::Directory(_))) {
+            if growth == Amount::ZERO {
                 continue;
             }
             let Some(limits) = self.txn.row::<Limits>(&quota_key(target))? else { continue };

@@ -46,9 +46,9 @@ impl Delta {
     }
 }
 
-/// Whether an inode counts at all.
-pub(crate) fn is_charged(ino: Ino, _inode: &Inode) -> bool {
-    ino != Ino::ROOT
+/// Whether an inode counts at all. The trash's own directories do not, so a removal never takes more room.
+pub(crate) fn is_charged(ino: Ino, inode: &Inode) -> bool {
+    ino != Ino::ROOT && !inode.is_trash_directory()
 }
 
 /// The targets that count an inode once, whatever names it has.

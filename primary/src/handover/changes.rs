@@ -44,6 +44,7 @@ fn describe(control: &Control, volume: &VolumeRecord) -> Option<Description> {
         Control::TrashDays(days) => ("trash days", days.to_string()),
         Control::EmptyTrash => ("trash empty", "what was in it is back".to_owned()),
         Control::Repair(repair) => ("fsck repair", farshore_types::counted(repair.corrections.len(), "correction")),
+        Control::Quota(change) => change.described(),
         Control::Topology(_) => ("apply", "a changed topology".to_owned()),
         Control::KeepBlocks { from: Some(_) } => ("backup on", "dropped blocks are kept for it".to_owned()),
         Control::KeepBlocks { from: None } => ("backup off", "dropped blocks are no longer kept".to_owned()),

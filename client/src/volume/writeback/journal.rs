@@ -193,6 +193,10 @@ impl Journal {
         let directory = Some(self.path.display().to_string()).filter(|path| path.len() <= MAX_STAGED_TEXT).unwrap_or_default();
         match self.call(JournalAction::Open { claim: self.claim, adopt, directory }, generation).await? {
             Reply::Journal { applied } => Ok(applied),
+            Reply::Reserved { applied, room } => {
+                self.state().reserved(room);
+                Ok(applied)
+            }
             _ => Err(OpError::Refused(farshore_types::ErrorKind::Io)),
         }
     }

@@ -1,0 +1,45 @@
+//! What a change may take of the quotas, so that a journal keeps back only what it has reserved (decision 0124).
+
+use super::WriteBackState;
+use farshore_types::quota::{Amount, space_of};
+use farshore_types::{CHUNK_SIZE, Change, Ino, NewSlice};
+
+/// A journal that has less room left ends, so that the next one reserves anew.
+const ROOM_LOW: Amount = Amount { bytes: 256 << 10, inodes: 1 };
+
+impl WriteBackState {
+    /// Takes the reservation in an answer to `Open`. Only the first one counts, since a later one lacks the changes that are kept back.
+    pub fn reserved(&mut self, room: Amount) {
+        self.room.get_or_insert(room);
+    }
+
+    pub(super) fn fits(&self, change: &Change) -> bool {
+        self.room.is_none_or(|room| room.covers(self.cost(change)))
+    }
+
+    /// Takes a change off the room, before the tree has it. Returns whether the journal should end.
+    pub(super) fn use_room(&mut self, change: &Change) -> bool {
+        self.room = self.room.map(|room| room.minus(self.cost(change)));
+        self.room.is_some_and(|room| !room.covers(ROOM_LOW))
+    }
+
+    /// The most by which the change makes the usage of any quota grow.
+    fn cost(&self, change: &Change) -> Amount {
+        let whole = |ino: Ino| Amount::of_inode(self.tree.get(ino).map_or(0, |node| node.attr.size));
+        match change {
+            Change::Make { .. } => Amount::of_inode(0),
+            Change::Link { ino, .. } => whole(*ino),
+            Change::SetAttr { ino, uid, gid, .. } if uid.is_some() || gid.is_some() => whole(*ino),
+            Change::Rename { parent, name, new_parent, .. } if parent != new_parent => {
+                self.lookup(*parent, name).map_or(Amount::ZERO, whole)
+            }
+            Change::Write { ino, slices, .. } => {
+                let (size, names) = self.tree.get(*ino).map_or((0, 1), |node| (node.attr.size, node.attr.nlink.max(1)));
+                let end = |slice: &NewSlice| u64::from(slice.chunk) * CHUNK_SIZE + u64::from(slice.position) + u64::from(slice.size);
+                let growth = space_of(slices.iter().map(end).fold(size, u64::max)) - space_of(size);
+                Amount { bytes: growth.saturating_mul(u64::from(names)), inodes: 0 }
+            }
+            Change::Unlink { .. } | Change::Rmdir { .. } | Change::SetAttr { .. } | Change::Rename { .. } => Amount::ZERO,
+        }
+    }
+}
