@@ -85,8 +85,12 @@ pub enum Command {
     /// Show what could be freed and what holds it, or free it
     #[command(after_help = commands::gc::HELP)]
     Gc(commands::gc::Args),
-    /// Create a volume that the topology declares
+    /// Create a volume, or a deployment of one node for it
+    #[command(after_help = commands::format::HELP)]
     Format(commands::format::Args),
+    /// Delete a volume with all its data
+    #[command(after_help = commands::destroy::HELP)]
+    Destroy(commands::destroy::Args),
     /// Make, list and revoke the tokens of clients
     #[command(subcommand, after_help = commands::token::HELP)]
     Token(commands::token::Action),
@@ -153,7 +157,7 @@ pub enum Command {
 
 /// The verbs as `--help` lists them.
 pub const GROUPS: [(&str, &str); 7] = [
-    ("Set up", "demo up down plan apply upgrade format config mirror node console completions"),
+    ("Set up", "demo up down plan apply upgrade format destroy config mirror node console completions"),
     ("Use files", "mount umount consistency ls cat cp clone rm trash stat warmup staged"),
     ("Watch", "status lag events info wait locate top stats profile"),
     ("Steer the copies", "replication worker heal"),

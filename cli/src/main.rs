@@ -146,6 +146,7 @@ async fn run(command: Command) -> Done {
         Command::Fsck(args) => commands::fsck::run(args).await,
         Command::Gc(args) => commands::gc::run(args).await,
         Command::Format(args) => commands::format::run(args).await,
+        Command::Destroy(args) => commands::destroy::run(args).await,
         Command::Token(action) => commands::token::run(action).await,
         Command::Certificate(action) => commands::certificate::run(action),
         Command::Audit(args) => commands::audit::run(args).await,

@@ -8,12 +8,13 @@ const NAME: &str = "timeout";
 
 /// The commands that wait, apart from those that declare the flag themselves because it has a default there. The others ask once, or run until
 /// they are stopped.
-const WAITING: [&str; 29] = [
+const WAITING: [&str; 30] = [
     "backup",
     "cat",
     "clone",
     "config",
     "cp",
+    "destroy",
     "failover",
     "fence",
     "format",

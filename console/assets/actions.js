@@ -32,6 +32,17 @@ const ACTIONS = {
       { name: "listen", label: "Address of its server, for an embedded:// bucket", example: "127.0.0.1:7451", optional: true },
     ],
   },
+  add_volume: {
+    label: "Create a volume", about: "The volume is written to the topology, and starts on the nodes of its regions. The other volumes go on.",
+    fields: [
+      { name: "name", label: "Its name", example: "projects" }, { name: "primary", label: "The region of its primary" },
+      { name: "mirror", label: "A region that mirrors it", optional: true },
+    ],
+  },
+  destroy_volume: {
+    label: "Destroy", about: "All files and backups of this volume are deleted in all regions. This cannot be undone.",
+    fields: [{ name: "confirm", label: "Type the name of the volume", value: "" }],
+  },
   remove_target: {
     label: "Remove", plan: true, about: "This region gets no more copies. It goes when all its blocks are elsewhere, and its objects stay.",
   },
@@ -82,7 +93,7 @@ export async function begin(request) {
   const output = h("pre", { hidden: "", tabindex: 0 }), outcome = h("p", { id: "outcome", role: "status" });
   const confirm = h("button", { id: "confirm", disabled: (dryRun || plan) && "" }, label), close = h("button", { id: "close", type: "button" }, "Close");
   const preview = plan && fields.length > 0 && h("button", { id: "preview" }, "Show the plan");
-  const title = h("h2", { id: "dialog-title" }, [label, request.file, request.region].filter(Boolean).join(" · "));
+  const title = h("h2", { id: "dialog-title" }, [label, request.name, request.file, request.region].filter(Boolean).join(" · "));
   const body = preview ? [fields.map(field), output, outcome] : [output, outcome, fields.map(field)];
   const form = h("form", null, title, h("p", null, about), body, h("div", { class: "tools" }, close, preview, confirm));
   const values = () => ({ ...request, ...Object.fromEntries(new FormData(form)) });

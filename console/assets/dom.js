@@ -92,7 +92,9 @@ export function link(changes, label, current) {
 export async function ask(path, body) {
   const headers = { "x-farshore-key": sessionStorage.getItem("key") ?? "", "content-type": "application/json" };
   const request = { method: body ? "POST" : "GET", body: body && JSON.stringify(body), headers, cache: "no-store" };
-  const answer = await fetch("/api/v1/" + path, { ...request, signal: AbortSignal.timeout(15000) });
+  const volume = new URLSearchParams(location.search).get("volume");
+  const chosen = volume ? `${path.includes("?") ? "&" : "?"}volume=${encodeURIComponent(volume)}` : "";
+  const answer = await fetch("/api/v1/" + path + chosen, { ...request, signal: AbortSignal.timeout(15000) });
   if (!answer.ok) throw new Error((await answer.text()).trim() || `HTTP ${answer.status}`);
   return answer.json();
 }

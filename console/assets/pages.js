@@ -4,6 +4,7 @@ import { button } from "./actions.js";
 import { bar, bytes, count, facts, figure, h, known, link, moment, note, percent, place, plural, rate, seconds, section, table, text, toned }
   from "./dom.js";
 import { partList } from "./lag.js";
+import { volumeList } from "./volumes.js";
 import { nodeLog, nodeName, runs, upgrade } from "./nodes.js";
 
 /** Clients on one page of their list. */
@@ -21,6 +22,7 @@ export function volumePage(view, latest) {
     section("volume", "Volume", null, summary), tree(path, latest(`tree?path=${encodeURIComponent(path)}`, 30)), clients(latest("sessions", 4.9)),
     staged.length > 0 && section("staged", "Data that clients could not commit", null,
       table(["Host", "Mount", "Files", "Bytes", "Since", "Conflicts"], waiting)),
+    volumeList(view),
   ] };
 }
 

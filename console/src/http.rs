@@ -2,7 +2,9 @@
 //! request: blocks with their files, workers, sessions and directories.
 
 mod node_log;
+mod volumes;
 
+use self::volumes::Volumes;
 use crate::actions::{Action, Jobs, Operations, Performer, Program};
 use crate::assets::asset;
 use crate::bearer::Tokens;
@@ -12,8 +14,8 @@ use crate::observe::{Observer, why_not_serving};
 use crate::poller::Poller;
 use crate::webhook::{self, Post};
 use axum::extract::{ConnectInfo, Path, Query, Request, State};
-use axum::http::{StatusCode, header};
-use axum::middleware::{Next, from_fn_with_state};
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get, post};
 use axum::{Extension, Json, Router};
@@ -73,7 +75,7 @@ pub struct ConsoleOptions {
 struct Console {
     /// Replaced when the regions change.
     poller: Mutex<Arc<Poller>>,
-    authenticator: Authenticator,
+    authenticator: Arc<Authenticator>,
     tokens: Tokens,
     jobs: Arc<Jobs>,
     asking: Semaphore,
@@ -90,10 +92,12 @@ pub async fn serve_deployment(
 ) -> Result<(), Error> {
     let ConsoleOptions { location, topology_to_edit, login, pid_of, webhook } = options;
     let deployment = location.running()?;
-    let (identity, volume) = (deployment.identity()?, deployment.volume(None)?.name.clone());
-    let jobs = Jobs::new(Performer::Library(Operations { location, topology_to_edit }), volume.clone());
-    let poller = Poller::new(Observer::new(identity, deployment.topology, volume), deployment.dir.console(), pid_of);
-    let served = run(Console::new(poller, login, jobs), webhook, listener, shutdown).await;
+    let volume = deployment.volume(None)?.name.clone();
+    let jobs = Jobs::new(Performer::Library(Operations { location, topology_to_edit }), volume);
+    let poller = Poller::new(deployment.observer(None)?, deployment.dir.console(), pid_of);
+    let volumes = Volumes::of(Console::new(poller, login, jobs));
+    volumes.reload()?;
+    let served = run(volumes, webhook, listener, shutdown).await;
     served.map_err(|error| io_failed("serve the console", &error))
 }
 
@@ -102,18 +106,17 @@ pub async fn serve(config: ConsoleConfig, listener: TcpListener, shutdown: impl 
     let (path, arguments) = config.command;
     let jobs = Jobs::new(Performer::Program(Program { path, arguments }), config.volume.clone());
     let poller = Poller::new(Observer::new(config.identity, config.topology, config.volume), config.directory, config.pid_of);
-    run(Console::new(poller, config.login, jobs), config.webhook, listener, shutdown).await
+    run(Volumes::of(Console::new(poller, config.login, jobs)), config.webhook, listener, shutdown).await
 }
 
 async fn run(
-    console: Arc<Console>,
+    volumes: Arc<Volumes>,
     webhook: Option<Post>,
     listener: TcpListener,
     shutdown: impl Future<Output = ()>,
 ) -> std::io::Result<()> {
     let (stop, mut stopped) = watch::channel(false);
-    let router = routes().into_iter().fold(Router::new(), |router, (path, handler)| router.route(path, handler));
-    let router = router.with_state(console.clone()).layer(from_fn_with_state(console.clone(), guard));
+    let router: Router = Router::new().fallback(volumes::dispatch).with_state(volumes.clone());
     let router = router.into_make_service_with_connect_info::<Peer>();
     let server = axum::serve(crate::bounded::BoundedListener::new(listener), router).with_graceful_shutdown(async move {
         // An error means that the sender was dropped, which also means to stop.
@@ -122,7 +125,7 @@ async fn run(
     let mut server = std::pin::pin!(server.into_future());
     tokio::select! {
         result = &mut server => return result,
-        () = console.poll(webhook.as_ref()) => unreachable!("the poller never ends"),
+        () = volumes.poll(webhook.as_ref()) => unreachable!("the poller never ends"),
         () = shutdown => {}
     }
     let _ = stop.send(true);
@@ -164,8 +167,8 @@ async fn guard(State(console): Shared, ConnectInfo(peer): ConnectInfo<Peer>, mut
     next.run(request).await
 }
 
-async fn metrics(State(console): Shared) -> Response {
-    let text = crate::metrics::render(&console.poller().observer, &console.poller().snapshot());
+async fn metrics(Extension(volumes): Extension<Arc<Volumes>>) -> Response {
+    let text = volumes.metrics();
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response()
 }
 
@@ -189,6 +192,10 @@ impl Console {
     fn new(poller: Poller, login: Login, jobs: Arc<Jobs>) -> Arc<Console> {
         let anonymous_api = poller.observer.topology().anonymous_api;
         let authenticator = Authenticator { login, anonymous_api, keys: Default::default() };
+        Console::with_authenticator(poller, Arc::new(authenticator), jobs)
+    }
+
+    fn with_authenticator(poller: Poller, authenticator: Arc<Authenticator>, jobs: Arc<Jobs>) -> Arc<Console> {
         let poller = Mutex::new(Arc::new(poller));
         Arc::new(Console { poller, authenticator, tokens: Tokens::default(), jobs, asking: Semaphore::new(ASKING_MAX) })
     }
@@ -208,7 +215,7 @@ impl Console {
                 () = self.jobs.regions_changed.notified() => {}
             }
             let Performer::Library(operations) = &self.jobs.performer else { continue };
-            let loaded = operations.location.running().map(|deployment| deployment.topology);
+            let loaded = operations.location.running().and_then(|it| it.for_volume(Some(poller.observer.volume()))).map(|it| it.topology);
             let loaded = loaded.map_err(|error| format!("the console shows the regions of an earlier topology: {}", error.what));
             poller.record_result("topology", loaded.as_ref().map(drop).map_err(String::clone));
             if let Ok(topology) = loaded {
@@ -245,7 +252,7 @@ async fn replication(State(console): Shared) -> Answer {
 }
 
 /// All that the pages need each second.
-async fn overview(State(console): Shared, Extension(rights): Extension<Rights>) -> Answer {
+async fn overview(State(console): Shared, Extension(rights): Extension<Rights>, Extension(volumes): Extension<Arc<Volumes>>, headers: HeaderMap) -> Answer {
     let poller = console.poller();
     let (snapshot, last_event) = (poller.snapshot(), poller.events.locked().last_id());
     let (status, problems) = (&snapshot.status, snapshot.problems.values().flatten());
@@ -260,6 +267,7 @@ async fn overview(State(console): Shared, Extension(rights): Extension<Rights>) 
         "nodes": status.nodes,
         "buckets": status.buckets,
         "volume": status.volumes.first(),
+        "volumes": if has_token(&headers) { vec![] } else { volumes.list() },
         "staged": status.staged,
         "notices": problems.chain(&status.notices).collect::<Vec<_>>(),
         "last_event": last_event,
@@ -319,14 +327,22 @@ async fn tree(State(console): Shared, Query(asked): Query<QueryParams>) -> Answe
     Ok(Json(json!({ "names": names, "entries": entries.collect::<Vec<_>>(), "more": tree.more })))
 }
 
+/// Whether the caller has shown a token, which is that of one volume.
+fn has_token(headers: &HeaderMap) -> bool {
+    headers.contains_key(header::AUTHORIZATION)
+}
+
 fn check_operator(rights: Rights) -> Result<(), (StatusCode, String)> {
     let refusal = "this is for operators: open the link that `farshore console --link --operator` prints, or send a token \
                    of `farshore token create --operator`";
     if rights == Rights::Operate { Ok(()) } else { Err((StatusCode::FORBIDDEN, refusal.to_owned())) }
 }
 
-async fn act(State(console): Shared, Extension(rights): Extension<Rights>, Json(action): Json<Action>) -> Answer {
+async fn act(State(console): Shared, Extension(rights): Extension<Rights>, headers: HeaderMap, Json(action): Json<Action>) -> Answer {
     check_operator(rights)?;
+    if action.is_about_volumes() && has_token(&headers) {
+        return Err((StatusCode::FORBIDDEN, "a volume's token creates and destroys no volume: use the command line".to_owned()));
+    }
     Ok(Json(json!({ "id": console.jobs.begin(action).map_err(|why| (StatusCode::CONFLICT, why))? })))
 }
 

@@ -96,7 +96,7 @@ pub(crate) struct Poller {
     pub directory: PathBuf,
     pub events: Mutex<Events>,
     pub problems: Mutex<BTreeMap<&'static str, Option<String>>>,
-    pid_of: PidOf,
+    pub pid_of: PidOf,
     answers: Mutex<Answers>,
     snapshot: Mutex<Arc<Snapshot>>,
     /// The event that says that the console has started, until it is recorded.

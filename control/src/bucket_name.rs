@@ -15,7 +15,7 @@ pub fn url_of(deployment: &Deployment, text: &str) -> Result<String, Error> {
 }
 
 /// Converts `BUCKET.s3.REGION.amazonaws.com`, which has the bucket's name in the host.
-fn of_amazon(address: &str) -> Option<String> {
+pub fn of_amazon(address: &str) -> Option<String> {
     let (host, prefix) = address.split_at(address.find('/').unwrap_or(address.len()));
     let (bucket, region) = host.strip_suffix(".amazonaws.com")?.rsplit_once(".s3.")?;
     (!region.contains('.') && !prefix.contains('?')).then(|| format!("s3://{bucket}{prefix}?region={region}"))

@@ -41,7 +41,7 @@ impl BucketKind {
     }
 
     /// The name of the cloud's own chain of credentials in a topology.
-    pub(crate) fn chain(self) -> Option<&'static str> {
+    pub fn chain(self) -> Option<&'static str> {
         match self {
             BucketKind::S3 => Some("aws"),
             BucketKind::Gcs => Some("google"),

@@ -34,8 +34,8 @@ impl Args {
 
 pub async fn run(args: Args) -> Done {
     let world = args.log.world.location().running()?;
-    world.volume(args.log.volume.as_deref())?;
-    let (directory, mut last, mut was_silent) = (world.dir.console(), None, false);
+    let directory = world.console_directory(args.log.volume.as_deref())?;
+    let (mut last, mut was_silent) = (None, false);
     loop {
         let all = events::read(&directory).map_err(|error| {
             let mend = "ask where the console runs; the topology declares it with [console] listen = \"127.0.0.1:7400\"";

@@ -94,6 +94,9 @@ pub struct FailoverArgs {
     /// The region that becomes the primary
     #[arg(long, value_name = "REGION")]
     to: String,
+    /// Move every volume whose primary is in the region of --confirm-dead, and print one summary
+    #[arg(long, conflicts_with = "accept_divergence")]
+    all: bool,
     /// `metadata` keeps the newest names, and files may lack blocks; `data` goes back to where the target has every block
     #[arg(long, value_parser = at_parser())]
     at: Option<At>,
@@ -236,7 +239,7 @@ async fn switchover(SwitchoverArgs { to, dry_run, allow_behind, timeout, common 
 }
 
 async fn failover(args: FailoverArgs) -> Result<(), CliError> {
-    let FailoverArgs { to, at, confirm_dead, accept_divergence, force, dry_run, patience, outputs, common } = args;
+    let FailoverArgs { to, all, at, confirm_dead, accept_divergence, force, dry_run, patience, outputs, common } = args;
     let (volume, outputs) = (common.volume, outputs.into());
     let options = FailoverOptions { volume, to, at, confirm_dead, accept_divergence, force, patience, outputs };
     let mut deployment = common.deployment.location().running()?;
@@ -244,7 +247,13 @@ async fn failover(args: FailoverArgs) -> Result<(), CliError> {
         // The operator must learn of the promotion at once, because reading the losses may take long.
         deployment.context = terminal::context_with_steps_as_notes();
     }
-    if dry_run {
+    if all {
+        let outcome = deployment.failover_all(&options, dry_run).await?;
+        print_outcome(&outcome, common.json);
+        if !outcome.failed.is_empty() {
+            return Err(CliError::failed("not every volume has moved", "repeat the command, or fail over each of the others by its name"));
+        }
+    } else if dry_run {
         print_outcome(&deployment.preview_failover(&options).await?, common.json);
     } else {
         print_outcome(&deployment.failover(&options).await?, common.json);

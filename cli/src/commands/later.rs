@@ -3,8 +3,7 @@
 use clap::{Arg, ArgAction, Command};
 
 /// The verb, and what it will do.
-pub const LATER: [(&str, &str); 3] = [
-    ("destroy", "destroy a volume"),
+pub const LATER: [(&str, &str); 2] = [
     ("quota", "limits of directories"),
     ("sync", "copy between object stores"),
 ];

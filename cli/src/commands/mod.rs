@@ -13,6 +13,7 @@ pub mod console;
 pub mod copy;
 pub mod debug;
 pub mod demo;
+pub mod destroy;
 pub mod doctor;
 pub mod down;
 pub mod events;

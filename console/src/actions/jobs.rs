@@ -47,6 +47,8 @@ pub(crate) struct Jobs {
     volume: String,
     /// Notified when an action that may have changed the regions has ended.
     pub regions_changed: Notify,
+    /// Notified when an action that may have created or destroyed a volume has ended.
+    pub volumes_changed: Notify,
     jobs: Mutex<VecDeque<Job>>,
 }
 
@@ -65,7 +67,7 @@ impl Output {
 
 impl Jobs {
     pub fn new(performer: Performer, volume: String) -> Arc<Jobs> {
-        Arc::new(Jobs { performer, volume, regions_changed: Notify::new(), jobs: Mutex::default() })
+        Arc::new(Jobs { performer, volume, regions_changed: Notify::new(), volumes_changed: Notify::new(), jobs: Mutex::default() })
     }
 
     /// Returns the job's id, or why it was not begun.
@@ -75,6 +77,12 @@ impl Jobs {
         }
         if action.is_about_regions() && matches!(self.performer, Performer::Program(_)) {
             return Err("this console changes no regions; use the command line".to_owned());
+        }
+        if action.is_about_volumes() && matches!(self.performer, Performer::Program(_)) {
+            return Err("this console creates and destroys no volumes; use the command line".to_owned());
+        }
+        if matches!(&action, Action::DestroyVolume { name, .. } if *name == self.volume) {
+            return Err("destroy a volume from the page of another one, which can show the outcome".to_owned());
         }
         let mut jobs = self.jobs.locked();
         if jobs.iter().filter(|job| job.ended.is_none()).count() >= RUNNING_MAX {
@@ -99,6 +107,7 @@ impl Jobs {
 
     async fn run(self: Arc<Self>, id: u64, action: Action) {
         let changes_regions = action.is_about_regions() && !action.is_dry_run();
+        let changes_volumes = action.is_about_volumes();
         let (jobs, output) = (self.clone(), Output { jobs: self.clone(), id });
         // In a task of its own, so that the job also ends if the operation panics.
         let performed = tokio::spawn(async move {
@@ -108,6 +117,9 @@ impl Jobs {
             }
         });
         let exit = performed.await.unwrap_or(EXIT_BROKEN);
+        if changes_volumes {
+            self.volumes_changed.notify_one();
+        }
         if changes_regions {
             self.regions_changed.notify_one();
         }

@@ -71,6 +71,17 @@ pub enum Action {
     Failback {
         region: String,
     },
+    /// An empty `mirror` means none.
+    AddVolume {
+        name: String,
+        primary: String,
+        #[serde(default)]
+        mirror: String,
+    },
+    DestroyVolume {
+        name: String,
+        confirm: String,
+    },
     AddTarget(NewTarget),
     RemoveTarget {
         region: String,
@@ -117,6 +128,10 @@ impl Action {
         )
     }
 
+    pub(crate) fn is_about_volumes(&self) -> bool {
+        matches!(self, Action::AddVolume { .. } | Action::DestroyVolume { .. })
+    }
+
     fn is_about_regions(&self) -> bool {
         matches!(self, Action::AddTarget(_) | Action::RemoveTarget { .. })
     }
@@ -138,6 +153,11 @@ impl Action {
             Action::Upgrade { dry_run } => {
                 return ["upgrade", volume, if *dry_run { "--dry-run" } else { "--yes" }].map(str::to_owned).into();
             }
+            Action::AddVolume { name, primary, mirror } => {
+                let mirror = (!mirror.is_empty()).then(|| format!("--mirror={mirror}"));
+                return ["format".to_owned(), name.clone(), format!("--primary={primary}")].into_iter().chain(mirror).collect();
+            }
+            Action::DestroyVolume { name, confirm } => return vec!["destroy".to_owned(), name.clone(), format!("--confirm={confirm}")],
             Action::Restart {} => return ["node", "restart", "--all"].map(str::to_owned).into(),
             Action::DryRun { verb: Handover::Switchover, region } | Action::Switchover { region } => {
                 ("switchover", vec![("to", region)])

@@ -8,6 +8,7 @@ use farshore_control::handover::{At, FailbackOptions, FailoverOptions, Switchove
 use farshore_control::progress::Event;
 use farshore_control::regions::{BucketOptions, RegionEdit, RegionRequest};
 use farshore_control::replication::{Steering, Terms};
+use farshore_control::volumes::{DestroyOptions, NewVolume};
 use farshore_control::{Context, Error, Location};
 use farshore_types::name::printable;
 use std::path::PathBuf;
@@ -83,6 +84,16 @@ impl Request<'_> {
                 let options = FailoverOptions { at: Some(parse_at(&at)?), confirm_dead: vec![dead], ..self.failover_to(region) };
                 Ok(self.location.running()?.failover(&options).await?.to_string())
             }
+            Action::AddVolume { name, primary, mirror } => {
+                let mirrors = Vec::from_iter((!mirror.is_empty()).then_some(mirror));
+                let new = NewVolume { name, primary: Some(primary), mirrors, preflight: Preflight::Run };
+                let made = Box::pin(self.declared()?.add_volume(&new)).await?;
+                Ok(format!("volume {} is there: {}", made.name, made.uuid))
+            }
+            Action::DestroyVolume { name, confirm } => {
+                let options = DestroyOptions { volume: name, confirm, force: false };
+                Ok(Box::pin(self.declared()?.destroy_volume(&options)).await?.to_string())
+            }
             Action::AddTarget(target) => {
                 let edit = RegionEdit::AddTarget { bucket: target.bucket_options(), workers_from: vec![] };
                 self.change_region(target.region, edit, target.dry_run).await
@@ -135,9 +146,14 @@ impl Request<'_> {
         Ok(self.location.running()?.failback(&options).await?.to_string())
     }
 
-    async fn change_region(&self, region: String, edit: RegionEdit, dry_run: bool) -> Result<String, Error> {
+    /// The deployment with the topology that changes are written to.
+    fn declared(&self) -> Result<farshore_control::Deployment, Error> {
         let topology = self.topology_to_edit.clone().or_else(|| self.location.topology.clone());
-        let deployment = Location { topology, ..self.location.clone() }.declared()?;
+        Location { topology, ..self.location.clone() }.declared()
+    }
+
+    async fn change_region(&self, region: String, edit: RegionEdit, dry_run: bool) -> Result<String, Error> {
+        let deployment = self.declared()?;
         let request = RegionRequest { volume: self.volume(), region, edit, wait: false, preflight: Preflight::Run };
         if dry_run {
             Ok(deployment.preview_region_change(&request).await?.to_string())

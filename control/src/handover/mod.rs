@@ -9,6 +9,7 @@
 //! An outcome serializes to the JSON of its command. It displays as the text that follows the steps which the operation has reported as done.
 
 mod absent;
+mod all;
 mod changes;
 mod clusters;
 mod copier;
@@ -29,6 +30,7 @@ mod survey;
 mod switchover;
 
 pub use absent::Gaps;
+pub use all::{FailedVolume, Failovers};
 pub use changes::Change;
 pub use clusters::Mount;
 pub use export::{Exported, Outputs};

@@ -1,8 +1,10 @@
 //! Adds volumes to a running deployment, and destroys them. Each change edits the topology file, which so remains the source of truth.
 
 mod destroy;
+mod single;
 
 pub use destroy::{DestroyOptions, Destroyed};
+pub use single::Storage;
 
 use crate::apply::ApplyOptions;
 use crate::apply::several::Several;
@@ -11,8 +13,9 @@ use crate::deployment::steps::Step;
 use crate::doctor::Preflight;
 use crate::{Deployment, Error, io_error};
 use farshore_types::VolumeRecord;
-use farshore_types::topology::Topology;
+use farshore_types::topology::{Topology, nearest};
 use std::os::unix::fs::PermissionsExt;
+use std::path::PathBuf;
 use toml_edit::{DocumentMut, InlineTable, Item, Table, Value, value};
 
 /// The options of [`Deployment::add_volume`].
@@ -46,7 +49,9 @@ fn with_volume(before: &Topology, new: &NewVolume) -> Result<Topology, Error> {
         (None, [only]) => *only,
         (None, _) => {
             let what = format!("the topology declares no volume {:?}", new.name);
-            return Err(Error::invalid(what, format!("to add it, name its region with --primary: {}", clusters.join(", "))));
+            let near = nearest(&new.name, before.volumes().iter().map(|volume| volume.name.as_str()));
+            let near = near.map(|near| format!("did you mean {near:?}? Else ")).unwrap_or_default();
+            return Err(Error::invalid(what, format!("{near}name its region with --primary: {}", clusters.join(", "))));
         }
     };
     let mut table = Table::new();
@@ -73,9 +78,10 @@ impl Deployment {
     /// Declares a volume in the file from which [`crate::Location::declared`] has read the topology, and creates it on the nodes that run.
     /// The other volumes go on meanwhile. It can be repeated. Returns the volume's record.
     pub async fn add_volume(&self, new: &NewVolume) -> Result<VolumeRecord, Error> {
+        let topology = with_volume(&self.topology, new)?;
         let mut declared = self.adopted().await?;
         let record = Record::load(&self.dir)?.ok_or_else(|| no_deployment(self))?;
-        declared.topology = with_volume(&declared.topology, new)?;
+        declared.topology = topology;
         record.number(&mut declared.topology);
         if record.running(&self.dir)?.volume(&new.name).is_some() {
             return Box::pin(declared.create_volume(&new.name, new.preflight)).await;
@@ -102,6 +108,12 @@ impl Deployment {
         write().map_err(|error| io_error("write", file, &error))?;
         self.context.note(&format!("{} is changed", file.display()));
         Ok(())
+    }
+
+    /// The directory in which the console keeps a volume's history and events; `None` means the first volume.
+    pub fn console_directory(&self, volume: Option<&str>) -> Result<PathBuf, Error> {
+        let name = &self.volume(volume)?.name;
+        Ok(if *name == self.volume(None)?.name { self.dir.console() } else { self.dir.console().join("volumes").join(name) })
     }
 
     /// One deployment for each volume that has been created, as by [`Deployment::for_volume`]. With a region, only those that use it.

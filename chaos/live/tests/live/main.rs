@@ -62,6 +62,7 @@ mod standby;
 mod takeover;
 mod timeouts;
 mod unlinked;
+mod volumes;
 mod waits;
 mod warmup;
 mod workloads;

@@ -1,0 +1,85 @@
+//! An operator adds volumes to a running deployment, moves them together, and destroys one.
+
+use farshore_live::{World, WorldOptions, wait_for};
+use serde_json::Value;
+use std::fs;
+use std::process::Command;
+use std::time::Duration;
+
+const SOON: Duration = Duration::from_secs(60);
+const SMALL: WorldOptions = WorldOptions { nodes: 1, block_size: "64KiB" };
+
+/// Writes the file `/name` of a volume, with the volume's name in it.
+fn sign(world: &World, volume: &str) {
+    let file = world.scratch(&format!("name-of-{volume}"));
+    fs::write(&file, volume).unwrap();
+    world.cli(&["cp", file.to_str().unwrap(), &format!("{volume}:/name")]).done();
+}
+
+fn signature(world: &World, volume: &str) -> String {
+    world.cli(&["cat", &format!("{volume}:/name")]).done().stdout
+}
+
+#[test]
+fn a_second_volume_comes_without_a_stop_and_goes_with_its_objects() {
+    let world = World::start(SMALL);
+    sign(&world, "demo");
+    let node = world.pids()["use-a"];
+    let made = world.cli(&["format", "more", "--primary", "eu-west", "--mirror", "us-east", "--json"]).done().json();
+    assert_eq!(world.pids()["use-a"], node);
+    sign(&world, "more");
+    assert_eq!([signature(&world, "demo"), signature(&world, "more")], ["demo", "more"]);
+    assert_eq!(world.cli(&["lag", "more", "--json"]).done().json()["primary"], "eu-west");
+
+    world.edit_topology(|text| text.replace("[volume.more]", "[volume.more]\ndelete_protection = true"));
+    world.cli(&["apply"]).done();
+    let destroy = |name: &str| world.cli(&["destroy", "more", "--confirm", name, "--force", "--json"]);
+    assert!(destroy("more").stderr.contains("delete_protection"));
+    world.edit_topology(|text| text.replace("delete_protection = true", ""));
+    assert!(destroy("more").stderr.contains("delete_protection"), "what was applied counts");
+    world.cli(&["apply"]).done();
+    assert!(destroy("demo").stderr.contains("not the volume's name"));
+    assert!(destroy("more").done().json()["objects"].as_u64().unwrap() >= 3, "two identities and a block");
+    assert_eq!(signature(&world, "demo"), "demo");
+
+    let again = world.cli(&["format", "more", "--primary", "eu-west", "--json"]).done().json();
+    assert_ne!(again["uuid"], made["uuid"]);
+    assert!(!world.cli(&["ls", "more:/"]).done().stdout.contains("name"));
+}
+
+#[test]
+fn a_failover_of_all_moves_the_volumes_of_the_lost_region_and_no_other() {
+    let world = World::start(SMALL);
+    world.cli(&["format", "east", "--primary", "us-east", "--mirror", "eu-west"]).done();
+    world.cli(&["format", "west", "--primary", "eu-west", "--mirror", "us-east"]).done();
+    for volume in ["demo", "east", "west"] {
+        sign(&world, volume);
+        let mirror = if volume == "west" { "us-east" } else { "eu-west" };
+        wait_for("the mirror to have the file", SOON, || {
+            let lag = world.cli(&["lag", volume, "--json"]).json();
+            let line = lag["regions"].as_array()?.iter().find(|line| line["region"] == mirror)?;
+            (line["entries_behind"] == 0).then_some(())
+        });
+    }
+    world.kill_node("use-a");
+    let order = ["failover", "--all", "--to", "eu-west", "--at", "metadata", "--confirm-dead", "us-east", "--json"];
+    let all = world.cli(&order).done().json();
+    let moved: Vec<&Value> = all["moved"].as_array().unwrap().iter().map(|one| &one["volume"]).collect();
+    assert_eq!(serde_json::json!([moved, all["untouched"]]), serde_json::json!([["demo", "east"], ["west"]]));
+    assert_eq!(world.cli(&order).done().json()["untouched"].as_array().unwrap().len(), 3);
+}
+
+#[test]
+fn format_makes_a_deployment_of_one_node_in_an_empty_directory() {
+    let temp = tempfile::tempdir().unwrap();
+    let run = |line: &str| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_farshore"));
+        command.args(line.split(' ')).current_dir(temp.path()).env_clear().output().unwrap()
+    };
+    fs::write(temp.path().join("note"), "hello").unwrap();
+    fs::create_dir(temp.path().join("blocks")).unwrap();
+    let format = "format myjfs --storage file --bucket blocks";
+    let outputs = [format, "cp note myjfs:/note", format, "cat myjfs:/note", "down --purge"].map(run);
+    assert!(outputs.iter().all(|output| output.status.success()), "{outputs:?}");
+    assert_eq!(outputs[3].stdout, b"hello");
+}

@@ -1,0 +1,144 @@
+//! Serves several volumes behind one listener. Each has a console of its own, with its poller, its jobs and its tokens, and `?volume=`
+//! chooses among them. So a bearer token is judged by the volume that it asks about. Only the login and `/metrics` are shared.
+
+use super::{Console, guard, routes};
+use crate::actions::{Jobs, Operations, Performer};
+use crate::observe::why_not_serving;
+use crate::poller::Poller;
+use crate::webhook::Post;
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::http::StatusCode;
+use axum::middleware::from_fn_with_state;
+use axum::response::{IntoResponse, Response};
+use farshore_control::Error;
+use farshore_types::Locked;
+use futures::future::{join_all, select_all};
+use serde_json::{Value, json};
+use std::sync::{Arc, Mutex};
+use tower_service::Service;
+
+/// The consoles of all volumes, in the order of the topology. There is at least one.
+pub(super) struct Volumes(Mutex<Vec<(Arc<Console>, Router)>>);
+
+fn with_routes(console: Arc<Console>) -> (Arc<Console>, Router) {
+    let router = routes().into_iter().fold(Router::new(), |router, (path, handler)| router.route(path, handler));
+    (console.clone(), router.with_state(console.clone()).layer(from_fn_with_state(console, guard)))
+}
+
+/// Passes a request to the console of its volume, or to the first one if it names none.
+pub(super) async fn dispatch(State(volumes): State<Arc<Volumes>>, mut request: Request) -> Response {
+    let Some(mut router) = volumes.router(request.uri().query().unwrap_or_default()) else {
+        return (StatusCode::NOT_FOUND, "the deployment has no such volume\n").into_response();
+    };
+    request.extensions_mut().insert(volumes);
+    router.call(request).await.into_response()
+}
+
+impl Volumes {
+    pub fn of(first: Arc<Console>) -> Arc<Volumes> {
+        Arc::new(Volumes(Mutex::new(vec![with_routes(first)])))
+    }
+
+    fn router(&self, query: &str) -> Option<Router> {
+        let asked = query.split('&').find_map(|pair| pair.strip_prefix("volume="));
+        let all = self.0.locked();
+        let found = all.iter().find(|(console, _)| asked.is_none_or(|name| console.poller().observer.volume() == name));
+        found.map(|(_, router)| router.clone())
+    }
+
+    fn consoles(&self) -> Vec<Arc<Console>> {
+        self.0.locked().iter().map(|(console, _)| console.clone()).collect()
+    }
+
+    /// Gives each volume of the running deployment a console, and drops the others.
+    pub fn reload(&self) -> Result<(), Error> {
+        let known = self.consoles();
+        let first = &known[0];
+        let Performer::Library(Operations { location, topology_to_edit }) = &first.jobs.performer else { return Ok(()) };
+        let (deployment, mut all) = (location.running()?, vec![]);
+        for volume in deployment.topology.volumes() {
+            if let Some(console) = known.iter().find(|console| console.poller().observer.volume() == volume.name) {
+                all.push(with_routes(console.clone()));
+                continue;
+            }
+            let (name, pid_of) = (Some(volume.name.as_str()), first.poller().pid_of.clone());
+            let poller = Poller::new(deployment.observer(name)?, deployment.console_directory(name)?, pid_of);
+            let operations = Operations { location: location.clone(), topology_to_edit: topology_to_edit.clone() };
+            let jobs = Jobs::new(Performer::Library(operations), volume.name.clone());
+            all.push(with_routes(Console::with_authenticator(poller, first.authenticator.clone(), jobs)));
+        }
+        *self.0.locked() = all;
+        Ok(())
+    }
+
+    /// Polls all volumes, and follows the actions that create or destroy one. Never ends.
+    pub async fn poll(&self, post: Option<&Post>) {
+        loop {
+            let consoles = self.consoles();
+            let polls: Vec<_> = consoles.iter().map(|console| console.poll(post)).collect();
+            let changes: Vec<_> = consoles.iter().map(|console| Box::pin(console.jobs.volumes_changed.notified())).collect();
+            tokio::select! {
+                _ = join_all(polls) => {}
+                _ = select_all(changes) => {}
+            }
+            let loaded = self.reload().map_err(|error| format!("the console shows the volumes of an earlier topology: {}", error.what));
+            consoles[0].poller().record_result("volumes", loaded);
+        }
+    }
+
+    /// One line for each volume. A figure that is not known is null.
+    pub fn list(&self) -> Vec<Value> {
+        let line = |console: &Arc<Console>| {
+            let poller = console.poller();
+            let (lag, snapshot) = (poller.observer.lag(), poller.snapshot());
+            json!({
+                "name": poller.observer.volume(),
+                "primary": lag.primary,
+                "regions": poller.observer.topology().regions().iter().map(|region| &region.name).collect::<Vec<_>>(),
+                "used_bytes": snapshot.status.volumes.first().map(|volume| volume.used_bytes),
+                "outage": why_not_serving(&lag).unwrap_or_default(),
+            })
+        };
+        self.consoles().iter().map(line).collect()
+    }
+
+    pub fn metrics(&self) -> String {
+        let render = |console: &Arc<Console>| crate::metrics::render(&console.poller().observer, &console.poller().snapshot());
+        merged(&self.consoles().iter().map(render).collect::<Vec<_>>())
+    }
+}
+
+/// Joins texts for Prometheus, which wants each family in one piece and each series once. A series without a volume's label, such as a
+/// node's clock, is taken from the first text that has it.
+fn merged(texts: &[String]) -> String {
+    if let [only] = texts {
+        return only.clone();
+    }
+    let (mut families, mut seen, mut at) = (Vec::<Vec<&str>>::new(), std::collections::HashSet::new(), 0);
+    for line in texts.iter().flat_map(|text| text.lines()) {
+        if line.starts_with("# HELP ") {
+            at = families.iter().position(|family| family[0] == line).unwrap_or(families.len());
+        }
+        if at == families.len() {
+            families.push(vec![]);
+        }
+        let series = line.rsplit_once(' ').filter(|_| !line.starts_with('#')).map_or(line, |(series, _)| series);
+        if seen.insert(series) {
+            families[at].push(line);
+        }
+    }
+    families.concat().join("\n") + "\n"
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_metrics_of_two_volumes_share_their_families() {
+        let text = |volume: &str| format!("# HELP a A.\n# TYPE a gauge\na{{volume=\"{volume}\"}} 1\n# HELP b B.\nb{{}} {volume}\n");
+        let both = "# HELP a A.\n# TYPE a gauge\na{volume=\"1\"} 1\na{volume=\"2\"} 1\n# HELP b B.\nb{} 1\n";
+        assert_eq!(merged(&[text("1"), text("2")]), both);
+    }
+}
