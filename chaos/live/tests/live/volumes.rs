@@ -11,13 +11,13 @@ const SMALL: WorldOptions = WorldOptions { nodes: 1, block_size: "64KiB" };
 
 /// Writes the file `/name` of a volume, with the volume's name in it.
 fn sign(world: &World, volume: &str) {
-    let file = world.scratch(&format!("name-of-{volume}"));
+    let file = world.scratch("names").join(volume);
     fs::write(&file, volume).unwrap();
     world.cli(&["cp", file.to_str().unwrap(), &format!("{volume}:/name")]).done();
 }
 
 fn signature(world: &World, volume: &str) -> String {
-    world.cli(&["cat", &format!("{volume}:/name")]).done().stdout
+    world.cli(&["cat", &format!("{volume}:/name")]).done().text()
 }
 
 #[test]
@@ -44,7 +44,7 @@ fn a_second_volume_comes_without_a_stop_and_goes_with_its_objects() {
 
     let again = world.cli(&["format", "more", "--primary", "eu-west", "--json"]).done().json();
     assert_ne!(again["uuid"], made["uuid"]);
-    assert!(!world.cli(&["ls", "more:/"]).done().stdout.contains("name"));
+    assert!(!world.cli(&["ls", "more:/"]).done().text().contains("name"));
 }
 
 #[test]
