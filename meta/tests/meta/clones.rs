@@ -93,6 +93,11 @@ fn live(h: &H) -> BTreeSet<SliceId> {
     live_slices(&*kv, SliceId(0), None).unwrap().map(|slice| slice.unwrap().0).collect()
 }
 
+fn assert_no_faults(h: &H) {
+    let found = farshore_meta::recount(&*h.store.read().unwrap(), &|_| {}).unwrap();
+    assert!(found.faults.is_empty(), "{:?}", found.faults);
+}
+
 fn write(h: &mut H, ino: Ino, chunk: u32, position: u32, size: u32) -> SliceId {
     let id = h.alloc(ALICE, 1);
     h.op(commit(ino, vec![slice(id, chunk, position, size)])).unwrap();
@@ -168,6 +173,7 @@ fn law_13_a_clone_reads_as_its_source_did_and_their_slices_go_with_the_last_of_t
         remove(&mut h, Ino::ROOT, "source");
         remove(&mut h, Ino::ROOT, "copy");
         assert_eq!(seen(&h, second), before, "seed {seed}");
+        assert_no_faults(&h);
         remove(&mut h, Ino::ROOT, "second");
         settle(&mut h);
         assert!(matches!(h.query(Query::StatFs), Ok(QueryReply::StatFs { used_bytes: 0, used_inodes: 1, .. })), "seed {seed}");
@@ -219,6 +225,7 @@ fn a_clone_that_is_killed_midway_leaves_no_row_and_its_job_ends() {
         for _ in 0..2 {
             assert!(!advance(&mut h, BOB, CloneAction::Step { clone }).unwrap().is_complete);
         }
+        assert_no_faults(&h);
         let hidden = file_rows(&h);
         h.run_jobs().unwrap();
         assert!(file_rows(&h) == hidden, "the job leaves a living clone alone");
@@ -278,6 +285,26 @@ fn a_user_clones_only_what_that_user_may_read_and_owns_the_copies() {
         assert_eq!((copy.uid, copy.gid, copy.mode, copy.mtime == h.attr(file).mtime), (5, 6, mode, preserve));
         assert_eq!(h.xattrs(copy.ino), [(b"user.a".to_vec(), b"2".to_vec())]);
     }
+}
+
+#[test]
+fn a_clone_gets_its_name_only_if_all_of_it_fits_the_quota_of_its_destination() {
+    let mut h = History::newest();
+    let [source, parent] = ["source", "limited"].map(|name| h.make(Ino::ROOT, name, NewNode::Directory));
+    for name in ["a", "b"] {
+        h.make(source, name, NewNode::File);
+    }
+    let target = quota::QuotaTarget::Directory(parent);
+    let limit = |inodes| Control::Quota(quota::QuotaChange::Set { target, bytes: None, inodes: Some(inodes) });
+    h.control(limit(2)).unwrap();
+    let clone = advance(&mut h, ALICE, CloneAction::Begin { source, parent, cloner: root() }).unwrap().clone;
+    assert!(advance(&mut h, ALICE, CloneAction::Step { clone }).unwrap().is_complete);
+    let finish = CloneAction::Finish { clone, parent, name: b"copy".to_vec() };
+    assert_eq!((act(&mut h, ALICE, finish.clone()), entries(&h, parent)), (Err(ErrorKind::QuotaExceeded), vec![]));
+    h.control(limit(3)).unwrap();
+    act(&mut h, ALICE, finish).unwrap();
+    assert_eq!(h.op(make(parent, "more", NewNode::File)), Err(ErrorKind::QuotaExceeded));
+    assert_no_faults(&h);
 }
 
 #[test]
