@@ -300,7 +300,8 @@ impl Value for Extent {
             Field::Reference(reference) => self.is_hole().then(|| self.reference = Some(reference)),
             Field::Ranges(ranges) => {
                 let is_apart = ranges.windows(2).all(|pair| pair[0].end() < pair[1].position);
-                let fits = ranges.first()?.position == self.position && ranges.last()?.end().checked_sub(self.position)? == self.length;
+                let fits =
+                    ranges.first()?.position == self.position && ranges.last()?.end().checked_sub(self.position)? == self.length;
                 (is_apart && fits && self.reference.is_some()).then(|| self.merged = Some(Merged { added: LogIndex(0), ranges }))
             }
             _ => None,

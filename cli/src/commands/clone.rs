@@ -41,7 +41,10 @@ pub async fn run(args: Args) -> Done {
     let (to, world_of_to) = destination(&args.destination, args.at.world.clone()).await?;
     let is_mounted = !files::is_remote(&args.source) && !files::is_remote(&args.destination);
     if from.volume != to.volume || (is_mounted && (&world.topology, &world.dir) != (&world_of_to.topology, &world_of_to.dir)) {
-        return Err(CliError::usage("the paths are in different volumes", "a clone stays in its volume; copy with `farshore cp`"));
+        return Err(CliError::usage(
+            "the paths are in different volumes",
+            "a clone stays in its volume; copy with `farshore cp`",
+        ));
     }
     let at = Where { region: args.at.region.clone(), world: if files::is_remote(&args.source) { world_of_to } else { world } };
     let cloner = Caller::process().with_umask(umask()).cloner(args.preserve);

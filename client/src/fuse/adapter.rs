@@ -441,7 +441,9 @@ impl Filesystem for Adapter {
         _flags: CopyFileRangeFlags,
         reply: ReplyWrite,
     ) {
-        trace("copy_file_range", request, number, || self.shared.copy_range(request, (source, from), (target, to), length, reply));
+        trace("copy_file_range", request, number, || {
+            self.shared.copy_range(request, (source, from), (target, to), length, reply)
+        });
     }
 
     // After the first ENOSYS, the kernel no longer sends this request.

@@ -34,7 +34,9 @@ impl Volume {
             return Err(FsError::new(FsErrorKind::BadHandle, context()));
         }
         // An error of the source's earlier writes is kept for their writer.
-        if !self.session.knows(share(source, target, Vec::new()).since()) || !commit_in_background(source.inode(), &self.session).await {
+        if !self.session.knows(share(source, target, Vec::new()).since())
+            || !commit_in_background(source.inode(), &self.session).await
+        {
             return Ok(None);
         }
         self.commit_kept_of(source.ino()).await?;
@@ -61,7 +63,11 @@ impl Volume {
     }
 
     /// Shares as much of the range's first chunk as one operation can, and returns the number of bytes, at least 1.
-    async fn share_part(&self, (source, range): (&FileHandle, Range<u64>), (target, to): (&FileHandle, u64)) -> Result<u64, FsError> {
+    async fn share_part(
+        &self,
+        (source, range): (&FileHandle, Range<u64>),
+        (target, to): (&FileHandle, u64),
+    ) -> Result<u64, FsError> {
         let start = range.start - range.start % CHUNK_SIZE;
         // The cache keeps slices only together with current attributes.
         self.committed_attr_of(source.inode()).await?;

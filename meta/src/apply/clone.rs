@@ -147,7 +147,10 @@ impl Apply<'_> {
             }
             self.put_clone(&CloneRow { session: None, ..row })?;
         }
-        if self.delete_some(clones::pending_all(clone))? && self.delete_some(clones::linked_all(clone))? && self.empty_holder(clone)? {
+        if self.delete_some(clones::pending_all(clone))?
+            && self.delete_some(clones::linked_all(clone))?
+            && self.empty_holder(clone)?
+        {
             self.txn.delete(&job)?;
             self.txn.delete(&key::inode(clone))?;
             self.charge(0, -1)?;

@@ -131,7 +131,8 @@ impl Apply<'_> {
             (copy.uid, copy.gid) = (uid, row.gid);
             let mode = if preserve { original.mode } else { original.attr(source).mode_without_acl() & !umask };
             if original.kind() != NodeKind::Symlink {
-                copy.mode = (mode & (PERMISSION_BITS | STICKY)) | if row.inherits_gid && copy.is_directory() { SET_GID } else { 0 };
+                copy.mode =
+                    (mode & (PERMISSION_BITS | STICKY)) | if row.inherits_gid && copy.is_directory() { SET_GID } else { 0 };
             }
             xattrs.retain(|xattr| match Namespace::of(&xattr.name) {
                 Ok(Namespace::User) => true,

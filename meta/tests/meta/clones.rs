@@ -20,7 +20,10 @@ fn root() -> Cloner {
 
 fn act(h: &mut H, session: SessionId, action: CloneAction) -> Outcome {
     let applied = h.apply_op(session, Op::CloneTree(action));
-    assert!(applied.changes.added.is_empty() && applied.changes.dropped.is_empty(), "law 13: a clone changes no block's lifetime");
+    assert!(
+        applied.changes.added.is_empty() && applied.changes.dropped.is_empty(),
+        "law 13: a clone changes no block's lifetime"
+    );
     applied.outcomes[0].clone()
 }
 
@@ -55,7 +58,9 @@ fn settle(h: &mut H) -> usize {
 }
 
 fn entries(h: &H, ino: Ino) -> Vec<DirEntry> {
-    let Ok(QueryReply::Entries { entries, .. }) = h.query(Query::ReadDir { ino, after: None, limit: 4096 }) else { return vec![] };
+    let Ok(QueryReply::Entries { entries, .. }) = h.query(Query::ReadDir { ino, after: None, limit: 4096 }) else {
+        return vec![];
+    };
     entries
 }
 
@@ -262,7 +267,8 @@ fn a_merged_extent_is_one_reference_that_old_clients_can_read() {
     let other = h.make(home, "other", NewNode::File);
     h.op(rename(Ino::ROOT, "copy", home, "copy", RenameMode::Replace)).unwrap();
     let has_sources = |ino| {
-        let answer = farshore_meta::query_within(&*h.store.read().unwrap(), &Query::Sources { ino, slice: merged, added: None }, home);
+        let answer =
+            farshore_meta::query_within(&*h.store.read().unwrap(), &Query::Sources { ino, slice: merged, added: None }, home);
         matches!(answer.unwrap(), Ok(QueryReply::Sources(Some(_))))
     };
     assert_eq!([copy, other].map(has_sources), [true, false]);

@@ -8,9 +8,9 @@ use super::upkeep::PAGE;
 use super::world::{BLOCK_SIZE, REGIONS, World};
 use farshore_meta::kv::KvRead;
 use farshore_types::{
-    BucketId, CloneAction, CloneProgress, Cloner, Control, ErrorKind, FileLock, Incarnation, Ino, InodeFlags, LockAction, LockFamily, NewNode, NewSlice, Op, Outcome,
-    Query, QueryReply, RegionId, RenameMode, Reply, Sequence, SessionId, SessionInfo, SessionRequest, SharedBody, SliceId,
-    blocks_of,
+    BucketId, CloneAction, CloneProgress, Cloner, Control, ErrorKind, FileLock, Incarnation, Ino, InodeFlags, LockAction,
+    LockFamily, NewNode, NewSlice, Op, Outcome, Query, QueryReply, RegionId, RenameMode, Reply, Sequence, SessionId, SessionInfo,
+    SessionRequest, SharedBody, SliceId, blocks_of,
 };
 use std::collections::VecDeque;
 use std::ops::Range;

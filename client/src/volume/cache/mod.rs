@@ -389,7 +389,8 @@ impl State {
                 return;
             }
             Op::Unlink { parent, .. } => return self.directories.begin_change(*parent, at),
-            Op::Link { new_parent, new_name, .. } | Op::CloneTree(CloneAction::Finish { parent: new_parent, name: new_name, .. }) => {
+            Op::Link { new_parent, new_name, .. }
+            | Op::CloneTree(CloneAction::Finish { parent: new_parent, name: new_name, .. }) => {
                 self.directories.add_name(*new_parent, new_name);
             }
             Op::Rename { parent, name, new_parent, new_name, mode } => {

@@ -9,7 +9,9 @@ use std::os::unix::fs::MetadataExt;
 
 /// The bytes of all slices, as `df` shows them.
 fn used_bytes(caller: &mut farshore_live::Caller) -> u64 {
-    let farshore_types::QueryReply::StatFs { used_bytes, .. } = caller.query(&farshore_types::Query::StatFs) else { panic!("no usage") };
+    let farshore_types::QueryReply::StatFs { used_bytes, .. } = caller.query(&farshore_types::Query::StatFs) else {
+        panic!("no usage")
+    };
     used_bytes
 }
 
