@@ -34,6 +34,8 @@ pub enum Correction {
     Reference { slice: SliceId, ino: Ino, chunk: u32, order: ExtentOrder },
     /// Adds to the number of references to a slice.
     References { slice: SliceId, by: i64 },
+    /// Starts the job that counts the usage of all quotas again.
+    Quotas,
 }
 
 impl Correction {

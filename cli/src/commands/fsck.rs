@@ -92,12 +92,13 @@ fn faults(title: &str, recount: &Recount) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use farshore_types::{MetadataFault, FaultKind, Ino};
+    use farshore_types::{FaultKind, Ino, MetadataFault};
 
     #[test]
     fn it_names_each_fault_and_says_what_the_repair_has_left() {
         let what = "it has 3 links and 1 name".to_owned();
-        let fault = MetadataFault { kind: FaultKind::Links, inode: Some(Ino(7)), path: None, what, repairable: true, correction: None };
+        let fault =
+            MetadataFault { kind: FaultKind::Links, inode: Some(Ino(7)), path: None, what, repairable: true, correction: None };
         let metadata = Recount { faults: vec![fault], more_faults: 2, ..Recount::default() };
         let mut checked = Checked { volume: "v".to_owned(), metadata, after_repair: None, regions: vec![], errors: vec![] };
         for part in ["metadata: 3 faults", "inode 7", "it has 3 links", "and 2 more", "--repair"] {

@@ -107,7 +107,8 @@ impl Queue<'_> {
         let waits = delete && listing.is_some();
         let garbage = if waits { self.drained(&first).await? } else { first.garbage.clone() };
         let (before, after) = (first.garbage.dropped, garbage.dropped);
-        let deleted = Amount { blocks: before.blocks.saturating_sub(after.blocks), bytes: before.bytes.saturating_sub(after.bytes) };
+        let deleted =
+            Amount { blocks: before.blocks.saturating_sub(after.blocks), bytes: before.bytes.saturating_sub(after.bytes) };
         // A dry run counts the objects of dropped blocks among the unknown ones.
         let unknown_objects = listing.map(|listing| listing.unknown.saturating_sub(if delete { 0 } else { before.blocks }));
         let region = self.region.name.clone();
@@ -176,7 +177,8 @@ mod tests {
     #[test]
     fn only_free_blocks_and_regions_are_waited_for() {
         let (amount, lease) = (Amount { blocks: 1, bytes: 5 }, Duration::from_secs(60));
-        let held = |holder| Garbage { dropped: amount, free: Amount::default(), holds: vec![Hold { holder, region: None, amount }] };
+        let held =
+            |holder| Garbage { dropped: amount, free: Amount::default(), holds: vec![Hold { holder, region: None, amount }] };
         assert_eq!(patience(&held(Holder::Backups), lease), Duration::ZERO);
         assert_eq!(patience(&held(Holder::Region), lease), REGION_STILL_MAX);
         assert!(patience(&Garbage { free: amount, ..held(Holder::Backups) }, lease) > lease);

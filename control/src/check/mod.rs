@@ -68,7 +68,8 @@ impl Deployment {
         let observer = self.observer(options.volume.as_deref())?;
         let (run, metadata) = recount(&self.context, &observer).await?;
         let after_repair = if options.repair { repair(&self.context, &observer, (run, &metadata), false).await? } else { None };
-        let mut checked = Checked { volume: observer.volume().to_owned(), metadata, after_repair, regions: vec![], errors: vec![] };
+        let mut checked =
+            Checked { volume: observer.volume().to_owned(), metadata, after_repair, regions: vec![], errors: vec![] };
         if !options.metadata_only && !checked.latest().index_is_broken {
             let healed = self.compare_buckets(&observer, !options.repair).await?;
             (checked.regions, checked.errors) = (healed.regions, healed.errors);

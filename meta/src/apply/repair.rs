@@ -12,6 +12,7 @@ use crate::kv::StorageError;
 use crate::row::{Extent, encode};
 use crate::slice_index::{self, ExtentKey};
 use crate::txn::SharedRead;
+use farshore_types::quota::QuotaChange;
 use farshore_types::{Correction, ErrorKind, ExtentOrder, Ino, JobId, LogIndex, MAX_REPAIR_ROWS, Repair, SliceId};
 
 /// A count with a difference added; `None` if the result is no count.
@@ -47,6 +48,7 @@ impl Apply<'_> {
                     self.correct_reference(*slice, *ino, ExtentKey { chunk: *chunk, order: *order })?;
                 }
                 Correction::References { slice, by } => self.correct_references(*slice, *by)?,
+                Correction::Quotas => self.change_quota(&QuotaChange::Recount)?,
             }
         }
         Ok(())

@@ -9,17 +9,16 @@ mod places;
 #[cfg(feature = "test-support")]
 mod plant;
 mod slices;
+mod usage;
 
 #[cfg(feature = "test-support")]
 pub use plant::{PlantedFault, plant_fault};
 
 use crate::header::{digest, header};
-use crate::key::{self, Key};
+use crate::key::Key;
 use crate::kv::{KvRead, Space, StorageError};
 use crate::query::path_of;
-use crate::row::Usage;
-use crate::txn::SharedRead;
-use farshore_types::{Correction, MetadataFault, FaultKind, Ino, MAX_REPAIR_ROWS, Recount};
+use farshore_types::{Correction, FaultKind, Ino, MAX_REPAIR_ROWS, MetadataFault, Recount};
 use places::Places;
 
 /// Most faults that a recount lists. Further ones are only counted.
@@ -42,11 +41,21 @@ pub fn recount_within(kv: &dyn KvRead, progress: &dyn Fn(u64), other_names_max: 
     let header = header(kv)?;
     let found = Recount { epoch: header.lineage.head_id(), index: header.index, ..Recount::default() };
     let places = Places::default();
-    let mut counter = Counter { kv, progress, rows: 0, found, places, is_store_damaged: false, is_freeing_unsafe: false };
+    let mut counter = Counter {
+        kv,
+        progress,
+        rows: 0,
+        found,
+        places,
+        is_store_damaged: false,
+        is_tree_broken: false,
+        is_freeing_unsafe: false,
+    };
     counter.guarded(Counter::check_digest)?;
     counter.count_names(other_names_max)?;
     counter.count_slices()?;
     counter.guarded(Counter::check_usage)?;
+    counter.guarded(Counter::check_quotas)?;
     counter.finish()
 }
 
@@ -59,6 +68,7 @@ struct Counter<'a> {
     found: Recount,
     places: Places,
     is_store_damaged: bool,
+    is_tree_broken: bool,
     /// Whether apply could meet a wrong count while it frees a leak, and stop. Leaks then wait for a later repair.
     is_freeing_unsafe: bool,
 }
@@ -71,8 +81,9 @@ fn difference(counted: u64, stored: u64) -> i64 {
 impl Counter<'_> {
     fn fault(&mut self, kind: FaultKind, inode: Option<Ino>, what: String, correction: Option<Correction>) {
         self.is_store_damaged |= kind == FaultKind::Store;
+        self.is_tree_broken |= kind == FaultKind::Tree;
         self.found.index_is_broken |= matches!(kind, FaultKind::Store | FaultKind::Slices);
-        self.is_freeing_unsafe |= matches!(kind, FaultKind::Slices | FaultKind::References | FaultKind::Usage | FaultKind::Quota);
+        self.is_freeing_unsafe |= matches!(kind, FaultKind::Slices | FaultKind::References | FaultKind::Usage);
         if self.found.faults.len() == MAX_FAULTS {
             self.found.more_faults += 1;
             return;
@@ -128,20 +139,6 @@ impl Counter<'_> {
         if crate::digest_of(self.kv)? != digest(self.kv)? {
             let what = "the rows of this node do not have the digest that the entries gave them".to_owned();
             self.fault(FaultKind::Store, None, what, None);
-        }
-        Ok(())
-    }
-
-    fn check_usage(&mut self) -> Result<(), StorageError> {
-        let stored: Usage = self.kv.row(key::USAGE)?.unwrap_or_default();
-        let (bytes, inodes) = (self.found.bytes, self.found.inodes);
-        if stored != (Usage { bytes, inodes }) {
-            let what = format!(
-                "the volume records {} bytes and {} inodes, and has {bytes} bytes and {inodes} inodes",
-                stored.bytes, stored.inodes
-            );
-            let correction = Correction::Usage { bytes: difference(bytes, stored.bytes), inodes: difference(inodes, stored.inodes) };
-            self.fault(FaultKind::Usage, None, what, Some(correction));
         }
         Ok(())
     }

@@ -92,7 +92,13 @@ impl Counter<'_> {
     }
 
     /// Counts one name. The first pass also checks it. `directory` is the last one that was checked.
-    fn count_entry(&mut self, pass: &mut Pass, directory: &mut Option<Ino>, key: &[u8], value: &[u8]) -> Result<(), StorageError> {
+    fn count_entry(
+        &mut self,
+        pass: &mut Pass,
+        directory: &mut Option<Ino>,
+        key: &[u8],
+        value: &[u8],
+    ) -> Result<(), StorageError> {
         let ((parent, entry), Dentry { ino, kind }) = (entry_key(key)?, decode::<Dentry>(key, value)?);
         let is_first_pass = pass.from == Ino(0);
         if !is_first_pass && !pass.covers(ino) {

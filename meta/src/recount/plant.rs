@@ -4,16 +4,23 @@ use crate::header::put_digest;
 use crate::inode::Inode;
 use crate::key;
 use crate::kv::{KvRead, KvWrite, Space, StorageError};
+use crate::quotas::{Used, used_key};
 use crate::row::{Usage, Value, encode};
 use crate::slice_index::{SliceIndexRow, index_row_of};
 use crate::txn::SharedRead;
+use farshore_types::quota::QuotaTarget;
 use farshore_types::{Ino, JobId, SliceId};
 
 /// A fault to plant.
 #[derive(Clone, Copy, Debug)]
 pub enum PlantedFault<'a> {
     /// Adds to the volume's usage.
-    Usage { bytes: u64, inodes: u64 },
+    Usage {
+        bytes: u64,
+        inodes: u64,
+    },
+    /// Adds bytes to the usage that quotas are checked against.
+    Charge(QuotaTarget, u64),
     /// Sets an inode's link count.
     Links(Ino, u32),
     /// Sets an inode's parent.
@@ -38,6 +45,7 @@ pub fn plant_fault(kv: &mut dyn KvWrite, fault: PlantedFault<'_>) -> Result<(), 
         PlantedFault::Usage { bytes, inodes } => change(kv, key::USAGE, |usage: &mut Usage| {
             *usage = Usage { bytes: usage.bytes + bytes, inodes: usage.inodes + inodes };
         }),
+        PlantedFault::Charge(target, bytes) => change(kv, &used_key(target), |used: &mut Used| used.bytes += u128::from(bytes)),
         PlantedFault::Links(ino, links) => change(kv, &key::inode(ino), |inode: &mut Inode| inode.nlink = links),
         PlantedFault::Parent(ino, parent) => change(kv, &key::inode(ino), |inode: &mut Inode| inode.parent = parent),
         PlantedFault::References(id, references) => {

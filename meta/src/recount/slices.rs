@@ -32,7 +32,9 @@ fn reference_key(key: &[u8]) -> Result<(SliceId, Ino, ExtentKey), StorageError> 
 impl Counter<'_> {
     pub(super) fn count_slices(&mut self) -> Result<(), StorageError> {
         let (mut unlisted, mut leaking) = (Unlisted::new(), None);
-        self.each(key::INODE_TAG, |counter, key, value| counter.count_inline(Ino(key_id(key, 1)?), &decode::<Inode>(key, value)?))?;
+        self.each(key::INODE_TAG, |counter, key, value| {
+            counter.count_inline(Ino(key_id(key, 1)?), &decode::<Inode>(key, value)?)
+        })?;
         self.each(key::EXTENT_TAG, |counter, key, value| counter.count_extent((&mut unlisted, &mut leaking), key, value))?;
         self.each(key::DETACHED_TAG, |counter, key, value| {
             let (id, extent) = (SliceId(key_id(key, 1)?), decode::<Extent>(key, value)?);

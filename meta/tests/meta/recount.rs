@@ -4,6 +4,7 @@ use crate::support::random::{Play, step};
 use crate::support::*;
 use farshore_meta::kv::{Memory, Space, Store};
 use farshore_meta::{MAX_FAULTS, PlantedFault, WORK_BUDGET, encode_entry, orphans, plant_fault, recount, recount_within, rewind};
+use farshore_types::quota::{QuotaChange, QuotaTarget};
 use farshore_types::*;
 use proptest::prelude::*;
 
@@ -116,6 +117,23 @@ fn each_wrong_count_is_found_and_repaired_while_writers_go_on() {
 }
 
 #[test]
+fn a_wrong_usage_of_a_quota_is_found_and_counted_again() {
+    let d = tree().1.d;
+    for target in [QuotaTarget::Volume, QuotaTarget::Directory(d), QuotaTarget::User(10), QuotaTarget::Group(20)] {
+        let (mut h, _) = tree();
+        h.control(Control::Quota(QuotaChange::Set { target, bytes: Some(1 << 30), inodes: None })).unwrap();
+        repair_all(&mut h);
+        let sound = farshore_meta::quotas(&*h.store.read().unwrap()).unwrap();
+        plant(&h, PlantedFault::Charge(target, 4096));
+        let found = counted(&h);
+        assert_eq!((found.quotas, kinds(&found)), (1, vec![FaultKind::Quota]), "{target:?}: {found:#?}");
+        repair_all(&mut h);
+        assert_sound(&h.store);
+        assert_eq!(farshore_meta::quotas(&*h.store.read().unwrap()).unwrap(), sound);
+    }
+}
+
+#[test]
 fn a_repair_is_applied_once_and_only_in_its_epoch() {
     let (mut h, _) = tree();
     plant(&h, PlantedFault::Usage { bytes: 7, inodes: 0 });
@@ -167,10 +185,11 @@ fn law_26_a_repair_has_golden_bytes() {
         Correction::Reclaim { ino },
         Correction::Reference { slice, ino, chunk: 6, order },
         Correction::References { slice, by: -2 },
+        Correction::Quotas,
     ];
     let repair = Repair { epoch: EpochId { number: 1, cluster: US }, index: LogIndex(9), corrections };
     let bytes = encode_entry(&History::newest().entry(SharedBody::Control(Control::Repair(repair))));
-    let golden = ["01000907", "000102", "010204", "0202010102", "0302", "0402", "050302060405", "060303"].concat();
+    let golden = ["01000908", "000102", "010204", "0202010102", "0302", "0402", "050302060405", "060303", "07"].concat();
     assert!(farshore_mutate::hex(&bytes).ends_with(&golden), "{}", farshore_mutate::hex(&bytes));
 }
 
