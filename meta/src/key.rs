@@ -27,6 +27,12 @@
 //! | `X` | inode number of the top of the trash |
 //! | `X` time ino | an inode in the trash, in the order of expiry |
 //! | `w` ino | where an inode in the trash comes from |
+//! | `P` | inode number of the directory of snapshots |
+//! | `P` 0 index | a snapshot |
+//! | `P` 1 name | a schedule of snapshots |
+//! | `b` key | the value that a row had when the unfinished snapshot began |
+//! | `n` 0 copy | an inode of that snapshot whose entries or extents are not all copied |
+//! | `n` 1 source | its copy of an inode with several links |
 //! | `S` session | description of a session |
 //! | `A` session | the token by which it was opened, if any |
 //! | `W` session | its window of sequences |
@@ -112,6 +118,9 @@ pub(crate) const CLONE_LINKED_TAG: u8 = b'G';
 pub(crate) const DETACHED_TAG: u8 = b'z';
 pub(crate) const JOB_TAG: u8 = b'j';
 pub(crate) const SOURCES_TAG: u8 = b'p';
+pub(crate) const SNAPSHOT_TAG: u8 = b'P';
+pub(crate) const KEPT_TAG: u8 = b'b';
+pub(crate) const SNAPSHOT_WORK_TAG: u8 = b'n';
 
 /// The byte that stands for [`JobId::Reclaim`] in a job's key.
 const RECLAIM: u8 = 0;
@@ -121,6 +130,10 @@ const CLONE_TREE: u8 = 6;
 const COUNT_USAGE: u8 = 4;
 /// The same for [`JobId::MarkWaste`].
 const MARK_WASTE: u8 = 1;
+/// The same for [`JobId::TakeSnapshot`].
+const TAKE_SNAPSHOT: u8 = 8;
+/// The same for [`JobId::DeleteSnapshot`].
+const DELETE_SNAPSHOT: u8 = 9;
 /// The same for [`JobId::EmptyTrash`].
 const EMPTY_TRASH: u8 = 2;
 
@@ -133,6 +146,7 @@ pub(crate) fn since(key: &[u8]) -> u32 {
         Some(&(SETTINGS_TAG | REFERENCE_TAG | DETACHED_TAG | JOB_TAG | SOURCES_TAG)) => 2,
         Some(&(JOURNAL_TAG | JOURNAL_LEASE_TAG | LEASED_INODES_TAG)) => farshore_types::JOURNALS_SINCE,
         Some(&(TRASH_TAG | ORIGIN_TAG)) => farshore_types::trash::TRASH_SINCE,
+        Some(&(SNAPSHOT_TAG | KEPT_TAG | SNAPSHOT_WORK_TAG)) => farshore_types::snapshot::SNAPSHOTS_SINCE,
         Some(&XATTR_TAG) => XATTRS_SINCE,
         Some(&REPAIRED_TAG) => 2,
         _ => FIRST_VERSION,
@@ -296,6 +310,8 @@ pub(crate) fn job(job: JobId) -> Key {
         JobId::CountUsage => Key::tag(JOB_TAG).with(&[COUNT_USAGE]),
         JobId::Reclaim(ino) => Key::tag(JOB_TAG).with(&[RECLAIM]).with_id(ino.0),
         JobId::EmptyTrash => Key::tag(JOB_TAG).with(&[EMPTY_TRASH]),
+        JobId::TakeSnapshot => Key::tag(JOB_TAG).with(&[TAKE_SNAPSHOT]),
+        JobId::DeleteSnapshot(index) => Key::tag(JOB_TAG).with(&[DELETE_SNAPSHOT]).with_id(index.0),
         JobId::MarkWaste => Key::tag(JOB_TAG).with(&[MARK_WASTE]),
     }
 }
@@ -307,6 +323,8 @@ pub(crate) fn job_of(key: &[u8]) -> Result<JobId, StorageError> {
         [JOB_TAG, COUNT_USAGE] => Some(JobId::CountUsage),
         [JOB_TAG, RECLAIM, ino @ ..] => Unpack(ino).id().map(|ino| JobId::Reclaim(Ino(ino))),
         [JOB_TAG, EMPTY_TRASH] => Some(JobId::EmptyTrash),
+        [JOB_TAG, TAKE_SNAPSHOT] => Some(JobId::TakeSnapshot),
+        [JOB_TAG, DELETE_SNAPSHOT, index @ ..] => Unpack(index).id().map(|index| JobId::DeleteSnapshot(LogIndex(index))),
         [JOB_TAG, MARK_WASTE] => Some(JobId::MarkWaste),
         _ => None,
     };

@@ -19,7 +19,9 @@ pub(crate) struct Reserved {
 
 pub(crate) const TRASH: Reserved = Reserved { names: [".trash", ".farshore-trash"], key: key::TRASH };
 
-const ALL: &[Reserved] = &[TRASH];
+pub(crate) const SNAPSHOTS: Reserved = Reserved { names: [".snapshots", ".farshore-snapshots"], key: &[key::SNAPSHOT_TAG] };
+
+const ALL: &[Reserved] = &[TRASH, SNAPSHOTS];
 
 impl Reserved {
     /// The directory, if it exists.

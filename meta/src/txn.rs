@@ -203,6 +203,36 @@ impl<'a> SharedTxn<'a> {
         self.set(key, None)
     }
 
+    /// The number of rows that the entry has written so far.
+    pub fn written_count(&self) -> usize {
+        self.slots.len()
+    }
+
+    /// The rows that the entry has changed: each with its position among the written ones, its key, and its value before the entry.
+    pub fn changed_rows(&self) -> impl Iterator<Item = (usize, &[u8], Option<&[u8]>)> {
+        let changed = self.slots.iter().enumerate().filter(|(_, (_, slot))| slot.before != slot.now);
+        changed.map(|(position, (key, slot))| (position, key.as_slice(), slot.before.as_deref()))
+    }
+
+    /// The value of a row before the entry.
+    pub fn bytes_before(&self, key: &[u8]) -> Result<Option<&[u8]>, StorageError> {
+        match self.slots.get(key) {
+            Some(slot) => Ok(slot.before.as_deref()),
+            None => self.kv.get(Space::Shared, key),
+        }
+    }
+
+    /// The first key from `from` (inclusive) to `to` (exclusive) that had a row before the entry.
+    pub fn first_key_before(&self, from: &[u8], to: &[u8]) -> Result<Option<&[u8]>, StorageError> {
+        for row in self.kv.scan(Space::Shared, from, Some(to))? {
+            let (key, _) = row?;
+            if self.slots.get(key).is_none_or(|slot| slot.before.is_some()) {
+                return Ok(Some(key));
+            }
+        }
+        Ok(None)
+    }
+
     /// All keys from `from` (inclusive) to `to` (exclusive), copied so that the caller can delete them.
     pub fn keys(&self, from: &[u8], to: &[u8]) -> Result<Vec<Vec<u8>>, StorageError> {
         self.rows(from, to)?.map(|row| row.map(|(key, _)| key.to_vec())).collect()

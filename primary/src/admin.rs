@@ -13,6 +13,7 @@ mod replication;
 mod rewind;
 mod sample;
 mod sessions;
+mod snapshots;
 mod steering;
 #[cfg(test)]
 mod tests;
@@ -131,6 +132,7 @@ impl Admin {
             call,
             AdminCall::Handover { .. }
                 | AdminCall::Volume
+                | AdminCall::Snapshot { .. }
                 | AdminCall::Repair { .. }
                 | AdminCall::TokenAdd { .. }
                 | AdminCall::TokenRevoke { .. }
@@ -262,6 +264,8 @@ impl Admin {
             AdminCall::TokenAdd { token } => self.add_token(token).await,
             AdminCall::TokenRevoke { id } => self.revoke_token(id).await,
             AdminCall::Tokens => self.tokens(),
+            AdminCall::Snapshots => self.snapshots(),
+            AdminCall::Snapshot { change } => self.change_snapshots(change).await,
             AdminCall::Trash { from } => self.trash(from),
             AdminCall::TrashDays { days } => self.set_trash_days(days).await,
             AdminCall::TrashEmpty => self.empty_trash().await,

@@ -74,6 +74,8 @@ impl InodeFlags {
     pub const TRASH_DIRECTORY: InodeFlags = InodeFlags(1 << 13);
     /// The flags of all inodes in the trash.
     pub const TRASH: InodeFlags = InodeFlags::TRASHED.with(InodeFlags::TRASH_DIRECTORY);
+    /// The inode belongs to a snapshot. Nothing of it may change, not even its flags.
+    pub const SNAPSHOT: InodeFlags = InodeFlags(1 << 16);
     /// The flags that programs can set.
     pub const PROTECTIONS: InodeFlags = InodeFlags::IMMUTABLE.with(InodeFlags::APPEND_ONLY);
     /// The flags of all extended attributes.
@@ -102,7 +104,7 @@ impl InodeFlags {
 
     /// Whether the flags let a program write to the file. `appends`: it writes only at the end.
     pub fn allow_write(self, appends: bool) -> bool {
-        !self.has_any(if appends { InodeFlags::IMMUTABLE } else { InodeFlags::PROTECTIONS })
+        !self.has_any(InodeFlags::SNAPSHOT.with(if appends { InodeFlags::IMMUTABLE } else { InodeFlags::PROTECTIONS }))
     }
 
     pub fn is_empty(&self) -> bool {

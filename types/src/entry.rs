@@ -142,6 +142,8 @@ pub enum Control {
     Repair(crate::Repair),
     /// Changes the quotas.
     Quota(crate::quota::QuotaChange),
+    /// Takes, deletes or schedules snapshots.
+    Snapshot(crate::snapshot::SnapshotChange),
 }
 
 /// An optional fact about a session, besides its [`SessionInfo`].
@@ -163,6 +165,10 @@ pub enum JobId {
     CloneTree(Ino),
     /// Counts usage for the quotas, or deletes the counts after the last quota.
     CountUsage,
+    /// Copies the tree of the snapshot that is being taken.
+    TakeSnapshot,
+    /// Removes the tree of the snapshot of this index.
+    DeleteSnapshot(crate::LogIndex),
 }
 
 /// The payload of a shared entry.

@@ -33,6 +33,7 @@ mod reason;
 mod recount;
 mod role;
 mod settings;
+pub mod snapshot;
 mod sources;
 mod staged;
 mod time;

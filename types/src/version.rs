@@ -97,6 +97,7 @@ impl Control {
             Control::Set(setting) => setting.since(),
             Control::RunJobs { from } => from.since(),
             Control::ForgetSources { .. } => 2,
+            Control::Snapshot(_) => crate::snapshot::SNAPSHOTS_SINCE,
             Control::TrashDays(_) | Control::ExpireTrash { .. } | Control::EmptyTrash => crate::trash::TRASH_SINCE,
         }
     }
@@ -127,6 +128,7 @@ impl JobId {
             JobId::EmptyTrash => crate::trash::TRASH_SINCE,
             JobId::CloneTree(_) => 2,
             JobId::CountUsage => crate::quota::QUOTAS_SINCE,
+            JobId::TakeSnapshot | JobId::DeleteSnapshot(_) => crate::snapshot::SNAPSHOTS_SINCE,
             JobId::Reclaim(_) | JobId::MarkWaste => 2,
         }
     }

@@ -258,6 +258,12 @@ pub enum AdminCall {
     GroupRemove {
         uuid: Option<Uuid>,
     },
+    /// Lists the snapshots and schedules that this cluster has.
+    Snapshots,
+    /// Takes, deletes or schedules snapshots, at the primary; repeating it is no error.
+    Snapshot {
+        change: farshore_types::snapshot::SnapshotChange,
+    },
 }
 
 /// Most entries that a learner may lack when it becomes a voter. It is not 0, because some entries are always in flight.
@@ -491,6 +497,9 @@ pub enum AdminAnswer {
     },
     Groups {
         volumes: Vec<String>,
+    },
+    Snapshots {
+        catalog: farshore_types::snapshot::SnapshotCatalog,
     },
     NotLeader {
         leader: Option<String>,

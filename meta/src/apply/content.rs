@@ -337,6 +337,7 @@ impl Apply<'_> {
     /// Drops a slice whose row or inline extent is gone, or detaches it if other extents refer to it.
     pub(super) fn drop_slice(&mut self, slice: StoredSlice, size: u32, added: LogIndex) -> Result<(), StorageError> {
         let StoredSlice { id, origin, .. } = slice;
+        self.hold_for_snapshot(id, size, added)?;
         let location = self.change_slice_index(id, SliceIndexRow::remove)?.ok_or_else(|| slice_index::not_indexed(id))?;
         if location.sharing.references > 0 {
             let sharing = Sharing { is_detached: true, ..location.sharing };

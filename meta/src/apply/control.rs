@@ -47,6 +47,7 @@ impl Apply<'_> {
             Control::ExpireTrash { through } => self.expire_trash(*through).map(drop)?,
             Control::EmptyTrash => self.begin_emptying_trash()?,
             Control::Quota(change) => self.change_quota(change)?,
+            Control::Snapshot(change) => self.change_snapshots(change)?,
             Control::AddToken(token) => self.add_token(token)?,
             Control::RevokeToken { id } => self.revoke_token(*id)?,
             Control::KeepBlocks { from: Some(from) } => self.txn.put(key::BLOCKS_KEPT, crate::row::encode(from))?,

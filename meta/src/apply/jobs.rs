@@ -36,6 +36,8 @@ impl Apply<'_> {
                 JobId::CountUsage => self.count_usage()?,
                 JobId::Reclaim(ino) => self.reclaim(ino)?,
                 JobId::EmptyTrash => self.empty_trash()?,
+                JobId::TakeSnapshot => self.take_snapshot()?,
+                JobId::DeleteSnapshot(index) => self.delete_snapshot(index)?,
                 JobId::MarkWaste => self.mark_waste()?,
             }
             self.spend(1);

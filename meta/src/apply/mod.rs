@@ -32,6 +32,8 @@ mod rename;
 mod repair;
 mod session;
 mod share;
+mod snapshot_walk;
+mod snapshots;
 mod sources;
 mod staged;
 mod tokens;
@@ -173,6 +175,8 @@ pub(crate) struct Apply<'a> {
     pub overwritten_chunks: BTreeSet<(Ino, u32)>,
     /// The sessions with requests in this entry, and the progress of each.
     pub session_batches: BTreeMap<SessionId, SessionBatch>,
+    /// The positions of the written rows that the job of a snapshot has made, and of which it needs no old values.
+    pub snapshot_rows: std::ops::Range<usize>,
     /// Whether the volume has any journal; `None` until that was read.
     pub has_journals: Option<bool>,
     pub meter: meter::Meter,
@@ -203,6 +207,7 @@ impl<'a> Apply<'a> {
             changed_chunks: BTreeMap::new(),
             overwritten_chunks: BTreeSet::new(),
             session_batches: BTreeMap::new(),
+            snapshot_rows: 0..0,
             has_journals: None,
             changes: Changes::default(),
         })
@@ -212,6 +217,7 @@ impl<'a> Apply<'a> {
         self.settle_usage()?;
         self.put_session_batches()?;
         self.mark_crowded()?;
+        self.keep_rows_for_snapshot()?;
         if self.volume.is_some() {
             self.txn.put(key::USAGE, encode(&self.usage))?;
         }

@@ -30,6 +30,9 @@ impl Apply<'_> {
         if inode.is_trash_directory() {
             return Err(ErrorKind::NotPermitted.into());
         }
+        if inode.flags.has_any(InodeFlags::SNAPSHOT) {
+            return Err(ErrorKind::Protected.into());
+        }
         inode.flags.set(InodeFlags::PROTECTIONS, false);
         inode.flags.set(flags, true);
         inode.changed(self.now, self.index);

@@ -175,6 +175,7 @@ pub fn of_call(call: &AdminCall) -> Option<AuditEvent> {
         A::TokenAdd { token } => {
             ("token create", format!("{} {}: {} {}", token.id, token.name, token.grant.access, token.subdir))
         }
+        A::Snapshot { change } => change.described()?,
         A::TokenRevoke { id } => ("token revoke", id.to_string()),
         A::TrashDays { days } => ("trash days", days.to_string()),
         A::TrashEmpty => ("trash empty", String::new()),
@@ -214,6 +215,7 @@ pub fn of_call(call: &AdminCall) -> Option<AuditEvent> {
         | A::Examine
         | A::NodeLog { .. }
         | A::Tokens
+        | A::Snapshots
         | A::Trash { .. }
         | A::Topology
         | A::Audit { .. } => return None,

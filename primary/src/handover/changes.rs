@@ -54,6 +54,7 @@ fn describe(control: &Control, volume: &VolumeRecord) -> Option<Description> {
         Control::ReplaceBucket { region, address, .. } => {
             ("bucket replace", format!("{} by {address}", region_name(volume, *region)))
         }
+        Control::Snapshot(change) => return change.described(),
         Control::Region(change) => return of_region(change, volume),
         Control::Ledger { region, op } => return of_ledger(&LocalOp::decode(op).ok()?, &region_name(volume, *region)),
         _ => return None,

@@ -174,6 +174,10 @@ async fn lead(node: &Arc<Node>, lead: &mut LeaderState, now: LocalTime) -> Resul
         if let Some(through) = expired {
             propose_control(node, Control::ExpireTrash { through }).await?;
         }
+        let due = node.state.read(|kv| farshore_meta::due_snapshot(kv, wall))?;
+        if let Some(change) = due {
+            propose_control(node, Control::Snapshot(change)).await?;
+        }
     }
     Ok(())
 }
