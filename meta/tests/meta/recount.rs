@@ -245,6 +245,22 @@ fn bytes_count_for_the_first_holder_that_needs_them() {
     assert_sound(&h.store);
 }
 
+#[test]
+fn a_snapshot_holds_the_bytes_that_no_file_shows_any_more() {
+    let (mut h, Tree { f, copy, .. }) = tree();
+    let create = farshore_types::snapshot::SnapshotChange::Create { name: "s".to_owned(), path: "/".to_owned(), nonce: 1 };
+    h.control(Control::Snapshot(create)).unwrap();
+    for ino in [f, copy] {
+        h.op(Op::Truncate { ino, size: 0 }).unwrap();
+        assert_sound(&h.store);
+    }
+    for _ in 0..ROUNDS_MAX {
+        assert_eq!(counted(&h).held, HeldBytes { snapshots: 100, ..HeldBytes::default() });
+        h.run_jobs();
+        assert_sound(&h.store);
+    }
+}
+
 /// Checks that so many bytes are reported as leaked, and that a repair frees them.
 fn assert_leak_is_freed(mut h: H, bytes: u64) {
     let found = counted(&h);
