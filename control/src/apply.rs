@@ -2,6 +2,7 @@
 //! point, because it computes the remaining steps from what runs.
 
 pub(crate) mod several;
+pub(crate) mod shared_regions;
 
 use crate::backup::moving::{move_backup, withdraw_ended, withdraw_moments};
 use crate::deployment::dir::DirectoryLock;
@@ -115,8 +116,8 @@ impl Change {
     /// Finds the steps, and checks all that they depend on. Changes nothing.
     pub async fn plan(deployment: Deployment, options: ApplyOptions) -> Result<Change, Error> {
         if several::is_needed(&deployment)? {
-            let what = "adding or removing a mirror or a target of a deployment that has several volumes: not available yet";
-            return Err(Error::invalid(what, "a new volume can use any of the regions that run"));
+            let what = "this command changes a region only in a deployment that has one volume";
+            return Err(Error::invalid(what, "edit the volume's `mirrors` or `targets` in the topology, and run `farshore apply`"));
         }
         let lock = deployment.dir.exists().then(|| deployment.dir.lock_for_change()).transpose()?;
         let running = Running::load(&deployment).await?;
@@ -309,12 +310,17 @@ impl Change {
     }
 
     async fn add_region(&mut self, name: &str) -> Result<(), Error> {
+        self.add_region_with(name, addresses(self.region(name))).await
+    }
+
+    /// Without `nodes` the region has only its bucket at first.
+    async fn add_region_with(&mut self, name: &str, nodes: Vec<String>) -> Result<(), Error> {
         let region = self.region(name).clone();
         self.deployment.start_bucket(&region).await?;
         let identity = self.identity(name, 0)?;
         self.mark(&region, &identity).await?;
         let workers_from = region.workers_from.iter().filter_map(|name| self.id_of(name).ok()).collect();
-        let (name, address, nodes) = (region.name.clone(), region.bucket.url.to_string(), addresses(&region));
+        let (name, address) = (region.name.clone(), region.bucket.url.to_string());
         self.change_region(RegionChange::Add { name, nodes, bucket: identity.bucket, address, workers_from }).await
     }
 

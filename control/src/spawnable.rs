@@ -26,6 +26,8 @@ fn every_operation_can_be_spawned() {
         is_send((it.volume_record(), it.set_write_bucket("a", "b"), it.create_volume("v", Preflight::Run)));
         is_send((it.add_node("a"), it.remove_node("a"), it.replace_node("a", "b"), it.restart_nodes(None)));
         is_send((it.add_standby_nodes(&[]), it.node_log("a", 1)));
+        is_send((it.add_volume(&Default::default()), it.destroy_volume(&Default::default())));
+        is_send(it.failover_all(&FailoverOptions::new("a"), false));
         is_send(it.recover(&RecoverOptions::default()));
     };
     let _ = |it: &Deployment, upgrade: &mut Upgrade, requirement: &mut Requirement, feature: Features| {

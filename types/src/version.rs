@@ -70,6 +70,7 @@ impl Control {
     /// The version that introduced this entry.
     pub fn since(&self) -> u32 {
         match self {
+            Control::Region(crate::RegionChange::AddNumberedCluster { .. }) => 2,
             Control::Format(_)
             | Control::Start { .. }
             | Control::Version(_)

@@ -126,6 +126,8 @@ pub enum RegionChange {
     /// A mirror's cluster leaves the roster, and its region keeps only the bucket. The caller knows that the cluster has committed its own
     /// retirement, or that it is destroyed (law 14).
     RetireCluster { cluster: ClusterId },
+    /// As `AddCluster`, with the number that the cluster has in other volumes. This volume must not have used it. Since version 2.
+    AddNumberedCluster { region: RegionId, nodes: Vec<String>, cluster: ClusterId },
 }
 
 /// The settings of a volume, which every cluster stores.

@@ -3,7 +3,9 @@
 //! Each volume is compared with its own part of the topology. The steps of a volume run on that volume, and those of the processes run
 //! once. New volumes come last, so that they begin on the declared nodes.
 
+use super::shared_regions::{self, call_each, members_of};
 use super::{Applied, ApplyOptions, COPIES_WITHIN, Change, needs_supervisor};
+use crate::backup::moving::withdraw_ended;
 use crate::deployment::record::Record;
 use crate::deployment::running::Running;
 use crate::deployment::steps::Step;
@@ -13,11 +15,6 @@ use crate::{Deployment, Error};
 use farshore_types::Uuid;
 use farshore_types::topology::Topology;
 use farshore_wire::admin::AdminCall;
-use std::time::Duration;
-
-/// How long a node may take to start a group, and how long it may be silent.
-const START_DEADLINE: Duration = Duration::from_secs(15);
-const SILENT_MAX: Duration = Duration::from_secs(60);
 
 /// The difference between the running deployment and a declared one.
 pub(crate) struct Several {
@@ -35,23 +32,13 @@ pub(crate) fn is_needed(deployment: &Deployment) -> Result<bool, Error> {
     Ok(deployment.topology.volumes().len() > 1 || record.running(&deployment.dir)?.volumes().len() > 1)
 }
 
-/// Refuses a topology in which a volume is missing, or the set of regions or clusters differs.
+/// Refuses a topology in which a volume is missing.
 fn check(running: &Topology, declared: &Topology) -> Result<(), Error> {
     if let Some(gone) = running.volumes().iter().find(|volume| declared.volume(&volume.name).is_none()) {
         let what = format!("the topology lacks the volume {}, and `apply` deletes no volume", gone.name);
         return Err(Error::invalid(what, format!("bring it back into the file; `farshore destroy {}` deletes it", gone.name)));
     }
-    let kinds = |topology: &Topology| {
-        let mut kinds: Vec<_> = topology.regions().iter().map(|region| (region.name.clone(), region.nodes.is_empty())).collect();
-        kinds.sort();
-        kinds
-    };
-    let has_same_regions = |name: &str| running.only(name).as_ref().map(kinds) == declared.only(name).as_ref().map(kinds);
-    if kinds(running) == kinds(declared) && running.volumes().iter().all(|volume| has_same_regions(&volume.name)) {
-        return Ok(());
-    }
-    let what = "adding or removing a mirror or a target of a deployment that has several volumes: not available yet";
-    Err(Error::invalid(what, "bring the file back; a new volume can use any of the regions that run"))
+    Ok(())
 }
 
 impl Several {
@@ -108,11 +95,13 @@ impl Several {
 
     /// Checks what the steps depend on. Changes nothing.
     pub async fn check(&self, options: &ApplyOptions) -> Result<(), Error> {
-        if !options.destroyed.is_empty() {
-            return Err(Error::invalid("--destroyed: no mirror is removed by this change", "leave the option out"));
+        if let Some(stays) = self.deployment.topology.clusters().find(|region| options.destroyed.contains(&region.name)) {
+            let what = format!("--destroyed: the topology still declares nodes in {}", stays.name);
+            return Err(Error::invalid(what, "remove them from the file first"));
         }
         for (part, running, steps) in self.parts.iter().filter(|(_, _, steps)| !steps.is_empty()) {
             running.check_not_frozen().await?;
+            shared_regions::check(part, running, steps).await?;
             let fresh: Vec<&str> = steps.iter().filter(|step| step.copies_everything()).filter_map(Step::region).collect();
             options.preflight.run(part, &part.regions(None)?, &fresh).await?;
         }
@@ -130,28 +119,42 @@ impl Several {
     }
 
     /// Records the declared topology, which nodes read when they start a group, and draws all new ids.
-    fn begin(&self) -> Result<(), Error> {
+    fn begin(&self) -> Result<Record, Error> {
         let Deployment { topology, dir, .. } = &self.deployment;
         let _lock = dir.lock()?;
         let mut replaced: Vec<(&str, Uuid)> = vec![];
         for (_, running, steps) in &self.parts {
             let names = steps.iter().filter(|step| matches!(step, Step::ReplaceBucket { .. })).filter_map(Step::region);
             replaced.extend(names.filter_map(|name| running.volume.region(name)).map(|it| (it.name.as_str(), it.bucket)));
+            // A region that comes back must not get the id of the bucket that it had.
+            replaced.extend(running.volume.regions.iter().filter(|it| !it.is_there()).map(|it| (it.name.as_str(), it.bucket)));
         }
         let mut record = recorded(&self.deployment)?;
         record.begin_change(topology, &replaced, || Uuid(rand::random()));
         record.add_volumes(topology, || Uuid(rand::random()));
+        let volumes: Vec<_> = self.parts.iter().map(|(_, running, _)| &running.volume).collect();
+        shared_regions::number_new_clusters(&mut record, topology, &volumes);
+        for (_, running, steps) in &self.parts {
+            for step in steps {
+                if let Step::AddMirror { region } | Step::AddCluster { region } = step {
+                    record.set_new_in(&running.volume.name, region);
+                }
+            }
+        }
         record.save(dir)?;
-        topology.regions().iter().filter(|it| it.bucket.embedded.is_some()).try_for_each(|it| secrets::ensure(dir, &it.name))
+        topology.regions().iter().filter(|it| it.bucket.embedded.is_some()).try_for_each(|it| secrets::ensure(dir, &it.name))?;
+        Ok(record)
     }
 
     /// Carries out the steps. The caller holds the lock on changes.
     pub async fn make(self, options: &ApplyOptions) -> Result<Applied, Error> {
         let done = self.steps();
-        self.begin()?;
-        let Several { deployment, parts, shared, .. } = self;
+        let begun = self.begin()?;
+        let Several { mut deployment, running: before, parts, shared } = self;
+        begun.number(&mut deployment.topology);
         let mut changes = vec![];
-        for (deployment, running, steps) in parts {
+        for (_, running, steps) in parts {
+            let deployment = deployment.for_volume(Some(&running.volume.name))?;
             let mut change = Change { deployment, running, steps: vec![], options: options.clone(), lock: None };
             for step in &steps {
                 let what = format!("{}: {step}", change.running.volume.name);
@@ -166,6 +169,10 @@ impl Several {
         }
         first.deployment = part;
         let mut record = recorded(&deployment)?;
+        shared_regions::tidy(&deployment, &before, &mut record).await?;
+        for (change, _) in &changes {
+            withdraw_ended(&change.deployment, &change.running.topology).await;
+        }
         if record.has_hosts() {
             hosts::publish(&deployment).await?;
         }
@@ -190,7 +197,7 @@ async fn take(change: &mut Change, step: &Step, what: String) -> Result<(), Erro
     let context = change.deployment.context.clone();
     change.running.record = recorded(&change.deployment)?;
     let task = context.task(what.clone(), Unit::Nothing, None);
-    Box::pin(change.execute(step, &task)).await?;
+    Box::pin(change.execute_beside_others(step, &task)).await?;
     drop(task);
     context.next_step();
     context.done(&format!("done: {what}"));
@@ -199,17 +206,17 @@ async fn take(change: &mut Change, step: &Step, what: String) -> Result<(), Erro
 
 /// Starts a volume's group on the nodes of its regions, and bootstraps it. The other volumes go on meanwhile.
 pub(super) async fn add_volume(deployment: &Deployment, name: &str) -> Result<(), Error> {
-    let (part, call) = (deployment.for_volume(Some(name))?, AdminCall::GroupStart);
-    let (client, regions) = (part.admin(START_DEADLINE)?, part.regions(None)?);
-    let nodes: Vec<(String, String)> = part.topology.members().map(|it| (it.node.name.clone(), it.node.address())).collect();
-    for (node, address) in &nodes {
-        let wait = part.context.wait_for_answer(format!("{node} to start the volume {name}"), SILENT_MAX);
-        wait.retry(|| client.call(address, &call)).await.map_err(|error| {
-            let fix = "each node of the volume's regions must run this release, and have the new topology; then repeat `farshore apply`";
-            Error { what: format!("{node} does not start the volume {name}: {error}"), fix: fix.to_owned(), ..Error::from(error) }
-        })?;
+    let part = deployment.for_volume(Some(name))?;
+    let (regions, mut record) = (part.regions(None)?, recorded(&part)?);
+    for region in &regions {
+        if !record.is_founded(&region.name) {
+            part.start_region(region).await?;
+        }
+        call_each(&part, &members_of(&part.topology, &region.name), &AdminCall::GroupStart).await?;
     }
-    bootstrap::bootstrap(&part, &mut recorded(&part)?, &regions).await?;
+    bootstrap::bootstrap(&part, &mut record, &regions).await?;
+    record.found(&regions);
+    record.save(&part.dir)?;
     part.add_standby_nodes(&regions).await?;
     Ok(())
 }
@@ -220,12 +227,10 @@ mod tests {
     use crate::deployment::DEFAULT_TOPOLOGY;
 
     #[test]
-    fn a_volume_may_come_but_apply_deletes_none_and_changes_no_set_of_regions() {
+    fn a_volume_may_come_but_apply_deletes_none() {
         let with = |more: &str| Topology::parse(&format!("{DEFAULT_TOPOLOGY}{more}"), "t").unwrap();
         let more = "[volume.more]\ninitial_primary = \"eu-west\"\n";
         check(&with(""), &with(more)).unwrap();
         assert!(check(&with(more), &with("")).unwrap_err().fix.contains("farshore destroy more"));
-        let mirrored = with(&format!("{more}mirrors = {{ us-east = {{}} }}\n"));
-        assert!(check(&with(more), &mirrored).unwrap_err().what.contains("not available yet"));
     }
 }

@@ -27,7 +27,11 @@ const CALL_DEADLINE: Duration = Duration::from_secs(5);
 /// only step is to mark the bucket.
 pub async fn bootstrap(deployment: &Deployment, record: &mut Record, regions: &[&RegionSpec]) -> Result<(), Error> {
     for volume in deployment.topology.volumes() {
-        let own: Vec<&RegionSpec> = regions.iter().copied().filter(|region| volume.uses(&region.name)).collect();
+        let mut own: Vec<&RegionSpec> = regions.iter().copied().filter(|region| volume.uses(&region.name)).collect();
+        // Only `apply` gives a running volume a further mirror.
+        if record.is_changing() && !record.is_new_in(&volume.name, &volume.initial_primary) {
+            own.retain(|region| !record.is_new_in(&volume.name, &region.name));
+        }
         // One of several volumes waits until the region of its primary is started.
         let lacks_primary = own.iter().all(|region| region.name != volume.initial_primary);
         if own.is_empty() || (lacks_primary && record.is_new_in(&volume.name, &volume.initial_primary)) {

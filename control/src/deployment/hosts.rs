@@ -34,8 +34,9 @@ pub async fn adopt(deployment: &mut Deployment) -> Result<bool, Error> {
         return Ok(true);
     }
     // A declared volume may be new, so one that is known to run is asked.
-    let mut names = deployment.topology.volumes().iter().map(|volume| volume.name.as_str());
-    let first = deployment.for_volume(names.find(|name| known.as_ref().is_some_and(|record| record.ids(name).is_some())))?;
+    let is_known = |name: &str| known.as_ref().is_some_and(|record| record.ids(name).is_some());
+    let runs = deployment.topology.volumes().iter().find(|volume| is_known(&volume.name)).map(|volume| volume.name.clone());
+    let first = deployment.for_volume(runs.as_deref())?;
     let client = first.admin(CALL_DEADLINE)?;
     let was_founded = known.as_ref().is_some_and(Record::was_founded);
     if !was_founded
@@ -162,6 +163,15 @@ pub fn settings(topology: &Topology) -> String {
 
 /// Fails unless these nodes run with the declared settings.
 pub async fn check_restarted(deployment: &Deployment, members: &[NodeInRegion<'_>]) -> Result<(), Error> {
+    for part in deployment.created_volumes(None)? {
+        let own: Vec<_> = members.iter().copied().filter(|member| part.topology.region(&member.region.name).is_some()).collect();
+        check_settings(&part, &own).await?;
+    }
+    Ok(())
+}
+
+/// Each group of a node reports the settings of its own volume.
+async fn check_settings(deployment: &Deployment, members: &[NodeInRegion<'_>]) -> Result<(), Error> {
     let nodes: Vec<String> = members.iter().map(|member| member.node.address()).collect();
     let (health, wanted) = (deployment.admin(CALL_DEADLINE)?.health_of_all(&nodes).await, settings(&deployment.topology));
     let behind = members.iter().zip(health).filter(|(_, health)| !health.as_ref().is_ok_and(|health| health.settings == wanted));

@@ -65,7 +65,8 @@ impl Running {
     pub fn steps(&self, declared: &Deployment, lost: &[String]) -> Result<Vec<Step>, Error> {
         lost.iter().try_for_each(|region| declared.region(region).map(drop))?;
         let names = declared.topology.clusters().map(|region| region.name.clone());
-        let unfounded: Vec<String> = names.filter(|name| !self.record.is_founded(name) && *name != self.primary).collect();
+        let is_new = |name: &str| !self.record.is_founded(name) || self.record.is_new_in(&self.volume.name, name);
+        let unfounded: Vec<String> = names.filter(|name| is_new(name) && *name != self.primary).collect();
         let Running { topology, volume, primary, retired, .. } = self;
         let mut steps = steps(Present { topology, volume, primary, unfounded: &unfounded, retired, lost }, &declared.topology)?;
         // Only `up` starts consoles.

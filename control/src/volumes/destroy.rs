@@ -4,6 +4,7 @@
 //! volume's ids until the end, so an interrupted run can be repeated, and the name is not used again before.
 
 use super::{edited, no_deployment};
+use crate::apply::shared_regions::{call_each, members_of};
 use crate::deployment::record::{Change, Record};
 use crate::deployment::{bootstrap, hosts};
 use crate::progress::Unit;
@@ -16,11 +17,7 @@ use farshore_wire::admin::AdminCall;
 use futures::future::join_all;
 use serde::Serialize;
 use std::fmt;
-use std::time::Duration;
 
-/// How long a node may take to remove a group, and how long it may be silent.
-const REMOVE_DEADLINE: Duration = Duration::from_secs(30);
-const SILENT_MAX: Duration = Duration::from_secs(60);
 /// Objects that one request lists, and deletions that run at once.
 const PAGE: usize = 1000;
 const DELETIONS_AT_ONCE: usize = 32;
@@ -114,7 +111,8 @@ impl Deployment {
         if record.has_hosts() {
             hosts::publish(&rest).await?;
         }
-        remove_groups(&part, uuid).await?;
+        let nodes: Vec<_> = part.topology.regions().iter().flat_map(|region| members_of(&part.topology, &region.name)).collect();
+        call_each(&part, &nodes, &AdminCall::GroupRemove { uuid: Some(uuid) }).await?;
         let mut objects = 0;
         for region in part.topology.regions() {
             objects += remove_objects(&part, region, name, uuid).await?;
@@ -139,19 +137,6 @@ async fn check_unused(part: &Deployment, name: &str) -> Result<(), Error> {
             Err(error) => format!("the sessions of {name} in {} are unknown: {error}", region.name),
         };
         return Err(Error::refused(why, format!("end them, as `farshore session list {name}` shows them, or add --force")));
-    }
-    Ok(())
-}
-
-async fn remove_groups(part: &Deployment, uuid: Uuid) -> Result<(), Error> {
-    let (client, call) = (part.admin(REMOVE_DEADLINE)?, AdminCall::GroupRemove { uuid: Some(uuid) });
-    let nodes: Vec<(String, String)> = part.topology.members().map(|it| (it.node.name.clone(), it.node.address())).collect();
-    for (node, address) in &nodes {
-        let wait = part.context.wait_for_answer(format!("{node} to remove the volume"), SILENT_MAX);
-        wait.retry(|| client.call(address, &call)).await.map_err(|error| {
-            let fix = "see that it runs and has the new topology, then repeat the command".to_owned();
-            Error { what: format!("{node} still has the volume: {error}"), fix, ..Error::from(error) }
-        })?;
     }
     Ok(())
 }

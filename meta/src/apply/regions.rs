@@ -43,7 +43,8 @@ impl Apply<'_> {
             RegionChange::Release { region } => self.release_region(*region),
             RegionChange::Remove { region, horizon } => self.remove_region(*region, *horizon),
             RegionChange::Sweep { region } => self.sweep_ledger(*region),
-            RegionChange::AddCluster { region, nodes } => self.add_cluster(*region, nodes),
+            RegionChange::AddCluster { region, nodes } => self.add_cluster(*region, nodes, None),
+            RegionChange::AddNumberedCluster { region, nodes, cluster } => self.add_cluster(*region, nodes, Some(*cluster)),
             RegionChange::RetireCluster { cluster } => self.retire_cluster(*cluster),
         }
     }
@@ -89,9 +90,9 @@ impl Apply<'_> {
         Ok(())
     }
 
-    fn add_cluster(&mut self, region: RegionId, nodes: &[String]) -> Result<(), Fail> {
+    fn add_cluster(&mut self, region: RegionId, nodes: &[String], number: Option<ClusterId>) -> Result<(), Fail> {
         let mut volume = self.known_volume()?;
-        let cluster = next_cluster(&volume);
+        let cluster = number.map_or_else(|| next_cluster(&volume), |number| unused_cluster(&volume, number));
         let record = volume.region_mut(region)?;
         if record.cluster.is_some() {
             return Ok(());
@@ -287,6 +288,14 @@ fn next_cluster(volume: &VolumeRecord) -> Result<ClusterId, ErrorKind> {
     let taken = volume.regions.iter().flat_map(|region| region.cluster.iter().chain(&region.retired));
     let next = next_number(taken.map(|cluster| cluster.0))?;
     if u16::from(next) < SLOT_STRIPES { Ok(ClusterId(next)) } else { Err(ErrorKind::NoSpace) }
+}
+
+/// Refuses a number that the volume has or had, because its ids may have been issued (law 7).
+fn unused_cluster(volume: &VolumeRecord, number: ClusterId) -> Result<ClusterId, ErrorKind> {
+    if volume.regions.iter().any(|region| region.cluster == Some(number) || region.retired.contains(&number)) {
+        return Err(ErrorKind::Exists);
+    }
+    if u16::from(number.0) < SLOT_STRIPES { Ok(number) } else { Err(ErrorKind::NoSpace) }
 }
 
 trait Regions {

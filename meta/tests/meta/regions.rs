@@ -142,6 +142,20 @@ fn laws_14_and_23_a_retired_cluster_leaves_the_roster_for_good_and_keeps_its_num
 }
 
 #[test]
+fn law_07_a_cluster_joins_with_a_given_number_unless_the_volume_has_used_it() {
+    let mut h = History::in_memory();
+    let nodes = vec!["host:1".to_owned()];
+    let add = |cluster| Control::Region(RegionChange::AddNumberedCluster { region: RegionId(1), nodes: nodes.clone(), cluster });
+    h.control(Control::Region(RegionChange::RetireCluster { cluster: EU })).unwrap();
+    for (cluster, error) in [(US, ErrorKind::Exists), (EU, ErrorKind::Exists), (ClusterId(16), ErrorKind::NoSpace)] {
+        assert_eq!(h.control(add(cluster)), Err(error));
+    }
+    h.control(add(ClusterId(5))).unwrap();
+    h.control(add(ClusterId(5))).unwrap();
+    assert_eq!((record(&h).regions[1].cluster, add(EU).since()), (Some(ClusterId(5)), 2));
+}
+
+#[test]
 fn law_14_no_region_is_removed_on_the_floor_of_a_bucket_that_was_lost_since() {
     let mut h = History::in_memory();
     h.control(add("gcp", false, 9)).unwrap();

@@ -67,7 +67,7 @@ fn of_region(change: &RegionChange, volume: &VolumeRecord) -> Option<Description
         RegionChange::Add { name, address, .. } => ("region add", format!("{name} with {address}")),
         RegionChange::Release { region } => ("region release", name(region)),
         RegionChange::Remove { region, .. } => ("region remove", name(region)),
-        RegionChange::AddCluster { region, .. } => ("mirror add", name(region)),
+        RegionChange::AddCluster { region, .. } | RegionChange::AddNumberedCluster { region, .. } => ("mirror add", name(region)),
         RegionChange::RetireCluster { cluster } => ("mirror remove", cluster_name(volume, *cluster)),
         RegionChange::Address { region, address } => ("bucket address", format!("{} at {address}", name(region))),
         RegionChange::Workers { region, from } => {

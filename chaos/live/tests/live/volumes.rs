@@ -1,5 +1,6 @@
 //! An operator adds volumes to a running deployment, moves them together, and destroys one.
 
+use farshore_live::interface::Outputs;
 use farshore_live::{World, WorldOptions, wait_for};
 use serde_json::Value;
 use std::fs;
@@ -18,6 +19,13 @@ fn sign(world: &World, volume: &str) {
 
 fn signature(world: &World, volume: &str) -> String {
     world.cli(&["cat", &format!("{volume}:/name")]).done().text()
+}
+
+/// Compares the keys of a command's output with the list of the interface.
+fn check_keys(source: &str, output: &Value) {
+    let mut outputs = Outputs::default();
+    outputs.record(source, output);
+    outputs.check("json.txt");
 }
 
 #[test]
@@ -39,12 +47,18 @@ fn a_second_volume_comes_without_a_stop_and_goes_with_its_objects() {
     assert!(destroy("more").stderr.contains("delete_protection"), "what was applied counts");
     world.cli(&["apply"]).done();
     assert!(destroy("demo").stderr.contains("not the volume's name"));
-    assert!(destroy("more").done().json()["objects"].as_u64().unwrap() >= 3, "two identities and a block");
+    let destroyed = destroy("more").done().json();
+    check_keys("destroy", &destroyed);
+    assert!(destroyed["objects"].as_u64().unwrap() >= 3, "two identities and a block");
     assert_eq!(signature(&world, "demo"), "demo");
 
     let again = world.cli(&["format", "more", "--primary", "eu-west", "--json"]).done().json();
     assert_ne!(again["uuid"], made["uuid"]);
     assert!(!world.cli(&["ls", "more:/"]).done().text().contains("name"));
+
+    world.edit_topology(|text| text.replace("[volume.more]", "[volume.more]\nmirrors = { us-east = {} }"));
+    assert_eq!(world.cli(&["apply", "--json"]).done().json()["done"][0]["step"], "add_mirror");
+    world.cli(&["switchover", "more", "--to", "us-east"]).done();
 }
 
 #[test]
@@ -66,14 +80,16 @@ fn a_failover_of_all_moves_the_volumes_of_the_lost_region_and_no_other() {
     let all = world.cli(&order).done().json();
     let moved: Vec<&Value> = all["moved"].as_array().unwrap().iter().map(|one| &one["volume"]).collect();
     assert_eq!(serde_json::json!([moved, all["untouched"]]), serde_json::json!([["demo", "east"], ["west"]]));
-    assert_eq!(world.cli(&order).done().json()["untouched"].as_array().unwrap().len(), 3);
+    let again = world.cli(&order).done().json();
+    check_keys("failover --all", &again);
+    assert_eq!(again["untouched"].as_array().unwrap().len(), 3);
 }
 
 #[test]
 fn format_makes_a_deployment_of_one_node_in_an_empty_directory() {
     let temp = tempfile::tempdir().unwrap();
     let run = |line: &str| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_farshore"));
+        let mut command = Command::new(farshore_live::binary::farshore());
         command.args(line.split(' ')).current_dir(temp.path()).env_clear().output().unwrap()
     };
     fs::write(temp.path().join("note"), "hello").unwrap();

@@ -24,6 +24,14 @@ impl Record {
         self.volumes.get(volume).is_some_and(|ids| ids.new_in.iter().any(|name| name == region))
     }
 
+    /// Records that a running volume is about to get a cluster in a region.
+    pub fn set_new_in(&mut self, volume: &str, region: &str) {
+        if let Some(ids) = self.volumes.get_mut(volume).filter(|ids| ids.new_in.iter().all(|name| name != region)) {
+            ids.new_in.push(region.to_owned());
+        }
+        self.checksum = self.sum();
+    }
+
     /// Records that the volume runs in a region. Returns whether the record has changed.
     pub fn set_bootstrapped(&mut self, volume: &str, region: &str) -> bool {
         let was_new = self.is_new_in(volume, region);
