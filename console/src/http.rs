@@ -215,7 +215,8 @@ impl Console {
                 () = self.jobs.regions_changed.notified() => {}
             }
             let Performer::Library(operations) = &self.jobs.performer else { continue };
-            let loaded = operations.location.running().and_then(|it| it.for_volume(Some(poller.observer.volume()))).map(|it| it.topology);
+            let loaded =
+                operations.location.running().and_then(|it| it.for_volume(Some(poller.observer.volume()))).map(|it| it.topology);
             let loaded = loaded.map_err(|error| format!("the console shows the regions of an earlier topology: {}", error.what));
             poller.record_result("topology", loaded.as_ref().map(drop).map_err(String::clone));
             if let Ok(topology) = loaded {
@@ -252,7 +253,12 @@ async fn replication(State(console): Shared) -> Answer {
 }
 
 /// All that the pages need each second.
-async fn overview(State(console): Shared, Extension(rights): Extension<Rights>, Extension(volumes): Extension<Arc<Volumes>>, headers: HeaderMap) -> Answer {
+async fn overview(
+    State(console): Shared,
+    Extension(rights): Extension<Rights>,
+    Extension(volumes): Extension<Arc<Volumes>>,
+    headers: HeaderMap,
+) -> Answer {
     let poller = console.poller();
     let (snapshot, last_event) = (poller.snapshot(), poller.events.locked().last_id());
     let (status, problems) = (&snapshot.status, snapshot.problems.values().flatten());
@@ -338,7 +344,12 @@ fn check_operator(rights: Rights) -> Result<(), (StatusCode, String)> {
     if rights == Rights::Operate { Ok(()) } else { Err((StatusCode::FORBIDDEN, refusal.to_owned())) }
 }
 
-async fn act(State(console): Shared, Extension(rights): Extension<Rights>, headers: HeaderMap, Json(action): Json<Action>) -> Answer {
+async fn act(
+    State(console): Shared,
+    Extension(rights): Extension<Rights>,
+    headers: HeaderMap,
+    Json(action): Json<Action>,
+) -> Answer {
     check_operator(rights)?;
     if action.is_about_volumes() && has_token(&headers) {
         return Err((StatusCode::FORBIDDEN, "a volume's token creates and destroys no volume: use the command line".to_owned()));

@@ -117,7 +117,10 @@ impl Change {
     pub async fn plan(deployment: Deployment, options: ApplyOptions) -> Result<Change, Error> {
         if several::is_needed(&deployment)? {
             let what = "this command changes a region only in a deployment that has one volume";
-            return Err(Error::invalid(what, "edit the volume's `mirrors` or `targets` in the topology, and run `farshore apply`"));
+            return Err(Error::invalid(
+                what,
+                "edit the volume's `mirrors` or `targets` in the topology, and run `farshore apply`",
+            ));
         }
         let lock = deployment.dir.exists().then(|| deployment.dir.lock_for_change()).transpose()?;
         let running = Running::load(&deployment).await?;

@@ -251,7 +251,10 @@ async fn failover(args: FailoverArgs) -> Result<(), CliError> {
         let outcome = deployment.failover_all(&options, dry_run).await?;
         print_outcome(&outcome, common.json);
         if !outcome.failed.is_empty() {
-            return Err(CliError::failed("not every volume has moved", "repeat the command, or fail over each of the others by its name"));
+            return Err(CliError::failed(
+                "not every volume has moved",
+                "repeat the command, or fail over each of the others by its name",
+            ));
         }
     } else if dry_run {
         print_outcome(&deployment.preview_failover(&options).await?, common.json);

@@ -67,7 +67,13 @@ impl Output {
 
 impl Jobs {
     pub fn new(performer: Performer, volume: String) -> Arc<Jobs> {
-        Arc::new(Jobs { performer, volume, regions_changed: Notify::new(), volumes_changed: Notify::new(), jobs: Mutex::default() })
+        Arc::new(Jobs {
+            performer,
+            volume,
+            regions_changed: Notify::new(),
+            volumes_changed: Notify::new(),
+            jobs: Mutex::default(),
+        })
     }
 
     /// Returns the job's id, or why it was not begun.

@@ -157,7 +157,9 @@ impl Action {
                 let mirror = (!mirror.is_empty()).then(|| format!("--mirror={mirror}"));
                 return ["format".to_owned(), name.clone(), format!("--primary={primary}")].into_iter().chain(mirror).collect();
             }
-            Action::DestroyVolume { name, confirm } => return vec!["destroy".to_owned(), name.clone(), format!("--confirm={confirm}")],
+            Action::DestroyVolume { name, confirm } => {
+                return vec!["destroy".to_owned(), name.clone(), format!("--confirm={confirm}")];
+            }
             Action::Restart {} => return ["node", "restart", "--all"].map(str::to_owned).into(),
             Action::DryRun { verb: Handover::Switchover, region } | Action::Switchover { region } => {
                 ("switchover", vec![("to", region)])

@@ -82,7 +82,8 @@ impl Volumes {
                 _ = join_all(polls) => {}
                 _ = select_all(changes) => {}
             }
-            let loaded = self.reload().map_err(|error| format!("the console shows the volumes of an earlier topology: {}", error.what));
+            let loaded =
+                self.reload().map_err(|error| format!("the console shows the volumes of an earlier topology: {}", error.what));
             consoles[0].poller().record_result("volumes", loaded);
         }
     }
@@ -137,7 +138,8 @@ mod tests {
 
     #[test]
     fn the_metrics_of_two_volumes_share_their_families() {
-        let text = |volume: &str| format!("# HELP a A.\n# TYPE a gauge\na{{volume=\"{volume}\"}} 1\n# HELP b B.\nb{{}} {volume}\n");
+        let text =
+            |volume: &str| format!("# HELP a A.\n# TYPE a gauge\na{{volume=\"{volume}\"}} 1\n# HELP b B.\nb{{}} {volume}\n");
         let both = "# HELP a A.\n# TYPE a gauge\na{volume=\"1\"} 1\na{volume=\"2\"} 1\n# HELP b B.\nb{} 1\n";
         assert_eq!(merged(&[text("1"), text("2")]), both);
     }

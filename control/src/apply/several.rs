@@ -56,7 +56,10 @@ impl Several {
             if running.volume(&spec.name).is_none() {
                 if record.ids(&spec.name).is_some() && !record.is_changing() {
                     let what = format!("an earlier volume named {} is not destroyed completely", spec.name);
-                    return Err(Error::refused(what, format!("take it out of the file, and repeat `farshore destroy {}`", spec.name)));
+                    return Err(Error::refused(
+                        what,
+                        format!("take it out of the file, and repeat `farshore destroy {}`", spec.name),
+                    ));
                 }
                 new.push(Step::AddVolume { volume: spec.name.clone() });
                 continue;

@@ -38,7 +38,8 @@ pub(super) async fn check(part: &Deployment, running: &Running, steps: &[Step]) 
     for step in steps {
         let (Step::AddMirror { region } | Step::AddCluster { region }) = step else { continue };
         if running.record.cluster_of(region).is_some_and(|cluster| volume.is_retired(cluster)) {
-            let what = format!("{region} has left {}, and cannot mirror it again while its nodes serve other volumes", volume.name);
+            let what =
+                format!("{region} has left {}, and cannot mirror it again while its nodes serve other volumes", volume.name);
             return Err(Error::refused(what, "declare another region, with nodes and a bucket of its own"));
         }
         if running.status().await?.volume.is_some_and(|view| view.machine < 2) {

@@ -57,7 +57,10 @@ fn without(declared: &Topology, name: &str) -> Result<Topology, Error> {
     let is_alone = |region: &&RegionSpec| declared.volumes_in(&region.name).all(|volume| volume.name == name);
     if let Some(region) = declared.regions().iter().find(is_alone) {
         let what = format!("{name} is the last volume in {}", region.name);
-        return Err(Error::refused(what, "create another volume there first; `farshore down --purge` removes a whole deployment"));
+        return Err(Error::refused(
+            what,
+            "create another volume there first; `farshore down --purge` removes a whole deployment",
+        ));
     }
     edited(declared, name, None)
 }

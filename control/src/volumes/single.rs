@@ -25,7 +25,9 @@ impl Storage {
     pub fn url(&self) -> Result<BucketUrl, Error> {
         let text = self.bucket.as_str();
         let url = match (self.kind.as_deref(), text.split_once("://")) {
-            (None | Some("s3" | "minio"), Some(("http" | "https", rest))) => of_amazon(rest).unwrap_or_else(|| format!("s3+{text}")),
+            (None | Some("s3" | "minio"), Some(("http" | "https", rest))) => {
+                of_amazon(rest).unwrap_or_else(|| format!("s3+{text}"))
+            }
             (None, Some(_)) | (Some("s3" | "minio"), Some(("s3" | "s3+http" | "s3+https", _))) => text.to_owned(),
             (Some(kind @ ("gs" | "file")), Some((scheme, _))) if kind == scheme => text.to_owned(),
             (Some(kind @ ("s3" | "gs")), None) => format!("{kind}://{text}"),
@@ -34,7 +36,8 @@ impl Storage {
                 format!("file://{}", path.display())
             }
             _ => {
-                let fix = "write --storage s3, minio, gs or file with an address of that kind, or only --bucket with a bucket's URL";
+                let fix =
+                    "write --storage s3, minio, gs or file with an address of that kind, or only --bucket with a bucket's URL";
                 return Err(Error::invalid("--storage and --bucket name no bucket that is known here", fix));
             }
         };

@@ -244,7 +244,9 @@ fn region_change(change: &RegionChange) -> String {
         C::Release { region } => format!("nobody writes to the bucket of region {region} any more"),
         C::Remove { region, .. } => format!("remove region {region}"),
         C::Sweep { region } => format!("remove the ledger of region {region}"),
-        C::AddCluster { region, nodes } | C::AddNumberedCluster { region, nodes, .. } => format!("region {region} gets the nodes {}", nodes.join(", ")),
+        C::AddCluster { region, nodes } | C::AddNumberedCluster { region, nodes, .. } => {
+            format!("region {region} gets the nodes {}", nodes.join(", "))
+        }
         C::RetireCluster { cluster } => format!("retire cluster {cluster}"),
     }
 }

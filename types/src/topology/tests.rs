@@ -79,10 +79,7 @@ fn law_31_a_webhook_has_its_url_in_a_file() {
 
 #[test]
 fn what_comes_later_is_refused_and_never_ignored() {
-    let volume = [
-        ("encryption = { key_file = \"/k\" }", "encryption"),
-        ("compression = \"zstd\"", "compression"),
-    ];
+    let volume = [("encryption = { key_file = \"/k\" }", "encryption"), ("compression = \"zstd\"", "compression")];
     for (line, key) in volume {
         refused(with("[volume.demo]", &format!("[volume.demo]\n{line}")), Kind::NotAvailableYet, &format!("volume.demo.{key}"));
     }

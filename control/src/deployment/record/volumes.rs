@@ -81,7 +81,9 @@ mod tests {
         record.add_volumes(&two, || Uuid([3; 16]));
         let mut record = Record::from_json(&record.to_json()).unwrap();
         assert_eq!(["demo", "more"].map(|name| record.ids(name).unwrap().0), [Uuid([1; 16]), Uuid([2; 16])]);
-        assert!(record.is_new_in("more", "eu-west") && !record.is_new_in("more", "us-east") && !record.is_new_in("demo", "eu-west"));
+        assert!(
+            record.is_new_in("more", "eu-west") && !record.is_new_in("more", "us-east") && !record.is_new_in("demo", "eu-west")
+        );
         assert!(record.set_bootstrapped("more", "eu-west") && !record.set_bootstrapped("more", "eu-west"));
         assert_eq!(record.change(&Directory::new("/w"), &two.only("more").unwrap()).unwrap(), Change::None);
     }
