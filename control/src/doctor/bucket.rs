@@ -33,7 +33,8 @@ pub async fn examine(deployment: &Deployment, record: Option<&Record>, region: &
         }
     };
     check_key_file(&mut report, deployment, &region.name, &region.bucket);
-    let volume = deployment.topology.volumes()[0].name.as_str();
+    let topology = &deployment.topology;
+    let volume = topology.volumes_in(&region.name).next().unwrap_or(&topology.volumes()[0]).name.as_str();
     let mut checker = BucketCheck { bucket: &bucket, volume, report };
     let uuid = record.and_then(|record| record.ids(volume)).map(|(uuid, _)| uuid);
     // S3 reports a missing object only to callers that may list.

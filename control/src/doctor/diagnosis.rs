@@ -52,6 +52,26 @@ struct Local<'a> {
 impl Deployment {
     /// Checks the buckets, the nodes, the disks and the volume. What does not run yet is checked from this machine alone.
     pub async fn doctor(&self, options: &DoctorOptions) -> Result<Diagnosis, Error> {
+        options.bucket.iter().try_for_each(|region| self.region(region).map(drop))?;
+        let mut all = Diagnosis { passed: true, findings: vec![] };
+        // With several volumes, the first of each region stands for it. Each check of a machine takes seconds.
+        for part in self.volumes_covering(options.bucket.as_deref())? {
+            let Diagnosis { passed, findings } = Box::pin(part.diagnose(options)).await?;
+            all.passed &= passed;
+            all.findings.extend(findings);
+        }
+        Ok(all)
+    }
+
+    /// The first volume of this region, or of each region, once.
+    fn volumes_covering(&self, only: Option<&str>) -> Result<Vec<Deployment>, Error> {
+        let regions = self.topology.regions().iter().filter(|region| only.is_none_or(|only| region.name == only));
+        let firsts = regions.filter_map(|region| self.topology.volumes_in(&region.name).next());
+        let names: std::collections::BTreeSet<&str> = firsts.map(|volume| volume.name.as_str()).collect();
+        names.into_iter().map(|name| self.for_volume(Some(name))).collect()
+    }
+
+    async fn diagnose(&self, options: &DoctorOptions) -> Result<Diagnosis, Error> {
         let only = options.bucket.as_deref().map(|name| self.region(name)).transpose()?;
         let only = only.map(|region| format!("bucket {}", region.name));
         let record = Record::load(&self.dir)?;
@@ -76,15 +96,20 @@ impl Deployment {
     /// Makes the checks with which a node answers [`Deployment::doctor`]. It must be called on the machine of that node.
     pub async fn examine_machine(&self, node: &str) -> Result<Vec<Finding>, Error> {
         let record = Record::load(&self.dir)?;
-        let running = running(self, record.as_ref())?;
-        Ok(examine_here(self, record.as_ref(), running.as_ref(), self.dir.node(node)).await?.findings)
+        let region = self.topology.node(node).map(|member| member.region.name.as_str());
+        let part = self.volumes_covering(region)?.into_iter().next().unwrap_or_else(|| self.clone());
+        let running = running(&part, record.as_ref())?;
+        Ok(examine_here(&part, record.as_ref(), running.as_ref(), self.dir.node(node)).await?.findings)
     }
 }
 
 /// The topology whose nodes should answer. `None` if the deployment does not run yet; it has no certificates then.
 fn running(deployment: &Deployment, record: Option<&Record>) -> Result<Option<Topology>, Error> {
     Ok(match record {
-        Some(record) if !record.has_hosts() => Some(record.running(&deployment.dir)?),
+        Some(record) if !record.has_hosts() => {
+            let whole = record.running(&deployment.dir)?;
+            Some(whole.only(&deployment.volume(None)?.name).unwrap_or(whole))
+        }
         _ => hosts::has_hosts(deployment)?.then(|| deployment.topology.clone()),
     })
 }

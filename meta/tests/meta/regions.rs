@@ -143,7 +143,7 @@ fn laws_14_and_23_a_retired_cluster_leaves_the_roster_for_good_and_keeps_its_num
 
 #[test]
 fn law_07_a_cluster_joins_with_a_given_number_unless_the_volume_has_used_it() {
-    let mut h = History::in_memory();
+    let mut h = History::newest();
     let nodes = vec!["host:1".to_owned()];
     let add = |cluster| Control::Region(RegionChange::AddNumberedCluster { region: RegionId(1), nodes: nodes.clone(), cluster });
     h.control(Control::Region(RegionChange::RetireCluster { cluster: EU })).unwrap();

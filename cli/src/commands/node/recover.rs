@@ -16,6 +16,9 @@ repeated.";
 pub struct Args {
     /// The node that has survived
     name: String,
+    /// The volume, if the deployment has several; each is recovered by itself
+    #[arg(long, value_name = "VOLUME")]
+    volume: Option<String>,
     /// Only say what would be kept, and what may be lost
     #[arg(long)]
     dry_run: bool,
@@ -36,7 +39,10 @@ pub struct Args {
 }
 
 pub async fn run(args: Args) -> Done {
-    let deployment = args.world.location_for(args.json).running()?;
+    let mut deployment = args.world.location_for(args.json).running()?;
+    if args.volume.is_some() {
+        deployment = deployment.for_volume(args.volume.as_deref())?;
+    }
     let options = RecoverOptions { node: args.name, dry_run: args.dry_run, confirm_dead: args.confirm_dead, force: args.force };
     let mend = "the node finishes what it has begun; see `farshore status`, or repeat the command".to_owned();
     let report = tokio::select! {

@@ -73,6 +73,12 @@ impl Deployment {
     /// Makes a node the only member of its cluster, and its region the primary. This cannot be undone, so begin with a dry run. Even a dry
     /// run starts the node, if it belongs to this machine and there is a supervisor.
     pub async fn recover(&self, options: &RecoverOptions) -> Result<Recovery, Error> {
+        if self.topology.volumes().len() > 1 {
+            return Err(Error::invalid(
+                "the deployment has several volumes",
+                "recover each of the node's volumes, with --volume",
+            ));
+        }
         recover(self, options).await
     }
 }
