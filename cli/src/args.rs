@@ -132,6 +132,9 @@ pub enum Command {
     /// List removed files, bring them back, or remove them for good
     #[command(subcommand, after_help = commands::trash::HELP)]
     Trash(commands::trash::Action),
+    /// Take, list, restore, delete and schedule snapshots
+    #[command(subcommand, after_help = commands::snapshot::HELP)]
+    Snapshot(commands::snapshot::Action),
     /// Run a client that only copies blocks between buckets; list and drain workers
     Worker(commands::worker::Args),
     /// Measure writing and reading of big and small files
@@ -158,7 +161,7 @@ pub enum Command {
 /// The verbs as `--help` lists them.
 pub const GROUPS: [(&str, &str); 7] = [
     ("Set up", "demo up down plan apply upgrade format destroy config mirror node console completions"),
-    ("Use files", "mount umount consistency ls cat cp clone rm trash stat warmup staged"),
+    ("Use files", "mount umount consistency ls cat cp clone rm trash snapshot stat warmup staged"),
     ("Watch", "status lag events info wait locate top stats profile"),
     ("Steer the copies", "replication worker heal"),
     ("Change the primary, and recover", "switchover failover failback fence manifest backup restore"),

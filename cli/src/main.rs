@@ -164,6 +164,7 @@ async fn run(command: Command) -> Done {
         Command::Clone(args) => commands::clone::run(args).await,
         Command::Rm(args) => commands::paths::rm(args).await,
         Command::Stat(args) => commands::paths::stat(args).await,
+        Command::Snapshot(action) => commands::snapshot::run(action).await,
         Command::Trash(action) => commands::trash::run(action).await,
         Command::Worker(args) => commands::worker::run(args).await,
         Command::Bench(args) => commands::bench::run(args).await,

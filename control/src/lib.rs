@@ -41,6 +41,7 @@ pub mod regions;
 pub mod replication;
 #[doc(hidden)]
 pub mod silence;
+pub mod snapshots;
 #[cfg(test)]
 mod spawnable;
 pub mod supervisor;

@@ -35,6 +35,7 @@ pub mod regions;
 pub mod replication;
 pub mod restore;
 pub mod session;
+pub mod snapshot;
 pub mod staged;
 pub mod stats;
 pub mod status;

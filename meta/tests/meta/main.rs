@@ -26,6 +26,7 @@ mod rewind;
 mod scopes;
 mod sharing;
 mod slices;
+mod snapshots;
 mod space;
 mod staged;
 mod support;

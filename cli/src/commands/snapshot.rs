@@ -1,0 +1,142 @@
+//! `farshore snapshot`: read-only trees that show a volume as it was.
+
+use crate::deployment_args::DeploymentArgs;
+use crate::error::{Done, EXIT_DONE};
+use crate::moment::positive_duration;
+use crate::output::{Table, bytes, print, print_json};
+use farshore_control::snapshots::{SnapshotList, SnapshotRestore};
+use farshore_types::snapshot::SnapshotRule;
+use std::time::Duration;
+
+pub const HELP: &str = "A snapshot appears in /.snapshots/NAME/, also in mirrors, and shares all blocks with the volume. See docs/SNAPSHOTS.md.";
+
+#[derive(Debug, clap::Subcommand)]
+pub enum Action {
+    /// Take a snapshot, and wait until it is complete
+    Create {
+        volume: String,
+        /// Its name [default: manual-TIME]
+        name: Option<String>,
+        /// The directory that it covers
+        #[arg(long, value_name = "/PATH", default_value = "/")]
+        path: String,
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+        #[command(flatten)]
+        world: DeploymentArgs,
+    },
+    /// List snapshots and schedules
+    List {
+        /// The volume [default: the topology's only one]
+        volume: Option<String>,
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+        #[command(flatten)]
+        world: DeploymentArgs,
+    },
+    /// Bring a file or a tree back from a snapshot; nothing is removed
+    Restore {
+        volume: String,
+        name: String,
+        /// The path that it had [default: the snapshot's directory]
+        #[arg(long, value_name = "/PATH")]
+        path: Option<String>,
+        /// Where it goes [default: the same path]
+        #[arg(long, value_name = "/PATH")]
+        to: Option<String>,
+        /// Move aside what is there now
+        #[arg(long)]
+        replace: bool,
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+        #[command(flatten)]
+        world: DeploymentArgs,
+    },
+    /// Delete a snapshot, also an unfinished one
+    Delete {
+        volume: String,
+        name: String,
+        #[command(flatten)]
+        world: DeploymentArgs,
+    },
+    /// Take snapshots regularly, and delete the oldest
+    Schedule {
+        volume: String,
+        name: String,
+        /// The period, such as 1h or 1d
+        #[arg(long, value_name = "DURATION", value_parser = positive_duration)]
+        every: Duration,
+        /// How many of its snapshots stay
+        #[arg(long, value_name = "COUNT")]
+        keep: u32,
+        /// The directory that they cover
+        #[arg(long, value_name = "/PATH", default_value = "/")]
+        path: String,
+        #[command(flatten)]
+        world: DeploymentArgs,
+    },
+    /// End a schedule; its snapshots stay
+    Unschedule {
+        volume: String,
+        name: String,
+        #[command(flatten)]
+        world: DeploymentArgs,
+    },
+}
+
+pub async fn run(action: Action) -> Done {
+    match action {
+        Action::Create { volume, name, path, json, world } => {
+            let taken = world.location().running()?.create_snapshot(Some(&volume), name.as_deref(), &path).await?;
+            show(&taken, json, &format!("{volume}:{} shows {} as of {}\n", taken.location, taken.path, taken.taken));
+        }
+        Action::List { volume, json, world } => {
+            let list = world.location().running()?.snapshots(volume.as_deref()).await?;
+            show(&list, json, &render(&list));
+        }
+        Action::Restore { volume, name, path, to, replace, json, world } => {
+            let restore = SnapshotRestore { name, path, to, replace };
+            let done = world.location().running()?.restore_snapshot(Some(&volume), &restore).await?;
+            let aside = done.replaced.as_ref().map(|path| format!("what was there is now {volume}:{path}\n")).unwrap_or_default();
+            show(&done, json, &format!("restored {volume}:{} from {}\n{aside}", done.path, restore.name));
+        }
+        Action::Delete { volume, name, world } => {
+            world.location().running()?.delete_snapshot(Some(&volume), &name).await?;
+            print(&format!("the snapshot {name} is deleted\n"));
+        }
+        Action::Schedule { volume, name, every, keep, path, world } => {
+            let rule = SnapshotRule { name: name.clone(), path, every_seconds: every.as_secs(), keep };
+            world.location().running()?.schedule_snapshots(Some(&volume), rule).await?;
+            print(&format!("the schedule {name} is set, and keeps {keep} of its snapshots\n"));
+        }
+        Action::Unschedule { volume, name, world } => {
+            world.location().running()?.unschedule_snapshots(Some(&volume), &name).await?;
+            print(&format!("the schedule {name} has ended; its snapshots stay\n"));
+        }
+    }
+    Ok(EXIT_DONE)
+}
+
+fn show(outcome: &impl serde::Serialize, json: bool, text: &str) {
+    if json { print_json(outcome) } else { print(text) }
+}
+
+fn render(list: &SnapshotList) -> String {
+    let mut table = Table::new(&["NAME", "PATH", "TAKEN", "STATE", "INODES", "SIZE"]);
+    for it in &list.snapshots {
+        let (state, inodes) = (it.state.to_owned(), it.inodes.to_string());
+        table.row(vec![it.name.clone(), it.path.clone(), it.taken.clone(), state, inodes, bytes(it.bytes)]);
+    }
+    if list.schedules.is_empty() {
+        return table.render();
+    }
+    let mut schedules = Table::new(&["SCHEDULE", "PATH", "EVERY", "KEEP", "FAILURE"]);
+    for it in &list.schedules {
+        let (every, failure) = (format!("{}s", it.every_seconds), it.failure.clone().unwrap_or_else(|| "none".to_owned()));
+        schedules.row(vec![it.name.clone(), it.path.clone(), every, it.keep.to_string(), failure]);
+    }
+    format!("{}\n{}", table.render(), schedules.render())
+}

@@ -1,0 +1,265 @@
+//! Takes, lists, schedules, restores and deletes a volume's snapshots (decision 0126).
+//!
+//! A restore is a clone by an ordinary client. So it respects leases and quotas, appears whole, and is listed in a loss manifest.
+
+use crate::clones::clone_tree;
+use crate::connect::{self, ClientOptions};
+use crate::deployment::running::call_primary;
+use crate::{Deployment, Error, volume_error};
+use farshore_client::Volume;
+use farshore_types::snapshot::{
+    MAX_SNAPSHOT_NAME, MAX_SNAPSHOTS, MIN_PERIOD_SECONDS, SnapshotCatalog, SnapshotChange, SnapshotRule, SnapshotSchedule,
+    SnapshotState, TreeSnapshot, is_valid_name, timed_name,
+};
+use farshore_types::{Cloner, ErrorKind, Ino, LogIndex, LogTime, RenameMode, rfc3339};
+use farshore_wire::admin::{AdminAnswer, AdminCall};
+use farshore_wire::admin_client::unexpected;
+use serde::Serialize;
+use std::time::Duration;
+
+/// How long taking or deleting a snapshot may usually last.
+const JOB_WITHIN: Duration = Duration::from_secs(24 * 3600);
+const POLL_EVERY: Duration = Duration::from_millis(200);
+
+/// A snapshot.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct SnapshotInfo {
+    pub name: String,
+    /// The directory that it covers.
+    pub path: String,
+    /// Where its tree appears in the volume.
+    pub location: String,
+    /// It shows the state after this entry.
+    pub index: u64,
+    pub taken: String,
+    /// `taking`, `ready` or `deleting`.
+    pub state: &'static str,
+    pub schedule: Option<String>,
+    pub inodes: u64,
+    /// The sum of its files' lengths.
+    pub bytes: u64,
+}
+
+/// A schedule.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct ScheduleInfo {
+    pub name: String,
+    pub path: String,
+    pub every_seconds: u64,
+    pub keep: u32,
+    /// Why its last run took no snapshot.
+    pub failure: Option<String>,
+}
+
+/// The outcome of [`Deployment::snapshots`].
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct SnapshotList {
+    /// The oldest first.
+    pub snapshots: Vec<SnapshotInfo>,
+    pub schedules: Vec<ScheduleInfo>,
+}
+
+/// What [`Deployment::restore_snapshot`] brings back, and where.
+#[derive(Clone, Debug, Default)]
+pub struct SnapshotRestore {
+    pub name: String,
+    /// A file or directory, by the path that it had. `None` means the snapshot's directory.
+    pub path: Option<String>,
+    /// `None` means the same path.
+    pub to: Option<String>,
+    /// Whether what is at the destination moves aside.
+    pub replace: bool,
+}
+
+/// The outcome of [`Deployment::restore_snapshot`].
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct SnapshotRestored {
+    pub path: String,
+    /// Where that lies now which was at the path before.
+    pub replaced: Option<String>,
+    pub inodes: u64,
+    pub bytes: u64,
+}
+
+impl Deployment {
+    /// The snapshots and schedules of a volume. `None` means the only volume.
+    pub async fn snapshots(&self, volume: Option<&str>) -> Result<SnapshotList, Error> {
+        let SnapshotCatalog { directory, snapshots, schedules } = catalog(&self.for_volume(volume)?).await?;
+        let snapshots = snapshots.into_iter().map(|snapshot| describe(&directory, snapshot)).collect();
+        Ok(SnapshotList { snapshots, schedules: schedules.into_iter().map(describe_schedule).collect() })
+    }
+
+    /// Takes a snapshot of a directory, and waits until it is complete. The cluster goes on if the caller does not wait.
+    pub async fn create_snapshot(&self, volume: Option<&str>, name: Option<&str>, path: &str) -> Result<SnapshotInfo, Error> {
+        let name = name.map_or_else(|| timed_name("manual", now()), str::to_owned);
+        check_name(&name)?;
+        names_of("--path", path)?;
+        let (deployment, nonce) = (self.for_volume(volume)?, rand::random::<u32>());
+        let wait = self.context.wait("the snapshot to be complete", self.context.limit(JOB_WITHIN));
+        while catalog(&deployment).await?.snapshots.iter().any(|other| other.state == SnapshotState::Taking) {
+            wait.pause("another snapshot is being taken", POLL_EVERY).await?;
+        }
+        change(&deployment, SnapshotChange::Create { name: name.clone(), path: path.to_owned(), nonce }).await?;
+        loop {
+            let SnapshotCatalog { directory, snapshots, .. } = catalog(&deployment).await?;
+            let is_own = |it: &TreeSnapshot| it.name == name && it.nonce == nonce && it.state != SnapshotState::Deleting;
+            let Some(own) = snapshots.into_iter().find(is_own) else {
+                return Err(Error::failed(format!("the snapshot {name} was deleted, or undone by a failover"), "take it again"));
+            };
+            if own.state == SnapshotState::Ready {
+                return Ok(describe(&directory, own));
+            }
+            wait.pause(format!("{} inodes are copied", own.inodes), POLL_EVERY).await?;
+        }
+    }
+
+    /// Deletes a snapshot, also an unfinished one, and waits until its tree is gone.
+    pub async fn delete_snapshot(&self, volume: Option<&str>, name: &str) -> Result<(), Error> {
+        let deployment = self.for_volume(volume)?;
+        let known = catalog(&deployment).await?.snapshots;
+        let index: LogIndex = known.iter().rfind(|known| known.name == name).ok_or_else(|| unknown("snapshot", name))?.index;
+        change(&deployment, SnapshotChange::Delete { index }).await?;
+        let wait = self.context.wait("the snapshot to be deleted", self.context.limit(JOB_WITHIN));
+        while catalog(&deployment).await?.snapshots.iter().any(|known| known.index == index) {
+            wait.pause("the cluster is still removing its tree", POLL_EVERY).await?;
+        }
+        Ok(())
+    }
+
+    /// Adds a schedule, or replaces that of the same name.
+    pub async fn schedule_snapshots(&self, volume: Option<&str>, rule: SnapshotRule) -> Result<(), Error> {
+        check_name(&rule.name)?;
+        names_of("--path", &rule.path)?;
+        if rule.every_seconds < MIN_PERIOD_SECONDS {
+            return Err(Error::invalid("--every: the period is too short", format!("write at least {MIN_PERIOD_SECONDS}s")));
+        }
+        if !(1..MAX_SNAPSHOTS).contains(&(rule.keep as usize)) {
+            let fix = format!("write 1 to {}", MAX_SNAPSHOTS - 1);
+            return Err(Error::invalid(format!("--keep: {} is out of range", rule.keep), fix));
+        }
+        change(&self.for_volume(volume)?, SnapshotChange::Schedule(rule)).await
+    }
+
+    /// Removes a schedule. Its snapshots stay.
+    pub async fn unschedule_snapshots(&self, volume: Option<&str>, name: &str) -> Result<(), Error> {
+        let deployment = self.for_volume(volume)?;
+        if !catalog(&deployment).await?.schedules.iter().any(|known| known.rule.name == name) {
+            return Err(unknown("schedule", name));
+        }
+        change(&deployment, SnapshotChange::Unschedule { name: name.to_owned() }).await
+    }
+
+    /// Makes a writable copy of a snapshot's file or directory, with its owners, modes and times. It removes nothing.
+    pub async fn restore_snapshot(&self, volume: Option<&str>, restore: &SnapshotRestore) -> Result<SnapshotRestored, Error> {
+        let deployment = self.for_volume(volume)?;
+        let known = catalog(&deployment).await?.snapshots;
+        let snapshot = known.into_iter().find(|known| known.name == restore.name && known.state == SnapshotState::Ready);
+        let snapshot = snapshot.ok_or_else(|| unknown("complete snapshot", &restore.name))?;
+        let spec = deployment.volume(volume)?;
+        let mut config = connect::config(&deployment, spec, &ClientOptions::default()).await?;
+        config.background_jobs = false;
+        let client = connect::connect(&self.context, config).await?;
+        let restored = copy_back(&client, &snapshot, restore).await;
+        let closed = client.shutdown().await.map_err(|error| volume_error(&spec.name, &error));
+        restored.and_then(|restored| closed.map(|()| restored))
+    }
+}
+
+async fn copy_back(client: &Volume, snapshot: &TreeSnapshot, restore: &SnapshotRestore) -> Result<SnapshotRestored, Error> {
+    let from = restore.path.as_deref().unwrap_or(&snapshot.path);
+    let to = restore.to.as_deref().unwrap_or(from);
+    let (inside, mut way) = (names_of("--path", from)?, names_of("--to", to)?);
+    if !inside.starts_with(&names_of("--path", &snapshot.path)?) {
+        return Err(Error::invalid(format!("--path: the snapshot covers only {}", snapshot.path), "name a path at or below it"));
+    }
+    let Some(name) = way.pop() else {
+        return Err(Error::invalid("the volume's root cannot be replaced", "name a part with --path, or a new place with --to"));
+    };
+    let shown = format!("{from} in the snapshot {}", snapshot.name);
+    let source = walk(client, snapshot.top, &inside, &shown).await?;
+    let parent = walk(client, Ino::ROOT, &way, &format!("the directory of {to}")).await?;
+    let is_taken = match client.lookup(parent, name.as_bytes()).await {
+        Ok(_) => true,
+        Err(error) if error.is(ErrorKind::NotFound) => false,
+        Err(error) => return Err(volume_error(to, &error)),
+    };
+    if is_taken && !restore.replace {
+        return Err(Error::refused(format!("{to} exists"), "name another place with --to, or move it aside with --replace"));
+    }
+    // The copy is made under the name that the present tree gets, and one exchange puts both into their places.
+    let made = if is_taken { timed_name(&format!("{name}.replaced"), now()) } else { name.to_owned() };
+    let made_path: String = way.iter().copied().chain([made.as_str()]).map(|name| format!("/{name}")).collect::<Vec<_>>().concat();
+    let cloner = Cloner { uid: 0, gid: 0, groups: Vec::new(), umask: 0, preserve: true };
+    let cloned = clone_tree(client, (source, shown), (parent, made.as_bytes(), made_path.clone()), cloner, |_| {}).await?;
+    if is_taken {
+        let exchanged = client.rename(parent, made.as_bytes(), parent, name.as_bytes(), RenameMode::Exchange).await;
+        exchanged.map_err(|error| volume_error(&format!("the exchange of {to} and its restored copy {made_path}"), &error))?;
+    }
+    let replaced = is_taken.then_some(made_path);
+    Ok(SnapshotRestored { path: to.to_owned(), replaced, inodes: cloned.inodes, bytes: cloned.bytes })
+}
+
+/// Follows no symbolic link, because a client may have made it.
+async fn walk(client: &Volume, mut at: Ino, names: &[&str], shown: &str) -> Result<Ino, Error> {
+    for name in names {
+        at = client.lookup(at, name.as_bytes()).await.map_err(|error| volume_error(shown, &error))?.ino;
+    }
+    Ok(at)
+}
+
+fn names_of<'a>(flag: &str, path: &'a str) -> Result<Vec<&'a str>, Error> {
+    let names: Vec<&str> = path.split('/').filter(|name| !name.is_empty()).collect();
+    if !path.starts_with('/') || names.iter().any(|name| matches!(*name, "." | "..")) {
+        return Err(Error::invalid(format!("{flag}: {path:?} is no plain path from the root"), "write for example /projects/ada"));
+    }
+    Ok(names)
+}
+
+fn check_name(name: &str) -> Result<(), Error> {
+    let fix = format!("use up to {MAX_SNAPSHOT_NAME} letters, digits, `-`, `_` and `.`, and no dot at the beginning");
+    if is_valid_name(name) { Ok(()) } else { Err(Error::invalid(format!("{name:?} is no valid name"), fix)) }
+}
+
+fn unknown(what: &str, name: &str) -> Error {
+    Error::refused(format!("the volume has no {what} named {name:?}"), "`farshore snapshot list` shows what it has")
+}
+
+fn now() -> LogTime {
+    LogTime(farshore_wire::wall_us())
+}
+
+async fn catalog(deployment: &Deployment) -> Result<SnapshotCatalog, Error> {
+    match call_primary(deployment, &AdminCall::Snapshots).await? {
+        AdminAnswer::Snapshots { catalog } => Ok(catalog),
+        other => Err(unexpected("the primary", &other).into()),
+    }
+}
+
+async fn change(deployment: &Deployment, change: SnapshotChange) -> Result<(), Error> {
+    call_primary(deployment, &AdminCall::Snapshot { change }).await.map(drop)
+}
+
+fn describe(directory: &str, snapshot: TreeSnapshot) -> SnapshotInfo {
+    let TreeSnapshot { index, time, name, path, schedule, state, inodes, bytes, .. } = snapshot;
+    let state = match state {
+        SnapshotState::Taking => "taking",
+        SnapshotState::Ready => "ready",
+        SnapshotState::Deleting => "deleting",
+    };
+    let location = format!("/{directory}/{name}");
+    SnapshotInfo { name, path, location, index: index.0, taken: rfc3339(time.0), state, schedule, inodes, bytes }
+}
+
+fn describe_schedule(schedule: SnapshotSchedule) -> ScheduleInfo {
+    let SnapshotRule { name, path, every_seconds, keep } = schedule.rule;
+    let failure = schedule.failure.map(|kind| match kind {
+        ErrorKind::TooManyLinks => format!("the volume has {MAX_SNAPSHOTS} snapshots; delete some"),
+        ErrorKind::NotFound | ErrorKind::NotDirectory => format!("{path} is no directory; make it, or change the schedule"),
+        other => other.to_string(),
+    });
+    ScheduleInfo { name, path, every_seconds, keep, failure }
+}
