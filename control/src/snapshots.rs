@@ -192,7 +192,8 @@ async fn copy_back(client: &Volume, snapshot: &TreeSnapshot, restore: &SnapshotR
     }
     // The copy is made under the name that the present tree gets, and one exchange puts both into their places.
     let made = if is_taken { timed_name(&format!("{name}.replaced"), now()) } else { name.to_owned() };
-    let made_path: String = way.iter().copied().chain([made.as_str()]).map(|name| format!("/{name}")).collect::<Vec<_>>().concat();
+    let made_path: String =
+        way.iter().copied().chain([made.as_str()]).map(|name| format!("/{name}")).collect::<Vec<_>>().concat();
     let cloner = Cloner { uid: 0, gid: 0, groups: Vec::new(), umask: 0, preserve: true };
     let cloned = clone_tree(client, (source, shown), (parent, made.as_bytes(), made_path.clone()), cloner, |_| {}).await?;
     if is_taken {
@@ -214,7 +215,10 @@ async fn walk(client: &Volume, mut at: Ino, names: &[&str], shown: &str) -> Resu
 fn names_of<'a>(flag: &str, path: &'a str) -> Result<Vec<&'a str>, Error> {
     let names: Vec<&str> = path.split('/').filter(|name| !name.is_empty()).collect();
     if !path.starts_with('/') || names.iter().any(|name| matches!(*name, "." | "..")) {
-        return Err(Error::invalid(format!("{flag}: {path:?} is no plain path from the root"), "write for example /projects/ada"));
+        return Err(Error::invalid(
+            format!("{flag}: {path:?} is no plain path from the root"),
+            "write for example /projects/ada",
+        ));
     }
     Ok(names)
 }

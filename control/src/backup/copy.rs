@@ -58,10 +58,15 @@ pub fn ask(store: &Lmdb, path: &[u8], query: &Query) -> Result<QueryReply, Error
     answer.map_err(|kind| broken(kind.to_string()))
 }
 
+/// Whether the copy gets flags. Those of a snapshot's inode are not its source's.
+fn is_protected(attr: &Attr) -> bool {
+    !attr.flags.protections().is_empty() && !attr.flags.has_any(InodeFlags::SNAPSHOT)
+}
+
 impl TreeCopy<'_> {
     /// Makes the volume's root a copy of the directory `top`, which is at `path`.
     pub async fn run(&self, path: &[u8], top: Attr) -> Result<(), Error> {
-        let of_top = (!top.flags.protections().is_empty()).then_some((Ino::ROOT, top.flags));
+        let of_top = is_protected(&top).then_some((Ino::ROOT, top.flags));
         let mut pending = vec![Directory { path: path.strip_suffix(b"/").unwrap_or(path).to_vec(), attr: top, copy: Ino::ROOT }];
         let mut linked = BTreeMap::new();
         let (mut protected, refused) = (vec![], |error: FsError| volume_error(&quoted(path), &error));
@@ -72,7 +77,7 @@ impl TreeCopy<'_> {
                 let query = Query::ReadDir { ino: directory.attr.ino, after, limit: ENTRIES_AT_ONCE };
                 let QueryReply::Entries { entries, more } = ask(self.store, &directory.path, &query)? else { break };
                 pending.extend(self.page(&directory, &entries, &mut linked).await?);
-                for entry in entries.iter().filter(|entry| !entry.attr.flags.protections().is_empty()) {
+                for entry in entries.iter().filter(|entry| is_protected(&entry.attr)) {
                     protected.push((self.to.lookup(directory.copy, &entry.name).await.map_err(refused)?.ino, entry.attr.flags));
                 }
                 after = entries.last().filter(|_| more).map(|last| last.name.clone());

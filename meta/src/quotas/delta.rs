@@ -46,9 +46,10 @@ impl Delta {
     }
 }
 
-/// Whether an inode counts at all. The trash's own directories do not, so a removal never takes more room.
+/// Whether an inode counts at all. The trash's own directories do not, so a removal never takes more room. Nor do
+/// snapshots, which a user can neither prevent nor delete.
 pub(crate) fn is_charged(ino: Ino, inode: &Inode) -> bool {
-    ino != Ino::ROOT && !inode.is_trash_directory()
+    ino != Ino::ROOT && !inode.is_trash_directory() && !inode.flags.has_any(farshore_types::InodeFlags::SNAPSHOT)
 }
 
 /// The targets that count an inode once, whatever names it has.
@@ -145,7 +146,9 @@ impl Deltas {
                 }
                 deltas.purged.extend(now.is_none().then_some(ino));
             }
-            if !phase.includes(ino) || former.as_ref().zip(now.as_ref()).is_some_and(|(former, now)| counts_alike(ino, former, now)) {
+            if !phase.includes(ino)
+                || former.as_ref().zip(now.as_ref()).is_some_and(|(former, now)| counts_alike(ino, former, now))
+            {
                 continue;
             }
             if let Some(former) = former {

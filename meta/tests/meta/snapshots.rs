@@ -41,7 +41,9 @@ fn find(h: &History<Memory>, parent: Ino, name: &str) -> Option<Ino> {
 
 /// A line for each name below a directory, with all that a snapshot keeps of it.
 fn tree_of(h: &History<Memory>, ino: Ino, path: &str) -> Vec<String> {
-    let Ok(QueryReply::Entries { entries, .. }) = h.query(Query::ReadDir { ino, after: None, limit: 4096 }) else { panic!("{path}") };
+    let Ok(QueryReply::Entries { entries, .. }) = h.query(Query::ReadDir { ino, after: None, limit: 4096 }) else {
+        panic!("{path}")
+    };
     let mut lines = Vec::new();
     for DirEntry { name, attr } in entries {
         let path = format!("{path}/{}", String::from_utf8_lossy(&name));

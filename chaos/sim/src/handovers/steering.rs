@@ -6,6 +6,7 @@ use super::{Checked, Fault, blocks::checksum};
 use farshore_meta::kv::{KvRead, Memory, Store};
 use farshore_primary::{Proposal, handover, revocations};
 use farshore_syncer::{Completion, HISTORY_PAGE_MAX, LocalOp};
+use farshore_types::snapshot::SnapshotChange;
 use farshore_types::{
     Control, ControlTime, Grant, Incarnation, LogIndex, RegionChange, RegionId, RegionState, SharedBody, SliceId, TaskId, Token,
     TokenId, Uuid,
@@ -36,8 +37,18 @@ impl World {
             3 => Some(Control::Ledger { region: RegionId(DATA_REGION as u8), op: self.pause_or_resume().encode() }),
             _ => self.next_for_guest(kv, here.applied)?,
         };
+        let control = if control.is_some() { control } else { self.next_snapshot(kv)? };
         control.into_iter().for_each(|control| self.propose_control(at, control));
         Ok(())
+    }
+
+    /// Takes a snapshot of the tree or deletes it, perhaps before it is complete.
+    fn next_snapshot(&mut self, kv: &dyn KvRead) -> Checked<Option<Control>> {
+        let change = match farshore_meta::snapshot_catalog(kv)?.snapshots.first() {
+            Some(snapshot) => SnapshotChange::Delete { index: snapshot.index },
+            None => SnapshotChange::Create { name: "kept".into(), path: "/".into(), nonce: 0 },
+        };
+        Ok(self.dice.chance(500).then_some(Control::Snapshot(change)))
     }
 
     /// After each proposal that has moved a cluster's state. It must refuse every token whose revocation it has ever applied.

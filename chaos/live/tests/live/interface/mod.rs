@@ -6,6 +6,7 @@ mod filled;
 mod handovers;
 mod metrics;
 mod routes;
+mod snapshots;
 mod trash;
 mod views;
 
