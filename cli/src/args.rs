@@ -135,6 +135,11 @@ pub enum Command {
     /// Take, list, restore, delete and schedule snapshots
     #[command(subcommand, after_help = commands::snapshot::HELP)]
     Snapshot(commands::snapshot::Action),
+    /// Limit the space and the inodes of a volume, a directory, a user or a group
+    #[command(subcommand, after_help = commands::quota::HELP)]
+    Quota(commands::quota::Action),
+    /// Show the space and the inodes of a tree
+    Summary(commands::summary::Args),
     /// Run a client that only copies blocks between buckets; list and drain workers
     Worker(commands::worker::Args),
     /// Measure writing and reading of big and small files
@@ -161,11 +166,11 @@ pub enum Command {
 /// The verbs as `--help` lists them.
 pub const GROUPS: [(&str, &str); 7] = [
     ("Set up", "demo up down plan apply upgrade format destroy config mirror node console completions"),
-    ("Use files", "mount umount consistency ls cat cp clone rm trash snapshot stat warmup staged"),
+    ("Use files", "mount umount consistency ls cat cp clone rm trash snapshot stat summary warmup staged"),
     ("Watch", "status lag events info wait locate top stats profile"),
     ("Steer the copies", "replication worker heal"),
     ("Change the primary, and recover", "switchover failover failback fence manifest backup restore"),
-    ("Control access", "token certificate session audit"),
+    ("Control access", "token quota certificate session audit"),
     ("Examine", "doctor fsck gc debug bench mdtest"),
 ];
 

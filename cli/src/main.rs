@@ -166,6 +166,8 @@ async fn run(command: Command) -> Done {
         Command::Stat(args) => commands::paths::stat(args).await,
         Command::Snapshot(action) => commands::snapshot::run(action).await,
         Command::Trash(action) => commands::trash::run(action).await,
+        Command::Quota(action) => commands::quota::run(action).await,
+        Command::Summary(args) => commands::summary::run(args).await,
         Command::Worker(args) => commands::worker::run(args).await,
         Command::Bench(args) => commands::bench::run(args).await,
         Command::Mdtest(args) => commands::mdtest::run(args).await,

@@ -6,6 +6,7 @@ import { chartBoxes } from "./charts.js";
 import { bar, bytes, count, facts, figure, h, known, link, moment, note, percent, place, plural, prose, rate, seconds, section, table, text, toned }
   from "./dom.js";
 import { journalsSection, keptNote } from "./journals.js";
+import { quotasSection } from "./quotas.js";
 import { picture } from "./picture.js";
 import { has, regionsOf, some, toneOfConcern } from "./regions.js";
 import { backlogTrend, lagTrend, ratesTrend } from "./trends.js";
@@ -29,7 +30,7 @@ export function lagPage(view, latest) {
   return {
     sections: [
       picture(view, regions, region), promote(view, regions, region), lost(view, region), growing(region, span, history),
-      stuck(view, region, details), changed(events), journalsSection(view.lag),
+      stuck(view, region, details), changed(events), journalsSection(view.lag), quotasSection(view.lag),
     ],
     charts: { history: history.value, marks, objective: region.verdict.rpo_data_seconds },
   };

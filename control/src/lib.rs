@@ -37,6 +37,7 @@ pub mod members;
 pub mod observe;
 pub mod plan;
 pub mod progress;
+pub mod quotas;
 pub mod regions;
 pub mod replication;
 #[doc(hidden)]

@@ -5,6 +5,7 @@ mod garbage;
 mod handover;
 mod journals;
 mod locks;
+mod quotas;
 mod recount;
 mod recovery;
 mod regions;
@@ -137,6 +138,7 @@ impl Admin {
                 | AdminCall::TokenAdd { .. }
                 | AdminCall::TokenRevoke { .. }
                 | AdminCall::TrashDays { .. }
+                | AdminCall::Quota { .. }
                 | AdminCall::TopologyApplied { .. }
                 | AdminCall::Upgrade { .. }
                 | AdminCall::RequireFeature { .. }
@@ -269,6 +271,9 @@ impl Admin {
             AdminCall::Trash { from } => self.trash(from),
             AdminCall::TrashDays { days } => self.set_trash_days(days).await,
             AdminCall::TrashEmpty => self.empty_trash().await,
+            AdminCall::Quotas => self.quotas(),
+            AdminCall::QuotaTarget { path } => self.quota_target(&path),
+            AdminCall::Quota { change } => self.change_quota(change).await,
             AdminCall::Topology => Ok(AdminAnswer::Topology { text: self.state.read(farshore_meta::applied_topology)? }),
             AdminCall::TopologyApplied { text } => {
                 accepted(self.shared_log.propose(SharedBody::Control(Control::Topology(text))).await?)

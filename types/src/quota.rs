@@ -90,8 +90,14 @@ pub struct Limits {
 #[serde(rename_all = "snake_case")]
 pub enum QuotaChange {
     /// Creates or changes a quota. `None` leaves a limit as it is, and 0 lifts it. Recalls the journals that have not reserved from it.
-    Set { target: QuotaTarget, bytes: Option<u64>, inodes: Option<u64> },
-    Delete { target: QuotaTarget },
+    Set {
+        target: QuotaTarget,
+        bytes: Option<u64>,
+        inodes: Option<u64>,
+    },
+    Delete {
+        target: QuotaTarget,
+    },
     /// Drops all counts of usage, and counts again.
     Recount,
 }

@@ -226,6 +226,16 @@ pub enum AdminCall {
     },
     /// Begins to evict all that is in the trash now, at the primary.
     TrashEmpty,
+    /// Lists the quotas.
+    Quotas,
+    /// Finds what a quota on the directory at this path limits.
+    QuotaTarget {
+        path: String,
+    },
+    /// Changes the quotas, at the primary; repeating it is no error.
+    Quota {
+        change: farshore_types::quota::QuotaChange,
+    },
     /// Returns the text of the topology that was applied last in a world of several hosts.
     Topology,
     /// Replaces that text, at the primary.
@@ -392,6 +402,10 @@ pub enum AdminAnswer {
     Files(FilePage),
     Tree(TreeView),
     Trash(farshore_types::trash::TrashPage),
+    Quotas(crate::quota::QuotaList),
+    QuotaTarget {
+        target: farshore_types::quota::QuotaTarget,
+    },
     /// `recount` is `None` until it is finished; `rows` says how far it is.
     Recount {
         rows: u64,

@@ -23,6 +23,7 @@ pub mod manifest;
 pub mod node_log;
 pub mod parts;
 pub mod primary;
+pub mod quota;
 pub mod recovery;
 pub mod roles;
 mod silence;

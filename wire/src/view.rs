@@ -165,6 +165,9 @@ pub struct LagView {
     /// Journals that are not listed, because there are too many.
     #[serde(default)]
     pub more_journals: u64,
+    /// The quotas that are closest to a limit, the fullest first. It is left out for a volume without any.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub quotas: Vec<crate::quota::QuotaView>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -75,9 +75,13 @@ pub fn answer_of_op(outcome: &Outcome) -> Answer {
     match outcome {
         Ok(Reply::Done | Reply::Removed(_)) => Answer::Done,
         Ok(Reply::Attr(attr)) => seen(attr).map_or_else(|strange| strange, Answer::Inode),
-        Ok(other @ (Reply::Slices { .. } | Reply::Inos { .. } | Reply::Locked(_) | Reply::Journal { .. } | Reply::Reserved { .. })) => {
-            Answer::Unexpected(format!("{other:?}"))
-        }
+        Ok(
+            other @ (Reply::Slices { .. }
+            | Reply::Inos { .. }
+            | Reply::Locked(_)
+            | Reply::Journal { .. }
+            | Reply::Reserved { .. }),
+        ) => Answer::Unexpected(format!("{other:?}")),
         Ok(other @ Reply::Cloning(_)) => Answer::Unexpected(format!("{other:?}")),
         Err(kind) => refused(*kind),
     }

@@ -3,7 +3,7 @@
 use clap::{Arg, ArgAction, Command};
 
 /// The verb, and what it will do.
-pub const LATER: [(&str, &str); 2] = [("quota", "limits of directories"), ("sync", "copy between object stores")];
+pub const LATER: [(&str, &str); 1] = [("sync", "copy between object stores")];
 
 /// The verb for clap. It accepts any arguments.
 pub fn command(name: &'static str, about: &str) -> Command {

@@ -48,10 +48,7 @@ fn topology_on_free_ports(dir: &Path) -> (String, Vec<u16>) {
 
 #[test]
 fn verbs_of_a_later_version_say_so_with_exit_code_2() {
-    let verbs = ["quota", "sync"];
-    for verb in verbs {
-        refused(&[verb, "demo", "--to", "eu-west", "--dry-run"], 2, &["error:", verb, "not available yet"]);
-    }
+    refused(&["sync", "demo", "--to", "eu-west", "--dry-run"], 2, &["error:", "sync", "not available yet"]);
 }
 
 #[test]

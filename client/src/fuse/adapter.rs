@@ -361,7 +361,7 @@ impl Filesystem for Adapter {
     }
 
     fn statfs(&self, request: &Request, number: INodeNo, reply: ReplyStatfs) {
-        self.timed(Operation::Statfs, request, number, || self.shared.statfs(request, reply));
+        self.timed(Operation::Statfs, request, number, || self.shared.statfs(request, self.ino(number), reply));
         self.shared.takeover.readers.park();
     }
 

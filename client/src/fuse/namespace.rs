@@ -257,11 +257,18 @@ impl Shared {
         });
     }
 
-    pub(super) fn statfs(self: &Arc<Self>, request: &Request, reply: ReplyStatfs) {
+    pub(super) fn statfs(self: &Arc<Self>, request: &Request, ino: Ino, reply: ReplyStatfs) {
         let volume = self.volume.clone();
-        let work = async move { volume.statfs().await.map_err(errno) };
-        self.answer(request, reply, work, |reply, figures| {
+        let work = async move {
+            let (figures, usage) = futures::future::join(volume.statfs(), volume.usage(ino)).await;
+            // The cluster may not have the inode yet, or any more. The volume's figures are then the answer.
+            figures.map(|figures| (figures, usage.unwrap_or_default())).map_err(errno)
+        };
+        self.answer(request, reply, work, |reply, (figures, usage)| {
             let (blocks, free, files, files_free) = statfs_figures(figures.used_bytes, figures.used_inodes);
+            let block = u64::from(STATFS_BLOCK);
+            let (blocks, free) = usage.space.map_or((blocks, free), |space| (space.limit / block, space.free() / block));
+            let (files, files_free) = usage.inodes.map_or((files, files_free), |inodes| (inodes.limit, inodes.free()));
             reply.statfs(blocks, free, free, files, files_free, STATFS_BLOCK, MAX_NAME as u32, STATFS_BLOCK);
         });
     }

@@ -139,6 +139,7 @@ pub(super) async fn connect(
         unreadable,
         sources: Default::default(),
         xattrs: Default::default(),
+        quotas: Default::default(),
         background,
     };
     let volume = Arc::new(volume);

@@ -207,6 +207,7 @@ impl Volume {
     pub async fn write_at(&self, handle: &FileHandle, offset: u64, data: Bytes) -> Result<usize, FsError> {
         self.check_write(handle, offset, data.len())?;
         let inode = handle.inode();
+        self.check_room(inode.ino, offset + data.len() as u64).await?;
         inode.writer.write(WriteOffset::At(offset), data, !handle.flags().keep_set_id, inode.as_ref()).await
     }
 
@@ -215,11 +216,12 @@ impl Volume {
     pub fn write_now(&self, handle: &FileHandle, offset: u64, data: &[u8]) -> Option<usize> {
         self.check_write(handle, offset, data.len()).ok()?;
         let inode = handle.inode();
-        let mut at = WriteOffset::At(offset);
+        let (mut at, mut start) = (WriteOffset::At(offset), offset);
         if handle.flags().append {
-            self.cache().content_attributes(inode.ino, self.cache_time())?;
+            start = self.cache().content_attributes(inode.ino, self.cache_time())?.size.max(inode.writer.dirty_end());
             at = WriteOffset::End;
         }
+        self.has_known_room(inode.ino, start + data.len() as u64).then_some(())?;
         inode.writer.write_now(at, data, !handle.flags().keep_set_id, inode.as_ref()).then_some(data.len())
     }
 

@@ -32,6 +32,7 @@ mod locks;
 mod merging;
 mod namespace;
 mod observer;
+mod quotas;
 mod reading;
 mod recover;
 mod sharing;
@@ -94,6 +95,7 @@ pub struct Volume {
     unreadable: Reported,
     sources: sources::KnownSources,
     xattrs: xattrs::CachedXattrs,
+    quotas: quotas::KnownQuotas,
     background: connect::Background,
 }
 

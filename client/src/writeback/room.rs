@@ -35,7 +35,8 @@ impl WriteBackState {
             }
             Change::Write { ino, slices, .. } => {
                 let (size, names) = self.tree.get(*ino).map_or((0, 1), |node| (node.attr.size, node.attr.nlink.max(1)));
-                let end = |slice: &NewSlice| u64::from(slice.chunk) * CHUNK_SIZE + u64::from(slice.position) + u64::from(slice.size);
+                let end =
+                    |slice: &NewSlice| u64::from(slice.chunk) * CHUNK_SIZE + u64::from(slice.position) + u64::from(slice.size);
                 let growth = space_of(slices.iter().map(end).fold(size, u64::max)) - space_of(size);
                 Amount { bytes: growth.saturating_mul(u64::from(names)), inodes: 0 }
             }

@@ -201,3 +201,21 @@ fn an_idle_lease_makes_no_call_wait_for_the_backlog() {
     assert!(state.may_plan(&of_root, 0));
     assert_eq!(state.plan(&of_root, AT), Plan::Lease(ROOT));
 }
+
+#[test]
+fn a_journal_keeps_back_only_what_it_has_reserved_and_ends_when_that_is_used() {
+    let mut state = journal(WriteBackOptions::default());
+    state.reserved(Amount { bytes: 1 << 20, inodes: 16 });
+    let file = keep(&mut state, make("a", NewNode::File));
+    assert_eq!(state.plan(&write(file, (1 << 20) + 1), AT), Plan::Direct);
+    assert!(!state.is_ending());
+    keep(&mut state, write(file, 1 << 20));
+    assert!(state.is_ending());
+}
+
+#[test]
+fn a_recall_of_the_whole_journal_ends_it() {
+    let mut state = journal(WriteBackOptions::default());
+    state.wanted(WHOLE_JOURNAL, 0);
+    assert_eq!((state.is_ending(), state.releasable()), (true, vec![ROOT]));
+}

@@ -67,7 +67,8 @@ impl Apply<'_> {
         let counters = (self.header.next_ino, self.header.next_slice, self.usage, self.sub);
         let chunks = (self.changed_chunks.clone(), self.overwritten_chunks.clone());
         let changes = &self.changes;
-        let lengths = [changes.added.len(), changes.dropped.len(), changes.touched.len(), changes.scopes.len(), changes.events.len()];
+        let lengths =
+            [changes.added.len(), changes.dropped.len(), changes.touched.len(), changes.scopes.len(), changes.events.len()];
         self.meter.is_checking = true;
         let done = step(self);
         self.meter.is_checking = false;

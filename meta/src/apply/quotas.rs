@@ -159,7 +159,8 @@ impl Apply<'_> {
         let mut left = RESERVED_MAX;
         for quota in records(&self.txn, accounting.phase)? {
             let taken = quota.used.plus(accounting.reserved);
-            let part = |limit: Option<u64>, taken: u64| limit.map_or(u64::MAX, |limit| limit.saturating_sub(taken) / RESERVED_PART);
+            let part =
+                |limit: Option<u64>, taken: u64| limit.map_or(u64::MAX, |limit| limit.saturating_sub(taken) / RESERVED_PART);
             left.bytes = left.bytes.min(part(quota.limits.bytes, taken.bytes));
             left.inodes = left.inodes.min(part(quota.limits.inodes, taken.inodes));
         }

@@ -10,8 +10,8 @@ use crate::key;
 use crate::kv::{Space, StorageError};
 use crate::row::{decode, key_id};
 use crate::txn::{Recent, SharedRead};
-use farshore_types::Ino;
 use farshore_types::quota::{Amount, QuotaTarget, space_of};
+use farshore_types::{Ino, InodeFlags};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Most directories above an inode. No program nests so many, so a longer chain is a circle, which is damage.
@@ -49,7 +49,7 @@ impl Delta {
 /// Whether an inode counts at all. The trash's own directories do not, so a removal never takes more room. Nor do
 /// snapshots, which a user can neither prevent nor delete.
 pub(crate) fn is_charged(ino: Ino, inode: &Inode) -> bool {
-    ino != Ino::ROOT && !inode.is_trash_directory() && !inode.flags.has_any(farshore_types::InodeFlags::SNAPSHOT)
+    ino != Ino::ROOT && !inode.is_trash_directory() && !inode.flags.has_any(InodeFlags::SNAPSHOT)
 }
 
 /// The targets that count an inode once, whatever names it has.

@@ -15,7 +15,7 @@ use crate::kv::{KvRead, Space, StorageError};
 use crate::row::{decode, key_id};
 use crate::txn::SharedRead;
 use farshore_types::quota::{Amount, Gauge, Limits, QuotaTarget, SPACE_UNIT, UsageView, space_of};
-use farshore_types::{Ino, NodeKind, Uuid};
+use farshore_types::{Ino, InodeFlags, NodeKind, Uuid};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -177,7 +177,7 @@ pub(crate) fn usage_view(shared: &impl SharedRead, ino: Ino, inode: &Inode) -> R
     if phase == Phase::Clearing {
         return Ok(view);
     }
-    if inode.is_directory() && phase == Phase::Complete {
+    if inode.is_directory() && phase == Phase::Complete && !inode.flags.has_any(InodeFlags::SNAPSHOT) {
         view.tree = Some(used(shared, QuotaTarget::Directory(ino))?.amount());
     }
     // How often each target counts the inode.

@@ -18,6 +18,7 @@ mod locks;
 mod merge;
 mod model;
 mod namespace;
+mod quotas;
 mod recount;
 mod region;
 mod regions;

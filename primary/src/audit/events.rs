@@ -178,6 +178,7 @@ pub fn of_call(call: &AdminCall) -> Option<AuditEvent> {
         A::Snapshot { change } => change.described()?,
         A::TokenRevoke { id } => ("token revoke", id.to_string()),
         A::TrashDays { days } => ("trash days", days.to_string()),
+        A::Quota { change } => change.described(),
         A::TrashEmpty => ("trash empty", String::new()),
         A::TopologyApplied { .. } => ("apply", String::new()),
         A::Upgrade { to } => ("upgrade", format!("to version {to}")),
@@ -217,6 +218,8 @@ pub fn of_call(call: &AdminCall) -> Option<AuditEvent> {
         | A::Tokens
         | A::Snapshots
         | A::Trash { .. }
+        | A::Quotas
+        | A::QuotaTarget { .. }
         | A::Topology
         | A::Audit { .. } => return None,
     };

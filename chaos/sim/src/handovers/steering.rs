@@ -6,6 +6,7 @@ use super::{Checked, Fault, blocks::checksum};
 use farshore_meta::kv::{KvRead, Memory, Store};
 use farshore_primary::{Proposal, handover, revocations};
 use farshore_syncer::{Completion, HISTORY_PAGE_MAX, LocalOp};
+use farshore_types::quota::{QuotaChange, QuotaTarget};
 use farshore_types::snapshot::SnapshotChange;
 use farshore_types::{
     Control, ControlTime, Grant, Incarnation, LogIndex, RegionChange, RegionId, RegionState, SharedBody, SliceId, TaskId, Token,
@@ -39,6 +40,18 @@ impl World {
         };
         let control = if control.is_some() { control } else { self.next_snapshot(kv)? };
         control.into_iter().for_each(|control| self.propose_control(at, control));
+        self.steer_quota(at, kv)
+    }
+
+    /// Compares usage with a recount, and sets a quota if the volume has none. It is too large to refuse anything.
+    fn steer_quota(&mut self, at: usize, kv: &dyn KvRead) -> Checked {
+        if let Some(wrong) = farshore_meta::miscounts(kv)?.first() {
+            return Err(format!("usage differs from a recount: {wrong:?}").into());
+        }
+        if farshore_meta::quotas(kv)?.quotas.is_empty() {
+            let change = QuotaChange::Set { target: QuotaTarget::Volume, bytes: None, inodes: Some(1 << 40) };
+            self.propose_control(at, Control::Quota(change));
+        }
         Ok(())
     }
 

@@ -5,6 +5,7 @@ mod clones;
 mod filled;
 mod handovers;
 mod metrics;
+mod quotas;
 mod routes;
 mod snapshots;
 mod trash;

@@ -1,0 +1,182 @@
+//! `farshore quota set | get | list | delete | check`: limits of a volume, its directories, users and groups.
+
+use super::fsck;
+use crate::deployment_args::DeploymentArgs;
+use crate::error::{Done, EXIT_DONE};
+use crate::output::{Table, bytes, print, print_json};
+use farshore_control::quotas::{NEARLY_FULL, QuotaList, QuotaSubject, QuotaView};
+use farshore_types::topology::units::parse_size;
+
+pub const HELP: &str = "Space is counted by the lengths of files, in units of 4 KiB. See docs/QUOTAS.md.";
+
+/// A capacity without a unit counts GiB, as in JuiceFS.
+const BARE_UNIT: u64 = 1 << 30;
+
+#[derive(Debug, clap::Subcommand)]
+pub enum Action {
+    /// Create or change a quota, and wait until it is exact
+    Set {
+        #[command(flatten)]
+        subject: Subject,
+        /// The most space, such as 500MiB; a bare number counts GiB, and 0 means no limit
+        #[arg(long, value_name = "SIZE", value_parser = capacity)]
+        capacity: Option<u64>,
+        /// The most inodes; 0 means no limit
+        #[arg(long, value_name = "COUNT")]
+        inodes: Option<u64>,
+        #[command(flatten)]
+        common: Common,
+    },
+    /// Show one quota and its usage
+    Get {
+        #[command(flatten)]
+        subject: Subject,
+        #[command(flatten)]
+        common: Common,
+    },
+    /// Show all quotas and their usage
+    List {
+        #[command(flatten)]
+        common: Common,
+    },
+    /// Delete a quota
+    Delete {
+        #[command(flatten)]
+        subject: Subject,
+        #[command(flatten)]
+        common: Common,
+    },
+    /// Recount the usage of all quotas, as `fsck --metadata-only` does
+    Check {
+        /// Correct wrong counts
+        #[arg(long)]
+        repair: bool,
+        #[command(flatten)]
+        common: Common,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+#[group(required = true, multiple = false)]
+pub struct Subject {
+    /// A directory, from the volume's root; / is the whole volume
+    #[arg(long)]
+    path: Option<String>,
+    /// The files of this user
+    #[arg(long)]
+    uid: Option<u32>,
+    /// The files of this group
+    #[arg(long)]
+    gid: Option<u32>,
+}
+
+impl Subject {
+    fn named(self) -> QuotaSubject {
+        match (self.uid, self.gid) {
+            (Some(uid), _) => QuotaSubject::User(uid),
+            (_, Some(gid)) => QuotaSubject::Group(gid),
+            _ => QuotaSubject::Path(self.path.unwrap_or_default()),
+        }
+    }
+}
+
+#[derive(Debug, clap::Args)]
+pub struct Common {
+    /// The volume [default: the topology's only one]
+    volume: Option<String>,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    world: DeploymentArgs,
+}
+
+fn capacity(text: &str) -> Result<u64, String> {
+    let size = match text.trim().parse::<u64>() {
+        Ok(bare) => bare.checked_mul(BARE_UNIT),
+        Err(_) => parse_size(text).map(|size| size.0),
+    };
+    size.ok_or_else(|| "write a size such as 500MiB or 2TiB".to_owned())
+}
+
+pub async fn run(action: Action) -> Done {
+    let (quota, json) = match action {
+        Action::Set { subject, capacity, inodes, common: Common { volume, json, world } } => {
+            let deployment = world.location_for(json).running()?;
+            (deployment.set_quota(volume.as_deref(), &subject.named(), (capacity, inodes)).await?, json)
+        }
+        Action::Get { subject, common: Common { volume, json, world } } => {
+            let deployment = world.location_for(json).running()?;
+            (deployment.quota(volume.as_deref(), &subject.named()).await?, json)
+        }
+        Action::Delete { subject, common: Common { volume, json, world } } => {
+            let deployment = world.location_for(json).running()?;
+            let deleted = deployment.delete_quota(volume.as_deref(), &subject.named()).await?;
+            if !json {
+                print(&format!("deleted the quota of {}\n", deleted.subject()));
+                return Ok(EXIT_DONE);
+            }
+            (deleted, json)
+        }
+        Action::List { common: Common { volume, json, world } } => {
+            let deployment = world.location_for(json).running()?;
+            let list = deployment.quotas(volume.as_deref()).await?;
+            if json {
+                print_json(&list);
+            } else {
+                print(&text(&list));
+            }
+            return Ok(EXIT_DONE);
+        }
+        Action::Check { repair, common: Common { volume, json, world } } => {
+            return fsck::run(fsck::Args { volume, repair, metadata_only: true, world, json }).await;
+        }
+    };
+    if json {
+        print_json(&quota);
+    } else {
+        print(&table(&[quota]));
+    }
+    Ok(EXIT_DONE)
+}
+
+fn table(quotas: &[QuotaView]) -> String {
+    let mut table = Table::new(&["QUOTA", "SPACE", "LIMIT", "INODES", "LIMIT", "USE"]);
+    for quota in quotas {
+        let warning = if quota.fullness() >= NEARLY_FULL { " !" } else { "" };
+        table.row(vec![
+            quota.subject(),
+            bytes(quota.used_bytes),
+            quota.max_bytes.map_or_else(|| "-".to_owned(), bytes),
+            quota.used_inodes.to_string(),
+            quota.max_inodes.map_or_else(|| "-".to_owned(), |limit| limit.to_string()),
+            format!("{}%{warning}", (quota.fullness() * 100.0).floor()),
+        ]);
+    }
+    table.render()
+}
+
+fn text(list: &QuotaList) -> String {
+    if list.quotas.is_empty() {
+        return "the volume has no quota\n".to_owned();
+    }
+    let mut lines = table(&list.quotas);
+    if list.is_counting {
+        lines.push_str("usage is still being counted, so these figures are too low\n");
+    }
+    if list.reserved_bytes > 0 {
+        let (space, inodes) = (bytes(list.reserved_bytes), list.reserved_inodes);
+        lines.push_str(&format!("clients with write-back have reserved {space} and {inodes} inodes from each quota\n"));
+    }
+    lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_bare_capacity_counts_gibibytes() {
+        assert_eq!(["2", "8KiB", "0", "much"].map(|text| capacity(text).ok()), [Some(2 << 30), Some(8192), Some(0), None]);
+    }
+}

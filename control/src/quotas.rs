@@ -1,0 +1,154 @@
+//! Sets, lists and deletes quotas, and adds up trees (decision 0124).
+
+use crate::deployment::running::call_primary;
+use crate::{Deployment, Error};
+use farshore_client::{FsError, Volume};
+use farshore_types::quota::{Amount, QuotaChange, QuotaTarget, SPACE_UNIT};
+use farshore_types::{Attr, Ino, NodeKind, counted};
+use farshore_wire::admin::{AdminAnswer, AdminCall};
+use farshore_wire::admin_client::unexpected;
+pub use farshore_wire::quota::{NEARLY_FULL, QuotaList, QuotaView};
+use serde::Serialize;
+use std::time::Duration;
+
+/// How long the count of a volume's usage may usually take.
+const COUNT_WITHIN: Duration = Duration::from_secs(24 * 3600);
+const POLL_EVERY: Duration = Duration::from_millis(250);
+/// Entries that a walk lists at once.
+const PAGE: u32 = 4096;
+
+/// What a quota limits, as an operator names it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum QuotaSubject {
+    /// A directory, from the volume's root. The root stands for the volume.
+    Path(String),
+    User(u32),
+    Group(u32),
+}
+
+impl Deployment {
+    /// All quotas of a volume. `None` means the only volume.
+    pub async fn quotas(&self, volume: Option<&str>) -> Result<QuotaList, Error> {
+        self.for_volume(volume)?.quota_list().await
+    }
+
+    pub async fn quota(&self, volume: Option<&str>, subject: &QuotaSubject) -> Result<QuotaView, Error> {
+        let deployment = self.for_volume(volume)?;
+        let target = deployment.quota_target(subject).await?;
+        pick(deployment.quota_list().await?, target)
+    }
+
+    /// Creates or changes a quota. `None` leaves a limit as it is, and 0 lifts it. Returns when the quota is exact: usage is counted, and
+    /// clients have committed what they kept back without a reservation from it.
+    pub async fn set_quota(
+        &self,
+        volume: Option<&str>,
+        subject: &QuotaSubject,
+        (bytes, inodes): (Option<u64>, Option<u64>),
+    ) -> Result<QuotaView, Error> {
+        if bytes.is_none() && inodes.is_none() {
+            return Err(Error::invalid("the quota has no limit to set", "give --capacity, --inodes or both"));
+        }
+        if let Some(bytes) = bytes.filter(|bytes| (1..SPACE_UNIT).contains(bytes)) {
+            return Err(Error::invalid(
+                format!("--capacity: {bytes} bytes hold no file"),
+                "write at least 4KiB, or 0 for no limit",
+            ));
+        }
+        let deployment = self.for_volume(volume)?;
+        let target = deployment.quota_target(subject).await?;
+        let set = AdminCall::Quota { change: QuotaChange::Set { target, bytes, inodes } };
+        call_primary(&deployment, &set).await?;
+        let wait = self.context.wait("the quota to be exact", self.context.limit(COUNT_WITHIN));
+        loop {
+            let list = deployment.quota_list().await?;
+            if list.recalled_journals > 0 {
+                let reason = format!("{} with write-back must commit first", counted(list.recalled_journals, "client"));
+                wait.pause(&reason, POLL_EVERY).await?;
+                // A client may have missed the recall. This repeats it, and changes no limit.
+                pick(list, target)?;
+                let change = QuotaChange::Set { target, bytes: None, inodes: None };
+                call_primary(&deployment, &AdminCall::Quota { change }).await?;
+            } else if list.is_counting {
+                wait.pause("the cluster is counting usage", POLL_EVERY).await?;
+            } else {
+                return pick(list, target);
+            }
+        }
+    }
+
+    /// Deletes a quota, and returns it as it was.
+    pub async fn delete_quota(&self, volume: Option<&str>, subject: &QuotaSubject) -> Result<QuotaView, Error> {
+        let deployment = self.for_volume(volume)?;
+        let target = deployment.quota_target(subject).await?;
+        let quota = pick(deployment.quota_list().await?, target)?;
+        call_primary(&deployment, &AdminCall::Quota { change: QuotaChange::Delete { target } }).await?;
+        Ok(quota)
+    }
+
+    async fn quota_list(&self) -> Result<QuotaList, Error> {
+        match call_primary(self, &AdminCall::Quotas).await? {
+            AdminAnswer::Quotas(list) => Ok(list),
+            other => Err(unexpected("the primary", &other).into()),
+        }
+    }
+
+    async fn quota_target(&self, subject: &QuotaSubject) -> Result<QuotaTarget, Error> {
+        match subject {
+            QuotaSubject::User(uid) => Ok(QuotaTarget::User(*uid)),
+            QuotaSubject::Group(gid) => Ok(QuotaTarget::Group(*gid)),
+            QuotaSubject::Path(path) => match call_primary(self, &AdminCall::QuotaTarget { path: path.clone() }).await? {
+                AdminAnswer::QuotaTarget { target } => Ok(target),
+                other => Err(unexpected("the primary", &other).into()),
+            },
+        }
+    }
+}
+
+fn pick(list: QuotaList, target: QuotaTarget) -> Result<QuotaView, Error> {
+    let found = list.quotas.into_iter().find(|quota| quota.is_of(target));
+    found.ok_or_else(|| Error::refused(format!("{target} has no quota"), "`farshore quota list` shows those that exist"))
+}
+
+/// The totals of a tree, as a quota counts them: every name below a directory, or a file itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Summary {
+    pub bytes: u64,
+    pub inodes: u64,
+    /// Whether the tree was read directory by directory, so that changes meanwhile may be included in part.
+    pub is_walked: bool,
+}
+
+/// Asks the cluster for the totals, which it has while the volume has any quota. Otherwise walks the tree.
+pub async fn summary(volume: &Volume, top: &Attr) -> Result<Summary, FsError> {
+    let of = |Amount { bytes, inodes }: Amount, is_walked: bool| Summary { bytes, inodes, is_walked };
+    if top.kind != NodeKind::Directory {
+        return Ok(of(amount(top), false));
+    }
+    match volume.usage(top.ino).await?.tree {
+        Some(tree) => Ok(of(tree, false)),
+        None => Ok(of(walk(volume, top.ino).await?, true)),
+    }
+}
+
+fn amount(attr: &Attr) -> Amount {
+    Amount::of_inode(if attr.kind == NodeKind::File { attr.size } else { 0 })
+}
+
+async fn walk(volume: &Volume, top: Ino) -> Result<Amount, FsError> {
+    let (mut total, mut pages) = (Amount::ZERO, vec![(top, None::<Vec<u8>>)]);
+    while let Some((directory, after)) = pages.pop() {
+        let (entries, more) = match volume.readdir(directory, after, PAGE).await {
+            // It was removed since its parent was listed.
+            Err(error) if directory != top && error.is(farshore_types::ErrorKind::Stale) => continue,
+            page => page?,
+        };
+        pages.extend(entries.last().filter(|_| more).map(|last| (directory, Some(last.name.clone()))));
+        for entry in entries {
+            total = total.plus(amount(&entry.attr));
+            pages.extend((entry.attr.kind == NodeKind::Directory).then_some((entry.attr.ino, None)));
+        }
+    }
+    Ok(total)
+}

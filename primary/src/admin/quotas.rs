@@ -1,0 +1,97 @@
+//! Answers the calls about quotas.
+
+use super::{Admin, Failure, accepted};
+use farshore_meta::kv::{KvRead, StorageError};
+use farshore_meta::{MAX_PATH_NAMES, MAX_QUOTAS, QuotaRecord};
+use farshore_types::quota::{QUOTAS_SINCE, QuotaChange, QuotaTarget};
+use farshore_types::{Control, ErrorKind, Ino, NodeKind, Query, QueryReply, SharedBody};
+use farshore_wire::admin::AdminAnswer;
+use farshore_wire::quota::{QuotaList, QuotaView};
+
+/// Most names that the search for the paths of a listing reads.
+const LISTED_NAMES: usize = 16 * MAX_PATH_NAMES;
+/// Most quotas in the view of the lag, which the console asks for often, and most names that it reads for their paths.
+const FULLEST: usize = 50;
+const FULLEST_NAMES: usize = 4096;
+
+impl Admin {
+    pub(super) fn quotas(&self) -> Result<AdminAnswer, Failure> {
+        Ok(AdminAnswer::Quotas(self.state.read(list)?))
+    }
+
+    /// Follows no symbolic link, because a client may have made it.
+    pub(super) fn quota_target(&self, path: &str) -> Result<AdminAnswer, Failure> {
+        let mut parent = Ino::ROOT;
+        for name in path.split('/').filter(|name| !name.is_empty()) {
+            parent = match self.state.read(|kv| farshore_meta::query(kv, &Query::Lookup { parent, name: name.into() }))? {
+                Ok(QueryReply::Attr(attr)) if attr.kind == NodeKind::Directory => attr.ino,
+                other => {
+                    let why = other.err().unwrap_or(ErrorKind::NotDirectory);
+                    return Err(Failure::Message(format!(
+                        "--path {path}: {name}: {why}; name a directory from the volume's root"
+                    )));
+                }
+            };
+        }
+        let target = if parent == Ino::ROOT { QuotaTarget::Volume } else { QuotaTarget::Directory(parent) };
+        Ok(AdminAnswer::QuotaTarget { target })
+    }
+
+    pub(super) async fn change_quota(&self, change: QuotaChange) -> Result<AdminAnswer, Failure> {
+        let version = self.state.header()?.version;
+        if version < QUOTAS_SINCE {
+            let what = format!("quotas need version {QUOTAS_SINCE}, and the volume is at version {version}");
+            return Err(Failure::Message(format!("{what}; raise it with `farshore upgrade`")));
+        }
+        let known = self.state.read(farshore_meta::quotas)?.quotas;
+        let has = |target: QuotaTarget| known.iter().any(|quota| quota.target == target);
+        match change {
+            QuotaChange::Delete { target } if !has(target) && self.state.role()?.is_primary() => Ok(AdminAnswer::Done),
+            QuotaChange::Set { target, .. } if !has(target) && known.len() >= MAX_QUOTAS => {
+                Err(Failure::Message(format!("a volume has at most {MAX_QUOTAS} quotas; delete one first")))
+            }
+            _ => accepted(self.shared_log.propose(SharedBody::Control(Control::Quota(change))).await?),
+        }
+    }
+}
+
+/// The quotas that are closest to a limit, the fullest first.
+pub(super) fn fullest(kv: &dyn KvRead) -> Result<Vec<QuotaView>, StorageError> {
+    let mut all: Vec<(f64, QuotaRecord)> =
+        farshore_meta::quotas(kv)?.quotas.into_iter().map(|quota| (view(&quota).fullness(), quota)).collect();
+    all.sort_by(|one, other| other.0.total_cmp(&one.0));
+    let first: Vec<QuotaRecord> = all.into_iter().take(FULLEST).map(|(_, quota)| quota).collect();
+    views(kv, &first, FULLEST_NAMES)
+}
+
+fn list(kv: &dyn KvRead) -> Result<QuotaList, StorageError> {
+    let all = farshore_meta::quotas(kv)?;
+    Ok(QuotaList {
+        quotas: views(kv, &all.quotas, LISTED_NAMES)?,
+        is_counting: all.is_counting,
+        reserved_bytes: all.reserved.bytes,
+        reserved_inodes: all.reserved.inodes,
+        recalled_journals: all.recalled_journals,
+    })
+}
+
+fn view(quota: &QuotaRecord) -> QuotaView {
+    let (kind, id) = QuotaView::name_of(quota.target);
+    QuotaView {
+        kind: kind.to_owned(),
+        id,
+        path: None,
+        used_bytes: quota.used.bytes,
+        used_inodes: quota.used.inodes,
+        max_bytes: quota.limits.bytes,
+        max_inodes: quota.limits.inodes,
+    }
+}
+
+/// Reads at most `names` names to find the paths.
+fn views(kv: &dyn KvRead, quotas: &[QuotaRecord], names: usize) -> Result<Vec<QuotaView>, StorageError> {
+    let directory = |quota: &QuotaRecord| if let QuotaTarget::Directory(ino) = quota.target { Some(ino) } else { None };
+    let paths = farshore_meta::paths_of(kv, &quotas.iter().filter_map(directory).collect(), names)?;
+    let path = |quota: &QuotaRecord| Some(farshore_types::name::text(paths.get(&directory(quota)?)?));
+    Ok(quotas.iter().map(|quota| QuotaView { path: path(quota), ..view(quota) }).collect())
+}
