@@ -163,13 +163,18 @@ impl Deployment {
         let mut config = connect::config(&deployment, spec, &ClientOptions::default()).await?;
         config.background_jobs = false;
         let client = connect::connect(&self.context, config).await?;
-        let restored = copy_back(&client, &snapshot, restore).await;
+        let restored = copy_back(&deployment, &client, &snapshot, restore).await;
         let closed = client.shutdown().await.map_err(|error| volume_error(&spec.name, &error));
         restored.and_then(|restored| closed.map(|()| restored))
     }
 }
 
-async fn copy_back(client: &Volume, snapshot: &TreeSnapshot, restore: &SnapshotRestore) -> Result<SnapshotRestored, Error> {
+async fn copy_back(
+    deployment: &Deployment,
+    client: &Volume,
+    snapshot: &TreeSnapshot,
+    restore: &SnapshotRestore,
+) -> Result<SnapshotRestored, Error> {
     let from = restore.path.as_deref().unwrap_or(&snapshot.path);
     let to = restore.to.as_deref().unwrap_or(from);
     let (inside, mut way) = (names_of("--path", from)?, names_of("--to", to)?);
@@ -196,6 +201,11 @@ async fn copy_back(client: &Volume, snapshot: &TreeSnapshot, restore: &SnapshotR
         way.iter().copied().chain([made.as_str()]).map(|name| format!("/{name}")).collect::<Vec<_>>().concat();
     let cloner = Cloner { uid: 0, gid: 0, groups: Vec::new(), umask: 0, preserve: true };
     let cloned = clone_tree(client, (source, shown), (parent, made.as_bytes(), made_path.clone()), cloner, |_| {}).await?;
+    let known = catalog(deployment).await?.snapshots;
+    if !known.iter().any(|known| known.index == snapshot.index && known.state == SnapshotState::Ready) {
+        let what = format!("the snapshot {} was deleted meanwhile, so {made_path} may lack files", snapshot.name);
+        return Err(Error::failed(what, "remove that copy, and restore another snapshot"));
+    }
     if is_taken {
         let exchanged = client.rename(parent, made.as_bytes(), parent, name.as_bytes(), RenameMode::Exchange).await;
         exchanged.map_err(|error| volume_error(&format!("the exchange of {to} and its restored copy {made_path}"), &error))?;

@@ -5,6 +5,7 @@
 
 use super::Apply;
 use super::snapshots::names_of;
+use crate::change::Touched;
 use crate::inode::{Body, Inode};
 use crate::key::{self, Key};
 use crate::kv::{Space, StorageError};
@@ -95,6 +96,10 @@ impl Apply<'_> {
             };
             self.txn.delete(&task_key(task.copy))?;
             let source = self.past_inode(task.source)?;
+            // A client may have looked into the unfinished tree.
+            let copy = Inode { version: self.index, ..self.named_inode(task.copy)? };
+            self.put_inode(task.copy, &copy)?;
+            self.touch(Touched::Inode(task.copy));
             self.work_on(&mut snapshot, task, &source)?;
             self.spend(1);
         }
@@ -149,9 +154,10 @@ impl Apply<'_> {
                 self.count_link(ino, copy.parent, true)?;
             }
             self.count_link(ino, parent, true)?;
-            copy.nlink += 1;
+            (copy.nlink, copy.version) = (copy.nlink + 1, self.index);
             self.txn.put(&key::inode(ino), encode(&copy))?;
-            return self.txn.put_new(&key::entry(parent, name), encode(&Dentry { ino, ..dentry }));
+            self.touch(Touched::Inode(ino));
+            return self.put_entry(parent, name, Dentry { ino, ..dentry });
         }
         let (ino, mut copy) = (self.next_snapshot_ino(), self.frozen_inode(&source, parent));
         if source.flags.has_any(InodeFlags::XATTRS) {
@@ -159,7 +165,7 @@ impl Apply<'_> {
             self.copy_xattrs(ino, &mut copy, xattrs)?;
         }
         self.put_new_inode(ino, &copy)?;
-        self.txn.put_new(&key::entry(parent, name), encode(&Dentry { ino, ..dentry }))?;
+        self.put_entry(parent, name, Dentry { ino, ..dentry })?;
         self.charge(0, 1)?;
         (snapshot.inodes, snapshot.bytes) = (snapshot.inodes + 1, snapshot.bytes.saturating_add(source.size()));
         if is_linked {

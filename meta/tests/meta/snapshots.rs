@@ -1,11 +1,13 @@
 //! Snapshots. The reference is the tree as queries showed it at the snapshot's index.
 
 use crate::rewind::check_rewind;
+use crate::support::random::{Play, Step, random_op};
 use crate::support::*;
 use farshore_meta::kv::{Memory, Space, Store};
 use farshore_meta::{WORK_BUDGET, due_snapshot, orphans, snapshot_catalog};
 use farshore_types::snapshot::{SnapshotChange, SnapshotRule, SnapshotState, TreeSnapshot};
 use farshore_types::*;
+use proptest::prelude::{ProptestConfig, prop, prop_assert_eq, proptest};
 
 fn change(h: &mut History<Memory>, change: SnapshotChange) -> Outcome {
     h.control(Control::Snapshot(change))
@@ -30,9 +32,15 @@ fn purge_all(h: &mut History<Memory>) -> Vec<SliceId> {
     h.apply(SharedBody::Control(Control::Purge { inos })).changes.dropped.iter().map(|slice| slice.id).collect()
 }
 
+fn assert_no_faults(h: &History<Memory>) {
+    let found = farshore_meta::recount(&*h.store.read().unwrap(), &|_| {}).unwrap();
+    assert!(found.faults.is_empty(), "{:?}", found.faults);
+}
+
 fn finish_jobs(h: &mut History<Memory>) {
     assert!((0..100).any(|_| h.run_jobs().is_none()), "the jobs end");
     assert!(!h.rows(Space::Shared).iter().any(|(key, _)| matches!(key[0], b'b' | b'n')), "no row of a job stays");
+    assert_no_faults(h);
 }
 
 fn find(h: &History<Memory>, parent: Ino, name: &str) -> Option<Ino> {
@@ -47,7 +55,8 @@ fn tree_of(h: &History<Memory>, ino: Ino, path: &str) -> Vec<String> {
     let mut lines = Vec::new();
     for DirEntry { name, attr } in entries {
         let path = format!("{path}/{}", String::from_utf8_lossy(&name));
-        let views = if attr.kind == NodeKind::File { h.slices(attr.ino, 0) } else { Vec::new() };
+        let views =
+            if attr.kind == NodeKind::File { [h.slices(attr.ino, 0), h.slices(attr.ino, 1)].concat() } else { Vec::new() };
         let views: Vec<_> = views.into_iter().map(|view| (view.ranges, view.slice, view.offset)).collect();
         let facts = (attr.kind, attr.mode, attr.uid, attr.nlink, attr.size, attr.mtime, attr.ctime);
         lines.push(format!("{path} {facts:?} {views:?} {:?}", h.xattrs(attr.ino)));
@@ -86,6 +95,7 @@ fn law_13_a_snapshot_shows_its_index_and_keeps_its_blocks_whatever_changes_befor
     }
     assert_eq!(purge_all(&mut h), [SliceId(id.0 + 2)], "a later slice is not held");
     assert_eq!(find(&h, directory, "one"), None, "it appears only when it is complete");
+    assert_no_faults(&h);
     finish_jobs(&mut h);
     assert!(purge_all(&mut h).is_empty());
     assert_eq!(find(&h, directory, "one"), Some(snapshot.top));
@@ -184,4 +194,33 @@ fn a_schedule_runs_once_a_period_and_deletes_only_its_own_oldest() {
     }
     let names: Vec<String> = listed(&h).into_iter().map(|snapshot| snapshot.name).collect();
     assert_eq!(names, ["manual", taken[1].as_str(), "hourly-20270115T100000Z"]);
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(48))]
+    #[test]
+    fn no_later_operation_changes_what_a_snapshot_shows(
+        before in prop::collection::vec(random_op(), 20..80),
+        after in prop::collection::vec(random_op(), 1..60),
+    ) {
+        let mut play = Play::new(Memory::new());
+        play.history.raise();
+        for op in before {
+            play.play(&Step::Op(false, op));
+        }
+        let expected = tree_of(&play.history, Ino::ROOT, "");
+        let top = begin(&mut play.history, "one", "/").top;
+        for op in after {
+            play.play(&Step::Op(false, op));
+        }
+        purge_all(&mut play.history);
+        let index = listed(&play.history)[0].index;
+        play.history.control(Control::RunJobs { from: JobId::TakeSnapshot }).unwrap();
+        purge_all(&mut play.history);
+        prop_assert_eq!(tree_of(&play.history, top, ""), expected);
+        change(&mut play.history, SnapshotChange::Delete { index }).unwrap();
+        play.history.control(Control::RunJobs { from: JobId::TakeSnapshot }).unwrap();
+        purge_all(&mut play.history);
+        assert_no_faults(&play.history);
+    }
 }
