@@ -7,7 +7,7 @@ use farshore_meta::kv::{Memory, Space, Store};
 use farshore_meta::{WORK_BUDGET, due_snapshot, orphans, snapshot_catalog};
 use farshore_types::snapshot::{SnapshotChange, SnapshotRule, SnapshotState, TreeSnapshot};
 use farshore_types::*;
-use proptest::prelude::{ProptestConfig, prop, prop_assert_eq, proptest};
+use proptest::prelude::*;
 
 fn change(h: &mut History<Memory>, change: SnapshotChange) -> Outcome {
     h.control(Control::Snapshot(change))
