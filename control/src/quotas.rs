@@ -64,7 +64,7 @@ impl Deployment {
             let list = deployment.quota_list().await?;
             if list.recalled_journals > 0 {
                 let reason = format!("{} with write-back must commit first", counted(list.recalled_journals, "client"));
-                wait.pause(&reason, POLL_EVERY).await?;
+                wait.pause(reason, POLL_EVERY).await?;
                 // A client may have missed the recall. This repeats it, and changes no limit.
                 pick(list, target)?;
                 let change = QuotaChange::Set { target, bytes: None, inodes: None };

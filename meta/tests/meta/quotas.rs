@@ -175,7 +175,11 @@ fn usage_equals_a_recount_after_chown_trash_restore_and_eviction() {
 fn writers_go_on_while_usage_is_counted_and_the_last_quota_leaves_no_row() {
     let mut h = History::newest();
     let [dir, other] = ["d", "e"].map(|name| h.make(Ino::ROOT, name, NewNode::Directory));
-    let files: Vec<Ino> = (0..WORK_BUDGET + 50).map(|n| h.make(dir, &format!("f{n}"), NewNode::File)).collect();
+    let mut files = Vec::new();
+    for n in 0..WORK_BUDGET + 50 {
+        h.acknowledged = n as u64;
+        files.push(h.make(dir, &format!("f{n}"), NewNode::File));
+    }
     let target = QuotaTarget::Directory(other);
     set(&mut h, target, 1 << 20, 0);
     assert!(quotas(&*h.store.read().unwrap()).unwrap().is_counting);
