@@ -48,7 +48,7 @@ fn every_operation_can_be_spawned() {
         is_send((it.fsck(&crate::check::FsckOptions::default()), it.gc(None, false)));
     };
     let _ = |it: &Deployment, restore: &RestoreOptions, launcher: &dyn Launcher, token: &TokenOptions| {
-        is_send((it.backups(None), it.restore(restore, launcher)));
+        is_send((it.backups(None), it.restore(restore, launcher), it.restore_files(restore, launcher)));
         is_send((it.create_token(token), it.tokens(None, None), it.revoke_token("a", "b")));
     };
 }

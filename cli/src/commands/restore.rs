@@ -46,6 +46,9 @@ pub struct Args {
     /// The region whose bucket's backup is read [default: the one that reaches furthest]
     #[arg(long, value_name = "REGION")]
     from: Option<String>,
+    /// Leave out the snapshots, the trash and the quotas, which a restore of / otherwise brings back
+    #[arg(long)]
+    files_only: bool,
     #[command(flatten)]
     world: DeploymentArgs,
 }
@@ -77,9 +80,11 @@ pub async fn run(args: Args) -> Done {
     }
 }
 
-async fn restore(Args { volume, at, name, path, from, world }: Args) -> Done {
+async fn restore(Args { volume, at, name, path, from, files_only, world }: Args) -> Done {
     let options = RestoreOptions { volume, name, at, path, from, directory: ".".into() };
-    let restored = world.location().running()?.restore(&options, &Up).await?;
+    let deployment = world.location().running()?;
+    let restored =
+        if files_only { deployment.restore_files(&options, &Up).await? } else { deployment.restore(&options, &Up).await? };
     let RestoreOptions { volume, name, path, .. } = options;
     let (time, names, size) = (rfc3339(restored.time_us), counted(restored.names, "name"), bytes(restored.bytes));
     print(&format!("{name} is {volume}:{path} after its change of {time}: {names}, {size}\n"));

@@ -4,11 +4,12 @@
 //! replaces the others. The immutable and append-only flags are set after the whole tree, since they would refuse its hard links.
 
 use super::journal::Journal;
+use super::shared::Copies;
 use crate::buckets::Buckets;
 use crate::progress::Task;
 use crate::{Context, Error, volume_error};
 use farshore_client::{FileHandle, FsError, OpenFlags, SetAttr, Volume, chunk_fragments};
-use farshore_meta::kv::{Lmdb, Store};
+use farshore_meta::kv::{KvRead, Lmdb, StorageError, Store};
 use farshore_types::name::quoted;
 use farshore_types::{Attr, CHUNK_SIZE, DirEntry, ErrorKind, Ino, InodeFlags, NewNode, NodeKind, Query, QueryReply, TimeChange};
 use futures::stream::{self, StreamExt, TryStreamExt};
@@ -16,9 +17,9 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// Most files that are copied at once. Each has one block in memory.
-const AT_ONCE: usize = 16;
+pub const AT_ONCE: usize = 16;
 /// Entries of a directory that are read from the restored state at once.
-const ENTRIES_AT_ONCE: u32 = 1000;
+pub const ENTRIES_AT_ONCE: u32 = 1000;
 
 /// The counts of copied names and bytes.
 #[derive(Debug, Default)]
@@ -42,6 +43,7 @@ pub struct TreeCopy<'a> {
     pub context: &'a Context,
     pub progress: Task,
     pub counts: Counts,
+    pub copies: Copies,
 }
 
 /// A directory in the backup, and the inode of its copy.
@@ -58,9 +60,19 @@ pub fn ask(store: &Lmdb, path: &[u8], query: &Query) -> Result<QueryReply, Error
     answer.map_err(|kind| broken(kind.to_string()))
 }
 
+/// Reads from the restored state. A transaction belongs to its thread, so none outlives the call.
+pub fn read<T>(store: &Lmdb, look: impl FnOnce(&dyn KvRead) -> Result<T, StorageError>) -> Result<T, Error> {
+    let found = store.read().and_then(|kv| look(&*kv));
+    found.map_err(|error| Error::failed(format!("the backup's state cannot be read: {error}"), ""))
+}
+
 /// Whether the copy gets flags. Those of a snapshot's inode are not its source's.
 fn is_protected(attr: &Attr) -> bool {
     !attr.flags.protections().is_empty() && !attr.flags.has_any(InodeFlags::SNAPSHOT)
+}
+
+fn is_reserved(attr: &Attr) -> bool {
+    attr.flags.has_any(InodeFlags::TRASH) || attr.flags.has_any(InodeFlags::SNAPSHOT)
 }
 
 impl TreeCopy<'_> {
@@ -131,10 +143,14 @@ impl TreeCopy<'_> {
             return Ok(None);
         }
         let found = self.to.lookup(parent, name).await;
-        if let Ok(found) = &found {
+        if let Ok(found) = &found
+            && !is_reserved(found)
+        {
             self.unprotect(found).await?;
         }
         match found {
+            // The volume's own trash or snapshots answer to a name that no entry has yet.
+            Ok(found) if is_reserved(&found) => Ok(None),
             Ok(found) if is_finished(&found) => Ok(Some(found)),
             Ok(_) => self.to.unlink(parent, name).await.map(|()| None),
             Err(error) if error.is(ErrorKind::NotFound) => Ok(None),
@@ -158,7 +174,7 @@ impl TreeCopy<'_> {
     }
 
     /// Makes the copy of an inode under its name, and returns its number.
-    async fn node(&self, parent: Ino, DirEntry { name, attr }: &DirEntry, path: &[u8]) -> Result<Ino, Error> {
+    pub async fn node(&self, parent: Ino, DirEntry { name, attr }: &DirEntry, path: &[u8]) -> Result<Ino, Error> {
         let refused = |error: FsError| volume_error(&quoted(path), &error);
         let node = match attr.kind {
             NodeKind::File => NewNode::File,
@@ -182,11 +198,7 @@ impl TreeCopy<'_> {
             }
             found.ino
         } else if node == NewNode::File {
-            let (file, made) =
-                self.to.create(parent, name, attr.mode, (attr.uid, attr.gid), OpenFlags::READ_WRITE).await.map_err(refused)?;
-            let filled = self.fill(&file, attr, path).await;
-            filled.and(self.to.release(file).await.map_err(refused))?;
-            made.ino
+            self.file(parent, name, attr, path).await?
         } else {
             self.to.make(parent, name, node, attr.mode, attr.uid, attr.gid).await.map_err(refused)?.ino
         };
@@ -195,6 +207,23 @@ impl TreeCopy<'_> {
             self.set_attributes(copy, attr, path).await?;
         }
         Ok(copy)
+    }
+
+    /// Makes a file with its content.
+    async fn file(&self, parent: Ino, name: &[u8], attr: &Attr, path: &[u8]) -> Result<Ino, Error> {
+        let (refused, layout) = (|error: FsError| volume_error(&quoted(path), &error), self.layout(attr, path)?);
+        if let Some(made) = self.share(layout, parent, name).await.map_err(refused)? {
+            self.to.replace_xattrs(&made, &[], |_| true).await.map_err(refused)?;
+            return Ok(made.ino);
+        }
+        let (file, made) =
+            self.to.create(parent, name, attr.mode, (attr.uid, attr.gid), OpenFlags::READ_WRITE).await.map_err(refused)?;
+        let filled = self.fill(&file, attr, path).await;
+        filled.and(self.to.release(file).await.map_err(refused))?;
+        if let Some(layout) = layout {
+            self.copies.add(layout, attr.ino, made.ino);
+        }
+        Ok(made.ino)
     }
 
     async fn fill(&self, file: &FileHandle, attr: &Attr, path: &[u8]) -> Result<(), Error> {
@@ -225,13 +254,14 @@ impl TreeCopy<'_> {
         }
         if missing > 0 {
             self.journal.add_holes(attr.ino)?;
+            self.copies.add_partial(attr.ino);
             self.counts.partial.fetch_add(1, Relaxed);
             self.context.note(&format!("{} has holes: no bucket has {missing} of its bytes", quoted(path)));
         }
         if end < attr.size { self.to.extend(file, attr.size).await.map_err(refused) } else { Ok(()) }
     }
 
-    async fn set_attributes(&self, copy: Ino, attr: &Attr, path: &[u8]) -> Result<(), Error> {
+    pub async fn set_attributes(&self, copy: Ino, attr: &Attr, path: &[u8]) -> Result<(), Error> {
         let refused = |error: FsError| volume_error(&quoted(path), &error);
         let mut owner = SetAttr { uid: Some(attr.uid), gid: Some(attr.gid), ..SetAttr::default() };
         // What a repeated copy makes may inherit an ACL from a directory that was finished before.

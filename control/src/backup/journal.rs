@@ -40,6 +40,8 @@ enum Record {
     Target(String),
     /// An inode of the backup whose copy lacks blocks.
     Holes(u64),
+    /// Whether the volume is being used to make snapshots and the trash, so that its tree is not that of the backup.
+    InPast(bool),
 }
 
 impl Record {
@@ -63,6 +65,7 @@ pub struct Journal {
     pub plan: Option<Plan>,
     target: Option<String>,
     holes: BTreeSet<u64>,
+    pub is_in_past: bool,
 }
 
 impl Journal {
@@ -80,6 +83,7 @@ impl Journal {
                 Some(Record::Plan(plan)) => journal.plan = Some(plan),
                 Some(Record::Target(target)) => journal.target = Some(target),
                 Some(Record::Holes(ino)) => journal.holes.extend([ino]),
+                Some(Record::InPast(is)) => journal.is_in_past = is,
                 None if !line.ends_with(b"\n") && line.iter().zip(MAGIC.as_bytes()).all(|(one, other)| one == other) => break,
                 None => {
                     let what = format!("{} is damaged, or is not the journal of a restore", journal.path.display());
@@ -140,6 +144,10 @@ impl Journal {
         self.append(&Record::Target(volume.to_string()))
     }
 
+    pub fn set_in_past(&self, is: bool) -> Result<(), Error> {
+        self.append(&Record::InPast(is))
+    }
+
     /// Whether an earlier run has left holes in the copy of this inode.
     pub fn has_holes(&self, ino: Ino) -> bool {
         self.holes.contains(&ino.0)
@@ -159,6 +167,17 @@ impl Journal {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_last_line_about_the_past_counts() {
+        let temp = tempfile::tempdir().unwrap();
+        let line = |json: &str| format!("farshore-restore-1 {:08x} {json}\n", crc32c::crc32c(json.as_bytes()));
+        let (begun, ended) = (line(r#"{"in_past":true}"#), line(r#"{"in_past":false}"#));
+        for (name, text, expected) in [("begun", begun.clone(), true), ("ended", begun + &ended, false)] {
+            std::fs::write(temp.path().join(name), text).unwrap();
+            assert_eq!(Journal::open(temp.path().join(name)).unwrap().is_in_past, expected);
+        }
+    }
 
     #[test]
     fn law_26_a_journal_has_golden_lines_and_opens_wherever_a_crash_has_cut_it() {

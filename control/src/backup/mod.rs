@@ -5,8 +5,11 @@ mod copy;
 mod journal;
 mod list;
 pub mod moving;
+mod past;
 mod replay;
 mod restore;
+mod rules;
+mod shared;
 
 pub use beside::Launcher;
 pub use list::{BackupList, BackupWindow};

@@ -4,7 +4,10 @@ use super::beside::{self, Launcher};
 use super::copy::{Counts, TreeCopy, ask};
 use super::journal::{Journal, Plan, Request};
 use super::list::{RegionBackup, find};
+use super::past::Past;
 use super::replay::{self, Moment, Until};
+use super::rules;
+use super::shared::Copies;
 use crate::buckets::Buckets;
 use crate::connect::{self, ClientOptions};
 use crate::progress::Unit;
@@ -72,8 +75,18 @@ struct Chosen<'a> {
 
 impl Deployment {
     /// Restores a moment of a backup as a new volume, and copies every block. It reads only buckets, and changes nothing of the old
-    /// volume. After a break, a call with the same options goes on.
+    /// volume. After a break, a call with the same options goes on. A restore of the root also brings back the snapshots with their
+    /// schedules, the trash and the quotas.
     pub async fn restore(&self, options: &RestoreOptions, launcher: &dyn Launcher) -> Result<Restored, Error> {
+        self.restore_with(options, launcher, false).await
+    }
+
+    /// Like [`Deployment::restore`], but restores only the tree.
+    pub async fn restore_files(&self, options: &RestoreOptions, launcher: &dyn Launcher) -> Result<Restored, Error> {
+        self.restore_with(options, launcher, true).await
+    }
+
+    async fn restore_with(&self, options: &RestoreOptions, launcher: &dyn Launcher, files_only: bool) -> Result<Restored, Error> {
         let RestoreOptions { volume, name, path, .. } = options;
         if name == volume {
             return Err(Error::invalid("--as names the volume itself, whose blocks are in the way", "choose another name"));
@@ -115,7 +128,8 @@ impl Deployment {
             Some(topology) => beside::start(&self.context, launcher, &home, topology).await?,
             None => self.for_volume(Some(name))?,
         };
-        let counts = copy(&moment, &buckets, &journal, Top { path, attr: top }, &target).await?;
+        let is_whole = top.ino == Ino::ROOT && !files_only;
+        let counts = copy(&moment, &buckets, &journal, Top { path, attr: top, is_whole }, &target).await?;
         let partial_files = counts.partial.into_inner();
         let unfinished = (partial_files > 0 && buckets.may_have_more()).then(|| journal.path().to_owned());
         if unfinished.is_none() {
@@ -243,6 +257,8 @@ fn directory(moment: &Moment, path: &str) -> Result<Attr, Error> {
 struct Top<'a> {
     path: &'a str,
     attr: Attr,
+    /// Whether snapshots, trash and quotas come with it.
+    is_whole: bool,
 }
 
 async fn copy(
@@ -259,20 +275,51 @@ async fn copy(
     let (context, progress) = (&target.context, target.context.task("restoring", Unit::Bytes, None));
     let (uuid, counts) = (volume.record().uuid, Counts::default());
     let is_resumed = journal.has_target(uuid);
-    let tree = TreeCopy { store: &moment.store, buckets, journal, is_resumed, to: &volume, context, progress, counts };
-    let copy = async {
-        if !is_resumed {
-            if !volume.readdir(Ino::ROOT, None, 1).await.map_err(|error| volume_error(&root, &error))?.0.is_empty() {
-                journal.end()?;
-                let what = format!("{root} is not empty, and no restore into it is unfinished in this directory");
-                return Err(Error::refused(what, "empty it, or choose another name with --as"));
-            }
-            journal.set_target(uuid)?;
-        }
-        tree.run(top.path.as_bytes(), top.attr).await
-    };
-    let copied = copy.await;
+    let (store, copies) = (&moment.store, Copies::default());
+    let mut tree = TreeCopy { store, buckets, journal, is_resumed, to: &volume, context, progress, counts, copies };
+    let copied = fill(&mut tree, top, target, &root).await;
     drop(tree.progress);
     copied.and(volume.shutdown().await.map_err(|error| volume_error(&root, &error)))?;
     Ok(tree.counts)
+}
+
+/// `root` is the new volume's root, for messages.
+async fn fill(tree: &mut TreeCopy<'_>, top: Top<'_>, target: &Deployment, root: &str) -> Result<(), Error> {
+    let (journal, is_resumed) = (tree.journal, tree.is_resumed);
+    if !is_resumed && !tree.to.readdir(Ino::ROOT, None, 1).await.map_err(|error| volume_error(root, &error))?.0.is_empty() {
+        journal.end()?;
+        let what = format!("{root} is not empty, and no restore into it is unfinished in this directory");
+        return Err(Error::refused(what, "empty it, or choose another name with --as"));
+    }
+    let mut past = Past::default();
+    if top.is_whole && (!is_resumed || journal.is_in_past) {
+        // Before the trash's time is set, because a shorter one would remove what the volume has in it.
+        if !is_resumed && !Past::of(tree.store, true)?.is_empty() {
+            Past::check_room(target, root).await?;
+        }
+        let keeps_trash = rules::set_trash_days(tree, target).await?;
+        past = Past::of(tree.store, keeps_trash)?;
+    }
+    let enters_past = !past.is_empty() || (is_resumed && journal.is_in_past);
+    if !is_resumed {
+        if enters_past != journal.is_in_past {
+            journal.set_in_past(enters_past)?;
+        }
+        journal.set_target(tree.to.record().uuid)?;
+    }
+    if enters_past {
+        tree.is_resumed = false;
+        past.restore(tree, target).await?;
+        journal.set_in_past(false)?;
+        // The directories that the trash's files were removed from exist already.
+        tree.is_resumed = true;
+    } else if is_resumed && top.is_whole {
+        rules::lift_quotas(tree, target).await?;
+    }
+    tree.run(top.path.as_bytes(), top.attr).await?;
+    if top.is_whole {
+        rules::set_quotas(tree, target).await?;
+        rules::set_schedules(tree, target).await?;
+    }
+    Ok(())
 }

@@ -1,0 +1,117 @@
+//! Gives a restored volume the `trash_days`, the quotas and the snapshot schedules of its backup.
+//!
+//! Quotas come after the files, because a limit may be below the usage. Schedules come last, because each takes a snapshot at once.
+
+use super::copy::{TreeCopy, read};
+use crate::deployment::running::call_primary;
+use crate::{Deployment, Error, volume_error};
+use farshore_types::name::quoted;
+use farshore_types::quota::{Limits, QuotaChange, QuotaTarget};
+use farshore_types::{ErrorKind, Ino, InodeFlags, NodeKind};
+use farshore_wire::admin::AdminCall;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// How long the count of the new volume's usage may usually take.
+const COUNT_WITHIN: Duration = Duration::from_secs(24 * 3600);
+const POLL_EVERY: Duration = Duration::from_millis(250);
+
+/// Sets the backup's `trash_days`, unless the topology declares its own. Returns whether the volume has a trash.
+pub async fn set_trash_days(tree: &TreeCopy<'_>, target: &Deployment) -> Result<bool, Error> {
+    let (old, present) = (tree.buckets.record.trash_days, tree.to.record().trash_days);
+    if target.volume(None)?.trash_days.is_some() {
+        if old > 0 && present == 0 {
+            tree.context.note("the trash is left out, because the topology declares trash_days = 0 for the new volume");
+        }
+        return Ok(present > 0);
+    }
+    if old != present {
+        target.set_trash_days(None, old).await?;
+    }
+    Ok(old > 0)
+}
+
+/// Deletes the quotas that an earlier run has set, since they could refuse the files that it has left unfinished.
+pub async fn lift_quotas(tree: &TreeCopy<'_>, target: &Deployment) -> Result<(), Error> {
+    for (quota, _) in quotas(tree).await?.found {
+        call_primary(target, &AdminCall::Quota { change: QuotaChange::Delete { target: quota } }).await?;
+    }
+    Ok(())
+}
+
+/// Returns when the quotas are exact.
+pub async fn set_quotas(tree: &TreeCopy<'_>, target: &Deployment) -> Result<(), Error> {
+    let Quotas { found, left_out } = quotas(tree).await?;
+    for path in left_out {
+        tree.context.note(&format!("the quota of the removed directory {} is left out", quoted(&path)));
+    }
+    if found.is_empty() {
+        return Ok(());
+    }
+    for (quota, Limits { bytes, inodes }) in found {
+        call_primary(target, &AdminCall::Quota { change: QuotaChange::Set { target: quota, bytes, inodes } }).await?;
+    }
+    let wait = tree.context.wait("the quotas to be exact", tree.context.limit(COUNT_WITHIN));
+    while target.quotas(None).await?.is_counting {
+        wait.pause("the cluster is counting usage", POLL_EVERY).await?;
+    }
+    Ok(())
+}
+
+pub async fn set_schedules(tree: &TreeCopy<'_>, target: &Deployment) -> Result<(), Error> {
+    for schedule in read(tree.store, farshore_meta::snapshot_catalog)?.schedules {
+        let (name, path) = (schedule.rule.name.clone(), schedule.rule.path.clone());
+        if find(tree, path.as_bytes()).await?.is_some() {
+            target.schedule_snapshots(None, schedule.rule).await?;
+        } else {
+            tree.context.note(&format!("the schedule {name} is left out, because {path} is no directory"));
+        }
+    }
+    Ok(())
+}
+
+/// The quotas of a backup.
+struct Quotas {
+    /// With their targets in the new volume.
+    found: Vec<(QuotaTarget, Limits)>,
+    /// The paths of the directories that the new volume lacks.
+    left_out: Vec<Vec<u8>>,
+}
+
+async fn quotas(tree: &TreeCopy<'_>) -> Result<Quotas, Error> {
+    let records = read(tree.store, farshore_meta::quotas)?.quotas;
+    let mut directories = BTreeSet::new();
+    for record in &records {
+        if let QuotaTarget::Directory(ino) = record.target {
+            directories.insert(ino);
+        }
+    }
+    let mut paths = read(tree.store, |kv| farshore_meta::paths_of(kv, &directories, usize::MAX))?;
+    let (mut found, mut left_out) = (Vec::new(), Vec::new());
+    for record in records {
+        let QuotaTarget::Directory(ino) = record.target else {
+            found.push((record.target, record.limits));
+            continue;
+        };
+        let Some(path) = paths.remove(&ino) else { continue };
+        match find(tree, &path).await? {
+            Some(copy) => found.push((QuotaTarget::Directory(copy), record.limits)),
+            None => left_out.push(path),
+        }
+    }
+    Ok(Quotas { found, left_out })
+}
+
+/// The directory at a path of the new volume, outside its trash.
+async fn find(tree: &TreeCopy<'_>, path: &[u8]) -> Result<Option<Ino>, Error> {
+    let names: Vec<&[u8]> = path.split(|byte| *byte == b'/').filter(|name| !name.is_empty()).collect();
+    let mut at = Ino::ROOT;
+    for name in names {
+        match tree.to.lookup(at, name).await {
+            Ok(attr) if attr.kind == NodeKind::Directory && !attr.flags.has_any(InodeFlags::TRASH) => at = attr.ino,
+            Err(error) if !error.is(ErrorKind::NotFound) => return Err(volume_error(&quoted(path), &error)),
+            _ => return Ok(None),
+        }
+    }
+    Ok(Some(at))
+}
