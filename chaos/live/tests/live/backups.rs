@@ -41,7 +41,7 @@ pub fn wait_busy(world: &World, what: &str, is: impl Fn() -> bool) {
 }
 
 /// The objects of the mirror's bucket whose paths contain this text.
-fn objects(world: &World, part: &str) -> Vec<String> {
+pub fn objects(world: &World, part: &str) -> Vec<String> {
     let (mut pending, mut found) = (vec![world.bucket_dir(MIRROR)], vec![]);
     while let Some(path) = pending.pop() {
         match fs::read_dir(&path) {

@@ -55,6 +55,7 @@ mod sample_7dc3be6;
 mod servers;
 mod sessions;
 mod set_id;
+mod shielded;
 mod small_writes;
 mod snapshots;
 mod space;

@@ -3,6 +3,7 @@
 mod apart;
 mod bare_tags;
 mod emptied;
+mod features;
 mod lost;
 mod mixed;
 mod older_copy;
