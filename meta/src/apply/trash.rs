@@ -163,7 +163,8 @@ impl Apply<'_> {
         let Origin { time, home, .. } = origin(&self.txn, ino)?;
         self.txn.delete(&queue_key(time, ino))?;
         self.txn.delete(&origin_key(ino))?;
-        inode.flags.set(InodeFlags::TRASH, false);
+        // A directory of the trash leaves it only as an orphan. It keeps its flag, so that no quota counts it until the purge.
+        inode.flags.set(InodeFlags::TRASHED, false);
         Ok(Some(home))
     }
 
