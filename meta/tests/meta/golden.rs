@@ -1,6 +1,8 @@
 //! Law 26: the encodings of every kind of row, of before-images and of canonical entries change only with a version. To accept an
 //! intended change, take the new text from the message of the failed test.
 
+mod teams;
+
 use crate::support::*;
 use farshore_meta::encode_entry;
 use farshore_meta::kv::{KvRead, Memory, Space, Store};
