@@ -1,5 +1,7 @@
 //! Quotas: what they count, what they refuse, and that usage always equals a recount.
 
+mod removed;
+
 use crate::support::random::{Play, step};
 use crate::support::*;
 use farshore_meta::kv::{Memory, Space, Store};
