@@ -31,6 +31,7 @@ mod snapshots;
 mod space;
 mod staged;
 mod support;
+mod together;
 mod tokens;
 mod trash;
 mod upkeep;

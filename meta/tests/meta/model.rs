@@ -161,7 +161,7 @@ impl Model {
             // The model of `locks.rs` has their ranges.
             Op::Lock { action: LockAction::Unlock | LockAction::Cancel, .. } => {}
             Op::Lock { ino, .. } => return self.file(*ino).map(drop),
-            Op::CloneTree(_) => unreachable!("the model of `clones.rs` has clones"),
+            Op::CloneTree(_) => unreachable!("the model of `together.rs` has clones"),
             Op::Merge(_) => unreachable!("`merge` does it"),
             Op::Salvage(_) => unreachable!("the model of `merge.rs` has salvages"),
             Op::AllocSlices { .. }
