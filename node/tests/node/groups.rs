@@ -19,11 +19,14 @@ const WITHIN: Duration = Duration::from_secs(60);
 /// Longer than a group needs to come to rest.
 const UNTIL_REST: Duration = Duration::from_secs(5);
 
+/// What stops a node, and its task.
+type Running = (oneshot::Sender<()>, JoinHandle<Result<(), RunError>>);
+
 /// The nodes `n0`, `n1` and so on of one region, in this process.
 struct Nodes {
     temp: tempfile::TempDir,
     addresses: Vec<String>,
-    running: Vec<(oneshot::Sender<()>, JoinHandle<Result<(), RunError>>)>,
+    running: Vec<Running>,
 }
 
 impl Nodes {
