@@ -112,7 +112,10 @@ impl<'a> Buckets<'a> {
 
     /// The buckets of the topology and of the volume's record whose credentials this machine has.
     fn with_keys(&self) -> Vec<RegionBucket> {
-        let (volume, mut regions) = (self.deployment.topology.volumes().first(), self.deployment.topology.regions().iter());
+        let topology = &self.deployment.topology;
+        // A restore may read a volume that is not declared. Then any volume leads to the keys.
+        let (volume, mut regions) =
+            (topology.volume(&self.record.name).or(topology.volumes().first()), topology.regions().iter());
         let config = regions.find_map(|region| connect::beside(self.deployment, volume?, &region.name).ok());
         let mut found = config.as_ref().map(|config| config.buckets.clone()).unwrap_or_default();
         for region in self.record.present() {

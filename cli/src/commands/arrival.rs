@@ -243,7 +243,7 @@ fn render(info: &Info) -> String {
 }
 
 pub async fn locate(args: LocateArgs) -> Done {
-    let world = args.world.location().running()?;
+    let world = args.world.location().running()?.for_volume(args.volume.as_deref())?;
     let (only, observer) = (world.region(&args.only_in)?, world.observer(args.volume.as_deref())?);
     let others: Vec<_> = world.topology.regions().iter().filter(|region| region.name != only.name).collect();
     let (walk, mut cursor, mut last) = (Walk::begin(&observer, args.path.as_bytes()).await?, Some(None), None);
@@ -276,7 +276,7 @@ struct Waiter<'a> {
 }
 
 pub async fn wait(args: WaitArgs) -> Done {
-    let world = args.world.location().running()?;
+    let world = args.world.location().running()?.for_volume(Some(&args.volume))?;
     let (region, observer) = (world.region(&args.region)?, world.observer(Some(&args.volume))?);
     if region.nodes.is_empty() && !args.data {
         return Err(CliError::usage(format!("{} has only a bucket, and gets no metadata", region.name), "add --data"));

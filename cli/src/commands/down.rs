@@ -162,13 +162,18 @@ async fn is_dead(point: &Path) -> bool {
     matches!(tokio::time::timeout(PROBE_MAX, answered).await, Ok(Ok(true)))
 }
 
-/// Asks the clusters where the volume is mounted. Returns nothing if they do not answer.
+/// Asks the clusters where the volumes are mounted. Leaves out a volume whose clusters do not answer.
 pub async fn unrecorded(args: &DeploymentArgs, dir: &Directory) -> Unrecorded {
     let mut found = Unrecorded::default();
-    let Ok(observer) = args.location().running().and_then(|world| world.observer(None)) else { return found };
-    let Ok(view) = tokio::time::timeout(ASK_MAX, observer.status(|_| None)).await else { return found };
+    let Ok(parts) = args.location().running().and_then(|world| world.created_volumes(None)) else { return found };
+    let observers: Vec<_> = parts.iter().filter_map(|part| part.observer(None).ok()).collect();
+    let mut asked = vec![];
+    for observer in &observers {
+        asked.push(tokio::time::timeout(ASK_MAX, observer.status(|_| None)));
+    }
+    let sessions: Vec<_> = futures::future::join_all(asked).await.into_iter().flatten().flat_map(|view| view.sessions).collect();
     let (host, recorded) = (hostname(), mounts::live(dir));
-    for session in view.sessions.iter().filter(|session| !session.mount.is_empty()) {
+    for session in sessions.iter().filter(|session| !session.mount.is_empty()) {
         let point = PathBuf::from(&session.mount);
         if session.host != host {
             found.elsewhere.push(format!("{}:{}", session.host, session.mount));

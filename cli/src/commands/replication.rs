@@ -192,7 +192,7 @@ pub async fn run(action: Action) -> Done {
 
 impl Args {
     fn observer(&self) -> Result<Observer, CliError> {
-        let world = self.world.location().running()?;
+        let world = self.world.location().running()?.for_volume(self.volume.as_deref())?;
         if let Some(target) = &self.target {
             world.region(target)?;
         }

@@ -104,7 +104,8 @@ pub async fn run(args: Args) -> Done {
             "make one with --read-write, and without --no-background-jobs",
         ));
     }
-    let volume = world.volume(Some(&name))?;
+    let world = world.for_volume(Some(&name))?;
+    let volume = world.volume(None)?;
     // A worker reads no metadata of its own. Its region only decides which bucket is near.
     let region = match &args.region {
         Some(region) => world.region(region)?.name.clone(),

@@ -75,7 +75,12 @@ pub(super) async fn find<'a>(
     volume: &str,
     region: Option<&str>,
 ) -> Result<(Vec<RegionBackup<'a>>, bool), Error> {
-    let opened: Vec<_> = deployment.regions(region)?.into_iter().map(|region| open_backup(deployment, volume, region)).collect();
+    let mut regions = deployment.regions(region)?;
+    // The silence of another volume's bucket says nothing about this backup. `region` can still name such a bucket.
+    if let Some(spec) = deployment.topology.volume(volume).filter(|_| region.is_none()) {
+        regions.retain(|region| spec.uses(&region.name));
+    }
+    let opened: Vec<_> = regions.into_iter().map(|region| open_backup(deployment, volume, region)).collect();
     let all = join_all(opened).await;
     let silent =
         all.iter().filter_map(|found| found.as_ref().err()).inspect(|error| deployment.context.note(&error.what)).count();

@@ -70,7 +70,7 @@ impl Deployment {
         };
         // A heal that is not run is a set of workers, one for each bucket.
         let workers = if delete && is_sound { Some(self.begin_heal(volume).await?) } else { None };
-        let queues = self.topology.regions().iter().map(|region| {
+        let queues = observer.topology().regions().iter().map(|region| {
             let listing = listings.iter().find(|listing| listing.region == region.name);
             Queue { context: &self.context, observer: &observer, region }.collect(listing, delete)
         });
