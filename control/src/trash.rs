@@ -137,7 +137,7 @@ impl Deployment {
         if days > MAX_TRASH_DAYS {
             return Err(Error::invalid(format!("--trash-days: {days} is too long"), format!("write at most {MAX_TRASH_DAYS}")));
         }
-        if let Some(declared) = self.volume(volume)?.trash_days.filter(|declared| *declared != days) {
+        if let Some(declared) = self.volume(volume)?.declared_trash_days().filter(|declared| *declared != days) {
             let what =
                 format!("--trash-days: the topology declares trash_days = {declared}, which the next apply would bring back");
             return Err(Error::refused(what, "change it there and run `farshore apply`, or remove the key"));

@@ -114,7 +114,7 @@ async fn serve(first: RunConfig, declared: Option<Declared>, shutdown: BoxFuture
         tokio::spawn(report_certificate(name, tls.clone())),
     ];
     let (close, closing) = tokio::sync::oneshot::channel::<()>();
-    let serving = bound.serve(groups.routes.clone(), groups.clone(), tls, async {
+    let serving = bound.serve_groups(groups.routes.clone(), groups.clone(), tls, async {
         shutdown.await;
         groups.begin_stop().await;
         let _ = close.send(());

@@ -198,7 +198,7 @@ impl Feed {
                 if !self.send(tail, input, output, frame).await? {
                     return Ok(());
                 }
-                telemetry::changelog_sent(&self.config.volume, &self.config.name, &tail.region, bytes);
+                telemetry::changelog_sent_in(&self.config.volume, &self.config.name, &tail.region, bytes);
                 if !full {
                     self.gather(tail.id, tail.cursor, pause).await;
                     pause = (pause * 2).min(GATHER.1);

@@ -1,6 +1,10 @@
 //! The metrics that a node shows on `/metrics`, with the names of the operators' page. An unknown figure is an absent series,
 //! never 0 (law 28).
 
+mod unnamed;
+
+pub use unnamed::{backed_up, began_to_lead, changelog_sent, committed, flushed};
+
 use crate::node::Node;
 use farshore_types::{Locked, LogIndex, Role};
 use farshore_wire::parts::Part;
@@ -95,12 +99,12 @@ fn of_region(volume: &str, region: &str) -> [(&'static str, String); 2] {
 }
 
 /// Records how long appended entries took to become durable.
-pub fn flushed(volume: &str, after: Duration) {
+pub fn flushed_in(volume: &str, after: Duration) {
     histogram!("farshore_log_fsync_duration_seconds", "volume" => volume.to_owned()).record(after.as_secs_f64());
 }
 
 /// Records how long a batch of requests took to be committed and applied.
-pub fn committed(volume: &str, after: Duration) {
+pub fn committed_in(volume: &str, after: Duration) {
     histogram!("farshore_raft_commit_duration_seconds", "volume" => volume.to_owned()).record(after.as_secs_f64());
 }
 
@@ -110,17 +114,17 @@ pub fn certificate_expires(node: &str, at: u64) {
 }
 
 /// Records that the backup in a region's bucket has every change up to a time, in microseconds since 1970.
-pub fn backed_up(volume: &str, region: &str, until_us: u64) {
+pub fn backed_up_in(volume: &str, region: &str, until_us: u64) {
     gauge!("farshore_backup_last_success_timestamp_seconds", &of_region(volume, region)).set(until_us as f64 / 1e6);
 }
 
 /// Counts that this node began to lead.
-pub fn began_to_lead(volume: &str) {
+pub fn began_to_lead_in(volume: &str) {
     counter!("farshore_raft_leader_changes_total", "volume" => volume.to_owned()).increment(1);
 }
 
 /// Counts the encoded bytes of entries that `node` sent to the mirror of the region `to`, without the transport's overhead.
-pub fn changelog_sent(volume: &str, node: &str, to: &str, bytes: u64) {
+pub fn changelog_sent_in(volume: &str, node: &str, to: &str, bytes: u64) {
     let labels = [("volume", volume.to_owned()), ("node", node.to_owned()), ("to", to.to_owned())];
     counter!("farshore_changelog_sent_bytes_total", &labels).increment(bytes);
 }
@@ -222,7 +226,7 @@ mod tests {
     #[test]
     fn each_volume_has_its_own_series_and_those_of_a_removed_one_are_hidden() {
         let recorder = metrics_exporter_prometheus::PrometheusBuilder::new().build_recorder();
-        metrics::with_local_recorder(&recorder, || ["gone", "gone-not", "gone-not"].into_iter().for_each(began_to_lead));
+        metrics::with_local_recorder(&recorder, || ["gone", "gone-not", "gone-not"].into_iter().for_each(began_to_lead_in));
         let shown = || {
             let page = without_removed(recorder.handle().render());
             ["{volume=\"gone\"} 1\n", "{volume=\"gone-not\"} 2\n"].map(|series| page.contains(series))

@@ -19,7 +19,7 @@ const POLL_EVERY: Duration = Duration::from_millis(250);
 /// Sets the backup's `trash_days`, unless the topology declares its own. Returns whether the volume has a trash.
 pub async fn set_trash_days(tree: &TreeCopy<'_>, target: &Deployment) -> Result<bool, Error> {
     let (old, present) = (tree.buckets.record.trash_days, tree.to.record().trash_days);
-    if target.volume(None)?.trash_days.is_some() {
+    if target.volume(None)?.declares_trash_days {
         if old > 0 && present == 0 {
             tree.context.note("the trash is left out, because the topology declares trash_days = 0 for the new volume");
         }

@@ -323,7 +323,8 @@ fn in_order(topology: &Topology) -> Vec<&RegionSpec> {
 /// Leaving `trash_days` out keeps its value, so that is no change.
 fn has_same_volumes(old: &Topology, new: &Topology) -> bool {
     let like = |(old, new): (&VolumeSpec, &VolumeSpec)| {
-        *old == VolumeSpec { trash_days: new.trash_days.or(old.trash_days), ..new.clone() }
+        let &VolumeSpec { trash_days, declares_trash_days, .. } = if new.declares_trash_days { new } else { old };
+        *old == VolumeSpec { trash_days, declares_trash_days, ..new.clone() }
     };
     old.volumes().len() == new.volumes().len() && old.volumes().iter().zip(new.volumes()).all(like)
 }

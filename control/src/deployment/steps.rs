@@ -192,7 +192,7 @@ pub fn steps(present: Present<'_>, declared: &Topology) -> Result<Vec<Step>, Err
     }
     steps.extend(gone().map(|record| Step::RemoveRegion { region: record.name.clone() }));
     steps.extend(after_removals);
-    let trash_days = declared.volume(&volume.name).and_then(|spec| spec.trash_days);
+    let trash_days = declared.volume(&volume.name).and_then(|spec| spec.declared_trash_days());
     steps.extend(trash_days.filter(|days| *days != volume.trash_days).map(|days| Step::SetTrashDays { days }));
     steps.extend(declared.regions().iter().filter_map(|region| workers_step(volume, region)));
     if declared.console.is_some() && (!steps.is_empty() || !are_alike(running, declared)) {

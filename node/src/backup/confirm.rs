@@ -110,7 +110,7 @@ impl Confirmer<'_> {
             let Some(record) = record.filter(|record| is_at(record, &self.region.bucket.url)) else { continue };
             awaited = awaited.or(*marks.backed_up.locked());
             if let Some((_, until_us)) = awaited.take_if(|(index, _)| reached >= Some(*index)) {
-                farshore_primary::telemetry::backed_up(&self.node.config.volume, &self.region.name, until_us);
+                farshore_primary::telemetry::backed_up_in(&self.node.config.volume, &self.region.name, until_us);
             }
             let (uploaded, now) = (marks.uploaded.load(Relaxed), Instant::now());
             let with_gaps = now >= next_gaps;

@@ -30,6 +30,25 @@ pub trait GroupControl: Send + Sync {
     fn remove(self: Arc<Self>, volume: String, uuid: Option<Uuid>) -> BoxFuture<'static, Result<(), String>>;
 }
 
+/// The control of a listener that was given its only group.
+pub(super) struct OneGroup;
+
+impl OneGroup {
+    fn refuse() -> BoxFuture<'static, Result<(), String>> {
+        Box::pin(std::future::ready(Err("this node runs one fixed volume: start it with `farshore node run`".to_owned())))
+    }
+}
+
+impl GroupControl for OneGroup {
+    fn start(self: Arc<Self>, _: String) -> BoxFuture<'static, Result<(), String>> {
+        OneGroup::refuse()
+    }
+
+    fn remove(self: Arc<Self>, _: String, _: Option<Uuid>) -> BoxFuture<'static, Result<(), String>> {
+        OneGroup::refuse()
+    }
+}
+
 /// Each volume's group, or why it does not serve.
 #[derive(Default)]
 pub struct Routes(Mutex<BTreeMap<String, Result<Group, String>>>);

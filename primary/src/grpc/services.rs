@@ -1,6 +1,6 @@
 //! One listener, four services: peers, sessions, changelog, operators. Each call goes to the group that its header names.
 
-use super::routes::{Group, GroupControl, Routes};
+use super::routes::{Group, GroupControl, OneGroup, Routes};
 use super::shared_calls::CALLS_MAX;
 use crate::ingress::refused;
 use crate::node::Node;
@@ -41,8 +41,22 @@ pub async fn bind(address: SocketAddr) -> Result<BoundNode, ServeError> {
 }
 
 impl BoundNode {
-    /// Serves the groups of `routes` until `shutdown`.
+    /// Serves one node until `shutdown`. It cannot gain or lose a group.
     pub async fn serve(
+        self,
+        node: Arc<Node>,
+        identity: Identity,
+        settings: &str,
+        shutdown: impl Future<Output = ()> + Send,
+    ) -> Result<(), ServeError> {
+        let (routes, volume) = (Arc::new(Routes::default()), node.config.volume.clone());
+        // Only the timer of resting groups uses a group's host, and it does not run here.
+        routes.set(&volume, Ok(Group { node, host: Arc::default(), settings: settings.into() }));
+        self.serve_groups(routes, Arc::new(OneGroup), identity, shutdown).await
+    }
+
+    /// Serves the groups of `routes` until `shutdown`.
+    pub async fn serve_groups(
         self,
         routes: Arc<Routes>,
         control: Arc<dyn GroupControl>,

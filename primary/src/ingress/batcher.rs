@@ -218,7 +218,7 @@ pub async fn run(node: Weak<Node>, mut queue: mpsc::Receiver<Queued>, flushes: A
                 host.spawn(async move {
                     let began = node.host.boot_us();
                     let result = pending.await;
-                    telemetry::committed(&node.config.volume, Duration::from_micros(node.host.boot_us() - began));
+                    telemetry::committed_in(&node.config.volume, Duration::from_micros(node.host.boot_us() - began));
                     if let (Some(log), Some(intents)) = (node.audit_log(), intents) {
                         log.end(&node.state, node.host.wall_us(), intents, outcomes_of(&result));
                     }

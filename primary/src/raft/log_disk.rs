@@ -172,7 +172,7 @@ impl RaftLog for DiskLog {
         unflushed.locked().push_back(Instant::now());
         let flushed = move |result: Result<(), LogError>| {
             let began = unflushed.locked().pop_front();
-            began.inspect(|began| crate::telemetry::flushed(&volume, began.elapsed()));
+            began.inspect(|began| crate::telemetry::flushed_in(&volume, began.elapsed()));
             done(result.map_err(failed));
         };
         self.log.append(entries, Box::new(flushed));

@@ -11,6 +11,17 @@ use farshore_types::{ClusterId, LocalTime, LogIndex};
 pub const CHECKPOINT_BYTES: u64 = 256 << 20;
 /// Pause between two checkpoints of one node, at least.
 pub const CHECKPOINT_PAUSE_US: u64 = 5_000_000;
+/// The least and the most entries between two checkpoints of a resting group.
+const RESTING_ENTRIES_MIN: u64 = 512;
+const RESTING_ENTRIES_MAX: u64 = 2048;
+/// A resting group waits one more entry for so many shared entries.
+const SHARED_PER_RESTING_ENTRY: u64 = 20;
+
+/// After how many entries a resting group takes a checkpoint, so that the ticks of control time do not fill its log. A checkpoint copies
+/// the whole state, so a volume with more `shared` entries waits longer, up to a bound (law 27).
+pub fn resting_checkpoint_entries(shared: LogIndex) -> u64 {
+    (shared.0 / SHARED_PER_RESTING_ENTRY).clamp(RESTING_ENTRIES_MIN, RESTING_ENTRIES_MAX)
+}
 
 /// A task that is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

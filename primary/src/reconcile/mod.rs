@@ -32,10 +32,6 @@ use std::time::Duration;
 
 /// Pause between two rounds.
 const ROUND: Duration = Duration::from_millis(100);
-/// The ticks of control time would fill full segments in a few days. So a resting group with at most `SMALL_VOLUME_ENTRIES` shared entries,
-/// whose checkpoints are cheap, takes one after `RESTING_CHECKPOINT_ENTRIES`.
-const SMALL_VOLUME_ENTRIES: u64 = 10_000;
-const RESTING_CHECKPOINT_ENTRIES: u64 = 512;
 
 /// A node's state between rounds.
 #[derive(Default)]
@@ -113,7 +109,7 @@ async fn round(node: &Arc<Node>, memory: &mut LoopState) -> Result<(), ProposeEr
     if memory.lead.is_none() {
         node.dispatch.reset();
         node.consensus.confirm_lead().await?;
-        telemetry::began_to_lead(&node.config.volume);
+        telemetry::began_to_lead_in(&node.config.volume);
     }
     node.check_grace()?;
     // Sessions' leases count from the start of the epoch (law 11).
@@ -281,7 +277,7 @@ async fn maintain_log(node: &Arc<Node>, memory: &mut LoopState) -> Result<(), Pr
     let progress = node.consensus.progress();
     let Some(applied) = progress.applied.map(|id| id.index) else { return Ok(()) };
     let checkpoint = node.checkpoints.newest().and_then(|(meta, _)| meta.last_log_id).map_or(0, |id| id.index);
-    let is_small = node.host.is_resting() && node.state.header()?.index.0 <= SMALL_VOLUME_ENTRIES;
+    let most = if node.host.is_resting() { disk::resting_checkpoint_entries(node.state.header()?.index) } else { u64::MAX };
     let observed = Disk {
         cluster: node.config.cluster,
         now: node.host.boot_us(),
@@ -292,7 +288,7 @@ async fn maintain_log(node: &Arc<Node>, memory: &mut LoopState) -> Result<(), Pr
         purgeable: node.checkpoints.purgeable(),
         log_bytes: node.log.retained_bytes(),
         bytes_since_checkpoint: node.log.bytes_above(stored(checkpoint)),
-        checkpoint_entries: node.config.checkpoint_entries.min(if is_small { RESTING_CHECKPOINT_ENTRIES } else { u64::MAX }),
+        checkpoint_entries: node.config.checkpoint_entries.min(most),
         log_retention: node.config.log_retention,
         in_use: None,
     };

@@ -186,8 +186,10 @@ pub struct VolumeSpec {
     /// Bytes in a full block.
     pub block_size: u32,
     pub compression: Compression,
-    /// `None`: a new volume gets the default, and an existing one keeps what it has.
-    pub trash_days: Option<u32>,
+    /// What a new volume begins with: the declared value, or else the default.
+    pub trash_days: u32,
+    /// Whether the topology has the key `trash_days` for this volume. If not, an existing volume keeps the value that it has.
+    pub declares_trash_days: bool,
     /// `None` under `fencing = "operator"`.
     pub witness: Option<WitnessSpec>,
     pub backup: Option<BackupSpec>,
@@ -226,6 +228,11 @@ impl Objectives {
 }
 
 impl VolumeSpec {
+    /// The `trash_days` that an existing volume is to have; `None` if it keeps its own.
+    pub fn declared_trash_days(&self) -> Option<u32> {
+        self.declares_trash_days.then_some(self.trash_days)
+    }
+
     /// The declared objectives of a region, or else the defaults. A region that is no part of the volume has none.
     pub fn objectives(&self, region: &str) -> Objectives {
         let of_cluster = |metadata: Option<Duration>, data: Option<Duration>| Objectives {
@@ -350,7 +357,7 @@ impl Topology {
             block_size: spec.block_size,
             compression: spec.compression,
             encrypted: false,
-            trash_days: spec.trash_days.unwrap_or(crate::trash::DEFAULT_TRASH_DAYS),
+            trash_days: spec.trash_days,
             revision: 0,
             regions: regions.collect(),
         })

@@ -316,6 +316,7 @@ fn volume(volumes: &Section, name: &str, defaults: Defaults) -> Result<VolumeSpe
     if every < FULL_SYNC_EVERY_MIN {
         return Err(section.error(Kind::BadValue, "full_sync", "has `every` below 1s", "write 1s or more; 7d is usual"));
     }
+    let declared_trash_days = trash_days(&section, defaults.trash_days)?;
     Ok(VolumeSpec {
         name: name.to_owned(),
         initial_primary: section.required_text("initial_primary")?.to_owned(),
@@ -324,7 +325,8 @@ fn volume(volumes: &Section, name: &str, defaults: Defaults) -> Result<VolumeSpe
         full_sync_every: every,
         block_size: block_size(&section)?,
         compression: compression(&section)?,
-        trash_days: trash_days(&section, defaults.trash_days)?,
+        trash_days: declared_trash_days.unwrap_or(crate::trash::DEFAULT_TRASH_DAYS),
+        declares_trash_days: declared_trash_days.is_some(),
         witness: fencing::witness(&section, defaults.is_by_witness)?,
         backup: keeping::backup(&section)?,
         audit: keeping::audit(&section)?,

@@ -30,7 +30,7 @@ fn the_default_is_two_regions_on_one_machine() {
     let member = topology.node("euw-b").unwrap();
     assert_eq!((member.region.name.as_str(), member.region.cluster), ("eu-west", Some(ClusterId(1))));
     let volume = topology.volume("demo").unwrap();
-    assert_eq!((volume.trash_days, volume.block_size), (None, 4 << 20));
+    assert_eq!((volume.trash_days, volume.declared_trash_days(), volume.block_size), (1, None, 4 << 20));
     assert_eq!(volume.mirrors[0].rpo_data, Some(Duration::from_secs(10)));
     assert_eq!(volume.full_sync_every, Duration::from_secs(7 * 86_400));
     assert_eq!(topology.listeners().len(), 1 + 12 + 2);

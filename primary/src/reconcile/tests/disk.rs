@@ -50,3 +50,25 @@ fn law_25_the_log_that_a_mirror_or_peer_goes_on_with_stays_within_the_limit() {
     // Entry 2 has index 2 in this log, which openraft counts as 1. A mirror that has entry 1 does not need openraft's entry 0.
     assert_eq!((readers(Some(LogIndex(1))), readers(Some(primary.header().index)), readers(None)), (vec![0], vec![], vec![]));
 }
+
+#[test]
+fn law_27_a_resting_volume_of_any_size_keeps_a_bounded_log() {
+    let primary = Primary::new();
+    let kv = primary.store.read().unwrap();
+    for (shared, kept_max) in [(0, 1024), (10_001, 1024), (20_000, 2000), (1 << 40, 4096)] {
+        let checkpoint_entries = crate::reconcile::disk::resting_checkpoint_entries(farshore_types::LogIndex(shared));
+        // The log is longer than its retention, so that no mirror holds it.
+        let (mut disk, mut asked, mut longest) = (Disk { checkpoint_entries, log_bytes: 1, ..Disk::default() }, 0, 0);
+        for tick in 1..=10_000 {
+            (disk.applied, disk.now) = (tick, tick * CHECKPOINT_PAUSE_US);
+            for task in due_tasks(&*kv, &disk, &mut asked).unwrap() {
+                match task {
+                    LogTask::Checkpoint => (disk.purgeable, disk.checkpoint) = (Some(disk.checkpoint), tick),
+                    LogTask::PurgeLog(upto) => disk.purged = upto,
+                }
+            }
+            longest = longest.max(tick - disk.purged);
+        }
+        assert_eq!(longest, kept_max, "{shared} shared entries");
+    }
+}
