@@ -2,6 +2,7 @@
 //! request: blocks with their files, workers, sessions and directories.
 
 mod node_log;
+mod scope;
 mod volumes;
 
 use self::volumes::Volumes;
@@ -351,8 +352,8 @@ async fn act(
     Json(action): Json<Action>,
 ) -> Answer {
     check_operator(rights)?;
-    if action.is_about_volumes() && has_token(&headers) {
-        return Err((StatusCode::FORBIDDEN, "a volume's token creates and destroys no volume: use the command line".to_owned()));
+    if has_token(&headers) {
+        scope::check(&action, || console.has_one_volume()).map_err(|why| (StatusCode::FORBIDDEN, why.to_owned()))?;
     }
     Ok(Json(json!({ "id": console.jobs.begin(action).map_err(|why| (StatusCode::CONFLICT, why))? })))
 }

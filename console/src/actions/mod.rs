@@ -132,6 +132,12 @@ impl Action {
         matches!(self, Action::AddVolume { .. } | Action::DestroyVolume { .. })
     }
 
+    /// Whether the action changes or stops something that all volumes share: the nodes, or the topology. An upgrade counts, because it
+    /// keeps the nodes from going back to an earlier release.
+    pub(crate) fn is_about_deployment(&self) -> bool {
+        matches!(self, Action::Restart {} | Action::Upgrade { .. }) || self.is_about_volumes() || self.is_about_regions()
+    }
+
     fn is_about_regions(&self) -> bool {
         matches!(self, Action::AddTarget(_) | Action::RemoveTarget { .. })
     }

@@ -6,7 +6,6 @@ use axum::extract::{Query, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::{Extension, Json};
 use farshore_control::ErrorKind;
-use farshore_types::topology::Topology;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -28,7 +27,7 @@ pub(super) async fn answer(
 ) -> Answer {
     check_operator(rights)?;
     let poller = console.poller();
-    if headers.contains_key(header::AUTHORIZATION) && !has_one_volume(poller.observer.topology()) {
+    if headers.contains_key(header::AUTHORIZATION) && !console.has_one_volume() {
         let refusal = "a node's log is about all volumes, and a token belongs to one: use `farshore node logs`";
         return Err((StatusCode::FORBIDDEN, refusal.to_owned()));
     }
@@ -37,23 +36,5 @@ pub(super) async fn answer(
         Ok(log) => Ok(Json(json!(log))),
         Err(error) if error.kind == ErrorKind::Invalid => Err((StatusCode::NOT_FOUND, error.to_string())),
         Err(error) => Err(unavailable(error)),
-    }
-}
-
-/// An observer may have only one volume's part of the topology, but the text is that of the whole deployment.
-fn has_one_volume(part: &Topology) -> bool {
-    Topology::parse(&part.text, &part.origin).is_ok_and(|whole| whole.volumes().len() == 1)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use farshore_control::deployment::DEFAULT_TOPOLOGY;
-
-    #[test]
-    fn a_second_volume_counts_although_the_observer_has_only_the_first() {
-        let two = format!("{DEFAULT_TOPOLOGY}\n[volume.more]\ninitial_primary = \"eu-west\"\n");
-        assert!(has_one_volume(&Topology::parse(DEFAULT_TOPOLOGY, "t").unwrap()));
-        assert!(!has_one_volume(&Topology::parse(&two, "t").unwrap().only("demo").unwrap()));
     }
 }
