@@ -54,12 +54,13 @@ pub async fn run(args: Args) -> Done {
     } else if report.was_recovered {
         print(&format!("{} is recovered already, since epoch {}\n{}", report.node, report.epoch, next_steps(&report)));
     } else {
-        print(&render(&report, options.force));
+        print(&render(&report, args.volume.as_deref(), options.force));
     }
     Ok(EXIT_DONE)
 }
 
-fn render(report: &Recovery, force: bool) -> String {
+/// `named` is the value of `--volume`, which the next command needs too.
+fn render(report: &Recovery, named: Option<&str>, force: bool) -> String {
     let Recovery { volume, region, node, epoch, last_index, last_time, .. } = report;
     let (is, are) = if report.dry_run { ("would be", "would be") } else { ("is", "are") };
     let mut text = format!("{node} {is} the only node of {region}, and the primary of {volume} in epoch {epoch}\n");
@@ -77,13 +78,31 @@ fn render(report: &Recovery, force: bool) -> String {
     if !report.dry_run {
         return text + &next_steps(report);
     }
-    let confirm = if report.silent.is_empty() { String::new() } else { format!(" --confirm-dead {}", report.silent.join(",")) };
-    format!("{text}nothing was changed; next: farshore node recover {node}{confirm}{}\n", if force { " --force" } else { "" })
+    format!("{text}nothing was changed; next: {}\n", command(node, named, &report.silent, force))
+}
+
+/// The command that does what a dry run has shown.
+fn command(node: &str, volume: Option<&str>, silent: &[String], force: bool) -> String {
+    let volume = volume.map(|volume| format!(" --volume {volume}")).unwrap_or_default();
+    let confirm = if silent.is_empty() { String::new() } else { format!(" --confirm-dead {}", silent.join(",")) };
+    format!("farshore node recover {node}{volume}{confirm}{}", if force { " --force" } else { "" })
 }
 
 fn next_steps(Recovery { volume, .. }: &Recovery) -> String {
     format!(
         "next: give two nodes of the topology empty directories, and run `farshore node add NAME` for each\n\
-         then: farshore heal {volume}; farshore token list; farshore manifest show {volume}\n"
+         then: farshore heal {volume}; farshore token list {volume}; farshore manifest show {volume}\n"
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_command_after_a_dry_run_keeps_the_volume() {
+        let silent = ["b".to_owned(), "c".to_owned()];
+        assert_eq!(command("a", Some("more"), &silent, true), "farshore node recover a --volume more --confirm-dead b,c --force");
+        assert_eq!(command("a", None, &[], false), "farshore node recover a");
+    }
 }
