@@ -3,8 +3,10 @@
 //! `creates`, `lookups`, `stats` and `lag` use the volume through a session, like every client. `failover` also kills
 //! leaders. `mirror` kills the mirror's nodes and lets them catch up. `profile` samples where CPU time is spent. `synced`
 //! waits until no block is owed, `merged` until a file's small extents are merged. `etcd-puts` runs the same load on etcd.
+//! `unlinks` removes files, and `beside` creates them while a command runs.
 //! `tree` and `jumps` are loads on any directory. `report` creates the committed result files from the parts of a run.
 
+mod beside;
 mod cpu;
 mod error;
 mod etcd;
@@ -21,6 +23,7 @@ mod report;
 mod synced;
 mod times;
 mod tree;
+mod unlinks;
 mod world;
 
 use clap::{Parser, Subcommand};
@@ -49,6 +52,10 @@ enum Verb {
     Lookups(load::Args),
     /// Reads attributes, as fast as answers come
     Stats(load::Args),
+    /// Removes files that it has created, as fast as answers come
+    Unlinks(unlinks::Args),
+    /// Creates files while a command runs, and measures the rate and the longest create
+    Beside(beside::Args),
     /// Creates files at a fixed rate and measures how far the mirror's metadata is behind
     Lag(lag::Args),
     /// Kills the leader repeatedly, and measures the time until the next create is answered
@@ -104,6 +111,8 @@ async fn run(verb: Verb) -> Result<(), BenchError> {
         Verb::Creates(args) => print(&load::run(args, What::Creates).await?),
         Verb::Lookups(args) => print(&load::run(args, What::Lookups).await?),
         Verb::Stats(args) => print(&load::run(args, What::Stats).await?),
+        Verb::Unlinks(args) => print(&unlinks::run(args).await?),
+        Verb::Beside(args) => print(&beside::run(args).await?),
         Verb::Lag(args) => print(&lag::run(args).await?),
         Verb::Idle(args) => print(&idle::run(args).await?),
         Verb::Failover(args) => print(&failover::run(args).await?),
