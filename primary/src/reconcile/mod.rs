@@ -2,6 +2,7 @@
 //! command that fails is due again in the next round.
 
 mod disk;
+mod pace;
 mod plan;
 mod regions;
 mod sight;
@@ -25,13 +26,12 @@ use farshore_types::{
 use farshore_wire::encode;
 use farshore_wire::parts::Part;
 use farshore_wire::v1::{self, server_frame::Frame};
+use pace::ROUND;
 use plan::{Clients, Command, Observed, Reconciler};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// Pause between two rounds.
-const ROUND: Duration = Duration::from_millis(100);
 
 /// A node's state between rounds.
 #[derive(Default)]
@@ -77,11 +77,18 @@ async fn run(node: Weak<Node>) {
             return;
         }
         node.begin(Part::Reconciler).await;
-        match round(&node, &mut memory).await {
-            Ok(()) => node.alive(Part::Reconciler),
-            Err(error) => tracing::debug!(%error, "a reconcile round failed; the next one retries"),
-        }
-        let pause = node.host.pause(ROUND);
+        let began = node.host.boot_us();
+        let took = match round(&node, &mut memory).await {
+            Ok(()) => {
+                node.alive(Part::Reconciler);
+                Duration::from_micros(node.host.boot_us().saturating_sub(began))
+            }
+            Err(error) => {
+                tracing::debug!(%error, "a reconcile round failed; the next one retries");
+                ROUND
+            }
+        };
+        let pause = node.host.pause(memory.lead.as_mut().map_or(ROUND, |lead| lead.plan.pace.pause(took)));
         drop(node);
         pause.await;
     }

@@ -97,6 +97,7 @@ pub struct PlanState {
     searched: Option<Ino>,
     /// The job with which the last round began.
     job: Option<JobId>,
+    pub(super) pace: super::pace::Pace,
     deletion_delay: DeletionDelay,
     /// When each session was last heard, or when this leader first saw it in the state.
     heard: BTreeMap<SessionId, LocalTime>,
@@ -132,6 +133,7 @@ impl PlanState {
             purged_us: 0,
             searched: None,
             job: None,
+            pace: Default::default(),
             deletion_delay: DeletionDelay::default(),
             heard: BTreeMap::new(),
             ends: [None; 2],
@@ -232,6 +234,7 @@ pub fn run_jobs(kv: &dyn KvRead, _: &Observed<'_>, memory: &mut PlanState) -> Re
         None if memory.job.is_some() => farshore_meta::next_job(kv, None)?,
         next => next,
     };
+    memory.pace.step(memory.job);
     Ok(memory.job.into_iter().map(|from| Command::Control(Control::RunJobs { from })).collect())
 }
 
