@@ -72,6 +72,14 @@ pub fn snapshot_catalog(kv: &dyn KvRead) -> Result<SnapshotCatalog, StorageError
     Ok(SnapshotCatalog { directory, snapshots: all::<TreeSnapshot>(&kv, RECORDS)?, schedules: all(&kv, SCHEDULES)? })
 }
 
+/// The record that the snapshot of index `snapshot` had before the entry at `entry` changed it; `None` if that entry has left it alone,
+/// or if its before-images are gone.
+pub fn snapshot_before(kv: &dyn KvRead, snapshot: LogIndex, entry: LogIndex) -> Result<Option<TreeSnapshot>, StorageError> {
+    let (key, images) = (record_key(snapshot), crate::undo::images_of(kv, entry)?.unwrap_or_default());
+    let before = images.iter().find(|image| image.key == &key[..]).and_then(|image| image.value);
+    before.map(|value| decode(&key, value)).transpose()
+}
+
 /// The entry for the due schedule that has waited longest; `None` also while a snapshot is being taken.
 pub fn due_snapshot(kv: &dyn KvRead, now: LogTime) -> Result<Option<SnapshotChange>, StorageError> {
     let due = all::<SnapshotSchedule>(&kv, SCHEDULES)?.into_iter().filter(|schedule| schedule.is_due(now));

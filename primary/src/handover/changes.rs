@@ -1,9 +1,11 @@
 //! Describes the control entries that an operator would have to repeat after a failover has undone them (law 22). Entries that the
-//! clusters make by themselves are left out.
+//! clusters make by themselves are left out, except scheduled snapshots.
 
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_syncer::LocalOp;
 use farshore_types::loss::LostChange;
+use farshore_types::quota::{QuotaChange, QuotaTarget};
+use farshore_types::snapshot::SnapshotChange;
 use farshore_types::{ClusterId, Control, LogIndex, RegionChange, RegionId, Setting, SharedBody, SharedEntry, VolumeRecord};
 
 /// An action, in the words of the audit log, and its detail.
@@ -13,7 +15,7 @@ type Description = (&'static str, String);
 pub(super) fn of(kv: &dyn KvRead, index: LogIndex, entry: &SharedEntry) -> Result<Option<LostChange>, StorageError> {
     let SharedBody::Control(control) = &entry.body else { return Ok(None) };
     let Some(volume) = farshore_meta::volume(kv)? else { return Ok(None) };
-    let Some((action, detail)) = describe(control, &volume) else { return Ok(None) };
+    let Some((action, detail)) = by_name(kv, index, control)?.or_else(|| describe(control, &volume)) else { return Ok(None) };
     let rows = farshore_meta::changed_rows(kv, index)?;
     let counts = match control {
         // The version is part of the header.
@@ -23,6 +25,28 @@ pub(super) fn of(kv: &dyn KvRead, index: LogIndex, entry: &SharedEntry) -> Resul
         _ => !rows.is_empty(),
     };
     Ok(counts.then(|| LostChange { epoch: entry.epoch, index, time: entry.time, action: action.to_owned(), detail }))
+}
+
+/// Describes an entry that has only a number for its snapshot or directory, or no name at all. After the rewind, such a number may mean
+/// nothing. `None` if the state has no name either.
+fn by_name(kv: &dyn KvRead, index: LogIndex, control: &Control) -> Result<Option<Description>, StorageError> {
+    Ok(match control {
+        Control::Snapshot(SnapshotChange::Delete { index: of }) => farshore_meta::snapshot_before(kv, *of, index)?
+            .map(|snapshot| ("snapshot delete", format!("{} of {}", snapshot.name, snapshot.path))),
+        // Nobody has to repeat a schedule's run, but users may have counted on its snapshot.
+        Control::Snapshot(SnapshotChange::Run { name }) => {
+            let taken = farshore_meta::snapshot_catalog(kv)?.snapshots.into_iter().find(|snapshot| snapshot.index == index);
+            taken.map(|snapshot| ("snapshot create", format!("{} of {}, by the schedule {name}", snapshot.name, snapshot.path)))
+        }
+        Control::Quota(change @ (QuotaChange::Set { target, .. } | QuotaChange::Delete { target })) => {
+            let QuotaTarget::Directory(ino) = *target else { return Ok(None) };
+            let (action, detail) = change.described();
+            let named = |path: Vec<u8>| format!("directory {}", farshore_types::name::text(&path));
+            let path = farshore_meta::Paths::default().of(kv, ino)?;
+            path.map(|path| (action, detail.replacen(&target.to_string(), &named(path), 1)))
+        }
+        _ => None,
+    })
 }
 
 fn region_name(volume: &VolumeRecord, id: RegionId) -> String {
@@ -97,6 +121,7 @@ fn of_ledger(op: &LocalOp, region: &str) -> Option<Description> {
 mod tests {
     use super::*;
     use crate::fake;
+    use farshore_types::snapshot::SnapshotRule;
     use farshore_types::{Features, TokenId, Uuid};
     use farshore_wire::admin::{AdminAnswer, AdminCall};
 
@@ -107,6 +132,7 @@ mod tests {
         let (name, address) = ("sa".to_owned(), "file:///sa".to_owned());
         let add = RegionChange::Add { name, nodes: vec![], bucket: Uuid([9; 16]), address, workers_from: vec![RegionId(0)] };
         let pause = LocalOp::Pause { until: farshore_types::ControlTime(9), reason: String::new(), by: "root".to_owned() };
+        let rule = SnapshotRule { name: "daily".to_owned(), path: "/".to_owned(), every_seconds: 60, keep: 1 };
         let cases = [
             (Control::Region(add), Some("region add: sa with file:///sa")),
             (Control::Ledger { region: fake::AP, op: pause.encode() }, Some("replication pause: ap, by root")),
@@ -114,6 +140,8 @@ mod tests {
             (Control::KeepBlocks { from: Some(LogIndex(1)) }, Some("backup on: dropped blocks are kept for it")),
             (Control::KeepBlocks { from: Some(LogIndex(2)) }, None),
             (Control::RevokeToken { id: TokenId([1; 8]) }, None),
+            (Control::Snapshot(SnapshotChange::Schedule(rule)), Some("snapshot schedule: daily of / every 60 s, keeping 1")),
+            (Control::Snapshot(SnapshotChange::Delete { index: LogIndex(1) }), None),
         ];
         for (control, expected) in cases {
             let body = SharedBody::Control(control);
@@ -123,5 +151,17 @@ mod tests {
             let change = node.state.read(|kv| of(kv, header.index, &entry)).unwrap();
             assert_eq!(change.map(|change| format!("{}: {}", change.action, change.detail)).as_deref(), expected);
         }
+        let lost = async |change: SnapshotChange| {
+            let body = SharedBody::Control(Control::Snapshot(change));
+            node.propose_shared(body.clone()).await.unwrap();
+            let header = node.state.header().unwrap();
+            let entry = SharedEntry { epoch: header.lineage.head_id(), time: header.time, body };
+            node.state.read(|kv| of(kv, header.index, &entry)).unwrap().unwrap()
+        };
+        let taken = lost(SnapshotChange::Run { name: "daily".to_owned() }).await;
+        let name = farshore_types::snapshot::timed_name("daily", taken.time);
+        assert_eq!((taken.action.as_str(), taken.detail), ("snapshot create", format!("{name} of /, by the schedule daily")));
+        let deleted = lost(SnapshotChange::Delete { index: taken.index }).await;
+        assert_eq!((deleted.action.as_str(), deleted.detail), ("snapshot delete", format!("{name} of /")));
     }
 }
