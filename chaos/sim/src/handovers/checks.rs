@@ -61,6 +61,9 @@ impl World {
         self.report.events.extend(events.into_iter().filter_map(|(occurs, event)| occurs.then_some(event)));
         manifest.operations.iter().try_for_each(|line| self.check_precision(line, &lost))?;
         self.check_recall(&manifest, &lost)?;
+        if self.has_trees {
+            self.check_trees(&manifest, &lost)?;
+        }
         manifest.chunks.iter().try_for_each(|chunk| self.check_export(chunk))?;
         Ok(manifest)
     }

@@ -4,6 +4,7 @@
 use super::Checked;
 use super::blocks::checksum;
 use super::oracle::Entry;
+use super::trees::{is_cloned, next_of_tree_clone};
 use super::upkeep::PAGE;
 use super::world::{BLOCK_SIZE, REGIONS, World};
 use farshore_meta::kv::KvRead;
@@ -224,6 +225,14 @@ impl World {
         }
         let (files, mut directories): (Vec<Ino>, Vec<Ino>) =
             head.paths.keys().copied().partition(|ino| head.paths[ino].contains('f'));
+        // A client that has looked into a clone has seen the entry that named it. A rewind can hide the clone again.
+        directories.retain(|ino| !is_cloned(&head.paths[ino]) || client.seen.paths.contains_key(ino));
+        if self.has_trees
+            && self.dice.chance(if client.cloning.is_some() { 600 } else { 100 })
+            && let Some(source) = self.dice.pick(&directories)
+        {
+            return Ok(Op::CloneTree(next_of_tree_clone(client.cloning.take(), source, self.dice.next())));
+        }
         directories.push(Ino::ROOT);
         let directory = || self.dice.pick(&directories).unwrap_or(Ino::ROOT);
         let (parent, new_parent, number) = (directory(), directory(), self.dice.below(NAMES));
@@ -233,6 +242,7 @@ impl World {
             return Ok(self.use_unnamed(region, client, parent, name));
         }
         if self.is_mixed
+            && !self.has_trees
             && self.dice.chance(if client.cloning.is_some() { 500 } else { 30 })
             && let Some(source) = self.dice.pick(&files)
         {

@@ -141,10 +141,17 @@ impl World {
             self.note_entry(&entry, &shared.body);
             self.note_upkeep(&shared.body, outcomes);
             self.check_entry(&entry, &proposal)?;
+            if self.has_trees {
+                self.note_trees(&entry, &shared.body, outcomes)?;
+            }
             self.answer(&entry, &shared.body, outcomes);
         }
         if applied.is_some() {
+            let former = self.clusters[at].head();
             self.update_log(at)?;
+            if self.has_trees && former.index > LogIndex(0) {
+                self.check_trees_after(at, &former)?;
+            }
             self.check_revocations(at, &proposal)?;
         }
         if !matches!(proposal, Proposal::Local(_)) {

@@ -17,6 +17,7 @@ mod leader;
 mod operator;
 mod oracle;
 mod steering;
+mod trees;
 mod upkeep;
 mod world;
 
@@ -51,6 +52,8 @@ pub enum Fault {
     BackupsIgnored,
     /// A cluster judges a token by its shared state alone, so a rewind makes a revoked token valid again (20).
     RevocationsRewound,
+    /// A snapshot is expected to show the tree of the moment when its job ends, as a copy without kept rows would.
+    SnapshotTakenLate,
 }
 
 /// The trace and the events of one simulated world.
@@ -83,6 +86,13 @@ pub fn run(seed: u64, fault: Option<Fault>) -> Result<Report, Box<Failure>> {
 pub fn run_mixed(seed: u64, fault: Option<Fault>) -> Result<Report, Box<Failure>> {
     let mut world = World::new(seed, fault);
     (world.is_mixed, world.has_slow_data_region) = (true, seed.is_multiple_of(2));
+    run_world(world, seed)
+}
+
+/// Runs a mixed world that also has clones of trees, snapshots, quotas that refuse, and repairs.
+pub fn run_with_trees(seed: u64, fault: Option<Fault>) -> Result<Report, Box<Failure>> {
+    let mut world = World::new(seed, fault);
+    (world.is_mixed, world.has_trees, world.has_heavy_tree) = (true, true, seed.is_multiple_of(12));
     run_world(world, seed)
 }
 

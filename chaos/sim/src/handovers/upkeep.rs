@@ -15,12 +15,12 @@ use std::collections::{BTreeMap, BTreeSet};
 pub const PAGE: u32 = BLOCK_SIZE / 4;
 /// Writes begin in so many first pages of a file.
 const PAGES: u64 = 12;
-const ZEROS: SliceId = SliceId::HOLE;
+pub const ZEROS: SliceId = SliceId::HOLE;
 
 /// The content of each page of each slice that was ever uploaded.
 pub type Contents = BTreeMap<SliceId, Vec<SliceId>>;
 
-fn extents(kv: &dyn KvRead, ino: Ino) -> Checked<Vec<ExtentView>> {
+pub fn extents(kv: &dyn KvRead, ino: Ino) -> Checked<Vec<ExtentView>> {
     Ok(if let Ok(QueryReply::Slices(views)) = farshore_meta::query(kv, &Query::Slices { ino, chunk: 0 })? {
         views
     } else {
@@ -29,7 +29,7 @@ fn extents(kv: &dyn KvRead, ino: Ino) -> Checked<Vec<ExtentView>> {
 }
 
 /// The pages that these extents show of slices: the number of each in the file, its slice, and its offset in the slice.
-fn pages(views: &[ExtentView]) -> Vec<(u32, &Slice, u32)> {
+pub fn pages(views: &[ExtentView]) -> Vec<(u32, &Slice, u32)> {
     let spans = visible_spans(views).into_iter().filter(|span| views[span.extent].slice.id != SliceId::HOLE);
     let each = spans.flat_map(|span| (0..span.range.length / PAGE).map(move |n| (span, n)));
     each.map(|(span, n)| (span.range.position / PAGE + n, &views[span.extent].slice, span.offset + n * PAGE)).collect()
@@ -112,7 +112,7 @@ impl World {
     }
 
     /// What a reader gets for a page of a live slice from one bucket alone; `None` is EIO.
-    fn read_page(&self, region: usize, kv: &dyn KvRead, slice: &Slice, mut offset: u32) -> Checked<Option<SliceId>> {
+    pub fn read_page(&self, region: usize, kv: &dyn KvRead, slice: &Slice, mut offset: u32) -> Checked<Option<SliceId>> {
         let mut slice = slice.clone();
         let mut added = farshore_meta::slice_record(kv, slice.id)?.ok_or("a file shows a slice that is not live")?.added;
         loop {

@@ -4,6 +4,7 @@ use super::blocks::Bucket;
 use super::clients::Client;
 use super::cluster::Cluster;
 use super::oracle::Oracle;
+use super::trees::Trees;
 use super::upkeep::Contents;
 use super::{Checked, Fault, Report};
 use crate::dice::Dice;
@@ -44,6 +45,10 @@ pub struct World {
     /// Whether this is a world of [`super::run_mixed`].
     pub is_mixed: bool,
     pub has_slow_data_region: bool,
+    /// Whether this is a world of [`super::run_with_trees`].
+    pub has_trees: bool,
+    pub has_heavy_tree: bool,
+    pub trees: Trees,
     pub contents: Contents,
     /// Pairs of regions without a line, the lower one first.
     cuts: BTreeSet<(usize, usize)>,
@@ -84,6 +89,9 @@ impl World {
             is_calm: true,
             is_mixed: false,
             has_slow_data_region: false,
+            has_trees: false,
+            has_heavy_tree: false,
+            trees: Trees::default(),
             contents: Contents::new(),
             cuts: BTreeSet::new(),
         }
@@ -91,17 +99,26 @@ impl World {
 
     pub fn live(&mut self) -> Checked {
         self.format()?;
+        if self.has_trees {
+            self.make_first_tree()?;
+        }
         self.is_calm = false;
         let (has_failovers, has_purges) = (self.dice.chance(800), self.dice.chance(150));
         for _ in 0..if self.is_mixed { 2 * STEPS } else { STEPS } {
             self.now.0 += STEP_US;
             self.step(has_failovers, has_purges)?;
+            if self.has_trees {
+                self.step_trees()?;
+            }
             (0..CLUSTERS).try_for_each(|at| self.advance(at))?;
         }
         self.report.trace.push("all faults end".to_owned());
         self.is_calm = true;
         self.cuts.clear();
         self.converge()?;
+        if self.has_trees {
+            self.finish_trees()?;
+        }
         self.check_converged()
     }
 
@@ -138,7 +155,7 @@ impl World {
     }
 
     /// Acts at a random cluster with this role, if there is one.
-    fn act_as(&mut self, role: Role, action: Action) -> Checked {
+    pub fn act_as(&mut self, role: Role, action: Action) -> Checked {
         let all: Vec<usize> = (0..CLUSTERS).filter(|at| self.clusters[*at].role == role).collect();
         self.dice.pick(&all).map_or(Ok(()), |at| self.act(at, action))
     }

@@ -12,6 +12,7 @@ mod plants;
 mod regions;
 mod rotting;
 mod spec;
+mod trees;
 mod upgrade;
 mod upkeep;
 mod worlds;

@@ -1,0 +1,56 @@
+//! Mixed worlds that also have clones of trees, snapshots, quotas that refuse, and repairs. `FARSHORE_SEEDS` and `FARSHORE_SEED` work as
+//! in `handovers.rs`.
+
+use crate::worlds;
+use farshore_sim::handovers::{Fault, run_with_trees};
+use std::collections::BTreeMap;
+
+/// The number of seeds in an ordinary run, and within which a planted fault must be found.
+const SEEDS: u64 = 120;
+
+/// An ordinary run must show all of these. Otherwise some check has had nothing to look at.
+const EVENTS: &[&str] = &[
+    "tree clone equals its source",
+    "tree clone finished after a handover",
+    "clone half copied",
+    "unfinished clone removed",
+    "lost clone",
+    "snapshot in a primary",
+    "snapshot in a mirror",
+    "snapshot of an earlier epoch",
+    "snapshot half copied",
+    "snapshot read from one bucket",
+    "snapshot outlives a failover that rewinds",
+    "failover rewinds into a snapshot's job",
+    "lost snapshot",
+    "lost deletion of a snapshot",
+    "the volume's quota refuses",
+    "another quota refuses",
+    "lost quota",
+    "lost deletion of a quota",
+    "count repaired",
+    "stale repair refused",
+    "lost repair",
+];
+
+#[test]
+fn law_20_clones_snapshots_quotas_and_repairs_hold_through_handovers() {
+    let count = worlds::seeds(SEEDS);
+    let mut seen = BTreeMap::<&str, u64>::new();
+    for seed in worlds::from_env("FARSHORE_SEED").map_or(0..count, |seed| seed..seed + 1) {
+        let report = run_with_trees(seed, None).unwrap_or_else(|failure| panic!("{failure}"));
+        report.events.into_iter().for_each(|event| *seen.entry(event).or_default() += 1);
+    }
+    println!("worlds with each event: {seen:#?}");
+    let missing: Vec<_> = EVENTS.iter().filter(|event| !seen.contains_key(**event)).collect();
+    let is_ordinary = count >= SEEDS && worlds::from_env("FARSHORE_SEED").is_none();
+    assert!(missing.is_empty() || !is_ordinary, "no world had {missing:?}");
+}
+
+#[test]
+fn a_snapshot_that_shows_another_index_is_found() {
+    let shows = |seed: u64| {
+        run_with_trees(seed, Some(Fault::SnapshotTakenLate)).is_err_and(|failure| failure.what.contains("the snapshot of"))
+    };
+    assert!((0..SEEDS).any(shows), "no world tells a snapshot from the tree of a later index");
+}
