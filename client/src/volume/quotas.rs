@@ -58,8 +58,7 @@ impl Volume {
         if known.has_quotas {
             let fits = known.files.get(&ino).is_some_and(|(length, until)| end <= *length && now < *until);
             drop(known);
-            // A journal keeps back only what it has reserved.
-            return fits || self.kept_attr(ino).is_some();
+            return fits || self.has_reserved(ino, end);
         }
         if known.quiet_until.is_none_or(|until| until <= now) && self.session.knows(QUOTAS_SINCE) {
             known.quiet_until = Some(now + QUIET_FOR);
@@ -79,8 +78,15 @@ impl Volume {
         if self.has_known_room(ino, end) {
             return Ok(());
         }
+        let ask = async {
+            // The cluster may not have a leased file yet, and its answer must count what is kept back.
+            if self.kept_attr(ino).is_some() {
+                self.wait_for_kept().await?;
+            }
+            self.usage(ino).await
+        };
         // The future of every write would otherwise contain this large one.
-        let answer = Box::pin(timeout(ANSWER_WITHIN, self.usage(ino))).await;
+        let answer = Box::pin(timeout(ANSWER_WITHIN, ask)).await;
         let (mut known, now) = (self.quotas.0.locked(), Instant::now());
         let Ok(answer) = answer else {
             (known.has_quotas, known.quiet_until) = (false, Some(now + QUIET_FOR));

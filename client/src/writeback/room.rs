@@ -2,7 +2,7 @@
 
 use super::WriteBackState;
 use farshore_types::quota::{Amount, space_of};
-use farshore_types::{CHUNK_SIZE, Change, Ino, NewSlice};
+use farshore_types::{CHUNK_SIZE, Change, Ino, NewSlice, Op};
 
 /// A journal that has less room left ends, so that the next one reserves anew.
 const ROOM_LOW: Amount = Amount { bytes: 256 << 10, inodes: 1 };
@@ -11,6 +11,25 @@ impl WriteBackState {
     /// Takes the reservation in an answer to `Open`. Only the first one counts, since a later one lacks the changes that are kept back.
     pub fn reserved(&mut self, room: Amount) {
         self.room.get_or_insert(room);
+    }
+
+    /// Whether the journal has the lease on a file, and room for it to grow to this length.
+    pub fn has_reserved(&self, ino: Ino, length: u64) -> bool {
+        let Some(node) = self.tree.get(ino).filter(|_| self.is_held(ino)) else { return false };
+        let growth = space_of(length).saturating_sub(space_of(node.attr.size));
+        self.room.is_none_or(|room| room.bytes >= growth.saturating_mul(u64::from(node.attr.nlink.max(1))))
+    }
+
+    /// Whether an operation writes more than is left of the reservation. The journal must then end, because the write may need its room.
+    pub fn is_outgrown_by(&self, op: &Op) -> bool {
+        let (Op::CommitSlices { slices, .. } | Op::AppendSlices { slices, .. }) = op else { return false };
+        let written: u64 = slices.iter().map(|slice| u64::from(slice.size)).sum();
+        self.room.is_some_and(|room| room != Amount::ZERO && room.bytes < space_of(written))
+    }
+
+    /// Whether the journal is ending, and gives room back when it is closed.
+    pub fn is_returning_room(&self) -> bool {
+        self.is_ending && self.room.is_some_and(|room| room != Amount::ZERO)
     }
 
     pub(super) fn fits(&self, change: &Change) -> bool {

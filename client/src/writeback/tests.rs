@@ -219,3 +219,17 @@ fn a_recall_of_the_whole_journal_ends_it() {
     state.wanted(WHOLE_JOURNAL, 0);
     assert_eq!((state.is_ending(), state.releasable()), (true, vec![ROOT]));
 }
+
+#[test]
+fn a_write_beyond_the_reservation_is_checked_and_makes_the_journal_return_its_room() {
+    let mut state = journal(WriteBackOptions::default());
+    assert!(!state.is_outgrown_by(&write(Ino(7), u32::MAX)), "without a quota");
+    state.reserved(Amount { bytes: 1 << 20, inodes: 16 });
+    let file = keep(&mut state, make("a", NewNode::File));
+    assert_eq!([1 << 20, (1 << 20) + 1].map(|length| state.has_reserved(file, length)), [true, false]);
+    assert!(!state.has_reserved(Ino(7), 1), "it has no lease");
+    assert_eq!([4096, 2 << 20].map(|size| state.is_outgrown_by(&write(file, size))), [false, true]);
+    assert!(!state.is_returning_room());
+    state.end();
+    assert!(state.is_returning_room() && !state.has_reserved(file, 1));
+}

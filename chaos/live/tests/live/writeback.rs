@@ -1,5 +1,7 @@
 //! Mounts with `--writeback`: the leader's recalls for other clients, and a journal that outlives its process (law 10).
 
+mod quotas;
+
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
 use farshore_live::{Mount, MountSpec, World, WorldOptions, fuse, process, wait_for};
 use farshore_types::topology::bucket_process;

@@ -186,6 +186,12 @@ impl Volume {
         }
     }
 
+    /// Whether the journal can keep a file of this length back, as far as quotas are concerned.
+    pub(in crate::volume) fn has_reserved(&self, ino: Ino, length: u64) -> bool {
+        let Some(journal) = self.writeback().and_then(|writeback| writeback.current()) else { return false };
+        journal.state().has_reserved(ino, length)
+    }
+
     /// Whether the journal has data of a file.
     pub(in crate::volume) fn keeps_data(&self, ino: Ino) -> bool {
         let Some(journal) = self.writeback().and_then(|writeback| writeback.current()) else { return false };

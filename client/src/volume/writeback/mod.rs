@@ -128,6 +128,9 @@ impl WriteBack {
                 break;
             }
         }
+        if let Some(journal) = self.current().filter(|journal| journal.state().is_outgrown_by(op)) {
+            journal.change(WriteBackState::end);
+        }
         Ok(None)
     }
 
@@ -215,6 +218,11 @@ impl WriteBack {
         };
         let is_ready = |state: &WriteBackState| state.is_applied(last) && !direct.inos.iter().any(|ino| state.concerns(*ino));
         journal.wait(self.journals.call_timeout, is_ready).await?;
+        let is_returning_room = journal.state().is_returning_room();
+        if is_returning_room {
+            // The client's own reservation must not be why a quota refuses the operation. If the journal hangs, the operation tries anyway.
+            let _ = Box::pin(journal.finished(self.journals.stalled_after)).await;
+        }
         match journal.conflict.get() {
             Some(conflict) if own.is_some_and(|own| own >= conflict.first) => Err(conflict.error()),
             _ => Ok(direct),

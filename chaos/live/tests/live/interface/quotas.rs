@@ -1,25 +1,47 @@
 //! Quotas on real mounts, and the outputs of their commands.
 
 use super::{ONE, Script};
-use farshore_live::world::{MIRROR, PRIMARY};
-use farshore_live::{MountSpec, World, fuse, topology};
+use farshore_live::world::{MIRROR, PRIMARY, SOON};
+use farshore_live::{MountSpec, World, fuse, topology, wait_for};
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
 use std::path::Path;
 
 const LIMIT: u64 = 1 << 20;
 const WRITERS: usize = 10;
+const PIECE: [u8; 8 << 10] = [7; 8 << 10];
 
-/// Appends until the quota refuses it.
-fn fill(mut file: File) {
-    let piece = [7; 16 << 10];
-    let refused = (0..=LIMIT / piece.len() as u64).find_map(|_| file.write_all(&piece).and_then(|()| file.sync_all()).err());
-    assert_eq!(refused.map(|error| error.kind()), Some(ErrorKind::QuotaExceeded));
+/// Appends to a file that has one piece until the quota refuses it. Returns the length that was acknowledged.
+fn fill(mut file: File) -> usize {
+    for pieces in 1..=LIMIT as usize / PIECE.len() {
+        if let Err(error) = file.write_all(&PIECE).and_then(|()| file.sync_all()) {
+            assert_eq!(error.kind(), ErrorKind::QuotaExceeded);
+            return pieces * PIECE.len();
+        }
+    }
+    panic!("one file has exceeded the quota");
 }
 
-fn size_by_df(path: &Path) -> String {
-    let output = std::process::Command::new("df").args(["-B1", "--output=size"]).arg(path).output().unwrap();
-    String::from_utf8(output.stdout).unwrap().split_whitespace().last().unwrap().to_owned()
+/// The size, the free space, the inodes and the free inodes that `df` and `df -i` show.
+fn df(path: &Path) -> Vec<u64> {
+    let output = std::process::Command::new("df").args(["-B1", "--output=size,avail,itotal,iavail"]).arg(path).output().unwrap();
+    String::from_utf8(output.stdout).unwrap().split_whitespace().filter_map(|word| word.parse().ok()).collect()
+}
+
+/// A writer without `fsync` is refused at `write`, and its file keeps all that fits. A write that waits too long for the cluster goes on
+/// unchecked, so a busy machine may need another attempt.
+fn a_refused_writer_leaves_a_partial_file(directory: &Path) {
+    let path = directory.join("partial");
+    wait_for("a partial file that fills the quota", SOON, || {
+        assert_eq!(df(directory), [LIMIT, LIMIT, 100, 100]);
+        let mut file = File::create(&path).unwrap();
+        let refused = (0..=LIMIT as usize / PIECE.len()).find_map(|_| file.write_all(&PIECE).err());
+        drop(file);
+        let content = fs::read(&path).unwrap();
+        fs::remove_file(&path).unwrap();
+        assert!(content.len() as u64 <= LIMIT);
+        (refused?.kind() == ErrorKind::QuotaExceeded && content == vec![7; LIMIT as usize]).then_some(())
+    });
 }
 
 #[test]
@@ -31,22 +53,27 @@ fn ten_writers_fill_a_quota_exactly_and_it_holds_after_a_switchover() {
     fs::create_dir(near.join("team")).unwrap();
     let mut script = Script::new(&world);
     script.run("quota set", "demo --path /team --capacity 1MiB --inodes 100");
-    assert_eq!(size_by_df(&near.join("team")), LIMIT.to_string());
+    a_refused_writer_leaves_a_partial_file(&near.join("team"));
 
-    let create = |n: usize| File::create([&near, &far][n % 2].join(format!("team/{n}"))).unwrap();
+    let path = |side: usize, n: usize| [&near, &far][side % 2].join(format!("team/{n}"));
+    // Each writer commits a piece before the race, so that both regions are certain to have a share.
+    let create = |n: usize| {
+        let mut file = File::create(path(n, n)).unwrap();
+        file.write_all(&PIECE).and_then(|()| file.sync_all()).unwrap();
+        file
+    };
     let files: Vec<File> = (0..WRITERS).map(create).collect();
-    std::thread::scope(|scope| {
-        for file in files {
-            scope.spawn(move || fill(file));
-        }
+    let lengths: Vec<usize> = std::thread::scope(|scope| {
+        let writers: Vec<_> = files.into_iter().map(|file| scope.spawn(move || fill(file))).collect();
+        writers.into_iter().map(|writer| writer.join().unwrap()).collect()
     });
+    for (n, length) in lengths.iter().enumerate() {
+        assert!(fs::read(path(n + 1, n)).unwrap() == vec![7; *length], "file {n}, as the other region reads it");
+    }
     let used = || world.operate(PRIMARY, "quota get demo --path /team --json").done().json()["used_bytes"].as_u64().unwrap();
-    let lengths = fs::read_dir(near.join("team")).unwrap().map(|entry| {
-        let file = File::open(entry.unwrap().path()).unwrap();
-        file.metadata().unwrap().len().max(4096)
-    });
-    let total: u64 = lengths.sum();
-    assert!(total == used() && (LIMIT - (16 << 10) + 1..=LIMIT).contains(&total), "{total} bytes");
+    let total = lengths.iter().sum::<usize>() as u64;
+    assert_eq!([total, used()], [LIMIT, LIMIT]);
+    assert_eq!(df(&near.join("team")), [LIMIT, 0, 100, 100 - WRITERS as u64]);
     script.run("summary", "demo:/team");
 
     world.wait_recoverable();
