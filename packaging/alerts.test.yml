@@ -260,3 +260,18 @@ tests:
       - { eval_time: 10m, expr: &firing 'group by (alertname) (ALERTS{alertstate="firing", alertname="FarshoreClientKeepsBack"})', exp_samples: [] }
       - { eval_time: 11m, expr: *firing, exp_samples: [{ labels: '{alertname="FarshoreClientKeepsBack"}', value: 1 }] }
       - { eval_time: 16m, expr: *firing, exp_samples: [] }
+  # Either limit counts, a quota that is short of both has one alert, and one without a limit has none.
+  - interval: 1m
+    input_series:
+      - { series: 'farshore_quota_limit_bytes{volume="v",kind="user",id="1"}', values: 100x7 1000x2 }
+      - { series: 'farshore_quota_used_bytes{volume="v",kind="user",id="1"}', values: 89x2 90x7 }
+      - { series: 'farshore_quota_limit_inodes{volume="v",kind="user",id="1"}', values: 10x7 100x2 }
+      - { series: 'farshore_quota_used_inodes{volume="v",kind="user",id="1"}', values: 1x4 10x5 }
+      - { series: 'farshore_quota_used_bytes{volume="w",kind="user",id="1"}', values: 1000x10 }
+      - { series: 'farshore_quota_limit_inodes{volume="w",kind="user",id="1"}', values: 10x10 }
+      - { series: 'farshore_quota_used_inodes{volume="w",kind="user",id="1"}', values: 8x4 9x2 1x2 }
+    promql_expr_test:
+      - { eval_time: 3m, expr: &firing 'count by (alertname) (ALERTS{alertstate="firing", alertname="FarshoreQuotaNearlyFull"})', exp_samples: [] }
+      - { eval_time: 4m, expr: *firing, exp_samples: [{ labels: '{alertname="FarshoreQuotaNearlyFull"}', value: 1 }] }
+      - { eval_time: 7m, expr: *firing, exp_samples: [{ labels: '{alertname="FarshoreQuotaNearlyFull"}', value: 2 }] }
+      - { eval_time: 9m, expr: *firing, exp_samples: [] }

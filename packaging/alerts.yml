@@ -224,6 +224,15 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.node }} is nearly full, or will be in six hours."
           runbook: runbooks/disk-full.md
+      - alert: FarshoreQuotaNearlyFull
+        expr: |
+          farshore_quota_used_bytes / farshore_quota_limit_bytes >= 0.9
+          or farshore_quota_used_inodes / farshore_quota_limit_inodes >= 0.9
+        for: 1m
+        labels: { severity: ticket }
+        annotations:
+          summary: "The quota of {{ $labels.kind }} {{ $labels.id }} in {{ $labels.volume }} is {{ $value | humanizePercentage }} full."
+          runbook: docs/QUOTAS.md
       - alert: FarshoreClockOffset
         expr: abs(farshore_clock_offset_seconds) > 0.25
         for: 5m

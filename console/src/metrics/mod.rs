@@ -2,6 +2,7 @@
 
 mod journals;
 mod ledgers;
+mod quotas;
 
 use crate::observe::Observer;
 use crate::poller::Snapshot;
@@ -53,6 +54,7 @@ pub fn render(observer: &Observer, snapshot: &Snapshot) -> String {
     lag(&mut text, &view);
     health(&mut text, &view);
     journals::render(&mut text, &view);
+    quotas::render(&mut text, &view);
     targets(&mut text, observer.topology(), &view.primary);
     heartbeats(&mut text, observer, snapshot);
     let of_volume = |more: (&'static str, &str)| vec![("volume", view.volume.clone()), (more.0, more.1.to_owned())];

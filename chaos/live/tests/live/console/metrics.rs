@@ -73,6 +73,7 @@ fn all_metrics_are_clean_and_the_rules_and_the_dashboard_name_only_series_that_e
     world.call(PRIMARY, AdminCall::FullSyncStart { dry_run: false, region: None }).unwrap();
     fs::write(writer.join("owed"), [2; 100_000]).unwrap();
     wait_for("a read from the other bucket", SOON, || fs::read(reader.join("owed")).ok().filter(|bytes| bytes.len() == 100_000));
+    world.operate(PRIMARY, "quota set demo --path / --capacity 1TiB --inodes 1000000").done();
     let _lost = crate::journals::lose_client(&world, "lost");
 
     let used = ["alerts.yml", "grafana.json"].map(|name| fs::read_to_string(packaging().join(name)).unwrap()).concat();

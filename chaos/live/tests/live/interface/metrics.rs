@@ -58,6 +58,7 @@ impl Pages<'_> {
         wait_for("a read from the other bucket", SOON, || {
             fs::read(reader.join("owed")).ok().filter(|bytes| bytes.len() == 100_000)
         });
+        self.world.operate(PRIMARY, "quota set demo --path / --capacity 1TiB --inodes 1000000").done();
         let _lost = crate::journals::lose_client(self.world, "lost");
         let (listed, began) = (interface::listed("metrics.txt"), Instant::now());
         wait_for("each listed series", 2 * SOON, || {
