@@ -34,9 +34,16 @@ function tree(path, { value, error }) {
     known(it.directory) ? link(to([...parts, it.directory]), it.name + "/") : it.name,
     figure(it.bytes, bytes, it.at_least), bar(it.bytes, entries[0].bytes), figure(it.files, count, it.at_least),
   ];
-  return section("tree", "Files", null, h("nav", { "aria-label": "Directories above" }, above),
+  return section("tree", "Files", null, h("nav", { "aria-label": "Directories above" }, above), value && !error && totals(value),
     error ? note(`Unknown: ${error}`) : table(["Name", "Size", "Share", "Files"], entries.map(row), value ? "It is empty." : "Asking."),
     value?.more && note("These are its first names. farshore ls lists all."));
+}
+
+/** The sum of the rows, and what `farshore summary` shows where the cluster has that counted. */
+function totals({ entries, more, usage }) {
+  const sum = key => entries.reduce((all, it) => all + it[key], 0), atLeast = more || entries.some(it => it.at_least);
+  return h("p", { id: "totals" }, `This tree has ${atLeast ? "at least " : ""}${bytes(sum("bytes"))} in ${plural(sum("files"), "file")}.`,
+    usage && ` A quota counts ${bytes(usage.bytes)} in ${plural(usage.inodes, "inode")}.`);
 }
 
 /** A mount has a session for its files, and one with each cluster for copies. Together they are one client. */

@@ -331,7 +331,7 @@ async fn tree(State(console): Shared, Query(asked): Query<QueryParams>) -> Answe
         json!({ "name": name, "directory": directory, "bytes": entry.bytes, "files": entry.files, "at_least": entry.at_least })
     });
     let names: Vec<String> = names.iter().filter(|name| !name.is_empty()).map(|name| text(name)).collect();
-    Ok(Json(json!({ "names": names, "entries": entries.collect::<Vec<_>>(), "more": tree.more })))
+    Ok(Json(json!({ "names": names, "entries": entries.collect::<Vec<_>>(), "more": tree.more, "usage": tree.usage })))
 }
 
 /// Whether the caller has shown a token, which is that of one volume.

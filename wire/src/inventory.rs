@@ -50,4 +50,7 @@ pub struct TreeEntry {
 pub struct TreeView {
     pub entries: Vec<TreeEntry>,
     pub more: bool,
+    /// The whole tree as a quota counts it; `None` unless the volume has a quota and its usage is counted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub usage: Option<farshore_types::quota::Amount>,
 }

@@ -5,7 +5,7 @@ use super::{Admin, Failure};
 use crate::{ledgers, local, walk};
 use farshore_meta::kv::KvRead;
 use farshore_types::name::quoted;
-use farshore_types::{Attr, BlockKey, LogIndex, NodeKind, Presence, Role};
+use farshore_types::{Attr, BlockKey, LogIndex, NodeKind, Presence, Query, QueryReply, Role};
 use farshore_wire::admin::AdminAnswer;
 use farshore_wire::inventory::{FileBlocks, FilePage, PAGE_BLOCKS, TreeEntry, TreeView, WalkCursor};
 use std::collections::VecDeque;
@@ -84,6 +84,10 @@ impl Admin {
             unfinished.extend(next.map(|next| (at, attr, Some(next))));
             self.host.sleep(TREE_PAUSE).await;
         }
-        Ok(AdminAnswer::Tree(TreeView { entries, more }))
+        let usage = match self.state.read(|kv| farshore_meta::query(kv, &Query::Usage { ino: top.ino }))? {
+            Ok(QueryReply::Usage(view)) => view.tree,
+            _ => None,
+        };
+        Ok(AdminAnswer::Tree(TreeView { entries, more, usage }))
     }
 }

@@ -5,6 +5,7 @@ mod metrics;
 mod nodes;
 mod outages;
 mod pages;
+mod quotas;
 pub mod scripts;
 mod silence;
 mod targets;
