@@ -116,28 +116,42 @@ fn pick(list: QuotaList, target: QuotaTarget) -> Result<QuotaView, Error> {
 pub struct Summary {
     pub bytes: u64,
     pub inodes: u64,
+    /// The regular files and the directories among the inodes; `None` if the totals are the cluster's, which does not tell them apart.
+    pub files: Option<u64>,
+    pub directories: Option<u64>,
     /// Whether the tree was read directory by directory, so that changes meanwhile may be included in part.
     pub is_walked: bool,
 }
 
+impl Summary {
+    const EMPTY: Summary = Summary { bytes: 0, inodes: 0, files: Some(0), directories: Some(0), is_walked: false };
+
+    fn with(self, attr: &Attr) -> Summary {
+        let amount = Amount::of_inode(if attr.kind == NodeKind::File { attr.size } else { 0 });
+        let count = |count: Option<u64>, kind: NodeKind| count.map(|count| count + u64::from(attr.kind == kind));
+        Summary {
+            bytes: self.bytes.saturating_add(amount.bytes),
+            inodes: self.inodes + amount.inodes,
+            files: count(self.files, NodeKind::File),
+            directories: count(self.directories, NodeKind::Directory),
+            is_walked: self.is_walked,
+        }
+    }
+}
+
 /// Asks the cluster for the totals, which it has while the volume has any quota. Otherwise walks the tree.
 pub async fn summary(volume: &Volume, top: &Attr) -> Result<Summary, FsError> {
-    let of = |Amount { bytes, inodes }: Amount, is_walked: bool| Summary { bytes, inodes, is_walked };
     if top.kind != NodeKind::Directory {
-        return Ok(of(amount(top), false));
+        return Ok(Summary::EMPTY.with(top));
     }
     match volume.usage(top.ino).await?.tree {
-        Some(tree) => Ok(of(tree, false)),
-        None => Ok(of(walk(volume, top.ino).await?, true)),
+        Some(Amount { bytes, inodes }) => Ok(Summary { bytes, inodes, files: None, directories: None, is_walked: false }),
+        None => walk(volume, top.ino).await,
     }
 }
 
-fn amount(attr: &Attr) -> Amount {
-    Amount::of_inode(if attr.kind == NodeKind::File { attr.size } else { 0 })
-}
-
-async fn walk(volume: &Volume, top: Ino) -> Result<Amount, FsError> {
-    let (mut total, mut pages) = (Amount::ZERO, vec![(top, None::<Vec<u8>>)]);
+async fn walk(volume: &Volume, top: Ino) -> Result<Summary, FsError> {
+    let (mut total, mut pages) = (Summary { is_walked: true, ..Summary::EMPTY }, vec![(top, None::<Vec<u8>>)]);
     while let Some((directory, after)) = pages.pop() {
         let (entries, more) = match volume.readdir(directory, after, PAGE).await {
             // It was removed since its parent was listed.
@@ -146,7 +160,7 @@ async fn walk(volume: &Volume, top: Ino) -> Result<Amount, FsError> {
         };
         pages.extend(entries.last().filter(|_| more).map(|last| (directory, Some(last.name.clone()))));
         for entry in entries {
-            total = total.plus(amount(&entry.attr));
+            total = total.with(&entry.attr);
             pages.extend((entry.attr.kind == NodeKind::Directory).then_some((entry.attr.ino, None)));
         }
     }

@@ -32,7 +32,10 @@ pub async fn run(args: Args) -> Done {
     if args.json {
         print_json(&totals);
     } else {
-        print(&format!("{}: {} in {}\n", place.shown(), bytes(totals.bytes), counted(totals.inodes, "inode")));
+        let kinds = totals.files.zip(totals.directories).map_or_else(String::new, |(files, directories)| {
+            format!(" ({}, {})", counted(files, "file"), counted(directories, "directory"))
+        });
+        print(&format!("{}: {} in {}{kinds}\n", place.shown(), bytes(totals.bytes), counted(totals.inodes, "inode")));
     }
     Ok(EXIT_DONE)
 }

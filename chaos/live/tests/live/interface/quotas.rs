@@ -84,5 +84,11 @@ fn ten_writers_fill_a_quota_exactly_and_it_holds_after_a_switchover() {
     script.run("quota check", "demo");
     script.run("quota delete", "demo --path /team");
     fs::write(near.join("team/more"), vec![7; 64 << 10]).unwrap();
+    fs::create_dir(near.join("team/inner")).unwrap();
+    std::os::unix::fs::symlink("more", near.join("team/inner/link")).unwrap();
+    let walked = world.operate(MIRROR, "summary demo:/team --json").done().json();
+    let figures = ["bytes", "inodes", "files", "directories"].map(|key| walked[key].as_u64().unwrap());
+    assert_eq!(figures, [LIMIT + (72 << 10), 13, 11, 1], "{walked}");
+    script.outputs.record("summary", &walked);
     script.outputs.check("json-quotas.txt");
 }
