@@ -112,11 +112,11 @@ impl World {
             (Op::CloneTree(CloneAction::Step { .. }), Ok(Reply::Cloning(progress))) if !progress.is_complete => {
                 self.report.note(at, "clone half copied");
             }
-            (Op::CloneTree(CloneAction::Finish { clone, .. }), Ok(Reply::Attr(attr))) => {
-                // A repeated request has the same reply, but no operation.
-                if entry.operations.iter().any(|operation| operation.verb == Verb::Clone && operation.ino == Some(attr.ino)) {
-                    self.check_clone(kv, entry, *clone, attr.ino)?;
-                }
+            // A repeated request has the same reply, but no operation.
+            (Op::CloneTree(CloneAction::Finish { clone, .. }), Ok(Reply::Attr(attr)))
+                if entry.operations.iter().any(|operation| operation.verb == Verb::Clone && operation.ino == Some(attr.ino)) =>
+            {
+                self.check_clone(kv, entry, *clone, attr.ino)?;
             }
             _ => {}
         }
