@@ -102,7 +102,19 @@ fn needs_supervisor(step: &Step, running: &Topology, declared: &Topology) -> boo
     }
 }
 
-/// The change from what runs to what is declared.
+/// Refuses if a process that would be new on this machine cannot have its address.
+fn check_new_addresses(declared: &Deployment, running: &Topology) -> Result<(), Error> {
+    let Some(supervisor) = &declared.supervisor else { return Ok(()) };
+    if hosts::has_hosts(declared)? {
+        return Ok(());
+    }
+    let known = running.listeners();
+    let names = declared.topology.listeners().into_iter().map(|listener| listener.process);
+    let new: Vec<String> = names.filter(|name| known.iter().all(|listener| listener.process != *name)).collect();
+    supervisor.check_addresses(&declared.dir, &declared.topology, &new)
+}
+
+/// The change from what runs to what is declared, in a deployment that has one volume.
 pub(crate) struct Change {
     deployment: Deployment,
     running: Running,
@@ -115,13 +127,6 @@ pub(crate) struct Change {
 impl Change {
     /// Finds the steps, and checks all that they depend on. Changes nothing.
     pub async fn plan(deployment: Deployment, options: ApplyOptions) -> Result<Change, Error> {
-        if several::is_needed(&deployment)? {
-            let what = "this command changes a region only in a deployment that has one volume";
-            return Err(Error::invalid(
-                what,
-                "edit the volume's `mirrors` or `targets` in the topology, and run `farshore apply`",
-            ));
-        }
         let lock = deployment.dir.exists().then(|| deployment.dir.lock_for_change()).transpose()?;
         let running = Running::load(&deployment).await?;
         running.check_not_frozen().await?;
@@ -151,12 +156,7 @@ impl Change {
         }
         let fresh: Vec<&str> = steps.iter().filter(|step| step.copies_everything()).filter_map(Step::region).collect();
         options.preflight.run(&deployment, &deployment.regions(None)?, &fresh).await?;
-        if let Some(supervisor) = deployment.supervisor.as_ref().filter(|_| !running.record.has_hosts()) {
-            let known = running.topology.listeners();
-            let names = deployment.topology.listeners().into_iter().map(|listener| listener.process);
-            let new: Vec<String> = names.filter(|name| known.iter().all(|listener| listener.process != *name)).collect();
-            supervisor.check_addresses(&deployment.dir, &deployment.topology, &new)?;
-        }
+        check_new_addresses(&deployment, &running.topology)?;
         Ok(Change { deployment, running, steps, options, lock })
     }
 

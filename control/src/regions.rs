@@ -1,7 +1,9 @@
 //! Adds and removes mirrors, and targets, which are regions that have only a bucket. Each change edits the topology file and applies it, so
 //! that the file remains the source of truth.
 
+use crate::apply::several::{self, Several};
 use crate::apply::{Applied, ApplyOptions, Change};
+use crate::deployment::dir::DirectoryLock;
 use crate::deployment::edit::Edit;
 use crate::deployment::running::Running;
 use crate::deployment::steps::Step;
@@ -9,6 +11,7 @@ use crate::doctor::Preflight;
 use crate::observe::{addresses, why_not_serving};
 use crate::plan::Preview;
 use crate::{Deployment, Error, io_error, silence};
+use farshore_types::topology::Topology;
 use farshore_types::{BucketUrl, ClusterId, Role};
 use farshore_wire::roles::RegionRole;
 use serde::Serialize;
@@ -32,7 +35,7 @@ pub struct RegionRequest {
 pub enum RegionEdit {
     /// Adds a region with nodes, or gives nodes to a region that has only a bucket.
     AddMirror {
-        /// The name and the address of each node.
+        /// The name and the address of each node. It may be empty if the region has nodes, which serve other volumes.
         nodes: Vec<(String, String)>,
         bucket: BucketOptions,
         /// How far the mirror's metadata may be behind.
@@ -93,24 +96,59 @@ pub struct Mirror {
     pub blocks_behind: Option<u64>,
 }
 
+/// A change that was found possible. It holds the lock on changes.
+enum Checked {
+    One(Box<Change>),
+    Several { change: Box<Several>, options: ApplyOptions, preview: Preview, _lock: DirectoryLock },
+}
+
+impl Checked {
+    /// `volume` is the one that the change is about.
+    async fn of(declared: Deployment, volume: &Running, options: ApplyOptions) -> Result<Checked, Error> {
+        if !several::is_needed(&declared)? {
+            return Ok(Checked::One(Box::new(Change::plan(declared, options).await?)));
+        }
+        let _lock = declared.dir.lock_for_change()?;
+        let change = Box::new(Box::pin(Several::compare(&declared, &[])).await?);
+        Box::pin(change.check(&options)).await?;
+        let preview = Preview::new(&change.steps(), &declared.topology, volume.status().await?.volume.as_ref());
+        Ok(Checked::Several { change, options, preview, _lock })
+    }
+
+    fn steps(&self) -> Vec<Step> {
+        match self {
+            Checked::One(change) => change.steps.clone(),
+            Checked::Several { change, .. } => change.steps(),
+        }
+    }
+}
+
 impl Deployment {
     /// Checks a change of a region, and returns its steps. Changes nothing.
     pub async fn preview_region_change(&self, request: &RegionRequest) -> Result<Preview, Error> {
-        request.plan(self).await?.0.preview().await
+        match request.plan(self).await?.0 {
+            Checked::One(change) => change.preview().await,
+            Checked::Several { preview, .. } => Ok(preview),
+        }
     }
 
     /// Changes a region. When the change was found possible, it is written to the file from which [`crate::Location::declared`] has read the
     /// topology, and is then carried out as by [`Deployment::apply`]. `self` keeps the earlier topology.
     pub async fn change_region(&self, request: &RegionRequest) -> Result<Applied, Error> {
         let (change, text) = request.plan(self).await?;
-        change.check_supervised()?;
+        if let Checked::One(change) = &change {
+            change.check_supervised()?;
+        }
         if let Some(file) = self.file.as_ref().filter(|_| text != self.topology.text) {
             let write =
                 || farshore_disk::write_durably(&file.canonicalize()?, text.as_bytes(), file.metadata()?.permissions().mode());
             write().map_err(|error| io_error("write", file, &error))?;
             self.context.note(&format!("{} is changed", file.display()));
         }
-        change.make().await
+        match change {
+            Checked::One(change) => change.make().await,
+            Checked::Several { change, options, _lock, .. } => Box::pin(change.make(&options)).await,
+        }
     }
 
     /// Lists the mirrors of a volume; `None` means the only one. It needs no primary, so that it works from any region that is left.
@@ -176,8 +214,19 @@ impl RegionRequest {
     /// Checks that the edit fits the region, and makes it in the text of the topology.
     fn edit<'a>(&'a self, before: &'a Deployment) -> Result<Edit<'a>, Error> {
         let mut edit = Edit::of(&before.topology, &before.volume(self.volume.as_deref())?.name, &self.region);
+        let is_about_all = matches!(
+            self.edit,
+            RegionEdit::RemoveMirror { keep_bucket: true, .. } | RegionEdit::RemoveTarget { hand_to: Some(_) }
+        );
+        if let Some(other) = edit.shared_with().filter(|_| is_about_all) {
+            let what = format!("this changes {} for all volumes, and {other} uses it too", self.region);
+            return Err(Error::invalid(what, "make the change for all of them in the topology, and run `farshore apply`"));
+        }
         match &self.edit {
             RegionEdit::AddMirror { nodes, bucket, rpo_metadata } => {
+                if nodes.is_empty() && before.topology.region(&self.region).is_none_or(|region| region.nodes.is_empty()) {
+                    return Err(Error::invalid(format!("{} has no nodes", self.region), "name each with --node NAME=IP:PORT"));
+                }
                 edit.make_mirror(nodes, rpo_metadata.as_deref(), bucket.rpo_data.as_deref());
                 bucket.declare(before, &self.region, &mut edit)?;
             }
@@ -212,37 +261,39 @@ impl RegionRequest {
     }
 
     /// Returns the change, and the text of the edited topology.
-    async fn plan(&self, deployment: &Deployment) -> Result<(Change, String), Error> {
+    async fn plan(&self, deployment: &Deployment) -> Result<(Checked, String), Error> {
         let before = deployment.adopted().await?;
         let mut edit = self.edit(&before)?;
-        let Running { primary, volume, record, topology: running, .. } = Running::load(&before).await?;
-        if primary == self.region {
+        let state = Running::load(&before.for_volume(self.volume.as_deref())?).await?;
+        let Running { primary, volume, record, topology: running, .. } = &state;
+        if *primary == self.region {
             return Err(Error::invalid(
                 format!("{primary} is the primary"),
                 "name another region, or move it first with `farshore switchover`",
             ));
         }
-        edit.yield_to(&primary);
+        edit.yield_to(primary);
         let mut topology = edit.finish()?;
         record.number(&mut topology);
         if topology.region(&self.region).is_none() && volume.regions.iter().all(|region| region.name != self.region) {
             before.region(&self.region)?;
         }
         // With the same settings, the nodes restart only because a bucket of the backup changes.
-        let has_same_backup = running.backup().map(|(spec, _)| spec) == topology.backup().map(|(spec, _)| spec);
+        let backup_of = |topology: &Topology| topology.volume(&volume.name).map(|volume| volume.backup.clone());
+        let has_same_backup = backup_of(running) == backup_of(&topology);
         let is_destroyed = matches!(self.edit, RegionEdit::RemoveMirror { destroyed: true, .. });
         let (text, destroyed) = (topology.text.clone(), Vec::from_iter(is_destroyed.then(|| self.region.clone())));
         let options = ApplyOptions { lost: vec![], destroyed, wait: self.wait, preflight: self.preflight };
         let mut declared = before.clone();
         declared.topology = topology;
-        let change = Change::plan(declared, options).await?;
+        let change = Checked::of(declared, &state, options).await?;
         let heir = if let RegionEdit::RemoveTarget { hand_to } = &self.edit { hand_to.as_deref() } else { None };
         let is_asked_for = |step: &Step| match step {
             Step::RestartConsole | Step::SetWorkers { .. } => true,
             Step::RestartNodes { settings } => has_same_backup && settings == &["backup"],
             step => step.region().is_some_and(|region| region == self.region || Some(region) == heir),
         };
-        if let Some(other) = change.steps.iter().find(|step| !is_asked_for(step)) {
+        if let Some(other) = change.steps().iter().find(|step| !is_asked_for(step)) {
             let what = format!("the topology has another change that is not applied: {other}");
             return Err(Error::invalid(what, "run `farshore plan` and `farshore apply` first, or take that change back"));
         }

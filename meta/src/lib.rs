@@ -26,8 +26,8 @@ mod locks;
 mod packed;
 mod paths;
 mod query;
-mod recount;
 mod quotas;
+mod recount;
 mod region_rows;
 mod reserved;
 mod retrace;
@@ -71,10 +71,10 @@ pub use query::{
     MAX_PATH_DEPTH, MAX_PATH_NAMES, MAX_READ_DIR, SessionRecord, StagedReport, next_chunk, orphans, path_of, query, query_within,
     session, session_ids, sessions, staged_reports,
 };
+pub use quotas::{Miscount, QuotaRecord, Quotas, miscounts, quotas};
 pub use recount::{MAX_FAULTS, recount, recount_within};
 #[cfg(feature = "test-support")]
 pub use recount::{PlantedFault, plant_fault};
-pub use quotas::{Miscount, QuotaRecord, Quotas, miscounts, quotas};
 pub use region_rows::{RegionView, region_view};
 pub use retrace::ReverseReplay;
 pub use rewind::{RewindError, rewind};

@@ -55,8 +55,8 @@ pub struct NewBucket {
 pub struct Add {
     #[command(flatten)]
     subject: Subject,
-    /// A node of the mirror; give it 1, 3 or 5 times
-    #[arg(long = "node", value_name = "NAME=IP:PORT", value_parser = pair, required = true)]
+    /// A node of the mirror; give it 1, 3 or 5 times, or not at all if the region has nodes
+    #[arg(long = "node", value_name = "NAME=IP:PORT", value_parser = pair)]
     nodes: Vec<(String, String)>,
     #[command(flatten)]
     bucket: NewBucket,

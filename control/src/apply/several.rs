@@ -4,7 +4,7 @@
 //! once. New volumes come last, so that they begin on the declared nodes.
 
 use super::shared_regions::{self, call_each, members_of};
-use super::{Applied, ApplyOptions, COPIES_WITHIN, Change, needs_supervisor};
+use super::{Applied, ApplyOptions, COPIES_WITHIN, Change, check_new_addresses, needs_supervisor};
 use crate::backup::moving::withdraw_ended;
 use crate::deployment::record::Record;
 use crate::deployment::running::Running;
@@ -96,7 +96,7 @@ impl Several {
         self.parts.iter().flat_map(|(_, _, steps)| steps).chain(&self.shared).cloned().collect()
     }
 
-    /// Checks what the steps depend on. Changes nothing.
+    /// Checks what the steps depend on, and that the caller can start the processes. Changes nothing.
     pub async fn check(&self, options: &ApplyOptions) -> Result<(), Error> {
         if let Some(stays) = self.deployment.topology.clusters().find(|region| options.destroyed.contains(&region.name)) {
             let what = format!("--destroyed: the topology still declares nodes in {}", stays.name);
@@ -118,7 +118,7 @@ impl Several {
                 self.deployment.supervisor_to(&format!("take the step \"{step}\""))?;
             }
         }
-        Ok(())
+        check_new_addresses(&self.deployment, &self.running)
     }
 
     /// Records the declared topology, which nodes read when they start a group, and draws all new ids.

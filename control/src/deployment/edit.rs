@@ -35,6 +35,11 @@ impl<'a> Edit<'a> {
         self.table(&["region", self.region])
     }
 
+    /// Another volume that uses the region, if there is one.
+    pub fn shared_with(&self) -> Option<&'a str> {
+        self.before.volumes_in(self.region).map(|volume| volume.name.as_str()).find(|name| *name != self.volume)
+    }
+
     /// Takes the region out of the volume's `mirrors` or `targets`.
     fn unlist(&mut self, list: &str) {
         let region = self.region;
@@ -55,15 +60,17 @@ impl<'a> Edit<'a> {
         self.region().insert("bucket", value(bucket));
     }
 
-    /// Makes the region a mirror on these nodes, each a name and an address.
+    /// Makes the region a mirror on these nodes, each a name and an address. Without any, it keeps those that it has.
     pub fn make_mirror(&mut self, nodes: &[(String, String)], rpo_metadata: Option<&str>, rpo_data: Option<&str>) {
         let node = |(name, listen): &(String, String)| {
             Value::from(InlineTable::from_iter([("name", name), ("listen", listen)])).decorated("\n  ", "")
         };
-        let mut nodes: Array = nodes.iter().map(node).collect();
-        nodes.set_trailing_comma(true);
-        nodes.set_trailing("\n");
-        self.region().insert("nodes", value(nodes));
+        if !nodes.is_empty() {
+            let mut nodes: Array = nodes.iter().map(node).collect();
+            nodes.set_trailing_comma(true);
+            nodes.set_trailing("\n");
+            self.region().insert("nodes", value(nodes));
+        }
         self.region().remove("workers_from");
         self.unlist("targets");
         self.list("mirrors", &[("rpo_metadata", rpo_metadata), ("rpo_data", rpo_data)]);
@@ -86,16 +93,19 @@ impl<'a> Edit<'a> {
         self.table(&["region", of]).insert("workers_from", value(from));
     }
 
-    /// Removes the region. `heir` gets its bucket in place of its own.
+    /// Removes the region from the volume, and from the file unless another volume uses it. `heir` gets its bucket in place of its own.
     pub fn remove(&mut self, heir: Option<&str>) {
+        self.unlist("mirrors");
+        self.unlist("targets");
+        if self.shared_with().is_some() {
+            return;
+        }
         let region = self.region;
         let mut removed = self.table(&["region"]).remove(region);
         let bucket = removed.as_mut().and_then(|removed| removed.as_table_like_mut()?.remove("bucket")?.into_value().ok());
         if let Some((heir, bucket)) = heir.zip(bucket) {
             self.table(&["region", heir]).insert("bucket", value(bucket));
         }
-        self.unlist("mirrors");
-        self.unlist("targets");
         for other in self.before.regions().iter().filter(|other| other.workers_from.iter().any(|from| from == region)) {
             self.set_workers(&other.name, other.workers_from.iter().filter(|from| *from != region).collect());
         }
@@ -152,6 +162,15 @@ mod tests {
         assert_eq!(edited(&mirror, "ap", |edit| edit.remove(None)).text, DEFAULT_TOPOLOGY);
         let inherited = edited(&data, "ap", |edit| edit.remove(Some("us-east")));
         assert_eq!(inherited.region("us-east").unwrap().bucket.url.to_string(), "file:///ap");
+    }
+
+    #[test]
+    fn a_region_that_another_volume_uses_only_leaves_and_joins_the_list() {
+        let two = Topology::parse(&format!("{DEFAULT_TOPOLOGY}\n[volume.more]\ninitial_primary = \"eu-west\"\n"), "t").unwrap();
+        let left = edited(&two, "eu-west", |edit| edit.remove(None));
+        assert_eq!((left.volumes()[0].uses("eu-west"), left.regions()), (false, two.regions()));
+        let back = edited(&left, "eu-west", |edit| edit.make_mirror(&[], None, None));
+        assert_eq!((back.volumes()[0].uses("eu-west"), back.regions()), (true, two.regions()));
     }
 
     #[test]

@@ -37,6 +37,7 @@ struct Lack {
 
 async fn missing(deployment: &Deployment, name: &str) -> Option<Error> {
     let (client, context) = (deployment.admin(CALL_DEADLINE).ok()?, &deployment.context);
+    let volume = &deployment.volume(None).ok()?.name;
     let look = || async {
         let lacking = join_all(deployment.topology.clusters().map(|region| lack(deployment, &client, region, name))).await;
         lacking.into_iter().flatten().next()
@@ -49,7 +50,9 @@ async fn missing(deployment: &Deployment, name: &str) -> Option<Error> {
             while let Some(Lack { region, absent, best }) = found {
                 if wait.pause(format!("missing: {absent}"), POLL_EVERY).await.is_err() {
                     let what = format!("{region} has no majority, so its members cannot change; missing: {absent}");
-                    let fix = format!("start them; if they are lost for good: `farshore node recover {best} --dry-run`");
+                    let fix = format!(
+                        "start them; if they are lost for good: `farshore node recover {best} --dry-run --volume {volume}`"
+                    );
                     return Some(Error::unavailable(what, fix));
                 }
                 found = wait.noting(look()).await;

@@ -32,7 +32,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-
 /// A node's state between rounds.
 #[derive(Default)]
 struct LoopState {

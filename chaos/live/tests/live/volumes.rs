@@ -56,9 +56,15 @@ fn a_second_volume_comes_without_a_stop_and_goes_with_its_objects() {
     assert_ne!(again["uuid"], made["uuid"]);
     assert!(!world.cli(&["ls", "more:/"]).done().text().contains("name"));
 
-    world.edit_topology(|text| text.replace("[volume.more]", "[volume.more]\nmirrors = { us-east = {} }"));
-    assert_eq!(world.cli(&["apply", "--json"]).done().json()["done"][0]["step"], "add_mirror");
+    let added = world.cli(&["mirror", "add", "more", "--region", "us-east", "--json"]).done().json();
+    assert_eq!(added["done"][0]["step"], "add_mirror");
     world.cli(&["switchover", "more", "--to", "us-east"]).done();
+    let remove = ["mirror", "remove", "more", "--region", "eu-west"];
+    assert!(world.cli(&[&remove[..], &["--keep-bucket"]].concat()).stderr.contains("demo uses it too"));
+    world.cli(&remove).done();
+    let mirrors = |volume: &str| world.cli(&["mirror", "list", volume, "--json"]).done().json().as_array().unwrap().len();
+    assert_eq!([mirrors("demo"), mirrors("more")], [1, 0]);
+    assert_eq!(world.pids()["use-a"], node);
 }
 
 #[test]

@@ -79,7 +79,9 @@ impl Situation {
         let Some(Ahead { name, entries }) = self.ahead().into_iter().next() else { return Ok(()) };
         let better = match self.leader(&name) {
             Some(_) => format!("`farshore failover {volume} --to {name} --dry-run` shows how to keep them; afterwards {rebuild}"),
-            None if self.peers.iter().any(|(peer, _)| *peer == name) => format!("`farshore node recover {name}` keeps them"),
+            None if self.peers.iter().any(|(peer, _)| *peer == name) => {
+                format!("`farshore node recover {name} --volume {volume}` keeps them")
+            }
             None => format!("a recovery from a node of {name} keeps them"),
         };
         let what = format!("{name} is ahead of {node}; entries that only it has: {entries}");
@@ -110,14 +112,13 @@ impl Situation {
     pub fn check_confirmed(&self, confirmed: &[String]) -> Result<(), Error> {
         let (silent, node) = (self.silent(), &self.node);
         let all = silent.join(",");
+        let see = format!("see `farshore node recover {node} --dry-run --volume {}`", self.survivor.volume.name);
         if let Some(wrong) = confirmed.iter().find(|name| !silent.contains(name)) {
             let what = format!("--confirm-dead {wrong}: it answers, or has no part in this recovery; silent are {all}");
-            return Err(Error::refused(what, format!("see `farshore node recover {node} --dry-run`")));
+            return Err(Error::refused(what, see));
         }
         if silent.iter().any(|name| !confirmed.contains(name)) {
-            let fix = format!(
-                "what they take from now on is lost, so start them instead if you can; see `farshore node recover {node} --dry-run`"
-            );
+            let fix = format!("what they take from now on is lost, so start them instead if you can; {see}");
             return Err(Error::invalid(format!("a recovery needs --confirm-dead {all}"), fix));
         }
         Ok(())

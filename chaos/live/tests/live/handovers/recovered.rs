@@ -74,7 +74,7 @@ fn law_7_a_survivor_that_missed_epochs_becomes_a_cluster_with_unused_ids_and_fen
     let command = plan.split_once("next: farshore ").unwrap().1.trim();
     assert!(plan.contains("may be lost") && command.starts_with("node recover use-a --confirm-dead use-"), "{plan}");
     for line in ["node remove use-b", "node replace use-b --with use-a"] {
-        assert!(refused(&world, line, 1).contains("`farshore node recover use-a --dry-run`"));
+        assert!(refused(&world, line, 1).contains("`farshore node recover use-a --dry-run --volume demo`"));
     }
     assert!(refused(&world, "node recover use-a --confirm-dead use-b", 2).contains("needs --confirm-dead"));
     // The command gives up after its first step, and the node dies. The repetition finishes that same recovery.
