@@ -146,9 +146,9 @@ tests:
       - { eval_time: 21m, expr: *firing, exp_samples: [{ labels: '{alertname="FarshoreBackupIsOld"}', value: 1 }] }
   - interval: 1m
     input_series:
-      - { series: 'farshore_mirror_digest_compared_index{volume="v",region="r"}', values: 0+1x5 5x20 }
-      - { series: 'farshore_log_applied_index{volume="v",region="r"}', values: 0+1x30 }
-      - { series: 'farshore_node_leads{volume="v",region="r"}', values: 1x30 }
+      - { series: 'farshore_mirror_digest_compared_index{region="r"}', values: 0+1x5 5x20 }
+      - { series: 'farshore_log_applied_index{region="r"}', values: 0+1x30 }
+      - { series: 'farshore_node_leads{region="r"}', values: 1x30 }
       - { series: 'farshore_stream_connected{volume="v",region="r"}', values: 1x30 }
     promql_expr_test:
       - { eval_time: 16m, expr: &firing 'group by (alertname) (ALERTS{alertstate="firing", alertname="FarshoreDigestNotCompared"})', exp_samples: [] }

@@ -107,7 +107,8 @@ groups:
         expr: |
           farshore_mirror_digest_compared_index == farshore_mirror_digest_compared_index offset 10m
           and farshore_log_applied_index > farshore_mirror_digest_compared_index
-          and farshore_node_leads == 1 and on (volume, region) farshore_stream_connected == 1
+          and farshore_node_leads == 1 and on (region) farshore_stream_connected == 1
+          unless on (volume, region) farshore_stream_connected == 0
         for: 2m
         labels: { severity: ticket }
         annotations:

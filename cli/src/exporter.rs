@@ -103,7 +103,7 @@ fn install(mend: &str) -> Result<Router, CliError> {
     describe();
     metrics::gauge!("farshore_build_info", "version" => env!("CARGO_PKG_VERSION")).set(1.0);
     Ok(Router::new()
-        .route("/metrics", get(move || std::future::ready(farshore_primary::telemetry::without_removed(recorder.render())))))
+        .route("/metrics", get(move || std::future::ready(farshore_primary::telemetry::page_of_volumes(recorder.render())))))
 }
 
 async fn spawn(listen: SocketAddr, router: Router, mend: &str) -> Result<(), CliError> {

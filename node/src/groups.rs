@@ -127,13 +127,13 @@ impl Groups {
     async fn launch(self: &Arc<Self>, config: RunConfig) -> Result<(), RunError> {
         let footprint = if config.directory == self.root { Footprint::Full } else { Footprint::Small };
         let volume = config.node.volume.clone();
+        telemetry::show_volume(&volume, true);
         let permit = self.opening.acquire().await;
         let running = Arc::new(Running::start(config, footprint, self.shared.clone()).await?);
         drop(permit);
         if self.is_stopping.load(Ordering::SeqCst) {
             return running.stop(None).await;
         }
-        telemetry::show_volume(&volume, true);
         self.routes.set(&volume, Ok(running.group.clone()));
         // The watcher is started under the lock, so that it finds its own entry.
         let mut all = self.running.locked();

@@ -2,17 +2,17 @@
 //! never 0 (law 28).
 
 mod unnamed;
+mod volumes;
 
 pub use unnamed::{backed_up, began_to_lead, changelog_sent, committed, flushed};
+pub use volumes::{page_of_volumes, show_volume};
 
 use crate::node::Node;
-use farshore_types::{Locked, LogIndex, Role};
+use farshore_types::{LogIndex, Role};
 use farshore_wire::parts::Part;
 use farshore_wire::usage::{self, NodeUsage};
 use metrics::{Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
-use std::collections::BTreeSet;
 use std::path::Path;
-use std::sync::Mutex;
 use std::time::Duration;
 
 /// Tells the recorder what each series of a node means.
@@ -69,28 +69,6 @@ pub fn describe_metrics() {
         Unit::Count,
         "Clients that are connected to this node; the same as farshore_node_sessions."
     );
-}
-
-/// The volumes that this process has run and removed. A recorder cannot withdraw their series, so [`without_removed`] hides them.
-static REMOVED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
-
-/// Says whether the series of a volume are shown from now on.
-pub fn show_volume(volume: &str, is_shown: bool) {
-    let (mut removed, label) = (REMOVED.locked(), format!("{{volume=\"{volume}\""));
-    if is_shown {
-        removed.remove(&label);
-    } else {
-        removed.insert(label);
-    }
-}
-
-/// A page in Prometheus' text format without the series of removed volumes, whose old values would raise alerts.
-pub fn without_removed(page: String) -> String {
-    let removed = REMOVED.locked().clone();
-    if removed.is_empty() {
-        return page;
-    }
-    page.split_inclusive('\n').filter(|line| !removed.iter().any(|label| line.contains(label.as_str()))).collect()
 }
 
 /// The labels of a series about a volume and a region. In all series the volume is the first label.
@@ -216,25 +194,5 @@ impl Node {
         gauge!("farshore_node_sessions", labels).set(f64::from(sessions));
         // The name that release 7dc3be6 exported.
         gauge!("farshore_sessions", labels).set(f64::from(sessions));
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn each_volume_has_its_own_series_and_those_of_a_removed_one_are_hidden() {
-        let recorder = metrics_exporter_prometheus::PrometheusBuilder::new().build_recorder();
-        metrics::with_local_recorder(&recorder, || ["gone", "gone-not", "gone-not"].into_iter().for_each(began_to_lead_in));
-        let shown = || {
-            let page = without_removed(recorder.handle().render());
-            ["{volume=\"gone\"} 1\n", "{volume=\"gone-not\"} 2\n"].map(|series| page.contains(series))
-        };
-        assert_eq!(shown(), [true, true]);
-        show_volume("gone", false);
-        assert_eq!(shown(), [false, true]);
-        show_volume("gone", true);
-        assert_eq!(shown(), [true, true]);
     }
 }

@@ -14,7 +14,7 @@ const UNDISTURBED_WITHIN: Duration = Duration::from_secs(180);
 
 /// The value of a series with the label `region` of the mirror, on the page of a process that runs in `region`.
 fn value(world: &World, region: &str, listener: &str, name: &str) -> Option<u64> {
-    let (page, series) = (world.inside(region, || scrape(listener)), format!("{name}{{volume=\"demo\",region=\"{MIRROR}\"}} "));
+    let (page, series) = (world.inside(region, || scrape(listener)), format!("{name}{{region=\"{MIRROR}\"}} "));
     page.lines().find_map(|line| line.strip_prefix(&series)).map(|value| value.parse().unwrap())
 }
 
