@@ -13,6 +13,7 @@ use crate::v1::admin_client::AdminClient;
 use crate::v1::changelog_client::ChangelogClient;
 use crate::v1::peer_client::PeerClient;
 use crate::v1::session_client::SessionClient;
+use crate::v1::shared_peer_client::SharedPeerClient;
 use farshore_types::Locked;
 use futures::future::BoxFuture;
 use hyper_util::rt::TokioIo;
@@ -253,6 +254,11 @@ impl Dialer {
         Ok(PeerClient::new(self.channel(address)?)
             .max_decoding_message_size(MAX_MESSAGE_BYTES)
             .max_encoding_message_size(MAX_MESSAGE_BYTES))
+    }
+
+    /// For the calls that resting groups share.
+    pub fn shared_peer(&self, address: &str) -> Result<SharedPeerClient<Channel>, DialError> {
+        Ok(SharedPeerClient::new(self.channel(address)?))
     }
 
     /// For an operator's calls.

@@ -8,12 +8,13 @@ use crate::v1::admin_server::{Admin, AdminServer};
 use crate::v1::changelog_server::{Changelog, ChangelogServer};
 use crate::v1::peer_server::{Peer, PeerServer};
 use crate::v1::session_server::{Session, SessionServer};
+use crate::v1::shared_peer_server::{SharedPeer, SharedPeerServer};
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tonic::service::interceptor::InterceptedService;
-use tonic::transport::server::Server;
+use tonic::transport::server::{Router, Server};
 use tonic::{Request, Status};
 
 /// A connection whose other end has sent nothing for so long gets a ping.
@@ -54,41 +55,59 @@ impl Listener {
         node: N,
         shutdown: impl Future<Output = ()> + Send,
     ) -> Result<(), ServeError> {
-        let tokens = node.clone();
-        let within_budget = move |request| within_budget(&tokens, request);
-        Server::builder()
-            .max_concurrent_streams(STREAMS_MAX)
-            .http2_max_header_list_size(HEADER_BYTES_MAX)
-            .initial_stream_window_size(4 << 20)
-            .initial_connection_window_size(16 << 20)
-            .http2_keepalive_interval(Some(PING))
-            // A ping waits behind the data of its connection.
-            .http2_keepalive_timeout(Some(FAR_PONG))
-            .add_service(InterceptedService::new(
-                PeerServer::new(node.clone())
-                    .max_decoding_message_size(MAX_MESSAGE_BYTES)
-                    .max_encoding_message_size(MAX_MESSAGE_BYTES),
-                of_a_node,
-            ))
-            .add_service(InterceptedService::new(
-                SessionServer::new(node.clone())
-                    .max_decoding_message_size(MAX_MESSAGE_BYTES)
-                    .max_encoding_message_size(MAX_MESSAGE_BYTES),
-                within_budget.clone(),
-            ))
-            // Requests from mirrors and operators are small, so tonic's default limit of 4 MiB stays for them.
-            .add_service(InterceptedService::new(
-                ChangelogServer::new(node.clone()).max_encoding_message_size(MAX_MESSAGE_BYTES),
-                of_a_node,
-            ))
-            .add_service(InterceptedService::new(
-                AdminServer::new(node).max_encoding_message_size(MAX_MESSAGE_BYTES),
-                within_budget,
-            ))
-            .serve_with_incoming_shutdown(accept::incoming(self.0, identity), shutdown)
-            .await
-            .map_err(ServeError::Serve)
+        self.run(identity, services(node), shutdown).await
     }
+
+    /// Like [`Listener::serve`], and also answers the calls that resting groups share.
+    pub async fn serve_groups<N: Peer + SharedPeer + Session + Changelog + Admin + Tokens + Clone>(
+        self,
+        identity: Identity,
+        node: N,
+        shutdown: impl Future<Output = ()> + Send,
+    ) -> Result<(), ServeError> {
+        let shared = InterceptedService::new(SharedPeerServer::new(node.clone()), of_a_node);
+        self.run(identity, services(node).add_service(shared), shutdown).await
+    }
+
+    async fn run(
+        self,
+        identity: Identity,
+        services: Router,
+        shutdown: impl Future<Output = ()> + Send,
+    ) -> Result<(), ServeError> {
+        services.serve_with_incoming_shutdown(accept::incoming(self.0, identity), shutdown).await.map_err(ServeError::Serve)
+    }
+}
+
+fn services<N: Peer + Session + Changelog + Admin + Tokens + Clone>(node: N) -> Router {
+    let tokens = node.clone();
+    let within_budget = move |request| within_budget(&tokens, request);
+    Server::builder()
+        .max_concurrent_streams(STREAMS_MAX)
+        .http2_max_header_list_size(HEADER_BYTES_MAX)
+        .initial_stream_window_size(4 << 20)
+        .initial_connection_window_size(16 << 20)
+        .http2_keepalive_interval(Some(PING))
+        // A ping waits behind the data of its connection.
+        .http2_keepalive_timeout(Some(FAR_PONG))
+        .add_service(InterceptedService::new(
+            PeerServer::new(node.clone())
+                .max_decoding_message_size(MAX_MESSAGE_BYTES)
+                .max_encoding_message_size(MAX_MESSAGE_BYTES),
+            of_a_node,
+        ))
+        .add_service(InterceptedService::new(
+            SessionServer::new(node.clone())
+                .max_decoding_message_size(MAX_MESSAGE_BYTES)
+                .max_encoding_message_size(MAX_MESSAGE_BYTES),
+            within_budget.clone(),
+        ))
+        // Requests from mirrors and operators are small, so tonic's default limit of 4 MiB stays for them.
+        .add_service(InterceptedService::new(
+            ChangelogServer::new(node.clone()).max_encoding_message_size(MAX_MESSAGE_BYTES),
+            of_a_node,
+        ))
+        .add_service(InterceptedService::new(AdminServer::new(node).max_encoding_message_size(MAX_MESSAGE_BYTES), within_budget))
 }
 
 /// Refuses everybody but nodes, before the body of the request is read.
@@ -141,11 +160,6 @@ mod tests {
     #[tonic::async_trait]
     impl Peer for Echo {
         type AppendsStream = BoxStream<v1::RaftReply>;
-        type SharedStream = BoxStream<v1::SharedReply>;
-
-        async fn shared(&self, _: Request<v1::SharedRequests>) -> Result<Response<Self::SharedStream>, Status> {
-            Err(Status::unimplemented("shared"))
-        }
 
         async fn raft(&self, request: Request<v1::RaftRequest>) -> Result<Response<v1::RaftReply>, Status> {
             Ok(Response::new(v1::RaftReply { body: request.into_inner().body }))

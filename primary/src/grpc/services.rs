@@ -1,4 +1,4 @@
-//! One listener, four services: peers, sessions, changelog, operators. Each call goes to the group that its header names.
+//! One listener for all services: peers, sessions, changelog, operators. Each call goes to the group that its header names.
 
 use super::routes::{Group, GroupControl, OneGroup, Routes};
 use super::shared_calls::CALLS_MAX;
@@ -63,7 +63,7 @@ impl BoundNode {
         identity: Identity,
         shutdown: impl Future<Output = ()> + Send,
     ) -> Result<(), ServeError> {
-        self.0.serve(identity.clone(), NodeService { routes, control, identity }, shutdown).await
+        self.0.serve_groups(identity.clone(), NodeService { routes, control, identity }, shutdown).await
     }
 }
 
@@ -208,12 +208,7 @@ fn call_of(kind: Kind) -> PeerCall {
 }
 
 #[tonic::async_trait]
-impl peer_server::Peer for NodeService {
-    async fn raft(&self, request: Request<v1::RaftRequest>) -> Result<Response<v1::RaftReply>, Status> {
-        let body = self.answer_peer(request.into_inner()).await?;
-        Ok(Response::new(v1::RaftReply { body: body.into() }))
-    }
-
+impl v1::shared_peer_server::SharedPeer for NodeService {
     type SharedStream = Frames<v1::SharedReply>;
 
     async fn shared(&self, request: Request<v1::SharedRequests>) -> Result<Response<Self::SharedStream>, Status> {
@@ -232,6 +227,14 @@ impl peer_server::Peer for NodeService {
             });
         }
         Ok(Response::new(Box::pin(replies)))
+    }
+}
+
+#[tonic::async_trait]
+impl peer_server::Peer for NodeService {
+    async fn raft(&self, request: Request<v1::RaftRequest>) -> Result<Response<v1::RaftReply>, Status> {
+        let body = self.answer_peer(request.into_inner()).await?;
+        Ok(Response::new(v1::RaftReply { body: body.into() }))
     }
 
     type AppendsStream = Frames<v1::RaftReply>;

@@ -69,7 +69,7 @@ impl SharedCalls {
         requests: Vec<v1::RaftRequest>,
         waiters: &mut [Option<Waiter>],
     ) -> Result<(), Status> {
-        let mut client = self.dialer.peer(address).map_err(|error| Status::unavailable(error.to_string()))?;
+        let mut client = self.dialer.shared_peer(address).map_err(|error| Status::unavailable(error.to_string()))?;
         let mut replies = client.shared(v1::SharedRequests { requests }).await?.into_inner();
         while let Some(reply) = replies.message().await? {
             let Some(waiter) = waiters.get_mut(reply.at as usize).and_then(Option::take) else { continue };
