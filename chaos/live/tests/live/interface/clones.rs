@@ -39,7 +39,16 @@ fn clones_and_copied_ranges_add_no_slice_and_outlive_their_source() {
     drop((source, part));
     assert_eq!((copied, used_bytes(&mut caller)), (199_000, used));
 
+    let patched = fs::OpenOptions::new().write(true).open(mount.join("source/link")).unwrap();
+    std::os::unix::fs::FileExt::write_all_at(&patched, &[7; 100], 5000).unwrap();
+    drop(patched);
+    let used = used_bytes(&mut caller);
+    // The standard library copies with `copy_file_range`, like `cp`.
+    fs::copy(mount.join("source/link"), mount.join("patched")).unwrap();
+    assert_eq!(used_bytes(&mut caller), used);
+
     fs::write(mount.join("source/link"), "other").unwrap();
+    assert!(fs::read(mount.join("patched")).unwrap() == [&content[..5000], &[7; 100], &content[5100..]].concat());
     assert!(fs::read(mount.join("part")).unwrap() == content[1000..]);
     assert!(fs::read(mount.join("second/link")).unwrap() == content);
     assert_eq!(mount.join("copy/link").metadata().unwrap().nlink(), 2);
