@@ -98,14 +98,17 @@ impl Volume {
         let root = root.to_owned();
         let taken = tokio::task::spawn_blocking(move || Directory::take_abandoned(&root)).await;
         let taken = taken.unwrap_or_else(|error| Err(io::Error::other(error))).map_err(local)?;
-        let mut all = Recovered::default();
+        let (mut all, mut full) = (Recovered::default(), Ok(()));
         for directory in taken {
             let directory = Arc::new(directory);
             if is_manual || !self.leave_stranded(&directory).await? {
-                self.recover_directory(&directory, &mut all).await?;
+                match self.recover_directory(&directory, &mut all).await {
+                    Err(error) if error.is(ErrorKind::QuotaExceeded) => full = Err(error),
+                    done => done?,
+                }
             }
         }
-        Ok(all)
+        full.map(|()| all)
     }
 
     /// Returns whether the directory has data from before a failover. Reports it once: the failover may have lost an earlier report.
@@ -125,14 +128,18 @@ impl Volume {
     }
 
     async fn recover_directory(&self, directory: &Arc<Directory>, all: &mut Recovered) -> Result<(), FsError> {
-        let mut conflicts = Vec::new();
+        let (mut conflicts, mut full) = (Vec::new(), Ok(()));
         for file in on(directory, Directory::files).await.map_err(local)? {
             let bytes = file.bytes();
-            match self.recover_file(directory, file).await? {
-                Some(path) => conflicts.push(path),
-                None => (all.files, all.bytes) = (all.files + 1, all.bytes + bytes),
+            match self.recover_file(directory, file).await {
+                Ok(Some(path)) => conflicts.push(path),
+                Ok(None) => (all.files, all.bytes) = (all.files + 1, all.bytes + bytes),
+                // This file stays staged, and the next one may have another quota.
+                Err(error) if error.is(ErrorKind::QuotaExceeded) => full = Err(error),
+                Err(error) => return Err(error),
             }
         }
+        full?;
         if on(directory, |directory| directory.has_data()).await.map_err(local)? {
             return Ok(());
         }
