@@ -17,9 +17,9 @@ pub(crate) struct Reserved {
     pub key: &'static [u8],
 }
 
-pub(crate) const TRASH: Reserved = Reserved { names: [".trash", ".farshore-trash"], key: key::TRASH };
+pub(crate) const TRASH: Reserved = Reserved { names: farshore_types::trash::TRASH_NAMES, key: key::TRASH };
 
-pub(crate) const SNAPSHOTS: Reserved = Reserved { names: [".snapshots", ".farshore-snapshots"], key: &[key::SNAPSHOT_TAG] };
+pub(crate) const SNAPSHOTS: Reserved = Reserved { names: farshore_types::trash::SNAPSHOTS_NAMES, key: &[key::SNAPSHOT_TAG] };
 
 const ALL: &[Reserved] = &[TRASH, SNAPSHOTS];
 

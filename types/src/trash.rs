@@ -3,6 +3,15 @@
 use crate::{Ino, LogTime, MAX_NAME, NodeKind, rfc3339};
 use serde::{Deserialize, Serialize};
 
+/// The names in the root that lead to the trash, and to the snapshots. The second of each does if the root has an entry with the first.
+pub const TRASH_NAMES: [&str; 2] = [".trash", ".farshore-trash"];
+pub const SNAPSHOTS_NAMES: [&str; 2] = [".snapshots", ".farshore-snapshots"];
+
+/// Whether a lookup of this name in the root may succeed although no listing has it.
+pub fn is_reserved_name(name: &[u8]) -> bool {
+    TRASH_NAMES.iter().chain(&SNAPSHOTS_NAMES).any(|reserved| reserved.as_bytes() == name)
+}
+
 /// The version that introduced the trash.
 pub const TRASH_SINCE: u32 = 2;
 /// The `trash_days` of a new volume whose topology has no such key.

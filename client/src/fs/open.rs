@@ -7,7 +7,7 @@ use crate::error::FsError;
 use crate::paths::{Entry, Resolved};
 use crate::volume::{OpenFlags, Permissions, READ_MAX};
 use bytes::Bytes;
-use farshore_types::{ErrorKind, Ino, NodeKind};
+use farshore_types::{ErrorKind, Ino, InodeFlags, NodeKind};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -153,7 +153,10 @@ impl FileSystem {
                     self.open_new(path, &entry, flags, options.mode).await
                 }
                 Resolved { found: Ok(_), .. } if options.create_new => return Err(Cause::refused(ErrorKind::Exists, "create")),
-                Resolved { found: Ok(attr), .. } => self.open_existing(path, attr.ino, flags, options.truncate).await,
+                Resolved { found: Ok(attr), entry } => {
+                    let in_trash = entry.is_some_and(|entry| entry.directory.flags.has_any(InodeFlags::TRASH_DIRECTORY));
+                    self.open_existing(path, (attr.ino, in_trash), flags, options.truncate).await
+                }
                 Resolved { entry: Some(entry), .. } if options.create || options.create_new => {
                     self.open_new(path, &entry, flags, options.mode).await
                 }
@@ -170,10 +173,16 @@ impl FileSystem {
         }
     }
 
-    async fn open_existing(&self, path: &Arc<Path>, ino: Ino, flags: OpenFlags, truncate: bool) -> Step<File> {
+    async fn open_existing(
+        &self,
+        path: &Arc<Path>,
+        (ino, in_trash): (Ino, bool),
+        flags: OpenFlags,
+        truncate: bool,
+    ) -> Step<File> {
         let (handle, attr) = self.volume.open(ino, flags).await?;
         let file = File::new(self.clone(), path.clone(), handle);
-        if attr.nlink == 0 {
+        if attr.nlink == 0 && !in_trash {
             return Err(Cause::refused(ErrorKind::NotFound, "another client has removed the file"));
         }
         // These attributes come from the leader, so the check is as new as the data.

@@ -68,8 +68,8 @@ impl OpenFile {
 /// Most refused opens that are remembered. The oldest is forgotten first.
 const REOPENS_MAX: usize = 4096;
 
-/// Refused opens of removed files that are still open here. The request does not say whether it came by an outdated name, or through
-/// `/proc/PID/fd`. After ESTALE the kernel resolves the path again, and only a `/proc` path leads to the same inode a second time.
+/// Refused opens of removed files that are still open here, or lie in the trash. The request does not say whether it came by an outdated
+/// name. After ESTALE the kernel resolves the path again, and only a path in `/proc` or in the trash leads to the same inode a second time.
 #[derive(Debug, Default)]
 pub(super) struct Reopens(pub Mutex<VecDeque<(Thread, Ino)>>);
 
@@ -146,7 +146,9 @@ impl Shared {
         let work = async move {
             permit.check().await?;
             let (handle, attr) = shared.open_file(ino, wanted).await.map_err(gone)?;
-            if attr.nlink == 0 && !(shared.kernel.is_open(ino) && shared.reopens.is_repeated(caller.thread, ino)) {
+            // A file in the trash has 0 links too. It is meant only if the kernel finds it again after resolving the path anew.
+            let may_reopen = !attr.is_orphan() || shared.kernel.is_open(ino);
+            if attr.nlink == 0 && !(may_reopen && shared.reopens.is_repeated(caller.thread, ino)) {
                 // Another client replaced or removed the file while the kernel had its name cached.
                 let _ = shared.volume.release(handle).await;
                 return Err(Errno::ESTALE);

@@ -51,10 +51,14 @@ impl fmt::Display for Named<'_> {
 impl Volume {
     pub async fn lookup(&self, parent: Ino, name: &[u8]) -> Result<Attr, FsError> {
         let context = || format!("look up {} in {parent}", Named(name));
-        if let Some(found) = self.leased_name(parent, name).await? {
-            return self.getattr(found.map_err(|kind| FsError::refused(kind, context()))?).await;
+        let is_reserved = parent == Ino::ROOT && !self.is_confined() && farshore_types::trash::is_reserved_name(name);
+        match self.leased_name(parent, name).await? {
+            // No listing has these names, and a removal that is kept back may make the trash.
+            Some(Err(ErrorKind::NotFound)) if is_reserved => self.wait_for_kept().await?,
+            Some(found) => return self.getattr(found.map_err(|kind| FsError::refused(kind, context()))?).await,
+            None => {}
         }
-        if self.cache().lacks_name(parent, name, self.cache_time()) {
+        if !is_reserved && self.cache().lacks_name(parent, name, self.cache_time()) {
             return Err(FsError::refused(ErrorKind::NotFound, context()));
         }
         let attr = match self.find_listed(parent, name).await {

@@ -61,6 +61,12 @@ fn neither_another_user_nor_a_token_for_a_subdirectory_gets_more_by_the_trash_a_
     world.operate(PRIMARY, "trash restore demo:/team/file").done();
     assert_eq!(with_token("ls demo:/").done().text(), "copy\nfile\n");
     assert_eq!(with_token("cat demo:/copy").done().text(), "ours\n");
+
+    // No listing of the root has the trash, and this mount answers from its listing.
+    let keeping = world.mount(MountSpec { name: "keeping", flags: &["--writeback"], ..MountSpec::default() });
+    let said = run(keeping.path(), "echo kept > late; rm late; cat .trash/*/0/*-late; echo .trash/*/0/*-late");
+    assert_eq!(said[0], "kept");
+    assert_eq!(world.operate(PRIMARY, &format!("cat demo:/{}", said[1])).done().text(), "kept\n");
 }
 
 /// A client with the token names inodes outside its directory by their numbers.

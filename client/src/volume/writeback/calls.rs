@@ -138,7 +138,8 @@ impl Volume {
         }
         let refused = |kind| Err(FsError::refused(kind, format!("open {ino}")));
         match self.leased_attr(ino).await? {
-            Some(attr) if attr.nlink == 0 => refused(ErrorKind::Stale),
+            // Only the cluster knows whether a removed file lies in the trash.
+            Some(attr) if attr.nlink == 0 => self.wait_for_kept().await.map(|()| None),
             Some(attr) if attr.kind == NodeKind::Directory => refused(ErrorKind::IsDirectory),
             Some(attr) if attr.kind != NodeKind::File => refused(ErrorKind::InvalidArgument),
             found => Ok(found),
