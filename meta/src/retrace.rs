@@ -208,10 +208,10 @@ impl ReverseReplay {
         Ok(Some(LostXattrs { end: self.end, ino, path: self.paths.of(kv, ino)?, xattrs: crate::xattrs::all(&kv, ino, &inode)? }))
     }
 
-    /// The chunks of a file that still has a name, unless they were returned before.
+    /// The chunks of a file that still has a name, if only in the trash, unless they were returned before.
     fn chunks(&mut self, kv: &dyn KvRead, ino: Ino) -> Result<Vec<LostChunk>, StorageError> {
         let attr = kv.row::<Inode>(&key::inode(ino))?.map(|inode| inode.attr(ino));
-        let Some(attr) = attr.filter(|attr| attr.kind == NodeKind::File && attr.nlink > 0 && self.files.insert(ino)) else {
+        let Some(attr) = attr.filter(|attr| attr.kind == NodeKind::File && !attr.is_orphan() && self.files.insert(ino)) else {
             return Ok(vec![]);
         };
         let path = self.paths.of(kv, ino)?;
