@@ -97,8 +97,11 @@ impl Declared {
         Ok(location.declared()?.with_identity(self.deployment.identity()?))
     }
 
+    /// A volume that has left this node's region is not protected here.
     pub fn is_protected(&self, volume: &str) -> Result<bool, Error> {
-        Ok(self.now()?.topology.volume(volume).is_some_and(|volume| volume.delete_protection))
+        let topology = self.now()?.topology;
+        let own = topology.node(&self.node);
+        Ok(topology.volume(volume).is_some_and(|it| it.delete_protection && own.is_none_or(|own| it.uses(&own.region.name))))
     }
 
     /// Configures a volume's group `at_start` of the process, or later for an operator, who should not wait for other nodes.

@@ -39,6 +39,7 @@ pub fn remove(root: &Path, volume: &str) -> io::Result<()> {
     if volume.is_empty() || !volume.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-') {
         return Err(io::Error::new(ErrorKind::InvalidInput, "a volume's name has only a-z, 0-9 and -"));
     }
+    finish_removal(root)?;
     for directory in [Some(further(root, volume)), (owner(root).as_deref() == Some(volume)).then(|| root.to_owned())] {
         let Some(directory) = directory.filter(|directory| directory.exists()) else { continue };
         unless_gone(fs::rename(directory.join(IDENTITY), directory.join(REMOVED)))?;

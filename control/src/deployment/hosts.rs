@@ -29,12 +29,17 @@ pub fn has_hosts(deployment: &Deployment) -> Result<bool, Error> {
 
 /// Updates this host's record from the running deployment. Returns `false` if the deployment is not founded yet.
 pub async fn adopt(deployment: &mut Deployment) -> Result<bool, Error> {
+    adopt_without(deployment, None).await
+}
+
+/// The volume `skipped` is not asked if this host knows its ids.
+pub(crate) async fn adopt_without(deployment: &mut Deployment, skipped: Option<&str>) -> Result<bool, Error> {
     let known = Record::load(&deployment.dir)?;
     if !has_hosts(deployment)? || known.as_ref().is_some_and(Record::is_changing) {
         return Ok(true);
     }
     // A declared volume may be new, so one that is known to run is asked.
-    let is_known = |name: &str| known.as_ref().is_some_and(|record| record.ids(name).is_some());
+    let is_known = |name: &str| Some(name) != skipped && known.as_ref().is_some_and(|record| record.ids(name).is_some());
     let runs = deployment.topology.volumes().iter().find(|volume| is_known(&volume.name)).map(|volume| volume.name.clone());
     let first = deployment.for_volume(runs.as_deref())?;
     let client = first.admin(CALL_DEADLINE)?;
@@ -61,8 +66,12 @@ pub async fn adopt(deployment: &mut Deployment) -> Result<bool, Error> {
         other => return Err(unexpected("the primary", &other).into()),
     };
     let applied = Topology::parse(&text, "the applied topology")?;
-    let mut record = Record::of_volume(&applied, &volume, known);
-    for name in applied.volumes().iter().map(|other| other.name.clone()).filter(|name| *name != volume.name).collect::<Vec<_>>() {
+    let mut record = Record::of_volume(&applied, &volume, known.clone());
+    if let Some((known, name)) = known.as_ref().zip(skipped) {
+        record.keep_volume(known, name);
+    }
+    let is_wanted = |name: &String| record.ids(name).is_none();
+    for name in applied.volumes().iter().map(|other| other.name.clone()).filter(is_wanted).collect::<Vec<_>>() {
         let part = Deployment { topology: applied.only(&name).expect("the volume is declared"), ..first.clone() };
         let client = part.admin(CALL_DEADLINE)?;
         record.take_volume(&running::patiently(&part.context, || running::volume(&client, &part.topology)).await?.1);

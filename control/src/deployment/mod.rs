@@ -72,8 +72,13 @@ impl Deployment {
 
     /// The same deployment, ready for a change. With several hosts, this host's record is first brought up to date from the clusters.
     pub(crate) async fn adopted(&self) -> Result<Deployment, Error> {
+        self.adopted_without(None).await
+    }
+
+    /// The same without asking the volume `skipped`, which may have lost its primary for good.
+    pub(crate) async fn adopted_without(&self, skipped: Option<&str>) -> Result<Deployment, Error> {
         let mut deployment = self.clone();
-        if hosts::adopt(&mut deployment).await? {
+        if hosts::adopt_without(&mut deployment, skipped).await? {
             return Ok(deployment);
         }
         Err(Error::refused(

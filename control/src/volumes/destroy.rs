@@ -12,7 +12,7 @@ use crate::supervisor::Process;
 use crate::{Deployment, Error};
 use farshore_objects::{Bucket, BucketError};
 use farshore_types::topology::{RegionSpec, Topology};
-use farshore_types::{BucketIdentity, Uuid, counted};
+use farshore_types::{BlockKey, BucketIdentity, Uuid, counted};
 use farshore_wire::admin::AdminCall;
 use futures::future::join_all;
 use serde::Serialize;
@@ -84,7 +84,7 @@ impl Deployment {
         if options.confirm != *name {
             return Err(Error::invalid("nothing was changed, because that is not the volume's name", format!("type {name}")));
         }
-        let mut rest = self.adopted().await?;
+        let mut rest = self.adopted_without(options.force.then_some(name.as_str())).await?;
         rest.check_destroyable(name)?;
         let _lock = dir.lock_for_change()?;
         let mut record = Record::load(dir)?.ok_or_else(|| no_deployment(self))?;
@@ -114,10 +114,12 @@ impl Deployment {
         if record.has_hosts() {
             hosts::publish(&rest).await?;
         }
-        let nodes: Vec<_> = part.topology.regions().iter().flat_map(|region| members_of(&part.topology, &region.name)).collect();
+        // Nodes and regions that were lost after an earlier attempt are not waited for.
+        let regions: Vec<_> = part.topology.regions().iter().filter(|it| rest.topology.region(&it.name).is_some()).collect();
+        let nodes: Vec<_> = regions.iter().flat_map(|region| members_of(&rest.topology, &region.name)).collect();
         call_each(&part, &nodes, &AdminCall::GroupRemove { uuid: Some(uuid) }).await?;
         let mut objects = 0;
-        for region in part.topology.regions() {
+        for region in regions {
             objects += remove_objects(&part, region, name, uuid).await?;
         }
         record.forget_volume(name);
@@ -157,13 +159,26 @@ async fn remove_objects(part: &Deployment, region: &RegionSpec, name: &str, uuid
     empty(&*bucket, name).await.map_err(failed)
 }
 
-/// Deletes all objects of a volume. The identity goes last, because it allows a repetition to go on. Each round ends behind the last.
+/// Whether Farshore gives objects below a volume's prefix this name. The prefix may have been in use before the volume was made.
+fn is_own_name(name: &str) -> bool {
+    let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+    match name.split('/').collect::<Vec<_>>().as_slice() {
+        ["chunks", ..] => BlockKey::parse(name).is_ok(),
+        ["backup", "probe"] | ["backup", "confirmed", _] | ["recoveries", _] => true,
+        ["backup", failovers, "state" | "log", ..] => is_number(failovers),
+        [only] => only.starts_with("farshore_"),
+        _ => false,
+    }
+}
+
+/// Deletes the objects of a volume. The identity goes last, because it allows a repetition to go on. Each round ends behind the last.
 async fn empty(bucket: &dyn Bucket, name: &str) -> Result<u64, BucketError> {
     let (prefix, identity) = (format!("{name}/"), BucketIdentity::object_of(name));
     let (mut after, mut deleted) = (None::<String>, 1);
     loop {
         let page = bucket.list(&prefix, after.as_deref(), PAGE).await?;
-        let names: Vec<String> = page.objects.iter().map(|object| object.name.clone()).filter(|it| *it != identity).collect();
+        let is_next = |name: &String| *name != identity && name.strip_prefix(&prefix).is_some_and(is_own_name);
+        let names: Vec<String> = page.objects.iter().map(|object| object.name.clone()).filter(is_next).collect();
         for batch in names.chunks(DELETIONS_AT_ONCE) {
             let deletions: Vec<_> = batch.iter().map(|object| bucket.delete(object)).collect();
             join_all(deletions).await.into_iter().collect::<Result<(), _>>()?;
@@ -192,15 +207,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_objects_of_a_volume_with_a_longer_name_stay() {
+    async fn foreign_objects_and_those_of_a_volume_with_a_longer_name_stay() {
         let temp = tempfile::tempdir().unwrap();
         let url = BucketUrl::parse(&format!("file://{}", temp.path().display())).unwrap();
         let bucket = farshore_objects::open(&url, None).await.unwrap();
-        for name in ["a/chunks/1", "ab/chunks/1", BucketIdentity::object_of("a").as_str()] {
+        let stay = ["a/backup/2020/letter", "a/chunks/1", "a/demo/chunks/0/0/1_0_1", "a/photo", "ab/chunks/0/0/1_0_1"];
+        let own = ["a/backup/0000000000/log/1-2-3", "a/chunks/0/0/1_0_1", "a/farshore_identity", "a/recoveries/1"];
+        for name in stay.into_iter().chain(own) {
             bucket.put_replace(name, "x".into()).await.unwrap();
         }
-        assert_eq!(empty(&*bucket, "a").await.unwrap(), 2);
+        assert_eq!(empty(&*bucket, "a").await.unwrap(), 4);
         let left = bucket.list("", None, PAGE).await.unwrap().objects;
-        assert_eq!(left.iter().map(|object| object.name.as_str()).collect::<Vec<_>>(), ["ab/chunks/1"]);
+        assert_eq!(left.iter().map(|object| object.name.as_str()).collect::<Vec<_>>(), stay);
     }
 }

@@ -51,6 +51,14 @@ impl Record {
         self.checksum = self.sum();
     }
 
+    /// Takes a volume's ids from an earlier record, unless this one has them.
+    pub fn keep_volume(&mut self, earlier: &Record, name: &str) {
+        if let Some(ids) = earlier.volumes.get(name) {
+            self.volumes.entry(name.to_owned()).or_insert_with(|| ids.clone());
+        }
+        self.checksum = self.sum();
+    }
+
     /// Restores the id of one volume's present bucket, after a replacement has turned out to be unnecessary.
     pub fn keep_bucket_of(&mut self, volume: &str, region: &str, bucket: Uuid) {
         if let Some(id) = self.volumes.get_mut(volume).and_then(|ids| ids.buckets.get_mut(region)) {
