@@ -98,9 +98,23 @@ impl Several {
 
     /// Checks what the steps depend on, and that the caller can start the processes. Changes nothing.
     pub async fn check(&self, options: &ApplyOptions) -> Result<(), Error> {
-        if let Some(stays) = self.deployment.topology.clusters().find(|region| options.destroyed.contains(&region.name)) {
+        // The witness must be dropped before a lost cluster can be removed, so the restart that drops the witness skips that cluster.
+        let drops_witness =
+            self.parts.iter().any(|(part, running, _)| running.topology.witness().is_some() && part.topology.witness().is_none());
+        let may_stay = |name: &String| drops_witness && self.parts.iter().all(|(_, running, _)| running.primary != *name);
+        if let Some(stays) =
+            self.deployment.topology.clusters().find(|it| options.destroyed.contains(&it.name) && !may_stay(&it.name))
+        {
             let what = format!("--destroyed: the topology still declares nodes in {}", stays.name);
             return Err(Error::invalid(what, "remove them from the file first"));
+        }
+        // A node of an earlier release refuses a topology with a second volume, so it must not be able to come back.
+        if let [(_, only, _)] = self.parts.as_slice()
+            && only.status().await?.volume.is_some_and(|view| view.machine < 2)
+        {
+            let name = &only.volume.name;
+            let what = format!("{name} must be at version 2 before the deployment gets a second volume");
+            return Err(Error::refused(what, format!("run `farshore upgrade {name}` first")));
         }
         for (part, running, steps) in self.parts.iter().filter(|(_, _, steps)| !steps.is_empty()) {
             running.check_not_frozen().await?;

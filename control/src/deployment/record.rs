@@ -323,7 +323,9 @@ fn in_order(topology: &Topology) -> Vec<&RegionSpec> {
 /// Leaving `trash_days` out keeps its value, so that is no change.
 fn has_same_volumes(old: &Topology, new: &Topology) -> bool {
     let like = |(old, new): (&VolumeSpec, &VolumeSpec)| {
-        let &VolumeSpec { trash_days, declares_trash_days, .. } = if new.declares_trash_days { new } else { old };
+        // In a file of an earlier release, a missing key meant 0.
+        let is_change = new.declares_trash_days && (old.declares_trash_days || new.trash_days != 0);
+        let &VolumeSpec { trash_days, declares_trash_days, .. } = if is_change { new } else { old };
         *old == VolumeSpec { trash_days, declares_trash_days, ..new.clone() }
     };
     old.volumes().len() == new.volumes().len() && old.volumes().iter().zip(new.volumes()).all(like)
