@@ -1,6 +1,7 @@
 //! An operator adds volumes to a running deployment, moves them together, and destroys one.
 
 use farshore_live::interface::Outputs;
+use farshore_live::world::PRIMARY;
 use farshore_live::{World, WorldOptions, wait_for};
 use serde_json::Value;
 use std::fs;
@@ -65,6 +66,36 @@ fn a_second_volume_comes_without_a_stop_and_goes_with_its_objects() {
     let mirrors = |volume: &str| world.cli(&["mirror", "list", volume, "--json"]).done().json().as_array().unwrap().len();
     assert_eq!([mirrors("demo"), mirrors("more")], [1, 0]);
     assert_eq!(world.pids()["use-a"], node);
+}
+
+#[test]
+fn commands_and_tokens_of_a_second_volume_leave_the_first_alone() {
+    let world = World::start(SMALL);
+    world.cli(&["format", "more", "--primary", "eu-west", "--mirror", "us-east"]).done();
+    let run = |line: &str| world.operate(PRIMARY, line);
+    ["demo", "more"].into_iter().for_each(|volume| sign(&world, volume));
+    for line in [
+        "config more --trash-days 3",
+        "quota set more --path / --inodes 100",
+        "clone more:/name more:/copy",
+        "snapshot create more one",
+        "rm more:/name",
+        "token create more --read-write --out more.token",
+        "fsck more",
+        "gc more --delete",
+    ] {
+        run(line).done();
+    }
+    let counts = |volume: &str| {
+        let list = |what: &str| run(&format!("{what} list {volume} --json")).done().json();
+        ["quota", "snapshot"].map(|what| list(what)[format!("{what}s")].as_array().unwrap().len())
+    };
+    assert_eq!([counts("demo"), counts("more")], [[0, 0], [1, 1]]);
+    assert_eq!(run("ls demo:/").done().text(), "name\n");
+    assert_eq!(run("cat more:/.snapshots/one/copy").done().text(), "more");
+    run("trash restore more:/name").done();
+    assert_eq!(run("cat more:/name --token more.token").done().text(), "more");
+    assert!(!run("cat demo:/name --token more.token").status.success());
 }
 
 #[test]
