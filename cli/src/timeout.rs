@@ -8,7 +8,7 @@ const NAME: &str = "timeout";
 
 /// The commands that wait, apart from those that declare the flag themselves because it has a default there. The others ask once, or run until
 /// they are stopped.
-const WAITING: [&str; 36] = [
+const WAITING: [&str; 42] = [
     "backup",
     "cat",
     "clone",
@@ -27,10 +27,16 @@ const WAITING: [&str; 36] = [
     "manifest show",
     "node restart",
     "plan",
+    "quota check",
+    "quota delete",
+    "quota get",
+    "quota list",
+    "quota set",
     "restore",
     "rm",
     "staged upload",
     "stat",
+    "summary",
     "token create",
     "token list",
     "token revoke",
