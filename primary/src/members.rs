@@ -150,6 +150,11 @@ impl Members {
             return Err(MemberError::NoQuorum { voters: stay.len(), there });
         }
         if remove == Some(self.own.0) {
+            // The only voter has nobody to hand over to until the new node votes.
+            if let Some(id) = add.filter(|_| members.iter().filter(|member| member.voter).count() == 1) {
+                self.consensus.confirm_lead().await?;
+                self.consensus.change_members(&[MembershipStep::Promote(id)]).await?;
+            }
             // This node first hands over the leadership, so that no call waits for an election. The next leader removes it.
             self.transfer_leadership().await.map_err(MemberError::Indeterminate)?;
             return Err(MemberError::NotLeader { leader: self.consensus.leader_address().await });
