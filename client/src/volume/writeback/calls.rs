@@ -131,15 +131,16 @@ impl Volume {
 
     /// The same for an open. The inode must be in the table of open inodes already.
     pub(in crate::volume) async fn leased_file(&self, ino: Ino) -> Result<Option<Attr>, FsError> {
-        let Some(journal) = self.writeback().and_then(|writeback| writeback.current()) else { return Ok(None) };
+        let Some(writeback) = self.writeback() else { return Ok(None) };
+        let Some(journal) = writeback.current() else { return Ok(None) };
         if journal.state().concerns(ino) {
             // A removal that has not seen the file open is complete after this, and so is a release that has not.
             let _ = journal.exclusively(true, |_, _| Ok(())).await;
         }
         let refused = |kind| Err(FsError::refused(kind, format!("open {ino}")));
         match self.leased_attr(ino).await? {
-            // Only the cluster knows whether a removed file lies in the trash.
-            Some(attr) if attr.nlink == 0 => self.wait_for_kept().await.map(|()| None),
+            // Only the cluster knows whether a removed file lies in the trash, so the lease goes back.
+            Some(attr) if attr.nlink == 0 => Box::pin(writeback.direct(vec![ino])).await.map(|_| None),
             Some(attr) if attr.kind == NodeKind::Directory => refused(ErrorKind::IsDirectory),
             Some(attr) if attr.kind != NodeKind::File => refused(ErrorKind::InvalidArgument),
             found => Ok(found),
