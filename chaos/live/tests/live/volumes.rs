@@ -22,11 +22,11 @@ fn signature(world: &World, volume: &str) -> String {
     world.cli(&["cat", &format!("{volume}:/name")]).done().text()
 }
 
-/// Compares the keys of a command's output with the list of the interface.
-fn check_keys(source: &str, output: &Value) {
+/// Compares the keys of a command's output with its list of the interface.
+fn check_keys(list: &str, source: &str, output: &Value) {
     let mut outputs = Outputs::default();
     outputs.record(source, output);
-    outputs.check("json.txt");
+    outputs.check(list);
 }
 
 #[test]
@@ -49,7 +49,7 @@ fn a_second_volume_comes_without_a_stop_and_goes_with_its_objects() {
     world.cli(&["apply"]).done();
     assert!(destroy("demo").stderr.contains("not the volume's name"));
     let destroyed = destroy("more").done().json();
-    check_keys("destroy", &destroyed);
+    check_keys("json-destroy.txt", "destroy", &destroyed);
     assert!(destroyed["objects"].as_u64().unwrap() >= 3, "two identities and a block");
     assert_eq!(signature(&world, "demo"), "demo");
 
@@ -118,7 +118,7 @@ fn a_failover_of_all_moves_the_volumes_of_the_lost_region_and_no_other() {
     let moved: Vec<&Value> = all["moved"].as_array().unwrap().iter().map(|one| &one["volume"]).collect();
     assert_eq!(serde_json::json!([moved, all["untouched"]]), serde_json::json!([["demo", "east"], ["west"]]));
     let again = world.cli(&order).done().json();
-    check_keys("failover --all", &again);
+    check_keys("json-failover-all.txt", "failover --all", &all);
     assert_eq!(again["untouched"].as_array().unwrap().len(), 3);
 }
 

@@ -29,11 +29,16 @@ fn standby_roles_are_shown_to_all_and_a_node_s_log_only_to_operators() {
 
 #[test]
 fn the_page_raises_the_version_of_an_old_volume_after_its_plan() {
-    let mut page = browser();
     let world = World::start_sample("5e5fe75/sample.tar.xz", "5e5fe75/topology.toml");
-    let unplanned = Api::with_token(&world, "--operator").send("POST /api/v1/actions", r#"{"action":"upgrade"}"#);
+    // A sample has a network of its own.
+    world.inside(PRIMARY, || raise_the_version(&world));
+}
+
+fn raise_the_version(world: &World) {
+    let mut page = browser();
+    let unplanned = Api::with_token(world, "--operator").send("POST /api/v1/actions", r#"{"action":"upgrade"}"#);
     assert_eq!(unplanned.0, 409, "{}", unplanned.1);
-    log_in(&mut page, &world, &["--operator"]);
+    log_in(&mut page, world, &["--operator"]);
     go(&mut page, "page=clusters");
     page.shows("#upgrade", &["The volume is at version 1.", "Ready: every node knows version 2."]);
     page.evaluate("document.querySelector('#upgrade button').click()");
