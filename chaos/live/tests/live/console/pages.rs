@@ -206,7 +206,7 @@ fn the_page_forbids_a_mirror_that_has_diverged() {
     page.shows("#outcome", &["It has failed"]);
     assert_eq!(page.evaluate("document.getElementById('confirm').disabled"), true, "a dry run that fails allows nothing");
     assert_accessible(&mut page, "refused");
-    let mismatches = "farshore_mirror_digest_mismatches_total{volume=\"demo\",node=\"euw-a\",region=\"eu-west\"} 1";
+    let mismatches = "farshore_mirror_digest_mismatches_total{node=\"euw-a\",region=\"eu-west\"} 1";
     assert!(super::scrape(&super::address(&world, "\"euw-a\"", "metrics")).contains(mismatches));
 }
 
