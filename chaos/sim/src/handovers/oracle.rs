@@ -184,6 +184,13 @@ impl Oracle {
         self.entries.values().filter(|entry| !kept.contains(&entry.chain)).cloned().collect()
     }
 
+    /// Whether a later entry has ended the backup of this moment. That entry may be lost by now, but the deletions that it allowed stay.
+    pub fn is_released(&self, moment: &Entry) -> bool {
+        let parent = |entry: &Rc<Entry>| self.entries.get(&entry.previous).filter(|parent| parent.index < entry.index);
+        let mut releases = self.entries.values().filter(|entry| !entry.is_kept && parent(entry).is_some_and(|it| it.is_kept));
+        releases.any(|release| std::iter::successors(Some(release), |entry| parent(entry)).any(|it| it.chain == moment.chain))
+    }
+
     fn dismissible(&self, last: &Entry) -> BTreeSet<Chain> {
         self.lost(last).iter().filter(|entry| entry.rank < last.rank).map(|entry| entry.chain).collect()
     }
@@ -198,7 +205,9 @@ impl Oracle {
         }
         let Ok(reply) = outcome else { return Ok(()) };
         let is_new = match (&request.op, reply) {
-            (Op::Make { .. } | Op::CloneTree(_), Reply::Attr(attr)) => self.inos.insert(attr.ino),
+            (Op::Make { .. }, Reply::Attr(attr)) => self.inos.insert(attr.ino),
+            // A clone that began before a fork may be finished in both histories.
+            (Op::CloneTree(farshore_types::CloneAction::Begin { .. }), Reply::Cloning(begun)) => self.inos.insert(begun.clone),
             (Op::MakeUnnamed { .. }, Reply::Attr(attr)) => self.inos.insert(attr.ino) && self.unnamed.insert(attr.ino),
             (_, Reply::Slices { first, count }) => (0..u64::from(*count)).all(|at| self.slices.insert(SliceId(first.0 + at))),
             _ => true,

@@ -138,7 +138,7 @@ impl World {
     pub fn check_restore(&mut self) -> Checked {
         let cluster = &self.clusters[self.oracle.winner.author()];
         let kept = cluster.log.iter().rev().take_while(|entry| entry.is_kept).collect::<Vec<_>>();
-        let Some(moment) = self.dice.pick(&kept) else { return Ok(()) };
+        let Some(moment) = self.dice.pick(&kept).filter(|moment| !self.oracle.is_released(moment)) else { return Ok(()) };
         let store = Memory::new();
         let mut kv = store.write()?;
         for entry in &cluster.log[1..=moment.index.0 as usize] {
