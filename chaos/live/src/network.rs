@@ -123,8 +123,13 @@ impl World {
 
     /// The same with additional sections at the end of the topology.
     pub fn start_apart_with(options: WorldOptions, sections: &str, line: LineSpec) -> World {
+        World::start_apart_from(|| topology::made(options) + sections, line)
+    }
+
+    /// The same with any topology of these two regions.
+    pub fn start_apart_from(topology: impl Fn() -> String, line: LineSpec) -> World {
         let network = |text: &str, root: &Path| Some(Network::apart(text, root, line));
-        World::begin_in(|| topology::made(options) + sections, |_| Preloaded::Nothing, network)
+        World::begin_in(topology, |_| Preloaded::Nothing, network)
     }
 
     /// Starts an ordinary world with a proxy in front of each bucket, for [`World::bucket_answers`] and [`World::bucket_line`].

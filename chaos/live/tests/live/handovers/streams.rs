@@ -2,6 +2,7 @@
 //!
 //! Shells hold all files, because these mounts wait for long, and a program that another scenario starts must not inherit such a file.
 
+mod features;
 mod leaders;
 mod waits;
 
