@@ -9,7 +9,7 @@ use crate::inode::{Body, Inode};
 use crate::key;
 use crate::kv::{KvRead, Space, StorageError};
 use crate::packed::{self, Unpack, put_number, put_signed};
-use crate::row::{Extent, StoredSlice, Value, decode, key_id};
+use crate::row::{Extent, StoredSlice, Value, decode, encode, key_id};
 use crate::txn::SharedRead;
 use farshore_types::{BucketId, COUNTER_BITS, ExtentOrder, Ino, LogIndex, LogTime, SliceId};
 use serde::{Deserialize, Serialize};
@@ -171,10 +171,39 @@ impl Value for SliceIndexRow {
     }
 }
 
+/// The index row that an entry has decoded or encoded last. Neighbouring files share a row, and a copy of one file needs it three times.
+/// It is recognised by its bytes, so it cannot be stale.
+#[derive(Default)]
+pub(crate) struct LastIndexRow {
+    bytes: Vec<u8>,
+    row: SliceIndexRow,
+}
+
+impl LastIndexRow {
+    /// The row with these bytes.
+    pub fn decode(&mut self, key: &[u8], bytes: &[u8]) -> Result<&SliceIndexRow, StorageError> {
+        if self.bytes.is_empty() || self.bytes != bytes {
+            *self = LastIndexRow { row: decode(key, bytes)?, bytes: bytes.to_vec() };
+        }
+        Ok(&self.row)
+    }
+
+    /// The bytes of this row.
+    pub fn encode(&mut self, row: SliceIndexRow) -> Vec<u8> {
+        *self = LastIndexRow { bytes: encode(&row), row };
+        self.bytes.clone()
+    }
+}
+
 /// Where a slice is stored; `None` when no file names it.
 pub(crate) fn location(shared: &impl SharedRead, id: SliceId) -> Result<Option<SliceLocation>, StorageError> {
     let (number, at) = index_row_of(id);
-    Ok(shared.row::<SliceIndexRow>(&key::slice_index(number))?.and_then(|row| row.get(at)))
+    let key = key::slice_index(number);
+    let Some(bytes) = shared.bytes(&key)? else { return Ok(None) };
+    match shared.last_index_row() {
+        Some(last) => Ok(last.borrow_mut().decode(&key, bytes)?.get(at)),
+        None => Ok(decode::<SliceIndexRow>(&key, bytes)?.get(at)),
+    }
 }
 
 /// The error for a slice that an extent names and the index does not.
@@ -290,7 +319,6 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
-    use crate::row::encode;
 
     fn extent(chunk: u32, index: u64, sub: u16) -> ExtentKey {
         ExtentKey { chunk, order: ExtentOrder { index: LogIndex(index), sub } }
@@ -314,6 +342,17 @@ mod tests {
         assert_eq!(row.remove(5), Some(SliceLocation::new(Ino(slot + 1_000_020), None)));
         assert_eq!((row.remove(5), row.get(5), row.get(4)), (None, None, Some(near)));
         assert_eq!(decode::<SliceIndexRow>(b"s", &encode(&row)).unwrap(), row);
+    }
+
+    #[test]
+    fn the_last_row_answers_only_for_its_own_bytes() {
+        let [one, two] = [1, 2].map(|ino| SliceIndexRow(vec![(0, SliceLocation::new(Ino(ino), None))]));
+        let mut last = LastIndexRow::default();
+        assert!(last.decode(b"s", b"").is_err());
+        let bytes = last.encode(one.clone());
+        assert_eq!(last.decode(b"s", &encode(&two)).unwrap(), &two);
+        assert!(last.decode(b"s", &bytes[..2]).is_err());
+        assert_eq!(last.decode(b"s", &bytes).unwrap(), &one);
     }
 
     #[test]

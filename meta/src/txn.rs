@@ -10,6 +10,7 @@ use crate::header::put_digest;
 use crate::key;
 use crate::kv::{KvRead, KvWrite, Order, Rows, Space, StorageError, merged};
 use crate::row::{Value, decode, version_of};
+use crate::slice_index::LastIndexRow;
 use crate::undo::{BeforeImage, encode_undo, undo_key};
 use farshore_types::LogIndex;
 use foldhash::fast::FixedState;
@@ -34,6 +35,11 @@ pub(crate) trait SharedRead {
 
     fn row<T: Value>(&self, key: &[u8]) -> Result<Option<T>, StorageError> {
         self.bytes(key)?.map(|bytes| decode(key, bytes)).transpose()
+    }
+
+    /// Where a decoded row of the slice index can be kept for the next read.
+    fn last_index_row(&self) -> Option<&RefCell<LastIndexRow>> {
+        None
     }
 }
 
@@ -93,6 +99,7 @@ pub(crate) struct SharedTxn<'a> {
     read: RefCell<(Vec<u8>, Vec<u8>)>,
     /// The writes since [`SharedTxn::take_recent`]; `None` on a volume without quotas.
     recent: Option<Recent>,
+    pub index_row: RefCell<LastIndexRow>,
 }
 
 impl SharedRead for SharedTxn<'_> {
@@ -118,11 +125,22 @@ impl SharedRead for SharedTxn<'_> {
         let written = self.written(from, to).into_iter().map(|(key, slot)| (key, slot.now.as_deref()));
         Ok(merged(stored, written.collect(), order))
     }
+
+    fn last_index_row(&self) -> Option<&RefCell<LastIndexRow>> {
+        Some(&self.index_row)
+    }
 }
 
 impl<'a> SharedTxn<'a> {
     pub fn new(kv: &'a mut dyn KvWrite) -> Self {
-        SharedTxn { kv, slots: WrittenRows::default(), order: RefCell::default(), read: RefCell::default(), recent: None }
+        SharedTxn {
+            kv,
+            slots: WrittenRows::default(),
+            order: RefCell::default(),
+            read: RefCell::default(),
+            recent: None,
+            index_row: RefCell::default(),
+        }
     }
 
     /// The written keys from `from` (inclusive) to `to` (exclusive; `None` to the last), in order.

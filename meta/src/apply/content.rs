@@ -230,12 +230,16 @@ impl Apply<'_> {
     ) -> Result<T, StorageError> {
         let (number, at) = slice_index::index_row_of(id);
         let key = key::slice_index(number);
-        let mut row: SliceIndexRow = self.txn.row(&key)?.unwrap_or_default();
+        let mut row = match self.txn.bytes(&key)? {
+            Some(bytes) => self.txn.index_row.borrow_mut().decode(&key, bytes)?.clone(),
+            None => SliceIndexRow::default(),
+        };
         let changed = change(&mut row, at);
         if row.is_empty() {
             self.txn.delete(&key)?;
         } else {
-            self.txn.put(&key, encode(&row))?;
+            let bytes = self.txn.index_row.get_mut().encode(row);
+            self.txn.put(&key, bytes)?;
         }
         Ok(changed)
     }
