@@ -18,6 +18,9 @@ use farshore_types::{
 /// A clone is given up after so many microseconds without a step, by the times of the entries. A clock that jumps costs only the clone.
 pub const CLONE_SILENCE_US: u64 = 60_000_000;
 
+/// Names with their entries, in order.
+type Entries<'a> = Box<dyn Iterator<Item = Result<(Vec<u8>, Dentry), StorageError>> + 'a>;
+
 impl Apply<'_> {
     pub(super) fn clone_tree(&mut self, session: SessionId, action: &CloneAction) -> Result<Reply, Fail> {
         match action {
@@ -87,9 +90,9 @@ impl Apply<'_> {
     /// Copies until the budget is spent, and at least one item. An item that fails after others is left to the next step, which fails
     /// with it and has then changed nothing.
     fn step_clone(&mut self, mut row: CloneRow) -> Result<Reply, Fail> {
-        let mut is_first = true;
+        let (mut is_first, mut page) = (true, None);
         while !row.progress.is_complete && (is_first || self.budget > 0) {
-            match self.copy_next(&mut row) {
+            match self.copy_next(&mut row, &mut page) {
                 Ok(()) => row.progress.items += 1,
                 // The lease is recalled. The step counts as a sign of life, since its holder may need a while to commit.
                 Err(Fail::Kind(ErrorKind::Leased)) => break,
@@ -202,11 +205,15 @@ impl Apply<'_> {
 
     /// The first entry of a directory after this name, or with an empty name the first of all.
     pub(super) fn entry_after(&self, directory: Ino, after: &[u8]) -> Result<Option<(Vec<u8>, Dentry)>, StorageError> {
+        self.entries_after(directory, after)?.next().transpose()
+    }
+
+    /// The entries of a directory after this name.
+    pub(super) fn entries_after<'s>(&'s self, directory: Ino, after: &[u8]) -> Result<Entries<'s>, StorageError> {
         let all = key::entries(directory);
         // No name contains a zero byte, so the next one is not below this key.
         let from = [&all[..], after, &[0u8][..]].concat();
-        let Some(row) = self.txn.rows(&from, &all.end())?.next() else { return Ok(None) };
-        let (key, value) = row?;
-        Ok(Some((key[all.len()..].to_vec(), decode(key, value)?)))
+        let rows = self.txn.rows(&from, &all.end())?;
+        Ok(Box::new(rows.map(move |row| row.and_then(|(key, value)| Ok((key[all.len()..].to_vec(), decode(key, value)?))))))
     }
 }

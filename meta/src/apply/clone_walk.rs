@@ -23,6 +23,8 @@ const SEARCH: u16 = 0o1;
 const GROUP_BITS: u16 = 0o070;
 const PERMISSION_BITS: u16 = 0o777;
 const STICKY: u16 = 0o1000;
+/// Most entries of a [`Page`].
+const PAGE_ENTRIES: usize = 64;
 
 /// All that the copy of an inode needs, after all checks.
 pub(super) struct PlannedCopy {
@@ -34,23 +36,50 @@ pub(super) struct PlannedCopy {
     views: Vec<ExtentView>,
 }
 
+/// The next entries of the directory that a step is copying. A step writes only to the copy, so they hold until it ends.
+pub(super) struct Page {
+    /// The directory's copy.
+    copy: Ino,
+    pending: PendingDirectory,
+    entries: std::vec::IntoIter<(Vec<u8>, Dentry)>,
+}
+
 impl Apply<'_> {
-    /// Copies the next item, or finds that the clone is complete.
-    pub(super) fn copy_next(&mut self, row: &mut CloneRow) -> Result<(), Fail> {
+    /// Copies the next item, or finds that the clone is complete. `page` lasts for one step, and begins as `None`.
+    pub(super) fn copy_next(&mut self, row: &mut CloneRow, page: &mut Option<Page>) -> Result<(), Fail> {
         if let Some(file) = row.file {
             return self.copy_later_chunk(row, file);
         }
         let clone = row.progress.clone;
-        let Some((copy, mut pending)) = self.first_pending(clone)? else {
+        if page.as_ref().is_none_or(|page| page.entries.as_slice().is_empty()) {
+            *page = self.next_page(clone)?;
+        }
+        let Some(Page { copy, pending, entries }) = page else {
             row.progress.is_complete = true;
             return Ok(());
         };
-        // A directory that has left the token's subdirectory counts as removed.
-        let next = if self.is_reachable(pending.source)? { self.entry_after(pending.source, &pending.after)? } else { None };
-        let Some((name, dentry)) = next else { return Ok(self.txn.delete(&clones::pending(clone, copy))?) };
-        self.copy_entry(row, dentry.ino, (copy, &name), pending.depth + 1)?;
+        let key = clones::pending(clone, *copy);
+        let Some((name, dentry)) = entries.next() else { return Ok(self.txn.delete(&key)?) };
+        self.copy_entry(row, dentry.ino, (*copy, &name), pending.depth + 1)?;
         pending.after = name;
-        Ok(self.txn.put(&clones::pending(clone, copy), encode(&pending))?)
+        Ok(self.txn.put(&key, encode(&*pending))?)
+    }
+
+    /// Reads on in the first pending directory. A page ends with its first subdirectory, whose copy may become the first pending one.
+    fn next_page(&self, clone: Ino) -> Result<Option<Page>, StorageError> {
+        let Some((copy, pending)) = self.first_pending(clone)? else { return Ok(None) };
+        let mut entries = Vec::new();
+        // A directory that has left the token's subdirectory counts as removed.
+        if self.is_reachable(pending.source)? {
+            for entry in self.entries_after(pending.source, &pending.after)?.take(PAGE_ENTRIES) {
+                let (name, dentry) = entry?;
+                entries.push((name, dentry));
+                if dentry.kind == NodeKind::Directory {
+                    break;
+                }
+            }
+        }
+        Ok(Some(Page { copy, pending, entries: entries.into_iter() }))
     }
 
     fn first_pending(&self, clone: Ino) -> Result<Option<(Ino, PendingDirectory)>, StorageError> {
