@@ -112,12 +112,19 @@ pub fn identity_of(volume: &VolumeRecord, region: &str) -> BucketIdentity {
     }
 }
 
+/// The node that creates a volume's cluster, and so becomes its first leader. The volumes take turns, because a leader has the most work.
+fn founder<'a>(declared: &Topology, volume: &str, addresses: &'a [String]) -> &'a String {
+    let position = declared.volumes().iter().position(|spec| spec.name == volume).unwrap_or(0);
+    addresses.iter().cycle().nth(position).expect("a cluster has nodes")
+}
+
 /// Creates the cluster from the region's nodes, and waits for a leader. Refuses to create a cluster a second time: if all its
 /// nodes are new, the old ones have the metadata.
 pub async fn initialize(deployment: &Deployment, region: &RegionSpec, founded: bool) -> Result<(), Error> {
     let client = &deployment.admin(CALL_DEADLINE)?;
     let addresses = addresses(region);
-    let first = addresses.first().expect("a cluster has nodes").clone();
+    let declared = Record::load(&deployment.dir)?.map(|record| record.declared(&deployment.dir)).transpose()?;
+    let first = founder(declared.as_ref().unwrap_or(&deployment.topology), &deployment.volume(None)?.name, &addresses).clone();
     let what = format!("the cluster of {} to form", region.name);
     retry(deployment, &what, || async {
         let health = client.health_of_all(&addresses).await;
@@ -402,5 +409,13 @@ bucket = { url = "embedded://ap-south", listen = "127.0.0.1:7461" }
         follow(&deployment, "ap-south", &record).await.unwrap();
         let cluster = deployment.topology.region("ap-south").unwrap().cluster.unwrap().0;
         assert_eq!(*calls.lock().unwrap(), [("eu-west".to_owned(), AdminCall::RosterAdd { cluster })]);
+    }
+
+    #[test]
+    fn the_nodes_take_turns_in_founding_volumes() {
+        let more = ["b", "a"].map(|name| format!("[volume.{name}]\ninitial_primary = \"us-east\"\n")).concat();
+        let declared = Topology::parse(&format!("{}{more}", crate::deployment::DEFAULT_TOPOLOGY), "t").unwrap();
+        let addresses = ["one".to_owned(), "two".to_owned()];
+        assert_eq!(["demo", "b", "a"].map(|volume| founder(&declared, volume, &addresses).as_str()), ["one", "two", "one"]);
     }
 }
