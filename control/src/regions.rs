@@ -10,12 +10,11 @@ use crate::deployment::steps::Step;
 use crate::doctor::Preflight;
 use crate::observe::{addresses, why_not_serving};
 use crate::plan::Preview;
-use crate::{Deployment, Error, io_error, silence};
+use crate::{Deployment, Error, silence};
 use farshore_types::topology::Topology;
 use farshore_types::{BucketUrl, ClusterId, Role};
 use farshore_wire::roles::RegionRole;
 use serde::Serialize;
-use std::os::unix::fs::PermissionsExt;
 use toml_edit::InlineTable;
 
 /// A change of one region.
@@ -139,12 +138,7 @@ impl Deployment {
         if let Checked::One(change) = &change {
             change.check_supervised()?;
         }
-        if let Some(file) = self.file.as_ref().filter(|_| text != self.topology.text) {
-            let write =
-                || farshore_disk::write_durably(&file.canonicalize()?, text.as_bytes(), file.metadata()?.permissions().mode());
-            write().map_err(|error| io_error("write", file, &error))?;
-            self.context.note(&format!("{} is changed", file.display()));
-        }
+        self.write_topology(&text, "is changed")?;
         match change {
             Checked::One(change) => change.make().await,
             Checked::Several { change, options, _lock, .. } => Box::pin(change.make(&options)).await,

@@ -5,9 +5,8 @@
 
 use super::change;
 use crate::deployment::hosts;
-use crate::{Deployment, Error, io_error};
+use crate::{Deployment, Error};
 use farshore_types::topology::{NodeInRegion, RegionSpec, Topology};
-use std::os::unix::fs::PermissionsExt;
 use toml_edit::{Array, DocumentMut, TableLike, value};
 
 impl Deployment {
@@ -36,13 +35,8 @@ pub(super) fn check_place(standby: NodeInRegion<'_>, old: &str) -> Result<(), Er
 pub(super) fn declare_as_voter(deployment: &Deployment, standby: NodeInRegion<'_>, old: &str) -> Result<Deployment, Error> {
     let mut changed = deployment.clone();
     changed.topology = with_voter(&deployment.topology, standby, old)?;
-    if let Some(file) = &deployment.file {
-        let text = changed.topology.text.as_bytes();
-        let write = || farshore_disk::write_durably(&file.canonicalize()?, text, file.metadata()?.permissions().mode());
-        write().map_err(|error| io_error("write", file, &error))?;
-        let then = if hosts::has_hosts(deployment)? { "; copy it to the other hosts" } else { "" };
-        deployment.context.note(&format!("{} declares {} in place of {old} now{then}", file.display(), standby.node.name));
-    }
+    let then = if hosts::has_hosts(deployment)? { "; copy it to the other hosts" } else { "" };
+    deployment.write_topology(&changed.topology.text, &format!("declares {} in place of {old} now{then}", standby.node.name))?;
     Ok(changed)
 }
 

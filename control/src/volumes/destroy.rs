@@ -109,7 +109,7 @@ impl Deployment {
         }
         record.begin_change(&rest.topology, &[], || Uuid(rand::random()));
         record.end_change();
-        self.write_volumes(&rest.topology)?;
+        self.write_topology(&rest.topology.text, "is changed")?;
         record.save(dir)?;
         if record.has_hosts() {
             hosts::publish(&rest).await?;

@@ -11,10 +11,9 @@ use crate::apply::several::Several;
 use crate::deployment::record::Record;
 use crate::deployment::steps::Step;
 use crate::doctor::Preflight;
-use crate::{Deployment, Error, io_error};
+use crate::{Deployment, Error};
 use farshore_types::VolumeRecord;
 use farshore_types::topology::{Topology, nearest};
-use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use toml_edit::{DocumentMut, InlineTable, Item, Table, Value, value};
 
@@ -95,19 +94,9 @@ impl Deployment {
         }
         let options = ApplyOptions { preflight: new.preflight, ..ApplyOptions::default() };
         Box::pin(change.check(&options)).await?;
-        self.write_volumes(&declared.topology)?;
+        self.write_topology(&declared.topology.text, "is changed")?;
         Box::pin(change.make(&options)).await?;
         declared.for_volume(Some(&new.name))?.volume_record().await
-    }
-
-    /// Writes a changed topology to the deployment's file, if it has one.
-    fn write_volumes(&self, changed: &Topology) -> Result<(), Error> {
-        let Some(file) = self.file.as_ref().filter(|_| changed.text != self.topology.text) else { return Ok(()) };
-        let text = changed.text.as_bytes();
-        let write = || farshore_disk::write_durably(&file.canonicalize()?, text, file.metadata()?.permissions().mode());
-        write().map_err(|error| io_error("write", file, &error))?;
-        self.context.note(&format!("{} is changed", file.display()));
-        Ok(())
     }
 
     /// The directory in which the console keeps a volume's history and events; `None` means the first volume.
