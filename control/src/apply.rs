@@ -124,6 +124,35 @@ pub(crate) struct Change {
     lock: Option<DirectoryLock>,
 }
 
+/// Refuses `--destroyed` for a region whose nodes are still declared. `volumes` has each volume as it is declared and as it runs.
+fn check_destroyed(declared: &Topology, volumes: &[(&Deployment, &Running)], options: &ApplyOptions) -> Result<(), Error> {
+    // The witness must be dropped before a lost cluster can be removed, so the restart that drops the witness skips that cluster.
+    let drops_witness =
+        volumes.iter().any(|(part, running)| running.topology.witness().is_some() && part.topology.witness().is_none());
+    let may_stay = |name: &String| drops_witness && volumes.iter().all(|(_, running)| running.primary != *name);
+    let Some(stays) = declared.clusters().find(|it| options.destroyed.contains(&it.name) && !may_stay(&it.name)) else {
+        return Ok(());
+    };
+    let what = format!("--destroyed: the topology still declares nodes in {}", stays.name);
+    Err(Error::invalid(what, "remove them from the file first"))
+}
+
+/// Refuses to remove a region while a bucket that must hold its blocks does not work. The floors do not reflect that a bucket was emptied,
+/// so its identity is checked (law 12).
+async fn check_relied_buckets(deployment: &Deployment, running: &Running, steps: &[Step]) -> Result<(), Error> {
+    for region in relied_on(steps, &running.primary) {
+        let wait = deployment.context.wait(format!("the bucket of {region}"), deployment.context.patience(Duration::MAX));
+        let why = match wait.attempt(running.has_present_bucket(&deployment.dir, &running.topology, region)).await? {
+            Ok(true) => continue,
+            Ok(false) => "it has lost its identity".to_owned(),
+            Err(error) => error.what,
+        };
+        let what = format!("a region is removed only while the bucket of {region} works: {why}");
+        return Err(Error::refused(what, "fix or replace that bucket first, as runbooks/bucket-replaced.md says"));
+    }
+    Ok(())
+}
+
 impl Change {
     /// Finds the steps, and checks all that they depend on. Changes nothing.
     pub async fn plan(deployment: Deployment, options: ApplyOptions) -> Result<Change, Error> {
@@ -134,26 +163,8 @@ impl Change {
         if deployment.supervisor.as_ref().is_some_and(|supervisor| supervisor.is_called_by_console(&deployment.dir)) {
             steps.retain(|step| *step != Step::RestartConsole);
         }
-        // The witness must be dropped before a lost cluster can be removed, so the restart that drops the witness skips that cluster.
-        let drops_witness = running.topology.witness().is_some() && deployment.topology.witness().is_none();
-        let may_stay = |region: &RegionSpec| drops_witness && region.name != running.primary;
-        if let Some(stays) =
-            deployment.topology.clusters().find(|region| options.destroyed.contains(&region.name) && !may_stay(region))
-        {
-            let what = format!("--destroyed: the topology still declares nodes in {}", stays.name);
-            return Err(Error::invalid(what, "remove them from the file first"));
-        }
-        // The floors do not reflect that a bucket was emptied, so its identity is checked (law 12).
-        for region in relied_on(&steps, &running.primary) {
-            let wait = deployment.context.wait(format!("the bucket of {region}"), deployment.context.patience(Duration::MAX));
-            let why = match wait.attempt(running.has_present_bucket(&deployment.dir, &running.topology, region)).await? {
-                Ok(true) => continue,
-                Ok(false) => "it has lost its identity".to_owned(),
-                Err(error) => error.what,
-            };
-            let what = format!("a region is removed only while the bucket of {region} works: {why}");
-            return Err(Error::refused(what, "fix or replace that bucket first, as runbooks/bucket-replaced.md says"));
-        }
+        check_destroyed(&deployment.topology, &[(&deployment, &running)], &options)?;
+        check_relied_buckets(&deployment, &running, &steps).await?;
         let fresh: Vec<&str> = steps.iter().filter(|step| step.copies_everything()).filter_map(Step::region).collect();
         options.preflight.run(&deployment, &deployment.regions(None)?, &fresh).await?;
         check_new_addresses(&deployment, &running.topology)?;

@@ -4,7 +4,7 @@
 //! once. New volumes come last, so that they begin on the declared nodes.
 
 use super::shared_regions::{self, call_each, members_of};
-use super::{Applied, ApplyOptions, COPIES_WITHIN, Change, check_new_addresses, needs_supervisor};
+use super::{Applied, ApplyOptions, COPIES_WITHIN, Change, check_destroyed, check_new_addresses, needs_supervisor};
 use crate::backup::moving::withdraw_ended;
 use crate::deployment::record::Record;
 use crate::deployment::running::Running;
@@ -98,16 +98,8 @@ impl Several {
 
     /// Checks what the steps depend on, and that the caller can start the processes. Changes nothing.
     pub async fn check(&self, options: &ApplyOptions) -> Result<(), Error> {
-        // The witness must be dropped before a lost cluster can be removed, so the restart that drops the witness skips that cluster.
-        let drops_witness =
-            self.parts.iter().any(|(part, running, _)| running.topology.witness().is_some() && part.topology.witness().is_none());
-        let may_stay = |name: &String| drops_witness && self.parts.iter().all(|(_, running, _)| running.primary != *name);
-        if let Some(stays) =
-            self.deployment.topology.clusters().find(|it| options.destroyed.contains(&it.name) && !may_stay(&it.name))
-        {
-            let what = format!("--destroyed: the topology still declares nodes in {}", stays.name);
-            return Err(Error::invalid(what, "remove them from the file first"));
-        }
+        let volumes: Vec<_> = self.parts.iter().map(|(part, running, _)| (part, running)).collect();
+        check_destroyed(&self.deployment.topology, &volumes, options)?;
         // A node of an earlier release refuses a topology with a second volume, so it must not be able to come back.
         if let [(_, only, _)] = self.parts.as_slice()
             && only.status().await?.volume.is_some_and(|view| view.machine < 2)

@@ -3,11 +3,11 @@
 //! A region's cluster has one number in all volumes, so the deployment chooses it and names it to the volume. A region's processes may
 //! serve other volumes, so they end only when no volume is left there.
 
-use super::Change;
+use super::{Change, check_relied_buckets};
 use crate::deployment::bootstrap;
 use crate::deployment::record::Record;
 use crate::deployment::running::Running;
-use crate::deployment::steps::{Step, relied_on};
+use crate::deployment::steps::Step;
 use crate::supervisor::Process;
 use crate::{Deployment, Error, io_error};
 use farshore_types::topology::Topology;
@@ -34,7 +34,7 @@ pub(super) fn number_new_clusters(record: &mut Record, declared: &Topology, volu
 
 /// Refuses steps that would fail halfway, or remove a region while the bucket that must hold its blocks does not work (law 12).
 pub(super) async fn check(part: &Deployment, running: &Running, steps: &[Step]) -> Result<(), Error> {
-    let (volume, relied): (_, Vec<&str>) = (&running.volume, relied_on(steps, &running.primary).into_iter().collect());
+    let volume = &running.volume;
     for step in steps {
         let (Step::AddMirror { region } | Step::AddCluster { region }) = step else { continue };
         if running.record.cluster_of(region).is_some_and(|cluster| volume.is_retired(cluster)) {
@@ -47,13 +47,7 @@ pub(super) async fn check(part: &Deployment, running: &Running, steps: &[Step]) 
             return Err(Error::refused(what, format!("run `farshore upgrade {}` first", volume.name)));
         }
     }
-    for region in relied {
-        if !running.has_present_bucket(&part.dir, &running.topology, region).await? {
-            let what = format!("a region is removed only while the bucket of {region} works: it has lost its identity");
-            return Err(Error::refused(what, "fix or replace that bucket first, as runbooks/bucket-replaced.md says"));
-        }
-    }
-    Ok(())
+    check_relied_buckets(part, running, steps).await
 }
 
 /// The names and addresses of the members of a region's cluster.
