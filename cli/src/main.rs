@@ -18,6 +18,7 @@ mod mounting;
 mod open_files;
 mod output;
 mod progress;
+mod prompt;
 mod render;
 mod shutdown;
 mod terminal;

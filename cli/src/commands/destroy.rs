@@ -1,10 +1,9 @@
 //! `farshore destroy VOLUME`: deletes a volume with all its data, after the operator has typed its name.
 
 use crate::deployment_args::DeploymentArgs;
-use crate::error::{CliError, Done, EXIT_DONE, io_failed};
-use crate::output::{note, print_outcome};
+use crate::error::{CliError, Done, EXIT_DONE};
+use crate::output::print_outcome;
 use farshore_control::volumes::DestroyOptions;
-use std::io::IsTerminal;
 
 pub const HELP: &str = "\
 The volume's metadata, blocks and backups are deleted in all regions, and it is removed from the topology. That cannot be undone. A volume \
@@ -36,12 +35,6 @@ pub async fn run(Args { volume, confirm, force, world, json }: Args) -> Done {
 }
 
 fn ask(volume: &str) -> Result<String, CliError> {
-    if !std::io::stdin().is_terminal() {
-        let mend = format!("repeat the command with --confirm {volume}");
-        return Err(CliError::usage("nothing was changed, because nobody could be asked", mend));
-    }
-    note(&format!("All files and backups of {volume} are deleted for good. Type the volume's name to go on."));
-    let mut answer = String::new();
-    std::io::stdin().read_line(&mut answer).map_err(|error| io_failed("read the answer", &error))?;
-    Ok(answer.trim().to_owned())
+    let question = format!("All files and backups of {volume} are deleted for good. Type the volume's name to go on.");
+    crate::prompt::ask(&question, "nothing was changed", &format!("--confirm {volume}"))
 }

@@ -1,12 +1,12 @@
 //! `farshore trash list | restore | empty`: what was removed from a volume, and is still kept.
 
 use crate::deployment_args::DeploymentArgs;
-use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED, io_failed};
+use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED};
 use crate::output::{Table, bytes, note, print, print_json};
+use crate::prompt::confirm;
 use farshore_control::Deployment;
 use farshore_control::trash::{TrashFilter, TrashList};
 use std::ffi::{OsStr, OsString};
-use std::io::IsTerminal;
 use std::os::unix::ffi::OsStrExt;
 
 pub const HELP: &str = "\
@@ -125,7 +125,7 @@ async fn empty(deployment: &Deployment, volume: &str, yes: bool, json: bool) -> 
     let list = deployment.trash(&TrashFilter { volume: Some(volume.to_owned()), ..TrashFilter::default() }, 0).await?;
     if list.count > 0 {
         if !yes {
-            confirm(&format!("Remove {} from {volume} for good?", totals(&list)))?;
+            confirm(&format!("Remove {} from {volume} for good?", totals(&list)), "nothing was removed")?;
         }
         deployment.context.next_step();
         deployment.empty_trash(Some(volume)).await?;
@@ -136,16 +136,6 @@ async fn empty(deployment: &Deployment, volume: &str, yes: bool, json: bool) -> 
         print(&format!("removed {} for good\n", totals(&list)));
     }
     Ok(EXIT_DONE)
-}
-
-fn confirm(question: &str) -> Result<(), CliError> {
-    if !std::io::stdin().is_terminal() {
-        return Err(CliError::usage("nothing was removed, because nobody could be asked", "repeat the command with --yes"));
-    }
-    note(&format!("{question} Type yes to go on."));
-    let mut answer = String::new();
-    std::io::stdin().read_line(&mut answer).map_err(|error| io_failed("read the answer", &error))?;
-    if answer.trim().eq_ignore_ascii_case("yes") { Ok(()) } else { Err(CliError::failed("nothing was removed", "")) }
 }
 
 #[cfg(test)]

@@ -5,10 +5,9 @@ mod features;
 mod raise;
 
 use crate::deployment_args::DeploymentArgs;
-use crate::error::{CliError, Done, io_failed};
+use crate::error::{CliError, Done};
 use crate::output::note;
 use farshore_types::Features;
-use std::io::IsTerminal;
 
 pub const HELP: &str = "\
 A running volume is raised to the newest version, once all its nodes run this program. Until then each node can go back to its old program; \
@@ -60,11 +59,5 @@ fn confirm(args: &Args, plan: &str, question: &str) -> Result<(), CliError> {
     if args.json {
         note(plan.trim_end());
     }
-    if !std::io::stdin().is_terminal() {
-        return Err(CliError::usage("nothing was changed, because nobody could be asked", "repeat the command with --yes"));
-    }
-    note(&format!("{question} Type yes to go on."));
-    let mut answer = String::new();
-    std::io::stdin().read_line(&mut answer).map_err(|error| io_failed("read the answer", &error))?;
-    if answer.trim().eq_ignore_ascii_case("yes") { Ok(()) } else { Err(CliError::failed("nothing was changed", "")) }
+    crate::prompt::confirm(question, "nothing was changed")
 }
