@@ -324,6 +324,7 @@ impl Admin {
             machine: self.config.machine,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             wall_us: self.host.wall_us(),
+            is_resting: self.host.is_resting(),
             parts: self.observations.heartbeats.of_node(&*self.log, self.host.boot_us()),
             usage: self.observations.usage().as_ref().map(|(_, usage)| usage.clone()),
             // The gRPC service fills in the remaining fields.

@@ -343,6 +343,9 @@ pub struct Health {
     pub parts: Parts,
     #[serde(default)]
     pub usage: Option<NodeUsage>,
+    /// Whether the volume's group is idle on this node, and so does its periodic work less often.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_resting: bool,
 }
 
 /// A call that a leader has carried out for an operator.

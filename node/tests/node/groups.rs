@@ -16,8 +16,6 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 const WITHIN: Duration = Duration::from_secs(60);
-/// Longer than a group needs to come to rest.
-const UNTIL_REST: Duration = Duration::from_secs(5);
 
 /// What stops a node, and its task.
 type Running = (oneshot::Sender<()>, JoinHandle<Result<(), RunError>>);
@@ -214,7 +212,9 @@ async fn resting_groups_hear_their_leader_and_replace_a_lost_one() {
     for volume in ["one", "two", "three"] {
         nodes.initialize(volume).await;
     }
-    tokio::time::sleep(UNTIL_REST).await;
+    let two = nodes.operator("two");
+    let rests = |health: &Result<Health, AdminError>| health.as_ref().is_ok_and(|health| health.is_resting);
+    until(async || two.health_of_all(&nodes.addresses).await.iter().all(rests).then_some(())).await;
     let leader = nodes.leader("two", &[0, 1, 2]).await;
     let (client, address) = (nodes.operator("two"), nodes.addresses[leader].clone());
     let answer = |health: Health| health.members.iter().all(|member| member.answers != Some(false)).then_some(());
