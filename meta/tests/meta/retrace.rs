@@ -128,3 +128,17 @@ fn law_22_a_write_has_only_its_new_bytes_and_its_file_is_recorded_once() {
     let last = |chunk| LostChunk { end, attr: h.attr(file), path: Some(b"/g".to_vec()), chunk, extents: h.slices(file, chunk) };
     assert_eq!(chunks, [last(0), last(2)]);
 }
+
+#[test]
+fn law_22_a_lost_write_to_a_file_in_the_trash_can_be_exported() {
+    let mut h = History::newest();
+    h.control(Control::TrashDays(1)).unwrap();
+    let (file, id) = (h.make(Ino::ROOT, "f", NewNode::File), h.alloc(ALICE, 1));
+    let after = h.header().index;
+    h.op(commit(file, vec![slice(id, 0, 0, 100)])).unwrap();
+    h.op(unlink(Ino::ROOT, "f")).unwrap();
+    let (operations, chunks) = tail(&h, after);
+    assert_eq!(operations.iter().map(|op| text(&op.path)).collect::<Vec<_>>(), ["/f", "/f"]);
+    let [chunk] = chunks.as_slice() else { panic!("{chunks:?}") };
+    assert!(text(&chunk.path).starts_with("/.trash/") && chunk.extents[0].slice.size == 100, "{chunk:?}");
+}

@@ -114,8 +114,27 @@ fn the_readme_founds_a_world_on_hosts_which_outlives_a_cut_and_a_lost_host_and_g
     let refused = hosts.try_run("office", "farshore apply").stderr;
     assert!(refused.contains("declared settings: ap1, va4, va2") && refused.contains("systemctl restart"), "{refused}");
     nodes_restart_in_turn_and_no_call_fails(&hosts);
+    a_second_volume_lives_in_the_far_region_and_is_destroyed_although_a_mirror_is_lost(&hosts);
     hosts.run("office", "farshore umount near && farshore umount ../branch/far");
     assert!(!near.has_fired() && !far.has_fired());
+}
+
+fn a_second_volume_lives_in_the_far_region_and_is_destroyed_although_a_mirror_is_lost(hosts: &Hosts) {
+    let table = "[volume.more]\ninitial_primary = \"europe\"\nmirrors = { virginia = {}, asia = {} }\n";
+    let copy = "for node in ap1 eu1 eu2 eu3 va2 va3 va4; do cp topology.toml ../$node/etc/farshore; done";
+    hosts.run("office", &format!("cat >>topology.toml <<END\n{table}END\n{copy}; farshore apply"));
+    hosts.run("office", "echo four >four; farshore cp four more:/; farshore snapshot create more kept; farshore rm more:/four");
+    assert_eq!(hosts.run("office", "farshore cat more:/.snapshots/kept/four"), "four\n");
+    let plan = hosts.run("office", "ssh root@eu1 'farshore plan --json --topology /etc/farshore/topology.toml'");
+    assert_eq!(serde_json::from_str::<Value>(&plan).unwrap()["steps"], serde_json::json!([]), "every host knows both volumes");
+
+    hosts.kill("ap1");
+    let destroy = "farshore destroy more --confirm more --force";
+    let halted = hosts.try_run("office", &format!("{destroy} --timeout 10s")).stderr;
+    assert!(halted.contains("ap1"), "{halted}");
+    hosts.run("office", "sed -i '/^.region.asia/,+2d; s/ asia = {},//' topology.toml; farshore apply --destroyed asia");
+    hosts.run("office", destroy);
+    assert_eq!(hosts.run("office", "cat near/three; find bucket ../branch/bucket -type f -path '*/more/*'"), "three\n");
 }
 
 /// Brings changed settings to the nodes.

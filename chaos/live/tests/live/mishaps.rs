@@ -109,6 +109,20 @@ fn a_cache_that_has_filled_its_disk_makes_room_for_data_that_waits() {
 }
 
 #[test]
+fn staged_data_that_a_quota_refuses_stays_until_there_is_room() {
+    fuse::require_fuse();
+    let world = World::start(SMALL);
+    let data = killed_in_a_bad_hour(&world, |_| {});
+    let upload = format!("staged upload demo --cache-dir {}", world.scratch("cache-dies").display());
+    world.operate(PRIMARY, "quota set demo --uid 0 --capacity 1MiB").done();
+    let refused = world.operate(PRIMARY, &upload);
+    assert!(!refused.status.success() && refused.stderr.contains("quota"), "{}", refused.stderr);
+    world.operate(PRIMARY, "quota delete demo --uid 0").done();
+    world.operate(PRIMARY, &upload).done();
+    assert!(world.operate(PRIMARY, "cat demo:/last").done().stdout == data);
+}
+
+#[test]
 fn a_file_that_was_removed_in_a_bad_hour_does_not_come_back_after_a_crash() {
     fuse::require_fuse();
     let world = World::start(SMALL);

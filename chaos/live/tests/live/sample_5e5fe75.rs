@@ -113,6 +113,8 @@ fn law_26_the_sample_of_5e5fe75_is_whole_before_and_after_its_version_is_raised(
     let far = world.mount(MountSpec { name: "writer", region: Some(MIRROR), flags: &["--token", "app.token"], within: None });
     both_regions_write(&world, &across, &far, "primary");
     wait_for("status to say why", SOON, || world.status()["sessions"].to_string().contains("version is too old").then_some(()));
+    let second = world.operate(PRIMARY, &format!("format more --primary {PRIMARY}"));
+    assert!(second.stderr.contains("before the deployment gets a second volume"), "{}", second.stderr);
     assert_eq!(world.operate(PRIMARY, "upgrade --yes --json").done().json()["raised"], true);
     the_same_mount_has_it_after_the_upgrade(&across);
     both_regions_write(&world, &across, &far, "region");
