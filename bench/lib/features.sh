@@ -4,7 +4,7 @@
 # The callers of a full load.
 many=256
 
-# begin_deployment VARIANT: starts a new deployment with what the variant turns on, and nothing else. One runs at a time.
+# begin_deployment VARIANT: starts a new deployment with what the variant turns on, and nothing else.
 begin_deployment() {
   local edits=''
   mkdir -p "$bin"
@@ -85,9 +85,9 @@ rate() {
 }
 
 measure_rates() {
-  local variant load row variants=(off trash quotas snapshot audit ${binary[baseline]:+baseline})
+  local variant load row variants=(off trash quotas snapshot audit)
   local -A text=([off]='everything off' [trash]='the trash' [quotas]='quotas of the volume, the user and the group'
-    [snapshot]='a complete snapshot' [audit]='the audit log with reads' [baseline]='the earlier program')
+    [snapshot]='a complete snapshot' [audit]='the audit log with reads')
   for round in $(seq "$rounds"); do
     for variant in $(in_turn "${variants[@]}"); do
       say "rates, round $round: ${text[$variant]}"
@@ -107,6 +107,46 @@ measure_rates() {
     done
     cells "${text[$variant]}" "${row[@]}"
   done
+}
+
+# use_deployment NAME PORTS: the following commands mean this deployment.
+use_deployment() {
+  dir=$top/$1 world=$top/$1/world bin=$top/$1/bin ports=$2
+  export FARSHORE_TOPOLOGY=$dir/topology.toml
+}
+
+# Two deployments run side by side and take turns in short loads, because the machine's speed changes by more than the programs differ.
+measure_baseline() {
+  local variant callers own=$ports
+  heading 'creates a second with everything off' callers 'this program' 'the earlier one' 'ratio: lowest, median, highest'
+  [ -n "${binary[baseline]:-}" ] || { cells 'not run: FARSHORE_BASELINE names no program' '' '' '' ''; return; }
+  local -A place=([off]="deployment $own" [baseline]="baseline $((own + 1))")
+  for variant in off baseline; do
+    use_deployment "${place[$variant]% *}" "${place[$variant]#* }"
+    begin_deployment "$variant"
+  done
+  for round in $(seq "$pairs"); do
+    for callers in 1 "$many"; do
+      for variant in $(in_turn off baseline); do
+        use_deployment "${place[$variant]% *}" "${place[$variant]#* }"
+        rate "pair-$callers-$variant" creates --callers "$callers" --seconds "$seconds"
+      done
+    done
+  done
+  for callers in 1 "$many"; do
+    paste "$top/pair-$callers-off" "$top/pair-$callers-baseline" | awk '{ print $1 / $2 }' | sort -g >"$top/ratios"
+    cells "$pairs pairs" "$callers" "$(printf '%.0f' "$(median <"$top/pair-$callers-off")")" "$(printf '%.0f' "$(median <"$top/pair-$callers-baseline")")" \
+      "$(printf '%.2f, %.2f, %.2f' "$(head -n 1 "$top/ratios")" "$(median <"$top/ratios")" "$(tail -n 1 "$top/ratios")")"
+  done
+  end_deployments "$own"
+}
+
+# end_deployments PORTS: ends all that run. The next one gets these ports.
+end_deployments() {
+  use_deployment baseline "$1"
+  end_deployment
+  use_deployment deployment "$1"
+  end_deployment
 }
 
 # Mounts JuiceFS CE. Afterwards `why_not` has the reason if that is not possible.
