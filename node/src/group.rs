@@ -16,8 +16,9 @@ use tokio::task::JoinHandle;
 
 /// Interval at which the process checks whether a group has failed.
 const WATCH: Duration = Duration::from_millis(100);
-/// Shortest interval at which a group's metrics are updated. It is below the second at which a resting group is watched.
+/// Shortest interval at which a group's metrics are updated, and the same while it rests.
 const MEASURE: Duration = Duration::from_millis(900);
+const MEASURE_RESTING: Duration = Duration::from_secs(5);
 
 /// A group that runs.
 pub struct Running {
@@ -83,7 +84,8 @@ impl Running {
     pub async fn watch(&self) -> String {
         let (node, mut measured) = (&self.group.node, None);
         loop {
-            if measured.is_none_or(|at: Instant| at.elapsed() >= MEASURE) {
+            let interval = if node.host.is_resting() { MEASURE_RESTING } else { MEASURE };
+            if measured.is_none_or(|at: Instant| at.elapsed() >= interval) {
                 node.update_metrics(&self.directory);
                 measured = Some(Instant::now());
             }

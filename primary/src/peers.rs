@@ -213,7 +213,7 @@ impl Peers {
                 }
                 peers.away_us.store(now + AWAY_US, Ordering::Relaxed);
                 drop(peers);
-                clock.sleep(AWAKE_EVERY).await;
+                clock.pause(AWAKE_EVERY).await;
             }
         });
     }

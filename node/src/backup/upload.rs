@@ -35,7 +35,7 @@ pub(super) type Failure = Box<dyn std::error::Error + Send + Sync>;
 pub async fn run(deployment: Deployment, node: Arc<Node>) {
     let spec = deployment.topology.volumes().first().and_then(|volume| volume.backup.clone());
     loop {
-        sleep(POLL_EVERY).await;
+        node.host.pause(POLL_EVERY).await;
         let Some(failovers) = leads(&node) else { continue };
         let Some(spec) = &spec else {
             // The next round tries again.
