@@ -16,8 +16,9 @@ use tokio::task::JoinHandle;
 
 /// Interval at which the process checks whether a group has failed.
 const WATCH: Duration = Duration::from_millis(100);
-/// Shortest interval at which a group's metrics are updated, and the same while it rests.
+/// Shortest interval at which a group's metrics are updated.
 const MEASURE: Duration = Duration::from_millis(900);
+/// The same for a group that rests.
 const MEASURE_RESTING: Duration = Duration::from_secs(5);
 
 /// A group that runs.

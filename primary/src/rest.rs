@@ -6,7 +6,7 @@
 //! consensus changes. A node's only group never rests.
 
 use crate::grpc::Routes;
-use crate::host::{Host, OsHost, Task, Work, Worker};
+use crate::host::{Host, OsHost, SharedHost, Task, Work, Worker};
 use crate::node::Node;
 use farshore_types::{LocalTime, Locked};
 use std::sync::{Arc, Mutex};
@@ -46,21 +46,44 @@ impl Activity {
     }
 }
 
-/// The operating system, for one of the groups of a process.
-#[derive(Debug)]
+/// The machine, for one of the groups of a process.
 pub struct GroupHost {
+    machine: SharedHost,
     resting: watch::Sender<bool>,
     activity: Mutex<Activity>,
 }
 
 impl Default for GroupHost {
     fn default() -> Self {
-        let activity = Mutex::new(Activity { active_us: OsHost.boot_us(), ..Activity::default() });
-        GroupHost { resting: watch::Sender::new(false), activity }
+        GroupHost::on(Arc::new(OsHost))
+    }
+}
+
+impl std::fmt::Debug for GroupHost {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("GroupHost").field("resting", &self.is_resting()).finish_non_exhaustive()
     }
 }
 
 impl GroupHost {
+    /// A group that is awake.
+    pub fn on(machine: SharedHost) -> Self {
+        let activity = Mutex::new(Activity { active_us: machine.boot_us(), ..Activity::default() });
+        GroupHost { machine, resting: watch::Sender::new(false), activity }
+    }
+
+    /// One beat of the timer that all groups of a process share. It comes every `heartbeat`, and `turn` grows by one each time.
+    pub async fn beat(&self, node: &Node, heartbeat: Duration, may_rest: bool, turn: usize) {
+        let rests = self.observe(node, may_rest);
+        node.consensus.run_timer(!rests);
+        if rests && node.consensus.is_leader() {
+            // A heartbeat that got no majority is repeated at once, while the lease still lasts.
+            let stride = stride(heartbeat, node.config.election.1);
+            let is_turn = turn.is_multiple_of(stride as usize);
+            node.consensus.send_heartbeats((!is_turn).then(|| heartbeat * stride + heartbeat / 2)).await;
+        }
+    }
+
     /// Ends the group's rest, and the pauses of its loops.
     pub fn wake(&self) {
         self.activity.locked().active_us = self.boot_us();
@@ -93,31 +116,31 @@ impl GroupHost {
 
 impl Host for GroupHost {
     fn wall_us(&self) -> u64 {
-        OsHost.wall_us()
+        self.machine.wall_us()
     }
 
     fn boot_us(&self) -> u64 {
-        OsHost.boot_us()
+        self.machine.boot_us()
     }
 
     fn random(&self) -> [u8; 16] {
-        OsHost.random()
+        self.machine.random()
     }
 
     fn run(&self, work: Work) {
-        OsHost.run(work);
+        self.machine.run(work);
     }
 
     fn worker(&self, name: &str) -> Box<dyn Worker> {
-        OsHost.worker(name)
+        self.machine.worker(name)
     }
 
     fn start(&self, task: Task) {
-        OsHost.start(task);
+        self.machine.start(task);
     }
 
     fn sleep(&self, time: Duration) -> Task {
-        OsHost.sleep(time)
+        self.machine.sleep(time)
     }
 
     fn pause(&self, time: Duration) -> Task {
@@ -125,10 +148,11 @@ impl Host for GroupHost {
             return self.sleep(time);
         }
         let (mut resting, until_round) = (self.resting.subscribe(), Duration::from_micros(ROUND_US - self.boot_us() % ROUND_US));
+        let machine = self.machine.clone();
         Box::pin(async move {
             let woken = async move { resting.wait_for(|rests| !*rests).await.is_ok() };
             // The round and the end of the rest both end the pause.
-            let _ = tokio::time::timeout(until_round, woken).await;
+            machine.timeout(until_round, woken).await;
         })
     }
 
@@ -151,15 +175,8 @@ pub async fn run(routes: Arc<Routes>, heartbeat: Duration) {
         interval.tick().await;
         let groups = routes.serving();
         for (at, group) in groups.iter().enumerate() {
-            let rests = group.host.observe(&group.node, groups.len() > 1);
-            let consensus = &group.node.consensus;
-            consensus.run_timer(!rests);
-            if rests && consensus.is_leader() {
-                // The groups take turns. A heartbeat that got no majority is repeated at once, while the lease still lasts.
-                let stride = stride(heartbeat, group.node.config.election.1);
-                let is_turn = (round + at).is_multiple_of(stride as usize);
-                consensus.send_heartbeats((!is_turn).then(|| heartbeat * stride + heartbeat / 2)).await;
-            }
+            // The groups take turns.
+            group.host.beat(&group.node, heartbeat, groups.len() > 1, round + at).await;
         }
     }
 }
