@@ -180,7 +180,7 @@ impl Apply<'_> {
     fn empty_holder(&mut self, clone: Ino) -> Result<bool, StorageError> {
         let mut path = vec![clone];
         while let Some(&directory) = path.last() {
-            let Some((name, dentry)) = self.entry_after(directory, b"")? else {
+            let Some((name, dentry)) = self.first_entry(directory)? else {
                 path.pop();
                 continue;
             };
@@ -203,9 +203,9 @@ impl Apply<'_> {
         Ok(true)
     }
 
-    /// The first entry of a directory after this name, or with an empty name the first of all.
-    pub(super) fn entry_after(&self, directory: Ino, after: &[u8]) -> Result<Option<(Vec<u8>, Dentry)>, StorageError> {
-        self.entries_after(directory, after)?.next().transpose()
+    /// The first entry of a directory in the order of names.
+    pub(super) fn first_entry(&self, directory: Ino) -> Result<Option<(Vec<u8>, Dentry)>, StorageError> {
+        self.entries_after(directory, b"")?.next().transpose()
     }
 
     /// The entries of a directory after this name.

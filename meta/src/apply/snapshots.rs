@@ -229,7 +229,7 @@ impl Apply<'_> {
         let snapshot = self.snapshot_record(index)?;
         while self.budget > 0 {
             self.spend(2);
-            match self.entry_after(at, b"")? {
+            match self.first_entry(at)? {
                 Some((_, dentry)) if dentry.kind == NodeKind::Directory && !self.has_none(&key::entries(dentry.ino))? => {
                     at = dentry.ino;
                 }
