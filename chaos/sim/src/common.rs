@@ -33,6 +33,8 @@ pub struct Common {
     writers: AtomicU64,
     /// The position of the node that knows one version less than the others. A value beyond all positions: none.
     older: AtomicUsize,
+    /// Whether the groups of nodes that start from now on rest when they are idle.
+    pub rests: AtomicBool,
 }
 
 impl Common {
@@ -51,6 +53,7 @@ impl Common {
             over: AtomicBool::new(false),
             writers: AtomicU64::new(0),
             older: AtomicUsize::new(usize::MAX),
+            rests: AtomicBool::new(false),
         })
     }
 

@@ -2,6 +2,7 @@
 
 use crate::common::Common;
 use crate::nodes::{self, EU, Loss, US};
+use crate::oracle::Place;
 use crate::scenario::Scenario;
 use farshore_meta::kv::Store;
 use farshore_primary::Proposal;
@@ -76,7 +77,7 @@ impl Faults {
             self.later(Mend::Join);
         }
         if dice.chance(isolations) {
-            let at = dice.below(nodes::names(&[US, EU]).len() as u64) as usize;
+            let at = dice.below(self.common.net.count() as u64) as usize;
             if !self.is_under_way(Mend::Reconnect(at)) {
                 self.common.trace.say(format!("{} is isolated", self.common.net.name(at)));
                 self.common.net.isolate(at, true);
@@ -191,9 +192,14 @@ impl Faults {
         self.somewhere(cluster)
     }
 
+    /// A node that has no place any more could never be healed.
+    fn is_replaced(&self, at: usize) -> bool {
+        self.common.oracle.storages()[at].place == Place::Replaced
+    }
+
     fn kill(&mut self, loss: Loss) -> Result<(), String> {
         let at = self.pick();
-        if self.common.net.life(at).is_none() {
+        if self.common.net.life(at).is_none() || self.is_replaced(at) {
             return Ok(());
         }
         // If two nodes have lost entries, the third may never have had them. No protocol survives that.
@@ -208,7 +214,10 @@ impl Faults {
     /// Makes a node's flushes fail. The node must stop by itself at its next write.
     async fn fail_flush(&mut self) -> Result<(), String> {
         let at = self.pick();
-        let Some(life) = self.common.net.life(at).filter(|_| nodes::others_are_whole(&self.common, at)) else { return Ok(()) };
+        let Some(life) = self.common.net.life(at).filter(|_| !self.is_replaced(at) && nodes::others_are_whole(&self.common, at))
+        else {
+            return Ok(());
+        };
         self.common.trace.say(format!("no flush of {} succeeds", self.common.net.name(at)));
         // A log that was purged to its end has no last entry.
         let before = life.node.log.last().max(life.node.log.flushed());
@@ -253,7 +262,7 @@ impl Faults {
     /// The mirror must then take a snapshot.
     fn purge(&self) {
         let common = &self.common;
-        let at = common.dice.below(nodes::names(&[US, EU]).len() as u64) as usize;
+        let at = common.dice.below(self.common.net.count() as u64) as usize;
         let Some(life) = common.net.life(at) else { return };
         common.trace.say(format!("{} takes checkpoints and purges its log", common.net.name(at)));
         let pause = Duration::from_micros(common.dice.between(50_000, 2_000_000));

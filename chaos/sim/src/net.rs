@@ -129,6 +129,11 @@ impl Net {
         self.places.locked()[at].cluster
     }
 
+    /// The number of nodes.
+    pub fn count(&self) -> usize {
+        self.places.locked().len()
+    }
+
     /// All clusters, in order.
     pub fn clusters(&self) -> Vec<ClusterId> {
         let clusters: BTreeSet<ClusterId> = self.places.locked().iter().map(|place| place.cluster).collect();

@@ -5,21 +5,24 @@ use crate::dice::Dice;
 use crate::disk::{SimDisk, copy_checkpoints, copy_state, rebuilt_state};
 use crate::host::SimHost;
 use crate::net::{Life, Net, SimTransport};
-use crate::oracle::NodeStorage;
+use crate::oracle::{NodeStorage, Place};
 use crate::plant::{self, Fault};
+use crate::resting;
 use crate::upstream::SimUpstream;
 use farshore_meta::kv::{Memory, Store};
 use farshore_mirror::MirrorConfig;
+use farshore_primary::host::SharedHost;
 use farshore_primary::raft::log::RaftLog;
 use farshore_primary::raft::snapshot::Checkpoints;
 use farshore_primary::raft::stored;
+use farshore_primary::rest::GroupHost;
 use farshore_primary::voting::VotingState;
 use farshore_primary::{NodeConfig, NodeParts, SharedStore, local};
 use farshore_types::{ClusterId, NodeId, RaftIndex};
 use farshore_wire::admin::{AdminAnswer, AdminCall, NewMember};
 use openraft::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -28,12 +31,12 @@ pub const US: ClusterId = ClusterId(0);
 pub const EU: ClusterId = ClusterId(1);
 /// A second mirror, which only the worlds of [`crate::regions`] have.
 pub const AP: ClusterId = ClusterId(2);
-/// The number of nodes in a cluster.
-const NODES: u64 = 3;
+/// The number of voters in a cluster.
+pub const NODES: u64 = 3;
 /// A session may end after this time without a message.
 pub const SESSION_LEASE: Duration = Duration::from_secs(5);
 /// The interval between heartbeats, and the shortest and longest time after which a follower starts an election.
-const HEARTBEAT: Duration = Duration::from_millis(100);
+pub const HEARTBEAT: Duration = Duration::from_millis(100);
 const ELECTION: (Duration, Duration) = (Duration::from_millis(500), Duration::from_millis(900));
 /// The most attempts to find a leader that executes a call, and the pause between them.
 const ATTEMPTS: usize = 400;
@@ -44,24 +47,30 @@ pub fn region_of(cluster: ClusterId) -> &'static str {
     ["us", "eu", "ap"][usize::from(cluster.0)]
 }
 
-/// Name and cluster of every node of these clusters.
+/// Name and cluster of every voter of these clusters.
 pub fn names(clusters: &[ClusterId]) -> Vec<(String, ClusterId)> {
-    let nodes = |&cluster: &ClusterId| (1..=NODES).map(move |id| (format!("{}-{id}", region_of(cluster)), cluster));
+    names_of(clusters, NODES)
+}
+
+/// The same for clusters of so many nodes. Those beyond [`NODES`] are standby nodes.
+pub fn names_of(clusters: &[ClusterId], count: u64) -> Vec<(String, ClusterId)> {
+    let nodes = |&cluster: &ClusterId| (1..=count).map(move |id| (format!("{}-{id}", region_of(cluster)), cluster));
     clusters.iter().flat_map(nodes).collect()
 }
 
 /// An empty disk for each node.
 pub fn storages(net: &Net) -> Vec<NodeStorage> {
-    let storage = |(name, cluster)| NodeStorage {
-        name,
-        cluster,
+    let storage = |at| NodeStorage {
+        name: net.name(at),
+        cluster: net.cluster(at),
         running: false,
+        place: Place::Member,
         store: Memory::new(),
         disk: SimDisk::new(net.dice.clone()),
         checkpoints: Arc::new(Checkpoints::in_memory()),
         looked: Default::default(),
     };
-    names(&net.clusters()).into_iter().map(storage).collect()
+    (0..net.count()).map(storage).collect()
 }
 
 /// The founding members of a cluster.
@@ -70,16 +79,22 @@ pub fn founders(cluster: ClusterId) -> Vec<NewMember> {
     of_cluster.map(|(id, (name, _))| NewMember { id: id as u64 + 1, address: name.clone(), name }).collect()
 }
 
+/// The node at a position, as it describes itself.
+pub fn member(net: &Net, at: usize) -> NewMember {
+    let id = net.places(net.cluster(at)).into_iter().filter(|other| *other <= at).count() as u64;
+    NewMember { id, address: net.name(at), name: net.name(at) }
+}
+
 fn config(net: &Net, at: usize, full_sync_every_us: u64, machine: u32) -> NodeConfig {
     let (name, cluster) = (net.name(at), net.cluster(at));
-    let id = founders(cluster).iter().find(|member| member.name == name).map_or(NodeId(0), |member| NodeId(member.id));
+    let id = NodeId(member(net, at).id);
     NodeConfig {
         region: region_of(cluster).to_owned(),
         name,
         volume: VOLUME.to_owned(),
         cluster,
         id,
-        peers: founders(cluster).into_iter().filter(|member| member.id != id.0).map(|member| member.address).collect(),
+        peers: net.places(cluster).into_iter().filter(|other| *other != at).map(|other| net.name(other)).collect(),
         machine,
         full_sync_every_us,
         checkpoint_entries: 100_000,
@@ -100,19 +115,24 @@ pub async fn start(common: &Arc<Common>, at: usize, full_sync_every_us: u64) -> 
     };
     let net = common.net.clone();
     let dead = Arc::new(AtomicBool::new(false));
+    let machine: SharedHost = Arc::new(SimHost::new(common.dice.clone()));
+    let group = common.rests.load(Ordering::Relaxed).then(|| Arc::new(GroupHost::on(machine.clone())));
     let parts = NodeParts {
         config: config(&net, at, full_sync_every_us, common.machine(at)),
         store: SharedStore::new(store),
         log: Arc::new(disk),
         checkpoints,
         transport: Arc::new(SimTransport { net: net.clone(), from: at, dead: dead.clone() }),
-        host: Arc::new(SimHost::new(common.dice.clone())),
+        host: group.clone().map_or(machine, |group| group),
     };
     let node = farshore_sim_node::start(parts).await;
     let node = node.map_err(|error| format!("{} does not start: {error}", net.name(at)))?;
     let life = Life::new(node.clone(), dead.clone());
+    if let Some(group) = group {
+        drop(SimRuntime::spawn(resting::run_timer(group, life.clone())));
+    }
     let own = Arc::new(OnceLock::from(life.clone()));
-    let addresses = |cluster| founders(cluster).into_iter().map(|member| member.address).collect::<Vec<String>>();
+    let addresses = |cluster| net.places(cluster).into_iter().map(|at| net.name(at)).collect::<Vec<String>>();
     let others = net.clusters().into_iter().filter(|cluster| *cluster != net.cluster(at));
     let others = others.map(|cluster| (cluster, addresses(cluster))).collect();
     let upstream = Arc::new(SimUpstream { net: net.clone(), from: at, dead, own });
@@ -190,7 +210,8 @@ fn lose(storage: &mut NodeStorage, dice: &Arc<Dice>, loss: Loss) -> Result<(), S
 pub fn others_are_whole(common: &Common, at: usize) -> bool {
     let storages = common.oracle.storages();
     let cluster = storages[at].cluster;
-    storages.iter().enumerate().all(|(other, storage)| other == at || storage.cluster != cluster || storage.disk.is_whole())
+    let is_whole = |storage: &NodeStorage| storage.place != Place::Lost && storage.disk.is_whole();
+    storages.iter().enumerate().all(|(other, storage)| other == at || storage.cluster != cluster || is_whole(storage))
 }
 
 /// The position of a node that believes to lead the cluster, if there is one.

@@ -23,11 +23,22 @@ use std::sync::{Arc, Mutex, MutexGuard};
 /// The most answers that wait until their entries appear in the history (law 27).
 const ANSWERS: usize = 4096;
 
+/// Whether a node's cluster counts on it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Place {
+    Member,
+    /// The node is gone, and is still a voter.
+    Lost,
+    /// Another node has taken its place.
+    Replaced,
+}
+
 /// The durable parts of one node, and how far the oracle has read them.
 pub struct NodeStorage {
     pub name: String,
     pub cluster: ClusterId,
     pub running: bool,
+    pub place: Place,
     pub store: Memory,
     pub disk: SimDisk,
     pub checkpoints: Arc<Checkpoints>,
@@ -125,7 +136,8 @@ impl Oracle {
 
     /// Calls `look` with the present state of the world.
     pub fn with_state<T>(&self, answers: Vec<Answered>, look: impl FnOnce(&WorldState<'_>) -> T) -> Read<T> {
-        let nodes = self.storages().iter_mut().map(state_of).collect::<Read<Vec<_>>>()?;
+        let is_judged = |storage: &&mut NodeStorage| storage.place != Place::Replaced;
+        let nodes = self.storages().iter_mut().filter(is_judged).map(state_of).collect::<Read<Vec<_>>>()?;
         let model = self.model();
         let buckets = self.buckets.lock();
         let mut promised = self.promised.locked();

@@ -44,6 +44,12 @@ pub enum Fault {
     WriteBack(WriteBackFault),
     /// An operation that a write-back mount sends directly does not wait for the changes that are kept back (10).
     JournalOvertaken,
+    /// A standby node gets a vote without an operator's command.
+    StandbyVotes,
+    /// The timer that resting groups share forgets a follower once it rests.
+    RestingFollowerForgotten,
+    /// The same for a leader.
+    RestingLeaderForgotten,
 }
 
 impl Fault {

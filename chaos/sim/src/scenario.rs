@@ -45,6 +45,10 @@ pub struct Scenario {
     pub full_sync_every_us: u64,
     /// Whether one node knows one version of the state machine less than the others, until it is upgraded at the end (law 4).
     pub older: bool,
+    /// Whether each cluster has a hot standby node, which takes the place of a voter that is lost.
+    pub standby: bool,
+    /// Whether idle groups rest. The world then begins with a time without clients.
+    pub rests: bool,
 }
 
 impl Scenario {
@@ -79,6 +83,8 @@ impl Scenario {
             failing_copies: false,
             full_sync_every_us: 3_600_000_000,
             older: false,
+            standby: false,
+            rests: false,
         }
     }
 
@@ -152,6 +158,16 @@ impl Scenario {
     /// One node of the two clusters is older than the others, and every kind of fault occurs at a low rate.
     pub fn upgrade() -> Self {
         Scenario { name: "upgrade", steps: 60, writers: 2, rewinds: 0, older: true, ..Scenario::mixed() }
+    }
+
+    /// Each cluster loses a voter, whose place its standby node takes among all other faults.
+    pub fn standby() -> Self {
+        Scenario { name: "standby", writers: 2, callers: 2, caller_pace_us: 200_000, standby: true, ..Scenario::mixed() }
+    }
+
+    /// Groups rest, and faults and clients wake them. Callers pause for so long that followers rest in between.
+    pub fn resting() -> Self {
+        Scenario { name: "resting", writers: 0, callers: 2, caller_pace_us: 8_000_000, rests: true, ..Scenario::linear() }
     }
 
     /// The mirror is cut off while the primary purges its log. The mirror must take snapshots, and so must nodes that were down. The

@@ -11,9 +11,10 @@ use crate::net::Net;
 use crate::nodes::{self, EU, US};
 use crate::oracle::Oracle;
 use crate::scenario::Scenario;
+use crate::standby::Standby;
 use crate::trace::Trace;
 use crate::writer::Writer;
-use crate::{invariants, panics, worker};
+use crate::{invariants, panics, resting, worker};
 use farshore_history::Checked;
 use farshore_meta::kv::Store;
 use farshore_types::{ClusterId, Compression, GroupId, Incarnation, RegionId, RegionRecord, Uuid, VolumeRecord};
@@ -21,6 +22,7 @@ use farshore_wire::admin::AdminCall;
 use openraft::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// The duration of one step in virtual microseconds.
@@ -124,7 +126,7 @@ fn volume(clusters: &[ClusterId]) -> VolumeRecord {
 /// Starts all nodes, and formats the volume with [`US`] as its primary and the other clusters as its mirrors.
 pub(crate) async fn found(common: &Arc<Common>, full_sync_every_us: u64) -> Result<(), String> {
     let clusters = common.net.clusters();
-    for at in 0..nodes::names(&clusters).len() {
+    for at in 0..common.net.count() {
         nodes::start(common, at, full_sync_every_us).await?;
     }
     for &cluster in &clusters {
@@ -140,25 +142,35 @@ pub(crate) async fn found(common: &Arc<Common>, full_sync_every_us: u64) -> Resu
 
 async fn live(seed: u64, scenario: &Scenario, trace: Arc<Trace>) -> Result<(u64, Checked), String> {
     let dice = Arc::new(Dice::new(seed));
-    let net = Net::new(dice.clone(), trace.clone(), nodes::names(&[US, EU]));
+    let net = Net::new(dice.clone(), trace.clone(), nodes::names_of(&[US, EU], nodes::NODES + u64::from(scenario.standby)));
     let buckets = Arc::new(Buckets::default());
     let oracle = Oracle::new(US, buckets.clone(), trace, nodes::storages(&net), !scenario.judged);
     let common = Common::new(net, buckets, oracle);
-    let older = scenario.older.then(|| dice.below(nodes::names(&[US, EU]).len() as u64) as usize);
+    let older = scenario.older.then(|| dice.below(common.net.count() as u64) as usize);
     common.set_older(older);
-    begin(&common, scenario).await?;
+    common.rests.store(scenario.rests, Ordering::Relaxed);
+    found(&common, scenario.full_sync_every_us).await?;
+    let mut standby = if scenario.standby { Some(Standby::join(&common, scenario).await?) } else { None };
     let mut faults = Faults::new(common.clone(), scenario.clone());
+    if scenario.rests {
+        resting::idle(&common, &mut faults, scenario).await?;
+    }
+    start_clients(&common, scenario);
     common.set_faulty(scenario.failing_copies);
     common.net.set_loss(scenario.loss);
     common.net.set_flips(scenario.flips);
     common.net.set_line_rate(scenario.line_rate);
-    for _ in 0..scenario.steps {
-        faults.step().await?;
-        SimRuntime::sleep(Duration::from_micros(dice.between(STEP_US.0, STEP_US.1))).await;
-        look(&common)?;
+    for number in 0..scenario.steps {
+        if let Some(standby) = &mut standby {
+            standby.step(number).await?;
+        }
+        step(&common, &mut faults).await?;
     }
     faults.heal().await?;
     common.set_faulty(false);
+    if let Some(standby) = &mut standby {
+        standby.finish().await?;
+    }
     if let Some(at) = older {
         upgrade(&common, at, scenario).await?;
     }
@@ -171,6 +183,13 @@ async fn live(seed: u64, scenario: &Scenario, trace: Arc<Trace>) -> Result<(u64,
     Ok((entries, checked))
 }
 
+/// Draws faults, lets some time pass, and checks all invariants.
+pub(crate) async fn step(common: &Common, faults: &mut Faults) -> Result<(), String> {
+    faults.step().await?;
+    SimRuntime::sleep(Duration::from_micros(common.dice.between(STEP_US.0, STEP_US.1))).await;
+    look(common)
+}
+
 /// Checks all invariants. A violation ends the world.
 pub(crate) fn look(common: &Common) -> Result<(), String> {
     common.oracle.look(common.reports.take_answers());
@@ -180,8 +199,7 @@ pub(crate) fn look(common: &Common) -> Result<(), String> {
     common.trace.verdict().map_or(Ok(()), Err)
 }
 
-async fn begin(common: &Arc<Common>, scenario: &Scenario) -> Result<(), String> {
-    found(common, scenario.full_sync_every_us).await?;
+fn start_clients(common: &Arc<Common>, scenario: &Scenario) {
     for region in [US, EU] {
         for number in 1..=WORKERS {
             drop(SimRuntime::spawn(worker::run(common.clone(), region, format!("worker-{region}-{number}"))));
@@ -203,7 +221,6 @@ async fn begin(common: &Arc<Common>, scenario: &Scenario) -> Result<(), String> 
         let caller = Caller { common, number, asks_only, region: US, pace_us: scenario.caller_pace_us };
         drop(SimRuntime::spawn(caller.run()));
     }
-    Ok(())
 }
 
 /// A node that has no vote although all faults have ended (law 24).

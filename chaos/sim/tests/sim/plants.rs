@@ -108,6 +108,18 @@ fn law_16_evidence_about_nothing_is_found() {
 }
 
 #[test]
+fn a_standby_node_that_votes_unasked_is_found() {
+    is_found_in(0, &Scenario::standby(), Fault::StandbyVotes, &["standby"]);
+}
+
+#[test]
+fn a_resting_group_without_a_timer_is_found() {
+    is_found_in(0, &Scenario::resting(), Fault::RestingFollowerForgotten, &["rest: cluster"]);
+    let by = ["rest: a group that nothing disturbed", "rest: an idle group"];
+    is_found_in(0, &Scenario::resting(), Fault::RestingLeaderForgotten, &by);
+}
+
+#[test]
 fn without_a_plant_the_same_world_holds() {
     plant::set(None);
     run(0, &Scenario::mixed()).unwrap_or_else(|broken| panic!("{broken}"));
