@@ -51,6 +51,8 @@ fn compare(common: &Common, store: &SharedStore, to: LogIndex) -> Result<(), Str
     let kv = store.read().map_err(|error| error.to_string())?;
     let index = farshore_meta::header(&*kv).map_err(|error| error.to_string())?.index;
     common.trace.say(format!("the mirror has rewound to {to} and stands at {index}"));
+    // Early in a run the oracle may not have read the history yet.
+    common.oracle.look(vec![]);
     let fresh = common.oracle.model().replayed(index)?;
     let fresh = fresh.read().map_err(|error| error.to_string())?;
     let both = |space| -> Result<_, farshore_meta::kv::StorageError> { Ok((rows(&*kv, space)?, rows(&*fresh, space)?)) };
