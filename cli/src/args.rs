@@ -38,11 +38,13 @@ pub enum Command {
     #[command(after_help = commands::status::HELP)]
     Status(commands::status::Args),
     /// Show how far each region is behind the primary
+    #[command(after_help = commands::BYTES_HELP)]
     Lag(commands::lag::Args),
     /// Show what has changed: leaders, epochs, outages, pauses, operators' calls
     #[command(after_help = commands::events::HELP)]
     Events(commands::events::Args),
     /// Show which regions have the blocks of a file or a tree
+    #[command(after_help = commands::BYTES_HELP)]
     Info(commands::arrival::InfoArgs),
     /// Wait until a region has what was written so far
     #[command(after_help = commands::arrival::WAIT_HELP)]
@@ -94,6 +96,9 @@ pub enum Command {
     /// Make, list and revoke the tokens of clients
     #[command(subcommand, after_help = commands::token::HELP)]
     Token(commands::token::Action),
+    /// List and rotate the keys of an encrypted volume
+    #[command(subcommand, after_help = commands::key::HELP)]
+    Key(commands::key::Action),
     /// Make a CA and certificates for a deployment of several hosts
     #[command(subcommand, after_help = commands::certificate::HELP)]
     Certificate(commands::certificate::Action),
@@ -112,6 +117,9 @@ pub enum Command {
     /// Fetch files into the cache before they are read, or say what is in it
     #[command(after_help = commands::warmup::HELP)]
     Warmup(commands::warmup::Args),
+    /// Run a member of a cache group without a mount
+    #[command(after_help = commands::cache::HELP)]
+    Cache(commands::cache::Args),
     /// Show, upload or dismiss data that mounts could not upload yet
     Staged(commands::staged::Args),
     /// List a directory of a volume, without a mount
@@ -166,11 +174,11 @@ pub enum Command {
 /// The verbs as `--help` lists them.
 pub const GROUPS: [(&str, &str); 7] = [
     ("Set up", "demo up down plan apply upgrade format destroy config mirror node console completions"),
-    ("Use files", "mount umount consistency ls cat cp clone rm trash snapshot stat summary warmup staged"),
+    ("Use files", "mount umount consistency ls cat cp clone rm trash snapshot stat summary warmup cache staged"),
     ("Watch", "status lag events info wait locate top stats profile"),
     ("Steer the copies", "replication worker heal"),
     ("Change the primary, and recover", "switchover failover failback fence manifest backup restore"),
-    ("Control access", "token quota certificate session audit"),
+    ("Control access", "token key quota certificate session audit"),
     ("Examine", "doctor fsck gc debug bench mdtest"),
 ];
 

@@ -4,6 +4,7 @@ use crate::terminal;
 use crate::world::supervisor;
 use farshore_control::Location;
 use farshore_control::doctor::Preflight;
+use farshore_control::keys::KeyFile;
 use std::path::PathBuf;
 
 /// `--topology`, `--dir` and `--token`, on every verb that needs a deployment.
@@ -44,5 +45,19 @@ pub struct PreflightArgs {
 impl PreflightArgs {
     pub fn get(self) -> Preflight {
         if self.no_doctor { Preflight::Skip } else { Preflight::Run }
+    }
+}
+
+/// `--encrypt-rsa-key`, on the verbs that read or write the content of files.
+#[derive(Clone, Debug, Default, clap::Args)]
+pub struct KeyArgs {
+    /// The RSA key of an encrypted volume; its passphrase is in $FARSHORE_RSA_PASSPHRASE [default: $FARSHORE_ENCRYPT_RSA_KEY, the topology's]
+    #[arg(long, value_name = "FILE")]
+    pub encrypt_rsa_key: Option<PathBuf>,
+}
+
+impl KeyArgs {
+    pub fn file(&self) -> Option<KeyFile> {
+        self.encrypt_rsa_key.as_ref().map(KeyFile::new)
     }
 }

@@ -18,7 +18,7 @@ const HELPERS: [&str; 2] = ["/sbin/mount.farshore", "/sbin/mount.fuse.farshore"]
 /// Set for a `farshore mount` that the helper has started.
 const ENV_HELPER: &str = "FARSHORE_MOUNT_HELPER";
 /// Options whose values are paths.
-const PATHS: [&str; 4] = ["dir", "log", "token", "topology"];
+const PATHS: [&str; 5] = ["dir", "encrypt-rsa-key", "log", "token", "topology"];
 /// The option whose value is a list of paths.
 const PATH_LIST: &str = "cache-dir";
 

@@ -56,7 +56,7 @@ fn start(command: Command) -> Done {
         refuse_huge_pages();
     }
     // A mount has finished its work when its command returns, so the process does not wait for its threads. Its cache may lie on a disk that hangs.
-    let waits = service && !matches!(command, Command::Mount(_));
+    let waits = service && !matches!(command, Command::Mount(_) | Command::Cache(_));
     log_to_stderr(service, service && matches!(command, Command::Node(_)));
     if service {
         log_file::keep_short();
@@ -101,7 +101,7 @@ fn refuse_huge_pages() {
 fn is_service(command: &Command) -> bool {
     match command {
         Command::Node(args) => args.is_service(),
-        Command::Bucket(_) | Command::Console(_) | Command::Mount(_) => true,
+        Command::Bucket(_) | Command::Cache(_) | Command::Console(_) | Command::Mount(_) => true,
         Command::Worker(args) => args.is_service(),
         _ => false,
     }
@@ -158,6 +158,8 @@ async fn run(command: Command) -> Done {
         Command::Mount(args) => commands::mount::run(args).await,
         Command::Umount(args) => commands::umount::run(args).await,
         Command::Warmup(args) => commands::warmup::run(args).await,
+        Command::Cache(args) => commands::cache::run(args).await,
+        Command::Key(action) => commands::key::run(action).await,
         Command::Staged(args) => commands::staged::run(args).await,
         Command::Ls(args) => commands::paths::ls(args).await,
         Command::Cat(args) => commands::copy::cat(args).await,

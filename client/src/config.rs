@@ -1,6 +1,8 @@
 //! Configuration of a client: the volume, its clusters and buckets, and the bounds of its buffers.
 
+use crate::group::CacheGroupOptions;
 use crate::streams::Consistency;
+use farshore_codec::KeyFile;
 use farshore_objects::{BucketUrl, Connections, Credentials};
 use farshore_types::Rank;
 use farshore_wire::tls::Identity;
@@ -153,6 +155,12 @@ pub struct ClientConfig {
     pub staging_dir: Option<PathBuf>,
     /// After this time without any progress, written data counts as stalled.
     pub stalled_after: Duration,
+    /// An RSA key of an encrypted volume. Any other volume refuses a client that has one.
+    pub encryption_key: Option<KeyFile>,
+    /// Whether the client connects to an encrypted volume also without a key. It then reads and writes no file's content.
+    pub key_is_optional: bool,
+    /// The cache group that the client takes part in.
+    pub cache_group: Option<CacheGroupOptions>,
 }
 
 impl ClientConfig {
@@ -190,6 +198,9 @@ impl ClientConfig {
             bucket_wait: Duration::ZERO,
             staging_dir: None,
             stalled_after: DEFAULT_STALLED_AFTER,
+            encryption_key: None,
+            key_is_optional: false,
+            cache_group: None,
         }
     }
 

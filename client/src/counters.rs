@@ -10,6 +10,7 @@ use std::time::Duration;
 
 /// Registers the description of each client metric.
 pub fn describe_metrics() {
+    crate::group::describe_metrics();
     describe_counter!("farshore_read_fallback_blocks_total", Unit::Count, "Blocks read from another region's bucket.");
     describe_counter!("farshore_read_absent_blocks_total", Unit::Count, "Reads that failed because no bucket has the block.");
     describe_counter!("farshore_read_damaged_blocks_total", Unit::Count, "Blocks whose bytes were damaged, by where they lay.");

@@ -182,6 +182,10 @@ pub enum ConnectError {
     WrongIncarnation { url: String, region: String, detail: String },
     #[error("the cache directory {path} cannot be used: {source}")]
     Cache { path: String, source: std::io::Error },
+    #[error("{volume}: {source}")]
+    Key { volume: String, source: farshore_codec::KeyError },
+    #[error("cannot join the cache group `{}`: {why}", .name.escape_debug())]
+    CacheGroup { name: String, why: String },
 }
 
 #[cfg(test)]

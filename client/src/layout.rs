@@ -3,14 +3,40 @@
 //! Later extents of a list overwrite earlier ones. Bytes that no extent covers read as zeros. Where a file was built from small
 //! writes, a read needs many fragments of few blocks; [`by_block`] groups them, so that each block is read once.
 
+use farshore_codec::Frames;
 use farshore_types::{BlockKey, ChunkRange, ExtentView, SliceId};
 use std::ops::Range;
 
-/// A block, and the checksum that its bytes must have (law 16).
+/// A block, and the checksum and length that its object must have (law 16).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct BlockRef {
     pub key: BlockKey,
     pub crc32c: u32,
+    /// It differs from the block's size exactly if the block is compressed or encrypted.
+    pub stored_length: u32,
+}
+
+impl BlockRef {
+    /// A block that is stored as it is.
+    pub fn plain(key: BlockKey, crc32c: u32) -> BlockRef {
+        BlockRef { key, crc32c, stored_length: key.size }
+    }
+
+    /// One of a slice's blocks, by the slice's checksums and stored lengths. `None` if it lacks a checksum.
+    pub(crate) fn of_slice(key: BlockKey, checksums: &[u32], stored_lengths: &[u32]) -> Option<BlockRef> {
+        let stored_length = stored_lengths.get(key.index as usize).copied().unwrap_or(key.size);
+        Some(BlockRef { key, crc32c: *checksums.get(key.index as usize)?, stored_length })
+    }
+
+    /// The block's object as a block of its own, which is what the disk cache keeps.
+    pub(crate) fn object(self) -> BlockRef {
+        BlockRef::plain(BlockKey { size: self.stored_length, ..self.key }, self.crc32c)
+    }
+
+    /// Reads the trailer of the block's object. `None` unless it is the right one.
+    pub(crate) fn frames(&self, is_encrypted: bool, trailer: &[u8]) -> Option<Frames> {
+        Frames::parse(self.key, (self.stored_length, self.crc32c), is_encrypted, trailer)
+    }
 }
 
 /// A range of a chunk that comes from one block, or reads as zeros.
@@ -157,10 +183,10 @@ fn cut_blocks(
             return Err(wrong);
         }
         let size = block_size.min(view.slice.size - block_start);
-        let crc32c = *view.slice.checksums.get(index as usize).ok_or(wrong.clone())?;
         let inside = in_slice - block_start;
         let length = (size - inside).min(high - at);
-        let block = BlockRef { key: BlockKey { slice: view.slice.id, index, size }, crc32c };
+        let key = BlockKey { slice: view.slice.id, index, size };
+        let block = BlockRef::of_slice(key, &view.slice.checksums, &view.stored_lengths).ok_or(wrong.clone())?;
         found.push(Segment { at, length, source: Some((block, inside)) });
         (at, in_slice) = (at + length, in_slice + length);
     }
@@ -277,7 +303,7 @@ mod tests {
 
     #[test]
     fn fragments_of_a_block_go_to_their_places() {
-        let block = BlockRef { key: BlockKey { slice: SliceId(1), index: 0, size: 100 }, crc32c: 0 };
+        let block = BlockRef::plain(BlockKey { slice: SliceId(1), index: 0, size: 100 }, 0);
         let fragments = [Fragment { block, inside: 10, at: 5, length: 3 }, Fragment { block, inside: 14, at: 0, length: 2 }];
         let mut out = *b"........";
         by_block(&fragments).for_each(|read| {

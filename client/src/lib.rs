@@ -77,6 +77,7 @@ mod fake_bucket;
 pub mod fs;
 #[cfg(feature = "fuse")]
 pub mod fuse;
+mod group;
 mod health;
 mod invalidation;
 mod layout;
@@ -101,12 +102,16 @@ pub use config::{
 pub use connecting::{AccessError, ConnectOptions, connect};
 pub use counters::{Counters, describe_metrics};
 pub use error::{ConnectError, FsError, FsErrorKind};
+pub use farshore_codec::{KeyError, KeyFile};
 pub use fs::FileSystem;
+pub use group::CacheGroupOptions;
 pub use invalidation::{Invalidation, InvalidationStream};
 pub use layout::{BlockRef, Fragment, chunk_fragments};
 pub use limits::TransferLimits;
 pub use session::{OpError, Session};
-pub use staged::{Export, Exported, JournalListing, StagedListing, export_staged, list_journals, list_staged};
+pub use staged::{
+    Export, Exported, JournalListing, StagedListing, export_staged, export_staged_with, list_journals, list_staged,
+};
 pub use stats::{MountStats, Timed};
 pub use streams::Consistency;
 pub use volume::{

@@ -14,11 +14,10 @@ use crate::counters::Counters;
 use crate::error::ConnectError;
 use crate::health::ObservedBucket;
 use crate::layout::BlockRef;
+use crate::read::Wanted;
 use bytes::Bytes;
-use farshore_objects::parts::PartSums;
 use farshore_objects::{Bucket, BucketError};
 use farshore_types::{BlockKey, BucketId, BucketIdentity, Incarnation, Locked, VolumeRecord};
-use std::ops::Range;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -139,32 +138,30 @@ impl Site {
         self.breaker.record::<()>(Instant::now() - 2 * BREAKER_OPEN, &Err(error));
     }
 
-    /// The block's bytes, verified against metadata (law 16).
+    /// The block's stored bytes, verified against metadata (law 16).
     pub async fn get(&self, block: &BlockRef) -> Result<Bytes, SiteError> {
         let name = object_name(&self.volume, &block.key);
         let (data, meta) = self.read(self.bucket.get(&name)).await?.map_err(site_error)?;
         // The bucket has compared the bytes with the checksum that is stored with them.
         let crc32c = meta.crc32c.unwrap_or_else(|| crc32c::crc32c(&data));
-        if data.len() == block.key.size as usize && crc32c == block.crc32c {
+        if data.len() == block.stored_length as usize && crc32c == block.crc32c {
             return Ok(data);
         }
         Err(SiteError::Damaged(format!("{} bytes of crc32c {crc32c:#010x}", data.len())))
     }
 
-    /// The bytes of whole parts of the block, verified against metadata (law 16). `None` if that is impossible, because the object
+    /// Some stored bytes of the block, verified against metadata (law 16). `None` if that is impossible, because the object
     /// was stored without checksums of its parts, or the service gives no ranges: then the block must be read whole.
-    pub async fn get_parts(&self, block: &BlockRef, range: Range<u64>) -> Result<Option<Bytes>, SiteError> {
-        let name = object_name(&self.volume, &block.key);
+    pub async fn get_parts(&self, block: &BlockRef, wanted: &Wanted) -> Result<Option<Bytes>, SiteError> {
+        let (name, range) = (object_name(&self.volume, &block.key), u64::from(wanted.bytes.start)..u64::from(wanted.bytes.end));
         let (data, meta) = match self.read(self.bucket.get_range(&name, range.clone())).await? {
             Err(BucketError::Other { .. }) => return Ok(None),
             answer => answer.map_err(site_error)?,
         };
-        let is_of_block = |parts: &PartSums| parts.size() == u64::from(block.key.size) && parts.crc32c() == block.crc32c;
-        let Some(parts) = meta.parts.filter(is_of_block) else { return Ok(None) };
-        if data.len() as u64 == range.end - range.start && parts.verify(range.start, &data) {
-            return Ok(Some(data));
+        match wanted.verify(block, &data, meta.parts) {
+            Some(false) => Err(SiteError::Damaged(format!("bytes {} to {} have another checksum", range.start, range.end - 1))),
+            is_verified => Ok(is_verified.map(|_| data)),
         }
-        Err(SiteError::Damaged(format!("bytes {} to {} have another checksum", range.start, range.end - 1)))
     }
 
     /// Sends a request for a block, unless the bucket was unreachable shortly before.
@@ -251,7 +248,7 @@ impl Site {
     pub async fn put(&self, slot: &Slot, key: &BlockKey, data: Bytes, crc32c: u32) -> Result<(), BucketError> {
         self.counters.bucket_put();
         let name = object_name(&self.volume, key);
-        let result = slot.run(u64::from(key.size), BucketError::is_transient, self.bucket.put_new(&name, data, crc32c)).await;
+        let result = slot.run(data.len() as u64, BucketError::is_transient, self.bucket.put_new(&name, data, crc32c)).await;
         self.breaker.record(Instant::now(), &result);
         if matches!(result, Err(BucketError::Conflict { .. })) {
             self.counters.health.conflict(*key);

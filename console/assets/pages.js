@@ -3,6 +3,7 @@
 import { button } from "./actions.js";
 import { bar, bytes, count, facts, figure, h, known, link, moment, note, percent, place, plural, rate, seconds, section, table, text, toned }
   from "./dom.js";
+import { groupsSection } from "./groups.js";
 import { partList } from "./lag.js";
 import { volumeList } from "./volumes.js";
 import { nodeLog, nodeName, runs, upgrade } from "./nodes.js";
@@ -14,6 +15,7 @@ export function volumePage(view, latest) {
   const { volume, staged } = view;
   const summary = !volume ? note("Unknown: no cluster describes the volume.") : facts([
     ["Used", `${bytes(volume.used_bytes)} in ${plural(volume.used_inodes, "inode")}`], ["Block size", bytes(volume.block_size)],
+    ["Compression", volume.compression ?? "none"], ["Encryption", volume.encrypted ? "AES-256-GCM" : "none"],
     ["Mirrors", volume.mirrors.join(", ") || "none"], ["UUID", volume.uuid], ["State machine", `version ${volume.machine}`],
   ]);
   const waiting = staged.map(it => [it.host, text(it.mount), plural(it.files, "file"), bytes(it.bytes), it.since, text(it.conflicts.join(", "))]);
@@ -22,7 +24,7 @@ export function volumePage(view, latest) {
     section("volume", "Volume", null, summary), tree(path, latest(`tree?path=${encodeURIComponent(path)}`, 30)), clients(latest("sessions", 4.9)),
     staged.length > 0 && section("staged", "Data that clients could not commit", null,
       table(["Host", "Mount", "Files", "Bytes", "Since", "Conflicts"], waiting)),
-    volumeList(view),
+    groupsSection(view.cache_groups), volumeList(view),
   ] };
 }
 

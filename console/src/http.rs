@@ -276,6 +276,7 @@ async fn overview(
         "volume": status.volumes.first(),
         "volumes": if has_token(&headers) { vec![] } else { volumes.list() },
         "staged": status.staged,
+        "cache_groups": status.cache_groups,
         "notices": problems.chain(&status.notices).collect::<Vec<_>>(),
         "last_event": last_event,
     })))

@@ -97,7 +97,7 @@ fn needs_supervisor(step: &Step, running: &Topology, declared: &Topology) -> boo
         | Step::AddStandby { .. }
         | Step::RestartNodes { .. }
         | Step::RestartConsole => true,
-        Step::SetTrashDays { .. } | Step::AddVolume { .. } => false,
+        Step::SetCompression { .. } | Step::SetTrashDays { .. } | Step::AddVolume { .. } => false,
         Step::SetBucketOptions { .. } | Step::SetWorkers { .. } | Step::RemoveNode { .. } | Step::MoveBackup { .. } => false,
     }
 }
@@ -262,6 +262,11 @@ impl Change {
                 let region = self.id_of(region)?;
                 let from = from.iter().map(|name| self.id_of(name)).collect::<Result<_, _>>()?;
                 self.change_region(RegionChange::Workers { region, from }).await
+            }
+            Step::SetCompression { compression } => {
+                let compression =
+                    farshore_types::Compression::named(compression).expect("the step has the name of a compression");
+                self.running.call(&AdminCall::Compression { compression }).await.map(drop)
             }
             Step::SetTrashDays { days } => self.running.call(&AdminCall::TrashDays { days: *days }).await.map(drop),
             Step::MoveBackup { region } => Ok(move_backup(&self.deployment, &self.running.topology, region).await?),

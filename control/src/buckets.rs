@@ -2,7 +2,8 @@
 
 use crate::{Context, Deployment, connect};
 use bytes::Bytes;
-use farshore_client::RegionBucket;
+use farshore_client::{BlockRef, RegionBucket};
+use farshore_codec::{Codec, MAGIC, is_whole};
 use farshore_objects::{Bucket, BucketError, BucketUrl};
 use farshore_types::name::printable;
 use farshore_types::{BlockKey, BucketIdentity, VolumeRecord};
@@ -28,6 +29,21 @@ pub struct Buckets<'a> {
     patience: Duration,
     /// Whether a bucket could not be opened.
     lacks_source: AtomicBool,
+    codec: Codec,
+}
+
+/// Whether the object of a block is whole, as far as that shows without its checksum in metadata.
+pub async fn is_stored_whole(bucket: &dyn Bucket, name: &str, block: BlockKey) -> Result<bool, BucketError> {
+    let length = bucket.head(name).await?.size;
+    let Some(from) = length.checked_sub(MAGIC.len() as u64).filter(|_| length != u64::from(block.size)) else {
+        return Ok(is_whole(&block, length, &[]));
+    };
+    let (end, _) = match bucket.get_range(name, from..length).await {
+        // Not every service gives ranges.
+        Err(BucketError::Other { .. }) => bucket.get(name).await?,
+        end => end?,
+    };
+    Ok(is_whole(&block, length, &end))
 }
 
 struct Source {
@@ -44,7 +60,19 @@ struct Source {
 
 impl<'a> Buckets<'a> {
     pub fn new(deployment: &'a Deployment, record: &'a VolumeRecord) -> Buckets<'a> {
-        Buckets { deployment, record, sources: OnceCell::new(), patience: USUAL, lacks_source: false.into() }
+        let codec = if record.encrypted { Codec::Locked } else { Codec::Plain };
+        Buckets { deployment, record, sources: OnceCell::new(), patience: USUAL, lacks_source: false.into(), codec }
+    }
+
+    /// The same buckets, whose blocks [`Buckets::read`] decodes so.
+    pub fn decoding(self, codec: Codec) -> Buckets<'a> {
+        Buckets { codec, ..self }
+    }
+
+    /// The same, with the key that the clusters' keyring gives.
+    pub async fn unlocked(self) -> Result<Buckets<'a>, crate::Error> {
+        let codec = self.deployment.codec_of(self.record).await?;
+        Ok(self.decoding(codec))
     }
 
     /// The same buckets for an export, which asks all of them anew and waits longer.
@@ -63,25 +91,33 @@ impl<'a> Buckets<'a> {
         left_out(&self.deployment.context, region, why);
     }
 
-    /// Whether some bucket has an object with the name and the size of this block.
+    /// Whether some bucket has a whole object with the name of this block.
     pub async fn has(&self, block: BlockKey) -> bool {
         let name = self.object(&block.object_name());
         for source in self.sources().await {
-            if source.request(|| source.bucket.head(&name)).await.is_some_and(|found| found.size == u64::from(block.size)) {
+            if source.request(|| is_stored_whole(&*source.bucket, &name, block)).await == Some(true) {
                 return true;
             }
         }
         false
     }
 
-    /// Reads a block. Its bytes match the checksum stored with them, and `checksum` if that is given (law 16).
-    pub async fn read(&self, block: BlockKey, checksum: Option<u32>) -> Option<Bytes> {
+    /// Whether some bucket has a whole object of this block whose bytes match the checksum stored with them.
+    pub async fn has_intact(&self, block: BlockKey) -> bool {
+        self.find(block, |stored| is_whole(&block, stored.len() as u64, &stored).then_some(stored)).await.is_some()
+    }
+
+    /// Reads a block, verified against metadata (law 16).
+    pub async fn read(&self, BlockRef { key, crc32c, .. }: BlockRef) -> Option<Bytes> {
+        let decode = |stored: Bytes| self.codec.decode(key, crc32c, &stored).ok().filter(|_| crc32c::crc32c(&stored) == crc32c);
+        self.find(key, decode).await
+    }
+
+    /// What `accept` makes of the first object of the block that it takes.
+    async fn find(&self, block: BlockKey, accept: impl Fn(Bytes) -> Option<Bytes>) -> Option<Bytes> {
         let name = self.object(&block.object_name());
         for source in self.sources().await {
-            if let Some((data, _)) = source.request(|| source.bucket.get(&name)).await
-                && data.len() == block.size as usize
-                && checksum.is_none_or(|checksum| checksum == crc32c::crc32c(&data))
-            {
+            if let Some(data) = source.request(|| source.bucket.get(&name)).await.and_then(|(stored, _)| accept(stored)) {
                 return Some(data);
             }
         }

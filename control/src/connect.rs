@@ -10,7 +10,8 @@ use crate::{Context, Error};
 pub use farshore_client::connecting::hostname;
 use farshore_client::connecting::{self, responsive_first, token_credentials};
 use farshore_client::{
-    ClientConfig, ClusterEndpoints, Consistency, DEFAULT_CALL_TIMEOUT, KeySource, MetadataChoice, RegionBucket, Volume,
+    ClientConfig, ClusterEndpoints, ConnectError, Consistency, DEFAULT_CALL_TIMEOUT, KeySource, MetadataChoice, RegionBucket,
+    Volume,
 };
 use farshore_objects::{BucketUrl, Credentials};
 use farshore_types::BucketKind;
@@ -63,12 +64,18 @@ pub async fn config_with(
         config.metadata = config.metadata.with_consistency(wanted).ok_or_else(|| Error::invalid(what, fix))?;
     }
     responsive_first(&mut config.clusters, &found);
+    config.encryption_key = deployment.key_of(&volume.name);
     config.call_timeout = deployment.context.for_each_call(config.call_timeout);
     // A mirror serves its readers also before it has reached the newest epoch.
     if !config.metadata.reads_without_primary() {
         config.rank = found.rank;
     }
     Ok(config)
+}
+
+/// The same for a client that reads and writes no file's content, and so needs no key of an encrypted volume.
+pub fn without_key(config: ClientConfig) -> ClientConfig {
+    ClientConfig { encryption_key: None, key_is_optional: true, ..config }
 }
 
 /// `--bucket` alone names the bucket that is used first. Together with `--bucket2` it names the primary's, as in JuiceFS, and `--region` or
@@ -217,9 +224,11 @@ pub async fn connect_reporting(
     on_progress: &(dyn Fn() + Sync),
 ) -> Result<Arc<Volume>, Error> {
     let wait = context.wait(format!("a session with the cluster of {}", config.volume), config.call_timeout);
-    wait.noting(Volume::connect_reporting(config, limits, on_progress))
-        .await
-        .map_err(|error| Error::unavailable(error.to_string(), crate::error::IS_IT_UP))
+    wait.noting(Volume::connect_reporting(config, limits, on_progress)).await.map_err(|error| match error {
+        ConnectError::Key { volume, source } => Error::invalid(format!("{volume}: {}", source.what), source.fix),
+        error @ ConnectError::CacheGroup { .. } => Error::refused(error.to_string(), ""),
+        error => Error::unavailable(error.to_string(), crate::error::IS_IT_UP),
+    })
 }
 
 impl ClientOptions {

@@ -59,7 +59,7 @@ impl Deployment {
     pub async fn begin_heal(&self, volume: Option<&str>) -> Result<Heal, Error> {
         let observer = self.observer(volume)?;
         let part = self.for_volume(volume)?;
-        let config = connect::config(&part, part.volume(None)?, &ClientOptions::default()).await?;
+        let config = connect::without_key(connect::config(&part, part.volume(None)?, &ClientOptions::default()).await?);
         let writer = ClientConfig { options: "heal".to_owned(), ..config };
         let (stop, stopped) = watch::channel(false);
         let run = move |config| Worker::run(config, WorkerOptions::default(), stopped.clone());

@@ -33,6 +33,7 @@ pub mod heal;
 pub mod input;
 #[doc(hidden)]
 pub mod journals;
+pub mod keys;
 pub mod members;
 pub mod observe;
 pub mod plan;
@@ -55,6 +56,8 @@ mod volume_error;
 pub mod volumes;
 pub mod wait;
 
+#[doc(hidden)]
+pub use buckets::is_stored_whole;
 pub use context::Context;
 pub use deployment::{Deployment, Directory, Location};
 pub use error::{Error, ErrorKind, io_error, io_failed};

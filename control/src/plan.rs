@@ -48,6 +48,9 @@ pub struct Cost {
     pub seconds: f64,
     /// The request rate that the region's bucket is expected to sustain.
     pub requests_per_second: NonZeroU32,
+    /// Whether the volume compresses. `bytes` are counted before that, so fewer are copied.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_compressed: bool,
 }
 
 impl Cost {
@@ -67,7 +70,14 @@ impl Cost {
         let bytes = copies * volume.used_bytes;
         let for_requests = ((lookups + copies) * blocks) as f64 / f64::from(requests_per_second.get());
         let seconds = for_requests.max(bytes as f64 / expected.bytes_per_second as f64);
-        Some(Cost { blocks, bytes, requests: (lookups + 2 * copies) * blocks, seconds, requests_per_second })
+        Some(Cost {
+            blocks,
+            bytes,
+            requests: (lookups + 2 * copies) * blocks,
+            seconds,
+            requests_per_second,
+            is_compressed: volume.compression.is_some(),
+        })
     }
 }
 
@@ -183,8 +193,9 @@ fn numbered(steps: &[Planned], rate: u64) -> String {
     let mut text = String::new();
     for (number, Planned { step, cost }) in (1..).zip(steps) {
         text += &format!("{number}. {step}\n");
-        if let Some(Cost { blocks, bytes: size, requests, seconds: time, requests_per_second }) = cost {
-            let (size, time, rate) = (bytes(*size), seconds(*time), bytes(rate));
+        if let Some(Cost { blocks, bytes: size, requests, seconds: time, requests_per_second, is_compressed }) = cost {
+            let size = bytes(*size) + if *is_compressed { " before compression" } else { "" };
+            let (time, rate) = (seconds(*time), bytes(rate));
             let (blocks, requests) = (counted(*blocks, "block"), counted(*requests, "request"));
             text +=
                 &format!("   {size} in about {blocks}: {requests}, {time} at {rate}/s and {requests_per_second} requests/s\n");

@@ -160,7 +160,7 @@ impl Deployment {
         let snapshot = known.into_iter().find(|known| known.name == restore.name && known.state == SnapshotState::Ready);
         let snapshot = snapshot.ok_or_else(|| unknown("complete snapshot", &restore.name))?;
         let spec = deployment.volume(volume)?;
-        let mut config = connect::config(&deployment, spec, &ClientOptions::default()).await?;
+        let mut config = connect::without_key(connect::config(&deployment, spec, &ClientOptions::default()).await?);
         config.background_jobs = false;
         let client = connect::connect(&self.context, config).await?;
         let restored = copy_back(&deployment, &client, &snapshot, restore).await;

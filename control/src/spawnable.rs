@@ -28,6 +28,7 @@ fn every_operation_can_be_spawned() {
         is_send((it.add_standby_nodes(&[]), it.node_log("a", 1)));
         is_send((it.add_volume(&Default::default()), it.destroy_volume(&Default::default())));
         is_send(it.failover_all(&FailoverOptions::new("a"), false));
+        is_send((it.keys(None), it.rotate_key(None, &crate::keys::KeyFile::new("k"), false)));
         is_send(it.recover(&RecoverOptions::default()));
     };
     let _ = |it: &Deployment, upgrade: &mut Upgrade, requirement: &mut Requirement, feature: Features| {

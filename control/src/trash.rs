@@ -110,7 +110,7 @@ impl Deployment {
             return Err(Error::refused(what, "`farshore trash list` shows what it has"));
         }
         let spec = deployment.volume(filter.volume.as_deref())?;
-        let mut config = connect::config(&deployment, spec, &ClientOptions::default()).await?;
+        let mut config = connect::without_key(connect::config(&deployment, spec, &ClientOptions::default()).await?);
         config.background_jobs = false;
         let volume = connect::connect(&self.context, config).await?;
         let moved = self.move_back(&volume, &plan.levels).await;

@@ -40,6 +40,13 @@ pub struct SliceRecord {
     pub chunk: u32,
 }
 
+impl SliceRecord {
+    /// The checksums in the form of an operation.
+    pub(crate) fn joined_checksums(&self) -> Vec<u32> {
+        farshore_types::join_checksums(&self.checksums, &self.stored_lengths)
+    }
+}
+
 /// Where a live slice is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SliceLocation {

@@ -9,6 +9,7 @@
 //! - [`store`] keeps objects in a directory, for `local` and for the embedded S3 server.
 //! - [`Keys`] are the keys that a bucket has at this moment. They may change while it is used.
 //! - [`limited`] bounds the requests to a bucket, as its URL says.
+//! - `sharded` spreads one bucket over several, or over hashed names, as its URL says.
 //! - [`Transfer`] tells a caller what its requests have moved, and paces them.
 //!
 //! Law 16 is kept here: every object carries the CRC-32C of its content, every read of a whole object verifies it, and a
@@ -35,6 +36,7 @@ mod read_only;
 pub mod remote;
 #[cfg(feature = "s3")]
 mod s3;
+mod sharded;
 #[cfg(feature = "test-support")]
 pub mod slow_line;
 pub mod store;

@@ -1,8 +1,9 @@
 //! Opens a bucket by its URL.
 
 use crate::limited::limited;
+use crate::sharded::Sharded;
 use crate::{Bucket, BucketError, BucketUrl, Credentials, LocalBucket};
-use farshore_types::{BucketKind, Locked};
+use farshore_types::{BucketKind, BucketLayout, Locked};
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -55,6 +56,22 @@ pub async fn open(url: &BucketUrl, credentials: Option<Credentials>) -> Result<A
 
 /// As [`open`], with custom connection settings.
 pub async fn open_with(
+    url: &BucketUrl,
+    credentials: Option<Credentials>,
+    connections: Connections,
+) -> Result<Arc<dyn Bucket>, BucketError> {
+    url.check_shards()?;
+    if url.layout() == BucketLayout::PLAIN {
+        return open_one(url, credentials, connections).await;
+    }
+    let mut shards = Vec::new();
+    for shard in url.shards() {
+        shards.push(open_one(&shard, credentials.clone(), connections).await?);
+    }
+    Ok(Arc::new(Sharded::new(url, shards)))
+}
+
+async fn open_one(
     url: &BucketUrl,
     credentials: Option<Credentials>,
     connections: Connections,

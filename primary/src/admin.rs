@@ -1,6 +1,9 @@
 //! Answers the calls of operators' tools. Every call can be repeated.
 
+mod cache;
+mod codecs;
 mod files;
+mod format;
 mod garbage;
 mod handover;
 mod journals;
@@ -22,6 +25,7 @@ mod tokens;
 mod trash;
 mod upgrade;
 
+use crate::access::Principal;
 use crate::dispatch::{self, Dispatch};
 use crate::feed::Feed;
 use crate::heal::Healing;
@@ -34,15 +38,14 @@ use crate::members::{MemberError, Members};
 use crate::node::NodeConfig;
 use crate::observe::{Figures, Observations};
 use crate::peers::Peers;
-use crate::proposal::Proposal;
 use crate::raft::types::{Refusal, Response};
 use crate::raft::{Consensus, Member, ProposeError};
 use crate::shared_log::SharedLog;
 use crate::state::{State, Stopped};
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_types::{
-    BucketIdentity, ClusterId, Control, Locked, LogIndex, NodeId, Query, QueryReply, SharedBody, SliceId, StagedData,
-    VolumeRecord, rfc3339,
+    BucketIdentity, ClusterId, Compression, Control, Grant, Locked, NodeId, Query, QueryReply, SharedBody, SliceId, StagedData,
+    rfc3339,
 };
 use farshore_wire::admin::{AdminAnswer, AdminCall, CallView, ClusterStatus, Health, MemberView, NewMember};
 use farshore_wire::audit::AuditEvent;
@@ -68,6 +71,18 @@ enum Failure {
     /// The call may have taken effect.
     Unknown(String),
     Message(String),
+}
+
+impl Failure {
+    /// `is_repeated`: the caller retries the call by itself.
+    fn into_answer(self, is_repeated: bool) -> AdminAnswer {
+        match self {
+            Failure::NotLeader(leader) => AdminAnswer::NotLeader { leader },
+            Failure::NotYet(message) => AdminAnswer::NotYet { message },
+            Failure::Unknown(message) if is_repeated => AdminAnswer::NotYet { message },
+            Failure::Unknown(message) | Failure::Message(message) => AdminAnswer::Failed { message },
+        }
+    }
 }
 
 impl From<Stopped> for Failure {
@@ -123,6 +138,7 @@ pub struct Admin {
     /// Held while a call of `farshore node recover` is answered.
     pub(crate) recovering: tokio::sync::Mutex<()>,
     pub(crate) recounts: Arc<Mutex<recount::Recounts>>,
+    pub(crate) cache_groups: crate::cache_groups::CacheGroups,
 }
 
 impl Admin {
@@ -138,6 +154,8 @@ impl Admin {
                 | AdminCall::TokenAdd { .. }
                 | AdminCall::TokenRevoke { .. }
                 | AdminCall::TrashDays { .. }
+                | AdminCall::Compression { .. }
+                | AdminCall::KeyringSet { .. }
                 | AdminCall::Quota { .. }
                 | AdminCall::TopologyApplied { .. }
                 | AdminCall::Upgrade { .. }
@@ -149,10 +167,7 @@ impl Admin {
                 event.filter(|_| answer != AdminAnswer::Count { count: 0 }).into_iter().for_each(|event| self.remember(event));
                 answer
             }
-            Err(Failure::NotLeader(leader)) => AdminAnswer::NotLeader { leader },
-            Err(Failure::NotYet(message)) => AdminAnswer::NotYet { message },
-            Err(Failure::Unknown(message)) if is_repeated => AdminAnswer::NotYet { message },
-            Err(Failure::Unknown(message) | Failure::Message(message)) => AdminAnswer::Failed { message },
+            Err(failure) => failure.into_answer(is_repeated),
         }
     }
 
@@ -224,7 +239,12 @@ impl Admin {
                 self.members.change(add, remove).await?;
                 Ok(AdminAnswer::Done)
             }
-            AdminCall::Format { volume } => self.format(volume).await,
+            AdminCall::Format { volume } => self.format(volume, None).await,
+            AdminCall::FormatEncrypted { volume, keyring } => self.format(volume, Some(keyring)).await,
+            AdminCall::Compression { compression } => self.set_compression(compression).await,
+            AdminCall::Keyring => Ok(AdminAnswer::Keyring { keyring: self.keyring()? }),
+            AdminCall::KeyringSet { keyring } => self.set_keyring(keyring).await,
+            AdminCall::Cache { step } => self.cache(step, Principal { token: None, grant: Grant::ALL }).await,
             AdminCall::Follow { volume } => self.follow(volume).await,
             AdminCall::RosterAdd { cluster } => self.roster_add(ClusterId(cluster)).await,
             AdminCall::Status => Ok(AdminAnswer::Status(self.status().await?)),
@@ -281,7 +301,7 @@ impl Admin {
             AdminCall::Upgrade { to } => self.upgrade(to).await,
             AdminCall::RequireFeature { feature, required } => self.require_feature(&feature, required).await,
             #[cfg(feature = "planted-faults")]
-            AdminCall::Rewind { to } => self.rewind(LogIndex(to)).await,
+            AdminCall::Rewind { to } => self.rewind(farshore_types::LogIndex(to)).await,
         }
     }
 
@@ -332,30 +352,6 @@ impl Admin {
         })
     }
 
-    /// Creates the volume with its first entries: the start of epoch 1, its version, then the volume's record.
-    async fn format(&self, volume: VolumeRecord) -> Result<AdminAnswer, Failure> {
-        check_volume(&volume, &self.config.volume, self.config.cluster)?;
-        let header = self.state.header()?;
-        if let Some(existing) = self.state.read(farshore_meta::volume)? {
-            return same_volume(&existing, &volume);
-        }
-        if header.index == LogIndex(0) {
-            self.shared_log.start_epoch().await?;
-        }
-        self.begin_at_newest_version().await?;
-        self.check_trash_days(volume.trash_days)?;
-        let formatted = self.shared_log.propose(SharedBody::Control(Control::Format(volume))).await?;
-        accepted(formatted)
-    }
-
-    async fn follow(&self, volume: VolumeRecord) -> Result<AdminAnswer, Failure> {
-        check_volume(&volume, &self.config.volume, self.config.cluster)?;
-        if let Some(existing) = self.state.read(local::home_volume)? {
-            return same_volume(&existing, &volume);
-        }
-        accepted(self.consensus.propose(&Proposal::Home { volume }).await?)
-    }
-
     async fn roster_add(&self, cluster: ClusterId) -> Result<AdminAnswer, Failure> {
         if self.state.read(dispatch::roster)?.contains(&cluster) {
             return Ok(AdminAnswer::Done);
@@ -383,6 +379,7 @@ impl Admin {
             });
         }
         status.calls = self.calls.locked().iter().cloned().collect();
+        status.cache_groups = self.cache_groups.views(self.host.boot_us());
         self.add_clients(&mut status)?;
         Ok(status)
     }
@@ -412,6 +409,8 @@ impl Admin {
             used_inodes,
             machine: header.version,
             required_features: farshore_meta::settings(kv)?.required_features.names(),
+            compression: (volume.compression != Compression::None).then(|| volume.compression.name().to_owned()),
+            encrypted: volume.encrypted,
         }))
     }
 
@@ -449,37 +448,4 @@ fn accepted(response: Response) -> Result<AdminAnswer, Failure> {
         }
         other => Err(Failure::Message(format!("the entry was refused: {other:?}"))),
     }
-}
-
-fn same_volume(existing: &VolumeRecord, asked: &VolumeRecord) -> Result<AdminAnswer, Failure> {
-    if existing.uuid == asked.uuid {
-        return Ok(AdminAnswer::Done);
-    }
-    let message = format!(
-        "volume `{}` exists already with uuid {}, not {}: this directory belongs to another volume of the same name",
-        existing.name, existing.uuid, asked.uuid
-    );
-    Err(Failure::Message(message))
-}
-
-/// Refuses settings that this version does not support, instead of ignoring them.
-fn check_volume(volume: &VolumeRecord, name: &str, cluster: ClusterId) -> Result<(), Failure> {
-    let refuse = |message: String| Err(Failure::Message(message));
-    if volume.name != name {
-        return refuse(format!("this node serves volume `{name}`, not `{}`", volume.name));
-    }
-    if volume.region_of(cluster).is_none() {
-        return refuse(format!("volume `{name}` has no region whose cluster is {cluster}"));
-    }
-    if volume.compression != farshore_types::Compression::None {
-        return refuse("compression: not available yet; use `none`".to_owned());
-    }
-    if volume.encrypted {
-        return refuse("encryption: not available yet; leave it out".to_owned());
-    }
-    let sizes = farshore_types::MIN_BLOCK_SIZE..=farshore_types::MAX_BLOCK_SIZE;
-    if !volume.block_size.is_power_of_two() || !sizes.contains(&volume.block_size) {
-        return refuse(format!("block_size: a power of two from 64 KiB to 16 MiB, not {}", volume.block_size));
-    }
-    Ok(())
 }

@@ -320,6 +320,10 @@ fn message(kv: &dyn KvRead, volume: &VolumeRecord, lease: &Lease) -> Result<v1::
         TaskKind::Copy { block, head_first, class } => {
             message.kind = Kind::Copy.into();
             message.head_first = *head_first;
+            if *head_first {
+                let slice = farshore_meta::slice_record(kv, block.slice)?;
+                message.stored_length = slice.and_then(|slice| slice.stored_lengths.get(block.index as usize).copied());
+            }
             if *class == Class::Repair || is_name_taken(kv, lease.bucket.region, *block)? {
                 let slice = farshore_meta::slice_record(kv, block.slice)?;
                 message.expected_crc32c = slice.and_then(|slice| slice.checksums.get(block.index as usize).copied());

@@ -11,6 +11,7 @@ mod apply;
 pub mod audit;
 mod backup;
 pub mod boot;
+mod cache_groups;
 mod dispatch;
 #[cfg(test)]
 mod fake;

@@ -148,6 +148,7 @@ impl Node {
             calls: Default::default(),
             recovering: Default::default(),
             recounts: Default::default(),
+            cache_groups: Default::default(),
         };
         let NodeDeps { config, consensus, state, log, checkpoints, host, registry, .. } = deps;
         let (ingress, queues) = Ingress::new();

@@ -313,8 +313,9 @@ fn complete(
         return Ok(());
     };
     let expected = slice.checksums.get(block.index as usize).copied();
-    let proven =
-        slice.has(block, ledger.home.block_size) && completion.length == block.size && expected == Some(completion.crc32c);
+    let proven = slice.has(block, ledger.home.block_size)
+        && completion.length == slice.stored_length(block)
+        && expected == Some(completion.crc32c);
     if !proven {
         ledger.counters.rejected += 1;
         outcome.rejected.push(completion.task);

@@ -11,6 +11,8 @@ pub(crate) struct LiveSlice {
     pub size: u32,
     /// CRC-32C of each block, in order.
     pub checksums: Vec<u32>,
+    /// The length of each block's object; empty if the objects are as long as the blocks.
+    pub stored_lengths: Vec<u32>,
     pub added: LogIndex,
     pub time: LogTime,
     pub origin: Option<BucketId>,
@@ -21,6 +23,11 @@ impl LiveSlice {
         blocks_of(self.id, self.size, block_size)
     }
 
+    /// The length of the object of one of its blocks.
+    pub fn stored_length(&self, block: BlockKey) -> u32 {
+        self.stored_lengths.get(block.index as usize).copied().unwrap_or(block.size)
+    }
+
     /// Whether `block` is one of this slice's blocks.
     pub fn has(&self, block: BlockKey, block_size: u32) -> bool {
         block.slice == self.id && self.blocks(block_size).nth(block.index as usize) == Some(block)
@@ -28,8 +35,8 @@ impl LiveSlice {
 }
 
 fn with_id(id: SliceId, record: SliceRecord) -> LiveSlice {
-    let SliceRecord { added, time, size, origin, checksums, .. } = record;
-    LiveSlice { id, size, checksums, added, time, origin }
+    let SliceRecord { added, time, size, origin, checksums, stored_lengths, .. } = record;
+    LiveSlice { id, size, checksums, stored_lengths, added, time, origin }
 }
 
 /// Reads a live slice; `None` if no file names it.

@@ -22,7 +22,7 @@ pub struct BlockKey {
     pub slice: SliceId,
     /// Position among the slice's blocks, from 0.
     pub index: u32,
-    /// Length in bytes, at least 1.
+    /// Length in bytes, at least 1. A compressed or encrypted object has another length.
     pub size: u32,
 }
 
@@ -94,8 +94,19 @@ pub struct Slice {
     pub id: SliceId,
     /// Length in bytes, 1..=CHUNK_SIZE.
     pub size: u32,
-    /// CRC-32C of each block, in order.
+    /// CRC-32C of each block's object, in order.
     pub checksums: Vec<u32>,
+}
+
+/// The `checksums` of an operation's slice, or of a source. If its blocks are compressed or encrypted, the length of each block's object
+/// follows the checksums. So these forms are as before for all other slices.
+pub fn join_checksums(checksums: &[u32], stored_lengths: &[u32]) -> Vec<u32> {
+    [checksums, stored_lengths].concat()
+}
+
+/// The inverse of [`join_checksums`] for a slice of `size` bytes.
+pub fn split_checksums(joined: &[u32], size: u32, block_size: u32) -> (&[u32], &[u32]) {
+    joined.split_at(joined.len().min(size.div_ceil(block_size) as usize))
 }
 
 #[cfg(test)]

@@ -42,7 +42,7 @@ const FROZEN: [&str; 2] = ["GLACIER", "DEEP_ARCHIVE"];
 
 impl BucketOptions {
     /// The names of all options, for error messages.
-    pub(crate) const NAMES: &str = "region, endpoint, ca, kms_key, storage_class, requests and in_flight";
+    pub(crate) const NAMES: &str = "region, endpoint, ca, kms_key, storage_class, requests, in_flight, shards and hash_prefix";
 
     /// Fills the unset options from `others`.
     pub fn or(self, others: BucketOptions) -> BucketOptions {

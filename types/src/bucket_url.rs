@@ -8,6 +8,7 @@
 //! A scheme with `+http` or `+https` names a self-hosted server, and the others name clouds. Only clouds use environment variables, such as
 //! `HTTPS_PROXY`.
 
+use crate::BucketLayout;
 use crate::bucket_options::{BucketOptions, OptionError, check_host};
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -54,7 +55,8 @@ impl BucketKind {
     fn lacks(self, option: &str) -> bool {
         matches!(
             (self, option),
-            (BucketKind::Azure, "region")
+            (BucketKind::File, _)
+                | (BucketKind::Azure, "region")
                 | (BucketKind::Gcs, "region" | "ca")
                 | (BucketKind::OpenDal, "kms_key" | "storage_class")
         )
@@ -118,6 +120,7 @@ pub struct BucketUrl {
     bucket: String,
     prefix: String,
     options: BucketOptions,
+    layout: BucketLayout,
 }
 
 /// An invalid bucket URL: the rule that it breaks, and how to correct it.
@@ -145,7 +148,7 @@ impl BucketUrl {
         }
         let scheme = Scheme::of(text).ok_or_else(|| wrong("the scheme is unknown", &forms()))?;
         let (server, path) = match (scheme.kind, name.split_once('+')) {
-            (BucketKind::File, _) => return parse_file(text, scheme, rest, query),
+            (BucketKind::File, _) => return parse_file(text, scheme, rest)?.with_query(text, query),
             (BucketKind::Embedded, _) if rest.trim_end_matches('/').contains('/') || text.contains('?') => {
                 return Err(wrong("an embedded bucket has a name and nothing after it", "write embedded://NAME"));
             }
@@ -159,8 +162,14 @@ impl BucketUrl {
         let (namespace, path) = parse_namespace(text, scheme, path)?;
         let (bucket, prefix) = parse_bucket(text, scheme, path)?;
         let (location, options) = (rest.trim_end_matches('/').to_owned(), BucketOptions::default());
-        let plain = BucketUrl { scheme, location, server, namespace, bucket, prefix, options };
-        query.split('&').filter(|pair| !pair.is_empty()).try_fold(plain, |url, pair| {
+        BucketUrl { scheme, location, server, namespace, bucket, prefix, options, layout: BucketLayout::PLAIN }
+            .with_query(text, query)
+    }
+
+    /// Adds the options that follow the question mark in `text`.
+    fn with_query(self, text: &str, query: &str) -> Result<BucketUrl, BucketUrlError> {
+        let wrong = |rule, fix: &str| wrong(text, rule, fix);
+        query.split('&').filter(|pair| !pair.is_empty()).try_fold(self, |url, pair| {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             url.with_option(name, value).map_err(|error| match error {
                 OptionError::Unknown => wrong("it has an unknown option", &format!("the options are {}", BucketOptions::NAMES)),
@@ -175,6 +184,9 @@ impl BucketUrl {
 
     /// The same bucket with one more option, by its name in a URL.
     pub fn with_option(mut self, name: &str, value: &str) -> Result<BucketUrl, OptionError> {
+        if BucketLayout::has_option(name) {
+            return self.layout.set(name, value, &self.location).map(|()| self);
+        }
         if name == "endpoint" && self.server.is_some() {
             return Err(OptionError::Twice);
         }
@@ -196,13 +208,43 @@ impl BucketUrl {
         if prefix.contains('?') {
             return Err(wrong(&self.to_string(), "the prefix has a question mark", "remove it"));
         }
-        BucketUrl::parse(&format!("{}://{}/{prefix}{}", self.scheme.name, self.location, self.options))
+        BucketUrl::parse(&format!("{}://{}/{prefix}{}", self.scheme.name, self.location, self.query()))
     }
 
-    /// Whether both URLs lead to the same objects, whatever their options are.
+    /// The options and the layout with their question mark; empty if there are none.
+    fn query(&self) -> String {
+        let join = |query: String, option| format!("{query}{}{option}", if query.is_empty() { '?' } else { '&' });
+        self.layout.options().fold(self.options.to_string(), join)
+    }
+
+    pub fn layout(&self) -> BucketLayout {
+        self.layout
+    }
+
+    /// The single buckets behind this URL, in order and without a layout.
+    pub fn shards(&self) -> Vec<BucketUrl> {
+        let plain = BucketUrl { layout: BucketLayout::PLAIN, ..self.clone() };
+        let shard = |number: u16| {
+            let name = |text: &String| text.replace(BucketLayout::NUMBER, &number.to_string());
+            BucketUrl { location: name(&self.location), bucket: name(&self.bucket), prefix: name(&self.prefix), ..plain.clone() }
+        };
+        if self.layout.shards > 1 { (0..self.layout.shards).map(shard).collect() } else { vec![plain] }
+    }
+
+    /// Refuses a bucket's name with `%d` and without `shards`. A topology adds that option to a URL that was parsed without it.
+    pub fn check_shards(&self) -> Result<(), BucketUrlError> {
+        let lacks = self.layout.shards == 1 && self.bucket.contains(BucketLayout::NUMBER);
+        if lacks {
+            Err(wrong(&self.to_string(), "it has %d and no shards", "say with `shards` how many buckets there are"))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Whether both URLs lead to the same objects, whatever their options are. The layout is part of the location.
     pub fn has_location_of(&self, other: &BucketUrl) -> bool {
         let identity = |url: &BucketUrl| (url.kind(), url.endpoint().map(str::to_owned), url.bucket.clone(), url.prefix.clone());
-        identity(self) == identity(other) && self.namespace == other.namespace
+        identity(self) == identity(other) && (&self.namespace, self.layout) == (&other.namespace, other.layout)
     }
 
     pub fn scheme(&self) -> &'static Scheme {
@@ -288,7 +330,7 @@ fn parse_bucket(text: &str, scheme: &Scheme, path: &str) -> Result<(String, Stri
     if bucket.is_empty() {
         return wrong("it names no bucket", &format!("write {}", scheme.form));
     }
-    if !(3..=63).contains(&bucket.len()) || !bucket.chars().all(plain) {
+    if !(3..=63).contains(&bucket.len()) || !bucket.replace(BucketLayout::NUMBER, "0").chars().all(plain) {
         return wrong("the bucket's name is not 3 to 63 lower-case letters, digits, dots or dashes", "correct the name");
     }
     let prefix = prefix.trim_end_matches('/');
@@ -299,11 +341,8 @@ fn parse_bucket(text: &str, scheme: &Scheme, path: &str) -> Result<(String, Stri
     Ok((bucket.to_owned(), prefix))
 }
 
-fn parse_file(text: &str, scheme: &'static Scheme, rest: &str, query: &str) -> Result<BucketUrl, BucketUrlError> {
+fn parse_file(text: &str, scheme: &'static Scheme, rest: &str) -> Result<BucketUrl, BucketUrlError> {
     let wrong = |rule, fix| Err(wrong(text, rule, fix));
-    if !query.is_empty() {
-        return wrong("a directory has no options", "remove what follows the question mark");
-    }
     let Some(path) = rest.strip_prefix('/') else {
         return wrong("the directory is not absolute", "write file:///DIRECTORY, with three slashes");
     };
@@ -319,6 +358,7 @@ fn parse_file(text: &str, scheme: &'static Scheme, rest: &str, query: &str) -> R
         bucket: String::new(),
         prefix: path.to_owned(),
         options: BucketOptions::default(),
+        layout: BucketLayout::PLAIN,
     })
 }
 
@@ -340,7 +380,7 @@ impl FromStr for BucketUrl {
 
 impl fmt::Display for BucketUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}://{}{}", self.scheme.name, self.location, self.options)
+        write!(f, "{}://{}{}", self.scheme.name, self.location, self.query())
     }
 }
 

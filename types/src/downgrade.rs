@@ -133,7 +133,7 @@ mod tests {
             (extent(0, 10, &[]), true, true),
             (extent(0, 9, &[]), false, true),
             (extent(1, 9, &[]), false, true),
-            (extent(0, 10, &[6]), false, false),
+            (extent(0, 10, &[6]), false, true),
         ] {
             assert_eq!((gets(Capabilities::OLDEST, &view), gets(Capabilities::CURRENT, &view)), (old, current), "{view:?}");
             let json = serde_json::to_value(&view).unwrap();

@@ -144,6 +144,8 @@ pub enum Control {
     Quota(crate::quota::QuotaChange),
     /// Takes, deletes or schedules snapshots.
     Snapshot(crate::snapshot::SnapshotChange),
+    /// Changes `compression` in the volume's record. Blocks that exist stay as they are.
+    Compression(crate::Compression),
 }
 
 /// An optional fact about a session, besides its [`SessionInfo`].

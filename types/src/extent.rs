@@ -114,6 +114,6 @@ pub struct Merge {
     pub id: SliceId,
     /// The ranges of the chunk that the new slice covers, in order and apart from each other.
     pub ranges: Vec<ChunkRange>,
-    /// CRC-32C of each of its blocks, in order.
+    /// As [`crate::NewSlice::checksums`].
     pub checksums: Vec<u32>,
 }

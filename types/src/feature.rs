@@ -18,10 +18,10 @@ impl Features {
     pub const NONE: Features = Features(0);
     /// The client reads extents that show only a part of their slice.
     pub const SHARED_SLICES: Features = Features(1 << 0);
-    /// The client reads and copies blocks whose stored length differs from their logical length.
+    /// The client reads and copies blocks whose stored length differs from their logical length: compressed or encrypted ones.
     pub const COMPRESSION: Features = Features(1 << 1);
     /// The features that the clients of this build have.
-    pub const SUPPORTED: Features = Features::SHARED_SLICES;
+    pub const SUPPORTED: Features = Features(Features::SHARED_SLICES.0 | Features::COMPRESSION.0);
 
     pub fn is_empty(self) -> bool {
         self == Features::NONE
@@ -93,9 +93,9 @@ mod tests {
     #[test]
     fn only_a_feature_that_this_build_has_can_be_named() {
         assert_eq!("shared-slices".parse(), Ok(Features::SHARED_SLICES));
-        for name in ["compression", "", "Shared-Slices"] {
+        for name in ["teleport", "", "Shared-Slices"] {
             let error = name.parse::<Features>().expect_err(name).to_string();
-            assert!(error.contains(&format!("`{name}`")) && error.ends_with("they have: shared-slices"), "{error}");
+            assert!(error.contains(&format!("`{name}`")) && error.ends_with("they have: shared-slices, compression"), "{error}");
         }
     }
 }

@@ -7,6 +7,7 @@
 mod acl;
 mod attr;
 mod block;
+mod bucket_layout;
 mod bucket_options;
 mod bucket_url;
 mod clone;
@@ -22,6 +23,7 @@ mod holes;
 pub mod host;
 mod ids;
 mod journal;
+mod keyring;
 mod limit;
 mod locked;
 pub mod loss;
@@ -49,7 +51,9 @@ pub use acl::{Acl, AclTag, MAX_ACL_BYTES};
 pub use attr::{Attr, InodeFlags, NodeKind, SET_GID, Timestamp};
 pub use block::{
     BlockKey, BlockKeyError, CHUNK_SIZE, MAX_BLOCK_SIZE, MAX_FILE_SIZE, MIN_BLOCK_SIZE, ParseRegion, Presence, Slice, blocks_of,
+    join_checksums, split_checksums,
 };
+pub use bucket_layout::{BucketLayout, MAX_SHARDS};
 pub use bucket_options::{BucketOptions, OptionError};
 pub use bucket_url::{BucketKind, BucketUrl, BucketUrlError, SCHEMES, Scheme};
 pub use clone::{CloneAction, CloneProgress, Cloner, MAX_CLONER_GROUPS};
@@ -64,6 +68,7 @@ pub use file_lock::{
 pub use holes::{SeekResult, SeekTarget};
 pub use ids::*;
 pub use journal::{Change, JOURNALS_SINCE, JournalAction, KeptBack, MAX_RELEASED_INODES};
+pub use keyring::{CODECS_SINCE, Keyring, MAX_KEYS, WrappedKey};
 pub use limit::{AdaptiveLimit, TRANSFER_COST};
 pub use locked::Locked;
 pub use op::{

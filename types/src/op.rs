@@ -82,7 +82,7 @@ pub struct NewSlice {
     pub id: SliceId,
     /// Length in bytes; `position + size <= CHUNK_SIZE`.
     pub size: u32,
-    /// CRC-32C of each block, in order.
+    /// CRC-32C of each block's object, in order, [joined](crate::join_checksums) with their lengths if any object has frames.
     pub checksums: Vec<u32>,
 }
 

@@ -1,6 +1,6 @@
 //! The settings that can change while a volume runs. Those that `format` fixes are in [`crate::VolumeRecord`].
 
-use crate::Features;
+use crate::{Features, Keyring};
 use serde::{Deserialize, Serialize};
 
 /// The new value of one setting.
@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Setting {
     RequiredFeatures(Features),
+    /// Comes before the `Format` of an encrypted volume. Later ones must wrap the same key.
+    Keyring(Keyring),
 }
 
 /// A volume's settings. One that was never set has its default.
@@ -16,12 +18,15 @@ pub enum Setting {
 pub struct Settings {
     /// No cluster serves a client that lacks one of these.
     pub required_features: Features,
+    /// `None` unless the volume is encrypted.
+    pub keyring: Option<Keyring>,
 }
 
 impl Settings {
     pub fn set(&mut self, setting: Setting) {
         match setting {
             Setting::RequiredFeatures(features) => self.required_features = features,
+            Setting::Keyring(keyring) => self.keyring = Some(keyring),
         }
     }
 }

@@ -20,6 +20,7 @@ pub struct Sources {
 /// An older slice, which may be dropped by now.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SourceSlice {
+    /// Its checksums are [joined](crate::join_checksums) with its stored lengths.
     pub slice: Slice,
     /// The entry that added it.
     pub added: LogIndex,
@@ -79,7 +80,7 @@ pub struct Salvage {
     pub id: SliceId,
     /// The ranges of the chunk that the new slice covers, in order and apart from each other.
     pub ranges: Vec<ChunkRange>,
-    /// CRC-32C of each of its blocks, in order.
+    /// As [`crate::NewSlice::checksums`].
     pub checksums: Vec<u32>,
 }
 

@@ -23,7 +23,7 @@ pub fn changes_of(version: u32) -> Option<&'static str> {
         2 => Some(
             "Large files are removed and truncated in the background, files can share slices, and features can be required. \
              Files have extended attributes, ACLs, birth times, and the flags of chattr. \
-             Removed files can be kept in a trash. \
+             Removed files can be kept in a trash, and blocks can be compressed. \
              Merges and appends lose no copied data at a failover, and space that is cut off or overwritten comes back. \
              Mounts can keep changes back with --writeback, and those that write in a mirror's region read metadata there.",
         ),
@@ -94,6 +94,7 @@ impl Control {
             | Control::KeepBlocks { .. } => 1,
             Control::OpenSessionWith { fields, .. } => fields.iter().map(SessionField::since).fold(2, u32::max),
             Control::Repair(_) => 2,
+            Control::Compression(_) => crate::CODECS_SINCE,
             Control::Quota(_) => crate::quota::QUOTAS_SINCE,
             Control::Set(setting) => setting.since(),
             Control::RunJobs { from } => from.since(),
@@ -118,6 +119,7 @@ impl Setting {
     pub fn since(&self) -> u32 {
         match self {
             Setting::RequiredFeatures(_) => 2,
+            Setting::Keyring(_) => crate::CODECS_SINCE,
         }
     }
 }

@@ -3,13 +3,30 @@
 use crate::{ClusterId, GroupId, Incarnation, LogIndex, RegionId, Uuid};
 use serde::{Deserialize, Serialize};
 
-/// How blocks are compressed. Only `None` is honoured so far; `format` refuses the others.
+/// How new blocks are compressed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Compression {
     #[default]
     None,
     Lz4,
     Zstd,
+}
+
+impl Compression {
+    pub const ALL: [Compression; 3] = [Compression::None, Compression::Lz4, Compression::Zstd];
+
+    /// Its name in a topology.
+    pub fn name(self) -> &'static str {
+        match self {
+            Compression::None => "none",
+            Compression::Lz4 => "lz4",
+            Compression::Zstd => "zstd",
+        }
+    }
+
+    pub fn named(name: &str) -> Option<Compression> {
+        Compression::ALL.into_iter().find(|method| method.name() == name)
+    }
 }
 
 /// Whether a region takes part in a volume.
@@ -139,11 +156,11 @@ pub struct VolumeRecord {
     /// Bytes in a full block: a power of two, MIN_BLOCK_SIZE..=MAX_BLOCK_SIZE.
     pub block_size: u32,
     pub compression: Compression,
-    /// Whether blocks are encrypted. Not honoured so far; `format` refuses `true`.
+    /// Whether blocks are encrypted. Then the volume has a [`crate::Keyring`].
     pub encrypted: bool,
     /// Days that removed files are kept in the trash. With 0 they are gone at once, as they always are in version 1.
     pub trash_days: u32,
-    /// How often the regions or `trash_days` were changed. Of two records the one with the higher revision is newer.
+    /// How often the regions, `compression` or `trash_days` were changed. Of two records the one with the higher revision is newer.
     pub revision: u32,
     pub regions: Vec<RegionRecord>,
 }

@@ -2,18 +2,20 @@
 //! newer node.
 
 mod members;
+mod status;
 
 pub use members::{MemberView, MembersView, NewMember};
+pub use status::{CallView, ClusterStatus, Health};
 
+use crate::cache_group::{CacheAnswer, CacheCall};
 use crate::doctor::Finding;
 use crate::handover::{HandoverCall, LackingBlock, LackingCursor, Preview, Standing};
 use crate::inventory::{FilePage, TreeView, WalkCursor};
-use crate::parts::Parts;
-use crate::usage::{NodeUsage, OperationStats, SessionCount};
-use crate::view::{FullSyncView, NodeView, OwedBlock, RegionFigures, ReplicationView, SessionView, StagedView, VolumeView};
+use crate::view::{FullSyncView, OwedBlock, ReplicationView, SessionView};
 use farshore_types::loss::LossRecord;
 use farshore_types::{
-    BlockKey, BucketIdentity, LogIndex, Presence, RegionChange, Role, Sequence, SessionId, Token, TokenId, Uuid, VolumeRecord,
+    BlockKey, BucketIdentity, Compression, Keyring, LogIndex, Presence, RegionChange, Sequence, SessionId, Token, TokenId, Uuid,
+    VolumeRecord,
 };
 use serde::{Deserialize, Serialize};
 
@@ -278,6 +280,25 @@ pub enum AdminCall {
     Snapshot {
         change: farshore_types::snapshot::SnapshotChange,
     },
+    /// As `Format`, for a volume that is encrypted.
+    FormatEncrypted {
+        volume: VolumeRecord,
+        keyring: Keyring,
+    },
+    /// Sets `compression`, at the primary; repeating it is no error.
+    Compression {
+        compression: Compression,
+    },
+    /// Returns the keyring as this cluster has it.
+    Keyring,
+    /// Replaces the keyring by one of the same key, at the primary; repeating it is no error.
+    KeyringSet {
+        keyring: Keyring,
+    },
+    /// A call of a client that takes part in a cache group. Any token may make it.
+    Cache {
+        step: CacheCall,
+    },
 }
 
 /// Most entries that a learner may lack when it becomes a voter. It is not 0, because some entries are always in flight.
@@ -285,105 +306,6 @@ pub const CAUGHT_UP: u64 = 1024;
 
 /// Most sessions in one answer to [`AdminCall::Status`].
 pub const SESSIONS_SHOWN: usize = 1000;
-
-/// Answer of [`AdminCall::Health`].
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Health {
-    pub name: String,
-    pub region: String,
-    pub cluster: u8,
-    pub node: u64,
-    pub pid: u32,
-    pub initialized: bool,
-    pub formatted: bool,
-    pub leader: Option<u64>,
-    pub leader_address: Option<String>,
-    pub is_leader: bool,
-    /// Whether this node can serve requests in its role.
-    pub ready: bool,
-    pub volume: Option<String>,
-    pub applied: u64,
-    pub epoch: u64,
-    /// The epoch's failover count, which outranks its number ([`farshore_types::Rank`]).
-    #[serde(default)]
-    pub failovers: u32,
-    /// The role of the node's cluster.
-    pub role: Role,
-    /// Notices for the operator about handovers and fencing, as sentences. Only a leader has any.
-    #[serde(default)]
-    pub notices: Vec<String>,
-    /// The region whose cluster started `epoch`: the primary, as far as this node knows.
-    #[serde(default)]
-    pub primary: Option<String>,
-    /// The problem that this node has although it runs, as a sentence.
-    #[serde(default)]
-    pub trouble: Option<String>,
-    /// Digest of the shared state at `applied`.
-    #[serde(default)]
-    pub digest: Option<String>,
-    /// The cluster's members, as far as this node knows.
-    #[serde(default)]
-    pub members: Vec<MemberView>,
-    /// The highest state machine version that this node supports.
-    #[serde(default)]
-    pub machine: u32,
-    /// The last second in which the node's certificate is valid, since 1970.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub certificate_expires: Option<u64>,
-    /// A digest of the settings that the node has read at its start.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub settings: String,
-    /// The version of the node's program.
-    #[serde(default)]
-    pub version: String,
-    /// The node's wall clock, in microseconds since 1970; 0 if it does not say.
-    #[serde(default)]
-    pub wall_us: u64,
-    #[serde(default)]
-    pub parts: Parts,
-    #[serde(default)]
-    pub usage: Option<NodeUsage>,
-    /// Whether the volume's group is idle on this node, and so does its periodic work less often.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_resting: bool,
-}
-
-/// A call that a leader has carried out for an operator.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CallView {
-    /// Microseconds since 1970, on the leader's clock.
-    pub time_us: u64,
-    /// As in the audit log.
-    pub action: String,
-    pub detail: String,
-}
-
-/// The leader's answer to [`AdminCall::Status`].
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct ClusterStatus {
-    pub nodes: Vec<NodeView>,
-    pub volume: Option<VolumeView>,
-    /// At most [`SESSIONS_SHOWN`].
-    pub sessions: Vec<SessionView>,
-    #[serde(default)]
-    pub staged: Vec<StagedView>,
-    /// Sessions that are not listed.
-    #[serde(default)]
-    pub more_sessions: u64,
-    pub figures: Option<RegionFigures>,
-    /// All connected sessions.
-    #[serde(default)]
-    pub session_counts: Vec<SessionCount>,
-    /// The connected sessions whose clients are older than the leader's program; at most [`SESSIONS_SHOWN`].
-    #[serde(default)]
-    pub old_clients: Vec<SessionView>,
-    /// The requests to buckets in the last reports of this cluster's clients.
-    #[serde(default)]
-    pub operations: Vec<OperationStats>,
-    /// The last calls that changed something, oldest first.
-    #[serde(default)]
-    pub calls: Vec<CallView>,
-}
 
 /// The answer to a call.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -478,6 +400,13 @@ pub enum AdminAnswer {
     },
     Snapshots {
         catalog: farshore_types::snapshot::SnapshotCatalog,
+    },
+    /// `None` if the volume is not encrypted.
+    Keyring {
+        keyring: Option<Keyring>,
+    },
+    Cache {
+        cache: CacheAnswer,
     },
     NotLeader {
         leader: Option<String>,

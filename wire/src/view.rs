@@ -168,6 +168,9 @@ pub struct LagView {
     /// The quotas that are closest to a limit, the fullest first. It is left out for a volume without any.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub quotas: Vec<crate::quota::QuotaView>,
+    /// Whether the volume has been compressed or encrypted. All figures count bytes before that, and so differ from what buckets hold.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_encoded: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -240,6 +243,11 @@ pub struct VolumeView {
     /// The features without which no client is served.
     #[serde(default)]
     pub required_features: Vec<String>,
+    /// How new blocks are compressed; absent if they are not.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub compression: Option<String>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub encrypted: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -342,6 +350,8 @@ pub struct StatusView {
     /// The verdict for each region.
     #[serde(default)]
     pub verdicts: Vec<RegionVerdict>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub cache_groups: Vec<crate::cache_group::CacheGroupView>,
 }
 
 /// A block that still has to be copied to a region's bucket.

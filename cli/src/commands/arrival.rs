@@ -94,6 +94,8 @@ struct Walk<'a> {
     path: &'a [u8],
     /// Regions that have failed to answer. [`Walk::presences`] does not ask them again.
     silent: RefCell<BTreeSet<String>>,
+    /// See [`LagView::is_encoded`].
+    is_encoded: bool,
 }
 
 impl<'a> Walk<'a> {
@@ -105,7 +107,7 @@ impl<'a> Walk<'a> {
         if view.stale {
             note(&format!("the primary is not heard: these are the files that {} knows", source.name));
         }
-        Ok(Walk { observer, source, path, silent: silent.into() })
+        Ok(Walk { observer, source, path, silent: silent.into(), is_encoded: view.is_encoded })
     }
 
     async fn page(&self, after: Option<WalkCursor>) -> Result<FilePage, AdminError> {
@@ -215,6 +217,9 @@ pub async fn info(args: InfoArgs) -> Done {
         print_json(&info);
     } else {
         print(&render(&info));
+        if walk.is_encoded {
+            print(&format!("\n{}\n", super::BYTES_HELP));
+        }
     }
     Ok(walk.exit_code())
 }
@@ -333,7 +338,7 @@ impl Waiter<'_> {
         };
         self.wait.set_reason("it has not answered yet");
         if let Some(path) = path {
-            let walk = Walk { observer: self.observer, source, path, silent: RefCell::default() };
+            let walk = Walk { observer: self.observer, source, path, silent: RefCell::default(), is_encoded: false };
             index = index.max(self.files(&walk, data, first.failovers).await?);
         }
         let (name, whole) = (&self.region.name, data && path.is_none());

@@ -61,7 +61,12 @@ fn text(volume: &VolumeRecord) -> String {
         }
     }
     let (name, blocks) = (&volume.name, bytes(volume.block_size.into()));
-    format!("{name}  blocks of {blocks}  trash_days {}\n{}", volume.trash_days, table.render())
+    let (compression, encrypted) = (volume.compression.name(), if volume.encrypted { "  encrypted" } else { "" });
+    format!(
+        "{name}  blocks of {blocks}  trash_days {}  compression {compression}{encrypted}\n{}",
+        volume.trash_days,
+        table.render()
+    )
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use super::down::unrecorded;
 use super::mount::fsname;
-use super::paths::{Where, parse_all, so_far, with_volume};
+use super::paths::{Where, parse_all, so_far, with_content};
 use crate::error::{CliError, Done};
 use crate::files::copy::{About, Copier, Counted, Job, Source, Target};
 use crate::files::{self, Drafts, Failure, InodePath, LocalTree, OutputFile, Remote, Tally, VolumeTree};
@@ -33,6 +33,8 @@ pub struct CatArgs {
     #[arg(required = true)]
     pub paths: Vec<OsString>,
     #[command(flatten)]
+    pub key: crate::deployment_args::KeyArgs,
+    #[command(flatten)]
     pub at: Where,
 }
 
@@ -48,6 +50,8 @@ pub struct CpArgs {
     #[arg(short = 'I', long)]
     pub ignore_times: bool,
     #[command(flatten)]
+    pub key: crate::deployment_args::KeyArgs,
+    #[command(flatten)]
     pub at: Where,
 }
 
@@ -56,7 +60,7 @@ pub async fn cat(args: CatArgs) -> Done {
     let tally = Tally::new(Progress::new(Unit::Bytes, true));
     let mut out = OutputFile::stdout()?;
     let print = async |volume: &Volume| print_all(volume, &paths, &mut out, &tally).await;
-    with_volume(&args.at, &volume, false, &Drafts::default(), print).await?;
+    with_content((&args.at, &args.key), &volume, false, &Drafts::default(), print).await?;
     Ok(tally.exit_code())
 }
 
@@ -138,7 +142,7 @@ async fn upload(args: &CpArgs, from: &[OsString], to: &OsStr, tally: &Tally) -> 
         }
         copier(args, &local, &remote, tally).run(jobs).await
     };
-    with_volume(&args.at, &to.volume, true, drafts, work).await
+    with_content((&args.at, &args.key), &to.volume, true, drafts, work).await
 }
 
 async fn copy_stdin(to: &VolumeTree<'_>, directory: &InodePath, name: &[u8], tally: &Tally) -> Result<(), CliError> {
@@ -200,7 +204,7 @@ async fn download(args: &CpArgs, from: &[OsString], to: &OsStr, tally: &Tally) -
         }
         copier(args, &VolumeTree { volume, drafts }, &LocalTree { drafts, mounts }, tally).run(jobs).await
     };
-    with_volume(&args.at, &volume, false, drafts, work).await
+    with_content((&args.at, &args.key), &volume, false, drafts, work).await
 }
 
 /// Devices of the volume's mounts on this machine, through which a tree may lead to its own copy.

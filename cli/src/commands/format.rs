@@ -7,8 +7,9 @@ use crate::output::{print, print_json};
 use crate::progress::{Progress, Unit};
 use crate::world::ports;
 use farshore_control::Location;
-use farshore_control::volumes::{NewVolume, Storage};
-use farshore_types::VolumeRecord;
+use farshore_control::volumes::{BlockOptions, NewVolume, Storage};
+use farshore_types::{Compression, VolumeRecord};
+use std::path::PathBuf;
 
 /// The region of a deployment of one node, unless `--primary` names it.
 const REGION: &str = "local";
@@ -39,6 +40,18 @@ pub struct Args {
     /// Its secret key; better set $FARSHORE_SECRET_KEY
     #[arg(long, value_name = "KEY", requires = "bucket")]
     pub secret_key: Option<String>,
+    /// Spread the blocks over so many buckets; --bucket has %d for their numbers, from 0
+    #[arg(long, value_name = "COUNT", requires = "bucket")]
+    pub shards: Option<u32>,
+    /// Spread the names in --bucket over hashed prefixes, for services that limit the requests to a prefix
+    #[arg(long, requires = "bucket")]
+    pub hash_prefix: bool,
+    /// Compress its blocks: none, lz4 or zstd
+    #[arg(long, value_name = "METHOD", default_value = "none", value_parser = compression)]
+    pub compress: Compression,
+    /// Encrypt it with this RSA key; its passphrase is in $FARSHORE_RSA_PASSPHRASE
+    #[arg(long, value_name = "FILE")]
+    pub encrypt_rsa_key: Option<PathBuf>,
     #[command(flatten)]
     pub world: DeploymentArgs,
     #[command(flatten)]
@@ -46,6 +59,28 @@ pub struct Args {
     /// Print JSON
     #[arg(long)]
     pub json: bool,
+}
+
+fn compression(name: &str) -> Result<Compression, &'static str> {
+    Compression::named(name).ok_or("write none, lz4 or zstd")
+}
+
+impl Args {
+    fn blocks(&self) -> BlockOptions {
+        BlockOptions { compression: self.compress, encryption_key: self.encrypt_rsa_key.clone() }
+    }
+
+    /// The same storage, with the layout in its URL.
+    fn laid_out(&self, storage: Storage) -> Result<Storage, CliError> {
+        let shards = self.shards.map(|count| format!("shards={count}"));
+        let options: Vec<String> = shards.into_iter().chain(self.hash_prefix.then(|| "hash_prefix=true".to_owned())).collect();
+        if options.is_empty() {
+            return Ok(storage);
+        }
+        let url = storage.url()?.to_string();
+        let bucket = format!("{url}{}{}", if url.contains('?') { '&' } else { '?' }, options.join("&"));
+        Ok(Storage { kind: None, bucket, ..storage })
+    }
 }
 
 pub async fn run(args: Args) -> Done {
@@ -68,7 +103,7 @@ async fn in_deployment(args: &Args, location: &Location) -> Result<VolumeRecord,
         running if running.topology.volumes().len() == 1 && running.topology.volume(&name).is_some() => running,
         _ => location.declared()?,
     };
-    Ok(deployment.add_volume(&NewVolume { name, primary, mirrors, preflight: args.preflight.get() }).await?)
+    Ok(deployment.add_volume_with(&NewVolume { name, primary, mirrors, preflight: args.preflight.get() }, &args.blocks()).await?)
 }
 
 /// Declares a deployment of one node unless there is one with this bucket, and starts it.
@@ -79,12 +114,12 @@ async fn in_bucket(args: &Args, bucket: &str, mut location: Location) -> Result<
         (None, None) => None,
         _ => return Err(CliError::usage("only one of the bucket's two keys is given", "give --access-key and --secret-key")),
     };
-    let storage = Storage { kind: args.storage.clone(), bucket: bucket.to_owned(), keys };
+    let storage = args.laid_out(Storage { kind: args.storage.clone(), bucket: bucket.to_owned(), keys })?;
     let file = location.file().unwrap_or_else(|| "topology.toml".into());
     let file = std::path::absolute(&file).map_err(|error| io_error("find", &file, &error))?;
     if !file.exists() && !(Location { topology: None, ..location.clone() }).directory()?.exists() {
         let topology = storage.topology(&args.volume, args.primary.as_deref().unwrap_or(REGION), &file)?;
-        storage.write(&ports::on_free_ports(&topology)?)?;
+        storage.write(&ports::on_free_ports(&args.blocks().declared(&topology, &args.volume)?)?)?;
         location.topology = Some(file);
     }
     let (deployment, url) = (location.declared()?, storage.url()?);

@@ -5,6 +5,7 @@ pub mod arrival;
 pub mod audit;
 pub mod bench;
 pub mod bucket;
+pub mod cache;
 pub mod certificate;
 pub mod clone;
 pub mod config;
@@ -23,6 +24,7 @@ pub mod gc;
 pub mod handover;
 pub mod heal;
 pub mod history;
+pub mod key;
 pub mod lag;
 pub mod later;
 pub mod manual;
@@ -49,3 +51,6 @@ pub mod up;
 pub mod upgrade;
 pub mod warmup;
 pub mod worker;
+
+/// Which bytes `lag` and `info` count.
+pub const BYTES_HELP: &str = "Bytes are counted before compression and encryption. Buckets and links carry the stored bytes.";

@@ -1,6 +1,6 @@
 //! `farshore ls | rm | stat`, and what they have in common with `cp` and `cat`: a client without a mount.
 
-use crate::deployment_args::DeploymentArgs;
+use crate::deployment_args::{DeploymentArgs, KeyArgs};
 use crate::error::{CliError, Done, EXIT_DONE};
 use crate::files::{self, Drafts, ENTRIES_AT_ONCE, Remote, Tally};
 use crate::output::{Table, print, print_bytes, print_json, print_json_line};
@@ -81,7 +81,18 @@ pub async fn with_volume<T>(
     drafts: &Drafts,
     work: impl AsyncFnOnce(&Volume) -> Result<T, CliError>,
 ) -> Result<T, CliError> {
-    with_client(connect(at, volume, writes), drafts, async |volume| work(volume).await).await
+    with_client(connect(at, None, volume, writes), drafts, async |volume| work(volume).await).await
+}
+
+/// Like [`with_volume`], for work on the content of files, which needs the key of an encrypted volume.
+pub async fn with_content<T>(
+    (at, key): (&Where, &KeyArgs),
+    volume: &str,
+    writes: bool,
+    drafts: &Drafts,
+    work: impl AsyncFnOnce(&Volume) -> Result<T, CliError>,
+) -> Result<T, CliError> {
+    with_client(connect(at, Some(key), volume, writes), drafts, async |volume| work(volume).await).await
 }
 
 /// Like [`with_volume`], with the client that `connecting` returns.
@@ -117,15 +128,16 @@ pub async fn with_client<T>(
     }
 }
 
-async fn connect(at: &Where, volume: &str, writes: bool) -> Result<Arc<Volume>, CliError> {
+async fn connect(at: &Where, key: Option<&KeyArgs>, volume: &str, writes: bool) -> Result<Arc<Volume>, CliError> {
     let (world, _) = at.world.location().of_client(volume, farshore_client::DEFAULT_CALL_TIMEOUT).await?;
+    let world = world.with_encryption_key(key.and_then(KeyArgs::file));
     let volume = world.volume(Some(volume))?;
     let client_options = ClientOptions { region: at.region.clone(), read_only: !writes, ..ClientOptions::default() };
     let mut config = connect::config(&world, volume, &client_options).await?;
     config.background_jobs = false;
     // A copy counts a file as done only at its close, so the file need not be durable earlier.
     config.durable = Durable::AtClose;
-    Ok(connect::connect(&world.context, config).await?)
+    Ok(connect::connect(&world.context, if key.is_some() { config } else { connect::without_key(config) }).await?)
 }
 
 /// Parses paths, which must be in one volume. Returns its name with them.

@@ -31,7 +31,7 @@ pub struct Args {
 
 pub const HELP: &str = "\
 Changes nothing. `farshore apply` carries out the steps. No step ever moves a primary. Where there is no deployment yet, it only checks \
-the topology file.";
+the topology file. Bytes are counted before compression, so a copy of a compressed volume takes less time.";
 
 pub async fn run(args: Args) -> Done {
     let rates = Rates {

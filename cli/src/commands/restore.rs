@@ -1,6 +1,6 @@
 //! `farshore backup` lists the moments that the buckets can restore. `farshore restore` restores one as a new volume.
 
-use crate::deployment_args::DeploymentArgs;
+use crate::deployment_args::{DeploymentArgs, KeyArgs};
 use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED};
 use crate::moment;
 use crate::output::{Table, bytes, print, print_json};
@@ -50,6 +50,8 @@ pub struct Args {
     #[arg(long)]
     files_only: bool,
     #[command(flatten)]
+    key: KeyArgs,
+    #[command(flatten)]
     world: DeploymentArgs,
 }
 
@@ -80,9 +82,9 @@ pub async fn run(args: Args) -> Done {
     }
 }
 
-async fn restore(Args { volume, at, name, path, from, files_only, world }: Args) -> Done {
+async fn restore(Args { volume, at, name, path, from, files_only, key, world }: Args) -> Done {
     let options = RestoreOptions { volume, name, at, path, from, directory: ".".into() };
-    let deployment = world.location().running()?;
+    let deployment = world.location().running()?.with_encryption_key(key.file());
     let restored =
         if files_only { deployment.restore_files(&options, &Up).await? } else { deployment.restore(&options, &Up).await? };
     let RestoreOptions { volume, name, path, .. } = options;

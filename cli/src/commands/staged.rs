@@ -1,15 +1,18 @@
 //! `farshore staged list|upload|export|dismiss`: data that clients could not commit for a while, and the journals of mounts with
 //! `--writeback`.
 
-use crate::deployment_args::DeploymentArgs;
+use crate::deployment_args::{DeploymentArgs, KeyArgs};
 use crate::error::{CliError, Done, EXIT_DONE, EXIT_FAILED};
 use crate::output::{bytes, print, print_json};
 use crate::progress::{Progress, Unit};
 use crate::render;
-use farshore_client::{Export, Exported, FsError, JournalListing, Recovered, Volume, export_staged, list_journals, list_staged};
+use farshore_client::{
+    Export, Exported, FsError, JournalListing, Recovered, Volume, export_staged_with, list_journals, list_staged,
+};
 use farshore_control::Deployment;
 use farshore_control::connect::{self, ClientOptions};
 use farshore_control::journals::{self, RUNBOOK};
+use farshore_control::keys::{KEY_VARIABLE, KeyFile};
 use farshore_control::observe::why_not_serving;
 use farshore_control::silence;
 use farshore_types::counted;
@@ -61,6 +64,8 @@ pub enum Action {
         #[arg(long, value_name = "ID")]
         take: Option<String>,
         #[command(flatten)]
+        key: KeyArgs,
+        #[command(flatten)]
         world: DeploymentArgs,
     },
     /// Write what is kept in a cache directory of this machine to ordinary files, for example after a failover
@@ -70,6 +75,8 @@ pub enum Action {
         /// The cache directory of the mounts [default: the one that mounts use without --cache-dir]
         #[arg(long, value_name = "DIR")]
         cache_dir: Option<PathBuf>,
+        #[command(flatten)]
+        key: KeyArgs,
         #[command(flatten)]
         world: DeploymentArgs,
     },
@@ -98,12 +105,12 @@ pub async fn run(args: Args) -> Done {
         Action::List { volume, world, journals, json, .. } => {
             list(&world.location().running()?, volume.as_deref(), journals, json).await
         }
-        Action::Upload { volume, cache_dir, take, world } => {
+        Action::Upload { volume, cache_dir, take, key, world } => {
             let (world, name) = world.location().of_client(&volume, farshore_client::DEFAULT_CALL_TIMEOUT).await?;
-            upload(&world, &name, cache_dir, take.as_deref()).await
+            upload(&world.with_encryption_key(key.file()), &name, cache_dir, take.as_deref()).await
         }
-        Action::Export { to, cache_dir: Some(directory), .. } => export(&directory, &to),
-        Action::Export { to, world, .. } => export(&default_dir(&world.location().running()?), &to),
+        Action::Export { to, cache_dir: Some(directory), key, .. } => export(&directory, &to, &key),
+        Action::Export { to, key, world, .. } => export(&default_dir(&world.location().running()?), &to, &key),
         Action::Dismiss { volume, id, world } => dismiss(&world.location().running()?, &volume, &id).await,
     }
 }
@@ -176,8 +183,9 @@ fn shown(path: &Path) -> String {
     path.display().to_string().escape_debug().to_string()
 }
 
-fn export(directory: &Path, to: &Path) -> Done {
-    let Export { files, skipped } = export_staged(directory, to).map_err(|error| {
+fn export(directory: &Path, to: &Path, key: &KeyArgs) -> Done {
+    let key = key.file().or_else(|| std::env::var_os(KEY_VARIABLE).map(KeyFile::new));
+    let Export { files, skipped } = export_staged_with(directory, to, key.as_ref()).map_err(|error| {
         let what = format!("cannot export from {} to {}: {error}", directory.display(), to.display());
         CliError::failed(what, "name a new directory, as the user of the mounts")
     })?;
@@ -291,7 +299,7 @@ async fn dismiss(world: &Deployment, name: &str, prefix: &str) -> Done {
         return Err(CliError::failed(what, format!("only the journal of a lost client can be dismissed: see {RUNBOOK}")));
     }
     let staging = Uuid::parse(id).ok_or_else(|| CliError::failed(format!("{id:?} is no id"), ""))?;
-    let mut config = connect::config(world, world.volume(Some(name))?, &ClientOptions::default()).await?;
+    let mut config = connect::without_key(connect::config(world, world.volume(Some(name))?, &ClientOptions::default()).await?);
     config.background_jobs = false;
     let client = connect::connect(&world.context, config).await?;
     let dismissed = async {

@@ -25,7 +25,7 @@ const ASK_FIRST: Duration = Duration::from_millis(5);
 const ASK_MAX: Duration = Duration::from_millis(200);
 
 pub const HELP: &str = "\
-A path in a mount is about the cache of that mount. VOLUME:/PATH is about the cache in --cache-dir, or else in its default, for mounts to \
+A path in a mount is about the cache of that mount, or about its cache group. VOLUME:/PATH is about the cache in --cache-dir, or else in its default, for mounts to \
 come that use the same. What is there already is not fetched again, so a command that was broken off can be repeated.";
 
 #[derive(Debug, clap::Args)]
@@ -51,6 +51,9 @@ pub struct Args {
     /// Print the result as JSON
     #[arg(long)]
     pub json: bool,
+    /// For VOLUME:/PATH: work on this cache group, where each member fetches its share
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["cache_dir", "cache_size", "free_space"])]
+    pub cache_group: Option<String>,
     #[command(flatten)]
     pub cache: CacheArgs,
     #[command(flatten)]
@@ -214,7 +217,7 @@ fn add(mounts: &mut Mounts, path: &OsStr) -> Result<(), ControlError> {
 }
 
 async fn in_mounts(args: &Args, paths: Vec<OsString>, progress: &Progress) -> Result<CacheFigures, CliError> {
-    if args.cache.is_given() || args.at.region.is_some() {
+    if args.cache.is_given() || args.cache_group.is_some() || args.at.region.is_some() {
         let mend = "leave --region and the options of the cache out, or name VOLUME:/PATH";
         return Err(CliError::usage("a mount has a cache and a region of its own", mend));
     }
@@ -233,7 +236,7 @@ async fn in_mounts(args: &Args, paths: Vec<OsString>, progress: &Progress) -> Re
         all.failed += done.failed;
         all.bytes += done.bytes;
         all.cached_bytes += done.cached_bytes;
-        all.limit_bytes += done.limit_bytes;
+        all.limit_bytes = all.limit_bytes.saturating_add(done.limit_bytes);
     }
     Ok(all)
 }
@@ -247,9 +250,13 @@ async fn in_volume(args: &Args, paths: &[OsString], progress: &Progress) -> Resu
     let connecting = async {
         let (world, _) = args.at.world.location().of_client(&volume, farshore_client::DEFAULT_CALL_TIMEOUT).await?;
         let client_options = ClientOptions { region: args.at.region.clone(), read_only: true, ..ClientOptions::default() };
-        let mut config = connect::config(&world, world.volume(Some(&volume))?, &client_options).await?;
+        let mut config = connect::without_key(connect::config(&world, world.volume(Some(&volume))?, &client_options).await?);
+        config.cache_group =
+            crate::commands::cache::GroupArgs { cache_group: args.cache_group.clone(), ..Default::default() }.options(false);
         config.background_jobs = false;
-        args.cache.apply(&world, &mut config)?;
+        if config.cache_group.is_none() {
+            args.cache.apply(&world, &mut config)?;
+        }
         Ok::<_, CliError>(connect::connect(&world.context, config).await?)
     };
     let work = async |client: &Arc<Volume>| {

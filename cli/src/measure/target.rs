@@ -31,6 +31,8 @@ pub struct TargetArgs {
     #[arg(long)]
     pub json: bool,
     #[command(flatten)]
+    pub key: crate::deployment_args::KeyArgs,
+    #[command(flatten)]
     pub at: Where,
 }
 
@@ -101,6 +103,7 @@ async fn on_volume<W: Workload>(
 /// Connects a client that copies no blocks in the background.
 async fn open(target: &TargetArgs, path: &Remote) -> Result<Arc<Volume>, CliError> {
     let (world, _) = target.at.world.location().of_client(&path.volume, farshore_client::DEFAULT_CALL_TIMEOUT).await?;
+    let world = world.with_encryption_key(target.key.file());
     let client_options = ClientOptions { region: target.at.region.clone(), ..ClientOptions::default() };
     let mut config = connect::config(&world, world.volume(Some(&path.volume))?, &client_options).await?;
     config.background_jobs = false;

@@ -40,7 +40,7 @@ const INSTEAD: &[(&str, &str)] = &[
     ),
     ("sort-dir", "directories are always listed in the order of their names; leave it out"),
     ("fast-statfs", "statfs reads one counter of the cluster; leave it out"),
-    ("network-interfaces", "a mount announces no address; leave it out"),
+    ("network-interfaces", "a member of a cache group announces the address of --group-listen"),
     (
         "negative-entry-cache readdir-cache",
         "the kernel caches neither missing names nor listings; write --entry-cache for the names that exist",

@@ -1,6 +1,7 @@
 //! `farshore lag`.
 
 use super::verdicts;
+use crate::commands::BYTES_HELP;
 use crate::output::{Table, bytes, known, seconds};
 use farshore_control::journals;
 use farshore_control::observe::HEARD_SECONDS_MAX;
@@ -24,6 +25,9 @@ pub fn lag(view: &LagView) -> String {
         table.row(row(view, line));
     }
     text.push_str(&format!("{}\n{}", table.render(), verdicts(&view.verdicts)));
+    if view.is_encoded {
+        text.push_str(&format!("\n{BYTES_HELP}\n"));
+    }
     let losses = losses(view);
     if !losses.is_empty() {
         text.push_str(&format!("\n{losses}"));

@@ -4,6 +4,7 @@ use super::verdicts;
 use crate::output::{Table, bytes, known, or_dash, seconds};
 use farshore_control::journals;
 use farshore_types::{counted, rfc3339};
+use farshore_wire::cache_group::{CacheGroupView, CacheMemberView, MemberFigures};
 use farshore_wire::parts::stopped;
 use farshore_wire::view::{NodeView, SessionView, StatusView, VolumeView};
 
@@ -65,6 +66,7 @@ pub fn status(view: &StatusView) -> String {
             text.extend(session.trouble.iter().map(|trouble| format!("{}:{client}: {trouble}\n", session.host)));
         }
     }
+    text.extend(view.cache_groups.iter().map(cache_group));
     if !view.staged.is_empty() {
         text.push_str(&format!("\n{}", super::staged(&view.staged)));
     }
@@ -73,6 +75,23 @@ pub fn status(view: &StatusView) -> String {
         text.push_str(&format!("\n{kept}"));
     }
     text
+}
+
+fn cache_group(group: &CacheGroupView) -> String {
+    let hit_rate = |it: &MemberFigures| {
+        let percent = it.hits.saturating_mul(100).checked_div(it.hits.saturating_add(it.misses));
+        known(percent, |percent| format!("{percent}%"))
+    };
+    let mut table = Table::new(&["HOST", "MOUNT", "ADDRESS", "STATE", "WEIGHT", "USED", "SIZE", "HITS", "SPARED"]);
+    for CacheMemberView { host, mount, address, weight, is_away, figures } in &group.members {
+        let (state, used, size) = (if *is_away { "away" } else { "up" }, bytes(figures.used_bytes), bytes(figures.size_bytes));
+        let cells =
+            [host, mount, address, state, &weight.to_string(), &used, &size, &hit_rate(figures), &bytes(figures.spared_bytes)];
+        table.row(cells.into_iter().map(or_dash).collect());
+    }
+    let (members, readers) = (counted(group.members.len(), "member"), counted(group.readers, "other reader"));
+    let (name, region, spared) = (&group.name, &group.region, bytes(group.total().spared_bytes));
+    format!("\ncache group {name} in {region}: {members}, {readers}; the bucket was spared {spared}\n{}", table.render())
 }
 
 /// What an upgrade has left to do: nodes that know a later version than the volume's, and old clients. Also the required features.

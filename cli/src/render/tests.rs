@@ -190,6 +190,7 @@ fn status_table() {
         }],
         staged: vec![],
         journals: vec![],
+        cache_groups: vec![],
         more_journals: 0,
         more_sessions: 7,
         notices: vec!["a loss manifest is open".into()],

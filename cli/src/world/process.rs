@@ -61,6 +61,10 @@ pub fn start(dir: &Directory, spec: &ProcessSpec) -> Result<Child, CliError> {
     // Removes the note that says why the previous process ended.
     let _ = fs::remove_file(dir.end_file(&spec.name));
     command.args(&spec.verb).arg("--topology").arg(dir.topology()).arg("--dir").arg(dir.root());
+    // Nodes never see a volume's key.
+    for variable in farshore_codec::PASSPHRASE_VARIABLES {
+        command.env_remove(variable);
+    }
     let path = dir.pid_file(&spec.name);
     command.env(PID_FILE_VARIABLE, &path).current_dir("/").stdin(Stdio::piped()).stdout(log).stderr(errors);
     let mut child = spawn_apart(&mut command).map_err(|error| io_failed(&format!("start {}", spec.name), &error))?;

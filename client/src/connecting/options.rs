@@ -4,8 +4,10 @@ use super::token::TokenCredentials;
 use super::{AccessError, Placement, TokenAccess, VolumeUrl, hostname, responsive_first, token_credentials, volume_record};
 use crate::config::{ClientConfig, ClusterEndpoints, DEFAULT_CACHE_SIZE, DEFAULT_CALL_TIMEOUT, RegionBucket};
 use crate::fs::FileSystem;
+use crate::group::CacheGroupOptions;
 use crate::streams::Consistency;
 use crate::volume::Volume;
+use farshore_codec::KeyFile;
 use farshore_objects::BucketUrl;
 use farshore_types::{Ino, RegionRecord, VolumeRecord};
 use farshore_wire::admin_client::{AdminClient, AdminError};
@@ -34,6 +36,8 @@ pub struct ConnectOptions {
     staging_dir: Option<PathBuf>,
     background_jobs: bool,
     name: String,
+    encryption_key: Option<KeyFile>,
+    cache_group: Option<CacheGroupOptions>,
 }
 
 impl Default for ConnectOptions {
@@ -50,6 +54,8 @@ impl Default for ConnectOptions {
             staging_dir: None,
             background_jobs: true,
             name: String::new(),
+            encryption_key: None,
+            cache_group: None,
         }
     }
 }
@@ -116,6 +122,16 @@ impl ConnectOptions {
         ConnectOptions { name: name.into(), ..self }
     }
 
+    /// An RSA key of an encrypted volume. Any other volume refuses a client that has one.
+    pub fn encryption_key(self, key: KeyFile) -> ConnectOptions {
+        ConnectOptions { encryption_key: Some(key), ..self }
+    }
+
+    /// Takes part in a cache group of the client's region. A member needs a [`cache`](Self::cache).
+    pub fn cache_group(self, group: CacheGroupOptions) -> ConnectOptions {
+        ConnectOptions { cache_group: Some(group), ..self }
+    }
+
     /// As [`connect`](super::connect), with these options.
     pub async fn connect(&self, url: &str, token: impl AsRef<Path>) -> Result<FileSystem, AccessError> {
         let (url, token) = (VolumeUrl::parse(url)?, token.as_ref().to_owned());
@@ -176,6 +192,8 @@ impl ConnectOptions {
             options: "library".to_owned(),
             background_jobs: self.background_jobs && access.allows_background_jobs,
             call_timeout: self.call_timeout,
+            encryption_key: self.encryption_key.clone(),
+            cache_group: self.cache_group.clone(),
             ..ClientConfig::new(access.identity.clone(), &record.name, &own.name, clusters, buckets)
         })
     }

@@ -10,6 +10,10 @@ const WINDOW_BLOCKS_MAX: u64 = 8;
 const WINDOW_BYTES_MAX: u64 = 32 << 20;
 /// Blocks in flight widen the window by up to this many bytes, because a link with high latency needs a larger window.
 const IN_FLIGHT_BYTES_MAX: u64 = 64 << 20;
+/// The same in a cache group. Blocks fall to members at random, so the window must have many for each member to keep all links busy.
+const IN_GROUP_BYTES_MAX: u64 = 224 << 20;
+/// There, each block in flight widens the window by so many blocks, and the window is at most so many times what was read in sequence.
+const IN_GROUP_FACTOR: u64 = 4;
 /// A shorter read is sequential only if it starts exactly where the last one ended.
 const SHORT: u64 = 64 << 10;
 /// A read of this length is one of several that the kernel has sent at once, and they arrive in any order.
@@ -33,6 +37,10 @@ pub(crate) struct Readahead {
     window: u64,
     /// Offset up to which data was read ahead already (exclusive).
     ahead: u64,
+    /// Where the reader has jumped to last.
+    began: u64,
+    /// Whether blocks come from a cache group.
+    pub is_in_group: bool,
 }
 
 impl Readahead {
@@ -53,13 +61,15 @@ impl Readahead {
 
     /// Records a read of `offset..end`, while `in_flight` blocks are fetched ahead. Returns the range to read ahead, which may be empty.
     pub fn advance(&mut self, offset: u64, end: u64, block_size: u64, in_flight: u64) -> std::ops::Range<u64> {
+        let in_group = IN_GROUP_FACTOR * (in_flight * block_size).min(end.saturating_sub(self.began));
+        let in_group = if self.is_in_group { in_group.min(IN_GROUP_BYTES_MAX) } else { 0 };
         let max = WINDOW_BYTES_MAX.min(WINDOW_BLOCKS_MAX * block_size).max(block_size)
-            + (in_flight * block_size).min(IN_FLIGHT_BYTES_MAX);
+            + (in_flight * block_size).min(IN_FLIGHT_BYTES_MAX).max(in_group);
         if self.access(offset, end - offset) == Access::Sequential {
             self.window = (self.window * 2).clamp(block_size, max);
             self.expected = self.expected.max(end);
         } else {
-            *self = Readahead { expected: end, window: 0, ahead: 0 };
+            *self = Readahead { expected: end, window: 0, ahead: 0, began: end, ..*self };
         }
         let from = self.expected.max(self.ahead);
         let to = self.expected + self.window;

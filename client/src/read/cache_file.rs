@@ -1,6 +1,8 @@
 //! The file of one block in the disk cache.
 //!
-//! It begins with the block, so that parts of the block are aligned. The footer follows, all numbers little endian:
+//! A compressed or encrypted block is kept as it is stored, and its size here is that of its object ([`BlockRef::object`]).
+//!
+//! The file begins with the block, so that parts of the block are aligned. The footer follows, all numbers little endian:
 //!
 //! | bytes | what |
 //! |---|---|
@@ -93,6 +95,10 @@ impl CacheFile {
         self.crc32c
     }
 
+    pub fn sums(&self) -> &[u32] {
+        self.parts.sums()
+    }
+
     /// Reads the parts that `range` touches into `buffer`, and verifies them. Returns where the range is in the buffer. Fails with
     /// [`ErrorKind::InvalidData`] if a part is damaged, and with [`ErrorKind::NotFound`] if the file was removed.
     pub fn read(&self, range: &Range<u32>, buffer: &mut Vec<u8>, pages: Pages) -> io::Result<Range<usize>> {
@@ -183,7 +189,7 @@ mod tests {
 
     fn stored(data: &[u8]) -> (tempfile::NamedTempFile, BlockRef) {
         let key = BlockKey { slice: SliceId(7), index: 1, size: data.len() as u32 };
-        let block = BlockRef { key, crc32c: crc32c::crc32c(data) };
+        let block = BlockRef::plain(key, crc32c::crc32c(data));
         let mut file = tempfile::NamedTempFile::new().unwrap();
         write(file.as_file_mut(), &block, data).unwrap();
         assert_eq!(file.as_file().metadata().unwrap().len(), file_bytes(&key));
@@ -198,13 +204,13 @@ mod tests {
     fn law_26_golden_bytes_of_a_file() {
         let key = BlockKey { slice: SliceId(0x0102_0304), index: 5, size: 2 };
         let mut file = tempfile::NamedTempFile::new().unwrap();
-        write(file.as_file_mut(), &BlockRef { key, crc32c: crc32c::crc32c(b"ab") }, b"ab").unwrap();
+        write(file.as_file_mut(), &BlockRef::plain(key, crc32c::crc32c(b"ab")), b"ab").unwrap();
         let hex = farshore_mutate::hex(&std::fs::read(file.path()).unwrap());
         let golden = "6162 46534243 02000000 0403020100000000 05000000 02000000 3629a2e2 3629a2e2";
         assert_eq!(hex, golden.replace(' ', ""));
         farshore_mutate::each(&farshore_mutate::unhex(&hex), |bytes| {
             file.as_file().set_len(bytes.len() as u64).and_then(|()| file.as_file().write_all_at(bytes, 0)).unwrap();
-            let (block, mut buffer) = (BlockRef { key, crc32c: crc32c::crc32c(b"ab") }, vec![]);
+            let (block, mut buffer) = (BlockRef::plain(key, crc32c::crc32c(b"ab")), vec![]);
             let read = CacheFile::open(file.path(), &block).and_then(|cached| cached.read(&(0..2), &mut buffer, Pages::All));
             read.map(|at| assert_eq!(buffer[at], *b"ab")).is_ok()
         });

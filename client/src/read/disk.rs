@@ -113,7 +113,7 @@ mod tests {
 
     pub fn block(slice: u64, data: &[u8]) -> BlockRef {
         let key = BlockKey { slice: SliceId(slice), index: 0, size: data.len() as u32 };
-        BlockRef { key, crc32c: crc32c::crc32c(data) }
+        BlockRef::plain(key, crc32c::crc32c(data))
     }
 
     pub fn at(root: &Path) -> DiskCache {

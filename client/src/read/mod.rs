@@ -1,4 +1,4 @@
-//! Reads blocks from memory, the disk cache, the first bucket or other regions' buckets, in this order.
+//! Reads blocks from memory, the disk cache, the cache group, the first bucket or other regions' buckets, in this order.
 //!
 //! A sequential reader gets whole blocks from the buckets, ahead of time. A random reader gets the parts of a block that it needs
 //! ([`parts`]), and the whole block when it keeps coming back. The disk cache has whole blocks, and gives parts of them. Nothing is returned
@@ -14,31 +14,38 @@ mod budget;
 mod cache;
 mod cache_file;
 mod disk;
+mod fetch;
+mod framed;
 mod parts;
 mod remote;
 mod reported;
 mod retry;
 #[cfg(test)]
 pub(crate) mod tests;
+mod wanted;
 mod warm;
 
 pub(crate) use ahead::{Access, Readahead};
 pub(crate) use cache::BlockCache;
 pub(crate) use cache_file::Pages;
+pub(crate) use fetch::Origin;
 pub(crate) use reported::Reported;
 pub(crate) use retry::Retry;
+pub(crate) use wanted::Wanted;
 pub(crate) use warm::NotKept;
 
-use crate::concurrency::{Slot, Slots};
+use crate::concurrency::Slots;
 use crate::counters::Counters;
+use crate::group::Group;
 use crate::layout::BlockRef;
 use crate::session::Session;
 use crate::stores::Stores;
 use budget::MemoryBudget;
 use bytes::Bytes;
-use farshore_types::Locked;
-use futures::FutureExt;
-use parts::Parts;
+use farshore_codec::Codec;
+use farshore_objects::parts::PartSums;
+use farshore_types::Compression;
+use parts::{Division, Parts};
 use quick_cache::sync::DefaultLifecycle;
 use quick_cache::{DefaultHashBuilder, OptionsBuilder, Weighter};
 use remote::{Fetch, Remote};
@@ -50,6 +57,8 @@ use tokio::sync::Semaphore;
 
 /// Size limit of the blocks in memory, in bytes.
 const MEMORY_BYTES: u64 = 128 << 20;
+/// The same in a cache group, where readahead must keep the links to several members busy.
+const MEMORY_BYTES_IN_GROUP: u64 = 384 << 20;
 /// Estimated number of blocks in memory, which sizes the cache's tables.
 const MEMORY_BLOCKS: usize = 256;
 /// Share of the memory for blocks that were read. The rest keeps readahead blocks until their reader needs them.
@@ -94,9 +103,9 @@ impl<K> Weighter<K, Bytes> for ByLength {
 type BlockMemory = quick_cache::sync::Cache<BlockRef, Bytes, ByLength>;
 
 /// Builds the memory cache. It has one shard, because blocks are large: one shard would evict while others have free space.
-fn memory() -> BlockMemory {
+fn memory(bytes: u64) -> BlockMemory {
     let mut options = OptionsBuilder::new();
-    options.shards(1).hot_allocation(MEMORY_FOR_USED).estimated_items_capacity(MEMORY_BLOCKS).weight_capacity(MEMORY_BYTES);
+    options.shards(1).hot_allocation(MEMORY_FOR_USED).estimated_items_capacity(MEMORY_BLOCKS).weight_capacity(bytes);
     let options = options.build().expect("both capacities are set");
     BlockMemory::with_options(options, ByLength, DefaultHashBuilder::default(), DefaultLifecycle::default())
 }
@@ -110,55 +119,107 @@ pub(crate) enum CacheHit {
 
 /// Reads blocks through the caches.
 pub(crate) struct Blocks {
+    pub codec: Codec,
     remote: Arc<Remote>,
+    /// All caches have the stored bytes of blocks.
     memory: BlockMemory,
     parts: Arc<Parts>,
+    trailers: framed::Trailers,
     disk: Option<Arc<BlockCache>>,
-    running: Mutex<HashMap<BlockRef, Fetch<Bytes>>>,
+    running: Mutex<HashMap<(BlockRef, Origin), Fetch<Bytes>>>,
     ahead: Arc<Slots>,
     /// Permits for readahead's lookups in the disk cache.
     disk_lookups: Arc<Semaphore>,
     /// Permits for blocks that wait for a readahead slot.
     queued: Semaphore,
-    budget: MemoryBudget,
+    /// One for each [`Origin`].
+    budgets: [MemoryBudget; 3],
 }
 
 impl Blocks {
     pub fn new(
         stores: Arc<Stores>,
-        disk: Option<Arc<BlockCache>>,
+        (disk, group): (Option<Arc<BlockCache>>, Option<Arc<Group>>),
+        codec: Codec,
         session: Arc<Session>,
         counters: Arc<Counters>,
     ) -> Arc<Blocks> {
-        let remote = Arc::new(Remote::new(stores, session, counters));
-        let (parts, ahead) = (Parts::new(remote.clone()), Slots::new(AHEAD_MAX));
-        let (running, budget, disk_lookups) =
-            (Mutex::default(), MemoryBudget::default(), Arc::new(Semaphore::new(DISK_LOOKUPS_MAX)));
-        let queued = Semaphore::new(QUEUED_MAX);
-        Arc::new(Blocks { remote, memory: memory(), parts, disk, running, ahead, disk_lookups, queued, budget })
+        let memory = memory(if group.is_some() { MEMORY_BYTES_IN_GROUP } else { MEMORY_BYTES });
+        let remote = Arc::new(Remote::new(stores, group, session, counters));
+        let (parts, trailers, ahead) = (Parts::new(remote.clone()), framed::trailers(), Slots::new(AHEAD_MAX));
+        let (disk_lookups, queued) = (Arc::new(Semaphore::new(DISK_LOOKUPS_MAX)), Semaphore::new(QUEUED_MAX));
+        let (running, budgets) = Default::default();
+        Arc::new(Blocks { codec, remote, memory, parts, trailers, disk, running, ahead, disk_lookups, queued, budgets })
+    }
+
+    pub fn group(&self) -> Option<&Arc<Group>> {
+        self.remote.group.as_ref()
+    }
+
+    /// How the volume compresses new blocks now.
+    pub fn compression(&self) -> Compression {
+        self.remote.stores.record().map_or(Compression::None, |record| record.compression)
+    }
+
+    /// In an encrypted volume nothing is taken for plain, whatever metadata says.
+    fn is_framed(&self, block: &BlockRef) -> bool {
+        block.stored_length != block.key.size || self.codec.is_encrypted()
     }
 
     /// Reads bytes of a block.
     pub async fn read(self: &Arc<Self>, block: BlockRef, range: Range<u32>, access: Access) -> Result<Bytes, BlockError> {
-        let cut = |data: Bytes| data.slice(range.start as usize..range.end as usize);
-        if let Some(data) = self.memory.get(&block) {
-            return Ok(cut(data));
+        if self.is_framed(&block) {
+            return self.read_framed(block, range, access).await;
         }
-        if let Some(disk) = &self.disk
-            && let Some(data) = disk.read(block, range.clone()).await
-        {
+        let is_by_parts = access == Access::Random && Parts::suit(&block, &range);
+        let parts = is_by_parts.then(|| (Division::Even, parts::touched(&block, &range)));
+        self.stored(block, range, parts).await
+    }
+
+    /// Reads stored bytes of a block. With `parts`, which have these bytes, a fetch gets only those.
+    async fn stored(
+        self: &Arc<Self>,
+        block: BlockRef,
+        bytes: Range<u32>,
+        parts: Option<(Division, Range<u32>)>,
+    ) -> Result<Bytes, BlockError> {
+        if let Some(data) = self.cached(block, bytes.clone()).await {
             return Ok(data);
         }
-        if access == Access::Random
-            && Parts::suit(&block, &range)
-            && let Some(data) = self.parts.read(&block, &range).await?
+        if let Some((division, numbers)) = parts
+            && let Some(data) = self.parts.read(&block, &division, numbers, &bytes).await?
         {
-            if self.parts.want_whole(&block, self.disk.as_ref().is_some_and(|disk| disk.has_space(&block.key))) {
-                self.fetch_ahead(block);
+            let has_space = self.disk.as_ref().is_some_and(|disk| disk.has_space(&block.object().key));
+            if self.parts.want_whole(&block, has_space && self.belongs_here(&block)) {
+                self.fetch_ahead(block, self.origin(&block));
             }
             return Ok(data);
         }
-        self.join_fetch(block, None).await.map(cut)
+        self.fetched(block, bytes).await
+    }
+
+    /// Reads stored bytes of a block from memory or the disk cache.
+    pub async fn cached(&self, block: BlockRef, bytes: Range<u32>) -> Option<Bytes> {
+        match self.memory.get(&block) {
+            Some(data) => Some(data.slice(bytes.start as usize..bytes.end as usize)),
+            None => self.disk.as_ref()?.read(block.object(), bytes).await,
+        }
+    }
+
+    /// The checksums of the parts of a cached block's object.
+    pub async fn cached_sums(&self, block: BlockRef) -> Option<Vec<u32>> {
+        let on_disk = self.disk.as_ref()?.sums(block.object()).await;
+        on_disk.or_else(|| Some(PartSums::of(&self.memory.get(&block)?).sums().to_vec()))
+    }
+
+    /// Whether a block is in memory or in the disk cache. The kernel then reads it into its memory.
+    pub async fn is_cached_here(&self, block: BlockRef) -> bool {
+        if self.memory.get(&block).is_some() {
+            return true;
+        }
+        // The disk cache has no index, so only a disk access shows whether it has the block.
+        let Some(disk) = &self.disk else { return false };
+        disk.read_ahead(block.object()).await
     }
 
     /// Reads a whole block.
@@ -168,15 +229,30 @@ impl Blocks {
 
     /// Reads bytes of a block from memory or the disk cache. Waits only for a disk, and only if `pages` allows it. May use `buffer`.
     pub fn read_cached(&self, block: &BlockRef, range: &Range<u32>, buffer: &mut Vec<u8>, pages: Pages) -> Option<CacheHit> {
-        let whole = self.memory.get(block).map(|data| data.slice(range.start as usize..range.end as usize));
-        if let Some(data) = whole.or_else(|| self.parts.cached(block, range)) {
-            return Some(CacheHit::InMemory(data));
+        if self.is_framed(block) {
+            return self.decode_cached(block, range, buffer, pages).map(CacheHit::InMemory);
         }
-        self.disk.as_ref()?.read_into(block, range, buffer, pages).map(CacheHit::InBuffer)
+        self.stored_at_once(block, range, &Division::Even, parts::touched(block, range), (buffer, pages))
     }
 
-    /// Reads a block into memory before a reader asks for it: from the disk cache, or from a bucket once a slot is free. Never waits. With
-    /// the slot, calls `begin`, which returns a guard to keep during the fetch, or `None` if the block is no longer wanted.
+    /// As [`Blocks::read_cached`] for stored bytes, which lie in the parts with these numbers.
+    fn stored_at_once(
+        &self,
+        block: &BlockRef,
+        bytes: &Range<u32>,
+        division: &Division,
+        numbers: Range<u32>,
+        (buffer, pages): (&mut Vec<u8>, Pages),
+    ) -> Option<CacheHit> {
+        let whole = self.memory.get(block).map(|data| data.slice(bytes.start as usize..bytes.end as usize));
+        if let Some(data) = whole.or_else(|| self.parts.cached(block, division, numbers, bytes)) {
+            return Some(CacheHit::InMemory(data));
+        }
+        self.disk.as_ref()?.read_into(&block.object(), bytes, buffer, pages).map(CacheHit::InBuffer)
+    }
+
+    /// Reads a block into memory before a reader asks for it: from the disk cache, from the group, or from a bucket once a slot is free.
+    /// Never waits. Before a fetch it calls `begin`, which returns a guard to keep meanwhile, or `None` if the block is no longer wanted.
     pub fn read_ahead(self: &Arc<Self>, block: BlockRef, begin: impl FnOnce() -> Option<Arc<()>> + Send + 'static) {
         if self.memory.get(&block).is_some() {
             return;
@@ -184,34 +260,25 @@ impl Blocks {
         let Ok(permit) = self.disk_lookups.clone().try_acquire_owned() else { return };
         let this = self.clone();
         tokio::spawn(async move {
-            // The disk cache has no index, so only a disk access shows whether it has the block.
-            if let Some(disk) = &this.disk
-                && disk.read_ahead(block).await
-            {
+            if this.is_cached_here(block).await {
                 return;
             }
             drop(permit);
             let Ok(_queued) = this.queued.try_acquire() else { return };
-            let slot = this.ahead.take().await;
+            // Each member has a queue of its own. With common slots, the busiest member would leave the others idle.
+            let origin = this.origin(&block);
+            let slot = if origin == Origin::Buckets { Some(this.ahead.take().await) } else { None };
             if let Some(_in_flight) = begin() {
                 // A later read of the block reports an error.
-                let _ = this.join_fetch(block, Some(slot)).await;
+                let _ = this.join_fetch(block, origin, slot).0.await;
             }
         });
     }
 
-    /// Fetches a whole block for a later read. Does nothing if no readahead slot is free.
-    fn fetch_ahead(self: &Arc<Self>, block: BlockRef) {
-        if let Some(slot) = self.ahead.try_take() {
-            // The fetch runs by itself. A later read of the block reports its error.
-            drop(self.join_fetch(block, Some(slot)));
-        }
-    }
-
-    /// Puts an uploaded block into the disk cache, since it is often read soon.
-    pub fn remember(self: &Arc<Self>, block: BlockRef, data: &Bytes) {
+    /// Puts the stored bytes of a block into the disk cache, in the background.
+    pub fn remember(&self, block: BlockRef, stored: &Bytes) {
         if let Some(disk) = &self.disk {
-            disk.store_later(block, data.clone());
+            disk.store_later(block.object(), stored.clone());
         }
     }
 
@@ -221,37 +288,5 @@ impl Blocks {
             Some(disk) => disk.free(path, bytes).await,
             None => 0,
         }
-    }
-
-    fn join_fetch(self: &Arc<Self>, block: BlockRef, slot: Option<Slot>) -> Fetch<Bytes> {
-        let mut running = self.running.locked();
-        if let Some(fetch) = running.get(&block) {
-            return fetch.clone();
-        }
-        // A fetch may have ended after the caller looked into the memory cache.
-        if let Some(data) = self.memory.get(&block) {
-            return futures::future::ready(Ok(data)).boxed().shared();
-        }
-        let (this, ending) = (self.clone(), self.clone());
-        let fetch = remote::start(async move { this.fetch(&block, slot).await }, move |_| {
-            ending.running.locked().remove(&block);
-        });
-        running.insert(block, fetch.clone());
-        fetch
-    }
-
-    async fn fetch(&self, block: &BlockRef, slot: Option<Slot>) -> Result<Bytes, BlockError> {
-        let permit = self.budget.take(block.key.size).await;
-        let remote = self.remote.block(block);
-        let data = match slot {
-            Some(slot) => slot.run(u64::from(block.key.size), BlockError::is_break, remote).await?,
-            None => remote.await?,
-        };
-        if let Some(disk) = &self.disk {
-            disk.store_later(*block, data.clone());
-        }
-        self.memory.insert(*block, data.clone());
-        self.parts.fetched_whole(block);
-        Ok(permit.hold(data))
     }
 }

@@ -3,10 +3,12 @@
 //! One request fetches all neighbouring parts that a read needs and that are not in memory. Readers of the same part wait for the same
 //! request. A block whose reader keeps coming back is worth being fetched whole ([`is_worth_whole`]).
 
-use super::remote::{self, Fetch, Remote, Wanted};
+use super::remote::{self, Fetch, Remote};
+use super::wanted::{Piece, Wanted};
 use super::{BlockError, ByLength};
 use crate::layout::BlockRef;
 use bytes::{Bytes, BytesMut};
+use farshore_codec::{FRAME_BYTES, Frames};
 use farshore_objects::parts::part_bytes;
 use farshore_types::Locked;
 use std::collections::HashMap;
@@ -21,6 +23,38 @@ const MEMORY_PARTS: usize = 1024;
 const COUNTED_MAX: usize = 1 << 16;
 /// Fetched parts after which the whole block is fetched, if the disk cache has free space.
 const PARTS_BEFORE_WHOLE: u64 = 4;
+
+/// How the stored bytes of a block are divided into parts.
+#[derive(Clone)]
+pub(super) enum Division {
+    /// As [`farshore_objects::parts`] divides a block that is stored as it is.
+    Even,
+    /// Each frame is a part.
+    Framed(Arc<Frames>),
+}
+
+impl Division {
+    /// Where these parts are stored.
+    fn place(&self, block: &BlockRef, parts: Range<u32>) -> Range<u32> {
+        let part_bytes = part_bytes(block.key.size.into()) as u32;
+        match self {
+            Division::Even => parts.start * part_bytes..block.key.size.min(parts.end * part_bytes),
+            Division::Framed(frames) => frames.place(&parts),
+        }
+    }
+
+    /// Where a part is in a run that begins with the part `first`.
+    fn in_run(&self, block: &BlockRef, first: u32, part: u32) -> Range<usize> {
+        let (run, own) = (self.place(block, first..part + 1), self.place(block, part..part + 1));
+        (own.start - run.start) as usize..run.len()
+    }
+
+    /// Where some stored bytes are in a part that they touch.
+    fn within(&self, block: &BlockRef, part: u32, bytes: &Range<u32>) -> Range<usize> {
+        let own = self.place(block, part..part + 1);
+        (own.start.max(bytes.start) - own.start) as usize..(own.end.min(bytes.end) - own.start) as usize
+    }
+}
 
 /// A part, by its block and its number there.
 type Part = (BlockRef, u32);
@@ -63,8 +97,8 @@ fn is_worth_whole(fetched: u64, size: u64, has_space: bool) -> bool {
     fetched >= enough.min(size / 2)
 }
 
-/// The numbers of the parts that a range touches.
-fn touched(block: &BlockRef, range: &Range<u32>) -> Range<u32> {
+/// The numbers of the [even](Division::Even) parts that a range touches.
+pub(super) fn touched(block: &BlockRef, range: &Range<u32>) -> Range<u32> {
     let part_bytes = part_bytes(block.key.size.into()) as u32;
     range.start / part_bytes..range.end.div_ceil(part_bytes)
 }
@@ -85,26 +119,30 @@ impl Parts {
         u64::from(size) > part_bytes(size.into()) && range.end - range.start < size / 2
     }
 
-    /// The range, if it lies in a part that is in memory.
-    pub fn cached(&self, block: &BlockRef, range: &Range<u32>) -> Option<Bytes> {
-        let parts = touched(block, range);
+    /// The stored bytes, if they lie in one part, and that is in memory.
+    pub fn cached(&self, block: &BlockRef, division: &Division, parts: Range<u32>, bytes: &Range<u32>) -> Option<Bytes> {
         let data = (parts.len() == 1).then(|| self.memory.get(&(*block, parts.start)))??;
-        Some(data.slice(within(block, parts.start, range)))
+        Some(data.slice(division.within(block, parts.start, bytes)))
     }
 
-    /// Reads a range. `None` if the block can only be read whole.
-    pub async fn read(self: &Arc<Self>, block: &BlockRef, range: &Range<u32>) -> Result<Option<Bytes>, BlockError> {
-        let parts = touched(block, range);
+    /// Reads stored bytes, which lie in these parts. `None` if the block can only be read whole.
+    pub async fn read(
+        self: &Arc<Self>,
+        block: &BlockRef,
+        division: &Division,
+        parts: Range<u32>,
+        bytes: &Range<u32>,
+    ) -> Result<Option<Bytes>, BlockError> {
         let mut found = BytesMut::new();
-        for (part, source) in parts.clone().zip(self.sources(block, parts.clone())) {
+        for (part, source) in parts.clone().zip(self.sources(block, division, parts.clone())) {
             let data = match source {
                 Source::Memory(data) => data,
                 Source::Bucket(fetch) => match fetch.await? {
-                    Some((first, run)) => run.slice(byte_range(block, first, part)),
+                    Some((first, run)) => run.slice(division.in_run(block, first, part)),
                     None => return Ok(None),
                 },
             };
-            let wanted = data.slice(within(block, part, range));
+            let wanted = data.slice(division.within(block, part, bytes));
             if parts.len() == 1 {
                 return Ok(Some(wanted));
             }
@@ -116,7 +154,7 @@ impl Parts {
     /// Whether the block is worth being fetched whole now.
     pub fn want_whole(&self, block: &BlockRef, has_space: bool) -> bool {
         let fetched = self.state().fetched.get(block).copied().unwrap_or(0);
-        is_worth_whole(fetched, block.key.size.into(), has_space)
+        is_worth_whole(fetched, block.stored_length.into(), has_space)
     }
 
     /// Resets the block's count of fetched bytes, since the whole block was fetched.
@@ -126,11 +164,11 @@ impl Parts {
 
     /// Removes all parts of a block from memory.
     pub fn forget(&self, block: &BlockRef) {
-        touched(block, &(0..block.key.size)).for_each(|part| drop(self.memory.remove(&(*block, part))));
+        (0..block.key.size.div_ceil(FRAME_BYTES)).for_each(|part| drop(self.memory.remove(&(*block, part))));
     }
 
     /// Finds a source for each part. Starts fetches for parts that are neither in memory nor in flight.
-    fn sources(self: &Arc<Self>, block: &BlockRef, parts: Range<u32>) -> Vec<Source> {
+    fn sources(self: &Arc<Self>, block: &BlockRef, division: &Division, parts: Range<u32>) -> Vec<Source> {
         let mut state = self.state();
         let mut sources: Vec<Source> = Vec::with_capacity(parts.len());
         while sources.len() < parts.len() {
@@ -144,7 +182,7 @@ impl Parts {
                 Some(source) => sources.push(source),
                 None => {
                     let end = (next + 1..parts.end).find(|part| find(*part).is_some()).unwrap_or(parts.end);
-                    let fetch = self.start(&mut state, block, next..end);
+                    let fetch = self.start(&mut state, block, division.clone(), next..end);
                     sources.extend((next..end).map(|_| Source::Bucket(fetch.clone())));
                 }
             }
@@ -153,9 +191,12 @@ impl Parts {
     }
 
     /// Fetches neighbouring parts with one request.
-    fn start(self: &Arc<Self>, state: &mut State, block: &BlockRef, parts: Range<u32>) -> Fetch<Run> {
-        let bytes = byte_range(block, 0, parts.start).start as u64..byte_range(block, 0, parts.end - 1).end as u64;
-        let wanted = Wanted { bytes, first: !state.fetched.contains_key(block) };
+    fn start(self: &Arc<Self>, state: &mut State, block: &BlockRef, division: Division, parts: Range<u32>) -> Fetch<Run> {
+        let piece = match &division {
+            Division::Even => Piece::Parts,
+            Division::Framed(frames) => Piece::Frames(frames.clone(), parts.clone()),
+        };
+        let wanted = Wanted { bytes: division.place(block, parts.clone()), piece, first: !state.fetched.contains_key(block) };
         let (this, remote, block, first) = (self.clone(), self.remote.clone(), *block, parts.start);
         let fetch = async move { Ok(remote.parts(&block, &wanted).await?.map(|data| (first, data))) };
         let numbers = parts.clone();
@@ -163,7 +204,7 @@ impl Parts {
             if let Ok(Some((first, run))) = result {
                 for part in numbers.clone() {
                     // Each part has its memory to itself, so that the cache can free it.
-                    this.memory.insert((block, part), Bytes::copy_from_slice(&run[byte_range(&block, *first, part)]));
+                    this.memory.insert((block, part), Bytes::copy_from_slice(&run[division.in_run(&block, *first, part)]));
                 }
             }
             let mut state = this.state();
@@ -175,20 +216,6 @@ impl Parts {
         state.running.extend(parts.map(|part| ((block, part), fetch.clone())));
         fetch
     }
-}
-
-/// Where a part is in a run that begins with the part `first`.
-fn byte_range(block: &BlockRef, first: u32, part: u32) -> Range<usize> {
-    let part_bytes = part_bytes(block.key.size.into()) as u32;
-    let end = block.key.size.min((part + 1) * part_bytes);
-    ((part - first) * part_bytes) as usize..(end - first * part_bytes) as usize
-}
-
-/// Where the bytes of a range are in a part that it touches.
-fn within(block: &BlockRef, part: u32, range: &Range<u32>) -> Range<usize> {
-    let of_part = byte_range(block, 0, part);
-    let (start, end) = (of_part.start.max(range.start as usize), of_part.end.min(range.end as usize));
-    start - of_part.start..end - of_part.start
 }
 
 #[cfg(test)]

@@ -2,8 +2,9 @@
 //!
 //! While a bucket is silent, the next one is asked too. The first verified answer counts.
 
-use super::{BlockError, Reported};
+use super::{BlockError, Reported, Wanted};
 use crate::counters::Counters;
+use crate::group::Group;
 use crate::layout::BlockRef;
 use crate::session::Session;
 use crate::site::{Site, SiteError};
@@ -13,7 +14,6 @@ use farshore_objects::Transfer;
 use futures::future::{BoxFuture, Shared};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
-use std::ops::Range;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -40,26 +40,18 @@ pub(super) fn start<T: Clone + Send + Sync + 'static>(
         .shared()
 }
 
-/// Parts of a block to fetch.
-#[derive(Clone, Debug)]
-pub(super) struct Wanted {
-    /// Their bytes. The range begins and ends where parts do.
-    pub bytes: Range<u64>,
-    /// Whether these are the first parts fetched of their block. Only the first fetch counts the block as read from another region.
-    pub first: bool,
-}
-
 /// The buckets, for readers.
 pub(super) struct Remote {
-    stores: Arc<Stores>,
+    pub stores: Arc<Stores>,
+    pub group: Option<Arc<Group>>,
     session: Arc<Session>,
     counters: Arc<Counters>,
     damaged: Reported,
 }
 
 impl Remote {
-    pub fn new(stores: Arc<Stores>, session: Arc<Session>, counters: Arc<Counters>) -> Remote {
-        Remote { stores, session, counters, damaged: Reported::default() }
+    pub fn new(stores: Arc<Stores>, group: Option<Arc<Group>>, session: Arc<Session>, counters: Arc<Counters>) -> Remote {
+        Remote { stores, group, session, counters, damaged: Reported::default() }
     }
 
     /// Fetches a whole block.
@@ -68,8 +60,13 @@ impl Remote {
         Ok(whole.expect("a whole block needs no checksums of its parts"))
     }
 
-    /// Fetches parts of a block. `None` if they cannot be verified without the rest.
+    /// Fetches parts of a block, from the cache group if that has them. `None` if they cannot be verified without the rest.
     pub async fn parts(&self, block: &BlockRef, wanted: &Wanted) -> Result<Option<Bytes>, BlockError> {
+        if let Some(group) = &self.group
+            && let Some(data) = group.read(block, Some(wanted), true).await
+        {
+            return Ok(Some(data));
+        }
         self.fetch(block, Some(wanted)).await
     }
 
@@ -209,7 +206,7 @@ async fn ask(
     parts: Option<&Wanted>,
 ) -> (usize, Result<Option<Bytes>, SiteError>) {
     let answer = match parts {
-        Some(wanted) => site.get_parts(block, wanted.bytes.clone()).await,
+        Some(wanted) => site.get_parts(block, wanted).await,
         None => site.get(block).await.map(Some),
     };
     (position, answer)

@@ -56,12 +56,34 @@ pub(crate) fn without_cluster(
         stores: of_session,
     };
     let session = Arc::new(Session::start(config, Arc::new(Nobody), Duration::from_secs(1)));
-    (Blocks::new(stores, disk, session.clone(), counters), session)
+    (Blocks::new(stores, (disk, None), Codec::Plain, session.clone(), counters), session)
+}
+
+#[tokio::test]
+async fn law_16_an_encrypted_block_opens_only_under_its_name_even_if_its_checksum_is_right() {
+    let (bucket, counters) = (Arc::new(MemoryBucket::new("one")), Arc::new(Counters::new("one")));
+    let stores = Arc::new(Stores::new(vec![Site::new("one", bucket.clone(), "demo", counters.clone())], &counters));
+    let (codec, data) = (Codec::Encrypted(farshore_codec::VolumeKey::sample(1)), Bytes::from(large()));
+    let session = without_cluster(stores.clone(), None, counters.clone()).1;
+    let blocks = Blocks::new(stores, (None, None), codec.clone(), session, counters);
+    let stored = codec.encode(block(1, &data).key, &data, farshore_codec::Encoding::new(Compression::Lz4)).unwrap();
+    let mut changed = stored.to_vec();
+    changed[5] ^= 1;
+    for (slice, object, is_good) in
+        [(1, stored.clone(), true), (2, stored, false), (3, changed.into(), false), (4, data.clone(), false)]
+    {
+        let block = BlockRef { crc32c: crc32c::crc32c(&object), stored_length: object.len() as u32, ..block(slice, &data) };
+        bucket.put_new(&object_name("demo", &block.key), object, block.crc32c).await.unwrap();
+        for (range, access) in [(32_000..33_000, Access::Random), (0..900_000, Access::Sequential)] {
+            let expected = is_good.then(|| data.slice(range.start as usize..range.end as usize));
+            assert!(blocks.read(block, range, access).await.ok() == expected, "slice {slice}");
+        }
+    }
 }
 
 fn block(slice: u64, data: &[u8]) -> BlockRef {
     let key = BlockKey { slice: SliceId(slice), index: 0, size: data.len() as u32 };
-    BlockRef { key, crc32c: crc32c::crc32c(data) }
+    BlockRef::plain(key, crc32c::crc32c(data))
 }
 
 async fn store(bucket: &MemoryBucket, slice: u64, data: &[u8]) -> BlockRef {
@@ -85,7 +107,7 @@ async fn law_27_a_dead_first_bucket_is_asked_once_and_reads_go_on() {
     }
     assert_eq!(dead.unanswered(), 1, "left alone after its first silence");
     assert_eq!((counters.fallback_blocks(), counters.breaker_skips()), (10, 9));
-    let nowhere = BlockRef { key: BlockKey { slice: SliceId(99), index: 0, size: 7 }, crc32c: 0 };
+    let nowhere = BlockRef::plain(BlockKey { slice: SliceId(99), index: 0, size: 7 }, 0);
     assert!(matches!(blocks.get(nowhere).await, Err(BlockError::Failed(_))), "unknown is not absent");
 }
 
@@ -144,7 +166,7 @@ async fn law_27_many_readers_get_their_blocks_in_bounded_memory() {
     let inner = Arc::new(MemoryBucket::new("one"));
     let gate = Arc::new(Gate(inner.clone(), AtomicU64::new(0), tokio::sync::Semaphore::new(0)));
     let (mut blocks, _) = blocks(gate.clone(), Arc::new(MemoryBucket::new("two")));
-    Arc::get_mut(&mut blocks).unwrap().budget = MemoryBudget::new(3 * 7);
+    Arc::get_mut(&mut blocks).unwrap().budgets[Origin::Buckets as usize] = MemoryBudget::new(3 * 7);
     let mut readers = vec![];
     for slice in 1..=10 {
         let (blocks, block) = (blocks.clone(), store(&inner, slice, b"content").await);
@@ -270,8 +292,8 @@ async fn an_object_without_checksums_of_its_parts_is_read_whole() {
 
 #[test]
 fn what_is_read_ahead_stays_in_memory_until_its_reader_comes() {
-    let (memory, data) = (memory(), Bytes::from(vec![0; 4 << 20]));
-    let block = |slice| BlockRef { key: BlockKey { slice: SliceId(slice), index: 0, size: 4 << 20 }, crc32c: 0 };
+    let (memory, data) = (memory(MEMORY_BYTES), Bytes::from(vec![0; 4 << 20]));
+    let block = |slice| BlockRef::plain(BlockKey { slice: SliceId(slice), index: 0, size: 4 << 20 }, 0);
     let ahead = 8;
     (0..ahead).for_each(|slice| memory.insert(block(slice), data.clone()));
     for slice in 0..200 {

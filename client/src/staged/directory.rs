@@ -4,12 +4,15 @@
 //! | file | content |
 //! |---|---|
 //! | `lock` | locked by the owner |
+//! | `keyring` | of an encrypted volume, as JSON, so that an export needs no cluster; the other files are then `sealed` |
 //! | `INO.file` | a [`FileRecord`]; it is there before the file's slices |
 //! | `INO-SERIAL.slice` | a [`SliceRecord`] and the slice's bytes |
 //! | `*.damaged` | a slice that could not be read back |
 
-use super::format::{self, FileRecord, Record, SliceRecord};
+use super::format::{FileRecord, Record, SliceRecord};
+use super::{Key, sealed};
 use bytes::Bytes;
+use farshore_codec::{KeyFile, VolumeKey};
 use farshore_disk::write_durably;
 use farshore_types::{Ino, Uuid};
 use std::collections::BTreeMap;
@@ -19,6 +22,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 const LOCK: &str = "lock";
+const KEYRING: &str = "keyring";
 /// Only the client's user may read what programs wrote.
 const DIRECTORY_MODE: u32 = 0o700;
 const FILE_MODE: u32 = 0o600;
@@ -29,6 +33,7 @@ const NEW_LEVELS: usize = 4;
 pub(crate) struct Directory {
     pub path: PathBuf,
     pub id: Uuid,
+    pub(super) key: Key,
     _lock: File,
 }
 
@@ -47,7 +52,7 @@ impl StagedFile {
 
 impl Directory {
     /// Makes a directory below `root`, and locks it.
-    pub fn create(root: &Path, id: Uuid) -> io::Result<Directory> {
+    pub fn create(root: &Path, id: Uuid, key: Key) -> io::Result<Directory> {
         fs::create_dir_all(root)?;
         // Others see the directory only once it is locked.
         let (aside, path) = (root.join(format!(".{id}")), root.join(id.to_string()));
@@ -56,40 +61,48 @@ impl Directory {
         DirBuilder::new().mode(DIRECTORY_MODE).create(&aside)?;
         let lock = File::create_new(aside.join(LOCK))?;
         lock.try_lock()?;
+        if let Some(key) = &key {
+            write_durably(&aside.join(KEYRING), &serde_json::to_vec(key.keyring())?, FILE_MODE)?;
+        }
         fs::rename(&aside, &path)?;
         path.ancestors().take(NEW_LEVELS).try_for_each(farshore_disk::sync_directory)?;
-        Ok(Directory { path, id, _lock: lock })
+        Ok(Directory { path, id, key, _lock: lock })
     }
 
     /// Takes over all directories below `root` whose clients have ended.
-    pub fn take_abandoned(root: &Path) -> io::Result<Vec<Directory>> {
-        let take = |(path, id): (PathBuf, Uuid)| Ok(lock(&path)?.map(|lock| Directory { path, id, _lock: lock }));
+    pub fn take_abandoned(root: &Path, key: Key) -> io::Result<Vec<Directory>> {
+        let take =
+            |(path, id): (PathBuf, Uuid)| Ok(lock(&path)?.map(|lock| Directory { path, id, key: key.clone(), _lock: lock }));
         directories_in(root)?.into_iter().filter_map(|directory| take(directory).transpose()).collect()
     }
 
     /// Takes over a directory even if its client still has the lock.
-    pub fn seize(root: &Path, id: Uuid) -> io::Result<Directory> {
+    pub fn seize(root: &Path, id: Uuid, key: Key) -> io::Result<Directory> {
         let path = root.join(id.to_string());
         let lock = File::open(path.join(LOCK))?;
         // If the lock is free, it keeps other clients from taking the directory as well.
         let _ = lock.try_lock();
-        Ok(Directory { path, id, _lock: lock })
+        Ok(Directory { path, id, key, _lock: lock })
     }
 
     pub fn files(&self) -> io::Result<Vec<StagedFile>> {
-        files_in(&self.path)
+        files_in(&self.path, self.key.as_deref())
     }
 
     pub fn write_file(&self, record: &FileRecord) -> io::Result<()> {
-        write_durably(&self.path.join(file_name(record.ino)), &format::encode(record, &[]), FILE_MODE)
+        write_durably(&self.path.join(file_name(record.ino)), &sealed::encode(self.key.as_deref(), record, &[]), FILE_MODE)
     }
 
     pub fn write_slice(&self, record: &SliceRecord, data: &[Bytes]) -> io::Result<()> {
-        write_durably(&self.path.join(slice_name(record.ino, record.serial)), &format::encode(record, data), FILE_MODE)
+        write_durably(
+            &self.path.join(slice_name(record.ino, record.serial)),
+            &sealed::encode(self.key.as_deref(), record, data),
+            FILE_MODE,
+        )
     }
 
     pub fn read_slice(&self, ino: Ino, serial: u64) -> io::Result<(SliceRecord, Bytes)> {
-        slice_in(&self.path, ino, serial)
+        slice_in(&self.path, self.key.as_deref(), ino, serial)
     }
 
     /// Removes slices. With `is_last`, removes the file's record too.
@@ -143,7 +156,7 @@ pub(crate) fn directories_in(root: &Path) -> io::Result<Vec<(PathBuf, Uuid)>> {
 }
 
 /// The files with staged slices in a directory, in order of inode numbers.
-pub(crate) fn files_in(directory: &Path) -> io::Result<Vec<StagedFile>> {
+pub(crate) fn files_in(directory: &Path, key: Option<&VolumeKey>) -> io::Result<Vec<StagedFile>> {
     let mut slices: BTreeMap<Ino, BTreeMap<u64, u64>> = BTreeMap::new();
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
@@ -159,8 +172,10 @@ pub(crate) fn files_in(directory: &Path) -> io::Result<Vec<StagedFile>> {
     let file = |(ino, slices)| {
         let path = directory.join(file_name(ino));
         // Without its record, the data cannot be matched with the file, and becomes a conflict copy.
-        let record = read(&path).map(|(record, _)| record).unwrap_or_else(|error| {
-            tracing::error!("{} cannot be read: {error}", path.display());
+        let record = read(&path, key).map(|(record, _)| record).unwrap_or_else(|error| {
+            if key.is_some() || !directory.join(KEYRING).exists() {
+                tracing::error!("{} cannot be read: {error}", path.display());
+            }
             FileRecord { ino, ..FileRecord::default() }
         });
         StagedFile { record, slices }
@@ -168,12 +183,22 @@ pub(crate) fn files_in(directory: &Path) -> io::Result<Vec<StagedFile>> {
     Ok(slices.into_iter().map(file).collect())
 }
 
-pub(super) fn slice_in(directory: &Path, ino: Ino, serial: u64) -> io::Result<(SliceRecord, Bytes)> {
-    read(&directory.join(slice_name(ino, serial)))
+pub(super) fn slice_in(directory: &Path, key: Option<&VolumeKey>, ino: Ino, serial: u64) -> io::Result<(SliceRecord, Bytes)> {
+    read(&directory.join(slice_name(ino, serial)), key)
 }
 
-fn read<R: Record>(path: &Path) -> io::Result<(R, Bytes)> {
-    format::decode(&fs::read(path)?.into())
+fn read<R: Record>(path: &Path, key: Option<&VolumeKey>) -> io::Result<(R, Bytes)> {
+    sealed::decode(key, &fs::read(path)?.into()).map(|(record, data, _)| (record, data))
+}
+
+/// The key of a directory's files, from its own keyring. `None` if they are not encrypted.
+pub(super) fn key_of(directory: &Path, file: Option<&KeyFile>) -> io::Result<Key> {
+    let keyring = match fs::read(directory.join(KEYRING)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        read => serde_json::from_slice(&read?)?,
+    };
+    let file = file.ok_or_else(|| io::Error::other("it is encrypted; name the key with --encrypt-rsa-key"))?;
+    Ok(Some(file.unlock(&keyring).map_err(io::Error::other)?.into()))
 }
 
 /// Locks a directory; `None` if its client lives, or has just removed it.
@@ -210,17 +235,17 @@ mod tests {
     fn a_directory_goes_to_the_next_client_when_its_owner_has_ended() {
         let root = tempfile::tempdir().unwrap();
         let root = root.path().join("staged/volume");
-        assert!(Directory::take_abandoned(&root).unwrap().is_empty());
-        let owner = Directory::create(&root, Uuid([7; 16])).unwrap();
+        assert!(Directory::take_abandoned(&root, None).unwrap().is_empty());
+        let owner = Directory::create(&root, Uuid([7; 16]), None).unwrap();
         let record = FileRecord { ino: Ino(3), path: Some("/f".into()), ..FileRecord::default() };
         owner.write_file(&record).unwrap();
         for serial in [2, 1] {
             let slice = SliceRecord { ino: Ino(3), serial, chunk: 0, position: 0, clear_set_id: false };
             owner.write_slice(&slice, &[Bytes::from_static(b"data")]).unwrap();
         }
-        assert!(Directory::take_abandoned(&root).unwrap().is_empty(), "its owner lives");
+        assert!(Directory::take_abandoned(&root, None).unwrap().is_empty(), "its owner lives");
         drop(owner);
-        let next = Directory::take_abandoned(&root).unwrap().remove(0);
+        let next = Directory::take_abandoned(&root, None).unwrap().remove(0);
         let [file] = next.files().unwrap().try_into().unwrap();
         assert_eq!((next.id, &file.record, file.slices.len()), (Uuid([7; 16]), &record, 2));
         assert_eq!(next.read_slice(Ino(3), 1).unwrap().1, Bytes::from_static(b"data"));
@@ -234,7 +259,7 @@ mod tests {
     #[test]
     fn damaged_data_is_kept_and_not_uploaded() {
         let root = tempfile::tempdir().unwrap();
-        let directory = Directory::create(root.path(), Uuid([7; 16])).unwrap();
+        let directory = Directory::create(root.path(), Uuid([7; 16]), None).unwrap();
         let slice = SliceRecord { ino: Ino(3), serial: 1, chunk: 0, position: 0, clear_set_id: false };
         directory.write_slice(&slice, &[Bytes::from_static(b"data")]).unwrap();
         let path = directory.path.join(slice_name(Ino(3), 1));

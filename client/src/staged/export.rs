@@ -2,9 +2,10 @@
 
 mod journals;
 
-use super::directory::{files_in, slice_in, slice_name};
+use super::directory::{files_in, key_of, slice_in, slice_name};
 use super::{FileRecord, TOP, directories_in};
 use bytes::Bytes;
+use farshore_codec::KeyFile;
 use farshore_types::{CHUNK_SIZE, Ino};
 use std::fs::{self, OpenOptions};
 use std::io;
@@ -36,13 +37,19 @@ pub struct Export {
 /// Exports all that is staged below a cache directory, each file as `to/STAGING/INODE-NAME`. The name of a file that lacks a slice ends
 /// in `.partial`. Replaces no file. Of a journal it exports the new files and the written data, and no other change.
 pub fn export_staged(directory: &Path, to: &Path) -> io::Result<Export> {
+    export_staged_with(directory, to, None)
+}
+
+/// As [`export_staged`], with the RSA key that an encrypted volume had when its client started.
+pub fn export_staged_with(directory: &Path, to: &Path, key_file: Option<&KeyFile>) -> io::Result<Export> {
     let mut all = Export::default();
     for (root, _) in directories_in(&directory.join(TOP))? {
         for (path, staging) in directories_in(&root)? {
             let to = to.join(&staging.to_string()[..8]);
-            for staged in all.or_skip(&path, files_in(&path)).unwrap_or_default() {
+            let Some(key) = all.or_skip(&path, key_of(&path, key_file)) else { continue };
+            for staged in all.or_skip(&path, files_in(&path, key.as_deref())).unwrap_or_default() {
                 let read = |serial: &u64| {
-                    let read = slice_in(&path, staged.record.ino, *serial);
+                    let read = slice_in(&path, key.as_deref(), staged.record.ino, *serial);
                     let placed = read.map(|(slice, data)| (offset_of(slice.chunk, slice.position), data));
                     (path.join(slice_name(staged.record.ino, *serial)), placed)
                 };
@@ -50,7 +57,7 @@ pub fn export_staged(directory: &Path, to: &Path) -> io::Result<Export> {
             }
         }
     }
-    journals::export(&mut all, directory, to)?;
+    journals::export(&mut all, directory, to, key_file)?;
     Ok(all)
 }
 

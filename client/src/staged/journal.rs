@@ -5,9 +5,10 @@
 //! One with damage gets a second name, `SEQUENCE.damaged`, under which it stays for an operator.
 
 use super::format::{self, HEADER_BYTES};
-use super::{Directory, directories_in};
+use super::{Directory, directories_in, sealed};
 use crate::writeback::Record;
 use bytes::Bytes;
+use farshore_codec::{Cipher, VolumeKey};
 use farshore_types::{NewSlice, Uuid};
 use std::collections::VecDeque;
 use std::fs::{self, File};
@@ -89,17 +90,43 @@ impl SegmentFile {
 #[derive(Clone, Debug)]
 pub(crate) struct Stored {
     segment: Arc<SegmentFile>,
+    /// In encrypted data, the offset that the place would have without the tags.
     offset: u64,
+    pages: Option<Arc<Pages>>,
+}
+
+/// The encrypted data of one record.
+#[derive(Debug)]
+struct Pages {
+    cipher: Cipher,
+    start: u64,
+    /// Without the tags.
+    length: u64,
 }
 
 impl Stored {
+    fn at(segment: &Arc<SegmentFile>, offset: u64) -> Stored {
+        Stored { segment: segment.clone(), offset, pages: None }
+    }
+
+    /// This place, as the beginning of a record's data.
+    fn data_of(self, record: &Record, cipher: Option<Cipher>) -> Stored {
+        Stored { pages: cipher.map(|cipher| Arc::new(Pages { cipher, start: self.offset, length: record.bytes() })), ..self }
+    }
+
+    /// The place of the record after the one whose data begins here.
+    pub(super) fn next(&self, record: &Record) -> Stored {
+        let length = if self.pages.is_some() { sealed::sealed_length(record.bytes()) } else { record.bytes() };
+        Stored::at(&self.segment, self.offset + length)
+    }
+
     /// The beginning of a segment.
     pub(super) fn open(path: &Path) -> io::Result<Stored> {
-        Ok(Stored { segment: Arc::new(SegmentFile { file: File::open(path)?, path: path.to_owned() }), offset: 0 })
+        Ok(Stored::at(&Arc::new(SegmentFile { file: File::open(path)?, path: path.to_owned() }), 0))
     }
 
     pub fn after(&self, bytes: u64) -> Stored {
-        Stored { segment: self.segment.clone(), offset: self.offset + bytes }
+        Stored { offset: self.offset + bytes, ..self.clone() }
     }
 
     /// Each slice of a record whose data begins here, with its own place.
@@ -112,7 +139,11 @@ impl Stored {
     }
 
     pub fn read(&self, out: &mut [u8]) -> io::Result<()> {
-        self.segment.file.read_exact_at(out, self.offset)
+        let Some(pages) = &self.pages else { return self.segment.file.read_exact_at(out, self.offset) };
+        let (from, read) =
+            (self.offset - pages.start, |out: &mut [u8], at| self.segment.file.read_exact_at(out, pages.start + at));
+        out.copy_from_slice(&sealed::read_pages(&pages.cipher, pages.length, from..from + out.len() as u64, read)?);
+        Ok(())
     }
 
     /// Reads these blocks of a slice that begins here. Fails with `InvalidData` if one is damaged, and keeps the segment.
@@ -122,13 +153,15 @@ impl Stored {
             let mut data = vec![0; u64::from(slice.size).saturating_sub(start).min(block_size.into()) as usize];
             self.after(start).read(&mut data)?;
             if slice.checksums.get(index) != Some(&crc32c::crc32c(&data)) {
-                let error = io::Error::new(io::ErrorKind::InvalidData, "the checksum of written data is wrong");
-                self.segment.set_aside(&error);
-                return Err(error);
+                return Err(io::Error::new(io::ErrorKind::InvalidData, "the checksum of written data is wrong"));
             }
             Ok(data.into())
         };
-        indexes.map(block).collect()
+        let blocks: io::Result<Vec<Bytes>> = indexes.map(block).collect();
+        if let Some(error) = blocks.as_ref().err().filter(|error| error.kind() == io::ErrorKind::InvalidData) {
+            self.segment.set_aside(error);
+        }
+        blocks
     }
 }
 
@@ -159,11 +192,11 @@ impl Segments {
         let (mut segments, mut records) = (Segments::new(directory), Vec::new());
         for path in paths {
             let file = Arc::new(SegmentFile { file: File::open(&path)?, path });
-            let (mut at, mut last) = (Stored { segment: file.clone(), offset: 0 }, 0);
+            let (mut at, mut last) = (Stored::at(&file, 0), 0);
             loop {
-                match read_record(&at, block_size) {
+                match read_record(&at, segments.directory.key.as_deref(), block_size) {
                     Ok((record, data)) => {
-                        (at, last) = (data.after(record.bytes()), record.sequence);
+                        (at, last) = (data.next(&record), record.sequence);
                         records.push((record, data));
                     }
                     // A record that its writer did not complete was not acknowledged to a program.
@@ -193,7 +226,9 @@ impl Segments {
             self.segments.push_back(Segment { file: Arc::new(SegmentFile { file, path }), length: 0, last: 0, is_synced: false });
         }
         let segment = self.segments.back_mut().expect("one was added if there was none");
-        let (head, mut end) = (format::encode(record, &[]), segment.length);
+        let ((head, cipher), mut end) = (sealed::encode_head(self.directory.key.as_deref(), record), segment.length);
+        let pages = cipher.as_ref().map(|cipher| sealed::seal_pages(cipher, blocks));
+        let blocks = pages.as_ref().map_or(blocks, std::slice::from_ref);
         for part in std::iter::once(&head[..]).chain(blocks.iter().map(|block| &block[..])) {
             if let Err(error) = segment.file.file.write_all_at(part, end) {
                 // If this fails too, the next record overwrites the rest, or a reader takes it for an incomplete one.
@@ -202,7 +237,7 @@ impl Segments {
             }
             end += part.len() as u64;
         }
-        let data = Stored { segment: segment.file.clone(), offset: segment.length + head.len() as u64 };
+        let data = Stored::at(&segment.file, segment.length + head.len() as u64).data_of(record, cipher);
         (segment.length, segment.last, segment.is_synced) = (end, record.sequence, false);
         Ok(data)
     }
@@ -249,7 +284,7 @@ pub(super) fn paths_in(directory: &Path, wanted: &str) -> io::Result<Vec<PathBuf
 }
 
 /// Reads the record that begins here. Returns it with the place of its data, which is not verified.
-pub(super) fn read_head(at: &Stored) -> io::Result<(Record, Stored)> {
+pub(super) fn read_head(at: &Stored, key: Option<&VolumeKey>) -> io::Result<(Record, Stored)> {
     let mut header = [0; HEADER_BYTES];
     at.read(&mut header)?;
     let [.., a, b, c, d] = header;
@@ -260,13 +295,14 @@ pub(super) fn read_head(at: &Stored) -> io::Result<(Record, Stored)> {
     let mut head = vec![0; HEADER_BYTES + length];
     at.read(&mut head)?;
     let data = at.after(head.len() as u64);
-    let (record, _) = format::decode::<Record>(&head.into())?;
+    let (record, _, cipher) = sealed::decode::<Record>(key, &head.into())?;
+    let data = data.data_of(&record, cipher);
     Ok((record, data))
 }
 
 /// As [`read_head`], and verifies the data.
-fn read_record(at: &Stored, block_size: u32) -> io::Result<(Record, Stored)> {
-    let (record, data) = read_head(at)?;
+fn read_record(at: &Stored, key: Option<&VolumeKey>, block_size: u32) -> io::Result<(Record, Stored)> {
+    let (record, data) = read_head(at, key)?;
     for (slice, stored) in data.slices(&record) {
         for index in 0..slice.size.div_ceil(block_size) as usize {
             stored.blocks(slice, index..index + 1, block_size)?;
@@ -300,8 +336,12 @@ mod tests {
 
     #[test]
     fn a_journal_that_was_cut_or_damaged_anywhere_gives_a_prefix() {
+        [None, Some(VolumeKey::sample(1))].into_iter().for_each(gives_a_prefix);
+    }
+
+    fn gives_a_prefix(key: crate::staged::Key) {
         let root = tempfile::tempdir().unwrap();
-        let mut segments = Segments::new(Directory::create(root.path(), Uuid([7; 16])).unwrap());
+        let mut segments = Segments::new(Directory::create(root.path(), Uuid([7; 16]), key.clone()).unwrap());
         for sequence in 1..=3 {
             segments.append(&write(sequence), &[Bytes::from_static(b"ab"), Bytes::from_static(b"c")]).unwrap();
         }
@@ -311,7 +351,7 @@ mod tests {
         let whole = fs::read(&path).unwrap();
         let read = |bytes: &[u8]| {
             fs::write(&path, bytes).unwrap();
-            let (_, records) = Segments::read(Directory::seize(root.path(), Uuid([7; 16])).unwrap(), 2).unwrap();
+            let (_, records) = Segments::read(Directory::seize(root.path(), Uuid([7; 16]), key.clone()).unwrap(), 2).unwrap();
             records.into_iter().map(|(record, _)| record).collect::<Vec<Record>>()
         };
         let before = |at: usize| (1..=(at / (whole.len() / 3)) as u64).map(write).collect::<Vec<Record>>();

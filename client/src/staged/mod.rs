@@ -14,9 +14,10 @@ mod export;
 mod format;
 mod journal;
 mod plan;
+mod sealed;
 
 pub(crate) use directory::{Directory, StagedFile, directories_in};
-pub use export::{Export, Exported, export_staged};
+pub use export::{Export, Exported, export_staged, export_staged_with};
 pub(crate) use format::{FileRecord, STRANDED, Sent, SliceRecord, UNMATCHED};
 pub use journal::{JournalListing, list_journals};
 pub(crate) use journal::{Segments, Stored, journals_root};
@@ -33,6 +34,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 /// Name of the directory, in the one that the user named, below which each volume has its staging directories.
 const TOP: &str = "staged";
 
+/// The key that encrypts what is kept on disk; `None` if the volume is not encrypted.
+pub(crate) type Key = Option<Arc<farshore_codec::VolumeKey>>;
+
 /// Where the staging directories of a volume lie.
 pub(crate) fn root(directory: &Path, volume: Uuid) -> PathBuf {
     directory.join(TOP).join(volume.to_string())
@@ -44,7 +48,7 @@ pub struct StagedListing {
     pub volume: Uuid,
     /// Id of the staging directory, as in `farshore status`.
     pub staging: Uuid,
-    /// One of the file's paths when its data was staged, if the cluster said it.
+    /// One of the file's paths when its data was staged, if the cluster said it and the volume is not encrypted.
     pub path: Option<String>,
     pub ino: Ino,
     pub bytes: u64,
@@ -59,7 +63,7 @@ pub fn list_staged(directory: &Path) -> io::Result<Vec<StagedListing>> {
                 let bytes = file.bytes();
                 StagedListing { volume, staging, path: file.record.path, ino: file.record.ino, bytes }
             };
-            all.extend(directory::files_in(&path)?.into_iter().map(listing));
+            all.extend(directory::files_in(&path, None)?.into_iter().map(listing));
         }
     }
     Ok(all)
@@ -90,6 +94,7 @@ struct StagingState {
 pub(crate) struct Staging {
     /// Where to make the directory; `None`: data stays in memory only.
     root: Option<PathBuf>,
+    key: Key,
     /// Names the directory, and the report to the cluster.
     pub id: Uuid,
     used: AtomicBool,
@@ -108,9 +113,10 @@ pub(crate) async fn on<T: Send + 'static>(
 }
 
 impl Staging {
-    pub fn new(root: Option<PathBuf>) -> Staging {
+    pub fn new(root: Option<PathBuf>, key: Key) -> Staging {
         Staging {
             root,
+            key,
             id: Uuid(rand::random()),
             used: AtomicBool::new(false),
             state: Default::default(),
@@ -120,7 +126,7 @@ impl Staging {
 
     /// A new, empty staging area under the same root.
     pub fn another(&self) -> Staging {
-        Staging::new(self.root.clone())
+        Staging::new(self.root.clone(), self.key.clone())
     }
 
     /// The directory for staged data, if the client has one.
@@ -162,7 +168,7 @@ impl Staging {
             staged.record.version = UNMATCHED;
         }
         staged.record.modified = modified;
-        let written = write(directory, (root, self.id), &mut staged, slices()).await;
+        let written = write(directory, (root, self.id, self.key.clone()), &mut staged, slices()).await;
         if !staged.slices.is_empty() {
             files.insert(ino, staged);
         }
@@ -262,7 +268,7 @@ impl Staging {
 /// Writes slices, and adds each to `staged` when it is flushed. Makes the directory if there is none.
 async fn write(
     directory: &mut Option<Arc<Directory>>,
-    (root, id): (&Path, Uuid),
+    (root, id, key): (&Path, Uuid, Key),
     staged: &mut StagedFile,
     mut slices: Vec<Uncommitted>,
 ) -> io::Result<()> {
@@ -274,7 +280,7 @@ async fn write(
         Some(directory) => directory,
         none => {
             let root = root.to_owned();
-            let made = tokio::task::spawn_blocking(move || Directory::create(&root, id)).await;
+            let made = tokio::task::spawn_blocking(move || Directory::create(&root, id, key)).await;
             none.insert(Arc::new(made.unwrap_or_else(|error| Err(io::Error::other(error)))?))
         }
     };
@@ -305,7 +311,7 @@ mod tests {
 
     fn staging() -> (tempfile::TempDir, Staging) {
         let cache = tempfile::tempdir().unwrap();
-        let staging = Staging::new(Some(root(cache.path(), Uuid([7; 16]))));
+        let staging = Staging::new(Some(root(cache.path(), Uuid([7; 16]))), None);
         (cache, staging)
     }
 
@@ -316,7 +322,7 @@ mod tests {
     }
 
     fn on_disk(staging: &Staging) -> Vec<StagedFile> {
-        directory::files_in(&staging.path().unwrap()).unwrap()
+        directory::files_in(&staging.path().unwrap(), None).unwrap()
     }
 
     #[tokio::test]

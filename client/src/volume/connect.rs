@@ -8,6 +8,7 @@ use super::{Volume, flusher, home, merging, recover, writeback};
 use crate::config::{ClientConfig, DEFAULT_CALL_TIMEOUT, Durable, MetadataChoice};
 use crate::counters::Counters;
 use crate::error::ConnectError;
+use crate::group::{self, Group};
 use crate::health::{self, Watched};
 use crate::limits::{Limiter, TransferLimits};
 use crate::read::{BlockCache, Blocks, Reported};
@@ -16,12 +17,15 @@ use crate::staged::{self, Staging};
 use crate::stores::Stores;
 use crate::worker::{Worker, WorkerOptions};
 use crate::write::{SliceIds, Tails, Uploads, WriteOptions, Writer};
+use farshore_codec::{Codec, KeyError};
 use farshore_types::{ClusterId, Locked, RegionState, SessionInfo, VolumeRecord};
 use farshore_wire::v1::hello::Kind;
+use futures::future::OptionFuture;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
+use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
@@ -54,7 +58,7 @@ impl Background {
 }
 
 pub(super) async fn connect(
-    config: ClientConfig,
+    mut config: ClientConfig,
     limits: TransferLimits,
     on_progress: &(dyn Fn() + Sync),
 ) -> Result<Arc<Volume>, ConnectError> {
@@ -64,6 +68,18 @@ pub(super) async fn connect(
     let nodes = config.session_nodes();
     let timeout = config.call_timeout.min(DEFAULT_CALL_TIMEOUT);
     let (record, welcome) = session::fetch_record(&config, timeout).await?;
+    let codec = codec(&config, &record, &welcome.keyring)
+        .await
+        .map_err(|source| ConnectError::Key { volume: record.name.clone(), source })?;
+    if codec.key().is_err() {
+        // Staged data and merges need the key.
+        (config.staging_dir, config.background_jobs) = (None, false);
+    }
+    let disk = BlockCache::open(&config, record.uuid, &counters).await?;
+    let joined = OptionFuture::from(
+        config.cache_group.as_ref().map(|options| Group::join(&config, options, record.group.0, disk.clone())),
+    );
+    let (cache_group, listener) = joined.await.transpose()?.unzip();
     let rank = session::link::rank(&welcome);
     stores.follow_at(rank, record.clone()).await;
     let info = session_info(&config, &stores, &record, config.bucket_wait.saturating_sub(began.elapsed())).await?;
@@ -95,10 +111,9 @@ pub(super) async fn connect(
     };
     let session = Arc::new(Session::start(of_session, caches.clone(), config.call_timeout));
     session.learn_machine(welcome.machine);
-    let disk = BlockCache::open(&config, record.uuid, &counters).await?;
-    let blocks = Blocks::new(stores.clone(), disk.clone(), session.clone(), counters.clone());
+    let blocks = Blocks::new(stores.clone(), (disk.clone(), cache_group), codec, session.clone(), counters.clone());
     let staged = config.staging_dir.as_ref().filter(|_| !config.is_read_only()).map(|dir| staged::root(dir, record.uuid));
-    let staging = Staging::new(staged.clone());
+    let staging = Staging::new(staged.clone(), blocks.codec.key().ok().flatten().cloned());
     let ids = Arc::new(SliceIds::new(session.clone(), stores.first_with_serial().1));
     let uploads = Uploads::new(
         stores.clone(),
@@ -117,9 +132,7 @@ pub(super) async fn connect(
     if !config.is_read_only() {
         background.add(|stopped| home::run(stores, ids, stopped));
     }
-    if let Some(disk) = disk {
-        background.add(|stopped| disk.run(stopped));
-    }
+    start_caches(&background, disk, &blocks, listener.flatten());
     let unreadable = Reported::default();
     let journals =
         writeback::Journals::new((&config, record.block_size), session.clone(), uploads.clone(), caches.clone(), &open);
@@ -151,6 +164,34 @@ pub(super) async fn connect(
         volume.background.add(|stopped| merging::run(Arc::downgrade(&volume), stopped));
     }
     Ok(volume)
+}
+
+/// Opens the volume's key, if it has one.
+async fn codec(config: &ClientConfig, record: &VolumeRecord, keyring: &[u8]) -> Result<Codec, KeyError> {
+    let refused = |what: &str, fix: &str| KeyError { what: what.to_owned(), fix: fix.to_owned() };
+    let file = match (record.encrypted, config.encryption_key.clone()) {
+        (false, None) => return Ok(Codec::Plain),
+        // Whoever names a key must not write in the clear, whatever the cluster says.
+        (false, Some(_)) => return Err(refused("a key is given, but the volume is not encrypted", "leave the key out")),
+        (true, None) if config.key_is_optional => return Ok(Codec::Locked),
+        (true, None) => return Err(refused("the volume is encrypted", "name its RSA key with --encrypt-rsa-key")),
+        (true, Some(file)) => file,
+    };
+    let keyring = farshore_wire::decode(keyring).map_err(|_| refused("the cluster has sent no keyring", "upgrade its nodes"))?;
+    let unlocked = tokio::task::spawn_blocking(move || file.unlock(&keyring)).await;
+    Ok(Codec::Encrypted(unlocked.map_err(|error| refused(&error.to_string(), "try again"))??.into()))
+}
+
+fn start_caches(background: &Background, disk: Option<Arc<BlockCache>>, blocks: &Arc<Blocks>, listener: Option<TcpListener>) {
+    if let Some(disk) = disk {
+        background.add(|stopped| disk.run(stopped));
+    }
+    if let Some(group) = blocks.group() {
+        background.add(|stopped| group.clone().keep_joined(stopped));
+        if let Some(listener) = listener {
+            background.add(|stopped| group::serve(listener, group.clone(), blocks.clone(), stopped));
+        }
+    }
 }
 
 /// The cluster that a reader has chosen. It differs from the cluster that has `answered` if the chosen cluster is fenced.

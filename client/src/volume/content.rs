@@ -188,6 +188,7 @@ impl Volume {
         let block_size = u64::from(self.record.block_size);
         let range = {
             let mut readahead = handle.ahead().locked();
+            readahead.is_in_group = self.blocks.group().is_some();
             readahead.advance(offset, end, block_size, handle.in_flight())
         };
         let to = range.end.min(size);

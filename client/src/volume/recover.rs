@@ -95,8 +95,8 @@ impl Volume {
 
     /// Recovers all abandoned directories below `root`. With `is_manual` (an operator's request), includes data from before a failover.
     async fn recover(&self, root: &Path, is_manual: bool) -> Result<Recovered, FsError> {
-        let root = root.to_owned();
-        let taken = tokio::task::spawn_blocking(move || Directory::take_abandoned(&root)).await;
+        let (root, key) = (root.to_owned(), self.uploads.disk_key()?);
+        let taken = tokio::task::spawn_blocking(move || Directory::take_abandoned(&root, key)).await;
         let taken = taken.unwrap_or_else(|error| Err(io::Error::other(error))).map_err(local)?;
         let (mut all, mut full) = (Recovered::default(), Ok(()));
         for directory in taken {

@@ -130,11 +130,12 @@ impl Volume {
 /// The fragments that put a slice's bytes from `offset` on into the range `target` of a buffer. `None` if the slice is too short.
 pub(super) fn fragments_of(slice: &Slice, mut offset: u32, mut target: Range<u32>, block_size: u32) -> Option<Vec<Fragment>> {
     let mut fragments = Vec::new();
+    let (checksums, stored_lengths) = farshore_types::split_checksums(&slice.checksums, slice.size, block_size);
     while !target.is_empty() {
         let (index, inside) = (offset / block_size, offset % block_size);
         let size = slice.size.checked_sub(offset - inside)?.min(block_size);
         let length = size.checked_sub(inside).filter(|left| *left > 0)?.min(target.end - target.start);
-        let block = BlockRef { key: BlockKey { slice: slice.id, index, size }, crc32c: *slice.checksums.get(index as usize)? };
+        let block = BlockRef::of_slice(BlockKey { slice: slice.id, index, size }, checksums, stored_lengths)?;
         fragments.push(Fragment { block, inside, at: target.start, length });
         (offset, target.start) = (offset + length, target.start + length);
     }

@@ -80,7 +80,9 @@ impl Job {
     /// Begins the work on the present runtime.
     pub fn begin(volume: Arc<Volume>, start: CacheStart, targets: Vec<CacheTarget>) -> Arc<Job> {
         let permits = Semaphore::new(start.threads as usize);
-        let figures = CacheFigures { limit_bytes: volume.config().cache_size, ..CacheFigures::default() };
+        // The client does not know how large the other members of a cache group are.
+        let limit_bytes = if volume.blocks().group().is_some() { u64::MAX } else { volume.config().cache_size };
+        let figures = CacheFigures { limit_bytes, ..CacheFigures::default() };
         let state = Mutex::new(State { figures, ..State::default() });
         let (stop, slots) = (watch::Sender::new(false), Slots::new(start.threads));
         let job = Arc::new(Job { volume, start, state, stop, permits, slots });

@@ -6,6 +6,7 @@ use crate::error::ConnectError;
 use crate::site::{Site, object_name, read_identity};
 use crate::stores::Stores;
 use bytes::Bytes;
+use farshore_codec::is_whole;
 use farshore_objects::{Bandwidth, BucketError, Transfer};
 use farshore_types::{BlockKey, BucketIdentity, Locked, Reason, RegionId, RegionRecord, SliceId, VolumeRecord};
 use farshore_wire::v1;
@@ -252,12 +253,12 @@ impl Tasks {
         // The worker asks for no more leases than fit into memory, but its sessions with other clusters share the budget, so this may wait.
         let _permit = progress.transfer.hold(self.memory.take(key.size)).await;
         let evidence = match lease.expected_crc32c {
-            Some(expected) => intact(&target, &name, &key, expected).await?,
-            None if lease.head_first => self.evidence(&target, &name, &key).await?,
+            Some(expected) => intact(&target, &name, expected).await?,
+            None if lease.head_first => self.evidence(&target, &name, lease.stored_length.unwrap_or(key.size)).await?,
             None => None,
         };
-        if let Some(crc32c) = evidence {
-            return Ok(Done::Copied(v1::Copied { length: key.size, crc32c, from_region: lease.target_region }));
+        if let Some((length, crc32c)) = evidence {
+            return Ok(Done::Copied(v1::Copied { length, crc32c, from_region: lease.target_region }));
         }
         let fetched = self.fetch(lease, &target, &name, &key).await;
         if let Err(Failed(Reason::NoSource, _)) = fetched {
@@ -274,6 +275,7 @@ impl Tasks {
             Err(failed) => return Err(failed),
         };
         progress.writes.store(true, Ordering::Relaxed);
+        let length = data.len() as u32;
         let put = match lease.expected_crc32c {
             // `intact` has found no object, or a damaged one, and `fetch` has compared the new bytes with metadata (law 16).
             Some(_) => target.bucket.put_replace(&name, data).await,
@@ -281,24 +283,24 @@ impl Tasks {
             None => target.bucket.put_new(&name, data, crc32c).await.map(drop),
         };
         put.map_err(|error| Failed::at_target(&error))?;
-        Ok(Done::Copied(v1::Copied { length: key.size, crc32c, from_region }))
+        Ok(Done::Copied(v1::Copied { length, crc32c, from_region }))
     }
 
-    /// The checksum of the object in the target, or `None` if there is no object. A wrong length is an error.
-    async fn evidence(&self, target: &Site, name: &str, key: &BlockKey) -> Result<Option<u32>, Failed> {
+    /// The length and checksum of the object in the target, or `None` if there is no object. A wrong length is an error.
+    async fn evidence(&self, target: &Site, name: &str, length: u32) -> Result<Option<(u32, u32)>, Failed> {
         let meta = match target.bucket.head(name).await {
             Err(BucketError::NotFound { .. }) => return Ok(None),
             head => head.map_err(|error| Failed::at_target(&error))?,
         };
-        if meta.size != u64::from(key.size) {
-            let text = format!("{name} has {} bytes in the target, its name says {}", meta.size, key.size);
+        if meta.size != u64::from(length) {
+            let text = format!("{name} has {} bytes in the target, and must have {length}", meta.size);
             return Err(Failed(Reason::Checksum, text));
         }
         if let Some(crc32c) = meta.crc32c {
-            return Ok(Some(crc32c));
+            return Ok(Some((length, crc32c)));
         }
         let (data, _) = target.bucket.get(name).await.map_err(|error| Failed::at_target(&error))?;
-        Ok(Some(crc32c::crc32c(&data)))
+        Ok(Some((length, crc32c::crc32c(&data))))
     }
 
     /// Reads the block from the first source that has it. Tries healthy sources first, then failing ones, then replaced buckets. If none
@@ -321,7 +323,8 @@ impl Tasks {
                 Ok((data, meta)) => {
                     let crc32c = crc32c::crc32c(&data);
                     let known = [meta.crc32c, lease.expected_crc32c];
-                    let right = data.len() == key.size as usize && known.into_iter().flatten().all(|known| known == crc32c);
+                    let right =
+                        is_whole(key, data.len() as u64, &data) && known.into_iter().flatten().all(|known| known == crc32c);
                     if right {
                         Counters::crossed(&site.region, &to.region, "copy", data.len() as u64);
                         return Ok((data, crc32c, region));
@@ -387,10 +390,10 @@ impl Tasks {
     }
 }
 
-/// Reads an object that may be damaged. Returns its checksum if it has the block's length and the expected checksum.
-async fn intact(target: &Site, name: &str, key: &BlockKey, expected: u32) -> Result<Option<u32>, Failed> {
+/// Reads an object that may be damaged. Returns its length and checksum if that is the expected one.
+async fn intact(target: &Site, name: &str, expected: u32) -> Result<Option<(u32, u32)>, Failed> {
     match target.bucket.get(name).await {
-        Ok((data, _)) => Ok((data.len() == key.size as usize && crc32c::crc32c(&data) == expected).then_some(expected)),
+        Ok((data, _)) => Ok((crc32c::crc32c(&data) == expected).then_some((data.len() as u32, expected))),
         Err(BucketError::NotFound { .. } | BucketError::Corrupt { .. } | BucketError::Damaged { .. }) => Ok(None),
         Err(error) => Err(Failed::at_target(&error)),
     }

@@ -36,7 +36,7 @@ const READ_WITHIN: Duration = Duration::from_secs(1);
 struct Tail {
     /// Length of the file.
     end: u64,
-    /// Each with its bytes, if this client has written them.
+    /// Each with its bytes, if this client has written them. Then it is never read, and only its key counts.
     slices: Vec<(BlockRef, Option<Bytes>)>,
 }
 
@@ -150,7 +150,7 @@ impl Tails {
         match blocks {
             [data] if data.len() < SHORT as usize && ends == size => {
                 let key = BlockKey { slice: id, index: 0, size: data.len() as u32 };
-                tail.slices.push((BlockRef { key, crc32c: crc32c::crc32c(data) }, Some(data.clone())));
+                tail.slices.push((BlockRef::plain(key, crc32c::crc32c(data)), Some(data.clone())));
             }
             // The earlier slices are no longer the newest, or no longer at the end.
             _ => tail.slices.clear(),
@@ -180,12 +180,12 @@ fn coalesce_count(lengths: &[u32], size: u32) -> usize {
 fn short_end(views: &[ExtentView], mut end: u32) -> Vec<BlockRef> {
     let mut slices = Vec::new();
     for view in views.iter().rev() {
-        let ([range], [crc32c]) = (view.ranges.as_slice(), view.slice.checksums.as_slice()) else { break };
+        let ([range], [_]) = (view.ranges.as_slice(), view.slice.checksums.as_slice()) else { break };
         if range.end() != end || view.slice.size >= SHORT || view.is_partial() {
             break;
         }
         let key = BlockKey { slice: view.slice.id, index: 0, size: view.slice.size };
-        slices.push(BlockRef { key, crc32c: *crc32c });
+        slices.extend(BlockRef::of_slice(key, &view.slice.checksums, &view.stored_lengths));
         end = range.position;
     }
     slices.reverse();
@@ -255,7 +255,7 @@ mod tests {
     #[test]
     fn law_27_the_known_ends_have_bounds() {
         let mut known = KnownTails::default();
-        let block = BlockRef { key: BlockKey { slice: SliceId(1), index: 0, size: 60_000 }, crc32c: 0 };
+        let block = BlockRef::plain(BlockKey { slice: SliceId(1), index: 0, size: 60_000 }, 0);
         let tail = || Tail { end: 60_000, slices: vec![(block, Some(Bytes::from(vec![0; 60_000])))] };
         for ino in 0..1000 {
             known.insert(Ino(ino), tail());

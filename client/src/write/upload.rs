@@ -18,15 +18,16 @@ use crate::layout::BlockRef;
 use crate::limits::Limiter;
 use crate::read::Blocks;
 use crate::session::{OpError, Session};
-use crate::staged::Staging;
+use crate::staged::{self, Staging};
 use crate::stores::Stores;
 use bytes::Bytes;
+use farshore_codec::{CodecError, Encoding};
 use farshore_objects::BucketError;
-use farshore_types::{BlockKey, Locked, SliceId};
+use farshore_types::{BlockKey, CODECS_SINCE, Compression, Locked, SliceId, join_checksums};
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use std::time::Duration;
 use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
@@ -56,13 +57,13 @@ pub(crate) struct WriteOptions {
 }
 
 /// An upload under way. Clones have the same result.
-type Upload = Shared<BoxFuture<'static, Result<u32, UploadError>>>;
+type Upload = Shared<BoxFuture<'static, Result<BlockRef, UploadError>>>;
 
 #[derive(Debug)]
 enum State {
     Missing,
     Running(Upload),
-    Done(u32),
+    Done(BlockRef),
 }
 
 impl State {
@@ -80,6 +81,8 @@ impl State {
 enum UploadError {
     #[error(transparent)]
     Bucket(#[from] BucketError),
+    #[error(transparent)]
+    Codec(#[from] CodecError),
     #[error("no slice id: {0}")]
     Ids(OpError),
     #[error("the upload was stopped: {0}")]
@@ -108,6 +111,8 @@ fn retry_max(silence_max: Duration) -> Duration {
 #[derive(Debug, Default)]
 pub(super) struct SliceUpload {
     issued: OnceCell<Issued>,
+    /// It stays the same, so that each attempt sends the same bytes.
+    encoding: OnceLock<Encoding>,
     blocks: Mutex<Vec<State>>,
     /// An object with this slice id has other content, so the id must not be used again.
     has_conflict: AtomicBool,
@@ -172,7 +177,7 @@ impl Uploads {
 
     /// Uploads of the same session, through other connections.
     pub fn beside(&self, stores: Arc<Stores>, options: WriteOptions) -> Arc<Uploads> {
-        Uploads::new(stores, self.cache.clone(), self.ids.clone(), self.block_size, options, Staging::new(None))
+        Uploads::new(stores, self.cache.clone(), self.ids.clone(), self.block_size, options, Staging::new(None, None))
     }
 
     /// Lets writers pass their data to a journal. They then upload no block before its commit is due.
@@ -258,9 +263,8 @@ impl Uploads {
         }
     }
 
-    async fn put(self: Arc<Self>, of: Weak<SliceUpload>, index: u32, data: Bytes) -> Result<u32, UploadError> {
+    async fn put(self: Arc<Self>, of: Weak<SliceUpload>, index: u32, data: Bytes) -> Result<BlockRef, UploadError> {
         let unwanted = || UploadError::Stopped("nobody needs it any more".to_owned());
-        let crc32c = crc32c::crc32c(&data);
         let (mut failures, mut waits, mut acked_max) = (0, None, 0);
         loop {
             let _turn = self.limiter().upload_turn().await;
@@ -268,7 +272,7 @@ impl Uploads {
             self.limiter().pace(slot.transfer());
             for _ in 0..ATTEMPTS_IN_SLOT {
                 let upload = of.upgrade().ok_or_else(unwanted)?;
-                match self.put_once(&slot, &upload, index, (&data, crc32c), &mut acked_max).await {
+                match self.put_once(&slot, &upload, index, &data, &mut acked_max).await {
                     Err(UploadError::Void) => return Err(UploadError::Void),
                     Err(UploadError::Bucket(error)) if failure_kind(&error) != UploadFailureKind::Wrong => {
                         self.progress.failed(error.to_string(), failure_kind(&error));
@@ -283,9 +287,9 @@ impl Uploads {
                         }
                         return Err(error);
                     }
-                    Ok(()) => {
+                    Ok(block) => {
                         self.progress.uploaded();
-                        return Ok(crc32c);
+                        return Ok(block);
                     }
                 }
                 drop(upload);
@@ -302,20 +306,40 @@ impl Uploads {
         slot: &Slot,
         upload: &SliceUpload,
         index: u32,
-        (data, crc32c): (&Bytes, u32),
+        data: &Bytes,
         acked_max: &mut u64,
-    ) -> Result<(), UploadError> {
+    ) -> Result<BlockRef, UploadError> {
         let issued = upload.issued.get_or_try_init(|| self.ids.next()).await.map_err(UploadError::Ids)?;
         let (first, bucket_serial) = self.stores.first_with_serial();
         if issued.bucket_serial != bucket_serial || !self.ids.is_current(issued) {
             return Err(UploadError::Void);
         }
         let key = BlockKey { slice: issued.id, index, size: data.len() as u32 };
-        self.watched(slot, acked_max, first.put(slot, &key, data.clone(), crc32c)).await?;
+        let stored = self.encode(upload, key, data).await?;
+        let block = BlockRef { key, crc32c: crc32c::crc32c(&stored), stored_length: stored.len() as u32 };
+        self.watched(slot, acked_max, first.put(slot, &key, stored.clone(), block.crc32c)).await?;
         if self.options.cache_whole || key.size < self.block_size {
-            self.cache.remember(BlockRef { key, crc32c }, data);
+            self.cache.remember(block, &stored);
         }
-        Ok(())
+        Ok(block)
+    }
+
+    /// The bytes to store for a block.
+    async fn encode(&self, upload: &SliceUpload, key: BlockKey, data: &Bytes) -> Result<Bytes, UploadError> {
+        // A failover may have taken the volume's version back.
+        let compression = || if self.session.knows(CODECS_SINCE) { self.cache.compression() } else { Compression::None };
+        let (how, codec, data) =
+            (*upload.encoding.get_or_init(|| Encoding::new(compression())), self.cache.codec.clone(), data.clone());
+        if how.compression == Compression::None && !codec.is_encrypted() {
+            return Ok(data);
+        }
+        let encoded = tokio::task::spawn_blocking(move || codec.encode(key, &data, how)).await;
+        Ok(encoded.map_err(|error| UploadError::Stopped(error.to_string()))??)
+    }
+
+    /// The key of staged data and journals. Fails if the volume is encrypted and the client lacks its key.
+    pub fn disk_key(&self) -> Result<staged::Key, FsError> {
+        Ok(self.cache.codec.key().map_err(|error| FsError::io(error.to_string()))?.cloned())
     }
 
     /// Runs an attempt, and records progress whenever the bucket has acknowledged more than in the attempts before. So a bucket that
@@ -349,7 +373,7 @@ impl Uploads {
         Ok((id, checksums))
     }
 
-    /// Waits for the uploads of a slice's first `count` blocks, which were all started. Returns their checksums.
+    /// Waits for the uploads of a slice's first `count` blocks, which were all started. Returns [`farshore_types::NewSlice::checksums`].
     pub(super) async fn wait(&self, upload: &SliceUpload, count: usize) -> Result<Vec<u32>, FsError> {
         let given_up = match self.progress.during(self.silence_max(), self.checksums(upload, count)).await {
             Some(Ok(checksums)) => return Ok(checksums),
@@ -365,21 +389,23 @@ impl Uploads {
     }
 
     async fn checksums(&self, upload: &SliceUpload, count: usize) -> Result<Vec<u32>, UploadError> {
-        let mut checksums = Vec::with_capacity(count);
+        let mut blocks = Vec::with_capacity(count);
         for index in 0..count {
             let running = match &upload.blocks()[index] {
-                State::Done(crc32c) => Err(*crc32c),
+                State::Done(block) => Err(*block),
                 State::Running(running) => Ok(running.clone()),
                 State::Missing => unreachable!("the caller has started all uploads"),
             };
-            let crc32c = match running {
+            let block = match running {
                 Ok(running) => running.await?,
-                Err(crc32c) => crc32c,
+                Err(block) => block,
             };
-            upload.blocks()[index] = State::Done(crc32c);
-            checksums.push(crc32c);
+            upload.blocks()[index] = State::Done(block);
+            blocks.push(block);
         }
-        Ok(checksums)
+        let (checksums, lengths): (Vec<u32>, Vec<u32>) = blocks.iter().map(|block| (block.crc32c, block.stored_length)).unzip();
+        let has_frames = blocks.iter().any(|block| block.stored_length != block.key.size);
+        Ok(if has_frames { join_checksums(&checksums, &lengths) } else { checksums })
     }
 
     /// Removes cached blocks from the disk that has the staged data, at least `bytes` if there are as many. Returns the removed bytes.

@@ -1,5 +1,6 @@
 //! Prometheus text. A figure that is not known is an absent series, never 0 (law 28).
 
+mod cache_groups;
 mod journals;
 mod ledgers;
 mod quotas;
@@ -70,6 +71,7 @@ pub fn render(observer: &Observer, snapshot: &Snapshot) -> String {
     // The snapshot of a stopped poller is stale, so its figures are left out.
     if snapshot.age_seconds() <= FIGURE_SECONDS_MAX {
         nodes(&mut text, &view.volume, &snapshot.status);
+        cache_groups::render(&mut text, &view.volume, &snapshot.status.cache_groups);
         ledgers::render(&mut text, &view, &snapshot.replication);
     }
     text.0

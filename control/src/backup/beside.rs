@@ -1,6 +1,7 @@
 //! The deployment of one node that a restore starts for a volume which the topology does not declare.
 
 use crate::deployment::dir::DEFAULT_DIR;
+use crate::volumes::BlockOptions;
 use crate::{Context, Deployment, Directory, Error, Location, io_error};
 use farshore_types::VolumeRecord;
 use farshore_types::topology::{Credentials, RegionSpec, Topology};
@@ -31,7 +32,9 @@ pub fn topology(deployment: &Deployment, region: &RegionSpec, name: &str, like: 
          [volume.{name:?}]\ninitial_primary = {at:?}\nblock_size = \"{}KiB\"\n",
         size >> 10
     );
-    Ok(Topology::parse(&text, "--as")?)
+    let key = like.encrypted.then(|| deployment.needed_key(&like.name)).transpose()?;
+    let blocks = BlockOptions { compression: like.compression, encryption_key: key.map(|key| key.path().to_owned()) };
+    blocks.declared(&Topology::parse(&text, "--as")?, name)
 }
 
 /// Starts that deployment in `directory`. What an earlier run has made there stays.

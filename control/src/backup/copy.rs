@@ -237,7 +237,7 @@ impl TreeCopy<'_> {
                 continue;
             };
             for fragments in fragments.chunk_by(|one, next| one.block == next.block) {
-                let block = self.buckets.read(fragments[0].block.key, Some(fragments[0].block.crc32c)).await;
+                let block = self.buckets.read(fragments[0].block).await;
                 for fragment in fragments {
                     let (offset, inside, length) =
                         (start + u64::from(fragment.at), fragment.inside as usize, u64::from(fragment.length));

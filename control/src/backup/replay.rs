@@ -1,12 +1,13 @@
 //! Rebuilds the metadata of a past moment on this machine: loads the last checkpoint before that moment, and replays the log.
 
-use crate::Error;
+use crate::{Deployment, Error};
 use bytes::Bytes;
-use farshore_backup::{Catalogue, Checkpoint, Entries};
+use farshore_backup::{Catalogue, Checkpoint, Entries, keyring_object};
 use farshore_changelog::extend;
+use farshore_codec::Codec;
 use farshore_meta::kv::{KvWrite, Lmdb, Store};
 use farshore_meta::{Header, Stamped};
-use farshore_objects::Bucket;
+use farshore_objects::{Bucket, BucketError};
 use farshore_types::{MACHINE_VERSION, rfc3339};
 use std::io::{BufReader, Seek, Write};
 
@@ -20,6 +21,8 @@ pub struct Moment {
     pub is_exact: bool,
     /// The checkpoint that the replay began with.
     pub checkpoint: Checkpoint,
+    /// Decodes the volume's blocks.
+    pub codec: Codec,
 }
 
 /// Where a replay ends.
@@ -46,7 +49,25 @@ impl Until {
     }
 }
 
-pub async fn moment(bucket: &dyn Bucket, catalogue: &Catalogue, volume: &str, until: Until) -> Result<Moment, Error> {
+/// Opens the volume's key by the keyring in a backup, if that has one.
+async fn codec(deployment: &Deployment, bucket: &dyn Bucket, volume: &str) -> Result<Codec, Error> {
+    let name = keyring_object(volume);
+    let failed =
+        |why: String| Error::failed(format!("cannot read {name} in {}: {why}", bucket.url()), "try another bucket with --from");
+    let keyring = match bucket.get(&name).await {
+        Err(BucketError::NotFound { .. }) => return Ok(Codec::Plain),
+        found => serde_json::from_slice(&found.map_err(|error| failed(error.to_string()))?.0),
+    };
+    Ok(Codec::Encrypted(deployment.unlock(volume, &keyring.map_err(|error| failed(error.to_string()))?)?.into()))
+}
+
+pub async fn moment(
+    deployment: &Deployment,
+    bucket: &dyn Bucket,
+    catalogue: &Catalogue,
+    volume: &str,
+    until: Until,
+) -> Result<Moment, Error> {
     let at_us = until.time_us();
     let failed = |what: String| Error::failed(what, "`farshore backup` shows which times each bucket has");
     let none = || {
@@ -57,7 +78,7 @@ pub async fn moment(bucket: &dyn Bucket, catalogue: &Catalogue, volume: &str, un
         ))
     };
     let checkpoint = catalogue.before(at_us).ok_or_else(none)?;
-    let moment = replay(bucket, catalogue, volume, checkpoint, until).await;
+    let moment = replay((bucket, codec(deployment, bucket, volume).await?), catalogue, volume, checkpoint, until).await;
     let moment = moment.map_err(|error| failed(format!("cannot restore from {}: {error}", bucket.url())))?;
     let next = catalogue.checkpoints.range(checkpoint..).nth(1).filter(|next| next.failovers == checkpoint.failovers);
     match next {
@@ -72,7 +93,7 @@ pub async fn moment(bucket: &dyn Bucket, catalogue: &Catalogue, volume: &str, un
 }
 
 async fn replay(
-    bucket: &dyn Bucket,
+    (bucket, codec): (&dyn Bucket, Codec),
     catalogue: &Catalogue,
     volume: &str,
     checkpoint: Checkpoint,
@@ -83,16 +104,16 @@ async fn replay(
     let mut dump = tempfile::tempfile_in(directory.path())?;
     // The open files need no names, and without them a killed restore leaves nothing behind.
     drop(directory);
-    let parts: u32 = std::str::from_utf8(&get(bucket, &checkpoint.name(volume, None)).await?)?.parse()?;
+    let parts: u32 = std::str::from_utf8(&bucket.get(&checkpoint.name(volume, None)).await?.0)?.parse()?;
     for part in 0..parts {
-        dump.write_all(&get(bucket, &checkpoint.name(volume, Some(part))).await?)?;
+        dump.write_all(&get(bucket, &codec, &checkpoint.name(volume, Some(part))).await?)?;
     }
     dump.rewind()?;
     farshore_meta::load_into(&store, &mut BufReader::new(dump))?;
     let mut is_exact = false;
     for segment in catalogue.after(checkpoint) {
         let name = segment.name(volume);
-        let entries = Entries::decode(get(bucket, &name).await?).ok_or_else(|| format!("{name} is damaged"))?;
+        let entries = Entries::decode(get(bucket, &codec, &name).await?).ok_or_else(|| format!("{name} is damaged"))?;
         let mut kv = store.write()?;
         is_exact = apply(&mut *kv, &entries, until).map_err(|error| format!("{name}: {error}"))?;
         kv.commit()?;
@@ -101,11 +122,18 @@ async fn replay(
         }
     }
     let header = farshore_meta::header(&*store.read()?)?;
-    Ok(Moment { store, header, is_exact, checkpoint })
+    Ok(Moment { store, header, is_exact, checkpoint, codec })
 }
 
-async fn get(bucket: &dyn Bucket, name: &str) -> Result<Bytes, Failure> {
-    Ok(bucket.get(name).await?.0)
+async fn get(bucket: &dyn Bucket, codec: &Codec, name: &str) -> Result<Bytes, Failure> {
+    let (stored, _) = bucket.get(name).await?;
+    match codec.key()? {
+        Some(key) => Ok(key.open_backup(name, &stored).map_err(|error| format!("{name}: {error}"))?),
+        None if farshore_codec::backup_label(&stored).is_some() => {
+            Err(format!("{name} is encrypted, and its keyring is gone").into())
+        }
+        None => Ok(stored),
+    }
 }
 
 /// Applies the entries that the state lacks. Returns whether an entry beyond `until` has stopped the replay.

@@ -95,11 +95,11 @@ impl Deployment {
         let request = Request { volume: volume.clone(), path: path.clone(), at: options.at.as_ref().map(|at| at.text.clone()) };
         let until = until(&self.context, options, &request, &journal)?;
         let (found, _) = find(self, volume, options.from.as_deref()).await?;
-        let replayed = Chosen::replay(furthest(&found, until.time_us()), volume, until).await;
+        let replayed = Chosen::replay(self, furthest(&found, until.time_us()), volume, until).await;
         let mut chosen =
             replayed.map_err(|error| if journal.plan.is_some() { begin_anew(error.what, &journal) } else { error })?;
         let record = record_of(&chosen.moment)?;
-        let buckets = Buckets::new(self, &record).patient();
+        let buckets = Buckets::new(self, &record).patient().decoding(chosen.moment.codec.clone());
         if options.at.is_none()
             && journal.plan.is_none()
             && let Some((other, window)) = last_confirmed(&found)
@@ -109,7 +109,7 @@ impl Deployment {
                 "the changes up to {} lack blocks, so the last complete moment is restored; `--at 0s` takes them, with holes",
                 rfc3339(chosen.moment.header.time.0)
             ));
-            chosen = Chosen::replay(other, volume, Until::Time(window.until_us)).await?;
+            chosen = Chosen::replay(self, other, volume, Until::Time(window.until_us)).await?;
         }
         let Chosen { from, moment } = chosen;
         let (top, time_us) = (directory(&moment, path)?, moment.header.time.0);
@@ -126,8 +126,12 @@ impl Deployment {
         begin(&self.context, &mut journal, request, &moment)?;
         let target = match &topology {
             Some(topology) => beside::start(&self.context, launcher, &home, topology).await?,
-            None => self.for_volume(Some(name))?,
+            // The key that was given is that of the backup.
+            None => self.for_volume(Some(name))?.with_encryption_key(None),
         };
+        if record.encrypted && target.volume(None)?.encryption.is_none() {
+            self.context.note(&format!("{volume} is encrypted and {name} is not, so the restored files are stored in the clear"));
+        }
         let is_whole = top.ino == Ino::ROOT && !files_only;
         let counts = copy(&moment, &buckets, &journal, Top { path, attr: top, is_whole }, &target).await?;
         let partial_files = counts.partial.into_inner();
@@ -141,8 +145,13 @@ impl Deployment {
 }
 
 impl<'a> Chosen<'a> {
-    async fn replay(from: &'a RegionBackup<'a>, volume: &str, until: Until) -> Result<Chosen<'a>, Error> {
-        Ok(Chosen { from, moment: replay::moment(&*from.bucket, &from.catalogue, volume, until).await? })
+    async fn replay(
+        deployment: &Deployment,
+        from: &'a RegionBackup<'a>,
+        volume: &str,
+        until: Until,
+    ) -> Result<Chosen<'a>, Error> {
+        Ok(Chosen { from, moment: replay::moment(deployment, &*from.bucket, &from.catalogue, volume, until).await? })
     }
 }
 

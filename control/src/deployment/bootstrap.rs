@@ -253,12 +253,21 @@ pub async fn format(deployment: &Deployment, volume: &VolumeSpec, record: &Volum
     let (client, topology) = (&deployment.admin(CALL_DEADLINE)?, &deployment.topology);
     let primary = topology.region(&volume.initial_primary).expect("the topology was checked");
     let addresses = addresses(primary);
-    retry(deployment, &format!("volume {} to be formatted", volume.name), || async {
-        let health = leader_health(client, &addresses).await?;
-        if health.formatted {
+    let what = format!("volume {} to be formatted", volume.name);
+    if retry(deployment, &what, || leader_health(client, &addresses)).await?.formatted {
+        return Ok(());
+    }
+    let call = match record.encrypted {
+        true => {
+            AdminCall::FormatEncrypted { volume: record.clone(), keyring: deployment.needed_key(&volume.name)?.new_keyring()? }
+        }
+        false => AdminCall::Format { volume: record.clone() },
+    };
+    retry(deployment, &what, || async {
+        if leader_health(client, &addresses).await?.formatted {
             return Ok(());
         }
-        client.call_leader(&addresses, &AdminCall::Format { volume: record.clone() }).await.map(|_| ())
+        client.call_leader(&addresses, &call).await.map(|_| ())
     })
     .await
 }
@@ -324,11 +333,11 @@ async fn leader_health(client: &AdminClient, addresses: &[String]) -> Result<Hea
 }
 
 /// Repeats a step while it may still succeed, usually for [`STEP_MAX`]. `what` completes "waiting for".
-async fn retry<F: Future<Output = Result<(), AdminError>>>(
+async fn retry<T, F: Future<Output = Result<T, AdminError>>>(
     deployment: &Deployment,
     what: &str,
     step: impl Fn() -> F,
-) -> Result<(), Error> {
+) -> Result<T, Error> {
     let fix = "see `farshore status` and the logs in the deployment's directory, then repeat the command";
     deployment.context.wait_for_answer(what, STEP_MAX).retry(step).await.map_err(|error| match error.is_transient() {
         true => Error::timed_out(error.to_string(), fix),

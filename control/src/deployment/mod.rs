@@ -54,11 +54,22 @@ pub struct Deployment {
     pub(crate) file: Option<PathBuf>,
     /// Read when it is first needed, because `up` may have to make it.
     identity: Arc<OnceLock<Identity>>,
+    /// The RSA key that the caller has named.
+    pub(crate) encryption_key: Option<farshore_codec::KeyFile>,
 }
 
 impl Deployment {
     pub fn new(topology: Topology, dir: Directory, token: Option<PathBuf>) -> Deployment {
-        Deployment { topology, dir, token, context: Context::default(), supervisor: None, file: None, identity: Arc::default() }
+        Deployment {
+            topology,
+            dir,
+            token,
+            context: Context::default(),
+            supervisor: None,
+            file: None,
+            identity: Arc::default(),
+            encryption_key: None,
+        }
     }
 
     /// The same deployment, for operations with another timeout or callback.

@@ -20,6 +20,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(15);
 const RACE_MAX: Duration = Duration::from_secs(60);
 /// Most seconds by which a bucket's clock may differ without a warning. S3 and Azure refuse signatures from 900 on.
 const SKEW_MAX: u64 = 60;
+const SHARDS_AT_ONCE: usize = 8;
 const CONTENT: &[u8] = b"farshore doctor wrote this, and removes it again\n";
 
 /// `is_in_use`: the bucket must carry the volume's identity object.
@@ -45,16 +46,52 @@ pub async fn examine(deployment: &Deployment, record: Option<&Record>, region: &
     match found.map(|found| bootstrap::check_owner(&deployment.topology, region, volume, uuid, &found)) {
         Some(Err(refused)) => checker.report.add("identity", Severity::Danger, refused.what, &refused.fix),
         None if is_in_use => {
+            // Of several shards, the error names the one that lacks it.
+            let lacking = match checker.bounded(ANSWER_MAX, bucket.get(&farshore_types::BucketIdentity::object_of(volume))).await
+            {
+                Err(BucketError::NotFound { bucket, .. } | BucketError::NoBucket { bucket, .. }) => bucket,
+                _ => bucket.url().to_owned(),
+            };
             let fix = format!("mount it, if it is a directory; if its content is lost: `farshore apply --lost {}`", region.name);
-            checker.report.add("identity", Severity::Failed, format!("{} has lost its identity object", bucket.url()), &fix);
+            checker.report.add("identity", Severity::Failed, format!("{lacking} has lost its identity object"), &fix);
         }
         _ => {
             checker.report.ok("identity");
+            if region.bucket.url.shards().len() > 1 {
+                return [checker.report.findings, shards(deployment, region, volume).await].concat();
+            }
             checker.rights().await;
             checker.lifecycle().await;
         }
     }
     checker.report.findings
+}
+
+/// Checks each shard of a region's bucket by itself, since each has its own rights and rules. Equal findings are given once.
+async fn shards(deployment: &Deployment, region: &RegionSpec, volume: &str) -> Vec<Finding> {
+    let check = |url: farshore_types::BucketUrl| async move {
+        let (mut report, mut shard) = (Report::about(format!("bucket {}", region.name)), region.clone());
+        shard.bucket.url = url;
+        match bootstrap::open_bucket(&deployment.dir, &deployment.topology, &shard).await {
+            Ok(bucket) => {
+                let mut checker = BucketCheck { bucket: &bucket, volume, report };
+                checker.rights().await;
+                checker.lifecycle().await;
+                report = checker.report;
+            }
+            Err(error) => report.add(KEYS, Severity::Failed, error.what, &error.fix),
+        }
+        report.findings
+    };
+    let mut findings = Vec::new();
+    for urls in region.bucket.url.shards().chunks(SHARDS_AT_ONCE) {
+        for finding in futures::future::join_all(urls.iter().cloned().map(check)).await.concat() {
+            if !findings.contains(&finding) {
+                findings.push(finding);
+            }
+        }
+    }
+    findings
 }
 
 /// Checks what the nodes do with the witness's bucket.

@@ -69,7 +69,7 @@ async fn search(
         let check = |wanted: LackingBlock| async move {
             let is_there = match elsewhere {
                 // A damaged object still exists, so only reading it shows whether it is intact.
-                Some(buckets) if is_damaged => buckets.read(wanted.block, None).await.is_some(),
+                Some(buckets) if is_damaged => buckets.has_intact(wanted.block).await,
                 Some(buckets) => buckets.has(wanted.block).await,
                 None => false,
             };

@@ -60,7 +60,7 @@ impl Outputs {
             remark(context, &format!("the manifest is in {}", path.display()));
         }
         match &self.export {
-            Some(path) => export(context, path, &losses.manifest, &buckets.patient()).await,
+            Some(path) => export(context, path, &losses.manifest, &buckets.patient().unlocked().await?).await,
             None => Ok(Exported::No),
         }
     }
@@ -139,7 +139,7 @@ async fn fill(draft: &mut Draft<'_>, chunk: &LostChunk, buckets: &Buckets<'_>) -
     let mut missing = vec![];
     for fragments in fragments.chunk_by(|one, next| one.block == next.block) {
         let block = fragments[0].block;
-        let data = buckets.read(block.key, Some(block.crc32c)).await;
+        let data = buckets.read(block).await;
         for fragment in fragments {
             let offset = start + u64::from(fragment.at);
             match &data {

@@ -70,6 +70,7 @@ pub fn merge_status(
         old_clients: probes.iter().flat_map(|probe| &probe.status).flat_map(|status| status.old_clients.clone()).collect(),
         notices,
         verdicts: lag.verdicts.clone(),
+        cache_groups: probes.iter().flat_map(|probe| &probe.status).flat_map(|status| status.cache_groups.clone()).collect(),
     }
 }
 

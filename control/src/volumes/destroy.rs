@@ -164,7 +164,7 @@ fn is_own_name(name: &str) -> bool {
     let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     match name.split('/').collect::<Vec<_>>().as_slice() {
         ["chunks", ..] => BlockKey::parse(name).is_ok(),
-        ["backup", "probe"] | ["backup", "confirmed", _] | ["recoveries", _] => true,
+        ["backup", "probe" | "keyring"] | ["backup", "confirmed", _] | ["recoveries", _] => true,
         ["backup", failovers, "state" | "log", ..] => is_number(failovers),
         [only] => only.starts_with("farshore_"),
         _ => false,

@@ -1,8 +1,10 @@
 //! Adds volumes to a running deployment, and destroys them. Each change edits the topology file, which so remains the source of truth.
 
+mod blocks;
 mod destroy;
 mod single;
 
+pub use blocks::BlockOptions;
 pub use destroy::{DestroyOptions, Destroyed};
 pub use single::Storage;
 
@@ -77,7 +79,16 @@ impl Deployment {
     /// Declares a volume in the file from which [`crate::Location::declared`] has read the topology, and creates it on the nodes that run.
     /// The other volumes go on meanwhile. It can be repeated. Returns the volume's record.
     pub async fn add_volume(&self, new: &NewVolume) -> Result<VolumeRecord, Error> {
-        let topology = with_volume(&self.topology, new)?;
+        self.add_volume_with(new, &BlockOptions::default()).await
+    }
+
+    /// As [`Deployment::add_volume`], for a volume that is compressed or encrypted.
+    pub async fn add_volume_with(&self, new: &NewVolume, blocks: &BlockOptions) -> Result<VolumeRecord, Error> {
+        blocks.check(&self.topology, &new.name)?;
+        let mut topology = with_volume(&self.topology, new)?;
+        if self.topology.volume(&new.name).is_none() {
+            topology = blocks.declared(&topology, &new.name)?;
+        }
         let mut declared = self.adopted().await?;
         let record = Record::load(&self.dir)?.ok_or_else(|| no_deployment(self))?;
         declared.topology = topology;

@@ -9,7 +9,7 @@ use super::{Apply, Fail};
 use crate::change::Touched;
 use crate::inode::Body;
 use crate::key;
-use crate::row::{Extent, Reference, StoredSlice, Window, encode};
+use crate::row::{Extent, Reference, Window, encode};
 use crate::slice_index::{self, Sharing, SliceLocation};
 use farshore_types::{CHUNK_SIZE, ErrorKind, Ino, InodeFlags, MAX_APPENDED_SLICES, MAX_FILE_SIZE, NewSlice, Reply, SessionId};
 
@@ -61,7 +61,8 @@ impl Apply<'_> {
         let mut new = Vec::with_capacity(slices.len());
         for slice in slices {
             match slice_index::find(&self.txn, slice.id)? {
-                Some((known, _)) if (known.ino, known.size, &known.checksums) == (ino, slice.size, &slice.checksums) => {}
+                Some((known, _)) if (known.ino, known.size, &known.joined_checksums()) == (ino, slice.size, &slice.checksums) => {
+                }
                 Some(_) => return Err(ErrorKind::SliceConflict.into()),
                 None => new.push(slice.clone()),
             }
@@ -85,7 +86,7 @@ impl Apply<'_> {
         let (size, inline) = take_content(&mut inode)?;
         inode.check_change(true)?;
         let (id, origin) = (slice.id, self.origin(session)?);
-        let stored = StoredSlice::new(id, self.header.time, origin, slice.checksums.clone());
+        let stored = self.stored_slice(slice, self.header.time, origin);
         let tally = self.tally(ino, [slice.chunk, slice.chunk + 1])?;
         self.consume_slice(session, window, id)?;
         self.txn.put_new(&key::detached(id), encode(&Extent::moved(stored, slice.size, self.index)))?;

@@ -120,7 +120,7 @@ impl Apply<'_> {
                 let range = ChunkRange { position: slice.position, length: slice.size };
                 self.drop_covered(ino, (slice.chunk, range), &mut inline, &mut lists)?;
             }
-            let stored = StoredSlice::new(slice.id, time, origin, slice.checksums.clone());
+            let stored = self.stored_slice(slice, time, origin);
             let row = if start == 0 && inline.is_none() && (size == 0 || self.has_none(&key::chunk(ino, 0))?) {
                 inline = Some(InlineExtent { length: slice.size, added: self.index, slice: stored });
                 None
@@ -160,14 +160,15 @@ impl Apply<'_> {
         ino: Ino,
         slices: &'s [NewSlice],
     ) -> Result<Vec<&'s NewSlice>, Fail> {
-        let block_size = self.volume.as_ref().ok_or(ErrorKind::NotFound)?.block_size;
+        let volume = self.volume.as_ref().ok_or(ErrorKind::NotFound)?;
         if !(1..=MAX_COMMIT_SLICES).contains(&slices.len()) {
             return Err(ErrorKind::InvalidArgument.into());
         }
         let mut new = Vec::with_capacity(slices.len());
         let mut ids = Vec::with_capacity(slices.len());
         for slice in slices {
-            check_shape(slice, block_size)?;
+            self.check_blocks(slice, volume)?;
+            check_shape(slice)?;
             ids.push(slice.id);
             match slice_index::find(&self.txn, slice.id)? {
                 Some(known) if is_same(ino, slice, &known) => {}
@@ -382,14 +383,14 @@ pub(crate) fn take_content(inode: &mut Inode) -> Result<(u64, Option<InlineExten
 
 /// Whether a committed slice has the same content and the same offset in the same file as the one in the request.
 fn is_same(ino: Ino, slice: &NewSlice, (known, position): &(SliceRecord, Option<u32>)) -> bool {
-    let of_known = (known.ino, known.chunk, *position, known.size, &known.checksums);
+    let of_known = (known.ino, known.chunk, *position, known.size, &known.joined_checksums());
     of_known == (ino, slice.chunk, Some(slice.position), slice.size, &slice.checksums)
 }
 
-fn check_shape(slice: &NewSlice, block_size: u32) -> Result<(), Fail> {
+fn check_shape(slice: &NewSlice) -> Result<(), Fail> {
     let end = u64::from(slice.position) + u64::from(slice.size);
     let fits = slice.id != SliceId::HOLE && slice.size > 0 && end <= CHUNK_SIZE;
-    if !fits || slice.checksums.len() != slice.size.div_ceil(block_size) as usize {
+    if !fits {
         return Err(ErrorKind::InvalidArgument.into());
     }
     if u64::from(slice.chunk) * CHUNK_SIZE + end > MAX_FILE_SIZE {

@@ -10,8 +10,8 @@ use crate::row::{SessionRow, Window, encode};
 use crate::txn::SharedRead;
 use farshore_types::trash::{MAX_TRASH_DAYS, TRASH_SINCE};
 use farshore_types::{
-    BucketId, ClusterId, Compression, Control, ControlTime, ErrorKind, Ino, InodeFlags, MAX_BLOCK_SIZE, MIN_BLOCK_SIZE,
-    RegionState, Reply, SessionField, SessionId, SessionInfo, VolumeRecord,
+    BucketId, ClusterId, Control, ControlTime, ErrorKind, Ino, InodeFlags, MAX_BLOCK_SIZE, MIN_BLOCK_SIZE, RegionState, Reply,
+    SessionField, SessionId, SessionInfo, Setting, VolumeRecord,
 };
 
 /// Most open sessions of one volume. At this bound, opening another fails with `Busy`.
@@ -40,7 +40,13 @@ impl Apply<'_> {
                 Some(token) => self.open_session_by(*session, info, fields, *token)?,
                 None => self.open_session(*session, info, fields)?,
             },
-            Control::Set(setting) => crate::settings::set(&mut self.txn, setting)?,
+            Control::Set(setting) => {
+                if let Setting::Keyring(keyring) = setting {
+                    self.check_keyring(keyring)?;
+                }
+                crate::settings::set(&mut self.txn, setting)?;
+            }
+            Control::Compression(compression) => self.set_compression(*compression)?,
             Control::RunJobs { from } => self.run_jobs(*from)?,
             Control::ForgetSources { through } => self.forget_sources(*through)?,
             Control::TrashDays(days) => self.set_trash_days(*days)?,
@@ -82,8 +88,6 @@ impl Apply<'_> {
         }
         let honoured = volume.block_size.is_power_of_two()
             && (MIN_BLOCK_SIZE..=MAX_BLOCK_SIZE).contains(&volume.block_size)
-            && volume.compression == Compression::None
-            && !volume.encrypted
             && volume.trash_days <= if self.header.version >= TRASH_SINCE { MAX_TRASH_DAYS } else { 0 };
         if !honoured {
             return Err(ErrorKind::Unsupported.into());
@@ -91,6 +95,7 @@ impl Apply<'_> {
         if !regions_are_valid(volume) || volume.regions.iter().any(|region| region.has_stale_ledger()) {
             return Err(ErrorKind::InvalidArgument.into());
         }
+        self.format_codecs(volume)?;
         self.txn.put(key::VOLUME, encode(volume))?;
         self.volume = Some(volume.clone());
         let root = Inode {

@@ -14,7 +14,7 @@ use crate::inode::{Body, InlineExtent, Inode};
 use crate::key;
 use crate::kv::StorageError;
 use crate::query::chunk_views;
-use crate::row::{Extent, Merged, StoredSlice, Window, decode, encode};
+use crate::row::{Extent, Merged, Window, decode, encode};
 use crate::slice_index::{ExtentKey, SliceLocation};
 use crate::txn::SharedRead;
 use farshore_types::{
@@ -120,7 +120,7 @@ impl Apply<'_> {
     /// The extent of a slice that this entry adds, and whose bytes are those of several ranges.
     pub(super) fn packed_extent(&self, slice: &NewSlice, ranges: &[ChunkRange], origin: Option<BucketId>) -> Extent {
         let length = ranges.last().map_or(0, |range| range.end() - slice.position);
-        let stored = StoredSlice::new(slice.id, self.header.time, origin, slice.checksums.clone());
+        let stored = self.stored_slice(slice, self.header.time, origin);
         let merged = Merged { added: self.index, ranges: ranges.to_vec() };
         Extent { merged: Some(merged), ..Extent::new(slice.position, length, Some(stored)) }
     }

@@ -8,6 +8,7 @@ mod at_end;
 mod atime;
 mod clone;
 mod clone_walk;
+mod codecs;
 mod content;
 mod control;
 mod copy;

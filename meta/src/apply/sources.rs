@@ -71,7 +71,7 @@ impl Apply<'_> {
 
     fn source(&self, id: SliceId) -> Result<SourceSlice, StorageError> {
         let (record, _) = slice_index::find(&self.txn, id)?.ok_or_else(|| not_indexed(id))?;
-        Ok(SourceSlice { slice: Slice { id, size: record.size, checksums: record.checksums }, added: record.added })
+        Ok(SourceSlice { slice: Slice { id, size: record.size, checksums: record.joined_checksums() }, added: record.added })
     }
 
     fn record_sources(&mut self, ino: Ino, id: SliceId, pieces: &[Piece]) -> Result<(), StorageError> {

@@ -5,6 +5,7 @@
 mod admission;
 mod atime;
 mod clones;
+mod codecs;
 mod determinism;
 mod dump;
 mod exactly_once;

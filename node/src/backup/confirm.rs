@@ -235,9 +235,9 @@ impl Confirmer<'_> {
     }
 
     async fn has(&self, block: BlockKey) -> Result<bool, BucketError> {
-        match self.bucket.head(&self.object(block)).await {
+        match farshore_control::is_stored_whole(self.bucket, &self.object(block), block).await {
             Err(BucketError::NotFound { .. }) => Ok(false),
-            found => Ok(found?.size == u64::from(block.size)),
+            found => found,
         }
     }
 
@@ -245,7 +245,10 @@ impl Confirmer<'_> {
     async fn copy(&self, block: BlockKey, sources: &[Source]) -> Result<bool, BucketError> {
         let name = self.object(block);
         for source in sources {
-            let Some(data) = source.read(&name).await.filter(|data| data.len() == block.size as usize) else { continue };
+            let Some(data) = source.read(&name).await.filter(|data| farshore_codec::is_whole(&block, data.len() as u64, data))
+            else {
+                continue;
+            };
             match self.bucket.put_new(&name, data.clone(), crc32c::crc32c(&data)).await {
                 // The object that is in the way has the wrong length (law 16).
                 Err(BucketError::Conflict { .. }) => self.bucket.put_replace(&name, data).await?,

@@ -2,6 +2,7 @@
 //! and must neither serve nor continue or prune the backup (law 19).
 
 use super::upload::Failure;
+use bytes::Bytes;
 use farshore_backup::{Catalogue, Entries};
 use farshore_changelog::extend;
 use farshore_objects::Bucket;
@@ -15,11 +16,21 @@ pub async fn check(node: &Node, bucket: &dyn Bucket, catalogue: &Catalogue, fail
     if let Some(segment) = checkpoints.find_map(|checkpoint| catalogue.after(*checkpoint).pop()) {
         let (bytes, _) = bucket.get(&segment.name(&node.config.volume)).await?;
         // A damaged segment proves nothing.
-        if let Some(mark) = Entries::decode(bytes).and_then(|entries| last_entry(&entries, failovers)) {
+        let mark = match farshore_codec::backup_label(&bytes) {
+            Some(label) => farshore_wire::decode(label).ok().map(|(rank, index, chain)| Mark { rank, index, chain }),
+            None => Entries::decode(bytes).and_then(|entries| last_entry(&entries, failovers)),
+        };
+        if let Some(mark) = mark {
             node.check_mark(mark, Evidence::Backup).await?;
         }
     }
     if node.has_halted()? { Err("the primary runs on an older copy of its disks".into()) } else { Ok(()) }
+}
+
+/// The label of an encrypted segment, which a node cannot read again: the place of its last entry in the history.
+pub fn label(entries: &Entries, failovers: u32) -> Bytes {
+    let mark = last_entry(entries, failovers);
+    mark.map(|Mark { rank, index, chain }| farshore_wire::encode(&(rank, index, chain))).unwrap_or_default()
 }
 
 fn last_entry(entries: &Entries, failovers: u32) -> Option<Mark> {

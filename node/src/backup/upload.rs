@@ -3,14 +3,15 @@
 
 use super::confirm::Confirmer;
 use bytes::Bytes;
-use farshore_backup::{Catalogue, Checkpoint, Entries, Segment, Spans, is_checkpoint_due};
+use farshore_backup::{Catalogue, Checkpoint, Entries, Segment, Spans, is_checkpoint_due, keyring_object};
+use farshore_codec::seal_backup;
 use farshore_control::Deployment;
 use farshore_control::deployment::bootstrap::open_bucket;
 use farshore_objects::Bucket;
 use farshore_primary::Node;
 use farshore_primary::raft::snapshot::SnapshotBody;
 use farshore_types::topology::{BackupSpec, Topology};
-use farshore_types::{Control, Locked, LogIndex, Role, SharedBody};
+use farshore_types::{Control, Keyring, Locked, LogIndex, Role, SharedBody};
 use farshore_wire::wall_us;
 use futures::future::{join_all, try_join3};
 use std::convert::Infallible;
@@ -157,13 +158,22 @@ impl Backup<'_> {
         let oldest = catalogue.checkpoints.iter().find(|checkpoint| checkpoint.failovers == failovers);
         let (oldest, every) = (oldest.map_or(now.0, |oldest| oldest.index), self.spec.every);
         let confirmer = Confirmer { deployment, node, region, bucket: &*bucket, every, failovers, oldest };
-        let log = self.upload_log(&*bucket, &region.name, marks);
+        let mut keyring = None;
+        self.put_keyring(&*bucket, &mut keyring).await?;
+        let log = self.upload_log(&*bucket, &region.name, marks, keyring);
         Ok(try_join3(log, self.upload_checkpoints(&*bucket, target, newest, marks), confirmer.run(marks)).await?.0)
     }
 
-    async fn upload_log(&self, bucket: &dyn Bucket, region: &str, marks: &Marks) -> Result<Infallible, Failure> {
+    async fn upload_log(
+        &self,
+        bucket: &dyn Bucket,
+        region: &str,
+        marks: &Marks,
+        mut keyring: Option<Keyring>,
+    ) -> Result<Infallible, Failure> {
         let mut cursor = LogIndex(marks.uploaded.load(Relaxed));
         loop {
+            self.put_keyring(bucket, &mut keyring).await?;
             let (began_us, applied) = (wall_us(), self.node.state.header()?.index);
             while cursor < applied {
                 let Some(entries) = self.read(cursor, applied).await else {
@@ -180,7 +190,8 @@ impl Backup<'_> {
                     last: cursor.0 + entries.canonical.len() as u64,
                     time_us,
                 };
-                self.put(bucket, &segment.name(self.volume()), entries.encode()).await?;
+                let label = super::older_copy::label(&entries, self.failovers);
+                self.put_sealed(bucket, &segment.name(self.volume()), &label, entries.encode()).await?;
                 cursor = LogIndex(segment.last);
             }
             marks.uploaded.store(cursor.0, Relaxed);
@@ -203,6 +214,26 @@ impl Backup<'_> {
             canonical.extend(more);
         }
         Some(Entries { after: (cursor, chain), canonical })
+    }
+
+    fn keyring(&self) -> Result<Option<Keyring>, Failure> {
+        Ok(self.node.state.read(farshore_meta::settings)?.keyring)
+    }
+
+    /// Stores the keyring of an encrypted volume unless it is the `stored` one, because a restore may have no cluster to ask.
+    async fn put_keyring(&self, bucket: &dyn Bucket, stored: &mut Option<Keyring>) -> Result<(), Failure> {
+        if let Some(keyring) = self.keyring()?.filter(|keyring| stored.as_ref() != Some(keyring)) {
+            bucket.put_replace(&keyring_object(self.volume()), serde_json::to_vec(&keyring)?.into()).await?;
+            *stored = Some(keyring);
+        }
+        Ok(())
+    }
+
+    /// As [`Backup::put`], and encrypted if the volume is.
+    async fn put_sealed(&self, bucket: &dyn Bucket, name: &str, label: &[u8], data: Bytes) -> Result<(), Failure> {
+        let seal = |keyring: Keyring| tokio::task::block_in_place(|| seal_backup(&keyring, name, label, &data));
+        let sealed = self.keyring()?.map(seal);
+        self.put(bucket, name, sealed.unwrap_or(data)).await
     }
 
     /// Uploads an object, unless this node has stopped leading or a failover has changed the history.
@@ -271,7 +302,7 @@ impl Backup<'_> {
                 self.put(bucket, &checkpoint.name(self.volume(), None), part.to_string().into()).await?;
                 break;
             }
-            self.put(bucket, &checkpoint.name(self.volume(), Some(part)), data.into()).await?;
+            self.put_sealed(bucket, &checkpoint.name(self.volume(), Some(part)), &[], data.into()).await?;
         }
         Ok(Some(checkpoint))
     }

@@ -69,7 +69,9 @@ impl Admin {
         journals.sort_by(|one, other| other.state.is_lost().cmp(&one.state.is_lost()).then(age(other).total_cmp(&age(one))));
         let more_journals = journals.len().saturating_sub(JOURNALS_SHOWN) as u64;
         journals.truncate(JOURNALS_SHOWN);
-        Ok(LagView { journals, more_journals, quotas: self.state.read(super::quotas::fullest)?, ..lag })
+        let is_encoded =
+            self.state.read(farshore_meta::settings)?.required_features.contains(farshore_types::Features::COMPRESSION);
+        Ok(LagView { journals, more_journals, is_encoded, quotas: self.state.read(super::quotas::fullest)?, ..lag })
     }
 }
 

@@ -4,7 +4,9 @@ use super::steering::PAUSE_MAX_SECONDS;
 use super::*;
 use crate::fake::{self, volume};
 use crate::node::Node;
+use crate::proposal::Proposal;
 use farshore_types::{Epoch, EpochId, Freeze, Uuid};
+use farshore_types::{LogIndex, VolumeRecord};
 use metrics_exporter_prometheus::PrometheusBuilder;
 
 fn is_refused(answer: &AdminAnswer, why: &str) -> bool {

@@ -49,6 +49,11 @@ impl Admin {
         if after == before {
             return Ok(AdminAnswer::Done);
         }
+        if !required && feature == Features::COMPRESSION {
+            return Err(Failure::Message(
+                "compression stays required: older workers would take its blocks for damaged".to_owned(),
+            ));
+        }
         accepted(self.shared_log.propose(SharedBody::Control(Control::Set(Setting::RequiredFeatures(after)))).await?)
     }
 

@@ -147,7 +147,7 @@ pub fn of_call(call: &AdminCall) -> Option<AuditEvent> {
         A::MemberAdd { member, .. } => ("node add", member.name.clone()),
         A::MemberChange { add, remove } => ("node change", member_change(*add, *remove)),
         A::Recover { generation } => ("node recover", format!("generation {generation}")),
-        A::Format { .. } => ("format", String::new()),
+        A::Format { .. } | A::FormatEncrypted { .. } => ("format", String::new()),
         A::Follow { .. } => ("follow", String::new()),
         A::RosterAdd { cluster } => ("mirror add", format!("cluster {cluster}")),
         A::Retire { cluster } => ("mirror remove", format!("cluster {cluster}")),
@@ -178,6 +178,8 @@ pub fn of_call(call: &AdminCall) -> Option<AuditEvent> {
         A::Snapshot { change } => change.described()?,
         A::TokenRevoke { id } => ("token revoke", id.to_string()),
         A::TrashDays { days } => ("trash days", days.to_string()),
+        A::Compression { compression } => ("compression", compression.name().to_owned()),
+        A::KeyringSet { keyring } => ("key rotate", keyring.described()),
         A::Quota { change } => change.described(),
         A::TrashEmpty => ("trash empty", String::new()),
         A::TopologyApplied { .. } => ("apply", String::new()),
@@ -215,6 +217,8 @@ pub fn of_call(call: &AdminCall) -> Option<AuditEvent> {
         | A::Clock
         | A::Examine
         | A::NodeLog { .. }
+        | A::Keyring
+        | A::Cache { .. }
         | A::Tokens
         | A::Snapshots
         | A::Trash { .. }

@@ -377,7 +377,11 @@ impl NodeService {
             .map_err(|error| Status::failed_precondition(error.to_string()))?;
         let (secret, now) = (header.unwrap_or_default().token, LogTime(node.host.wall_us()));
         let principal = node.state.read(|kv| access::authenticate(kv, caller, &secret, now));
-        let denied = access::objection(principal.map_err(|stopped| Status::unavailable(stopped.to_string()))?, &call);
+        let principal = principal.map_err(|stopped| Status::unavailable(stopped.to_string()))?;
+        if let AdminCall::Cache { step } = call {
+            return Ok(node.admin.answer_cache(step, principal.map_err(Status::permission_denied)?).await);
+        }
+        let denied = access::objection(principal, &call);
         if denied.is_none() && (matches!(call, AdminCall::Handover { .. }) || audit::of_call(&call).is_some()) {
             host.wake();
         }

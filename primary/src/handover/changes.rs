@@ -66,6 +66,8 @@ fn describe(control: &Control, volume: &VolumeRecord) -> Option<Description> {
         Control::Set(Setting::RequiredFeatures(features)) if features.is_empty() => ("required features", "none".to_owned()),
         Control::Set(Setting::RequiredFeatures(features)) => ("required features", features.to_string()),
         Control::TrashDays(days) => ("trash days", days.to_string()),
+        Control::Compression(compression) => ("compression", compression.name().to_owned()),
+        Control::Set(Setting::Keyring(keyring)) => ("key rotate", keyring.described()),
         Control::EmptyTrash => ("trash empty", "what was in it is back".to_owned()),
         Control::Repair(repair) => ("fsck repair", farshore_types::counted(repair.corrections.len(), "correction")),
         Control::Quota(change) => change.described(),

@@ -217,7 +217,7 @@ impl Comparer {
                     findings.push(Finding::Unknown { block: *other, found: *found });
                 }
                 match objects.next_if(|(other, _)| *other == block) {
-                    Some((_, found)) if *found == u64::from(block.size) => {}
+                    Some((_, found)) if *found == u64::from(slice.stored_length(block)) => {}
                     Some((_, found)) => findings.push(Finding::WrongSize { block, found: *found }),
                     None if self.is_missing(kv, &slice, block)? => findings.push(Finding::Missing(block)),
                     None => {}

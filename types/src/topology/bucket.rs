@@ -8,11 +8,22 @@ use crate::{BucketKind, BucketUrl, OptionError, Scheme};
 use std::path::PathBuf;
 
 const BUCKET: Keys = Keys {
-    known: &["url", "listen", "credentials", "aws_region", "prefix", "ca", "kms_key", "storage_class", "limits"],
-    later: &[],
+    known: &[
+        "url",
+        "listen",
+        "credentials",
+        "aws_region",
+        "prefix",
+        "ca",
+        "kms_key",
+        "storage_class",
+        "limits",
+        "shards",
+        "hash_prefix",
+    ],
 };
-const LIMITS: Keys = Keys { known: &["requests_per_second", "in_flight"], later: &[] };
-const CREDENTIALS: Keys = Keys { known: &["file", "env", "chain"], later: &[] };
+const LIMITS: Keys = Keys { known: &["requests_per_second", "in_flight"] };
+const CREDENTIALS: Keys = Keys { known: &["file", "env", "chain"] };
 /// Keys that are options of the bucket's URL, with the names that they have there.
 const OPTIONS: [(&str, &str); 4] =
     [("aws_region", "region"), ("ca", "ca"), ("kms_key", "kms_key"), ("storage_class", "storage_class")];
@@ -64,13 +75,13 @@ fn declared_url(section: &Section) -> Result<BucketUrl, TopologyError> {
 fn embedded(section: &Section, declared: BucketUrl) -> Result<BucketSpec, TopologyError> {
     let name = declared.bucket();
     section.check_name("url", name)?;
-    for key in ["credentials", "aws_region", "prefix", "ca", "kms_key", "storage_class"] {
+    for key in ["credentials", "aws_region", "prefix", "ca", "kms_key", "storage_class", "shards"] {
         refuse(section, key, "is not for an embedded bucket", "remove it: `up` makes the bucket and its credentials")?;
     }
     let listen = section.required_listener("listen")?;
     let url = BucketUrl::parse(&format!("s3+http://{listen}/{name}")).expect("the address and the name were checked");
     Ok(BucketSpec {
-        url: limited(section, url)?,
+        url: laid_out(section, limited(section, url)?)?,
         embedded: Some(EmbeddedBucket { name: name.to_owned(), listen }),
         credentials: Credentials::Generated,
         declared,
@@ -78,10 +89,10 @@ fn embedded(section: &Section, declared: BucketUrl) -> Result<BucketSpec, Topolo
 }
 
 fn directory(section: &Section, declared: BucketUrl) -> Result<BucketSpec, TopologyError> {
-    for key in BUCKET.known.iter().filter(|key| **key != "url") {
+    for key in BUCKET.known.iter().filter(|key| !matches!(**key, "url" | "shards" | "hash_prefix")) {
         refuse(section, key, "is not for a directory", "remove it: file:///DIRECTORY says everything")?;
     }
-    Ok(BucketSpec { url: declared.clone(), declared, embedded: None, credentials: Credentials::None })
+    Ok(BucketSpec { url: laid_out(section, declared.clone())?, declared, embedded: None, credentials: Credentials::None })
 }
 
 fn remote(section: &Section, declared: BucketUrl) -> Result<BucketSpec, TopologyError> {
@@ -106,7 +117,8 @@ fn remote(section: &Section, declared: BucketUrl) -> Result<BucketSpec, Topology
             url = with_option(section, key, url, option, value)?;
         }
     }
-    Ok(BucketSpec { url: limited(section, url)?, credentials: credentials(section, declared.kind())?, declared, embedded: None })
+    let url = laid_out(section, limited(section, url)?)?;
+    Ok(BucketSpec { url, credentials: credentials(section, declared.kind())?, declared, embedded: None })
 }
 
 fn credentials(bucket: &Section, kind: BucketKind) -> Result<Credentials, TopologyError> {
@@ -125,6 +137,18 @@ fn credentials(bucket: &Section, kind: BucketKind) -> Result<Credentials, Topolo
             Err(bucket.error(Kind::BadValue, "credentials", "must name exactly one source", mend))
         }
     }
+}
+
+/// Adds the layout to the URL. A default adds nothing, because another URL would mean another bucket.
+fn laid_out(bucket: &Section, mut url: BucketUrl) -> Result<BucketUrl, TopologyError> {
+    if let Some(shards) = bucket.integer("shards")?.filter(|shards| *shards != 1) {
+        url = with_option(bucket, "shards", url, "shards", &shards.to_string())?;
+    }
+    if bucket.boolean("hash_prefix")? == Some(true) {
+        url = with_option(bucket, "hash_prefix", url, "hash_prefix", "true")?;
+    }
+    url.check_shards().map_err(|error| bucket.error(Kind::BadValue, "url", format!("is wrong: {}", error.rule), error.fix))?;
+    Ok(url)
 }
 
 /// Adds the limits to the URL.

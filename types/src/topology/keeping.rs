@@ -6,8 +6,8 @@ use crate::ByteCount;
 use std::fmt;
 use std::time::Duration;
 
-const BACKUP: Keys = Keys { known: &["every", "keep", "to"], later: &[] };
-const AUDIT: Keys = Keys { known: &["keep", "limit", "reads"], later: &[] };
+const BACKUP: Keys = Keys { known: &["every", "keep", "to"] };
+const AUDIT: Keys = Keys { known: &["keep", "limit", "reads"] };
 const SHORTEST: Duration = Duration::from_secs(1);
 const AUDIT_LIMIT: ByteCount = ByteCount(1 << 30);
 const AUDIT_LIMIT_MIN: ByteCount = ByteCount(1 << 20);

@@ -2,8 +2,7 @@
 //!
 //! [`Topology::parse`] is the only constructor, so every value of this type keeps all rules: names, ports and buckets
 //! are unique, only nodes listen off loopback, clusters have odd sizes, mirrors name regions that have nodes, and targets those that
-//! have only a bucket. Features of later versions are refused as "not available yet"; nothing in the file is silently ignored
-//! (law 28).
+//! have only a bucket. Nothing in the file is silently ignored (law 28).
 //! Every error names the key, the rule and the correction (law 30), and no error repeats a secret (law 31).
 
 mod bucket;
@@ -186,6 +185,8 @@ pub struct VolumeSpec {
     /// Bytes in a full block.
     pub block_size: u32,
     pub compression: Compression,
+    /// `None` unless the volume is encrypted.
+    pub encryption: Option<EncryptionSpec>,
     /// What a new volume begins with: the declared value, or else the default.
     pub trash_days: u32,
     /// Whether the topology has the key `trash_days` for this volume. If not, an existing volume keeps the value that it has.
@@ -196,6 +197,13 @@ pub struct VolumeSpec {
     pub audit: Option<AuditSpec>,
     /// Whether `farshore destroy` refuses the volume.
     pub delete_protection: bool,
+}
+
+/// The encryption of a volume.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EncryptionSpec {
+    /// The file of the RSA key, which only clients read. `None` in the topology that a client makes of the volume's record.
+    pub key_file: Option<PathBuf>,
 }
 
 /// A mirror of a volume, with its recovery point objectives.
@@ -356,7 +364,7 @@ impl Topology {
             group: group_of(uuid),
             block_size: spec.block_size,
             compression: spec.compression,
-            encrypted: false,
+            encrypted: spec.encryption.is_some(),
             trash_days: spec.trash_days,
             revision: 0,
             regions: regions.collect(),

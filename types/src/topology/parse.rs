@@ -3,8 +3,8 @@
 use super::error::{TopologyError, TopologyErrorKind as Kind};
 use super::section::{Keys, Section, echo, error_at};
 use super::{
-    CLUSTERS_MAX, FORMAT, LogLimits, MirrorSpec, NODES_MAX, NodeSpec, REGIONS_MAX, RaftTimes, RegionSpec, TEXT_BYTES_MAX,
-    TargetSpec, TlsFiles, Topology, VOLUMES_MAX, VolumeSpec, bucket, fencing, keeping, nearest, secrets,
+    CLUSTERS_MAX, EncryptionSpec, FORMAT, LogLimits, MirrorSpec, NODES_MAX, NodeSpec, REGIONS_MAX, RaftTimes, RegionSpec,
+    TEXT_BYTES_MAX, TargetSpec, TlsFiles, Topology, VOLUMES_MAX, VolumeSpec, bucket, fencing, keeping, nearest, secrets,
 };
 use crate::{ByteCount, Compression, MAX_BLOCK_SIZE, MIN_BLOCK_SIZE};
 use std::path::{Path, PathBuf};
@@ -13,19 +13,18 @@ use toml::{Table, Value};
 
 const TOP: Keys = Keys {
     known: &["format", "name", "data_dir", "console", "alerts", "tls", "defaults", "raft", "log", "clients", "region", "volume"],
-    later: &[],
 };
-const CONSOLE: Keys = Keys { known: &["listen", "anonymous_api"], later: &[] };
-const ALERTS: Keys = Keys { known: &["webhook"], later: &[] };
-const WEBHOOK: Keys = Keys { known: &["url_file"], later: &[] };
-const TLS: Keys = Keys { known: &["ca", "cert", "key"], later: &[] };
-const DEFAULTS: Keys = Keys { known: &["trash_days", "fencing"], later: &[] };
-const RAFT: Keys = Keys { known: &["heartbeat", "election_timeout"], later: &[] };
-const LOG: Keys = Keys { known: &["checkpoint_entries", "retention"], later: &[] };
-const CLIENTS: Keys = Keys { known: &["session_lease"], later: &[] };
-const ELECTION: Keys = Keys { known: &["min", "max"], later: &[] };
-const REGION: Keys = Keys { known: &["nodes", "standby", "bucket", "workers_from"], later: &[] };
-const NODE: Keys = Keys { known: &["name", "listen", "advertise", "metrics"], later: &[] };
+const CONSOLE: Keys = Keys { known: &["listen", "anonymous_api"] };
+const ALERTS: Keys = Keys { known: &["webhook"] };
+const WEBHOOK: Keys = Keys { known: &["url_file"] };
+const TLS: Keys = Keys { known: &["ca", "cert", "key"] };
+const DEFAULTS: Keys = Keys { known: &["trash_days", "fencing"] };
+const RAFT: Keys = Keys { known: &["heartbeat", "election_timeout"] };
+const LOG: Keys = Keys { known: &["checkpoint_entries", "retention"] };
+const CLIENTS: Keys = Keys { known: &["session_lease"] };
+const ELECTION: Keys = Keys { known: &["min", "max"] };
+const REGION: Keys = Keys { known: &["nodes", "standby", "bucket", "workers_from"] };
+const NODE: Keys = Keys { known: &["name", "listen", "advertise", "metrics"] };
 const VOLUME: Keys = Keys {
     known: &[
         "initial_primary",
@@ -42,12 +41,14 @@ const VOLUME: Keys = Keys {
         "backup",
         "audit",
         "delete_protection",
+        "encryption",
     ],
-    later: &["encryption"],
 };
-const MIRROR: Keys = Keys { known: &["rpo_metadata", "rpo_data"], later: &[] };
-const TARGET: Keys = Keys { known: &["rpo_data"], later: &[] };
-const FULL_SYNC: Keys = Keys { known: &["every"], later: &[] };
+const ENCRYPTION: Keys = Keys { known: &["key"] };
+const KEY: Keys = Keys { known: &["file"] };
+const MIRROR: Keys = Keys { known: &["rpo_metadata", "rpo_data"] };
+const TARGET: Keys = Keys { known: &["rpo_data"] };
+const FULL_SYNC: Keys = Keys { known: &["every"] };
 
 /// Default interval between two full syncs: a week.
 pub(super) const FULL_SYNC_EVERY: Duration = Duration::from_secs(7 * 86_400);
@@ -325,6 +326,7 @@ fn volume(volumes: &Section, name: &str, defaults: Defaults) -> Result<VolumeSpe
         full_sync_every: every,
         block_size: block_size(&section)?,
         compression: compression(&section)?,
+        encryption: encryption(&section)?,
         trash_days: declared_trash_days.unwrap_or(crate::trash::DEFAULT_TRASH_DAYS),
         declares_trash_days: declared_trash_days.is_some(),
         witness: fencing::witness(&section, defaults.is_by_witness)?,
@@ -365,21 +367,17 @@ fn block_size(volume: &Section) -> Result<u32, TopologyError> {
 }
 
 fn compression(volume: &Section) -> Result<Compression, TopologyError> {
-    const KNOWN: [&str; 3] = ["none", "lz4", "zstd"];
-    match volume.text("compression")? {
-        None | Some("none") => Ok(Compression::None),
-        Some(later @ ("lz4" | "zstd")) => {
-            let rule = format!("{later:?} is not available yet");
-            Err(volume.error(Kind::NotAvailableYet, "compression", rule, "write \"none\", or remove it"))
-        }
-        Some(other) => {
-            let near = nearest(other, KNOWN).unwrap_or("none");
-            Err(volume.error(
-                Kind::BadValue,
-                "compression",
-                format!("is not a compression method{}", echo(other)),
-                format!("did you mean {near:?}?"),
-            ))
-        }
-    }
+    let Some(name) = volume.text("compression")? else { return Ok(Compression::None) };
+    Compression::named(name).ok_or_else(|| {
+        let near = nearest(name, Compression::ALL.map(Compression::name));
+        let mend =
+            near.map_or_else(|| "write \"lz4\", \"zstd\" or \"none\"".to_owned(), |near| format!("did you mean {near:?}?"));
+        volume.error(Kind::BadValue, "compression", format!("is not a compression method{}", echo(name)), mend)
+    })
+}
+
+fn encryption(volume: &Section) -> Result<Option<EncryptionSpec>, TopologyError> {
+    let Some(encryption) = volume.section("encryption", &ENCRYPTION)? else { return Ok(None) };
+    let key = encryption.section("key", &KEY)?.ok_or_else(|| encryption.missing("key"))?;
+    Ok(Some(EncryptionSpec { key_file: Some(key.required_text("file")?.into()) }))
 }

@@ -1,6 +1,6 @@
 //! Builds a topology for a client that has no topology file.
 
-use super::{BucketSpec, Credentials, NodeSpec, RegionSpec, Topology, VolumeSpec, parse};
+use super::{BucketSpec, Credentials, EncryptionSpec, NodeSpec, RegionSpec, Topology, VolumeSpec, parse};
 use crate::{BucketUrl, BucketUrlError, RegionRecord, VolumeRecord};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -34,6 +34,7 @@ impl Topology {
             full_sync_every: parse::FULL_SYNC_EVERY,
             block_size: volume.block_size,
             compression: volume.compression,
+            encryption: volume.encrypted.then_some(EncryptionSpec { key_file: None }),
             trash_days: volume.trash_days,
             declares_trash_days: false,
             witness: None,

@@ -12,10 +12,9 @@ const ECHO_BYTES_MAX: usize = 48;
 /// Longest name of a world, region, node or volume, in bytes.
 pub(super) const NAME_BYTES_MAX: usize = 63;
 
-/// The keys of a table. `later` ones are refused as not available yet.
+/// The keys of a table.
 pub(super) struct Keys {
     pub known: &'static [&'static str],
-    pub later: &'static [&'static str],
 }
 
 /// A table and its key path. All of its keys are known.
@@ -26,17 +25,14 @@ pub(super) struct Section<'a> {
 }
 
 impl<'a> Section<'a> {
-    /// Opens a table. Refuses unknown keys and keys of a later version.
+    /// Opens a table. Refuses unknown keys.
     pub fn open(origin: &'a str, path: String, table: &'a Table, keys: &Keys) -> Result<Self, TopologyError> {
         let section = Section { origin, path, table };
         for name in table.keys() {
             if keys.known.contains(&name.as_str()) {
                 continue;
             }
-            if keys.later.contains(&name.as_str()) {
-                return Err(section.not_yet(name));
-            }
-            let mend = match nearest(name, keys.known.iter().chain(keys.later).copied()) {
+            let mend = match nearest(name, keys.known.iter().copied()) {
                 Some(near) => format!("did you mean `{near}`?"),
                 None => format!("the keys here are: {}", keys.known.join(", ")),
             };
@@ -63,10 +59,6 @@ impl<'a> Section<'a> {
 
     pub fn error(&self, kind: Kind, name: &str, rule: impl Into<String>, mend: impl Into<String>) -> TopologyError {
         error_at(self.origin, kind, self.key(name), rule, mend)
-    }
-
-    pub fn not_yet(&self, name: &str) -> TopologyError {
-        self.error(Kind::NotAvailableYet, name, "is not available yet", "remove it: nothing in the file is silently ignored")
     }
 
     pub fn names(&self) -> impl Iterator<Item = &'a str> {

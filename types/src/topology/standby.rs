@@ -7,7 +7,7 @@ use toml::Value;
 
 /// Most standby nodes of one region. The leader sends its whole log to each hot one.
 pub const STANDBY_MAX: usize = 4;
-const STANDBY: Keys = Keys { known: &["name", "kind", "listen", "advertise", "metrics"], later: &[] };
+const STANDBY: Keys = Keys { known: &["name", "kind", "listen", "advertise", "metrics"] };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StandbyKind {

@@ -78,11 +78,13 @@ fn law_31_a_webhook_has_its_url_in_a_file() {
 }
 
 #[test]
-fn what_comes_later_is_refused_and_never_ignored() {
-    let volume = [("encryption = { key_file = \"/k\" }", "encryption"), ("compression = \"zstd\"", "compression")];
-    for (line, key) in volume {
-        refused(with("[volume.demo]", &format!("[volume.demo]\n{line}")), Kind::NotAvailableYet, &format!("volume.demo.{key}"));
-    }
+fn encryption_names_its_key_by_a_file() {
+    let volume = |value: &str| with("[volume.demo]", &format!("[volume.demo]\nencryption = {value}"));
+    let declared = volume("{ key = { file = \"key.pem\" } }").unwrap();
+    assert_eq!(declared.volumes()[0].encryption, Some(EncryptionSpec { key_file: Some("key.pem".into()) }));
+    refused(volume("{}"), Kind::MissingKey, "volume.demo.encryption.key");
+    refused(volume("{ key = \"-----BEGIN PRIVATE KEY-----\" }"), Kind::LiteralSecret, "volume.demo.encryption.key");
+    refused(with("embedded://us-east\"", "embedded://us-east\", shards = 2"), Kind::BadValue, "region.us-east.bucket.shards");
 }
 
 #[test]
@@ -270,7 +272,7 @@ fn what_a_file_says_about_a_bucket_is_in_its_url() {
 fn the_examples_of_the_page_about_buckets_are_taken() {
     let page = include_str!("../../../docs/BUCKETS.md");
     let examples: Vec<&str> = page.split("```toml\n").skip(1).map(|rest| rest.split("```").next().unwrap().trim()).collect();
-    assert_eq!(examples.len(), 5);
+    assert_eq!(examples.len(), 6);
     for example in examples {
         with("bucket = { url = \"embedded://us-east\", listen = \"127.0.0.1:7421\" }", example).unwrap();
     }

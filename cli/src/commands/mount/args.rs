@@ -3,8 +3,9 @@
 use super::tuning::TuningArgs;
 use super::writeback::WriteBackArgs;
 use crate::cache::CacheArgs;
+use crate::commands::cache::GroupArgs;
 use crate::commands::consistency::Mode;
-use crate::deployment_args::DeploymentArgs;
+use crate::deployment_args::{DeploymentArgs, KeyArgs};
 use crate::exporter::MetricsArgs;
 use crate::mounting;
 use farshore_client::fuse::MountFlags;
@@ -58,6 +59,13 @@ pub struct Args {
     pub secret_key2: Option<String>,
     #[command(flatten)]
     pub cache: CacheArgs,
+    #[command(flatten)]
+    pub group: GroupArgs,
+    /// Read from the cache group, but be no member of it
+    #[arg(long, requires = "cache_group", conflicts_with_all = ["group_listen", "group_weight", "group_grace"])]
+    pub no_sharing: bool,
+    #[command(flatten)]
+    pub key: KeyArgs,
     /// Also cache the whole blocks of large files that this mount writes. Otherwise they are cached when they are read
     #[arg(long, alias = "cache-large-write")]
     pub cache_writes: bool,

@@ -16,6 +16,7 @@ const BUCKET_WAIT_MAX: Duration = Duration::from_secs(60);
 const SUBDIR_SHOWN_MAX: usize = 64;
 
 pub(super) async fn config(world: &Deployment, name: &str, args: &Args) -> Result<farshore_client::ClientConfig, CliError> {
+    let world = &world.clone().with_encryption_key(args.key.file());
     let volume = world.volume(Some(name))?;
     let token = world.token_file()?.unwrap_or_default();
     let given = |url: &Option<String>, keys: [&Option<String>; 2], names: [&str; 2]| match keys {
@@ -32,6 +33,7 @@ pub(super) async fn config(world: &Deployment, name: &str, args: &Args) -> Resul
     };
     let mut config = connect::config_with(world, volume, &client_options, args.consistency.map(Into::into)).await?;
     args.cache.apply(world, &mut config)?;
+    config.cache_group = args.group.options(!args.no_sharing);
     config.cache_writes = args.cache_writes;
     config.buffer_size = args.tuning.buffer_size.unwrap_or(config.buffer_size);
     let named = config.cache_dirs.first().filter(|_| args.cache.cache_dir.is_some()).cloned();
@@ -63,6 +65,8 @@ fn options(args: &Args) -> String {
     words.extend(args.consistency.map(|mode| format!("consistency={}", Consistency::from(mode))));
     words.extend(args.bucket.as_ref().map(|_| "bucket".to_owned()));
     words.extend(args.bucket2.as_ref().map(|_| "bucket2".to_owned()));
+    words.extend(args.group.cache_group.as_ref().map(|name| format!("cache-group={name}")));
+    words.extend(args.no_sharing.then(|| "no-sharing".to_owned()));
     words.extend(args.no_bgjob.then(|| "no-bgjob".to_owned()));
     words.extend((args.durable == When::Close).then(|| "durable=close".to_owned()));
     words.extend(args.writeback.writeback.then(|| "writeback".to_owned()));

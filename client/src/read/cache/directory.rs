@@ -166,6 +166,16 @@ impl Directory {
         matches!(asked, Ok(Some(())))
     }
 
+    /// The checksums of a block's parts.
+    pub async fn sums(&self, block: BlockRef) -> Option<Vec<u32>> {
+        let opened = self.opened()?;
+        self.reads.run(move || opened.found(&block.key, opened.files.sums(&block))).await.ok().flatten()
+    }
+
+    pub fn used(&self) -> u64 {
+        self.opened().map_or(0, |opened| opened.space.used())
+    }
+
     /// Whether the block is there. It may be damaged.
     pub async fn has(&self, key: BlockKey) -> bool {
         let Some(opened) = self.opened() else { return false };

@@ -150,6 +150,21 @@ impl BlockCache {
         false
     }
 
+    /// The checksums of a cached block's parts.
+    pub async fn sums(&self, block: BlockRef) -> Option<Vec<u32>> {
+        for directory in self.directories_for(&block.key) {
+            if let Some(sums) = directory.sums(block).await {
+                return Some(sums);
+            }
+        }
+        None
+    }
+
+    /// The size of all blocks in the directories, at the last check of the limits.
+    pub fn used(&self) -> u64 {
+        self.directories.iter().map(|directory| directory.used()).sum()
+    }
+
     /// Whether a block is cached. It may be damaged.
     pub async fn has(&self, key: BlockKey) -> bool {
         for directory in self.directories_for(&key) {

@@ -52,6 +52,8 @@ pub(super) struct Space {
     limits: Limits,
     usage: Usage,
     staged: AtomicU64,
+    /// The size of all blocks, at the last check of the limits.
+    used: AtomicU64,
     /// Bytes that could be written without an eviction, at the last check of the limits.
     free_bytes: AtomicU64,
     open: Arc<OpenFiles>,
@@ -64,8 +66,12 @@ impl Space {
     /// `open` has the files that this client has open in the directory.
     pub fn open(root: &Path, limits: Limits, open: Arc<OpenFiles>, figures: Arc<Figures>) -> io::Result<Space> {
         let (root, usage) = (root.to_owned(), Usage::open(root)?);
-        let (staged, free_bytes, evicting) = Default::default();
-        Ok(Space { root, limits, usage, staged, free_bytes, open, evicting, figures })
+        let (staged, used, free_bytes, evicting) = Default::default();
+        Ok(Space { root, limits, usage, staged, used, free_bytes, open, evicting, figures })
+    }
+
+    pub fn used(&self) -> u64 {
+        self.used.load(Ordering::Relaxed)
     }
 
     /// Whether the path still leads to the directory that was opened.
@@ -120,7 +126,8 @@ impl Space {
     /// Enforces the limits, whoever has written what. Returns `false` if the disk has too little free space even without any block.
     pub fn enforce_limits(&self) -> io::Result<bool> {
         self.staged.store(staged::bytes_below(&self.root)?, Ordering::Relaxed);
-        self.figures.used.set(self.usage.recount()? as f64);
+        self.used.store(self.usage.recount()?, Ordering::Relaxed);
+        self.figures.used.set(self.used() as f64);
         self.evict_for(0)
     }
 

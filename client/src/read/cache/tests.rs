@@ -12,7 +12,7 @@ const DATA: [u8; 1000] = [7; 1000];
 
 fn block(slice: u64) -> BlockRef {
     let key = BlockKey { slice: SliceId(slice), index: 0, size: DATA.len() as u32 };
-    BlockRef { key, crc32c: crc32c::crc32c(&DATA) }
+    BlockRef::plain(key, crc32c::crc32c(&DATA))
 }
 
 /// A size with room for so many blocks.

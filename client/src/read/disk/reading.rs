@@ -108,6 +108,11 @@ impl DiskCache {
         self.open_file(block).map(|open| open.file.read_ahead())
     }
 
+    /// The checksums of a block's parts. Fails as [`DiskCache::read`] does.
+    pub fn sums(&self, block: &BlockRef) -> io::Result<Vec<u32>> {
+        self.open_file(block).map(|open| open.file.sums().to_vec())
+    }
+
     fn open_file(&self, block: &BlockRef) -> io::Result<Arc<OpenFile>> {
         if let Some(open) = self.open.get(block) {
             return Ok(open);

@@ -1,8 +1,10 @@
 //! Exports the files that journals make or write. Only the cluster knows which records are applied, so all that are on the disk count.
 
 use super::{Export, numbered, offset_of};
+use crate::staged::directory::key_of;
 use crate::staged::journal::{DAMAGED, EXTENSION, Stored, list_journals, paths_in, read_head};
 use bytes::Bytes;
+use farshore_codec::{KeyFile, VolumeKey};
 use farshore_types::{Change, Ino, NewNode, NewSlice};
 use std::collections::BTreeMap;
 use std::io;
@@ -17,11 +19,12 @@ struct Written {
     slices: Vec<(NewSlice, Stored)>,
 }
 
-pub(super) fn export(all: &mut Export, directory: &Path, to: &Path) -> io::Result<()> {
+pub(super) fn export(all: &mut Export, directory: &Path, to: &Path, key_file: Option<&KeyFile>) -> io::Result<()> {
     for journal in list_journals(directory)? {
         let (from, mut files) = (&journal.path, BTreeMap::new());
+        let Some(key) = all.or_skip(from, key_of(from, key_file)) else { continue };
         for segment in all.or_skip(from, paths_in(from, EXTENSION)).unwrap_or_default() {
-            all.or_skip(&segment, collect(&segment, &mut files));
+            all.or_skip(&segment, collect(&segment, key.as_deref(), &mut files));
         }
         let damaged = paths_in(from, DAMAGED).unwrap_or_default();
         all.skipped.extend(damaged.iter().map(|path| format!("{}: it was set aside as damaged", path.display())));
@@ -34,10 +37,10 @@ pub(super) fn export(all: &mut Export, directory: &Path, to: &Path) -> io::Resul
 }
 
 /// Adds the records of a segment to `files`, up to the first one that is incomplete or damaged.
-fn collect(segment: &Path, files: &mut BTreeMap<Ino, Written>) -> io::Result<()> {
+fn collect(segment: &Path, key: Option<&VolumeKey>, files: &mut BTreeMap<Ino, Written>) -> io::Result<()> {
     let mut at = Stored::open(segment)?;
     loop {
-        let complete = read_head(&at).and_then(|(record, data)| {
+        let complete = read_head(&at, key).and_then(|(record, data)| {
             record.bytes().checked_sub(1).map_or(Ok(()), |last| data.after(last).read(&mut [0]))?;
             Ok((record, data))
         });
@@ -56,7 +59,7 @@ fn collect(segment: &Path, files: &mut BTreeMap<Ino, Written>) -> io::Result<()>
             }
             _ => {}
         }
-        at = data.after(record.bytes());
+        at = data.next(&record);
     }
 }
 

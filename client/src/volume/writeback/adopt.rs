@@ -123,7 +123,8 @@ impl Journals {
     /// Adopts the journals below `root` whose clients have ended. Returns the first error after it has tried all.
     async fn adopt_abandoned(self: &Arc<Self>, root: PathBuf) -> Result<Recovered, FsError> {
         let (mut all, mut done) = (Recovered::default(), Ok(()));
-        for directory in blocking(move || Directory::take_abandoned(&root)).await.map_err(unreadable)? {
+        let key = self.uploads.disk_key()?;
+        for directory in blocking(move || Directory::take_abandoned(&root, key)).await.map_err(unreadable)? {
             done = done.and(self.adopt(directory, &mut all).await);
         }
         done.map(|()| all)
@@ -198,7 +199,8 @@ impl Volume {
     pub async fn adopt_journal(&self, directory: &Path, journal: Uuid) -> Result<Recovered, FsError> {
         self.writable(|| format!("adopt the journal {journal}"))?;
         let (root, mut all) = (journals_root(directory, self.record.uuid), Recovered::default());
-        let directory = blocking(move || Directory::seize(&root, journal)).await.map_err(unreadable)?;
+        let key = self.uploads.disk_key()?;
+        let directory = blocking(move || Directory::seize(&root, journal, key)).await.map_err(unreadable)?;
         self.journals.adopt(directory, &mut all).await.map(|()| all)
     }
 

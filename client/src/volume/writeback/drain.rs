@@ -188,8 +188,9 @@ impl Journal {
             let (slice, stored, indexes) = (slice.clone(), stored.clone(), first..count.min(first + at_once as usize));
             stream.push_all(blocking(move || stored.blocks(&slice, indexes, block_size)).await?).await?;
         }
-        let (issued, _) = stream.finish().ok_or_else(|| Stop::Conflict("the journal has a slice without data".to_owned()))?;
-        Ok((NewSlice { id: issued.id, ..slice }, issued))
+        let (issued, checksums) =
+            stream.finish().ok_or_else(|| Stop::Conflict("the journal has a slice without data".to_owned()))?;
+        Ok((NewSlice { id: issued.id, checksums, ..slice }, issued))
     }
 
     /// Takes the answer to the step that ends with the record `last`.

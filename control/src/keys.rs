@@ -1,0 +1,130 @@
+//! Finds the RSA key of an encrypted volume on this machine, and rotates it.
+
+use crate::deployment::running::call_primary;
+use crate::observe::{CALL_DEADLINE, addresses};
+use crate::{Deployment, Error};
+use farshore_codec::{Codec, VolumeKey};
+pub use farshore_codec::{KeyError, KeyFile};
+use farshore_types::topology::RegionSpec;
+use farshore_types::{Keyring, VolumeRecord, WrappedKey};
+use farshore_wire::admin::{AdminAnswer, AdminCall};
+use farshore_wire::admin_client::unexpected;
+use futures::future::join_all;
+use serde::Serialize;
+use std::time::Duration;
+
+/// The variable that names the key's file for all encrypted volumes.
+pub const KEY_VARIABLE: &str = "FARSHORE_ENCRYPT_RSA_KEY";
+/// How long a rotation waits for the mirrors, and the pause between two looks at them.
+const MIRRORS_WITHIN: Duration = Duration::from_secs(30);
+const LOOK_EVERY: Duration = Duration::from_millis(200);
+
+/// The RSA keys that open a volume.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Keys {
+    /// For each key, the SHA-256 of its public part in DER, in hexadecimal.
+    pub fingerprints: Vec<String>,
+    /// The regions whose clusters have other keys, or do not answer. A failover to them may need an earlier key.
+    pub behind: Vec<String>,
+}
+
+impl From<KeyError> for Error {
+    fn from(KeyError { what, fix }: KeyError) -> Error {
+        Error::invalid(what, fix)
+    }
+}
+
+impl Deployment {
+    /// The same deployment with this RSA key, which takes precedence over [`KEY_VARIABLE`] and over the topology.
+    pub fn with_encryption_key(mut self, key: Option<KeyFile>) -> Deployment {
+        self.encryption_key = key;
+        self
+    }
+
+    /// The key for a client of the volume. Only a key that the caller has named is given to a volume that is not encrypted, and refused there.
+    pub(crate) fn key_of(&self, volume: &str) -> Option<KeyFile> {
+        let spec = self.topology.volume(volume);
+        if self.encryption_key.is_some() || spec.is_some_and(|spec| spec.encryption.is_none()) {
+            return self.encryption_key.clone();
+        }
+        let declared =
+            || Some(farshore_objects::key_file(self.topology.base_dir(), spec?.encryption.as_ref()?.key_file.as_ref()?));
+        std::env::var_os(KEY_VARIABLE).filter(|path| !path.is_empty()).map(Into::into).or_else(declared).map(KeyFile::new)
+    }
+
+    pub(crate) fn needed_key(&self, volume: &str) -> Result<KeyFile, Error> {
+        let fix = || format!("name its RSA key with --encrypt-rsa-key or ${KEY_VARIABLE}");
+        self.key_of(volume).ok_or_else(|| Error::invalid(format!("the volume {volume} is encrypted"), fix()))
+    }
+
+    pub(crate) fn unlock(&self, volume: &str, keyring: &Keyring) -> Result<VolumeKey, Error> {
+        Ok(self.needed_key(volume)?.unlock(keyring)?)
+    }
+
+    /// Opens the volume's key by the keyring of any cluster that answers, because the primary may be lost.
+    pub(crate) async fn codec_of(&self, record: &VolumeRecord) -> Result<Codec, Error> {
+        if !record.encrypted {
+            return Ok(Codec::Plain);
+        }
+        let mut unlocked = Err(Error::unavailable("no cluster tells the volume's keyring", crate::error::IS_IT_UP));
+        for (_, keyring) in self.for_volume(Some(&record.name))?.keyrings().await? {
+            unlocked = unlocked.or_else(|error| keyring.map_or(Err(error), |keyring| self.unlock(&record.name, &keyring)));
+        }
+        Ok(Codec::Encrypted(unlocked?.into()))
+    }
+
+    /// The keyring of each cluster that answers.
+    async fn keyrings(&self) -> Result<Vec<(&RegionSpec, Option<Keyring>)>, Error> {
+        let client = &self.admin(CALL_DEADLINE)?;
+        let ask = |region| async move {
+            match client.call_leader(&addresses(region), &AdminCall::Keyring).await {
+                Ok((_, AdminAnswer::Keyring { keyring })) => (region, keyring),
+                _ => (region, None),
+            }
+        };
+        let asked: Vec<_> = self.topology.clusters().map(ask).collect();
+        Ok(join_all(asked).await)
+    }
+
+    async fn keyring(&self) -> Result<Keyring, Error> {
+        let plain = || Error::invalid("the volume is not encrypted", "only a new volume can be; see `farshore format --help`");
+        match call_primary(self, &AdminCall::Keyring).await? {
+            AdminAnswer::Keyring { keyring } => keyring.ok_or_else(plain),
+            other => Err(unexpected("the primary", &other).into()),
+        }
+    }
+
+    async fn compared(&self, keyring: &Keyring) -> Result<Keys, Error> {
+        let behind = self.keyrings().await?.into_iter().filter(|(_, own)| own.as_ref() != Some(keyring));
+        let fingerprints = keyring.wrapped.iter().map(|key| WrappedKey::hex(&key.fingerprint)).collect();
+        Ok(Keys { fingerprints, behind: behind.map(|(region, _)| region.name.clone()).collect() })
+    }
+
+    /// Lists the keys of the volume of this name; `None` means the only one.
+    pub async fn keys(&self, volume: Option<&str>) -> Result<Keys, Error> {
+        let part = self.for_volume(volume)?;
+        part.compared(&part.keyring().await?).await
+    }
+
+    /// Lets `new` open the volume, and no other key unless `keep_old`. Rewrites no data, and can be repeated. Waits for the mirrors a while.
+    pub async fn rotate_key(&self, volume: Option<&str>, new: &KeyFile, keep_old: bool) -> Result<Keys, Error> {
+        let (part, fingerprint) = (self.for_volume(volume)?, new.fingerprint()?);
+        let (before, name) = (part.keyring().await?, &part.volume(None)?.name);
+        let mut keyring = before.clone();
+        if before.wrapped.iter().all(|key| key.fingerprint != fingerprint) {
+            keyring.wrapped.push(new.wrap(&part.unlock(name, &before)?)?);
+        }
+        keyring.wrapped.retain(|key| keep_old || key.fingerprint == fingerprint);
+        // The old keys go only if the new one is proven to work.
+        new.unlock(&keyring)?;
+        call_primary(&part, &AdminCall::KeyringSet { keyring: keyring.clone() }).await?;
+        let wait = self.context.wait("the mirrors to have the new key", self.context.limit(MIRRORS_WITHIN));
+        loop {
+            let keys = part.compared(&keyring).await?;
+            if keys.behind.is_empty() || wait.pause(keys.behind.join(", "), LOOK_EVERY).await.is_err() {
+                return Ok(keys);
+            }
+        }
+    }
+}
