@@ -29,7 +29,7 @@ pub fn log_in(browser: &mut Browser, world: &World, flags: &[&str]) {
 }
 
 /// Goes to a place in the page, as its links do.
-fn go(browser: &mut Browser, place: &str) {
+pub fn go(browser: &mut Browser, place: &str) {
     browser.evaluate(&format!("location.hash = '{place}'"));
 }
 
