@@ -42,7 +42,7 @@ impl NewNode {
     }
 }
 
-/// renameat2's flags.
+/// renameat2's flags, and a condition that it lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RenameMode {
     Replace,
@@ -54,6 +54,12 @@ pub enum RenameMode {
         replace: bool,
         uid: u32,
         gid: u32,
+    },
+    /// Like `Replace`, but fails with [`ErrorKind::Changed`] unless the new name has this inode in this version. So of the writers that
+    /// have read one version, only one replaces it.
+    ReplaceVersion {
+        ino: Ino,
+        version: LogIndex,
     },
 }
 

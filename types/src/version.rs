@@ -35,6 +35,7 @@ impl Op {
     /// The version that introduced this operation.
     pub fn since(&self) -> u32 {
         match self {
+            Op::Rename { mode: crate::RenameMode::ReplaceVersion { .. }, .. } => 2,
             Op::Punch { .. } | Op::MakeUnnamed { .. } | Op::Rename { mode: crate::RenameMode::Whiteout { .. }, .. } => 2,
             Op::Make { .. }
             | Op::Unlink { .. }

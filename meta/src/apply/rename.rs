@@ -41,6 +41,11 @@ impl Apply<'_> {
         }
         self.check_not_below(source, old.0, new.0)?;
         let target = self.dentry(new.0, new.1)?;
+        if let RenameMode::ReplaceVersion { ino, version } = mode
+            && (target.map(|target| target.ino) != Some(ino) || self.named_inode(ino)?.version != version)
+        {
+            return Err(ErrorKind::Changed.into());
+        }
         self.check_removable(&parents.from, source)?;
         if let Some(target) = target.filter(|_| !mode.keeps_target()) {
             self.check_removable(parents.to(), target)?;

@@ -247,7 +247,7 @@ impl Model {
                 return Err(ErrorKind::InvalidArgument);
             }
             RenameMode::Exchange => self.set(old.0, old.1, Some(target)),
-            RenameMode::Replace | RenameMode::Whiteout { .. } => {
+            RenameMode::Replace | RenameMode::Whiteout { .. } | RenameMode::ReplaceVersion { .. } => {
                 match (self.is_directory(source), self.is_directory(target)) {
                     (true, false) => return Err(ErrorKind::NotDirectory),
                     (false, true) => return Err(ErrorKind::IsDirectory),

@@ -327,3 +327,22 @@ fn law_27_views_show_no_path_of_a_file_whose_directory_is_too_large_to_search() 
     assert_eq!(shown(MAX_PATH_NAMES - 1), Some(format!("/{}", name(MAX_PATH_NAMES - 1))));
     assert_eq!(shown(MAX_PATH_NAMES), None);
 }
+
+#[test]
+fn of_two_renames_over_one_version_of_a_file_only_the_first_takes_effect() {
+    let mut h = History::newest();
+    let [target, first, _] = ["target", "first", "second"].map(|name| h.make(Ino::ROOT, name, NewNode::File));
+    let over = |name, to, seen: &Attr| {
+        rename(Ino::ROOT, name, Ino::ROOT, to, RenameMode::ReplaceVersion { ino: seen.ino, version: seen.version })
+    };
+    let before = h.attr(target);
+    h.op(Op::Truncate { ino: target, size: 1 }).unwrap();
+    let seen = h.attr(target);
+    assert_eq!(
+        [h.op(over("first", "target", &before)), h.op(over("first", "free", &seen))],
+        [const { Err(ErrorKind::Changed) }; 2]
+    );
+    h.op(over("first", "target", &seen)).unwrap();
+    assert_eq!(h.op(over("second", "target", &seen)), Err(ErrorKind::Changed));
+    assert_eq!(h.query(Query::Lookup { parent: Ino::ROOT, name: b"target".to_vec() }), Ok(QueryReply::Attr(h.attr(first))));
+}
