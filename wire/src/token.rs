@@ -104,6 +104,13 @@ impl TokenFile {
         format!("# Whoever can read this file has its rights in the volume, and in the buckets.\n{body}")
     }
 
+    /// The access key and the secret key with which programs use this token at a gateway. Neither reveals the token's secret, and
+    /// clusters, which have only its hash, cannot derive them. `None` if the file has no token.
+    pub fn access_keys(&self) -> Option<(String, String)> {
+        let secret = blake3::Hash::from_bytes(blake3::derive_key("farshore 2026-12-28 secret key", self.token.as_bytes()));
+        Some((format!("FS{}", id_of(self.token.as_bytes())?).to_uppercase(), secret.to_hex()[..40].to_owned()))
+    }
+
     /// Whether it has a token's secret.
     pub fn has_secret(&self) -> bool {
         !self.token.is_empty()

@@ -342,7 +342,7 @@ impl Session {
     }
 
     /// Whether the token forbids overwriting file content, even with the same bytes.
-    pub(crate) fn only_appends(&self) -> bool {
+    pub fn only_appends(&self) -> bool {
         self.shared.grant.locked().access == Access::Append
     }
 

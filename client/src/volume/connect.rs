@@ -139,7 +139,7 @@ pub(super) async fn connect(
     let volume = Volume {
         config,
         record,
-        is_confined: session::link::grant(&welcome).is_ok_and(|grant| grant.is_confined()),
+        confined_to: session::link::grant(&welcome).ok().filter(|grant| grant.is_confined()).map(|grant| grant.root),
         session,
         caches,
         open,

@@ -71,7 +71,7 @@ use crate::streams::Source;
 use crate::write::Uploads;
 use cache::{CacheTime, MetadataCache};
 use creations::Creations;
-use farshore_types::{ErrorKind, VolumeRecord};
+use farshore_types::{ErrorKind, Ino, VolumeRecord};
 use observer::CacheObserver;
 use stall_monitor::StallMonitor;
 use std::sync::Arc;
@@ -82,7 +82,7 @@ use table::OpenInodes;
 pub struct Volume {
     config: ClientConfig,
     record: VolumeRecord,
-    is_confined: bool,
+    confined_to: Option<Ino>,
     session: Arc<Session>,
     caches: Arc<CacheObserver>,
     open: Arc<OpenInodes>,
@@ -136,7 +136,12 @@ impl Volume {
 
     /// Whether the client's token shows it only a subdirectory, as its root.
     pub fn is_confined(&self) -> bool {
-        self.is_confined
+        self.confined_to.is_some()
+    }
+
+    /// The number by which other clients know that subdirectory.
+    pub fn confined_to(&self) -> Option<Ino> {
+        self.confined_to
     }
 
     /// Subscribes to changes by other clients, for the kernel's caches. The queue is bounded; an overflow becomes one

@@ -86,6 +86,21 @@ impl Volume {
         self.cache().listed(parent, name, self.cache_time())
     }
 
+    /// As [`Volume::lookup`], but reflects every change that was acknowledged in any region before the call, and none that this client
+    /// keeps back. It is for servers whose protocols promise that. It costs a query, and in a mirror's region also what an open costs.
+    pub async fn lookup_current(&self, parent: Ino, name: &[u8]) -> Result<Attr, FsError> {
+        let context = || format!("look up {} in {parent}", Named(name));
+        let ask = async || Ok::<_, FsError>(self.ask_attr_at(Query::Lookup { parent, name: name.to_vec() }, context).await?.0);
+        let found = ask().await?;
+        if !self.reads_at_mirror() {
+            return Ok(found);
+        }
+        // A mirror catches up before it says that a name is missing, and no directory has this one.
+        let _ =
+            self.ask_attr_at(Query::Lookup { parent, name: format!(".{:032x}", rand::random::<u128>()).into() }, context).await;
+        ask().await
+    }
+
     pub async fn getattr(&self, ino: Ino) -> Result<Attr, FsError> {
         if let Some(attr) = self.leased_attr(ino).await?.or_else(|| self.cache().attributes(ino, self.cache_time())) {
             return Ok(self.with_local(attr));
