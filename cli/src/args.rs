@@ -148,6 +148,12 @@ pub enum Command {
     Quota(commands::quota::Action),
     /// Show the space and the inodes of a tree
     Summary(commands::summary::Args),
+    /// Serve a volume by the protocol of Amazon S3
+    #[command(after_help = commands::gateway::HELP)]
+    Gateway(commands::gateway::Args),
+    /// Serve a volume by WebDAV, which Windows and macOS mount without further software
+    #[command(after_help = commands::webdav::HELP)]
+    Webdav(commands::server::ServerArgs),
     /// Run a client that only copies blocks between buckets; list and drain workers
     Worker(commands::worker::Args),
     /// Measure writing and reading of big and small files
@@ -172,9 +178,10 @@ pub enum Command {
 }
 
 /// The verbs as `--help` lists them.
-pub const GROUPS: [(&str, &str); 7] = [
+pub const GROUPS: [(&str, &str); 8] = [
     ("Set up", "demo up down plan apply upgrade format destroy config mirror node console completions"),
     ("Use files", "mount umount consistency ls cat cp clone rm trash snapshot stat summary warmup cache staged"),
+    ("Serve files", "gateway webdav"),
     ("Watch", "status lag events info wait locate top stats profile"),
     ("Steer the copies", "replication worker heal"),
     ("Change the primary, and recover", "switchover failover failback fence manifest backup restore"),

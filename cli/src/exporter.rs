@@ -133,6 +133,7 @@ fn describe() {
     metrics::describe_gauge!("farshore_build_info", "Version of this process.");
     farshore_primary::telemetry::describe_metrics();
     farshore_client::describe_metrics();
+    farshore_server::describe_metrics();
 }
 
 #[cfg(test)]

@@ -20,6 +20,7 @@ pub mod down;
 pub mod events;
 pub mod format;
 pub mod fsck;
+pub mod gateway;
 pub mod gc;
 pub mod handover;
 pub mod heal;
@@ -37,6 +38,7 @@ pub mod quota;
 pub mod regions;
 pub mod replication;
 pub mod restore;
+pub mod server;
 pub mod session;
 pub mod snapshot;
 pub mod staged;
@@ -50,6 +52,7 @@ pub mod umount;
 pub mod up;
 pub mod upgrade;
 pub mod warmup;
+pub mod webdav;
 pub mod worker;
 
 /// Which bytes `lag` and `info` count.

@@ -32,6 +32,11 @@ pub enum Action {
         #[command(flatten)]
         world: DeploymentArgs,
     },
+    /// Print the access key and the secret key with which a token is used at a gateway or a WebDAV server
+    Keys {
+        /// The token's file
+        file: PathBuf,
+    },
     /// Revoke a token; its clients get "permission denied" from now on
     Revoke {
         volume: String,
@@ -99,9 +104,18 @@ pub async fn run(action: Action) -> Done {
         Action::List { volume, region, json, world } => {
             list(&world.location().running()?, volume.as_deref(), region.as_deref(), json).await?
         }
+        Action::Keys { file } => keys(&file)?,
         Action::Revoke { volume, id, world } => revoke(&world.location().running()?, &volume, &id).await?,
     }
     Ok(EXIT_DONE)
+}
+
+fn keys(file: &std::path::Path) -> Result<(), CliError> {
+    let wrong = |what: String| CliError::usage(what, "name a file of `farshore token create`");
+    let token = farshore_wire::token::TokenFile::read(file).map_err(|error| wrong(error.to_string()))?;
+    let (access, secret) = token.access_keys().ok_or_else(|| wrong(format!("{} has no token", file.display())))?;
+    print(&format!("AWS_ACCESS_KEY_ID={access}\nAWS_SECRET_ACCESS_KEY={secret}\n"));
+    Ok(())
 }
 
 async fn create(args: &CreateArgs) -> Result<(), CliError> {

@@ -125,6 +125,7 @@ fn nodes_and_clients_describe_the_listed_metrics() {
     metrics::with_local_recorder(&described, || {
         farshore_primary::telemetry::describe_metrics();
         farshore_client::describe_metrics();
+        farshore_server::describe_metrics();
     });
     interface::check("metrics-described.txt", &described.0.locked());
 }

@@ -1,0 +1,36 @@
+//! `farshore gateway VOLUME ADDRESS`: the volume as a bucket of S3.
+
+use super::server::{Protocol, ServerArgs};
+use crate::error::{CliError, Done};
+use farshore_client::Volume;
+use farshore_gateway::GatewayOptions;
+use std::time::Duration;
+
+const S3: Protocol = Protocol { verb: "gateway", variables: ["FARSHORE_GATEWAY_ACCESS_KEY", "FARSHORE_GATEWAY_SECRET_KEY"] };
+
+pub const HELP: &str = "\
+An object is a file, and any number of gateways can serve one volume, also in a mirror's region. There is no default key: \
+$FARSHORE_GATEWAY_ACCESS_KEY and $FARSHORE_GATEWAY_SECRET_KEY give one pair with the gateway's own rights, and --tokens gives more. \
+See docs/GATEWAY.md.";
+
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    #[command(flatten)]
+    pub server: ServerArgs,
+    /// The volume's top directories are the buckets [default: the volume is one bucket of its name]
+    #[arg(long)]
+    pub multi_buckets: bool,
+    /// Remove a multipart upload that has got no part for so long [default: 7d]
+    #[arg(long, value_name = "DURATION", value_parser = crate::moment::positive_wait)]
+    pub upload_expiry: Option<Duration>,
+}
+
+pub async fn run(Args { server, multi_buckets, upload_expiry }: Args) -> Done {
+    let mut options = GatewayOptions::default();
+    (options.multi_buckets, options.upload_expiry) = (multi_buckets, upload_expiry.unwrap_or(options.upload_expiry));
+    let check = |volume: &Volume| match multi_buckets || farshore_gateway::is_bucket_name(&volume.record().name) {
+        true => Ok(()),
+        false => Err(CliError::usage("S3 allows no bucket with this volume's name", "use --multi-buckets")),
+    };
+    server.run(S3, check, |listener, accounts, ended| farshore_gateway::serve(listener, accounts, options, ended)).await
+}

@@ -1,0 +1,143 @@
+//! What `farshore gateway` and `farshore webdav` have in common: their options, their clients, and their life.
+
+use crate::cache::CacheArgs;
+use crate::commands::cache::GroupArgs;
+use crate::commands::paths::Where;
+use crate::deployment_args::KeyArgs;
+use crate::error::{CliError, Done, EXIT_DONE, io_error};
+use crate::exporter::MetricsArgs;
+use crate::output::try_print;
+use crate::shutdown;
+use farshore_client::{DEFAULT_CALL_TIMEOUT, Volume};
+use farshore_control::connect::{self, ClientOptions};
+use farshore_control::{Error, ErrorKind, Location};
+use farshore_server::{AccountError, Accounts, Connect, ListenError, Listener, TlsFiles};
+use farshore_types::Access;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+/// Least length of a secret in the environment.
+const SECRET_BYTES_MIN: usize = 8;
+
+#[derive(Debug, clap::Args)]
+pub struct ServerArgs {
+    /// The volume's name, or farshore://HOST:PORT,HOST:PORT/VOLUME with --token
+    pub volume: String,
+    /// Where to listen, such as 127.0.0.1:9000; any address that other machines reach needs TLS
+    pub address: SocketAddr,
+    /// Accept the keys of each token file in this directory, with that token's rights; `farshore token keys` prints them
+    #[arg(long, value_name = "DIR")]
+    pub tokens: Option<PathBuf>,
+    /// The server's certificate with its chain, in PEM; a renewed one is taken within 10 s
+    #[arg(long, value_name = "FILE", requires = "tls_key")]
+    pub tls_certificate: Option<PathBuf>,
+    /// Its private key, in PEM
+    #[arg(long, value_name = "FILE", requires = "tls_certificate")]
+    pub tls_key: Option<PathBuf>,
+    /// Refuse all changes
+    #[arg(long)]
+    pub read_only: bool,
+    /// Neither copy blocks between regions nor merge small writes in the background
+    #[arg(long)]
+    pub no_bgjob: bool,
+    /// Read through this cache group, without being a member of it
+    #[arg(long, value_name = "NAME")]
+    pub cache_group: Option<String>,
+    #[command(flatten)]
+    pub cache: CacheArgs,
+    #[command(flatten)]
+    pub key: KeyArgs,
+    #[command(flatten)]
+    pub metrics: MetricsArgs,
+    #[command(flatten)]
+    pub at: Where,
+}
+
+/// A kind of server.
+pub struct Protocol {
+    pub verb: &'static str,
+    /// The variables with a name and a secret that have the rights of the server itself.
+    pub variables: [&'static str; 2],
+}
+
+impl ServerArgs {
+    /// Connects the server's own client, or that of a token.
+    async fn connect(&self, verb: &str, token: Option<PathBuf>) -> Result<Arc<Volume>, Error> {
+        let (is_own, location) = (token.is_none(), self.at.world.location_for(true));
+        let location = Location { token: token.or(location.token.clone()), ..location };
+        let (world, name) = location.of_client(&self.volume, DEFAULT_CALL_TIMEOUT).await?;
+        let (file, world) = (world.token_file()?.unwrap_or_default(), world.with_encryption_key(self.key.file()));
+        let read_only = self.read_only || file.access == Some(Access::ReadOnly);
+        let options = ClientOptions { region: self.at.region.clone(), read_only, ..ClientOptions::default() };
+        let mut config = connect::config(&world, world.volume(Some(&name))?, &options).await?;
+        self.cache.apply(&world, &mut config).map_err(|error| Error::invalid(error.what, error.mend))?;
+        config.cache_group = GroupArgs { cache_group: self.cache_group.clone(), ..GroupArgs::default() }.options(false);
+        config.background_jobs = is_own && !self.no_bgjob && file.background_jobs != Some(false);
+        (config.mount, config.options) = (self.address.to_string(), self.metrics.append_to(verb));
+        connect::connect(&world.context, config).await
+    }
+
+    fn own_keys(&self, [name, secret]: [&str; 2]) -> Result<Option<(String, String)>, CliError> {
+        let fix = format!("set ${name} and ${secret}, or name a directory of token files with --tokens");
+        match [name, secret].map(|variable| std::env::var(variable).ok().filter(|text| !text.is_empty())) {
+            [Some(_), Some(text)] if text.len() < SECRET_BYTES_MIN => {
+                Err(CliError::usage(format!("${secret} is too short"), format!("use at least {SECRET_BYTES_MIN} characters")))
+            }
+            [Some(name), Some(secret)] => Ok(Some((name, secret))),
+            [None, None] if self.tokens.is_some() => Ok(None),
+            [None, None] => Err(CliError::usage("nobody could log in, because there is no default key", fix)),
+            _ => Err(CliError::usage("only one of the two variables is set", fix)),
+        }
+    }
+
+    async fn listen(&self) -> Result<Listener, CliError> {
+        let tls = self.tls_certificate.clone().zip(self.tls_key.clone()).map(|(certificate, key)| TlsFiles { certificate, key });
+        Listener::bind(self.address, tls).await.map_err(|error| match error {
+            ListenError::NeedsTls(_) => {
+                CliError::usage(error.to_string(), "give --tls-certificate and --tls-key, or listen on 127.0.0.1")
+            }
+            ListenError::Tls { .. } => CliError::usage(error.to_string(), "see --tls-certificate and --tls-key"),
+            ListenError::Bind { .. } => CliError::failed(error.to_string(), "name a free address of this machine"),
+        })
+    }
+
+    /// Starts everything, and lets `serve` answer requests until a signal comes. `check` may refuse the volume.
+    pub async fn run<F: Future<Output = ()>>(
+        self,
+        Protocol { verb, variables }: Protocol,
+        check: impl FnOnce(&Volume) -> Result<(), CliError>,
+        serve: impl FnOnce(Listener, Arc<Accounts>, BoxFuture<'static, ()>) -> F,
+    ) -> Done {
+        let (own, args, mut ended) = (self.own_keys(variables)?, Arc::new(self), shutdown::requested().boxed());
+        args.tokens.iter().try_for_each(|dir| std::fs::read_dir(dir).map(drop).map_err(|error| io_error("read", dir, &error)))?;
+        let listener = args.listen().await?;
+        args.metrics.serve().await?;
+        let volume = tokio::select! {
+            volume = args.connect(verb, None) => volume?,
+            () = &mut ended => return Ok(EXIT_DONE),
+        };
+        let usable = match volume.has_xattrs() {
+            true => check(&volume),
+            false => Err(CliError::failed("the volume is of version 1", "run `farshore upgrade` first")),
+        };
+        let (name, of_tokens) = (volume.record().name.clone(), args.clone());
+        let connect: Connect = Arc::new(move |token| {
+            let args = of_tokens.clone();
+            let failed = |error: Error| match error.kind {
+                ErrorKind::Unavailable | ErrorKind::TimedOut => AccountError::Unavailable(error.what),
+                _ => AccountError::Refused(error.what),
+            };
+            async move { args.connect(verb, Some(token)).await.map_err(failed) }.boxed()
+        });
+        let accounts = Accounts::new(volume, own, args.tokens.clone().map(|directory| (directory, connect)));
+        if usable.is_ok() {
+            try_print(&format!("{name} is served at {}\n", listener.url()));
+            serve(listener, accounts.clone(), ended).await;
+        }
+        accounts.shutdown().await;
+        usable.map(|()| EXIT_DONE)
+    }
+}

@@ -1,0 +1,95 @@
+//! The buckets: the volume's root, or the directories in it.
+
+use crate::error::OrS3;
+use crate::place::{Bucket, remove_directory};
+use farshore_client::Volume;
+use farshore_server::names;
+use farshore_types::{Attr, ErrorKind, Ino, NodeKind};
+use s3s::dto::{self, ListBucketsInput, ListBucketsOutput};
+use s3s::{S3Error, S3Result, s3_error};
+use std::sync::Arc;
+
+/// Most buckets in one answer, as at Amazon.
+const LISTED_MAX: usize = 10_000;
+const PAGE: u32 = 1000;
+
+pub(crate) fn no_such_bucket() -> S3Error {
+    s3_error!(NoSuchBucket, "there is no bucket of this name")
+}
+
+/// The buckets that the client of one request sees.
+pub(crate) struct Buckets {
+    pub volume: Arc<Volume>,
+    pub are_directories: bool,
+}
+
+/// The region that every bucket claims. An empty location means it in S3.
+pub(crate) const REGION: &str = "us-east-1";
+
+fn listed(name: &str, attr: &Attr) -> dto::Bucket {
+    let created = names::system_time(attr.btime.unwrap_or(attr.mtime));
+    dto::Bucket { name: Some(name.to_owned()), creation_date: Some(created.into()), bucket_region: Some(REGION.to_owned()) }
+}
+
+impl Buckets {
+    pub async fn open(&self, name: &str) -> S3Result<Bucket> {
+        let top = match self.are_directories {
+            true => names::directory(&self.volume, Ino::ROOT, &[name]).await.or_s3()?,
+            false => (name == self.volume.record().name).then_some(Ino::ROOT),
+        };
+        Ok(Bucket { volume: self.volume.clone(), name: name.to_owned(), top: top.ok_or_else(no_such_bucket)? })
+    }
+
+    pub async fn list(&self, input: ListBucketsInput) -> S3Result<ListBucketsOutput> {
+        let limit =
+            usize::try_from(input.max_buckets.unwrap_or(LISTED_MAX as i32)).ok().filter(|it| (1..=LISTED_MAX).contains(it));
+        let limit = limit.ok_or_else(|| s3_error!(InvalidArgument, "max-buckets is from 1 to {LISTED_MAX}"))?;
+        let is_wanted =
+            |name: &&str| crate::is_bucket_name(name) && name.starts_with(input.prefix.as_deref().unwrap_or_default());
+        let (mut found, mut after, mut more) =
+            (Vec::new(), input.continuation_token.map(String::into_bytes), self.are_directories);
+        if !self.are_directories && is_wanted(&self.volume.record().name.as_str()) {
+            found.push(listed(&self.volume.record().name, &self.volume.getattr(Ino::ROOT).await.or_s3()?));
+        }
+        while more && found.len() <= limit {
+            let entries;
+            (entries, more) = self.volume.readdir(Ino::ROOT, after, PAGE).await.or_s3()?;
+            let directories = entries.iter().filter(|entry| entry.attr.kind == NodeKind::Directory);
+            found.extend(
+                directories.filter_map(|entry| Some(listed(str::from_utf8(&entry.name).ok().filter(is_wanted)?, &entry.attr))),
+            );
+            after = entries.last().map(|entry| entry.name.clone());
+        }
+        let continuation_token = (found.len() > limit).then(|| found[limit - 1].name.clone()).flatten();
+        found.truncate(limit);
+        let owner = Some(dto::Owner { id: Some(self.volume.record().name.clone()), display_name: None });
+        Ok(ListBucketsOutput { buckets: Some(found), continuation_token, prefix: input.prefix, owner })
+    }
+
+    pub async fn create(&self, name: &str) -> S3Result<()> {
+        let exists = || s3_error!(BucketAlreadyOwnedByYou, "the bucket exists");
+        if !self.are_directories {
+            return Err(self.open(name).await.map_or_else(|_| only_one(), |_| exists()));
+        }
+        match names::make_directory(&self.volume, Ino::ROOT, name.as_bytes()).await {
+            Err(error) if error.is(ErrorKind::Exists) => Err(exists()),
+            made => made.map(drop).or_s3(),
+        }
+    }
+
+    pub async fn delete(&self, name: &str) -> S3Result<()> {
+        let bucket = self.open(name).await?;
+        if !self.are_directories {
+            return Err(only_one());
+        }
+        match remove_directory(&self.volume, Ino::ROOT, name, bucket.top).await {
+            Err(error) if error.is(ErrorKind::NotEmpty) => Err(s3_error!(BucketNotEmpty, "the bucket's directory is not empty")),
+            Err(error) if names::is_missing(&error) => Err(no_such_bucket()),
+            removed => removed.or_s3(),
+        }
+    }
+}
+
+fn only_one() -> S3Error {
+    s3_error!(NotImplemented, "the volume is the only bucket; start the gateway with --multi-buckets for more")
+}

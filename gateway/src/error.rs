@@ -1,0 +1,60 @@
+//! The errors of S3 for those of a volume.
+
+use farshore_client::{FsError, FsErrorKind};
+use farshore_types::ErrorKind;
+use http::StatusCode;
+use s3s::{S3Error, S3ErrorCode, S3Result};
+
+pub(crate) trait OrS3<T> {
+    fn or_s3(self) -> S3Result<T>;
+}
+
+impl<T> OrS3<T> for Result<T, FsError> {
+    fn or_s3(self) -> S3Result<T> {
+        self.map_err(|error| of_volume(&error))
+    }
+}
+
+/// An error that Amazon does not have.
+pub(crate) fn own(code: &'static str, status: StatusCode, message: impl Into<String>) -> S3Error {
+    let mut error = S3Error::with_message(S3ErrorCode::Custom(code.into()), message.into());
+    error.set_status_code(status);
+    error
+}
+
+pub(crate) fn of_volume(error: &FsError) -> S3Error {
+    use ErrorKind as K;
+    let code = match error.kind {
+        FsErrorKind::Refused(K::Denied | K::ReadOnly | K::NotPermitted | K::Protected) => S3ErrorCode::AccessDenied,
+        FsErrorKind::Refused(K::NotFound) => S3ErrorCode::NoSuchKey,
+        FsErrorKind::Refused(K::NotDirectory) => {
+            return own("ObjectParentIsFile", StatusCode::CONFLICT, "a part of the key names a file");
+        }
+        FsErrorKind::Refused(K::IsDirectory) => {
+            return own("ExistingObjectIsDirectory", StatusCode::CONFLICT, "the key names a directory");
+        }
+        FsErrorKind::Refused(K::QuotaExceeded) => return own("QuotaExceeded", StatusCode::FORBIDDEN, error.to_string()),
+        FsErrorKind::Refused(K::NoSpace) => {
+            return own("InsufficientStorage", StatusCode::INSUFFICIENT_STORAGE, error.to_string());
+        }
+        FsErrorKind::Refused(K::NameTooLong) => S3ErrorCode::KeyTooLongError,
+        FsErrorKind::Refused(K::FileTooLarge) => S3ErrorCode::EntityTooLarge,
+        FsErrorKind::Refused(K::XattrTooLarge | K::XattrsFull) => S3ErrorCode::MetadataTooLarge,
+        FsErrorKind::Refused(K::Unsupported) => S3ErrorCode::NotImplemented,
+        FsErrorKind::Unreadable => S3ErrorCode::InternalError,
+        // A session or a leader has changed, or a bucket does not answer. Clients repeat the request.
+        _ => S3ErrorCode::ServiceUnavailable,
+    };
+    if matches!(code, S3ErrorCode::InternalError | S3ErrorCode::ServiceUnavailable) {
+        tracing::warn!("a request has failed: {error}");
+    }
+    S3Error::with_message(code, error.to_string())
+}
+
+pub(crate) fn response(error: S3Error) -> s3s::HttpResponse {
+    error.to_http_response().unwrap_or_else(|_| {
+        let mut response = s3s::HttpResponse::default();
+        *response.status_mut() = StatusCode::INTERNAL_SERVER_ERROR;
+        response
+    })
+}

@@ -1,0 +1,168 @@
+//! Decides whose request it is, and refuses what `s3s` 0.14 lets through or would silently ignore.
+
+use crate::checksum::Algorithm;
+use farshore_server::{AccountError, Accounts};
+use http::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
+use http::{HeaderMap, Method, Request};
+use percent_encoding::percent_decode_str;
+use s3s::access::{S3Access, S3AccessContext};
+use s3s::auth::{S3Auth, SecretKey};
+use s3s::{S3Result, s3_error};
+use std::sync::Arc;
+
+/// Longest life of a presigned URL, in seconds.
+const EXPIRES_MAX: u64 = 7 * 86_400;
+/// Most bytes of a request's headers, names included.
+const HEADER_BYTES_MAX: usize = 16 << 10;
+/// The beginnings of headers that ask for something which a volume does not do.
+const UNSUPPORTED: [&str; 9] = [
+    "x-amz-server-side-encryption",
+    "x-amz-copy-source-server-side-encryption",
+    "x-amz-object-lock-",
+    "x-amz-grant-",
+    "x-amz-write-offset-bytes",
+    "x-amz-website-redirect-location",
+    "x-amz-if-match-",
+    "x-amz-expected-bucket-owner",
+    "x-amz-source-expected-bucket-owner",
+];
+
+/// The decoded pairs of a query, or of the header `x-amz-tagging`.
+pub(crate) fn pairs(query: &str) -> Vec<(String, String)> {
+    let decoded = |text: &str| percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy().into_owned();
+    let split = query.split('&').filter(|pair| !pair.is_empty()).map(|pair| pair.split_once('=').unwrap_or((pair, "")));
+    split.map(|(name, value)| (decoded(name), decoded(value))).collect()
+}
+
+/// The checks that come before the signature's, and need no body.
+pub(crate) fn check_head<B>(request: &Request<B>) -> S3Result<()> {
+    let (headers, query) = (request.headers(), pairs(request.uri().query().unwrap_or_default()));
+    if headers.iter().map(|(name, value)| name.as_str().len() + value.len()).sum::<usize>() > HEADER_BYTES_MAX {
+        return Err(s3_error!(RequestHeaderSectionTooLarge, "the headers have more than {HEADER_BYTES_MAX} bytes"));
+    }
+    let text = |name| headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()));
+    // A form is held in memory as a whole, and is read before its signature.
+    if request.method() == Method::POST
+        && text(CONTENT_TYPE).is_some_and(|kind| kind.to_lowercase().contains("multipart/form-data"))
+    {
+        return Err(s3_error!(NotImplemented, "uploads by forms are not available; use a presigned PUT"));
+    }
+    let parameter = |name: &str| query.iter().find(|(given, _)| given == name).map(|(_, value)| value.as_str());
+    let is_repeated =
+        |(name, _): &(String, String)| name.starts_with("X-Amz-") && query.iter().filter(|it| it.0 == *name).count() > 1;
+    if [HOST, AUTHORIZATION].iter().any(|name| headers.get_all(name).iter().count() > 1) || query.iter().any(is_repeated) {
+        return Err(s3_error!(InvalidRequest, "the host or a part of the signature is given twice"));
+    }
+    let authorization = text(AUTHORIZATION);
+    // Version 2 has no check of the time, and its signatures are not compared in constant time.
+    if parameter("Signature").is_some() || authorization.as_ref().is_some_and(|it| !it.starts_with("AWS4-HMAC-SHA256")) {
+        return Err(s3_error!(InvalidRequest, "only signatures of version 4 are accepted: AWS4-HMAC-SHA256"));
+    }
+    let signed = match (&authorization, parameter("X-Amz-Signature")) {
+        (None, None) => return Err(s3_error!(AccessDenied, "the request is not signed")),
+        (Some(_), Some(_)) => return Err(s3_error!(InvalidArgument, "the request is signed in its query and in a header")),
+        (Some(header), None) if header.matches("SignedHeaders=").count() != 1 => {
+            return Err(s3_error!(AuthorizationHeaderMalformed, "it must name its SignedHeaders once"));
+        }
+        (Some(header), None) => header.split("SignedHeaders=").nth(1).and_then(|rest| rest.split(',').next()),
+        (None, Some(_)) if parameter("X-Amz-Expires").and_then(|it| it.parse().ok()).is_none_or(|it: u64| it > EXPIRES_MAX) => {
+            return Err(s3_error!(AuthorizationQueryParametersError, "X-Amz-Expires must be at most {EXPIRES_MAX} seconds"));
+        }
+        (None, Some(_)) => parameter("X-Amz-SignedHeaders"),
+    };
+    // Otherwise whoever has a presigned PUT could add `x-amz-copy-source`, and read any object.
+    let must_be_signed = |name: &&str| *name == "host" || name.starts_with("x-amz-") && *name != "x-amz-content-sha256";
+    let is_signed = |name: &&str| signed.unwrap_or_default().trim().split(';').any(|it| it == *name);
+    match headers.keys().map(|name| name.as_str()).filter(must_be_signed).find(|name| !is_signed(name)) {
+        Some(name) => Err(s3_error!(AccessDenied, "the header {name} is not signed")),
+        None => Ok(()),
+    }
+}
+
+fn check_supported(headers: &HeaderMap, query: &str) -> S3Result<()> {
+    let is_unsupported = |(name, value): &(&http::HeaderName, &http::HeaderValue)| match name.as_str() {
+        "x-amz-acl" => *value != "private" && *value != "bucket-owner-full-control",
+        "x-amz-storage-class" => *value != "STANDARD",
+        // A checksum that is not computed would pass for a verified one.
+        "x-amz-checksum-algorithm" | "x-amz-sdk-checksum-algorithm" => {
+            !Algorithm::ALL.iter().any(|known| value.as_bytes().eq_ignore_ascii_case(known.name().as_bytes()))
+        }
+        "x-amz-trailer" => !Algorithm::ALL.iter().any(|known| value.as_bytes().eq_ignore_ascii_case(known.header().as_bytes())),
+        "x-amz-checksum-mode" | "x-amz-checksum-type" => false,
+        name if name.starts_with("x-amz-checksum-") => !Algorithm::ALL.iter().any(|known| known.header() == name),
+        "x-amz-bucket-object-lock-enabled" => *value != "false",
+        name => UNSUPPORTED.iter().any(|beginning| name.starts_with(beginning)),
+    };
+    if let Some((name, _)) = headers.iter().find(is_unsupported) {
+        return Err(s3_error!(NotImplemented, "the gateway cannot do what the header {name} asks for"));
+    }
+    match pairs(query).iter().any(|(name, value)| name == "versionId" && value != "null") {
+        true => Err(s3_error!(NotImplemented, "objects have no versions; see the volume's trash and its snapshots")),
+        false => Ok(()),
+    }
+}
+
+pub(crate) struct Keys(pub Arc<Accounts>);
+
+#[async_trait::async_trait]
+impl S3Auth for Keys {
+    async fn get_secret_key(&self, access_key: &str) -> S3Result<SecretKey> {
+        let account =
+            self.0.find(access_key).ok_or_else(|| s3_error!(InvalidAccessKeyId, "this gateway does not know the access key"))?;
+        Ok(account.secret().into())
+    }
+}
+
+/// Gives a request whose signature is verified the client of its account.
+#[async_trait::async_trait]
+impl S3Access for Keys {
+    async fn check(&self, context: &mut S3AccessContext<'_>) -> S3Result<()> {
+        let account = context.credentials().and_then(|signed| self.0.find(&signed.access_key));
+        let account = account.ok_or_else(|| s3_error!(AccessDenied, "the request is not signed"))?;
+        check_supported(context.headers(), context.uri().query().unwrap_or_default())?;
+        let volume = self.0.volume(&account).await.map_err(|error| match error {
+            AccountError::Refused(why) => s3_error!(AccessDenied, "{why}"),
+            AccountError::Unavailable(why) => s3_error!(ServiceUnavailable, "{why}"),
+        })?;
+        if volume.is_read_only() && ![Method::GET, Method::HEAD].contains(context.method()) {
+            return Err(s3_error!(AccessDenied, "these keys can only read"));
+        }
+        context.extensions_mut().insert(volume);
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn refusal(method: &str, query: &str, headers: &[(&str, &str)]) -> Option<String> {
+        let request = Request::builder().method(method).uri(format!("/bucket/key?{query}")).header(HOST, "one");
+        let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
+        check_head(&request.body(()).unwrap()).err().map(|error| error.code().as_str().to_owned())
+    }
+
+    #[test]
+    fn what_the_library_would_accept_is_refused() {
+        let presigned =
+            |expires: u64| format!("X-Amz-Signature=0&X-Amz-SignedHeaders=host%3Bx-amz-meta-a&X-Amz-Expires={expires}");
+        let signed = ("authorization", "AWS4-HMAC-SHA256 Credential=a, SignedHeaders=host;x-amz-date, Signature=0");
+        assert_eq!(
+            [refusal("PUT", &presigned(EXPIRES_MAX), &[("x-amz-meta-a", "1")]), refusal("GET", "", &[signed])],
+            [None, None]
+        );
+        for (method, query, headers, code) in [
+            ("GET", presigned(EXPIRES_MAX + 1), &[][..], "AuthorizationQueryParametersError"),
+            ("PUT", presigned(1), &[("x-amz-copy-source", "bucket/secret")], "AccessDenied"),
+            ("GET", presigned(1) + "&X-Amz-SignedHeaders=host", &[], "InvalidRequest"),
+            ("GET", presigned(1), &[signed], "InvalidArgument"),
+            ("GET", String::new(), &[signed, ("host", "two")], "InvalidRequest"),
+            ("GET", String::new(), &[("authorization", "AWS key:signature")], "InvalidRequest"),
+            ("GET", "AWSAccessKeyId=a&Expires=1&%53ignature=b".to_owned(), &[signed], "InvalidRequest"),
+            ("POST", String::new(), &[signed, ("content-type", "Multipart/Form-Data; boundary=x")], "NotImplemented"),
+            ("GET", String::new(), &[], "AccessDenied"),
+        ] {
+            assert_eq!(refusal(method, &query, headers).as_deref(), Some(code), "{query} {headers:?}");
+        }
+    }
+}

@@ -1,0 +1,266 @@
+//! Where the objects of a bucket are in the volume, and how they come and go there.
+//!
+//! A key is a path. A key that ends in a slash is a directory. The directories above an object are made for it, with the attribute
+//! [`IMPLICIT`], and go with their last object. Those that a mount or a PUT of their own has made stay.
+
+use crate::conditions::Conditions;
+use crate::description::{Description, Digests};
+use crate::error::{OrS3, of_volume};
+use farshore_client::{FsError, Volume};
+use farshore_server::names::{self, OWN_PREFIX, is_missing};
+use farshore_server::{Draft, Expected, Reader};
+use farshore_types::{Attr, ErrorKind, Ino, MAX_NAME, NodeKind, Xattr, XattrMode};
+use s3s::{S3Result, s3_error};
+use std::sync::Arc;
+use std::time::Duration;
+
+pub(crate) const IMPLICIT: &str = "user.s3.implicit";
+/// How often a write begins again because another client has changed its key or removed a directory above it.
+const ATTEMPTS_MAX: u32 = 16;
+/// A hidden name of an upload that is older was left by a gateway that was killed.
+const ABANDONED_AFTER: Duration = Duration::from_secs(600);
+const ABANDONED_AT_ONCE: u32 = 64;
+
+/// A key's names.
+pub(crate) struct Key<'a> {
+    pub parents: Vec<&'a str>,
+    pub name: &'a str,
+    pub is_directory: bool,
+}
+
+impl Key<'_> {
+    pub fn of(key: &str) -> Key<'_> {
+        let mut parents: Vec<&str> = key.strip_suffix('/').unwrap_or(key).split('/').collect();
+        Key { name: parents.pop().unwrap_or_default(), parents, is_directory: key.ends_with('/') }
+    }
+}
+
+/// A bucket, for the client of one request.
+pub(crate) struct Bucket {
+    pub volume: Arc<Volume>,
+    pub name: String,
+    pub top: Ino,
+}
+
+fn no_such_key() -> s3s::S3Error {
+    s3_error!(NoSuchKey, "there is no object with this key")
+}
+
+pub(crate) fn is_implicit(xattrs: &[Xattr]) -> bool {
+    xattrs.iter().any(|xattr| xattr.name == IMPLICIT.as_bytes())
+}
+
+impl Bucket {
+    /// Refuses a key that no file can have.
+    pub fn writable<'a>(&self, key: &'a str) -> S3Result<Key<'a>> {
+        let key = Key::of(key);
+        for (depth, name) in key.parents.iter().chain([&key.name]).enumerate() {
+            if name.len() > MAX_NAME {
+                return Err(s3_error!(KeyTooLongError, "a key has at most {MAX_NAME} bytes between two slashes"));
+            }
+            if !names::is_public(if depth == 0 { self.top } else { Ino(0) }, name.as_bytes()) {
+                return Err(s3_error!(
+                    InvalidArgument,
+                    "a key is a path: no name in it is empty, `.` or `..`, or one that Farshore keeps"
+                ));
+            }
+        }
+        Ok(key)
+    }
+
+    async fn parent(&self, key: &Key<'_>) -> S3Result<Ino> {
+        names::directory(&self.volume, self.top, &key.parents).await.or_s3()?.ok_or_else(no_such_key)
+    }
+
+    /// The attributes of an object.
+    pub async fn find(&self, key: &str) -> S3Result<(Attr, Arc<[Xattr]>)> {
+        let key = Key::of(key);
+        let parent = self.parent(&key).await?;
+        for _ in 0..ATTEMPTS_MAX {
+            let found = names::find(&self.volume, parent, key.name.as_bytes()).await.or_s3()?;
+            let attr = found.filter(|attr| (attr.kind == NodeKind::Directory) == key.is_directory).ok_or_else(no_such_key)?;
+            match self.volume.xattrs(&attr).await {
+                // It was replaced since the lookup.
+                Err(error) if is_missing(&error) => {}
+                Ok(xattrs) if key.is_directory && is_implicit(&xattrs) => return Err(no_such_key()),
+                xattrs => return Ok((attr, xattrs.or_s3()?)),
+            }
+        }
+        Err(contended())
+    }
+
+    /// As [`Bucket::find`], and opens the object unless it is a directory.
+    pub async fn open(&self, key: &str) -> S3Result<(Attr, Arc<[Xattr]>, Option<Reader>)> {
+        let names = Key::of(key);
+        if names.is_directory {
+            return self.find(key).await.map(|(attr, xattrs)| (Attr { size: 0, ..attr }, xattrs, None));
+        }
+        let reader = Reader::find(&self.volume, self.parent(&names).await?, names.name.as_bytes()).await.or_s3()?;
+        let reader = reader.ok_or_else(no_such_key)?;
+        Ok((reader.attr.clone(), self.volume.xattrs(&reader.attr).await.or_s3()?, Some(reader)))
+    }
+
+    /// Begins an object. Refuses at once if the conditions do not hold now.
+    pub async fn begin(&self, key: &Key<'_>, conditions: &Conditions) -> S3Result<Upload> {
+        for _ in 0..ATTEMPTS_MAX {
+            let above = names::directories(&self.volume, self.top, &key.parents).await.or_s3()?;
+            let nearest = above.last().map_or(self.top, |attr| attr.ino);
+            let parent = (above.len() == key.parents.len()).then_some(nearest);
+            match parent {
+                Some(parent) => self.expected(parent, key.name, conditions).await.map(|_| ())?,
+                None => conditions.check_write(None)?,
+            }
+            match Draft::create(&self.volume, nearest).await {
+                Err(error) if is_missing(&error) && above.is_empty() => return Err(crate::buckets::no_such_bucket()),
+                Err(error) if is_missing(&error) => {}
+                draft => return Ok(Upload { draft: draft.or_s3()?, parent }),
+            }
+        }
+        Err(contended())
+    }
+
+    /// What the name must still have when a write under these conditions takes it.
+    async fn expected(&self, parent: Ino, name: &str, conditions: &Conditions) -> S3Result<Expected> {
+        if !conditions.bind_write() {
+            return Ok(Expected::Anything);
+        }
+        let Some(attr) = names::entry(&self.volume, parent, name.as_bytes()).await.or_s3()? else {
+            return conditions.check_write(None).map(|()| Expected::Nothing);
+        };
+        match self.volume.xattrs(&attr).await {
+            // The file is gone, so the write will begin again.
+            Err(error) if is_missing(&error) => {}
+            xattrs => conditions.check_write(Some(&Digests::of(&attr, &xattrs.or_s3()?).etag))?,
+        }
+        Ok(Expected::Version(attr))
+    }
+
+    /// Makes an upload the object of its key. Returns its attributes.
+    pub async fn publish(
+        &self,
+        Upload { mut draft, parent }: Upload,
+        key: &Key<'_>,
+        (description, digests): (&Description, &Digests),
+        conditions: &Conditions,
+    ) -> S3Result<Attr> {
+        let attr = draft.commit().await.or_s3()?;
+        let described = description.xattrs();
+        match draft.set_xattrs(&[&described[..], &[digests.xattr(&attr)]].concat()).await {
+            // A token that only appends sets no attributes. Its object is like a file of a mount, and nothing that the client gave is lost.
+            Err(error) if error.is(ErrorKind::Denied) && described.is_empty() => {}
+            set => set.or_s3()?,
+        }
+        let named = self.give_name(&mut draft, parent, key, conditions).await;
+        draft.close().await;
+        if named.is_err() {
+            self.prune(&key.parents).await;
+        }
+        named.map(|()| attr)
+    }
+
+    async fn give_name(&self, draft: &mut Draft, mut known: Option<Ino>, key: &Key<'_>, conditions: &Conditions) -> S3Result<()> {
+        for _ in 0..ATTEMPTS_MAX {
+            let parent = match known.take() {
+                Some(parent) => parent,
+                None => self.make_directories(&key.parents).await?,
+            };
+            match draft.publish(parent, key.name.as_bytes(), &self.expected(parent, key.name, conditions).await?).await {
+                Err(error) if error.is(ErrorKind::Changed) || is_missing(&error) => {}
+                published => return published.or_s3(),
+            }
+        }
+        Err(contended())
+    }
+
+    /// Never makes the bucket itself, so a PUT does not bring back one that was deleted meanwhile.
+    async fn make_directories(&self, names: &[&str]) -> S3Result<Ino> {
+        let is_gone = |error: &FsError| is_missing(error) && !error.is(ErrorKind::NotDirectory);
+        'again: for _ in 0..ATTEMPTS_MAX {
+            let mut at = self.top;
+            for name in names {
+                let (attr, is_new) = match names::ensure_directory(&self.volume, at, name.as_bytes()).await {
+                    Err(error) if is_gone(&error) && at == self.top => return Err(crate::buckets::no_such_bucket()),
+                    Err(error) if is_gone(&error) => continue 'again,
+                    found => found.or_s3()?,
+                };
+                if is_new {
+                    // Without the attribute, which some tokens may not set, the directory only stays when it is empty.
+                    let _ = self.volume.set_xattr(attr.ino, IMPLICIT.as_bytes(), b"", XattrMode::Set).await;
+                }
+                at = attr.ino;
+            }
+            return Ok(at);
+        }
+        Err(contended())
+    }
+
+    /// Stores an object whose key ends in a slash.
+    pub async fn put_directory(&self, key: &Key<'_>, description: &Description) -> S3Result<()> {
+        let parent = self.make_directories(&key.parents).await?;
+        let (attr, _) = names::ensure_directory(&self.volume, parent, key.name.as_bytes()).await.or_s3()?;
+        let xattrs = [description.xattrs(), vec![Digests::of_directory().xattr(&attr)]].concat();
+        let xattrs: Vec<Xattr> =
+            xattrs.into_iter().map(|(name, value)| Xattr { name: name.into(), value: value.into() }).collect();
+        self.volume.replace_xattrs(&attr, &xattrs, Description::owns).await.or_s3()
+    }
+
+    /// It is no error if there is no such object.
+    pub async fn delete(&self, key: &str) -> S3Result<()> {
+        let key = Key::of(key);
+        let Some(parent) = names::directory(&self.volume, self.top, &key.parents).await.or_s3()? else { return Ok(()) };
+        let found = names::find(&self.volume, parent, key.name.as_bytes()).await.or_s3()?;
+        let Some(attr) = found.filter(|attr| (attr.kind == NodeKind::Directory) == key.is_directory) else { return Ok(()) };
+        let removed = match key.is_directory {
+            false => self.volume.unlink(parent, key.name.as_bytes()).await,
+            true => match remove_directory(&self.volume, parent, key.name, attr.ino).await {
+                // It stays for the objects below it, and goes with the last of them.
+                Err(error) if error.is(ErrorKind::NotEmpty) => {
+                    let implicit = Xattr { name: IMPLICIT.into(), value: vec![] };
+                    self.volume.replace_xattrs(&attr, &[implicit], Description::owns).await
+                }
+                removed => removed,
+            },
+        };
+        if let Some(error) = removed.err().filter(|error| !is_missing(error)) {
+            return Err(of_volume(&error));
+        }
+        self.prune(&key.parents).await;
+        Ok(())
+    }
+
+    /// Removes the implicit directories at the end of these names that are empty. One that stays after an error does no harm.
+    async fn prune(&self, path: &[&str]) {
+        let above = names::directories(&self.volume, self.top, path).await.unwrap_or_default();
+        for (depth, attr) in above.iter().enumerate().rev() {
+            let parent = depth.checked_sub(1).map_or(self.top, |up| above[up].ino);
+            let may_go = self.volume.xattrs(attr).await.is_ok_and(|xattrs| is_implicit(&xattrs));
+            if !may_go || remove_directory(&self.volume, parent, path[depth], attr.ino).await.is_err() {
+                return;
+            }
+        }
+    }
+}
+
+/// An object that has no name yet.
+pub(crate) struct Upload {
+    pub draft: Draft,
+    /// Its directory, if that existed when it began.
+    parent: Option<Ino>,
+}
+
+fn contended() -> s3s::S3Error {
+    s3_error!(ConditionalRequestConflict, "other clients keep changing this key; repeat the request")
+}
+
+/// Removes a directory that is empty, except for what killed gateways have left in it.
+pub(crate) async fn remove_directory(volume: &Volume, parent: Ino, name: &str, ino: Ino) -> Result<(), FsError> {
+    let (entries, _) = volume.readdir(ino, None, ABANDONED_AT_ONCE).await?;
+    let is_old = |attr: &Attr| names::system_time(attr.ctime).elapsed().is_ok_and(|age| age > ABANDONED_AFTER);
+    if !entries.iter().all(|entry| entry.name.starts_with(OWN_PREFIX.as_bytes()) && is_old(&entry.attr)) {
+        return Err(FsError::refused(ErrorKind::NotEmpty, format!("remove {name}")));
+    }
+    for entry in entries {
+        volume.unlink(ino, &entry.name).await?;
+    }
+    volume.rmdir(parent, name.as_bytes()).await
+}

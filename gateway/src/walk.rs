@@ -1,0 +1,226 @@
+//! Walks a tree in the order of its keys, from any key on. The work depends on what is returned, and not on what is skipped.
+//!
+//! A directory lists its names in byte order. As a key, a directory's name ends in a slash, so `a` comes after `a-b` and `a.b`. The walk
+//! therefore holds a directory back until a name comes that sorts after it. Each directory that is held back is a prefix of the next one.
+
+use farshore_client::{FsError, Volume};
+use farshore_server::names;
+use farshore_types::{Attr, DirEntry, Ino, MAX_NAME, NodeKind};
+use futures::future::try_join_all;
+use std::collections::VecDeque;
+
+/// The first page of a directory, and the largest. Each page is twice the one before.
+const PAGE_FIRST: u32 = 128;
+const PAGE_MAX: u32 = 1024;
+
+/// The directories of a volume, as the walk needs them.
+pub(crate) trait Tree: Sync {
+    fn find(&self, parent: Ino, name: &[u8]) -> impl Future<Output = Result<Option<Attr>, FsError>> + Send;
+    fn page(
+        &self,
+        ino: Ino,
+        after: Option<Vec<u8>>,
+        limit: u32,
+    ) -> impl Future<Output = Result<(Vec<DirEntry>, bool), FsError>> + Send;
+}
+
+impl Tree for Volume {
+    async fn find(&self, parent: Ino, name: &[u8]) -> Result<Option<Attr>, FsError> {
+        names::find(self, parent, name).await
+    }
+
+    async fn page(&self, ino: Ino, after: Option<Vec<u8>>, limit: u32) -> Result<(Vec<DirEntry>, bool), FsError> {
+        match self.readdir(ino, after, limit).await {
+            Err(error) if names::is_missing(&error) => Ok((vec![], false)),
+            page => page,
+        }
+    }
+}
+
+/// A file or a directory. The key of a directory ends in a slash.
+#[derive(Clone, Debug)]
+pub(crate) struct Found {
+    pub key: String,
+    pub attr: Attr,
+}
+
+struct Level {
+    ino: Ino,
+    key: String,
+    listed: VecDeque<DirEntry>,
+    held: Vec<DirEntry>,
+    /// The name after which the next page begins, while there is one.
+    next_page: Option<Option<Vec<u8>>>,
+    page: u32,
+}
+
+fn key_of(entry: &DirEntry) -> Vec<u8> {
+    [&entry.name[..], if entry.attr.kind == NodeKind::Directory { b"/" } else { b"" }].concat()
+}
+
+impl Level {
+    /// `from` is the part of the lower bound that lies in this directory.
+    async fn open(tree: &impl Tree, ino: Ino, key: String, from: &[u8]) -> Result<Level, FsError> {
+        let name = from.split(|byte| *byte == b'/').next().unwrap_or_default();
+        // These names sort before the bound. As directories they come after it, or lead to it.
+        let before =
+            (1..=name.len().min(MAX_NAME)).filter(|end| name.get(*end).is_none_or(|byte| *byte < b'/')).map(|end| &name[..end]);
+        let found: Vec<_> = before
+            .map(async |name| Ok::<_, FsError>(tree.find(ino, name).await?.map(|attr| DirEntry { name: name.to_vec(), attr })))
+            .collect();
+        let (held, files): (Vec<_>, Vec<_>) =
+            try_join_all(found).await?.into_iter().flatten().partition(|it| it.attr.kind == NodeKind::Directory);
+        let listed = files.into_iter().filter(|file| file.name == from).collect();
+        let after = from[..from.len().min(name.len() + 1).min(MAX_NAME)].to_vec();
+        Ok(Level { ino, key, listed, held, next_page: Some((!after.is_empty()).then_some(after)), page: PAGE_FIRST })
+    }
+
+    async fn next(&mut self, tree: &impl Tree) -> Result<Option<DirEntry>, FsError> {
+        loop {
+            if self.listed.is_empty()
+                && let Some(after) = self.next_page.take()
+            {
+                let (entries, more) = tree.page(self.ino, after, self.page).await?;
+                (self.next_page, self.page) =
+                    (more.then(|| entries.last().map(|it| it.name.clone())), (2 * self.page).min(PAGE_MAX));
+                let is_object = |it: &DirEntry| {
+                    matches!(it.attr.kind, NodeKind::File | NodeKind::Directory) && str::from_utf8(&it.name).is_ok()
+                };
+                self.listed.extend(entries.into_iter().filter(|it| is_object(it) && names::is_public(self.ino, &it.name)));
+                continue;
+            }
+            if let Some(due) = self.held.pop_if(|held| self.listed.front().is_none_or(|next| key_of(held) < next.name)) {
+                return Ok(Some(due));
+            }
+            match self.listed.pop_front() {
+                Some(entry) if entry.attr.kind == NodeKind::Directory => self.held.push(entry),
+                entry => return Ok(entry),
+            }
+        }
+    }
+}
+
+pub(crate) struct Walk<'a, T> {
+    tree: &'a T,
+    from: Vec<u8>,
+    levels: Vec<Level>,
+}
+
+impl<'a, T: Tree> Walk<'a, T> {
+    /// Returns the keys from `from` on, and the directories that lead to `from`.
+    pub async fn new(tree: &'a T, top: Ino, from: Vec<u8>) -> Result<Walk<'a, T>, FsError> {
+        Ok(Walk { levels: vec![Level::open(tree, top, String::new(), &from).await?], tree, from })
+    }
+
+    /// Passes over what is in a directory, unless [`Walk::enter`] follows.
+    pub async fn next(&mut self) -> Result<Option<Found>, FsError> {
+        while let Some(level) = self.levels.last_mut() {
+            match level.next(self.tree).await? {
+                Some(entry) => {
+                    return Ok(Some(Found {
+                        key: level.key.clone() + &String::from_utf8_lossy(&key_of(&entry)),
+                        attr: entry.attr,
+                    }));
+                }
+                None => drop(self.levels.pop()),
+            }
+        }
+        Ok(None)
+    }
+
+    /// Goes on inside the directory that was returned last.
+    pub async fn enter(&mut self, directory: &Found) -> Result<(), FsError> {
+        let from = self.from.strip_prefix(directory.key.as_bytes()).unwrap_or_default();
+        self.levels.push(Level::open(self.tree, directory.attr.ino, directory.key.clone(), from).await?);
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures::FutureExt;
+    use rand::{Rng, SeedableRng};
+    use std::collections::BTreeMap;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    /// Counts the entries that it is asked for.
+    #[derive(Default)]
+    struct Memory(BTreeMap<(Ino, Vec<u8>), Attr>, AtomicUsize);
+
+    impl Memory {
+        /// Returns whether the key could be added.
+        fn add(&mut self, key: &str) -> bool {
+            let (mut at, names) = (Ino(1), key.split('/').collect::<Vec<_>>());
+            names.iter().enumerate().all(|(depth, name)| {
+                let kind = if depth + 1 == names.len() { NodeKind::File } else { NodeKind::Directory };
+                let new = Attr::zero(Ino(self.0.len() as u64 + 2), kind);
+                let attr = self.0.entry((at, name.as_bytes().to_vec())).or_insert(new);
+                at = attr.ino;
+                attr.kind == kind
+            })
+        }
+
+        fn files(&self, from: &str, limit: usize) -> Vec<String> {
+            let (mut walk, mut keys) = (Walk::new(self, Ino(1), from.into()).now_or_never().unwrap().unwrap(), vec![]);
+            while let Some(found) = walk.next().now_or_never().unwrap().unwrap().filter(|_| keys.len() < limit) {
+                match found.attr.kind {
+                    NodeKind::Directory => walk.enter(&found).now_or_never().unwrap().unwrap(),
+                    _ => keys.push(found.key),
+                }
+            }
+            keys
+        }
+    }
+
+    impl Tree for Memory {
+        async fn find(&self, parent: Ino, name: &[u8]) -> Result<Option<Attr>, FsError> {
+            self.1.fetch_add(1, Ordering::Relaxed);
+            Ok(self.0.get(&(parent, name.to_vec())).cloned())
+        }
+
+        async fn page(&self, ino: Ino, after: Option<Vec<u8>>, limit: u32) -> Result<(Vec<DirEntry>, bool), FsError> {
+            let from = (ino, after.map(|name| [name, vec![0]].concat()).unwrap_or_default());
+            let mut all = self.0.range(from..).take_while(|(key, _)| key.0 == ino);
+            let page: Vec<_> = all
+                .by_ref()
+                .take(limit as usize)
+                .map(|(key, attr)| DirEntry { name: key.1.clone(), attr: attr.clone() })
+                .collect();
+            self.1.fetch_add(page.len(), Ordering::Relaxed);
+            Ok((page, all.next().is_some()))
+        }
+    }
+
+    #[test]
+    fn keys_come_in_byte_order_from_any_bound() {
+        for seed in 0..50 {
+            let mut random = rand::rngs::StdRng::seed_from_u64(seed);
+            let mut text = || {
+                (0..random.random_range(1..7))
+                    .map(|_| ['a', 'a', '-', '!', '0', '/'][random.random_range(0..6)])
+                    .collect::<String>()
+            };
+            let mut tree = Memory::default();
+            let mut keys: Vec<String> =
+                (0..600).map(|_| text()).filter(|key| !key.split('/').any(str::is_empty) && tree.add(key)).collect();
+            keys.sort();
+            keys.dedup();
+            for from in (0..40).map(|_| text()).chain([String::new()]) {
+                let expected: Vec<String> = keys.iter().filter(|key| **key >= from).cloned().collect();
+                assert_eq!(tree.files(&from, usize::MAX), expected, "seed {seed}, from {from:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_page_among_a_million_objects_reads_as_many_entries_as_among_a_thousand() {
+        let read = |objects: usize| {
+            let mut tree = Memory::default();
+            assert!((0..objects).all(|number| tree.add(&format!("all/{number:07}"))));
+            assert_eq!(tree.files(&format!("all/{:07}", objects / 2), 100).len(), 100);
+            tree.1.into_inner()
+        };
+        assert_eq!(read(1_000_000), read(1000));
+    }
+}

@@ -1,0 +1,112 @@
+//! A new file that appears whole or not at all. It has no name until it is complete, so it ends with a server that is killed.
+
+use crate::names::{self, FILE_MODE, OWN_PREFIX};
+use crate::reader::{Opened, Reader};
+use bytes::Bytes;
+use farshore_client::{FsError, OpenFlags, Volume};
+use farshore_types::{Attr, ErrorKind, Ino, RenameMode, XattrMode};
+use futures::future::try_join_all;
+use std::ops::Range;
+use std::sync::Arc;
+
+/// What a name must have for a draft to take it.
+#[derive(Clone, Debug)]
+pub enum Expected {
+    Anything,
+    Nothing,
+    /// This inode, in this version.
+    Version(Attr),
+}
+
+pub struct Draft {
+    opened: Opened,
+    /// A second name, from which a rename replaces the file that has the first one.
+    aside: Option<(Ino, Vec<u8>)>,
+}
+
+impl Draft {
+    /// The file inherits its group and its ACL from `directory`, and counts in that one's quotas.
+    pub async fn create(volume: &Arc<Volume>, directory: Ino) -> Result<Draft, FsError> {
+        let (handle, _) = volume.create_unnamed(directory, FILE_MODE, names::owner(), OpenFlags::READ_WRITE).await?;
+        Ok(Draft { opened: Opened { volume: volume.clone(), handle }, aside: None })
+    }
+
+    pub fn ino(&self) -> Ino {
+        self.opened.handle.ino()
+    }
+
+    pub async fn write(&self, offset: u64, data: Bytes) -> Result<(), FsError> {
+        self.opened.volume.write_at(&self.opened.handle, offset, data).await.map(drop)
+    }
+
+    /// Puts bytes of another file at `offset`. They share their blocks with it, unless the volume cannot do that.
+    pub async fn copy(&self, mut offset: u64, source: &Reader, mut range: Range<u64>) -> Result<(), FsError> {
+        let (Opened { volume, handle }, mut may_share) = (&self.opened, true);
+        while !range.is_empty() {
+            let share = volume.share_range((source.handle(), range.start), (handle, offset), range.end - range.start);
+            let shared = if may_share { share.await?.filter(|bytes| *bytes > 0) } else { None };
+            may_share = shared.is_some();
+            let bytes = match shared {
+                Some(bytes) => bytes,
+                None => {
+                    let data = source.read(range.clone()).await?;
+                    self.write(offset, data.clone()).await?;
+                    data.len() as u64
+                }
+            };
+            (range.start, offset) = (range.start + bytes, offset + bytes);
+        }
+        Ok(())
+    }
+
+    /// Commits the content, and returns the attributes that the file then has.
+    pub async fn commit(&self) -> Result<Attr, FsError> {
+        self.opened.volume.fsync(&self.opened.handle).await?;
+        self.opened.volume.getattr(self.ino()).await
+    }
+
+    pub async fn set_xattrs(&self, xattrs: &[(impl AsRef<[u8]>, impl AsRef<[u8]>)]) -> Result<(), FsError> {
+        let volume = &self.opened.volume;
+        let sets: Vec<_> = xattrs
+            .iter()
+            .map(|(name, value)| volume.set_xattr(self.ino(), name.as_ref(), value.as_ref(), XattrMode::Set))
+            .collect();
+        try_join_all(sets).await.map(drop)
+    }
+
+    /// Gives the file its name in one step. Fails with [`ErrorKind::Changed`] if the name does not have what is expected; the call can then
+    /// be repeated. [`Draft::close`] must follow in any case.
+    pub async fn publish(&mut self, parent: Ino, name: &[u8], expected: &Expected) -> Result<(), FsError> {
+        let (volume, ino) = (self.opened.volume.clone(), self.ino());
+        let mode = match expected {
+            Expected::Version(Attr { ino, version, .. }) => RenameMode::ReplaceVersion { ino: *ino, version: *version },
+            Expected::Anything | Expected::Nothing => match volume.link(ino, parent, name).await {
+                Err(error) if error.is(ErrorKind::Exists) && matches!(expected, Expected::Anything) => RenameMode::Replace,
+                Err(error) if error.is(ErrorKind::Exists) => return Err(FsError::refused(ErrorKind::Changed, error.context)),
+                linked => return linked.map(drop),
+            },
+        };
+        if volume.session().only_appends() {
+            // It could not remove the second name either.
+            return Err(FsError::refused(ErrorKind::Denied, "replace a file"));
+        }
+        if self.aside.is_none() {
+            let aside = format!("{OWN_PREFIX}new-{:016x}", rand::random::<u64>()).into_bytes();
+            volume.link(ino, parent, &aside).await?;
+            self.aside = Some((parent, aside));
+        }
+        let (directory, aside) = self.aside.as_ref().expect("it was just set");
+        volume.rename(*directory, aside, parent, name, mode).await?;
+        self.aside = None;
+        Ok(())
+    }
+
+    /// Removes what a [`Draft::publish`] that has failed may have left.
+    pub async fn close(self) {
+        if let Some((directory, aside)) = &self.aside
+            && let Err(error) = self.opened.volume.unlink(*directory, aside).await
+        {
+            tracing::warn!("an upload that was refused stays under a hidden name: {error}");
+        }
+    }
+}

@@ -1,0 +1,19 @@
+//! What the servers that offer a volume over HTTP have in common.
+//!
+//! - A [`Listener`] accepts connections, speaks TLS, bounds slow clients, and counts requests.
+//! - [`Accounts`] maps a pair of keys to a client of the volume that has the rights of a token.
+//! - [`names`] finds files without following links, a [`Draft`] becomes a file all at once, and a [`Reader`] streams one.
+
+mod accounts;
+mod body;
+mod draft;
+mod listener;
+pub mod names;
+mod reader;
+mod stall;
+
+pub use accounts::{Account, AccountError, Accounts, Connect};
+pub use body::{RequestBody, Unconsumed};
+pub use draft::{Draft, Expected};
+pub use listener::{ListenError, Listener, TlsFiles, describe_metrics};
+pub use reader::Reader;

@@ -1,0 +1,214 @@
+//! The volume as the library's file system. It shows files and directories, and no symbolic links or devices.
+
+use crate::content::{self, Download, Upload};
+use crate::guard::{Names, names_of};
+use crate::properties;
+use crate::visit::Visit;
+use dav_server::davpath::DavPath;
+use dav_server::fs::{
+    DavDirEntry, DavFile, DavFileSystem, DavMetaData, DavProp, FsError as DavError, FsFuture, FsResult, FsStream, OpenOptions,
+    ReadDirMeta,
+};
+use farshore_server::names::{self, system_time};
+use farshore_types::{Attr, DirEntry, ErrorKind, Ino, Locked, NodeKind, RenameMode};
+use futures::future::{BoxFuture, ready};
+use futures::{FutureExt, StreamExt, TryStreamExt};
+use http::StatusCode;
+use std::time::SystemTime;
+
+const PAGE: u32 = 1000;
+/// The free space of a volume without a quota, as a mount shows it.
+const FREE_BYTES: u64 = 1 << 50;
+
+#[derive(Clone, Debug)]
+pub(crate) struct Metadata(pub Attr);
+
+impl Metadata {
+    pub fn boxed(attr: Attr) -> Box<dyn DavMetaData> {
+        Box::new(Metadata(attr))
+    }
+}
+
+impl DavMetaData for Metadata {
+    fn len(&self) -> u64 {
+        self.0.size
+    }
+
+    fn is_dir(&self) -> bool {
+        self.0.kind == NodeKind::Directory
+    }
+
+    fn modified(&self) -> FsResult<SystemTime> {
+        Ok(system_time(self.0.mtime))
+    }
+
+    fn accessed(&self) -> FsResult<SystemTime> {
+        Ok(system_time(self.0.atime))
+    }
+
+    fn created(&self) -> FsResult<SystemTime> {
+        Ok(system_time(self.0.btime.unwrap_or(self.0.mtime)))
+    }
+
+    fn executable(&self) -> FsResult<bool> {
+        Ok(self.0.mode & 0o100 != 0)
+    }
+
+    /// Versions can repeat after a failover, and the time tells them apart.
+    fn etag(&self) -> Option<String> {
+        let Attr { ino, version, ctime, .. } = &self.0;
+        Some(format!("{:x}-{:x}-{:x}.{:x}", ino.0, version.0, ctime.secs, ctime.nanos))
+    }
+}
+
+struct Entry(DirEntry);
+
+impl DavDirEntry for Entry {
+    fn name(&self) -> Vec<u8> {
+        self.0.name.clone()
+    }
+
+    fn metadata(&self) -> FsFuture<'_, Box<dyn DavMetaData>> {
+        ready(Ok(Metadata::boxed(self.0.attr.clone()))).boxed()
+    }
+}
+
+fn is_shown(parent: Ino, entry: &DirEntry) -> bool {
+    matches!(entry.attr.kind, NodeKind::File | NodeKind::Directory) && names::is_public(parent, &entry.name)
+}
+
+impl Visit {
+    /// All entries of a directory, page by page.
+    fn entries(&self, directory: Ino) -> FsStream<DirEntry> {
+        let next = move |(visit, after, more): (Visit, Option<Vec<u8>>, bool)| async move {
+            if !more {
+                return Ok(None);
+            }
+            let (page, more) = visit.of(visit.volume.readdir(directory, after, PAGE).await)?;
+            let last = page.last().map(|entry| entry.name.clone());
+            FsResult::Ok(Some((futures::stream::iter(page).map(Ok), (visit, last, more))))
+        };
+        futures::stream::try_unfold((self.clone(), None, true), next).try_flatten().boxed()
+    }
+
+    async fn list(&self, path: Names) -> FsResult<FsStream<Box<dyn DavDirEntry>>> {
+        let (visit, directory) = (self.clone(), self.directory(&path).await?);
+        let entries = self.entries(directory).try_filter(move |entry| ready(is_shown(directory, entry)));
+        let remember = move |entry: DirEntry| {
+            if visit.asked.method == "PROPFIND" {
+                *visit.listed.locked() = Some(([&path[..], std::slice::from_ref(&entry.name)].concat(), entry.attr.clone()));
+            }
+            Box::new(Entry(entry)) as Box<dyn DavDirEntry>
+        };
+        Ok(entries.map_ok(remember).boxed())
+    }
+
+    async fn make_directory(&self, path: Names) -> FsResult<()> {
+        let (parent, name) = self.place(&path).await?;
+        let made = self.of(names::make_directory(&self.volume, parent, name).await)?;
+        // The library does not copy the properties of a collection.
+        if let Some(below) = self.asked.destination.as_ref().and_then(|top| path.strip_prefix(&top[..])) {
+            let source = self.find(&[&self.asked.target[..], below].concat()).await?;
+            self.of(properties::copy(&self.volume, &source, &made).await)?;
+        }
+        Ok(())
+    }
+
+    /// The library has removed all that it was shown. The links and devices in the directory go with it.
+    async fn remove_directory(&self, path: Names) -> FsResult<()> {
+        let ((parent, name), directory) = (self.place(&path).await?, self.directory(&path).await?);
+        self.forget_directory(&path);
+        match self.volume.rmdir(parent, name).await {
+            Err(error) if error.is(ErrorKind::NotEmpty) => {}
+            removed => return self.of(removed),
+        }
+        let mut entries = self.entries(directory);
+        while let Some(entry) = entries.try_next().await? {
+            if is_shown(directory, &entry) || entry.attr.kind == NodeKind::Directory {
+                return Err(DavError::Exists);
+            }
+            self.of(self.volume.unlink(directory, &entry.name).await)?;
+        }
+        self.of(self.volume.rmdir(parent, name).await)
+    }
+
+    async fn unlink(&self, path: Names) -> FsResult<()> {
+        let (parent, name) = self.place(&path).await?;
+        // A file replaces another in one step, so that a failure leaves the old one.
+        if self.saw_file() && self.asked.destination.as_ref() == Some(&path) {
+            return Ok(());
+        }
+        self.of(self.volume.unlink(parent, name).await)
+    }
+
+    async fn move_to(&self, from: Names, to: Names) -> FsResult<()> {
+        let ((parent, name), (new_parent, new_name)) = (self.place(&from).await?, self.place(&to).await?);
+        let mode = if self.asked.overwrites { RenameMode::Replace } else { RenameMode::NoReplace };
+        self.of(self.volume.rename(parent, name, new_parent, new_name, mode).await).map(drop)
+    }
+
+    /// The bytes that are used, and those that there is room for in all.
+    async fn space(&self) -> FsResult<(u64, Option<u64>)> {
+        match self.of(self.volume.usage(Ino::ROOT).await)?.space {
+            Some(quota) => Ok((quota.used, Some(quota.limit))),
+            None => self.of(self.volume.statfs().await).map(|all| (all.used_bytes, Some(all.used_bytes + FREE_BYTES))),
+        }
+    }
+}
+
+impl DavFileSystem for Visit {
+    fn open<'a>(&'a self, path: &'a DavPath, options: OpenOptions) -> FsFuture<'a, Box<dyn DavFile>> {
+        Box::pin(async move {
+            let file: Box<dyn DavFile> = match options.write {
+                true => Box::new(Upload::begin(self, &names_of(path), &options).await?),
+                false => Box::new(Download::begin(self, &names_of(path)).await?),
+            };
+            Ok(file)
+        })
+    }
+
+    fn read_dir<'a>(&'a self, path: &'a DavPath, _: ReadDirMeta) -> FsFuture<'a, FsStream<Box<dyn DavDirEntry>>> {
+        self.list(names_of(path)).boxed()
+    }
+
+    fn metadata<'a>(&'a self, path: &'a DavPath) -> FsFuture<'a, Box<dyn DavMetaData>> {
+        Box::pin(async move { self.find(&names_of(path)).await.map(Metadata::boxed) })
+    }
+
+    fn create_dir<'a>(&'a self, path: &'a DavPath) -> FsFuture<'a, ()> {
+        self.make_directory(names_of(path)).boxed()
+    }
+
+    fn remove_dir<'a>(&'a self, path: &'a DavPath) -> FsFuture<'a, ()> {
+        self.remove_directory(names_of(path)).boxed()
+    }
+
+    fn remove_file<'a>(&'a self, path: &'a DavPath) -> FsFuture<'a, ()> {
+        self.unlink(names_of(path)).boxed()
+    }
+
+    fn rename<'a>(&'a self, from: &'a DavPath, to: &'a DavPath) -> FsFuture<'a, ()> {
+        self.move_to(names_of(from), names_of(to)).boxed()
+    }
+
+    fn copy<'a>(&'a self, from: &'a DavPath, to: &'a DavPath) -> FsFuture<'a, ()> {
+        content::copy(self, names_of(from), names_of(to)).boxed()
+    }
+
+    fn have_props<'a>(&'a self, _: &'a DavPath) -> BoxFuture<'a, bool> {
+        ready(true).boxed()
+    }
+
+    fn patch_props<'a>(&'a self, path: &'a DavPath, patch: Vec<(bool, DavProp)>) -> FsFuture<'a, Vec<(StatusCode, DavProp)>> {
+        Box::pin(async move { self.of(properties::patch(&self.volume, &self.find(&names_of(path)).await?, patch).await) })
+    }
+
+    /// The library adds all of these to every answer, so `get_prop` would only repeat one.
+    fn get_props<'a>(&'a self, path: &'a DavPath, _: bool) -> FsFuture<'a, Vec<DavProp>> {
+        Box::pin(async move { self.of(properties::all(&self.volume, &self.find(&names_of(path)).await?).await) })
+    }
+
+    fn get_quota(&self) -> FsFuture<'_, (u64, Option<u64>)> {
+        self.space().boxed()
+    }
+}
