@@ -53,8 +53,11 @@ def serve(is_strict=False, tls=None):
 
 def authority(directory, name):
     """Makes an authority and a certificate of it for 127.0.0.1, and returns what a server needs."""
+
+    def subject(text):
+        return x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, text)])
+
     now = datetime.datetime.now(datetime.timezone.utc)
-    subject = lambda text: x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, text)])
     ca_key, key = ec.generate_private_key(ec.SECP256R1()), ec.generate_private_key(ec.SECP256R1())
 
     def certificate(of, public, is_ca):

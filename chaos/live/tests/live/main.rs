@@ -50,6 +50,7 @@ mod owed_files;
 mod pjdfstest;
 mod posix;
 mod power;
+mod protocols;
 mod restart;
 mod rewind;
 mod rolling_upgrade;

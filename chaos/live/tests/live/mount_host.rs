@@ -137,7 +137,9 @@ fn a_mount_and_a_worker_take_new_keys_from_a_new_token_in_their_file() {
 fn the_units_let_services_read_keys_in_homes_and_write_buckets_that_are_directories() {
     let units = [
         include_str!("../../../../packaging/farshore-console.service"),
+        include_str!("../../../../packaging/farshore-gateway@.service"),
         include_str!("../../../../packaging/farshore-node@.service"),
+        include_str!("../../../../packaging/farshore-webdav@.service"),
         include_str!("../../../../packaging/farshore-worker@.service"),
     ];
     for unit in units {

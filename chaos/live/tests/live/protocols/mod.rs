@@ -1,0 +1,142 @@
+//! The servers that offer a volume over HTTP, driven by real clients.
+
+mod gateway;
+mod suites;
+mod webdav;
+
+use farshore_live::world::{PRIMARY, SOON};
+use farshore_live::{World, WorldOptions, binary, process, tree, wait_for};
+use std::fs;
+use std::io::{BufRead, BufReader};
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+
+const ONE_NODE: WorldOptions = WorldOptions { nodes: 1, block_size: "1MiB" };
+const USER: &str = "tester";
+const SECRET: &str = "a-secret-of-the-tests";
+
+/// A process of `farshore gateway` or `farshore webdav`, which is killed when this is dropped.
+struct Server {
+    child: Child,
+    url: String,
+    metrics: String,
+}
+
+impl Server {
+    fn start(world: &World, verb: &str, region: &str, flags: &[&str]) -> Server {
+        let (address, metrics) = (format!("127.0.0.1:{}", world.free_port()), format!("127.0.0.1:{}", world.free_port()));
+        let mut command = world.command_in(region, &[verb, "demo", &address, "--region", region, "--metrics", &metrics]);
+        command.envs([("FARSHORE_GATEWAY_ACCESS_KEY", USER), ("FARSHORE_GATEWAY_SECRET_KEY", SECRET)]);
+        command.envs([("WEBDAV_USER", USER), ("WEBDAV_PASSWORD", SECRET)]).args(flags);
+        command.arg("--cache-dir").arg(world.scratch(&format!("cache-{address}").replace(':', "-")));
+        let log = fs::File::create(world.scratch("logs").join(format!("{verb}-{address}.log"))).unwrap();
+        let mut child = command.stdout(Stdio::piped()).stderr(log).spawn().unwrap();
+        let mut line = String::new();
+        BufReader::new(child.stdout.take().unwrap()).read_line(&mut line).unwrap();
+        let url = line.trim().strip_prefix("demo is served at ").map(str::to_owned);
+        let server = Server { child, url: url.unwrap_or_default(), metrics };
+        assert!(!server.url.is_empty(), "{}", world.client_logs());
+        server
+    }
+
+    fn kill(&self) {
+        process::signal(self.child.id(), libc::SIGKILL);
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+/// A client that talks only to the servers of this test.
+fn client(world: &World, program: &str) -> Command {
+    let mut command = Command::new(program);
+    command.envs([("no_proxy", "*"), ("NO_PROXY", "*"), ("AWS_EC2_METADATA_DISABLED", "true"), ("RCLONE_CONFIG", "")]);
+    command.env_remove("AWS_CA_BUNDLE").current_dir(world.scratch(""));
+    command
+}
+
+#[track_caller]
+fn succeed(world: &World, command: &mut Command) -> String {
+    let ended = process::run(command, 10 * SOON);
+    let said = String::from_utf8_lossy(&ended.stdout).into_owned();
+    assert!(ended.status.success(), "{said}{}{}", ended.stderr, world.client_logs());
+    said
+}
+
+/// Runs the cases of one class in a file of Python beside this one. They run in the world's directory, where a mount is `mount-a`.
+fn cases(world: &World, file: &str, class: &str, servers: &[&Server]) {
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../chaos/live/tests/live/protocols").join(file);
+    let urls: Vec<&str> = servers.iter().map(|server| server.url.as_str()).collect();
+    let mut command = client(world, "python3");
+    command.envs([("URLS", &*urls.join(" ")), ("LOGIN", USER), ("SECRET", SECRET), ("PID", &servers[0].child.id().to_string())]);
+    succeed(world, command.arg("-B").arg(file).arg(class));
+}
+
+/// Makes tokens in the directory `tokens`, and writes the keys of each to `NAME.keys`.
+fn make_tokens(world: &World, tokens: &[(&str, &str)]) {
+    world.scratch("tokens");
+    for (name, flags) in tokens {
+        world.operate(PRIMARY, &format!("token create demo {flags} --out tokens/{name}.token")).done();
+        let keys = world.operate(PRIMARY, &format!("token keys tokens/{name}.token")).done().stdout;
+        fs::write(world.scratch("").join(format!("{name}.keys")), keys).unwrap();
+    }
+}
+
+/// Runs the example of a page word for word, but for its port. It must copy the directory `photos` into the volume.
+fn run_example(page: &str, port: &str) {
+    let text = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs").join(page)).unwrap();
+    let script = text.split_once("<!-- example -->\n```\n").unwrap().1.split_once("```").unwrap().0;
+    let world = World::start(ONE_NODE);
+    tree::write(&world.scratch("photos"), 20, 100_000, 1);
+    let programs = world.scratch("bin");
+    std::os::unix::fs::symlink(binary::farshore(), programs.join("farshore")).unwrap();
+    let mut command = client(&world, "sh");
+    let of_world = world.command(&[]);
+    command.envs(of_world.get_envs().filter_map(|(name, value)| Some((name, value?))).filter(|(name, _)| *name != "NO_PROXY"));
+    command.env("PATH", format!("{}:{}", programs.display(), std::env::var("PATH").unwrap()));
+    let script = format!("trap 'kill $! 2>/dev/null; wait' EXIT\n{}", script.replace(port, &world.free_port().to_string()));
+    succeed(&world, command.args(["-exc", &script]));
+    world.operate(PRIMARY, "cp -r demo:/photos back").done();
+    tree::assert_equal(&world.scratch("photos"), &world.scratch("back"));
+}
+
+/// Lets clients write through all servers while the first one is killed, then the leader, and while the primary changes.
+fn write_through_mishaps(verb: &str, file: &str) {
+    let world = World::start(WorldOptions { nodes: 3, ..ONE_NODE });
+    let servers = [PRIMARY, PRIMARY, farshore_live::world::MIRROR].map(|region| Server::start(&world, verb, region, &[]));
+    let acknowledged = |server: &Server| {
+        let all = fs::read_to_string(world.scratch("").join("acknowledged")).unwrap_or_default();
+        all.lines().filter(|line| line.starts_with(&server.url)).count()
+    };
+    let go_on = |servers: &[Server]| {
+        for server in servers {
+            let before = acknowledged(server);
+            wait_for("more writes to be acknowledged", 3 * SOON, || (acknowledged(server) >= before + 3).then_some(()));
+        }
+    };
+    std::thread::scope(|scope| {
+        scope.spawn(|| cases(&world, file, "Load", &servers.each_ref()));
+        go_on(&servers);
+        servers[0].kill();
+        world.kill_node(&world.wait_leader(PRIMARY));
+        go_on(&servers[1..]);
+        world.operate(PRIMARY, "switchover demo --to eu-west --timeout 2m").done();
+        go_on(&servers[1..]);
+        fs::write(world.scratch("").join("enough"), "").unwrap();
+    });
+}
+
+#[test]
+fn a_server_does_not_start_without_keys_or_with_plain_text_off_loopback() {
+    let world = World::start(ONE_NODE);
+    for verb in ["gateway", "webdav"] {
+        for (flags, words) in [("127.0.0.1:0", "no default key"), ("0.0.0.0:0 --tokens .", "needs TLS")] {
+            let refused = world.operate(PRIMARY, &format!("{verb} demo {flags}"));
+            assert!(refused.status.code() == Some(2) && refused.stderr.contains(words), "{}", refused.stderr);
+        }
+    }
+}

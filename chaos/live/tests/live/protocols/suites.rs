@@ -1,0 +1,75 @@
+//! Conformance suites that others have written.
+
+use super::{ONE_NODE, SECRET, Server, USER, client, succeed};
+use farshore_live::line::LineSpec;
+use farshore_live::world::{PRIMARY, SOON};
+use farshore_live::{MountSpec, World, fuse, process};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+
+#[test]
+fn litmus_passes_whole() {
+    let world = World::start(ONE_NODE);
+    let server = Server::start(&world, "webdav", PRIMARY, &[]);
+    let said = succeed(&world, client(&world, "litmus").args(["--keep-going", &server.url, USER, SECRET]));
+    let summaries: Vec<&str> = said.lines().filter(|line| line.starts_with("<- summary")).collect();
+    assert!(
+        summaries.len() == 5 && summaries.iter().all(|line| line.contains(" 0 failed")) && !said.contains("SKIPPED"),
+        "{said}"
+    );
+    println!("{said}");
+}
+
+/// What a test prints that fails for one of the three reasons which the page gives before its table.
+const COMMON_REASONS: [&str; 3] = ["NotImplemented", "expected error message to be", "fork/exec ./versitygw"];
+
+/// The patterns of names in the table of `docs/S3_CONFORMANCE.md`.
+fn exclusions(page: &str) -> Vec<&str> {
+    let rows = page.lines().filter_map(|line| line.strip_prefix("| `")?.split_once(" | "));
+    rows.flat_map(|(names, _)| names.split(", ")).map(|name| name.trim_matches('`')).collect()
+}
+
+fn matches(pattern: &str, name: &str) -> bool {
+    match pattern.split_once('*') {
+        None => pattern == name,
+        Some((first, rest)) => name.strip_prefix(first).is_some_and(|name| (0..=name.len()).any(|at| matches(rest, &name[at..]))),
+    }
+}
+
+/// Each test has a process of its own, because some of them crash. They run in the region's namespace, where they reach only this world.
+#[test]
+#[ignore = "needs versitygw, which `./verify --all s3` installs"]
+fn versitygw_fails_only_as_the_page_says() {
+    fuse::require_fuse();
+    let page = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/S3_CONFORMANCE.md")).unwrap();
+    let world = World::start_apart(ONE_NODE, LineSpec::default());
+    let (server, mount) = (
+        Server::start(&world, "gateway", PRIMARY, &["--multi-buckets"]),
+        world.mount(MountSpec { name: "a", ..MountSpec::default() }),
+    );
+    let help = succeed(&world, client(&world, "versitygw").args(["test", "--help"]));
+    let names: BTreeSet<&str> =
+        help.lines().filter(|line| line.ends_with(" integration test")).flat_map(|line| line.split_whitespace().next()).collect();
+    let (patterns, mut passed) = (exclusions(&page), BTreeMap::<&str, usize>::new());
+    let (mut unused, mut unexplained) = (patterns.clone(), Vec::new());
+    for name in &names {
+        let mut command = client(&world, "versitygw");
+        world.enter(PRIMARY, command.args(["test", "--access", USER, "--secret", SECRET, "--endpoint", &server.url, name]));
+        let ended = process::run(&mut command, 5 * SOON);
+        let said = String::from_utf8_lossy(&ended.stdout).into_owned() + &ended.stderr;
+        match patterns.iter().find(|pattern| matches(pattern, name)) {
+            _ if ended.status.success() => *passed.entry(name.split('_').next().unwrap()).or_default() += 1,
+            _ if COMMON_REASONS.iter().any(|words| said.contains(words)) => {}
+            Some(pattern) => unused.retain(|other| other != pattern),
+            None => unexplained.push(format!("{name}: {:.300}", said.lines().last().unwrap_or_default())),
+        }
+        let left = fs::read_dir(mount.path()).unwrap().flatten().filter(|entry| !entry.file_name().as_bytes().starts_with(b"."));
+        left.for_each(|bucket| fs::remove_dir_all(bucket.path()).unwrap());
+    }
+    let groups: Vec<String> = passed.iter().map(|(group, count)| format!("{group} {count}")).collect();
+    let summary = format!("{} of its {} tests pass: {}.", passed.values().sum::<usize>(), names.len(), groups.join(", "));
+    assert!(unexplained.is_empty() && unused.is_empty(), "{summary}\n{}\nunused: {unused:?}", unexplained.join("\n"));
+    assert!(page.replace('\n', " ").contains(&summary), "the page must say: {summary}");
+}
