@@ -34,7 +34,7 @@ fn old_clients_get_errors_and_can_be_shut_out(world: &World, old: &mut Caller, c
     }
     let hosts = |sessions: &Value| sessions.as_array().unwrap().iter().map(|it| it["host"].clone()).collect::<Vec<_>>();
     assert_eq!(hosts(&world.status()["old_clients"]), ["live"]);
-    assert!(refused(world, "upgrade --require compression", 2).contains("they have: shared-slices"));
+    assert!(refused(world, "upgrade --require teleport", 2).contains("they have: shared-slices"));
     let unasked = world.operate(PRIMARY, "upgrade --require shared-slices");
     assert!(
         unasked.status.code() == Some(2) && unasked.text().contains("live") && unasked.stderr.contains("--yes"),
