@@ -18,6 +18,10 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
+
+/// How long a new volume waits for the last task of a destroyed one of its name, which keeps that one's state open.
+const CLOSED_WITHIN: Duration = Duration::from_secs(30);
 
 /// File in a node's directory that names its owner.
 pub const IDENTITY: &str = "node.json";
@@ -107,6 +111,7 @@ impl Footprint {
     }
 
     fn open_state(self, path: &Path) -> Result<Lmdb, StorageError> {
+        Lmdb::wait_until_closed(path, CLOSED_WITHIN);
         match self {
             Footprint::Full => Lmdb::open(path),
             Footprint::Small => Lmdb::open_within(path, SMALL_STATE_BYTES_MAX),

@@ -22,6 +22,7 @@ use heed::types::Bytes;
 use heed::{CommitOrAbort, Database, Env, EnvFlags, EnvOpenOptions, RwTxn, WithoutTls};
 use std::path::Path;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+use std::time::Duration;
 
 /// Address space for the state; a limit, not an allocation.
 const MAP_SIZE: usize = 1 << 40;
@@ -69,6 +70,13 @@ impl Lmdb {
     /// Opens or creates the store in an existing directory. Fails if this process has it open already.
     pub fn open(directory: &Path) -> Result<Lmdb, StorageError> {
         Lmdb::open_within(directory, MAP_SIZE)
+    }
+
+    /// Blocks while this process has a store open at this path, even a deleted one, but at most for `limit`.
+    pub fn wait_until_closed(directory: &Path, limit: Duration) {
+        if let Some(closing) = directory.canonicalize().ok().and_then(heed::env_closing_event) {
+            closing.wait_timeout(limit);
+        }
     }
 
     /// As [`Lmdb::open`], for a store that may grow to `bytes_max`, which it takes from the address space of the process.

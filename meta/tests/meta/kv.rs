@@ -347,3 +347,17 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_new_store_can_wait_for_the_end_of_a_deleted_one_at_its_path() {
+    let directory = tempfile::tempdir().unwrap();
+    let old = Lmdb::open(directory.path()).unwrap();
+    std::fs::remove_dir_all(directory.path()).and_then(|()| std::fs::create_dir(directory.path())).unwrap();
+    assert!(Lmdb::open(directory.path()).is_err());
+    std::thread::spawn(move || {
+        std::thread::sleep(std::time::Duration::from_millis(100));
+        drop(old);
+    });
+    Lmdb::wait_until_closed(directory.path(), std::time::Duration::from_secs(60));
+    Lmdb::open(directory.path()).unwrap();
+}
