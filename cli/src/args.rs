@@ -154,6 +154,9 @@ pub enum Command {
     /// Serve a volume by WebDAV, which Windows and macOS mount without further software
     #[command(after_help = commands::webdav::HELP)]
     Webdav(commands::server::ServerArgs),
+    /// Run the driver that gives pods of Kubernetes directories of a volume
+    #[command(after_help = commands::csi::HELP)]
+    Csi(commands::csi::Args),
     /// Run a client that only copies blocks between buckets; list and drain workers
     Worker(commands::worker::Args),
     /// Measure writing and reading of big and small files
@@ -181,7 +184,7 @@ pub enum Command {
 pub const GROUPS: [(&str, &str); 8] = [
     ("Set up", "demo up down plan apply upgrade format destroy config mirror node console completions"),
     ("Use files", "mount umount consistency ls cat cp clone rm trash snapshot stat summary warmup cache staged"),
-    ("Serve files", "gateway webdav"),
+    ("Serve files", "gateway webdav csi"),
     ("Watch", "status lag events info wait locate top stats profile"),
     ("Steer the copies", "replication worker heal"),
     ("Change the primary, and recover", "switchover failover failback fence manifest backup restore"),

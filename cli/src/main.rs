@@ -56,7 +56,8 @@ fn start(command: Command) -> Done {
         refuse_huge_pages();
     }
     // A mount has finished its work when its command returns, so the process does not wait for its threads. Its cache may lie on a disk that hangs.
-    let waits = service && !matches!(command, Command::Mount(_) | Command::Cache(_) | Command::Gateway(_) | Command::Webdav(_));
+    let waits = service
+        && !matches!(command, Command::Mount(_) | Command::Cache(_) | Command::Gateway(_) | Command::Webdav(_) | Command::Csi(_));
     log_to_stderr(service, service && matches!(command, Command::Node(_)));
     if service {
         log_file::keep_short();
@@ -102,7 +103,7 @@ fn is_service(command: &Command) -> bool {
     match command {
         Command::Node(args) => args.is_service(),
         Command::Bucket(_) | Command::Cache(_) | Command::Console(_) | Command::Mount(_) => true,
-        Command::Gateway(_) | Command::Webdav(_) => true,
+        Command::Gateway(_) | Command::Webdav(_) | Command::Csi(_) => true,
         Command::Worker(args) => args.is_service(),
         _ => false,
     }
@@ -162,6 +163,7 @@ async fn run(command: Command) -> Done {
         Command::Cache(args) => commands::cache::run(args).await,
         Command::Gateway(args) => commands::gateway::run(args).await,
         Command::Webdav(args) => commands::webdav::run(args).await,
+        Command::Csi(args) => commands::csi::run(args).await,
         Command::Key(action) => commands::key::run(action).await,
         Command::Staged(args) => commands::staged::run(args).await,
         Command::Ls(args) => commands::paths::ls(args).await,

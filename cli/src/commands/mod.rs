@@ -12,6 +12,7 @@ pub mod config;
 pub mod consistency;
 pub mod console;
 pub mod copy;
+pub mod csi;
 pub mod debug;
 pub mod demo;
 pub mod destroy;

@@ -147,14 +147,21 @@ fn options(args: &CreateArgs) -> Result<TokenOptions, CliError> {
     options.name.clone_from(&args.name);
     options.certificate =
         args.certificate.clone().zip(args.key.clone()).map(|(certificate, key)| CertificateFiles { certificate, key });
-    for word in &args.keys {
+    options.credentials = credentials(&args.keys)?;
+    Ok(options)
+}
+
+/// The values of `--keys`, by their regions.
+pub fn credentials(words: &[String]) -> Result<Vec<(String, Credentials)>, CliError> {
+    let mut all = Vec::new();
+    for word in words {
         let wrong = || CliError::usage(format!("--keys: {word:?} names no region"), "write REGION=FILE or REGION=chain");
         let (region, source) = word.split_once('=').ok_or_else(wrong)?;
         let file = farshore_objects::key_file("".as_ref(), source.as_ref());
         let keys = if source == "chain" { Ok(Credentials::chain()) } else { Credentials::from_file(&file) };
-        options.credentials.push((region.to_owned(), keys.map_err(|error| CliError::usage(error.to_string(), ""))?));
+        all.push((region.to_owned(), keys.map_err(|error| CliError::usage(error.to_string(), ""))?));
     }
-    Ok(options)
+    Ok(all)
 }
 
 async fn list(world: &Deployment, volume: Option<&str>, region: Option<&str>, json: bool) -> Result<(), CliError> {

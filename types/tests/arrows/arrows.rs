@@ -48,6 +48,7 @@ const TABLE: &[(&str, &[&str])] = &[
     ("farshore-server", &["farshore-client", "farshore-wire", "farshore-types"]),
     ("farshore-gateway", &["farshore-server", "farshore-client", "farshore-types"]),
     ("farshore-webdav", &["farshore-server", "farshore-client", "farshore-types"]),
+    ("farshore-csi", &["farshore-control", "farshore-client", "farshore-types"]),
     ("farshore-backup", &["farshore-changelog", "farshore-objects", "farshore-types"]),
     (
         "farshore-control",
@@ -118,6 +119,7 @@ const ALL: &[&str] = &[
     "farshore-server",
     "farshore-gateway",
     "farshore-webdav",
+    "farshore-csi",
     "farshore-objects",
     "farshore-bucket",
     "farshore-azure",
