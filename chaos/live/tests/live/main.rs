@@ -13,6 +13,7 @@ mod clouds;
 mod commands;
 mod compression;
 mod console;
+mod csi;
 mod data_region;
 mod demo;
 mod disks;

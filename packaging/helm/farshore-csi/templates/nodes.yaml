@@ -1,0 +1,64 @@
+{{- if not .Values.regions }}{{ fail "set regions.REGION to the value of the label that the region's nodes have" }}{{ end }}
+{{- $kubelet := .Values.kubeletDirectory }}
+{{- $plugin := printf "%s/plugins/%s" $kubelet .Values.name }}
+{{- range $region, $label := .Values.regions }}
+{{- range $role := list "mounter" "node" }}
+{{- $name := printf "%s-%s-%s" $.Release.Name $role $region }}
+---
+apiVersion: apps/v1
+kind: DaemonSet
+metadata: { name: {{ $name }} }
+spec:
+  {{- if eq $role "mounter" }}
+  # All mounts of a node end with this pod. Delete it only when the node is drained.
+  updateStrategy: { type: OnDelete }
+  {{- end }}
+  selector: { matchLabels: { app: {{ $name }} } }
+  template:
+    metadata:
+      labels: { app: {{ $name }} }
+      annotations: { prometheus.io/scrape: "true", prometheus.io/port: "7600" }
+    spec:
+      nodeSelector: { {{ quote $.Values.regionLabel }}: {{ quote $label }} }
+      tolerations: [{ operator: Exists }]
+      priorityClassName: system-node-critical
+      automountServiceAccountToken: false
+      # The pod's first process then collects the mounts that have ended.
+      shareProcessNamespace: true
+      securityContext: { runAsUser: 0 }
+      containers:
+        - name: {{ $role }}
+          image: {{ quote $.Values.image }}
+          args:
+            - csi
+            - {{ quote $.Values.volume }}
+            {{- if eq $role "mounter" }}
+            - {{ $plugin }}/mounter.sock
+            - -o
+            - {{ prepend $.Values.mountOptions "cache-dir=/cache" | join "," | quote }}
+            {{- else }}
+            - {{ $plugin }}/csi.sock
+            - --mounter={{ $plugin }}/mounter.sock
+            {{- end }}
+            - --name={{ $.Values.name }}
+            - --node=$(NODE)
+            - --region={{ $region }}
+            - --metrics=0.0.0.0:7600
+          env: [{ name: NODE, valueFrom: { fieldRef: { fieldPath: spec.nodeName } } }]
+          securityContext: { privileged: true }
+          volumeMounts:
+            - { name: kubelet, mountPath: {{ quote $kubelet }}, mountPropagation: Bidirectional }
+            - { name: cache, mountPath: /cache }
+        {{- if eq $role "node" }}
+        - name: registrar
+          image: {{ $.Values.sidecars }}/csi-node-driver-registrar:v2.13.0
+          args: [--csi-address=/csi/csi.sock, --kubelet-registration-path={{ $plugin }}/csi.sock]
+          volumeMounts: [{ name: plugin, mountPath: /csi }, { name: registration, mountPath: /registration }]
+        {{- end }}
+      volumes:
+        - { name: kubelet, hostPath: { path: {{ quote $kubelet }}, type: Directory } }
+        - { name: plugin, hostPath: { path: {{ quote $plugin }}, type: DirectoryOrCreate } }
+        - { name: registration, hostPath: { path: "{{ $kubelet }}/plugins_registry", type: Directory } }
+        - { name: cache, hostPath: { path: {{ quote $.Values.cacheDirectory }}, type: DirectoryOrCreate } }
+{{- end }}
+{{- end }}

@@ -1,0 +1,22 @@
+# docs/KUBERNETES.md explains the installation.
+
+# The volume that has the claims, and the driver's name. Each volume needs a release with a name of its own.
+volume: files
+name: csi.farshore
+# The image of packaging/Containerfile.
+image: farshore
+# Where the images of the Kubernetes project's csi-provisioner and its kin lie. There is no default.
+sidecars: ""
+# Each region of the volume that has nodes of this cluster, with the value that those have in the label below.
+regions: {}
+regionLabel: topology.kubernetes.io/region
+# The secret with topology.toml, the files that it names, operator.token, client.pem and client.key.
+secret: farshore-csi
+# Further arguments of the controller, such as --keys.
+controllerArguments: []
+# Options of all mounts, and a directory on each node for their cache.
+mountOptions: [cache-size=10GiB]
+cacheDirectory: /var/cache/farshore
+kubeletDirectory: /var/lib/kubelet
+# Snapshots need the cluster's VolumeSnapshot resources, and their controller.
+snapshots: true
