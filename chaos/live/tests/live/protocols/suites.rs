@@ -60,7 +60,10 @@ fn versitygw_fails_only_as_the_page_says() {
         let ended = process::run(&mut command, 5 * SOON);
         let said = String::from_utf8_lossy(&ended.stdout).into_owned() + &ended.stderr;
         match patterns.iter().find(|pattern| matches(pattern, name)) {
-            _ if ended.status.success() => *passed.entry(name.split('_').next().unwrap()).or_default() += 1,
+            // A test that skips itself also ends well.
+            _ if ended.status.success() && said.contains("PASS") => {
+                *passed.entry(name.split('_').next().unwrap()).or_default() += 1
+            }
             _ if COMMON_REASONS.iter().any(|words| said.contains(words)) => {}
             Some(pattern) => unused.retain(|other| other != pattern),
             None => unexplained.push(format!("{name}: {:.300}", said.lines().last().unwrap_or_default())),
