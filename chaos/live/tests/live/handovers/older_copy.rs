@@ -139,7 +139,9 @@ fn law_19_the_witness_halts_an_older_copy() {
     let world = World::start_with(SINGLE, &format!("fencing = \"witness\"\nwitness = {{ url = \"{url}\" }}\n"));
     halts_without_a_mirror(&world, "the witness knows", |least| {
         let index = || {
-            let found = Command::new("grep").args(["-rhao", r#""index":[0-9]*"#]).arg(witness.path()).output().unwrap();
+            // A file in `.tmp` is no object yet, and never becomes one if its writer is killed.
+            let arguments = ["-rhao", "--exclude-dir=.tmp", r#""index":[0-9]*"#];
+            let found = Command::new("grep").args(arguments).arg(witness.path()).output().unwrap();
             String::from_utf8_lossy(&found.stdout).lines().filter_map(|line| line.split_once(':')?.1.parse::<u64>().ok()).max()
         };
         wait_until("the witness to have the index", index, |index| *index >= Some(least));
