@@ -92,10 +92,15 @@ fn cost(mount: &Mount, work: impl Fn()) -> [u64; 3] {
     };
     work();
     work();
-    let before = counts();
-    (0..10).for_each(|_| work());
-    let after = counts();
-    [0, 1, 2].map(|at| after[at] - before[at])
+    // A mount counts a request after it has answered it, so the last one of a round may be counted in the next.
+    let mut last = None;
+    wait_for("two rounds of the same cost", SOON, || {
+        let before = counts();
+        (0..10).for_each(|_| work());
+        let after = counts();
+        let cost = [0, 1, 2].map(|at| after[at] - before[at]);
+        last.replace(cost).filter(|last| *last == cost)
+    })
 }
 
 fn caches_save_requests_for_as_long_as_asked(world: &World, writer: &Mount) {
@@ -105,10 +110,9 @@ fn caches_save_requests_for_as_long_as_asked(world: &World, writer: &Mount) {
     let short = mount(world, "short", "--no-bgjob --attr-cache 0 --entry-cache 0 --dir-entry-cache 1h");
     let stat = |mount: &Mount, name| cost(mount, || assert!(mount.join(name).exists()));
     let open = |mount: &Mount| cost(mount, || drop(File::open(mount.join("cached")).unwrap()));
-    // Each call costs at least one lookup. The kernel may add one of its own.
-    assert_eq!((stat(&long, "cached"), stat(&long, "dir")[0] >= 10, open(&long)), ([0; 3], true, [0; 3]));
+    assert_eq!((stat(&long, "cached"), stat(&long, "dir")[0], open(&long)), ([0; 3], 10, [0; 3]));
     let (file, dir) = (stat(&short, "cached"), stat(&short, "dir"));
-    assert!(file[0] >= 10 && dir[0] == 0 && dir[1] >= 10 && open(writer)[2] >= 10, "{file:?} {dir:?}");
+    assert!(file[0] == 10 && dir[0] == 0 && dir[1] >= 10 && open(writer)[2] >= 10, "{file:?} {dir:?}");
     // The default would have expired after this pause.
     std::thread::sleep(Duration::from_millis(1100));
     let before = stats(&long).operations["lookup"].count;
