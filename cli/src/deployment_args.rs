@@ -34,6 +34,18 @@ impl DeploymentArgs {
     }
 }
 
+/// The arguments of a verb that works on one volume and can print JSON.
+#[derive(Debug, clap::Args)]
+pub struct VolumeArgs {
+    /// The volume [default: the topology's only one]
+    pub volume: Option<String>,
+    /// Print JSON
+    #[arg(long)]
+    pub json: bool,
+    #[command(flatten)]
+    pub world: DeploymentArgs,
+}
+
 /// `--no-doctor`.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub struct PreflightArgs {

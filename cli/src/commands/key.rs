@@ -1,6 +1,6 @@
 //! `farshore key`: the RSA keys that open an encrypted volume.
 
-use crate::deployment_args::{DeploymentArgs, KeyArgs};
+use crate::deployment_args::{KeyArgs, VolumeArgs};
 use crate::error::{CliError, Done, EXIT_DONE};
 use crate::output::{print, print_json};
 use farshore_control::keys::{KeyFile, Keys};
@@ -16,7 +16,7 @@ with the old key may have kept the volume's key; to shut them out, copy the file
 #[derive(Debug, clap::Subcommand)]
 pub enum Action {
     /// Print the fingerprints of the keys
-    List(Common),
+    List(VolumeArgs),
     /// Let another key open the volume, in place of the present ones
     Rotate {
         /// The new RSA key; its passphrase is in $FARSHORE_RSA_NEW_PASSPHRASE, or is that of the present key
@@ -28,27 +28,16 @@ pub enum Action {
         #[command(flatten)]
         key: KeyArgs,
         #[command(flatten)]
-        common: Common,
+        common: VolumeArgs,
     },
-}
-
-#[derive(Debug, clap::Args)]
-pub struct Common {
-    /// The volume [default: the topology's only one]
-    volume: Option<String>,
-    /// Print JSON
-    #[arg(long)]
-    json: bool,
-    #[command(flatten)]
-    world: DeploymentArgs,
 }
 
 pub async fn run(action: Action) -> Done {
     let (keys, json): (Keys, bool) = match action {
-        Action::List(Common { volume, json, world }) => {
+        Action::List(VolumeArgs { volume, json, world }) => {
             (world.location_for(json).running()?.keys(volume.as_deref()).await?, json)
         }
-        Action::Rotate { new_key, keep_old, key, common: Common { volume, json, world } } => {
+        Action::Rotate { new_key, keep_old, key, common: VolumeArgs { volume, json, world } } => {
             let mut new = KeyFile::new(new_key);
             if let Some(passphrase) = std::env::var_os(NEW_PASSPHRASE) {
                 new = new.with_passphrase(passphrase.into_encoded_bytes());

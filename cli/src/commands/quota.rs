@@ -1,7 +1,7 @@
 //! `farshore quota set | get | list | delete | check`: limits of a volume, its directories, users and groups.
 
 use super::fsck;
-use crate::deployment_args::DeploymentArgs;
+use crate::deployment_args::VolumeArgs;
 use crate::error::{Done, EXIT_DONE};
 use crate::output::{Table, bytes, print, print_json};
 use farshore_control::quotas::{NEARLY_FULL, QuotaList, QuotaSubject, QuotaView};
@@ -25,26 +25,26 @@ pub enum Action {
         #[arg(long, value_name = "COUNT")]
         inodes: Option<u64>,
         #[command(flatten)]
-        common: Common,
+        common: VolumeArgs,
     },
     /// Show one quota and its usage
     Get {
         #[command(flatten)]
         subject: Subject,
         #[command(flatten)]
-        common: Common,
+        common: VolumeArgs,
     },
     /// Show all quotas and their usage
     List {
         #[command(flatten)]
-        common: Common,
+        common: VolumeArgs,
     },
     /// Delete a quota
     Delete {
         #[command(flatten)]
         subject: Subject,
         #[command(flatten)]
-        common: Common,
+        common: VolumeArgs,
     },
     /// Recount the usage of all quotas, as `fsck --metadata-only` does
     Check {
@@ -52,7 +52,7 @@ pub enum Action {
         #[arg(long)]
         repair: bool,
         #[command(flatten)]
-        common: Common,
+        common: VolumeArgs,
     },
 }
 
@@ -80,17 +80,6 @@ impl Subject {
     }
 }
 
-#[derive(Debug, clap::Args)]
-pub struct Common {
-    /// The volume [default: the topology's only one]
-    volume: Option<String>,
-    /// Print JSON
-    #[arg(long)]
-    json: bool,
-    #[command(flatten)]
-    world: DeploymentArgs,
-}
-
 fn capacity(text: &str) -> Result<u64, String> {
     let size = match text.trim().parse::<u64>() {
         Ok(bare) => bare.checked_mul(BARE_UNIT),
@@ -101,15 +90,15 @@ fn capacity(text: &str) -> Result<u64, String> {
 
 pub async fn run(action: Action) -> Done {
     let (quota, json) = match action {
-        Action::Set { subject, capacity, inodes, common: Common { volume, json, world } } => {
+        Action::Set { subject, capacity, inodes, common: VolumeArgs { volume, json, world } } => {
             let deployment = world.location_for(json).running()?;
             (deployment.set_quota(volume.as_deref(), &subject.named(), (capacity, inodes)).await?, json)
         }
-        Action::Get { subject, common: Common { volume, json, world } } => {
+        Action::Get { subject, common: VolumeArgs { volume, json, world } } => {
             let deployment = world.location_for(json).running()?;
             (deployment.quota(volume.as_deref(), &subject.named()).await?, json)
         }
-        Action::Delete { subject, common: Common { volume, json, world } } => {
+        Action::Delete { subject, common: VolumeArgs { volume, json, world } } => {
             let deployment = world.location_for(json).running()?;
             let deleted = deployment.delete_quota(volume.as_deref(), &subject.named()).await?;
             if !json {
@@ -118,7 +107,7 @@ pub async fn run(action: Action) -> Done {
             }
             (deleted, json)
         }
-        Action::List { common: Common { volume, json, world } } => {
+        Action::List { common: VolumeArgs { volume, json, world } } => {
             let deployment = world.location_for(json).running()?;
             let list = deployment.quotas(volume.as_deref()).await?;
             if json {
@@ -128,7 +117,7 @@ pub async fn run(action: Action) -> Done {
             }
             return Ok(EXIT_DONE);
         }
-        Action::Check { repair, common: Common { volume, json, world } } => {
+        Action::Check { repair, common: VolumeArgs { volume, json, world } } => {
             return fsck::run(fsck::Args { volume, repair, metadata_only: true, world, json }).await;
         }
     };
