@@ -5,13 +5,13 @@ use crate::place::{Bucket, remove_directory};
 use farshore_client::Volume;
 use farshore_server::names;
 use farshore_types::{Attr, ErrorKind, Ino, NodeKind};
+use futures::{StreamExt, TryStreamExt};
 use s3s::dto::{self, ListBucketsInput, ListBucketsOutput};
 use s3s::{S3Error, S3Result, s3_error};
 use std::sync::Arc;
 
 /// Most buckets in one answer, as at Amazon.
 const LISTED_MAX: usize = 10_000;
-const PAGE: u32 = 1000;
 
 pub(crate) fn no_such_bucket() -> S3Error {
     s3_error!(NoSuchBucket, "there is no bucket of this name")
@@ -46,19 +46,18 @@ impl Buckets {
         let limit = limit.ok_or_else(|| s3_error!(InvalidArgument, "max-buckets is from 1 to {LISTED_MAX}"))?;
         let is_wanted =
             |name: &&str| crate::is_bucket_name(name) && name.starts_with(input.prefix.as_deref().unwrap_or_default());
-        let (mut found, mut after, mut more) =
-            (Vec::new(), input.continuation_token.map(String::into_bytes), self.are_directories);
+        let mut found = Vec::new();
+        let mut entries =
+            names::entries(self.volume.clone(), Ino::ROOT, input.continuation_token.map(String::into_bytes)).boxed();
         if !self.are_directories && is_wanted(&self.volume.record().name.as_str()) {
             found.push(listed(&self.volume.record().name, &self.volume.getattr(Ino::ROOT).await.or_s3()?));
         }
-        while more && found.len() <= limit {
-            let entries;
-            (entries, more) = self.volume.readdir(Ino::ROOT, after, PAGE).await.or_s3()?;
-            let directories = entries.iter().filter(|entry| entry.attr.kind == NodeKind::Directory);
-            found.extend(
-                directories.filter_map(|entry| Some(listed(str::from_utf8(&entry.name).ok().filter(is_wanted)?, &entry.attr))),
-            );
-            after = entries.last().map(|entry| entry.name.clone());
+        while self.are_directories
+            && found.len() <= limit
+            && let Some(entry) = entries.try_next().await.or_s3()?
+        {
+            let name = str::from_utf8(&entry.name).ok().filter(|name| entry.attr.kind == NodeKind::Directory && is_wanted(name));
+            found.extend(name.map(|name| listed(name, &entry.attr)));
         }
         let continuation_token = (found.len() > limit).then(|| found[limit - 1].name.clone()).flatten();
         found.truncate(limit);

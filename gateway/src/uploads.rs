@@ -7,11 +7,11 @@ use crate::checksum::Algorithm;
 use crate::description::{Description, json};
 use crate::error::OrS3;
 use crate::place::Bucket;
-use crate::walk::Tree;
 use farshore_client::{FsError, Volume};
 use farshore_server::{Accounts, names};
 use farshore_types::{Attr, DirEntry, Ino, XattrMode};
 use futures::future::try_join_all;
+use futures::{StreamExt, TryStreamExt};
 use s3s::{S3Error, S3Result, s3_error};
 use serde::{Deserialize, Serialize};
 use std::convert::Infallible;
@@ -19,7 +19,8 @@ use std::time::{Duration, SystemTime};
 
 const TOP: &[u8] = b".farshore-uploads";
 const RECORD: &[u8] = b"user.s3.upload";
-const PAGE: u32 = 1000;
+/// Most uploads that are read at once, and most parts that are removed at once.
+const AT_ONCE: usize = 1000;
 /// Longest interval between two searches for expired uploads.
 const EXPIRE_EVERY: Duration = Duration::from_secs(3600);
 
@@ -49,14 +50,11 @@ pub(crate) fn part_name(number: i32) -> String {
     format!("{number:05}")
 }
 
+/// A directory that another gateway has removed has no entries.
 async fn entries(volume: &Volume, directory: Ino) -> Result<Vec<DirEntry>, FsError> {
-    let mut all: Vec<DirEntry> = Vec::new();
-    loop {
-        let (page, more) = volume.page(directory, all.last().map(|entry| entry.name.clone()), PAGE).await?;
-        all.extend(page);
-        if !more {
-            return Ok(all);
-        }
+    match names::entries(volume, directory, None).boxed().try_collect().await {
+        Err(error) if names::is_missing(&error) => Ok(Vec::new()),
+        all => all,
     }
 }
 
@@ -89,7 +87,7 @@ impl Multipart {
     pub async fn all(bucket: &Bucket) -> Result<Vec<Multipart>, FsError> {
         let (volume, mut all) = (&bucket.volume, Vec::new());
         let Some(top) = names::entry(volume, Ino::ROOT, TOP).await? else { return Ok(all) };
-        for page in entries(volume, top.ino).await?.chunks(PAGE as usize) {
+        for page in entries(volume, top.ino).await?.chunks(AT_ONCE) {
             let reads: Vec<_> = page.iter().map(|entry| Multipart::read(volume, top.ino, entry.clone())).collect();
             all.extend(try_join_all(reads).await?.into_iter().flatten().filter(|it| it.record.top == bucket.top));
         }
@@ -112,7 +110,7 @@ async fn remove(volume: &Volume, parent: Ino, name: &[u8], ino: Ino) -> Result<(
     let unless_gone = |error: FsError| if names::is_missing(&error) { Ok(()) } else { Err(error) };
     // Without its record the upload is over, also if the rest fails.
     let _ = volume.remove_xattr(ino, RECORD).await;
-    for page in entries(volume, ino).await?.chunks(PAGE as usize) {
+    for page in entries(volume, ino).await?.chunks(AT_ONCE) {
         let removals: Vec<_> =
             page.iter().map(async |entry| volume.unlink(ino, &entry.name).await.or_else(unless_gone)).collect();
         try_join_all(removals).await?;

@@ -216,7 +216,7 @@ impl Groups {
             running.stop(None).await.map_err(|error| error.to_string())?;
             let node = Arc::downgrade(&running.group.node);
             drop(running);
-            // A new volume of this name can open its state only after the old one is closed.
+            // A task that still runs could write into the directory while it is removed.
             for _ in 0..RELEASE_POLLS {
                 tokio::time::sleep(RELEASE_POLL).await;
                 if node.strong_count() == 0 {

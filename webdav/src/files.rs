@@ -16,7 +16,6 @@ use futures::{FutureExt, StreamExt, TryStreamExt};
 use http::StatusCode;
 use std::time::SystemTime;
 
-const PAGE: u32 = 1000;
 /// The free space of a volume without a quota, as a mount shows it.
 const FREE_BYTES: u64 = 1 << 50;
 
@@ -78,17 +77,9 @@ fn is_shown(parent: Ino, entry: &DirEntry) -> bool {
 }
 
 impl Visit {
-    /// All entries of a directory, page by page.
     fn entries(&self, directory: Ino) -> FsStream<DirEntry> {
-        let next = move |(visit, after, more): (Visit, Option<Vec<u8>>, bool)| async move {
-            if !more {
-                return Ok(None);
-            }
-            let (page, more) = visit.of(visit.volume.readdir(directory, after, PAGE).await)?;
-            let last = page.last().map(|entry| entry.name.clone());
-            FsResult::Ok(Some((futures::stream::iter(page).map(Ok), (visit, last, more))))
-        };
-        futures::stream::try_unfold((self.clone(), None, true), next).try_flatten().boxed()
+        let visit = self.clone();
+        names::entries(self.volume.clone(), directory, None).map(move |entry| visit.of(entry)).boxed()
     }
 
     async fn list(&self, path: Names) -> FsResult<FsStream<Box<dyn DavDirEntry>>> {
