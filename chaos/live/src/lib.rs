@@ -16,6 +16,7 @@ pub mod blocks;
 pub mod browser;
 mod bucket_proxy;
 mod caller;
+mod daemon;
 pub mod differential;
 pub mod document;
 mod faults;
@@ -41,6 +42,7 @@ pub mod world;
 
 pub use admission::wait_for_processors;
 pub use caller::{Caller, Crowd};
+pub use daemon::Daemon;
 pub use line::{Line, LineSpec, Meter};
 pub use loopdisk::{LoopDisk, require_loop_disks};
 pub use mount::{Mount, MountSpec};

@@ -6,7 +6,7 @@ use crate::encryption::{encrypted_world, files_with};
 use farshore_live::Random;
 use farshore_live::browser::Browser;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
-use farshore_live::{Mount, World, WorldOptions, fuse, process, wait_for};
+use farshore_live::{Daemon, Mount, World, WorldOptions, fuse, wait_for};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::admin_client::AdminClient;
 use farshore_wire::cache_group::{CacheAnswer, CacheCall, GroupName};
@@ -15,7 +15,6 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
-use std::process::{Child, Stdio};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 const SMALL_BLOCKS: WorldOptions = WorldOptions { nodes: 1, block_size: "256KiB" };
@@ -25,7 +24,7 @@ const READER: &[&str] = &["--cache-group", "g", "--no-sharing", "--read-only", "
 
 /// A process of `farshore cache`, which is killed when this is dropped.
 struct Member {
-    child: Child,
+    process: Daemon,
     metrics: String,
     cache: PathBuf,
 }
@@ -34,23 +33,12 @@ impl Member {
     fn start(world: &World, name: &str, region: &str, flags: &[&str]) -> Member {
         let (metrics, cache) = (format!("127.0.0.1:{}", world.free_port()), world.scratch(&format!("member-{name}")));
         let mut command = world.command(&["cache", "demo", "--cache-group", "g", "--region", region, "--metrics", &metrics]);
-        let log = fs::File::create(world.scratch("logs").join(format!("member-{name}.log"))).unwrap();
-        let mut child = command.args(flags).arg("--cache-dir").arg(&cache).stdout(Stdio::piped()).stderr(log).spawn().unwrap();
-        let mut line = String::new();
-        std::io::BufRead::read_line(&mut std::io::BufReader::new(child.stdout.take().unwrap()), &mut line).unwrap();
-        assert!(line.contains("is cached here"), "{}", world.client_logs());
-        Member { child, metrics, cache }
+        command.args(flags).arg("--cache-dir").arg(&cache);
+        Member { process: Daemon::start(world, &mut command, &format!("member-{name}"), "is cached here"), metrics, cache }
     }
 
     fn blocks(&self) -> BTreeSet<PathBuf> {
         files_with(&self.cache, "FSBC").into_iter().filter(|file| !file.to_str().unwrap().contains("/.new-")).collect()
-    }
-}
-
-impl Drop for Member {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 
@@ -167,10 +155,10 @@ fn members_fill_their_shares_keep_them_over_a_restart_and_cost_no_wrong_byte_whe
     assert_eq!((read("restarted"), gets([&a.metrics, &b.metrics, &c.metrics])), ((0, all, 0), before));
 
     let (mount, metrics) = watched_mount(&world, "hung", PRIMARY, READER);
-    process::signal(b.child.id(), libc::SIGSTOP);
+    b.process.signal(libc::SIGSTOP);
     assert_reads(&mount, "model", &content);
     assert_eq!(reads(&metrics, "served"), all - of_b);
-    process::signal(b.child.id(), libc::SIGCONT);
+    b.process.signal(libc::SIGCONT);
     drop(mount);
 
     world.kill_node(&world.wait_leader(PRIMARY));
@@ -186,7 +174,7 @@ fn members_fill_their_shares_keep_them_over_a_restart_and_cost_no_wrong_byte_whe
     let d = start("d", &["--group-grace", "1s"]);
     assert!(warmup("").as_u64() < Some(content.len() as u64));
     assert_eq!([&a, &b, &c].map(Member::blocks), shares, "only the new member has fetched");
-    process::signal(d.child.id(), libc::SIGTERM);
+    d.process.signal(libc::SIGTERM);
     wait_for("it to leave", SOON, || (group(&world)["members"].as_array()?.len() == 3).then_some(()));
     assert_eq!([warmup("--check"), warmup("--evict"), warmup("--check")], [content.len(), content.len(), 0]);
 }

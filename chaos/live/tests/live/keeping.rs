@@ -8,7 +8,7 @@ use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
 use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt, chown, symlink};
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 const THREE: WorldOptions = WorldOptions { nodes: 3, block_size: "64KiB" };
@@ -113,9 +113,15 @@ fn write_odd_files(root: &Path) {
 pub struct Beside<'a>(pub &'a World, pub PathBuf);
 
 impl Beside<'_> {
+    /// A command of this deployment, in the network of one region of the world.
+    pub fn command_in(&self, region: &str, line: &str) -> Command {
+        let mut command = self.0.command_in(region, &line.split(' ').collect::<Vec<_>>());
+        command.current_dir(&self.1).env_remove("FARSHORE_DIR").env_remove("FARSHORE_TOPOLOGY");
+        command
+    }
+
     pub fn run(&self, line: &str) -> process::Ended {
-        let mut command = self.0.command(&line.split(' ').collect::<Vec<_>>());
-        process::run(command.current_dir(&self.1).env_remove("FARSHORE_DIR").env_remove("FARSHORE_TOPOLOGY"), 2 * SOON)
+        process::run(&mut self.command_in(PRIMARY, line), 2 * SOON)
     }
 
     #[track_caller]

@@ -16,6 +16,7 @@ mod console;
 mod csi;
 mod data_region;
 mod demo;
+mod disaster;
 mod disks;
 mod doctor;
 mod documents;

@@ -1,15 +1,16 @@
 //! The servers that offer a volume over HTTP, driven by real clients.
 
+mod far;
 mod gateway;
 mod suites;
+mod units;
 mod webdav;
 
 use farshore_live::world::{PRIMARY, SOON};
-use farshore_live::{World, WorldOptions, binary, process, tree, wait_for};
+use farshore_live::{Daemon, World, WorldOptions, binary, process, tree, wait_for};
 use std::fs;
-use std::io::{BufRead, BufReader};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 
 const ONE_NODE: WorldOptions = WorldOptions { nodes: 1, block_size: "1MiB" };
 const USER: &str = "tester";
@@ -17,37 +18,25 @@ const SECRET: &str = "a-secret-of-the-tests";
 
 /// A process of `farshore gateway` or `farshore webdav`, which is killed when this is dropped.
 struct Server {
-    child: Child,
+    process: Daemon,
     url: String,
     metrics: String,
 }
 
 impl Server {
     fn start(world: &World, verb: &str, region: &str, flags: &[&str]) -> Server {
-        let (address, metrics) = (format!("127.0.0.1:{}", world.free_port()), format!("127.0.0.1:{}", world.free_port()));
-        let mut command = world.command_in(region, &[verb, "demo", &address, "--region", region, "--metrics", &metrics]);
+        Server::of(world, world.command_in(region, &[verb, "demo", "--region", region]).args(flags))
+    }
+
+    /// Completes a command that names its verb and its volume.
+    fn of(world: &World, command: &mut Command) -> Server {
+        let (port, metrics) = (world.free_port(), format!("127.0.0.1:{}", world.free_port()));
+        command.args([&format!("127.0.0.1:{port}"), "--metrics", &metrics]);
         command.envs([("FARSHORE_GATEWAY_ACCESS_KEY", USER), ("FARSHORE_GATEWAY_SECRET_KEY", SECRET)]);
-        command.envs([("WEBDAV_USER", USER), ("WEBDAV_PASSWORD", SECRET)]).args(flags);
-        command.arg("--cache-dir").arg(world.scratch(&format!("cache-{address}").replace(':', "-")));
-        let log = fs::File::create(world.scratch("logs").join(format!("{verb}-{address}.log"))).unwrap();
-        let mut child = command.stdout(Stdio::piped()).stderr(log).spawn().unwrap();
-        let mut line = String::new();
-        BufReader::new(child.stdout.take().unwrap()).read_line(&mut line).unwrap();
-        let url = line.trim().strip_prefix("demo is served at ").map(str::to_owned);
-        let server = Server { child, url: url.unwrap_or_default(), metrics };
-        assert!(!server.url.is_empty(), "{}", world.client_logs());
-        server
-    }
-
-    fn kill(&self) {
-        process::signal(self.child.id(), libc::SIGKILL);
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        command.envs([("WEBDAV_USER", USER), ("WEBDAV_PASSWORD", SECRET)]);
+        command.arg("--cache-dir").arg(world.scratch(&format!("cache-{port}")));
+        let process = Daemon::start(world, command, &format!("server-{port}"), "is served at");
+        Server { url: process.said.clone(), process, metrics }
     }
 }
 
@@ -69,11 +58,21 @@ fn succeed(world: &World, command: &mut Command) -> String {
 
 /// Runs the cases of one class in a file of Python beside this one. They run in the world's directory, where a mount is `mount-a`.
 fn cases(world: &World, file: &str, class: &str, servers: &[&Server]) {
+    succeed(world, &mut cases_command(world, file, class, servers));
+}
+
+fn cases_command(world: &World, file: &str, class: &str, servers: &[&Server]) -> Command {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../chaos/live/tests/live/protocols").join(file);
     let urls: Vec<&str> = servers.iter().map(|server| server.url.as_str()).collect();
     let mut command = client(world, "python3");
-    command.envs([("URLS", &*urls.join(" ")), ("LOGIN", USER), ("SECRET", SECRET), ("PID", &servers[0].child.id().to_string())]);
-    succeed(world, command.arg("-B").arg(file).arg(class));
+    command.envs([
+        ("URLS", &*urls.join(" ")),
+        ("LOGIN", USER),
+        ("SECRET", SECRET),
+        ("PID", &servers[0].process.id().to_string()),
+    ]);
+    command.arg("-B").arg(file).arg(class);
+    command
 }
 
 /// Makes tokens in the directory `tokens`, and writes the keys of each to `NAME.keys`.
@@ -121,7 +120,7 @@ fn write_through_mishaps(verb: &str, file: &str) {
     std::thread::scope(|scope| {
         scope.spawn(|| cases(&world, file, "Load", &servers.each_ref()));
         go_on(&servers);
-        servers[0].kill();
+        servers[0].process.signal(libc::SIGKILL);
         world.kill_node(&world.wait_leader(PRIMARY));
         go_on(&servers[1..]);
         world.operate(PRIMARY, "switchover demo --to eu-west --timeout 2m").done();

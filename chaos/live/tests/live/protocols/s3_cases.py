@@ -5,7 +5,6 @@ import hashlib
 import http.client
 import os
 import signal
-import time
 import unittest
 import zlib
 from pathlib import Path
@@ -16,7 +15,7 @@ from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 from support import LOGIN, MIB, MOUNT, URLS, answer_to, at_once, content, keys_of, send, wait_for, write_until_enough
 
-B = {"Bucket": "demo"}
+B = {"Bucket": os.environ.get("VOLUME", "demo")}
 
 
 def connect(url=URLS[0], keys=LOGIN, signature="s3v4"):
@@ -177,8 +176,8 @@ class Objects(unittest.TestCase):
         self.assertEqual(plain("DELETE", presigned("get_object", "signed"))[0], 403)
         self.assertEqual(plain("GET", presigned("get_object", "signed", 8 * 86400))[0], 400)
         short = presigned("get_object", "signed", 1)
-        time.sleep(2.1)
-        self.assertEqual([plain("GET", target)[0] for target in [short, "/demo/signed"]], [403, 403])
+        wait_for("the URL to expire", lambda: plain("GET", short)[0] == 403, 10)
+        self.assertEqual(plain("GET", "/demo/signed")[0], 403)
         self.assertEqual(code(connect(keys=(LOGIN[0], "wrong")).get_object, Key="signed"), "SignatureDoesNotMatch")
         self.assertEqual(code(connect(signature="s3").get_object, Key="signed"), "InvalidRequest")
 
@@ -282,6 +281,41 @@ class Load(unittest.TestCase):
         present = listed(far)
         self.assertEqual(set(acknowledged) - set(present), set())
         self.assertEqual([name for name in present if get(name, clients[URLS[1]]) != content(name)], [])
+
+
+def finish_what_was_begun(case, client):
+    """The object and the upload of `BeforeTheLoss` are as they were, and both can be changed."""
+    head = client.head_object(**B, Key="s3/object")
+    case.assertEqual((head["Metadata"], head["ETag"]), ({"a": "b"}, Path("etag").read_text()))
+    case.assertTrue(get("s3/object", client) == content("object", 3 * MIB))
+    case.assertEqual(code(client.put_object, Key="s3/object", Body=b"no", IfNoneMatch="*"), "PreconditionFailed")
+    client.put_object(**B, Key="s3/object", Body=b"new", IfMatch=head["ETag"])
+    (upload,) = client.list_multipart_uploads(**B)["Uploads"]
+    where = {**B, "Key": upload["Key"], "UploadId": upload["UploadId"]}
+    client.upload_part(**where, PartNumber=2, Body=b"the end")
+    parts = [{"PartNumber": part["PartNumber"], "ETag": part["ETag"]} for part in client.list_parts(**where)["Parts"]]
+    client.complete_multipart_upload(**where, MultipartUpload={"Parts": parts})
+    case.assertTrue(get("s3/parts", client) == content("part", 5 * MIB) + b"the end")
+    case.assertEqual(listed(client, Prefix="s3/"), ["s3/object", "s3/parts"])
+
+
+class BeforeTheLoss(unittest.TestCase):
+    def test_an_object_is_put_and_an_upload_begun(self):
+        team, data = connect(keys=keys_of("team")), content("object", 3 * MIB)
+        Path("etag").write_text(team.put_object(**B, Key="s3/object", Body=data, Metadata={"a": "b"})["ETag"])
+        where = {**B, "Key": "s3/parts"}
+        team.upload_part(**where, UploadId=team.create_multipart_upload(**where)["UploadId"], PartNumber=1, Body=content("part", 5 * MIB))
+        self.assertTrue(get("s3/object") == data)
+
+
+class AfterTheLoss(unittest.TestCase):
+    def test_the_same_gateway_and_the_same_keys_go_on(self):
+        finish_what_was_begun(self, connect(keys=keys_of("team")))
+
+
+class Restored(unittest.TestCase):
+    def test_it_has_the_earlier_object_and_the_upload(self):
+        finish_what_was_begun(self, s3)
 
 
 if __name__ == "__main__":

@@ -6,6 +6,7 @@ import http.client
 import os
 import signal
 import unittest
+from pathlib import Path
 from urllib.parse import quote, unquote, urlsplit
 from xml.etree import ElementTree
 
@@ -184,6 +185,31 @@ class Load(unittest.TestCase):
         present = [name[1:] for name in names("/", url=THERE)]
         self.assertEqual(set(acknowledged) - set(present), set())
         self.assertEqual([name for name in present if ask("GET", f"/{name}", url=URLS[1]).body != content(name)], [])
+
+
+class BeforeTheLoss(unittest.TestCase):
+    def test_a_file_gets_a_property_and_a_lock(self):
+        team = keys_of("team")
+        self.assertEqual(status("PUT", "/report", content("report", 2 * MIB), login=team), 201)
+        self.assertEqual(status("PROPPATCH", "/report", update('<colour xmlns="urn:a">red</colour>'), login=team), 207)
+        Path("lock").write_text(ask("LOCK", "/report", LOCK, login=team, Timeout="Second-600").headers["Lock-Token"])
+
+
+class AfterTheLoss(unittest.TestCase):
+    def test_the_same_server_keeps_the_lock_for_its_holder(self):
+        team, token = keys_of("team"), Path("lock").read_text()
+        self.assertTrue(ask("GET", "/report").body == content("report", 2 * MIB))
+        self.assertEqual(status("PUT", "/report", b"no"), 423)
+        self.assertEqual(status("PUT", "/report", b"new", login=team, If=f"({token})"), 204)
+        self.assertEqual(status("UNLOCK", "/report", login=team, Lock_Token=token), 204)
+        self.assertEqual((status("PUT", "/report", b"free"), found("/report", "{urn:a}colour")), (204, "red"))
+        self.assertEqual(status("LOCK", "/report", LOCK), 200)
+
+
+class Restored(unittest.TestCase):
+    def test_it_has_the_earlier_file(self):
+        self.assertTrue(ask("GET", "/report").body == content("report", 2 * MIB))
+        self.assertEqual((found("/report", "{urn:a}colour"), status("PUT", "/other", b"new")), ("red", 201))
 
 
 if __name__ == "__main__":

@@ -1,16 +1,19 @@
 //! `farshore csi`, called as Kubernetes calls it, with real mounts. No cluster of Kubernetes takes part.
 
+mod packaging;
+
 use crate::compression::metric;
+use crate::disaster;
 use farshore_csi::proto::controller_client::ControllerClient;
 use farshore_csi::proto::node_client::NodeClient;
 use farshore_csi::proto::r#use::{Access, FileSystem, Mode};
 use farshore_csi::proto::*;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
-use farshore_live::{World, WorldOptions, fuse, process, wait_for};
+use farshore_live::{Daemon, Random, World, WorldOptions, fuse, wait_for};
 use std::fs;
-use std::io::{BufRead, BufReader, Write};
+use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 
@@ -19,32 +22,27 @@ const MIB: i64 = 1 << 20;
 
 /// A process of the driver, which is killed when this is dropped.
 struct Driver {
-    child: Child,
+    _process: Daemon,
     socket: PathBuf,
 }
 
 impl Driver {
     fn start(world: &World, name: &str, flags: &str) -> Driver {
-        let socket = world.scratch(name).join("csi.sock");
-        let log = fs::File::options().create(true).append(true).open(world.scratch("logs").join(format!("{name}.log"))).unwrap();
-        let mut command = world.command(&["csi", "demo"]);
-        command.arg(&socket).args(flags.split_whitespace());
-        let mut driver = Driver { child: command.stdout(Stdio::piped()).stderr(log).spawn().unwrap(), socket };
-        let mut line = String::new();
-        BufReader::new(driver.child.stdout.take().unwrap()).read_line(&mut line).unwrap();
-        assert!(line.contains("is served at"), "{}", world.client_logs());
-        driver
+        Driver::of(world, name, world.command(&["csi", "demo"]), flags)
+    }
+
+    /// Completes a command that names its verb and its volume.
+    fn of(world: &World, name: &str, mut command: Command, flags: &str) -> Driver {
+        Driver::run(world, name, command.arg(world.scratch(name).join("csi.sock")).args(flags.split_whitespace()))
+    }
+
+    fn run(world: &World, name: &str, command: &mut Command) -> Driver {
+        let process = Daemon::start(world, command, name, "is served at unix://");
+        Driver { socket: process.said.clone().into(), _process: process }
     }
 
     fn channel(&self) -> Channel {
         Endpoint::from_shared(format!("unix://{}", self.socket.display())).unwrap().connect_lazy()
-    }
-}
-
-impl Drop for Driver {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 
@@ -222,54 +220,58 @@ async fn snapshots_clones_and_static_volumes_have_their_content() {
     assert_eq!(controller.delete_volume(Id { id: "/claims".into() }).await.unwrap_err().code(), Code::FailedPrecondition);
 }
 
-fn page() -> String {
-    fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/KUBERNETES.md")).unwrap()
-}
-
-#[track_caller]
-fn output(command: &mut Command) -> String {
-    let ended = process::run(command, 10 * SOON);
-    let said = String::from_utf8_lossy(&ended.stdout).into_owned();
-    assert!(ended.status.success(), "{said}{}", ended.stderr);
-    said
-}
-
-#[test]
-#[ignore = "needs csi-sanity, which `./verify --all csi` installs"]
-fn csi_sanity_passes_whole() {
+#[tokio::test(flavor = "multi_thread")]
+async fn a_killed_leader_loses_no_claim_and_no_write_and_a_pod_reads_through_its_cache_group() {
     fuse::require_fuse();
-    let world = World::start(ONE_NODE);
+    let world = World::start(WorldOptions { nodes: 3, ..ONE_NODE });
+    let (kubelet, metrics) = (Kubelet(world.scratch("kubelet")), format!("127.0.0.1:{}", world.free_port()));
+    let mut member = world.command(&["cache", "demo", "--cache-group", "g", "--metrics", &metrics, "--cache-dir", "member"]);
+    let _member = Daemon::start(&world, &mut member, "member", "is cached here");
+    let driver = Driver::start(&world, "a", "--controller --node a --region us-east -o cache-size=0");
+    let claim = create(&driver, "before", 8 * MIB, None).await.unwrap();
+    let writer = Pod::start(&kubelet, (&driver, &driver), &claim, used(Mode::MultiNodeMultiWriter, &[])).await;
+    let content = Random::new(1).bytes(3 << 20);
+    let mut file = fs::File::create(writer.path.join("model")).unwrap();
+    file.write_all(&content[..1 << 20]).and_then(|()| file.sync_all()).unwrap();
+    world.kill_node(&world.wait_leader(PRIMARY));
+    file.write_all(&content[1 << 20..]).and_then(|()| file.sync_all()).unwrap();
+    drop(file);
+    assert_eq!(create(&driver, "before", 9 * MIB, None).await.unwrap_err().code(), Code::AlreadyExists);
+    create(&driver, "after", MIB, None).await.unwrap();
+
+    let (other, of_reader) =
+        (Driver::start(&world, "b", "--node b --region us-east"), format!("127.0.0.1:{}", world.free_port()));
+    let options = ["cache-group=g", "no-sharing", "cache-size=0", &format!("metrics={of_reader}")];
+    let reader = Pod::start(&kubelet, (&driver, &other), &claim, used(Mode::MultiNodeReaderOnly, &options)).await;
+    wait_for("the pod to see the member", SOON, || (metric(&of_reader, &["farshore_group_members"]) == 1).then_some(()));
+    assert!(fs::read(reader.path.join("model")).unwrap() == content);
+    assert!(metric(&metrics, &["farshore_group_served_bytes_total"]) > 0);
+    reader.end(&driver, &other).await;
+    writer.end(&driver, &driver).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_claim_in_a_far_region_outlasts_a_failover_and_comes_back_from_a_backup() {
+    const ALL: &str = "--controller --node a --region eu-west -o cache-size=0";
+    fuse::require_fuse();
+    let world = disaster::far_world();
     let kubelet = Kubelet(world.scratch("kubelet"));
-    let driver = Driver::start(&world, "driver", "--controller --node a --region us-east -o cache-size=0");
-    let mut command = Command::new("csi-sanity");
-    command.args(["--ginkgo.no-color", "--csi.endpoint"]).arg(&driver.socket);
-    command.arg("--csi.mountdir").arg(kubelet.0.join("pod")).arg("--csi.stagingdir").arg(kubelet.0.join("staging"));
-    let said = output(&mut command);
-    let summary = said.lines().find_map(|line| line.strip_prefix("SUCCESS! -- ")).unwrap();
-    assert!(page().contains(summary), "the page must say: {summary}");
-}
+    let driver = Driver::of(&world, "driver", world.command_in(MIRROR, &["csi", "demo", disaster::WITHOUT_PROXIES]), ALL);
+    let claim = create(&driver, "pvc-1", MIB, None).await.unwrap();
+    let pod = Pod::start(&kubelet, (&driver, &driver), &claim, used(Mode::SingleNodeWriter, &[])).await;
+    fill(&pod.path.join("file"), 500_000).unwrap();
 
-#[test]
-#[ignore = "needs Helm, which `./verify --all csi` installs"]
-fn the_manifest_is_what_the_chart_gives() {
-    let packaging = Path::new(env!("CARGO_MANIFEST_DIR")).join("../packaging");
-    let values = ["--set", "sidecars=SIDECARS,regions.virginia=us-east-1", "--namespace", "farshore"];
-    output(Command::new("helm").args(["lint", "--strict"]).args(values).arg(packaging.join("helm/farshore-csi")));
-    let rendered =
-        output(Command::new("helm").args(["template", "farshore"]).args(values).arg(packaging.join("helm/farshore-csi")));
-    assert!(
-        rendered == fs::read_to_string(packaging.join("kubernetes/csi.yaml")).unwrap(),
-        "write this into csi.yaml:\n{rendered}"
-    );
-}
+    let moment = disaster::lose_the_primary(&world);
+    assert!(fs::read(pod.path.join("file")).unwrap() == vec![1; 500_000]);
+    fill(&pod.path.join("file"), 1000).unwrap();
+    assert_eq!(fill(&pod.path.join("big"), 2 << 20), Err(Some(libc::EDQUOT)));
+    create(&driver, "pvc-2", MIB, None).await.unwrap();
+    pod.end(&driver, &driver).await;
 
-#[test]
-fn the_manifest_and_the_example_of_the_page_fit_the_schemas_of_kubernetes() {
-    let page = page();
-    let example = page.split_once("```yaml\n").unwrap().1.split_once("```").unwrap().0;
-    let all = format!("{}\n---\n{example}", include_str!("../../../../packaging/kubernetes/csi.yaml"));
-    let file = tempfile::Builder::new().suffix(".yaml").tempfile().unwrap();
-    fs::write(file.path(), &all).unwrap();
-    let said = output(Command::new("kubernetes-validate").arg("--strict").arg(file.path()));
-    assert_eq!(said.matches("INFO").count(), all.matches("\nkind: ").count(), "{said}");
+    let old = disaster::restore(&world, &moment);
+    let driver = Driver::of(&world, "restored", old.command_in(MIRROR, "csi old"), ALL);
+    assert_eq!(create(&driver, "pvc-1", 2 * MIB, None).await.unwrap_err().code(), Code::AlreadyExists);
+    let pod = Pod::start(&kubelet, (&driver, &driver), &claim, used(Mode::SingleNodeWriter, &[])).await;
+    assert!(fs::read(pod.path.join("file")).unwrap() == vec![1; 500_000]);
+    pod.end(&driver, &driver).await;
 }

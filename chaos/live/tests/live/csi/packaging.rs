@@ -1,0 +1,142 @@
+//! The chart, its manifest, the commands of the page, and the driver's conformance.
+
+use super::{Driver, Kubelet, MIB, ONE_NODE, Pod, create, fill, used};
+use farshore_csi::proto::r#use::Mode;
+use farshore_live::world::{PRIMARY, SOON};
+use farshore_live::{World, binary, fuse, process};
+use farshore_types::topology::Topology;
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+const MANIFEST: &str = include_str!("../../../../../packaging/kubernetes/csi.yaml");
+
+fn page() -> String {
+    fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/KUBERNETES.md")).unwrap()
+}
+
+#[track_caller]
+fn output(command: &mut Command) -> String {
+    let ended = process::run(command, 10 * SOON);
+    let said = String::from_utf8_lossy(&ended.stdout).into_owned();
+    assert!(ended.status.success(), "{said}{}", ended.stderr);
+    said
+}
+
+#[test]
+#[ignore = "needs csi-sanity, which `./verify --all csi` installs"]
+fn csi_sanity_passes_whole() {
+    fuse::require_fuse();
+    let world = World::start(ONE_NODE);
+    let kubelet = Kubelet(world.scratch("kubelet"));
+    let driver = Driver::start(&world, "driver", "--controller --node a --region us-east -o cache-size=0");
+    let mut command = Command::new("csi-sanity");
+    command.args(["--ginkgo.no-color", "--csi.endpoint"]).arg(&driver.socket);
+    command.arg("--csi.mountdir").arg(kubelet.0.join("pod")).arg("--csi.stagingdir").arg(kubelet.0.join("staging"));
+    let said = output(&mut command);
+    let summary = said.lines().find_map(|line| line.strip_prefix("SUCCESS! -- ")).unwrap();
+    assert!(page().contains(summary), "the page must say: {summary}");
+}
+
+#[test]
+#[ignore = "needs Helm, which `./verify --all csi` installs"]
+fn the_manifest_is_what_the_chart_gives() {
+    let packaging = Path::new(env!("CARGO_MANIFEST_DIR")).join("../packaging");
+    let values = ["--set", "sidecars=SIDECARS,regions.virginia=us-east-1", "--namespace", "farshore"];
+    output(Command::new("helm").args(["lint", "--strict"]).args(values).arg(packaging.join("helm/farshore-csi")));
+    let rendered =
+        output(Command::new("helm").args(["template", "farshore"]).args(values).arg(packaging.join("helm/farshore-csi")));
+    assert!(rendered == MANIFEST, "write this into csi.yaml:\n{rendered}");
+}
+
+#[test]
+fn the_manifest_and_the_example_of_the_page_fit_the_schemas_of_kubernetes() {
+    let page = page();
+    let example = page.split_once("```yaml\n").unwrap().1.split_once("```").unwrap().0;
+    let all = format!("{MANIFEST}\n---\n{example}");
+    let file = tempfile::Builder::new().suffix(".yaml").tempfile().unwrap();
+    fs::write(file.path(), &all).unwrap();
+    let said = output(Command::new("kubernetes-validate").arg("--strict").arg(file.path()));
+    assert_eq!(said.matches("INFO").count(), all.matches("\nkind: ").count(), "{said}");
+}
+
+/// Runs the commands of the page in the directory `secret`, with these shell functions for the two that would need a cluster. Returns what they print.
+fn install(world: &World, functions: &str) -> String {
+    let (secret, programs) = (world.scratch("secret"), world.scratch("bin"));
+    let mut text = fs::read_to_string(world.dir().join("topology.toml")).unwrap();
+    // As with a cloud's buckets, the topology names the files of their credentials.
+    for region in Topology::parse(&text.clone(), "topology.toml").unwrap().regions() {
+        let keys = format!("{}.json", region.name);
+        let embedded = text.lines().find(|line| line.contains(&format!("embedded://{}", region.name))).unwrap();
+        let named = format!("bucket = {{ url = {:?}, credentials = {{ file = {keys:?} }} }}", region.bucket.url.to_string());
+        text = text.replace(embedded, &named);
+        fs::copy(world.dir().join("secrets").join(&keys), secret.join(&keys)).unwrap();
+    }
+    fs::write(secret.join("topology.toml"), text).unwrap();
+    std::os::unix::fs::symlink(binary::farshore(), programs.join("farshore")).unwrap();
+    std::os::unix::fs::symlink(Path::new(env!("CARGO_MANIFEST_DIR")).join("../packaging"), secret.join("packaging")).unwrap();
+    let page = page();
+    let script = page.split_once("<!-- example -->\n```\n").unwrap().1.split_once("```").unwrap().0;
+    let mut command = Command::new("sh");
+    command.envs(world.command(&[]).get_envs().filter_map(|(name, value)| Some((name, value?))));
+    command.env("PATH", format!("{}:{}", programs.display(), std::env::var("PATH").unwrap()));
+    output(command.current_dir(secret).args(["-exc", &format!("{functions}\n{}", as_tested(script))]))
+}
+
+fn as_tested(text: &str) -> String {
+    text.replace("files", "demo").replace("virginia", PRIMARY)
+}
+
+/// Starts the three containers of a manifest as plain processes, with their arguments and without a deployment's directory, and lets a pod write.
+async fn run_containers(world: &World, manifest: &str) {
+    fuse::require_fuse();
+    let kubelet = Kubelet(world.scratch("kubelet"));
+    world.scratch("plugins/csi.farshore");
+    let place = |path: &str| world.scratch(path).to_str().unwrap().to_owned();
+    let filled = [
+        ("/var/lib/kubelet/plugins", place("plugins")),
+        ("/run/csi", place("run")),
+        ("/etc/farshore", place("secret")),
+        ("=/cache", format!("={}", place("cache"))),
+        ("$(NODE)", "a".to_owned()),
+    ];
+    let start = |list: &str| {
+        let arguments = list.lines().map_while(|line| line.trim().strip_prefix("- ")).map(|it| as_tested(it.trim_matches('"')));
+        let metrics = format!("127.0.0.1:{}", world.free_port());
+        let arguments = arguments.map(|argument| argument.replace("0.0.0.0:7600", &metrics));
+        let mut command = Command::new(binary::farshore());
+        command
+            .args(arguments.map(|argument| filled.iter().fold(argument, |argument, (path, ours)| argument.replace(path, ours))));
+        Driver::run(world, "containers", command.current_dir(world.scratch("empty")))
+    };
+    let containers: Vec<Driver> = manifest.split(" args:\n").skip(1).map(start).collect();
+    let [_mounter, node, controller] = &containers[..] else { panic!("{manifest}") };
+    let claim = create(controller, "pvc-1", MIB, None).await.unwrap();
+    let pod = Pod::start(&kubelet, (controller, node), &claim, used(Mode::SingleNodeWriter, &[])).await;
+    fill(&pod.path.join("file"), 3).unwrap();
+    pod.end(controller, node).await;
+    assert_eq!(world.operate(PRIMARY, "cat demo:/claims/pvc-1/file").done().stdout, [1; 3]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_containers_of_the_manifest_serve_a_pod_with_the_secret_of_the_page() {
+    let world = World::start(ONE_NODE);
+    // In place of kubectl and Helm, this checks that the files which they are given exist.
+    install(
+        &world,
+        r#"kubectl() { while [ $# != 0 ]; do [ "$1" != --from-file ] || test -f "$2"; shift; done; }; helm() { test -d "$3"; }"#,
+    );
+    run_containers(&world, MANIFEST).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Helm and kubectl, which `./verify --all csi` installs"]
+async fn the_commands_of_the_page_run_without_a_cluster_and_their_containers_serve_a_pod() {
+    let world = World::start(ONE_NODE);
+    let functions = r#"export KUBECONFIG=/dev/null
+        kubectl() { command kubectl "$@" --dry-run=client --output yaml >secret.yaml; }
+        helm() { command helm "$@" --dry-run=client; }"#;
+    let manifest = install(&world, functions);
+    assert!(fs::read_to_string(world.scratch("secret").join("secret.yaml")).unwrap().contains("operator.token:"));
+    run_containers(&world, &manifest).await;
+}
