@@ -9,8 +9,12 @@ use std::mem::discriminant;
 
 /// The volume's present settings.
 pub fn settings(kv: &dyn KvRead) -> Result<Settings, StorageError> {
+    read(&kv)
+}
+
+pub(crate) fn read(shared: &impl SharedRead) -> Result<Settings, StorageError> {
     let mut settings = Settings::default();
-    kv.row::<Vec<Setting>>(key::SETTINGS)?.into_iter().flatten().for_each(|setting| settings.set(setting));
+    shared.row::<Vec<Setting>>(key::SETTINGS)?.into_iter().flatten().for_each(|setting| settings.set(setting));
     Ok(settings)
 }
 
