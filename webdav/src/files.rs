@@ -9,15 +9,13 @@ use dav_server::fs::{
     DavDirEntry, DavFile, DavFileSystem, DavMetaData, DavProp, FsError as DavError, FsFuture, FsResult, FsStream, OpenOptions,
     ReadDirMeta,
 };
+use farshore_client::StatFs;
 use farshore_server::names::{self, system_time};
 use farshore_types::{Attr, DirEntry, ErrorKind, Ino, Locked, NodeKind, RenameMode};
 use futures::future::{BoxFuture, ready};
 use futures::{FutureExt, StreamExt, TryStreamExt};
 use http::StatusCode;
 use std::time::SystemTime;
-
-/// The free space of a volume without a quota, as a mount shows it.
-const FREE_BYTES: u64 = 1 << 50;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Metadata(pub Attr);
@@ -142,7 +140,7 @@ impl Visit {
     async fn space(&self) -> FsResult<(u64, Option<u64>)> {
         match self.of(self.volume.usage(Ino::ROOT).await)?.space {
             Some(quota) => Ok((quota.used, Some(quota.limit))),
-            None => self.of(self.volume.statfs().await).map(|all| (all.used_bytes, Some(all.used_bytes + FREE_BYTES))),
+            None => self.of(self.volume.statfs().await).map(|all| (all.used_bytes, Some(all.used_bytes + StatFs::FREE_BYTES))),
         }
     }
 }

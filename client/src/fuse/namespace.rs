@@ -5,7 +5,7 @@ use super::file::gone;
 use super::removed::Removed;
 use super::shared::{Answer, Shared, errno, errno_of_names};
 use crate::fs::Need;
-use crate::{FsError, SetAttr};
+use crate::{FsError, SetAttr, StatFs};
 use farshore_types::{Attr, Ino, MAX_NAME, NewNode, Op, RenameMode};
 use fuser::{Errno, FileHandle, RenameFlags, ReplyAttr, ReplyData, ReplyEmpty, ReplyEntry, ReplyStatfs, ReplyStatx, Request};
 use std::future::Future;
@@ -14,8 +14,6 @@ use std::time::Duration;
 
 /// Block size in the answer of statfs, in bytes.
 const STATFS_BLOCK: u32 = 4096;
-/// Free space in the answer of statfs: 1 PiB, as JuiceFS reports. Object stores have no limit.
-const FREE_BYTES: u64 = 1 << 50;
 /// Free inodes in the answer of statfs.
 const FREE_INODES: u64 = 1 << 30;
 
@@ -46,7 +44,7 @@ fn rename_mode(flags: RenameFlags, (uid, gid): (u32, u32)) -> Option<RenameMode>
 
 /// Figures for the kernel: (blocks, free blocks, inodes, free inodes).
 fn statfs_figures(used_bytes: u64, used_inodes: u64) -> (u64, u64, u64, u64) {
-    let free = FREE_BYTES / u64::from(STATFS_BLOCK);
+    let free = StatFs::FREE_BYTES / u64::from(STATFS_BLOCK);
     let used = used_bytes.div_ceil(u64::from(STATFS_BLOCK));
     (used.saturating_add(free), free, used_inodes.saturating_add(FREE_INODES), FREE_INODES)
 }
@@ -305,7 +303,7 @@ mod tests {
     fn statfs_shows_use_and_a_fixed_rest() {
         let (blocks, free, files, files_free) = statfs_figures(4097, 12);
         assert_eq!((blocks - free, files - files_free), (2, 12));
-        assert_eq!(free * u64::from(STATFS_BLOCK), FREE_BYTES);
+        assert_eq!(free * u64::from(STATFS_BLOCK), StatFs::FREE_BYTES);
         assert_eq!(statfs_figures(0, u64::MAX).2, u64::MAX);
     }
 }

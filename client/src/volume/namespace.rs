@@ -30,6 +30,11 @@ pub struct StatFs {
     pub block_size: u32,
 }
 
+impl StatFs {
+    /// The free space that a volume without a quota shows: 1 PiB, as JuiceFS reports. Object stores have no limit.
+    pub const FREE_BYTES: u64 = 1 << 50;
+}
+
 /// A name that the cluster has created.
 pub(super) struct Created {
     pub attr: Attr,
