@@ -10,6 +10,8 @@ use std::sync::Arc;
 
 /// Most bytes of one read.
 const PIECE_BYTES: u64 = 1 << 20;
+/// A longer stream leaves no blocks in the client's memory, which could not keep all of them for the next request anyway.
+const KEPT_BYTES_MAX: u64 = 32 << 20;
 
 /// Releases its handle when it is dropped.
 pub(crate) struct Opened {
@@ -64,11 +66,15 @@ impl Reader {
     }
 
     pub fn into_stream(self, range: Range<u64>) -> impl Stream<Item = Result<Bytes, FsError>> + Send {
-        futures::stream::try_unfold((self, range), async |(reader, range)| {
+        let is_long = range.end.saturating_sub(range.start) > KEPT_BYTES_MAX;
+        futures::stream::try_unfold((self, range), move |(reader, range)| async move {
             if range.is_empty() {
                 return Ok(None);
             }
             let data = reader.read(range.clone()).await?;
+            if is_long {
+                reader.opened.volume.drop_behind(reader.handle(), range.start, data.len() as u32).await;
+            }
             let rest = range.start + data.len() as u64..range.end;
             Ok(Some((data, (reader, rest))))
         })

@@ -166,6 +166,11 @@ impl Blocks {
         block.stored_length != block.key.size || self.codec.is_encrypted()
     }
 
+    /// Drops a block from memory. The disk cache keeps it.
+    pub fn drop_from_memory(&self, block: &BlockRef) {
+        self.memory.remove(block);
+    }
+
     /// Reads bytes of a block.
     pub async fn read(self: &Arc<Self>, block: BlockRef, range: Range<u32>, access: Access) -> Result<Bytes, BlockError> {
         if self.is_framed(&block) {

@@ -66,6 +66,19 @@ impl Volume {
         Ok(whole.freeze())
     }
 
+    /// Says that the caller has read these bytes, and does not need them again. The blocks that end among them leave the memory, unless another
+    /// handle has the file open. So a long stream uses the same few buffers again, and evicts nothing.
+    pub async fn drop_behind(&self, handle: &FileHandle, offset: u64, len: u32) {
+        if self.open.is_shared(handle.ino()) {
+            return;
+        }
+        // Without the list of slices, the blocks stay until they are evicted.
+        let fragments = self.fragments(handle.inode(), offset, len.min(READ_MAX) as usize).await.unwrap_or_default();
+        for last in fragments.iter().filter(|fragment| fragment.inside + fragment.length == fragment.block.key.size) {
+            self.blocks.drop_from_memory(&last.block);
+        }
+    }
+
     /// `length` committed bytes from `offset` on, all inside the file. Waits for a bucket that has just gone silent, if no other
     /// bucket has the bytes.
     pub(super) async fn committed(

@@ -244,6 +244,11 @@ impl OpenInodes {
         inode.clone()
     }
 
+    /// Whether the inode has more than one use.
+    pub fn is_shared(&self, ino: Ino) -> bool {
+        self.lock().get(&ino).is_some_and(|(_, users)| *users > 1)
+    }
+
     /// Ends a use. Returns whether it was the inode's last one.
     pub fn leave(&self, inode: &OpenInode) -> bool {
         let (ino, mut inodes) = (inode.ino, self.lock());

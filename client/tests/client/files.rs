@@ -254,3 +254,19 @@ async fn fallocate_does_not_cut_what_another_client_has_appended() {
     one.release(of_one).await.unwrap();
     two.release(of_two).await.unwrap();
 }
+
+#[tokio::test]
+async fn blocks_behind_a_reader_leave_the_memory_unless_another_one_has_the_file_open() {
+    let (world, data) = (World::start().await, pattern(1, 2 * BLOCK as usize));
+    write_all(&world.client("us-east").await, "file", &data).await;
+    let volume = world.client("us-east").await;
+    let (one, other) = (open(&volume, "file").await, open(&volume, "file").await);
+    let gets_after_dropping = async |len| {
+        volume.drop_behind(&one, 0, len).await;
+        assert!(volume.read(&one, 0, 2 * BLOCK).await.unwrap() == data);
+        volume.counters().bucket_gets()
+    };
+    assert_eq!([gets_after_dropping(0).await, gets_after_dropping(2 * BLOCK).await], [2, 2]);
+    volume.release(other).await.unwrap();
+    assert_eq!([gets_after_dropping(BLOCK - 1).await, gets_after_dropping(BLOCK + 1).await], [2, 3]);
+}
