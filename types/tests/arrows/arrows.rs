@@ -49,6 +49,7 @@ const TABLE: &[(&str, &[&str])] = &[
     ("farshore-gateway", &["farshore-server", "farshore-client", "farshore-types"]),
     ("farshore-webdav", &["farshore-server", "farshore-client", "farshore-types"]),
     ("farshore-csi", &["farshore-control", "farshore-client", "farshore-types"]),
+    ("farshore-capi", &["farshore-client", "farshore-azure", "farshore-google", "farshore-opendal", "farshore-types"]),
     ("farshore-backup", &["farshore-changelog", "farshore-objects", "farshore-types"]),
     (
         "farshore-control",
@@ -153,7 +154,7 @@ const DECIDING: [&str; 7] = [
 const DATA: [&str; 7] =
     ["farshore-objects", "farshore-bucket", "aws-sdk-s3", "google-cloud-storage", "azure_storage_blob", "opendal", "s3s"];
 
-/// The SDKs that a program can be built without. Only their own crates and the program may reach them.
+/// The SDKs that a program can be built without. Only their own crates, the program and the shared libraries may reach them.
 const OPTIONAL: [&str; 3] = ["google-cloud-storage", "azure_storage_blob", "opendal"];
 
 fn violations(rooms: &[WorkspaceCrate], locked: &BTreeMap<String, BTreeSet<String>>) -> Vec<String> {
@@ -203,7 +204,10 @@ fn only_the_program_reaches_the_optional_sdks() {
     let (rooms, locked) = here();
     let reaching =
         rooms.iter().map(|room| room.name.as_str()).filter(|name| graph::path_to(name, &OPTIONAL, &rooms, &locked).is_some());
-    assert_eq!(reaching.collect::<BTreeSet<_>>(), ["farshore", "farshore-azure", "farshore-google", "farshore-opendal"].into());
+    assert_eq!(
+        reaching.collect::<BTreeSet<_>>(),
+        ["farshore", "farshore-azure", "farshore-capi", "farshore-google", "farshore-opendal"].into()
+    );
 }
 
 /// The tests compile the whole workspace at once, which turns on every feature that any crate asks for. If the program had other
