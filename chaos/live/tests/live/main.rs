@@ -23,6 +23,7 @@ mod documents;
 mod encryption;
 mod field;
 mod fsck;
+mod hadoop;
 mod handovers;
 mod heal;
 mod health;

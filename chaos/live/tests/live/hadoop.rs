@@ -1,0 +1,196 @@
+//! The jar for Hadoop, and the C interface below it. The cases are JUnit's, in `hadoop/src/test`. Each runs from the jar, in a JVM that has
+//! Hadoop's libraries. `./verify --all hadoop` runs the ignored scenarios.
+
+use crate::encryption::encrypted_world;
+use farshore_live::world::{MIRROR, PRIMARY, SOON};
+use farshore_live::{MountSpec, World, WorldOptions, binary, fuse, process, tree, wait_for};
+use std::fs;
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::LazyLock;
+
+const ONE_NODE: WorldOptions = WorldOptions { nodes: 1, block_size: "1MiB" };
+/// The JVMs are short-lived, leave no files outside their world, and ask no name server.
+const JAVA: &str = "java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData -Xmx512m -Djava.io.tmpdir=$PWD/java \
+    -Djna.tmpdir=$PWD/java -Djdk.net.hosts.file=$PWD/conf/hosts";
+/// The tests of Hadoop's contract that end early. docs/HADOOP.md has the reasons.
+const SKIPPED: [&str; 3] =
+    ["BulkDelete.testChildPaths", "BulkDelete.testDeletePathsDirectory", "BulkDelete.testDeleteSamePathsMoreThanOnce"];
+
+/// Maven's output, once it has built the jar. A later run finds that up to date.
+static BUILT: LazyLock<PathBuf> = LazyLock::new(|| {
+    let output = library().ancestors().nth(3).unwrap().join("hadoop-tests");
+    let mut maven = Command::new("mvn");
+    maven.args(["--offline", "--batch-mode", "--quiet", "package", "--file"]).arg(repository("hadoop"));
+    maven.arg(format!("-Dfarshore.library={}", library().display())).arg(format!("-Dfarshore.output={}", output.display()));
+    let ended = process::run(&mut maven, 30 * SOON);
+    let said = String::from_utf8_lossy(&ended.stdout);
+    assert!(ended.status.success(), "no jar; were `.ci/setup` and `. .ci/env` run?\n{said}{}", ended.stderr);
+    output
+});
+
+fn repository(path: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)
+}
+
+/// cargo builds it beside these tests, because they depend on its crate.
+fn library() -> PathBuf {
+    std::env::current_exe().unwrap().with_file_name("libfarshore_capi.so")
+}
+
+/// The block of docs/HADOOP.md that follows a comment.
+fn block(name: &str) -> String {
+    let page = fs::read_to_string(repository("docs/HADOOP.md")).unwrap();
+    let fenced = page.split_once(&format!("<!-- {name} -->\n```")).unwrap().1.split_once("```").unwrap().0;
+    fenced.split_once('\n').unwrap().1.to_owned()
+}
+
+/// Gives the world the page's `core-site.xml` with further properties, and the commands `farshore` and `hadoop fs`. The latter stands in for
+/// the script of Hadoop's distribution, and starts the same class.
+fn install(world: &World, properties: &[(&str, &Path)]) {
+    let (root, conf, programs) = (world.scratch(""), world.scratch("conf"), world.scratch("bin"));
+    let property =
+        |(name, value): &(&str, &Path)| format!("<property><name>{name}</name><value>{}</value></property>", value.display());
+    let more: String = properties.iter().chain(&[("hadoop.tmp.dir", &*world.scratch("java"))]).map(property).collect();
+    let site = block("core-site.xml").replace("/etc/hadoop/", root.to_str().unwrap());
+    fs::write(conf.join("core-site.xml"), site.replace("</configuration>", &(more + "</configuration>"))).unwrap();
+    let host = fs::read_to_string("/proc/sys/kernel/hostname").unwrap();
+    fs::write(conf.join("hosts"), format!("127.0.0.1 localhost {host}")).unwrap();
+    fs::copy(repository("hadoop/src/test/resources/log4j.properties"), conf.join("log4j.properties")).unwrap();
+    let script =
+        format!("#!/bin/sh\nshift\nexec {JAVA} -cp conf:$HADOOP_CLASSPATH:$HADOOP_JARS org.apache.hadoop.fs.FsShell \"$@\"\n");
+    fs::write(programs.join("hadoop"), script).unwrap();
+    fs::set_permissions(programs.join("hadoop"), fs::Permissions::from_mode(0o755)).unwrap();
+    symlink(binary::farshore(), programs.join("farshore")).unwrap();
+    symlink(&*BUILT, world.scratch("target").join("hadoop")).unwrap();
+}
+
+/// Runs a script in the world's directory, and returns its output.
+#[track_caller]
+fn shell(world: &World, script: &str) -> String {
+    let mut command = Command::new("sh");
+    command.envs(world.command(&[]).get_envs().filter_map(|(name, value)| Some((name, value?))));
+    command.env("PATH", format!("{}:{}", world.scratch("bin").display(), std::env::var("PATH").unwrap()));
+    command.env("HADOOP_JARS", fs::read_to_string(BUILT.join("test-classpath")).unwrap());
+    command.env("BUCKET_DIRECTORY", world.bucket_dir(PRIMARY)).env_remove("FARSHORE_TOKEN").env_remove("HADOOP_USER_NAME");
+    let ended = process::run(command.current_dir(world.scratch("")).args(["-ec", script]), 60 * SOON);
+    let said = String::from_utf8_lossy(&ended.stdout).into_owned();
+    assert!(ended.status.success(), "{said}{}{}", ended.stderr, world.client_logs());
+    said
+}
+
+/// Runs classes of tests, and requires that exactly these are skipped.
+#[track_caller]
+fn junit(world: &World, classes: &str, skipped: &[&str]) {
+    let ranger = if classes == "RangerTest" { "target/hadoop/ranger/*" } else { "" };
+    let path = format!("conf:target/hadoop/farshore-hadoop.jar:target/hadoop/test-classes:$HADOOP_JARS:{ranger}");
+    let said = shell(world, &format!("exec {JAVA} -cp \"{path}\" io.farshore.hadoop.Runner {classes}"));
+    eprintln!("{classes}: {said}");
+    let mut found: Vec<&str> = said.lines().filter_map(|line| line.strip_prefix("skipped ")).collect();
+    found.sort_unstable();
+    assert_eq!(found, skipped);
+}
+
+fn prepared(world: World, properties: &[(&str, &Path)]) -> World {
+    install(&world, properties);
+    world.operate(PRIMARY, "token create demo --read-write --out farshore.token").done();
+    world
+}
+
+/// No deployment waits for Maven.
+fn world() -> World {
+    LazyLock::force(&BUILT);
+    prepared(World::start(ONE_NODE), &[])
+}
+
+fn junit_beside_a_mount(classes: &str) {
+    fuse::require_fuse();
+    let world = world();
+    let _mount = world.mount(MountSpec { name: "a", ..MountSpec::default() });
+    junit(&world, classes, &[]);
+}
+
+#[test]
+fn a_c_program_uses_the_header_and_the_library() {
+    let world = World::start(ONE_NODE);
+    world.operate(PRIMARY, "token create demo --read-write --out farshore.token").done();
+    let program = world.scratch("bin").join("hello");
+    let mut compiler = Command::new("cc");
+    compiler.args(["-std=c99", "-Wall", "-Wextra", "-Werror", "-I"]).arg(repository("capi/include"));
+    let compiled =
+        process::run(compiler.arg(repository("capi/examples/hello.c")).arg(library()).arg("-o").arg(&program), 10 * SOON);
+    assert!(compiled.status.success(), "{}", compiled.stderr);
+    let run = || process::run(Command::new(&program).args(["demo", "farshore.token"]).current_dir(world.scratch("")), 10 * SOON);
+    let (first, second) = (run(), run());
+    assert_eq!(String::from_utf8_lossy(&first.stdout), "hello 100644\nfrom C\n", "{}", first.stderr);
+    assert!(second.status.code() == Some(1) && second.stderr.contains("exists"), "{}", second.stderr);
+}
+
+#[test]
+fn the_commands_of_the_page_run() {
+    LazyLock::force(&BUILT);
+    let world = World::start(ONE_NODE);
+    install(&world, &[]);
+    tree::write(&world.scratch("photos"), 5, 100_000, 1);
+    let said = shell(&world, &block("example"));
+    assert!(said.contains("group:users:r-x"), "{said}");
+    world.operate(PRIMARY, "cp -r demo:/photos back").done();
+    tree::assert_equal(&world.scratch("photos"), &world.scratch("back"));
+}
+
+#[test]
+fn files_permissions_and_tokens_agree_with_a_mount() {
+    junit_beside_a_mount("FilesTest PermissionsTest");
+}
+
+#[test]
+#[ignore = "a long check"]
+fn the_contract_of_hadoop_holds() {
+    junit(&world(), "ContractTest", &SKIPPED);
+}
+
+#[test]
+#[ignore = "a long check"]
+fn a_mapreduce_job_runs() {
+    junit(&world(), "MapReduceTest", &[]);
+}
+
+#[test]
+#[ignore = "a long check"]
+fn users_follow_kerberos() {
+    junit(&world(), "KerberosTest", &[]);
+}
+
+#[test]
+#[ignore = "a long check"]
+fn the_policies_of_a_mock_of_ranger_are_honoured() {
+    junit_beside_a_mount("RangerTest");
+}
+
+#[test]
+#[ignore = "a long check"]
+fn clients_in_two_regions_share_a_cache_and_outlive_a_failover() {
+    LazyLock::force(&BUILT);
+    let (world, keys) = encrypted_world("");
+    let world = prepared(world, &[("fs.farshore.encryption-key", &keys.path().join("key.pem"))]);
+    std::thread::scope(|scope| {
+        let java = scope.spawn(|| junit(&world, "RegionsTest", &[]));
+        let on_request = |event: &str, cause: &dyn Fn()| {
+            let file = world.scratch("").join(event);
+            wait_for(event, 30 * SOON, || (file.exists() || java.is_finished()).then_some(()));
+            assert!(file.exists(), "the JVM has ended before it asked for {event}");
+            cause();
+            fs::remove_file(file).unwrap();
+        };
+        on_request("the-mirror-to-stop", &|| {
+            world.wait_recoverable();
+            world.kill_region(MIRROR);
+        });
+        on_request("the-failover", &|| {
+            world.kill_region(PRIMARY);
+            world.start_region(MIRROR);
+            world.operate(MIRROR, "failover demo --to eu-west --at metadata --confirm-dead us-east").done();
+        });
+    });
+}
