@@ -42,6 +42,13 @@ impl File {
         self.call("read_at").run(async { Ok(self.0.fs.volume.read(self.handle(), offset, len).await?) }).await
     }
 
+    /// As [`read_at`](Self::read_at), but on the calling thread. Returns `None` if that would have to wait, or fail.
+    pub fn read_now<'a>(&self, offset: u64, len: u32, buffer: &'a mut crate::ReadBuffer) -> Option<crate::ReadData<'a>> {
+        // Readahead starts tasks.
+        let _runtime = self.0.fs.calls.runtime.enter();
+        self.0.fs.volume.read_now(self.handle(), offset, len, buffer)
+    }
+
     /// Writes all of `data` at `offset`, into the write buffer. Waits while that is full. It may return the error of an earlier write.
     pub async fn write_at(&self, offset: u64, data: impl Into<Bytes>) -> Result<()> {
         let data = data.into();
