@@ -50,6 +50,7 @@ const TABLE: &[(&str, &[&str])] = &[
     ("farshore-webdav", &["farshore-server", "farshore-client", "farshore-types"]),
     ("farshore-csi", &["farshore-control", "farshore-client", "farshore-types"]),
     ("farshore-capi", &["farshore-client", "farshore-azure", "farshore-google", "farshore-opendal", "farshore-types"]),
+    ("farshore-python", &["farshore-client", "farshore-azure", "farshore-google", "farshore-opendal", "farshore-types"]),
     ("farshore-backup", &["farshore-changelog", "farshore-objects", "farshore-types"]),
     (
         "farshore-control",
@@ -200,13 +201,13 @@ fn every_room_uses_only_the_rooms_of_its_row() {
 }
 
 #[test]
-fn only_the_program_reaches_the_optional_sdks() {
+fn only_the_program_and_the_shared_libraries_reach_the_optional_sdks() {
     let (rooms, locked) = here();
     let reaching =
         rooms.iter().map(|room| room.name.as_str()).filter(|name| graph::path_to(name, &OPTIONAL, &rooms, &locked).is_some());
     assert_eq!(
         reaching.collect::<BTreeSet<_>>(),
-        ["farshore", "farshore-azure", "farshore-capi", "farshore-google", "farshore-opendal"].into()
+        ["farshore", "farshore-azure", "farshore-capi", "farshore-google", "farshore-opendal", "farshore-python"].into()
     );
 }
 

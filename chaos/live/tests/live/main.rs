@@ -54,6 +54,7 @@ mod pjdfstest;
 mod posix;
 mod power;
 mod protocols;
+mod python;
 mod restart;
 mod rewind;
 mod rolling_upgrade;

@@ -1,0 +1,147 @@
+//! The Python package against real deployments. The cases are in `python/tests`, and operate their deployment by the program.
+//!
+//! The usual scenarios lay the package out around the extension module that cargo has built for them. The long check builds the wheel.
+
+use crate::encryption::encrypted_world;
+use farshore_live::world::SOON;
+use farshore_live::{World, WorldOptions, binary, process};
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+const ONE_NODE: WorldOptions = WorldOptions { nodes: 1, block_size: "1MiB" };
+/// An optimised build of the client and all SDKs.
+const BUILD_WITHIN: Duration = Duration::from_secs(2 * 60 * 60);
+
+fn repository() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("..").canonicalize().unwrap()
+}
+
+/// The fenced block of docs/PYTHON.md that follows a comment with this name.
+fn block(name: &str) -> String {
+    let page = fs::read_to_string(repository().join("docs/PYTHON.md")).unwrap();
+    let fenced = page.split_once(&format!("<!-- {name} -->\n```")).unwrap().1;
+    fenced.split_once('\n').unwrap().1.split_once("```").unwrap().0.to_owned()
+}
+
+#[track_caller]
+fn succeed(command: &mut Command, within: Duration) -> String {
+    let ended = process::run(command, within);
+    let said = String::from_utf8_lossy(&ended.stdout).into_owned();
+    assert!(ended.status.success(), "{said}{}", ended.stderr);
+    said
+}
+
+/// An environment of Python in which `farshore` can be imported.
+struct Package {
+    python: PathBuf,
+    /// It is in `PYTHONPATH`.
+    directory: tempfile::TempDir,
+}
+
+impl Package {
+    fn laid_out() -> Package {
+        let python = std::env::var_os("FARSHORE_PYTHON").map(PathBuf::from).filter(|python| python.exists());
+        let python = python.expect("the tests' Python is missing: run `.ci/setup tools`, and `. .ci/env`");
+        let directory = tempfile::tempdir().unwrap();
+        let (package, about) = (directory.path().join("farshore"), directory.path().join("farshore-0.dist-info"));
+        fs::create_dir(&package).and_then(|()| fs::create_dir(&about)).unwrap();
+        for source in fs::read_dir(repository().join("python/farshore")).unwrap().map(Result::unwrap) {
+            symlink(source.path(), package.join(source.file_name())).unwrap();
+        }
+        let module = std::env::current_exe().unwrap().with_file_name("libfarshore_python.so");
+        symlink(module, package.join("_native.abi3.so")).unwrap();
+        let project: toml::Table = fs::read_to_string(repository().join("python/pyproject.toml")).unwrap().parse().unwrap();
+        let class = project["project"]["entry-points"]["fsspec.specs"]["farshore"].as_str().unwrap();
+        fs::write(about.join("entry_points.txt"), format!("[fsspec.specs]\nfarshore = {class}\n")).unwrap();
+        fs::write(about.join("METADATA"), "Name: farshore\n").unwrap();
+        Package { python, directory }
+    }
+
+    /// Installs the wheel into a new environment, by the commands of the page.
+    fn installed() -> Package {
+        let directory = tempfile::tempdir().unwrap();
+        let script = format!(
+            "python3 -m venv \"$0\"; . \"$0/bin/activate\"; pip install --requirement python/tests/requirements.txt\n{}",
+            block("install")
+        );
+        let environment = directory.path().join("environment");
+        succeed(Command::new("sh").args(["-ec", &script]).arg(&environment).current_dir(repository()), BUILD_WITHIN);
+        Package { python: environment.join("bin/python"), directory }
+    }
+
+    /// A shell in the world's directory, with this Python and the program in its path.
+    fn shell(&self, world: &World, script: &str) -> Command {
+        let programs = world.scratch("bin");
+        if !programs.join("farshore").exists() {
+            symlink(binary::farshore(), programs.join("farshore")).unwrap();
+        }
+        let path = [programs.as_path(), self.python.parent().unwrap()].map(|directory| directory.display().to_string()).join(":");
+        let mut command = Command::new("sh");
+        command.args(["-ec", script]).current_dir(world.scratch(""));
+        command.envs(world.command(&[]).get_envs().filter_map(|(name, value)| Some((name, value?))));
+        command.env("PATH", format!("{path}:{}", std::env::var("PATH").unwrap())).env_remove("FARSHORE_TOKEN");
+        command.env("PYTHONPATH", self.directory.path()).env("PYTHONPYCACHEPREFIX", self.directory.path().join("compiled"));
+        command.env("WORLD_PIDS", serde_json::to_string(&world.pids()).unwrap());
+        command
+    }
+
+    /// Runs the cases of these files. A case that is skipped counts as failed.
+    fn test(&self, world: &World, files: &[&str]) {
+        let mut command = self.shell(world, r#"exec python -m pytest -q -p no:cacheprovider --basetemp "$PWD/pytest" "$@""#);
+        command.arg("sh").args(files.iter().map(|file| repository().join(format!("python/tests/test_{file}.py"))));
+        let said = succeed(&mut command, 20 * SOON);
+        let summary = said.lines().last().unwrap();
+        eprintln!("{files:?}: {summary}");
+        assert!(summary.contains(" passed") && !summary.contains("skipped") && !summary.contains("xfailed"), "{said}");
+    }
+
+    fn run_page(&self, world: &World) {
+        let program = ["pandas", "files", "workers"].map(block).join("\n");
+        fs::write(world.scratch("").join("page.py"), program).unwrap();
+        let said = succeed(&mut self.shell(world, &format!("{}python page.py", block("token"))), 10 * SOON);
+        assert!(said.ends_with(&block("output")), "{said}");
+    }
+
+    fn use_one_deployment(&self, suites: &[&str]) {
+        let world = World::start(ONE_NODE);
+        self.run_page(&world);
+        self.test(&world, suites);
+    }
+
+    fn meet_outages(&self) {
+        self.test(&World::start(ONE_NODE), &["outages", "regions"]);
+    }
+
+    fn use_keys_and_caches(&self) {
+        let (world, keys) = encrypted_world("");
+        symlink(keys.path(), world.scratch("").join("keys")).unwrap();
+        self.test(&world, &["encrypted"]);
+    }
+}
+
+#[test]
+fn the_page_runs_and_programs_use_files_tokens_and_workers() {
+    Package::laid_out().use_one_deployment(&["files", "names", "access", "processes"]);
+}
+
+#[test]
+fn calls_can_be_interrupted_and_go_on_after_a_failover() {
+    Package::laid_out().meet_outages();
+}
+
+#[test]
+fn an_encrypted_volume_is_read_through_caches() {
+    Package::laid_out().use_keys_and_caches();
+}
+
+#[test]
+#[ignore = "builds the wheel; `./verify --all python` runs it"]
+fn the_wheel_passes_all_suites_and_runs_the_page() {
+    let package = Package::installed();
+    package.use_one_deployment(&["package", "abstract", "parquet", "files", "names", "access", "processes"]);
+    package.meet_outages();
+    package.use_keys_and_caches();
+}

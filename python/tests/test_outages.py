@@ -1,0 +1,100 @@
+"""Calls that wait, because nodes or buckets do not answer."""
+
+import errno
+import linecache
+import math
+import signal
+import subprocess
+import sys
+import threading
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from support import LONG, content, paused, wait_for
+
+from farshore import FarshoreFileSystem
+
+NODES, BUCKETS = ("use-", "euw-"), ("bucket",)
+
+
+def is_in_call(thread: int, call: str) -> bool:
+    """Whether a thread is at a call of the extension module. Only a thread that has released the GIL can be seen there."""
+    frame = sys._current_frames()[thread]
+    return call in linecache.getline(frame.f_code.co_filename, frame.f_lineno)
+
+
+def interrupt(work: Callable[[], object], call: str) -> None:
+    """Presses Ctrl-C when the work is at this call."""
+    main = threading.get_ident()
+
+    def press() -> None:
+        wait_for(lambda: is_in_call(main, call))
+        signal.pthread_kill(main, signal.SIGINT)
+
+    # A process in the background inherits that SIGINT is ignored.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+    with ThreadPoolExecutor(1) as threads, pytest.raises(KeyboardInterrupt):
+        threads.submit(press)
+        work()
+
+
+@pytest.fixture
+def patient(token: str, top: str) -> FarshoreFileSystem:
+    """A connected client whose calls never end by themselves."""
+    fs = FarshoreFileSystem(token, call_timeout=math.inf, background_jobs=False)
+    assert fs.isdir(top)
+    return fs
+
+
+def test_other_threads_run_while_a_read_waits(fs: FarshoreFileSystem, patient: FarshoreFileSystem, top: str) -> None:
+    fs.pipe_file(f"{top}/file", content(100_000))
+    with ThreadPoolExecutor(1) as threads:
+        reader = threads.submit(threading.get_ident).result()
+        with paused(*BUCKETS):
+            read = threads.submit(patient.cat_file, f"{top}/file")
+            wait_for(lambda: is_in_call(reader, "handle.read("))
+            fs.mkdir(f"{top}/meanwhile")
+            assert not read.done()
+        assert read.result(LONG) == content(100_000)
+
+
+def test_ctrl_c_ends_a_read_and_a_change_and_the_client_goes_on(fs: FarshoreFileSystem, patient: FarshoreFileSystem, top: str) -> None:
+    fs.pipe_file(f"{top}/file", content(100_000, 1))
+    with patient.open(f"{top}/file") as file:
+        with paused(*BUCKETS):
+            interrupt(lambda: file.read(50_000), ".readinto(")
+        assert file.read() == content(100_000, 1)
+    with paused(*NODES):
+        interrupt(lambda: patient.mkdir(f"{top}/maybe", create_parents=False), "volume.mkdir(")
+    patient.mkdir(f"{top}/surely")
+    assert fs.isdir(f"{top}/surely")
+
+
+def test_ctrl_c_ends_a_writer_at_once(patient: FarshoreFileSystem, top: str) -> None:
+    with patient.open(f"{top}/file", "wb") as file, paused(*BUCKETS):
+        file.write(b"text")
+        interrupt(file.close, "_handle.close(")
+        assert file.closed
+
+
+def test_an_outage_is_never_taken_for_a_missing_file(token: str, top: str) -> None:
+    fs = FarshoreFileSystem(token, call_timeout=5, background_jobs=False)
+    fs.touch(f"{top}/directory/file")
+    calls: list[Callable[[str], object]] = [fs.exists, fs.isdir, fs.isfile, fs.find, fs.glob, lambda path: list(fs.walk(path))]
+    with paused(*NODES), ThreadPoolExecutor(len(calls) + 1) as threads:
+        connecting = threads.submit(FarshoreFileSystem(token, connect_timeout=1).exists, top)
+        # The client knows no name of the root directory that it has not asked for.
+        for failed in [threads.submit(call, "demo/never-seen") for call in calls]:
+            error = failed.exception(LONG)
+            assert isinstance(error, OSError) and error.errno == errno.EIO
+        assert isinstance(connecting.exception(LONG), ConnectionError)
+
+
+def test_a_program_ends_while_no_node_answers(token: str, top: str) -> None:
+    program = "import farshore, math, sys; print(farshore.FarshoreFileSystem(sys.argv[1], call_timeout=math.inf).ls('demo'), flush=True); sys.stdin.read()"
+    with subprocess.Popen([sys.executable, "-c", program, token], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as child:
+        assert child.stdout and top in child.stdout.readline()
+        with paused(*NODES):
+            child.communicate(timeout=LONG)
+    assert child.returncode == 0
