@@ -312,7 +312,7 @@ class FarshoreFileSystem(Base):
         try:
             self._with_parents(name, lambda: volume.clone_file(source, target))
         except FileExistsError:
-            aside = _aside(target)
+            aside = _aside(volume, target)
             volume.clone_file(source, aside)
             try:
                 volume.rename(aside, target, True)
@@ -337,7 +337,7 @@ class FarshoreFileSystem(Base):
         if not autocommit and known != "rb":
             if known[0] in "ra":
                 raise ValueError(f"a transaction can only write whole files, so the mode cannot be {mode!r}")
-            name, target = _aside(name), name
+            name, target = _aside(self._locate(name)[0], name), name
         volume, inside = self._locate(name)
         opened = volume.open(inside, known) if known[0] == "r" else self._with_parents(name, lambda: volume.open(inside, known))
         return _files.buffered(_files.RawFile(self, name, known, opened), block_size, target)
@@ -368,8 +368,10 @@ def _split_url(url: str) -> tuple[str, str]:
     return (first, rest) if ":" in first else ("", f"{first}/{rest}")
 
 
-def _aside(path: str) -> str:
-    """Returns a hidden name in the same directory."""
+def _aside(volume: _native.Connection, path: str) -> str:
+    """Returns a hidden name in the same directory, for a file that is renamed when it is complete."""
+    if volume.only_appends:
+        raise PermissionError(errno.EACCES, "an appending token can neither replace a file nor write one in a transaction", path)
     return f"{path.rpartition('/')[0]}/.farshore-new-{secrets.token_hex(8)}"
 
 

@@ -140,6 +140,12 @@ impl Connection {
         Ok(Connection { volume: fs.volume().record().name.as_str().into(), fs: Owned::new(runtime, fs) })
     }
 
+    /// Whether the token allows new names, but neither to remove nor to replace any.
+    #[getter]
+    fn only_appends(&self) -> PyResult<bool> {
+        Ok(self.fs.get()?.1.volume().session().only_appends())
+    }
+
     fn stat(&self, py: Python<'_>, path: PathBuf, follow: bool) -> PyResult<Attributes> {
         let found =
             self.call(py, |fs| async move { if follow { fs.metadata(path).await } else { fs.symlink_metadata(path).await } });

@@ -18,6 +18,9 @@ def test_a_token_limits_what_a_program_can_do(fs: FarshoreFileSystem, top: str) 
     appender.cp_file(f"{top}/file", f"{top}/copy")
     with pytest.raises(PermissionError):
         appender.rm(f"{top}/copy")
+    with pytest.raises(PermissionError):
+        appender.cp_file(f"{top}/file", f"{top}/copy")
+    assert fs.ls(top) == [f"{top}/copy", f"{top}/file"]
     for reader in [FarshoreFileSystem(make_token("--read-only")[0]), FarshoreFileSystem(*fs.storage_args, read_only=True)]:
         assert reader.cat_file(f"{top}/copy") == b"text"
         with pytest.raises(OSError) as raised:

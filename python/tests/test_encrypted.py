@@ -1,5 +1,6 @@
 """An encrypted volume, whose keys are in the directory `keys`, and the caches."""
 
+import itertools
 import multiprocessing
 import pathlib
 import subprocess
@@ -62,15 +63,25 @@ def test_forked_writers_encrypt_and_the_cache_has_no_plain_text(fs: FarshoreFile
 
 def test_a_cache_group_serves_a_program_while_no_bucket_answers(fs: FarshoreFileSystem, token: str, top: str, member: pathlib.Path) -> None:
     first, second = (FarshoreFileSystem(token, encryption_key=KEY, cache_group="g", read_only=True, call_timeout=seconds) for seconds in (60, 61))
-    paths: list[str] = []
+    numbers = itertools.count(10)
 
-    def reads_from_the_group(client: FarshoreFileSystem) -> bool:
-        before = len(blocks(member))
-        paths.append(f"{top}/{len(paths)}")
-        fs.pipe_file(paths[-1], content(100_000))
-        return client.cat_file(paths[-1]) == content(100_000) and len(blocks(member)) > before
+    def read_through_the_member(client: FarshoreFileSystem) -> int:
+        """Reads new files until the member has one, since a client learns of members in the background. A file's size tells its number."""
+        read = set()
 
-    wait_for(lambda: reads_from_the_group(second))
-    wait_for(lambda: reads_from_the_group(first))
+        def cached() -> set[int]:
+            return read & {len(block) // 10_000 for block in blocks(member)}
+
+        def read_another() -> set[int]:
+            read.add(number := next(numbers))
+            fs.pipe_file(f"{top}/{number}", content(number * 10_000))
+            client.cat_file(f"{top}/{number}")
+            return cached()
+
+        wait_for(read_another)
+        return min(cached())
+
+    read_through_the_member(second)
+    number = read_through_the_member(first)
     with paused("bucket"):
-        assert second.cat_file(paths[-1]) == content(100_000)
+        assert second.cat_file(f"{top}/{number}") == content(number * 10_000)

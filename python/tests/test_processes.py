@@ -2,7 +2,6 @@
 
 import errno
 import multiprocessing
-import os
 import pickle
 import threading
 from collections.abc import Callable
@@ -114,7 +113,7 @@ def test_a_parent_forks_while_its_threads_read_and_write(token: str, top: str) -
     for thread in threads:
         thread.start()
     try:
-        for _ in range(int(os.environ.get("FARSHORE_FORKS", "10"))):
+        for _ in range(10):
             in_child(lambda: work("child"))
     finally:
         enough.set()
