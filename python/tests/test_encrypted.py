@@ -67,7 +67,7 @@ def test_a_cache_group_serves_a_program_while_no_bucket_answers(fs: FarshoreFile
 
     def read_through_the_member(client: FarshoreFileSystem) -> int:
         """Reads new files until the member has one, since a client learns of members in the background. A file's size tells its number."""
-        read = set()
+        read: set[int] = set()
 
         def cached() -> set[int]:
             return read & {len(block) // 10_000 for block in blocks(member)}
