@@ -33,7 +33,7 @@ pub struct ObjectMeta {
     pub parts: Option<PartSums>,
     /// When the object was written, in seconds since 1970 by the bucket's clock; `None` if the bucket does not report it.
     pub modified_unix_seconds: Option<u64>,
-    /// This version of the object; `None` in listings.
+    /// This version of the object; `None` in the listings of a [`Bucket`].
     pub tag: Option<Tag>,
 }
 
@@ -89,6 +89,12 @@ pub trait Bucket: Send + Sync + 'static + Debug {
     /// What becomes of the objects in the directory of `name` when they are deleted or replaced. `name` must have been written just now.
     async fn old_versions(&self, _name: &str) -> Result<OldVersions, BucketError> {
         Ok(OldVersions::Unknown)
+    }
+
+    /// The same bucket as other programs see it; `None` unless a service is behind it.
+    #[cfg(feature = "s3")]
+    fn plain(self: std::sync::Arc<Self>) -> Option<crate::PlainBucket> {
+        None
     }
 
     /// The bucket's URL, safe to print (law 31).

@@ -35,7 +35,7 @@ struct Limited {
 }
 
 #[derive(Debug)]
-struct Limiter {
+pub(crate) struct Limiter {
     /// The lock serves the callers in turn.
     rate: Option<Mutex<DefaultDirectRateLimiter>>,
     in_flight: Option<Semaphore>,
@@ -66,7 +66,7 @@ impl Limiter {
     }
 
     /// Waits until one more request may be sent. The request counts as in flight until the permit is dropped.
-    async fn turn(&self) -> Option<SemaphorePermit<'_>> {
+    pub(crate) async fn turn(&self) -> Option<SemaphorePermit<'_>> {
         Transfer::current().hold(self.wait()).await
     }
 
@@ -135,6 +135,13 @@ impl Bucket for Limited {
     async fn old_versions(&self, name: &str) -> Result<OldVersions, BucketError> {
         let _turn = self.limiter.turn().await;
         self.bucket.old_versions(name).await
+    }
+
+    #[cfg(feature = "s3")]
+    fn plain(self: Arc<Self>) -> Option<crate::PlainBucket> {
+        let mut plain = self.bucket.clone().plain()?;
+        plain.limiter = Some(self.limiter.clone());
+        Some(plain)
     }
 
     fn url(&self) -> &str {

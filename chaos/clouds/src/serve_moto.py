@@ -39,7 +39,11 @@ def app(is_strict):
         environ["wsgi.input"] = io.BytesIO(environ["wsgi.input"].read(length))
         with ONE_AT_A_TIME:
             settings.INITIAL_NO_AUTH_ACTION_COUNT = 0 if is_strict else float("inf")
-            return list(MOTO(environ, start_response))
+            body = list(MOTO(environ, start_response))
+        if environ["REQUEST_METHOD"] != "POST":
+            return body
+        # moto misnames this element, which Amazon's SDK for Rust refuses. The spaces keep the length.
+        return [piece.replace(b"CompleteMultipartUploadResponse", b"CompleteMultipartUploadResult  ") for piece in body]
 
     return answer
 

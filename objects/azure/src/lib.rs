@@ -14,7 +14,8 @@ use azure_core::http::headers::{HeaderName, Headers};
 use azure_core::http::{Etag, Url};
 use azure_core::time::parse_rfc7231;
 use azure_storage_blob::models::{
-    BlobClientDownloadOptions, BlobContainerClientListBlobsOptions, BlobItem, BlockBlobClientUploadOptions,
+    BlobClientDownloadOptions, BlobContainerClientListBlobsOptions, BlobItem, BlockBlobClientCommitBlockListOptions,
+    BlockBlobClientStageBlockOptions, BlockBlobClientUploadOptions, BlockLookupList,
 };
 use azure_storage_blob::{BlobClient, BlobContainerClient, BlobContainerClientOptions};
 use bytes::Bytes;
@@ -25,6 +26,7 @@ use farshore_objects::{BucketUrl, Credentials, LifecycleRule, ObjectMeta, OldVer
 use farshore_types::BucketKind;
 use futures::TryStreamExt;
 use identity::Identity;
+use std::hash::{BuildHasher, RandomState};
 use std::num::NonZero;
 use std::ops::Range;
 use std::sync::Arc;
@@ -45,10 +47,13 @@ pub fn register() {
     });
 }
 
+#[derive(Clone)]
 struct Azure {
-    container: BlobContainerClient,
+    container: Arc<BlobContainerClient>,
     signing: Arc<Signing>,
     url: BucketUrl,
+    /// Whether keys are the names of their blobs as they are.
+    is_verbatim: bool,
 }
 
 impl Azure {
@@ -63,11 +68,22 @@ impl Azure {
         let signing = Arc::new(Signing::new(Identity::of(url, credentials, &http)?, http));
         let options = BlobContainerClientOptions { client_options: transport::options(signing.clone()), ..Default::default() };
         let container = BlobContainerClient::new(address, None, Some(options)).map_err(|error| error.to_string())?;
-        Ok(Arc::new(Azure { container, signing, url: url.clone() }))
+        Ok(Arc::new(Azure { container: Arc::new(container), signing, url: url.clone(), is_verbatim: false }))
     }
 
     fn blob(&self, target: Target<'_>) -> BlobClient {
-        self.container.blob_client(&name::of(&target.key()))
+        self.container.blob_client(&self.name(&target.key()))
+    }
+
+    fn name(&self, key: &str) -> String {
+        if self.is_verbatim { key.to_owned() } else { name::of(key) }
+    }
+
+    fn listed(&self, blob: BlobItem) -> ObjectMeta {
+        let (name, about) = (blob.name.unwrap_or_default(), blob.properties.unwrap_or_default());
+        let (modified, tag) = (about.last_modified.map(|time| time.unix_timestamp()), about.etag.map(|tag| tag.to_string()));
+        let key = if self.is_verbatim { name } else { name::key(&name) };
+        ObjectMeta::plain(&key, about.content_length.unwrap_or(0), modified, tag.as_deref())
     }
 
     fn failed(&self, target: Target<'_>) -> impl Fn(azure_core::Error) -> Failure {
@@ -126,8 +142,8 @@ impl Service for Azure {
     async fn list(&self, target: Target<'_>, listing: Listing<'_>) -> Result<Listed, Failure> {
         let prefix = target.key();
         let options = BlobContainerClientListBlobsOptions {
-            start_from: listing.start().filter(|after| after.starts_with(&prefix)).map(name::of),
-            prefix: Some(name::of(&prefix)).filter(|prefix| !prefix.is_empty()),
+            start_from: listing.start().filter(|after| after.starts_with(&prefix)).map(|after| self.name(after)),
+            prefix: Some(self.name(&prefix)).filter(|prefix| !prefix.is_empty()),
             marker: listing.token.map(str::to_owned),
             // Azure lists the key that it starts from, too.
             maxresults: Some(listing.limit as i32 + 1),
@@ -138,7 +154,37 @@ impl Service for Azure {
         let page = page.ok_or_else(|| Failure::Final(target.other("the listing has no page")))?;
         let page = page.into_model().map_err(self.failed(target))?;
         let next = page.next_marker.filter(|marker| !marker.is_empty());
-        Ok(Listed { objects: page.blob_items.into_iter().map(listed).collect(), next })
+        Ok(Listed { objects: page.blob_items.into_iter().map(|blob| self.listed(blob)).collect(), next })
+    }
+
+    fn verbatim(&self) -> Option<Arc<dyn Service>> {
+        Some(Arc::new(Azure { is_verbatim: true, ..self.clone() }))
+    }
+
+    /// Parts are uncommitted blocks, whose ids begin with a random number. Azure drops them at the blob's next write, or after a week.
+    async fn begin_parts(&self, target: Target<'_>) -> Result<Option<String>, Failure> {
+        Ok(Some(format!("{:016x}", RandomState::new().hash_one(target.object))))
+    }
+
+    async fn put_part(&self, target: Target<'_>, id: &str, number: u16, data: &Bytes) -> Result<Tag, Failure> {
+        let (blob, block) = (self.blob(target).block_blob_client(), format!("{id}{number:05}"));
+        let encryption_scope = self.url.options().kms_key.clone();
+        let options = BlockBlobClientStageBlockOptions { encryption_scope, ..Default::default() };
+        let staged = blob.stage_block(block.as_bytes(), data.len() as u64, data.clone().into(), Some(options));
+        staged.await.map_err(self.failed(target))?;
+        Ok(Tag(block))
+    }
+
+    async fn join_parts(&self, target: Target<'_>, _: &str, parts: &[Tag]) -> Result<(), Failure> {
+        let blocks =
+            BlockLookupList { latest: Some(parts.iter().map(|block| block.0.clone().into()).collect()), ..Default::default() };
+        let options = BlockBlobClientCommitBlockListOptions {
+            encryption_scope: self.url.options().kms_key.clone(),
+            tier: self.url.options().storage_class.as_ref().and_then(|tier| tier.parse().ok()),
+            ..Default::default()
+        };
+        let (blob, blocks) = (self.blob(target).block_blob_client(), blocks.try_into().map_err(self.failed(target))?);
+        blob.commit_block_list(blocks, Some(options)).await.map(drop).map_err(self.failed(target))
     }
 
     async fn old_versions(&self, target: Target<'_>) -> Result<OldVersions, Failure> {
@@ -159,10 +205,4 @@ fn meta(target: Target<'_>, headers: &Headers) -> ObjectMeta {
     let modified = header("last-modified").and_then(|text| parse_rfc7231(text).ok()).map(|time| time.unix_timestamp());
     let plain = ObjectMeta::plain(target.object, size.unwrap_or(0), modified, header("etag"));
     SUMS.read(plain, |name| header(&format!("x-ms-meta-{name}")))
-}
-
-fn listed(blob: BlobItem) -> ObjectMeta {
-    let about = blob.properties.unwrap_or_default();
-    let modified = about.last_modified.map(|time| time.unix_timestamp());
-    ObjectMeta::plain(&name::key(&blob.name.unwrap_or_default()), about.content_length.unwrap_or(0), modified, None)
 }

@@ -102,6 +102,8 @@ impl HttpClient for Signing {
     async fn execute_request(&self, request: &Request) -> Result<AsyncRawResponse> {
         let (mut request, body) = (request.clone(), Bytes::from(request.body()));
         if !body.is_empty() {
+            // A signature covers the length, which the SDK leaves out of some requests.
+            request.insert_header("content-length", body.len().to_string());
             // The MD5 of a block takes milliseconds, for which other tasks should not wait.
             let digest = Transfer::current().hold(tokio::task::spawn_blocking(move || Md5::digest(&body))).await;
             request.insert_header("content-md5", base64::encode(digest.map_err(|error| Error::new(ErrorKind::Other, error))?));

@@ -23,10 +23,11 @@ use google_cloud_storage::model::Object;
 use google_cloud_storage::model_ext::ReadRange;
 use google_cloud_storage::read_resume_policy::NeverResume;
 use google_cloud_wkt::FieldMask;
-use progress::{Receiving, Source};
+use progress::{Receiving, Relay, Source};
 use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard};
+use tokio::sync::mpsc::Receiver;
 
 const ENDPOINT: &str = "https://storage.googleapis.com";
 /// Most keys of a page, which then has about 20 KB. The watch sees no progress within an answer over gRPC, so each must be small.
@@ -158,6 +159,17 @@ impl Service for Google {
         Ok(Tag(stored.generation.to_string()))
     }
 
+    /// One request has all parts, so one that is broken off leaves nothing at the service.
+    async fn put_streamed(&self, target: Target<'_>, size: u64, parts: Receiver<Bytes>) -> Result<(), Failure> {
+        let options = self.url.options();
+        let request = self
+            .data
+            .write_object(&self.bucket, target.key(), Relay::watched(size, parts, self.port))
+            .set_storage_class(options.storage_class.clone().unwrap_or_default())
+            .set_kms_key(options.kms_key.clone().unwrap_or_default());
+        Box::pin(request.send_unbuffered()).await.map(drop).map_err(failed(target))
+    }
+
     async fn delete(&self, target: Target<'_>) -> Result<(), Failure> {
         let request = self.control(target).await?.delete_object().set_bucket(&self.bucket).set_object(target.key());
         request.send().await.map_err(failed(target))
@@ -174,7 +186,7 @@ impl Service for Google {
             .set_page_token(listing.token.unwrap_or_default())
             // Google lists the key that it starts from, too.
             .set_page_size(listing.limit.min(PAGE_KEYS_MAX) as i32 + 1)
-            .set_read_mask(FieldMask::default().set_paths(["name", "size", "create_time"]));
+            .set_read_mask(FieldMask::default().set_paths(["name", "size", "create_time", "generation"]));
         let page = request.send().await.map_err(failed(target))?;
         let next = Some(page.next_page_token).filter(|token| !token.is_empty());
         Ok(Listed { objects: page.objects.iter().map(listed).collect(), next })
@@ -205,5 +217,6 @@ fn meta(target: Target<'_>, size: i64, generation: i64, metadata: &HashMap<Strin
 }
 
 fn listed(object: &Object) -> ObjectMeta {
-    ObjectMeta::plain(&object.name, object.size.try_into().unwrap_or(0), object.create_time.map(|time| time.seconds()), None)
+    let (created, generation) = (object.create_time.map(|time| time.seconds()), object.generation.to_string());
+    ObjectMeta::plain(&object.name, object.size.try_into().unwrap_or(0), created, Some(&generation))
 }

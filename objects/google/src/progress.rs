@@ -12,8 +12,10 @@ use farshore_objects::remote::watch::{self, Meter, Moved};
 use farshore_types::Locked;
 use google_cloud_storage::streaming_source::{Seek, SizeHint, StreamingSource};
 use std::convert::Infallible;
+use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
+use tokio::sync::mpsc::Receiver;
 
 /// Counts the bytes of a download.
 #[derive(Default)]
@@ -112,5 +114,51 @@ impl Seek for Source {
     async fn seek(&mut self, offset: u64) -> Result<(), Infallible> {
         self.at = offset.min(self.data.len() as u64) as usize;
         Ok(())
+    }
+}
+
+/// Hands an upload to the SDK while its parts arrive. It cannot go back.
+pub(crate) struct Relay {
+    part: Source,
+    parts: Receiver<Bytes>,
+    size: u64,
+    received: u64,
+}
+
+impl Relay {
+    pub fn watched(size: u64, parts: Receiver<Bytes>, port: u16) -> Relay {
+        Relay { part: Source::watched(Bytes::new(), port), parts, size, received: 0 }
+    }
+}
+
+impl StreamingSource for Relay {
+    type Error = io::Error;
+
+    async fn next(&mut self) -> Option<io::Result<Bytes>> {
+        loop {
+            if let Some(Ok(buf)) = self.part.next().await {
+                return Some(Ok(buf));
+            }
+            if self.received >= self.size {
+                return None;
+            }
+            let Some(data) = self.part.transfer.hold(self.parts.recv()).await else {
+                return Some(Err(io::Error::other("the upload was broken off")));
+            };
+            self.received += data.len() as u64;
+            (self.part.data, self.part.at) = (data, 0);
+        }
+    }
+
+    async fn size_hint(&self) -> io::Result<SizeHint> {
+        Ok(SizeHint::with_exact(self.size))
+    }
+}
+
+impl Seek for Relay {
+    type Error = io::Error;
+
+    async fn seek(&mut self, offset: u64) -> io::Result<()> {
+        if (offset, self.received) == (0, 0) { Ok(()) } else { Err(io::Error::other("the parts of this upload pass only once")) }
     }
 }

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use farshore_objects::remote::{
     self, Condition, Failure, Http, Listed, Listing, Service, SumNames, Target, Upload, size_of_whole,
 };
-use farshore_objects::{BucketUrl, Credentials, LifecycleRule, ObjectMeta, OldVersions, Tag};
+use farshore_objects::{BucketUrl, Credentials, LifecycleRule, ObjectMeta, OldVersions, Tag, Transfer};
 use farshore_types::BucketKind;
 use futures::TryStreamExt;
 use http::HeaderMap;
@@ -23,6 +23,7 @@ use opendal::raw::Timestamp;
 use services::check_capabilities;
 use std::ops::Range;
 use std::sync::Arc;
+use tokio::sync::mpsc::Receiver;
 use transport::{answer_of, outcome_of};
 
 /// Most keys that the services list in one answer.
@@ -38,10 +39,13 @@ pub fn register() {
     });
 }
 
+#[derive(Clone)]
 struct Store {
     operator: Operator,
     http: Http,
     url: BucketUrl,
+    /// Whether keys are their paths as they are.
+    is_verbatim: bool,
 }
 
 impl Store {
@@ -49,26 +53,34 @@ impl Store {
         let context = transport::context(http.clone(), alibaba::Signer::of(url, credentials));
         let operator = services::operator(url, credentials)?.with_context(context);
         check_capabilities(url.namespace(), operator.info().capability())?;
-        Ok(Arc::new(Store { operator, http, url: url.clone() }))
+        Ok(Arc::new(Store { operator, http, url: url.clone(), is_verbatim: false }))
+    }
+
+    fn path(&self, target: Target<'_>) -> Result<String, Failure> {
+        if self.is_verbatim { path::verbatim(target) } else { path::of_object(target) }
     }
 
     /// Lists up to `limit` objects after a key. The token of the next page is the last key.
     async fn page(&self, prefix: &str, after: Option<&str>, limit: usize) -> opendal::Result<Listed> {
         let can = self.operator.info().capability();
-        let start_after = after.filter(|_| can.list_with_start_after).map(path::of);
+        let start_after = after
+            .filter(|_| can.list_with_start_after)
+            .map(|after| if self.is_verbatim { after.to_owned() } else { path::of(after) });
         let page = (can.list_with_limit && can.list_with_start_after).then_some((limit + 1).min(PAGE_KEYS_MAX));
         let options = ListOptions { recursive: true, start_after, limit: page, ..Default::default() };
-        let mut lister = self.operator.lister_options(&path::of_prefix(prefix), options).await?;
+        let start = if self.is_verbatim { prefix.to_owned() } else { path::of_prefix(prefix) };
+        let mut lister = self.operator.lister_options(&start, options).await?;
         let mut objects: Vec<ObjectMeta> = Vec::new();
         while let Some(entry) = lister.try_next().await? {
-            let (key, about) = (path::key(entry.path()), entry.metadata());
+            let key = if self.is_verbatim { entry.path().to_owned() } else { path::key(entry.path()) };
+            let about = entry.metadata();
             if about.is_dir() || !key.starts_with(prefix) || Some(key.as_str()) <= after {
                 continue;
             }
             if objects.len() == limit {
                 return Ok(Listed { next: objects.last().map(|last| last.name.clone()), objects });
             }
-            objects.push(ObjectMeta::plain(&key, about.content_length(), about.last_modified().map(seconds), None));
+            objects.push(ObjectMeta::plain(&key, about.content_length(), about.last_modified().map(seconds), about.etag()));
         }
         Ok(Listed { objects, next: None })
     }
@@ -81,7 +93,7 @@ impl Service for Store {
     }
 
     async fn fetch(&self, target: Target<'_>, range: Option<Range<u64>>) -> Result<(Bytes, ObjectMeta), Failure> {
-        let path = path::of_object(target)?;
+        let path = self.path(target)?;
         let read = self.operator.read_with(&path);
         let read = if let Some(range) = range { read.range(range) } else { read };
         let (head, data) = answer_of(target, read.into_future()).await?.into_parts();
@@ -89,7 +101,7 @@ impl Service for Store {
     }
 
     async fn head(&self, target: Target<'_>) -> Result<ObjectMeta, Failure> {
-        let answer = answer_of(target, self.operator.stat(&path::of_object(target)?)).await?;
+        let answer = answer_of(target, self.operator.stat(&self.path(target)?)).await?;
         Ok(meta(target, answer.headers()))
     }
 
@@ -101,13 +113,38 @@ impl Service for Store {
             user_metadata: Some(SumNames::USUAL.metadata(upload.parts)),
             ..Default::default()
         };
-        let path = path::of_object(target)?;
+        let path = self.path(target)?;
         let stored = outcome_of(target, self.operator.write_options(&path, upload.data.clone(), options)).await?;
         Ok(Tag(stored.etag().unwrap_or_default().to_owned()))
     }
 
+    fn verbatim(&self) -> Option<Arc<dyn Service>> {
+        Some(Arc::new(Store { is_verbatim: true, ..self.clone() }))
+    }
+
+    /// OpenDAL makes a multipart upload of it, and does not tell its id. So only this call can abort it.
+    async fn put_streamed(&self, target: Target<'_>, size: u64, mut parts: Receiver<Bytes>) -> Result<(), Failure> {
+        let mut writer = outcome_of(target, self.operator.writer(&self.path(target)?)).await?;
+        let write = async {
+            let mut written = 0;
+            while written < size {
+                let part = Transfer::current().hold(parts.recv()).await;
+                let part = part.ok_or_else(|| Failure::Final(target.other("the upload was broken off")))?;
+                written += part.len() as u64;
+                outcome_of(target, writer.write(part)).await?;
+            }
+            outcome_of(target, writer.close()).await.map(drop)
+        };
+        let written = write.await;
+        if written.is_err() {
+            // The first failure is the one to report.
+            let _ = outcome_of(target, writer.abort()).await;
+        }
+        written
+    }
+
     async fn delete(&self, target: Target<'_>) -> Result<(), Failure> {
-        outcome_of(target, self.operator.delete(&path::of_object(target)?)).await
+        outcome_of(target, self.operator.delete(&self.path(target)?)).await
     }
 
     async fn list(&self, target: Target<'_>, listing: Listing<'_>) -> Result<Listed, Failure> {
@@ -115,7 +152,7 @@ impl Service for Store {
     }
 
     async fn old_versions(&self, target: Target<'_>) -> Result<OldVersions, Failure> {
-        let answer = answer_of(target, self.operator.stat(&path::of_object(target)?)).await?;
+        let answer = answer_of(target, self.operator.stat(&self.path(target)?)).await?;
         // Each service has its own name for this header, such as `x-oss-version-id`.
         let version = answer.headers().iter().find(|(name, _)| name.as_str().ends_with("-version-id"));
         let is_versioned = OldVersions::is_version(version.and_then(|(_, id)| id.to_str().ok()));

@@ -18,6 +18,13 @@ pub(crate) fn of_object(target: Target<'_>) -> Result<String, Failure> {
     path.ok_or_else(|| Failure::Final(target.other("OpenDAL takes no name with white space around it")))
 }
 
+/// The key itself. Fails for one that OpenDAL would mistake for another.
+pub(crate) fn verbatim(target: Target<'_>) -> Result<String, Failure> {
+    let key = Some(target.key()).filter(|key| key.trim() == key && !key.split('/').any(|part| matches!(part, "" | "." | "..")));
+    let rule = "OpenDAL takes no name with white space around it, or with a part that is empty, `.` or `..`; use an `s3` URL";
+    key.ok_or_else(|| Failure::Final(target.other(rule)))
+}
+
 /// The common beginning of the paths of all keys with this prefix.
 pub(crate) fn of_prefix(prefix: &str) -> String {
     let mut path = of(prefix);

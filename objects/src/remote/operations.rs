@@ -2,7 +2,7 @@
 
 use super::access::{Access, ClockRetry};
 use super::watch::Watch;
-use super::{Condition, Failure, Listing, Service, Target, Upload, attempt};
+use super::{Condition, Failure, Listing, PlainBucket, Service, Target, Upload, attempt};
 use crate::bucket::{check_data, compare_existing, part_sums, resolve_version_mismatch};
 use crate::parts::PartSums;
 use crate::{
@@ -33,11 +33,11 @@ pub fn bucket(
     Ok(Arc::new(RemoteBucket { access, prefix, url, silence, wants_bare_tags: AtomicBool::new(false) }))
 }
 
-struct RemoteBucket {
+pub(super) struct RemoteBucket {
     access: Access,
     prefix: String,
     url: String,
-    silence: Duration,
+    pub silence: Duration,
     /// Whether the last conditional replacement that succeeded had its tag without quotes.
     wants_bare_tags: AtomicBool,
 }
@@ -49,7 +49,7 @@ impl std::fmt::Debug for RemoteBucket {
 }
 
 impl RemoteBucket {
-    fn target<'a>(&'a self, name: &'a str) -> Target<'a> {
+    pub fn target<'a>(&'a self, name: &'a str) -> Target<'a> {
         Target { bucket: &self.url, prefix: &self.prefix, object: name }
     }
 
@@ -58,11 +58,24 @@ impl RemoteBucket {
     where
         F: Future<Output = Result<T, Failure>>,
     {
+        self.send_within(self.silence, target, request).await
+    }
+
+    /// As [`RemoteBucket::send`], for a request whose connection may be silent for this long.
+    pub async fn send_within<T, F>(
+        &self,
+        silence: Duration,
+        target: Target<'_>,
+        request: impl Fn(Arc<dyn Service>) -> F,
+    ) -> Result<T, BucketError>
+    where
+        F: Future<Output = Result<T, Failure>>,
+    {
         let (clock_retry, request) = (ClockRetry::default(), &request);
         let watched = |service: Arc<dyn Service>| async move {
-            Watch::new(self.silence).during(request(service.clone())).await.unwrap_or_else(|| {
+            Watch::new(silence).during(request(service.clone())).await.unwrap_or_else(|| {
                 service.fell_silent();
-                Err(target.silent(self.silence))
+                Err(target.silent(silence))
             })
         };
         attempt::retried(|| self.access.attempt(&clock_retry, watched)).await
@@ -205,7 +218,7 @@ impl Bucket for RemoteBucket {
             for object in listed.objects.into_iter().filter(|object| Some(&object.name) > after.as_ref()) {
                 let name = object.name.strip_prefix(&self.prefix);
                 let name = name.ok_or_else(|| target.other("the service lists a key that was not asked for"))?.to_owned();
-                page.objects.push(ObjectMeta { name, ..object });
+                page.objects.push(ObjectMeta { name, tag: None, ..object });
             }
             token = listed.next;
             page.more = token.is_some() || page.objects.len() > limit;
@@ -222,6 +235,10 @@ impl Bucket for RemoteBucket {
     async fn old_versions(&self, name: &str) -> Result<OldVersions, BucketError> {
         let target = self.target(name);
         self.send(target, |service| async move { service.old_versions(target).await }).await
+    }
+
+    fn plain(self: Arc<Self>) -> Option<PlainBucket> {
+        Some(PlainBucket { remote: self, limiter: None })
     }
 
     fn url(&self) -> &str {

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
+use tokio::sync::mpsc::Receiver;
 
 /// An SDK's client for one bucket, with one set of keys. Each call is one attempt, and runs in its caller's task.
 #[async_trait]
@@ -38,6 +39,40 @@ pub trait Service: Send + Sync + 'static {
 
     /// Tells the client that a request ended in silence. A client whose requests share a connection gives that connection up.
     fn fell_silent(&self) {}
+
+    /// The same client, which takes and lists keys as they are; `None` if this one escapes none.
+    fn verbatim(&self) -> Option<Arc<dyn Service>> {
+        None
+    }
+
+    /// Begins a multipart upload, and returns its id. `None` if large objects go by [`Service::put_streamed`].
+    async fn begin_parts(&self, _target: Target<'_>) -> Result<Option<String>, Failure> {
+        Ok(None)
+    }
+
+    /// See [`super::PlainBucket::put_part`].
+    async fn put_part(&self, target: Target<'_>, _id: &str, _number: u16, _data: &Bytes) -> Result<Tag, Failure> {
+        Err(no_large_objects(target))
+    }
+
+    /// See [`super::PlainBucket::complete`].
+    async fn join_parts(&self, target: Target<'_>, _id: &str, _parts: &[Tag]) -> Result<(), Failure> {
+        Err(no_large_objects(target))
+    }
+
+    /// See [`super::PlainBucket::abort`]. The default suits a service that drops abandoned parts by itself.
+    async fn drop_parts(&self, _target: Target<'_>, _id: &str) -> Result<(), Failure> {
+        Ok(())
+    }
+
+    /// See [`super::PlainBucket::put_streamed`]. A wait for the next part must be inside [`crate::Transfer::hold`].
+    async fn put_streamed(&self, target: Target<'_>, _size: u64, _parts: Receiver<Bytes>) -> Result<(), Failure> {
+        Err(no_large_objects(target))
+    }
+}
+
+fn no_large_objects(target: Target<'_>) -> Failure {
+    Failure::Final(target.other("this kind of bucket takes no object in parts"))
 }
 
 /// The precondition of an upload.

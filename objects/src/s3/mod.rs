@@ -11,6 +11,7 @@ mod checksum;
 mod client;
 mod failure;
 mod lifecycle;
+mod multipart;
 mod transport;
 
 use crate::remote::paced::Paced;
@@ -161,7 +162,7 @@ impl Service for S3 {
             let key = object.key().unwrap_or_default();
             let key = if encoded { percent::decode_listed(key) } else { Some(key.to_owned()) };
             let key = key.ok_or_else(|| Failure::Final(target.other("the service lists a key that cannot be read")))?;
-            objects.push(meta(&key, bytes(object.size()), None, object.last_modified(), None));
+            objects.push(meta(&key, bytes(object.size()), None, object.last_modified(), object.e_tag()));
         }
         let next = answer.next_continuation_token().filter(|token| !token.is_empty()).map(str::to_owned);
         let next = next.filter(|_| answer.is_truncated() != Some(false));
@@ -169,6 +170,22 @@ impl Service for S3 {
             return Err(Failure::Final(target.other("the service cuts a listing short, and gives no token for the rest")));
         }
         Ok(Listed { objects, next })
+    }
+
+    async fn begin_parts(&self, target: Target<'_>) -> Result<Option<String>, Failure> {
+        self.create_upload(target).await.map(Some)
+    }
+
+    async fn put_part(&self, target: Target<'_>, id: &str, number: u16, data: &Bytes) -> Result<Tag, Failure> {
+        self.upload_part(target, id, number, data).await
+    }
+
+    async fn join_parts(&self, target: Target<'_>, id: &str, parts: &[Tag]) -> Result<(), Failure> {
+        self.complete_upload(target, id, parts).await
+    }
+
+    async fn drop_parts(&self, target: Target<'_>, id: &str) -> Result<(), Failure> {
+        self.abort_upload(target, id).await
     }
 
     async fn lifecycle_rules(&self, target: Target<'_>) -> Result<Option<Vec<LifecycleRule>>, Failure> {

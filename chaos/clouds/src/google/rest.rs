@@ -8,6 +8,9 @@ use hyper::{Request, Response};
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 
+/// The longest third part of an upload, with its boundary.
+const TRAILER_BYTES_MAX: usize = 1024;
+
 pub(super) fn answer(store: &mut Store, request: &Request<Bytes>) -> Response<Bytes> {
     let path: Vec<&str> = request.uri().path().split('/').skip(1).collect();
     let answer = match (request.method().as_str(), path.as_slice()) {
@@ -67,7 +70,14 @@ fn parts(request: &Request<Bytes>) -> Option<(Value, Bytes)> {
     let (_, rest) = split(request.body(), "\r\n\r\n")?;
     let (resource, rest) = split(rest, &format!("\r\n--{boundary}"))?;
     let data = split(rest, "\r\n\r\n")?.1.strip_suffix(format!("\r\n--{boundary}--\r\n").as_bytes())?;
-    Some((serde_json::from_slice(resource).ok()?, Bytes::copy_from_slice(data)))
+    let mut resource: Value = serde_json::from_slice(resource).ok()?;
+    // A content whose checksum was not known before has it in a third part.
+    let tail = data.len().saturating_sub(TRAILER_BYTES_MAX);
+    let Some((end, trailer)) = split(&data[tail..], &format!("\r\n--{boundary}\r\n")) else {
+        return Some((resource, Bytes::copy_from_slice(data)));
+    };
+    resource["crc32c"] = serde_json::from_slice::<Value>(split(trailer, "\r\n\r\n")?.1).ok()?["crc32c"].take();
+    Some((resource, Bytes::copy_from_slice(&data[..tail + end.len()])))
 }
 
 fn split<'a>(bytes: &'a [u8], by: &str) -> Option<(&'a [u8], &'a [u8])> {

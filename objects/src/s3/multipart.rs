@@ -1,0 +1,62 @@
+//! S3's multipart uploads. Each part carries an MD5, which all services verify.
+
+use super::checksum::Checksums;
+use super::{S3, body};
+use crate::remote::{Failure, Target};
+use crate::{Tag, Transfer};
+use aws_sdk_s3::config::http::HttpResponse;
+use aws_sdk_s3::error::{ProvideErrorMetadata, SdkError};
+use aws_sdk_s3::types::{CompletedMultipartUpload, CompletedPart, ServerSideEncryption, StorageClass};
+use bytes::Bytes;
+use std::error::Error;
+
+const NO_UPLOAD: &str = "NoSuchUpload";
+
+fn failure<E: ProvideErrorMetadata + Error + 'static>(target: Target<'_>, error: &SdkError<E, HttpResponse>) -> Failure {
+    if error.code() == Some(NO_UPLOAD) {
+        return Failure::Final(target.other("the service no longer knows its multipart upload; copy it again"));
+    }
+    target.failure(error)
+}
+
+impl S3 {
+    pub(super) async fn create_upload(&self, target: Target<'_>) -> Result<String, Failure> {
+        let options = self.url.options();
+        let request = self
+            .client
+            .create_multipart_upload()
+            .bucket(self.url.bucket())
+            .key(target.key())
+            .set_storage_class(options.storage_class.as_deref().map(StorageClass::from))
+            .set_server_side_encryption(options.kms_key.is_some().then_some(ServerSideEncryption::AwsKms))
+            .set_ssekms_key_id(options.kms_key.clone())
+            .set_bucket_key_enabled(options.kms_key.is_some().then_some(true));
+        let answer = request.send().await.map_err(|error| target.failure(&error))?;
+        answer.upload_id.ok_or_else(|| Failure::Final(target.other("the service gives a multipart upload no id")))
+    }
+
+    pub(super) async fn upload_part(&self, target: Target<'_>, id: &str, number: u16, data: &Bytes) -> Result<Tag, Failure> {
+        // The MD5 of a part takes milliseconds, for which other tasks should not wait.
+        let hashed = data.clone();
+        let md5 = Transfer::current().hold(tokio::task::spawn_blocking(move || Checksums::Md5.md5(&hashed))).await;
+        let md5 = md5.map_err(|error| Failure::Final(target.other(error.to_string())))?;
+        let request = self.client.upload_part().bucket(self.url.bucket()).key(target.key()).upload_id(id);
+        let request = request.part_number(number.into()).set_content_md5(md5).body(body(data.clone()));
+        let answer = request.customize().disable_payload_signing().send().await.map_err(|error| failure(target, &error))?;
+        Ok(Tag(answer.e_tag.unwrap_or_default()))
+    }
+
+    pub(super) async fn complete_upload(&self, target: Target<'_>, id: &str, parts: &[Tag]) -> Result<(), Failure> {
+        let parts = parts.iter().zip(1..).map(|(tag, number)| CompletedPart::builder().e_tag(&tag.0).part_number(number).build());
+        let parts = CompletedMultipartUpload::builder().set_parts(Some(parts.collect())).build();
+        let request = self.client.complete_multipart_upload().bucket(self.url.bucket()).key(target.key()).upload_id(id);
+        request.multipart_upload(parts).send().await.map(drop).map_err(|error| failure(target, &error))
+    }
+
+    pub(super) async fn abort_upload(&self, target: Target<'_>, id: &str) -> Result<(), Failure> {
+        match self.client.abort_multipart_upload().bucket(self.url.bucket()).key(target.key()).upload_id(id).send().await {
+            Err(error) if error.code() != Some(NO_UPLOAD) => Err(target.failure(&error)),
+            _ => Ok(()),
+        }
+    }
+}
