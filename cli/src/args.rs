@@ -1,6 +1,6 @@
-//! The command line as clap parses it, including the verbs of later versions.
+//! The command line as clap parses it.
 
-use crate::commands::{self, later};
+use crate::commands;
 use crate::{terminal, timeout};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use std::ffi::OsString;
@@ -130,6 +130,9 @@ pub enum Command {
     /// Copy files and trees into a volume, or out of it
     #[command(after_help = commands::copy::CP_HELP)]
     Cp(commands::copy::CpArgs),
+    /// Copy what differs between any two of buckets, directories and volumes
+    #[command(after_help = commands::sync::HELP)]
+    Sync(commands::sync::Args),
     /// Copy a file or a tree inside a volume, without copying its blocks
     #[command(after_help = commands::clone::HELP)]
     Clone(commands::clone::Args),
@@ -183,7 +186,7 @@ pub enum Command {
 /// The verbs as `--help` lists them.
 pub const GROUPS: [(&str, &str); 8] = [
     ("Set up", "demo up down plan apply upgrade format destroy config mirror node console completions"),
-    ("Use files", "mount umount consistency ls cat cp clone rm trash snapshot stat summary warmup cache staged"),
+    ("Use files", "mount umount consistency ls cat cp sync clone rm trash snapshot stat summary warmup cache staged"),
     ("Serve files", "gateway webdav csi"),
     ("Watch", "status lag events info wait locate top stats profile"),
     ("Steer the copies", "replication worker heal"),
@@ -203,20 +206,13 @@ fn help_template(cli: &clap::Command) -> String {
     )
 }
 
-/// The command that the command line asks for.
-pub enum Invocation {
-    Now(Box<Command>),
-    /// A verb of a later version, by its name.
-    Later(String),
-}
-
 /// Reads the command line; prints help and usage errors (exit code 2) by itself.
-pub fn parse() -> Invocation {
+pub fn parse() -> Command {
     parse_from(crate::mounting::options::command_line()).unwrap_or_else(|error| error.exit())
 }
 
 /// Reads the words of a command line. The first is the program's name.
-pub fn parse_from(mut words: Vec<OsString>) -> Result<Invocation, clap::Error> {
+pub fn parse_from(mut words: Vec<OsString>) -> Result<Command, clap::Error> {
     let cli = Cli::command();
     if let [_, verb, rest @ ..] = words.as_mut_slice()
         && let Some(verb) = cli.find_subcommand(&*verb).filter(|verb| verb.get_name() == "replication")
@@ -230,18 +226,11 @@ pub fn parse_from(mut words: Vec<OsString>) -> Result<Invocation, clap::Error> {
         return Err(clap::Error::raw(clap::error::ErrorKind::UnknownArgument, refusal));
     }
     let template = help_template(&cli);
-    let mut cli = cli.help_template(template);
-    for (name, about) in later::LATER {
-        cli = cli.subcommand(later::command(name, about));
-    }
-    let matches = cli.try_get_matches_from(words)?;
+    let matches = cli.help_template(template).try_get_matches_from(words)?;
     if let Some(timeout) = timeout::read(&matches) {
         terminal::set_timeout(timeout);
     }
-    Ok(match matches.subcommand_name() {
-        Some(name) if later::is_later(name) => Invocation::Later(name.to_owned()),
-        _ => Invocation::Now(Box::new(Cli::from_arg_matches(&matches)?.command)),
-    })
+    Ok(Cli::from_arg_matches(&matches)?.command)
 }
 
 #[cfg(test)]

@@ -25,7 +25,7 @@ mod terminal;
 mod timeout;
 mod world;
 
-use args::{Command, Invocation};
+use args::Command;
 use error::{CliError, Done, EXIT_FAILED};
 use std::process::ExitCode;
 use tracing_subscriber::EnvFilter;
@@ -34,9 +34,9 @@ use tracing_subscriber::EnvFilter;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    let done = fstab::run_if_helper().and_then(|()| match args::parse() {
-        Invocation::Later(verb) => Err(CliError::not_yet(&verb)),
-        Invocation::Now(command) => world::process::await_pid_file().and_then(|()| start(*command)),
+    let done = fstab::run_if_helper().and_then(|()| {
+        let command = args::parse();
+        world::process::await_pid_file().and_then(|()| start(command))
     });
     match done {
         Ok(code) => ExitCode::from(code),
@@ -169,6 +169,7 @@ async fn run(command: Command) -> Done {
         Command::Ls(args) => commands::paths::ls(args).await,
         Command::Cat(args) => commands::copy::cat(args).await,
         Command::Cp(args) => commands::copy::cp(args).await,
+        Command::Sync(args) => commands::sync::run(args).await,
         Command::Clone(args) => commands::clone::run(args).await,
         Command::Rm(args) => commands::paths::rm(args).await,
         Command::Stat(args) => commands::paths::stat(args).await,

@@ -8,7 +8,7 @@ const NAME: &str = "timeout";
 
 /// The commands that wait, apart from those that declare the flag themselves because it has a default there. The others ask once, or run until
 /// they are stopped.
-const WAITING: [&str; 42] = [
+const WAITING: [&str; 43] = [
     "backup",
     "cat",
     "clone",
@@ -37,6 +37,7 @@ const WAITING: [&str; 42] = [
     "staged upload",
     "stat",
     "summary",
+    "sync",
     "token create",
     "token list",
     "token revoke",

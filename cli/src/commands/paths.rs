@@ -128,7 +128,8 @@ pub async fn with_client<T>(
     }
 }
 
-async fn connect(at: &Where, key: Option<&KeyArgs>, volume: &str, writes: bool) -> Result<Arc<Volume>, CliError> {
+/// Connects a client without a mount and without background work.
+pub async fn connect(at: &Where, key: Option<&KeyArgs>, volume: &str, writes: bool) -> Result<Arc<Volume>, CliError> {
     let (world, _) = at.world.location().of_client(volume, farshore_client::DEFAULT_CALL_TIMEOUT).await?;
     let world = world.with_encryption_key(key.and_then(KeyArgs::file));
     let volume = world.volume(Some(volume))?;

@@ -266,8 +266,8 @@ mod tests {
 
     fn parsed(line: &str) -> Action {
         let words = ["farshore", "replication"].into_iter().chain(line.split(' ')).map(OsString::from);
-        let crate::args::Invocation::Now(command) = crate::args::parse_from(words.collect()).unwrap() else { panic!("{line}") };
-        let crate::args::Command::Replication(action) = *command else { panic!("{line}") };
+        let command = crate::args::parse_from(words.collect()).unwrap();
+        let crate::args::Command::Replication(action) = command else { panic!("{line}") };
         action
     }
 

@@ -47,8 +47,21 @@ fn topology_on_free_ports(dir: &Path) -> (String, Vec<u16>) {
 }
 
 #[test]
-fn verbs_of_a_later_version_say_so_with_exit_code_2() {
-    refused(&["sync", "demo", "--to", "eu-west", "--dry-run"], 2, &["error:", "sync", "not available yet"]);
+fn sync_refuses_what_it_cannot_honour_with_exit_code_2() {
+    for (line, words) in [
+        ("jfs://volume/a b", "sync knows no jfs://"),
+        ("demo:photos b", "VOLUME:/PATH"),
+        ("a a/b", "one lies in the other"),
+        ("a b --exclude [a", "write a class as"),
+        ("a b --min-size 2K --max-size 1K", "no file can be within"),
+        ("a b --threads 0", "--threads"),
+        ("a b --inplace", "--inplace"),
+        ("a b --storage-class GLACIER_IR", "is for a bucket"),
+        ("a b --dst-credentials keys", "is for a bucket"),
+        ("a b --encrypt-rsa-key key.pem", "sync encrypts no objects"),
+    ] {
+        refused(&format!("sync {line}").split(' ').collect::<Vec<_>>(), 2, &["error:", words]);
+    }
 }
 
 #[test]
@@ -67,7 +80,13 @@ fn help_offers_the_verbs_that_exist_and_no_others() {
     {
         assert!(text.lines().any(|line| line.trim_start().starts_with(&format!("{verb} "))), "no {verb} in: {text}");
     }
-    assert!(text.contains("  failover ") && !text.contains("  sync ") && !text.contains("not available yet"), "{text}");
+    assert!(
+        text.contains("  failover ")
+            && text.contains("  sync ")
+            && !text.contains("  manual ")
+            && !text.contains("not available yet"),
+        "{text}"
+    );
 }
 
 #[test]

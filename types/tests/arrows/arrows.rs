@@ -66,6 +66,7 @@ const TABLE: &[(&str, &[&str])] = &[
             "farshore-types",
         ],
     ),
+    ("farshore-treesync", &["farshore-control", "farshore-server", "farshore-client", "farshore-objects", "farshore-types"]),
     ("farshore-console", &["farshore-control", "farshore-wire", "farshore-disk", "farshore-types"]),
     ("farshore-history", &["farshore-types"]),
     (
@@ -136,6 +137,7 @@ const ALL: &[&str] = &[
     "farshore-backup",
     "farshore-control",
     "farshore-console",
+    "farshore-treesync",
     "farshore-history",
     "farshore-legacy",
 ];

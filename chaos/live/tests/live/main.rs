@@ -69,6 +69,7 @@ mod small_writes;
 mod snapshots;
 mod space;
 mod standby;
+mod sync;
 mod takeover;
 mod timeouts;
 mod unlinked;

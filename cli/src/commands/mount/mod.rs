@@ -9,6 +9,7 @@ mod tuning;
 mod writeback;
 
 pub use args::Args;
+pub use tuning::rate;
 
 use crate::error::{CliError, Done, EXIT_DONE, io_error};
 use crate::mounting::socket::{Description, Socket};

@@ -132,7 +132,7 @@ fn buffer_size(text: &str) -> Result<u64, &'static str> {
     size.ok_or("write a size from 1MiB to 1TiB, for example 1GiB; a bare number counts MiB")
 }
 
-fn rate(text: &str) -> Result<u64, &'static str> {
+pub fn rate(text: &str) -> Result<u64, &'static str> {
     let rate = units::parse_rate(&with_unit(text, "Mbit/s")).map(|rate| rate.0).filter(|rate| *rate == 0 || *rate >= RATE_MIN);
     rate.ok_or("write 0 for no limit, or a rate from 64KiB/s on, such as 10MiB/s or 80Mbit/s; a bare number counts Mbit/s")
 }

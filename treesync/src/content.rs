@@ -1,0 +1,143 @@
+//! Reads files in parts, several at once, within a bound on memory and on bandwidth.
+//!
+//! A file reserves memory for its parts in their order, and a part's memory is free once it is written. So the part that a destination
+//! waits for never waits for a later one.
+
+use crate::{Error, Event, Monitor, Options, Reader};
+use bytes::Bytes;
+use farshore_objects::Pace;
+use futures::stream::{self, BoxStream};
+use futures::{Stream, StreamExt, TryStreamExt};
+use std::ops::Range;
+use std::sync::Arc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+const MIB: u64 = 1 << 20;
+/// The size of a part, unless the file would then have too many.
+pub const PART_BYTES: u64 = 8 * MIB;
+/// Most parts of an object in S3.
+const PARTS_MAX: u64 = 10_000;
+/// Parts that may be in memory for each thread: one that is read, and one that is written.
+const PARTS_PER_THREAD: u64 = 2;
+/// Bytes that wait for the bandwidth limit in one turn.
+const PACED_BYTES: u64 = 64 << 10;
+
+/// Its memory stays reserved until it is dropped.
+pub struct Part<T = Bytes> {
+    pub offset: u64,
+    pub data: T,
+    _memory: OwnedSemaphorePermit,
+}
+
+/// A file's parts in order. There is at least one.
+pub struct Content {
+    pub size: u64,
+    pub parts: BoxStream<'static, Result<Part, Error>>,
+}
+
+impl Content {
+    pub(crate) fn empty() -> Content {
+        let memory = Arc::new(Semaphore::new(1)).try_acquire_owned().expect("it has one permit");
+        Content { size: 0, parts: stream::iter([Ok(Part { offset: 0, data: Bytes::new(), _memory: memory })]).boxed() }
+    }
+}
+
+/// Whether a part has only zeros, so that a file can have a hole in its place.
+pub(crate) fn is_hole(data: &[u8]) -> bool {
+    const ZEROS: &[u8] = &[0; 4096];
+    data.chunks(ZEROS.len()).all(|chunk| *chunk == ZEROS[..chunk.len()])
+}
+
+fn ranges(size: u64) -> impl Iterator<Item = Range<u64>> {
+    let step = size.div_ceil(PARTS_MAX).next_multiple_of(MIB).max(PART_BYTES);
+    (0..size.div_ceil(step).max(1)).map(move |number| number * step..size.min((number + 1) * step))
+}
+
+/// The bounds that all files of a sync share.
+pub(crate) struct Budget {
+    /// A permit is a MiB.
+    memory: Arc<Semaphore>,
+    mebibytes: u64,
+    threads: usize,
+    pace: Option<Pace>,
+    monitor: Arc<Monitor>,
+}
+
+impl Budget {
+    pub fn new(options: &Options, monitor: Arc<Monitor>) -> Arc<Budget> {
+        let mebibytes = u64::from(options.threads.get()) * PARTS_PER_THREAD * PART_BYTES / MIB;
+        let (memory, pace) =
+            (Arc::new(Semaphore::new(mebibytes as usize)), options.bytes_per_second.map(|rate| Pace::new(rate.get())));
+        Arc::new(Budget { memory, mebibytes, threads: options.threads.get().into(), pace, monitor })
+    }
+
+    pub fn content(self: &Arc<Self>, reader: Arc<dyn Reader>) -> Content {
+        let size = reader.entry().size;
+        Content { size, parts: self.parts(size, 1, move |range| reader.clone().read(range)).boxed() }
+    }
+
+    /// Whether both have the same bytes.
+    pub async fn compare(self: &Arc<Self>, one: Arc<dyn Reader>, other: Arc<dyn Reader>) -> Result<bool, Error> {
+        let size = one.entry().size;
+        if size != other.entry().size {
+            return Ok(false);
+        }
+        let compare = move |range: Range<u64>| {
+            let reads = futures::future::try_join(one.clone().read(range.clone()), other.clone().read(range));
+            async move { reads.await.map(|(one, other)| one == other) }
+        };
+        self.parts(size, 2, compare).boxed().try_all(|part| std::future::ready(part.data)).await
+    }
+
+    /// Runs `read` for each range in a task of its own. It holds so many `copies` of the range.
+    fn parts<T, F, R>(
+        self: &Arc<Self>,
+        size: u64,
+        copies: u64,
+        read: R,
+    ) -> impl Stream<Item = Result<Part<T>, Error>> + use<T, F, R>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T, Error>> + Send + 'static,
+        R: Fn(Range<u64>) -> F,
+    {
+        let budget = self.clone();
+        let admitted = stream::iter(ranges(size)).then(move |range| {
+            let (budget, read) = (budget.clone(), read(range.clone()));
+            async move {
+                let memory = budget.monitor.unless_ended(budget.admit(copies * (range.end - range.start))).await?;
+                let task = tokio::spawn(async move {
+                    let data = budget.monitor.unless_ended(read).await??;
+                    budget.monitor.report(Event::Read(range.end - range.start));
+                    Ok(Part { offset: range.start, data, _memory: memory })
+                });
+                Ok(async { task.await? })
+            }
+        });
+        admitted.try_buffered(self.threads)
+    }
+
+    /// A part that is larger than all the memory takes all of it.
+    async fn admit(&self, bytes: u64) -> OwnedSemaphorePermit {
+        if let Some(pace) = &self.pace {
+            for passed in (0..bytes).step_by(PACED_BYTES as usize) {
+                pace.pass((bytes - passed).min(PACED_BYTES) as usize).await;
+            }
+        }
+        self.memory.clone().acquire_many_owned(bytes.div_ceil(MIB).min(self.mebibytes) as u32).await.expect("nobody closes it")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parts_cover_a_file_and_are_never_too_many() {
+        for size in [0, 1, PART_BYTES, PART_BYTES + 1, PARTS_MAX * PART_BYTES, PARTS_MAX * PART_BYTES + 1, 5 << 40] {
+            let all: Vec<_> = ranges(size).collect();
+            assert_eq!((all[0].start, all.last().unwrap().end, all.len() == 1), (0, size, size <= PART_BYTES));
+            assert!(all.len() as u64 <= PARTS_MAX && all.windows(2).all(|two| two[0].end == two[1].start && !two[1].is_empty()));
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! The open top of a local tree, and the way from it to a key.
+
+use crate::entry::split;
+use crate::{Entry, Error, ErrorKind, Kind, Missing, Permissions};
+use farshore_types::Timestamp;
+use farshore_types::name::quoted;
+use rustix::fs::{self, Mode, OFlags};
+use rustix::io::Errno;
+use std::fs::{File, Metadata};
+use std::io;
+use std::os::fd::OwnedFd;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+
+const DIRECTORY: OFlags = OFlags::PATH.union(OFlags::DIRECTORY).union(OFlags::CLOEXEC);
+
+pub(super) struct Top {
+    /// Absolute, and without symbolic links as far as it exists.
+    pub path: PathBuf,
+    /// Unset while the directory does not exist.
+    opened: OnceLock<Arc<OwnedFd>>,
+}
+
+fn resolved(path: &Path) -> io::Result<PathBuf> {
+    match (path.canonicalize(), path.parent().zip(path.file_name())) {
+        (Err(error), Some((parent, name))) if error.kind() == io::ErrorKind::NotFound => Ok(resolved(parent)?.join(name)),
+        (resolved, _) => resolved,
+    }
+}
+
+fn no_directory(path: &Path, error: &io::Error) -> Error {
+    let fix = "each side of a sync is a directory, a directory of a volume, or a bucket";
+    Error::new(ErrorKind::General, format!("cannot open {}: {error}; {fix}", quoted(path.as_os_str().as_bytes())))
+}
+
+impl Top {
+    pub fn new(path: &Path) -> Result<Top, Error> {
+        let path = std::path::absolute(path).and_then(|path| resolved(&path)).map_err(|error| no_directory(path, &error))?;
+        Ok(Top { path, opened: OnceLock::new() })
+    }
+
+    pub fn prepare(&self, missing: Missing) -> Result<(), Error> {
+        let open = || fs::open(&self.path, DIRECTORY, Mode::empty()).map_err(io::Error::from);
+        let opened = match (open(), missing) {
+            (Err(error), Missing::Accept) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            (Err(error), Missing::Create) if error.kind() == io::ErrorKind::NotFound => {
+                std::fs::create_dir_all(&self.path).and_then(|()| open())
+            }
+            (opened, _) => opened,
+        };
+        let opened = opened.map_err(|error| no_directory(&self.path, &error))?;
+        self.opened.get_or_init(|| Arc::new(opened));
+        Ok(())
+    }
+
+    pub fn directory(&self) -> io::Result<Arc<OwnedFd>> {
+        self.opened.get().cloned().ok_or(Errno::NOENT.into())
+    }
+
+    /// The directory that a key is in, and its name there. Follows no link.
+    pub fn parent<'a>(&self, key: &'a [u8], creates: bool) -> io::Result<(Arc<OwnedFd>, &'a [u8])> {
+        let ((above, name), mut parent) = (split(key), self.directory()?);
+        for step in above {
+            let open = || fs::openat(&parent, step, DIRECTORY | OFlags::NOFOLLOW, Mode::empty());
+            let opened = match open() {
+                Err(Errno::NOENT) if creates => match fs::mkdirat(&parent, step, Mode::from(0o777)) {
+                    Ok(()) | Err(Errno::EXIST) => open(),
+                    Err(error) => Err(error),
+                },
+                opened => opened,
+            };
+            parent = Arc::new(opened?);
+        }
+        Ok((parent, name))
+    }
+
+    pub fn open(&self, key: &[u8], flags: OFlags, follows_links: bool) -> io::Result<File> {
+        let (parent, name) = if follows_links { (self.directory()?, key) } else { self.parent(key, false)? };
+        let links = if follows_links { OFlags::empty() } else { OFlags::NOFOLLOW };
+        let kind = if key.ends_with(b"/") { OFlags::DIRECTORY } else { OFlags::empty() };
+        Ok(fs::openat(parent, name, flags | links | kind | OFlags::CLOEXEC, Mode::empty())?.into())
+    }
+
+    pub fn shown(&self, key: &[u8]) -> String {
+        quoted(&[self.path.join("").as_os_str().as_bytes(), key].concat())
+    }
+
+    pub fn failed(&self, verb: &str, key: &[u8], error: &io::Error) -> Error {
+        let kind = match Errno::from_io_error(error) {
+            Some(Errno::NOTDIR | Errno::ISDIR | Errno::LOOP) if verb == "write" => return Error::in_the_way(&self.shown(key)),
+            Some(Errno::NOTDIR | Errno::ISDIR | Errno::LOOP) => ErrorKind::InTheWay,
+            Some(Errno::NOENT) => ErrorKind::Gone,
+            Some(Errno::NOSPC | Errno::DQUOT | Errno::ROFS) => ErrorKind::General,
+            _ => ErrorKind::Entry,
+        };
+        Error::new(kind, format!("cannot {verb} {}: {error}", self.shown(key)))
+    }
+}
+
+pub(super) fn entry_of(key: Vec<u8>, found: &Metadata) -> Entry {
+    let kind = match found.file_type() {
+        kind if kind.is_file() => Kind::File,
+        kind if kind.is_dir() => Kind::Directory,
+        kind if kind.is_symlink() => Kind::Link,
+        _ => Kind::Special,
+    };
+    let permissions = Some(Permissions { mode: (found.mode() & 0o7777) as u16, uid: found.uid(), gid: found.gid() });
+    let modified = Timestamp { secs: found.mtime(), nanos: found.mtime_nsec() as u32 };
+    Entry { key, kind, size: if kind == Kind::File { found.len() } else { 0 }, modified, permissions, tag: None }
+}

@@ -1,0 +1,87 @@
+//! What a listing says about a file or an object, and which keys a destination takes.
+
+use farshore_server::names::OWN_PREFIX;
+use farshore_types::{MAX_NAME, Timestamp};
+use serde::{Deserialize, Serialize};
+
+/// Longest key of a file, which is the longest path of Linux.
+pub(crate) const PATH_BYTES_MAX: usize = 4095;
+/// Longest key of an object at all services.
+const KEY_BYTES_MAX: usize = 1024;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Kind {
+    File,
+    Directory,
+    Link,
+    /// A FIFO, a socket or a device.
+    Special,
+    /// A symbolic link that was to be followed, and leads nowhere or in a circle.
+    BrokenLink,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Permissions {
+    pub mode: u16,
+    pub uid: u32,
+    pub gid: u32,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Entry {
+    /// The path below the store's top. That of a directory ends in a slash.
+    pub key: Vec<u8>,
+    pub kind: Kind,
+    /// 0 for all but files.
+    pub size: u64,
+    pub modified: Timestamp,
+    /// `None` in a bucket.
+    pub permissions: Option<Permissions>,
+    /// An object's version.
+    pub tag: Option<String>,
+}
+
+impl Entry {
+    /// Whether a later look at the same key has found the same content, as far as attributes tell.
+    pub(crate) fn is_unchanged(&self, now: &Entry) -> bool {
+        let is_same = match (&self.tag, &now.tag) {
+            (Some(was), Some(is)) => was.trim_matches('"') == is.trim_matches('"'),
+            _ => self.modified == now.modified,
+        };
+        is_same && (self.kind, self.size) == (now.kind, now.size)
+    }
+}
+
+/// The names of a key, from the top down.
+pub(crate) fn names(key: &[u8]) -> impl Iterator<Item = &[u8]> {
+    key.strip_suffix(b"/").unwrap_or(key).split(|byte| *byte == b'/')
+}
+
+/// The directories above a key, and its own name.
+pub(crate) fn split(key: &[u8]) -> (Vec<&[u8]>, &[u8]) {
+    let mut above: Vec<&[u8]> = names(key).collect();
+    let name = above.pop().expect("a split has at least one part");
+    (above, name)
+}
+
+/// Whether Farshore keeps this name for itself, as for the unfinished files of `cp`, `sync` and the servers.
+pub(crate) fn is_own(name: &[u8]) -> bool {
+    name.starts_with(OWN_PREFIX.as_bytes())
+}
+
+/// The rule that keeps a key out of a file system or of a bucket, if there is one. A server or a proxy may resolve `..` as a file system does.
+pub(crate) fn broken_rule(entry: &Entry, is_file_system: bool) -> Option<&'static str> {
+    let key = &entry.key;
+    if names(key).any(|name| matches!(name, b"." | b"..")) {
+        Some("it has `.` or `..` as a name, which could lead out of the destination")
+    } else if !is_file_system {
+        (key.len() > KEY_BYTES_MAX || str::from_utf8(key).is_err())
+            .then_some("a bucket takes only UTF-8, and 1,024 bytes at most")
+    } else if names(key).any(<[u8]>::is_empty) || key.ends_with(b"/") != (entry.kind == Kind::Directory) {
+        Some("no file has a name that is empty")
+    } else if key.len() > PATH_BYTES_MAX || key.contains(&0) || names(key).any(|name| name.len() > MAX_NAME) {
+        Some("no file has a name with a zero byte, or of more than 255 bytes")
+    } else {
+        None
+    }
+}

@@ -1,0 +1,56 @@
+//! The one error of this crate. Its kind tells the run what to do next.
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ErrorKind {
+    /// The two sides or the options do not go together. Nothing was changed.
+    Usage,
+    /// The entry was removed after it was listed.
+    Gone,
+    /// Something else has the entry's name, or that of a directory above it.
+    InTheWay,
+    /// Another attempt at the entry may succeed.
+    Again,
+    /// This entry has failed, and the others may succeed.
+    Entry,
+    /// The other entries would fail as well.
+    General,
+    /// [`crate::Monitor::stop`] was called.
+    Stopped,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct Error {
+    pub kind: ErrorKind,
+    pub message: String,
+}
+
+impl Error {
+    pub fn new(kind: ErrorKind, message: impl Into<String>) -> Error {
+        Error { kind, message: message.into() }
+    }
+
+    pub(crate) fn stopped() -> Error {
+        Error::new(ErrorKind::Stopped, "the sync was stopped")
+    }
+
+    pub(crate) fn changed(path: &str) -> Error {
+        Error::new(ErrorKind::Entry, format!("{path} has changed while it was read; repeat the command"))
+    }
+
+    /// `path` is the destination of an entry.
+    pub(crate) fn in_the_way(path: &str) -> Error {
+        let rule = "a directory has this name, or a file or a symbolic link has the name of a directory above it";
+        Error::new(ErrorKind::InTheWay, format!("{path}: {rule}; move that away, or let --delete-dst remove it"))
+    }
+
+    pub(crate) fn behind_link(path: &str) -> Error {
+        Error::new(ErrorKind::Entry, format!("{path} lies behind a symbolic link, and nothing is deleted there"))
+    }
+}
+
+impl From<tokio::task::JoinError> for Error {
+    fn from(error: tokio::task::JoinError) -> Error {
+        Error::new(ErrorKind::General, error.to_string())
+    }
+}

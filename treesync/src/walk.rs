@@ -1,0 +1,129 @@
+//! Lists a file system in the order of its keys, with one page of each open directory in memory.
+//!
+//! A directory gives its names in byte order. As a key, a directory's name ends in a slash, so `a` comes after `a-b`. The walk therefore
+//! holds a directory back until a name comes that sorts after it.
+
+use crate::entry::{PATH_BYTES_MAX, is_own};
+use crate::{Entry, Error, ErrorKind, Kind, Listing, Scan};
+use farshore_control::drafts::is_abandoned;
+use farshore_types::Timestamp;
+use farshore_types::name::quoted;
+use futures::{StreamExt, stream};
+use std::collections::VecDeque;
+
+/// Entries of a directory that are fetched at once.
+pub(crate) const PAGE: usize = 1000;
+
+/// Tells a directory from all others: its device and its inode.
+pub(crate) type Identity = (u64, u64);
+
+pub(crate) struct Child {
+    /// Its key is only its name.
+    pub entry: Entry,
+    pub identity: Identity,
+    /// Whether a symbolic link has led to it.
+    pub is_followed: bool,
+    pub changed: Timestamp,
+}
+
+pub(crate) trait Tree: Send + Sync + 'static {
+    /// A directory, and the position in it.
+    type Cursor: Send + Sync;
+
+    /// `None` if the top does not exist.
+    fn top(&self) -> impl Future<Output = Result<Option<(Self::Cursor, Identity)>, Error>> + Send;
+
+    fn enter(&self, parent: &Self::Cursor, child: &Child) -> impl Future<Output = Result<Self::Cursor, Error>> + Send;
+
+    /// The next entries in the byte order of their names; `None` after the last.
+    fn page(
+        &self,
+        cursor: &mut Self::Cursor,
+        follows_links: bool,
+    ) -> impl Future<Output = Result<Option<Vec<Child>>, Error>> + Send;
+
+    /// Removes an abandoned draft. If that fails, a later sync tries again.
+    fn sweep(&self, parent: &Self::Cursor, name: &[u8]) -> impl Future<Output = ()> + Send;
+}
+
+struct Level<T: Tree> {
+    cursor: T::Cursor,
+    identity: Identity,
+    key: Vec<u8>,
+    listed: VecDeque<Child>,
+    held: Vec<Child>,
+    has_ended: bool,
+}
+
+impl<T: Tree> Level<T> {
+    fn new(cursor: T::Cursor, identity: Identity, key: Vec<u8>) -> Level<T> {
+        Level { cursor, identity, key, listed: VecDeque::new(), held: Vec::new(), has_ended: false }
+    }
+}
+
+struct Walk<T: Tree> {
+    tree: T,
+    scan: Scan,
+    has_begun: bool,
+    levels: Vec<Level<T>>,
+    /// The directory that was returned last, with its key. The next call enters it.
+    next: Option<(Child, Vec<u8>)>,
+}
+
+pub(crate) fn list(tree: impl Tree, scan: Scan) -> Listing {
+    let walk = Walk { tree, scan, has_begun: false, levels: Vec::new(), next: None };
+    stream::unfold(walk, |mut walk| async move { Some((walk.next().await.transpose()?, walk)) }).boxed()
+}
+
+impl<T: Tree> Walk<T> {
+    /// A directory that vanishes during the walk is an error, because it may have moved to a name that the walk has passed.
+    async fn next(&mut self) -> Result<Option<Entry>, Error> {
+        if !std::mem::replace(&mut self.has_begun, true) {
+            self.levels.extend(self.tree.top().await?.map(|(cursor, identity)| Level::new(cursor, identity, vec![])));
+        }
+        if let (Some((child, key)), Some(parent)) = (self.next.take(), self.levels.last()) {
+            if key.len() > PATH_BYTES_MAX {
+                return Err(Error::new(ErrorKind::Entry, format!("{} is longer than a path may be", quoted(&key))));
+            }
+            self.levels.push(Level::new(self.tree.enter(&parent.cursor, &child).await?, child.identity, key));
+        }
+        while let Some(level) = self.levels.last_mut() {
+            if level.listed.is_empty() && !level.has_ended {
+                self.fetch().await?;
+                continue;
+            }
+            let is_due =
+                |held: &mut Child| level.listed.front().is_none_or(|next| [&held.entry.key[..], b"/"].concat() < next.entry.key);
+            if let Some(child) = level.held.pop_if(is_due) {
+                let entry = Entry { key: [&level.key[..], &child.entry.key, b"/"].concat(), ..child.entry.clone() };
+                self.next = self.scan.selection.reaches_into(&entry.key).then(|| (child, entry.key.clone()));
+                return Ok(Some(entry));
+            }
+            match level.listed.pop_front() {
+                Some(child) if child.entry.kind == Kind::Directory => level.held.push(child),
+                Some(Child { entry, .. }) => return Ok(Some(Entry { key: [&level.key[..], &entry.key].concat(), ..entry })),
+                None => drop(self.levels.pop()),
+            }
+        }
+        Ok(None)
+    }
+
+    /// Fetches a page of the innermost directory. After an error the walk goes on behind that directory.
+    async fn fetch(&mut self) -> Result<(), Error> {
+        let mut level = self.levels.pop().expect("the caller has found a level");
+        let page = self.tree.page(&mut level.cursor, self.scan.follows_links).await?;
+        level.has_ended = page.is_none();
+        for mut child in page.into_iter().flatten() {
+            if child.is_followed && self.levels.iter().chain([&level]).any(|above| above.identity == child.identity) {
+                child.entry.kind = Kind::BrokenLink;
+            }
+            if !is_own(&child.entry.key) {
+                level.listed.push_back(child);
+            } else if self.scan.sweeps && is_abandoned(&child.entry.key, child.changed) {
+                self.tree.sweep(&level.cursor, &child.entry.key).await;
+            }
+        }
+        self.levels.push(level);
+        Ok(())
+    }
+}

@@ -1,0 +1,90 @@
+//! Buckets over the wire: listings, versions and parts.
+
+use crate::support::{Planted, Served, Tree, keys, run, url};
+use bytes::Bytes;
+use farshore_objects::conformance::canned::{answer, serve};
+use farshore_objects::{ObjectMeta, PinnedError, PlainBucket};
+use farshore_treesync::{Bucket, Content, Error, ErrorKind, PART_BYTES};
+use futures::{StreamExt, TryStreamExt, stream};
+use std::fs;
+use std::sync::Arc;
+
+async fn listed(objects: &PlainBucket) -> Vec<ObjectMeta> {
+    objects.list("", None).try_collect().await.unwrap()
+}
+
+#[tokio::test]
+async fn a_read_gives_the_listed_version_or_fails() {
+    let served = Served::start().await;
+    let objects = served.objects().await;
+    objects.put("o", "0123456789".into()).await.unwrap();
+    let first = listed(&objects).await.remove(0);
+    assert_eq!(objects.read(&first, 2..5).await.unwrap(), "234");
+    for later in ["9876543210", "0"] {
+        objects.put("o", later.into()).await.unwrap();
+        for range in [2..5, 0..10] {
+            assert!(matches!(objects.read(&first, range).await, Err(PinnedError::Changed { .. })), "{later}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn names_markers_and_bounds_pass_through_a_bucket() {
+    const ALL: &str = "a+b%20&<c=1 a/b=2 empty/ zero= é/.x=3";
+    let (served, source, back, part) = (Served::start().await, Tree::of(ALL), Tree::of(""), Tree::of(""));
+    run(source.store(), served.store("p").await, |it| (it.dirs, it.check_new) = (true, true)).await.done();
+    run(served.store("p").await, back.store(), |it| it.dirs = true).await.done();
+    assert_eq!(back.words(), ALL);
+    let bounds = (b"a/b".to_vec(), Some(b"zero".to_vec()));
+    run(served.store("p").await, part.store(), |it| (it.selection.start, it.selection.end) = bounds).await.done();
+    assert_eq!(part.words(), "a/b=2 zero=");
+    assert_eq!(
+        run(source.store(), served.store("p").await, |it| it.links = true).await.ended.unwrap_err().kind,
+        ErrorKind::Usage
+    );
+    run(served.store("p").await, back.store(), |it| (it.dirs, it.delete_src) = (true, true)).await.done();
+    assert_eq!(listed(&served.objects().await).await, []);
+}
+
+#[tokio::test]
+async fn an_upload_that_fails_leaves_the_old_object_and_no_part_but_those_of_others() {
+    let (served, source) = (Served::start().await, Tree::of(""));
+    let objects = served.objects().await;
+    objects.put("large", "old".into()).await.unwrap();
+    let foreign = objects.begin("large").await.unwrap().unwrap();
+    let tag = objects.put_part(&foreign, 1, &Bytes::from("foreign")).await.unwrap();
+    fs::write(source.path("large"), vec![1; PART_BYTES as usize + 1]).unwrap();
+    let failing = Planted::content(served.store("").await, |Content { size, parts }| Content {
+        size,
+        parts: parts.take(1).chain(stream::iter([Err(Error::new(ErrorKind::Entry, "planted"))])).boxed(),
+    });
+    assert_eq!(run(source.store(), failing, |_| {}).await.failures, "planted\n");
+    assert_eq!(listed(&objects).await.iter().map(|object| object.size).collect::<Vec<_>>(), [3]);
+    assert_eq!(run(source.store(), served.store("").await, |it| it.check_new = true).await.done().copied, 1);
+    assert_eq!((listed(&objects).await.len(), served.parts()), (1, 1));
+    objects.complete(&foreign, &[tag]).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_second_page_that_is_refused_cut_short_or_out_of_order_deletes_nothing() {
+    let page = |key: &str, rest: &str| {
+        answer(
+            "200 OK",
+            "",
+            &format!("<ListBucketResult><Contents><Key>{key}</Key><Size>1</Size></Contents>{rest}</ListBucketResult>"),
+        )
+    };
+    let first = page("m", "<IsTruncated>true</IsTruncated><NextContinuationToken>t</NextContinuationToken>");
+    for (second, left) in [
+        (answer("403 Forbidden", "", "<Error><Code>AccessDenied</Code></Error>"), "a=d m=x n=x z=d"),
+        (page("n", "<IsTruncated>true</IsTruncated>"), "a=d m=x n=x z=d"),
+        (page("b", ""), "a=d m=x n=x z=d"),
+        (page("n", ""), "m=x n=x"),
+    ] {
+        let (first, destination) = (first.clone(), Tree::of("a=d m=x n=x z=d"));
+        let address = serve(move |head| if head.contains("continuation-token") { second.clone() } else { first.clone() }).await;
+        let source = Arc::new(Bucket::open(&url(address, ""), keys()).await.unwrap());
+        let outcome = run(source, destination.store(), |it| it.delete_dst = true).await;
+        assert_eq!((destination.words().as_str(), outcome.ended.is_ok()), (left, left == "m=x n=x"), "{:?}", outcome.ended);
+    }
+}

@@ -1,0 +1,159 @@
+//! What each option copies and deletes.
+
+use crate::support::{Planted, Tree, run};
+use farshore_treesync::{Content, Counts, Options, PART_BYTES, Replace, Rule};
+use futures::{StreamExt, TryStreamExt};
+use std::fs;
+use std::num::NonZero;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::time::{Duration, Instant};
+
+type Set = fn(&mut Options);
+
+const SOURCE: &str = "a-size=ss b-newer=s c-older=ss d-same=x e-differs=s f-new=s";
+const DESTINATION: &str = "a-size=d b-newer=d c-older=d d-same=x e-differs=d g-extra=d";
+
+fn contents(tree: &Tree) -> String {
+    tree.words()
+        .split_whitespace()
+        .map(|word| format!("{}{}", &word[..1], word.split_once('=').unwrap().1))
+        .collect::<Vec<_>>()
+        .join(" ")
+}
+
+#[tokio::test]
+async fn each_flag_chooses_the_files_that_juicefs_chooses_and_a_dry_run_predicts_them() {
+    const ALL: &str = "ass bs css dx es fs";
+    let cases: [(Set, &str, &str); 15] = [
+        (|_| {}, ALL, "ass bd css dx ed fs gd"),
+        (|it| it.replace = Replace::IfNewer, ALL, "ad bs cd dx ed fs gd"),
+        (|it| it.replace = Replace::Always, ALL, "ass bs css dx es fs gd"),
+        (|it| it.replace = Replace::Never, ALL, "ad bd cd dx ed fs gd"),
+        (|it| it.existing = true, ALL, "ass bd css dx ed gd"),
+        (|it| it.check_all = true, ALL, "ass bs css dx es fs gd"),
+        (|it| (it.check_all, it.replace) = (true, Replace::IfNewer), ALL, "ass bs cd dx es fs gd"),
+        (|it| it.delete_dst = true, ALL, "ass bd css dx ed fs"),
+        (|it| it.delete_src = true, "ass css fs", "ass bd css dx ed fs gd"),
+        (|it| (it.delete_src, it.check_all) = (true, true), "ass bs css es fs", "ass bs css dx es fs gd"),
+        (|it| it.delete_src_after = true, "", "ass bs css dx es fs gd"),
+        (|it| (it.limit, it.delete_dst) = (Some(2), true), ALL, "ass bd cd dx ed gd"),
+        (|it| (it.selection.start, it.selection.end) = (b"c-older".into(), Some(b"f-new".into())), ALL, "ad bd css dx ed fs gd"),
+        (|it| (it.selection.sizes, it.delete_dst) = (0..=1, true), ALL, "ad bd cd dx ed fs"),
+        (|it| it.selection.times = 0..=999, ALL, "ad bd css dx ed gd"),
+    ];
+    for (number, (set, left, copied)) in cases.into_iter().enumerate() {
+        let (source, destination) = (Tree::of(SOURCE), Tree::of(DESTINATION));
+        for (name, seconds) in [("a-size", 1000), ("b-newer", 1001), ("c-older", 999), ("d-same", 1000), ("e-differs", 1000)] {
+            source.touch(name, seconds);
+            destination.touch(name, 1000);
+        }
+        let dry = |it: &mut Options| {
+            set(it);
+            it.dry = true;
+        };
+        let predicted = run(source.store(), destination.store(), dry).await.done();
+        assert_eq!((source.words().as_str(), destination.words().as_str()), (SOURCE, DESTINATION), "{number}");
+        let counts = run(source.store(), destination.store(), set).await.done();
+        assert_eq!((contents(&source).as_str(), contents(&destination).as_str()), (left, copied), "{number}");
+        assert_eq!(Counts { checked: counts.checked, ..predicted }, counts, "{number}");
+    }
+}
+
+#[tokio::test]
+async fn what_is_excluded_is_neither_copied_nor_deleted() {
+    let (source, destination) = (Tree::of("a.log=s b=s cache/c=s"), Tree::of("cache/d=d old=d old.log=d"));
+    let rules = ["*.log", "cache/"].map(|text| Rule::Exclude(text.parse().unwrap())).to_vec();
+    run(source.store(), destination.store(), |it| (it.selection.rules, it.delete_dst) = (rules, true)).await.done();
+    assert_eq!(destination.words(), "b=s cache/d=d old.log=d");
+}
+
+#[tokio::test]
+async fn empty_directories_are_made_and_deleted_only_with_dirs() {
+    let (source, destination) = (Tree::of("a/f=s empty/below/"), Tree::of("old/deep/f=d"));
+    run(source.store(), destination.below("missing"), |it| it.dry = true).await.done();
+    run(source.store(), destination.store(), |it| it.delete_dst = true).await.done();
+    assert_eq!(destination.words(), "a/f=s old/deep/");
+    run(source.store(), destination.store(), |it| (it.delete_dst, it.dirs) = (true, true)).await.done();
+    assert_eq!(destination.words(), "a/f=s empty/below/");
+    run(source.store(), destination.store(), |it| (it.delete_src, it.dirs) = (true, true)).await.done();
+    assert_eq!((source.words().as_str(), destination.words().as_str()), ("", "a/f=s empty/below/"));
+}
+
+#[tokio::test]
+async fn a_file_and_a_directory_replace_each_other_only_with_delete_dst() {
+    let (source, destination) = (Tree::of("a-b=s a=s b/c=s"), Tree::of("a/deep/x=d b=d"));
+    let outcome = run(source.store(), destination.store(), |_| {}).await;
+    assert!(outcome.counts.failed == 2 && outcome.failures.contains("--delete-dst"), "{}", outcome.failures);
+    assert_eq!(destination.words(), "a-b=s a/deep/x=d b=d");
+    run(source.store(), destination.store(), |it| it.delete_dst = true).await.done();
+    assert_eq!(destination.words(), source.words());
+}
+
+#[tokio::test]
+async fn times_are_always_copied_and_modes_with_perms() {
+    let (source, destination) = (Tree::of("d/new=s replaced=ss same=s"), Tree::of("replaced=d same=s"));
+    let chmod = |tree: &Tree, name, mode| fs::set_permissions(tree.path(name), fs::Permissions::from_mode(mode)).unwrap();
+    let modes = |names: [&str; 2]| names.map(|name| fs::metadata(destination.path(name)).unwrap().mode() & 0o7777);
+    for (name, mode) in [("d", 0o750), ("d/new", 0o700), ("replaced", 0o755), ("same", 0o640)] {
+        chmod(&source, name, mode);
+        source.touch(name, 1000);
+    }
+    chmod(&destination, "replaced", 0o600);
+    run(source.store(), destination.store(), |_| {}).await.done();
+    assert_eq!((modes(["replaced", "d/new"])[0], modes(["replaced", "d/new"])[1] & 0o111), (0o600, 0));
+    assert_eq!(fs::metadata(destination.path("d/new")).unwrap().mtime(), 1000);
+    let counts = run(source.store(), destination.store(), |it| (it.perms, it.dirs) = (true, true)).await.done();
+    assert_eq!((counts.copied, modes(["d", "d/new"]), modes(["replaced", "same"])), (0, [0o750, 0o700], [0o755, 0o640]));
+    assert_eq!(fs::metadata(destination.path("d")).unwrap().mtime(), 1000);
+}
+
+#[tokio::test]
+async fn links_are_followed_or_with_links_copied() {
+    let source = Tree::of("d/f=s d/up>.. file>d/f tree>d unmounted>nowhere");
+    let destination = Tree::of("unmounted/kept=d");
+    let counts = run(source.store(), destination.store(), |it| it.delete_dst = true).await.done();
+    assert_eq!((destination.words().as_str(), counts.skipped), ("d/f=s file=s tree/f=s unmounted/kept=d", 3));
+    let destination = Tree::of("file>d/g tree=d");
+    run(source.store(), destination.store(), |it| it.links = true).await.done();
+    assert_eq!(destination.words(), source.words());
+    assert_eq!(run(source.store(), destination.store(), |it| it.links = true).await.done().copied, 0);
+}
+
+#[tokio::test]
+async fn check_new_finds_a_damaged_copy_and_max_failure_ends_the_sync() {
+    let (source, destination) = (Tree::of("a=s b=s c=s d=s"), Tree::of(""));
+    let damaging = Planted::content(destination.store(), |Content { size, parts }| {
+        let damage = |mut part: farshore_treesync::Part| {
+            part.data = vec![b'?'; part.data.len()].into();
+            part
+        };
+        Content { size, parts: parts.map_ok(damage).boxed() }
+    });
+    let set = |it: &mut Options| {
+        (it.check_new, it.delete_src_after, it.max_failure, it.threads) = (true, true, Some(1), NonZero::<u16>::MIN)
+    };
+    let outcome = run(source.store(), damaging, set).await;
+    assert!(outcome.ended.unwrap_err().message.contains("--max-failure") && outcome.failures.contains("differs from its source"));
+    assert_eq!((source.words().as_str(), destination.words().as_str()), ("a=s b=s c=s d=s", "a=? b=?"));
+}
+
+#[tokio::test]
+async fn check_all_finds_one_byte_in_a_late_part_and_holes_stay() {
+    let (source, destination) = (Tree::of("f="), Tree::of("f="));
+    let open = |tree: &Tree| fs::File::options().write(true).open(tree.path("f")).unwrap();
+    [&source, &destination].map(open).iter().for_each(|file| file.set_len(4 * PART_BYTES).unwrap());
+    std::os::unix::fs::FileExt::write_all_at(&open(&source), b"x", 3 * PART_BYTES - 1).unwrap();
+    let set = |it: &mut Options| (it.check_all, it.threads) = (true, NonZero::<u16>::MIN);
+    assert_eq!(run(source.store(), destination.store(), set).await.done().copied, 1);
+    assert!(fs::read(source.path("f")).unwrap() == fs::read(destination.path("f")).unwrap());
+    assert!(fs::metadata(destination.path("f")).unwrap().blocks() * 512 < 2 * PART_BYTES);
+}
+
+/// A busy machine can only make the sync slower.
+#[tokio::test]
+async fn bwlimit_is_shared_by_all_threads() {
+    let (source, destination, began) = (Tree::of(""), Tree::of(""), Instant::now());
+    (0..10).for_each(|number| fs::write(source.path(&number.to_string()), [1; 100_000]).unwrap());
+    run(source.store(), destination.store(), |it| it.bytes_per_second = NonZero::new(1_000_000)).await.done();
+    assert!(began.elapsed() > Duration::from_millis(800));
+}

@@ -1,0 +1,9 @@
+//! Syncs between real directories and buckets. Volumes, other clouds and killed processes are in `chaos/live`.
+
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "these are tests")]
+
+mod buckets;
+mod flags;
+mod memory;
+mod safety;
+mod support;

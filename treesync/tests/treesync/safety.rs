@@ -1,0 +1,105 @@
+//! What a sync must never destroy, and where it must never write.
+
+use crate::support::{Planted, Served, Tree, run};
+use farshore_treesync::{Content, Error, ErrorKind, Listing, Options, PART_BYTES};
+use futures::{StreamExt, stream};
+use std::fs;
+use std::num::NonZero;
+
+fn deleting(options: &mut Options) {
+    (options.delete_dst, options.delete_src) = (true, true);
+}
+
+fn failing_after(entries: usize, kind: ErrorKind) -> impl Fn(Listing) -> Listing {
+    move |listing| listing.take(entries).chain(stream::iter([Err(Error::new(kind, "planted"))])).boxed()
+}
+
+#[tokio::test]
+async fn a_listing_that_fails_at_any_point_deletes_nothing() {
+    const SOURCE: &str = "b=x d=x f=x";
+    const DESTINATION: &str = "a=d b=x c=d d=x f=x g=d";
+    let (source, destination) = (Tree::of(SOURCE), Tree::of(DESTINATION));
+    for (entries, kind) in (0..7).flat_map(|entries| [(entries, ErrorKind::General), (entries, ErrorKind::Entry)]) {
+        let broken = |tree: &Tree| Planted::listing(tree.store(), failing_after(entries, kind));
+        for (from, to) in [(broken(&source), destination.store()), (source.store(), broken(&destination))] {
+            assert!(run(from, to, deleting).await.ended.is_err());
+            assert_eq!((source.words().as_str(), destination.words().as_str()), (SOURCE, DESTINATION));
+        }
+    }
+    let unordered = Planted::listing(source.store(), |listing| {
+        stream::once(listing.collect::<Vec<_>>()).flat_map(|all| stream::iter(all.into_iter().rev())).boxed()
+    });
+    assert!(run(unordered, destination.store(), deleting).await.ended.unwrap_err().message.contains("out of order"));
+    assert!(run(source.below("missing"), destination.store(), deleting).await.ended.is_err());
+    assert_eq!(destination.words(), DESTINATION);
+    run(source.store(), destination.store(), deleting).await.done();
+    assert_eq!((source.words().as_str(), destination.words().as_str()), ("", SOURCE));
+}
+
+#[tokio::test]
+async fn a_directory_that_is_renamed_during_the_listing_keeps_its_copy_and_the_rest_is_copied() {
+    let (source, destination) = (Tree::of("m/f=x z=s"), Tree::of("m/f=x"));
+    let (from, to) = (source.path("m"), source.path("a"));
+    let renaming = Planted::listing(source.store(), move |listing| {
+        let (from, to) = (from.clone(), to.clone());
+        listing.inspect(move |_| drop(fs::rename(&from, &to))).boxed()
+    });
+    let outcome = run(renaming, destination.store(), |it| it.delete_dst = true).await;
+    assert!(outcome.ended.unwrap_err().message.contains("nothing was deleted") && outcome.failures.contains("cannot list"));
+    assert_eq!(destination.words(), "m/f=x z=s");
+}
+
+#[tokio::test]
+async fn keys_lead_nowhere_outside_the_destination() {
+    let (served, tree) = (Served::start().await, Tree::of("top/in/ top/x=kept"));
+    let absolute = tree.path("absolute").display().to_string();
+    let wrong = ["../x", "a/../../x", "./x", "..", "a//b", "slash/", &absolute];
+    for key in wrong.into_iter().chain(["good/..x"]) {
+        served.objects().await.put(&format!("from/{key}"), "s".into()).await.unwrap();
+    }
+    let outcome = run(served.store("from").await, tree.below("top/in"), |it| it.delete_dst = true).await;
+    assert_eq!((outcome.counts.failed, tree.words().as_str()), (7, "top/in/good/..x=s top/x=kept"), "{}", outcome.failures);
+    let outcome = run(served.store("from").await, served.store("to").await, |_| {}).await;
+    assert_eq!((outcome.counts.failed, outcome.counts.copied), (4, 4), "{}", outcome.failures);
+}
+
+#[tokio::test]
+async fn links_in_the_destination_lead_nowhere() {
+    let source = Tree::of("directory/deep/new=s directory/x=s file=s");
+    let tree = Tree::of("in/directory>../out in/file>../out/x in/other>../out out/x=kept");
+    let outcome = run(source.store(), tree.below("in"), |it| (it.perms, it.dirs) = (true, true)).await;
+    assert_eq!((outcome.counts.failed, tree.words().as_str()), (4, "in/directory>../out in/file=s in/other>../out out/x=kept"));
+    run(source.store(), tree.below("in"), |it| it.delete_dst = true).await.done();
+    assert_eq!(tree.words(), "in/directory/deep/new=s in/directory/x=s in/file=s out/x=kept");
+}
+
+#[tokio::test]
+async fn a_source_is_not_deleted_as_its_own_copy_or_behind_a_link() {
+    const ALL: &str = "a/f=x alias>a from/link>../a";
+    let tree = Tree::of(ALL);
+    let disguised = Planted::listing(tree.below("a"), |listing| listing);
+    for destination in [tree.below("a"), tree.below("alias"), tree.below("alias/new"), tree.store(), disguised] {
+        assert_eq!(run(tree.below("a"), destination, deleting).await.ended.unwrap_err().kind, ErrorKind::Usage);
+    }
+    let outcome = run(tree.below("from"), Tree::of("link/f=x").store(), |it| it.delete_src_after = true).await;
+    assert!(outcome.failures.contains("behind a symbolic link"), "{}", outcome.failures);
+    assert_eq!(tree.words(), ALL);
+}
+
+#[tokio::test]
+async fn a_file_that_changes_is_not_published_half_and_stays_in_the_source() {
+    let (source, destination) = (Tree::of("small=s"), Tree::of("large=d"));
+    fs::write(source.path("large"), vec![1; 3 * PART_BYTES as usize]).unwrap();
+    let (large, small) = (source.path("large"), source.path("small"));
+    let changing = Planted::content(destination.store(), move |Content { size, parts }| {
+        let changed = (size > 0).then(|| if size > 1 { large.clone() } else { small.clone() });
+        Content { size, parts: parts.inspect(move |_| changed.iter().for_each(|path| fs::write(path, "later").unwrap())).boxed() }
+    });
+    let outcome = run(source.store(), changing, |it| (it.delete_src_after, it.threads) = (true, NonZero::<u16>::MIN)).await;
+    assert!(
+        outcome.failures.contains("while it was read") && outcome.failures.contains("stays in the source"),
+        "{}",
+        outcome.failures
+    );
+    assert_eq!((source.words().as_str(), destination.words().as_str()), ("large=later small=later", "large=d small=s"));
+}
