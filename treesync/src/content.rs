@@ -48,8 +48,20 @@ pub(crate) fn is_hole(data: &[u8]) -> bool {
     data.chunks(ZEROS.len()).all(|chunk| *chunk == ZEROS[..chunk.len()])
 }
 
-fn ranges(size: u64) -> impl Iterator<Item = Range<u64>> {
-    let step = size.div_ceil(PARTS_MAX).next_multiple_of(MIB).max(PART_BYTES);
+/// How a file is cut into parts.
+#[derive(Clone, Copy)]
+struct Cut {
+    size: u64,
+    step: u64,
+    /// Parts that are read at once.
+    ahead: usize,
+}
+
+fn part_bytes(size: u64) -> u64 {
+    size.div_ceil(PARTS_MAX).next_multiple_of(MIB).max(PART_BYTES)
+}
+
+fn ranges(size: u64, step: u64) -> impl Iterator<Item = Range<u64>> {
     (0..size.div_ceil(step).max(1)).map(move |number| number * step..size.min((number + 1) * step))
 }
 
@@ -71,9 +83,19 @@ impl Budget {
         Arc::new(Budget { memory, mebibytes, threads: options.threads.get().into(), pace, monitor })
     }
 
-    pub fn content(self: &Arc<Self>, reader: Arc<dyn Reader>) -> Content {
+    fn cut(&self, size: u64) -> Cut {
+        Cut { size, step: part_bytes(size), ahead: self.threads }
+    }
+
+    /// A file system takes parts of any size, one after another. Fewer and smaller ones are faster, because they touch less memory.
+    pub fn content(self: &Arc<Self>, reader: Arc<dyn Reader>, is_for_file_system: bool) -> Content {
         let size = reader.entry().size;
-        Content { size, parts: self.parts(size, 1, move |range| reader.clone().read(range)).boxed() }
+        let cut = match (is_for_file_system, reader.is_local()) {
+            (true, true) => Cut { size, step: MIB, ahead: PARTS_PER_THREAD as usize },
+            (true, false) if size > PART_BYTES => Cut { size, step: PART_BYTES / 2, ahead: self.threads.div_ceil(2) },
+            _ => self.cut(size),
+        };
+        Content { size, parts: self.parts(cut, 1, move |range| reader.clone().read(range)).boxed() }
     }
 
     /// Whether both have the same bytes.
@@ -86,13 +108,13 @@ impl Budget {
             let reads = futures::future::try_join(one.clone().read(range.clone()), other.clone().read(range));
             async move { reads.await.map(|(one, other)| one == other) }
         };
-        self.parts(size, 2, compare).boxed().try_all(|part| std::future::ready(part.data)).await
+        self.parts(self.cut(size), 2, compare).boxed().try_all(|part| std::future::ready(part.data)).await
     }
 
     /// Runs `read` for each range in a task of its own. It holds so many `copies` of the range.
     fn parts<T, F, R>(
         self: &Arc<Self>,
-        size: u64,
+        cut: Cut,
         copies: u64,
         read: R,
     ) -> impl Stream<Item = Result<Part<T>, Error>> + use<T, F, R>
@@ -102,7 +124,7 @@ impl Budget {
         R: Fn(Range<u64>) -> F,
     {
         let budget = self.clone();
-        let admitted = stream::iter(ranges(size)).then(move |range| {
+        let admitted = stream::iter(ranges(cut.size, cut.step)).then(move |range| {
             let (budget, read) = (budget.clone(), read(range.clone()));
             async move {
                 let memory = budget.monitor.unless_ended(budget.admit(copies * (range.end - range.start))).await?;
@@ -114,7 +136,7 @@ impl Budget {
                 Ok(async { task.await? })
             }
         });
-        admitted.try_buffered(self.threads)
+        admitted.try_buffered(cut.ahead)
     }
 
     /// A part that is larger than all the memory takes all of it.
@@ -135,7 +157,7 @@ mod tests {
     #[test]
     fn parts_cover_a_file_and_are_never_too_many() {
         for size in [0, 1, PART_BYTES, PART_BYTES + 1, PARTS_MAX * PART_BYTES, PARTS_MAX * PART_BYTES + 1, 5 << 40] {
-            let all: Vec<_> = ranges(size).collect();
+            let all: Vec<_> = ranges(size, part_bytes(size)).collect();
             assert_eq!((all[0].start, all.last().unwrap().end, all.len() == 1), (0, size, size <= PART_BYTES));
             assert!(all.len() as u64 <= PARTS_MAX && all.windows(2).all(|two| two[0].end == two[1].start && !two[1].is_empty()));
         }

@@ -173,9 +173,8 @@ impl Job {
         let (key, wanted) = (&source.key, self.attributes(reader.entry()));
         let kept =
             there.filter(|there| there.kind == Kind::File).and_then(|there| there.permissions).map(|it| it.mode & MODE_KEPT);
-        self.destination
-            .write(key, self.budget.content(reader.clone()), Attributes { mode: wanted.mode.or(kept), ..wanted })
-            .await?;
+        let content = self.budget.content(reader.clone(), self.destination.is_file_system());
+        self.destination.write(key, content, Attributes { mode: wanted.mode.or(kept), ..wanted }).await?;
         if self.options.check_all || self.options.check_new {
             let is_equal = match self.destination.stat(key, false).await? {
                 Some(copy) => self.budget.compare(reader.clone(), self.destination.open(&copy, false).await?).await?,

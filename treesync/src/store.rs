@@ -48,6 +48,11 @@ impl Attributes {
 pub trait Reader: Send + Sync {
     fn entry(&self) -> &Entry;
 
+    /// Whether a read costs no round trip.
+    fn is_local(&self) -> bool {
+        false
+    }
+
     /// Exactly these bytes. Fails if the content has changed.
     async fn read(self: Arc<Self>, range: Range<u64>) -> Result<Bytes, Error>;
 }

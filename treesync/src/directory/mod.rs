@@ -169,6 +169,10 @@ impl Reader for OpenFile {
         &self.entry
     }
 
+    fn is_local(&self) -> bool {
+        true
+    }
+
     async fn read(self: Arc<Self>, range: Range<u64>) -> Result<Bytes, Error> {
         let read = move || {
             let (key, mut data) = (&self.entry.key, vec![0; (range.end - range.start) as usize]);
