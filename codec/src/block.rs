@@ -107,6 +107,10 @@ impl Codec {
 
     /// The block whose object is `stored`, with this checksum in metadata.
     pub fn decode(&self, block: BlockKey, crc32c: u32, stored: &Bytes) -> Result<Bytes, CodecError> {
+        if let Some((encoding, _)) = block.slice.foreign() {
+            let key = self.key()?.map(|key| key.foreign.as_ref().ok_or(CodecError::NoKey)).transpose()?;
+            return crate::foreign::decode(encoding, key, block.size, stored);
+        }
         let length = stored.len() as u32;
         if length == block.size && !self.is_encrypted() {
             return Ok(stored.clone());

@@ -21,14 +21,15 @@ pub const FRAME_BYTES: u32 = 32 << 10;
 /// The last bytes of each object that has frames.
 pub const MAGIC: [u8; 4] = *b"FSF\x01";
 /// No block's object is longer.
-pub const MAX_STORED_BYTES: u32 = MAX_BLOCK_SIZE + (64 << 10);
+pub const MAX_STORED_BYTES: u32 = MAX_BLOCK_SIZE + (128 << 10);
 const ENTRY_BYTES: usize = 8;
 /// The compressions by their numbers.
 const METHODS: [Compression; 3] = [Compression::None, Compression::Lz4, Compression::Zstd];
 
-/// Whether an object of this length, with these last bytes, can be the block's. It is for those who lack the block's checksum.
+/// Whether an object of this length, with these last bytes, can be the block's. It is for those who lack the block's checksum. The
+/// encodings of JuiceFS have no mark at their end.
 pub fn is_whole(block: &BlockKey, length: u64, end: &[u8]) -> bool {
-    length == u64::from(block.size) || end.ends_with(&MAGIC)
+    length == u64::from(block.size) || end.ends_with(&MAGIC) || (length > 0 && block.slice.is_foreign_encoded())
 }
 
 /// The trailer of a block.

@@ -10,14 +10,24 @@ use zeroize::Zeroizing;
 pub struct VolumeKey {
     pub(crate) secret: Zeroizing<[u8; 32]>,
     keyring: Keyring,
+    /// The RSA key with which JuiceFS has encrypted the foreign blocks.
+    pub(crate) foreign: Option<rsa::PrivateKey>,
 }
 
 impl VolumeKey {
     /// `wrapped` are the copies of this secret that RSA keys open.
     pub(crate) fn new(secret: Zeroizing<[u8; 32]>, wrapped: Vec<farshore_types::WrappedKey>) -> VolumeKey {
-        let mut key = VolumeKey { secret, keyring: Keyring { backup_key: [0; 32], wrapped } };
+        let mut key = VolumeKey { secret, keyring: Keyring { backup_key: [0; 32], wrapped, foreign_key: vec![] }, foreign: None };
         key.keyring.backup_key = backup::public_key(&key);
         key
+    }
+
+    /// The same key, with the one for foreign blocks that a keyring has. `None` if that does not open.
+    pub(crate) fn with_foreign(mut self, sealed: &[u8]) -> Option<VolumeKey> {
+        if !sealed.is_empty() {
+            (self.foreign, self.keyring.foreign_key) = (Some(crate::foreign::open_key(&self, sealed)?), sealed.to_vec());
+        }
+        Some(self)
     }
 
     /// A key that no RSA key wraps.

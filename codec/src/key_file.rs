@@ -102,6 +102,14 @@ impl KeyFile {
         Ok(Keyring { wrapped: vec![self.wrap(&key)?], ..key.keyring().clone() })
     }
 
+    /// As [`KeyFile::new_keyring`], for a volume whose foreign blocks JuiceFS has encrypted with this RSA key. The keyring has a sealed copy
+    /// of the key, so these blocks stay readable after a rotation.
+    pub fn new_keyring_for_foreign(&self) -> Result<Keyring, KeyError> {
+        let keyring = self.new_keyring()?;
+        let sealed = crate::foreign::seal_key(&self.unlock(&keyring)?, &self.read()?);
+        Ok(Keyring { foreign_key: sealed.ok_or_else(|| self.error("is unusable", MAKE_ONE))?, ..keyring })
+    }
+
     /// Takes the volume's key out of its keyring.
     pub fn unlock(&self, keyring: &Keyring) -> Result<VolumeKey, KeyError> {
         let key = self.read()?;
@@ -113,7 +121,8 @@ impl KeyFile {
         })?;
         let secret = key.oaep_decrypt::<Sha256>(&wrapped.bytes).ok().map(Zeroizing::new);
         let secret = secret.and_then(|secret| <[u8; 32]>::try_from(&secret[..]).ok());
-        let found = secret.map(|secret| VolumeKey::new(secret.into(), keyring.wrapped.clone()));
+        let found =
+            secret.and_then(|secret| VolumeKey::new(secret.into(), keyring.wrapped.clone()).with_foreign(&keyring.foreign_key));
         let damaged = || self.error("does not open the volume's keyring, which is damaged", "use another copy of the keyring");
         found.filter(|found| found.keyring() == keyring).ok_or_else(damaged)
     }

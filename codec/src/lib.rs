@@ -11,6 +11,7 @@ mod backup;
 mod block;
 mod cipher;
 mod compression;
+mod foreign;
 mod frames;
 mod key;
 mod key_file;

@@ -48,6 +48,7 @@
 //! | `T` token | token |
 //! | `t` | text of the applied topology |
 //! | `f` | index of the last repair of counts |
+//! | `Z` | the load that has made the volume, and how far it is |
 //! | `k` | index after which dropped blocks are kept for backups |
 //! | `D` staging | data that a client could not commit for a while |
 //! | `q` kind id | the limits of a quota |
@@ -74,6 +75,7 @@ pub(crate) const DIGEST: &[u8] = b"d";
 pub(crate) const USAGE: &[u8] = b"u";
 pub(crate) const REPAIRED: &[u8] = &[REPAIRED_TAG];
 pub(crate) const DISMISSED: &[u8] = b"x";
+pub(crate) const LOAD: &[u8] = &[LOAD_TAG];
 pub(crate) const BLOCKS_KEPT: &[u8] = b"k";
 pub(crate) const TOPOLOGY: &[u8] = b"t";
 pub(crate) const VOLUME: &[u8] = b"v";
@@ -82,6 +84,7 @@ pub(crate) const SETTINGS: &[u8] = &[SETTINGS_TAG];
 
 pub(crate) const ROSTER_TAG: u8 = b'r';
 const REPAIRED_TAG: u8 = b'f';
+const LOAD_TAG: u8 = b'Z';
 pub(crate) const INODE_TAG: u8 = b'i';
 pub(crate) const ENTRY_TAG: u8 = b'e';
 pub(crate) const LINK_TAG: u8 = b'l';
@@ -149,6 +152,7 @@ pub(crate) fn since(key: &[u8]) -> u32 {
         Some(&(SNAPSHOT_TAG | KEPT_TAG | SNAPSHOT_WORK_TAG)) => farshore_types::snapshot::SNAPSHOTS_SINCE,
         Some(&XATTR_TAG) => XATTRS_SINCE,
         Some(&REPAIRED_TAG) => 2,
+        Some(&LOAD_TAG) => farshore_types::load::LOADS_SINCE,
         _ => FIRST_VERSION,
     }
 }

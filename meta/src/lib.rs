@@ -13,6 +13,7 @@ mod crowded;
 mod cut;
 mod digest;
 mod dump;
+mod export;
 mod field;
 mod former_buckets;
 mod header;
@@ -53,13 +54,15 @@ pub use apply::{
     IssuedSlices, MAX_ALLOC_INOS, MAX_ALLOC_SLICES, MAX_COMMIT_SLICES, MAX_CUTS, MAX_FORMER, MAX_ISSUED_RANGES, MAX_LINKS,
     MAX_LISTED_CONFLICTS, MAX_LOCKED_FILES, MAX_MERGED, MAX_RANGES, MAX_REFERENCES, MAX_RELEASED_LEASES, MAX_REPLACED,
     MAX_SESSION_TEXT, MAX_SESSIONS, MAX_STAGED_REPORTS, MAX_SWEPT, MAX_TOKENS, MAX_TOPOLOGY_BYTES, MAX_UNACKNOWLEDGED,
-    SharedLedgers, Stamped, WORK_BUDGET, apply_shared, apply_shared_with, dismissal, dismissed, last_sequences,
+    SharedLedgers, Stamped, WORK_BUDGET, apply_shared, apply_shared_with, dismissal, dismissed, is_loading, last_sequences,
+    load_state,
 };
 pub use change::{Applied, Changes, Event, Scope, SliceAdded, SliceDropped, Touched};
 pub use clones::is_clone_holder;
 pub use crowded::{CROWDED, can_merge, crowded_chunks};
 pub use digest::digest_of;
 pub use dump::{DumpError, DumpHeader, load_into, read_dump, read_dump_header, verify_dump, write_dump};
+pub use export::{EXPORT_MAGIC, ExportHead, ExportReader, ExportWriter, export};
 pub use former_buckets::former_buckets;
 pub use header::{Header, RosterMember, blocks_kept_from, chain_at, digest, header, roster, volume};
 pub use holes::MAX_SCANNED;

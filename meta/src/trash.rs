@@ -88,8 +88,9 @@ pub(crate) fn home(shared: &impl SharedRead, ino: Ino, inode: &Inode) -> Result<
 pub fn expired_trash(kv: &dyn KvRead, now: LogTime) -> Result<Option<LogTime>, StorageError> {
     let Some(oldest) = queue(&kv, TrashCursor::default(), 1)?.pop() else { return Ok(None) };
     let kept_us = volume(kv)?.map_or(0, |volume| u64::from(volume.trash_days)).saturating_mul(24 * HOUR_US);
+    let is_loading = crate::is_loading(kv)?;
     let through = hour_of(now).0.checked_sub(kept_us).map(|end| LogTime(end + HOUR_AFTER_BINS_US));
-    Ok(through.filter(|through| oldest.time <= *through))
+    Ok(through.filter(|through| oldest.time <= *through && !is_loading))
 }
 
 /// The removed inodes among at most `limit` rows of the queue, from `from` on (inclusive). A larger limit is cut to [`TRASH_PAGE`].

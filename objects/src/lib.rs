@@ -11,6 +11,7 @@
 //! - [`Keys`] are the keys that a bucket has at this moment. They may change while it is used.
 //! - [`limited`] bounds the requests to a bucket, as its URL says.
 //! - `sharded` spreads one bucket over several, or over hashed names, as its URL says.
+//! - [`foreign`] shows the blocks of a loaded JuiceFS volume under Farshore's names, and protects them.
 //! - [`Transfer`] tells a caller what its requests have moved, and paces them.
 //!
 //! Law 16 is kept here: every object carries the CRC-32C of its content, every read of a whole object verifies it, and a
@@ -22,6 +23,7 @@ mod bucket;
 pub mod conformance;
 mod credentials;
 mod error;
+pub mod foreign;
 mod keys;
 mod lifecycle;
 mod limited;
@@ -53,7 +55,7 @@ pub use limited::limited;
 pub use local::LocalBucket;
 #[cfg(feature = "test-support")]
 pub use memory::MemoryBucket;
-pub use open::{Connections, Opener, Opening, open, open_with, register};
+pub use open::{Connections, Opener, Opening, open, open_juicefs, open_with, register};
 pub use probe::{check_conditions, patiently};
 pub use read_only::{READ_ONLY_SUFFIX, read_only_keys};
 #[cfg(feature = "s3")]

@@ -1,5 +1,6 @@
 //! Opens a bucket by its URL.
 
+use crate::foreign::{JuiceShards, Linked};
 use crate::limited::limited;
 use crate::sharded::Sharded;
 use crate::{Bucket, BucketError, BucketUrl, Credentials, LocalBucket};
@@ -60,15 +61,27 @@ pub async fn open_with(
     credentials: Option<Credentials>,
     connections: Connections,
 ) -> Result<Arc<dyn Bucket>, BucketError> {
+    let shards = open_shards(url, credentials, connections).await?;
+    let own = if url.layout() == BucketLayout::PLAIN { shards[0].clone() } else { Arc::new(Sharded::new(url, shards.clone())) };
+    Ok(Arc::new(Linked::new(own, JuiceShards(shards))))
+}
+
+/// As [`open`], for the objects that JuiceFS keeps in the bucket.
+pub async fn open_juicefs(url: &BucketUrl, credentials: Option<Credentials>) -> Result<JuiceShards, BucketError> {
+    open_shards(url, credentials, Connections::default()).await.map(JuiceShards)
+}
+
+async fn open_shards(
+    url: &BucketUrl,
+    credentials: Option<Credentials>,
+    connections: Connections,
+) -> Result<Vec<Arc<dyn Bucket>>, BucketError> {
     url.check_shards()?;
-    if url.layout() == BucketLayout::PLAIN {
-        return open_one(url, credentials, connections).await;
-    }
     let mut shards = Vec::new();
     for shard in url.shards() {
         shards.push(open_one(&shard, credentials.clone(), connections).await?);
     }
-    Ok(Arc::new(Sharded::new(url, shards)))
+    Ok(shards)
 }
 
 async fn open_one(

@@ -7,6 +7,7 @@ mod format;
 mod garbage;
 mod handover;
 mod journals;
+mod load;
 mod locks;
 mod quotas;
 mod recount;
@@ -43,6 +44,7 @@ use crate::raft::{Consensus, Member, ProposeError};
 use crate::shared_log::SharedLog;
 use crate::state::{State, Stopped};
 use farshore_meta::kv::{KvRead, StorageError};
+use farshore_types::load::LoadStep;
 use farshore_types::{
     BucketIdentity, ClusterId, Compression, Control, Grant, Locked, NodeId, Query, QueryReply, SharedBody, SliceId, StagedData,
     rfc3339,
@@ -138,6 +140,8 @@ pub struct Admin {
     /// Held while a call of `farshore node recover` is answered.
     pub(crate) recovering: tokio::sync::Mutex<()>,
     pub(crate) recounts: Arc<Mutex<recount::Recounts>>,
+    pub(crate) dumps: Arc<Mutex<load::Dumps>>,
+    pub(crate) checkpoints: Arc<crate::raft::snapshot::Checkpoints>,
     pub(crate) cache_groups: crate::cache_groups::CacheGroups,
 }
 
@@ -157,6 +161,8 @@ impl Admin {
                 | AdminCall::Compression { .. }
                 | AdminCall::KeyringSet { .. }
                 | AdminCall::Quota { .. }
+                | AdminCall::LoadBegin { .. }
+                | AdminCall::LoadAdd { .. }
                 | AdminCall::TopologyApplied { .. }
                 | AdminCall::Upgrade { .. }
                 | AdminCall::RequireFeature { .. }
@@ -266,6 +272,10 @@ impl Admin {
             AdminCall::Tree { path } => self.tree(&path).await,
             AdminCall::Recount { run } => self.recount(run),
             AdminCall::Repair { run, leaks_only } => self.repair(run, leaks_only).await,
+            AdminCall::LoadState => self.load_state(),
+            AdminCall::LoadBegin { plan } => self.load(LoadStep::Begin(plan)).await,
+            AdminCall::LoadAdd { id, position, records } => self.load(LoadStep::Add { id, position, records: records.0 }).await,
+            AdminCall::Dump { run, offset } => self.dump(run, offset),
             AdminCall::Garbage { region, through, after } => self.garbage(region, through, after),
             AdminCall::FullSyncStart { dry_run, region } => {
                 self.full_sync.start(&self.kept(region)?, dry_run).await.map_err(Failure::Message)

@@ -148,6 +148,8 @@ impl Node {
             calls: Default::default(),
             recovering: Default::default(),
             recounts: Default::default(),
+            dumps: Default::default(),
+            checkpoints: deps.checkpoints.clone(),
             cache_groups: Default::default(),
         };
         let NodeDeps { config, consensus, state, log, checkpoints, host, registry, .. } = deps;

@@ -86,6 +86,11 @@ impl Acl {
         bytes
     }
 
+    /// Its entries, in order.
+    pub fn entries(&self) -> &[(AclTag, u16)] {
+        &self.0
+    }
+
     /// The permissions in the entry with this tag, before the mask.
     pub fn get(&self, tag: AclTag) -> Option<u16> {
         self.0.iter().find(|(of, _)| *of == tag).map(|(_, permissions)| *permissions)

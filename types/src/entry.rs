@@ -146,6 +146,8 @@ pub enum Control {
     Snapshot(crate::snapshot::SnapshotChange),
     /// Changes `compression` in the volume's record. Blocks that exist stay as they are.
     Compression(crate::Compression),
+    /// Fills an empty volume with the records of a dump.
+    Load(crate::load::LoadStep),
 }
 
 /// An optional fact about a session, besides its [`SessionInfo`].

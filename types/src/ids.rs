@@ -124,7 +124,7 @@ random_id!(
 
 /// Bits of an id below its slot.
 pub const COUNTER_BITS: u32 = 48;
-/// The top slot, which is never issued: JuiceFS has internal inodes from 0x7FFFFFFF00000000 on (law 7).
+/// The top slot, which is never issued (law 7). It has the [foreign](crate::foreign) slices, and JuiceFS's internal inodes.
 pub const RESERVED_SLOT: Slot = Slot(0x7FFF);
 /// Number of stripes of slots. Cluster k owns the slots whose remainder modulo this is k (law 7).
 pub const SLOT_STRIPES: u16 = 16;

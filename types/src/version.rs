@@ -95,6 +95,7 @@ impl Control {
             | Control::KeepBlocks { .. } => 1,
             Control::OpenSessionWith { fields, .. } => fields.iter().map(SessionField::since).fold(2, u32::max),
             Control::Repair(_) => 2,
+            Control::Load(_) => crate::load::LOADS_SINCE,
             Control::Compression(_) => crate::CODECS_SINCE,
             Control::Quota(_) => crate::quota::QUOTAS_SINCE,
             Control::Set(setting) => setting.since(),

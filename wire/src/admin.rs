@@ -7,11 +7,13 @@ mod status;
 pub use members::{MemberView, MembersView, NewMember};
 pub use status::{CallView, ClusterStatus, Health};
 
+use crate::base64::Base64;
 use crate::cache_group::{CacheAnswer, CacheCall};
 use crate::doctor::Finding;
 use crate::handover::{HandoverCall, LackingBlock, LackingCursor, Preview, Standing};
 use crate::inventory::{FilePage, TreeView, WalkCursor};
 use crate::view::{FullSyncView, OwedBlock, ReplicationView, SessionView};
+use farshore_types::load::{LoadPlan, LoadState};
 use farshore_types::loss::LossRecord;
 use farshore_types::{
     BlockKey, BucketIdentity, Compression, Keyring, LogIndex, Presence, RegionChange, Sequence, SessionId, Token, TokenId, Uuid,
@@ -299,6 +301,23 @@ pub enum AdminCall {
     Cache {
         step: CacheCall,
     },
+    /// Asks how far the volume's load is. This call and the next two answer `Load`.
+    LoadState,
+    /// Begins a load, at the primary; repeating it is no error.
+    LoadBegin {
+        plan: LoadPlan,
+    },
+    /// Adds records to the load `id`, at the primary, if it has exactly `position` of them.
+    LoadAdd {
+        id: Uuid,
+        position: u64,
+        records: Base64,
+    },
+    /// Reads a dump of the volume, which the caller names. Offset 0 begins it.
+    Dump {
+        run: Uuid,
+        offset: u64,
+    },
 }
 
 /// Most entries that a learner may lack when it becomes a voter. It is not 0, because some entries are always in flight.
@@ -407,6 +426,15 @@ pub enum AdminAnswer {
     },
     Cache {
         cache: CacheAnswer,
+    },
+    /// `None` if no load has begun.
+    Load {
+        state: Option<LoadState>,
+    },
+    /// `bytes` is `None` if the leader does not have that dump. `length` is that of the whole dump, once it is written.
+    Dump {
+        bytes: Option<Base64>,
+        length: Option<u64>,
     },
     NotLeader {
         leader: Option<String>,

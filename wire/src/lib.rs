@@ -6,6 +6,7 @@ pub mod admin;
 pub mod admin_client;
 pub mod audit;
 pub mod authority;
+pub mod base64;
 mod batch;
 pub mod cache_group;
 mod capacity;

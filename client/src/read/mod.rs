@@ -15,6 +15,7 @@ mod cache;
 mod cache_file;
 mod disk;
 mod fetch;
+mod foreign;
 mod framed;
 mod parts;
 mod remote;
@@ -123,6 +124,8 @@ pub(crate) struct Blocks {
     remote: Arc<Remote>,
     /// All caches have the stored bytes of blocks.
     memory: BlockMemory,
+    /// Except this one, for the blocks that only JuiceFS encodes.
+    decoded: BlockMemory,
     parts: Arc<Parts>,
     trailers: framed::Trailers,
     disk: Option<Arc<BlockCache>>,
@@ -144,12 +147,13 @@ impl Blocks {
         session: Arc<Session>,
         counters: Arc<Counters>,
     ) -> Arc<Blocks> {
+        let decoded = memory(foreign::DECODED_BYTES);
         let memory = memory(if group.is_some() { MEMORY_BYTES_IN_GROUP } else { MEMORY_BYTES });
         let remote = Arc::new(Remote::new(stores, group, session, counters));
         let (parts, trailers, ahead) = (Parts::new(remote.clone()), framed::trailers(), Slots::new(AHEAD_MAX));
         let (disk_lookups, queued) = (Arc::new(Semaphore::new(DISK_LOOKUPS_MAX)), Semaphore::new(QUEUED_MAX));
         let (running, budgets) = Default::default();
-        Arc::new(Blocks { codec, remote, memory, parts, trailers, disk, running, ahead, disk_lookups, queued, budgets })
+        Arc::new(Blocks { codec, remote, memory, decoded, parts, trailers, disk, running, ahead, disk_lookups, queued, budgets })
     }
 
     pub fn group(&self) -> Option<&Arc<Group>> {
@@ -173,6 +177,9 @@ impl Blocks {
 
     /// Reads bytes of a block.
     pub async fn read(self: &Arc<Self>, block: BlockRef, range: Range<u32>, access: Access) -> Result<Bytes, BlockError> {
+        if block.key.slice.is_foreign_encoded() {
+            return self.read_foreign(block, range).await;
+        }
         if self.is_framed(&block) {
             return self.read_framed(block, range, access).await;
         }
@@ -234,6 +241,9 @@ impl Blocks {
 
     /// Reads bytes of a block from memory or the disk cache. Waits only for a disk, and only if `pages` allows it. May use `buffer`.
     pub fn read_cached(&self, block: &BlockRef, range: &Range<u32>, buffer: &mut Vec<u8>, pages: Pages) -> Option<CacheHit> {
+        if block.key.slice.is_foreign_encoded() {
+            return self.foreign_cached(block, range).map(CacheHit::InMemory);
+        }
         if self.is_framed(block) {
             return self.decode_cached(block, range, buffer, pages).map(CacheHit::InMemory);
         }

@@ -86,6 +86,7 @@ impl Blocks {
 
     pub async fn forget_here(&self, block: BlockRef) -> bool {
         self.memory.remove(&block);
+        self.decoded.remove(&block);
         self.trailers.remove(&block);
         self.parts.forget(&block);
         match &self.disk {

@@ -1,18 +1,26 @@
 //! The settings of compression and encryption. Apply never sees a block or a key; it only records how long each block's object is.
 
 use super::{Apply, Fail};
+use crate::key;
 use crate::row::{StoredSlice, encode};
-use crate::{key, settings};
 use farshore_types::{
-    BucketId, CODECS_SINCE, Compression, ErrorKind, Features, Keyring, LogTime, NewSlice, Setting, VolumeRecord, blocks_of,
-    split_checksums,
+    BucketId, CODECS_SINCE, Compression, ErrorKind, Features, Keyring, LogTime, NewSlice, Setting, Settings, VolumeRecord,
+    blocks_of, split_checksums,
 };
 
 impl Apply<'_> {
+    fn settings(&self) -> Result<Settings, Fail> {
+        Ok(crate::settings::read(&self.txn)?)
+    }
+
     /// Shuts out older clients for good: their workers would take compressed blocks for damaged ones.
     fn require_frames(&mut self) -> Result<(), Fail> {
-        let required = settings::read(&self.txn)?.required_features.with(Features::COMPRESSION);
-        Ok(settings::set(&mut self.txn, &Setting::RequiredFeatures(required))?)
+        self.require_features(Features::COMPRESSION)
+    }
+
+    pub(super) fn require_features(&mut self, features: Features) -> Result<(), Fail> {
+        let required = self.settings()?.required_features.with(features);
+        Ok(crate::settings::set(&mut self.txn, &Setting::RequiredFeatures(required))?)
     }
 
     /// Prepares the compression and encryption of a volume that is being made.
@@ -23,7 +31,7 @@ impl Apply<'_> {
         if self.header.version < CODECS_SINCE {
             return Err(ErrorKind::Unsupported.into());
         }
-        if volume.encrypted && settings::read(&self.txn)?.keyring.is_none() {
+        if volume.encrypted && self.settings()?.keyring.is_none() {
             return Err(ErrorKind::InvalidArgument.into());
         }
         self.require_frames()
@@ -42,7 +50,10 @@ impl Apply<'_> {
 
     /// Once the volume exists, a keyring can only be replaced by one of the same key.
     pub(super) fn check_keyring(&self, keyring: &Keyring) -> Result<(), Fail> {
-        let is_same = settings::read(&self.txn)?.keyring.is_some_and(|present| present.backup_key == keyring.backup_key);
+        let is_same = self
+            .settings()?
+            .keyring
+            .is_some_and(|present| (present.backup_key, &present.foreign_key) == (keyring.backup_key, &keyring.foreign_key));
         let fits = self.volume.as_ref().is_none_or(|volume| volume.encrypted && is_same);
         if fits && keyring.is_valid() { Ok(()) } else { Err(ErrorKind::InvalidArgument.into()) }
     }

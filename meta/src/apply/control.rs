@@ -26,6 +26,7 @@ impl Apply<'_> {
         if control.since() > self.header.version {
             return Err(ErrorKind::Unsupported.into());
         }
+        self.check_not_loading(control)?;
         match control {
             Control::Format(volume) => self.format(volume)?,
             Control::Start { epoch, slot } => self.start(*epoch, *slot)?,
@@ -60,6 +61,7 @@ impl Apply<'_> {
             Control::KeepBlocks { from: None } => self.txn.delete(key::BLOCKS_KEPT)?,
             Control::Topology(text) => self.set_topology(text)?,
             Control::Repair(repair) => self.repair(repair)?,
+            Control::Load(step) => self.load(step)?,
             Control::CloseSession { session } => self.end_session(*session)?,
             Control::Expire { session } => self.expire(*session)?,
             Control::Purge { inos } => {

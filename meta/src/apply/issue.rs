@@ -9,6 +9,7 @@ use crate::key;
 use crate::kv::{KvRead, Space, StorageError};
 use crate::row::{Window, decode, encode, key_number};
 use crate::txn::SharedRead;
+use farshore_types::load::LoadState;
 use farshore_types::{COUNTER_BITS, ErrorKind, Reply, SessionId, SliceId};
 use std::collections::BTreeMap;
 
@@ -39,6 +40,7 @@ pub struct IssuedSlices {
     dismissed: u32,
     /// Ranges that are issued and not used up: first id -> last id.
     open: BTreeMap<u64, u64>,
+    load: Option<LoadState>,
 }
 
 impl IssuedSlices {
@@ -51,6 +53,7 @@ impl IssuedSlices {
             header: header(kv)?,
             dismissed: super::dismissed(kv)?.failovers,
             open: open.collect::<Result<_, _>>()?,
+            load: super::load_state(kv)?,
         })
     }
 
@@ -62,7 +65,12 @@ impl IssuedSlices {
     /// it. A dropped slice keeps its blocks until the floors have passed its drop (law 14).
     ///
     /// Any id from before a failover may be that of a lost write. It is unknown until the losses are dismissed, and used up afterwards.
+    ///
+    /// A load may still add any id until its last record. After that no entry adds a foreign one.
     pub fn is_used_up(&self, id: SliceId) -> bool {
+        if let Some(load) = self.load.filter(|load| !load.is_finished() || id.foreign().is_some()) {
+            return load.is_finished();
+        }
         if let Some(epoch) =
             self.header.epoch_of(id.slot()).filter(|epoch| epoch.failovers < self.header.lineage.rank().failovers)
         {

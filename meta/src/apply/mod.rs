@@ -20,6 +20,7 @@ mod journal;
 mod lease;
 #[cfg(test)]
 mod limits;
+mod load;
 mod locks;
 mod merge;
 mod meter;
@@ -65,6 +66,7 @@ pub use issue::{IssuedSlices, MAX_ALLOC_SLICES};
 pub use jobs::WORK_BUDGET;
 pub use journal::MAX_JOURNALS;
 pub use lease::{MAX_ALLOC_INOS, MAX_RELEASED_LEASES};
+pub use load::{is_loading, load_state};
 pub use locks::MAX_LOCKED_FILES;
 pub use merge::{MAX_MERGED, MAX_RANGES, MAX_REPLACED};
 pub use op::MAX_LINKS;

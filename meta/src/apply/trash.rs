@@ -54,24 +54,30 @@ impl Apply<'_> {
         if !is_last || !has_numbers || inode.flags.has_any(InodeFlags::TRASH) {
             return self.drop_name(dentry, parent);
         }
-        let bin = self.bin(inode.uid)?;
         let home = self.grant.filter(|grant| grant.is_confined()).map_or(parent, |grant| grant.root);
-        self.enqueue(ino, &Origin { time, parent, name: name.to_vec(), home })?;
-        self.add_to_trash(bin, &name_in_trash(parent, ino, name), dentry)?;
+        self.put_in_trash(ino, &mut inode, &Origin { time, parent, name: name.to_vec(), home })?;
         if let Body::Directory { lease } = &mut inode.body {
             // The holder forgets the lease of a directory that it removes, and would never release it.
             *lease = None;
         }
-        inode.flags.set(InodeFlags::TRASHED, true);
-        self.reparent(ino, &mut inode, bin);
         inode.changed(self.now, self.index);
         self.put_inode(ino, &inode)?;
         self.touch(Touched::Inode(ino));
         Ok(inode.attr(ino))
     }
 
-    /// The bin of this owner and the entry's hour. Makes it if it does not exist.
-    fn bin(&mut self, uid: u32) -> Result<Ino, StorageError> {
+    /// Gives an inode its name in the trash. The caller stores the inode.
+    pub(super) fn put_in_trash(&mut self, ino: Ino, inode: &mut Inode, origin: &Origin) -> Result<(), StorageError> {
+        let bin = self.bin(inode.uid, origin.time)?;
+        self.enqueue(ino, origin)?;
+        self.add_to_trash(bin, &name_in_trash(origin.parent, ino, &origin.name), Dentry { ino, kind: inode.kind() })?;
+        inode.flags.set(InodeFlags::TRASHED, true);
+        self.reparent(ino, inode, bin);
+        Ok(())
+    }
+
+    /// The bin of this owner and the hour of `time`. Makes it if it does not exist.
+    fn bin(&mut self, uid: u32, time: LogTime) -> Result<Ino, StorageError> {
         let top = match reserved::TRASH.directory(&self.txn)? {
             Some(top) => top,
             None => {
@@ -80,7 +86,7 @@ impl Apply<'_> {
                 top
             }
         };
-        let (name, end) = (hour_name(self.header.time), hour_of(self.header.time).0.saturating_add(HOUR_US));
+        let (name, end) = (hour_name(time), hour_of(time).0.saturating_add(HOUR_US));
         let hour = self.trash_directory((top, name), LogTime(end.saturating_add(HOUR_AFTER_BINS_US)), LISTED_MODE, 0)?;
         self.trash_directory((hour, uid.to_string()), LogTime(end), BIN_MODE, uid)
     }

@@ -253,7 +253,7 @@ impl Apply<'_> {
     }
 }
 
-fn new_body(node: &NewNode, holder: Option<SessionId>) -> Result<Body, Fail> {
+pub(super) fn new_body(node: &NewNode, holder: Option<SessionId>) -> Result<Body, Fail> {
     Ok(match node {
         NewNode::File => Body::File { size: 0, inline: None },
         NewNode::Directory => Body::Directory { lease: holder.map(|holder| Lease { holder, recalled: false }) },

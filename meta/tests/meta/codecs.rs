@@ -6,7 +6,7 @@ use farshore_types::*;
 
 fn keyring(volume: u8, key: u8) -> Control {
     let wrapped = vec![WrappedKey { fingerprint: [key; 32], bytes: vec![key] }];
-    Control::Set(Setting::Keyring(Keyring { backup_key: [volume; 32], wrapped }))
+    Control::Set(Setting::Keyring(Keyring { backup_key: [volume; 32], wrapped, foreign_key: vec![] }))
 }
 
 fn settings(h: &History<Memory>) -> Settings {

@@ -15,6 +15,7 @@ mod jobs;
 mod journals;
 mod kv;
 mod leases;
+mod load;
 mod locks;
 mod merge;
 mod model;

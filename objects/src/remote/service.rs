@@ -137,6 +137,8 @@ impl SumNames {
     /// Adds to `meta` the checksums that `stored` finds by their names.
     pub fn read<'a>(&self, meta: ObjectMeta, stored: impl Fn(&str) -> Option<&'a str>) -> ObjectMeta {
         let crc32c = stored(self.whole).and_then(|text| u32::from_str_radix(text, 16).ok());
+        // JuiceFS stores the checksum of a block in decimal. Other programs may mean something else by that name.
+        let crc32c = crc32c.or_else(|| stored("crc32c").filter(|_| meta.name.contains("/chunks/"))?.parse().ok());
         ObjectMeta { crc32c, parts: stored(self.parts).and_then(|text| PartSums::parse(text, meta.size)), ..meta }
     }
 }

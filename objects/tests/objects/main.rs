@@ -7,6 +7,7 @@ mod amazon;
 mod chain;
 mod conformance;
 mod directory;
+mod foreign;
 mod lines;
 mod moto;
 mod quirks;

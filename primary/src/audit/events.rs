@@ -148,6 +148,8 @@ pub fn of_call(call: &AdminCall) -> Option<AuditEvent> {
         A::MemberChange { add, remove } => ("node change", member_change(*add, *remove)),
         A::Recover { generation } => ("node recover", format!("generation {generation}")),
         A::Format { .. } | A::FormatEncrypted { .. } => ("format", String::new()),
+        A::LoadBegin { plan } => ("load", format!("{} records", plan.records)),
+        A::Dump { offset: 0, .. } => ("dump", String::new()),
         A::Follow { .. } => ("follow", String::new()),
         A::RosterAdd { cluster } => ("mirror add", format!("cluster {cluster}")),
         A::Retire { cluster } => ("mirror remove", format!("cluster {cluster}")),
@@ -225,6 +227,9 @@ pub fn of_call(call: &AdminCall) -> Option<AuditEvent> {
         | A::Quotas
         | A::QuotaTarget { .. }
         | A::Topology
+        | A::LoadState
+        | A::LoadAdd { .. }
+        | A::Dump { .. }
         | A::Audit { .. } => return None,
     };
     Some(AuditEvent { action: action.to_owned(), detail: super::short(&detail), ..AuditEvent::default() })

@@ -3,6 +3,7 @@
 
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_syncer::LocalOp;
+use farshore_types::load::LoadStep;
 use farshore_types::loss::LostChange;
 use farshore_types::quota::{QuotaChange, QuotaTarget};
 use farshore_types::snapshot::SnapshotChange;
@@ -70,6 +71,7 @@ fn describe(control: &Control, volume: &VolumeRecord) -> Option<Description> {
         Control::Set(Setting::Keyring(keyring)) => ("key rotate", keyring.described()),
         Control::EmptyTrash => ("trash empty", "what was in it is back".to_owned()),
         Control::Repair(repair) => ("fsck repair", farshore_types::counted(repair.corrections.len(), "correction")),
+        Control::Load(LoadStep::Begin(_)) => ("load", "the same command loads the dump again".to_owned()),
         Control::Quota(change) => change.described(),
         Control::Topology(_) => ("apply", "a changed topology".to_owned()),
         Control::KeepBlocks { from: Some(_) } => ("backup on", "dropped blocks are kept for it".to_owned()),

@@ -15,6 +15,8 @@ const POLL: Duration = Duration::from_millis(10);
 /// claim must not exhaust the counter. A true claim may come from a recovery that this cluster has missed.
 const FAILOVERS_BELIEVED: u32 = farshore_wire::recovery::GENERATION_EPOCHS + 1024;
 
+pub(crate) const STILL_LOADING: &str = "the volume is not completely loaded; if `farshore load` was broken off, repeat it";
+
 /// Returns the tenure in which a client is served. `seen` is the newest epoch that the client knows.
 pub async fn admit(node: &Node, kind: Kind, seen: Rank) -> Result<Tenure, Refused> {
     if kind == Kind::Writer {
@@ -44,6 +46,7 @@ pub async fn admit(node: &Node, kind: Kind, seen: Rank) -> Result<Tenure, Refuse
             (Why::NotReady, "this mirror is leaving a history that a failover has ended")
         }
         _ if kind == Kind::Worker => return Ok(tenure),
+        _ if node.state.read(farshore_meta::is_loading)? => (Why::Denied, STILL_LOADING),
         _ => return check_gate(node, tenure).map(|()| tenure),
     };
     Err(Refused { leader, ..refused(why, text) })

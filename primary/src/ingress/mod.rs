@@ -19,6 +19,7 @@ mod route;
 mod session;
 mod ticker;
 
+pub(crate) use admission::STILL_LOADING;
 pub use batcher::Queued;
 pub use client::Client;
 pub(crate) use features::shut_out;
