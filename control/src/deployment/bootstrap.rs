@@ -9,6 +9,7 @@ use crate::deployment::Deployment;
 use crate::observe::{self, addresses};
 use crate::{Error, ErrorKind};
 use bytes::Bytes;
+use farshore_objects::foreign::JuiceShards;
 use farshore_objects::{Bucket, BucketError};
 use farshore_types::topology::{BucketSpec, RegionSpec, Topology, VolumeSpec};
 use farshore_types::{BucketIdentity, BucketKind, ClusterId, Role, Uuid, VolumeRecord};
@@ -158,6 +159,12 @@ pub async fn open_bucket(dir: &Directory, topology: &Topology, region: &RegionSp
     farshore_objects::open(&region.bucket.url, Some(keys)).await.map_err(|error| bucket_error(region, &error))
 }
 
+/// Opens the same bucket as JuiceFS sees it.
+pub async fn open_juicefs(dir: &Directory, topology: &Topology, region: &RegionSpec) -> Result<JuiceShards, Error> {
+    let keys = secrets::of_region(dir, topology, region)?;
+    farshore_objects::open_juicefs(&region.bucket.url, Some(keys)).await.map_err(|error| bucket_error(region, &error))
+}
+
 /// Opens the bucket of the witness, without a request to it.
 pub async fn open_witness(dir: &Directory, topology: &Topology, bucket: &BucketSpec) -> Result<Arc<dyn Bucket>, String> {
     let keys = secrets::of_bucket(dir, topology, "the witness", bucket).map_err(|error| error.what)?;
@@ -167,6 +174,22 @@ pub async fn open_witness(dir: &Directory, topology: &Topology, bucket: &BucketS
 pub fn bucket_error(region: &RegionSpec, error: &BucketError) -> Error {
     let kind = if error.is_transient() { ErrorKind::Unavailable } else { ErrorKind::Failed };
     Error::new(kind, format!("cannot use the bucket of {}: {error}", region.name), "`farshore doctor` examines it")
+}
+
+/// The refusal of a volume's name, if JuiceFS has a volume of that name in the bucket.
+pub(crate) async fn taken_by_juicefs(
+    shards: &JuiceShards,
+    region: &RegionSpec,
+    volume: &str,
+) -> Result<Option<Error>, BucketError> {
+    let object = JuiceShards::uuid_object(volume);
+    let what =
+        format!("JuiceFS has a volume {volume} in the bucket of {}, and each would delete the other's blocks", region.name);
+    match shards.of(&object).head(&object).await {
+        Ok(_) => Ok(Some(Error::refused(what, "choose another name; `farshore load` opens a volume of JuiceFS"))),
+        Err(error) if error.is_transient() => Err(error),
+        Err(_) => Ok(None),
+    }
 }
 
 /// Gives the region's bucket this identity object (law 12). Refuses a bucket that belongs to somebody else.
@@ -180,10 +203,14 @@ pub async fn mark_bucket(
     let bucket = open_bucket(dir, topology, region).await?;
     let object = BucketIdentity::object_of(volume);
     let bytes = Bytes::from(serde_json::to_vec(identity).expect("plain data always serialises"));
+    let juicefs = open_juicefs(dir, topology, region).await?;
     let mark = async || {
         // The embedded server is known to keep conditions.
         if region.bucket.embedded.is_none() {
             farshore_objects::check_conditions(&bucket, &crate::doctor::new_probe(volume)).await?;
+        }
+        if let Some(refusal) = taken_by_juicefs(&juicefs, region, volume).await? {
+            return Ok(Err(refusal));
         }
         match bucket.put_new(&object, bytes.clone(), crc32c::crc32c(&bytes)).await {
             Err(BucketError::Conflict { .. }) => {}
@@ -257,11 +284,12 @@ pub async fn format(deployment: &Deployment, volume: &VolumeSpec, record: &Volum
     if retry(deployment, &what, || leader_health(client, &addresses)).await?.formatted {
         return Ok(());
     }
-    let call = match record.encrypted {
-        true => {
+    let call = match (record.encrypted, deployment.keyring.clone()) {
+        (true, Some(keyring)) => AdminCall::FormatEncrypted { volume: record.clone(), keyring },
+        (true, None) => {
             AdminCall::FormatEncrypted { volume: record.clone(), keyring: deployment.needed_key(&volume.name)?.new_keyring()? }
         }
-        false => AdminCall::Format { volume: record.clone() },
+        (false, _) => AdminCall::Format { volume: record.clone() },
     };
     retry(deployment, &what, || async {
         if leader_health(client, &addresses).await?.formatted {

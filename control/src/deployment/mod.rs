@@ -12,7 +12,8 @@ mod node_steps;
 #[doc(hidden)]
 pub mod record;
 mod remote;
-pub(crate) mod running;
+#[doc(hidden)]
+pub mod running;
 #[doc(hidden)]
 pub mod secrets;
 pub mod steps;
@@ -56,6 +57,8 @@ pub struct Deployment {
     identity: Arc<OnceLock<Identity>>,
     /// The RSA key that the caller has named.
     pub(crate) encryption_key: Option<farshore_codec::KeyFile>,
+    /// The keyring of the volume that is being made; `None`: a new one.
+    pub(crate) keyring: Option<farshore_types::Keyring>,
 }
 
 impl Deployment {
@@ -69,6 +72,7 @@ impl Deployment {
             file: None,
             identity: Arc::default(),
             encryption_key: None,
+            keyring: None,
         }
     }
 

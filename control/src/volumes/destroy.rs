@@ -10,6 +10,7 @@ use crate::deployment::{bootstrap, hosts};
 use crate::progress::Unit;
 use crate::supervisor::Process;
 use crate::{Deployment, Error};
+use farshore_objects::foreign::Link;
 use farshore_objects::{Bucket, BucketError};
 use farshore_types::topology::{RegionSpec, Topology};
 use farshore_types::{BlockKey, BucketIdentity, Uuid, counted};
@@ -173,10 +174,18 @@ fn is_own_name(name: &str) -> bool {
 
 /// Deletes the objects of a volume. The identity goes last, because it allows a repetition to go on. Each round ends behind the last.
 async fn empty(bucket: &dyn Bucket, name: &str) -> Result<u64, BucketError> {
+    // Only the listing of the blocks has those of JuiceFS.
+    let is_adopted = Link::read(bucket, name).await?.is_some_and(|link| link.juicefs.is_adopted);
+    let adopted = if is_adopted { empty_below(bucket, name, "chunks/").await? } else { 0 };
+    let deleted = empty_below(bucket, name, "").await?;
+    bucket.delete(&BucketIdentity::object_of(name)).await.map(|()| adopted + deleted + 1)
+}
+
+async fn empty_below(bucket: &dyn Bucket, name: &str, below: &str) -> Result<u64, BucketError> {
     let (prefix, identity) = (format!("{name}/"), BucketIdentity::object_of(name));
-    let (mut after, mut deleted) = (None::<String>, 1);
+    let (mut after, mut deleted) = (None::<String>, 0);
     loop {
-        let page = bucket.list(&prefix, after.as_deref(), PAGE).await?;
+        let page = bucket.list(&format!("{prefix}{below}"), after.as_deref(), PAGE).await?;
         let is_next = |name: &String| *name != identity && name.strip_prefix(&prefix).is_some_and(is_own_name);
         let names: Vec<String> = page.objects.iter().map(|object| object.name.clone()).filter(is_next).collect();
         for batch in names.chunks(DELETIONS_AT_ONCE) {
@@ -186,7 +195,7 @@ async fn empty(bucket: &dyn Bucket, name: &str) -> Result<u64, BucketError> {
         deleted += names.len() as u64;
         after = page.objects.last().map(|object| object.name.clone());
         if !page.more || after.is_none() {
-            return bucket.delete(&identity).await.map(|()| deleted);
+            return Ok(deleted);
         }
     }
 }

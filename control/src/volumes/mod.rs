@@ -10,12 +10,13 @@ pub use single::Storage;
 
 use crate::apply::ApplyOptions;
 use crate::apply::several::Several;
+use crate::deployment::bootstrap;
 use crate::deployment::record::Record;
 use crate::deployment::steps::Step;
 use crate::doctor::Preflight;
 use crate::{Deployment, Error};
-use farshore_types::VolumeRecord;
 use farshore_types::topology::{Topology, nearest};
+use farshore_types::{Keyring, VolumeRecord};
 use std::path::PathBuf;
 use toml_edit::{DocumentMut, InlineTable, Item, Table, Value, value};
 
@@ -84,12 +85,27 @@ impl Deployment {
 
     /// As [`Deployment::add_volume`], for a volume that is compressed or encrypted.
     pub async fn add_volume_with(&self, new: &NewVolume, blocks: &BlockOptions) -> Result<VolumeRecord, Error> {
+        self.add_volume_as(new, self.with_new_volume(new, blocks)?, None).await
+    }
+
+    /// The topology that [`Deployment::add_volume_with`] would declare.
+    #[doc(hidden)]
+    pub fn with_new_volume(&self, new: &NewVolume, blocks: &BlockOptions) -> Result<Topology, Error> {
         blocks.check(&self.topology, &new.name)?;
-        let mut topology = with_volume(&self.topology, new)?;
-        if self.topology.volume(&new.name).is_none() {
-            topology = blocks.declared(&topology, &new.name)?;
-        }
+        let topology = with_volume(&self.topology, new)?;
+        if self.topology.volume(&new.name).is_none() { blocks.declared(&topology, &new.name) } else { Ok(topology) }
+    }
+
+    /// Adds the volume as `topology` declares it. An encrypted one gets this keyring, or else a new one.
+    #[doc(hidden)]
+    pub async fn add_volume_as(
+        &self,
+        new: &NewVolume,
+        topology: Topology,
+        keyring: Option<Keyring>,
+    ) -> Result<VolumeRecord, Error> {
         let mut declared = self.adopted().await?;
+        declared.keyring = keyring;
         let record = Record::load(&self.dir)?.ok_or_else(|| no_deployment(self))?;
         declared.topology = topology;
         record.number(&mut declared.topology);
@@ -105,9 +121,21 @@ impl Deployment {
         }
         let options = ApplyOptions { preflight: new.preflight, ..ApplyOptions::default() };
         Box::pin(change.check(&options)).await?;
+        Box::pin(declared.for_volume(Some(&new.name))?.check_name_in_buckets(&new.name)).await?;
         self.write_topology(&declared.topology.text, "is changed")?;
         Box::pin(change.make(&options)).await?;
         declared.for_volume(Some(&new.name))?.volume_record().await
+    }
+
+    /// Refuses a name of JuiceFS before the volume is declared. A bucket that does not answer is asked again when it is marked.
+    async fn check_name_in_buckets(&self, volume: &str) -> Result<(), Error> {
+        for region in self.topology.regions() {
+            let Ok(shards) = bootstrap::open_juicefs(&self.dir, &self.topology, region).await else { continue };
+            if let Ok(Some(refusal)) = bootstrap::taken_by_juicefs(&shards, region, volume).await {
+                return Err(refusal);
+            }
+        }
+        Ok(())
     }
 
     /// The directory in which the console keeps a volume's history and events; `None` means the first volume.
