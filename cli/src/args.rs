@@ -110,6 +110,15 @@ pub enum Command {
     /// Bring a moment of a volume back from its backup, as a new volume
     #[command(after_help = commands::restore::HELP)]
     Restore(commands::restore::Args),
+    /// Make a volume from a dump of JuiceFS, whose blocks stay in place, or of Farshore
+    #[command(after_help = commands::load::LOAD_HELP)]
+    Load(commands::load::LoadArgs),
+    /// Write the metadata of a volume to a file, for Farshore or for JuiceFS
+    #[command(after_help = commands::load::DUMP_HELP)]
+    Dump(commands::load::DumpArgs),
+    /// Give the blocks of JuiceFS to the volume that was loaded from it
+    #[command(after_help = commands::load::ADOPT_HELP)]
+    Adopt(commands::load::AdoptArgs),
     /// Mount a volume on a directory
     Mount(commands::mount::Args),
     /// Unmount a directory, and wait until everything is written
@@ -185,7 +194,7 @@ pub enum Command {
 
 /// The verbs as `--help` lists them.
 pub const GROUPS: [(&str, &str); 8] = [
-    ("Set up", "demo up down plan apply upgrade format destroy config mirror node console completions"),
+    ("Set up", "demo up down plan apply upgrade format load adopt dump destroy config mirror node console completions"),
     ("Use files", "mount umount consistency ls cat cp sync clone rm trash snapshot stat summary warmup cache staged"),
     ("Serve files", "gateway webdav csi"),
     ("Watch", "status lag events info wait locate top stats profile"),

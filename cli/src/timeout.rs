@@ -8,19 +8,22 @@ const NAME: &str = "timeout";
 
 /// The commands that wait, apart from those that declare the flag themselves because it has a default there. The others ask once, or run until
 /// they are stopped.
-const WAITING: [&str; 43] = [
+const WAITING: [&str; 46] = [
+    "adopt",
     "backup",
     "cat",
     "clone",
     "config",
     "cp",
     "destroy",
+    "dump",
     "failover",
     "fence",
     "format",
     "fsck",
     "gc",
     "heal",
+    "load",
     "ls",
     "manifest dismiss",
     "manifest export",

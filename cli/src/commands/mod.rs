@@ -28,6 +28,7 @@ pub mod heal;
 pub mod history;
 pub mod key;
 pub mod lag;
+pub mod load;
 pub mod manual;
 pub mod mdtest;
 pub mod mount;

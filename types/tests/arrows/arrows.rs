@@ -68,6 +68,18 @@ const TABLE: &[(&str, &[&str])] = &[
     ),
     ("farshore-treesync", &["farshore-control", "farshore-server", "farshore-client", "farshore-objects", "farshore-types"]),
     ("farshore-console", &["farshore-control", "farshore-wire", "farshore-disk", "farshore-types"]),
+    (
+        "farshore-migrate",
+        &[
+            "farshore-control",
+            "farshore-meta",
+            "farshore-codec",
+            "farshore-objects",
+            "farshore-wire",
+            "farshore-disk",
+            "farshore-types",
+        ],
+    ),
     ("farshore-history", &["farshore-types"]),
     (
         "farshore-legacy",
@@ -138,6 +150,7 @@ const ALL: &[&str] = &[
     "farshore-control",
     "farshore-console",
     "farshore-treesync",
+    "farshore-migrate",
     "farshore-history",
     "farshore-legacy",
 ];

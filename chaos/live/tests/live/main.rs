@@ -32,6 +32,7 @@ mod hosts;
 mod interface;
 mod jobs;
 mod journals;
+mod juicefs;
 mod keeping;
 mod kills;
 mod lag;

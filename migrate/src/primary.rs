@@ -1,0 +1,64 @@
+//! Makes many calls to a volume's primary, without a search for its leader before each.
+
+use crate::error::Result;
+use farshore_control::Deployment;
+use farshore_control::deployment::running::patiently;
+use farshore_control::observe::{self, addresses};
+use farshore_types::VolumeRecord;
+use farshore_types::load::LoadState;
+use farshore_wire::admin::{AdminAnswer, AdminCall};
+use farshore_wire::admin_client::{AdminClient, unexpected};
+use std::time::Duration;
+
+/// How long the leader may take for one call, which may carry megabytes over a long link.
+const CALL_DEADLINE: Duration = Duration::from_secs(20);
+
+pub(crate) struct Primary {
+    /// It has only this volume.
+    pub deployment: Deployment,
+    client: AdminClient,
+    /// The node that has answered last.
+    leader: Option<String>,
+}
+
+impl Primary {
+    pub fn of(deployment: &Deployment, volume: &str) -> Result<Primary> {
+        let deployment = deployment.for_volume(Some(volume))?;
+        Ok(Primary { client: deployment.admin(CALL_DEADLINE)?, deployment, leader: None })
+    }
+
+    /// Makes a call that can be repeated, until some leader has answered it.
+    pub async fn call(&mut self, call: &AdminCall) -> Result<AdminAnswer> {
+        if let Some(leader) = &self.leader
+            && let Ok(answer) = self.client.call(leader, call).await
+        {
+            return Ok(answer);
+        }
+        let (Deployment { topology, context, .. }, client) = (&self.deployment, &self.client);
+        let nodes: Vec<String> = topology.nodes().map(|member| member.node.address()).collect();
+        context.next_step();
+        let ask = || async { client.call_leader(&addresses(observe::primary(client, topology, &nodes).await?), call).await };
+        let (leader, answer) = patiently(context, ask).await?;
+        self.leader = Some(leader);
+        Ok(answer)
+    }
+
+    /// Makes a call that answers how far the load is.
+    pub async fn load(&mut self, call: &AdminCall) -> Result<Option<LoadState>> {
+        match self.call(call).await? {
+            AdminAnswer::Load { state } => Ok(state),
+            other => Err(out_of_place(&other)),
+        }
+    }
+
+    pub async fn record(&mut self) -> Result<VolumeRecord> {
+        match self.call(&AdminCall::Volume).await? {
+            AdminAnswer::Volume { volume } => Ok(volume),
+            other => Err(out_of_place(&other)),
+        }
+    }
+}
+
+pub(crate) fn out_of_place(answer: &AdminAnswer) -> farshore_control::Error {
+    unexpected("the primary", answer).into()
+}

@@ -1,0 +1,124 @@
+//! The volume that a load fills: how it is declared, and whether one that exists can take the dump.
+
+use crate::error::Result;
+use crate::input::Head;
+use crate::load::LoadOptions;
+use crate::primary::{Primary, out_of_place};
+use farshore_codec::Codec;
+use farshore_control::keys::{KEY_VARIABLE, KeyFile};
+use farshore_control::volumes::BlockOptions;
+use farshore_control::{Deployment, Error};
+use farshore_types::topology::Topology;
+use farshore_types::{Compression, Keyring};
+use farshore_wire::admin::{AdminAnswer, AdminCall};
+use std::path::PathBuf;
+use toml_edit::{DocumentMut, value};
+
+const ANOTHER_NAME: &str = "choose a name that the topology does not declare";
+
+pub(crate) struct Target {
+    /// The deployment's topology with this volume.
+    pub topology: Topology,
+    pub keyring: Option<Keyring>,
+    /// Decodes the dump's blocks.
+    pub codec: Codec,
+}
+
+/// What a volume must have in common with its dump.
+struct Settings {
+    block_size: u32,
+    compression: Compression,
+    is_encrypted: bool,
+    trash_days: u32,
+}
+
+fn settings_of(head: &Head) -> Result<Settings> {
+    let block_size = head.block_size();
+    Ok(match head {
+        Head::JuiceFs(setting) => {
+            let (encoding, trash_days) = (setting.encoding()?, setting.trash_days());
+            Settings { block_size, compression: encoding.compression, is_encrypted: encoding.cipher.is_some(), trash_days }
+        }
+        Head::Farshore(head) => {
+            let volume = &head.volume;
+            Settings {
+                block_size,
+                compression: volume.compression,
+                is_encrypted: volume.encrypted,
+                trash_days: volume.trash_days,
+            }
+        }
+    })
+}
+
+impl Target {
+    /// Changes nothing. `existing` is the volume's primary, if it was created before.
+    pub async fn of(
+        deployment: &Deployment,
+        options: &LoadOptions,
+        head: &Head,
+        existing: Option<&mut Primary>,
+    ) -> Result<Target> {
+        let (name, settings) = (&options.volume.name, settings_of(head)?);
+        if let Head::JuiceFs(setting) = head
+            && (*name == setting.name || deployment.topology.volume(&setting.name).is_some())
+        {
+            let what = format!("a volume {} would have its blocks among those of JuiceFS, whose `gc` deletes them", setting.name);
+            return Err(Error::invalid(what, "give each volume of the topology another name than JuiceFS's"));
+        }
+        let key = key_path(options, settings.is_encrypted)?;
+        let topology = declared(deployment, options, &settings, key.clone())?;
+        let Some(key) = key.map(KeyFile::new) else { return Ok(Target { topology, keyring: None, codec: Codec::Plain }) };
+        let wanted = match head {
+            Head::JuiceFs(_) => key.new_keyring_for_foreign()?,
+            Head::Farshore(head) => head.keyring.clone().ok_or_else(|| crate::error::malformed("it has no keyring"))?,
+        };
+        let keyring = match existing {
+            None => wanted,
+            Some(primary) => fitting(primary, head, &wanted).await?,
+        };
+        Ok(Target { topology, codec: Codec::Encrypted(key.unlock(&keyring)?.into()), keyring: Some(keyring) })
+    }
+}
+
+fn key_path(options: &LoadOptions, is_encrypted: bool) -> Result<Option<PathBuf>> {
+    let of_environment = || std::env::var_os(KEY_VARIABLE).filter(|path| is_encrypted && !path.is_empty()).map(PathBuf::from);
+    match (is_encrypted, options.encryption_key.clone().or_else(of_environment)) {
+        (true, None) => Err(Error::invalid("the dumped volume is encrypted", "name its RSA key with --encrypt-rsa-key")),
+        (false, Some(_)) => Err(Error::invalid("a key is given, but the dumped volume is not encrypted", "leave the key out")),
+        (_, key) => Ok(key),
+    }
+}
+
+fn declared(deployment: &Deployment, options: &LoadOptions, settings: &Settings, key: Option<PathBuf>) -> Result<Topology> {
+    let name = options.volume.name.as_str();
+    let Some(spec) = deployment.topology.volume(name) else {
+        let blocks = BlockOptions { compression: settings.compression, encryption_key: key };
+        let topology = deployment.with_new_volume(&options.volume, &blocks)?;
+        let mut document: DocumentMut = topology.text.parse().expect("the text is that of a checked topology");
+        document["volume"][name]["block_size"] = value(format!("{}KiB", settings.block_size >> 10));
+        document["volume"][name]["trash_days"] = value(i64::from(settings.trash_days));
+        return Ok(Topology::parse(&document.to_string(), &topology.origin)?);
+    };
+    if (spec.block_size, spec.encryption.is_some()) != (settings.block_size, settings.is_encrypted) {
+        let what = format!("the topology declares {name} with another block size or encryption than the dump has");
+        return Err(Error::refused(what, ANOTHER_NAME));
+    }
+    if spec.trash_days < settings.trash_days {
+        deployment.context.note(&format!("{name} keeps its trash for fewer days than the dumped volume: {}", spec.trash_days));
+    }
+    deployment.with_new_volume(&options.volume, &BlockOptions::default())
+}
+
+/// The keyring of a volume that exists, if an earlier run has made it for this kind of dump.
+async fn fitting(primary: &mut Primary, head: &Head, wanted: &Keyring) -> Result<Keyring> {
+    let present = match primary.call(&AdminCall::Keyring).await? {
+        AdminAnswer::Keyring { keyring } => keyring,
+        other => return Err(out_of_place(&other)),
+    };
+    let fits = |present: &Keyring| match head {
+        Head::JuiceFs(_) => !present.foreign_key.is_empty(),
+        Head::Farshore(_) => (present.backup_key, &present.foreign_key) == (wanted.backup_key, &wanted.foreign_key),
+    };
+    present.filter(fits).ok_or_else(|| Error::refused("the volume exists, with another key than the dump's", ANOTHER_NAME))
+}
