@@ -235,6 +235,10 @@ impl Bucket for Linked {
         self.own.old_versions(name).await
     }
 
+    fn plain(self: Arc<Self>) -> Option<crate::PlainBucket> {
+        self.own.clone().plain()
+    }
+
     fn url(&self) -> &str {
         self.own.url()
     }
