@@ -79,6 +79,7 @@ pub mod fs;
 pub mod fuse;
 mod group;
 mod health;
+pub mod imported;
 mod invalidation;
 mod layout;
 mod limits;

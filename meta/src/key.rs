@@ -14,6 +14,7 @@
 //! | `e` parent name | directory entry |
 //! | `l` ino parent | how many names an inode of several links has in one directory |
 //! | `a` ino name | extended attribute |
+//! | `Y` ino | an imported file that has a name outside the trash and the snapshots |
 //! | `o` ino | unlinked inode that waits for a purge |
 //! | `c` ino chunk index sub | extent of a chunk, except a file's inline extent, which is in the inode |
 //! | `m` ino chunk | mark of a chunk with many extents or many hidden bytes, which should be merged |
@@ -91,6 +92,7 @@ pub(crate) const LINK_TAG: u8 = b'l';
 pub(crate) const TRASH_TAG: u8 = b'X';
 pub(crate) const ORIGIN_TAG: u8 = b'w';
 pub(crate) const XATTR_TAG: u8 = b'a';
+pub(crate) const IMPORTED_TAG: u8 = b'Y';
 pub(crate) const ORPHAN_TAG: u8 = b'o';
 pub(crate) const EXTENT_TAG: u8 = b'c';
 pub(crate) const CROWDED_TAG: u8 = b'm';
@@ -150,7 +152,7 @@ pub(crate) fn since(key: &[u8]) -> u32 {
         Some(&(JOURNAL_TAG | JOURNAL_LEASE_TAG | LEASED_INODES_TAG)) => farshore_types::JOURNALS_SINCE,
         Some(&(TRASH_TAG | ORIGIN_TAG)) => farshore_types::trash::TRASH_SINCE,
         Some(&(SNAPSHOT_TAG | KEPT_TAG | SNAPSHOT_WORK_TAG)) => farshore_types::snapshot::SNAPSHOTS_SINCE,
-        Some(&XATTR_TAG) => XATTRS_SINCE,
+        Some(&(XATTR_TAG | IMPORTED_TAG)) => XATTRS_SINCE,
         Some(&REPAIRED_TAG) => 2,
         Some(&LOAD_TAG) => farshore_types::load::LOADS_SINCE,
         _ => FIRST_VERSION,
@@ -229,6 +231,10 @@ pub(crate) fn links(ino: Ino) -> Key {
 
 pub(crate) fn link(ino: Ino, parent: Ino) -> Key {
     links(ino).with_id(parent.0)
+}
+
+pub(crate) fn imported(ino: Ino) -> Key {
+    Key::tag(IMPORTED_TAG).with_id(ino.0)
 }
 
 pub(crate) fn xattrs(ino: Ino) -> Key {

@@ -50,6 +50,7 @@ pub use admit::{MAX_ENTRY_REQUESTS, Refusal, admissible, admissible_to, decode_e
 pub use apply::CLONE_SILENCE_US;
 pub use apply::MAX_JOURNALS;
 pub use apply::MAX_QUOTAS;
+pub use apply::has_imports;
 pub use apply::{
     IssuedSlices, MAX_ALLOC_INOS, MAX_ALLOC_SLICES, MAX_COMMIT_SLICES, MAX_CUTS, MAX_FORMER, MAX_ISSUED_RANGES, MAX_LINKS,
     MAX_LISTED_CONFLICTS, MAX_LOCKED_FILES, MAX_MERGED, MAX_RANGES, MAX_REFERENCES, MAX_RELEASED_LEASES, MAX_REPLACED,

@@ -75,6 +75,11 @@ impl Node {
         Ok(())
     }
 
+    /// Whether it has a reference to an object of another program (decision 0138).
+    pub fn is_imported(&self) -> bool {
+        self.xattrs.iter().any(|xattr| xattr.name == farshore_types::xattr::IMPORT_XATTR)
+    }
+
     /// Takes out the extended attributes that Farshore cannot keep, and returns what they were.
     pub fn take_unsupported_xattrs(&mut self) -> Vec<String> {
         let (is_directory, mut left_out, mut kept) = (self.is_directory(), Vec::new(), (0, 0));
@@ -84,6 +89,7 @@ impl Node {
         self.xattrs.retain(|Xattr { name, value }| {
             let (count, bytes) = (kept.0 + 1, kept.1 + name.len() + value.len());
             let why = match Namespace::of(name) {
+                Err(_) if name == farshore_types::xattr::IMPORT_XATTR => return true,
                 Err(_) => "whose name is in no namespace of Linux",
                 Ok(Namespace::Acl) if value.len() > MAX_ACL_BYTES || Acl::parse(value).is_none() => "which is too long or no ACL",
                 Ok(_) if name == DEFAULT_ACL && !is_directory => "which only a directory can have",

@@ -123,6 +123,10 @@ impl Plan {
         if !is_issued(node.inode.ino.0) {
             return Err(node.refusal(too_high, copy));
         }
+        // Any user of JuiceFS can set such an attribute, and readers would follow it with their credentials.
+        if node.is_imported() && matches!(self.head, Head::JuiceFs(_)) {
+            return Err(node.refusal("the extended attribute farshore.import, which is reserved", "remove it, and dump again"));
+        }
         let parents = node.names.iter().map(|name| name.parent.0).filter(|parent| is_issued(*parent));
         self.next_ino = parents.chain([node.inode.ino.0]).map(|ino| counter_of(ino) + 1).fold(self.next_ino, u64::max);
         for at in 0..node.extents.len() {

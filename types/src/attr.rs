@@ -68,6 +68,8 @@ impl InodeFlags {
     pub const CAPABILITY: InodeFlags = InodeFlags(1 << 5);
     /// The inode has another extended attribute than those three.
     pub const OTHER_XATTRS: InodeFlags = InodeFlags(1 << 6);
+    /// The file shows an object of another program, which [`crate::xattr::IMPORT_XATTR`] names. Its content cannot change.
+    pub const IMPORTED: InodeFlags = InodeFlags(1 << 7);
     /// The inode was removed, and its only name is in the trash. Its attributes show 0 links.
     pub const TRASHED: InodeFlags = InodeFlags(1 << 12);
     /// The directory is the top of the trash, an hour or a bin. Names can only be taken out of it.
@@ -79,8 +81,11 @@ impl InodeFlags {
     /// The flags that programs can set.
     pub const PROTECTIONS: InodeFlags = InodeFlags::IMMUTABLE.with(InodeFlags::APPEND_ONLY);
     /// The flags of all extended attributes.
-    pub const XATTRS: InodeFlags =
-        InodeFlags::ACCESS_ACL.with(InodeFlags::DEFAULT_ACL).with(InodeFlags::CAPABILITY).with(InodeFlags::OTHER_XATTRS);
+    pub const XATTRS: InodeFlags = InodeFlags::ACCESS_ACL
+        .with(InodeFlags::DEFAULT_ACL)
+        .with(InodeFlags::CAPABILITY)
+        .with(InodeFlags::OTHER_XATTRS)
+        .with(InodeFlags::IMPORTED);
 
     pub const fn with(self, other: InodeFlags) -> InodeFlags {
         InodeFlags(self.0 | other.0)

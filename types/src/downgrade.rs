@@ -23,7 +23,10 @@ impl Capabilities {
             QueryReply::Slices(views) => views.iter().fold(Features::NONE, |all, view| all.with(view.needed_features())),
             _ => Features::NONE,
         };
-        if !self.features.contains(needed) {
+        // A client that gets no flags would read an imported file as zeros.
+        let opens_import =
+            matches!((query, &reply), (Query::Open { .. }, QueryReply::Attr(attr)) if attr.flags.has_any(InodeFlags::IMPORTED));
+        if !self.features.contains(needed) || (opens_import && self.version < FLAGS_SINCE) {
             return Err(ErrorKind::Unsupported);
         }
         match &mut reply {

@@ -9,6 +9,9 @@ use crate::{COUNTER_BITS, Compression, RESERVED_SLOT, SliceId};
 pub const FOREIGN_NUMBER_BITS: u32 = COUNTER_BITS - 2 * CHOICE_BITS;
 /// Bits for the compression, and as many for the cipher. The highest value of each is free for other kinds of foreign slices.
 const CHOICE_BITS: u32 = 2;
+/// An imported file's ids have this value for the cipher, and a hash in all bits below it.
+const IMPORTED_CHOICE: u64 = (1 << CHOICE_BITS) - 1;
+const IMPORTED_BITS: u32 = COUNTER_BITS - CHOICE_BITS;
 const CIPHERS: [Option<ForeignCipher>; 3] = [None, Some(ForeignCipher::Aes256Gcm), Some(ForeignCipher::ChaCha20Poly1305)];
 
 /// The cipher of a block whose key is wrapped by RSA, and stored in front of it.
@@ -41,6 +44,16 @@ impl ForeignEncoding {
 }
 
 impl SliceId {
+    /// The id under which clients cache a chunk of an imported file. It has 46 bits of `hash`, and is never in metadata (decision 0138).
+    pub fn imported(hash: u64) -> SliceId {
+        SliceId(RESERVED_SLOT.id(IMPORTED_CHOICE << IMPORTED_BITS | hash & ((1 << IMPORTED_BITS) - 1)))
+    }
+
+    /// Whether it comes from [`SliceId::imported`].
+    pub fn is_imported(self) -> bool {
+        self == SliceId::imported(self.0)
+    }
+
     /// The encoding and the number of a foreign slice; `None` for any other.
     pub fn foreign(self) -> Option<(ForeignEncoding, u64)> {
         if self.slot() != RESERVED_SLOT {

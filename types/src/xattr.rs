@@ -21,6 +21,8 @@ pub const ACCESS_ACL: &[u8] = b"system.posix_acl_access";
 pub const DEFAULT_ACL: &[u8] = b"system.posix_acl_default";
 /// The name of a program's file capabilities.
 pub const CAPABILITY: &[u8] = b"security.capability";
+/// The name of an imported file's reference to its object (decision 0138). It is in no [`Namespace`], so no program can read, set or copy it.
+pub const IMPORT_XATTR: &[u8] = b"farshore.import";
 
 /// An extended attribute.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,6 +78,7 @@ impl InodeFlags {
             ACCESS_ACL => InodeFlags::ACCESS_ACL,
             DEFAULT_ACL => InodeFlags::DEFAULT_ACL,
             CAPABILITY => InodeFlags::CAPABILITY,
+            IMPORT_XATTR => InodeFlags::IMPORTED,
             _ => InodeFlags::OTHER_XATTRS,
         }
     }

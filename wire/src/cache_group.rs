@@ -79,8 +79,14 @@ pub enum CacheCall {
         /// The digest of the members that the client has.
         known: Option<u64>,
     },
-    /// Asks whether the holder of a certificate may read a slice. Answers `Verdict`.
-    Check { group: GroupName, reader: Fingerprint, slice: u64 },
+    /// Asks whether the holder of a certificate may read a slice, or else the imported `file`. Answers `Verdict`.
+    Check {
+        group: GroupName,
+        reader: Fingerprint,
+        slice: u64,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        file: Option<u64>,
+    },
 }
 
 /// What a reader may get from a member.

@@ -22,6 +22,9 @@ pub struct FileBlocks {
     pub path: Vec<u8>,
     pub size: u64,
     pub blocks: Vec<BlockKey>,
+    /// Whether its bytes are an object of another program, of which no region has a copy.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_imported: bool,
 }
 
 /// Some files, as they were at `index`.

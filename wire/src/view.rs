@@ -171,6 +171,9 @@ pub struct LagView {
     /// Whether the volume has been compressed or encrypted. All figures count bytes before that, and so differ from what buckets hold.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_encoded: bool,
+    /// Whether the volume has imported files. Their bytes are not replicated, and no figure counts them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_imports: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

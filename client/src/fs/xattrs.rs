@@ -24,7 +24,7 @@ impl FileSystem {
         let listed = self.on_path("list_xattrs", path.as_ref(), |fs, path| async move {
             let all = fs.volume.xattrs(&fs.find(&path, true).await?).await?;
             let names = all.iter().map(|xattr| xattr.name.clone());
-            Ok(names.filter(|name| fs.caller.is_root() || Namespace::of(name) != Ok(Namespace::Trusted)).collect())
+            Ok(names.filter(|name| Namespace::of(name).is_ok_and(|it| fs.caller.is_root() || it != Namespace::Trusted)).collect())
         });
         listed.await
     }

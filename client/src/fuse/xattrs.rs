@@ -127,7 +127,7 @@ impl Shared {
         let (shared, is_root) = (self.clone(), self.ids(request).0 == ROOT_UID);
         let work = async move {
             let all = shared.xattrs(ino, InodeFlags::XATTRS).await?;
-            let shown = all.iter().filter(|xattr| is_root || Namespace::of(&xattr.name) != Ok(Namespace::Trusted));
+            let shown = all.iter().filter(|xattr| Namespace::of(&xattr.name).is_ok_and(|it| is_root || it != Namespace::Trusted));
             Ok(shown.flat_map(|xattr| xattr.name.iter().copied().chain([0])).collect())
         };
         self.answer(request, reply, work, move |reply, names: Vec<u8>| send(reply, room, Some(&names)));

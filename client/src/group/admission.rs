@@ -1,7 +1,7 @@
 //! Decides what a member gives to a reader, by asking the cluster about the reader's certificate.
 
 use super::Group;
-use farshore_types::SliceId;
+use farshore_types::{Ino, SliceId};
 use farshore_wire::cache_group::{CacheAnswer, CacheCall, Verdict};
 use farshore_wire::pinned::Fingerprint;
 use std::time::{Duration, Instant};
@@ -19,16 +19,24 @@ struct Permission {
     asked: Instant,
 }
 
-/// The permissions of readers: for one slice, or for all.
-pub(super) struct Admission(quick_cache::sync::Cache<(Fingerprint, Option<SliceId>), Permission>);
+/// What a reader asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Subject {
+    Slice(SliceId),
+    /// An imported file, whose slices the cluster does not know.
+    Imported(Ino),
+}
+
+/// The permissions of readers: for one subject, or for all.
+pub(super) struct Admission(quick_cache::sync::Cache<(Fingerprint, Option<Subject>), Permission>);
 
 impl Admission {
     pub fn new() -> Admission {
         Admission(quick_cache::sync::Cache::new(PERMISSIONS_MAX))
     }
 
-    pub async fn allows(&self, group: &Group, reader: Fingerprint, slice: SliceId) -> bool {
-        let (keys, now) = ([(reader, None), (reader, Some(slice))], Instant::now());
+    pub async fn allows(&self, group: &Group, reader: Fingerprint, subject: Subject) -> bool {
+        let (keys, now) = ([(reader, None), (reader, Some(subject))], Instant::now());
         let known = keys.iter().find_map(|key| Some((*key, self.0.get(key).filter(|it| now - it.given < STALE_MAX)?)));
         if let Some((key, permission)) = known {
             if now - permission.asked < FRESH {
@@ -37,7 +45,11 @@ impl Admission {
             // The reader's other requests do not ask too, and a silent cluster delays only one request in each period.
             self.0.insert(key, Permission { asked: now, ..permission });
         }
-        let call = group.keeper.call(CacheCall::Check { group: group.name.clone(), reader, slice: slice.0 });
+        let (slice, file) = match subject {
+            Subject::Slice(slice) => (slice, None),
+            Subject::Imported(ino) => (SliceId::HOLE, Some(ino.0)),
+        };
+        let call = group.keeper.call(CacheCall::Check { group: group.name.clone(), reader, slice: slice.0, file });
         let Ok(Ok(CacheAnswer::Verdict { verdict: Some(verdict) })) = tokio::time::timeout(VERDICT_WITHIN, call).await else {
             return known.is_some();
         };

@@ -51,7 +51,16 @@ impl Group {
             (offer, listener) = (Some(Offer { member, grace_seconds, host, mount, figures }), Some(bound));
         }
         let name = GroupName { region: config.region.clone(), name: options.name.clone() };
-        let group = Arc::new(Group { name, key, keeper, offer, disk, roster: Default::default(), served: Default::default() });
+        let group = Arc::new(Group {
+            name,
+            key,
+            keeper,
+            offer,
+            disk,
+            roster: Default::default(),
+            served: Default::default(),
+            imports: Arc::default(),
+        });
         match tokio::time::timeout(JOIN_WITHIN, group.heartbeat(false)).await {
             Ok(Err(error)) if error.is_unknown_call() => Err(refused("the region's nodes are too old for it".to_owned())),
             Ok(Err(error)) if !error.is_transient() => Err(refused(error.to_string())),

@@ -17,6 +17,7 @@ mod tests;
 pub(crate) use protocol::{Action, Reply};
 pub(crate) use serve::serve;
 
+use crate::imported::Imports;
 use crate::layout::BlockRef;
 use crate::read::{BlockCache, Wanted};
 use bytes::Bytes;
@@ -100,6 +101,8 @@ pub(crate) struct Group {
     disk: Option<Arc<BlockCache>>,
     roster: Mutex<Arc<Roster>>,
     served: Mutex<MemberFigures>,
+    /// Knows the file of each imported block that the client reads, which a request must name.
+    pub imports: Arc<Imports>,
 }
 
 impl Group {
@@ -125,6 +128,10 @@ impl Group {
         (!peer.is_resting()).then_some(peer)
     }
 
+    fn request(&self, block: BlockRef, action: Action) -> Request {
+        Request::new(block, action).of_import(self.imports.chunk_of(&block))
+    }
+
     pub fn is_member(&self) -> bool {
         self.offer.is_some()
     }
@@ -142,7 +149,7 @@ impl Group {
     /// The verified stored bytes of a block, or the `wanted` ones. `None` if the group does not give them.
     pub async fn read(&self, block: &BlockRef, wanted: Option<&Wanted>, may_redirect: bool) -> Option<Bytes> {
         let (range, sums) = (wanted.map(|wanted| wanted.bytes.clone()), wanted.is_some_and(Wanted::needs_sums));
-        let request = |role| Request::new(*block, Action::Read { range: range.clone(), sums, role });
+        let request = |role| self.request(*block, Action::Read { range: range.clone(), sums, role });
         let (owner, second) = (self.peer(block, false)?, may_redirect.then(|| self.peer(block, true)).flatten());
         let mut answer = owner.ask(&self.key, &request(Role::Owner { may_redirect: second.is_some() })).await;
         let mut from = &owner;
@@ -178,7 +185,7 @@ impl Group {
         let (address, reply) = match self.holder(&block, is_second)? {
             Holder::Here => return None,
             Holder::Away(address) => (address, None),
-            Holder::Peer(peer) => (peer.address, peer.ask(&self.key, &Request::new(block, action)).await),
+            Holder::Peer(peer) => (peer.address, peer.ask(&self.key, &self.request(block, action)).await),
         };
         let why = match reply {
             Some((reply @ (Reply::Done { .. } | Reply::Absent), _)) => return Some(reply),

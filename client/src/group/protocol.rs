@@ -3,6 +3,7 @@
 //! A connection carries one request at a time. A message is its length (u32, little endian) and postcard. The bytes of a block follow
 //! [`Reply::Data`] as they are stored, so a member needs no key. New variants go to the end.
 
+use crate::imported::ChunkId;
 use crate::layout::BlockRef;
 use bytes::{BufMut, Bytes};
 use farshore_codec::MAX_STORED_BYTES;
@@ -56,16 +57,22 @@ pub(super) struct Request {
     crc32c: u32,
     stored_length: u32,
     pub action: Action,
+    /// Where the block is, if it belongs to an imported file.
+    pub import: Option<ChunkId>,
 }
 
 impl Request {
     pub fn new(BlockRef { key, crc32c, stored_length }: BlockRef, action: Action) -> Request {
-        Request { key, crc32c, stored_length, action }
+        Request { key, crc32c, stored_length, action, import: None }
+    }
+
+    pub fn of_import(self, import: Option<ChunkId>) -> Request {
+        Request { import, ..self }
     }
 
     /// `None` if no such block or range can exist.
     pub fn block(&self) -> Option<BlockRef> {
-        let Request { key, crc32c, stored_length, ref action } = *self;
+        let Request { key, crc32c, stored_length, ref action, .. } = *self;
         let is_outside =
             matches!(action, Action::Read { range: Some(range), .. } if range.is_empty() || range.end > stored_length);
         let exists = (1..=MAX_BLOCK_SIZE).contains(&key.size) && (1..=MAX_STORED_BYTES).contains(&stored_length);
@@ -154,7 +161,7 @@ mod tests {
         let block = BlockRef { key: BlockKey { slice: SliceId(7), index: 1, size: 100 }, crc32c: 5, stored_length: 90 };
         let bytes =
             farshore_wire::encode(&Request::new(block, Action::Read { range: Some(2..90), sums: true, role: Role::Second }));
-        assert_eq!(farshore_mutate::hex(&bytes), "070164055a0001025a0101");
+        assert_eq!(farshore_mutate::hex(&bytes), "070164055a0001025a010100");
         farshore_mutate::each(&bytes, |bytes| {
             let request = farshore_wire::decode::<Request>(bytes).ok();
             let valid = request.and_then(|request| Some((request.block()?, request.length())));

@@ -1,7 +1,7 @@
 //! Answers the other clients of a group from this member's caches.
 
 use super::Group;
-use super::admission::Admission;
+use super::admission::{Admission, Subject};
 use super::protocol::{self, Action, IDLE_MAX, Reply, Request, Role, WAIT_EVERY, within};
 use crate::concurrency::Slots;
 use crate::layout::BlockRef;
@@ -83,7 +83,7 @@ impl Server {
         loop {
             let request: Request = within(patience, protocol::receive(&mut stream)).await?;
             let block = request.block().ok_or(io::ErrorKind::InvalidData)?;
-            let answer = self.answer(reader, &turns, block, request.action);
+            let answer = self.answer(reader, &turns, block, request);
             let (reply, body, _permits) = with_signs_of_life(&mut stream, answer).await?;
             protocol::send(&mut stream, &reply, &body).await?;
             if reply == Reply::Denied {
@@ -111,11 +111,18 @@ impl Server {
         *counts.entry(block).and_modify(|count| *count += 1).or_insert(1)
     }
 
-    async fn answer(&self, reader: Fingerprint, turns: &Arc<Semaphore>, block: BlockRef, action: Action) -> Answer {
-        if !self.admission.allows(&self.group, reader, block.key.slice).await {
+    async fn answer(&self, reader: Fingerprint, turns: &Arc<Semaphore>, block: BlockRef, request: Request) -> Answer {
+        let subject = request.import.map_or(Subject::Slice(block.key.slice), |chunk| Subject::Imported(chunk.ino));
+        if !self.admission.allows(&self.group, reader, subject).await {
             return only(Reply::Denied);
         }
-        match action {
+        // The permission is for the file, so the block must be proven to be one of its own.
+        if let Some(chunk) = request.import
+            && !self.blocks.confirm_import(chunk, &block).await
+        {
+            return only(Reply::Miss);
+        }
+        match request.action {
             Action::Read { range, sums, role } => {
                 let count = self.count(block);
                 if role == (Role::Owner { may_redirect: true }) && count > HOT_AFTER && count % 2 == 1 {

@@ -29,6 +29,7 @@ async fn read_from<F: Future<Output = ()> + Send>(body: impl Fn(PinnedStream) ->
         disk: None,
         roster: Arc::new(Roster::default().followed_by(vec![member], Some(0))).into(),
         served: Mutex::default(),
+        imports: Arc::default(),
     };
     let block = BlockRef::plain(BlockKey { slice: SliceId(1), index: 0, size: LENGTH as u32 }, crc32c::crc32c(&vec![1; LENGTH]));
     let outcome = [group.read(&block, None, true).await.is_some(), group.may_have(&block)];

@@ -38,6 +38,7 @@ pub(crate) use warm::NotKept;
 use crate::concurrency::Slots;
 use crate::counters::Counters;
 use crate::group::Group;
+use crate::imported::{ChunkId, Imports};
 use crate::layout::BlockRef;
 use crate::session::Session;
 use crate::stores::Stores;
@@ -160,6 +161,16 @@ impl Blocks {
         self.remote.group.as_ref()
     }
 
+    pub fn imports(&self) -> &Imports {
+        &self.remote.imports
+    }
+
+    /// Whether this chunk of an imported file has the block, as another client of the group claims.
+    pub async fn confirm_import(&self, chunk: ChunkId, block: &BlockRef) -> bool {
+        let Some(record) = self.remote.stores.record() else { return false };
+        self.imports().confirm(&self.remote.session, (chunk, block), record.block_size).await
+    }
+
     /// How the volume compresses new blocks now.
     pub fn compression(&self) -> Compression {
         self.remote.stores.record().map_or(Compression::None, |record| record.compression)
@@ -167,7 +178,7 @@ impl Blocks {
 
     /// In an encrypted volume nothing is taken for plain, whatever metadata says.
     fn is_framed(&self, block: &BlockRef) -> bool {
-        block.stored_length != block.key.size || self.codec.is_encrypted()
+        (block.stored_length != block.key.size && !block.key.slice.is_imported()) || self.codec.is_encrypted()
     }
 
     /// Drops a block from memory. The disk cache keeps it.
@@ -183,7 +194,8 @@ impl Blocks {
         if self.is_framed(&block) {
             return self.read_framed(block, range, access).await;
         }
-        let is_by_parts = access == Access::Random && Parts::suit(&block, &range);
+        // The object of an imported file has no checksums of its parts.
+        let is_by_parts = access == Access::Random && !block.key.slice.is_imported() && Parts::suit(&block, &range);
         let parts = is_by_parts.then(|| (Division::Even, parts::touched(&block, &range)));
         self.stored(block, range, parts).await
     }

@@ -5,6 +5,7 @@
 use super::{BlockError, Reported, Wanted};
 use crate::counters::Counters;
 use crate::group::Group;
+use crate::imported::Imports;
 use crate::layout::BlockRef;
 use crate::session::Session;
 use crate::site::{Site, SiteError};
@@ -44,18 +45,25 @@ pub(super) fn start<T: Clone + Send + Sync + 'static>(
 pub(super) struct Remote {
     pub stores: Arc<Stores>,
     pub group: Option<Arc<Group>>,
-    session: Arc<Session>,
+    pub imports: Arc<Imports>,
+    pub session: Arc<Session>,
     counters: Arc<Counters>,
     damaged: Reported,
 }
 
 impl Remote {
     pub fn new(stores: Arc<Stores>, group: Option<Arc<Group>>, session: Arc<Session>, counters: Arc<Counters>) -> Remote {
-        Remote { stores, group, session, counters, damaged: Reported::default() }
+        let imports = group.as_ref().map_or_else(Arc::default, |group| group.imports.clone());
+        Remote { stores, group, imports, session, counters, damaged: Reported::default() }
     }
 
     /// Fetches a whole block.
     pub async fn block(&self, block: &BlockRef) -> Result<Bytes, BlockError> {
+        if block.key.slice.is_imported() {
+            let transfer = Transfer::current();
+            self.stores.limiter.pace(&transfer);
+            return transfer.run(self.imports.fetch(block).boxed()).await;
+        }
         let whole = self.fetch(block, None).await?;
         Ok(whole.expect("a whole block needs no checksums of its parts"))
     }

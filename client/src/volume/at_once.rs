@@ -64,7 +64,7 @@ impl Volume {
             return None;
         }
         let moment = self.cache_time();
-        let committed = self.cache().content_attributes(inode.ino, moment)?.size;
+        let committed = self.cache().content_attributes(inode.ino, moment).filter(|attr| !inode.lacks_reference(attr))?.size;
         if is_dirty || end.min(dirty_end) > committed {
             return None;
         }
@@ -77,7 +77,7 @@ impl Volume {
         if end > start + CHUNK_SIZE {
             return None;
         }
-        let slices = self.cache().slices(inode.ino, chunk, moment)?;
+        let slices = self.imported_views(inode, chunk).or_else(|| self.cache().slices(inode.ino, chunk, moment))?;
         let segments = self.cut(inode, &slices, offset - start, end - start).ok()?;
         let in_answer = |at: u32| (start + u64::from(at) - offset) as u32;
         let mut fragments: Vec<Fragment> =

@@ -17,7 +17,9 @@ impl Volume {
     /// The committed length of an open file.
     pub(crate) async fn committed_size(&self, handle: &FileHandle) -> Result<u64, FsError> {
         self.commit_kept_of(handle.ino()).await?;
-        Ok(self.committed_attr_of(handle.inode()).await?.size)
+        let attr = self.committed_attr_of(handle.inode()).await?;
+        self.learn_import(handle.inode(), &attr).await?;
+        Ok(attr.size)
     }
 
     /// Drops the cached attributes and slice lists of an open file, so that the next use asks the leader.

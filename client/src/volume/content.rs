@@ -39,7 +39,9 @@ impl Volume {
             above = BytesMut::zeroed((asked_end - offset) as usize);
             (covered, dirty_end) = inode.writer.overlay(offset, &mut above);
         }
-        let committed_size = self.attr_of(inode).await?.size;
+        let attr = self.attr_of(inode).await?;
+        self.learn_import(inode, &attr).await?;
+        let committed_size = attr.size;
         // A query that waits through a failover is answered from the new history (law 9).
         self.valid(handle)?;
         let end = committed_size.max(dirty_end).min(asked_end);
@@ -157,9 +159,14 @@ impl Volume {
         found.map_err(|error| FsError::io(format!("inode {}: {error}", inode.ino)))
     }
 
+    /// The slices of a chunk, if they need no query.
+    fn known_slices(&self, inode: &OpenInode, chunk: u32) -> Option<Arc<[ExtentView]>> {
+        self.imported_views(inode, chunk).or_else(|| self.cache().slices(inode.ino, chunk, self.cache_time()))
+    }
+
     pub(super) async fn slices_of(&self, inode: &OpenInode, chunk: u32) -> Result<Arc<[ExtentView]>, FsError> {
         let ino = inode.ino;
-        if let Some(slices) = self.cache().slices(ino, chunk, self.cache_time()) {
+        if let Some(slices) = self.known_slices(inode, chunk) {
             return Ok(slices);
         }
         let since = self.cache().seq();
@@ -218,7 +225,7 @@ impl Volume {
                 let sources = segments(views, from, to, block_size).into_iter().flatten().filter_map(|segment| segment.source);
                 sources.filter(|(block, _)| asked.insert(*block)).for_each(|(block, _)| blocks.read_ahead(block, begin.clone()));
             };
-            if let Some(views) = self.cache().slices(ino, chunk, self.cache_time()) {
+            if let Some(views) = self.known_slices(handle.inode(), chunk) {
                 read(&views);
                 continue;
             }

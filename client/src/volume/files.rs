@@ -13,7 +13,7 @@ use crate::error::{FsError, FsErrorKind};
 use crate::read::Readahead;
 use crate::write::{Committed, WriteOffset};
 use bytes::Bytes;
-use farshore_types::{Attr, ErrorKind, Ino, MAX_FILE_SIZE, NewNode, NodeKind, Op, Query, SeekTarget, Timestamp};
+use farshore_types::{Attr, ErrorKind, Ino, InodeFlags, MAX_FILE_SIZE, NewNode, NodeKind, Op, Query, SeekTarget, Timestamp};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -123,6 +123,10 @@ impl Volume {
         match opened {
             Ok((history, mut attr)) => {
                 let handle = FileHandle::new(inode, flags, history);
+                if (flags.write || flags.truncate) && attr.flags.has_any(InodeFlags::IMPORTED) {
+                    let _ = self.release(handle).await;
+                    return Err(FsError::refused(ErrorKind::Protected, format!("open the imported file {ino} for writing")));
+                }
                 if flags.truncate && attr.size > 0 {
                     match self.truncate(ino, 0).await {
                         Ok(truncated) => attr = truncated,

@@ -12,6 +12,7 @@
 //! `locks` has the locks on files, and `appends` the writes at the end of a file. `xattrs` has extended attributes and flags.
 //! `reading` says at which cluster the client reads. `takeover` passes the session and the open files to another process.
 //! `writeback` keeps changes back in a journal. `clones` and `sharing` copy trees and ranges as metadata.
+//! `imports` has the files that show objects of other programs.
 
 mod appends;
 mod at_once;
@@ -28,6 +29,7 @@ mod files;
 mod flusher;
 mod holes;
 mod home;
+mod imports;
 mod locks;
 mod merging;
 mod namespace;

@@ -5,7 +5,7 @@ use super::Volume;
 use super::attributes::commit_in_background;
 use super::files::FileHandle;
 use crate::error::{FsError, FsErrorKind};
-use farshore_types::{CHUNK_SIZE, ChunkRange, ErrorKind, ExtentView, Op, SharedRange, SliceId, visible_spans};
+use farshore_types::{CHUNK_SIZE, ChunkRange, ErrorKind, ExtentView, InodeFlags, Op, SharedRange, SliceId, visible_spans};
 use std::collections::BTreeSet;
 use std::ops::Range;
 
@@ -21,7 +21,7 @@ impl Volume {
     /// the end of the source, beyond 1 GiB, and if an error follows them. The change is committed when the call returns.
     ///
     /// `None` means that nothing was shared, and that the caller must copy the bytes: the volume has version 1, a slice is shared too often,
-    /// old clients could not open the copy, or the source cannot be committed or keeps changing.
+    /// old clients could not open the copy, or the source is imported, cannot be committed or keeps changing.
     pub async fn share_range(
         &self,
         (source, from): (&FileHandle, u64),
@@ -41,7 +41,11 @@ impl Volume {
             return Ok(None);
         }
         self.commit_kept_of(source.ino()).await?;
-        let length = length.min(SHARED_MAX).min(self.committed_attr_of(source.inode()).await?.size.saturating_sub(from));
+        let original = self.committed_attr_of(source.inode()).await?;
+        if original.flags.has_any(InodeFlags::IMPORTED) {
+            return Ok(None);
+        }
+        let length = length.min(SHARED_MAX).min(original.size.saturating_sub(from));
         self.check_write(target, to, length as usize)?;
         if source.ino() == target.ino() && from.abs_diff(to) < length {
             return Err(FsError::refused(ErrorKind::InvalidArgument, context()));

@@ -54,6 +54,8 @@ pub(crate) struct OpenInode {
     existence: Mutex<Existence>,
     /// The directory and the name, if this client has created the file. After a failover nobody else may know them.
     pub made_as: OnceLock<(Ino, Vec<u8>)>,
+    /// Set by the first read of an imported file.
+    pub imported: OnceLock<Arc<crate::imported::ImportedFile>>,
 }
 
 /// Whether the cluster has the inode.
@@ -233,11 +235,22 @@ impl OpenInodes {
         let mut inodes = self.lock();
         let (inode, users) = inodes.entry(ino).or_insert_with(|| {
             self.cache.begin_use(ino);
-            let (dirty_attributes, opening, writable, existence, made_as) = Default::default();
+            let (dirty_attributes, opening, writable, existence, made_as, imported) = Default::default();
             let (writer, locks, cache) = (make(ino), InodeLocks::default(), self.cache.clone());
             let writeback = self.writeback.get().cloned();
-            let inode =
-                OpenInode { ino, writer, locks, cache, writeback, dirty_attributes, opening, writable, existence, made_as };
+            let inode = OpenInode {
+                ino,
+                writer,
+                locks,
+                cache,
+                writeback,
+                dirty_attributes,
+                opening,
+                writable,
+                existence,
+                made_as,
+                imported,
+            };
             (Arc::new(inode), 0)
         });
         *users += 1;

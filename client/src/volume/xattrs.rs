@@ -7,7 +7,7 @@ use super::Volume;
 use super::attributes::commit;
 use super::namespace::unexpected;
 use crate::error::FsError;
-use farshore_types::xattr::{ACCESS_ACL, MAX_XATTR_VALUE, Namespace, XATTRS_SINCE};
+use farshore_types::xattr::{ACCESS_ACL, IMPORT_XATTR, MAX_XATTR_VALUE, Namespace, XATTRS_SINCE};
 use farshore_types::{Acl, Attr, ErrorKind, Ino, InodeFlags, LogIndex, Op, Query, QueryReply, Xattr, XattrMode};
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
@@ -135,7 +135,9 @@ impl Volume {
         clear_set_gid: bool,
     ) -> Result<Attr, FsError> {
         let context = || format!("change the extended attribute {} of {ino}", farshore_types::name::quoted(name));
-        Namespace::of(name).map_err(|kind| FsError::refused(kind, context()))?;
+        if name != IMPORT_XATTR {
+            Namespace::of(name).map_err(|kind| FsError::refused(kind, context()))?;
+        }
         if value.is_some_and(|value| value.len() > MAX_XATTR_VALUE) {
             return Err(FsError::refused(ErrorKind::XattrTooLarge, context()));
         }

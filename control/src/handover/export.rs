@@ -12,7 +12,7 @@ use crate::{Context, Error, io_error};
 use farshore_client::chunk_fragments;
 use farshore_types::loss::{ByteRange, LostChunk};
 use farshore_types::name::quoted;
-use farshore_types::{CHUNK_SIZE, counted_with};
+use farshore_types::{CHUNK_SIZE, InodeFlags, counted_with};
 use farshore_wire::manifest::Manifest;
 use futures::stream::{self, StreamExt};
 use std::io;
@@ -73,7 +73,13 @@ async fn export(context: &Context, path: &Path, manifest: &Manifest, buckets: &B
         remark(context, &format!("extended attributes are in {}/{}, for `setfattr --restore`", path.display(), quoted(&name)));
     }
     let files = manifest.chunks.chunk_by(|one, next| (one.end, one.attr.ino) == (next.end, next.attr.ino));
-    let exports = files.map(|file| async move { (&file[0], export_file(context, dir, file, buckets).await) });
+    let is_imported = |file: &LostChunk| file.attr.flags.has_any(InodeFlags::IMPORTED);
+    if manifest.chunks.iter().any(is_imported) {
+        remark(context, "imported files are not exported; `farshore import` brings them back");
+    }
+    let exports = files
+        .filter(|file| !is_imported(&file[0]))
+        .map(|file| async move { (&file[0], export_file(context, dir, file, buckets).await) });
     let mut exports = stream::iter(exports).buffer_unordered(AT_ONCE).boxed();
     let progress = context.task("exporting lost files", Unit::Nothing, None);
     let (mut whole, mut partial, mut failed) = (0_u64, 0_u64, 0_u64);

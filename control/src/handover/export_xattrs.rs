@@ -26,6 +26,10 @@ pub(super) fn export(dir: &ExportDir, all: &[LostXattrs]) -> io::Result<Vec<Vec<
 
 /// The lines of one inode. Its path is relative to the volume's root.
 fn dump(LostXattrs { end, ino, path, xattrs }: &LostXattrs) -> String {
+    // An imported file is not exported.
+    if xattrs.iter().any(|xattr| xattr.name == farshore_types::xattr::IMPORT_XATTR) {
+        return String::new();
+    }
     let path = match path {
         Some(path) => format!(".{}", escaped(path)),
         None => format!("../epoch-{}-inode-{ino}", end.0.epoch.number),

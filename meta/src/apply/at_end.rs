@@ -30,6 +30,7 @@ impl Apply<'_> {
         let new = self.check_appended(session, window, ino, slices)?;
         if !new.is_empty() {
             inode.check_change(true)?;
+            inode.check_own_content()?;
         }
         if end + new.iter().map(|slice| u64::from(slice.size)).sum::<u64>() > MAX_FILE_SIZE {
             return Err(ErrorKind::FileTooLarge.into());

@@ -166,7 +166,7 @@ impl Apply<'_> {
             xattrs.retain(|xattr| match Namespace::of(&xattr.name) {
                 Ok(Namespace::User) => true,
                 Ok(Namespace::Acl) => preserve,
-                _ => false,
+                _ => xattr.name == farshore_types::xattr::IMPORT_XATTR,
             });
         }
         Ok(PlannedCopy { source, original, copy, xattrs, views })

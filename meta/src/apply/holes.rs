@@ -99,6 +99,7 @@ impl Apply<'_> {
         let mut inode = self.inode(ino)?;
         let (size, _) = take_content(&mut inode.clone())?;
         inode.check_change(false)?;
+        inode.check_own_content()?;
         let end = offset.saturating_add(length);
         if length == 0 {
             return Err(ErrorKind::InvalidArgument.into());

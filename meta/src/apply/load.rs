@@ -19,7 +19,7 @@ use crate::txn::SharedRead;
 use crate::xattrs::XattrRow;
 use farshore_types::load::{InodeRecord, LoadPlan, LoadState, LoadStep, MAX_STEP_BYTES, MAX_STEP_RECORDS, Record};
 use farshore_types::quota::QuotaChange;
-use farshore_types::xattr::{MAX_XATTR_VALUE, Namespace};
+use farshore_types::xattr::{IMPORT_XATTR, MAX_XATTR_VALUE, Namespace};
 use farshore_types::{
     Acl, CHUNK_SIZE, COUNTER_BITS, Control, ErrorKind, ExtentOrder, ExtentView, Features, Ino, InodeFlags, LogIndex, LogTime,
     MAX_FILE_SIZE, NewSlice, RESERVED_SLOT, SliceId, Uuid, Xattr,
@@ -161,7 +161,12 @@ impl Apply<'_> {
 
     fn load_xattr(&mut self, ino: Ino, Xattr { name, value }: Xattr) -> Result<(), Fail> {
         let mut inode = self.inode(ino)?;
-        require(value.len() <= MAX_XATTR_VALUE && (Namespace::of(&name)? != Namespace::Acl || Acl::parse(&value).is_some()))?;
+        require(value.len() <= MAX_XATTR_VALUE)?;
+        if name == IMPORT_XATTR {
+            self.begin_import(ino, &mut inode)?;
+        } else {
+            require(Namespace::of(&name)? != Namespace::Acl || Acl::parse(&value).is_some())?;
+        }
         inode.flags.set(InodeFlags::of_xattr(&name), true);
         self.txn.put(&key::xattr(ino, &name), encode(&XattrRow(value)))?;
         self.put_loaded(ino, inode)
@@ -206,6 +211,7 @@ impl Apply<'_> {
 
     fn load_extent(&mut self, plan: &LoadPlan, ino: Ino, chunk: u32, view: ExtentView) -> Result<(), Fail> {
         let mut inode = self.inode(ino)?;
+        inode.check_own_content()?;
         let Body::File { size, inline } = &mut inode.body else { return Err(ErrorKind::InvalidArgument.into()) };
         let (Some(first), Some(last)) = (view.ranges.first(), view.ranges.last()) else { return require(false) };
         let is_apart = view.ranges.windows(2).all(|pair| pair[0].end() < pair[1].position);

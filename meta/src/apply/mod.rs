@@ -14,6 +14,7 @@ mod control;
 mod copy;
 mod handover;
 mod holes;
+mod imports;
 mod issue;
 mod jobs;
 mod journal;
@@ -62,6 +63,7 @@ pub use content::MAX_COMMIT_SLICES;
 pub(crate) use content::take_content;
 pub use control::{MAX_SESSION_TEXT, MAX_SESSIONS};
 pub use handover::{dismissal, dismissed, last_sequences};
+pub use imports::has_imports;
 pub use issue::{IssuedSlices, MAX_ALLOC_SLICES};
 pub use jobs::WORK_BUDGET;
 pub use journal::MAX_JOURNALS;
@@ -255,11 +257,13 @@ impl<'a> Apply<'a> {
 
     /// Stores an inode whose number has just been issued.
     pub fn put_new_inode(&mut self, ino: Ino, inode: &Inode) -> Result<(), StorageError> {
+        self.index_import(ino, inode)?;
         self.txn.put_new(&key::inode(ino), encode(inode))
     }
 
     pub fn put_inode(&mut self, ino: Ino, inode: &Inode) -> Result<(), StorageError> {
         self.affect(Scope::Changed { ino, directory: if inode.is_directory() { ino } else { inode.parent } });
+        self.index_import(ino, inode)?;
         self.txn.put(&key::inode(ino), encode(inode))
     }
 

@@ -54,6 +54,7 @@ impl Apply<'_> {
 
     /// Refuses new slices for an immutable file of this size, and for an append-only one unless their new bytes lie beyond its end.
     pub(super) fn check_commit(&self, inode: &Inode, size: u64, new: &[&NewSlice], condition: Precondition) -> Result<(), Fail> {
+        inode.check_own_content()?;
         if inode.flags.protections().is_empty() {
             return Ok(());
         }

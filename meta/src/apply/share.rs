@@ -30,8 +30,11 @@ impl Apply<'_> {
         ranges: &[SharedRange],
         clear_set_id: bool,
     ) -> Result<Reply, Fail> {
-        take_content(&mut self.inode(source)?)?;
+        let mut original = self.inode(source)?;
+        take_content(&mut original)?;
+        original.check_own_content()?;
         let mut inode = self.inode(ino)?;
+        inode.check_own_content()?;
         let (mut size, mut inline) = take_content(&mut inode)?;
         if self.grant.is_some_and(|grant| grant.access == Access::Append) && ranges.iter().any(|it| start_of(it) < size) {
             return Err(ErrorKind::Denied.into());

@@ -33,6 +33,7 @@ impl Apply<'_> {
         let mut inode = self.inode(ino)?;
         let (old_size, _) = take_content(&mut inode.clone())?;
         inode.check_change(true)?;
+        inode.check_own_content()?;
         if size > MAX_FILE_SIZE {
             return Err(ErrorKind::FileTooLarge.into());
         }

@@ -11,7 +11,7 @@ use crate::slice_index::ExtentKey;
 use crate::txn::SharedRead;
 use crate::xattrs::{XattrRow, stored_acl};
 use farshore_types::xattr::{
-    ACCESS_ACL, CAPABILITY, DEFAULT_ACL, MAX_XATTR_BYTES, MAX_XATTR_VALUE, MAX_XATTRS, Namespace, XATTRS_SINCE,
+    ACCESS_ACL, CAPABILITY, DEFAULT_ACL, IMPORT_XATTR, MAX_XATTR_BYTES, MAX_XATTR_VALUE, MAX_XATTRS, Namespace, XATTRS_SINCE,
 };
 use farshore_types::{
     Acl, ErrorKind, ExtentOrder, Ino, InodeFlags, JobId, MAX_ACL_BYTES, NodeKind, Reply, SET_GID, Timestamp, XattrMode,
@@ -42,9 +42,13 @@ impl Apply<'_> {
         mode: XattrMode,
         clear_set_gid: bool,
     ) -> Result<Reply, Fail> {
-        let namespace = Namespace::of(name)?;
+        let namespace = if name == IMPORT_XATTR { Namespace::Trusted } else { Namespace::of(name)? };
         let mut inode = self.inode(ino)?;
         inode.check_change(false)?;
+        if name == IMPORT_XATTR {
+            self.check_importer(value)?;
+            self.begin_import(ino, &mut inode)?;
+        }
         let value = match namespace {
             Namespace::Acl => take_acl(&mut inode, name, value, clear_set_gid)?,
             Namespace::User if !matches!(inode.kind(), NodeKind::File | NodeKind::Directory) => {

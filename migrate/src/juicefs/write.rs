@@ -68,6 +68,9 @@ fn slices_of(view: &ExtentView, id: u64) -> impl Iterator<Item = Slice> {
 }
 
 fn members_of(node: &Node, storage: &Storage) -> std::result::Result<String, &'static str> {
+    if node.is_imported() {
+        return Err("it is imported, and `farshore import --copy` has not taken it in");
+    }
     let links = if node.is_directory() { 2 } else { node.names.len() as u32 };
     let mut members = format!("\"attr\":{}", to_json(&Attr::of(&node.inode, links)));
     if let NewNode::Symlink(target) = &node.inode.node {

@@ -3,7 +3,7 @@
 use super::{Admin, Failure};
 use crate::access::{self, Principal};
 use farshore_meta::kv::{KvRead, StorageError};
-use farshore_types::{LogTime, Role, SliceId};
+use farshore_types::{Ino, LogTime, Role, SliceId};
 use farshore_wire::admin::AdminAnswer;
 use farshore_wire::cache_group::{CacheAnswer, CacheCall, Verdict};
 
@@ -34,9 +34,10 @@ impl Admin {
             CacheCall::Heartbeat { group, fingerprint, offer, known } => {
                 self.cache_groups.heartbeat(now, group, (fingerprint, caller), offer, known).map_err(Failure::Message)?
             }
-            CacheCall::Check { group, reader, slice } => {
+            CacheCall::Check { group, reader, slice, file } => {
                 let (holders, wall) = (self.cache_groups.holders(now, &group, reader), LogTime(self.host.wall_us()));
-                let verdict = holders.map(|holders| self.state.read(|kv| verdict(kv, &holders, SliceId(slice), wall)));
+                let verdict =
+                    holders.map(|holders| self.state.read(|kv| verdict(kv, &holders, (SliceId(slice), file.map(Ino)), wall)));
                 CacheAnswer::Verdict { verdict: verdict.transpose()? }
             }
         };
@@ -45,7 +46,12 @@ impl Admin {
 }
 
 /// What the best of these rights allows.
-fn verdict(kv: &dyn KvRead, holders: &[Principal], slice: SliceId, now: LogTime) -> Result<Verdict, StorageError> {
+fn verdict(
+    kv: &dyn KvRead,
+    holders: &[Principal],
+    (slice, file): (SliceId, Option<Ino>),
+    now: LogTime,
+) -> Result<Verdict, StorageError> {
     let mut verdict = Verdict::Nothing;
     for Principal { token, grant } in holders {
         if token.map(|token| access::lapse(kv, token, now)).transpose()?.flatten().is_some() {
@@ -54,7 +60,11 @@ fn verdict(kv: &dyn KvRead, holders: &[Principal], slice: SliceId, now: LogTime)
         if !grant.is_confined() {
             return Ok(Verdict::AllSlices);
         }
-        for (ino, _) in farshore_meta::slice_owners(kv, slice)? {
+        let owners = match file {
+            Some(ino) => vec![ino],
+            None => farshore_meta::slice_owners(kv, slice)?.into_iter().map(|(ino, _)| ino).collect(),
+        };
+        for ino in owners {
             if farshore_meta::is_within(kv, ino, grant.root)? {
                 return Ok(Verdict::ThisSlice);
             }

@@ -39,7 +39,12 @@ impl Admin {
             self.state.read(|kv| Ok((farshore_meta::header(kv)?.index, walk::page(kv, &top, after, Some(block_size))?)))?;
         let file = |(names, attr, blocks): walk::Visit| {
             let path = [path.strip_suffix(b"/").unwrap_or(path).to_vec()].into_iter().chain(names).collect::<Vec<_>>();
-            FileBlocks { path: path.join(&b'/'), size: attr.size, blocks }
+            FileBlocks {
+                path: path.join(&b'/'),
+                size: attr.size,
+                blocks,
+                is_imported: attr.flags.has_any(farshore_types::InodeFlags::IMPORTED),
+            }
         };
         Ok(FilePage { index, files: files.into_iter().map(file).collect(), next })
     }

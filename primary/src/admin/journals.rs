@@ -71,7 +71,8 @@ impl Admin {
         journals.truncate(JOURNALS_SHOWN);
         let is_encoded =
             self.state.read(farshore_meta::settings)?.required_features.contains(farshore_types::Features::COMPRESSION);
-        Ok(LagView { journals, more_journals, is_encoded, quotas: self.state.read(super::quotas::fullest)?, ..lag })
+        let has_imports = self.state.read(farshore_meta::has_imports)?;
+        Ok(LagView { journals, more_journals, is_encoded, has_imports, quotas: self.state.read(super::quotas::fullest)?, ..lag })
     }
 }
 
