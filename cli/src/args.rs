@@ -142,6 +142,9 @@ pub enum Command {
     /// Copy what differs between any two of buckets, directories and volumes
     #[command(after_help = commands::sync::HELP)]
     Sync(commands::sync::Args),
+    /// Show the objects of a bucket as read-only files, without copying them
+    #[command(after_help = commands::import::HELP)]
+    Import(commands::import::Args),
     /// Copy a file or a tree inside a volume, without copying its blocks
     #[command(after_help = commands::clone::HELP)]
     Clone(commands::clone::Args),
@@ -195,7 +198,7 @@ pub enum Command {
 /// The verbs as `--help` lists them.
 pub const GROUPS: [(&str, &str); 8] = [
     ("Set up", "demo up down plan apply upgrade format load adopt dump destroy config mirror node console completions"),
-    ("Use files", "mount umount consistency ls cat cp sync clone rm trash snapshot stat summary warmup cache staged"),
+    ("Use files", "mount umount consistency ls cat cp sync import clone rm trash snapshot stat summary warmup cache staged"),
     ("Serve files", "gateway webdav csi"),
     ("Watch", "status lag events info wait locate top stats profile"),
     ("Steer the copies", "replication worker heal"),

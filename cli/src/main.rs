@@ -172,6 +172,7 @@ async fn run(command: Command) -> Done {
         Command::Ls(args) => commands::paths::ls(args).await,
         Command::Cat(args) => commands::copy::cat(args).await,
         Command::Cp(args) => commands::copy::cp(args).await,
+        Command::Import(args) => commands::import::run(args).await,
         Command::Sync(args) => commands::sync::run(args).await,
         Command::Clone(args) => commands::clone::run(args).await,
         Command::Rm(args) => commands::paths::rm(args).await,

@@ -8,7 +8,7 @@ const NAME: &str = "timeout";
 
 /// The commands that wait, apart from those that declare the flag themselves because it has a default there. The others ask once, or run until
 /// they are stopped.
-const WAITING: [&str; 46] = [
+const WAITING: [&str; 47] = [
     "adopt",
     "backup",
     "cat",
@@ -41,6 +41,7 @@ const WAITING: [&str; 46] = [
     "stat",
     "summary",
     "sync",
+    "import",
     "token create",
     "token list",
     "token revoke",

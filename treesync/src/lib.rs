@@ -11,6 +11,7 @@ mod content;
 mod directory;
 mod entry;
 mod error;
+pub mod import;
 mod job;
 mod merge;
 mod monitor;

@@ -20,7 +20,7 @@ const LINK_MODE: u16 = 0o777;
 
 #[derive(Clone)]
 pub struct VolumeDirectory {
-    volume: Arc<Volume>,
+    pub(crate) volume: Arc<Volume>,
     name: Arc<str>,
     /// From the volume's root, with a slash at both ends.
     path: Arc<[u8]>,
@@ -35,11 +35,11 @@ impl VolumeDirectory {
         VolumeDirectory { volume, name: name.into(), path: path.into(), top: Arc::default() }
     }
 
-    fn shown(&self, key: &[u8]) -> String {
+    pub(crate) fn shown(&self, key: &[u8]) -> String {
         quoted(&[&self.place(), key].concat())
     }
 
-    fn failed(&self, key: &[u8], error: &FsError) -> Error {
+    pub(crate) fn failed(&self, key: &[u8], error: &FsError) -> Error {
         let kind = if names::is_missing(error) {
             ErrorKind::Gone
         } else if error.is(Refusal::SessionLost) {
@@ -53,7 +53,7 @@ impl VolumeDirectory {
     }
 
     /// A new file without a name ends with its session, as in a failover. Another attempt makes another one.
-    fn not_created(&self, key: &[u8], error: &FsError) -> Error {
+    pub(crate) fn not_created(&self, key: &[u8], error: &FsError) -> Error {
         match self.failed(key, error) {
             _ if error.is(Refusal::NotDirectory) || error.is(Refusal::IsDirectory) => Error::in_the_way(&self.shown(key)),
             Error { message, .. } if error.is(Refusal::Unsupported) => {
@@ -65,7 +65,7 @@ impl VolumeDirectory {
     }
 
     /// The directory that a key is in, and its name there. Follows no link, and does not enter the trash or the snapshots.
-    async fn parent<'a>(&self, key: &'a [u8], creates: bool) -> Result<(Ino, &'a [u8]), FsError> {
+    pub(crate) async fn parent<'a>(&self, key: &'a [u8], creates: bool) -> Result<(Ino, &'a [u8]), FsError> {
         let (above, name) = split(key);
         let mut parent = *self.top.get().ok_or_else(|| FsError::refused(Refusal::NotFound, "find the directory"))?;
         let first = above.first().unwrap_or(&name);

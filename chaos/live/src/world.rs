@@ -198,9 +198,9 @@ impl World {
     /// The same in a region, which matters only for a world that has a line between its regions.
     pub fn command_in(&self, region: &str, arguments: &[&str]) -> Command {
         let mut command = Command::new(binary::farshore());
-        command.args(arguments);
+        command.args(arguments).current_dir(self.root.path());
         command.env("FARSHORE_TOPOLOGY", &self.topology).env("FARSHORE_DIR", self.dir());
-        command.current_dir(self.root.path());
+        command.env("FARSHORE_IMPORT_CREDENTIALS", self.root.path().join("import-credentials"));
         // Nothing answers there. Buckets and nodes are reached directly, whatever proxy a user's environment names.
         command.env("http_proxy", "http://127.0.0.1:1");
         // Only the fake of Google listens there. It has the URL of a cloud, for which a proxy counts.

@@ -162,6 +162,9 @@ struct Info {
     files: u64,
     bytes: u64,
     block_count: u64,
+    /// Those of the files and bytes that are imported, and so have no blocks.
+    imported_files: u64,
+    imported_bytes: u64,
     /// The number of blocks by their state; `null` for a region that does not answer.
     regions: BTreeMap<String, Option<BTreeMap<&'static str, u64>>>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -196,6 +199,10 @@ pub async fn info(args: InfoArgs) -> Done {
         }
         for file in page.files.iter().filter(|file| last.replace(file.path.clone()).as_ref() != Some(&file.path)) {
             (info.files, info.bytes) = (info.files + 1, info.bytes.saturating_add(file.size));
+            if file.is_imported {
+                (info.imported_files, info.imported_bytes) =
+                    (info.imported_files + 1, info.imported_bytes.saturating_add(file.size));
+            }
         }
         for (at, (file, block)) in
             page.files.iter().flat_map(|file| file.blocks.iter().map(move |block| (file, block))).enumerate()
@@ -237,8 +244,15 @@ fn render(info: &Info) -> String {
         blocks.row([block.block.clone()].into_iter().chain(cells).chain([block.file.clone()]).collect());
     }
     let blocks = if info.blocks.is_empty() { String::new() } else { format!("\n{}", blocks.render()) };
+    let imported = match info.imported_files {
+        0 => String::new(),
+        files => {
+            let (files, bytes) = (counted(files, "file"), bytes(info.imported_bytes));
+            format!("\nImported and not replicated: {files}, {bytes}. `farshore import --copy` takes them in.\n")
+        }
+    };
     format!(
-        "{}  {}, {}, {}\n\n{}{blocks}",
+        "{}  {}, {}, {}\n\n{}{imported}{blocks}",
         info.path,
         counted(info.files, "file"),
         bytes(info.bytes),

@@ -26,6 +26,7 @@ pub mod gc;
 pub mod handover;
 pub mod heal;
 pub mod history;
+pub mod import;
 pub mod key;
 pub mod lag;
 pub mod load;

@@ -28,6 +28,11 @@ pub fn lag(view: &LagView) -> String {
     if view.is_encoded {
         text.push_str(&format!("\n{BYTES_HELP}\n"));
     }
+    if view.has_imports {
+        text.push_str(
+            "\nImported files are not replicated, and these figures leave their bytes out. `farshore info` counts them.\n",
+        );
+    }
     let losses = losses(view);
     if !losses.is_empty() {
         text.push_str(&format!("\n{losses}"));

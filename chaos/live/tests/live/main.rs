@@ -29,6 +29,7 @@ mod heal;
 mod health;
 mod hostile;
 mod hosts;
+mod import;
 mod interface;
 mod jobs;
 mod journals;
