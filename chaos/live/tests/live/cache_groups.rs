@@ -227,21 +227,24 @@ fn a_confined_token_is_no_member_and_gets_only_the_blocks_of_its_directory() {
     let group = GroupName { region: PRIMARY.to_owned(), name: "g".to_owned() };
     let heartbeat =
         AdminCall::Cache { step: CacheCall::Heartbeat { group, fingerprint: known.fingerprint(), offer: None, known: None } };
-    let is_served = async |key: &PeerKey, name: &[u64]| {
+    let is_served = async |key: &PeerKey, name: &[u64], import: Option<(u64, u32)>| {
         let answer = client.call(&node, &heartbeat).await.unwrap();
         let AdminAnswer::Cache { cache: CacheAnswer::Members { members: Some(members), .. } } = answer else {
             panic!("{answer:?}")
         };
         let mut stream = key.connect(members[0].address, members[0].fingerprint).await.unwrap();
-        // The block, its checksum and stored length, and a read of all of it from its owner.
-        let request = farshore_wire::encode(&((name[0], name[1], name[2]), crc32c::crc32c(&content[..BLOCK]), BLOCK, [0u8; 5]));
+        // The block, its checksum and stored length, a read of all of it from its owner, and its place in an imported file.
+        let request =
+            farshore_wire::encode(&((name[0], name[1], name[2]), crc32c::crc32c(&content[..BLOCK]), BLOCK, [0u8; 5], import));
         stream.write_all(&[&(request.len() as u32).to_le_bytes(), &request[..]].concat()).await.unwrap();
-        stream.flush().await.unwrap();
+        stream.shutdown().await.unwrap();
         let mut received = vec![];
         let _ = stream.take(BLOCK as u64).read_to_end(&mut received).await;
         received.len() == BLOCK
     };
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let served = |key: &PeerKey| blocks.iter().filter(|name| runtime.block_on(is_served(key, name))).count();
-    assert_eq!((blocks.len(), served(&known), served(&stranger)), (2, 1, 0));
+    let served = |key: &PeerKey, import| blocks.iter().filter(|name| runtime.block_on(is_served(key, name, import))).count();
+    assert_eq!((blocks.len(), served(&known, None), served(&stranger, None)), (2, 1, 0));
+    let own = world.operate(PRIMARY, "stat demo:/team --json").done().json()["ino"].as_u64().unwrap();
+    assert_eq!(served(&known, Some((own, 0))), 0, "an inode that it may see opens no other blocks");
 }
