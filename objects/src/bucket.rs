@@ -102,6 +102,7 @@ pub trait Bucket: Send + Sync + 'static + Debug {
 }
 
 /// Fails if `crc32c` is not the checksum of `data`.
+#[cfg(any(feature = "s3", feature = "test-support"))]
 pub(crate) fn check_data(bucket: &str, name: &str, data: &[u8], crc32c: u32) -> Result<(), BucketError> {
     check_sum(bucket, name, crc32c::crc32c(data), crc32c)
 }

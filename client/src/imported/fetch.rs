@@ -4,12 +4,12 @@
 //! upon which its reader asks for the slice again.
 
 use super::file::{ImportedChunk, seal};
-use super::{ChunkId, ImportCredentials, ImportedFile};
+use super::sources::Sources;
+use super::{ChunkId, ImportedFile};
 use crate::layout::BlockRef;
 use crate::read::BlockError;
 use crate::session::Session;
 use bytes::Bytes;
-use farshore_objects::{BucketError, BucketUrl, ObjectMeta, PinnedError, PlainBucket};
 use farshore_types::{ExtentView, Query, QueryReply, SliceId};
 use quick_cache::sync::{Cache, DefaultLifecycle};
 use quick_cache::{DefaultHashBuilder, OptionsBuilder, UnitWeighter};
@@ -17,15 +17,10 @@ use std::sync::Arc;
 
 /// Most chunks that are remembered. Half of them are kept for new ones, whose fetches may not have begun.
 const CHUNKS_MAX: usize = 1 << 14;
-/// Most imported URLs whose buckets are open.
-const BUCKETS_MAX: usize = 256;
-
-/// An open bucket, and the part of an imported URL's prefix that lies below the bucket's own URL.
-type Source = (PlainBucket, String);
 
 pub(crate) struct Imports {
     chunks: Cache<SliceId, Arc<ImportedChunk>>,
-    sources: Cache<String, Source>,
+    sources: Sources,
 }
 
 impl Default for Imports {
@@ -34,7 +29,7 @@ impl Default for Imports {
         options.hot_allocation(0.5).estimated_items_capacity(CHUNKS_MAX).weight_capacity(CHUNKS_MAX as u64);
         let options = options.build().expect("both capacities are set");
         let chunks = Cache::with_options(options, UnitWeighter, DefaultHashBuilder::default(), DefaultLifecycle::default());
-        Imports { chunks, sources: Cache::new(BUCKETS_MAX) }
+        Imports { chunks, sources: Sources::new() }
     }
 }
 
@@ -71,27 +66,7 @@ impl Imports {
     pub async fn fetch(&self, block: &BlockRef) -> Result<Bytes, BlockError> {
         let chunk = self.chunks.get(&block.key.slice).ok_or(BlockError::Absent)?;
         let (range, ImportedFile { reference, url, .. }) = (chunk.place(block).ok_or(BlockError::Absent)?, &*chunk.file);
-        let (bucket, below) = self.sources.get_or_insert_async(&reference.url, open(url)).await.map_err(BlockError::Failed)?;
-        let version = ObjectMeta::plain(&(below + &reference.key), reference.size, None, Some(&reference.tag));
-        let outdated = |what| format!("{url}: `{}` was {what} after it was imported; repeat `farshore import`", reference.key);
-        let why = match bucket.read(&version, range).await {
-            Ok(data) => return Ok(seal(&data, block.crc32c)),
-            Err(PinnedError::Changed { .. }) => outdated("replaced"),
-            Err(PinnedError::Bucket(BucketError::NotFound { .. })) => outdated("removed"),
-            Err(error) => {
-                // The next read finds a corrected list.
-                self.sources.remove(&reference.url);
-                error.to_string()
-            }
-        };
-        Err(BlockError::Failed(why))
+        let data = self.sources.read(url, reference, range).await.map_err(BlockError::Failed)?;
+        Ok(seal(&data, block.crc32c))
     }
-}
-
-async fn open(url: &BucketUrl) -> Result<Source, String> {
-    let wanted = url.clone();
-    let found = tokio::task::spawn_blocking(move || ImportCredentials::find(&wanted)).await.map_err(|error| error.to_string())?;
-    let listed = found.map_err(|error| error.to_string())?;
-    let bucket = PlainBucket::open(&listed.url, Some(listed.credentials)).await.map_err(|error| error.to_string())?;
-    Ok((bucket, url.prefix()[listed.url.prefix().len()..].to_owned()))
 }

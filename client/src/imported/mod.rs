@@ -8,6 +8,8 @@ mod credentials;
 mod fetch;
 mod file;
 mod reference;
+#[cfg_attr(not(feature = "s3"), path = "no_sources.rs")]
+mod sources;
 
 pub use credentials::{CREDENTIALS_VARIABLE, ImportCredentials, ImportCredentialsError, is_same_bucket};
 pub(crate) use fetch::Imports;

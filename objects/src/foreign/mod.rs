@@ -235,6 +235,7 @@ impl Bucket for Linked {
         self.own.old_versions(name).await
     }
 
+    #[cfg(feature = "s3")]
     fn plain(self: Arc<Self>) -> Option<crate::PlainBucket> {
         self.own.clone().plain()
     }
