@@ -122,15 +122,23 @@ impl World {
 
     /// Makes a bucket fail: puts a file where its directory was.
     pub fn break_bucket(&self, region: &str) {
-        let directory = self.path(region);
-        std::fs::rename(&directory, directory.with_extension("away")).unwrap();
-        std::fs::write(&directory, b"").unwrap();
+        std::fs::write(self.path(region).with_extension("away"), b"").unwrap();
+        self.exchange_bucket(region);
     }
 
     pub fn mend_bucket(&self, region: &str) {
-        let directory = self.path(region);
-        std::fs::remove_file(&directory).unwrap();
-        std::fs::rename(directory.with_extension("away"), &directory).unwrap();
+        self.exchange_bucket(region);
+        std::fs::remove_file(self.path(region).with_extension("away")).unwrap();
+    }
+
+    /// It takes one step, because a client would make the directory anew while its name is free.
+    fn exchange_bucket(&self, region: &str) {
+        let paths = [self.path(region), self.path(region).with_extension("away")];
+        let [one, other] = paths.map(|path| std::ffi::CString::new(path.into_os_string().into_encoded_bytes()).unwrap());
+        // SAFETY: both paths end in a zero.
+        let result =
+            unsafe { libc::renameat2(libc::AT_FDCWD, one.as_ptr(), libc::AT_FDCWD, other.as_ptr(), libc::RENAME_EXCHANGE) };
+        assert_eq!(result, 0, "{}", std::io::Error::last_os_error());
     }
 
     /// Moves all blocks from one bucket to the other.
