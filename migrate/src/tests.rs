@@ -15,7 +15,7 @@ use farshore_control::progress::Unit;
 use farshore_meta::kv::{Memory, Store};
 use farshore_meta::{export, load_state, recount};
 use farshore_types::load::{LoadPlan, LoadStep};
-use farshore_types::{Control, ExtentOrder, Uuid};
+use farshore_types::{Control, ExtentOrder, SliceId, Uuid};
 use proptest::prelude::*;
 use std::io::Write;
 use support::random::{Play, step};
@@ -118,7 +118,13 @@ fn content(h: &History<Memory>) -> (Vec<Node>, String) {
     std::fs::write(work.path().join("dump"), exported(h)).unwrap();
     let (_, mut tree) = read(&work.path().join("dump"), work.path(), &context).unwrap();
     let visited = tree.visit(&context, |_, (mut node, _)| {
-        node.extents.iter_mut().for_each(|(_, view)| (view.order, view.origin) = (ExtentOrder::INLINE, None));
+        for (_, view) in &mut node.extents {
+            (view.order, view.origin) = (ExtentOrder::INLINE, None);
+            // A hole has no slice. Its view names the length that it had before a truncation.
+            if view.slice.id == SliceId::HOLE {
+                view.slice.size = view.length() as u32;
+            }
+        }
         nodes.push(node);
         Ok(())
     });
