@@ -228,11 +228,18 @@ pub enum Op {
     Journal { journal: Uuid, action: crate::JournalAction },
     /// Acts on a copy of a file or a tree that shares all blocks with its source.
     CloneTree(crate::CloneAction),
+    /// Like [`Op::Unlink`], but fails with [`ErrorKind::Changed`] if the name has another inode than `ino`.
+    UnlinkInode {
+        parent: Ino,
+        #[serde(with = "serde_bytes")]
+        name: Vec<u8>,
+        ino: Ino,
+    },
 }
 
 impl Op {
     /// Number of operations.
-    pub const VERBS: usize = 31;
+    pub const VERBS: usize = 32;
 
     /// The operation's number: 0 to [`Op::VERBS`] (exclusive), in the order of the variants. Raise [`Op::VERBS`] when a variant
     /// is added, so that code which covers all operations notices it.
@@ -269,6 +276,7 @@ impl Op {
             Op::SetAtime { .. } => 28,
             Op::Journal { .. } => 29,
             Op::CloneTree(_) => 30,
+            Op::UnlinkInode { .. } => 31,
         }
     }
 }

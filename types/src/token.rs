@@ -114,6 +114,7 @@ macro_rules! subjects {
             | Op::MakeAs { parent: ino, .. }
             | Op::MakeUnnamed { parent: ino, .. }
             | Op::Unlink { parent: ino, .. }
+            | Op::UnlinkInode { parent: ino, .. }
             | Op::Rmdir { parent: ino, .. }
             | Op::SetAttr { ino, .. }
             | Op::SetAtime { ino }

@@ -61,7 +61,7 @@ impl Op {
             Op::Journal { .. } => crate::JOURNALS_SINCE,
             Op::Lock { .. } | Op::AppendSlices { .. } => 2,
             Op::ShareSlices { .. } | Op::Salvage(_) => 2,
-            Op::CloneTree(_) => 2,
+            Op::CloneTree(_) | Op::UnlinkInode { .. } => 2,
             Op::SetXattr { .. } | Op::SetFlags { .. } => XATTRS_SINCE,
         }
     }

@@ -180,6 +180,11 @@ impl Volume {
         self.change_names(Op::Unlink { parent, name: name.to_vec() }).await.map(drop)
     }
 
+    /// As [`Volume::unlink`], but fails with [`ErrorKind::Changed`] if the name has another inode than `ino`. It needs a volume of version 2.
+    pub async fn unlink_inode(&self, parent: Ino, name: &[u8], ino: Ino) -> Result<(), FsError> {
+        self.change_names(Op::UnlinkInode { parent, name: name.to_vec(), ino }).await.map(drop)
+    }
+
     pub async fn rmdir(&self, parent: Ino, name: &[u8]) -> Result<(), FsError> {
         self.change_names(Op::Rmdir { parent, name: name.to_vec() }).await.map(drop)
     }
@@ -200,7 +205,7 @@ impl Volume {
     /// Unlinks, removes a directory or renames. Returns the inode that lost its last name by this, if one did.
     pub(crate) async fn change_names(&self, op: Op) -> Result<Option<Attr>, FsError> {
         let context = || match &op {
-            Op::Unlink { parent, name } => format!("unlink {} in {parent}", Named(name)),
+            Op::Unlink { parent, name } | Op::UnlinkInode { parent, name, .. } => format!("unlink {} in {parent}", Named(name)),
             Op::Rmdir { parent, name } => format!("remove the directory {} in {parent}", Named(name)),
             Op::Rename { parent, name, new_parent, new_name, .. } => {
                 format!("rename {} in {parent} to {} in {new_parent}", Named(name), Named(new_name))
@@ -320,7 +325,7 @@ impl Volume {
             Err(error) => Err(error),
         };
         self.cache().end(op, since, outcome(done.as_ref()), self.cache_time());
-        if matches!(op, Op::Unlink { .. } | Op::Rename { .. }) && done.is_ok() {
+        if matches!(op, Op::Unlink { .. } | Op::UnlinkInode { .. } | Op::Rename { .. }) && done.is_ok() {
             self.stall_monitor.name_removed();
         }
         done

@@ -42,7 +42,7 @@ struct Check {
 /// `None` for an operation that no quota refuses. A full quota never prevents a removal.
 fn check_of(op: &Op) -> Option<Check> {
     match op {
-        Op::Unlink { .. } | Op::Rmdir { .. } => None,
+        Op::Unlink { .. } | Op::UnlinkInode { .. } | Op::Rmdir { .. } => None,
         Op::Journal { journal, action: JournalAction::Apply { change, .. } } => {
             check_of(&change.op()).map(|_| Check { journal: Some(*journal) })
         }

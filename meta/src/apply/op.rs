@@ -38,7 +38,8 @@ impl Apply<'_> {
                 let (mode, uid, gid, number) = (*mode, *uid, *gid, ino.map(|ino| (Some(session), ino)));
                 self.make(*parent, name, &NewInode { node, mode, uid, gid, number, holder: lease.then_some(session) })
             }
-            Op::Unlink { parent, name } => self.unlink(*parent, name),
+            Op::Unlink { parent, name } => self.unlink(*parent, name, None),
+            Op::UnlinkInode { parent, name, ino } => self.unlink(*parent, name, Some(*ino)),
             Op::Rmdir { parent, name } => self.rmdir(*parent, name),
             Op::Rename { parent, name, new_parent, new_name, mode } => {
                 self.rename((*parent, name), (*new_parent, new_name), *mode)

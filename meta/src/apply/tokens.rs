@@ -104,6 +104,7 @@ impl Apply<'_> {
         Ok(match op {
             // Apply cannot verify that `CommitAppend`, `Merge` and `Salvage` preserve the bytes that they replace.
             Op::Unlink { .. }
+            | Op::UnlinkInode { .. }
             | Op::Rmdir { .. }
             | Op::Rename { .. }
             | Op::Punch { .. }

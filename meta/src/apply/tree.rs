@@ -112,10 +112,13 @@ impl Apply<'_> {
         }
     }
 
-    pub(super) fn unlink(&mut self, parent: Ino, name: &[u8]) -> Result<Reply, Fail> {
+    pub(super) fn unlink(&mut self, parent: Ino, name: &[u8], expected: Option<Ino>) -> Result<Reply, Fail> {
         check_name(name)?;
         let dir = self.source_directory(parent)?;
         let dentry = self.dentry(parent, name)?.ok_or(ErrorKind::NotFound)?;
+        if expected.is_some_and(|ino| ino != dentry.ino) {
+            return Err(ErrorKind::Changed.into());
+        }
         self.check_removable(&dir, dentry)?;
         if dentry.kind == NodeKind::Directory {
             return Err(ErrorKind::IsDirectory.into());

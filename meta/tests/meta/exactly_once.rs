@@ -20,6 +20,7 @@ fn send(h: &mut History<Memory>, request: &SessionRequest) -> (Outcome, farshore
 fn every_verb(h: &mut History<Memory>) -> Vec<Op> {
     let dir = h.make(Ino::ROOT, "dir", NewNode::Directory);
     h.make(dir, "gone", NewNode::File);
+    let known = h.make(dir, "known", NewNode::File);
     h.make(Ino::ROOT, "empty", NewNode::Directory);
     let file = h.make(Ino::ROOT, "file", NewNode::File);
     let staged = h.make(Ino::ROOT, "staged", NewNode::File);
@@ -38,6 +39,7 @@ fn every_verb(h: &mut History<Memory>) -> Vec<Op> {
     vec![
         make(Ino::ROOT, "new", NewNode::Symlink(b"t".to_vec())),
         unlink(dir, "gone"),
+        Op::UnlinkInode { parent: dir, name: b"known".to_vec(), ino: known },
         rmdir(Ino::ROOT, "empty"),
         rename(Ino::ROOT, "file", dir, "moved", RenameMode::NoReplace),
         link(file, Ino::ROOT, "second"),

@@ -346,3 +346,16 @@ fn of_two_renames_over_one_version_of_a_file_only_the_first_takes_effect() {
     assert_eq!(h.op(over("second", "target", &seen)), Err(ErrorKind::Changed));
     assert_eq!(h.query(Query::Lookup { parent: Ino::ROOT, name: b"target".to_vec() }), Ok(QueryReply::Attr(h.attr(first))));
 }
+
+#[test]
+fn an_unlink_of_a_known_inode_spares_the_file_that_has_replaced_it() {
+    let mut h = History::newest();
+    let [old, new] = ["name", "new"].map(|name| h.make(Ino::ROOT, name, NewNode::File));
+    let unlink = |ino| Op::UnlinkInode { parent: Ino::ROOT, name: b"name".to_vec(), ino };
+    h.op(rename(Ino::ROOT, "new", Ino::ROOT, "name", RenameMode::Replace)).unwrap();
+    assert_eq!(h.op(unlink(old)), Err(ErrorKind::Changed));
+    assert!(matches!(h.op(unlink(new)), Ok(Reply::Removed(attr)) if attr.ino == new));
+    assert_eq!(h.op(unlink(new)), Err(ErrorKind::NotFound));
+    assert_eq!(History::in_memory().op(unlink(new)), Err(ErrorKind::Unsupported));
+    assert_eq!(postcard::to_stdvec(&unlink(Ino(7))).unwrap(), *b"\x1f\x01\x04name\x07");
+}

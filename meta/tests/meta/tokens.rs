@@ -55,6 +55,7 @@ fn operations(Tree { dir, file, slice: old }: Tree, own: Tree, id: SliceId) -> V
         (link(own.file, dir, "new"), true),
         (recall(dir, "empty"), true),
         (unlink(dir, "file"), false),
+        (Op::UnlinkInode { parent: dir, name: b"file".to_vec(), ino: file }, false),
         (rmdir(dir, "empty"), false),
         (rename(dir, "file", own.dir, "new", RenameMode::Replace), false),
         (rename(own.dir, "file", dir, "new", RenameMode::Replace), false),

@@ -56,7 +56,9 @@ impl Intent {
                 };
                 (action, entry(parent, name), None, format!("uid {uid}"))
             }
-            Op::Unlink { parent, name } => ("unlink", entry(parent, name), None, String::new()),
+            Op::Unlink { parent, name } | Op::UnlinkInode { parent, name, .. } => {
+                ("unlink", entry(parent, name), None, String::new())
+            }
             Op::Rmdir { parent, name } => ("rmdir", entry(parent, name), None, String::new()),
             Op::MakeUnnamed { parent, uid, .. } => ("create", inode(parent), None, format!("a file without a name, uid {uid}")),
             Op::Punch { ino, offset, length, .. } => ("write", inode(ino), None, format!("a hole of {length} bytes at {offset}")),

@@ -155,11 +155,13 @@ impl Importer {
             if self.origin(&file, key).await?.is_none() {
                 return Ok(false);
             }
-            volume.unlink(parent, name).await.map(|()| true)
+            volume.unlink_inode(parent, name, file.ino).await.map(|()| true)
         };
         match unlink.await {
             Ok(true) => {}
-            Err(error) if !names::is_missing(&error) => return Err(self.destination.failed(key, &error)),
+            Err(error) if !names::is_missing(&error) && !error.is(Refusal::Changed) => {
+                return Err(self.destination.failed(key, &error));
+            }
             _ => return Ok(None),
         }
         for end in (0..key.len()).rev().filter(|at| key[*at] == b'/') {

@@ -119,6 +119,7 @@ fn every_verb(caller: &mut Caller) -> Vec<Op> {
         Op::Lock { ino: file, lock: FileLock::whole(LockFamily::Flock, 1), action: LockAction::Try },
         Op::AppendSlices { ino: file, slices: vec![slice(8, 0, 5)], clear_set_id: false },
         Op::Journal { journal: Uuid([4; 16]), action: JournalAction::Open { claim: 1, adopt: false, directory: String::new() } },
+        Op::UnlinkInode { parent: Ino::ROOT, name: b"crowded".to_vec(), ino: crowded },
         Op::UseBucket { bucket: BucketId { region: RegionId(1), incarnation: Incarnation(0) } },
     ]
 }
@@ -152,7 +153,7 @@ fn law_10_a_reply_lost_with_the_leader_comes_from_the_next_one_for_every_verb() 
         answers.extend(answer);
     }
     let after = caller.tree();
-    assert_eq!(after.len(), 10, "dir, new, second, dir/moved, held, mine, staged, theirs, grown, crowded: {after:?}");
+    assert_eq!(after.len(), 9, "dir, new, second, dir/moved, held, mine, staged, theirs, grown: {after:?}");
     // Repeats all requests at another leader, after their answers were received.
     dies(&mut caller);
     assert_eq!(caller.ask(FIRST - 1, FIRST, &ops), answers);
