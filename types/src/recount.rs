@@ -36,6 +36,8 @@ pub enum Correction {
     References { slice: SliceId, by: i64 },
     /// Starts the job that counts the usage of all quotas again.
     Quotas,
+    /// Lists an inode among the imported files exactly if it is one of the tree.
+    Import { ino: Ino },
 }
 
 impl Correction {
@@ -61,6 +63,8 @@ pub enum FaultKind {
     Quota,
     /// Something takes space although nothing needs it, and nothing would ever free it.
     Leak,
+    /// The list of imported files lacks one, or has another inode.
+    Imports,
 }
 
 impl FaultKind {
@@ -75,6 +79,7 @@ impl FaultKind {
             FaultKind::Usage => "usage",
             FaultKind::Quota => "quota",
             FaultKind::Leak => "leak",
+            FaultKind::Imports => "imports",
         }
     }
 }

@@ -16,6 +16,12 @@ pub fn has_imports(kv: &dyn KvRead) -> Result<bool, StorageError> {
 }
 
 impl Inode {
+    /// Whether it is an imported file that [`has_imports`] counts.
+    pub(crate) fn is_listed_import(&self) -> bool {
+        let is_in_tree = self.nlink > 0 && !self.is_trashed() && !self.flags.has_any(InodeFlags::SNAPSHOT);
+        is_in_tree && self.flags.has_any(InodeFlags::IMPORTED)
+    }
+
     /// Refuses an imported file, whose content and length never change.
     pub(super) fn check_own_content(&self) -> Result<(), ErrorKind> {
         if self.flags.has_any(InodeFlags::IMPORTED) { Err(ErrorKind::Protected) } else { Ok(()) }
@@ -50,10 +56,10 @@ impl Apply<'_> {
         if !inode.flags.has_any(InodeFlags::IMPORTED) || inode.flags.has_any(InodeFlags::SNAPSHOT) {
             return Ok(());
         }
-        if inode.nlink == 0 || inode.is_trashed() {
-            self.txn.delete(&key::imported(ino))
-        } else {
-            self.txn.put(&key::imported(ino), encode(&()))
-        }
+        self.list_import(ino, inode.is_listed_import())
+    }
+
+    pub(super) fn list_import(&mut self, ino: Ino, is_listed: bool) -> Result<(), StorageError> {
+        if is_listed { self.txn.put(&key::imported(ino), encode(&())) } else { self.txn.delete(&key::imported(ino)) }
     }
 }

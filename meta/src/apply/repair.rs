@@ -49,6 +49,7 @@ impl Apply<'_> {
                 }
                 Correction::References { slice, by } => self.correct_references(*slice, *by)?,
                 Correction::Quotas => self.change_quota(&QuotaChange::Recount)?,
+                Correction::Import { ino } => self.correct_import(*ino)?,
             }
         }
         Ok(())
@@ -100,6 +101,11 @@ impl Apply<'_> {
             Some(inode) if inode.nlink == 0 => self.orphan(ino),
             _ => self.txn.delete(&key::orphan(ino)),
         }
+    }
+
+    fn correct_import(&mut self, ino: Ino) -> Result<(), StorageError> {
+        let is_listed = self.txn.row::<Inode>(&key::inode(ino))?.is_some_and(|inode| inode.is_listed_import());
+        self.list_import(ino, is_listed)
     }
 
     fn correct_reference(&mut self, slice: SliceId, ino: Ino, at: ExtentKey) -> Result<(), StorageError> {

@@ -4,6 +4,7 @@
 //! Other readers stop the node at a row that they cannot trust. A recount reports the row and goes on. Only a failure of the store
 //! itself ends it.
 
+mod imports;
 mod names;
 mod places;
 #[cfg(feature = "test-support")]
@@ -53,6 +54,7 @@ pub fn recount_within(kv: &dyn KvRead, progress: &dyn Fn(u64), other_names_max: 
     };
     counter.guarded(Counter::check_digest)?;
     counter.count_names(other_names_max)?;
+    counter.check_listed_imports()?;
     counter.count_slices()?;
     counter.guarded(Counter::check_usage)?;
     counter.guarded(Counter::check_quotas)?;

@@ -84,6 +84,7 @@ impl Counter<'_> {
             self.each_from((&first[..], &end[..]), |counter, key, value| {
                 counter.found.inodes += 1;
                 let (ino, inode) = (Ino(key_id(key, 1)?), decode::<Inode>(key, value)?);
+                counter.check_import(ino, &inode)?;
                 counter.check_inode(ino, &inode, pass.parents(ino, &inode))
             })?;
             next = pass.to;

@@ -37,6 +37,10 @@ pub enum PlantedFault<'a> {
     LostOrphan(Ino),
     /// Deletes the job that removes a file's extents.
     LostReclaim(Ino),
+    /// Deletes the row that lists an imported file.
+    LostImport(Ino),
+    /// Lists any inode as an imported file.
+    FalseImport(Ino),
 }
 
 /// Plants a fault. It does nothing if the row that it would change is absent.
@@ -63,6 +67,8 @@ pub fn plant_fault(kv: &mut dyn KvWrite, fault: PlantedFault<'_>) -> Result<(), 
         PlantedFault::LostInode(ino) => kv.delete(Space::Shared, &key::inode(ino)),
         PlantedFault::LostOrphan(ino) => kv.delete(Space::Shared, &key::orphan(ino)),
         PlantedFault::LostReclaim(ino) => kv.delete(Space::Shared, &key::job(JobId::Reclaim(ino))),
+        PlantedFault::LostImport(ino) => kv.delete(Space::Shared, &key::imported(ino)),
+        PlantedFault::FalseImport(ino) => kv.put(Space::Shared, &key::imported(ino), &encode(&())),
     }?;
     let digest = crate::digest_of(&*kv)?;
     put_digest(kv, digest)

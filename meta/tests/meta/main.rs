@@ -11,6 +11,7 @@ mod dump;
 mod exactly_once;
 mod golden;
 mod handover;
+mod imports;
 mod jobs;
 mod journals;
 mod kv;

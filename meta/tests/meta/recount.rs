@@ -186,10 +186,11 @@ fn law_26_a_repair_has_golden_bytes() {
         Correction::Reference { slice, ino, chunk: 6, order },
         Correction::References { slice, by: -2 },
         Correction::Quotas,
+        Correction::Import { ino },
     ];
     let repair = Repair { epoch: EpochId { number: 1, cluster: US }, index: LogIndex(9), corrections };
     let bytes = encode_entry(&History::newest().entry(SharedBody::Control(Control::Repair(repair))));
-    let golden = ["01000908", "000102", "010204", "0202010102", "0302", "0402", "050302060405", "060303", "07"].concat();
+    let golden = ["01000909", "000102", "010204", "0202010102", "0302", "0402", "050302060405", "060303", "07", "0802"].concat();
     assert!(farshore_mutate::hex(&bytes).ends_with(&golden), "{}", farshore_mutate::hex(&bytes));
 }
 
