@@ -13,7 +13,7 @@ use crate::kv::{KvRead, StorageError};
 use crate::query::{chunk_views, next_chunk};
 use crate::row::{Dentry, decode, key_id};
 use crate::trash::{Origin, origin};
-use crate::txn::SharedRead;
+use crate::txn::{SharedRead, Walk};
 use crate::{DumpError, reserved};
 use farshore_types::load::{InodeRecord, Record};
 use farshore_types::{Ino, InodeFlags, Keyring, LogIndex, LogTime, NewNode, VolumeRecord};
@@ -154,12 +154,12 @@ pub fn export(kv: &dyn KvRead, out: &mut dyn Write) -> Result<(), DumpError> {
     let is_left_out = |ino: Ino, inode: &Inode| {
         inode.flags.has_any(InodeFlags::SNAPSHOT.with(InodeFlags::TRASH_DIRECTORY)) || inode.nlink == 0 || Some(ino) == snapshots
     };
-    let (inodes, entries) = (Key::tag(key::INODE_TAG), Key::tag(key::ENTRY_TAG));
+    let (inodes, entries, walk) = (Key::tag(key::INODE_TAG), Key::tag(key::ENTRY_TAG), Walk::new(kv));
     for row in SharedRead::rows(&kv, &inodes, &inodes.end())? {
         let (key, value) = row?;
         let (ino, inode) = (Ino(key_id(key, 1)?), decode::<Inode>(key, value)?);
         if !is_left_out(ino, &inode) {
-            export_inode(kv, ino, &inode, &mut writer)?;
+            export_inode(&walk, ino, &inode, &mut writer)?;
         }
     }
     let mut directory = None::<(Ino, bool)>;
@@ -181,23 +181,23 @@ pub fn export(kv: &dyn KvRead, out: &mut dyn Write) -> Result<(), DumpError> {
     Ok(writer.finish()?.flush()?)
 }
 
-fn export_inode(kv: &dyn KvRead, ino: Ino, inode: &Inode, writer: &mut ExportWriter<&mut dyn Write>) -> Result<(), DumpError> {
+fn export_inode(walk: &Walk<'_>, ino: Ino, inode: &Inode, writer: &mut ExportWriter<&mut dyn Write>) -> Result<(), DumpError> {
     let Inode { mode, uid, gid, holes, ctime, btime, .. } = *inode;
     let (node, size, atime, mtime, flags) =
         (node_of(inode), inode.size(), inode.atime(), inode.mtime(), inode.flags.protections());
     writer.push(&Record::Inode(InodeRecord { ino, node, mode, uid, gid, size, holes, atime, mtime, ctime, btime, flags }))?;
-    for xattr in crate::xattrs::all(&kv, ino, inode)? {
+    for xattr in crate::xattrs::all(walk, ino, inode)? {
         writer.push(&Record::Xattr { ino, xattr })?;
     }
     let mut next = (size > 0).then_some(0);
     while let Some(chunk) = next {
-        for view in chunk_views(&kv, ino, inode, chunk)? {
+        for view in chunk_views(walk, ino, inode, chunk)? {
             writer.push(&Record::Extent { ino, chunk, view })?;
         }
-        next = following_chunk(kv, ino, chunk, size)?;
+        next = following_chunk(walk.kv, ino, chunk, size)?;
     }
     if inode.is_trashed() {
-        let Origin { time, parent, name, .. } = origin(&kv, ino)?;
+        let Origin { time, parent, name, .. } = origin(walk, ino)?;
         writer.push(&Record::Removed { ino, parent, name, time })?;
     }
     Ok(())

@@ -53,6 +53,32 @@ impl SharedRead for &dyn KvRead {
     }
 }
 
+/// Reads for a walk over many files. It keeps the last row of the slice index, which neighbouring files share.
+pub(crate) struct Walk<'a> {
+    pub kv: &'a dyn KvRead,
+    index_row: RefCell<LastIndexRow>,
+}
+
+impl Walk<'_> {
+    pub fn new(kv: &dyn KvRead) -> Walk<'_> {
+        Walk { kv, index_row: RefCell::default() }
+    }
+}
+
+impl SharedRead for Walk<'_> {
+    fn bytes(&self, key: &[u8]) -> Result<Option<&[u8]>, StorageError> {
+        self.kv.get(Space::Shared, key)
+    }
+
+    fn ordered<'a>(&'a self, from: &[u8], to: Option<&[u8]>, order: Order) -> Result<Rows<'a>, StorageError> {
+        self.kv.range(Space::Shared, from, to, order)
+    }
+
+    fn last_index_row(&self) -> Option<&RefCell<LastIndexRow>> {
+        Some(&self.index_row)
+    }
+}
+
 /// A row that the entry has written: its value before the entry, and its present value. `None` means absent.
 struct WrittenRow {
     before: Option<Vec<u8>>,

@@ -120,7 +120,7 @@ impl Lmdb {
     fn reader(&self) -> Result<Reader<'_>, StorageError> {
         let chosen = self.chosen();
         let txn = self.env.read_txn().map_err(backend)?;
-        Ok(Reader { txn, tables: &self.sets[*chosen], readahead: false })
+        Ok(Reader { txn, tables: &self.sets[*chosen], readahead: None })
     }
 
     /// Makes the set `spare` the state and empties the other set. Commits `txn`, which has filled `spare`.
@@ -158,7 +158,7 @@ impl Store for Lmdb {
     }
 
     fn read_through(&self) -> Result<Box<dyn KvRead + '_>, StorageError> {
-        Ok(Box::new(Reader { readahead: true, ..self.reader()? }))
+        Ok(Box::new(Reader { readahead: Some(Default::default()), ..self.reader()? }))
     }
 
     fn write(&self) -> Result<Box<dyn KvWrite + '_>, StorageError> {

@@ -4,6 +4,7 @@
 //! would wait for each page. So the scan reports the addresses of its rows, and this module has the kernel read a window around
 //! them. The window grows while the scan uses enough of its pages, and shrinks when it does not.
 
+use std::cell::RefCell;
 use std::collections::VecDeque;
 
 /// Bits of an address within a page.
@@ -58,12 +59,8 @@ impl<F: FnMut(usize, usize)> Readahead<F> {
 
     /// Reads the window unless it was read recently, and returns whether it did.
     fn prefetch(&mut self, window: usize) -> bool {
-        let new = !self.windows.contains(&window);
+        let new = remember(&mut self.windows, window);
         if new {
-            if self.windows.len() == REMEMBERED {
-                self.windows.pop_front();
-            }
-            self.windows.push_back(window);
             (self.read)(window << self.bits, 1 << self.bits);
         }
         new
@@ -86,8 +83,39 @@ impl<F: FnMut(usize, usize)> Readahead<F> {
     }
 }
 
+/// The last requests of all scans of a snapshot. A walk makes a short scan for each inode, and most of those would repeat a request.
+#[derive(Default)]
+pub(super) struct Requests(RefCell<VecDeque<(usize, usize)>>);
+
+impl Requests {
+    /// The readahead of a new scan.
+    pub fn readahead(&self) -> Readahead<impl FnMut(usize, usize)> {
+        Readahead::new(|address, bytes| {
+            if self.is_new((address, bytes)) {
+                will_need(address, bytes);
+            }
+        })
+    }
+
+    fn is_new(&self, request: (usize, usize)) -> bool {
+        remember(&mut self.0.borrow_mut(), request)
+    }
+}
+
+/// Adds a value to the recent ones, and returns whether they lacked it.
+fn remember<T: PartialEq>(recent: &mut VecDeque<T>, value: T) -> bool {
+    let is_new = !recent.iter().rev().any(|known| *known == value);
+    if is_new {
+        if recent.len() == REMEMBERED {
+            recent.pop_front();
+        }
+        recent.push_back(value);
+    }
+    is_new
+}
+
 /// Asks the kernel to read a part of a mapped file in the background.
-pub(super) fn will_need(address: usize, bytes: usize) {
+fn will_need(address: usize, bytes: usize) {
     for part in (address..address + bytes).step_by(READ_AT_ONCE) {
         let bytes = READ_AT_ONCE.min(address + bytes - part);
         // SAFETY: advice only; the kernel refuses addresses that are not mapped, and changes none that are.
@@ -120,6 +148,14 @@ mod tests {
         let expected = large[0].0..=large[0].0 + (299 << MAX_BITS);
         assert!(large.iter().map(|(address, _)| *address).eq(expected.step_by(1 << MAX_BITS)), "one behind the other");
         assert!(large.last().is_some_and(|(address, bytes)| address + bytes > 100_000 << PAGE_BITS), "and what follows");
+    }
+
+    #[test]
+    fn a_snapshot_repeats_a_request_only_after_many_others() {
+        let requests = Requests::default();
+        assert!(requests.is_new((0, 1)) && !requests.is_new((0, 1)) && requests.is_new((0, 2)));
+        assert!((1..REMEMBERED).all(|address| requests.is_new((address, 1))));
+        assert!(!requests.is_new((0, 2)) && requests.is_new((0, 1)));
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Reads LMDB's databases.
 
 use super::lmdb::{Tables, backend};
-use super::readahead::{Readahead, will_need};
+use super::readahead::Requests;
 use super::tables::{parts, table_of};
 use super::{Bounds, KvRead, Order, Rows, Space, StorageError, bounds, check_key};
 use heed::{AnyTls, RoTxn, WithoutTls};
@@ -43,9 +43,9 @@ fn unbound_empty(range: Bounds<'_>) -> Bounds<'_> {
 pub(super) trait View {
     fn view(&self) -> Result<(&Tables, &RoTxn<'_, AnyTls>), StorageError>;
 
-    /// Whether scans read ahead.
-    fn reads_ahead(&self) -> bool {
-        false
+    /// `None` if scans do not read ahead.
+    fn requests_ahead(&self) -> Option<&Requests> {
+        None
     }
 }
 
@@ -58,10 +58,7 @@ impl<T: View> KvRead for T {
 
     fn range<'a>(&'a self, space: Space, from: &[u8], to: Option<&[u8]>, order: Order) -> Result<Rows<'a>, StorageError> {
         let rows = stored(self.view()?, space, (from, to), order)?;
-        if !self.reads_ahead() {
-            return Ok(rows);
-        }
-        let mut readahead = Readahead::new(will_need);
+        let Some(mut readahead) = self.requests_ahead().map(Requests::readahead) else { return Ok(rows) };
         Ok(Box::new(rows.inspect(move |row| row.iter().for_each(|(key, _)| readahead.at(key.as_ptr().expose_provenance())))))
     }
 }
@@ -71,7 +68,7 @@ pub(super) struct Reader<'s> {
     pub txn: RoTxn<'s, WithoutTls>,
     pub tables: &'s Tables,
     /// Set for scans of a whole state, which may not be in memory.
-    pub readahead: bool,
+    pub readahead: Option<Requests>,
 }
 
 impl View for Reader<'_> {
@@ -79,7 +76,7 @@ impl View for Reader<'_> {
         Ok((self.tables, &self.txn))
     }
 
-    fn reads_ahead(&self) -> bool {
-        self.readahead
+    fn requests_ahead(&self) -> Option<&Requests> {
+        self.readahead.as_ref()
     }
 }
