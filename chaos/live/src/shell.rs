@@ -30,8 +30,6 @@ impl Shell {
         let mut command = Command::new("sh");
         // Both outputs share one pipe, so that their lines stay in order.
         command.args(["-c", "exec 2>&1; exec sh"]).current_dir(directory).env("LC_ALL", "C");
-        // Without it the shell calls getcwd, which fails if the mount has only just heard that another one has made the directory.
-        command.env("PWD", directory);
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = command.spawn().expect("`sh` can be started");
         let stdin = child.stdin.take().expect("it was asked for above");

@@ -116,7 +116,7 @@ pub(super) fn start(queue: Arc<Queue>, notifier: Notifier, kernel: Arc<KernelCac
     let run = move || {
         while let Some(step) = queue.next() {
             let result = match step {
-                Step::Entry(parent, name) => notifier.inval_entry(root.node(parent), OsStr::from_bytes(&name)),
+                Step::Entry(parent, name) => expire(&notifier, root.node(parent), OsStr::from_bytes(&name)),
                 Step::Inode(ino) => {
                     kernel.summaries.expire(ino);
                     notifier.inval_inode(root.node(ino), 0, 0)
@@ -131,6 +131,14 @@ pub(super) fn start(queue: Arc<Queue>, notifier: Notifier, kernel: Arc<KernelCac
         }
     };
     std::thread::Builder::new().name("farshore-notify".into()).spawn(run).map(drop)
+}
+
+/// Makes the kernel look a name up again. Kernels before 6.2 can only drop the name, and `getcwd` below it then fails until the next lookup.
+fn expire(notifier: &Notifier, parent: fuser::INodeNo, name: &OsStr) -> io::Result<()> {
+    match notifier.expire_entry(parent, name) {
+        Err(error) if error.raw_os_error() == Some(libc::ENOTSUP) => notifier.inval_entry(parent, name),
+        expired => expired,
+    }
 }
 
 /// Sends requests to the thread `farshore-attrs`.

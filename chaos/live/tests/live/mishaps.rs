@@ -162,3 +162,23 @@ fn names_in_a_directory_that_another_mount_has_removed_are_not_found() {
     let inside = format!("/proc/self/fd/{}/file", held.as_raw_fd());
     assert_eq!(fs::remove_file(inside).unwrap_err().raw_os_error(), Some(libc::ENOENT), "`rm -r` takes it for done");
 }
+
+#[test]
+fn a_directory_keeps_its_path_when_another_mount_renames_it_there_and_back() {
+    fuse::require_fuse();
+    let world = World::start(SMALL);
+    let mount = |name| world.mount(MountSpec { name, ..MountSpec::default() });
+    let (one, other) = (mount("one"), mount("other"));
+    fs::create_dir(one.join("dir")).and_then(|()| fs::write(one.join("marker"), "")).unwrap();
+    let [held, marker] = ["dir", "marker"].map(|name| File::open(other.join(name)).unwrap());
+    fs::rename(one.join("dir"), one.join("away")).and_then(|()| fs::rename(one.join("away"), one.join("dir"))).unwrap();
+    fs::write(one.join("marker"), "x").unwrap();
+    wait_for("the other mount to hear of it", farshore_live::world::SOON, || {
+        (marker.metadata().unwrap().len() == 1).then_some(())
+    });
+    // getcwd gives the same path, and fails where this one ends in "(deleted)".
+    let path = fs::read_link(format!("/proc/self/fd/{}", held.as_raw_fd())).unwrap();
+    let release = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap();
+    let expires_names = Vec::from_iter(release.split('.').take(2).map(|number| number.parse::<u32>().unwrap())) >= vec![6, 2];
+    assert!(path == other.join("dir") || (!expires_names && path == other.join("dir (deleted)")), "{path:?}");
+}
