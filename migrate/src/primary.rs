@@ -27,11 +27,19 @@ impl Primary {
         Ok(Primary { client: deployment.admin(CALL_DEADLINE)?, deployment, leader: None })
     }
 
+    /// Makes one attempt at a call. `None` if it fails, or if no leader is known.
+    pub async fn call_last_leader(&self, call: &AdminCall) -> Option<AdminAnswer> {
+        self.client.call(self.leader.as_ref()?, call).await.ok()
+    }
+
+    /// Makes the next call search for the leader at once.
+    pub fn forget_leader(&mut self) {
+        self.leader = None;
+    }
+
     /// Makes a call that can be repeated, until some leader has answered it.
     pub async fn call(&mut self, call: &AdminCall) -> Result<AdminAnswer> {
-        if let Some(leader) = &self.leader
-            && let Ok(answer) = self.client.call(leader, call).await
-        {
+        if let Some(answer) = self.call_last_leader(call).await {
             return Ok(answer);
         }
         let (Deployment { topology, context, .. }, client) = (&self.deployment, &self.client);

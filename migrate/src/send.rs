@@ -9,11 +9,15 @@ use crate::primary::Primary;
 use crate::spool::{Reader, append};
 use farshore_control::Error;
 use farshore_control::progress::{Task, Unit};
-use farshore_types::SliceId;
-use farshore_types::load::{MAX_STEP_BYTES, MAX_STEP_RECORDS, Record};
-use farshore_wire::admin::AdminCall;
+use farshore_types::load::{LoadState, MAX_STEP_BYTES, MAX_STEP_RECORDS, Record};
+use farshore_types::{SliceId, Uuid};
+use farshore_wire::admin::{AdminAnswer, AdminCall};
 use farshore_wire::base64::Base64;
+use futures::StreamExt;
+use futures::stream::FuturesOrdered;
+use std::collections::VecDeque;
 use std::path::Path;
+use std::sync::Arc;
 use tokio::sync::mpsc;
 
 /// A step ends with the record that brings it to so many bytes, or to so much work. No record is as long as the rest of the limit.
@@ -22,7 +26,9 @@ const STEP_WORK: usize = MAX_STEP_RECORDS;
 /// The work of a quota and of an inode in the trash, for which apply reads more. A block counts 1 in the ledgers, as a record does.
 const QUOTA_WORK: usize = 256;
 const REMOVED_WORK: usize = 4;
-/// Steps that are made while one is being sent.
+/// Steps that are under way at once, so that the leader has the next one when it has applied one.
+const STEPS_AT_ONCE: usize = 2;
+/// Steps that are made meanwhile.
 const STEPS_AHEAD: usize = 2;
 
 /// The encoded records of one step.
@@ -82,7 +88,13 @@ pub(crate) fn make_steps(
             return Ok(());
         }
     }
-    if plan.quotas.iter().all(|&(target, limits)| add(Record::Quota { target, limits })) && step.count > 0 {
+    if !plan.quotas.iter().all(|&(target, limits)| add(Record::Quota { target, limits })) {
+        return Ok(());
+    }
+    if position < plan.records {
+        return Err(std::io::Error::other("its records end too early"));
+    }
+    if step.count > 0 {
         take(step);
     }
     Ok(())
@@ -97,29 +109,72 @@ pub(crate) async fn send(primary: &mut Primary, plan: &Plan, (work, table): (&Pa
         let made = blocking(move || {
             make_steps(&own, (&work, &table), position, |step| sender.blocking_send(step).is_ok()).map_err(of_work)
         });
-        let (made, reached) = tokio::join!(made, send_steps(primary, plan, steps, position, &task));
-        position = made.and(reached)?.ok_or_else(|| of_work(std::io::Error::other("its records end too early")))?;
+        let window = Window { id: plan.id, steps, calls: VecDeque::new(), end: position };
+        let (made, reached) = tokio::join!(made, window.send(primary, &task));
+        position = made.and(reached)?;
     }
     Ok(())
 }
 
-/// Returns the volume's position once that is the end, or another than expected. `None` if the steps end before.
-async fn send_steps(
-    primary: &mut Primary,
-    plan: &Plan,
-    mut steps: mpsc::Receiver<Step>,
-    mut position: u64,
-    task: &Task,
-) -> Result<Option<u64>> {
-    while let Some(step) = steps.recv().await {
-        let expected = position + step.count;
-        let state = primary.load(&AdminCall::LoadAdd { id: plan.id, position, records: Base64(step.into_list()) }).await?;
-        let undone = || Error::unavailable("a failover has undone the beginning of the load", "repeat the command");
-        position = state.filter(|state| state.plan.id == plan.id).ok_or_else(undone)?.position;
-        task.set_position(position);
-        if position != expected || position == plan.records {
-            return Ok(Some(position));
+/// The calls for the steps that the volume is not known to have.
+struct Window {
+    id: Uuid,
+    steps: mpsc::Receiver<Step>,
+    /// Each with the position after it.
+    calls: VecDeque<(Arc<AdminCall>, u64)>,
+    /// The position after all steps so far.
+    end: u64,
+}
+
+impl Window {
+    async fn next_call(&mut self) -> Option<Arc<AdminCall>> {
+        let (step, position) = (self.steps.recv().await?, self.end);
+        self.end += step.count;
+        let call = Arc::new(AdminCall::LoadAdd { id: self.id, position, records: Base64(step.into_list()) });
+        self.calls.push_back((call.clone(), self.end));
+        Some(call)
+    }
+
+    fn position_in(&self, state: Option<LoadState>) -> Option<u64> {
+        state.filter(|state| state.plan.id == self.id).map(|state| state.position)
+    }
+
+    /// Drops the first call if a volume at this position has its step, and no step that was not sent.
+    fn confirm(&mut self, position: u64) -> bool {
+        self.calls.pop_front_if(|(_, end)| (*end..=self.end).contains(&position)).is_some()
+    }
+
+    /// Sends each step while the one before is under way, until the steps end or one is not confirmed. That may have overtaken the other.
+    async fn send_overlapped(&mut self, primary: &Primary, task: &Task) {
+        let mut answers = FuturesOrdered::new();
+        loop {
+            while self.calls.len() < STEPS_AT_ONCE
+                && let Some(call) = self.next_call().await
+            {
+                answers.push_back(async move { primary.call_last_leader(&call).await });
+            }
+            let Some(Some(AdminAnswer::Load { state })) = answers.next().await else { return };
+            let Some(position) = self.position_in(state).filter(|position| self.confirm(*position)) else { return };
+            task.set_position(position);
         }
     }
-    Ok(None)
+
+    /// Returns the volume's position when the steps have ended, or once it is another than expected.
+    async fn send(mut self, primary: &mut Primary, task: &Task) -> Result<u64> {
+        loop {
+            self.send_overlapped(primary, task).await;
+            if self.calls.is_empty() {
+                return Ok(self.end);
+            }
+            primary.forget_leader();
+            while let Some((call, _)) = self.calls.front() {
+                let undone = || Error::unavailable("a failover has undone the beginning of the load", "repeat the command");
+                let position = self.position_in(primary.load(call).await?).ok_or_else(undone)?;
+                task.set_position(position);
+                if !self.confirm(position) {
+                    return Ok(position);
+                }
+            }
+        }
+    }
 }

@@ -17,8 +17,33 @@ const MAGIC: &[u8; 8] = b"FARWORK1";
 const PAGE_BYTES: usize = 64 << 10;
 const HEAD_BYTES: usize = 8;
 
+/// Takes postcard's output. Most of it comes as numbers of a few bytes, for which a call of `memcpy` is slower than a loop.
+struct Appender<'a>(&'a mut Vec<u8>);
+
+impl postcard::ser_flavors::Flavor for Appender<'_> {
+    type Output = ();
+
+    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+        self.0.push(byte);
+        Ok(())
+    }
+
+    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+        if bytes.len() <= size_of::<u64>() {
+            bytes.iter().for_each(|byte| self.0.push(*byte));
+        } else {
+            self.0.extend_from_slice(bytes);
+        }
+        Ok(())
+    }
+
+    fn finalize(self) -> postcard::Result<()> {
+        Ok(())
+    }
+}
+
 pub(crate) fn append(value: &impl Serialize, to: &mut Vec<u8>) {
-    *to = postcard::to_extend(value, std::mem::take(to)).expect("postcard fails only for lengths that are not known beforehand");
+    postcard::serialize_with_flavor(value, Appender(to)).expect("postcard fails only for lengths that are not known beforehand");
 }
 
 /// Appends the values that follow each other in `bytes`.

@@ -162,6 +162,13 @@ fn a_dump_that_is_cut_anywhere_or_goes_on_is_refused() {
     }
 }
 
+#[test]
+fn a_user_of_juicefs_cannot_bring_in_a_reference_to_an_object() {
+    let dump = String::from_utf8(json()).unwrap().replace("user.a", "farshore.import");
+    let refusal = loaded(dump.as_bytes()).err().unwrap();
+    assert!(refusal.what.contains("farshore.import, which is reserved"), "{}", refusal.what);
+}
+
 /// A dump that has a plan is never refused by apply, so it leaves no half volume.
 #[test]
 fn law_27_a_mutated_dump_is_refused_or_loaded_whole() {

@@ -6,8 +6,8 @@ use crate::error::{Result, malformed, of_work};
 use crate::juicefs::{self, TRASH};
 use crate::node::{Name, Node};
 use crate::sort::{Sorted, Sorter};
-use farshore_control::Context;
 use farshore_control::progress::Unit;
+use farshore_control::{Context, Error};
 use farshore_types::load::Record;
 use farshore_types::quota::{Limits, QuotaTarget};
 use farshore_types::xattr::{ACCESS_ACL, DEFAULT_ACL};
@@ -16,8 +16,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
 
-/// Progress is reported after so many inodes.
-const PROGRESS_EVERY: u64 = 4096;
+/// A batch of nodes ends with the one that brings its rows to so many bytes.
+const BATCH_BYTES: u64 = 128 << 10;
 
 /// What a dump says about one inode.
 #[derive(Serialize, Deserialize)]
@@ -106,42 +106,67 @@ impl Rows {
         }
         let is_in_tree = |ino: &Ino| *ino != Ino::ROOT && matches!(places.get(ino), Some(Place::Tree { .. }));
         quotas.retain(|target, _| if let QuotaTarget::Directory(ino) = target { is_in_tree(ino) } else { true });
-        Ok(Tree { sorted: sorter.finish().map_err(of_work)?, places, acls, quotas })
+        Ok(Tree { sorted: sorter.finish().map_err(of_work)?, shape: Shape { places, acls }, quotas })
     }
 }
 
 /// All rows of a dump.
 pub(crate) struct Tree {
     sorted: Sorted<Row>,
+    shape: Shape,
+    pub quotas: BTreeMap<QuotaTarget, Limits>,
+}
+
+/// What the rows of one inode do not say by themselves.
+pub(crate) struct Shape {
     places: HashMap<Ino, Place>,
     acls: HashMap<u32, Option<Vec<u8>>>,
-    pub quotas: BTreeMap<QuotaTarget, Limits>,
 }
 
 /// A node, and what it has that Farshore cannot keep.
 pub(crate) type Assembled = (Node, Vec<String>);
 
 impl Tree {
+    /// Visits each node once, in the order of their numbers. The root comes first. Another thread assembles the next nodes meanwhile.
+    pub fn visit(&mut self, context: &Context, mut visit: impl FnMut(&Shape, Assembled) -> Result<()>) -> Result<()> {
+        let Tree { sorted, shape, .. } = self;
+        let (task, shape) = (context.task("checking the tree", Unit::Bytes, Some(sorted.total)), &*shape);
+        let mut has_root = false;
+        std::thread::scope(|scope| {
+            let (sender, batches) = std::sync::mpsc::sync_channel(1);
+            scope.spawn(move || std::iter::from_fn(|| shape.next_batch(sorted).transpose()).try_for_each(|it| sender.send(it)));
+            for batch in batches {
+                let (nodes, read) = batch?;
+                for assembled in nodes {
+                    if has_root == (assembled.0.inode.ino == Ino::ROOT) {
+                        return Ok(());
+                    }
+                    has_root = true;
+                    visit(shape, assembled)?;
+                }
+                task.set_position(read);
+            }
+            Ok::<_, Error>(())
+        })?;
+        if has_root { Ok(()) } else { Err(malformed("it has no root directory")) }
+    }
+}
+
+impl Shape {
     /// The order and the depth of a directory that is not in the trash.
     pub fn position(&self, directory: Ino) -> Option<(u32, u32)> {
         if let Some(Place::Tree { order, depth }) = self.places.get(&directory) { Some((*order, *depth)) } else { None }
     }
 
-    /// Visits each node once, in the order of their numbers. The root comes first.
-    pub fn visit(&mut self, context: &Context, mut visit: impl FnMut(&Tree, Assembled) -> Result<()>) -> Result<()> {
-        let (task, mut count) = (context.task("checking the tree", Unit::Bytes, Some(self.sorted.total)), 0);
-        while let Some(((ino, _), rows)) = self.sorted.next_group().map_err(of_work)? {
-            let Some(assembled) = self.assemble(Ino(ino), rows)? else { continue };
-            if (count == 0) != (Ino(ino) == Ino::ROOT) {
-                break;
-            }
-            visit(self, assembled)?;
-            if count % PROGRESS_EVERY == 0 {
-                task.set_position(self.sorted.read);
-            }
-            count += 1;
+    /// The next nodes, and the bytes of rows that were read so far. `None` at the end.
+    fn next_batch(&self, sorted: &mut Sorted<Row>) -> Result<Option<(Vec<Assembled>, u64)>> {
+        let (mut nodes, end) = (Vec::new(), sorted.read + BATCH_BYTES);
+        while (nodes.is_empty() || sorted.read < end)
+            && let Some(((ino, _), rows)) = sorted.next_group().map_err(of_work)?
+        {
+            nodes.extend(self.assemble(Ino(ino), rows)?);
         }
-        if count == 0 { Err(malformed("it has no root directory")) } else { Ok(()) }
+        Ok((!nodes.is_empty()).then_some((nodes, sorted.read)))
     }
 
     fn assemble(&self, ino: Ino, rows: Vec<Row>) -> Result<Option<Assembled>> {
