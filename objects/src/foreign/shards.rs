@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex};
 pub(super) const WINDOW: u64 = 10_000;
 /// The numbers in one of JuiceFS's upper directories, and most of their blocks that are listed at once.
 const MILLION: u64 = 1_000_000;
-const MILLION_BLOCKS_MAX: usize = 500_000;
+const MILLION_BLOCKS_MAX: usize = if cfg!(test) { 3 } else { 500_000 };
 /// Most listings that run at once, and the objects that each asks for at a time.
 const AT_ONCE: usize = 32;
 const PAGE: usize = 1000;
@@ -92,4 +92,38 @@ struct Span<'a> {
     numbers: Range<u64>,
     most: usize,
     found: Mutex<Vec<Found>>,
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+    use crate::MemoryBucket;
+    use farshore_types::Compression;
+    use farshore_types::foreign::ForeignEncoding;
+
+    #[tokio::test]
+    async fn a_million_with_too_many_blocks_is_listed_by_windows_and_each_block_once() {
+        let encoding = ForeignEncoding { compression: Compression::None, cipher: None };
+        let block = |number| BlockKey { slice: encoding.id(number).unwrap(), index: 0, size: 1 };
+        // The names of 100, 1000 and 100,000 begin like those of the window from 10,000 on.
+        let numbers = [1, 100, 1000, 9999, 10_000, 19_999, 100_000, 999_999, MILLION, 2 * MILLION - 1];
+        for hash_prefix in [false, true] {
+            let (name, ids) = ("old".to_owned(), block(0).slice.0..block(2 * MILLION).slice.0);
+            let volume = JuiceVolume { name, uuid: String::new(), hash_prefix, ids, is_adopted: false };
+            let shards = JuiceShards(vec![Arc::new(MemoryBucket::new("a")), Arc::new(MemoryBucket::new("b"))]);
+            for name in numbers.map(|number| volume.object_of(block(number)).unwrap()) {
+                shards.of(&name).put_replace(&name, "x".into()).await.unwrap();
+            }
+            let (mut window, mut listings, mut all) = (0, 0, Vec::new());
+            while window < 2 * MILLION / WINDOW {
+                let (mut found, covered) = shards.list(&volume, window).await.unwrap();
+                found.sort_unstable();
+                all.extend(found);
+                (window, listings) = (window + covered, listings + 1);
+            }
+            assert_eq!((all, listings), (numbers.map(|number| (block(number), 1)).to_vec(), MILLION / WINDOW + 1));
+        }
+    }
 }
