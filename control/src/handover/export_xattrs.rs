@@ -8,7 +8,7 @@ use farshore_types::Xattr;
 use farshore_types::loss::LostXattrs;
 use std::io;
 
-/// Writes one file for each tail, and returns their names.
+/// Writes one file for each tail that has attributes to show, and returns their names.
 pub(super) fn export(dir: &ExportDir, all: &[LostXattrs]) -> io::Result<Vec<Vec<u8>>> {
     let mut names = vec![];
     for of_tail in all.chunk_by(|one, next| one.end == next.end) {
@@ -18,8 +18,10 @@ pub(super) fn export(dir: &ExportDir, all: &[LostXattrs]) -> io::Result<Vec<Vec<
             draft.write(size, text.as_bytes())?;
             size += text.len() as u64;
         }
-        draft.finish(size)?;
-        names.push(draft.persist(format!("epoch-{}.xattrs", of_tail[0].end.0.epoch.number).as_bytes())?);
+        if size > 0 {
+            draft.finish(size)?;
+            names.push(draft.persist(format!("epoch-{}.xattrs", of_tail[0].end.0.epoch.number).as_bytes())?);
+        }
     }
     Ok(names)
 }
