@@ -3,15 +3,12 @@
 use crate::boundary::{Failure, Result, guard, run, store, string};
 use crate::table::Table;
 use crate::{files, options};
-use farshore_client::{AccessError, Volume};
+use farshore_client::{AccessError, StatFs, Volume};
 use farshore_types::Ino;
 use std::ffi::{OsString, c_char};
 use std::os::unix::ffi::OsStringExt;
 use std::sync::{Arc, Once};
 use tracing_subscriber::EnvFilter;
-
-/// The free space of a volume without a quota, whose buckets have no size.
-const FREE_BYTES: u64 = 1 << 50;
 
 static CLIENTS: Table<Arc<Volume>> = Table::new("client");
 
@@ -82,7 +79,7 @@ pub unsafe extern "C" fn farshore_space(client: i64, used_and_free: *mut [u64; 2
         let space = on_volume(client, |volume| async move {
             Ok(match volume.usage(Ino::ROOT).await?.space {
                 Some(quota) => [quota.used, quota.free()],
-                None => [volume.statfs().await?.used_bytes, FREE_BYTES],
+                None => [volume.statfs().await?.used_bytes, StatFs::FREE_BYTES],
             })
         })?;
         unsafe { store(used_and_free, space) }
