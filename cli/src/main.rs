@@ -52,7 +52,7 @@ fn main() -> ExitCode {
 
 fn start(command: Command) -> Done {
     let service = is_service(&command);
-    if service && matches!(command, Command::Node(_)) {
+    if (service && matches!(command, Command::Node(_))) || matches!(command, Command::Sync(_)) {
         refuse_huge_pages();
     }
     // A mount has finished its work when its command returns, so the process does not wait for its threads. Its cache may lie on a disk that hangs.
@@ -74,9 +74,11 @@ fn start(command: Command) -> Done {
     farshore_google::register();
     #[cfg(feature = "opendal")]
     farshore_opendal::register();
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(workers()).enable_all().build();
-    let runtime =
-        runtime.map_err(|error| CliError { exit: EXIT_FAILED, what: format!("cannot start: {error}"), mend: String::new() })?;
+    let runtime = runtime(&command).map_err(|error| CliError {
+        exit: EXIT_FAILED,
+        what: format!("cannot start: {error}"),
+        mend: String::new(),
+    })?;
     let done = runtime.block_on(run(command));
     if !waits {
         // An interrupted command may leave a thread that reads stdin or a file system that does not answer. Nobody waits for it.
@@ -85,15 +87,24 @@ fn start(command: Command) -> Done {
     done
 }
 
-/// Number of the runtime's threads: half of the processors. The other half is for the log, apply and the kernel's network, which
+/// The runtime has threads for half of the processors. The other half is for the log, apply and the kernel's network, which
 /// have threads of their own. With fewer threads, a task also wakes another more often on its own thread, without waking a
 /// processor: on a machine with two processors, a single caller's creates took 0.64 ms with one thread and 0.76 ms with two.
-fn workers() -> usize {
-    std::thread::available_parallelism().map_or(1, |processors| processors.get().div_ceil(2))
+fn runtime(command: &Command) -> std::io::Result<tokio::runtime::Runtime> {
+    let (mut builder, processors) =
+        (tokio::runtime::Builder::new_multi_thread(), std::thread::available_parallelism().map_or(1, usize::from));
+    match command {
+        // A sync has no such threads. Each file reads and writes at once, and each side lists. Without this limit, a long sync would collect
+        // hundreds of threads for its short blocking calls, each with memory of its own.
+        Command::Sync(args) => builder.worker_threads(processors).max_blocking_threads(2 * usize::from(args.threads) + 2),
+        _ => builder.worker_threads(processors.div_ceil(2)),
+    };
+    builder.enable_all().build()
 }
 
 /// Keeps Linux from giving this process transparent huge pages, as Redis does. gRPC reserves the length that a message claims. With huge pages
-/// its first byte takes 2 MiB of memory, and callers without a valid token could take gigabytes (law 27).
+/// its first byte takes 2 MiB of memory, and callers without a valid token could take gigabytes (law 27). In a sync, each thread for blocking
+/// calls would take several such pages.
 fn refuse_huge_pages() {
     // SAFETY: the call takes only numbers. It fails only on a kernel that has no such pages.
     unsafe { libc::prctl(libc::PR_SET_THP_DISABLE, 1_u64, 0_u64, 0_u64, 0_u64) };

@@ -101,7 +101,7 @@ pub struct Args {
     max_failure: i64,
     /// Files that are copied at once
     #[arg(short = 'p', long, value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u16).range(1..=THREADS_MAX))]
-    threads: u16,
+    pub threads: u16,
     /// Read at most this much, such as 10MiB/s; a bare number counts Mbit/s, and 0 is no limit
     #[arg(long, value_name = "RATE", value_parser = rate)]
     bwlimit: Option<u64>,
