@@ -66,7 +66,11 @@ class RawFile(io.RawIOBase):
         return count
 
     def readall(self) -> bytes:
-        data = self._own_handle().read(self._position, max(self.size() - self._position, 0))
+        handle, size = self._own_handle(), self.attributes.size
+        # Most files keep the length that they had at the open, and a read at their end is faster than a question for the length.
+        if self.writable() or handle.read(size, 1):
+            size = self.size()
+        data = handle.read(self._position, max(size - self._position, 0))
         self._position += len(data)
         return data
 

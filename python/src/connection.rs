@@ -166,9 +166,14 @@ impl Connection {
             .create(mode.contains(['w', 'a']))
             .truncate(mode.contains('w'))
             .create_new(mode.contains('x'));
+        let only_reads = mode == "rb";
         let (file, metadata) = self.call(py, |fs| async move {
             let file = fs.open_with(path, options).await?;
             let metadata = file.metadata().await?;
+            // Each read of a file of one chunk needs this answer. With it, cached data needs no other thread. A read reports a failure.
+            if only_reads && metadata.size <= farshore_types::CHUNK_SIZE {
+                drop(file.locate(0).await);
+            }
             Ok((file, metadata))
         })?;
         Ok((Handle::new(self.fs.get()?.0, self.volume.clone(), file), Attributes::of(&metadata)))

@@ -42,6 +42,11 @@ impl File {
         self.call("read_at").run(async { Ok(self.0.fs.volume.read(self.handle(), offset, len).await?) }).await
     }
 
+    /// Finds out which blocks have the bytes at `offset`, and reads none. [`read_now`](Self::read_now) can then take them from a cache.
+    pub async fn locate(&self, offset: u64) -> Result<()> {
+        self.call("locate").run(async { Ok(self.0.fs.volume.locate(self.handle(), offset).await?) }).await
+    }
+
     /// As [`read_at`](Self::read_at), but on the calling thread. Returns `None` if that would have to wait, or fail.
     pub fn read_now<'a>(&self, offset: u64, len: u32, buffer: &'a mut crate::ReadBuffer) -> Option<crate::ReadData<'a>> {
         // Readahead starts tasks.

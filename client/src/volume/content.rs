@@ -68,6 +68,17 @@ impl Volume {
         Ok(whole.freeze())
     }
 
+    /// Caches the slices of the chunk that has `offset`.
+    pub(crate) async fn locate(&self, handle: &FileHandle, offset: u64) -> Result<(), FsError> {
+        self.valid(handle)?;
+        let (inode, attr) = (handle.inode(), self.attr_of(handle.inode()).await?);
+        if offset < attr.size {
+            self.learn_import(inode, &attr).await?;
+            self.slices_of(inode, (offset / CHUNK_SIZE) as u32).await?;
+        }
+        Ok(())
+    }
+
     /// Says that the caller has read these bytes, and does not need them again. The blocks that end among them leave the memory, unless another
     /// handle has the file open. So a long stream uses the same few buffers again, and evicts nothing.
     pub async fn drop_behind(&self, handle: &FileHandle, offset: u64, len: u32) {
