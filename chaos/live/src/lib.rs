@@ -29,6 +29,7 @@ pub mod loopdisk;
 mod mount;
 pub mod namespace;
 mod network;
+pub mod pages;
 pub mod play;
 pub mod process;
 mod random;

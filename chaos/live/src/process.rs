@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::io::{Read, Seek};
 use std::path::Path;
-use std::process::{Command, ExitStatus, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 /// The interval between two checks of a child.
@@ -38,6 +38,25 @@ pub fn run(command: &mut Command, bound: Duration) -> Ended {
         std::thread::sleep(LOOK_EVERY);
     };
     Ended { status, stdout: whole(&mut stdout), stderr: String::from_utf8_lossy(&whole(&mut stderr)).into_owned() }
+}
+
+/// Runs a program that must succeed within `bound`, and returns what it has printed.
+#[track_caller]
+pub fn succeed(command: &mut Command, bound: Duration) -> String {
+    let ended = run(command, bound);
+    let said = String::from_utf8_lossy(&ended.stdout).into_owned();
+    assert!(ended.status.success(), "{command:?} has failed ({}): {said}{}", ended.status, ended.stderr);
+    said
+}
+
+/// A process that is killed when this is dropped.
+pub struct Running(pub Child);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
 }
 
 fn whole(file: &mut File) -> Vec<u8> {

@@ -1,6 +1,6 @@
 //! Operations on whole regions of a world: a test kills, pauses and restarts them, and asks their clusters directly.
 
-use crate::world::SOON;
+use crate::world::{Preloaded, SOON};
 use crate::{Output, World, process, wait_for};
 use farshore_types::topology::{RegionSpec, Topology, bucket_process};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
@@ -91,6 +91,35 @@ impl World {
     pub fn try_start_region(&self, region: &str) -> Output {
         let mut command = self.command_in(region, &["up", "--region", region]);
         self.run(command.env("FARSHORE_TOPOLOGY", &self.topology), crate::world::UP_WITHIN)
+    }
+
+    /// A program in a region, with the environment and the directory of the world's commands.
+    pub(crate) fn program_in(&self, region: &str, program: &Path) -> Command {
+        let mut command = Command::new(program);
+        command.current_dir(self.root.path());
+        command.env("FARSHORE_TOPOLOGY", &self.topology).env("FARSHORE_DIR", self.dir());
+        command.env("FARSHORE_IMPORT_CREDENTIALS", self.root.path().join("import-credentials"));
+        // Nothing answers there. Buckets and nodes are reached directly, whatever proxy a user's environment names.
+        command.env("http_proxy", "http://127.0.0.1:1");
+        // Only the fake of Google listens there. It has the URL of a cloud, for which a proxy counts.
+        command.env("NO_PROXY", "127.0.0.2");
+        match &self.preloaded {
+            Preloaded::Nothing => {}
+            Preloaded::Faults(faults) => faults.preload(&mut command),
+            Preloaded::Trace(trace) => trace.preload(&mut command),
+        }
+        if let Some(network) = &self.network {
+            network.place(region, &mut command);
+        }
+        command
+    }
+
+    /// The URL of a region's bucket. Its credentials are then in the file `bucket.keys` of [`World::scratch`].
+    pub fn bucket_url(&self, region: &str) -> String {
+        let keys = self.dir().join(format!("secrets/{region}.json"));
+        std::fs::copy(keys, self.scratch("").join("bucket.keys")).expect("the world was started");
+        let embedded = self.declared(region).bucket.embedded.expect("each region of a test has an embedded bucket");
+        format!("s3+http://{}/{}", embedded.listen, embedded.name)
     }
 
     /// Runs a command in a region, given as one line of words without quotes. A relative path is one of [`World::scratch`]. The

@@ -54,9 +54,9 @@ pub(crate) enum Preloaded {
 
 /// A world. Dropping it kills its processes and removes its directory.
 pub struct World {
-    root: tempfile::TempDir,
+    pub(crate) root: tempfile::TempDir,
     pub(crate) topology: PathBuf,
-    preloaded: Preloaded,
+    pub(crate) preloaded: Preloaded,
     workers: Mutex<Vec<Child>>,
     /// `None` if the processes share the machine's network and nothing is in front of the buckets.
     pub(crate) network: Option<Network>,
@@ -197,22 +197,8 @@ impl World {
 
     /// The same in a region, which matters only for a world that has a line between its regions.
     pub fn command_in(&self, region: &str, arguments: &[&str]) -> Command {
-        let mut command = Command::new(binary::farshore());
-        command.args(arguments).current_dir(self.root.path());
-        command.env("FARSHORE_TOPOLOGY", &self.topology).env("FARSHORE_DIR", self.dir());
-        command.env("FARSHORE_IMPORT_CREDENTIALS", self.root.path().join("import-credentials"));
-        // Nothing answers there. Buckets and nodes are reached directly, whatever proxy a user's environment names.
-        command.env("http_proxy", "http://127.0.0.1:1");
-        // Only the fake of Google listens there. It has the URL of a cloud, for which a proxy counts.
-        command.env("NO_PROXY", "127.0.0.2");
-        match &self.preloaded {
-            Preloaded::Nothing => {}
-            Preloaded::Faults(faults) => faults.preload(&mut command),
-            Preloaded::Trace(trace) => trace.preload(&mut command),
-        }
-        if let Some(network) = &self.network {
-            network.place(region, &mut command);
-        }
+        let mut command = self.program_in(region, binary::farshore());
+        command.args(arguments);
         command
     }
 

@@ -1,9 +1,10 @@
 //! The jar for Hadoop, and the C interface below it. The cases are JUnit's, in `hadoop/src/test`. Each runs from the jar, in a JVM that has
 //! Hadoop's libraries. `./verify --all hadoop` runs the ignored scenarios.
 
+use crate::disaster::{WITHOUT_PROXIES, far_world, lose_the_primary, restore};
 use crate::encryption::encrypted_world;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
-use farshore_live::{MountSpec, World, WorldOptions, binary, fuse, process, tree, wait_for};
+use farshore_live::{MountSpec, World, WorldOptions, fuse, pages, process, tree, wait_for};
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
@@ -39,13 +40,6 @@ fn library() -> PathBuf {
     std::env::current_exe().unwrap().with_file_name("libfarshore_capi.so")
 }
 
-/// The block of docs/HADOOP.md that follows a comment.
-fn block(name: &str) -> String {
-    let page = fs::read_to_string(repository("docs/HADOOP.md")).unwrap();
-    let fenced = page.split_once(&format!("<!-- {name} -->\n```")).unwrap().1.split_once("```").unwrap().0;
-    fenced.split_once('\n').unwrap().1.to_owned()
-}
-
 /// Gives the world the page's `core-site.xml` with further properties, and the commands `farshore` and `hadoop fs`. The latter stands in for
 /// the script of Hadoop's distribution, and starts the same class.
 fn install(world: &World, properties: &[(&str, &Path)]) {
@@ -53,7 +47,7 @@ fn install(world: &World, properties: &[(&str, &Path)]) {
     let property =
         |(name, value): &(&str, &Path)| format!("<property><name>{name}</name><value>{}</value></property>", value.display());
     let more: String = properties.iter().chain(&[("hadoop.tmp.dir", &*world.scratch("java"))]).map(property).collect();
-    let site = block("core-site.xml").replace("/etc/hadoop/", root.to_str().unwrap());
+    let site = pages::blocks("HADOOP.md", "core-site.xml").replace("/etc/hadoop/", root.to_str().unwrap());
     fs::write(conf.join("core-site.xml"), site.replace("</configuration>", &(more + "</configuration>"))).unwrap();
     let host = fs::read_to_string("/proc/sys/kernel/hostname").unwrap();
     fs::write(conf.join("hosts"), format!("127.0.0.1 localhost {host}")).unwrap();
@@ -62,19 +56,16 @@ fn install(world: &World, properties: &[(&str, &Path)]) {
         format!("#!/bin/sh\nshift\nexec {JAVA} -cp conf:$HADOOP_CLASSPATH:$HADOOP_JARS org.apache.hadoop.fs.FsShell \"$@\"\n");
     fs::write(programs.join("hadoop"), script).unwrap();
     fs::set_permissions(programs.join("hadoop"), fs::Permissions::from_mode(0o755)).unwrap();
-    symlink(binary::farshore(), programs.join("farshore")).unwrap();
     symlink(&*BUILT, world.scratch("target").join("hadoop")).unwrap();
 }
 
 /// Runs a script in the world's directory, and returns its output.
 #[track_caller]
-fn shell(world: &World, script: &str) -> String {
-    let mut command = Command::new("sh");
-    command.envs(world.command(&[]).get_envs().filter_map(|(name, value)| Some((name, value?))));
-    command.env("PATH", format!("{}:{}", world.scratch("bin").display(), std::env::var("PATH").unwrap()));
+fn shell(world: &World, region: &str, script: &str) -> String {
+    let mut command = world.script(region, script);
     command.env("HADOOP_JARS", fs::read_to_string(BUILT.join("test-classpath")).unwrap());
-    command.env("BUCKET_DIRECTORY", world.bucket_dir(PRIMARY)).env_remove("FARSHORE_TOKEN").env_remove("HADOOP_USER_NAME");
-    let ended = process::run(command.current_dir(world.scratch("")).args(["-ec", script]), 60 * SOON);
+    command.env("BUCKET_DIRECTORY", world.bucket_dir(PRIMARY)).env_remove("HADOOP_USER_NAME");
+    let ended = process::run(&mut command, 60 * SOON);
     let said = String::from_utf8_lossy(&ended.stdout).into_owned();
     assert!(ended.status.success(), "{said}{}{}", ended.stderr, world.client_logs());
     said
@@ -85,7 +76,7 @@ fn shell(world: &World, script: &str) -> String {
 fn junit(world: &World, classes: &str, skipped: &[&str]) {
     let ranger = if classes == "RangerTest" { "target/hadoop/ranger/*" } else { "" };
     let path = format!("conf:target/hadoop/farshore-hadoop.jar:target/hadoop/test-classes:$HADOOP_JARS:{ranger}");
-    let said = shell(world, &format!("exec {JAVA} -cp \"{path}\" io.farshore.hadoop.Runner {classes}"));
+    let said = shell(world, PRIMARY, &format!("exec {JAVA} -cp \"{path}\" io.farshore.hadoop.Runner {classes}"));
     eprintln!("{classes}: {said}");
     let mut found: Vec<&str> = said.lines().filter_map(|line| line.strip_prefix("skipped ")).collect();
     found.sort_unstable();
@@ -133,7 +124,7 @@ fn the_commands_of_the_page_run() {
     let world = World::start(ONE_NODE);
     install(&world, &[]);
     tree::write(&world.scratch("photos"), 5, 100_000, 1);
-    let said = shell(&world, &block("example"));
+    let said = shell(&world, PRIMARY, &pages::blocks("HADOOP.md", "example"));
     assert!(said.contains("group:users:r-x"), "{said}");
     world.operate(PRIMARY, "cp -r demo:/photos back").done();
     tree::assert_equal(&world.scratch("photos"), &world.scratch("back"));
@@ -193,4 +184,23 @@ fn clients_in_two_regions_share_a_cache_and_outlive_a_failover() {
             world.operate(MIRROR, "failover demo --to eu-west --at metadata --confirm-dead us-east").done();
         });
     });
+}
+
+#[test]
+#[ignore = "a long check"]
+fn files_cross_a_slow_link_and_come_back_after_a_failover_and_from_a_backup() {
+    LazyLock::force(&BUILT);
+    let world = far_world();
+    install(&world, &[]);
+    let run = |line: &str| shell(&world, MIRROR, &format!("HADOOP_CLASSPATH=target/hadoop/farshore-hadoop.jar hadoop fs {line}"));
+    tree::write(&world.scratch("photos"), 10, 400_000, 1);
+    world.operate(PRIMARY, &format!("token create demo --read-write --out farshore.token {WITHOUT_PROXIES}")).done();
+    run("-D fs.farshore.region=eu-west -put photos farshore://demo/photos");
+    let moment = lose_the_primary(&world);
+    run("-D fs.farshore.region=eu-west -get farshore://demo/photos back");
+    let old = restore(&world, &moment);
+    fs::remove_file(world.scratch("").join("farshore.token")).unwrap();
+    process::succeed(&mut old.command_in(MIRROR, "token create old --read-write --out ../farshore.token"), SOON);
+    run("-get farshore://old/photos restored");
+    ["back", "restored"].iter().for_each(|copy| tree::assert_equal(&world.scratch("photos"), &world.scratch(copy)));
 }

@@ -2,13 +2,14 @@
 
 use crate::backups::{backup_to, is_listed, write};
 use crate::compression::{metric, read_at_random, watched_mount};
+use crate::disaster::far_world;
 use crate::encryption::{encrypted_world, files_with};
 use farshore_client::imported::Reference;
 use farshore_client::{ConnectOptions, OpenFlags};
 use farshore_clouds::Cloud;
 use farshore_live::interface::Outputs;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
-use farshore_live::{Caller, Random, World, WorldOptions, binary, process, wait_for};
+use farshore_live::{Caller, Random, World, WorldOptions, pages, process, tree, wait_for};
 use farshore_objects::{BucketUrl, Credentials, PlainBucket};
 use farshore_types::xattr::IMPORT_XATTR;
 use farshore_types::{CHUNK_SIZE, ErrorKind, Ino, NewNode, Op, Query, QueryReply, XattrMode};
@@ -21,8 +22,7 @@ use farshore_wire::token::TokenFile;
 use futures::TryStreamExt;
 use serde_json::Value;
 use std::fs;
-use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt, symlink};
-use std::path::Path;
+use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt};
 use std::process::Command;
 use tokio::runtime::Runtime;
 
@@ -38,21 +38,12 @@ struct Source {
 }
 
 impl Source {
-    fn open(world: &World, url: String, keys: &Path) -> Source {
-        fs::copy(keys, world.scratch("").join("bucket.keys")).unwrap();
-        let (runtime, keys) = (Runtime::new().unwrap(), Credentials::from_file(keys).unwrap());
-        let bucket = runtime.block_on(PlainBucket::open(&BucketUrl::parse(&url).unwrap(), Some(keys))).unwrap();
-        Source { url, bucket, runtime }
-    }
-
     /// The prefix `photos` in the mirror's bucket.
     fn embedded(world: &World) -> Source {
-        let text =
-            fs::read_to_string(world.command(&[]).get_envs().find(|(name, _)| *name == "FARSHORE_TOPOLOGY").unwrap().1.unwrap());
-        let topology = farshore_types::topology::Topology::parse(&text.unwrap(), "topology.toml").unwrap();
-        let embedded = topology.region(MIRROR).unwrap().bucket.embedded.clone().unwrap();
-        let url = format!("s3+http://{}/{}/photos", embedded.listen, embedded.name);
-        Source::open(world, url, &world.dir().join("secrets/eu-west.json"))
+        let (url, runtime) = (format!("{}/photos", world.bucket_url(MIRROR)), Runtime::new().unwrap());
+        let keys = Credentials::from_file(&world.scratch("").join("bucket.keys")).unwrap();
+        let bucket = runtime.block_on(PlainBucket::open(&BucketUrl::parse(&url).unwrap(), Some(keys))).unwrap();
+        Source { url, bucket, runtime }
     }
 
     /// Puts the URL into the list of the world's clients.
@@ -224,6 +215,39 @@ fn references_pass_through_all_copies_of_metadata_and_no_upkeep_touches_their_ob
 }
 
 #[test]
+fn objects_are_imported_across_a_slow_link_and_an_import_that_a_failover_loses_is_repeated() {
+    let world = far_world();
+    let (url, local) = (format!("{}/photos", world.bucket_url(MIRROR)), world.scratch("local"));
+    fs::write(world.scratch("").join("import-credentials"), format!("{url} bucket.keys\n")).unwrap();
+    tree::write(&local, 10, 20_000, 1);
+    fs::write(local.join("large"), Random::new(8).bytes((2 << 20) + 1)).unwrap();
+    world.operate(MIRROR, &format!("sync local {url} --dst-credentials bucket.keys")).done();
+    let added =
+        |region, path: &str| world.operate(region, &format!("import {url} demo:/{path} --json")).done().json()["added"].clone();
+    let assert_whole = |region, path: &str| {
+        world.operate(region, &format!("sync demo:/{path} {path}-{region}")).done();
+        tree::assert_equal(&local, &world.scratch(&format!("{path}-{region}")));
+    };
+    // The command is far from the primary, and the reader is far from the objects.
+    assert_eq!(added(MIRROR, "kept"), 11);
+    assert_whole(PRIMARY, "kept");
+
+    world.wait_recoverable();
+    world.kill_node("euw-a");
+    assert_eq!(added(PRIMARY, "lost"), 11);
+    world.kill_region(PRIMARY);
+    world.start_region(MIRROR);
+    world.operate(MIRROR, "failover demo --to eu-west --at metadata --confirm-dead us-east").done();
+    world.try_start_region(PRIMARY);
+    let back = world.operate(MIRROR, "failback demo --to us-east --stay-mirror --manifest loss.jsonl --export export").done();
+    assert!((back.text() + &back.stderr).contains("imported files are not exported"), "{back:?}");
+    assert!(fs::read_to_string(world.scratch("").join("loss.jsonl")).unwrap().contains("/lost/large"));
+    assert!(tree::read(&world.scratch("export")).unwrap().is_empty());
+    assert_eq!([added(MIRROR, "kept"), added(MIRROR, "lost")], [0, 11]);
+    assert_whole(MIRROR, "lost");
+}
+
+#[test]
 fn a_cache_group_serves_imported_blocks_also_to_a_confined_reader() {
     let world = World::start(SMALL_BLOCKS);
     let (source, content) = (Source::embedded(&world).listed(&world), Random::new(4).bytes(8 * BLOCK));
@@ -338,17 +362,10 @@ fn the_emulators_of_the_clouds_pin_a_version() {
 
 #[test]
 fn the_examples_of_the_page_run() {
-    let text = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/IMPORT.md")).unwrap();
-    let script: String = text.split("<!-- example -->\n```\n").skip(1).map(|rest| rest.split_once("```").unwrap().0).collect();
     let world = World::start(SMALL_BLOCKS);
-    let (source, programs) = (Source::embedded(&world), world.scratch("bin"));
-    source.put("2026/a.jpg", "picture\n");
-    symlink(binary::farshore(), programs.join("farshore")).unwrap();
-    let (mut command, of_world) = (Command::new("sh"), world.command(&[]));
-    command.envs(of_world.get_envs().filter_map(|(name, value)| Some((name, value?)))).current_dir(world.scratch(""));
-    command.env("PATH", format!("{}:{}", programs.display(), std::env::var("PATH").unwrap()));
-    let ended = process::run(command.env("BUCKET", source.url.trim_end_matches("/photos")).args(["-exc", &script]), 5 * SOON);
-    let printed = String::from_utf8_lossy(&ended.stdout);
-    assert!(ended.status.success() && printed.starts_with("picture\n"), "{printed}{}", ended.stderr);
+    Source::embedded(&world).put("2026/a.jpg", "picture\n");
+    let mut shell = world.script(PRIMARY, &pages::blocks("IMPORT.md", "example"));
+    let printed = process::succeed(shell.env("BUCKET", world.bucket_url(MIRROR)), 5 * SOON);
+    assert!(printed.starts_with("picture\n"), "{printed}");
     assert_eq!(printed.matches("not replicated").count(), 1, "`info` says so before the copy, and `lag` does not after it");
 }

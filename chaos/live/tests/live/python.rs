@@ -2,9 +2,11 @@
 //!
 //! The usual scenarios lay the package out around the extension module that cargo has built for them. The long check builds the wheel.
 
+use crate::disaster::{WITHOUT_PROXIES, far_world, lose_the_primary, restore};
 use crate::encryption::encrypted_world;
-use farshore_live::world::SOON;
-use farshore_live::{World, WorldOptions, binary, process};
+use farshore_live::process::succeed;
+use farshore_live::world::{MIRROR, PRIMARY, SOON};
+use farshore_live::{World, WorldOptions, pages};
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -19,19 +21,8 @@ fn repository() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..").canonicalize().unwrap()
 }
 
-/// The fenced block of docs/PYTHON.md that follows a comment with this name.
-fn block(name: &str) -> String {
-    let page = fs::read_to_string(repository().join("docs/PYTHON.md")).unwrap();
-    let fenced = page.split_once(&format!("<!-- {name} -->\n```")).unwrap().1;
-    fenced.split_once('\n').unwrap().1.split_once("```").unwrap().0.to_owned()
-}
-
-#[track_caller]
-fn succeed(command: &mut Command, within: Duration) -> String {
-    let ended = process::run(command, within);
-    let said = String::from_utf8_lossy(&ended.stdout).into_owned();
-    assert!(ended.status.success(), "{said}{}", ended.stderr);
-    said
+fn block(mark: &str) -> String {
+    pages::blocks("PYTHON.md", mark)
 }
 
 /// An environment of Python in which `farshore` can be imported.
@@ -72,17 +63,10 @@ impl Package {
         Package { python: environment.join("bin/python"), directory }
     }
 
-    /// A shell in the world's directory, with this Python and the program in its path.
-    fn shell(&self, world: &World, script: &str) -> Command {
-        let programs = world.scratch("bin");
-        if !programs.join("farshore").exists() {
-            symlink(binary::farshore(), programs.join("farshore")).unwrap();
-        }
-        let path = [programs.as_path(), self.python.parent().unwrap()].map(|directory| directory.display().to_string()).join(":");
-        let mut command = Command::new("sh");
-        command.args(["-ec", script]).current_dir(world.scratch(""));
-        command.envs(world.command(&[]).get_envs().filter_map(|(name, value)| Some((name, value?))));
-        command.env("PATH", format!("{path}:{}", std::env::var("PATH").unwrap())).env_remove("FARSHORE_TOKEN");
+    /// A shell with this Python first in its path.
+    fn shell(&self, world: &World, region: &str, script: &str) -> Command {
+        let mut command = world.script(region, &format!("PATH=$PYTHON_DIRECTORY:$PATH\n{script}"));
+        command.env("PYTHON_DIRECTORY", self.python.parent().unwrap());
         command.env("PYTHONPATH", self.directory.path()).env("PYTHONPYCACHEPREFIX", self.directory.path().join("compiled"));
         command.env("WORLD_PIDS", serde_json::to_string(&world.pids()).unwrap());
         command
@@ -90,7 +74,8 @@ impl Package {
 
     /// Runs the cases of these files. A case that is skipped counts as failed.
     fn test(&self, world: &World, files: &[&str]) {
-        let mut command = self.shell(world, r#"exec python -m pytest -q -p no:cacheprovider --basetemp "$PWD/pytest" "$@""#);
+        let mut command =
+            self.shell(world, PRIMARY, r#"exec python -m pytest -q -p no:cacheprovider --basetemp "$PWD/pytest" "$@""#);
         command.arg("sh").args(files.iter().map(|file| repository().join(format!("python/tests/test_{file}.py"))));
         let said = succeed(&mut command, 20 * SOON);
         let summary = said.lines().last().unwrap();
@@ -101,7 +86,7 @@ impl Package {
     fn run_page(&self, world: &World) {
         let program = ["pandas", "files", "workers"].map(block).join("\n");
         fs::write(world.scratch("").join("page.py"), program).unwrap();
-        let said = succeed(&mut self.shell(world, &format!("{}python page.py", block("token"))), 10 * SOON);
+        let said = succeed(&mut self.shell(world, PRIMARY, &format!("{}python page.py", block("token"))), 10 * SOON);
         assert!(said.ends_with(&block("output")), "{said}");
     }
 
@@ -135,6 +120,22 @@ fn calls_can_be_interrupted_and_go_on_after_a_failover() {
 #[test]
 fn an_encrypted_volume_is_read_through_caches() {
     Package::laid_out().use_keys_and_caches();
+}
+
+#[test]
+fn a_program_behind_a_slow_link_finds_its_files_after_a_failover_and_in_a_restored_backup() {
+    let (package, world) = (Package::laid_out(), far_world());
+    let run = |arguments: &str| {
+        let mut shell = package.shell(&world, MIRROR, &format!("exec python \"$0\" {arguments}"));
+        succeed(shell.arg(repository().join("python/tests/far.py")), 5 * SOON)
+    };
+    world.operate(PRIMARY, &format!("token create demo --read-write --out demo.token {WITHOUT_PROXIES}")).done();
+    assert_eq!(run("demo write"), "9 files\n");
+    let moment = lose_the_primary(&world);
+    assert_eq!(run("demo read"), "9 files\n");
+    let old = restore(&world, &moment);
+    succeed(&mut old.command_in(MIRROR, "token create old --read-write --out ../old.token"), SOON);
+    assert_eq!(run("old read"), "9 files\n");
 }
 
 #[test]

@@ -1,16 +1,18 @@
 //! `farshore sync` with volumes, with emulators of each cloud, and with processes that are killed.
 
+use crate::disaster::{WITHOUT_PROXIES, far_world, lose_the_primary, restore};
 use farshore_clouds::Cloud;
 use farshore_live::interface::Outputs;
+use farshore_live::process::Running;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
-use farshore_live::{Random, World, WorldOptions, binary, process, tree, wait_for};
+use farshore_live::{Random, World, WorldOptions, binary, pages, process, tree, wait_for};
 use farshore_objects::{BucketUrl, Credentials};
 use serde_json::Value;
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 const ONE_NODE: WorldOptions = WorldOptions { nodes: 1, block_size: "1MiB" };
 /// Two parts and a bit.
@@ -20,16 +22,6 @@ const LARGE_BYTES: usize = (16 << 20) + 12_345;
 fn write_large(path: &Path) {
     let piece = Random::new(1).bytes(99_991);
     fs::write(path, &piece.repeat(LARGE_BYTES / piece.len() + 1)[..LARGE_BYTES]).unwrap();
-}
-
-/// The URL of the primary's bucket, whose credentials are then in `bucket.keys`.
-fn bucket(world: &World) -> String {
-    fs::copy(world.dir().join("secrets/us-east.json"), world.scratch("").join("bucket.keys")).unwrap();
-    let topology =
-        fs::read_to_string(world.command(&[]).get_envs().find(|(name, _)| *name == "FARSHORE_TOPOLOGY").unwrap().1.unwrap());
-    let topology = farshore_types::topology::Topology::parse(&topology.unwrap(), "topology.toml").unwrap();
-    let embedded = topology.regions().iter().find(|region| region.name == PRIMARY).unwrap().bucket.embedded.clone().unwrap();
-    format!("s3+http://{}/{}", embedded.listen, embedded.name)
 }
 
 /// The words of a sync. A side with a URL gets the credentials in `keys`.
@@ -47,9 +39,7 @@ fn command(world: &World, from: &str, to: &str, flags: &str) -> Command {
 
 #[track_caller]
 fn counts(command: &mut Command) -> Value {
-    let ended = process::run(command, 5 * SOON);
-    assert!(ended.status.success(), "{command:?}: {}", ended.stderr);
-    serde_json::from_slice(&ended.stdout).unwrap()
+    serde_json::from_str(&process::succeed(command, 5 * SOON)).unwrap()
 }
 
 #[track_caller]
@@ -57,20 +47,10 @@ fn sync(world: &World, from: &str, to: &str, flags: &str) -> Value {
     counts(&mut command(world, from, to, flags))
 }
 
-/// A process that ends with its test.
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 #[test]
 fn a_tree_passes_through_all_nine_pairs_and_a_mirror() {
     let world = World::start(ONE_NODE);
-    let (bucket, source) = (bucket(&world), world.scratch("d1"));
+    let (bucket, source) = (world.bucket_url(PRIMARY), world.scratch("d1"));
     tree::write(&source, 20, 50_000, 1);
     write_large(&source.join("large"));
     let [b1, b2, b3] = ["b1", "b2", "b3"].map(|prefix| format!("{bucket}/{prefix}"));
@@ -122,7 +102,7 @@ fn a_volume_keeps_links_and_permissions_and_no_link_leads_out_of_its_directory()
 #[test]
 fn a_sync_that_is_broken_off_leaves_the_old_file_and_its_repeat_leaves_nothing_else() {
     let world = World::start(ONE_NODE);
-    let (in_bucket, large) = (format!("{}/to", bucket(&world)), world.scratch("source").join("large"));
+    let (in_bucket, large) = (format!("{}/to", world.bucket_url(PRIMARY)), world.scratch("source").join("large"));
     fs::write(world.scratch("old").join("large"), "old").unwrap();
     let names = |directory: &Path| fs::read_dir(directory).unwrap().count();
     let (objects, parts) = (world.bucket_dir(PRIMARY).join("to"), world.bucket_dir(PRIMARY).join(".tmp"));
@@ -173,6 +153,25 @@ fn a_sync_goes_on_through_a_killed_leader_and_a_switchover() {
     assert!(wait_for("the sync to end", 5 * SOON, || running.0.try_wait().unwrap()).success());
     world.operate(MIRROR, "sync demo:/ back").done();
     assert_eq!(sync(&world, "source", "back", "--check-all")["skipped"], 60);
+}
+
+#[test]
+fn a_tree_crosses_a_slow_link_to_a_bucket_and_a_volume_and_comes_back_after_a_failover_and_from_a_backup() {
+    let world = far_world();
+    let (bucket, source) = (format!("{}/far", world.bucket_url(PRIMARY)), world.scratch("tree"));
+    tree::write(&source, 20, 20_000, 3);
+    // It has two parts.
+    fs::write(source.join("large"), Random::new(2).bytes((8 << 20) + 1)).unwrap();
+    world.operate(PRIMARY, &format!("token create demo --read-write --out team.token {WITHOUT_PROXIES}")).done();
+    let from_afar = |from: &str, to: &str, flags: &str| {
+        counts(world.command_in(MIRROR, &[]).args(words(from, to, flags, "bucket.keys")))["copied"].as_u64().unwrap()
+    };
+    assert_eq!([from_afar("tree", &bucket, ""), from_afar(&bucket, "demo:/tree", "--token team.token")], [21, 21]);
+    let moment = lose_the_primary(&world);
+    assert_eq!(from_afar("demo:/tree", "back", "--token team.token"), 21);
+    let old = restore(&world, &moment);
+    counts(&mut old.command_in(MIRROR, "sync old:/tree ../restored --json"));
+    ["back", "restored"].iter().for_each(|copy| tree::assert_equal(&source, &world.scratch(copy)));
 }
 
 /// Copies a tree to an emulator by one URL and back by another, and then deletes it there.
@@ -228,20 +227,12 @@ fn the_emulator_of_azure_takes_a_tree_and_names_are_not_escaped_as_those_of_bloc
 
 #[test]
 fn the_examples_of_the_page_run() {
-    let text = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/SYNC.md")).unwrap();
-    let script: String = text.split("<!-- example -->\n```\n").skip(1).map(|rest| rest.split_once("```").unwrap().0).collect();
     let world = World::start(ONE_NODE);
     for name in ["photos/2026/a.jpg", "photos/2026/a.raw", "photos/cache/b.jpg"] {
         fs::write(world.scratch(name.rsplit_once('/').unwrap().0).join(name.rsplit('/').next().unwrap()), name).unwrap();
     }
-    let programs = world.scratch("bin");
-    symlink(binary::farshore(), programs.join("farshore")).unwrap();
-    let (mut command, of_world) = (Command::new("sh"), world.command(&[]));
-    command.envs(of_world.get_envs().filter_map(|(name, value)| Some((name, value?)))).current_dir(world.scratch(""));
-    command.env("PATH", format!("{}:{}", programs.display(), std::env::var("PATH").unwrap())).env("BUCKET", bucket(&world));
-    let ended = process::run(command.args(["-exc", &script]), 5 * SOON);
-    assert!(ended.status.success(), "{}", ended.stderr);
-    assert_eq!(String::from_utf8_lossy(&ended.stdout), "copy 2026/a.jpg\n");
+    let mut shell = world.script(PRIMARY, &pages::blocks("SYNC.md", "example"));
+    assert_eq!(process::succeed(shell.env("BUCKET", world.bucket_url(PRIMARY)), 5 * SOON), "copy 2026/a.jpg\n");
     tree::assert_equal(&world.scratch("photos"), &world.scratch("restored"));
     assert_eq!(
         tree::read(&world.scratch("pictures")).unwrap().into_keys().collect::<Vec<_>>(),

@@ -2,10 +2,11 @@
 
 use super::looks::assert_banner;
 use super::{ONE, browser, log_in};
+use farshore_live::process::Running;
 use farshore_live::world::{PRIMARY, SOON};
 use farshore_live::{World, WorldOptions, wait_for};
 use std::fs;
-use std::process::{Child, Stdio};
+use std::process::Stdio;
 
 /// Waits until the command fails with this code and says all these words.
 #[track_caller]
@@ -16,16 +17,6 @@ fn assert_fails(world: &World, line: &str, code: i32, words: &[&str]) {
         (output.status.code() == Some(code) && words.iter().all(|word| said.contains(word))).then_some(said)
     });
     assert!(!said.contains("region-lost"), "{said}");
-}
-
-/// Ends the command when the test does.
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use super::{Driver, Kubelet, MIB, ONE_NODE, Pod, create, fill, used};
 use farshore_csi::proto::r#use::Mode;
 use farshore_live::world::{PRIMARY, SOON};
-use farshore_live::{World, binary, fuse, process};
+use farshore_live::{World, binary, fuse, pages, process};
 use farshore_types::topology::Topology;
 use std::fs;
 use std::path::Path;
@@ -11,16 +11,11 @@ use std::process::Command;
 
 const MANIFEST: &str = include_str!("../../../../../packaging/kubernetes/csi.yaml");
 
-fn page() -> String {
-    fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/KUBERNETES.md")).unwrap()
-}
+const PAGE: &str = "KUBERNETES.md";
 
 #[track_caller]
 fn output(command: &mut Command) -> String {
-    let ended = process::run(command, 10 * SOON);
-    let said = String::from_utf8_lossy(&ended.stdout).into_owned();
-    assert!(ended.status.success(), "{said}{}", ended.stderr);
-    said
+    process::succeed(command, 10 * SOON)
 }
 
 #[test]
@@ -35,7 +30,7 @@ fn csi_sanity_passes_whole() {
     command.arg("--csi.mountdir").arg(kubelet.0.join("pod")).arg("--csi.stagingdir").arg(kubelet.0.join("staging"));
     let said = output(&mut command);
     let summary = said.lines().find_map(|line| line.strip_prefix("SUCCESS! -- ")).unwrap();
-    assert!(page().contains(summary), "the page must say: {summary}");
+    assert!(pages::text(PAGE).contains(summary), "the page must say: {summary}");
 }
 
 #[test]
@@ -47,22 +42,31 @@ fn the_manifest_is_what_the_chart_gives() {
     let rendered =
         output(Command::new("helm").args(["template", "farshore"]).args(values).arg(packaging.join("helm/farshore-csi")));
     assert!(rendered == MANIFEST, "write this into csi.yaml:\n{rendered}");
+
+    let mut helm = Command::new("helm");
+    helm.args(["template", "farshore", "--set", "importSecret=photos"]).args(values).arg(packaging.join("helm/farshore-csi"));
+    let with_secret = output(&mut helm);
+    assert_fits_the_schemas(&with_secret);
+    assert_eq!(with_secret.matches("secretName: \"photos\"").count(), 1, "only the mounter gets it");
 }
 
 #[test]
 fn the_manifest_and_the_example_of_the_page_fit_the_schemas_of_kubernetes() {
-    let page = page();
+    let page = pages::text(PAGE);
     let example = page.split_once("```yaml\n").unwrap().1.split_once("```").unwrap().0;
-    let all = format!("{MANIFEST}\n---\n{example}");
+    assert_fits_the_schemas(&format!("{MANIFEST}\n---\n{example}"));
+}
+
+fn assert_fits_the_schemas(all: &str) {
     let file = tempfile::Builder::new().suffix(".yaml").tempfile().unwrap();
-    fs::write(file.path(), &all).unwrap();
+    fs::write(file.path(), all).unwrap();
     let said = output(Command::new("kubernetes-validate").arg("--strict").arg(file.path()));
     assert_eq!(said.matches("INFO").count(), all.matches("\nkind: ").count(), "{said}");
 }
 
 /// Runs the commands of the page in the directory `secret`, with these shell functions for the two that would need a cluster. Returns what they print.
 fn install(world: &World, functions: &str) -> String {
-    let (secret, programs) = (world.scratch("secret"), world.scratch("bin"));
+    let secret = world.scratch("secret");
     let mut text = fs::read_to_string(world.dir().join("topology.toml")).unwrap();
     // As with a cloud's buckets, the topology names the files of their credentials.
     for region in Topology::parse(&text.clone(), "topology.toml").unwrap().regions() {
@@ -73,14 +77,9 @@ fn install(world: &World, functions: &str) -> String {
         fs::copy(world.dir().join("secrets").join(&keys), secret.join(&keys)).unwrap();
     }
     fs::write(secret.join("topology.toml"), text).unwrap();
-    std::os::unix::fs::symlink(binary::farshore(), programs.join("farshore")).unwrap();
     std::os::unix::fs::symlink(Path::new(env!("CARGO_MANIFEST_DIR")).join("../packaging"), secret.join("packaging")).unwrap();
-    let page = page();
-    let script = page.split_once("<!-- example -->\n```\n").unwrap().1.split_once("```").unwrap().0;
-    let mut command = Command::new("sh");
-    command.envs(world.command(&[]).get_envs().filter_map(|(name, value)| Some((name, value?))));
-    command.env("PATH", format!("{}:{}", programs.display(), std::env::var("PATH").unwrap()));
-    output(command.current_dir(secret).args(["-exc", &format!("{functions}\n{}", as_tested(script))]))
+    let script = format!("{functions}\n{}", as_tested(&pages::blocks(PAGE, "example")));
+    output(world.script(PRIMARY, &script).current_dir(secret))
 }
 
 fn as_tested(text: &str) -> String {

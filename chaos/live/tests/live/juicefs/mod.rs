@@ -8,13 +8,13 @@ use crate::backups::{backup_to, is_listed, wait_busy};
 use crate::keeping::{Beside, now};
 use farshore_live::interface::Outputs;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
-use farshore_live::{Mount, MountSpec, World, WorldOptions, blocks, topology, tree, wait_for};
+use farshore_live::{Mount, MountSpec, World, WorldOptions, blocks, pages, topology, tree, wait_for};
 use sample::{Format, GARBAGE, Sample, make_key, succeed};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::os::unix::fs::{FileExt, MetadataExt};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 const SMALL: WorldOptions = WorldOptions { nodes: 1, block_size: "64KiB" };
@@ -52,9 +52,9 @@ fn check_keys(verb: &str, output: &Value) {
 
 /// Runs the commands of the page that follow this mark.
 fn run_page(world: &World, mark: &str) {
-    let page = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/MIGRATION.md")).unwrap();
-    let block = page.split_once(&format!("<!-- {mark} -->\n```\n")).unwrap().1.split_once("```").unwrap().0;
-    block.lines().for_each(|line| drop(world.operate(PRIMARY, line.strip_prefix("farshore ").unwrap()).done()));
+    pages::blocks("MIGRATION.md", mark)
+        .lines()
+        .for_each(|line| drop(world.operate(PRIMARY, line.strip_prefix("farshore ").unwrap()).done()));
 }
 
 #[test]
@@ -120,7 +120,7 @@ fn after_the_commands_of_the_page_the_volume_frees_the_objects_of_juicefs() {
         "import os; print(os.getxattr('small', 'user.note'), os.getxattr('large', 'system.posix_acl_access')[12:20].hex())";
     assert_eq!(
         succeed(Command::new("python3").args(["-c", script]).current_dir(near.path())),
-        b"b'a\\x00\\xff' 020004004d000000\n"
+        "b'a\\x00\\xff' 020004004d000000\n"
     );
     assert!(run("quota list demo").done().text().contains("/dir"));
     run("trash restore demo:/removed").done();

@@ -3,12 +3,13 @@
 use super::sample::{bucket_of, make_key, succeed};
 use super::{PLACES, SMALL, mount, objects, refused, world_without_demo};
 use farshore_clouds::Cloud;
+use farshore_live::process::Running;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
 use farshore_live::{World, fuse, sample, topology, tree, wait_for};
 use std::fs;
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 /// What the samples' tree lacks.
 const MORE: &str = r#"
@@ -27,16 +28,6 @@ import os
 for name in ['blocks', 'deep', 'small', 'many']:
     print(name, [(key, os.getxattr(name, key)) for key in sorted(os.listxattr(name))])
 ";
-
-/// A process that is killed when this is dropped.
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
 
 struct JuiceFs<'a> {
     world: &'a World,
@@ -136,7 +127,7 @@ fn listing(root: &Path) -> String {
         line.split(' ').filter(|it| !(line.contains(" mode=d") && it.starts_with("size="))).collect::<Vec<_>>().join(" ")
     };
     let xattrs = succeed(Command::new("python3").args(["-c", XATTRS]).current_dir(&tree));
-    sample::list(&tree).lines().map(|line| of_line(line) + "\n").collect::<String>() + &String::from_utf8(xattrs).unwrap()
+    sample::list(&tree).lines().map(|line| of_line(line) + "\n").collect::<String>() + &xattrs
 }
 
 #[track_caller]

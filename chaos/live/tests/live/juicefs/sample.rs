@@ -54,10 +54,8 @@ pub fn bucket_of(world: &World) -> (String, [String; 2]) {
 }
 
 #[track_caller]
-pub fn succeed(command: &mut Command) -> Vec<u8> {
-    let ended = process::run(command, 60 * SOON);
-    assert!(ended.status.success(), "{command:?}: {}{}", String::from_utf8_lossy(&ended.stdout), ended.stderr);
-    ended.stdout
+pub fn succeed(command: &mut Command) -> String {
+    process::succeed(command, 60 * SOON)
 }
 
 pub fn make_key(world: &World, name: &str) {
@@ -71,7 +69,12 @@ fn wrap_key(world: &World) -> Vec<u8> {
     let options = ["padding_mode:oaep", "oaep_md:sha256", "mgf1_md:sha256", "oaep_label:6b657973"];
     let mut command = Command::new("openssl");
     command.args("pkeyutl -encrypt -inkey key.pem -in secret".split(' ')).current_dir(world.scratch(""));
-    succeed(command.args(options.iter().flat_map(|option| ["-pkeyopt".to_owned(), format!("rsa_{option}")])))
+    succeed(
+        command
+            .args(options.iter().flat_map(|option| ["-pkeyopt".to_owned(), format!("rsa_{option}")]))
+            .args(["-out", "wrapped"]),
+    );
+    fs::read(world.scratch("").join("wrapped")).unwrap()
 }
 
 impl<'a> Sample<'a> {

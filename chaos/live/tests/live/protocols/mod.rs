@@ -7,7 +7,7 @@ mod units;
 mod webdav;
 
 use farshore_live::world::{PRIMARY, SOON};
-use farshore_live::{Daemon, World, WorldOptions, binary, process, tree, wait_for};
+use farshore_live::{Daemon, World, WorldOptions, binary, pages, process, tree, wait_for};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -87,8 +87,7 @@ fn make_tokens(world: &World, tokens: &[(&str, &str)]) {
 
 /// Runs the example of a page word for word, but for its port. It must copy the directory `photos` into the volume.
 fn run_example(page: &str, port: &str) {
-    let text = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs").join(page)).unwrap();
-    let script = text.split_once("<!-- example -->\n```\n").unwrap().1.split_once("```").unwrap().0;
+    let script = pages::blocks(page, "example");
     let world = World::start(ONE_NODE);
     tree::write(&world.scratch("photos"), 20, 100_000, 1);
     let programs = world.scratch("bin");
