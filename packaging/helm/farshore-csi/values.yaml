@@ -12,6 +12,8 @@ regions: {}
 regionLabel: topology.kubernetes.io/region
 # The secret with topology.toml, the files that it names, operator.token, client.pem and client.key.
 secret: farshore-csi
+# A secret with the list `import-credentials` and the files that it names, if pods read imported files.
+importSecret: ""
 # Further arguments of the controller, such as --keys.
 controllerArguments: []
 # Options of all mounts, and a directory on each node for their cache.

@@ -49,6 +49,9 @@ spec:
           volumeMounts:
             - { name: kubelet, mountPath: {{ quote $kubelet }}, mountPropagation: Bidirectional }
             - { name: cache, mountPath: /cache }
+            {{- if and (eq $role "mounter") $.Values.importSecret }}
+            - { name: imports, mountPath: /etc/farshore, readOnly: true }
+            {{- end }}
         {{- if eq $role "node" }}
         - name: registrar
           image: {{ $.Values.sidecars }}/csi-node-driver-registrar:v2.13.0
@@ -60,5 +63,8 @@ spec:
         - { name: plugin, hostPath: { path: {{ quote $plugin }}, type: DirectoryOrCreate } }
         - { name: registration, hostPath: { path: "{{ $kubelet }}/plugins_registry", type: Directory } }
         - { name: cache, hostPath: { path: {{ quote $.Values.cacheDirectory }}, type: DirectoryOrCreate } }
+        {{- if and (eq $role "mounter") $.Values.importSecret }}
+        - { name: imports, secret: { secretName: {{ quote $.Values.importSecret }}, defaultMode: 256 } }
+        {{- end }}
 {{- end }}
 {{- end }}
