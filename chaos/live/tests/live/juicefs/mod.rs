@@ -8,7 +8,8 @@ use crate::backups::{backup_to, is_listed, wait_busy};
 use crate::keeping::{Beside, now};
 use farshore_live::interface::Outputs;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
-use farshore_live::{Mount, MountSpec, World, WorldOptions, blocks, pages, topology, tree, wait_for};
+use farshore_live::{LineSpec, Mount, MountSpec, World, WorldOptions, blocks, pages, topology, tree, wait_for};
+use farshore_wire::admin::{AdminAnswer, AdminCall};
 use sample::{Format, GARBAGE, Sample, make_key, succeed};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -231,6 +232,37 @@ fn a_dump_that_is_refused_leaves_no_volume() {
     refused(&world, LOAD, "was loaded from another dump");
 }
 
+fn wait_for_records(world: &World) {
+    wait_for("the first records", 2 * SOON, || {
+        let state = world.call(PRIMARY, AdminCall::LoadState).ok()?;
+        matches!(state, AdminAnswer::Load { state: Some(state) } if state.position > 0).then_some(())
+    });
+}
+
+#[test]
+fn a_load_across_a_slow_link_outlives_its_leader() {
+    const FILES: u64 = 30_000;
+    // The records take about ten seconds.
+    let line = LineSpec { bytes_per_second: Some(200_000), delay: std::time::Duration::from_millis(40) };
+    let world = World::start_apart(WorldOptions { nodes: 3, ..SMALL }, line);
+    let fifo = |ino: u64| (ino.to_string(), json!({ "attr": { "inode": ino, "type": "fifo" } }));
+    let dump = json!({
+        "Setting": { "Name": "old", "UUID": "u", "Storage": "s3", "BlockSize": 64 },
+        "Counters": { "nextInodes": 0, "nextChunk": 0 },
+        "FSTree": { "attr": { "inode": 1, "type": "directory" }, "entries": Value::from_iter((2..FILES + 2).map(fifo)) },
+    });
+    fs::write(world.scratch("").join("old.json"), dump.to_string()).unwrap();
+    let loaded = std::thread::scope(|scope| {
+        let load = scope.spawn(|| world.operate(MIRROR, &format!("{LOAD} --json")).done().json());
+        wait_for_records(&world);
+        world.kill_node(&world.wait_leader(PRIMARY));
+        load.join().unwrap()
+    });
+    assert_eq!(loaded["inodes"], FILES + 1);
+    assert_eq!(world.operate(PRIMARY, "ls demo:/").done().text().lines().count() as u64, FILES);
+    world.operate(PRIMARY, "fsck demo --metadata-only").done();
+}
+
 #[test]
 fn a_load_that_is_broken_off_serves_nobody_and_goes_on_under_another_leader() {
     const FILES: usize = 20_000;
@@ -248,10 +280,7 @@ fn a_load_that_is_broken_off_serves_nobody_and_goes_on_under_another_leader() {
     refused(&world, "dump demo demo.dump", "not completely loaded");
 
     let mut load = world.command(&LOAD.split(' ').collect::<Vec<_>>()).stderr(Stdio::null()).spawn().unwrap();
-    wait_for("the first records", 2 * SOON, || {
-        let state = world.call(PRIMARY, farshore_wire::admin::AdminCall::LoadState).ok()?;
-        matches!(state, farshore_wire::admin::AdminAnswer::Load { state: Some(state) } if state.position > 0).then_some(())
-    });
+    wait_for_records(&world);
     load.kill().and_then(|()| load.wait()).unwrap();
     world.kill_node(&world.wait_leader(PRIMARY));
     assert_eq!(run(&format!("{LOAD} --json")).done().json()["inodes"], FILES + 12);
