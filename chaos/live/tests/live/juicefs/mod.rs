@@ -5,6 +5,7 @@ mod real;
 mod sample;
 
 use crate::backups::{backup_to, is_listed, wait_busy};
+use crate::disaster::WITHOUT_PROXIES;
 use crate::keeping::{Beside, now};
 use farshore_live::interface::Outputs;
 use farshore_live::world::{MIRROR, PRIMARY, SOON};
@@ -253,7 +254,7 @@ fn a_load_across_a_slow_link_outlives_its_leader() {
     });
     fs::write(world.scratch("").join("old.json"), dump.to_string()).unwrap();
     let loaded = std::thread::scope(|scope| {
-        let load = scope.spawn(|| world.operate(MIRROR, &format!("{LOAD} --json")).done().json());
+        let load = scope.spawn(|| world.operate(MIRROR, &format!("{LOAD} --json {WITHOUT_PROXIES}")).done().json());
         wait_for_records(&world);
         world.kill_node(&world.wait_leader(PRIMARY));
         load.join().unwrap()
