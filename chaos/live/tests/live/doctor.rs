@@ -8,6 +8,7 @@ fn found(world: &World, region: &str, severity: &str) -> (Option<i32>, Vec<Strin
     let output = world.cli_in(region, &["doctor", "--json"]);
     let findings = output.json()["findings"].as_array().unwrap().clone();
     assert!(findings.iter().all(|finding| (finding["severity"] == "ok") == (finding["mend"] == "")), "{findings:?}");
+    findings.iter().filter(|finding| finding["severity"] != "ok").for_each(|finding| eprintln!("{finding}"));
     let of_severity = findings.iter().filter(|finding| finding["severity"] == severity);
     let said = of_severity.map(|finding| format!("{}: {}, {}", finding["from"], finding["subject"], finding["check"]));
     (output.status.code(), said.map(|line| line.replace('"', "")).collect())
@@ -16,6 +17,8 @@ fn found(world: &World, region: &str, severity: &str) -> (Option<i32>, Vec<Strin
 #[test]
 fn each_region_checks_each_bucket_and_node_and_a_missing_right_or_a_cut_line_is_named() {
     let world = World::start_apart(WorldOptions { nodes: 1, block_size: "64KiB" }, LineSpec::default());
+    // The primary has started before its mirror, and asks for it for up to five seconds before it serves. `ls` waits for that.
+    world.operate(PRIMARY, "ls demo:/").done();
     let (code, ok) = found(&world, PRIMARY, "ok");
     assert_eq!(code, Some(0));
     for (node, other, region) in [("use-a", "euw-a", MIRROR), ("euw-a", "use-a", PRIMARY)] {
