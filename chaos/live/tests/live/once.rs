@@ -55,6 +55,7 @@ fn every_verb(caller: &mut Caller) -> Vec<Op> {
         make(Ino::ROOT, "staged", NewNode::File),
         make(Ino::ROOT, "grown", NewNode::File),
         make(Ino::ROOT, "crowded", NewNode::File),
+        make(Ino::ROOT, "known", NewNode::File),
     ];
     let made_in = caller.ask(1, 2, &of_dir);
     let file = made(&made_in[2]);
@@ -66,7 +67,7 @@ fn every_verb(caller: &mut Caller) -> Vec<Op> {
     let slice = |at: u64, position, size| NewSlice { chunk: 0, position, id: SliceId(first.0 + at), size, checksums: vec![7] };
     let commit = |ino, slices| Op::CommitSlices { ino, slices, clear_set_id: false };
     let many = (0..40).map(|n| slice(10 + n, 2 * n as u32, 1)).collect();
-    let written = caller.ask(9, 10, &[commit(grown, vec![slice(6, 0, 10)]), commit(crowded, many)]);
+    let written = caller.ask(10, 11, &[commit(grown, vec![slice(6, 0, 10)]), commit(crowded, many)]);
     let Ok(Reply::Attr(Attr { version: since, .. })) = written[1] else { panic!("{:?}", written[1]) };
     let QueryReply::Slices(views) = caller.query(&Query::Slices { ino: crowded, chunk: 0 }) else { panic!("no slices") };
     let merge = Merge {
@@ -119,14 +120,14 @@ fn every_verb(caller: &mut Caller) -> Vec<Op> {
         Op::Lock { ino: file, lock: FileLock::whole(LockFamily::Flock, 1), action: LockAction::Try },
         Op::AppendSlices { ino: file, slices: vec![slice(8, 0, 5)], clear_set_id: false },
         Op::Journal { journal: Uuid([4; 16]), action: JournalAction::Open { claim: 1, adopt: false, directory: String::new() } },
-        Op::UnlinkInode { parent: Ino::ROOT, name: b"crowded".to_vec(), ino: crowded },
+        Op::UnlinkInode { parent: Ino::ROOT, name: b"known".to_vec(), ino: made(&made_in[8]) },
         Op::UseBucket { bucket: BucketId { region: RegionId(1), incarnation: Incarnation(0) } },
     ]
 }
 
 #[test]
 fn law_10_a_reply_lost_with_the_leader_comes_from_the_next_one_for_every_verb() {
-    const FIRST: u64 = 12;
+    const FIRST: u64 = 13;
     let world = World::start(WorldOptions::default());
     let mut holder = Caller::open(&world, REGION, [8; 16]);
     hold_theirs(&mut holder);
@@ -153,7 +154,7 @@ fn law_10_a_reply_lost_with_the_leader_comes_from_the_next_one_for_every_verb() 
         answers.extend(answer);
     }
     let after = caller.tree();
-    assert_eq!(after.len(), 9, "dir, new, second, dir/moved, held, mine, staged, theirs, grown: {after:?}");
+    assert_eq!(after.len(), 10, "dir, new, second, dir/moved, held, mine, staged, theirs, grown, crowded: {after:?}");
     // Repeats all requests at another leader, after their answers were received.
     dies(&mut caller);
     assert_eq!(caller.ask(FIRST - 1, FIRST, &ops), answers);
