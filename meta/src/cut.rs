@@ -2,7 +2,7 @@
 //! meanwhile.
 
 use crate::slice_index::ExtentKey;
-use farshore_types::{CHUNK_SIZE, ExtentOrder};
+use farshore_types::{ExtentOrder, file_offset};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,7 +19,7 @@ impl Cut {
     /// Whether the extent with this key, which begins at `position` of its chunk, is cut off.
     pub fn removes(&self, key: ExtentKey, position: u32) -> bool {
         let is_before_end = self.end.is_none_or(|end| key.chunk < end);
-        key.order < self.before && u64::from(key.chunk) * CHUNK_SIZE + u64::from(position) >= self.size && is_before_end
+        key.order < self.before && file_offset(key.chunk, position) >= self.size && is_before_end
     }
 
     /// Whether this cut removes all that an earlier one does.

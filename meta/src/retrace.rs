@@ -13,8 +13,8 @@ use crate::txn::SharedRead;
 use crate::undo::{BeforeImage, images_of};
 use farshore_types::loss::{ByteRange, LossRecord, LostChunk, LostOperation, LostXattrs, Verb};
 use farshore_types::{
-    CHUNK_SIZE, Control, Ino, LogIndex, NewNode, NewSlice, NodeKind, Op, Outcome, Query, QueryReply, Rank, RenameMode, Reply,
-    Sequence, SessionId, SessionRequest, SharedBody, SharedEntry, SharedRange, SliceId,
+    Control, Ino, LogIndex, NewNode, NewSlice, NodeKind, Op, Outcome, Query, QueryReply, Rank, RenameMode, Reply, Sequence,
+    SessionId, SessionRequest, SharedBody, SharedEntry, SharedRange, SliceId, file_offset,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -299,7 +299,7 @@ fn ranges(op: &Op, reply: &Reply, sizes: &BTreeMap<SliceId, u32>) -> Vec<ByteRan
     }
     if let Op::ShareSlices { ranges, .. } = op {
         let in_file = |shared: &SharedRange| ByteRange {
-            offset: u64::from(shared.chunk) * CHUNK_SIZE + u64::from(shared.range.position),
+            offset: file_offset(shared.chunk, shared.range.position),
             length: shared.range.length.into(),
         };
         return ranges.iter().map(in_file).collect();
@@ -307,7 +307,7 @@ fn ranges(op: &Op, reply: &Reply, sizes: &BTreeMap<SliceId, u32>) -> Vec<ByteRan
     let old: u32 =
         if let Op::CommitAppend { replaced, .. } = op { replaced.iter().filter_map(|id| sizes.get(id)).sum() } else { 0 };
     let range = |slice: &NewSlice| ByteRange {
-        offset: u64::from(slice.chunk) * CHUNK_SIZE + u64::from(slice.position + old),
+        offset: file_offset(slice.chunk, slice.position + old),
         length: u64::from(slice.size - old),
     };
     slices(op).iter().filter(|slice| slice.size > old).map(range).collect()

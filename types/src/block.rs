@@ -16,6 +16,11 @@ pub const MIN_BLOCK_SIZE: u32 = 64 << 10;
 /// Largest block size of a volume, inclusive.
 pub const MAX_BLOCK_SIZE: u32 = 16 << 20;
 
+/// The offset in a file of the byte at `position` in a chunk.
+pub fn file_offset(chunk: u32, position: u32) -> u64 {
+    u64::from(chunk) * CHUNK_SIZE + u64::from(position)
+}
+
 /// A block: one immutable object in a bucket. Ordered by slice, then index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct BlockKey {

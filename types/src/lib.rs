@@ -53,7 +53,7 @@ pub use acl::{Acl, AclTag, MAX_ACL_BYTES};
 pub use attr::{Attr, InodeFlags, NodeKind, SET_GID, Timestamp};
 pub use block::{
     BlockKey, BlockKeyError, CHUNK_SIZE, MAX_BLOCK_SIZE, MAX_FILE_SIZE, MIN_BLOCK_SIZE, ParseRegion, Presence, Slice, blocks_of,
-    join_checksums, split_checksums,
+    file_offset, join_checksums, split_checksums,
 };
 pub use bucket_layout::{BucketLayout, MAX_SHARDS};
 pub use bucket_options::{BucketOptions, OptionError};

@@ -92,6 +92,18 @@ pub struct NewSlice {
     pub checksums: Vec<u32>,
 }
 
+impl NewSlice {
+    /// The offset in the file of the slice's first byte.
+    pub fn file_start(&self) -> u64 {
+        crate::file_offset(self.chunk, self.position)
+    }
+
+    /// The offset in the file just after its last byte.
+    pub fn file_end(&self) -> u64 {
+        self.file_start() + u64::from(self.size)
+    }
+}
+
 /// A mutating operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Op {

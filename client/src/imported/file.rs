@@ -9,7 +9,7 @@ use crate::layout::BlockRef;
 use bytes::Bytes;
 use farshore_objects::BucketUrl;
 use farshore_types::xattr::IMPORT_XATTR;
-use farshore_types::{CHUNK_SIZE, ChunkRange, ExtentOrder, ExtentView, Ino, Slice, SliceId, Xattr, blocks_of};
+use farshore_types::{CHUNK_SIZE, ChunkRange, ExtentOrder, ExtentView, Ino, Slice, SliceId, Xattr, blocks_of, file_offset};
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
 use std::sync::Arc;
@@ -85,7 +85,7 @@ impl ImportedChunk {
     pub fn place(&self, block: &BlockRef) -> Option<Range<u64>> {
         let (ExtentView { slice, stored_lengths, .. }, block_size) = (self.views.first()?, self.file.block_size);
         let key = blocks_of(slice.id, slice.size, block_size).nth(block.key.index as usize)?;
-        let start = u64::from(self.id.chunk) * CHUNK_SIZE + u64::from(key.index * block_size);
+        let start = file_offset(self.id.chunk, key.index * block_size);
         (BlockRef::of_slice(key, &slice.checksums, stored_lengths)? == *block).then(|| start..start + u64::from(key.size))
     }
 }

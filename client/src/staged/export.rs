@@ -6,7 +6,7 @@ use super::directory::{files_in, key_of, slice_in, slice_name};
 use super::{FileRecord, TOP, directories_in};
 use bytes::Bytes;
 use farshore_codec::KeyFile;
-use farshore_types::{CHUNK_SIZE, Ino};
+use farshore_types::{Ino, file_offset};
 use std::fs::{self, OpenOptions};
 use std::io;
 use std::ops::Range;
@@ -50,7 +50,7 @@ pub fn export_staged_with(directory: &Path, to: &Path, key_file: Option<&KeyFile
             for staged in all.or_skip(&path, files_in(&path, key.as_deref())).unwrap_or_default() {
                 let read = |serial: &u64| {
                     let read = slice_in(&path, key.as_deref(), staged.record.ino, *serial);
-                    let placed = read.map(|(slice, data)| (offset_of(slice.chunk, slice.position), data));
+                    let placed = read.map(|(slice, data)| (file_offset(slice.chunk, slice.position), data));
                     (path.join(slice_name(staged.record.ino, *serial)), placed)
                 };
                 all.add(&to, &name(&staged.record), staged.slices.keys().map(read))?;
@@ -63,10 +63,6 @@ pub fn export_staged_with(directory: &Path, to: &Path, key_file: Option<&KeyFile
 
 /// The file that a slice comes from, and the slice's offset and bytes.
 type Piece = (PathBuf, io::Result<(u64, Bytes)>);
-
-fn offset_of(chunk: u32, position: u32) -> u64 {
-    u64::from(chunk) * CHUNK_SIZE + u64::from(position)
-}
 
 impl Export {
     fn or_skip<T>(&mut self, path: &Path, done: io::Result<T>) -> Option<T> {

@@ -18,7 +18,7 @@ use crate::{OpenFlags, backoff};
 use bytes::Bytes;
 use farshore_types::{
     Attr, ErrorKind, Ino, MAX_NAME, MAX_STAGED_TEXT, NewSlice, NodeKind, Op, Query, QueryReply, RenameMode, Reply, SliceId,
-    StagedData, Uuid,
+    StagedData, Uuid, file_offset,
 };
 use std::collections::BTreeSet;
 use std::io;
@@ -203,7 +203,7 @@ impl Volume {
         let mut is_equal = true;
         for serial in file.slices.keys().copied().collect::<Vec<_>>() {
             let Some((record, data)) = read(directory, file, serial).await? else { continue };
-            let start = u64::from(record.chunk) * farshore_types::CHUNK_SIZE + u64::from(record.position);
+            let start = file_offset(record.chunk, record.position);
             for (offset, expected) in (start..).step_by(READ_MAX as usize).zip(data.chunks(READ_MAX as usize)) {
                 is_equal =
                     is_equal && self.read(&handle, offset, expected.len() as u32).await.is_ok_and(|actual| actual == expected);
@@ -312,7 +312,7 @@ impl Volume {
         let (handle, _) = self.create(parent, part.as_bytes(), mode, (attr.uid, attr.gid), OpenFlags::READ_WRITE).await?;
         for serial in file.slices.keys().copied().collect::<Vec<_>>() {
             if let Some((record, data)) = read(directory, &mut file, serial).await? {
-                let offset = u64::from(record.chunk) * farshore_types::CHUNK_SIZE + u64::from(record.position);
+                let offset = file_offset(record.chunk, record.position);
                 self.write(&handle, offset, data).await?;
             }
         }

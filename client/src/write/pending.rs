@@ -8,7 +8,7 @@
 //! Appended data has slices of its own, because the cluster may move them to where the file ends by then.
 
 use bytes::{Bytes, BytesMut};
-use farshore_types::CHUNK_SIZE;
+use farshore_types::{CHUNK_SIZE, file_offset};
 use std::collections::VecDeque;
 
 /// Most slices of one chunk that can still grow. Beyond it the oldest is sealed.
@@ -69,7 +69,7 @@ impl<T> PendingSlice<T> {
 
     /// Offset of the first byte, relative to the file.
     pub fn file_start(&self) -> u64 {
-        u64::from(self.chunk) * CHUNK_SIZE + u64::from(self.position)
+        file_offset(self.chunk, self.position)
     }
 
     /// Offset of the first byte that may still change, relative to the chunk.

@@ -3,7 +3,7 @@
 
 use super::tree::{Lease, Node, Tree};
 use farshore_types::{
-    CHUNK_SIZE, Change, ErrorKind, Ino, LogTime, MAX_NAME, MAX_SYMLINK, NewNode, NodeKind, Op, RenameMode, TimeChange, Timestamp,
+    Change, ErrorKind, Ino, LogTime, MAX_NAME, MAX_SYMLINK, NewNode, NewSlice, NodeKind, Op, RenameMode, TimeChange, Timestamp,
 };
 
 const NANOS: u32 = 1_000_000_000;
@@ -75,7 +75,7 @@ fn change(tree: &Tree, op: &Op, at: LogTime, number: Option<Ino>) -> Result<Chan
         Op::CommitSlices { ino, slices, clear_set_id } | Op::AppendSlices { ino, slices, clear_set_id } => {
             let (file, is_append) = (&held(tree, ino)?.attr, matches!(op, Op::AppendSlices { .. }));
             // Another client may have appended before the lease was granted. The cluster then moves the data.
-            let start = slices.first().map(|first| u64::from(first.chunk) * CHUNK_SIZE + u64::from(first.position));
+            let start = slices.first().map(NewSlice::file_start);
             require(file.kind == NodeKind::File && (!is_append || start == Some(file.size)))?;
             Change::Write { ino, slices, is_append, clear_set_id }
         }

@@ -2,7 +2,7 @@
 
 use super::WriteBackState;
 use farshore_types::quota::{Amount, space_of};
-use farshore_types::{CHUNK_SIZE, Change, Ino, NewSlice, Op};
+use farshore_types::{Change, Ino, NewSlice, Op};
 
 /// A journal that has less room left ends, so that the next one reserves anew.
 const ROOM_LOW: Amount = Amount { bytes: 256 << 10, inodes: 1 };
@@ -54,9 +54,7 @@ impl WriteBackState {
             }
             Change::Write { ino, slices, .. } => {
                 let (size, names) = self.tree.get(*ino).map_or((0, 1), |node| (node.attr.size, node.attr.nlink.max(1)));
-                let end =
-                    |slice: &NewSlice| u64::from(slice.chunk) * CHUNK_SIZE + u64::from(slice.position) + u64::from(slice.size);
-                let growth = space_of(slices.iter().map(end).fold(size, u64::max)) - space_of(size);
+                let growth = space_of(slices.iter().map(NewSlice::file_end).fold(size, u64::max)) - space_of(size);
                 Amount { bytes: growth.saturating_mul(u64::from(names)), inodes: 0 }
             }
             Change::Unlink { .. } | Change::Rmdir { .. } | Change::SetAttr { .. } | Change::Rename { .. } => Amount::ZERO,

@@ -3,7 +3,7 @@
 
 use super::Record;
 use crate::fs::without_set_id;
-use farshore_types::{Attr, CHUNK_SIZE, Change, Ino, LogIndex, NewNode, NewSlice, NodeKind, Reply, SET_GID, Timestamp};
+use farshore_types::{Attr, Change, Ino, LogIndex, NewNode, NewSlice, NodeKind, Reply, SET_GID, Timestamp};
 use std::collections::{BTreeMap, VecDeque};
 
 /// Most memory for inodes and names, in bytes. At this bound, new ones are made by the cluster.
@@ -221,8 +221,7 @@ impl Tree {
 
 /// The offset in the file at which the last of these slices ends.
 fn end_of(slices: &[NewSlice]) -> u64 {
-    let end = |slice: &NewSlice| u64::from(slice.chunk) * CHUNK_SIZE + u64::from(slice.position) + u64::from(slice.size);
-    slices.iter().map(end).max().unwrap_or(0)
+    slices.iter().map(NewSlice::file_end).max().unwrap_or(0)
 }
 
 fn new_attr(directory: &Attr, (ino, node): (Ino, &NewNode), (mode, uid, gid): (u16, u32, u32), time: Timestamp) -> Attr {

@@ -88,8 +88,7 @@ impl Apply<'_> {
         if new.is_empty() {
             return Ok(Reply::Attr(inode.attr(ino)));
         }
-        let start_of = |slice: &NewSlice| u64::from(slice.chunk) * CHUNK_SIZE + u64::from(slice.position);
-        if self.grant.is_some_and(|grant| grant.access == Access::Append) && new.iter().any(|slice| start_of(slice) < size) {
+        if self.grant.is_some_and(|grant| grant.access == Access::Append) && new.iter().any(|slice| slice.file_start() < size) {
             return Err(ErrorKind::Denied.into());
         }
         let holds = match condition {
@@ -115,7 +114,7 @@ impl Apply<'_> {
         let mut lists = Lists::new();
         for slice in new {
             self.consume_slice(session, window, slice.id)?;
-            let start = start_of(slice);
+            let start = slice.file_start();
             if start < size {
                 let range = ChunkRange { position: slice.position, length: slice.size };
                 self.drop_covered(ino, (slice.chunk, range), &mut inline, &mut lists)?;

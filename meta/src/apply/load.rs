@@ -22,7 +22,7 @@ use farshore_types::quota::QuotaChange;
 use farshore_types::xattr::{IMPORT_XATTR, MAX_XATTR_VALUE, Namespace};
 use farshore_types::{
     Acl, CHUNK_SIZE, COUNTER_BITS, Control, ErrorKind, ExtentOrder, ExtentView, Features, Ino, InodeFlags, LogIndex, LogTime,
-    MAX_FILE_SIZE, NewSlice, RESERVED_SLOT, SliceId, Uuid, Xattr,
+    MAX_FILE_SIZE, NewSlice, RESERVED_SLOT, SliceId, Uuid, Xattr, file_offset,
 };
 
 const _: () = assert!(MAX_STEP_RECORDS <= u16::MAX as usize, "a u16 numbers the extents of an entry");
@@ -215,7 +215,7 @@ impl Apply<'_> {
         let Body::File { size, inline } = &mut inode.body else { return Err(ErrorKind::InvalidArgument.into()) };
         let (Some(first), Some(last)) = (view.ranges.first(), view.ranges.last()) else { return require(false) };
         let is_apart = view.ranges.windows(2).all(|pair| pair[0].end() < pair[1].position);
-        let is_inside = u64::from(last.end()) <= CHUNK_SIZE && u64::from(chunk) * CHUNK_SIZE + u64::from(last.end()) <= *size;
+        let is_inside = u64::from(last.end()) <= CHUNK_SIZE && file_offset(chunk, last.end()) <= *size;
         require(is_apart && is_inside && view.ranges.len() <= MAX_RANGES && view.ranges.iter().all(|range| range.length > 0))?;
         let (id, at) = (view.slice.id, ExtentKey { chunk, order: self.next_order() });
         let mut extent = Extent::new(first.position, last.end() - first.position, None);

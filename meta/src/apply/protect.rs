@@ -8,7 +8,7 @@ use crate::change::Touched;
 use crate::inode::Inode;
 use crate::row::Dentry;
 use crate::slice_index;
-use farshore_types::{CHUNK_SIZE, ErrorKind, Ino, InodeFlags, NewSlice, NodeKind, Reply};
+use farshore_types::{ErrorKind, Ino, InodeFlags, NewSlice, NodeKind, Reply};
 
 impl Inode {
     /// Refuses every change of an immutable inode, and that of an append-only one unless it `only_adds`. Only the cluster changes
@@ -64,7 +64,7 @@ impl Apply<'_> {
                 copied += slice_index::find(&self.txn, *id)?.map_or(0, |(record, _)| u64::from(record.size));
             }
         }
-        let appends = |slice: &&NewSlice| u64::from(slice.chunk) * CHUNK_SIZE + u64::from(slice.position) + copied >= size;
+        let appends = |slice: &&NewSlice| slice.file_start() + copied >= size;
         Ok(inode.check_change(new.iter().all(appends))?)
     }
 }

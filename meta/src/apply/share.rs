@@ -12,14 +12,16 @@ use crate::kv::{Space, StorageError};
 use crate::row::{Extent, Reference, encode};
 use crate::slice_index::{self, ExtentKey};
 use crate::txn::SharedRead;
-use farshore_types::{Access, CHUNK_SIZE, ErrorKind, ExtentOrder, Ino, InodeFlags, MAX_FILE_SIZE, Reply, SharedRange, SliceId};
+use farshore_types::{
+    Access, CHUNK_SIZE, ErrorKind, ExtentOrder, Ino, InodeFlags, MAX_FILE_SIZE, Reply, SharedRange, SliceId, file_offset,
+};
 use std::collections::BTreeMap;
 
 /// Most references to one slice, inclusive. A list of the files that a lost block damages names them all.
 pub const MAX_REFERENCES: u32 = 4096;
 
 fn start_of(shared: &SharedRange) -> u64 {
-    u64::from(shared.chunk) * CHUNK_SIZE + u64::from(shared.range.position)
+    file_offset(shared.chunk, shared.range.position)
 }
 
 impl Apply<'_> {

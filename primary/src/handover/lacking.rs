@@ -5,7 +5,7 @@ use farshore_meta::Paths;
 use farshore_meta::kv::{KvRead, StorageError};
 use farshore_syncer::WriteOffState;
 use farshore_types::loss::ByteRange;
-use farshore_types::{BlockKey, CHUNK_SIZE, ExtentView, Ino, LogIndex, Query, QueryReply, Span, visible_spans};
+use farshore_types::{BlockKey, ExtentView, Ino, LogIndex, Query, QueryReply, Span, file_offset, visible_spans};
 use farshore_wire::handover::{LackingBlock, LackingCursor};
 use std::ops::Range;
 
@@ -42,7 +42,7 @@ pub fn page(kv: &dyn KvRead, from: Option<LackingCursor>) -> Result<(Vec<Lacking
             for (position, bytes) in shown {
                 let parts = lacking.iter().map(|part| part.start.max(bytes.start)..part.end.min(bytes.end));
                 ranges.extend(parts.filter(|part| !part.is_empty()).map(|part| ByteRange {
-                    offset: u64::from(chunk) * CHUNK_SIZE + u64::from(position + (part.start - bytes.start)),
+                    offset: file_offset(chunk, position + (part.start - bytes.start)),
                     length: part.len() as u64,
                 }));
             }

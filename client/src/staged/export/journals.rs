@@ -1,6 +1,6 @@
 //! Exports the files that journals make or write. Only the cluster knows which records are applied, so all that are on the disk count.
 
-use super::{Export, numbered, offset_of};
+use super::{Export, numbered};
 use crate::staged::directory::key_of;
 use crate::staged::journal::{DAMAGED, EXTENSION, Stored, list_journals, paths_in, read_head};
 use bytes::Bytes;
@@ -72,5 +72,5 @@ fn read(slice: &NewSlice, stored: &Stored) -> io::Result<(u64, Bytes)> {
     if !data.chunks(block_size).map(crc32c::crc32c).eq(slice.checksums.iter().copied()) {
         return Err(io::Error::new(io::ErrorKind::InvalidData, "the checksum of written data is wrong"));
     }
-    Ok((offset_of(slice.chunk, slice.position), data.into()))
+    Ok((slice.file_start(), data.into()))
 }

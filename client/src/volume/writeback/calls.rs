@@ -11,7 +11,7 @@ use crate::volume::attributes::commit;
 use crate::volume::table::OpenInode;
 use crate::writeback::WriteBackOptions;
 use bytes::Bytes;
-use farshore_types::{Attr, CHUNK_SIZE, DirEntry, ErrorKind, Ino, JOURNALS_SINCE, Locked, NodeKind, Op, Reply};
+use farshore_types::{Attr, DirEntry, ErrorKind, Ino, JOURNALS_SINCE, Locked, NodeKind, Op, Reply};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -208,7 +208,7 @@ impl Volume {
         let (stored, mut pieces) = (journal.stored.locked(), Vec::new());
         for record in writes {
             for (slice, data) in stored.get(&record.sequence).into_iter().flat_map(|data| data.slices(record)) {
-                let start = u64::from(slice.chunk) * CHUNK_SIZE + u64::from(slice.position);
+                let start = slice.file_start();
                 let range = start.max(wanted.start)..(start + u64::from(slice.size)).min(wanted.end);
                 if !range.is_empty() {
                     pieces.push((range.clone(), data.after(range.start - start)));

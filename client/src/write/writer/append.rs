@@ -7,7 +7,7 @@ use crate::staged::Sent;
 use crate::write::pending::PendingSlice;
 use crate::write::tails::LastSlice;
 use bytes::{Bytes, BytesMut};
-use farshore_types::{BlockKey, CHUNK_SIZE, ErrorKind, NewSlice, Op, Reply, SliceId};
+use farshore_types::{BlockKey, ErrorKind, NewSlice, Op, Reply, SliceId, file_offset};
 
 /// An append that was sealed, so that it does not grow any more. Its upload has not begun.
 struct Append {
@@ -17,10 +17,6 @@ struct Append {
     data: Bytes,
     clear_set_id: bool,
     is_appended: bool,
-}
-
-fn offset(chunk: u32, position: u32) -> u64 {
-    u64::from(chunk) * CHUNK_SIZE + u64::from(position)
 }
 
 impl Writer {
@@ -44,7 +40,7 @@ impl Writer {
         let (buffer, end) = (self.lock(), inode.size());
         let mut slices = buffer.pending.slices();
         let slice = slices.next().filter(|slice| slice.serial <= target && !slice.is_sealed())?;
-        let continues = slice.position > 0 && offset(slice.chunk, slice.position) == end;
+        let continues = slice.position > 0 && file_offset(slice.chunk, slice.position) == end;
         let is_short = slice.length() < self.uploads.block_size;
         (continues && is_short && slices.next().is_none()).then_some((slice.serial, end, slice.length()))
     }
@@ -83,7 +79,7 @@ impl Writer {
         let op = Op::CommitAppend { ino: self.ino, slice, replaced, clear_set_id };
         match session.call_at(op.clone(), Some(modified)).await {
             Ok((Reply::Attr(attr), index)) => {
-                let (begins, ends) = (Some(offset(chunk, position)), offset(chunk, position - before + size));
+                let (begins, ends) = (Some(file_offset(chunk, position)), file_offset(chunk, position - before + size));
                 let last = LastSlice { id, blocks: &blocks, begins, ends, replaced: count };
                 self.tails.committed(self.ino, last, attr.size);
                 self.finish_commit(&[serial], (attr, index), inode).await;
@@ -112,7 +108,7 @@ impl Writer {
     /// Records how the file ends after a commit. `size` is its length.
     pub(super) fn record_tail(&self, batch: &[Sending], size: u64) {
         let Some((last, id)) = batch.last().and_then(|last| Some((last, last.upload.id()?))) else { return };
-        let start = offset(last.chunk, last.position);
+        let start = file_offset(last.chunk, last.position);
         let (begins, ends) = ((batch.len() == 1).then_some(start), start + u64::from(last.size));
         self.tails.committed(self.ino, LastSlice { id, blocks: &last.blocks, begins, ends, replaced: 0 }, size);
     }
