@@ -14,6 +14,16 @@ pub enum At {
     Data,
 }
 
+impl At {
+    /// The words by which an operator chooses.
+    pub const WORDS: [&str; 2] = ["metadata", "data"];
+
+    /// The choice that one of [`At::WORDS`] names.
+    pub fn of_word(word: &str) -> Option<At> {
+        At::WORDS.into_iter().zip([At::Metadata, At::Data]).find_map(|(known, at)| (known == word).then_some(at))
+    }
+}
+
 /// An order to a cluster to become the primary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failover {

@@ -122,7 +122,7 @@ pub struct FailoverArgs {
 }
 
 fn at_parser() -> impl TypedValueParser<Value = At> {
-    PossibleValuesParser::new(["metadata", "data"]).map(|word: String| if word == "data" { At::Data } else { At::Metadata })
+    PossibleValuesParser::new(At::WORDS).map(|word: String| At::of_word(&word).expect("the parser takes no other words"))
 }
 
 #[derive(Debug, clap::Args)]

@@ -164,14 +164,9 @@ impl Request<'_> {
 }
 
 fn parse_at(word: &str) -> Result<At, Error> {
-    match word {
-        "metadata" => Ok(At::Metadata),
-        "data" => Ok(At::Data),
-        _ => Err(Error::invalid(
-            format!("`at`: {word:?} is neither metadata nor data"),
-            "the dry run shows what each of them loses",
-        )),
-    }
+    At::of_word(word).ok_or_else(|| {
+        Error::invalid(format!("`at`: {word:?} is neither metadata nor data"), "the dry run shows what each of them loses")
+    })
 }
 
 impl NewTarget {
