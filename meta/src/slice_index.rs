@@ -195,6 +195,12 @@ impl LastIndexRow {
         Ok(&self.row)
     }
 
+    /// As [`LastIndexRow::decode`] for a caller that changes the row, which is moved out and not copied.
+    pub fn take(&mut self, key: &[u8], bytes: &[u8]) -> Result<SliceIndexRow, StorageError> {
+        let last = std::mem::take(self);
+        if last.bytes.is_empty() || last.bytes != bytes { decode(key, bytes) } else { Ok(last.row) }
+    }
+
     /// The bytes of this row.
     pub fn encode(&mut self, row: SliceIndexRow) -> Vec<u8> {
         *self = LastIndexRow { bytes: encode(&row), row };

@@ -231,7 +231,7 @@ impl Apply<'_> {
         let (number, at) = slice_index::index_row_of(id);
         let key = key::slice_index(number);
         let mut row = match self.txn.bytes(&key)? {
-            Some(bytes) => self.txn.index_row.borrow_mut().decode(&key, bytes)?.clone(),
+            Some(bytes) => self.txn.index_row.borrow_mut().take(&key, bytes)?,
             None => SliceIndexRow::default(),
         };
         let changed = change(&mut row, at);
