@@ -25,6 +25,9 @@ use std::time::Duration;
 const ASK: Duration = Duration::from_millis(500);
 /// Pause between two rounds of queries.
 const ASK_EVERY_US: u64 = 1_000_000;
+/// The same for a group that rests. Its loop runs once a second, so it asks in every fourth round.
+const ASK_EVERY_RESTING_US: u64 = 3_500_000;
+const _: () = assert!(2 * ASK_EVERY_RESTING_US < VERSION_VALID_US, "an answer outlasts one round that fails");
 /// After so long without a leader, a node asks whether it is still a member.
 const ORPHANED_US: u64 = 3_000_000;
 /// A node that did not run for so long asks its peers before it serves again.
@@ -167,13 +170,14 @@ impl Peers {
 
     /// Sends a round of queries if one is due. A leader asks for the standing of all members, and a node without a leader asks
     /// whether it is still a member.
-    pub async fn poll_members(&self, now: LocalTime) {
+    pub async fn poll_members(&self, now: LocalTime, is_resting: bool) {
         let leads = self.consensus.is_leader();
         if leads {
             self.heard(now);
         }
         let orphaned = now.saturating_sub(self.heard_us.load(Ordering::Relaxed)) > ORPHANED_US;
-        let due = now.saturating_sub(self.asked_us.load(Ordering::Relaxed)) > ASK_EVERY_US;
+        let every_us = if is_resting { ASK_EVERY_RESTING_US } else { ASK_EVERY_US };
+        let due = now.saturating_sub(self.asked_us.load(Ordering::Relaxed)) > every_us;
         if !due || !(leads || orphaned) {
             return;
         }

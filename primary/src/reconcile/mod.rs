@@ -32,14 +32,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// A resting group asks its members once in so many rounds, which is well within the time for which their answers count.
-const RESTING_POLL_ROUNDS: u64 = 4;
-
 /// A node's state between rounds.
 #[derive(Default)]
 struct LoopState {
     checkpoint_us: LocalTime,
-    rounds: u64,
     /// `None` while the node does not lead.
     lead: Option<LeaderState>,
 }
@@ -101,10 +97,7 @@ async fn round(node: &Arc<Node>, memory: &mut LoopState) -> Result<(), ProposeEr
     node.state.check()?;
     maintain_log(node, memory).await?;
     let now = node.host.boot_us();
-    memory.rounds += 1;
-    if !node.host.is_resting() || memory.rounds.is_multiple_of(RESTING_POLL_ROUNDS) {
-        node.peers.poll_members(now).await;
-    }
+    node.peers.poll_members(now, node.host.is_resting()).await;
     if node.peers.is_removed() {
         node.registry.stopped("the cluster has taken this node out");
     }
