@@ -279,12 +279,6 @@ impl ClientRegistry {
         self.inner().keep(session, ino, |client| &mut client.opens)
     }
 
-    /// Whether the session's client understands answers of this version of the state machine. A client that names no version
-    /// knows the first.
-    pub fn understands(&self, session: SessionId, machine: u32) -> bool {
-        self.inner().clients.get(&session).is_some_and(|client| client.capabilities.version >= machine)
-    }
-
     /// What the session's client can do; the least if it is not connected.
     pub(super) fn capabilities(&self, session: SessionId) -> Capabilities {
         self.inner().clients.get(&session).map_or(Capabilities::OLDEST, |client| client.capabilities)

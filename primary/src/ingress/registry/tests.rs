@@ -116,8 +116,8 @@ fn law_29_a_change_between_a_read_and_its_answer_is_invalidated_first() {
 fn law_4_what_an_older_client_does_not_understand_is_known() {
     let registry = ClientRegistry::new(Arc::new(OsHost));
     let _frames = [connect(&registry, ALICE, 7), connect(&registry, BOB, 0)];
-    assert!(registry.understands(ALICE, 7) && !registry.understands(ALICE, 8) && !registry.understands(BOB, 7));
-    assert!(!registry.understands(SessionId([3; 16]), 0), "nobody is there");
+    assert_eq!([ALICE, BOB].map(|session| registry.capabilities(session).version), [7, farshore_types::FIRST_VERSION]);
+    assert_eq!(registry.capabilities(SessionId([3; 16])), Capabilities::OLDEST, "nobody is there");
 }
 
 #[test]
