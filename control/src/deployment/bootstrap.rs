@@ -124,16 +124,23 @@ fn founder<'a>(declared: &Topology, volume: &str, addresses: &'a [String]) -> &'
 pub async fn initialize(deployment: &Deployment, region: &RegionSpec, founded: bool) -> Result<(), Error> {
     let client = &deployment.admin(CALL_DEADLINE)?;
     let addresses = addresses(region);
-    let declared = Record::load(&deployment.dir)?.map(|record| record.declared(&deployment.dir)).transpose()?;
-    let first = founder(declared.as_ref().unwrap_or(&deployment.topology), &deployment.volume(None)?.name, &addresses).clone();
+    // It parses the whole topology, so it is called only for a cluster that is still to be made.
+    let find_founder = || -> Result<String, Error> {
+        let declared = Record::load(&deployment.dir)?.map(|record| record.declared(&deployment.dir)).transpose()?;
+        Ok(founder(declared.as_ref().unwrap_or(&deployment.topology), &deployment.volume(None)?.name, &addresses).clone())
+    };
     let what = format!("the cluster of {} to form", region.name);
     retry(deployment, &what, || async {
         let health = client.health_of_all(&addresses).await;
         if health.iter().flatten().any(|health| health.initialized) {
-            return leader_health(client, &addresses).await.map(|_| ());
+            return leader_health(client, &addresses).await.map(|_| Ok(()));
         }
         // All nodes must answer, because the cluster needs the id that each has drawn.
         let health = health.into_iter().collect::<Result<Vec<Health>, _>>()?;
+        let first = match find_founder() {
+            Ok(first) => first,
+            Err(error) => return Ok(Err(error)),
+        };
         if founded {
             let message =
                 "it was made before, and none of these nodes belongs to it: bring its own nodes or their directories back";
@@ -148,9 +155,9 @@ pub async fn initialize(deployment: &Deployment, region: &RegionSpec, founded: b
         let members = health.into_iter().zip(&addresses);
         let members = members.map(|(health, address)| NewMember { id: health.node, name: health.name, address: address.clone() });
         client.call(&first, &AdminCall::Initialize { members: members.collect() }).await?;
-        leader_health(client, &addresses).await.map(|_| ())
+        leader_health(client, &addresses).await.map(|_| Ok(()))
     })
-    .await
+    .await?
 }
 
 /// Opens the bucket that is declared for a region.
