@@ -421,9 +421,14 @@ impl Uploads {
         self.ids.is_current(issued)
     }
 
-    /// Whether the slice's blocks have to be uploaded again, because the session or the first bucket has changed.
+    /// Whether the slice's blocks have to be uploaded again, because the session or the first bucket has changed, or they are too new.
     pub(super) fn is_void(&self, upload: &SliceUpload) -> bool {
-        upload.issued.get().is_some_and(|issued| !self.is_current(issued))
+        upload.issued.get().is_some_and(|issued| !self.is_current(issued)) || self.is_too_new(upload)
+    }
+
+    /// Whether the slice is compressed, and a failover has since taken the volume back to a version that refuses such slices (law 4).
+    pub(super) fn is_too_new(&self, upload: &SliceUpload) -> bool {
+        upload.encoding.get().is_some_and(|how| how.compression != Compression::None) && !self.session.knows(CODECS_SINCE)
     }
 
     /// Whether a commit may use the slice id, once there is one.

@@ -425,6 +425,7 @@ impl Writer {
             Ok((other, _)) => Err(FsError::io(format!("{}: unexpected answer {other:?}", context()))),
             Err(OpError::SessionLost) => Ok(Attempt::Again),
             Err(OpError::Refused(ErrorKind::Unsupported)) if is_appended => Ok(Attempt::Again),
+            Err(OpError::Refused(_)) if batch.iter().any(|slice| self.uploads.is_too_new(&slice.upload)) => Ok(Attempt::Again),
             Err(OpError::Refused(ErrorKind::SliceOfOlderEpoch | ErrorKind::SliceConflict)) => {
                 self.uploads.discard_ids().await;
                 Ok(Attempt::Again)

@@ -4,7 +4,9 @@ use crate::server::{BLOCK, Cluster, record, start_epoch};
 use crate::world::*;
 use bytes::Bytes;
 use farshore_client::{ClusterEndpoints, MetadataChoice, Volume, export_staged, list_staged};
-use farshore_types::{ClusterId, Control, ErrorKind, Freeze, Ino, NewNode, Query, SharedBody, XattrMode};
+use farshore_types::{
+    ClusterId, Compression, Control, ErrorKind, Freeze, Ino, NewNode, Query, SharedBody, VolumeRecord, XattrMode,
+};
 use std::sync::atomic::Ordering;
 
 fn endpoints(region: &str, cluster: &Cluster) -> ClusterEndpoints {
@@ -122,4 +124,23 @@ async fn law_4_when_a_failover_takes_the_version_back_newer_operations_fail_and_
     write_all(&other, "next", b"data").await;
     assert_eq!(read_all(&other, "log").await, b"buffered");
     assert_eq!([&appender, &other].map(|volume| volume.session().generation()), [1, 1]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn law_4_when_a_failover_takes_the_version_back_compressed_data_is_uploaded_again() {
+    let world = World::of(VolumeRecord { compression: Compression::Lz4, ..record() }).await;
+    let (volume, faults, data) = (world.client("us-east").await, &world.cluster.state.faults, [7; 1000]);
+    write_all(&volume, "before", &data).await;
+    let [block] = world.blocks("us-east").await.try_into().unwrap();
+    assert!(world.bucket("us-east").await.head(&block).await.unwrap().size < 1000, "the volume compresses");
+
+    let handle = create(&volume, "during").await;
+    volume.write(&handle, 0, Bytes::copy_from_slice(&data)).await.unwrap();
+    // The client learns of it by its next connection, when it has sent the commit already.
+    faults.names_no_version.store(true, Ordering::Relaxed);
+    faults.drop_after_apply.store(1, Ordering::Relaxed);
+    volume.release(handle).await.unwrap();
+    write_all(&volume, "after", &data).await;
+    let other = world.client("us-east").await;
+    assert_eq!([read_all(&other, "during").await, read_all(&other, "after").await], [data; 2]);
 }

@@ -48,6 +48,7 @@ pub struct Faults {
     /// Do not answer hellos.
     pub loses_hellos: AtomicBool,
     /// Send welcomes without a version of the state machine, and end a stream that brings an operation of a later version than the first.
+    /// Refuse to commit compressed slices, as that version does.
     pub names_no_version: AtomicBool,
     /// Do not process the requests of this session.
     pub deaf_to: Mutex<Option<SessionId>>,
@@ -415,6 +416,13 @@ fn ordered(count: &AtomicU32) -> bool {
     count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok()
 }
 
+/// Makes the state machine refuse a slice with stored lengths, with the error that version 1 has for it.
+fn spoil_if_compressed(op: &mut Op, block_size: u32) {
+    let Op::CommitSlices { slices, .. } = op else { return };
+    let has_lengths = |slice: &&mut NewSlice| !split_checksums(&slice.checksums, slice.size, block_size).1.is_empty();
+    slices.iter_mut().filter(has_lengths).for_each(|slice| slice.checksums.clear());
+}
+
 async fn requested(state: &State, session: SessionId, requests: v1::Requests, out: &Sender) -> bool {
     while *state.faults.deaf_to.lock().unwrap() == Some(session) {
         tokio::time::sleep(Duration::from_millis(5)).await;
@@ -431,7 +439,10 @@ async fn requested(state: &State, session: SessionId, requests: v1::Requests, ou
     if ordered(&state.faults.busy) {
         replies = requests.requests.iter().map(|r| reply(r.sequence, 0, &Err(ErrorKind::Busy))).collect();
     } else {
-        let ops: Vec<Op> = requests.requests.iter().map(|request| decode(&request.op).unwrap()).collect();
+        let mut ops: Vec<Op> = requests.requests.iter().map(|request| decode(&request.op).unwrap()).collect();
+        if state.faults.names_no_version.load(Ordering::Relaxed) {
+            ops.iter_mut().for_each(|op| spoil_if_compressed(op, state.record.block_size));
+        }
         let batch = requests.requests.iter().zip(&ops).map(|(request, op)| SessionRequest {
             session,
             sequence: Sequence(request.sequence),

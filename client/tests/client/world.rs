@@ -40,7 +40,7 @@ impl World {
         World::of(volume).await
     }
 
-    async fn of(volume: VolumeRecord) -> World {
+    pub async fn of(volume: VolumeRecord) -> World {
         let regions = volume.regions.clone();
         let world = World { cluster: Cluster::of(volume).await, regions, dir: tempfile::tempdir().unwrap() };
         for region in &world.regions {
