@@ -102,7 +102,7 @@ impl Directory {
     }
 
     pub fn read_slice(&self, ino: Ino, serial: u64) -> io::Result<(SliceRecord, Bytes)> {
-        slice_in(&self.path, self.key.as_deref(), ino, serial)
+        read(&self.path.join(slice_name(ino, serial)), self.key.as_deref())
     }
 
     /// Removes slices. With `is_last`, removes the file's record too.
@@ -183,11 +183,18 @@ pub(crate) fn files_in(directory: &Path, key: Option<&VolumeKey>) -> io::Result<
     Ok(slices.into_iter().map(file).collect())
 }
 
-pub(super) fn slice_in(directory: &Path, key: Option<&VolumeKey>, ino: Ino, serial: u64) -> io::Result<(SliceRecord, Bytes)> {
-    read(&directory.join(slice_name(ino, serial)), key)
+/// The slices of a directory that were set aside as damaged: the inode, the serial and the path of each.
+pub(super) fn damaged_in(directory: &Path) -> io::Result<Vec<(Ino, u64, PathBuf)>> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        let slice = entry.file_name().to_str().and_then(|name| parse_slice(name.strip_suffix(".damaged")?));
+        found.extend(slice.map(|(ino, serial)| (ino, serial, entry.path())));
+    }
+    Ok(found)
 }
 
-fn read<R: Record>(path: &Path, key: Option<&VolumeKey>) -> io::Result<(R, Bytes)> {
+pub(super) fn read<R: Record>(path: &Path, key: Option<&VolumeKey>) -> io::Result<(R, Bytes)> {
     sealed::decode(key, &fs::read(path)?.into()).map(|(record, data, _)| (record, data))
 }
 

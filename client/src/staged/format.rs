@@ -93,18 +93,29 @@ pub(crate) fn encode<R: Record>(record: &R, data: &[Bytes]) -> Vec<u8> {
 
 /// The record and the bytes behind it. Fails with `InvalidData` if the file is damaged.
 pub(crate) fn decode<R: Record>(file: &Bytes) -> io::Result<(R, Bytes)> {
-    let damaged = |what: &str| io::Error::new(io::ErrorKind::InvalidData, what.to_owned());
-    let number = |at: usize| file.get(at..at + 4).map(|bytes| u32::from_le_bytes(bytes.try_into().expect("four bytes")));
-    if file.get(..4) != Some(&R::MAGIC[..]) || number(4) != Some(R::VERSION) {
+    if file.get(..4) != Some(&R::MAGIC[..]) || number(file, 4) != Some(R::VERSION) {
         return Err(damaged("it does not begin as a staged file of this version"));
     }
-    let length = number(COVERED_FROM).ok_or_else(|| damaged("it is too short"))? as usize;
-    if number(8) != Some(crc32c::crc32c(&file[COVERED_FROM..])) || file.len() - HEADER_BYTES < length {
+    if file.len() >= HEADER_BYTES && number(file, 8) != Some(crc32c::crc32c(&file[COVERED_FROM..])) {
         return Err(damaged("its checksum is wrong"));
     }
-    let record =
-        farshore_wire::decode(&file[HEADER_BYTES..HEADER_BYTES + length]).map_err(|error| damaged(&error.to_string()))?;
+    decode_unverified(file)
+}
+
+/// As [`decode`] without its checks, for a caller that can verify the result in another way.
+pub(super) fn decode_unverified<R: Record>(file: &Bytes) -> io::Result<(R, Bytes)> {
+    let length = number(file, COVERED_FROM).ok_or_else(|| damaged("it is too short"))? as usize;
+    let record = file[HEADER_BYTES..].get(..length).ok_or_else(|| damaged("it is too short"))?;
+    let record = farshore_wire::decode(record).map_err(|error| damaged(&error.to_string()))?;
     Ok((record, file.slice(HEADER_BYTES + length..)))
+}
+
+fn number(file: &[u8], at: usize) -> Option<u32> {
+    file.get(at..at + 4).map(|bytes| u32::from_le_bytes(bytes.try_into().expect("four bytes")))
+}
+
+fn damaged(what: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, what.to_owned())
 }
 
 #[cfg(test)]

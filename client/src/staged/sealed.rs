@@ -59,10 +59,29 @@ pub(super) fn decode<R: Record>(key: Option<&VolumeKey>, file: &Bytes) -> io::Re
         }
         return format::decode(file).map(|(record, data)| (record, data, None));
     };
-    let (Sealed { salt, mut record }, pages) = format::decode(file)?;
+    let (sealed, pages) = format::decode(file)?;
+    let (record, cipher) = open_record(key, sealed)?;
+    Ok((record, open_pages(&cipher, 0, pages.into())?.into(), Some(cipher)))
+}
+
+fn open_record<R: Record>(key: &VolumeKey, Sealed { salt, mut record }: Sealed) -> io::Result<(R, Cipher)> {
     let cipher = key.of_staged(&salt);
     let (record, _) = format::decode(&Bytes::copy_from_slice(cipher.open(0, &mut record).ok_or_else(changed)?))?;
-    Ok((record, open_pages(&cipher, 0, pages.into())?.into(), Some(cipher)))
+    Ok((record, cipher))
+}
+
+/// The record of a damaged file, and each run of intact pages with its offset in the data. Their tags verify them.
+pub(super) fn salvage<R: Record>(key: &VolumeKey, file: &Bytes) -> io::Result<(R, Vec<(u64, Vec<u8>)>)> {
+    let (sealed, pages) = format::decode_unverified(file)?;
+    let ((record, cipher), mut runs) = (open_record(key, sealed)?, Vec::<(u64, Vec<u8>)>::new());
+    for (number, page) in (0..).zip(pages.chunks(SEALED_PAGE_BYTES as usize)) {
+        let Ok(data) = open_pages(&cipher, number, page.to_vec()) else { continue };
+        match runs.last_mut() {
+            Some((start, run)) if *start + run.len() as u64 == number * PAGE_BYTES => run.extend(data),
+            _ => runs.push((number * PAGE_BYTES, data)),
+        }
+    }
+    Ok((record, runs))
 }
 
 pub(super) fn seal_pages(cipher: &Cipher, data: &[Bytes]) -> Bytes {

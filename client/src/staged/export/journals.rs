@@ -8,7 +8,7 @@ use farshore_codec::{KeyFile, VolumeKey};
 use farshore_types::{Change, Ino, NewNode, NewSlice};
 use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// What a journal has of one file.
 #[derive(Default)]
@@ -21,17 +21,31 @@ struct Written {
 
 pub(super) fn export(all: &mut Export, directory: &Path, to: &Path, key_file: Option<&KeyFile>) -> io::Result<()> {
     for journal in list_journals(directory)? {
-        let (from, mut files) = (&journal.path, BTreeMap::new());
+        let (from, to) = (&journal.path, to.join(&journal.journal.to_string()[..8]));
         let Some(key) = all.or_skip(from, key_of(from, key_file)) else { continue };
-        for segment in all.or_skip(from, paths_in(from, EXTENSION)).unwrap_or_default() {
-            all.or_skip(&segment, collect(&segment, key.as_deref(), &mut files));
-        }
-        let damaged = paths_in(from, DAMAGED).unwrap_or_default();
+        let segments = all.or_skip(from, paths_in(from, EXTENSION)).unwrap_or_default();
+        export_segments(all, &segments, (from, &to), key.as_deref())?;
+        let mut damaged = paths_in(from, DAMAGED).unwrap_or_default();
         all.skipped.extend(damaged.iter().map(|path| format!("{}: it was set aside as damaged", path.display())));
-        let to = to.join(&journal.journal.to_string()[..8]);
-        for (ino, Written { name, slices }) in files {
-            all.add(&to, &numbered(ino, name), slices.iter().map(|(slice, stored)| (from.clone(), read(slice, stored))))?;
-        }
+        // Segments between these and the others may be gone, so their bytes must not be mixed into the same files.
+        damaged.retain(|path| !segments.contains(&path.with_extension(EXTENSION)));
+        export_segments(all, &damaged, (from, &to.join(DAMAGED)), key.as_deref())?;
+    }
+    Ok(())
+}
+
+fn export_segments(
+    all: &mut Export,
+    segments: &[PathBuf],
+    (from, to): (&Path, &Path),
+    key: Option<&VolumeKey>,
+) -> io::Result<()> {
+    let mut files = BTreeMap::new();
+    for segment in segments {
+        all.or_skip(segment, collect(segment, key, &mut files));
+    }
+    for (ino, Written { name, slices }) in files {
+        all.add(to, &numbered(ino, name), slices.iter().map(|(slice, stored)| (from.to_owned(), read(slice, stored))))?;
     }
     Ok(())
 }

@@ -202,6 +202,11 @@ async fn an_export_has_the_files_of_a_journal_and_names_what_is_damaged() {
     std::fs::write(&segment, &bytes[..bytes.len() - 1]).unwrap();
     let (files, skipped) = export("torn");
     assert!(skipped == 0 && files[&format!("{old}-unnamed")] == b"\0\0la", "an incomplete record is no damage");
+    std::fs::write(segment.with_extension("damaged"), &bytes).unwrap();
+    assert_eq!(export("linked").1, 1);
+    std::fs::remove_file(&segment).unwrap();
+    let (files, skipped) = export("aside");
+    assert!(skipped == 2 && files[&format!("{file}-large")] == large, "a segment that was set aside is read too");
 }
 
 #[tokio::test(flavor = "multi_thread")]
