@@ -1,10 +1,11 @@
 //! Shows what takes space although no file of the tree needs it, and frees what nothing holds. It deletes nothing itself: the clusters
 //! lease deletions to workers by their usual rules (laws 14, 17), and this operation supplies workers and waits.
 
+use super::juicefs::{Unadopted, was_loaded};
 use super::{SILENT_MAX, not_compared, recount, repair};
 use crate::observe::Observer;
 use crate::progress::Unit;
-use crate::{Context, Deployment, Error};
+use crate::{Deployment, Error};
 use farshore_types::topology::RegionSpec;
 use farshore_types::{HeldBytes, LogIndex};
 use farshore_wire::admin::{AdminAnswer, AdminCall};
@@ -68,11 +69,12 @@ impl Deployment {
         } else {
             (vec![], vec![not_compared()])
         };
+        let is_loaded = was_loaded(self, &observer).await?;
         // A heal that is not run is a set of workers, one for each bucket.
         let workers = if delete && is_sound { Some(self.begin_heal(volume).await?) } else { None };
         let queues = observer.topology().regions().iter().map(|region| {
             let listing = listings.iter().find(|listing| listing.region == region.name);
-            Queue { context: &self.context, observer: &observer, region }.collect(listing, delete)
+            Queue { deployment: self, observer: &observer, region, is_loaded }.collect(listing, delete)
         });
         let mut regions = vec![];
         for outcome in join_all(queues).await {
@@ -94,21 +96,32 @@ impl Deployment {
 
 /// The deletion queue of one region.
 struct Queue<'a> {
-    context: &'a Context,
+    deployment: &'a Deployment,
     observer: &'a Observer,
     region: &'a RegionSpec,
+    /// Whether the volume may have blocks of JuiceFS.
+    is_loaded: bool,
 }
 
 impl Queue<'_> {
     /// The region's garbage, and an error if free blocks were to be deleted and are still there.
     async fn collect(self, listing: Option<&FullSyncView>, delete: bool) -> Result<(RegionGarbage, Option<Error>), Error> {
-        let first = self.read(None).await?;
         // A bucket that could not be listed takes no deletions either.
         let waits = delete && listing.is_some();
+        let unadopted = if self.is_loaded && listing.is_some() { self.unadopted().await } else { None };
+        let own = match unadopted.filter(|_| waits) {
+            Some(bucket) => Some((bucket.own_blocks().await?, bucket)),
+            None => None,
+        };
+        let first = self.read(None).await?;
         let garbage = if waits { self.drained(&first).await? } else { first.garbage.clone() };
         let (before, after) = (first.garbage.dropped, garbage.dropped);
-        let deleted =
-            Amount { blocks: before.blocks.saturating_sub(after.blocks), bytes: before.bytes.saturating_sub(after.bytes) };
+        let mut deleted = decrease(before, after);
+        if let Some((own_before, bucket)) = own {
+            // Blocks that were written meanwhile make this too small, and never too large.
+            let gone = decrease(own_before, bucket.own_blocks().await?);
+            deleted = Amount { blocks: deleted.blocks.min(gone.blocks), bytes: deleted.bytes.min(gone.bytes) };
+        }
         // A dry run counts the objects of dropped blocks among the unknown ones.
         let unknown_objects = listing.map(|listing| listing.unknown.saturating_sub(if delete { 0 } else { before.blocks }));
         let region = self.region.name.clone();
@@ -119,11 +132,23 @@ impl Queue<'_> {
         Ok((RegionGarbage { region, garbage, deleted, unknown_objects }, stuck))
     }
 
+    /// The region's bucket, if blocks of JuiceFS stay in it. Tells the operator so.
+    async fn unadopted(&self) -> Option<Unadopted<'_>> {
+        let found = Unadopted::of(self.deployment, self.region, self.observer.volume()).await;
+        let (region, volume) = (&self.region.name, self.observer.volume());
+        self.deployment.context.note(&match &found {
+            Ok(None) => return None,
+            Ok(Some(_)) => format!("{region}: the objects of JuiceFS stay until `farshore adopt {volume}`"),
+            Err(error) => format!("{region}: the figures may count objects of JuiceFS that stay: {}", error.what),
+        });
+        found.ok().flatten()
+    }
+
     /// Waits while the blocks of `first` are deleted. Later drops are left out, so that the wait ends on a busy volume too.
     async fn drained(&self, first: &GarbagePage) -> Result<Garbage, Error> {
         let what = format!("the deletions in {}", self.region.name);
-        let progress = self.context.task(&what, Unit::Steps, Some(first.garbage.dropped.blocks));
-        let wait = self.context.wait(what, self.context.limit(Duration::MAX)).quiet();
+        let progress = self.deployment.context.task(&what, Unit::Steps, Some(first.garbage.dropped.blocks));
+        let wait = self.deployment.context.wait(what, self.deployment.context.limit(Duration::MAX)).quiet();
         let (mut garbage, mut moved) = (first.garbage.clone(), Instant::now());
         while moved.elapsed() < patience(&garbage, Duration::from_secs(first.lease_seconds)) {
             wait.pause(format!("{} blocks are left", garbage.dropped.blocks), POLL_EVERY).await?;
@@ -149,13 +174,20 @@ impl Queue<'_> {
     }
 
     async fn page(&self, through: Option<LogIndex>, after: Option<GarbageCursor>) -> Result<GarbagePage, Error> {
-        let wait = self.context.wait_for_answer(format!("the cluster that keeps the ledger of {}", self.region.name), SILENT_MAX);
+        let wait = self
+            .deployment
+            .context
+            .wait_for_answer(format!("the cluster that keeps the ledger of {}", self.region.name), SILENT_MAX);
         let ask = || self.observer.ask_keeper(self.region, move |region| AdminCall::Garbage { region, through, after });
         match wait.retry(ask).await? {
             AdminAnswer::Garbage(page) => Ok(page),
             other => Err(unexpected(&self.region.name, &other).into()),
         }
     }
+}
+
+fn decrease(before: Amount, after: Amount) -> Amount {
+    Amount { blocks: before.blocks.saturating_sub(after.blocks), bytes: before.bytes.saturating_sub(after.bytes) }
 }
 
 /// How long a queue with this garbage may stay as it is before the wait for it ends.

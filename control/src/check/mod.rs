@@ -3,6 +3,7 @@
 //! The primary's leader recounts the metadata, and proposes the corrections. The blocks are checked by the full syncs of [`crate::heal`].
 
 mod gc;
+mod juicefs;
 
 pub use gc::{Collected, RegionGarbage};
 

@@ -81,8 +81,12 @@ fn no_object_of_juicefs_is_deleted_or_replaced_before_the_volume_adopts_them() {
         (copies("_100") < 70 && copies("_65536") == 0).then_some(())
     });
     run("heal demo").done();
-    run("gc demo --delete").done();
+    let collected = run("gc demo --delete --json").done().json();
     assert!(objects(&world) == before);
+    // All blocks that the volume itself has written are together shorter than one full block of JuiceFS.
+    let of_primary = collected["regions"].as_array().unwrap().iter().find(|it| it["region"] == PRIMARY).unwrap();
+    assert!(of_primary["deleted"]["bytes"].as_u64().unwrap() < 65_536, "{collected}");
+    assert!(run("gc demo").done().stderr.contains("us-east: the objects of JuiceFS stay until `farshore adopt demo`"));
 
     // One object is lost, and one gets another length. The mirror has both.
     let named = |end: &str| before.keys().find(|file| file.to_str().unwrap().ends_with(end)).unwrap().clone();
