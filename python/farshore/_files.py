@@ -16,6 +16,8 @@ if TYPE_CHECKING:
 
 # The client library reads ahead by itself, and a larger buffer would only slow down random reads.
 READ_BUFFER = 8 << 10
+# The most bytes that a read reserves without asking for the file's length, which may have shrunk since the open.
+UNASKED_MAX = 4 << 20
 WRITE_BUFFER = 1 << 20
 
 
@@ -68,7 +70,7 @@ class RawFile(io.RawIOBase):
     def readall(self) -> bytes:
         handle, size = self._own_handle(), self.attributes.size
         # Most files keep the length that they had at the open, and a read at their end is faster than a question for the length.
-        if self.writable() or handle.read(size, 1):
+        if self.writable() or size - self._position > UNASKED_MAX or handle.read(size, 1):
             size = self.size()
         data = handle.read(self._position, max(size - self._position, 0))
         self._position += len(data)

@@ -41,6 +41,16 @@ def test_a_file_behaves_as_a_local_one(fs: FarshoreFileSystem, top: str, tmp_pat
     assert (tmp_path / "copy").read_bytes() == (tmp_path / "file").read_bytes() != b""
 
 
+def test_a_file_that_has_shrunk_since_the_open_is_read_without_room_for_its_old_length(fs: FarshoreFileSystem, top: str) -> None:
+    with fs.open(f"{top}/file", "wb") as file:
+        file.write(b"data")
+        file.truncate(1 << 56)
+    with fs.open(f"{top}/file") as reader:
+        with fs.open(f"{top}/file", "r+b") as writer:
+            writer.truncate(3)
+        assert reader.read() == b"dat"
+
+
 def test_ranges_count_as_slices_do(fs: FarshoreFileSystem, top: str) -> None:
     data = content(3_000_000)
     fs.pipe_file(f"{top}/file", data)
