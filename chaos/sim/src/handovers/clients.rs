@@ -260,6 +260,12 @@ impl World {
                 self.append_page(region, ino, SliceId(id))
             }
             (0, _) => make(Ino::ROOT, format!("d{number}").into_bytes(), NewNode::Directory),
+            (2, Some(other)) if self.is_mixed => {
+                // Another request may give the name to another file before this one is applied.
+                let path = head.path(parent, &name);
+                let ino = files.iter().copied().find(|ino| head.paths[ino] == path).unwrap_or(other);
+                Op::UnlinkInode { parent, name, ino }
+            }
             (1..3, _) => Op::Unlink { parent, name },
             (5, Some(ino)) if self.is_mixed && self.dice.chance(400) => Op::SetFlags {
                 ino,

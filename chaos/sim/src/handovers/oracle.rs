@@ -75,7 +75,7 @@ impl Entry {
         self.sequences.get(&session).is_some_and(|last| sequence <= *last)
     }
 
-    fn path(&self, directory: Ino, name: &[u8]) -> String {
+    pub fn path(&self, directory: Ino, name: &[u8]) -> String {
         format!("{}/{}", self.paths.get(&directory).map_or("", String::as_str), String::from_utf8_lossy(name))
     }
 
@@ -215,6 +215,11 @@ impl Oracle {
         if !is_new {
             return Err(format!("law 7: {entry} issues an id for the second time: {reply:?}").into());
         }
+        if let Op::UnlinkInode { ino, .. } = request.op
+            && !matches!(reply, Reply::Removed(attr) if attr.ino == ino)
+        {
+            return Err(format!("{entry} was to remove only inode {ino}, and answers {reply:?}").into());
+        }
         if let Some(operation) = self.describe(before, request, reply) {
             entry.add(operation);
         }
@@ -234,7 +239,9 @@ impl Oracle {
         Some(match &request.op {
             Op::Make { parent, name, node: NewNode::Directory, .. } => plain(Verb::Mkdir, Some(before.path(*parent, name))),
             Op::Make { parent, name, .. } => plain(Verb::Create, Some(before.path(*parent, name))),
-            Op::Unlink { parent, name } => plain(Verb::Unlink, Some(before.path(*parent, name))),
+            Op::Unlink { parent, name } | Op::UnlinkInode { parent, name, .. } => {
+                plain(Verb::Unlink, Some(before.path(*parent, name)))
+            }
             Op::Rename { parent, name, new_parent, new_name, mode } => {
                 let verb = if matches!(mode, RenameMode::Whiteout { .. }) { Verb::Whiteout } else { Verb::Rename };
                 let to = Some(before.path(*new_parent, new_name));
