@@ -1,9 +1,11 @@
-//! Compares the verbs, flags and topology keys that the parsers take with their lists in `interface/`.
+//! Compares the verbs, flags and topology keys that the parsers take, and the exit codes, with their lists in `interface/`.
 
 mod page;
 
 use crate::args::Cli;
+use crate::error::{CliError, EXIT_DONE, EXIT_LATE, EXIT_UNKNOWN};
 use clap::{Arg, Command, CommandFactory};
+use farshore_control::Error;
 use farshore_live::interface::{self, Entries};
 use farshore_types::topology::{Topology, TopologyErrorKind};
 use toml::{Table, Value};
@@ -48,6 +50,21 @@ fn every_verb_and_flag_is_as_listed() {
         found.insert(words);
     }
     interface::check("commands.txt", &found);
+}
+
+#[test]
+fn every_exit_code_is_as_listed() {
+    let wrong = Cli::command().try_get_matches_from(["farshore", "--no-such-flag"]).unwrap_err();
+    let codes = [
+        ("done", EXIT_DONE),
+        ("failed", CliError::from(Error::failed("", "")).exit),
+        ("invalid request", CliError::from(Error::invalid("", "")).exit),
+        ("wrong arguments", wrong.exit_code().try_into().unwrap()),
+        ("late", EXIT_LATE),
+        ("unknown", EXIT_UNKNOWN),
+        ("interrupted", CliError::ended_by(libc::SIGINT, "", "").exit),
+    ];
+    interface::check("exit-codes.txt", &codes.iter().map(|(meaning, code)| format!("{meaning} {code}")).collect());
 }
 
 #[test]

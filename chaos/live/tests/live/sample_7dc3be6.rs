@@ -207,6 +207,9 @@ fn a_lost_node_and_a_lost_mirror_of_7dc3be6_are_rebuilt_and_a_full_disk_changes_
 
     let report = world.cli(&["upgrade", "--json"]).done().json();
     assert!(report["state"]["regions"][1]["owed_blocks"].is_null(), "{report}");
+    let mut outputs = farshore_live::interface::Outputs::default();
+    outputs.record("upgrade of 7dc3be6", &report);
+    outputs.check("json-conversion.txt");
     assert!(point.join("use-c/7dc3be6/log").exists() && point.join("use-c/log").exists());
     world.up();
     assert_mirrored(&world);

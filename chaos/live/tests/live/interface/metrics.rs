@@ -4,8 +4,8 @@
 
 use crate::console::{address, scrape};
 use farshore_live::interface::{self, Difference, Entries};
-use farshore_live::world::{PRIMARY, SOON};
-use farshore_live::{Mount, World, wait_for};
+use farshore_live::world::{MIRROR, PRIMARY, SOON};
+use farshore_live::{Daemon, Mount, World, wait_for};
 use farshore_types::Locked;
 use farshore_wire::admin::AdminCall;
 use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit};
@@ -24,6 +24,9 @@ const SELECTED: [(&str, &str, &str); 7] = [
     ("console", "farshore_workers", "state"),
     ("mount", "farshore_link_bytes_total", "purpose"),
 ];
+
+/// The series that exists only while requests to a bucket fail.
+const FAILED_REQUESTS: &str = "farshore_bucket_failed_requests";
 
 /// The pages of a deployment, and the series that they have shown so far.
 pub struct Pages<'a> {
@@ -60,14 +63,26 @@ impl Pages<'_> {
         });
         self.world.operate(PRIMARY, "quota set demo --path / --capacity 1TiB --inodes 1000000").done();
         let _lost = crate::journals::lose_client(self.world, "lost");
-        let (listed, began) = (interface::listed("metrics.txt"), Instant::now());
-        wait_for("each listed series", 2 * SOON, || {
-            self.found.extend(self.addresses.iter().flat_map(|(process, address)| series(process, &scrape(address))));
-            (listed.is_subset(&self.found) || began.elapsed() > SOON).then_some(())
-        });
+        let mut member = self.world.command(&["cache", "demo", "--cache-group", "g", "--cache-dir"]);
+        let _member = Daemon::start(self.world, member.arg(self.world.scratch("member")), "member", "is cached here");
+        let listed = interface::listed("metrics.txt");
+        self.gather(&listed.iter().filter(|entry| !entry.contains(FAILED_REQUESTS)).cloned().collect());
+        // This comes last, because other series are left out while a bucket is away.
+        self.world.kill_bucket(MIRROR);
+        fs::read(reader.join("copied")).unwrap();
+        self.gather(&listed);
         // A busy machine may cause a trouble that has a series of its own.
         let Difference { gone, new, .. } = Difference::between(&listed, &self.found);
         Difference { gone, new: Entries::new(), perhaps_new: new }.conclude("metrics.txt");
+    }
+
+    /// Reads the pages until they have shown these series, or for [`SOON`].
+    fn gather(&mut self, wanted: &Entries) {
+        let began = Instant::now();
+        wait_for("each listed series", 2 * SOON, || {
+            self.found.extend(self.addresses.iter().flat_map(|(process, address)| series(process, &scrape(address))));
+            (wanted.is_subset(&self.found) || began.elapsed() > SOON).then_some(())
+        });
     }
 }
 

@@ -119,10 +119,14 @@ fn observations(script: &mut Script) {
         };
         line.as_object_mut().map(|line| line.extend(record))
     });
-    for source in ["config", "mirror list", "up"] {
+    for source in ["mirror list", "up"] {
         script.run(source, "");
     }
-    script.run("format", "demo");
+    for (source, rest) in [("config", ""), ("format", "demo")] {
+        script.run_until(source, rest, |record| {
+            fill::<Vec<farshore_types::FormerBucket>>(record.get_mut("regions")?.get_mut(0)?.get_mut("former")?)
+        });
+    }
 }
 
 fn steering(script: &mut Script) {
