@@ -16,9 +16,7 @@ pub fn path(name: &str) -> PathBuf {
 }
 
 fn output(command: &mut Command) -> String {
-    let ended = process::run(command, 3 * SOON);
-    assert!(ended.status.success(), "{command:?} failed ({}): {}", ended.status, ended.stderr);
-    String::from_utf8(ended.stdout).expect("a listing quotes all other bytes")
+    process::succeed(command, 3 * SOON)
 }
 
 /// Unpacks an archive of `chaos/samples` into a directory.

@@ -17,7 +17,13 @@ pub fn backup_to(region: &str) -> String {
 
 /// Whether `farshore backup` lists this moment.
 pub fn is_listed(world: &World, at_us: u64) -> bool {
-    let listed: Vec<Value> = serde_json::from_slice(&world.operate(PRIMARY, "backup --json").stdout).unwrap_or_default();
+    is_listed_of(world, "demo", at_us)
+}
+
+/// The same for any volume.
+pub fn is_listed_of(world: &World, volume: &str, at_us: u64) -> bool {
+    let listed = world.operate(PRIMARY, &format!("backup {volume} --json"));
+    let listed: Vec<Value> = serde_json::from_slice(&listed.stdout).unwrap_or_default();
     listed.iter().any(|window| (window["from_us"].as_u64()..=window["until_us"].as_u64()).contains(&Some(at_us)))
 }
 
@@ -30,10 +36,15 @@ pub fn write(world: &World, name: &str) -> (String, u64) {
 
 /// Waits for a condition. Each look adds entries to the log, since a backup ends with its last entry.
 pub fn wait_busy(world: &World, what: &str, is: impl Fn() -> bool) {
+    wait_busy_in(world, "demo", what, is);
+}
+
+/// The same for any volume.
+pub fn wait_busy_in(world: &World, volume: &str, what: &str, is: impl Fn() -> bool) {
     fs::write(world.scratch("source").join("empty"), "").unwrap();
     wait_for(what, 2 * SOON, || {
         is().then_some(()).or_else(|| {
-            world.operate(PRIMARY, "cp source/empty demo:/").done();
+            world.operate(PRIMARY, &format!("cp source/empty {volume}:/")).done();
             std::thread::sleep(std::time::Duration::from_millis(500));
             None
         })

@@ -1,6 +1,7 @@
 //! A mount that is suspended for longer than a session lease, as on a laptop that sleeps, or has lost its network. Its open files
 //! go on, except for what others needed meanwhile (law 11).
 
+use crate::locks::run;
 use farshore_live::world::MIRROR;
 use farshore_live::{LineSpec, MountSpec, Shell, World, WorldOptions, fuse, wait_for};
 use std::time::Duration;
@@ -11,13 +12,6 @@ const SHORT: &str = "[clients]\nsession_lease = \"1s\"\n";
 const SLEEP: Duration = Duration::from_secs(3);
 /// Also longer than a connection may be silent.
 const CUT: Duration = Duration::from_secs(10);
-
-/// Runs a command that must succeed, and returns what it printed.
-fn run(shell: &mut Shell, command: &str) -> String {
-    let said = shell.run(command, SOON).unwrap();
-    assert_eq!(said.code, 0, "{command}: {said:?}");
-    said.lines.join("\n")
-}
 
 /// The number of inodes in the volume, with unlinked ones that are not freed yet.
 fn inodes(shell: &mut Shell) -> u64 {

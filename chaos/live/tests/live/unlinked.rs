@@ -1,17 +1,11 @@
 //! Files that are removed in the primary's region, while programs in a mirror's region hold them open.
 
+use crate::locks::run;
 use farshore_live::world::{MIRROR, SOON};
 use farshore_live::{MountSpec, Shell, World, WorldOptions, fuse, wait_for};
 use std::fs::{self, File};
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
-
-/// Runs a command that must succeed, and returns what it printed.
-fn run(shell: &mut Shell, command: &str) -> String {
-    let said = shell.run(command, SOON).unwrap();
-    assert_eq!(said.code, 0, "{command}: {said:?}");
-    said.lines.join("\n")
-}
 
 /// Waits until the volume has so many inodes, including those that are unlinked and not purged.
 fn wait_inodes(shell: &mut Shell, count: u64) {

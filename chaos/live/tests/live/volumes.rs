@@ -1,5 +1,6 @@
 //! An operator adds volumes to a running deployment, moves them together, and destroys one.
 
+use crate::backups::{is_listed_of, wait_busy_in};
 use crate::keeping::{Beside, now};
 use farshore_live::interface::Outputs;
 use farshore_live::world::PRIMARY;
@@ -143,18 +144,11 @@ fn a_second_volume_has_backups_of_its_own() {
     let more =
         "[volume.more]\ninitial_primary = \"us-east\"\n[volume.more.backup]\nevery = \"3s\"\nkeep = \"1d\"\nto = [\"us-east\"]\n";
     let world = World::start_with(SMALL, more);
-    wait_for("the first backup", 2 * SOON, || {
-        sign(&world, "more");
-        world.cli(&["backup", "more"]).status.success().then_some(())
-    });
+    sign(&world, "more");
+    wait_busy_in(&world, "more", "the first backup", || world.cli(&["backup", "more"]).status.success());
     sign(&world, "demo");
     let (at, at_us) = now();
-    wait_for("a backup beyond that moment", 2 * SOON, || {
-        // A backup ends with its last entry.
-        sign(&world, "more");
-        let listed: Vec<Value> = serde_json::from_slice(&world.cli(&["backup", "more", "--json"]).stdout).ok()?;
-        listed.iter().any(|it| (it["from_us"].as_u64()..=it["until_us"].as_u64()).contains(&Some(at_us))).then_some(())
-    });
+    wait_busy_in(&world, "more", "a backup beyond that moment", || is_listed_of(&world, "more", at_us));
     let back = Beside(&world, world.scratch("").join("back"));
     world.operate(PRIMARY, &format!("restore more --at {at} --as back")).done();
     assert_eq!(back.run("cat back:/name").stdout, b"more");

@@ -1,7 +1,7 @@
 //! Extended attributes, ACLs, capabilities, flags and birth times, through real mounts and the usual tools.
 
 use farshore_client::fuse::MountControl;
-use farshore_live::{Mount, MountSpec, Shell, World, WorldOptions, fuse, wait_for};
+use farshore_live::{Mount, MountSpec, World, WorldOptions, fuse, wait_for};
 use std::fs;
 use std::io::Write;
 use std::path::Path;
@@ -15,9 +15,7 @@ pub fn run(directory: &Path, script: &str) -> Vec<String> {
     let functions = r#"as() { u=$1 g=$2; shift 2; setpriv --reuid=$u --regid=$u --groups=$g "$@"; }
         refused() { text=$1; shift; if said=$("$@" 2>&1); then echo "done: $*"; exit 1; fi
             case $said in *"$text"*) ;; *) echo "$*: $said"; exit 1;; esac; }"#;
-    let said = Shell::start(directory).run(&format!("(set -e\n{functions}\n{script}\n)"), SOON).unwrap();
-    assert_eq!(said.code, 0, "{script}\n{}", said.lines.join("\n"));
-    said.lines
+    crate::space::run(directory, &format!("{functions}\n{script}"))
 }
 
 pub fn wait_until_shown(directory: &Path, script: &str, expected: &[String]) {

@@ -7,7 +7,7 @@ mod units;
 mod webdav;
 
 use farshore_live::world::{PRIMARY, SOON};
-use farshore_live::{Daemon, World, WorldOptions, binary, pages, process, tree, wait_for};
+use farshore_live::{Daemon, World, WorldOptions, pages, process, tree, wait_for};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -42,7 +42,10 @@ impl Server {
 
 /// A client that talks only to the servers of this test.
 fn client(world: &World, program: &str) -> Command {
-    let mut command = Command::new(program);
+    confined(world, Command::new(program))
+}
+
+fn confined(world: &World, mut command: Command) -> Command {
     command.envs([("no_proxy", "*"), ("NO_PROXY", "*"), ("AWS_EC2_METADATA_DISABLED", "true"), ("RCLONE_CONFIG", "")]);
     command.env_remove("AWS_CA_BUNDLE").current_dir(world.scratch(""));
     command
@@ -90,14 +93,9 @@ fn run_example(page: &str, port: &str) {
     let script = pages::blocks(page, "example");
     let world = World::start(ONE_NODE);
     tree::write(&world.scratch("photos"), 20, 100_000, 1);
-    let programs = world.scratch("bin");
-    std::os::unix::fs::symlink(binary::farshore(), programs.join("farshore")).unwrap();
-    let mut command = client(&world, "sh");
-    let of_world = world.command(&[]);
-    command.envs(of_world.get_envs().filter_map(|(name, value)| Some((name, value?))).filter(|(name, _)| *name != "NO_PROXY"));
-    command.env("PATH", format!("{}:{}", programs.display(), std::env::var("PATH").unwrap()));
-    let script = format!("trap 'kill $! 2>/dev/null; wait' EXIT\n{}", script.replace(port, &world.free_port().to_string()));
-    succeed(&world, command.args(["-exc", &script]));
+    let script = script.replace(port, &world.free_port().to_string());
+    let shell = world.script(PRIMARY, &format!("set -x; trap 'kill $! 2>/dev/null; wait' EXIT\n{script}"));
+    succeed(&world, &mut confined(&world, shell));
     world.operate(PRIMARY, "cp -r demo:/photos back").done();
     tree::assert_equal(&world.scratch("photos"), &world.scratch("back"));
 }
