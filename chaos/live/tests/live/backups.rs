@@ -144,8 +144,10 @@ fn hide_block(world: &World, length: usize) -> impl FnOnce() + use<> {
     move || fs::rename(aside, block).unwrap()
 }
 
-#[test]
-fn a_moment_is_not_listed_while_a_block_of_it_is_written_off() {
+const WRITE_OFF: &str = "replication write-off demo --target eu-west --file /failing";
+
+/// A world in which the only block of `/failing` is lost and written off. Returns a moment with that file, and how to bring the block back.
+fn with_a_written_off_block() -> (World, u64, impl FnOnce()) {
     let world = World::start_with(SINGLE, &backup_to(MIRROR));
     let run = |line: &str| world.operate(PRIMARY, line);
     world.worker(MIRROR);
@@ -155,15 +157,30 @@ fn a_moment_is_not_listed_while_a_block_of_it_is_written_off() {
     let (_, failing_us) = write(&world, "failing");
     let put_back = hide_block(&world, "failing".len());
     run("replication resume demo").done();
-    let write_off = "replication write-off demo --target eu-west --file /failing";
-    wait_busy(&world, "the write-off", || run(&format!("{write_off} --reason lost")).text().contains("1 block written off"));
+    wait_busy(&world, "the write-off", || run(&format!("{WRITE_OFF} --reason lost")).text().contains("1 block written off"));
     wait_busy(&world, "the backup to complain", || run("status").text().contains("blocks that are written off"));
     wait_logged(&world, now().1);
+    (world, failing_us, put_back)
+}
+
+#[test]
+fn a_moment_is_not_listed_while_a_block_of_it_is_written_off() {
+    let (world, failing_us, put_back) = with_a_written_off_block();
+    let run = |line: &str| world.operate(PRIMARY, line);
     assert!(!is_listed(&world, failing_us));
     put_back();
-    run(&format!("{write_off} --undo")).done();
+    run(&format!("{WRITE_OFF} --undo")).done();
     wait_busy(&world, "the moment to be listed", || is_listed(&world, failing_us));
     wait_busy(&world, "the complaint to end", || !run("status").text().contains("lacks some moments"));
+}
+
+#[test]
+fn a_moment_with_a_written_off_block_is_not_listed_after_its_file_is_removed() {
+    let (world, failing_us, _) = with_a_written_off_block();
+    world.operate(PRIMARY, "rm demo:/failing").done();
+    let (_, later_us) = write(&world, "later");
+    wait_busy(&world, "a later moment to be listed", || is_listed(&world, later_us));
+    assert!(!is_listed(&world, failing_us));
 }
 
 /// Starts a restore, and kills it when it has come so far.

@@ -55,6 +55,15 @@ fn make_tree(team: &Mount) {
     assert_eq!(data, [(0, 64 * KIB), (192 * KIB, 256 * KIB)]);
 }
 
+/// The last block of the file has a length that no other has.
+fn a_copy_shares_its_blocks(world: &World, team: &Mount) {
+    fs::write(team.join("original"), vec![7; (1 << 22) + 12_345]).unwrap();
+    fs::copy(team.join("original"), team.join("shared")).unwrap();
+    run(team.path(), "sync shared; cmp original shared");
+    assert_eq!(world.blocks(PRIMARY).keys().filter(|name| name.ends_with("_12345")).count(), 1);
+    run(team.path(), "rm original shared");
+}
+
 fn copies_are_the_same(world: &World, team: &Mount) {
     run(team.path(), "cp -a tree by-cp; rsync -aAXS tree/ by-rsync");
     let down = world.scratch("local").join("down");
@@ -154,6 +163,7 @@ fn what_a_token_has_made_is_in_the_audit_log_copies_mirrors_restores_and_the_los
     world.operate(PRIMARY, "token create demo --read-write --subdir /team --out team.token").done();
     let team = mount(&world, "team", PRIMARY, &["--token", "team.token"]);
     make_tree(&team);
+    a_copy_shares_its_blocks(&world, &team);
     copies_are_the_same(&world, &team);
     run(team.path(), "setfattr -n user.gone -v secret tree/new; setfattr -x user.gone tree/new");
     run(team.path(), "echo first > log; ln tree/program second; chattr +i tree/dir second");
