@@ -20,13 +20,6 @@ build() {
   cp "$tree/topology.toml" "$to/"
 }
 
-check_build() {
-  local program
-  for program in farshore farshore-bench; do
-    [ -x "$1/$program" ] || { echo "bench/compare: $1 has no program $program" >&2; exit 2; }
-  done
-}
-
 end_world() {
   unmount_peers
   [ -z "$world" ] || [ ! -f "$world/world.json" ] || farshore down --purge >&2

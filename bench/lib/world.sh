@@ -40,6 +40,7 @@ about_machine() {
   cat <<ABOUT
 date=$(date -u +%Y-%m-%dT%H:%M:%SZ)
 commit=$commit
+profile=$profile
 changed_since_the_commit=${dirty:-nothing}
 cpu=$(processor)
 cores=$(nproc)

@@ -1,7 +1,11 @@
-//! `mdtest` and `bench` measure a volume through a mount and through sessions, and leave nothing behind.
+//! `mdtest` and `bench` measure a volume through a mount and through sessions, and leave nothing behind. The scripts in `bench/` refuse
+//! the program of these tests.
 
-use farshore_live::{MountSpec, World, WorldOptions, fuse};
+use farshore_live::world::SOON;
+use farshore_live::{MountSpec, World, WorldOptions, fuse, process};
 use std::fs;
+use std::path::Path;
+use std::process::Command;
 
 const SMALL: [&str; 8] = ["--threads", "3", "--dirs", "2", "--depth", "1", "--files", "4"];
 
@@ -45,4 +49,18 @@ fn by_sessions_and_by_a_mount_every_operation_is_measured_and_nothing_is_left() 
         assert!(refused.stderr.contains("farshore-mdtest exists"), "{}", refused.stderr);
     }
     assert!(mount.join("farshore-mdtest").exists());
+}
+
+#[test]
+fn every_script_of_the_benchmarks_refuses_the_build_of_the_tests() {
+    let entries = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../bench")).unwrap().map(|it| it.unwrap().path());
+    let scripts: Vec<_> = entries.filter(|path| path.is_file() && path.extension().is_none()).collect();
+    assert!(scripts.len() >= 18, "{scripts:?}");
+    let program = Path::new(env!("CARGO_BIN_EXE_farshore"));
+    for script in scripts {
+        for (variable, value) in [("FARSHORE_BIN", program), ("FARSHORE_BASELINE", program), ("BENCH_PROFILE", Path::new("dev"))] {
+            let ended = process::run(Command::new(&script).env(variable, value), SOON);
+            assert!(ended.status.code() == Some(2) && ended.stderr.contains("is the tests' build"), "{script:?}: {ended:?}");
+        }
+    }
 }
